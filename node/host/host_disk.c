@@ -541,22 +541,17 @@ static void disk_submit(void *context, struct disk_op *op)
 {
     struct host_disk *disk = context;
     if (op->lane == DISK_LANE_LOG) {
-        host_append_submit(&disk->append, op);
-        if (disk->append.is_ring_disabled) disk->disk.io = "thread";
+        op->zeros = host_append_plan(&disk->append, op);
     } else {
         CHECK(op->unused == 0);
-        host_lanes_submit(&disk->lanes, op);
     }
+    host_lanes_submit(&disk->lanes, op);
 }
 
 static void disk_wait(void *context, struct disk_op *op)
 {
     struct host_disk *disk = context;
-    if (op->lane == DISK_LANE_LOG) {
-        host_append_wait(&disk->append, op);
-    } else {
-        host_lanes_wait(&disk->lanes, op);
-    }
+    host_lanes_wait(&disk->lanes, op);
 }
 
 /* ---- life ----------------------------------------------------------------------------------------------- */
@@ -622,31 +617,24 @@ enum err host_disk_open(struct host_disk *disk, const char *path, char *message)
     return err;
 }
 
-enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, enum config_disk_io io,
-                         bool prewrite)
+enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, bool prewrite)
 {
     CHECK(!disk->is_running);
-    if (io == CONFIG_DISK_AUTO && !host_ring_syncs(disk->folder)) io = CONFIG_DISK_THREAD;
-    struct io_uring *ring = io != CONFIG_DISK_THREAD ? host_ring_create(2) : NULL;
-    if (ring == NULL && io == CONFIG_DISK_URING) return ERR_NOT_FOUND;
-    disk->disk.io = ring != NULL ? "uring" : "thread";
+    disk->disk.io = "thread";
     if (!host_lanes_start(&disk->lanes, loop, &disk->watch, run_in_lane, disk)) return ERR_IO;
-    host_append_start(&disk->append, &disk->lanes, &disk->files, ring,
-                      prewrite && host_append_should_prewrite(disk->folder));
+    host_append_init(&disk->append, prewrite && host_append_should_prewrite(disk->folder));
     disk->is_running = true;
     return host_watchdog_start(&disk->watch, disk->path) ? OK : ERR_IO;
 }
 
 void host_disk_close(struct host_disk *disk)
 {
-    if (disk->is_running) host_append_stop(&disk->append);
     if (disk->is_running) host_lanes_stop(&disk->lanes);
     disk->is_running = false;
     host_watchdog_begin(&disk->watch, HOST_WATCHDOG_LOOP, "the unmapping of data files");
     host_maps_close(&disk->maps);
     host_watchdog_end(&disk->watch, HOST_WATCHDOG_LOOP);
     host_watchdog_stop(&disk->watch); /* The last operations may hang as well. */
-    host_append_close(&disk->append);
     host_files_destroy(&disk->files);
     if (disk->lock >= 0) (void)close(disk->lock);
     if (disk->folder >= 0) (void)close(disk->folder);

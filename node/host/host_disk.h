@@ -1,7 +1,6 @@
 /* host_disk.h - struct disk over the files of one data directory.
  *
- * Submitted operations run on the threads of host_lanes.h, and log operations reach them through host_append.h. All
- * other calls run on the calling thread.
+ * Submitted operations run on the threads of host_lanes.h. All other calls run on the calling thread.
  *
  * Every file is opened relative to the directory, never through a symbolic link, with mode 0600. A file is created or
  * replaced under the temporary name NAME.tmp, which list() hides. A temporary file left by a crash is replaced by the
@@ -41,10 +40,8 @@ struct host_disk {
 
 /* Opens the data directory @path as host_folder_open() does, with its errors and its @message (512 bytes). */
 enum err host_disk_open(struct host_disk *disk, const char *path, char *message);
-/* Starts the lanes; completions are reported by @loop. @io and @prewrite are the options of these names. See errno for
- *   ERR_NOT_FOUND  io_uring was asked for, and the kernel does not allow it    ERR_IO  no threads */
-enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, enum config_disk_io io,
-                         bool prewrite);
+/* Starts the lanes; completions are reported by @loop. ERR_IO: no threads; see errno. */
+enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, bool prewrite);
 /* Finishes what was submitted (reporting it), ends the threads, gives up the lock. If started the loop has to run once
  * more before it is closed. */
 void host_disk_close(struct host_disk *disk);

@@ -7,7 +7,7 @@
 
 #include "storage/base/check.h"
 
-void host_lanes_enqueue(struct host_queue *queue, struct disk_op *op)
+static void host_lanes_enqueue(struct host_queue *queue, struct disk_op *op)
 {
     op->next = NULL;
     if (queue->first == NULL) {
@@ -18,14 +18,14 @@ void host_lanes_enqueue(struct host_queue *queue, struct disk_op *op)
     queue->last = op;
 }
 
-struct disk_op *host_lanes_dequeue(struct host_queue *queue)
+static struct disk_op *host_lanes_dequeue(struct host_queue *queue)
 {
     struct disk_op *op = queue->first;
     if (op != NULL) queue->first = op->next;
     return op;
 }
 
-void host_lanes_wake(struct host_lanes *lanes)
+static void host_lanes_wake(struct host_lanes *lanes)
 {
     if (!atomic_exchange(&lanes->is_signalled, true)) CHECK(eventfd_write(lanes->wakeup, 1) == 0);
 }

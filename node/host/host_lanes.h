@@ -27,9 +27,6 @@ struct host_queue {
     struct disk_op *last;
 };
 
-void host_lanes_enqueue(struct host_queue *queue, struct disk_op *op);
-struct disk_op *host_lanes_dequeue(struct host_queue *queue); /* NULL: the queue is empty */
-
 struct host_lane {
     struct host_lanes *owner;
     uv_thread_t threads[HOST_LANE_READERS];
@@ -61,8 +58,6 @@ void host_lanes_submit(struct host_lanes *lanes, struct disk_op *op);
 void host_lanes_wait(struct host_lanes *lanes, const struct disk_op *op);
 /* True if the main thread sleeps in host_lanes_wait() for an operation of this lane. Thread-safe. */
 bool host_lanes_is_awaited(struct host_lanes *lanes, enum disk_lane which);
-/* Makes the event loop run once more before it sleeps. Thread-safe. */
-void host_lanes_wake(struct host_lanes *lanes);
 /* Completes and reports all submitted operations, and stops the threads. The event loop must then run once more. */
 void host_lanes_stop(struct host_lanes *lanes);
 

@@ -242,7 +242,6 @@ static void turn(struct host *host)
     const uint64_t due_ms = host->due_ms;
     host_poll_woken(&host->poll);
     turn_once(host);
-    host_append_after_turn(&host->disk.append);
     measure(host, due_ms);
 }
 
@@ -493,14 +492,9 @@ static int start(struct host *host, uint64_t seed, char *message)
     host->disk.files.open_max = files_reserved(host->file_limit) / 2;
     if (config->batch_sockets) host_batch_open(&host->net.batch);
     host_maps_allow(&host->disk.maps, &host->loop, config->map_size);
-    err = host_disk_start(&host->disk, &host->loop, config->disk_io, config->prewrite);
+    err = host_disk_start(&host->disk, &host->loop, config->prewrite);
     if (err != OK) {
-        (void)snprintf(
-            message, 512,
-            err == ERR_NOT_FOUND
-                ? "disk-io: io_uring is not available (%s): allow it, or set disk-io to auto"
-                : "cannot start the disk's threads: %s",
-            strerror(errno));
+        (void)snprintf(message, 512, "cannot start the disk's threads: %s", strerror(errno));
         return EXIT_BAD_CONFIG;
     }
     err = start_core(host, seed, message, &code);

@@ -178,7 +178,7 @@ int host_rescue_run(int argc, char **argv)
     if (err != OK) return complain(err, message);
     CHECK(uv_loop_init(&loop) == 0);
     int code = EXIT_BAD_CONFIG;
-    if (host_disk_start(&disk, &loop, CONFIG_DISK_THREAD, false) == OK) {
+    if (host_disk_start(&disk, &loop, false) == OK) {
         code = continue_alone(&disk, wish.data);
     } else {
         fprintf(stderr, "kvnode: cannot start the disk's threads: %s\n", strerror(errno));

@@ -2,17 +2,14 @@
 
 #include <errno.h>
 #include <poll.h>
-#include <sys/uio.h>
-#include <sys/vfs.h>
 
 #include <liburing.h>
-#include <linux/magic.h>
 
 #include "node/host/host_seccomp.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-/* Runs a no-op on a kernel thread, to exercise every system call that a write needs. Returns 0 or an errno. */
+/* Runs a no-op on a kernel thread, to exercise every system call that the ring needs. Returns 0 or an errno. */
 static int self_test(struct io_uring *ring)
 {
     if ((ring->features & IORING_FEAT_NATIVE_WORKERS) == 0) return ENOSYS;
@@ -43,15 +40,6 @@ static void probe_setup(void)
     (void)set_up(&ring, 1);
 }
 
-bool host_ring_syncs(int folder)
-{
-    struct statfs status;
-    if (fstatfs(folder, &status) != 0) return false;
-    const uint32_t type = (uint32_t)status.f_type;
-    return type == EXT4_SUPER_MAGIC || type == XFS_SUPER_MAGIC || type == BTRFS_SUPER_MAGIC ||
-           type == OVERLAYFS_SUPER_MAGIC || type == TMPFS_MAGIC;
-}
-
 struct io_uring *host_ring_create(uint32_t entries)
 {
     struct io_uring *ring = mem_zero(sizeof *ring);
@@ -66,23 +54,6 @@ void host_ring_destroy(struct io_uring *ring)
 {
     io_uring_queue_exit(ring);
     mem_free(ring);
-}
-
-int host_ring_handle(const struct io_uring *ring)
-{
-    return ring->ring_fd;
-}
-
-bool host_ring_write(struct io_uring *ring, int handle, uint64_t offset, struct slice data)
-{
-    struct io_uring_sqe *entry = io_uring_get_sqe(ring);
-    CHECK(entry != NULL);
-    CHECK(data.size <= INT32_MAX);
-    io_uring_prep_write(entry, handle, data.data, (unsigned)data.size, offset);
-    entry->rw_flags = RWF_DSYNC;
-    io_uring_sqe_set_flags(entry, IOSQE_ASYNC);
-    /* An entry that the kernel rejected stays in the ring and would be submitted with the next one. */
-    return io_uring_submit(ring) == 1;
 }
 
 bool host_ring_is_complete(const struct io_uring *ring)

@@ -42,8 +42,7 @@ static void look(struct host_watchdog *watch, uint64_t passed_ms)
     for (uint32_t i = 0; i < HOST_WATCHDOG_COUNT; i++) {
         struct host_watchdog_mark *mark = &watch->marks[i];
         const uint64_t sequence = atomic_load_explicit(&mark->sequence, memory_order_acquire);
-        const bool is_same = sequence % 2 == 1 && sequence == mark->seen &&
-                             (mark->is_over == NULL || !mark->is_over(mark->context));
+        const bool is_same = sequence % 2 == 1 && sequence == mark->seen;
         mark->seen = sequence;
         if (is_same && i == HOST_WATCHDOG_LOOP) watch->has_held_loop = true;
         mark->age_ms = is_same ? mark->age_ms + (passed_ms < STEP_MS ? passed_ms : STEP_MS) : 0;

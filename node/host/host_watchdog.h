@@ -22,7 +22,6 @@
 enum host_watchdog_place {
     HOST_WATCHDOG_LOOP, /* a synchronous call of the core */
     HOST_WATCHDOG_LOG,  /* an operation of the log's lane */
-    HOST_WATCHDOG_RING, /* one that went through io_uring */
     HOST_WATCHDOG_COUNT,
 };
 
@@ -31,9 +30,6 @@ struct host_watchdog_mark {
     _Atomic(const char *) what; /* a constant text */
     uint64_t seen;              /* the watcher's: sequence at the last look */
     uint64_t age_ms;            /* the watcher's: how long it has been the same */
-    /* Where the loop ends the mark, which may be busy for long: has the disk done its part? NULL: nobody to ask. */
-    bool (*is_over)(const void *context);
-    const void *context;
 };
 
 struct host_watchdog {

@@ -2,9 +2,7 @@
  *
  * The test writes a `struct order` into the file named by FAULTIO_ORDER, which is mapped here: it can change its mind
  * while the process runs. Calls on regular files below FAULTIO_PATH are counted; the one that brings `countdown`
- * to zero is hit. Only a test loads this, so nothing in the product knows of it.
- *
- * What goes through io_uring is no call that could be seen here, so the process is told that there is none. */
+ * to zero is hit. Only a test loads this, so nothing in the product knows of it. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -138,15 +136,6 @@ static bool fails(bool is_hit)
         return false;
     errno = action == ACTION_INTERRUPT ? EINTR : order->error;
     return true;
-}
-
-int io_uring_queue_init(unsigned entries, void *ring, unsigned flags);
-int io_uring_queue_init(unsigned entries, void *ring, unsigned flags)
-{
-    (void)entries;
-    (void)ring;
-    (void)flags;
-    return -ENOSYS;
 }
 
 #define NEXT(type, name, ...)                                                                      \

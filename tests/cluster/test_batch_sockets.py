@@ -45,11 +45,15 @@ class Batched(unittest.TestCase):
             self.node.resume()
 
     def test_info_tells_the_way(self):
-        has_ring = text(self.node, "disk_io") == "uring"
+        has_ring = False
+        for path in pathlib.Path(f"/proc/{self.node.process.pid}/fdinfo").iterdir():
+            with contextlib.suppress(FileNotFoundError):  # libuv may have rings of other sizes.
+                has_ring |= "SqMask:\t0x1f\n" in path.read_text()
+        way = text(self.node, "socket_io")
         if has_ring or self.OPTION == "no":
-            self.assertEqual("uring" if self.OPTION == "yes" else "calls", text(self.node, "socket_io"))
+            self.assertEqual("uring" if self.OPTION == "yes" else "calls", way)
         else:
-            self.assertIn(text(self.node, "socket_io"), ("uring", "calls"))  # The file system may be the reason.
+            self.assertIn(way, ("uring", "calls"))  # Some kernels do not show a ring's size.
 
     def test_each_gets_its_own_bytes_at_every_size_around_that_of_a_batch(self):
         for sizes in (range(COUNT), range(7930, 8030), range(8130, 8230), range(100, 300 * COUNT, 300)):

@@ -91,7 +91,7 @@ class FailingDisk(unittest.TestCase):
 
     def test_f08_after_a_failed_write_back_the_cache_is_not_believed(self):
         # With a journal the file system becomes read-only, without one it goes on as if nothing had been.
-        # Without zeros ahead it is a group that fails, through io_uring where there is one; else it is the zeros.
+        # Without zeros ahead it is a group that fails; else it is the zeros.
         for features, prewrite in (("^has_journal", "no"), ("^has_journal", "yes"), ("has_journal", "no")):
             with self.subTest(features, prewrite=prewrite):
                 self.fail_write_back(features, prewrite)

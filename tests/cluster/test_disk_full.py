@@ -61,7 +61,7 @@ class OneNode(unittest.TestCase):
     def test_f11_single_node_refuses_writes_and_recovers(self):
         folder = harness.work_directory("-mount")
         with Mount(folder, "ext4", 96 << 20) as mount, \
-                Cluster(1, data_root=[mount.path], disk_io="thread", **SMALL) as cluster:
+                Cluster(1, data_root=[mount.path], **SMALL) as cluster:
             node = cluster.nodes[0]
             data.fill(node, "early", 300, 4000)
             mount.balloon(3 << 20)

@@ -145,8 +145,8 @@ class Frozen(Mounted):
         self.assertEqual(b"1", victim.call("GET", "before"))
 
 
-class FrozenWithoutRing(Mounted):
-    OPTIONS = {"disk_io": "thread"}
+class FrozenBriefly(Mounted):
+    OPTIONS = {"disk_io": "uring"}  # The obsolete option is still accepted.
 
     def test_f13_leader_frozen_for_one_second(self):
         cluster = self.cluster
@@ -161,12 +161,10 @@ class FrozenWithoutRing(Mounted):
             cluster.wait_converged()
             load.check(cluster.nodes)
 
-    test_f13_leader_frozen_for_thirty_seconds_ends = Frozen.test_f13_leader_frozen_for_thirty_seconds_ends
-
 
 class FrozenFollower(Mounted):
     # An election would need the vote of the frozen node, which waits for its disk then: none may come of a busy machine.
-    OPTIONS = {"election_timeout": 3000, "disk_io": "thread"}
+    OPTIONS = {"election_timeout": 3000}
 
     def test_f13_follower_frozen_costs_the_others_nothing(self):
         cluster = self.cluster

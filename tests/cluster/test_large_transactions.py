@@ -124,7 +124,7 @@ class Faults(unittest.TestCase):
     @unittest.skipUnless(harness.is_root(), "needs root to mount a file system")
     def test_f11_a_full_disk_rejects_it_before_the_commit(self):
         with Mount(harness.work_directory("-mount"), "ext4", 96 << 20) as mount, \
-                Cluster(1, data_root=[mount.path], disk_io="thread", **OPTIONS, **SMALL) as cluster:
+                Cluster(1, data_root=[mount.path], **OPTIONS, **SMALL) as cluster:
             node, value = cluster.nodes[0], os.urandom(50000)
             with self.assertRaisesRegex(ReplyError, "^NOSPACE not enough disk space for this transaction"):
                 node.call("EVAL", FILL, 0, 1200, value, timeout=PATIENCE)

@@ -16,11 +16,10 @@
 
 #include "node/host/host_disk.h"
 #include "storage/base/mem.h"
+#include "node/host/host_ring.h"
 
 #define BLOCK UINT64_C(4096)
 #define FILE_SIZE (320 * BLOCK)
-
-static const enum config_disk_io ways[] = {CONFIG_DISK_THREAD, CONFIG_DISK_AUTO};
 
 static char path[32];
 static uv_loop_t loop;
@@ -48,20 +47,15 @@ static void close_folder(void)
 }
 
 /* The file is full of 'x', so that zeros show. */
-static void start(enum config_disk_io way, bool is_prewriting)
+static void start(bool is_prewriting)
 {
     uint8_t *content = mem_alloc(FILE_SIZE);
     memset(content, 'x', FILE_SIZE);
     memset(bytes, 'g', sizeof bytes);
     open_folder();
     EXPECT_EQ(uv_loop_init(&loop), 0);
-    EXPECT_EQ(host_disk_start(&host, &loop, way, is_prewriting), OK);
+    EXPECT_EQ(host_disk_start(&host, &loop, is_prewriting), OK);
     if (is_prewriting) host.append.is_prewriting = true; /* on whatever file system */
-    if (way == CONFIG_DISK_THREAD) EXPECT_TRUE(host.append.ring == NULL);
-    if (way != CONFIG_DISK_THREAD && host.append.ring == NULL) {
-        print_message("not done with io_uring: this system has none\n");
-    }
-    EXPECT_TEXT(disk->io, host.append.ring != NULL ? "uring" : "thread");
     EXPECT_EQ(disk->create(disk->context, "log", 0, slice_of(content, FILE_SIZE), &file), OK);
     mem_free(content);
     done_count = 0;
@@ -108,63 +102,53 @@ static uint8_t byte_at(uint64_t offset)
     return byte;
 }
 
-TEST(host_append, writes_keep_their_order_whichever_way_each_one_takes)
+TEST(host_append, writes_keep_their_order)
 {
-    for (uint32_t way = 0; way < 2; way++) {
-        struct disk_op ops[4];
-        start(ways[way], false);
-        for (uint32_t round = 0; round < 2; round++) {
-            done_count = 0;
-            for (uint32_t i = 0; i < 4; i++) submit(&ops[i], round, slice_of(&"abcd"[i], 1), BLOCK);
-            if (round == 0) disk->wait(disk->context, &ops[2]);
-            if (round == 0) EXPECT_TRUE(done_count >= 3);
-            while (done_count < 4) (void)uv_run(&loop, UV_RUN_ONCE);
-            for (uint32_t i = 0; i < 4; i++) {
-                EXPECT_TRUE(done_order[i] == &ops[i]);
-                EXPECT_EQ(ops[i].result, OK);
-                EXPECT_TRUE(ops[i].sync_us <= ops[i].elapsed_us);
-            }
-            EXPECT_EQ(byte_at(round), 'd');
-        }
-        EXPECT_EQ(host.append.ring_count, host.append.ring != NULL ? 2 : 0);
-        /* Neither what may follow unsynced bytes goes through the ring, nor what is large. */
-        host.append.ring_count = 0;
-        EXPECT_EQ(append(0, BLOCK, 0), OK);
-        EXPECT_EQ(append(0, sizeof bytes, BLOCK), OK);
-        EXPECT_EQ(host.append.ring_count, 0);
-        /* The end finishes what is under way, and what waits behind it. */
+    struct disk_op ops[4];
+    start(false);
+    for (uint32_t round = 0; round < 2; round++) {
         done_count = 0;
-        for (uint32_t i = 0; i < 2; i++) submit(&ops[i], 0, slice_of(bytes, 1), BLOCK);
-        stop();
-        EXPECT_EQ(done_count, 2);
+        for (uint32_t i = 0; i < 4; i++) submit(&ops[i], round, slice_of(&"abcd"[i], 1), BLOCK);
+        if (round == 0) disk->wait(disk->context, &ops[2]);
+        if (round == 0) EXPECT_TRUE(done_count >= 3);
+        while (done_count < 4) (void)uv_run(&loop, UV_RUN_ONCE);
+        for (uint32_t i = 0; i < 4; i++) {
+            EXPECT_TRUE(done_order[i] == &ops[i]);
+            EXPECT_EQ(ops[i].result, OK);
+            EXPECT_TRUE(ops[i].sync_us <= ops[i].elapsed_us);
+        }
+        EXPECT_EQ(byte_at(round), 'd');
     }
+    /* The end finishes what is under way, and what waits behind it. */
+    done_count = 0;
+    for (uint32_t i = 0; i < 2; i++) submit(&ops[i], 0, slice_of(bytes, 1), BLOCK);
+    stop();
+    EXPECT_EQ(done_count, 2);
 }
 
 TEST(host_append, failed_and_short_writes_are_never_taken_for_done)
 {
-    for (uint32_t way = 0; way < 2; way++) {
-        struct rlimit before;
-        start(ways[way], false);
-        EXPECT_EQ(getrlimit(RLIMIT_FSIZE, &before), 0);
-        const struct rlimit small = {.rlim_cur = 2 * BLOCK, .rlim_max = before.rlim_max};
-        void (*handler)(int) = signal(SIGXFSZ, SIG_IGN);
-        EXPECT_EQ(setrlimit(RLIMIT_FSIZE, &small), 0);
-        const enum err cut = append(0, 3 * BLOCK, BLOCK);
-        const enum err refused = append(4 * BLOCK, BLOCK, BLOCK);
-        EXPECT_EQ(setrlimit(RLIMIT_FSIZE, &before), 0);
-        (void)signal(SIGXFSZ, handler);
-        EXPECT_EQ(cut, ERR_IO);
-        EXPECT_EQ(refused, ERR_IO);
-        EXPECT_EQ(byte_at(2 * BLOCK - 1), 'g');
-        EXPECT_EQ(byte_at(2 * BLOCK), 'x');
-        stop();
-    }
+    struct rlimit before;
+    start(false);
+    EXPECT_EQ(getrlimit(RLIMIT_FSIZE, &before), 0);
+    const struct rlimit small = {.rlim_cur = 2 * BLOCK, .rlim_max = before.rlim_max};
+    void (*handler)(int) = signal(SIGXFSZ, SIG_IGN);
+    EXPECT_EQ(setrlimit(RLIMIT_FSIZE, &small), 0);
+    const enum err cut = append(0, 3 * BLOCK, BLOCK);
+    const enum err refused = append(4 * BLOCK, BLOCK, BLOCK);
+    EXPECT_EQ(setrlimit(RLIMIT_FSIZE, &before), 0);
+    (void)signal(SIGXFSZ, handler);
+    EXPECT_EQ(cut, ERR_IO);
+    EXPECT_EQ(refused, ERR_IO);
+    EXPECT_EQ(byte_at(2 * BLOCK - 1), 'g');
+    EXPECT_EQ(byte_at(2 * BLOCK), 'x');
+    stop();
 }
 
 TEST(host_append, zeros_go_ahead_of_small_groups_once_and_only_over_what_is_unused)
 {
     const uint64_t end = 13 * BLOCK + HOST_APPEND_ZEROS_SIZE;
-    start(CONFIG_DISK_AUTO, true);
+    start(true);
     for (uint64_t at = 0; at < 13 * BLOCK; at += BLOCK) {
         EXPECT_EQ(byte_at(at), 'x'); /* not before it is seen that groups are small */
         EXPECT_EQ(append(at, BLOCK, FILE_SIZE - at - BLOCK), OK);
@@ -187,7 +171,7 @@ TEST(host_append, zeros_go_ahead_of_small_groups_once_and_only_over_what_is_unus
 TEST(host_append, no_zeros_go_ahead_of_large_groups_or_when_they_are_not_wanted)
 {
     for (uint32_t is_wanted = 0; is_wanted < 2; is_wanted++) {
-        start(CONFIG_DISK_AUTO, is_wanted);
+        start(is_wanted);
         for (uint64_t i = 0, at = 0; i < 16; i++) {
             const uint64_t size = is_wanted && i % 4 != 3 ? sizeof bytes : BLOCK;
             EXPECT_EQ(append(at, size, FILE_SIZE - at - size), OK);
@@ -196,31 +180,6 @@ TEST(host_append, no_zeros_go_ahead_of_large_groups_or_when_they_are_not_wanted)
         }
         stop();
     }
-}
-
-static uint64_t watched_ms(void)
-{
-    uv_mutex_lock(&host.watch.mutex);
-    const uint64_t age_ms = host.watch.marks[HOST_WATCHDOG_RING].age_ms;
-    uv_mutex_unlock(&host.watch.mutex);
-    return age_ms;
-}
-
-TEST(host_append, long_turn_is_taken_neither_for_a_slow_disk_nor_for_one_that_hangs)
-{
-    struct disk_op op;
-    start(CONFIG_DISK_AUTO, false);
-    if (host.append.ring != NULL) {
-        submit(&op, 0, slice_of(bytes, BLOCK), BLOCK);
-        host_ring_wait(host.append.ring);
-        uv_sleep(600); /* The watchdog looks twice. */
-        for (uint32_t i = 0; i < 1000 && watched_ms() > 0; i++) uv_sleep(10);
-        EXPECT_EQ(watched_ms(), 0);
-        host_append_after_turn(&host.append);
-        while (done_count < 1) (void)uv_run(&loop, UV_RUN_ONCE);
-        EXPECT_TRUE(op.elapsed_us < 100000);
-    }
-    stop();
 }
 
 /* In a child. Its exit code is 0 if it gets along without io_uring. */
@@ -238,9 +197,9 @@ static int start_filtered(uint32_t verdict)
     if (uv_loop_init(&loop) != 0) return 3;
     if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0) return 1;
     if (prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) != 0) return 2;
-    if (host_disk_start(&host, &loop, CONFIG_DISK_URING, true) != ERR_NOT_FOUND) return 4;
+    if (host_ring_create(2) != NULL) return 4;
     if (errno != EPERM) return 5;
-    if (host_disk_start(&host, &loop, CONFIG_DISK_AUTO, true) != OK) return 6;
+    if (host_disk_start(&host, &loop, true) != OK) return 6;
     host_maps_allow(&host.maps, &loop, MIB);
     if (verdict == SECCOMP_RET_KILL_PROCESS && host.maps.size_max != 0) return 8;
     return strcmp(disk->io, "thread") == 0 ? 0 : 7;

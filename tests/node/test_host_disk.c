@@ -50,7 +50,7 @@ static void start_at(struct fixture *fixture)
 {
     if (host_disk_open(&fixture->host, fixture->path, message) != OK) EXPECT_TEXT(message, "");
     EXPECT_EQ(uv_loop_init(&fixture->loop), 0);
-    EXPECT_EQ(host_disk_start(&fixture->host, &fixture->loop, CONFIG_DISK_AUTO, true), OK);
+    EXPECT_EQ(host_disk_start(&fixture->host, &fixture->loop, true), OK);
     fixture->disk = &fixture->host.disk;
 }
 

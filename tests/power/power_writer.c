@@ -93,10 +93,9 @@ static bool take_unacknowledged(void)
 static bool open_world(const char *folder, const char *history, uint64_t seed)
 {
     char message[ERR_MESSAGE_SIZE] = "";
-    const enum config_disk_io io = seed % 3 == 0 ? CONFIG_DISK_THREAD : CONFIG_DISK_AUTO;
     world_init(&world, seed);
     if (host_disk_open(&disk, folder, message) != OK || uv_loop_init(&loop) != 0 ||
-        host_disk_start(&disk, &loop, io, seed % 5 != 0) != OK) {
+        host_disk_start(&disk, &loop, seed % 5 != 0) != OK) {
         (void)snprintf(world.wrong, sizeof world.wrong, "%.255s", message);
         return false;
     }

@@ -281,8 +281,7 @@ static const struct metric persistence[] = {
            .help = "Preallocated disk space that remains for the log.",
            .act = "Below 1.25 times `segment-size`, even deletes are rejected. Add disk space")},
     {TEXT(.info = "disk_io", NODE(disk_io),
-          .help = "How small log writes reach the kernel: `uring` (io_uring) or `thread` (a "
-                  "background thread).")},
+          .help = "How log writes reach the kernel: always `thread` (a background thread).")},
     {GAUGE(.info = "disk_hangs", .metric = "disk_hangs", NODE(is_disk_hung),
            .help = "1 while a log write has been pending for more than a second.",
            .act = "If 1, check the disk and competing I/O")},
