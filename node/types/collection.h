@@ -25,6 +25,8 @@ struct collection *collection_open(struct eval *eval, struct slice key, enum key
 /* Creates an empty collection that replaces @key when the task ends. The old value stays readable until then. */
 struct collection *collection_create(struct eval *eval, struct slice key, enum key_type type,
                                      uint64_t expiry_ms);
+/* Promises that each name that is put into the created @collection is new, which saves a lookup. */
+void collection_expect_new_names(struct collection *collection);
 /* KEY_STRING when there is no such key. */
 enum key_type collection_type(struct eval *eval, struct slice key);
 bool collection_exists(const struct collection *collection);

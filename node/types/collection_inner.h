@@ -36,11 +36,12 @@ struct collection {
     enum key_type type;
     uint8_t database;
     bool is_changed;
-    bool is_created;   /* Created rather than opened. */
-    bool replaces;     /* The key's current value has different elements than this collection. */
-    bool is_fresh;     /* This task assigned the id. */
-    bool knows_blocks; /* `blocks` is valid. */
-    uint32_t capacity; /* Capacity of `elements`. */
+    bool is_created;    /* Created rather than opened. */
+    bool replaces;      /* The key's current value has different elements than this collection. */
+    bool is_fresh;      /* This task assigned the id. */
+    bool has_new_names; /* See collection_expect_new_names(). */
+    bool knows_blocks;  /* `blocks` is valid. */
+    uint32_t capacity;  /* Capacity of `elements`. */
     uint64_t expiry_ms;
     /* The metadata to write. It has a delta only if this task created one. */
     struct metadata metadata;

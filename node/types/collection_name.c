@@ -254,10 +254,21 @@ static NOINLINE void put_any_member(struct collection *zset, const struct elemen
     if (zset->metadata.has_tombstones) collection_tombstones_uncover(zset);
 }
 
+void collection_expect_new_names(struct collection *collection)
+{
+    CHECK(collection->is_created);
+    collection->has_new_names = true;
+}
+
 bool collection_name_put(struct collection *collection, const struct element *element)
 {
     struct lookup found;
-    find(collection, element->name, &found);
+    if (collection->has_new_names && !collection_long_is_required(element->name)) {
+        found = (struct lookup){.name = element->name};
+        (void)collection_name_key(collection, element->name);
+    } else {
+        find(collection, element->name, &found);
+    }
     if (found.is_live && collection->type != KEY_HASH && found.score == element->score)
         return false;
     collection_change(collection);

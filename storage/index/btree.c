@@ -559,9 +559,15 @@ struct keydir_entry *btree_seek_before(const struct btree *tree, struct slice ke
     return seek(tree, (struct point){.key = key}, -1, cursor);
 }
 
+#define SCAN_AHEAD 6u
+
 struct keydir_entry *btree_next(struct keydir_cursor *cursor)
 {
-    return stand(cursor->slab, cursor, cursor->leaf, (int64_t)cursor->slot + 1);
+    const struct btree_node *leaf = cursor->leaf;
+    /* Adjacent keys may lie anywhere in memory. */
+    if (leaf != NULL && cursor->slot + SCAN_AHEAD < leaf->count)
+        __builtin_prefetch(slab_at(cursor->slab, leaf->ref[cursor->slot + SCAN_AHEAD]));
+    return stand(cursor->slab, cursor, leaf, (int64_t)cursor->slot + 1);
 }
 
 struct keydir_entry *btree_previous(struct keydir_cursor *cursor)

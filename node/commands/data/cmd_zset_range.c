@@ -114,6 +114,7 @@ void cmd_zrangestore(struct eval *eval)
     struct request request = {.is_general = true, .stores = true};
     const struct selection selection = select_members(eval, &request);
     struct collection *destination = cmd_zset_destination(eval, eval->args[1], EVENT_ZRANGESTORE);
+    collection_expect_new_names(destination);
     for (struct element member; collection_next(selection.walk, &member);) {
         cmd_zset_put(destination, member.name, member.score);
     }
