@@ -5,6 +5,7 @@
 #include "node/shard/write_set.h"
 #include "node/util/context.h"
 #include "storage/store_disk.h"
+#include "storage/base/hash.h"
 
 #define SLICE_UNITS 1024
 #define PRESSED_SLICE_UNITS 4096
@@ -13,6 +14,7 @@
 #define SCAN_KEYS 512u
 #define REPEAT_MS 10u /* Between slices, unless one follows at once under memory pressure. */
 #define IDLE_MS 100u
+#define BACKOFF_MS 10000u
 #define PRESSURE_MS 1000u
 #define SCAN_PAUSE_MS 2000u /* Between passes over all keys. */
 #define MARGINS_MIN 60u /* With the default options, shorter collections than 4,096 stay loose. */
@@ -123,8 +125,18 @@ static bool visit(struct shard *shard, uint32_t database, struct slice key, int6
     if (gc_is_merging(shard, database, &metadata, false)) return true;
     const struct block_writer_target target = {space_of_elements(database), type, metadata.id};
     const uint32_t before = shard->batches.open->effect_count;
+    const int64_t budget_before = *budget;
+    const uint64_t now_ms = context_now_ms(shard->core);
+    struct block_writer_backoff *backoff =
+        &writer->backoffs[hash64(&metadata.id, sizeof metadata.id) % BLOCK_WRITER_BACKOFFS];
+    if (element_id_equal(&backoff->id, &metadata.id) && now_ms < backoff->until_ms) return false;
     const bool has_more = block_writer_build(shard, &target, budget);
-    if (shard->batches.open->effect_count == before) return has_more;
+    if (shard->batches.open->effect_count == before) {
+        /* Only reading a compressed entry shows that it is too large. */
+        if (!has_more && budget_before - *budget >= PRESSED_SLICE_UNITS)
+            *backoff = (struct block_writer_backoff){metadata.id, now_ms + BACKOFF_MS};
+        return has_more;
+    }
     writer->ids[writer->id_count++] = metadata.id;
     writer->batch = shard->batches.open->number;
     return true;
@@ -190,6 +202,8 @@ NOINLINE void block_writer_turn(struct shard *shard, uint64_t now_ms)
     struct block_writer *writer = &shard->block_writer;
     if (writer->batch > shard->batches.retired_number || fetch_waits(writer->fetch) ||
         shard->batches.open->effect_count > COMMAND_EFFECTS_MAX) {
+        if (shard->batches.open->effect_count > COMMAND_EFFECTS_MAX)
+            writer->next_ms = now_ms + REPEAT_MS;
         update_stall(shard, true);
         return;
     }
@@ -207,7 +221,9 @@ NOINLINE void block_writer_turn(struct shard *shard, uint64_t now_ms)
     }
     update_stall(shard, has_work);
     writer->is_active = writer->is_pressed || writer->id_count > 0;
-    writer->next_ms = now_ms + (has_work || writer->is_pressed ? REPEAT_MS : IDLE_MS);
+    writer->next_ms = now_ms + (has_work || writer->is_pressed || writer->scan_cursor != 0
+                                    ? REPEAT_MS
+                                    : IDLE_MS);
     if (has_work && writer->is_pressed) writer->next_ms = now_ms + (writer->id_count == 0);
     writer->has_work = has_work;
 }

@@ -12,6 +12,7 @@
 #include "storage/metadata.h"
 
 #define BLOCK_WRITER_IDS_MAX 16u /* Collections in one slice. */
+#define BLOCK_WRITER_BACKOFFS 64u
 
 struct eval;
 struct shard;
@@ -33,6 +34,11 @@ struct block_writer {
     struct keydir *queue;
     struct buf visited;
     struct element_id reported; /* Is in the queue. */
+    /* Collections whose last visit was expensive and built nothing. */
+    struct block_writer_backoff {
+        struct element_id id;
+        uint64_t until_ms;
+    } backoffs[BLOCK_WRITER_BACKOFFS];
     /* The scan. */
     uint64_t scan_ms, scan_cursor;
     uint32_t scan_database;

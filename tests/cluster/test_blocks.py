@@ -241,7 +241,7 @@ class Blocks(BlocksTest):
 
     def test_an_entry_takes_at_most_2_bytes_of_memory(self):
         client = self.start(block_entries=256)
-        count, step = 600_000, 10_000  # The index keeps some of the memory that a longer burst would take.
+        count, step = 1_000_000, 10_000  # The index keeps some of the memory that a longer burst would take.
         for done in range(step, count + 1, step):
             run(client, [("RPUSH", "list", *[b"x"] * 1000)] * (step // 1000))
             wait_until("the entries are in blocks", lambda done=done: metric(self.node, "elements") < done / 256 + 400, 60)
