@@ -336,7 +336,6 @@ static NOINLINE void fill(struct core *core, struct peer *peer)
 
 NOINLINE void core_flush_peer(struct core *core, struct peer *peer)
 {
-    peer->entries_size = 0;
     for (uint32_t i = 0; i < FLUSHES_MAX; i++) {
         if (peer->uses_lanes) fill(core, peer);
         const uint64_t size = peer_queued(peer);
@@ -375,7 +374,7 @@ static void flush_peers(struct core *core)
         struct peer *peer = &core->peers.list[i];
         if (peer_lanes_busy(peer)) {
             flush_lanes(core, peer);
-        } else if (peer->out.size > 0 && !lazy_replicate_holds(&core->shard, peer)) {
+        } else if (peer->out.size > 0) {
             core_flush_peer(core, peer);
         }
     }
@@ -756,7 +755,6 @@ void core_note_blocked(struct core *core, uint64_t ms, bool is_by_disk)
 {
     stalls_record(core, is_by_disk ? STALL_DISK : STALL_CPU, ms);
     latency_monitor_add(core, SPIKE_BLOCKED, ms);
-    if (!is_by_disk) commit_delay_blocked(&core->shard.commit_delay, core->now_ms, ms);
 }
 
 struct store *core_store(struct core *core)

@@ -24,7 +24,6 @@ static void record(struct readgate *gate, const struct readgate_ground *ground, 
     gate->sent_ms = now_ms;
     gate->answered_count = 0;
     gate->round_count++;
-    gate->is_narrow = gate->is_widened = false;
 }
 
 static bool same_ground(const struct readgate_ground *a, const struct readgate_ground *b)
@@ -40,34 +39,8 @@ void readgate_launch(struct readgate *gate, const struct readgate_ground *ground
     gate->launched = gate->requested;
     gate->is_flying = true;
     gate->patience_ms = heartbeat_ms;
-    if (!same_ground(&gate->ground, ground)) gate->quick_count = 0;
     record(gate, ground, committed, now_ms);
-    gate->is_narrow = gate->quick_count > 0 && gate->waiting_count <= READGATE_NARROW_READS_MAX &&
-                      gate->round % READGATE_WIDE_EVERY != 0;
     gate->waiting_count = 0;
-}
-
-static bool is_among(const uint64_t *ids, uint32_t count, uint64_t id)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        if (ids[i] == id) return true;
-    }
-    return false;
-}
-
-bool readgate_asks(const struct readgate *gate, uint64_t id)
-{
-    if (gate->is_narrow) return is_among(gate->quick, gate->quick_count, id);
-    return !gate->is_widened || !is_among(gate->quick, gate->quick_count, id);
-}
-
-bool readgate_widen(struct readgate *gate, uint64_t now_ms)
-{
-    if (!gate->is_flying || !gate->is_narrow || now_ms < gate->sent_ms + READGATE_NARROW_MS)
-        return false;
-    gate->is_narrow = false;
-    gate->is_widened = true;
-    return true;
 }
 
 bool readgate_is_stale(const struct readgate *gate, const struct readgate_ground *ground,
@@ -89,7 +62,10 @@ void readgate_relaunch(struct readgate *gate, const struct readgate_ground *grou
 
 static bool has_answered(const struct readgate *gate, uint64_t id)
 {
-    return is_among(gate->answered, gate->answered_count, id);
+    for (uint32_t i = 0; i < gate->answered_count; i++) {
+        if (gate->answered[i] == id) return true;
+    }
+    return false;
 }
 
 void readgate_answer(struct readgate *gate, uint64_t from, uint64_t term, uint64_t round)
@@ -114,9 +90,6 @@ void readgate_settle(struct readgate *gate, const struct guard_configuration *me
     if (agreed <= voters / 2 || applied < gate->committed) return;
     gate->is_flying = false;
     gate->confirmed = gate->launched;
-    /* The last answers were more than it took. */
-    gate->quick_count = gate->answered_count - (agreed - (voters / 2 + 1));
-    memcpy(gate->quick, gate->answered, gate->quick_count * sizeof gate->quick[0]);
 }
 
 uint64_t readgate_confirm_all(struct readgate *gate)
@@ -137,8 +110,7 @@ void readgate_void(struct readgate *gate)
 uint64_t readgate_deadline(const struct readgate *gate)
 {
     if (!gate->is_flying) return UINT64_MAX;
-    const bool widens = gate->is_narrow && READGATE_NARROW_MS < gate->patience_ms;
-    return gate->sent_ms + (widens ? READGATE_NARROW_MS : gate->patience_ms);
+    return gate->sent_ms + gate->patience_ms;
 }
 
 void readgate_encode(uint64_t term, uint64_t round, struct buf *out)

@@ -7,9 +7,6 @@
  * what was committed when the probes left. All reads that arrive while a round is under way wait
  * for the next one.
  *
- * A round for few reads is *narrow*: it asks only as many voters as a majority needs, those who
- * were the quickest in the last one. When they take READGATE_NARROW_MS it asks the others, too.
- *
  *   PROBE         0 u64 term    8 u64 round
  *   PROBE_RESULT  0 u64 term    8 u64 round   16 u8 ok, 7 zeros: the term and round of the probe
  *
@@ -23,10 +20,6 @@
 #include <stdint.h>
 
 #include "raft/guard.h"
-
-#define READGATE_NARROW_MS 3u
-#define READGATE_NARROW_READS_MAX 16u /* More share what a wide round costs. */
-#define READGATE_WIDE_EVERY 64u       /* rounds: somebody else may be quicker by now */
 
 /* What must not change while a round is under way. */
 struct readgate_ground {
@@ -49,23 +42,16 @@ struct readgate {
     uint64_t answered[GUARD_MEMBERS_MAX]; /* ids that said ok */
     uint32_t answered_count;
     uint64_t round_count;
-    uint64_t waiting_count;            /* reads for the next round */
-    uint64_t quick[GUARD_MEMBERS_MAX]; /* ids that made the last majority */
-    uint32_t quick_count;
-    bool is_narrow, is_widened;
+    uint64_t waiting_count; /* reads for the next round */
 };
 
 /* The number that a read which arrives now waits for. */
 uint64_t readgate_request(struct readgate *gate);
 /* Reads wait and no round is under way. */
 bool readgate_wants(const struct readgate *gate);
-/* Records everything, and only then may the caller send PROBE{term, gate->round} to the voters that
- * readgate_asks(). */
+/* Records everything, and only then may the caller send PROBE{term, gate->round} to the voters. */
 void readgate_launch(struct readgate *gate, const struct readgate_ground *ground,
                      uint64_t committed, uint64_t heartbeat_ms, uint64_t now_ms);
-bool readgate_asks(const struct readgate *gate, uint64_t id);
-/* True: the round was narrow and takes too long; the caller sends its probes once more. */
-bool readgate_widen(struct readgate *gate, uint64_t now_ms);
 /* The round under way must be started again, under a new name: probes were lost or the ground
  * moved. */
 bool readgate_is_stale(const struct readgate *gate, const struct readgate_ground *ground,

@@ -321,8 +321,6 @@ static FLATTEN NOINLINE void admit_reads(struct replica *replica)
     } else if (readgate_is_stale(gate, &ground, replica->now_ms)) {
         readgate_relaunch(gate, &ground, replica->committed, replica->now_ms);
         replica_send_probes(replica);
-    } else if (readgate_widen(gate, replica->now_ms)) {
-        replica_send_probes(replica);
     }
     /* A sole voter needs nobody's answer. */
     readgate_settle(gate, &members, replica->config.id, &ground, applied);

@@ -104,7 +104,6 @@ static uint32_t send_some(struct replica *replica, struct peer *peer, struct mes
         return 0;
     }
     message_set_count(out, body, count);
-    if (out == &peer->out) peer->entries_size += out->size - start;
     (void)peer_frame_end(peer, start); /* Small, or in a lane that takes more than one. */
     remember(replica, peer, message, first + count - 1);
     return count;
@@ -434,8 +433,7 @@ NOINLINE void replica_send_probes(struct replica *replica)
     for (uint32_t i = 0; i < members.count; i++) {
         struct peer *peer = peers_find(replica->peers, members.members[i].id);
         if (peer == NULL || members.members[i].role != GUARD_VOTER) continue;
-        if (!readgate_asks(&replica->gate, members.members[i].id)) continue;
         (void)peer_send(replica->peers, peer, WIRE_PROBE, buf_slice(&replica->scratch));
     }
-    if (!replica->gate.is_widened) replica->stats.read_rounds++;
+    replica->stats.read_rounds++;
 }

@@ -14,7 +14,7 @@ set(hot_sources client/resp/resp.c storage/base/bytes.c
 foreach(name audit follow integrity leader loss readindex)
   list(APPEND hot_sources node/cluster/${name}.c)
 endforeach()
-foreach(name batch commit_delay eval eval_reply expiry fetch gc lazy_replicate prepare shard shard_log task view warm)
+foreach(name batch eval eval_reply expiry fetch gc prepare shard shard_log task view warm)
   list(APPEND hot_sources node/shard/${name}.c)
 endforeach()
 list(APPEND hot_sources node/shard/order.c node/util/arena.c storage/element.c storage/metadata.c)

@@ -43,8 +43,25 @@ static bool add_symptom(struct core *core, enum stall_cause cause, uint64_t ms)
     return true;
 }
 
+static void add_cpu_wait(struct stalls *stalls, uint64_t now_ms, uint64_t ms)
+{
+    if (now_ms - stalls->cpu_second_ms >= 1000) {
+        stalls->cpu_second_ms = now_ms;
+        stalls->cpu_wait_ms = 0;
+    }
+    stalls->cpu_wait_ms += ms;
+    if (stalls->cpu_wait_ms >= STALLS_CPU_WAIT_MS)
+        stalls->starved_until_ms = now_ms + STALLS_STARVED_MS;
+}
+
+bool stalls_is_cpu_starved(const struct core *core)
+{
+    return core->now_ms < core->stalls->starved_until_ms;
+}
+
 void stalls_record(struct core *core, enum stall_cause cause, uint64_t ms)
 {
+    if (cause == STALL_CPU) add_cpu_wait(core->stalls, core->now_ms, ms);
     (void)add_symptom(core, cause, ms); /* These causes have no details. */
 }
 

@@ -14,6 +14,9 @@
 
 #define STALLS_QUIET_MS 500u
 #define STALLS_AGE_MS 10000u /* An ongoing stall is logged after this time. */
+/* A node that waits this long for a CPU within one second is CPU-starved for STALLS_STARVED_MS. */
+#define STALLS_CPU_WAIT_MS 20u
+#define STALLS_STARVED_MS 60000u
 
 struct core;
 
@@ -51,6 +54,10 @@ struct stalls {
     uint32_t wait_peers; /* a bit per peer that had not responded at the last tick */
     uint64_t contact_ms; /* last contact with a leader; 0: never */
     bool is_leading;
+    /* CPU starvation, which includes waits below stall-threshold. */
+    uint64_t cpu_second_ms; /* start of the current second */
+    uint64_t cpu_wait_ms;   /* total wait in that second */
+    uint64_t starved_until_ms;
 };
 
 struct stalls *stalls_create(void);
@@ -66,5 +73,6 @@ struct stalls_command {
 void stalls_command(struct core *core, uint64_t ms, const struct stalls_command *command);
 /* Measures quorum and leader delays, and logs the stall when it is due. */
 void stalls_tick(struct core *core);
+bool stalls_is_cpu_starved(const struct core *core);
 
 #endif

@@ -86,8 +86,7 @@ struct session {
     uint64_t opened_ms, active_ms; /* Since when; last byte in or out. */
     const struct command *guess;   /* What came last, for command_find_again(). */
     uint64_t command_count;
-    uint64_t commit_delay_mark; /* commit_delay.h */
-    uint64_t returned_count;    /* Of those, forwarded ones that were put back into the input. */
+    uint64_t returned_count; /* Of those, forwarded ones that were put back into the input. */
     uint64_t work_ns; /* What the head command took in former turns (commandstats.h); 0: none. */
     const char *last_command, *last_part; /* Its name, and its subcommand's; NULL: none. */
 

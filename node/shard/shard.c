@@ -392,8 +392,6 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
         batches->open->effect_count < SHARD_BATCH_EFFECTS_SOFT) {
         return;
     }
-    if (!at_once && !shard_is_full(shard) && commit_delay_holds(&shard->commit_delay, now_ms))
-        return;
     /* Large values were made part of the batch in this turn; to seal it and give it to the log is as much again. */
     if (!at_once && batches_open_size(batches) >= LARGE_BATCH_SIZE &&
         shard->large_number != batches->open->number) {
@@ -410,7 +408,6 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
     if (err != OK)
         return; /* Too much uncommitted, or not the leader any more: shard_begin sees to that. */
     batches_launch(batches, index);
-    commit_delay_proposed(&shard->commit_delay, now_ms);
     shard->batch_count++;
     shard->effect_count += effects;
 }
@@ -554,7 +551,6 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
         shard->own_number = eval.batch;
         if (command->kind == COMMAND_ACL_CHANGE) shard->acl_number = eval.batch;
     }
-    if (eval.wrote) commit_delay_wrote(&shard->commit_delay, &session->commit_delay_mark);
     if (eval.wrote) shard->write_count++;
     if (!eval.wrote) shard->read_count++;
     session_add_wait(session, wait);
@@ -628,7 +624,6 @@ void shard_end(struct shard *shard, uint64_t now_ms)
     if (now_ms >= shard->block_writer.next_ms && shard_ready(shard))
         block_writer_turn(shard, now_ms);
     if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
-    if (commit_delay_is_cpu_starved(&shard->commit_delay, now_ms)) lazy_replicate_turn(shard);
     if (shard->level_wanted != 0) cluster_version_turn(shard);
     if (!batches_open_empty(&shard->batches)) propose_gathered(shard, now_ms);
     if (shard->transfer_wanted) transfer(shard, now_ms);
@@ -672,10 +667,6 @@ uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms)
         if (blocks < deadline) deadline = blocks > now_ms ? blocks : now_ms;
     }
     if (shard->eviction.is_enabled && eviction_is_due(shard)) return now_ms;
-    const uint64_t commit_delay = commit_delay_deadline(&shard->commit_delay, now_ms);
-    if (commit_delay < deadline) deadline = commit_delay;
-    const uint64_t lazy_replicate = lazy_replicate_deadline(&shard->lazy_replicate, now_ms);
-    if (lazy_replicate < deadline) deadline = lazy_replicate;
     if (shard->rest_ms != 0 && shard->rest_ms < deadline) deadline = shard->rest_ms;
     if (shard->roll_forward.retry_ms != 0 && shard_ready(shard) &&
         shard->roll_forward.retry_ms < deadline)

@@ -14,13 +14,11 @@
 #include "node/shard/block_cache.h"
 #include "node/shard/block_writer.h"
 #include "node/shard/budget.h"
-#include "node/shard/commit_delay.h"
 #include "node/shard/eviction.h"
 #include "node/shard/expiry.h"
 #include "node/shard/fetch.h"
 #include "node/shard/gc.h"
 #include "node/shard/job.h"
-#include "node/shard/lazy_replicate.h"
 #include "node/shard/order.h"
 #include "node/shard/outbox.h"
 #include "node/shard/prepare.h"
@@ -52,8 +50,6 @@ struct shard {
     struct store *store;         /* NULL while being opened again */
     struct replica *replica;
     struct batches batches;
-    struct commit_delay commit_delay;
-    struct lazy_replicate lazy_replicate;
     /* An applied key that the next command probably names (warm.h); NULL: none. Only while clients are served. */
     const struct keydir_entry *guess;
     uint16_t guess_space;

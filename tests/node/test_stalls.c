@@ -132,3 +132,27 @@ TEST(stalls, the_cause_is_what_explains_the_other_signs)
     buf_close(&page);
     fixture_close(&f);
 }
+
+static bool info_has(struct fixture *f, const char *field)
+{
+    return strstr(fixture_say(f, "INFO everything"), field) != NULL;
+}
+
+TEST(stalls, cpu_waits_within_one_second_set_short_of_processors_for_a_minute)
+{
+    struct fixture f;
+    fixture_open(&f);
+    core_note_blocked(f.core, STALLS_CPU_WAIT_MS, true); /* Disk waits do not count. */
+    core_note_blocked(f.core, STALLS_CPU_WAIT_MS - 1, false);
+    fixture_run(&f, 1100);
+    core_note_blocked(f.core, STALLS_CPU_WAIT_MS - 1, false);
+    EXPECT_TRUE(info_has(&f, "short_of_processors:0"));
+    core_note_blocked(f.core, 1, false);
+    EXPECT_TRUE(info_has(&f, "short_of_processors:1"));
+    EXPECT_TRUE(info_has(&f, "entries_gathered:0") && info_has(&f, "entries_held:0"));
+    f.now_ms += STALLS_STARVED_MS;
+    f.wall_ms += STALLS_STARVED_MS;
+    fixture_run(&f, 50);
+    EXPECT_TRUE(info_has(&f, "short_of_processors:0"));
+    fixture_close(&f);
+}

@@ -357,9 +357,6 @@ static void turn(struct sim *sim, struct sim_node *node)
     sim->counts.turns++;
     (void)sim_disk_turn(&node->disk, sim->now);
     core_turn(node->core, now_ms, sim_node_wall_ms(node));
-    if (sim->options.is_crowded &&
-        !commit_delay_is_cpu_starved(&node->core->shard.commit_delay, now_ms))
-        core_note_blocked(node->core, COMMIT_DELAY_BLOCKED_MS, false);
     if (core_failed(node->core) == EXIT_DISK && node->disk.stalled_until > sim->now) {
         sim_crash(sim, node->number, false); /* As it must on a disk that does nothing any more. */
         return;

@@ -116,7 +116,6 @@ struct sim_options {
     bool large;        /* Transactions are large (sim_large.h); else by seed. */
     bool leases;       /* Nodes use `reads = lease`. */
     bool is_preparsed; /* What clients send comes as through workers, with outlines. */
-    bool is_crowded;   /* All nodes are short of CPU time. */
     uint32_t clients;  /* 0: by seed */
     uint32_t verbose;
 };

@@ -104,7 +104,6 @@ static void run_once(const struct arguments *arguments, uint64_t seed, struct ou
 {
     struct sim_options options = arguments->options;
     options.seed = seed;
-    options.is_crowded = seed % 4 == 1;
     options.is_preparsed = seed % 3 == 1;
     if (seed % 11 < 3) options.leases = true;
     struct sim *sim = sim_create(&options);

@@ -5,6 +5,7 @@
 #include "node/cluster/role.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/monitoring/stalls.h"
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/vitals.h"
 #include "node/scripting/scripts.h"
@@ -147,7 +148,7 @@ static void collect_node(struct metrics *metrics)
     node->time_s = shard->now.wall_ms / 1000;
     node->uptime_s = (core->now_ms - core->started_ms) / 1000;
     node->uptime_days = node->uptime_s / 86400;
-    node->is_cpu_starved = commit_delay_is_cpu_starved(&shard->commit_delay, core->now_ms);
+    node->is_cpu_starved = stalls_is_cpu_starved(core);
     node->has_io_threads = core->config->io_threads > 1;
     node->io_threads = node->has_io_threads ? core->config->io_threads : 1;
     node->clients_max = sessions_max(core);

@@ -485,12 +485,8 @@ static const struct metric stats[] = {
     {GAUGE(.info = "short_of_processors", NODE(is_cpu_starved),
            .help = "1 if the node is short of CPU: during some second of the last minute, it "
                    "waited for a CPU for 20 ms in total.")},
-    {COUNTER(.info = "entries_gathered", CORE(shard.commit_delay.held_count),
-             .help = "Log entries delayed by 1 ms to batch more writes while the node was short "
-                     "of CPU.")},
-    {COUNTER(.info = "entries_held", CORE(shard.lazy_replicate.held_count),
-             .help = "Times that the leader, to save CPU, batched the entries that it sends to a "
-                     "follower not needed for the quorum.")},
+    {COUNTER(.info = "entries_gathered", .text = "0", .help = "Obsolete. Always 0.")},
+    {COUNTER(.info = "entries_held", .text = "0", .help = "Obsolete. Always 0.")},
     {COUNTER(.info = "entries_proposed", CORE(shard.batch_count),
              .help = "Log entries proposed by this leader. Concurrent writes share one entry.")},
     {COUNTER(.info = "effects_proposed", CORE(shard.effect_count),
