@@ -102,6 +102,10 @@ static uint32_t victim_of(const struct compact_file *files, uint32_t count,
         if (file->is_blocked) continue;
         if (file->is_wanted || garbage == file->used) return i;
         if (!is_due || garbage < file->used / SHARE_MIN || garbage <= FILE_OVERHEAD) continue;
+        /* The check of this file's deletes would read that older file's hint, and keep the deletes of its puts. */
+        if (best < count && has_many_unchecked(file) && !limits->is_full &&
+            best_garbage > files[best].used / 2)
+            continue;
         if (best < count && !is_worse(garbage, file->used, best_garbage, files[best].used))
             continue;
         best = i;

@@ -9,7 +9,8 @@
  * A delete matters as long as an older file holds a put of its key. To find out, the hints of all older files are
  * read; that is worth it when the deletes are COMPACT_DELETES_WORTH of those hints or more. Files with fewer would
  * pile up for ever, each adding its own hint. So all files with many deletes are checked as soon as these deletes
- * together are an eighth of all hints.
+ * together are an eighth of all hints. A file with many deletes waits for older files that are mostly garbage, so a
+ * queue's files are compacted oldest first and each check reads few hints.
  *
  * To take the worst file first, at a bound of a third of garbage, costs random overwrites some 0.8 bytes written for
  * each byte of log. */

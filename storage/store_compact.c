@@ -413,6 +413,20 @@ static COLD void job_cancel(struct store *store)
     store_compact_abandon(store);
 }
 
+/* A busy leader applies thousands of effects per iteration, and one step through the hints would fall behind. */
+static NOINLINE void work(struct store *store)
+{
+    const struct store_compact *job = &store->compact;
+    enum err err = store_compact_work(store);
+    for (uint32_t steps = 1; err == OK && job->is_urgent && steps < COMPACT_URGENT_STEPS; steps++) {
+        const bool reads_hints = job->state == COMPACT_DELETES || job->state == COMPACT_OLDER ||
+                                 job->state == COMPACT_DECIDE;
+        if (!reads_hints || job->op_kind != COMPACT_OP_NONE) break;
+        err = store_compact_work(store);
+    }
+    if (err != OK) job_fail(store, err);
+}
+
 void store_compact_turn(struct store *store, uint64_t now_ms)
 {
     struct store_compact *job = &store->compact;
@@ -434,8 +448,7 @@ void store_compact_turn(struct store *store, uint64_t now_ms)
     } else if (job->state == COMPACT_SWITCH) {
         switch_step(store);
     } else if (!is_limited(store) && now_ms >= job->repair_ms) {
-        const enum err err = store_compact_work(store);
-        if (err != OK) job_fail(store, err);
+        work(store);
     }
 }
 

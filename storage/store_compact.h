@@ -26,6 +26,7 @@
 #include "storage/table.h"
 
 #define COMPACT_STEP_ENTRIES 256u      /* looked at in one turn */
+#define COMPACT_URGENT_STEPS 8u        /* such steps in one turn, while there is much garbage */
 #define COMPACT_STEP_SIZE (256u * KIB) /* verified and copied in one turn */
 #define COMPACT_SPAN_SIZE (1u * MIB)   /* read at once, but for a larger effect */
 #define COMPACT_GAP_SIZE (64u * KIB)   /* dead bytes that are read rather than skipped */

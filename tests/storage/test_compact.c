@@ -216,6 +216,19 @@ TEST(compact, many_small_files_are_joined)
     EXPECT_EQ(run.count, COMPACT_RUN_MAX);
 }
 
+TEST(compact, the_files_of_a_queue_are_compacted_oldest_first)
+{
+    struct compact_file files[20];
+    struct compact_run run;
+    for (uint32_t i = 0; i < 20; i++) files[i] = segment(40 - i);
+    EXPECT_TRUE(compact_choose(files, 20, &usual, &run));
+    EXPECT_EQ(run.begin + run.count, 20);
+    for (uint32_t i = 0; i < 20; i++) files[i].deletes = SIZE / 4;
+    EXPECT_TRUE(compact_choose(files, 20, &usual, &run));
+    EXPECT_EQ(run.begin, 0);
+    EXPECT_FALSE(run.checks_deletes);
+}
+
 TEST(keyset, has_what_was_added_and_knows_the_marks)
 {
     struct keyset set = {0};
