@@ -326,7 +326,9 @@ static enum query_result open_past(struct query *query, struct eval *eval)
     query_tick(eval->core, true);
     if (eval->core->now_ms - query->since_ms < eval->core->config->park_ms) return QUERY_MORE;
     eval_errorf(
-        eval, "TRYAGAIN this node has reached its limit of %u concurrent range or historical reads",
+        eval,
+        "TRYAGAIN this node has reached its limit of %u concurrent range or historical reads; "
+        "KV.GET of a large list or stream counts as three",
         STORE_PASTS_MAX);
     return QUERY_DONE;
 }

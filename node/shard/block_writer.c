@@ -13,7 +13,6 @@
 #define QUEUE_SIZE_MAX (256u * KIB)
 #define SCAN_KEYS 512u
 #define REPEAT_MS 10u /* Between slices, unless one follows at once under memory pressure. */
-#define IDLE_MS 100u
 #define BACKOFF_MS 10000u
 #define PRESSURE_MS 1000u
 #define SCAN_PAUSE_MS 2000u /* Between passes over all keys. */
@@ -95,7 +94,8 @@ NOINLINE uint64_t block_writer_open(struct eval *eval, struct slice key,
     struct write_set *write_set = eval->write_set;
     const uint32_t kind = eval->command->flags & (CMD_WRITE | CMD_FREES | CMD_MOVES | CMD_DELIVERS);
     if (eval->is_local || eval->is_applied) return 0;
-    if (writer->is_pressed && kind == CMD_WRITE && metadata->count >= count_min(eval->shard)) {
+    if (writer->is_pressed && kind == CMD_WRITE &&
+        metadata->count + eval->count >= count_min(eval->shard)) {
         /* A job never stalls: the writer may be waiting for its keys. */
         if (writer->stalls_pushes && eval->job == NULL && write_set == NULL) wait_for_slice(eval);
         if (!element_id_equal(&writer->reported, &metadata->id) && !is_queue_full(writer))
@@ -187,10 +187,12 @@ static void update_triggers(struct shard *shard, uint64_t now_ms)
 {
     struct block_writer *writer = &shard->block_writer;
     const uint64_t after_ms = shard->config->block_after_ms;
+    const bool was_pressed = writer->is_pressed;
     /* A backlog that has caused pressure moves entirely, and so does what its producer keeps adding. */
     if (writer->is_pressed && writer->id_count > 0) writer->pressed_until_ms = now_ms + PRESSURE_MS;
     writer->is_pressed = after_ms == 0 || now_ms < writer->pressed_until_ms ||
                          store_memory(shard->store)->used_size > memory_index_limit(shard) / 2;
+    if (writer->is_pressed && !was_pressed) writer->scan_ms = now_ms;
     if (writer->mark_index != 0 && now_ms - writer->mark_ms < after_ms) return;
     writer->old_index = writer->mark_index;
     writer->mark_index = store_applied_index(shard->store);
@@ -221,9 +223,7 @@ NOINLINE void block_writer_turn(struct shard *shard, uint64_t now_ms)
     }
     update_stall(shard, has_work);
     writer->is_active = writer->is_pressed || writer->id_count > 0;
-    writer->next_ms = now_ms + (has_work || writer->is_pressed || writer->scan_cursor != 0
-                                    ? REPEAT_MS
-                                    : IDLE_MS);
+    writer->next_ms = now_ms + REPEAT_MS;
     if (has_work && writer->is_pressed) writer->next_ms = now_ms + (writer->id_count == 0);
     writer->has_work = has_work;
 }

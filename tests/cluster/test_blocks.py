@@ -248,6 +248,12 @@ class Blocks(BlocksTest):
         self.assertEqual(count, client.call("LLEN", "list"))
         self.assertLessEqual(metric(self.node, "index_memory_bytes"), 2 * count)
 
+    def test_many_lists_that_grow_one_after_another_exceed_the_index(self):
+        client = self.start(block_entries=256, block_after=60000, max_index_memory="32mb")
+        for key in range(100):
+            for number in range(1, 6):
+                self.assertEqual(1000 * number, client.call("RPUSH", key, *[b"v" * 60] * 1000))
+
     def test_u8_a_directory_with_blocks(self):
         with Cluster(1, start=False, **golden.OPTIONS) as cluster:
             node = cluster.nodes[0]

@@ -692,7 +692,8 @@ TEST(query, a_range_waits_for_one_of_the_views_and_hears_how_many_there_are)
     EXPECT_TEXT(fixture_say(&fixture, "KV.RANGE a z KEYS"), "");
     fixture_run(&fixture, fixture.config.park_ms + 100);
     EXPECT_TEXT(fixture_got(&fixture, 0), "-TRYAGAIN this node has reached its limit of 48 "
-                                          "concurrent range or historical reads\r\n");
+                                          "concurrent range or historical reads; "
+                                          "KV.GET of a large list or stream counts as three\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "KV.RANGE a z KEYS"), "");
     store_past_close(views[7]);
     fixture_run(&fixture, 10);
