@@ -374,6 +374,8 @@ static void credit_grow(struct store *store, uint64_t now_ms)
     const int64_t limit = (int64_t)(rate / 8 + COMPACT_SPAN_SIZE);
     job->credit += (int64_t)more;
     if (job->credit > limit) job->credit = limit;
+    job->debt = job->is_urgent ? job->debt + written - job->log_written : 0;
+    if (job->debt > COMPACT_DEBT_SIZE_MAX) job->debt = COMPACT_DEBT_SIZE_MAX;
     job->credit_ms = now_ms;
     job->log_written = written;
 }
@@ -416,12 +418,15 @@ static COLD void job_cancel(struct store *store)
 /* A busy leader applies thousands of effects per iteration, and one step through the hints would fall behind. */
 static NOINLINE void work(struct store *store)
 {
-    const struct store_compact *job = &store->compact;
+    struct store_compact *job = &store->compact;
     enum err err = store_compact_work(store);
-    for (uint32_t steps = 1; err == OK && job->is_urgent && steps < COMPACT_URGENT_STEPS; steps++) {
+    for (uint32_t steps = 1;
+         err == OK && job->debt >= COMPACT_DEBT_STEP_SIZE && steps < COMPACT_URGENT_STEPS;
+         steps++) {
         const bool reads_hints = job->state == COMPACT_DELETES || job->state == COMPACT_OLDER ||
                                  job->state == COMPACT_DECIDE;
         if (!reads_hints || job->op_kind != COMPACT_OP_NONE) break;
+        job->debt -= COMPACT_DEBT_STEP_SIZE;
         err = store_compact_work(store);
     }
     if (err != OK) job_fail(store, err);

@@ -25,8 +25,10 @@
 #include "storage/store_grace.h"
 #include "storage/table.h"
 
-#define COMPACT_STEP_ENTRIES 256u      /* looked at in one turn */
-#define COMPACT_URGENT_STEPS 8u        /* such steps in one turn, while there is much garbage */
+#define COMPACT_STEP_ENTRIES 256u         /* looked at in one turn */
+#define COMPACT_URGENT_STEPS 32u          /* such steps in one turn, at most */
+#define COMPACT_DEBT_STEP_SIZE (4u * KIB) /* of debt, for which one more step is taken */
+#define COMPACT_DEBT_SIZE_MAX (4u * MIB)
 #define COMPACT_STEP_SIZE (256u * KIB) /* verified and copied in one turn */
 #define COMPACT_SPAN_SIZE (1u * MIB)   /* read at once, but for a larger effect */
 #define COMPACT_GAP_SIZE (64u * KIB)   /* dead bytes that are read rather than skipped */
@@ -127,7 +129,9 @@ struct store_compact {
     uint64_t credit_ms;
     uint64_t log_written; /* as of credit_ms */
     bool is_forced;       /* store_compact() was called and is not done */
-    bool is_urgent;       /* space runs away */
+    uint64_t
+        debt; /* Log bytes written while there is much garbage, and not yet matched by steps. */
+    bool is_urgent; /* space runs away */
 
     /* Figures since the start. */
     uint64_t jobs;

@@ -76,7 +76,7 @@ TEST(compact, a_run_stops_growing_at_the_limit_on_deletes)
                                               .deletes_max = cases[i].deletes_max};
         EXPECT_TRUE(compact_choose(files, 4, &limits, &run));
         EXPECT_EQ(run.count, cases[i].count);
-        assert_in_range(2, run.begin, run.begin + run.count - 1); /* The file with most garbage. */
+        EXPECT_EQ(run.begin, 0); /* Files with many deletes are taken oldest first. */
     }
 }
 
