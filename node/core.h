@@ -33,7 +33,12 @@ struct core *core_create(struct config *config, struct disk *disk, struct net *n
  * On an error @message (at least 512 bytes) holds one line for the operator, *@exit_code the code to end with. */
 enum err core_start(struct core *core, uint64_t now_ms, uint64_t wall_ms, char *message,
                     int *exit_code);
+/* Like core_start(), for a replica of a shard other than shard 0. Such a core has peers, but no client listeners. */
+enum err core_start_shard(struct core *core, const struct net_shard *shard, uint64_t now_ms,
+                          uint64_t wall_ms, char *message, int *exit_code);
 void core_destroy(struct core *core);
+/* Receives what another core of this node passed to net.shard_send(), or the concatenation of several such calls. */
+void core_bus_bytes(struct core *core, const uint8_t *data, uint64_t size);
 
 /* Begins the graceful stop: hand leadership over, go on forwarding and sending away for `drain`, finish
  * what was accepted. Clients that connect meanwhile are served too: one that was refused might not look elsewhere. */

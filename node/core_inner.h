@@ -89,6 +89,7 @@ struct core {
     struct reach reach;
     struct pings pings;
     struct shard shard;
+    struct sharding *sharding;
     struct integrity integrity;
     struct backups backups;
     struct readindex readindex;

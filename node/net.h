@@ -35,6 +35,20 @@ struct net_line {
 
 struct password_work; /* node/users/password.h */
 
+/* A replica of a shard other than shard 0. It runs in a core of its own. */
+struct net_shard {
+    uint8_t id;
+    uint64_t node_id;     /* This node's id in shard 0. */
+    const uint8_t *setup; /* Passed to core_start_shard(). */
+    uint64_t setup_size;
+};
+
+enum net_shard_state {
+    NET_SHARD_ABSENT,  /* The replica has no directory. */
+    NET_SHARD_STOPPED, /* It has a directory, but no core. */
+    NET_SHARD_RUNNING, /* Includes starting, stopping and being deleted. */
+};
+
 struct net {
     void *context;
     bool is_batching;   /* The sockets of several clients share a system call. */
@@ -74,6 +88,14 @@ struct net {
     uint64_t (*busy_ns)(void *context);
     /* For leases: reads a monotonic clock that also advances while the machine is suspended. May be NULL. */
     uint64_t (*boot_ms)(void *context);
+    /* Passes a copy of the bytes, whole and in order, to core_bus_bytes() of the local core of shard @id. Returns false
+     * if that core does not exist. A core that is still starting receives them afterwards. */
+    bool (*shard_send)(void *context, uint8_t id, const uint8_t *data, uint64_t size);
+    /* Only core 0 calls the rest. Creates the directory shards/ID if needed, and runs a core in it. Copies @shard. */
+    void (*shard_start)(void *context, const struct net_shard *shard);
+    /* Stops the core if it runs, and deletes its directory. A crash leaves all of the directory or none. */
+    void (*shard_delete)(void *context, uint8_t id);
+    enum net_shard_state (*shard_state)(void *context, uint8_t id);
 };
 
 #endif

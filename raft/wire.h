@@ -96,6 +96,8 @@ enum wire_type {
     WIRE_PUBSUB_ACK = 102,
     /* Key accesses, for eviction, see node/shard/touches.h. */
     WIRE_TOUCHES = 104,
+    /* A message between shards, see node/bus/bus.h. */
+    WIRE_BUS = 105,
     /* A piece of a frame that is too big to travel whole, see fragment.h. */
     WIRE_FRAGMENT = 76,
 };

@@ -18,7 +18,7 @@ static struct command table[] = {
 #define COMMAND(name_, function_, ...) {.name = (name_), .function = (function_), __VA_ARGS__},
 #include "node/commands/commands.def"
 };
-#define HIDDEN_COUNT 6u /* Internal commands, at the end of the table. */
+static uint32_t hidden_count; /* Internal commands, which are sorted to the end of the table. */
 #define SLOT_COUNT 1024u
 #define HASHED_SIZE_MAX 16u
 
@@ -34,12 +34,15 @@ uint32_t command_count_all(void)
 
 uint32_t command_count(void)
 {
-    return command_count_all() - HIDDEN_COUNT;
+    return command_count_all() - hidden_count;
 }
 
 static int compare_names(const void *a, const void *b)
 {
-    return strcmp(((const struct command *)a)->name, ((const struct command *)b)->name);
+    const char *first = ((const struct command *)a)->name;
+    const char *second = ((const struct command *)b)->name;
+    const int order = (first[0] == '\r') - (second[0] == '\r');
+    return order != 0 ? order : strcmp(first, second);
 }
 
 /* Case-insensitive. */
@@ -54,7 +57,8 @@ static uint32_t slot_of(struct slice name)
 /* The rows come from several files, and are listed by name. Nothing changes the table afterwards. */
 __attribute__((constructor)) static void index_table(void)
 {
-    qsort(table, command_count(), sizeof table[0], compare_names);
+    for (uint32_t i = 0; i < command_count_all(); i++) hidden_count += table[i].name[0] == '\r';
+    qsort(table, command_count_all(), sizeof table[0], compare_names);
     for (uint32_t i = 0; i < command_count(); i++) {
         uint32_t slot = slot_of(slice_text(table[i].name));
         while (slots[slot] != NULL) slot = (slot + 1) % SLOT_COUNT;
@@ -81,7 +85,7 @@ static int compare_fold(struct slice name, const char *text)
 NOINLINE const struct command *command_find(struct slice name)
 {
     const uint32_t high = command_count();
-    for (uint32_t i = 0; name.size > 0 && name.data[0] == '\r' && i < HIDDEN_COUNT; i++) {
+    for (uint32_t i = 0; name.size > 0 && name.data[0] == '\r' && i < hidden_count; i++) {
         if (slice_equal(name, slice_text(table[high + i].name))) return &table[high + i];
     }
     for (uint32_t slot = slot_of(name); slots[slot] != NULL; slot = (slot + 1) % SLOT_COUNT) {

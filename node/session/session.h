@@ -65,12 +65,12 @@ struct session {
     char *name, *library, *library_version;     /* CLIENT SETNAME, SETINFO; NULL: not said */
     char *trace;                                /* CLIENT SETINFO TRACEPARENT; NULL: none. */
     bool is_trace_for_exec, no_evict, no_touch; /* That ends with a transaction; CLIENT NO-*. */
-    char *certified;         /* The name in its verified certificate (owned); NULL: none. */
-    struct login *login;     /* node/users/login.h */
-    const struct user *user; /* NULL: not authenticated */
-    bool is_unrestricted;    /* as its user is */
-    bool is_tls;
-    bool is_followed; /* One of its requests is timed (node/monitoring/stages.h). */
+    char *certified;          /* The name in its verified certificate (owned); NULL: none. */
+    struct login *login;      /* node/users/login.h */
+    const struct user *user;  /* NULL: not authenticated */
+    bool is_unrestricted;     /* as its user is */
+    bool is_tls, is_upstream; /* The second: its connection is a channel (node/bus/channel.h). */
+    bool is_followed;         /* One of its requests is timed (node/monitoring/stages.h). */
     bool is_internal; /* It stands where members reach each other (node/clients/advertise.h). */
     uint8_t protocol; /* 2 or 3 */
     uint8_t database; /* SELECT: as the client names it (databases.h) */
@@ -90,9 +90,9 @@ struct session {
     uint64_t work_ns; /* What the head command took in former turns (commandstats.h); 0: none. */
     const char *last_command, *last_part; /* Its name, and its subcommand's; NULL: none. */
 
-    struct push *push; /* What it is told unasked (node/clients/push.h); NULL: nothing */
-    struct txn *txn;   /* MULTI and WATCH (node/commands/txn.h); NULL: neither */
-
+    struct push *push;   /* What it is told unasked (node/clients/push.h); NULL: nothing */
+    struct txn *txn;     /* MULTI and WATCH (node/commands/txn.h); NULL: neither */
+    struct route *route; /* node/router/router.h; NULL: it uses only shard 0, directly. */
     /* In. */
     struct buf in;
     uint64_t in_start;                      /* Where the next request begins. */

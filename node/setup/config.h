@@ -38,6 +38,7 @@ enum config_disk_io { CONFIG_DISK_AUTO, CONFIG_DISK_THREAD, CONFIG_DISK_URING };
 
 struct config {
     char name[NAME_SIZE_MAX + 1];
+    char zone[NAME_SIZE_MAX + 1]; /* The failure domain; empty: none. */
     char data[CONFIG_PATH_MAX];
     char data_verbatim[CONFIG_PATH_MAX]; /* as it was given, with quotes and blanks around it */
     struct config_address client;

@@ -44,6 +44,10 @@ struct shard {
     const struct config *config;
     struct disk *disk;
     struct peers *peers;
+    uint8_t id;
+    bool is_sharded;             /* The cluster has or had several shards. */
+    struct ownership *ownership; /* NULL: this shard owns every slot. */
+    struct migration *migration; /* node/migration/migration.h; may be NULL. */
     uint64_t storage_id;         /* What the files of the log carry, see identity.h. */
     uint64_t random;             /* For the seeds of store and replica: grows with each use. */
     struct integrity *integrity; /* node/cluster/integrity.h */

@@ -46,6 +46,7 @@ enum command_flag {
     /* Access control. */
     /* May be written to the audit log, or contain a password (node/commands/audited.h). */
     CMD_AUDITED = 1 << 19,
+    CMD_INTERNAL = 1 << 27, /* Only for the system user (node/bus/rpc.h). */
     /* How the command's function runs. */
     CMD_TASK = 1 << 20,     /* As a task (task.h). */
     CMD_NO_TOUCH = 1 << 26, /* Its lookups do not count as accesses for eviction (touches.h). */

@@ -27,6 +27,31 @@ struct shard *context_shard(const struct core *core)
     return (struct shard *)&core->shard;
 }
 
+struct sharding *context_sharding(const struct core *core)
+{
+    return core->sharding;
+}
+
+struct disk *context_disk(const struct core *core)
+{
+    return core->disk;
+}
+
+struct roster *context_roster(const struct core *core)
+{
+    return (struct roster *)&core->roster;
+}
+
+struct users *context_users(const struct core *core)
+{
+    return (struct users *)&core->users;
+}
+
+struct list *context_sessions(const struct core *core)
+{
+    return (struct list *)&core->sessions;
+}
+
 struct core_stats *context_stats(const struct core *core)
 {
     return (struct core_stats *)&core->stats;

@@ -14,6 +14,11 @@ struct identity *context_identity(const struct core *core);
 struct net *context_net(const struct core *core);
 struct peers *context_peers(const struct core *core);
 struct shard *context_shard(const struct core *core);
+struct sharding *context_sharding(const struct core *core);
+struct disk *context_disk(const struct core *core);
+struct roster *context_roster(const struct core *core);
+struct users *context_users(const struct core *core);
+struct list *context_sessions(const struct core *core); /* Linked by session.all. */
 struct core_stats *context_stats(const struct core *core);
 
 /* The monotonic clock and the wall clock at the start of this event loop iteration. */

@@ -1,0 +1,37 @@
+/* bus.h - the cluster bus: messages between the cores of a cluster.
+ *
+ * The host carries messages between the cores of one node. Those for other nodes pass through core 0 and travel on
+ * the peer connections of shard 0, of which every node is a member. Messages from one core to another arrive in
+ * order. They are lost if a connection breaks or the receiver is not running.
+ *
+ *   0 u8 type   1 u8 source shard   2 u8 destination shard   3 u64 source node   11 u64 destination node   19 body */
+#ifndef KV_BUS_BUS_H
+#define KV_BUS_BUS_H
+
+#include "storage/base/bytes.h"
+#include "storage/base/limits.h"
+
+#define BUS_BODY_SIZE_MAX (256u * KIB) /* Applies only between nodes. */
+
+struct core;
+
+/* A core: the replica of a shard on a node. */
+struct bus_address {
+    uint64_t node; /* The node's id in shard 0. */
+    uint8_t shard;
+};
+
+/* The module that receives the message. */
+enum bus_type { BUS_UNREACHABLE = 1, BUS_CHANNEL, BUS_CONTROL, BUS_GLOBAL, BUS_REPORT };
+
+struct bus_message {
+    enum bus_type type;
+    struct bus_address from, to;
+    struct slice body; /* Borrowed. */
+};
+
+struct bus_address bus_self(const struct core *core);
+/* Queues a copy of @body, which is sent at the end of the event loop iteration. @to may be this core. */
+void bus_send(struct core *core, struct bus_address to, enum bus_type type, struct slice body);
+
+#endif

@@ -1,0 +1,42 @@
+/* channel.h - client connections from one core to another, multiplexed over the bus.
+ *
+ * A channel is an ordered byte stream with flow control. Its far end is an ordinary session with `is_upstream` set,
+ * which speaks RESP and forwards commands to its shard's leader as for any client. */
+#ifndef KV_BUS_CHANNEL_H
+#define KV_BUS_CHANNEL_H
+
+#include "node/bus/bus.h"
+
+struct channel;
+struct session;
+
+enum channel_state {
+    CHANNEL_OPEN,
+    CHANNEL_REFUSED, /* The session was never created, so nothing was executed. */
+    CHANNEL_CLOSED,  /* The far end closed the session, after sending all of its output. */
+    CHANNEL_LOST,    /* The far end is unreachable. Unanswered commands may have been executed. */
+};
+
+/* Opens a session with the user, address, database, protocol and client mode that @client has now. @client is marked
+ * ready whenever the channel gains input, drains its backlog or leaves CHANNEL_OPEN, and must outlive the channel.
+ * With NULL, the session uses RESP2 and the system user, who may execute CMD_INTERNAL commands. */
+struct channel *channel_open(struct core *core, struct bus_address to, struct session *client);
+/* Frees the channel. The far end sees a closed connection; the backlog is discarded. */
+void channel_close(struct channel *channel);
+enum channel_state channel_state(const struct channel *channel);
+
+/* Copies all of @bytes. The caller bounds memory by checking channel_backlog(). */
+void channel_write(struct channel *channel, struct slice bytes);
+uint64_t channel_backlog(const struct channel *channel); /* Bytes written but not yet sent. */
+/* Half-closes the channel after the backlog. */
+void channel_shutdown(struct channel *channel);
+/* Sends the client's current user again. No request may be outstanding. */
+void channel_update_login(struct channel *channel);
+
+/* The received bytes, valid until channel_consume() or the end of the iteration, in any state. The far end stops
+ * sending when CHANNEL_WINDOW_SIZE bytes are unconsumed, so a larger reply must be consumed in pieces. */
+#define CHANNEL_WINDOW_SIZE (256u * KIB)
+struct slice channel_input(const struct channel *channel);
+void channel_consume(struct channel *channel, uint64_t size);
+
+#endif

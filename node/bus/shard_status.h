@@ -1,0 +1,14 @@
+/* shard_status.h - what every core knows about each shard, from reports of the replicas. It may be out of date. */
+#ifndef KV_BUS_SHARD_STATUS_H
+#define KV_BUS_SHARD_STATUS_H
+
+#include "node/bus/bus.h"
+
+/* Returns the node that leads @shard, or 0 if none is known. */
+uint64_t shard_status_leader(const struct core *core, uint32_t shard);
+/* Returns true if @node is reachable and runs a replica of @shard that accepts sessions and is not leaving. */
+bool shard_status_is_up(const struct core *core, uint32_t shard, uint64_t node);
+/* Returns the leader of @shard, or else any replica that is up. The node is 0 if there is none. */
+struct bus_address shard_status_address(const struct core *core, uint32_t shard);
+
+#endif

@@ -1,0 +1,22 @@
+/* sharding.h - the state of a core that exists only in a cluster with several shards. See context_sharding(). */
+#ifndef KV_UTIL_SHARDING_H
+#define KV_UTIL_SHARDING_H
+
+#include <stdint.h>
+
+/* Each module creates its state on first use and frees it in its close function. */
+struct sharding {
+    struct shard_map *map; /* The newest one known; NULL until the first shard is added. */
+    struct shard_status *status;
+    struct bus *bus;
+    struct channels *channels;
+    struct control *control;
+    struct router *router;
+    struct global *global;
+    struct shard_reports *reports;
+    struct shard_backup *backup;
+    uint64_t node_id; /* This node's id in shard 0. */
+    uint64_t deadline_ms;
+};
+
+#endif
