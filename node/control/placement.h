@@ -1,0 +1,99 @@
+/* placement.h - the planner: decides where replicas, leaders and data belong.
+ *
+ * The planner has no state and does no I/O. The caller describes the cluster, executes the returned step (or only a
+ * part of its slot range) and calls again. A new controller therefore resumes an operation from its goal alone.
+ * Nodes, shards and databases are identified by their index in the arrays.
+ *
+ * Shard 0 has a replica on every node. The planner ignores its replica list and never transfers its leadership. */
+#ifndef KV_CONTROL_PLACEMENT_H
+#define KV_CONTROL_PLACEMENT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "client/resp/slot.h"
+
+#define PLACEMENT_NONE UINT32_MAX
+#define PLACEMENT_REPLICAS 3u      /* Replicas of a new shard, if there are enough nodes. */
+#define PLACEMENT_REPLICAS_MAX 16u /* Replicas of any shard but shard 0. */
+
+struct placement_node {
+    uint64_t zone; /* Equal for nodes of one zone, such as a hash of its name. 0: no zone. */
+    bool is_up;
+    bool is_draining;
+};
+
+struct placement_shard {
+    bool exists;
+    uint32_t leader; /* PLACEMENT_NONE if unknown. */
+    uint32_t replica_count;
+    uint32_t replicas[PLACEMENT_REPLICAS_MAX];
+};
+
+struct placement_database {
+    bool is_split;
+    uint64_t
+        size; /* Of a whole database, in any one unit. 0: empty, so a rebalance leaves it in place. */
+    uint16_t owners[SLOT_COUNT];
+};
+
+struct placement {
+    uint32_t node_count, shard_count, database_count; /* shard_count includes unused ids. */
+    struct placement_node *nodes;
+    struct placement_shard *shards;
+    struct placement_database *databases;
+};
+
+enum placement_goal_kind {
+    PLACEMENT_REBALANCE,
+    PLACEMENT_DRAIN,  /* No draining node has a replica. */
+    PLACEMENT_SPLIT,  /* The targets own equal shares of the database. */
+    PLACEMENT_GATHER, /* The shard owns all of the database: a move or a merge. */
+    PLACEMENT_VACATE, /* The shard, which is not shard 0, owns nothing. */
+};
+
+struct placement_goal {
+    enum placement_goal_kind kind;
+    uint32_t database, shard;
+    const bool *targets; /* By shard; at least one of them exists. NULL: all shards. */
+};
+
+enum placement_step_kind {
+    PLACEMENT_ADD_SHARD, /* shard, replicas; the first replica should lead */
+    PLACEMENT_MOVE_REPLICA, /* shard; nodes from (PLACEMENT_NONE: only add) and to (PLACEMENT_NONE: only remove) */
+    PLACEMENT_TRANSFER_LEADER, /* shard; nodes from and to */
+    PLACEMENT_MOVE_SLOTS, /* database, first, last; shards from and to; the database is split afterwards */
+    PLACEMENT_MOVE_DATABASE, /* the same fields, for all slots of a database that stays whole */
+};
+
+struct placement_step {
+    enum placement_step_kind kind;
+    uint32_t shard, from, to;
+    uint32_t database;
+    uint16_t first, last;
+    uint32_t replica_count;
+    uint32_t replicas[PLACEMENT_REPLICAS];
+};
+
+enum placement_result {
+    PLACEMENT_DONE,
+    PLACEMENT_STEP,
+    PLACEMENT_BLOCKED, /* The replica of step.shard must leave step.from, but no node that could replace it is up. */
+};
+
+/* Allocates zeroed arrays: shard 0 exists and owns everything, no leader is known and no node is up. */
+void placement_init(struct placement *placement, uint32_t node_count, uint32_t shard_count,
+                    uint32_t database_count);
+void placement_close(struct placement *placement);
+
+/* Returns the next @step towards @goal. */
+enum placement_result placement_next(const struct placement *placement,
+                                     const struct placement_goal *goal,
+                                     struct placement_step *step);
+/* Chooses the lowest unused id and the replicas of a new shard. Returns false if there is no such id, or if too few
+ * nodes are up. */
+bool placement_new_shard(const struct placement *placement, struct placement_step *step);
+/* Updates @placement as if @step had been executed. A dry run alternates this with placement_next(). */
+void placement_apply(struct placement *placement, const struct placement_step *step);
+
+#endif
