@@ -3,6 +3,14 @@
 #define KV_BUS_SHARD_STATUS_H
 
 #include "node/bus/bus.h"
+#include "node/setup/shard_map.h"
+
+/* Core 0 computes this (node/control/gossip.h) and copies it to the other cores of its node. */
+struct shard_status {
+    uint64_t nodes[SHARD_NODES_MAX];
+    uint64_t leaders[SHARDS_MAX];
+    uint32_t up[SHARDS_MAX]; /* A bit for each index of nodes. */
+};
 
 /* Returns the node that leads @shard, or 0 if none is known. */
 uint64_t shard_status_leader(const struct core *core, uint32_t shard);

@@ -252,6 +252,9 @@ static bool set_value(struct config *config, const struct row *row, struct slice
     bool flag = false;
     switch (row->kind) {
     case KIND_NAME: return name_valid(text) && copy_text(field, row->size, text);
+    case KIND_LABEL:
+        if (slice_equal_fold(text, "none")) text.size = 0;
+        return (text.size == 0 || name_valid(text)) && copy_text(field, row->size, text);
     case KIND_PATH: return text.size > 0 && copy_text(field, row->size, text);
     case KIND_FILE:
         if (slice_equal_fold(text, "none") || slice_equal_fold(text, "off")) text.size = 0;
@@ -600,6 +603,7 @@ void config_get(const struct config *config, const char *option, struct buf *out
     case KIND_PATH: get_path(out, field); return;
     case KIND_SECRET: buf_text(out, *(const char *)field != 0 ? CONFIG_HIDDEN : ""); return;
     case KIND_NAME:
+    case KIND_LABEL:
     case KIND_ADVERTISE:
     case KIND_JOIN:
     case KIND_NETWORKS: buf_text(out, field); return;

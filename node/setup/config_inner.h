@@ -10,6 +10,7 @@
 
 enum kind {
     KIND_NAME,
+    KIND_LABEL, /* a name; empty: none */
     KIND_PATH,
     KIND_FILE,      /* a path; empty: none */
     KIND_SECRET,    /* never shown; empty: none */

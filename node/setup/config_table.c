@@ -21,6 +21,8 @@
 const struct row config_rows[] = {
     ROW(name, KIND_NAME, "name", "host name", "this node's name, unique in the cluster",
         NAME_VALUES),
+    ROW(zone, KIND_LABEL, "zone", "none",
+        "failure domain; a shard's replicas are placed in different zones", NAME_VALUES),
     ROW(data, KIND_PATH, "data", "./data", "data directory, locked while in use",
         "a path of at most 1023 bytes"),
     ROW(client, KIND_LISTENER, "client", "127.0.0.1:6379",

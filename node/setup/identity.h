@@ -1,6 +1,6 @@
 /* identity.h - who this data directory belongs to: DIR/identity, and DIR/peers for what the others said.
  *
- *   identity   0 u64 magic        8 u32 format version (3 or 4)    12 u32 size of all
+ *   identity   0 u64 magic        8 u32 format version (3 to 5)    12 u32 size of all
  *             16 u64 cluster id  24 u64 node id         32 u64 directory id  40 u64 incarnation
  *             48 u32 flags       52 u32 count of first members       56 u64 storage id (version 1: none)
  *             each member {u64 id, sized name, sized address}, then our sized name,
@@ -17,7 +17,8 @@
  * often it is started.
  *
  * Version 4 differs by a flag: the members are not the first ones any more, or this node was none of them. A program
- * that takes the first members for all there are does not open it.
+ * that takes the first members for all there are does not open it. Version 5 has a flag for a sharded cluster, so
+ * that a release without shards does not open it either.
  *
  * The cluster id is what nodes tell each other; the storage id is what the files of the log carry. They are the same
  * but in a cluster that was restored from a backup or rescued: its cluster id is new, so that nodes of the
@@ -57,7 +58,8 @@ struct identity {
         members[PEERS_MAX + 1]; /* the first members, sorted by name, ourselves included; */
     uint32_t member_count;      /* 0: this node came later */
     bool has_changed;           /* the file `members` says who they are */
-    bool is_new;                /* made by this start */
+    bool is_sharded;
+    bool is_new;   /* made by this start */
     bool is_begun; /* the shard's folder held a log: without one this node has lost its promises */
     bool
         is_outdated; /* a peer remembers more of this node than this directory does: it elects nobody */
