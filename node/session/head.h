@@ -64,6 +64,8 @@ struct head {
     bool is_paused;          /* Waiting for the end of CLIENT PAUSE. */
     bool is_shown;           /* Already sent to monitors. */
     bool wants_alone;        /* The command needs an empty open batch. */
+    bool is_wrong_shard;     /* This shard does not own the command's slot. Nothing was executed. */
+    uint8_t shard_hint;      /* With is_wrong_shard: the probable owner, or SHARD_NONE. */
     struct lock_wait *lock;  /* Waiting for a lock (locks.h); NULL: not. */
     struct blocked *blocked; /* Waiting for an element (blocking.h); NULL: not. */
     struct query *query;     /* Executing in slices (node/clients/query.h); NULL: not. */
