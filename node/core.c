@@ -1,4 +1,4 @@
-/* core.c - life of the node, the turn, time, and the stop. Clients are in core_client.c, peers in core_peer.c. */
+/* core.c - the turn, time, and the stop. Clients are in core_client.c, peers in core_peer.c. */
 #include "node/core.h"
 
 #include <inttypes.h>
@@ -10,7 +10,6 @@
 #include "node/cluster/proxy.h"
 #include "node/commands/server/cmd_config.h"
 #include "node/commands/server/cmd_face.h"
-#include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/drain.h"
 #include "node/monitoring/doctor.h"
@@ -19,224 +18,20 @@
 #include "node/monitoring/stalls.h"
 #include "node/monitoring/vitals.h"
 #include "node/output_stall.h"
-#include "node/setup/listed.h"
 #include "storage/base/check.h"
-#include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
 #include "storage/store_ship.h"
 #include "node/client_eviction.h"
+#include "node/control/control.h"
+#include "node/core_sharding.h"
+#include "node/util/sharding.h"
+#include "node/bus/bus.h"
 
 #define TICK_MS 50u
 #define CLOSING_MS 2000u
 #define PARTING_MS 1000u /* after it has led, in which the others may still forward to a node */
 #define FLUSHES_MAX 8u /* offers to the socket of one peer in one turn, so that none holds it up */
-
-struct core *core_create(struct config *config, struct disk *disk, struct net *net, uint64_t seed)
-{
-    struct core *core = mem_zero(sizeof *core);
-    core->config = config;
-    core->connection_room = UINT64_MAX;
-    core->disk = disk;
-    core->net = net;
-    core->shard.integrity = &core->integrity;
-    core->seed = seed;
-    core->next_session_id = 1;
-    list_init(&core->sessions);
-    locks_init(&core->locks);
-    blocking_init(&core->blocking);
-    relay_init(&core->relay);
-    commandstats_open(&core->commandstats);
-    core->stalls = stalls_create();
-    errors_reset(&core->errors);
-    stages_init(&core->stages, seed);
-    list_init(&core->proxies);
-    list_init(&core->ready);
-    list_init(&core->dirty);
-    list_init(&core->waiting);
-    list_init(&core->forwarding);
-    list_init(&core->hogs);
-    list_init(&core->links);
-    list_init(&core->holding);
-    list_init(&core->output_limits.clients);
-    feeds_init(&core->feeds);
-    pubsub_init(&core->pubsub, config->notify_events);
-    tracking_init(&core->tracking);
-    vitals_open(core);
-    core->doctor = doctor_create();
-    core_access_open(core);
-    return core;
-}
-
-static int exit_code_of(enum err err)
-{
-    switch (err) {
-    case ERR_INVALID:
-    case ERR_TOO_BIG:
-    case ERR_HANDLES: return EXIT_BAD_CONFIG;
-    case ERR_IO: return EXIT_DISK;
-    default: return EXIT_BAD_DATA;
-    }
-}
-
-static void introduce(struct core *core)
-{
-    const struct config *config = core->config;
-    struct peer_identity self = {.node_id = core->identity.node_id,
-                                 .directory_id = core->identity.directory_id};
-    (void)snprintf(self.name, sizeof self.name, "%s", config->name);
-    (void)snprintf(self.peer_address, sizeof self.peer_address, "%s", config->advertise_peer);
-    (void)snprintf(self.client_address, sizeof self.client_address, "%s", config->advertise_client);
-    (void)snprintf(self.cluster_client_address, sizeof self.cluster_client_address, "%s",
-                   config->advertise_cluster_client);
-    (void)snprintf(self.tls_client_address, sizeof self.tls_client_address, "%s",
-                   config_takes_tls(config, CONFIG_CLIENT) ? config->advertise_client
-                                                           : config->advertise_tls_client);
-    (void)snprintf(self.tls_cluster_address, sizeof self.tls_cluster_address, "%s",
-                   config_takes_tls(config, CONFIG_CLUSTER) ? config->advertise_cluster_client
-                                                            : config->advertise_tls_cluster_client);
-    if (config->http.host[0] != 0) {
-        (void)snprintf(self.http_address, sizeof self.http_address, "%.240s:%u", config->http.host,
-                       config->http.port);
-    }
-    peers_init(&core->peers, &self, core->identity.cluster_id,
-               hash64(config->cluster_token, strlen(config->cluster_token)));
-    peering_announce_start(core);
-    core->peers.self_refused = core->identity.is_outdated;
-    if (core->identity.is_outdated) {
-        logger_write(
-            core, CONFIG_WARN, "directory_outdated",
-            "another node knew a newer copy of this data directory: this node neither votes "
-            "nor leads; stop it and put back the directory that it used last");
-    }
-    if (listed_names_former_peers(config, &core->identity)) {
-        logger_write(core, CONFIG_WARN, "cluster_left_behind",
-                     "cluster: the option lists nodes that were dropped when this node was "
-                     "recovered or restored alone; continuing as a single node");
-    }
-    follow_list(core);
-}
-
-/* Opens what the node holds. While its log is being repaired from the others that is not yet possible, but they may
- * hear of this start: its incarnation is saved in either case. */
-static enum err open_shard(struct core *core, uint64_t now_ms, char *message)
-{
-    struct replica_member members[PEERS_MAX + 1];
-    for (uint32_t i = 0; i < core->identity.member_count; i++) {
-        members[i] = (struct replica_member){.id = core->identity.members[i].id,
-                                             .address = core->identity.members[i].address,
-                                             .is_voter = true};
-    }
-    enum err err = integrity_open(&core->shard, members, core->identity.member_count,
-                                  core->identity.is_begun, now_ms, message);
-    if (err == ERR_AGAIN) return peering_save(core);
-    /* Who joins has no log before the others give it one. */
-    const bool is_begun = err == OK && !store_blank(core->shard.store);
-    if (is_begun && !core->identity.is_begun) err = identity_begin(core->disk, &core->identity);
-    if (err == OK && !core->identity.is_new) err = peering_save(core);
-    if (err != OK) return err;
-    core_access_turn(core);
-    logger_write(core, CONFIG_INFO, "start",
-                 "%s, id %016" PRIx64 ", cluster %016" PRIx64 ", start %" PRIu64 ": log %" PRIu64
-                 "..%" PRIu64 ", %" PRIu64 " keys up to index %" PRIu64,
-                 core->config->name, core->identity.node_id, core->identity.cluster_id,
-                 core->identity.incarnation, store_first_index(core->shard.store),
-                 store_last_index(core->shard.store),
-                 spaces_sum_keys(store_spaces(core->shard.store), keydir_visible),
-                 store_applied_index(core->shard.store));
-    return OK;
-}
-
-enum err core_start(struct core *core, uint64_t now_ms, uint64_t wall_ms, char *message,
-                    int *exit_code)
-{
-    message[0] = 0;
-    core->now_ms = now_ms;
-    core->wall_ms = wall_ms;
-    core->started_ms = now_ms;
-    core->started_wall_ms = wall_ms;
-    const uint64_t random = hash64_seeded("directory", 9, core->seed);
-    enum err err = replica_self_test();
-    if (err != OK) {
-        (void)snprintf(message, 512,
-                       "the installed libraft does not manage memory as version 0.22 does: install "
-                       "libraft 0.22");
-        *exit_code = EXIT_BAD_CONFIG;
-        return err;
-    }
-    err = identity_open(core->config, core->disk, random, &core->identity, message);
-    if (err == OK) err = listed_check(core->config, &core->identity, message);
-    if (err == OK) err = roster_read(core->disk, &core->identity, &core->roster, message);
-    if (err == OK) {
-        introduce(core);
-        err = identity_load_peers(core->disk, &core->peers, message);
-        core->started = true; /* peers must be closed from here on */
-    }
-    if (err == OK) err = core->disk->make_folder(core->disk->context, "shard-0000");
-    if (err == OK) {
-        users_open(&core->users, core->disk);
-        if (core->users.version > 0 && core->net->keep_secret != NULL)
-            core->net->keep_secret(core->net->context);
-        backups_init(&core->backups, core->seed);
-        core->shard = (struct shard){.core = core,
-                                     .integrity = &core->integrity,
-                                     .config = core->config,
-                                     .disk = core->disk,
-                                     .peers = &core->peers,
-                                     .storage_id = core->identity.storage_id,
-                                     .random = core->seed};
-        err = open_shard(core, now_ms, message);
-    }
-    if (err != OK) {
-        if (message[0] == 0) (void)snprintf(message, 512, "data directory: %s", err_name(err));
-        *exit_code = exit_code_of(err);
-        return err;
-    }
-    (void)snprintf(core->run_id, sizeof core->run_id, "%016" PRIx64 "%016" PRIx64 "%08x",
-                   hash64_seeded("run", 3, core->seed ^ core->identity.incarnation),
-                   core->identity.node_id, (unsigned)core->identity.incarnation);
-    return OK;
-}
-
-void core_destroy(struct core *core)
-{
-    while (!list_empty(&core->sessions)) {
-        struct session *session = LIST_ITEM(core->sessions.next, struct session, all);
-        txn_drop(core, session);
-        push_drop(core, session);
-        query_drop(session);
-        login_close(core, session);
-        session_destroy(session);
-    }
-    while (!list_empty(&core->proxies)) {
-        struct session *proxy = LIST_ITEM(core->proxies.next, struct session, all);
-        login_close(core, proxy);
-        session_destroy(proxy);
-    }
-    mem_free(core->session_table.buckets);
-    mem_free(core->proxy_table.buckets);
-    while (!list_empty(&core->links)) {
-        core_link_free(core, LIST_ITEM(core->links.next, struct core_link, all));
-    }
-    blocking_close(&core->blocking);
-    scripts_close(&core->scripts);
-    query_tick(core, true);
-    if (core->shard.store != NULL) backups_close(&core->backups, core->shard.store);
-    tracking_close(core);
-    pubsub_close(core);
-    feeds_close(core);
-    if (core->shard.core != NULL) integrity_close(&core->shard);
-    if (core->started) peers_close(&core->peers);
-    roster_close(&core->roster);
-    doctor_destroy(core->doctor);
-    core_access_close(core);
-    commandstats_close(&core->commandstats);
-    monitors_close(core);
-    stalls_destroy(core->stalls);
-    vitals_close(core);
-    buf_close(&core->errors.noted);
-    mem_free(core);
-}
 
 /* ---- the turn --------------------------------------------------------------------------------------- */
 
@@ -384,7 +179,7 @@ static bool all_answered(const struct core *core)
 {
     /* A worker takes a large reply in pieces, also of a client that reads at once. */
     if (core->config->io_threads > 1 && core->output_limits.count > 0) return false;
-    if (core->tracking.holds.table.count > 0) return false;
+    if (core->tracking.holds.table.count > 0 || bus_is_relaying(core)) return false;
     return list_empty(&core->waiting) && list_empty(&core->forwarding) && list_empty(&core->dirty);
 }
 
@@ -474,11 +269,12 @@ static COLD void turn_repairing(struct core *core, char *message)
     enum err err = repair_records_turn(&core->shard, core->now_ms);
     if (err == OK) {
         core->more = true;
-        err = open_shard(core, core->now_ms, message);
+        err = core_open_shard(core, core->now_ms, message);
         if (err != OK) fail(core, err, message);
         /* They have not heard yet what this node has promised. */
         if (err == OK && !is_repairing(core)) peering_reconnect(core);
     }
+    if (core->shard.is_sharded) core_sharding_relay(core);
     flush_peers(core);
     if (core->now_ms < core->tick_ms) return;
     core->tick_ms = core->now_ms + TICK_MS;
@@ -493,6 +289,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     char message[ERR_MESSAGE_SIZE];
     core->tick_ms = now_ms + TICK_MS;
     core_tick_clients(core);
+    control_tick(core);
     blocking_tick(core);
     scripts_tick(core);
     eviction_tick(&core->shard);
@@ -609,6 +406,7 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     core_access_turn(core);
     release_replies(core);
     readindex_turn(core);
+    if (shard->is_sharded) core_sharding_turn(core);
     wake_waiting(core);
     const bool has_served = core_serve_clients(core);
     pass_on(core);
@@ -622,7 +420,8 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     if (release_replies(core)) readindex_wake(core);
     notify_clients(core);
     shard->budget.pubsub_units = 0; /* Later messages from peers count for the next iteration. */
-    flush_peers(core);              /* They work on it while hundreds of clients are written to. */
+    if (shard->is_sharded) core_sharding_flush(core);
+    flush_peers(core); /* They work on it while hundreds of clients are written to. */
     if (core->stages.sampled_request_count > 0) stages_update(core);
     core_flush_clients(core);
     if (core->stages.sampled_request_count > 0) stages_update(core);
@@ -635,6 +434,9 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     const bool is_leaving = core->member_reconcile.is_leaving || core->peers.self_removed;
     if (is_leaving && core->stage == CORE_RUNNING) leave(core);
     if (core->stage != CORE_RUNNING) advance_stop(core);
+    if (!shard->is_sharded) return;
+    core_sharding_flush(core);
+    flush_peers(core);
 }
 
 static uint64_t earlier(uint64_t a, uint64_t b)
@@ -652,6 +454,7 @@ FLATTEN uint64_t core_deadline(const struct core *core)
     uint64_t deadline = shard_deadline(&core->shard, core->now_ms);
     deadline = earlier(deadline, integrity_deadline(&core->shard));
     deadline = earlier(deadline, readindex_deadline(core));
+    if (core->shard.is_sharded) deadline = earlier(deadline, core->sharding->deadline_ms);
     if (core->locks.count > 0) deadline = earlier(deadline, locks_deadline(core));
     if (core->member_reconcile.is_busy)
         deadline = earlier(deadline, member_reconcile_deadline(core));

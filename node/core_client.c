@@ -13,6 +13,7 @@
 #include "node/shard/warm.h"
 #include "storage/base/mem.h"
 #include "node/cluster/forward.h"
+#include "node/bus/channel.h"
 
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */
 #define TURN_COMMANDS_MIN 16u  /* and as few when many have very many */
@@ -51,7 +52,7 @@ static const struct resp_limits unauthenticated_limits = {.args_max = 10,
 
 static bool is_unauthenticated(const struct session *session)
 {
-    return session->user == NULL && !session_is_proxy(session);
+    return session->user == NULL && !session_is_proxy(session) && !session->is_upstream;
 }
 
 static bool may_run(const struct session *session)
@@ -394,7 +395,11 @@ static NOINLINE void apply_backpressure(struct core *core, struct session *sessi
     if (!pause && session_input(session) > input_max / 2 && blocked) return;
     session->paused = pause;
     if (pause) core->stats.paused_total++;
-    core->net->client_pause(core->net->context, session->connection, pause);
+    if (!session->is_upstream) {
+        core->net->client_pause(core->net->context, session->connection, pause);
+    } else if (!pause) {
+        channel_notify(session->connection);
+    }
 }
 
 /* A session that waits with a lot of input stops reading from its socket: the sender feels it. */
@@ -556,7 +561,7 @@ static bool is_overdue(const struct core *core, const struct session *session)
 {
     const struct config *config = core->config;
     const uint64_t now = core->now_ms;
-    if (session->head.is_paused) return false;
+    if (session->head.is_paused || session->is_upstream) return false;
     if (session->begun_ms != 0 && !session->paused && list_empty(&session->ready) &&
         now - session->begun_ms >= config->handshake_timeout_ms &&
         now - session->active_ms >= config->handshake_timeout_ms) {

@@ -22,6 +22,7 @@
 #include "node/shard/eval.h"
 #include "node/where.h"
 #include "storage/base/limits.h"
+#include "node/global/global.h"
 
 #define FORWARD_COUNT_MAX 2048u
 #define REFUSAL_SIZE_MAX 192u
@@ -382,6 +383,9 @@ static NOINLINE enum core_result follow_forwarded(struct core *core, struct sess
 static enum core_result execute(struct core *core, struct session *session, const struct call *call)
 {
     struct shard *shard = group_of(core);
+    if (shard->is_sharded &&
+        global_change_matches(core, session, call->command, call->args, call->count))
+        return done_if(global_change_run(core, session, call->args, call->count));
     const enum where where = where_of(core, shard, session, call);
     if (where <= WHERE_INDEXED && session->forward_count > 0)
         return follow_forwarded(core, session, call);
@@ -584,6 +588,8 @@ static enum core_result dispatch(struct core *core, struct session *session,
     if (command->name[0] != '\r') {
         session->last_command = command->name;
         session->last_part = NULL;
+    } else if ((command->flags & CMD_INTERNAL) != 0 && session->login->way != LOGIN_SYSTEM) {
+        return reject_unknown(core, session, call);
     }
     if ((command->flags & CMD_SUBCOMMANDS) != 0) {
         const char *error = subcommand_refusal(command, call->args, call->count, text, sizeof text);
@@ -591,7 +597,8 @@ static enum core_result dispatch(struct core *core, struct session *session,
         if (call->count > 1) subcommand = subcommand_find(command, call->args[1]);
         if (subcommand != NULL) session->last_part = subcommand->name;
     }
-    if (!session->is_unrestricted) {
+    /* A change that is being copied to the shards may have revoked its own permission. */
+    if (!session->is_unrestricted && !session->login->has_global_change) {
         uint64_t steps = 0;
         struct access_verdict verdict = {.reason = DENIAL_NONE};
         /* A job is restarted if the rules change. */

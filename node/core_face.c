@@ -52,7 +52,7 @@ bool core_sends_away(const struct core *core, const struct session *session,
                      const struct peer *leader)
 {
     struct config_address address;
-    if (session_is_proxy(session)) return false;
+    if (session_is_proxy(session) || session->is_upstream) return false;
     if (session->face != CORE_FACE_CLUSTER && !session->redirects) return false;
     return address_for(core, session, leader, &address);
 }

@@ -120,9 +120,9 @@ struct core {
     uint64_t request_size;              /* bytes of client commands read and not yet answered */
     uint64_t backlog_size; /* bytes of input behind blocked commands (node/backlog.h) */
     uint64_t txn_size;     /* bytes of commands queued by MULTI */
-    uint64_t session_count, proxy_count;
-    uint32_t query_count;                 /* read commands executing in slices */
-    struct query *pages[QUERY_PAGES_MAX]; /* resumable range scans, or NULL */
+    uint64_t session_count, upstream_count, proxy_count; /* The first includes the second. */
+    uint32_t query_count;                                /* read commands executing in slices */
+    struct query *pages[QUERY_PAGES_MAX];                /* resumable range scans, or NULL */
     uint64_t next_session_id;
     struct hashtable session_table, proxy_table; /* by id; by origin node and session */
     uint64_t proxy_load[PEERS_MAX];              /* Reply bytes in flight to each peer's clients. */
@@ -178,6 +178,8 @@ struct core_link {
     uint64_t welcomed; /* our start id, as sent to its node */
 };
 
+/* core_lifecycle.c */
+enum err core_open_shard(struct core *core, uint64_t now_ms, char *message);
 /* core_session.c, core_client.c */
 void core_note_input(struct core *core, struct session *session); /* Its input buffer has grown. */
 bool core_serve_clients(struct core *core); /* executes ready sessions; false: none was */

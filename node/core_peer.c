@@ -14,6 +14,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
+#include "node/bus/bus.h"
 
 #define LINKS_MAX (4u * PEERS_MAX)
 #define SAY_AGAIN_MS 60000u
@@ -226,6 +227,7 @@ static void link_gone(struct core *core, struct core_link *link)
     core_link_free(core, link);
     if (from == 0) return;
     pubsub_peer_lost(core, from);
+    bus_peer_lost(core, from);
     forward_lost(core, from);
     readindex_lost(core, from);
     /* Another one is there only for as long as supersede() takes, which drops them itself. */
@@ -295,6 +297,8 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
         return OK;
     }
     if (frame->type == WIRE_VITALS || frame->type == WIRE_HISTORY) return take_vitals(core, frame);
+    if (frame->type == WIRE_BUS)
+        return bus_receive_peer(core, frame->from, frame->body) ? OK : ERR_CORRUPT;
     /* Dropping one of these would leave the sender's counts or credit wrong. */
     if (frame->type >= WIRE_MESSAGE && frame->type <= WIRE_PUBSUB_ACK)
         return pubsub_receive(core, frame);

@@ -10,6 +10,8 @@
 #include "node/drain.h"
 #include "node/session/buffers.h"
 #include "storage/base/mem.h"
+#include "node/bus/channel.h"
+#include "node/upstream.h"
 
 #define TURN_SENT_SIZE (2u * MIB) /* bytes of replies given to sockets in one turn, and one reply */
 
@@ -19,6 +21,25 @@ static struct session *refuse(struct core *core, void *connection, const char *t
     (void)core->net->client_send(core->net->context, connection, (const uint8_t *)text,
                                  strlen(text));
     return NULL;
+}
+
+static struct session *add_session(struct core *core, void *connection)
+{
+    struct session *session = session_create(core->next_session_id++, connection, core->now_ms);
+    list_append(&core->sessions, &session->all);
+    hashtable_insert(&core->session_table, &session->link, session->id);
+    core->session_count++;
+    return session;
+}
+
+struct session *core_upstream_open(struct core *core, struct channel *channel)
+{
+    if (core->stage >= CORE_CLOSING) return NULL;
+    struct session *session = add_session(core, channel);
+    session->is_upstream = true;
+    core->upstream_count++;
+    login_open(core, session);
+    return session;
 }
 
 struct session *core_client_open(struct core *core, void *connection, enum core_face face,
@@ -33,17 +54,14 @@ struct session *core_client_open(struct core *core, void *connection, enum core_
         return refuse(core, connection, line);
     }
     if (core_closing(core)) return refuse(core, connection, "");
-    if (core->session_count >= sessions_max(core)) core_access_evict(core);
-    if (core->session_count >= sessions_max(core)) {
+    if (core->session_count - core->upstream_count >= sessions_max(core)) core_access_evict(core);
+    if (core->session_count - core->upstream_count >= sessions_max(core)) {
         return refuse(core, connection, "-ERR max number of clients reached\r\n");
     }
-    struct session *session = session_create(core->next_session_id++, connection, core->now_ms);
+    struct session *session = add_session(core, connection);
     session->face = (uint8_t)face;
     (void)snprintf(session->address, sizeof session->address, "%s", address);
     session->is_internal = advertise_is_internal(core, address);
-    list_append(&core->sessions, &session->all);
-    hashtable_insert(&core->session_table, &session->link, session->id);
-    core->session_count++;
     core->stats.connections_total++;
     login_open(core, session);
     return session;
@@ -108,9 +126,11 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
                               ? reply_holds_sendable(&core->tracking.holds, session)
                               : session->released - session->sent;
     if (size > 0 && !session->clogged) {
-        const uint64_t sent = core->net->client_send(
-            core->net->context, session->connection,
-            session->out.data + (session->sent - session->out_base), size);
+        const uint8_t *data = session->out.data + (session->sent - session->out_base);
+        const uint64_t sent = session->is_upstream
+                                  ? channel_offer(session->connection, slice_of(data, size))
+                                  : core->net->client_send(core->net->context, session->connection,
+                                                           data, size);
         core->stats.bytes_out_total += sent;
         session->active_ms = core->now_ms;
         session->clogged = sent < size;

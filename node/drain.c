@@ -27,7 +27,8 @@ void drain_with_replies(struct core *core)
         if (session->closing || session->sent == session->released) continue;
         if (!has_all_replies(session) || !is_between_operations(session)) continue;
         session->closing = true;
-        if (net->client_cork != NULL) net->client_cork(net->context, session->connection);
+        if (net->client_cork != NULL && !session->is_upstream)
+            net->client_cork(net->context, session->connection);
     }
 }
 

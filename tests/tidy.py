@@ -30,7 +30,9 @@ PRODUCT = ("storage", "raft", "node", "client")
 ROOMS = ("storage", "raft", "node/setup", "node/lua", "node/util", "node/shard", "node/types", "node/users",
          "node/cluster", "node/clients", "node/monitoring", "node/commands", "node", "node/host")
 # Folders that are in one layer with another, since they call each other.
-SAME_LAYER = {"node/session": "node/shard", "node/scripting": "node/commands", "node/monitoring/metrics": "node/commands"}
+SAME_LAYER = {"node/session": "node/shard", "node/scripting": "node/commands", "node/monitoring/metrics": "node/commands",
+              "node/bus": "node/cluster",
+              **{f"node/{name}": "node/commands" for name in ("control", "global", "migration", "router")}}
 # Who else may include whom; a folder always sees itself.
 MAY_INCLUDE = {
     **{room: ROOMS[:at + 1] for at, room in enumerate(ROOMS)},

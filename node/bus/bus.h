@@ -21,8 +21,9 @@ struct bus_address {
     uint8_t shard;
 };
 
-/* The module that receives the message. */
-enum bus_type { BUS_UNREACHABLE = 1, BUS_CHANNEL, BUS_CONTROL, BUS_GLOBAL, BUS_REPORT };
+/* The module that receives the message. BUS_UNREACHABLE appears to come from the unreachable core. Its body is the
+ * start of a BUS_CHANNEL message that was not delivered, or empty if a connection with that node broke. */
+enum bus_type { BUS_UNREACHABLE = 1, BUS_CHANNEL, BUS_CONTROL, BUS_GLOBAL, BUS_REPORT, BUS_PUBSUB };
 
 struct bus_message {
     enum bus_type type;
@@ -33,5 +34,23 @@ struct bus_message {
 struct bus_address bus_self(const struct core *core);
 /* Queues a copy of @body, which is sent at the end of the event loop iteration. @to may be this core. */
 void bus_send(struct core *core, struct bus_address to, enum bus_type type, struct slice body);
+
+/* ---- for the event loop ---- */
+
+/* Delivers or relays the messages of another local core, each preceded by its u32 size. */
+void bus_receive_local(struct core *core, struct slice bytes);
+/* Delivers or relays the body of a WIRE_BUS frame from @node. Returns false if it is malformed. */
+bool bus_receive_peer(struct core *core, uint64_t node, struct slice bytes);
+/* Core 0: reports to all local cores that messages to or from @node may have been lost. */
+void bus_peer_lost(struct core *core, uint64_t node);
+/* Returns the messages delivered since the last call, for bus_next(). They are valid until the next call. */
+struct reader bus_take(struct core *core);
+bool bus_next(struct reader *messages, struct bus_message *message);
+/* Reports to the sender that @message was not delivered. */
+void bus_reject(struct core *core, const struct bus_message *message);
+void bus_flush(struct core *core);
+/* Core 0: returns true if other nodes have just used the replicas of this one. */
+bool bus_is_relaying(const struct core *core);
+void bus_close(struct core *core);
 
 #endif

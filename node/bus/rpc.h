@@ -16,6 +16,7 @@ struct rpc {
     struct bus_address to;
     uint32_t pending_count; /* Calls without a reply. */
     uint64_t progress_ms;   /* When the oldest of them was sent, or bytes last arrived. */
+    uint64_t backlog;       /* Of the channel, at the last poll. */
     struct buf input;
     uint64_t reply_size; /* The reply at the start of input that was returned last. */
 };

@@ -6,6 +6,7 @@
 #include "node/types/type.h"
 #include "storage/effect.h"
 #include "storage/metadata.h"
+#include "node/clients/pubsub_shards.h"
 
 #define TURN_EFFECTS_MAX 2000 /* looked at in one turn */
 
@@ -26,16 +27,28 @@ static uint32_t name_of(const struct pubsub *pubsub, uint32_t stored)
     return name;
 }
 
-static void tell(struct core *core, uint32_t class, const char *event, const struct effect *effect)
+void pubsub_notify_event(struct core *core, const struct pubsub_event *event)
 {
     const uint32_t events = core->pubsub.events;
-    if ((events & class) == 0) return;
-    const uint32_t database = name_of(&core->pubsub, space_database(effect->space));
-    if ((events & CONFIG_EVENT_KEYSPACE) != 0) {
-        publish(core, PUBSUB_KEYSPACE, database, effect->key, slice_text(event));
-    }
-    if ((events & CONFIG_EVENT_KEYEVENT) != 0) {
-        publish(core, PUBSUB_KEYEVENT, database, slice_text(event), effect->key);
+    if ((events & event->class) == 0) return;
+    if ((events & CONFIG_EVENT_KEYSPACE) != 0)
+        publish(core, PUBSUB_KEYSPACE, event->database, event->key, event->name);
+    if ((events & CONFIG_EVENT_KEYEVENT) != 0)
+        publish(core, PUBSUB_KEYEVENT, event->database, event->name, event->key);
+}
+
+static void tell(struct core *core, uint32_t class, const char *name, const struct effect *effect)
+{
+    if ((pubsub_notify_classes(core) & class) == 0) return;
+    const struct pubsub_event event = {
+        .class = class,
+        .database = (uint8_t)name_of(&core->pubsub, space_database(effect->space)),
+        .name = slice_text(name),
+        .key = effect->key};
+    if (core->shard.id == 0) {
+        pubsub_notify_event(core, &event);
+    } else {
+        pubsub_shards_add_event(core, &event);
     }
 }
 
@@ -106,11 +119,13 @@ static void tell_effect(struct core *core, const struct effect *effect)
     }
 }
 
-static bool is_wanted(const struct pubsub *pubsub)
+uint32_t pubsub_notify_classes(struct core *core)
 {
+    const struct pubsub *pubsub = &core->pubsub;
     const uint32_t ways = CONFIG_EVENT_KEYSPACE | CONFIG_EVENT_KEYEVENT;
-    return (pubsub->events & ways) != 0 && (pubsub->events & ~ways) != 0 &&
-           pubsub->subscription_count > 0;
+    if (core->shard.id != 0) return pubsub_shards_classes(core);
+    return (pubsub->events & ways) != 0 && pubsub->subscription_count > 0 ? pubsub->events & ~ways
+                                                                          : 0;
 }
 
 /* One entry. False: the turn has done enough. */
@@ -163,11 +178,12 @@ void pubsub_turn(struct core *core)
     const uint64_t applied = store_applied_index(store);
     if (pubsub->is_due || core->shard.outbox.sealed > 0 || !list_empty(&pubsub->queue))
         pubsub_work(core);
-    if (!is_wanted(pubsub) || pubsub->next == 0 || pubsub->next > applied + 1) {
+    if (pubsub_notify_classes(core) == 0 || pubsub->next == 0 || pubsub->next > applied + 1) {
         pubsub->next = applied + 1; /* From now on; also after a start from an older state. */
         pubsub->ordinal = 0;
         note_names(pubsub, store_databases(store));
         return;
     }
     notify(core, applied);
+    if (core->shard.id != 0) pubsub_shards_send_events(core);
 }

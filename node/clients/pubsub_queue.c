@@ -10,6 +10,7 @@
 #include "node/util/glob.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "node/clients/pubsub_shards.h"
 
 #define TURN_WORK_MIN 512u /* deliveries in a turn however much it has done already */
 #define PACED_SIZE_MIN (4u * KIB)
@@ -283,8 +284,9 @@ static void answer(struct core *core, const struct message *message)
     sessions_mark_ready(core, session);
 }
 
-static bool is_full(const struct core *core)
+static bool is_full(struct core *core)
 {
+    if (core->shard.id != 0) return pubsub_shards_is_full(core);
     return core->pubsub.queue_size >= PUBLISH_QUEUE_SIZE || pubsub_has_backlog(core);
 }
 
@@ -358,6 +360,11 @@ bool pubsub_publish(struct core *core, struct session *session,
                               .counts_remote = session != NULL &&
                                                session->face != CORE_FACE_CLUSTER};
     CHECK(message.text.size <= VALUE_SIZE_MAX);
+    if (core->shard.id != 0) {
+        pubsub_shards_publish(core, published);
+        *count = 0;
+        return true;
+    }
     core->pubsub.published++;
     budget_charge_pubsub(&core->shard.budget, 1 + message.text.size / KIB);
     pubsub_send(core, published);

@@ -9,6 +9,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/store_disk.h"
+#include "node/bus/bus.h"
 
 /* A full disk must not prevent startup: the log reserves space for this write. */
 enum err peering_save(struct core *core)
@@ -154,6 +155,7 @@ void peering_lost(struct core *core, uint64_t node_id)
     if (peer->is_connected) {
         logger_write(core, CONFIG_INFO, "peer_lost", "connection to %s lost", peer->identity.name);
         outage_note(core, node_id, "the connection broke");
+        bus_peer_lost(core, node_id);
     }
     peer_down(peer);
     forward_lost(core, node_id);

@@ -6,6 +6,7 @@
 #include "node/clients/push.h"
 #include "node/core_inner.h"
 #include "storage/base/mem.h"
+#include "node/bus/bus.h"
 
 #define RENEW_MS 500u
 #define CHUNK_SIZE (128u * KIB) /* bytes of lines per frame, plus at most one line */
@@ -148,6 +149,10 @@ static void send_to_peers(struct core *core, struct slice lines, uint64_t from)
 static void broadcast(struct core *core, struct slice lines)
 {
     bool is_wanted = false;
+    if (core->shard.id != 0) {
+        bus_send(core, (struct bus_address){.node = bus_self(core).node}, BUS_GLOBAL, lines);
+        return;
+    }
     send_to_clients(core, lines);
     for (uint32_t i = 0; i < core->peers.count; i++)
         is_wanted = is_wanted || is_subscribed(core, i);
@@ -194,6 +199,21 @@ static struct monitors *monitors_of(struct core *core)
     return core->monitors;
 }
 
+bool monitors_are_used(const struct core *core)
+{
+    return core->monitors != NULL;
+}
+
+void monitors_enable(struct core *core)
+{
+    (void)monitors_of(core); /* Lines are created while it exists. */
+}
+
+void monitors_relay(struct core *core, struct slice lines)
+{
+    if (core->monitors != NULL) broadcast(core, lines);
+}
+
 static void send_subscription(struct core *core, bool is_wanted)
 {
     const uint8_t body = is_wanted;
@@ -216,7 +236,7 @@ void monitors_add(struct core *core, struct session *session)
 void monitors_tick(struct core *core)
 {
     struct monitors *monitors = core->monitors;
-    if (monitors == NULL) return;
+    if (monitors == NULL || core->shard.id != 0) return;
     bool is_used = !list_empty(&monitors->clients);
     if (is_used ? core->now_ms >= monitors->renew_ms : monitors->renew_ms != 0)
         send_subscription(core, is_used);

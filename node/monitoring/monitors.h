@@ -46,6 +46,10 @@ struct monitors {
 void monitors_add(struct core *core, struct session *session); /* Undone by push_drop(). */
 void monitors_tick(struct core *core);
 void monitors_close(struct core *core);
+/* While core 0 uses monitors, the other cores of the node are enabled, and send their lines for it to relay. */
+bool monitors_are_used(const struct core *core);
+void monitors_enable(struct core *core);
+void monitors_relay(struct core *core, struct slice lines);
 /* Returns ERR_CORRUPT if the frame is malformed. */
 enum err monitors_receive(struct core *core, const struct wire_frame *frame);
 

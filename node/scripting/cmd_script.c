@@ -125,7 +125,9 @@ static bool load(struct eval *eval, const char *sha, struct slice text)
                                 ? shard_refusal(eval->shard, CMD_WRITE)
                                 : NULL;
     if (rejection != NULL) return scripts_find(eval, sha).exists || eval_error(eval, rejection);
-    return scripts_add(eval, SCRIPTS_LOADED, sha, text) || eval_error(eval, SCRIPTS_FULL_TEXT);
+    /* Only shard 0 decides which scripts are loaded (node/global/global.h). */
+    const enum scripts_queue queue = eval->shard->id == 0 ? SCRIPTS_LOADED : SCRIPTS_SEEN;
+    return scripts_add(eval, queue, sha, text) || eval_error(eval, SCRIPTS_FULL_TEXT);
 }
 
 void cmd_script_load(struct eval *eval)
@@ -176,6 +178,10 @@ void cmd_script_kill(struct eval *eval)
 void cmd_script_flush(struct eval *eval)
 {
     if (!cmd_script_flush_fits(eval, "ERR SCRIPT FLUSH only support SYNC|ASYNC option")) return;
+    if (eval->shard->id != 0) {
+        eval_error(eval, SCRIPTS_NESTED_TEXT);
+        return;
+    }
     scripts_flush(eval);
     eval_ok(eval);
 }

@@ -227,6 +227,7 @@ static struct slice encode(struct eval *eval, const struct libraries *libraries)
 void libraries_write(struct eval *eval, const struct libraries *libraries)
 {
     const struct library *library = NULL;
+    if (eval->shard->id != 0) task_fail(eval, SCRIPTS_NESTED_TEXT);
     const struct slice list = encode(eval, libraries);
     for (uint64_t at = 0; (library = libraries_at(libraries, at)) != NULL; at++) {
         if (library->is_dropped && library->code.data == NULL) drop_library(eval, library);

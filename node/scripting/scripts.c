@@ -320,9 +320,19 @@ bool scripts_add(struct eval *eval, enum scripts_queue which, const char *sha, s
     return true;
 }
 
+static void count_flush(struct eval *eval)
+{
+    static const char name[] = RESERVED_PREFIX SCRIPTS_FLUSH_NAME;
+    const struct slice key = slice_of(name, sizeof name - 1);
+    const struct item before = eval_reserved_find(eval, key);
+    const uint64_t count = 1 + (before.value.size == sizeof count ? get_u64(before.value.data) : 0);
+    put_short(eval, key, slice_of(&count, sizeof count));
+}
+
 void scripts_flush(struct eval *eval)
 {
     struct key key;
+    if (eval->shard->is_sharded && eval->shard->id == 0) count_flush(eval);
     scripts_close(&eval->core->scripts);
     for (enum scripts_queue which = 0; which < SCRIPTS_QUEUES; which++) {
         struct queue queue = read_queue(eval, which);

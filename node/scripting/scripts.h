@@ -28,6 +28,12 @@
     "OOM the memory shared by KV.ONCE, users and scripts is full: nothing was changed, see "       \
     "once-retention"
 
+/* A reserved key of a sharded cluster: the u64 count of SCRIPT FLUSH commands, which the other shards repeat. */
+#define SCRIPTS_FLUSH_NAME "script-flushes"
+#define SCRIPTS_NESTED_TEXT                                                                        \
+    "ERR with several shards, scripts and functions cannot be loaded or removed inside a "         \
+    "transaction"
+
 enum scripts_queue { SCRIPTS_LOADED, SCRIPTS_SEEN, SCRIPTS_QUEUES };
 
 /* Zero-initialized. */

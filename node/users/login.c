@@ -43,6 +43,7 @@ void login_close(struct core *core, struct session *session)
     struct login *login = session->login;
     set_unauthenticated(core, login, false);
     user_destroy(login->own);
+    user_destroy(login->copy);
     mem_free(login->name);
     mem_free(login->claim);
     buf_close(&login->held_reply);
@@ -87,7 +88,7 @@ bool login_is_open(const struct core *core, const struct session *session, const
     const struct config *config = core->config;
     /* A client identified by a certificate must not gain permissions when its user is deleted. */
     if (!user->is_nopass || session->certified != NULL) return false;
-    if (config->insecure || session_is_proxy(session)) return true;
+    if (config->insecure || session_is_proxy(session) || session->is_upstream) return true;
     if (session->is_tls && config->tls_auth_clients == CONFIG_CERTIFY_YES) return true;
     /* The listener decides, not the client's address: behind a local proxy, every client connects from loopback. */
     const enum config_listener listener = config_listener_for(
@@ -127,12 +128,16 @@ static void verify_claim(struct login *login, const struct user *user)
 bool login_resolve(struct core *core, struct session *session)
 {
     struct login *login = session->login;
-    const bool is_proxy = session_is_proxy(session);
+    const bool is_proxy = session_is_proxy(session) || session->is_upstream;
     if (!login->is_chosen && session->certified != NULL) authenticate_certificate(core, session);
     const struct slice name = slice_text(login_name(session));
     const struct user *user = is_proxy ? users_find_replicated(&core->users, name)
                                        : users_find(&core->users, name);
+    if (login->copy != NULL &&
+        (users_are_unknown(&core->users) || core->users.version <= login->copy_version))
+        user = login->copy;
     if (login->own != NULL) user = login->own;
+    if (login->way == LOGIN_SYSTEM) user = core->users.open;
     const bool is_same = user != NULL && user->created_version == login->created_version &&
                          (!login->is_chosen || user->is_configured == login->is_configured);
     if (is_same) verify_claim(login, user);
@@ -199,12 +204,13 @@ bool login_decode(struct core *core, struct session *proxy, struct reader *reade
     const struct slice rules = reader_sized(reader);
     const struct slice claim = reader_sized(reader);
     struct password password;
-    if (reader->bad || way > LOGIN_AUTHENTICATED || rules_name_error(name) != NULL) return false;
+    if (reader->bad || way > LOGIN_SYSTEM || rules_name_error(name) != NULL) return false;
     if (address.size >= sizeof proxy->address) return false;
     struct user *own = rules.size > 0 ? rules_read(core->users.words, name, rules) : NULL;
     if (rules.size > 0 && own == NULL) return false;
     user_destroy(login->own);
     login->own = own;
+    if (own != NULL && proxy->is_upstream) own->is_configured = true; /* It is forwarded again. */
     login->way = (enum login_method)way;
     login->created_version = created_version;
     set_name(login, name);
@@ -212,6 +218,39 @@ bool login_decode(struct core *core, struct session *proxy, struct reader *reade
     (void)snprintf(proxy->address, sizeof proxy->address, "%.*s", (int)address.size,
                    (const char *)address.data);
     (void)login_resolve(core, proxy); /* The origin node closes the connection. */
-    warn_open_member(core, proxy);
+    if (!proxy->is_upstream) warn_open_member(core, proxy);
     return true;
+}
+
+void login_encode_upstream(const struct core *core, const struct session *client, struct buf *out)
+{
+    struct buf rules = {0};
+    if (client == NULL) {
+        struct login login = {.way = LOGIN_SYSTEM};
+        login_encode(
+            &(struct session){.address = "system", .login = &login, .user = core->users.open}, out);
+    } else {
+        login_encode(client, out);
+        if (client->user != NULL && !client->user->is_configured)
+            rules_describe(client->user, false, &rules);
+    }
+    buf_u64(out, core->users.version);
+    buf_sized(out, buf_slice(&rules));
+    buf_close(&rules);
+}
+
+bool login_decode_upstream(struct core *core, struct session *session, struct slice bytes)
+{
+    struct login *login = session->login;
+    struct reader reader = reader_of(bytes);
+    if (!login_decode(core, session, &reader)) return false;
+    login->copy_version = reader_u64(&reader);
+    const struct slice rules = reader_sized(&reader);
+    user_destroy(login->copy);
+    login->copy = rules.size > 0
+                      ? rules_read(core->users.words, slice_text(login_name(session)), rules)
+                      : NULL;
+    if (login->copy != NULL) login->copy->created_version = login->created_version;
+    (void)login_resolve(core, session); /* The router closes the connection. */
+    return !reader.bad;
 }

@@ -34,13 +34,17 @@ struct login {
     bool is_chosen;         /* The user was chosen by AUTH or by a certificate. */
     struct password *claim; /* Set by login_claim(); NULL: none. */
     struct user *own;       /* For a proxy: a user defined in the origin node's options. */
-    uint64_t rules_hash;    /* Copied from session.user, which is freed when it changes; 0: none. */
-    uint64_t host;          /* Hash of the client's address without the port. */
+    /* For an upstream session: the replicated user as its router knew it, at this ACL version. */
+    struct user *copy;
+    uint64_t copy_version;
+    uint64_t rules_hash; /* Copied from session.user, which is freed when it changes; 0: none. */
+    uint64_t host;       /* Hash of the client's address without the port. */
     struct list unauthenticated; /* Link in logins.unauthenticated. */
     uint64_t unauthenticated_ms; /* When the session was added to that list. */
-    bool has_barrier;      /* The session's input holds a barrier (node/commands/barrier.h). */
-    bool is_delayed;       /* The certificate does not count until the barrier has run. */
-    struct buf held_reply; /* The reply to an ACL change, sent after the barrier. */
+    bool has_barrier;       /* The session's input holds a barrier (node/commands/barrier.h). */
+    bool has_global_change; /* The head command is running in node/global/global_change.c. */
+    bool is_delayed;        /* The certificate does not count until the barrier has run. */
+    struct buf held_reply;  /* The reply to an ACL change, sent after the barrier. */
 };
 
 struct logins {
@@ -78,5 +82,10 @@ bool login_warning(const struct core *core, char *text);
 void login_encode(const struct session *session, struct buf *out);
 /* Returns false if the input is malformed. */
 bool login_decode(struct core *core, struct session *proxy, struct reader *reader);
+
+/* The login of an upstream session is the above, followed by the router's ACL version (u64) and the sized rules of a
+ * replicated user. A replica uses these until it has a later version. A NULL @client is the system user. */
+void login_encode_upstream(const struct core *core, const struct session *client, struct buf *out);
+bool login_decode_upstream(struct core *core, struct session *session, struct slice bytes);
 
 #endif

@@ -13,6 +13,7 @@ struct sharding {
     struct control *control;
     struct router *router;
     struct global *global;
+    struct pubsub_shards *pubsub;
     struct shard_reports *reports;
     struct shard_backup *backup;
     uint64_t node_id; /* This node's id in shard 0. */

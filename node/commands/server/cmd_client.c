@@ -9,6 +9,7 @@
 #include "node/session/traceparent.h"
 #include "node/shard/eval.h"
 #include "storage/base/mem.h"
+#include "node/bus/channel.h"
 
 #define FLAGS_SIZE 12u
 
@@ -95,6 +96,7 @@ void cmd_client_gone(struct core *core, struct session *session)
 {
     hashtable_remove(&core->session_table, &session->link);
     core->session_count--;
+    core->upstream_count -= session->is_upstream;
     core->request_size -= session->request_counted;
     core->backlog_size -= session->backlog_size;
     forward_forget(core, session);
@@ -108,7 +110,11 @@ void cmd_client_gone(struct core *core, struct session *session)
 
 void cmd_client_close(struct core *core, struct session *session)
 {
-    core->net->client_close(core->net->context, session->connection);
+    if (session->is_upstream) {
+        channel_close(session->connection);
+    } else {
+        core->net->client_close(core->net->context, session->connection);
+    }
     cmd_client_gone(core, session);
 }
 
@@ -205,7 +211,8 @@ void cmd_client_describe(const struct core *core, const struct session *session,
     const struct push *push = session->push;
     const struct net *net = core->net;
     const struct tracker *tracker = tracking_of(session);
-    const bool has_file = net->client_file != NULL && !session_is_proxy(session);
+    const bool has_file = net->client_file != NULL && !session_is_proxy(session) &&
+                          !session->is_upstream;
     char flags[FLAGS_SIZE];
     flags_of(session, flags);
     buf_printf(out,

@@ -16,6 +16,7 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/store_space.h"
+#include "node/global/global.h"
 
 #define VALUE_SIZE 32u
 
@@ -281,6 +282,7 @@ void cmd_config_apply(struct core *core, const struct config *fresh)
                      "allow-plain-peers was turned on");
     }
     config_take_live(core->config, fresh);
+    global_share_options(core);
     const struct store_rates rates = {.retention_size = config->retention_size,
                                       .compaction_rate = config->compaction_rate,
                                       .scrub_rate = config->scrub_rate};
@@ -301,9 +303,8 @@ void cmd_config_apply(struct core *core, const struct config *fresh)
     }
 }
 
-void cmd_config_resetstat(struct eval *eval)
+void cmd_config_reset_stats(struct core *core)
 {
-    struct core *core = eval->core;
     core->stats = (struct core_stats){.turns_total = core->stats.turns_total};
     core->rates = (struct core_rates){.at_ms = 0};
     core->tls.handshakes_total = core->tls.refused_total = core->tls.reloads_total = 0;
@@ -314,6 +315,12 @@ void cmd_config_resetstat(struct eval *eval)
     stages_reset(&core->stages);
     commandstats_reset(&core->commandstats);
     memset(core->stalls->counts, 0, sizeof core->stalls->counts);
+}
+
+void cmd_config_resetstat(struct eval *eval)
+{
+    cmd_config_reset_stats(eval->core);
+    global_reset_stats(eval->core);
     eval_ok(eval);
 }
 

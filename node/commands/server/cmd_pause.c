@@ -100,7 +100,8 @@ bool cmd_pause_delays(struct core *core, struct session *session, const struct c
                       const struct slice *args, uint32_t count)
 {
     const struct cmd_pause *pause = &core->pause;
-    if (session_is_proxy(session) || has_begun(&session->head)) return false;
+    if (session_is_proxy(session) || session->is_upstream || has_begun(&session->head))
+        return false;
     if (core->stage != CORE_RUNNING || command->kind == COMMAND_ACL_CHANGE) return false;
     /* Exempt the internal commands for the pausing transaction: its EXEC and its publishes. */
     if (command->name[0] == '\r' && session->id == pause->session &&

@@ -1,0 +1,77 @@
+#include "node/core_sharding.h"
+
+#include "node/bus/channel.h"
+#include "node/control/control.h"
+#include "node/core.h"
+#include "node/global/global.h"
+#include "node/migration/migration.h"
+#include "node/monitoring/shard_reports.h"
+#include "node/router/router.h"
+#include "node/upstream.h"
+#include "node/util/context.h"
+#include "node/util/sharding.h"
+#include "node/clients/pubsub_shards.h"
+
+void core_bus_bytes(struct core *core, const uint8_t *data, uint64_t size)
+{
+    bus_receive_local(core, slice_of(data, size));
+}
+
+static void dispatch(struct core *core, const struct bus_message *message)
+{
+    switch (message->type) {
+    case BUS_UNREACHABLE:
+    case BUS_CHANNEL: channel_receive(core, message); break;
+    case BUS_CONTROL: control_receive(core, message); break;
+    case BUS_GLOBAL: global_receive(core, message); break;
+    case BUS_PUBSUB: pubsub_shards_receive(core, message); break;
+    case BUS_REPORT: shard_reports_receive(core, message); break;
+    }
+}
+
+static void wake_at(struct sharding *sharding, uint64_t deadline_ms)
+{
+    if (deadline_ms < sharding->deadline_ms) sharding->deadline_ms = deadline_ms;
+}
+
+NOINLINE void core_sharding_turn(struct core *core)
+{
+    struct sharding *sharding = context_sharding(core);
+    struct bus_message message;
+    struct reader messages = bus_take(core);
+    sharding->deadline_ms = UINT64_MAX;
+    while (bus_next(&messages, &message)) dispatch(core, &message);
+    upstream_turn(core);
+    wake_at(sharding, control_turn(core));
+    wake_at(sharding, migration_turn(core));
+    wake_at(sharding, global_turn(core));
+    pubsub_shards_turn(core);
+    wake_at(sharding, router_turn(core));
+    wake_at(sharding, shard_reports_turn(core));
+}
+
+void core_sharding_relay(struct core *core)
+{
+    struct bus_message message;
+    struct reader messages = bus_take(core);
+    while (bus_next(&messages, &message)) bus_reject(core, &message);
+    bus_flush(core);
+}
+
+NOINLINE void core_sharding_flush(struct core *core)
+{
+    wake_at(context_sharding(core), channel_flush(core));
+    if (core_stopped(core)) channel_reset_all(core);
+    bus_flush(core);
+}
+
+void core_sharding_close(struct core *core)
+{
+    shard_reports_close(core);
+    pubsub_shards_close(core);
+    global_close(core);
+    migration_close(core);
+    control_close(core);
+    channel_close_all(core);
+    bus_close(core);
+}

@@ -1,0 +1,123 @@
+/* global_change.c - a client's command that changes global keys.
+ *
+ * The command runs in an upstream session of shard 0, so that its reply can be held wherever the leader is. This node
+ * then catches up with shard 0, which gives it the change and the current list of shards, and copies to those. */
+#include "node/cluster/forward.h"
+#include "node/cluster/readindex.h"
+#include "node/commands/manual.h"
+#include "node/global/global_inner.h"
+#include "node/session/sessions.h"
+#include "node/shard/shard.h"
+#include "node/users/login.h"
+#include "node/util/context.h"
+#include "node/util/sharding.h"
+#include "storage/base/mem.h"
+
+#define NOT_COPIED_TEXT                                                                            \
+    "UNCERTAIN the change is committed, but may not be in force in every shard yet: check kvctl "  \
+    "shard list"
+#define COPY_ELECTIONS 3u /* The wait outlasts a failover. */
+
+struct change {
+    struct list all;
+    uint64_t session_id;
+    struct rpc rpc;
+    struct buf reply; /* Empty until shard 0 has replied. */
+    uint64_t round;   /* 0: not started. */
+    uint64_t until_ms;
+};
+
+bool global_change_matches(const struct core *core, const struct session *session,
+                           const struct command *command, const struct slice *args, uint32_t count)
+{
+    if (command->key_first != 0 || (command->flags & CMD_WRITE) == 0) return false;
+    if (session->is_upstream || session_is_proxy(session) || context_sharding(core)->map == NULL)
+        return false;
+    if (command->kind == COMMAND_ACL_CHANGE || strcmp(command->name, "kv.budget") == 0) return true;
+    return count > 1 && manual_lists("function script", args[0]) &&
+           manual_lists("delete flush load restore", args[1]);
+}
+
+static void destroy(struct change *change)
+{
+    list_remove(&change->all);
+    rpc_close(&change->rpc);
+    buf_close(&change->reply);
+    mem_free(change);
+}
+
+void global_change_reap(struct core *core, bool is_all)
+{
+    const struct global *global = global_of(core);
+    LIST_EACH(struct change, change, &global->changes, all) {
+        if (is_all || sessions_find(core, change->session_id) == NULL) destroy(change);
+    }
+}
+
+static struct change *find_or_start(struct core *core, struct session *session,
+                                    const struct slice *args, uint32_t count)
+{
+    struct global *global = global_of(core);
+    LIST_EACH(struct change, change, &global->changes, all) {
+        if (change->session_id == session->id) return change;
+    }
+    struct change *change = mem_zero(sizeof *change);
+    list_append(&global->changes, &change->all);
+    change->session_id = session->id;
+    change->rpc.to = bus_self(core);
+    change->rpc.channel = channel_open(core, change->rpc.to, session);
+    channel_forget_client(change->rpc.channel);
+    rpc_send(core, &change->rpc, change->rpc.to, args, count);
+    session->login->has_global_change = true;
+    return change;
+}
+
+/* The upstream session has its own timeouts. */
+static bool has_reply(struct core *core, struct change *change)
+{
+    struct slice reply;
+    if (change->reply.size > 0) return true;
+    const enum rpc_result result = rpc_poll(core, &change->rpc, UINT64_MAX, &reply);
+    if (result == RPC_REPLY) buf_append(&change->reply, reply.data, reply.size);
+    if (result == RPC_FAILED) resp_put_error(&change->reply, forward_answer(SESSION_UNCERTAIN));
+    return result != RPC_WAITING;
+}
+
+static enum readindex_state copy_state(struct core *core, struct session *session,
+                                       struct change *change)
+{
+    const struct config *config = context_config(core);
+    if (change->round == 0) {
+        const enum readindex_state state = readindex_ready(core, &session->head.read);
+        if (state != READINDEX_OK) return state;
+        change->until_ms = context_now_ms(core) + config->park_ms +
+                           COPY_ELECTIONS * config->election_timeout_ms;
+        change->round = global_sync_start(core, change->until_ms);
+    }
+    if (global_of(core)->synced_round >= change->round) return READINDEX_OK;
+    return context_now_ms(core) < change->until_ms ? READINDEX_WAITS : READINDEX_FAILED;
+}
+
+bool global_change_run(struct core *core, struct session *session, const struct slice *args,
+                       uint32_t count)
+{
+    if (session->forward_count > 0) return false;
+    struct change *change = find_or_start(core, session, args, count);
+    if (!has_reply(core, change)) return false;
+    const enum readindex_state state = change->reply.data[0] == '-'
+                                           ? READINDEX_OK
+                                           : copy_state(core, session, change);
+    if (state == READINDEX_WAITS) return false;
+    /* Applications load scripts at startup, also while a shard is down, and recover from NOSCRIPT. */
+    const bool is_optional = slice_equal_fold(args[0], "script") &&
+                             slice_equal_fold(args[1], "load");
+    if (state == READINDEX_FAILED && !is_optional) {
+        resp_put_error(&session->out, NOT_COPIED_TEXT);
+    } else {
+        buf_append(&session->out, change->reply.data, change->reply.size);
+    }
+    session_add_wait(session, (struct session_wait){0});
+    session->login->has_global_change = false;
+    destroy(change);
+    return true;
+}
