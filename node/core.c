@@ -211,9 +211,11 @@ static COLD void advance_stop(struct core *core)
         core->tick_ms = core->now_ms + 2;
         return;
     }
-    if (core->stage == CORE_DRAINING &&
-        (core->now_ms >= core->stage_ms || core->session_count == 0)) {
-        const uint64_t drain_ms = others ? core->config->drain_ms : 0;
+    /* Another core is stopped only after core 0 has drained the clients. */
+    const bool is_drained = shard->id != 0 && !core->is_leaving;
+    if (core->stage == CORE_DRAINING && !core->is_held &&
+        (core->now_ms >= core->stage_ms || core->session_count == 0 || is_drained)) {
+        const uint64_t drain_ms = others && !is_drained ? core->config->drain_ms : 0;
         core->stage = CORE_DISMISSING;
         core->stage_ms = core->now_ms + (drain_ms < DRAIN_MS ? drain_ms : DRAIN_MS);
     }
@@ -472,12 +474,18 @@ FLATTEN uint64_t core_deadline(const struct core *core)
 void core_stop(struct core *core, uint64_t now_ms)
 {
     core->now_ms = now_ms;
-    core->is_leaving = false;
+    core->is_leaving = core->is_held = false;
     if (core->stage == CORE_LEFT) core->stage = CORE_STOPPED;
     if (core->stage != CORE_RUNNING) return;
     begin_stop(core);
     vitals_announce_shutdown(core);
     logger_write(core, CONFIG_INFO, "stopping", "stopping");
+}
+
+void core_hand_over(struct core *core, uint64_t now_ms)
+{
+    core_stop(core, now_ms);
+    core->is_held = true;
 }
 
 bool core_closing(const struct core *core)

@@ -43,6 +43,8 @@ void core_bus_bytes(struct core *core, const uint8_t *data, uint64_t size);
 /* Begins the graceful stop: hand leadership over, go on forwarding and sending away for `drain`, finish
  * what was accepted. Clients that connect meanwhile are served too: one that was refused might not look elsewhere. */
 void core_stop(struct core *core, uint64_t now_ms);
+/* For a core other than core 0: transfers leadership, and then keeps serving until core_stop(). */
+void core_hand_over(struct core *core, uint64_t now_ms);
 /* Returns true once the drain period is over and the core serves no new clients. The host then closes the client
  * listeners, so the kernel refuses new connections, which client libraries treat as a node that is down. */
 bool core_closing(const struct core *core);

@@ -142,6 +142,7 @@ struct core {
 
     struct list links; /* of struct core_link */
     uint32_t link_count;
+    bool is_held;    /* The drain lasts until core_stop(); see core_hand_over(). */
     bool is_leaving; /* Stopping in order to leave the cluster. */
     enum core_stage stage;
     uint64_t led_ms;   /* When it last stepped down; 0: never. */

@@ -95,6 +95,8 @@ struct config {
     uint64_t memory_limit;            /* The option; 0: auto. */
     uint64_t memory_size;             /* The limit in force: see config_memory.h. */
     uint64_t heap_size_max;     /* For mem_used(); the host keeps it current. UINT64_MAX: none. */
+    uint64_t other_index_size;  /* Of this node's other shards; the host keeps it current. */
+    uint32_t other_shard_count; /* Likewise: how many other shards this node runs. */
     uint32_t entry_effects_max; /* Not an option: more effects make a large transaction. */
     uint64_t index_name_size;
     uint64_t range_tombstone_count;

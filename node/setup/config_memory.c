@@ -88,3 +88,10 @@ uint64_t config_reply_extra(const struct config *config, uint64_t index_size)
     const uint64_t size = config_reply_limit(config->memory_size, index_size);
     return (size < REPLY_SIZE_USUAL ? size : REPLY_SIZE_USUAL) - lowered;
 }
+
+uint64_t config_shard_buffer_limit(const struct config *config, uint64_t size)
+{
+    uint64_t share = config_buffer_limit(config, UINT64_MAX) / (config->other_shard_count + 1);
+    if (share < MIB) share = MIB;
+    return share < size ? share : size;
+}

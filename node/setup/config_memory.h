@@ -35,6 +35,8 @@ static inline uint64_t config_buffer_limit(const struct config *config, uint64_t
     const uint64_t share = config->memory_size > 64 * MIB ? config->memory_size / 32 : 2 * MIB;
     return share < size ? share : size;
 }
+/* Like config_buffer_limit(), for a buffer that each shard of the node has. */
+uint64_t config_shard_buffer_limit(const struct config *config, uint64_t size);
 /* The size of the largest request. */
 static inline uint64_t config_request_limit(const struct config *config)
 {

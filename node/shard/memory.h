@@ -27,8 +27,12 @@ struct memory {
     uint64_t
         watch_size; /* From this size of the index on, the growth of each command is measured. */
     uint64_t value_size_max; /* Stands in for the max-value of a voter that has much less memory. */
-    uint64_t log_buffer_size;             /* replica_config.buffer_size */
-    uint64_t reply_extra_size;            /* By this much a reply may exceed output-limit. */
+    uint64_t
+        other_size; /* What other shards take of index_size_max, on the fullest remote voter. */
+    uint64_t other_size_max;   /* The largest config.other_index_size among the remote voters. */
+    uint64_t inflight_size;    /* This shard's part of max-inflight. */
+    uint64_t log_buffer_size;  /* replica_config.buffer_size */
+    uint64_t reply_extra_size; /* By this much a reply may exceed output-limit. */
     uint64_t peer_reply_sizes[PEERS_MAX]; /* The largest reply for a smaller peer; else 0. */
     bool is_defragmenting;
     struct store_defrag defrag;
@@ -44,6 +48,10 @@ void memory_set_least(struct shard *shard, uint64_t node_id, uint64_t size);
 void memory_set_peer(struct shard *shard, uint32_t place, uint64_t size);
 /* The size of the index as it counts toward index_size_max. */
 uint64_t memory_index_size(const struct shard *shard);
+/* The part of that size that belongs to other shards. */
+uint64_t memory_other_size(const struct shard *shard);
+/* What the other shards leave of max-index-memory, for store_keys_full(); 0: no limit. */
+uint64_t memory_keys_limit(const struct shard *shard);
 /* The lower one of index_size_max and the option max-index-memory. */
 uint64_t memory_index_limit(const struct shard *shard);
 bool memory_is_full(const struct shard *shard);
