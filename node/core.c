@@ -179,6 +179,7 @@ static bool all_answered(const struct core *core)
 {
     /* A worker takes a large reply in pieces, also of a client that reads at once. */
     if (core->config->io_threads > 1 && core->output_limits.count > 0) return false;
+    if (core->shard.id == 0 && core->config->other_shard_count > 0) return false;
     if (core->tracking.holds.table.count > 0 || bus_is_relaying(core)) return false;
     return list_empty(&core->waiting) && list_empty(&core->forwarding) && list_empty(&core->dirty);
 }
@@ -491,6 +492,11 @@ void core_hand_over(struct core *core, uint64_t now_ms)
 bool core_closing(const struct core *core)
 {
     return core->stage >= CORE_DISMISSING;
+}
+
+bool core_drained(const struct core *core)
+{
+    return core->stage >= CORE_CLOSING;
 }
 
 bool core_stopped(const struct core *core)

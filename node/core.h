@@ -48,6 +48,9 @@ void core_hand_over(struct core *core, uint64_t now_ms);
 /* Returns true once the drain period is over and the core serves no new clients. The host then closes the client
  * listeners, so the kernel refuses new connections, which client libraries treat as a node that is down. */
 bool core_closing(const struct core *core);
+/* Returns true once the core executes no more commands. After core_stop(), the host then stops the other cores. Core 0
+ * passes on their last replies until config.other_shard_count is 0. */
+bool core_drained(const struct core *core);
 bool core_stopped(
     const struct core *core); /* all done (or `drain` is over): destroy it and exit 0 */
 /* It stopped because it is no member any more: what it has is to be set aside (node/setup/removal.h). */
