@@ -36,7 +36,7 @@ static bool is_whole(const struct sim *sim)
     const struct sim_bank *bank = &sim->bank;
     const uint64_t last = bank->changes[bank->change_count - 1].index;
     for (uint64_t at = bank->changes[0].index; at <= last; at++) {
-        if (sim->log.entries[at].checksum == 0) return false;
+        if (sim->shards[0].log.entries[at].checksum == 0) return false;
     }
     return true;
 }

@@ -230,17 +230,27 @@ static void check_database(struct sim *sim, struct store *store, uint32_t databa
 
 static bool is_swept(struct sim *sim)
 {
-    const uint32_t leader = sim_leader(sim);
-    return leader != UINT32_MAX && check_elements_gc_tasks(sim, leader, ELEMENT_MERGE) == 0 &&
-           check_elements_gc_tasks(sim, leader, ELEMENT_GARBAGE) == 0 &&
-           check_elements_gc_tasks(sim, leader, ELEMENT_PURGE) == 0;
+    for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++) {
+        const struct sim_node *leader = sim_shard_leader(sim, id);
+        if (leader == NULL) continue;
+        if (check_elements_gc_tasks(sim, leader->id, ELEMENT_MERGE) > 0 ||
+            check_elements_gc_tasks(sim, leader->id, ELEMENT_GARBAGE) > 0 ||
+            check_elements_gc_tasks(sim, leader->id, ELEMENT_PURGE) > 0)
+            return false;
+    }
+    return sim_leader(sim) != UINT32_MAX;
 }
 
 void check_elements(struct sim *sim)
 {
     if (!sim_run_until_true(sim, SWEEP_MS, is_swept))
         sim_fail(sim, "the sweeper leaves its chores");
-    for (uint32_t database = 0; database < SPACE_DATABASES && !sim->has_failed; database++) {
-        check_database(sim, core_store(sim->nodes[sim_leader(sim)].core), database);
+    for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++) {
+        const struct sim_node *leader = sim_shard_leader(sim, id);
+        if (leader == NULL) continue;
+        sim->noted_shard = id;
+        for (uint32_t database = 0; database < SPACE_DATABASES && !sim->has_failed; database++)
+            check_database(sim, core_store(leader->core), database);
     }
+    sim->noted_shard = 0;
 }

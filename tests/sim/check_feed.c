@@ -18,7 +18,7 @@ static bool is_in_range(const struct sim_feed_client *client, const struct effec
 static bool seek(const struct sim *sim, struct sim_feed_client *client,
                  struct check_past_change *change)
 {
-    while (check_past_change_at(&sim->past, client->offset, change)) {
+    while (check_past_change_at(&sim->shards[0].past, client->offset, change)) {
         if (change->position > client->position && is_in_range(client, &change->effect)) {
             return true;
         }
@@ -30,7 +30,7 @@ static bool seek(const struct sim *sim, struct sim_feed_client *client,
 /* What is known of the log ends before: nothing can be said. */
 static bool is_unknown(const struct sim *sim, uint64_t revision)
 {
-    return sim->past.has_gap && revision_index(revision) > sim->past.last;
+    return sim->shards[0].past.has_gap && revision_index(revision) > sim->shards[0].past.last;
 }
 
 /* The hash of what the key held before @change, if there was anything. */
@@ -45,7 +45,8 @@ static bool before(const struct sim *sim, const struct check_past_change *change
         }
         index = revision_index(wanted);
         uint64_t offset = 0;
-        while (check_past_change_at(&sim->past, offset, &other) && other.revision != wanted)
+        while (check_past_change_at(&sim->shards[0].past, offset, &other) &&
+               other.revision != wanted)
             offset += other.size;
         if (other.revision != wanted) return false;
         *value = other.value;
@@ -81,7 +82,7 @@ static bool fits(const struct sim *sim, const struct resp_node *row,
     if (is_put && hash64(row[3].text.data, row[3].text.size) != change->value) return false;
     if (!is_put && row[3].kind != RESP_NULL) return false;
     return row[4].integer == (int64_t)change->revision &&
-           check_past_expires(&sim->past, effect, change->revision, row[6].integer);
+           check_past_expires(&sim->shards[0].past, effect, change->revision, row[6].integer);
 }
 
 static void fail(struct sim *sim, const struct sim_feed_client *client, uint64_t revision,
@@ -126,7 +127,7 @@ void check_feed_events(struct sim *sim, struct sim_feed_client *client, uint64_t
         struct check_past_change next;
         uint64_t offset = client->offset;
         bool is_more = false;
-        while (check_past_change_at(&sim->past, offset, &next) &&
+        while (check_past_change_at(&sim->shards[0].past, offset, &next) &&
                (next.effect.flags & EFFECT_FLAG_JOINED) != 0 && !is_more) {
             is_more = is_in_range(client, &next.effect);
             offset += next.size;
@@ -151,7 +152,7 @@ void check_feed_mark(struct sim *sim, struct sim_feed_client *client, uint64_t r
         return;
     }
     if (!is_unknown(sim, revision)) {
-        if (revision_index(revision) > sim->past.last) {
+        if (revision_index(revision) > sim->shards[0].past.last) {
             fail(sim, client, revision, "a mark is ahead of what is committed", 0);
         }
         if (seek(sim, client, &change) && change.position <= revision) {

@@ -63,9 +63,9 @@ static struct uncommitted *find(const struct check_large *model, const struct el
     return NULL;
 }
 
-static void take_subkey(struct sim *sim, const struct record *record, const struct effect *effect)
+static void take_subkey(struct sim *sim, struct check_large *model, const struct record *record,
+                        const struct effect *effect)
 {
-    struct check_large *model = &sim->large.model;
     const struct uncommitted fresh = {.id = element_id_at(effect->key.data),
                                       .database = space_database(effect->space)};
     if (effect->kind == EFFECT_PUT && find(model, &fresh.id) == NULL)
@@ -85,9 +85,9 @@ static void take_subkey(struct sim *sim, const struct record *record, const stru
     buf_close(&raw);
 }
 
-static void take_commit(struct sim *sim, const struct record *record, const struct effect *effect)
+static void take_commit(struct sim *sim, struct check_large *model, const struct record *record,
+                        const struct effect *effect)
 {
-    struct check_large *model = &sim->large.model;
     if (model->is_rolling || !prewrite_decode(effect->value, &model->record)) {
         fail(sim, record, effect, "has a second or malformed commit record");
         return;
@@ -137,9 +137,9 @@ static bool is_same(const struct effect *written, const struct effect *rolled)
            written->expiry_ms == rolled->expiry_ms && is_same_value(written, rolled);
 }
 
-static void take_rolled(struct sim *sim, const struct record *record, const struct effect *effect)
+static void take_rolled(struct sim *sim, struct check_large *model, const struct record *record,
+                        const struct effect *effect)
 {
-    struct check_large *model = &sim->large.model;
     struct effect written;
     uint8_t bytes[PREWRITE_RECORD_SIZE];
     const bool is_complete = model->record.offset == model->record.size;
@@ -174,18 +174,19 @@ static bool disturbs(const struct check_large *model, const struct effect *effec
     return false;
 }
 
-void check_large_effect(struct sim *sim, const struct record *record, const struct effect *effect)
+void check_large_effect(struct sim *sim, struct sim_shard *shard, const struct record *record,
+                        const struct effect *effect)
 {
-    struct check_large *model = &sim->large.model;
+    struct check_large *model = &shard->large;
     if (!effect_is_change(effect->kind)) return;
     if ((effect->flags & EFFECT_FLAG_ROLLED) != 0) {
-        take_rolled(sim, record, effect);
+        take_rolled(sim, model, record, effect);
     } else if (prewrite_is_commit(effect)) {
-        take_commit(sim, record, effect);
+        take_commit(sim, model, record, effect);
     } else if (model->is_rolling && disturbs(model, effect)) {
         fail(sim, record, effect, "interferes with a roll forward");
     } else if (is_chunk_or_lock(effect->space, effect->key)) {
-        take_subkey(sim, record, effect);
+        take_subkey(sim, model, record, effect);
     }
     for (uint64_t i = 0; effect->kind == EFFECT_FLUSH && i < uncommitted_count(model); i++) {
         struct uncommitted *prewrite = uncommitted_at(model, i);
@@ -195,11 +196,8 @@ void check_large_effect(struct sim *sim, const struct record *record, const stru
 
 /* ---- the end of a run ------------------------------------------------------------------------ */
 
-static bool is_clean(struct sim *sim)
+static bool is_store_clean(struct store *store)
 {
-    const uint32_t leader = sim_leader(sim);
-    if (leader == UINT32_MAX) return false;
-    struct store *store = core_store(sim->nodes[leader].core);
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         struct keydir_cursor cursor;
         const uint16_t space = space_of_elements(database);
@@ -212,11 +210,21 @@ static bool is_clean(struct sim *sim)
     return !store_has_commit_record(store);
 }
 
+static bool is_clean(struct sim *sim)
+{
+    for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++) {
+        const struct sim_node *leader = sim_shard_leader(sim, id);
+        if (leader != NULL && !is_store_clean(core_store(leader->core))) return false;
+    }
+    return sim_leader(sim) != UINT32_MAX;
+}
+
 void check_large_finish(struct sim *sim)
 {
     if (!sim_run_until_true(sim, FINISH_MS, is_clean))
         sim_fail(sim, "large: a commit record, a chunk or a lock remains in a healthy cluster");
-    sim->counts.large_aborted = uncommitted_count(&sim->large.model);
+    for (uint32_t i = 0; i < sim->shard_count; i++)
+        sim->counts.large_aborted += uncommitted_count(&sim->shards[i].large);
 }
 
 void check_large_close(struct check_large *model)

@@ -10,6 +10,7 @@
 #include "storage/record.h"
 
 struct sim;
+struct sim_shard;
 
 struct check_large {
     struct buf prewrites;   /* Those that have no commit record so far. */
@@ -20,7 +21,8 @@ struct check_large {
 };
 
 /* Call for each effect of the committed log, in order. */
-void check_large_effect(struct sim *sim, const struct record *record, const struct effect *effect);
+void check_large_effect(struct sim *sim, struct sim_shard *shard, const struct record *record,
+                        const struct effect *effect);
 /* Reads the effect at *@offset of the newest write set, and advances the offset. False at the end. */
 bool check_large_next(const struct check_large *model, uint64_t *offset, struct effect *effect);
 /* In a healthy cluster without new transactions: the roll forward must end, and no chunk or lock may remain. */

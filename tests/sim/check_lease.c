@@ -8,12 +8,14 @@ void check_lease_turn(struct sim *sim, const struct sim_node *node)
 {
     const struct replica *replica = core_replica(node->core);
     if (replica_role(replica) != REPLICA_LEADER) return;
-    if (replica_term(replica) > sim->led_term) sim->led_term = replica_term(replica);
+    if (replica_term(replica) > node->shard->led_term)
+        node->shard->led_term = replica_term(replica);
     if (sim->node_count > 1 && lease_is_held(replica)) sim->counts.lease_turns++;
     for (uint32_t i = 0; i < sim->node_count; i++) {
-        if (sim->nodes[i].core == NULL) continue;
-        const struct replica *other = core_replica(sim->nodes[i].core);
-        if (other != NULL && replica_term(other) < sim->led_term && lease_is_held(other))
+        const struct sim_node *peer = sim_core(sim, node->shard_id, i);
+        if (peer->core == NULL || peer->shard != node->shard) continue;
+        const struct replica *other = core_replica(peer->core);
+        if (other != NULL && replica_term(other) < node->shard->led_term && lease_is_held(other))
             sim_fail(sim, "n%u holds a lease although a later term has a leader", i + 1);
     }
 }

@@ -40,9 +40,9 @@ static void take_effect(struct sim *sim, uint64_t index, const struct effect *ef
 }
 
 /* Tells the clients what an entry writes. Its own checksum was verified. */
-static void check_effects(struct sim *sim, const struct record *record)
+static void check_effects(struct sim *sim, struct sim_shard *shard, const struct record *record)
 {
-    if (record->type == RECORD_CHANGE) check_member_entry(sim, record);
+    if (record->type == RECORD_CHANGE) check_member_entry(sim, shard, record);
     if (record->type != RECORD_COMMAND) return;
     struct slice rest = record->payload;
     const uint32_t count = rest.size >= EFFECT_BODY_HEADER_SIZE ? get_u32(rest.data) : 0;
@@ -58,10 +58,10 @@ static void check_effects(struct sim *sim, const struct record *record)
         rest = slice_of(rest.data + size, rest.size - size);
         if (effect.space == 0) sim_client_effect(sim, &effect);
         if ((effect.flags & EFFECT_FLAG_ROLLED) == 0) take_effect(sim, record->index, &effect);
-        if (sim->past.has_gap || record->index != sim->past.last + 1) continue;
-        check_large_effect(sim, record, &effect);
+        if (shard->past.has_gap || record->index != shard->past.last + 1) continue;
+        check_large_effect(sim, shard, record, &effect);
         if (!prewrite_is_commit(&effect)) continue;
-        for (uint64_t offset = 0; check_large_next(&sim->large.model, &offset, &effect);)
+        for (uint64_t offset = 0; check_large_next(&shard->large, &offset, &effect);)
             take_effect(sim, record->index, &effect);
     }
 }
@@ -69,7 +69,7 @@ static void check_effects(struct sim *sim, const struct record *record)
 static void check_record(struct sim *sim, const struct sim_node *node, const struct record *record,
                          struct slice bytes)
 {
-    struct check_log *log = &sim->log;
+    struct check_log *log = &node->shard->log;
     const uint64_t checksum = hash64(bytes.data, bytes.size) | 1;
     struct check_log_entry *entry = check_log_entry(log, record->index);
     if (record->index > log->last) log->last = record->index;
@@ -77,8 +77,8 @@ static void check_record(struct sim *sim, const struct sim_node *node, const str
         entry->checksum = checksum;
         entry->term = record->term;
         sim->counts.entries++;
-        check_effects(sim, record);
-        check_past_entry(sim, record);
+        check_effects(sim, node->shard, record);
+        check_past_entry(sim, node->shard, record);
         return;
     }
     if (entry->checksum == checksum && entry->term == record->term) return;
@@ -130,7 +130,7 @@ static void check_committed(struct sim *sim, struct sim_node *node, uint64_t com
 
 static void check_leader(struct sim *sim, const struct sim_node *node, uint64_t term)
 {
-    struct check_log *log = &sim->log;
+    struct check_log *log = &node->shard->log;
     if (term >= log->leaders_capacity) {
         const uint64_t capacity = term * 2 + 64;
         log->leaders = mem_resize(log->leaders, capacity * sizeof *log->leaders);
@@ -159,8 +159,8 @@ void check_log_started(struct sim *sim, struct sim_node *node)
     node->durable.committed = 0;
     node->durable.last = 0;
     node->durable.is_reopened = false;
-    if (base.index == 0 || base.index >= sim->log.capacity) return;
-    const struct check_log_entry *entry = &sim->log.entries[base.index];
+    if (base.index == 0 || base.index >= node->shard->log.capacity) return;
+    const struct check_log_entry *entry = &node->shard->log.entries[base.index];
     if (entry->checksum != 0 && entry->term != base.term) {
         sim_fail(sim, "n%u starts from a base of another history: %llu has term %llu, not %llu",
                  node->number + 1, (unsigned long long)base.index, (unsigned long long)entry->term,

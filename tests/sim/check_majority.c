@@ -30,7 +30,7 @@ static uint32_t voters_at(const struct store *store, uint64_t index)
 void check_majority_turn(struct sim *sim, const struct sim_node *node)
 {
     const struct store *store = core_store(node->core);
-    struct check_log *log = &sim->log;
+    struct check_log *log = &node->shard->log;
     if (store == NULL || node->has_stranger) return;
     note_synced(log, store, node->number);
     const uint64_t index = store_applied_index(store);
@@ -43,7 +43,7 @@ void check_majority_turn(struct sim *sim, const struct sim_node *node)
     const uint32_t now = voters_at(store, store_last_index(store));
     uint32_t voters = then < now ? then : now;
     /* The leader may have counted by a change that this node has not got. */
-    if (sim->members.is_on && voters > 1) voters--;
+    if (sim_node_is_dynamic(node) && voters > 1) voters--;
     const struct check_log_entry *entry = check_log_entry(log, index);
     uint32_t disks = 0;
     for (uint32_t i = 0; i < sim->node_count; i++) {

@@ -16,17 +16,17 @@ void check_member_close(struct check_member *member)
 }
 
 /* Nobody had an entry in between only in a base, where it may have been a change. */
-static bool all_seen(const struct sim *sim, uint64_t first, uint64_t last)
+static bool all_seen(const struct sim_shard *shard, uint64_t first, uint64_t last)
 {
     for (uint64_t index = first; index <= last; index++) {
-        if (sim->log.entries[index].checksum == 0) return false;
+        if (shard->log.entries[index].checksum == 0) return false;
     }
     return true;
 }
 
-void check_member_entry(struct sim *sim, const struct record *record)
+void check_member_entry(struct sim *sim, struct sim_shard *shard, const struct record *record)
 {
-    struct check_member *newest = &sim->member;
+    struct check_member *newest = &shard->member;
     struct guard_configuration before;
     struct guard_configuration after;
     if (guard_decode_configuration(record->payload, &after) != OK) {
@@ -36,7 +36,7 @@ void check_member_entry(struct sim *sim, const struct record *record)
     buf_u64(&newest->seen, record->index);
     buf_u64(&newest->seen, hash64(record->payload.data, record->payload.size));
     if (record->index < newest->index) return; /* A node that lagged was the only one to show it. */
-    if (newest->index > 0 && all_seen(sim, newest->index, record->index)) {
+    if (newest->index > 0 && all_seen(shard, newest->index, record->index)) {
         if (guard_decode_configuration(buf_slice(&newest->payload), &before) != OK ||
             !guard_one_change(&before, &after)) {
             sim_fail(sim, "the members of entry %llu are more than a step from those of %llu",
@@ -53,8 +53,8 @@ void check_member_turn(struct sim *sim, const struct sim_node *node)
     struct replica_change newest;
     struct replica_change committed;
     const struct replica *replica = core_replica(node->core);
-    const struct buf *seen = &sim->member.seen;
-    if (!sim->members.is_on || replica == NULL) return;
+    const struct buf *seen = &node->shard->member.seen;
+    if (!sim_node_is_dynamic(node) || replica == NULL) return;
     if (!replica_changes(replica, &newest, &committed)) return;
     for (uint64_t at = 0; at < seen->size; at += 16) {
         if (get_u64(seen->data + at) != committed.index) continue;
@@ -83,7 +83,7 @@ void check_member_frame(struct sim *sim, const struct sim_node *node, struct sli
     struct message message = {0};
     struct replica_change newest;
     struct replica_change committed;
-    if (!sim->members.is_on || frame.data[6] != WIRE_APPEND_RESULT) return;
+    if (!sim_node_is_dynamic(node) || frame.data[6] != WIRE_APPEND_RESULT) return;
     const struct slice body = slice_of(frame.data + WIRE_HEADER_SIZE,
                                        frame.size - WIRE_HEADER_SIZE);
     if (message_decode(WIRE_APPEND_RESULT, body, &message) != OK || message.rejected != 0) return;

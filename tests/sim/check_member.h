@@ -13,6 +13,7 @@
 struct record;
 struct sim;
 struct sim_node;
+struct sim_shard;
 
 struct check_member {
     uint64_t index; /* of the newest committed change; 0: none was seen */
@@ -22,7 +23,7 @@ struct check_member {
 
 void check_member_close(struct check_member *member);
 /* An entry that changes the members is committed; each one once. */
-void check_member_entry(struct sim *sim, const struct record *record);
+void check_member_entry(struct sim *sim, struct sim_shard *shard, const struct record *record);
 /* After each turn of @node: what it takes for the newest committed change is one. */
 void check_member_turn(struct sim *sim, const struct sim_node *node);
 /* @node sends a frame to another one. */

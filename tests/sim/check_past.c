@@ -46,9 +46,10 @@ static struct keydir *keys_of(struct check_past *past, uint16_t space)
 }
 
 /* What the effect names as the revision before it must be that: old values are found by it. */
-static void check_previous(struct sim *sim, uint64_t revision, const struct effect *effect)
+static void check_previous(struct sim *sim, struct check_past *past, uint64_t revision,
+                           const struct effect *effect)
 {
-    struct keydir *keys = keys_of(&sim->past, effect->space);
+    struct keydir *keys = keys_of(past, effect->space);
     const struct keydir_entry *entry = effect->kind == EFFECT_FLUSH
                                            ? NULL
                                            : keydir_find(keys, effect->key);
@@ -68,7 +69,7 @@ static void check_previous(struct sim *sim, uint64_t revision, const struct effe
                    NULL);
     } else if (effect->kind == EFFECT_FLUSH) {
         keydir_clear(keys);
-        keydir_clear(keys_of(&sim->past, space_of_elements(space_database(effect->space))));
+        keydir_clear(keys_of(past, space_of_elements(space_database(effect->space))));
     } else if (effect->kind == EFFECT_DELETE) {
         (void)keydir_remove(keys, effect->key, NULL); /* As above. */
     } else {
@@ -88,16 +89,16 @@ static void add_change(struct check_past *past, struct effect effect, uint64_t r
 }
 
 /* A large transaction is one command, at the revision of its commit record. */
-static void add_write_set(struct sim *sim, uint64_t position)
+static void add_write_set(struct sim_shard *shard, uint64_t position)
 {
     struct effect effect;
     uint8_t joined = 0;
-    sim->past.unrolled = sim->past.changes.size;
-    for (uint64_t offset = 0; check_large_next(&sim->large.model, &offset, &effect);) {
+    shard->past.unrolled = shard->past.changes.size;
+    for (uint64_t offset = 0; check_large_next(&shard->large, &offset, &effect);) {
         if (effect.space != 0) continue;
         effect.flags = (uint8_t)((effect.flags & ~EFFECT_FLAG_JOINED) | joined);
         joined = EFFECT_FLAG_JOINED;
-        add_change(&sim->past, effect, UINT64_MAX, position);
+        add_change(&shard->past, effect, UINT64_MAX, position);
     }
 }
 
@@ -113,9 +114,9 @@ static void note_rolled(struct check_past *past, const struct effect *effect, ui
     past->unrolled += change.size;
 }
 
-void check_past_entry(struct sim *sim, const struct record *record)
+void check_past_entry(struct sim *sim, struct sim_shard *shard, const struct record *record)
 {
-    struct check_past *past = &sim->past;
+    struct check_past *past = &shard->past;
     struct effect_walk walk;
     struct effect effect;
     if (past->last == 0 && record->index == 1) buf_u64(&past->stamps, 0);
@@ -129,7 +130,7 @@ void check_past_entry(struct sim *sim, const struct record *record)
     while (effect_walk_next(&walk, &effect) == OK) {
         if (!effect_is_change(effect.kind)) continue;
         const uint64_t revision = revision_of(record->index, walk.ordinal);
-        check_previous(sim, revision, &effect);
+        check_previous(sim, past, revision, &effect);
         if ((effect.flags & EFFECT_FLAG_JOINED) == 0) has_kept = false;
         if (effect.space != 0) continue;
         if ((effect.flags & EFFECT_FLAG_ROLLED) != 0) {
@@ -141,7 +142,7 @@ void check_past_entry(struct sim *sim, const struct record *record)
         if (effect.kind == EFFECT_PUT)
             offsets_note(&past->offsets, effect.key, effect.value, revision);
         add_change(past, effect, revision, revision);
-        if (prewrite_is_commit(&effect)) add_write_set(sim, revision);
+        if (prewrite_is_commit(&effect)) add_write_set(shard, revision);
     }
 }
 
@@ -188,7 +189,7 @@ const char *check_past_kind_of(const struct effect *effect)
 /* A revision that some range was told at, or one of the newest changes, also in the middle of a transaction. */
 static uint64_t pick_revision(struct sim *sim)
 {
-    const struct check_past *past = &sim->past;
+    const struct check_past *past = &sim->shards[0].past;
     const uint64_t recent = past->last < 300 ? past->last : 300;
     if (past->told_count > 0 && sim_chance(sim, 500)) {
         const uint32_t kept = past->told_count < CHECK_PAST_TOLD_MAX ? past->told_count
@@ -228,8 +229,10 @@ void check_past_ask(struct sim *sim, uint32_t node, const char *key,
                     struct check_past_question *question, char words[128])
 {
     const uint64_t revision = pick_revision(sim);
-    *question = (struct check_past_question){
-        .limit = UINT64_MAX, .floor = sim->log.last, .node = node, .life = sim->nodes[node].life};
+    *question = (struct check_past_question){.limit = UINT64_MAX,
+                                             .floor = sim->shards[0].log.last,
+                                             .node = node,
+                                             .life = sim->nodes[node].life};
     (void)snprintf(question->key, sizeof question->key, "%s", key);
     if (sim_chance(sim, 400)) {
         question->revision = sim_chance(sim, 500) ? revision : 0;
@@ -349,8 +352,8 @@ static void check_range(struct sim *sim, const struct check_past_question *quest
                         uint64_t revision, const struct resp_node *list)
 {
     struct keydir_cursor cursor;
-    struct keydir *keys = model_at(&sim->past, revision);
-    const struct moment now = moment_at(&sim->past, revision);
+    struct keydir *keys = model_at(&sim->shards[0].past, revision);
+    const struct moment now = moment_at(&sim->shards[0].past, revision);
     const bool is_reverse = question->is_reverse;
     const struct resp_node *row = list + 1;
     uint64_t found = 0;
@@ -361,7 +364,7 @@ static void check_range(struct sim *sim, const struct check_past_question *quest
          entry = is_reverse ? keydir_previous(&cursor) : keydir_next(&cursor)) {
         const struct keydir_info info = keydir_info(entry);
         if (!is_in_range(question, info.key)) continue;
-        if (is_doubtful(&sim->past, revision, info.expiry_ms)) {
+        if (is_doubtful(&sim->shards[0].past, revision, info.expiry_ms)) {
             if (found == list->count || !is_same(row, &info)) continue;
         } else if (moment_passed(now, info.expiry_ms)) {
             continue;
@@ -388,7 +391,7 @@ static void check_range(struct sim *sim, const struct check_past_question *quest
 static bool take_range(struct sim *sim, const struct check_past_question *question,
                        const struct resp_node *reply)
 {
-    struct check_past *past = &sim->past;
+    struct check_past *past = &sim->shards[0].past;
     uint64_t revision = question->revision;
     if (revision == 0) {
         if (reply->kind != RESP_ARRAY || reply->count != 2) return false;
@@ -422,7 +425,7 @@ static bool concerns(const struct check_past_change *change, const char *key)
 static bool take_key(struct sim *sim, const struct check_past_question *question,
                      const struct resp_node *reply)
 {
-    const struct check_past *past = &sim->past;
+    const struct check_past *past = &sim->shards[0].past;
     const uint64_t revision = question->revision;
     struct check_past_change change;
     struct check_past_change state = {.revision = 0}; /* 0: it does not exist */
@@ -504,13 +507,13 @@ static void check_history(struct sim *sim, const struct check_past_question *que
     struct check_past_change change;
     for (uint64_t at = offsets->size; at > 0 && told < question->limit; at -= 16) {
         const uint8_t *item = offsets->data + at - 16;
-        CHECK(check_past_change_at(&sim->past, get_u64(item), &change));
+        CHECK(check_past_change_at(&sim->shards[0].past, get_u64(item), &change));
         const uint64_t index = revision_index(change.revision);
         const bool is_later = revision_index(change.position) > question->floor;
         if (told < list->count && (uint64_t)row[1].integer == change.revision) {
             const bool is_gone = list->count == 1 && (first == 0 || index < first);
-            if (!is_row(&sim->past, row, &change, get_u64(item + 8), false) &&
-                !(is_gone && is_row(&sim->past, row, &change, get_u64(item + 8), true))) {
+            if (!is_row(&sim->shards[0].past, row, &change, get_u64(item + 8), false) &&
+                !(is_gone && is_row(&sim->shards[0].past, row, &change, get_u64(item + 8), true))) {
                 fail_history(sim, question, change.revision, "is told otherwise than it was");
                 return;
             }
@@ -534,7 +537,7 @@ static void check_history(struct sim *sim, const struct check_past_question *que
 static bool take_history(struct sim *sim, const struct check_past_question *question,
                          const struct resp_node *reply)
 {
-    const struct check_past *past = &sim->past;
+    const struct check_past *past = &sim->shards[0].past;
     struct buf offsets = {0}; /* of each change: u64 offset, u64 hash of the value then */
     struct check_past_change change;
     uint64_t value = 0;

@@ -18,6 +18,7 @@
 
 struct keydir;
 struct sim;
+struct sim_shard;
 
 #define CHECK_PAST_TOLD_MAX 5u
 
@@ -61,7 +62,7 @@ struct check_past_question {
 
 void check_past_close(struct check_past *past);
 /* A committed entry, each one once. Fails the run when a change does not name the one before it. */
-void check_past_entry(struct sim *sim, const struct record *record);
+void check_past_entry(struct sim *sim, struct sim_shard *shard, const struct record *record);
 /* The change at @offset of check_past.changes. False: nothing more is known to be committed. */
 bool check_past_change_at(const struct check_past *past, uint64_t offset,
                           struct check_past_change *change);

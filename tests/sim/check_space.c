@@ -56,7 +56,7 @@ static uint64_t bound_of(const struct sim_node *node, const struct figures *figu
 
 bool check_space_bounded(struct sim *sim)
 {
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         if (!sim_member_is(sim, i)) continue;
         const struct figures figures = figures_of(&sim->nodes[i]);
         if (figures.used > bound_of(&sim->nodes[i], &figures)) return false;
@@ -84,7 +84,7 @@ static void note_all(struct sim *sim, const struct sim_node *node)
 
 void check_space_fail(struct sim *sim)
 {
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         if (!sim_member_is(sim, i)) continue;
         const struct figures figures = figures_of(&sim->nodes[i]);
         const uint64_t bound = bound_of(&sim->nodes[i], &figures);

@@ -41,13 +41,14 @@ uint64_t check_state_hash(struct sim *sim, struct sim_node *node)
     return hash;
 }
 
-uint32_t check_state_compare(struct sim *sim)
+static uint32_t compare_shard(struct sim *sim, const struct sim_shard *shard)
 {
     const struct sim_node *first = NULL;
     uint64_t first_hash = 0;
     uint32_t agreed = 0;
     for (uint32_t i = 0; i < sim->node_count && !sim->has_failed; i++) {
-        struct sim_node *node = &sim->nodes[i];
+        struct sim_node *node = sim_core(sim, shard->id, i);
+        if (node->shard != shard) continue;
         if (node->core == NULL || core_store(node->core) == NULL || node->has_stranger) continue;
         const uint64_t applied = store_applied_index(core_store(node->core));
         if (first != NULL && applied != store_applied_index(core_store(first->core))) continue;
@@ -61,7 +62,18 @@ uint32_t check_state_compare(struct sim *sim)
             sim_fail(sim, "n%u and n%u differ in their keys at index %llu", first->number + 1,
                      node->number + 1, (unsigned long long)applied);
         }
-        agreed += sim_member_is(sim, i);
+        agreed += sim_member_is(sim, node->id);
     }
+    return agreed;
+}
+
+uint32_t check_state_compare(struct sim *sim)
+{
+    uint32_t agreed = 0;
+    for (uint32_t i = 0; i < sim->shard_count; i++) {
+        sim->noted_shard = sim->shards[i].id;
+        agreed += compare_shard(sim, &sim->shards[i]);
+    }
+    sim->noted_shard = 0;
     return agreed;
 }

@@ -10,7 +10,7 @@ struct sim_node;
 
 /* A hash over all keys, revisions, expiries and values of @node. Fails the run when a value cannot be read. */
 uint64_t check_state_hash(struct sim *sim, struct sim_node *node);
-/* Compares all nodes that are up and have applied the same index as the first of them. Returns how many agree. */
+/* Compares the running cores that have applied the same index as their shard's first. Returns how many agree. */
 uint32_t check_state_compare(struct sim *sim);
 
 #endif

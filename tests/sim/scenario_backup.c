@@ -19,8 +19,9 @@ static uint64_t follow(struct sim *sim, uint32_t node, uint64_t index)
             struct record record;
             EXPECT_EQ(record_decode(bytes, &record, &size), OK);
             EXPECT_EQ(record.index, index);
-            EXPECT_LE(index, sim->log.last);
-            EXPECT_EQ(hash64(bytes.data, size) | 1, check_log_entry(&sim->log, index)->checksum);
+            EXPECT_LE(index, sim->shards[0].log.last);
+            EXPECT_EQ(hash64(bytes.data, size) | 1,
+                      check_log_entry(&sim->shards[0].log, index)->checksum);
         }
     }
 }
@@ -36,7 +37,7 @@ TEST(backup, an_isolated_leader_does_not_return_its_uncommitted_entries)
         const uint64_t next = follow(sim, old, 1);
         EXPECT_LT(2, next);
         scenario_set(sim, old, "k", 2);
-        const uint64_t committed = sim->log.last;
+        const uint64_t committed = sim->shards[0].log.last;
         EXPECT_EQ(follow(sim, old, next), next);
         sim_crash(sim, old, true);
         sim_net_heal(sim);

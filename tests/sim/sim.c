@@ -78,24 +78,42 @@ void sim_fail(struct sim *sim, const char *format, ...)
     (void)vsnprintf(sim->failure, sizeof sim->failure, format, args);
     va_end(args);
     sim_note(sim, "FAILED: %s", sim->failure);
+    const size_t size = strlen(sim->failure);
+    if (sim->noted_shard > 0)
+        (void)snprintf(sim->failure + size, sizeof sim->failure - size, " (shard %u)",
+                       sim->noted_shard);
 }
 
 void sim_note(struct sim *sim, const char *format, ...)
 {
     char line[1200];
+    char shard[24] = "";
     va_list args;
     if (sim->options.verbose == 0) return;
     va_start(args, format);
     (void)vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    fprintf(stderr, "[%8" PRIu64 ".%03" PRIu64 "] %s\n", sim->now / SIM_MS, sim->now % SIM_MS,
-            line);
+    if (sim->noted_shard > 0) (void)snprintf(shard, sizeof shard, "shard %u: ", sim->noted_shard);
+    fprintf(stderr, "[%8" PRIu64 ".%03" PRIu64 "] %s%s\n", sim->now / SIM_MS, sim->now % SIM_MS,
+            shard, line);
 }
 
 /* ---- nodes ------------------------------------------------------------------------------------------ */
 
+struct sim_node *sim_core(struct sim *sim, uint32_t shard, uint32_t number)
+{
+    const uint32_t id = shard * sim->node_count + number;
+    return id < sim->core_count ? &sim->nodes[id] : NULL;
+}
+
+static struct sim_node *first_core(const struct sim_node *node)
+{
+    return &node->sim->nodes[node->number];
+}
+
 uint64_t sim_node_now_ms(const struct sim_node *node)
 {
+    node = first_core(node);
     const uint64_t rate = (uint64_t)(1000000 + node->mono_drift_ppm);
     return node->mono_offset_ms + node->sim->now * rate / 1000000 / SIM_MS;
 }
@@ -103,6 +121,7 @@ uint64_t sim_node_now_ms(const struct sim_node *node)
 /* The time at which the monotonic clock of @node shows @ms, or a little later. */
 static uint64_t time_of(const struct sim_node *node, uint64_t ms)
 {
+    node = first_core(node);
     const uint64_t rate = (uint64_t)(1000000 + node->mono_drift_ppm);
     return (ms - node->mono_offset_ms) * SIM_MS * 1000000 / rate + 2;
 }
@@ -114,14 +133,21 @@ uint64_t sim_right_ms(const struct sim *sim)
 
 uint64_t sim_node_wall_ms(const struct sim_node *node)
 {
+    node = first_core(node);
     const int64_t now = (int64_t)(node->sim->now / SIM_MS);
     const int64_t drift = now * node->wall_drift_ppm / 1000000;
     return (uint64_t)((int64_t)WALL_START_MS + now + drift + node->wall_offset_ms);
 }
 
+uint64_t sim_node_thaw_time(const struct sim_node *node)
+{
+    const uint64_t process = first_core(node)->frozen_until;
+    return process > node->frozen_until ? process : node->frozen_until;
+}
+
 bool sim_node_frozen(const struct sim_node *node)
 {
-    return node->frozen_until > node->sim->now;
+    return sim_node_thaw_time(node) > node->sim->now;
 }
 
 static void turn_at(struct sim_node *node, uint64_t time)
@@ -129,7 +155,7 @@ static void turn_at(struct sim_node *node, uint64_t time)
     if (time < node->sim->now) time = node->sim->now;
     if (time >= node->turn_at) return;
     node->turn_at = time;
-    sim_schedule(node->sim, time, SIM_EVENT_TURN, node->number, node->life);
+    sim_schedule(node->sim, time, SIM_EVENT_TURN, node->id, node->life);
 }
 
 void sim_wake(struct sim *sim, uint32_t number)
@@ -143,7 +169,7 @@ static void follow_disk(struct sim_node *node)
     const uint64_t due = sim_disk_deadline(&node->disk);
     if (due == UINT64_MAX || due >= node->disk_at) return;
     node->disk_at = due > node->sim->now ? due : node->sim->now;
-    sim_schedule(node->sim, node->disk_at, SIM_EVENT_DISK, node->number, node->life);
+    sim_schedule(node->sim, node->disk_at, SIM_EVENT_DISK, node->id, node->life);
 }
 
 static void configure(struct sim *sim, struct sim_node *node)
@@ -222,13 +248,29 @@ static void check_started(struct sim *sim, struct sim_node *node)
     check_log_started(sim, node);
 }
 
-bool sim_start(struct sim *sim, uint32_t number)
+static enum err start_core(struct sim_node *node)
 {
-    struct sim_node *node = &sim->nodes[number];
+    const uint64_t now_ms = sim_node_now_ms(node);
+    const uint64_t wall_ms = sim_node_wall_ms(node);
     int code = 0;
+    if (node->shard_id == 0) return core_start(node->core, now_ms, wall_ms, node->message, &code);
+    const struct net_shard shard = {.id = (uint8_t)node->shard_id,
+                                    .node_id = node->host.node_id,
+                                    .setup = node->host.setup.data,
+                                    .setup_size = node->host.setup.size};
+    const enum err err = core_start_shard(node->core, &shard, now_ms, wall_ms, node->message,
+                                          &code);
+    if (err == OK) sim_shard_attach(node->sim, node);
+    return err;
+}
+
+bool sim_start(struct sim *sim, uint32_t id)
+{
+    struct sim_node *node = &sim->nodes[id];
+    const uint32_t number = node->number;
     CHECK(node->core == NULL);
-    sim_decay_start(sim, node);
-    if (sim->members.is_on && !sim_machine_boot(sim, node)) return false;
+    if (id == number) sim_decay_start(sim, node);
+    if (id == number && sim->members.is_on && !sim_machine_boot(sim, node)) return false;
     node->life++;
     node->mono_offset_ms = 1000 + sim_below(sim, 1000000);
     node->seals = 0;
@@ -236,10 +278,15 @@ bool sim_start(struct sim *sim, uint32_t number)
     sim->counts.starts++;
     (void)sim_disk_turn(&node->disk, sim->now);
     node->core = core_create(&node->config, &node->disk.disk, &node->net, sim_below(sim, ~0ull));
-    const enum err err = core_start(node->core, sim_node_now_ms(node), sim_node_wall_ms(node),
-                                    node->message, &code);
+    const enum err err = start_core(node);
     sim_note(sim, "n%u starts: %s %s", number + 1, err_name(err), node->message);
     if (err != OK) {
+        if (id != number && err == ERR_NOT_FOUND) { /* Core 0 replaces or deletes the replica. */
+            end_life(node);
+            sim_disk_crash(&node->disk);
+            sim_host_ended(sim, node);
+            return false;
+        }
         /* A full disk may refuse; the operator makes room and starts again. */
         if (!node->may_refuse && err != ERR_NOSPACE) {
             sim_fail(sim, "n%u refuses to start: %s", number + 1, node->message);
@@ -248,13 +295,15 @@ bool sim_start(struct sim *sim, uint32_t number)
         end_life(node);
         sim_disk_stop(&node->disk, false);
         sim_disk_crash(&node->disk);
-        if (err == ERR_NOSPACE) sim_restart_later(sim, number, 100);
+        for (uint32_t i = number; i < sim->core_count; i += sim->node_count)
+            sim_end_core(sim, &sim->nodes[i], false);
+        if (err == ERR_NOSPACE || id != number) sim_restart_later(sim, number, 100);
         return false;
     }
     node->was_repairing = core_repairing(node->core);
     check_started(sim, node);
-    sim_net_dial_peers(sim, number);
-    sim_wake(sim, number);
+    sim_net_dial_peers(sim, id);
+    sim_wake(sim, id);
     follow_disk(node);
     return true;
 }
@@ -266,6 +315,20 @@ static bool is_ahead(const struct sim_node *node)
     return store != NULL && store_applied_index(store) > store_persisted_index(store);
 }
 
+void sim_end_core(struct sim *sim, struct sim_node *node, bool power)
+{
+    if (node->core != NULL) {
+        if (power && is_ahead(node)) sim->counts.ahead_cuts++;
+        node->ahead_left = 0;
+        check_durable_note(node);
+        sim_disk_stop(&node->disk, power);
+        end_life(node);
+        sim_disk_crash(&node->disk);
+        sim_net_node_down(sim, node->id, power);
+    }
+    sim_host_ended(sim, node);
+}
+
 void sim_crash(struct sim *sim, uint32_t number, bool power)
 {
     struct sim_node *node = &sim->nodes[number];
@@ -273,13 +336,8 @@ void sim_crash(struct sim *sim, uint32_t number, bool power)
     sim_note(sim, "n%u dies%s", number + 1, power ? " without power" : "");
     sim->counts.crashes++;
     if (power) sim->counts.power_cuts++;
-    if (power && is_ahead(node)) sim->counts.ahead_cuts++;
-    node->ahead_left = 0;
-    check_durable_note(node);
-    sim_disk_stop(&node->disk, power);
-    end_life(node);
-    sim_disk_crash(&node->disk);
-    sim_net_node_down(sim, number, power);
+    for (uint32_t id = number; id < sim->core_count; id += sim->node_count)
+        sim_end_core(sim, &sim->nodes[id], power);
 }
 
 void sim_restart_later(struct sim *sim, uint32_t number, uint64_t ms)
@@ -292,7 +350,7 @@ void sim_freeze(struct sim *sim, uint32_t number, uint64_t ms)
     struct sim_node *node = &sim->nodes[number];
     const uint64_t until = sim->now + ms * SIM_MS;
     if (node->core == NULL || node->frozen_until >= until) return;
-    sim_note(sim, "n%u freezes for %" PRIu64 " ms", number + 1, ms);
+    sim_note(sim, "n%u freezes for %" PRIu64 " ms (core %u)", node->number + 1, ms, node->shard_id);
     sim->counts.freezes++;
     node->frozen_until = until;
     sim_schedule(sim, until, SIM_EVENT_THAW, number, 0);
@@ -300,17 +358,8 @@ void sim_freeze(struct sim *sim, uint32_t number, uint64_t ms)
 
 uint32_t sim_leader(struct sim *sim)
 {
-    uint32_t best = UINT32_MAX;
-    uint64_t best_term = 0;
-    for (uint32_t i = 0; i < sim->node_count; i++) {
-        const struct sim_node *node = &sim->nodes[i];
-        if (node->core == NULL || core_replica(node->core) == NULL) continue;
-        const struct replica *replica = core_replica(node->core);
-        if (replica_role(replica) != REPLICA_LEADER || replica_term(replica) < best_term) continue;
-        best = i;
-        best_term = replica_term(replica);
-    }
-    return best;
+    const struct sim_node *leader = sim_shard_leader(sim, 0);
+    return leader != NULL ? leader->number : UINT32_MAX;
 }
 
 /* ---- the turn of a node ----------------------------------------------------------------------------- */
@@ -349,6 +398,22 @@ static void check_node(struct sim *sim, struct sim_node *node)
     }
 }
 
+static void stopped(struct sim *sim, struct sim_node *node)
+{
+    const bool is_removed = core_removed(node->core);
+    sim_note(sim, "n%u has stopped", node->number + 1);
+    check_durable_note(node);
+    end_life(node);
+    sim_disk_crash(&node->disk);
+    sim_net_node_down(sim, node->id, false);
+    sim_host_ended(sim, node);
+    if (node->shard_id > 0) return;
+    for (uint32_t id = node->id; id < sim->core_count; id += sim->node_count)
+        sim_end_core(sim, &sim->nodes[id], false);
+    if (is_removed) sim_machine_leave(sim, node);
+    sim_restart_later(sim, node->number, 1 + sim_below(sim, 500));
+}
+
 static void turn(struct sim *sim, struct sim_node *node)
 {
     node->turn_at = UINT64_MAX;
@@ -356,6 +421,7 @@ static void turn(struct sim *sim, struct sim_node *node)
     const uint64_t now_ms = sim_node_now_ms(node);
     sim->counts.turns++;
     (void)sim_disk_turn(&node->disk, sim->now);
+    sim_host_deliver(node);
     core_turn(node->core, now_ms, sim_node_wall_ms(node));
     if (core_failed(node->core) == EXIT_DISK && node->disk.stalled_until > sim->now) {
         sim_crash(sim, node->number, false); /* As it must on a disk that does nothing any more. */
@@ -374,19 +440,12 @@ static void turn(struct sim *sim, struct sim_node *node)
     }
     check_node(sim, node);
     if (core_stopped(node->core)) {
-        const bool is_removed = core_removed(node->core);
-        sim_note(sim, "n%u has stopped", node->number + 1);
-        check_durable_note(node);
-        end_life(node);
-        sim_disk_crash(&node->disk);
-        sim_net_node_down(sim, node->number, false);
-        if (is_removed) sim_machine_leave(sim, node);
-        sim_restart_later(sim, node->number, 1 + sim_below(sim, 500));
+        stopped(sim, node);
         return;
     }
     sim_fault_lead(sim, node);
     if (is_ahead(node) && sim_fault_ahead(sim, node)) return;
-    if (sim->members.is_on) sim_net_follow(node);
+    if (sim_node_is_dynamic(node)) sim_net_follow(node);
     follow_disk(node);
     const uint64_t deadline = core_deadline(node->core);
     if (deadline <= now_ms) {
@@ -405,7 +464,7 @@ static void disk_event(struct sim *sim, struct sim_node *node)
 {
     node->disk_at = UINT64_MAX;
     /* What completes is told to the loop: a frozen process hears of it later. */
-    if (!sim_node_frozen(node) && sim_disk_turn(&node->disk, sim->now)) sim_wake(sim, node->number);
+    if (!sim_node_frozen(node) && sim_disk_turn(&node->disk, sim->now)) sim_wake(sim, node->id);
     if (!sim_node_frozen(node)) follow_disk(node);
 }
 
@@ -419,17 +478,25 @@ static struct sim_conn *conn_of(struct sim *sim, const struct sim_event *event)
 static void thaw(struct sim *sim, struct sim_node *node)
 {
     if (node->core == NULL || sim_node_frozen(node)) return;
-    node->turn_at = UINT64_MAX;
-    sim_wake(sim, node->number);
-    follow_disk(node);
+    for (uint32_t id = node->number; id < sim->core_count; id += sim->node_count) {
+        if (sim->nodes[id].core == NULL) continue;
+        sim->nodes[id].turn_at = UINT64_MAX;
+        sim_wake(sim, id);
+        follow_disk(&sim->nodes[id]);
+    }
     sim_net_kick(sim);
 }
 
 static void dispatch(struct sim *sim, const struct sim_event *event)
 {
-    struct sim_node *node = event->target < SIM_NODES_MAX ? &sim->nodes[event->target] : NULL;
+    struct sim_node *node = event->target < SIM_CORES_MAX ? &sim->nodes[event->target] : NULL;
     switch (event->kind) {
+    case SIM_EVENT_HOST:
+        sim->noted_shard = node->shard_id;
+        if (event->argument == node->life) sim_host_step(sim, node);
+        break;
     case SIM_EVENT_TURN:
+        sim->noted_shard = node->shard_id;
         /* A wish that an earlier one took the place of is void. */
         if (event->argument == node->life && event->time == node->turn_at) turn(sim, node);
         break;
@@ -446,6 +513,7 @@ static void dispatch(struct sim *sim, const struct sim_event *event)
     case SIM_EVENT_LOST: {
         struct sim_conn *conn = conn_of(sim, event);
         if (conn == NULL) break;
+        sim->noted_shard = conn->shard;
         if (event->kind == SIM_EVENT_ARRIVE) {
             sim_net_arrive(sim, conn, event->target & 1);
         } else {
@@ -481,6 +549,7 @@ void sim_run_until(struct sim *sim, uint64_t time)
         sim_trace(sim, event.time * 64 + (uint64_t)event.kind);
         sim_trace(sim, event.target + event.argument * 4096);
         dispatch(sim, &event);
+        sim->noted_shard = 0;
     }
     if (!sim->has_failed) sim->now = time;
 }
@@ -540,12 +609,37 @@ static void use_leases(struct sim *sim, struct sim_node *node)
     node->mono_drift_ppm = sim_chance(sim, 500) ? 100000 : -100000;
 }
 
+static struct sim_node *add_core(struct sim *sim)
+{
+    struct sim_node *node = &sim->nodes[sim->core_count];
+    node->sim = sim;
+    node->id = sim->core_count++;
+    node->number = node->id % sim->node_count;
+    node->shard_id = node->id / sim->node_count;
+    node->turn_at = UINT64_MAX;
+    node->disk_at = UINT64_MAX;
+    node->net = sim_net_of(node);
+    sim_disk_init(&node->disk, sim_below(sim, ~0ull));
+    node->disk.latency_min = 50;
+    node->disk.latency_max = 1500;
+    node->disk.cold_percent = 30;
+    sim_host_bind(&node->net);
+    return node;
+}
+
+void sim_add_cores(struct sim *sim, uint32_t shard)
+{
+    CHECK(shard < SIM_SHARDS_MAX);
+    while (sim->core_count < (shard + 1) * sim->node_count) (void)add_core(sim);
+}
+
 struct sim *sim_create(const struct sim_options *options)
 {
     struct sim *sim = mem_zero(sizeof *sim);
     sim->options = *options;
     sim->prng = prng_seed(hash64(&options->seed, sizeof options->seed));
     sim->now = SIM_SECOND;
+    sim->shard_count = 1;
     sim->node_count = options->nodes;
     if (sim->node_count == 0) {
         static const uint8_t counts[] = {3, 3, 3, 3, 3, 3, 3, 5, 5, 1};
@@ -561,16 +655,8 @@ struct sim *sim_create(const struct sim_options *options)
     sim_feed_init(sim);
     sim_once_init(sim);
     for (uint32_t i = 0; i < sim->node_count; i++) {
-        struct sim_node *node = &sim->nodes[i];
-        node->sim = sim;
-        node->number = i;
-        node->turn_at = UINT64_MAX;
-        node->disk_at = UINT64_MAX;
-        node->net = sim_net_of(node);
-        sim_disk_init(&node->disk, sim_below(sim, ~0ull));
-        node->disk.latency_min = 50;
-        node->disk.latency_max = 1500;
-        node->disk.cold_percent = 30;
+        struct sim_node *node = add_core(sim);
+        node->shard = &sim->shards[0];
         configure(sim, node);
         /* No promise may rest on clocks that run alike. */
         if (sim_chance(sim, 500)) node->mono_drift_ppm = (int64_t)sim_below(sim, 500001) - 250000;
@@ -582,13 +668,15 @@ struct sim *sim_create(const struct sim_options *options)
 
 void sim_destroy(struct sim *sim)
 {
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < SIM_SESSIONS_MAX; i++) sim_session_close(&sim->sessions[i]);
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         struct sim_node *node = &sim->nodes[i];
         if (node->core != NULL) end_life(node);
         sim_disk_crash(&node->disk);
         sim_disk_close(&node->disk);
         sim_image_close(&node->own_disk);
         sim_image_close(&node->copy);
+        sim_host_close(&node->host);
     }
     sim_net_close(sim);
     sim_client_close(sim);
@@ -601,9 +689,7 @@ void sim_destroy(struct sim *sim)
     sim_jobs_close(sim);
     sim_large_close(sim);
     sim_member_close(sim);
-    check_member_close(&sim->member);
-    check_log_close(&sim->log);
-    check_past_close(&sim->past);
+    sim_shard_close(sim);
     mem_free(sim->heap);
     mem_free(sim);
 }

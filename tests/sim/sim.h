@@ -14,13 +14,11 @@
 #include "node/core.h"
 #include "storage/base/prng.h"
 #include "tests/sim/check_durable.h"
-#include "tests/sim/check_log.h"
-#include "tests/sim/check_member.h"
-#include "tests/sim/check_past.h"
 #include "tests/sim/sim_bank.h"
 #include "tests/sim/sim_client.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_feed.h"
+#include "tests/sim/sim_host.h"
 #include "tests/sim/sim_jobs.h"
 #include "tests/sim/sim_large.h"
 #include "tests/sim/sim_lives.h"
@@ -28,6 +26,8 @@
 #include "tests/sim/sim_member.h"
 #include "tests/sim/sim_net.h"
 #include "tests/sim/sim_once.h"
+#include "tests/sim/sim_session.h"
+#include "tests/sim/sim_shard.h"
 #include "tests/sim/sim_types.h"
 #include "tests/sim/sim_users.h"
 
@@ -42,6 +42,7 @@
 #define SIM_LARGE_FIRST (SIM_JOBS_FIRST + SIM_JOBS_CLIENTS)
 #define SIM_OPERATOR (SIM_LARGE_FIRST + SIM_LARGE_CLIENTS)
 #define SIM_MACHINES_FIRST (SIM_OPERATOR + 1)
+#define SIM_SESSIONS_FIRST (SIM_MACHINES_FIRST + SIM_NODES_MAX)
 
 enum sim_event_kind {
     SIM_EVENT_TURN,   /* target: node, argument: its life */
@@ -53,6 +54,7 @@ enum sim_event_kind {
     SIM_EVENT_DIAL,   /* target: from and to, argument: life of from */
     SIM_EVENT_CLIENT, /* target: client, argument: its step */
     SIM_EVENT_FAULT,
+    SIM_EVENT_HOST, /* target: core, argument: its life */
 };
 
 struct sim_event {
@@ -63,9 +65,14 @@ struct sim_event {
     uint64_t argument;
 };
 
+/* One core. The core of shard 0 also stands for the node: it has the clocks and the machine. */
 struct sim_node {
     struct sim *sim;
-    uint32_t number;
+    uint32_t id;     /* Its index in sim.nodes; for shard 0, equal to the number. */
+    uint32_t number; /* Of the node. */
+    uint32_t shard_id;
+    struct sim_shard *shard; /* As of its last start. */
+    struct sim_host host;
     struct sim_disk disk;
     struct config config;
     struct net net;
@@ -137,6 +144,7 @@ struct sim_counts {
     uint64_t decays, losses, strangers, mended, last_copies, unreadable, fragments;
     uint64_t torn_writes, lost_sectors, turned_away, expired, ahead_turns, ahead_cuts;
     uint64_t lease_turns;
+    uint64_t replicas_deleted;
     uint64_t joins, removals, changes[SIM_DEED_COUNT];
 };
 
@@ -150,7 +158,12 @@ struct sim {
     uint64_t order;
     uint64_t trace;
     uint32_t node_count;
-    struct sim_node nodes[SIM_NODES_MAX];
+    uint32_t core_count; /* node_count for each shard id up to the highest one used */
+    struct sim_node nodes[SIM_CORES_MAX];
+    uint32_t shard_count;
+    struct sim_shard shards[SIM_GROUPS_MAX]; /* in order of creation */
+    uint32_t noted_shard;                    /* Notes and failures are about this shard id. */
+    struct sim_session sessions[SIM_SESSIONS_MAX];
     struct sim_net net;
     struct sim_clients clients;
     struct sim_bank bank;
@@ -163,12 +176,8 @@ struct sim {
     struct sim_large large;
     struct sim_members members;
     uint64_t quiet_until; /* Nobody but these asks for anything. */
-    struct check_log log;
-    struct check_past past;
-    struct check_member member;
-    uint64_t led_term;   /* the highest term that has had a leader */
-    bool has_faults;     /* the storm is on */
-    uint64_t calm_until; /* but has no further fault before */
+    bool has_faults;      /* the storm is on */
+    uint64_t calm_until;  /* but has no further fault before */
     bool has_failed;
     char failure[512];
     uint32_t patient;   /* the node whose disk may lose something for good */
@@ -208,6 +217,17 @@ void sim_trace(struct sim *sim, uint64_t value);
 
 /* ---- nodes --------------------------------------------------------------------------------------------- */
 
+/* Returns the core of @shard on node @number, which need not be running. NULL: no such shard has existed. */
+struct sim_node *sim_core(struct sim *sim, uint32_t shard, uint32_t number);
+/* Makes sim_core() succeed for @shard. */
+void sim_add_cores(struct sim *sim, uint32_t shard);
+/* Ends one core abruptly, if it runs. */
+void sim_end_core(struct sim *sim, struct sim_node *node, bool power);
+/* Returns true if the members of its shard can change in this run. */
+static inline bool sim_node_is_dynamic(const struct sim_node *node)
+{
+    return node->sim->members.is_on || node->shard_id > 0;
+}
 uint64_t sim_node_now_ms(const struct sim_node *node);
 uint64_t sim_node_wall_ms(const struct sim_node *node);
 uint64_t sim_right_ms(const struct sim *sim); /* what a wall clock that is right shows */
@@ -216,9 +236,11 @@ bool sim_start(struct sim *sim, uint32_t node);
 /* @power: unsynced bytes may be lost; else only the process is killed. */
 void sim_crash(struct sim *sim, uint32_t node, bool power);
 void sim_restart_later(struct sim *sim, uint32_t node, uint64_t ms);
+/* Freezes a node, or with the id of another core than core 0 only that thread. */
 void sim_freeze(struct sim *sim, uint32_t node, uint64_t ms);
 /* Wants a turn of @node soon. */
 void sim_wake(struct sim *sim, uint32_t node);
+uint64_t sim_node_thaw_time(const struct sim_node *node);
 bool sim_node_frozen(const struct sim_node *node);
 /* The newest leader that is up, or UINT32_MAX. */
 uint32_t sim_leader(struct sim *sim);

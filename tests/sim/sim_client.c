@@ -491,7 +491,9 @@ static void give_up(struct sim *sim, struct sim_client *client)
 void sim_client_bytes(struct sim *sim, uint32_t number, struct slice bytes)
 {
     if (number > SIM_CLIENT_LIMIT) {
-        if (number >= SIM_MACHINES_FIRST) {
+        if (number >= SIM_SESSIONS_FIRST) {
+            sim_session_bytes(sim, number, bytes);
+        } else if (number >= SIM_MACHINES_FIRST) {
             sim_machine_bytes(sim, number - SIM_MACHINES_FIRST, bytes);
         } else if (number == SIM_OPERATOR) {
             sim_member_bytes(sim, bytes);
@@ -544,7 +546,9 @@ void sim_client_bytes(struct sim *sim, uint32_t number, struct slice bytes)
 void sim_client_lost(struct sim *sim, uint32_t number)
 {
     if (number > SIM_CLIENT_LIMIT) {
-        if (number >= SIM_MACHINES_FIRST) {
+        if (number >= SIM_SESSIONS_FIRST) {
+            sim_session_lost(sim, number);
+        } else if (number >= SIM_MACHINES_FIRST) {
             sim_machine_lost(sim, number - SIM_MACHINES_FIRST);
         } else if (number == SIM_OPERATOR) {
             sim_member_lost(sim);
@@ -575,7 +579,9 @@ void sim_client_lost(struct sim *sim, uint32_t number)
 void sim_client_step(struct sim *sim, uint32_t number, uint64_t step)
 {
     if (number > SIM_CLIENT_LIMIT) {
-        if (number >= SIM_MACHINES_FIRST) {
+        if (number >= SIM_SESSIONS_FIRST) {
+            sim_session_step(sim, number, step);
+        } else if (number >= SIM_MACHINES_FIRST) {
             sim_machine_step(sim, number - SIM_MACHINES_FIRST, step);
         } else if (number == SIM_OPERATOR) {
             sim_member_step(sim, step);

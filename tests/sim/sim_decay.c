@@ -395,7 +395,7 @@ static bool has_voted(const struct sim_node *node, uint64_t term, uint64_t voted
 static bool is_pair(const struct sim_node *node)
 {
     const struct sim *sim = node->sim;
-    return sim->members.is_on ? peers_pair(&node->core->peers) != 0 : sim->node_count <= 2;
+    return sim_node_is_dynamic(node) ? peers_pair(&node->core->peers) != 0 : sim->node_count <= 2;
 }
 
 void sim_decay_turn(struct sim *sim, struct sim_node *node)

@@ -77,8 +77,7 @@ static void stop_one(struct sim *sim)
     if (node->core == NULL || sim_node_frozen(node)) return;
     sim_note(sim, "n%u is asked to stop", node->number + 1);
     sim->counts.stops++;
-    core_stop(node->core, sim_node_now_ms(node));
-    sim_wake(sim, node->number);
+    sim_host_stop(sim, node->number);
 }
 
 static void freeze_one(struct sim *sim)
@@ -435,7 +434,7 @@ void sim_fault_end(struct sim *sim)
     net->delay_rare = 0;
     net->window = 256 * 1024;
     sim_lives_clocks(sim);
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         struct sim_node *node = &sim->nodes[i];
         node->disk.capacity = UINT64_MAX;
         node->disk.latency_min = 50;
@@ -443,7 +442,7 @@ void sim_fault_end(struct sim *sim)
         node->disk.stalled_until = 0;
         node->wall_drift_ppm = 0;
         if (node->core == NULL) {
-            (void)sim_start(sim, i);
+            if (node->shard_id == 0) (void)sim_start(sim, i);
         } else if (sim_node_frozen(node)) {
             node->frozen_until = sim->now;
             sim_schedule(sim, sim->now, SIM_EVENT_THAW, i, 0);

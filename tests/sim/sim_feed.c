@@ -177,7 +177,7 @@ void sim_feed_step(struct sim *sim, uint32_t number, uint64_t step)
 void sim_feed_finish(struct sim *sim)
 {
     sim->feeds.is_final = true;
-    sim->feeds.target = sim->log.last;
+    sim->feeds.target = sim->shards[0].log.last;
 }
 
 bool sim_feed_finished(struct sim *sim)

@@ -217,7 +217,7 @@ static void saw(struct sim *sim, struct sim_large_client *client, uint64_t write
 {
     struct sim_large *large = &sim->large;
     const struct sim_large_state *states = (const struct sim_large_state *)large->states.data;
-    if (sim->past.has_gap) return;
+    if (sim_shard_has_gap(sim)) return;
     if (is_read_by_follower(client)) client->floor -= client->floor % 2;
     for (uint64_t at = client->floor; at < 2 * (large->states.size / sizeof *states); at++) {
         if (!explains(&states[at / 2], at % 2 == 1, write)) continue;
@@ -355,5 +355,4 @@ void sim_large_close(struct sim *sim)
     for (uint32_t i = 0; i < SIM_LARGE_CLIENTS; i++) buf_close(&sim->large.list[i].in);
     buf_close(&sim->large.states);
     buf_close(&sim->large.writes);
-    check_large_close(&sim->large.model);
 }

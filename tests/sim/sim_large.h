@@ -47,7 +47,6 @@ struct sim_large_state {
 struct sim_large {
     struct sim_large_client list[SIM_LARGE_CLIENTS];
     struct prng prng;
-    struct check_large model;
     struct buf states;
     struct sim_large_state stored[SPACE_DATABASES];
     uint8_t database;  /* The stored number of the group's database. */

@@ -182,6 +182,7 @@ void sim_machine_leave(struct sim *sim, struct sim_node *node)
     tempt_fate(sim, node);
     const enum err err = removal_run(&node->disk.disk, node->config.name, text);
     sim->counts.removals++;
+    sim_host_wipe(sim, node->number);
     node->durable = (struct check_durable){0};
     if (has_died(sim, node)) return;
     sim_note(sim, "%s (%s)", text, err_name(err));
@@ -215,6 +216,7 @@ void sim_machine_wipe(struct sim *sim, uint32_t number)
     sim_machine_stop(sim, number);
     sim_note(sim, "n%u gets an empty disk, for good", number + 1);
     sim_disk_wipe(&node->disk);
+    sim_host_wipe(sim, number);
     node->durable = (struct check_durable){0};
     node->is_decayed = false;
 }

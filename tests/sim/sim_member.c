@@ -28,7 +28,8 @@ static void step_in(struct sim *sim, uint64_t ms)
 
 bool sim_member_is(const struct sim *sim, uint32_t node)
 {
-    return !sim->members.is_on || sim->members.wishes[node] != SIM_WISH_OUT;
+    if (node >= sim->node_count && !sim->nodes[node].host.has_directory) return false;
+    return !sim->members.is_on || sim->members.wishes[node % sim->node_count] != SIM_WISH_OUT;
 }
 
 static uint32_t count(const struct sim *sim, enum sim_wish least)
@@ -148,7 +149,8 @@ static uint32_t some_node(struct sim *sim, enum sim_wish least, enum sim_wish mo
 static uint64_t committed_id(const struct sim *sim, uint32_t node)
 {
     struct guard_configuration members;
-    if (guard_decode_configuration(buf_slice(&sim->member.payload), &members) != OK) return 0;
+    if (guard_decode_configuration(buf_slice(&sim->shards[0].member.payload), &members) != OK)
+        return 0;
     for (uint32_t i = 0; i < members.count; i++) {
         if (sim_machine_at(sim, members.members[i].address) == node) return members.members[i].id;
     }
@@ -159,7 +161,8 @@ bool sim_member_has_lost(const struct sim *sim)
 {
     struct guard_configuration members;
     if (sim->members.lost_id == 0) return false;
-    if (guard_decode_configuration(buf_slice(&sim->member.payload), &members) != OK) return true;
+    if (guard_decode_configuration(buf_slice(&sim->shards[0].member.payload), &members) != OK)
+        return true;
     return guard_role(&members, sim->members.lost_id) != GUARD_NO_MEMBER;
 }
 
@@ -169,7 +172,8 @@ bool sim_member_has_spares(const struct sim *sim, uint32_t node)
     uint32_t spares = 0;
     if (!sim->members.is_on) return sim->node_count >= 3;
     if (sim_member_has_lost(sim) || !sim_member_is(sim, node)) return false;
-    if (guard_decode_configuration(buf_slice(&sim->member.payload), &members) != OK) return false;
+    if (guard_decode_configuration(buf_slice(&sim->shards[0].member.payload), &members) != OK)
+        return false;
     for (uint32_t i = 0; i < members.count; i++) {
         const uint32_t at = sim_machine_at(sim, members.members[i].address);
         const bool stays = at < sim->node_count && sim->members.wishes[at] == SIM_WISH_VOTER;

@@ -54,7 +54,8 @@ void sim_member_step(struct sim *sim, uint64_t step);
 void sim_member_bytes(struct sim *sim, struct slice bytes);
 void sim_member_lost(struct sim *sim);
 
-/* Was it agreed that @node is a member? Always, in a run whose members stay. */
+/* Was it agreed that @node is a member? Always, in a run whose members stay.
+ * For the id of a core of another shard: that node also has a directory for it. */
 bool sim_member_is(const struct sim *sim, uint32_t node);
 uint32_t sim_member_count(const struct sim *sim);
 

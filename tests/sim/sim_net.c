@@ -28,7 +28,7 @@ static bool end_is_node(const struct sim_conn *conn, uint32_t end)
 
 static struct sim_node *end_node(struct sim *sim, const struct sim_conn *conn, uint32_t end)
 {
-    return &sim->nodes[end == 1 ? conn->to : conn->from];
+    return sim_core(sim, conn->shard, end == 1 ? conn->to : conn->from);
 }
 
 static void pipe_clear(struct sim_pipe *pipe)
@@ -60,6 +60,7 @@ static struct sim_conn *conn_new(struct sim *sim, enum sim_conn_kind kind, uint3
         conn->generation++;
         conn->from = from;
         conn->to = to;
+        conn->shard = 0;
         conn->is_open[0] = true;
         conn->is_open[1] = true;
         conn->is_paused = false;
@@ -227,10 +228,9 @@ void sim_net_end(struct sim *sim, struct sim_conn *conn, uint32_t end)
     conn->is_open[end] = false;
     conn->pipes[end].is_ending = true;
     if (end == 0 && conn->kind == SIM_CONN_PEER) {
-        if (sim->net.dialled[conn->from][conn->to] == conn) {
-            sim->net.dialled[conn->from][conn->to] = NULL;
-        }
-        redial(sim, conn->from, conn->to);
+        const uint32_t from = end_node(sim, conn, 0)->id;
+        if (sim->net.dialled[from][conn->to] == conn) sim->net.dialled[from][conn->to] = NULL;
+        redial(sim, from, conn->to);
     }
     pipe_schedule(sim, conn, end);
     conn_free_if_done(conn);
@@ -286,7 +286,7 @@ static struct sim_conn *dialled(const struct sim_node *node, uint64_t node_id)
 {
     if (node->is_dying) return NULL;
     for (uint32_t to = 0; to < node->sim->node_count; to++) {
-        struct sim_conn *conn = node->sim->net.dialled[node->number][to];
+        struct sim_conn *conn = node->sim->net.dialled[node->id][to];
         if (conn != NULL && conn->peer_id == node_id) return conn;
     }
     return NULL;
@@ -373,7 +373,7 @@ static void give_bytes(struct sim *sim, struct sim_conn *conn, uint32_t end, str
     } else if (!conn->is_broken) {
         core_peer_bytes(node->core, conn->peer_id, bytes.data, bytes.size);
     }
-    sim_wake(sim, node->number);
+    sim_wake(sim, node->id);
 }
 
 static void give_room(struct sim *sim, struct sim_conn *conn, uint32_t end)
@@ -385,7 +385,7 @@ static void give_room(struct sim *sim, struct sim_conn *conn, uint32_t end)
     } else if (end == 0) {
         core_peer_writable(node->core, conn->peer_id);
     }
-    sim_wake(sim, node->number);
+    sim_wake(sim, node->id);
 }
 
 void sim_net_lost(struct sim *sim, struct sim_conn *conn, uint32_t end)
@@ -397,7 +397,7 @@ void sim_net_lost(struct sim *sim, struct sim_conn *conn, uint32_t end)
     } else {
         struct sim_node *node = end_node(sim, conn, end);
         if (sim_node_frozen(node)) {
-            sim_schedule(sim, node->frozen_until + 1, SIM_EVENT_LOST, target_of(conn, end),
+            sim_schedule(sim, sim_node_thaw_time(node) + 1, SIM_EVENT_LOST, target_of(conn, end),
                          conn->generation);
             return;
         }
@@ -408,11 +408,11 @@ void sim_net_lost(struct sim *sim, struct sim_conn *conn, uint32_t end)
         } else if (end == 1) {
             core_link_closed(node->core, handle);
         } else {
-            sim->net.dialled[conn->from][conn->to] = NULL;
-            redial(sim, conn->from, conn->to);
+            sim->net.dialled[node->id][conn->to] = NULL;
+            redial(sim, node->id, conn->to);
             core_peer_down(node->core, conn->peer_id);
         }
-        sim_wake(sim, node->number);
+        sim_wake(sim, node->id);
     }
     conn->pipes[end].is_ending = true;
     pipe_schedule(sim, conn, end);
@@ -482,7 +482,7 @@ struct sim_conn *sim_net_dial_client(struct sim *sim, uint32_t client, uint32_t 
 void sim_net_dial_peers(struct sim *sim, uint32_t node)
 {
     for (uint32_t to = 0; to < sim->node_count; to++) {
-        if (to != node) redial(sim, node, to);
+        if (to != sim->nodes[node].number) redial(sim, node, to);
     }
 }
 
@@ -490,21 +490,23 @@ void sim_net_dial(struct sim *sim, uint32_t from, uint32_t to)
 {
     struct sim_net *net = &sim->net;
     struct sim_node *dialler = &sim->nodes[from];
-    struct sim_node *target = &sim->nodes[to];
+    struct sim_node *target = sim_core(sim, dialler->shard_id, to);
+    const uint32_t number = dialler->number;
     const char *address = "";
     if (net->dialled[from][to] != NULL || dialler->core == NULL) return;
     const uint64_t peer_id = peer_at(dialler, to, &address);
     const bool is_reachable = target->core != NULL && !sim_node_frozen(target) &&
-                              !sim_node_frozen(dialler) && !net->is_blocked[from][to] &&
-                              !net->is_blocked[to][from] && peer_id != 0;
-    struct sim_conn *conn = is_reachable ? conn_new(sim, SIM_CONN_PEER, from, to) : NULL;
+                              !sim_node_frozen(dialler) && !net->is_blocked[number][to] &&
+                              !net->is_blocked[to][number] && peer_id != 0;
+    struct sim_conn *conn = is_reachable ? conn_new(sim, SIM_CONN_PEER, number, to) : NULL;
     if (conn == NULL) {
         redial(sim, from, to);
         return;
     }
     net->dials++;
+    conn->shard = dialler->shard_id;
     conn->handle = core_link_open(target->core, conn);
-    sim_wake(sim, to);
+    sim_wake(sim, target->id);
     if (conn->handle == NULL) {
         conn->is_open[1] = false;
         sim_net_end(sim, conn, 0);
@@ -531,7 +533,7 @@ static bool is_listed(const struct sim_node *node, const struct sim_conn *conn)
 void sim_net_follow(struct sim_node *node)
 {
     for (uint32_t to = 0; to < node->sim->node_count; to++) {
-        struct sim_conn *conn = node->sim->net.dialled[node->number][to];
+        struct sim_conn *conn = node->sim->net.dialled[node->id][to];
         if (conn == NULL || is_listed(node, conn)) continue;
         core_peer_down(node->core, conn->peer_id);
         sim_net_end(node->sim, conn, 0);
@@ -564,7 +566,7 @@ void sim_net_node_down(struct sim *sim, uint32_t node, bool power)
         struct sim_conn *conn = &sim->net.conns[i];
         if (conn->kind == SIM_CONN_FREE) continue;
         for (uint32_t end = 0; end < 2; end++) {
-            if (!end_is_node(conn, end) || end_node(sim, conn, end)->number != node) continue;
+            if (!end_is_node(conn, end) || end_node(sim, conn, end)->id != node) continue;
             conn->is_open[end] = false;
             if (conn->kind == SIM_CONN_PEER && end == 0 &&
                 sim->net.dialled[node][conn->to] == conn) {

@@ -18,8 +18,10 @@
 #include "storage/base/bytes.h"
 
 #define SIM_NODES_MAX 9u
+#define SIM_SHARDS_MAX 8u /* Shard ids are below this. */
+#define SIM_CORES_MAX (SIM_NODES_MAX * SIM_SHARDS_MAX)
 #define SIM_CLIENTS_MAX 8u
-#define SIM_CONNS_MAX 256u
+#define SIM_CONNS_MAX 384u
 
 struct sim;
 struct sim_node;
@@ -53,6 +55,7 @@ struct sim_conn {
     uint32_t generation; /* grows with each use of the place */
     uint32_t from;       /* node or client that dialled */
     uint32_t to;         /* node */
+    uint32_t shard;      /* of the cores at its ends */
     uint64_t peer_id;    /* between peers: whom the dialler takes the other end for, */
     char address[32];    /* and where it knows it */
     bool is_open[2];     /* this end has not closed and has not been told of the end */
@@ -65,8 +68,8 @@ struct sim_conn {
 
 struct sim_net {
     struct sim_conn conns[SIM_CONNS_MAX];
-    bool is_blocked[SIM_NODES_MAX][SIM_NODES_MAX]; /* nothing passes from, to */
-    struct sim_conn *dialled[SIM_NODES_MAX][SIM_NODES_MAX];
+    bool is_blocked[SIM_NODES_MAX][SIM_NODES_MAX];          /* nothing passes from, to */
+    struct sim_conn *dialled[SIM_CORES_MAX][SIM_NODES_MAX]; /* by core, node */
 
     /* Microseconds and shares of 1000; free to set at any time. */
     uint64_t delay_min;

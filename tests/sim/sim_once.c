@@ -89,7 +89,7 @@ static void ask(struct sim *sim, struct sim_once_client *client)
     char line[128];
     struct buf out = {0};
     const bool is_count = counts(sim, client);
-    client->asked = sim->log.last;
+    client->asked = sim->shards[0].log.last;
     if (is_count) {
         ask_count(sim, client, line, sizeof line);
     } else {
@@ -130,8 +130,10 @@ static void add_claim(struct sim *sim, const struct sim_once_client *client, int
         once->claim_capacity = once->claim_capacity * 2 + 64;
         once->claims = mem_resize(once->claims, once->claim_capacity * sizeof *once->claims);
     }
-    once->claims[once->claim_count++] = (struct sim_once_claim){
-        .from = client->asked, .to = sim->log.last, .owner = at_of(sim, client), .token = token};
+    once->claims[once->claim_count++] = (struct sim_once_claim){.from = client->asked,
+                                                                .to = sim->shards[0].log.last,
+                                                                .owner = at_of(sim, client),
+                                                                .token = token};
 }
 
 static void take_lock(struct sim *sim, struct sim_once_client *client, int64_t number)
@@ -314,7 +316,7 @@ static bool is_whole(const struct sim *sim)
     const struct sim_once *once = &sim->once;
     const uint64_t last = once->changes[once->change_count - 1].index;
     for (uint64_t at = once->changes[0].index; at <= last; at++) {
-        if (sim->log.entries[at].checksum == 0) return false;
+        if (sim->shards[0].log.entries[at].checksum == 0) return false;
     }
     return true;
 }

@@ -22,7 +22,7 @@
 
 static bool all_serve(struct sim *sim)
 {
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         struct sim_node *node = &sim->nodes[i];
         if (!sim_member_is(sim, i)) continue;
         if (node->core == NULL || !core_serving(node->core, NULL)) return false;
@@ -33,16 +33,16 @@ static bool all_serve(struct sim *sim)
 static bool all_equal(struct sim *sim)
 {
     uint64_t applied = 0;
-    bool is_first = true;
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    const struct sim_shard *shard = NULL;
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         struct sim_node *node = &sim->nodes[i];
         if (!sim_member_is(sim, i)) continue;
         if (node->core == NULL || core_store(node->core) == NULL) return false;
         const struct store *store = core_store(node->core);
         if (replica_committed(core_replica(node->core)) != store_last_index(store)) return false;
-        if (!is_first && store_applied_index(store) != applied) return false;
+        if (node->shard == shard && store_applied_index(store) != applied) return false;
         applied = store_applied_index(store);
-        is_first = false;
+        shard = node->shard;
     }
     return true;
 }
@@ -51,12 +51,14 @@ static void fail_with_states(struct sim *sim, const char *what)
 {
     char text[400] = "";
     int size = 0;
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         struct sim_node *node = &sim->nodes[i];
         char reason[64] = "";
         if (!sim_member_is(sim, i)) continue;
         if (node->core == NULL || core_store(node->core) == NULL) {
-            size += snprintf(text + size, sizeof text - (size_t)size, " n%u is down", i + 1);
+            size += snprintf(text + size, sizeof text - (size_t)size, " n%u/%u is down",
+                             node->number + 1, node->shard_id);
+            if (size > 300) break;
             continue;
         }
         const struct store *store = core_store(node->core);
@@ -64,7 +66,8 @@ static void fail_with_states(struct sim *sim, const char *what)
         (void)core_serving(node->core, reason);
         size += snprintf(
             text + size, sizeof text - (size_t)size,
-            " n%u %s term %llu committed %llu applied %llu persisted %llu last %llu %s;", i + 1,
+            " n%u/%u %s term %llu committed %llu applied %llu persisted %llu last %llu %s;",
+            node->number + 1, node->shard_id,
             replica_role(replica) == REPLICA_LEADER ? "leads" : "follows",
             (unsigned long long)replica_term(replica),
             (unsigned long long)replica_committed(replica),
@@ -128,13 +131,16 @@ static void repair(struct sim *sim)
 
 static void agree(struct sim *sim)
 {
+    uint32_t count = 0;
     if (!sim_run_until_true(sim, HEAL_MS, all_equal) && !sim->has_failed) {
         fail_with_states(sim, "nodes do not come to the same state");
     }
-    for (uint32_t i = 0; i < sim->node_count && !sim->has_failed; i++) {
-        if (sim_member_is(sim, i)) core_check(sim->nodes[i].core);
+    for (uint32_t i = 0; i < sim->core_count && !sim->has_failed; i++) {
+        if (!sim_member_is(sim, i)) continue;
+        core_check(sim->nodes[i].core);
+        count++;
     }
-    if (!sim->has_failed && check_state_compare(sim) != sim_member_count(sim)) {
+    if (!sim->has_failed && check_state_compare(sim) != count) {
         fail_with_states(sim, "nodes have different states");
     }
 }
@@ -221,7 +227,7 @@ void sim_run_settle(struct sim *sim)
     check_space(sim);
     if (!sim->has_failed) sim_client_check(sim);
     /* After a gap in the log, the write sets are unknown. */
-    if (sim->large.is_on && sim->past.has_gap) return;
+    if (sim->large.is_on && sim_shard_has_gap(sim)) return;
     if (!sim->has_failed) sim_bank_check(sim);
     if (!sim->has_failed) sim_once_check(sim);
 }
@@ -251,7 +257,7 @@ static void settle_lost(struct sim *sim)
 static void count(struct sim *sim)
 {
     struct sim_counts *counts = &sim->counts;
-    counts->elections = sim->log.leader_count;
+    counts->elections = sim->shards[0].log.leader_count;
     counts->ops_ok = sim->clients.ok_count;
     if (sim->bank.checked) {
         counts->transfers = sim->bank.done;
@@ -277,7 +283,7 @@ static void count(struct sim *sim)
     counts->resets = sim->net.resets;
     counts->dials = sim->net.dials;
     counts->frames_changed = sim->net.frames_changed;
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         const struct sim_disk *disk = &sim->nodes[i].disk;
         counts->torn_writes += disk->torn_count;
         counts->lost_sectors += disk->lost_count;

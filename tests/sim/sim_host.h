@@ -1,0 +1,38 @@
+/* sim_host.h - runs the cores of the shards other than shard 0, as node/host/ does with threads.
+ *
+ * Each core is a struct sim_node with its own disk, events and peer connections. The cores of a node share its clocks,
+ * and they crash together. */
+#ifndef KV_TESTS_SIM_SIM_HOST_H
+#define KV_TESTS_SIM_SIM_HOST_H
+
+#include "node/net.h"
+#include "storage/base/bytes.h"
+
+struct sim;
+struct sim_node;
+
+struct sim_host {
+    bool has_directory;
+    bool is_running; /* Includes starting and being deleted. */
+    bool is_deleting;
+    bool is_stopping; /* Only in core 0: the node is shutting down. */
+    uint64_t node_id;
+    struct buf setup;
+    struct buf inbox; /* From the other cores of the node. */
+};
+
+/* Sets the functions of @net that concern shards. */
+void sim_host_bind(struct net *net);
+/* Starts or deletes @node, as core 0 has requested. */
+void sim_host_step(struct sim *sim, struct sim_node *node);
+/* Passes its inbox to @node. */
+void sim_host_deliver(struct sim_node *node);
+/* Begins the graceful shutdown of all cores of a node. */
+void sim_host_stop(struct sim *sim, uint32_t number);
+/* Call it when the thread of @node has ended, or will not start. */
+void sim_host_ended(struct sim *sim, struct sim_node *node);
+/* Deletes the shard directories of a node that is down. */
+void sim_host_wipe(struct sim *sim, uint32_t number);
+void sim_host_close(struct sim_host *host);
+
+#endif
