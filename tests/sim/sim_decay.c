@@ -21,8 +21,8 @@
 /* The node that may lose something; NULL when there is none, or when it is not the time for more. */
 static struct sim_node *patient_of(struct sim *sim)
 {
-    if (sim->is_taken || !sim_member_has_spares(sim, sim->patient)) return NULL;
-    struct sim_node *node = &sim->nodes[sim->patient];
+    struct sim_node *node = sim_shard_any_core(sim, sim->patient);
+    if (sim->is_taken || !sim_member_has_spares(sim, node->id)) return NULL;
     return node->has_stranger ? NULL : node;
 }
 
@@ -234,21 +234,25 @@ static void bring_back(struct sim *sim, struct sim_node *node)
 {
     sim_note(sim, "n%u has its own disk again", node->number + 1);
     sim_crash(sim, node->number, false);
-    sim_disk_put_image(&node->disk, &node->own_disk);
-    sim_image_close(&node->own_disk);
-    node->own_disk = (struct sim_image){0};
-    node->has_stranger = false;
-    node->may_refuse = false;
-    node->durable = node->own_durable;
+    for (uint32_t id = node->number; id < sim->core_count; id += sim->node_count) {
+        node = &sim->nodes[id];
+        sim_disk_put_image(&node->disk, &node->own_disk);
+        sim_image_close(&node->own_disk);
+        node->own_disk = (struct sim_image){0};
+        node->has_stranger = false;
+        node->may_refuse = false;
+        node->durable = node->own_durable;
+        node->host.has_directory = node->host.own_has_directory;
+    }
 }
 
 /* Who never met a node, or not since it was started, cannot tell that another disk is in it. */
-static bool all_know(const struct sim *sim, const struct sim_node *node)
+static bool all_know(struct sim *sim, const struct sim_node *node)
 {
     const uint64_t id = node->core->identity.node_id;
     for (uint32_t i = 0; i < sim->node_count; i++) {
-        const struct sim_node *other = &sim->nodes[i];
-        if (other == node || !sim_member_is(sim, i)) continue;
+        const struct sim_node *other = sim_core(sim, node->shard_id, i);
+        if (other == node || !sim_member_is(sim, other->id)) continue;
         if (other->core == NULL) return false;
         const struct peers *peers = &other->core->peers;
         for (uint32_t k = 0; k < peers->count; k++) {
@@ -271,6 +275,31 @@ void sim_decay_start(struct sim *sim, struct sim_node *node)
     }
 }
 
+static bool may_replace(struct sim *sim, const struct sim_node *node)
+{
+    if (node->core == NULL || sim_disk_exists(&node->disk, NOTE)) return false;
+    if (!sim_member_has_spares(sim, node->id)) return false;
+    /* A start that others have seen lies between the copy and its return: else it is no older one. */
+    return core_serving(node->core, NULL) && all_know(sim, node);
+}
+
+static void replace_disk(struct sim_node *node, bool is_empty)
+{
+    struct sim_host *host = &node->host;
+    sim_disk_take_image(&node->disk, &node->own_disk);
+    node->own_durable = node->durable;
+    node->durable.has_promises = false;
+    sim_disk_wipe(&node->disk);
+    if (!is_empty) sim_disk_put_image(&node->disk, &node->copy);
+    sim_image_close(&node->copy);
+    sim_image_copy(&node->own_disk, &node->copy);
+    host->own_has_directory = host->has_directory;
+    host->has_directory = !is_empty && host->copy_has_directory;
+    host->copy_has_directory = host->own_has_directory;
+    node->has_stranger = true;
+    node->may_refuse = true;
+}
+
 void sim_decay_replace(struct sim *sim)
 {
     if (sim->is_taken) return;
@@ -280,35 +309,29 @@ void sim_decay_replace(struct sim *sim)
         sim_restart_later(sim, node->number, 1 + sim_below(sim, 100));
         return;
     }
-    if (node->core == NULL || sim_disk_exists(&node->disk, NOTE)) return;
-    if (!sim_member_has_spares(sim, node->number)) return;
-    /* A start that others have seen lies between the copy and its return: else it is no older one. */
-    if (!core_serving(node->core, NULL) || !all_know(sim, node)) return;
+    for (uint32_t id = node->id; id < sim->core_count; id += sim->node_count) {
+        if ((id == node->id || sim->nodes[id].host.has_directory) &&
+            !may_replace(sim, &sim->nodes[id]))
+            return;
+    }
     const uint64_t incarnation = node->core->identity.incarnation;
     sim_crash(sim, node->number, false);
     /* From a copy of this very start nothing but the others' memory, which may be gone, tells the right one. */
     const bool is_empty = !node->has_copy || node->copy_incarnation >= incarnation ||
                           sim_chance(sim, 300);
     sim_note(sim, "n%u gets %s disk", node->number + 1, is_empty ? "an empty" : "an older");
-    sim_disk_take_image(&node->disk, &node->own_disk);
-    node->own_durable = node->durable;
-    node->durable.has_promises = false;
-    sim_disk_wipe(&node->disk);
-    if (!is_empty) sim_disk_put_image(&node->disk, &node->copy);
-    sim_image_close(&node->copy);
-    sim_image_copy(&node->own_disk, &node->copy);
+    for (uint32_t id = node->id; id < sim->core_count; id += sim->node_count)
+        replace_disk(&sim->nodes[id], is_empty);
     node->has_copy = true;
     node->copy_incarnation = incarnation;
-    node->has_stranger = true;
     node->stranger_starts = is_empty ? EMPTY_STARTS_MAX : COPY_STARTS_MAX;
-    node->may_refuse = true;
     sim->counts.strangers++;
     sim_restart_later(sim, node->number, 1 + sim_below(sim, 300));
 }
 
 void sim_decay_end(struct sim *sim)
 {
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         struct sim_node *node = &sim->nodes[i];
         node->disk.read_error[0] = 0;
         if (node->has_stranger) bring_back(sim, node);
@@ -348,23 +371,24 @@ void sim_decay_take_all(struct sim *sim)
              way == 0 ? "logs" : (way == 1 ? "all" : "sealed files"));
     sim->is_taken = true;
     sim->counts.last_copies++;
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         struct sim_node *node = &sim->nodes[i];
         if (node->has_stranger) bring_back(sim, node);
         if (way <= 1) {
-            sim_crash(sim, i, false);
+            sim_crash(sim, node->number, false);
             each_unsealed(node, lose_visited, NULL);
         }
         if (way >= 1) rot_all(sim, node);
         node->is_decayed = true;
         node->may_refuse = true;
-        if (node->core == NULL) sim_restart_later(sim, i, 1 + sim_below(sim, 300));
+        if (node->core == NULL && node->shard_id == 0)
+            sim_restart_later(sim, i, 1 + sim_below(sim, 300));
     }
 }
 
 bool sim_decay_is_said(struct sim *sim)
 {
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         const struct sim_node *node = &sim->nodes[i];
         if (node->core == NULL && node->message[0] != 0) return true;
         if (node->core == NULL) continue;
@@ -378,7 +402,7 @@ bool sim_decay_is_said(struct sim *sim)
 
 bool sim_decay_any(const struct sim *sim)
 {
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         if (sim->nodes[i].is_decayed) return true;
     }
     return false;
@@ -426,7 +450,7 @@ void sim_decay_turn(struct sim *sim, struct sim_node *node)
 
 bool sim_decay_all_whole(struct sim *sim)
 {
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
         const struct sim_node *node = &sim->nodes[i];
         if (!sim_member_is(sim, i)) continue;
         if (node->core == NULL || core_store(node->core) == NULL) return false;

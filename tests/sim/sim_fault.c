@@ -30,11 +30,29 @@ static uint32_t any_node(struct sim *sim)
     return node;
 }
 
+/* The leader of a random shard, or NULL. */
+static struct sim_node *leader_core(struct sim *sim)
+{
+    const uint32_t count = sim->core_count / sim->node_count;
+    return sim_shard_leader(sim, count > 1 ? (uint32_t)sim_below(sim, count) : 0);
+}
+
+static uint32_t some_leader(struct sim *sim)
+{
+    const struct sim_node *leader = leader_core(sim);
+    return leader != NULL ? leader->number : UINT32_MAX;
+}
+
 /* Mostly the leader: that is where it hurts. */
+static struct sim_node *some_core(struct sim *sim)
+{
+    struct sim_node *leader = leader_core(sim);
+    return leader != NULL && sim_chance(sim, 500) ? leader : sim_shard_any_core(sim, any_node(sim));
+}
+
 static uint32_t some_node(struct sim *sim)
 {
-    const uint32_t leader = sim_leader(sim);
-    return leader != UINT32_MAX && sim_chance(sim, 500) ? leader : any_node(sim);
+    return some_core(sim)->number;
 }
 
 static void crash_and_restart(struct sim *sim, uint32_t node, bool power, uint64_t within_ms)
@@ -82,13 +100,13 @@ static void stop_one(struct sim *sim)
 
 static void freeze_one(struct sim *sim)
 {
-    sim_freeze(sim, some_node(sim), 20 + sim_below(sim, sim_chance(sim, 300) ? 2500 : 500));
+    sim_freeze(sim, some_core(sim)->id, 20 + sim_below(sim, sim_chance(sim, 300) ? 2500 : 500));
 }
 
 /* The leader sleeps until there is another one, wakes up alone, and believes that it still leads. */
 static void maroon_leader(struct sim *sim)
 {
-    const uint32_t leader = sim_leader(sim);
+    const uint32_t leader = some_leader(sim);
     if (leader == UINT32_MAX) return;
     for (uint32_t i = 0; i < sim->node_count; i++) {
         if (i == leader) continue;
@@ -101,7 +119,7 @@ static void maroon_leader(struct sim *sim)
 /* The leader goes on taking writes that nobody else gets, until it notices: entries to be cut later. */
 static void strand_leader(struct sim *sim)
 {
-    const uint32_t leader = sim_leader(sim);
+    const uint32_t leader = some_leader(sim);
     if (leader == UINT32_MAX) return;
     sim->counts.partitions++;
     for (uint32_t i = 0; i < sim->node_count; i++) {
@@ -179,24 +197,23 @@ static void trouble_streams(struct sim *sim)
 
 static void slow_disk(struct sim *sim)
 {
-    struct sim_disk *disk = &sim->nodes[some_node(sim)].disk;
+    struct sim_disk *disk = &some_core(sim)->disk;
     disk->latency_max = disk->latency_min + sim_below(sim, sim_chance(sim, 400) ? 80 : 4) * SIM_MS;
 }
 
 static void stall_disk(struct sim *sim)
 {
-    sim->nodes[some_node(sim)].disk.stalled_until = sim->now + sim_below(sim, 1200) * SIM_MS;
+    some_core(sim)->disk.stalled_until = sim->now + sim_below(sim, 1200) * SIM_MS;
 }
 
 /* The followers go on without the leader's disk, and the power goes while it is behind: sim_fault_ahead(). */
 static void outrun_leader(struct sim *sim)
 {
-    const uint32_t leader = sim_leader(sim);
-    if (leader == UINT32_MAX) return;
-    struct sim_node *node = &sim->nodes[leader];
+    struct sim_node *node = leader_core(sim);
+    if (node == NULL) return;
     /* In a storm a majority without the leader is rare, so it is helped. */
     sim_net_heal(sim);
-    for (uint32_t i = 0; i < sim->node_count; i++) sim->nodes[i].disk.stalled_until = 0;
+    for (uint32_t i = 0; i < sim->core_count; i++) sim->nodes[i].disk.stalled_until = 0;
     node->disk.stalled_until = sim->now + (20 + sim_below(sim, 200)) * SIM_MS;
     sim->calm_until = sim->now + 400 * SIM_MS;
     node->disk.latency_max = node->disk.latency_min + (5 + sim_below(sim, 20)) * SIM_MS;
@@ -229,7 +246,7 @@ bool sim_fault_ahead(struct sim *sim, struct sim_node *node)
 
 static void fill_disk(struct sim *sim)
 {
-    struct sim_disk *disk = &sim->nodes[some_node(sim)].disk;
+    struct sim_disk *disk = &some_core(sim)->disk;
     /* A node that has only just joined ends when it cannot note its first vote. */
     if (!sim_disk_exists(disk, "shard-0000/vote")) return;
     if (disk->capacity != UINT64_MAX) {

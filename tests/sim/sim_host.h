@@ -13,7 +13,8 @@ struct sim_node;
 
 struct sim_host {
     bool has_directory;
-    bool is_running; /* Includes starting and being deleted. */
+    bool own_has_directory, copy_has_directory; /* The same for sim_node.own_disk and .copy. */
+    bool is_running;                            /* Includes starting and being deleted. */
     bool is_deleting;
     bool is_stopping; /* Only in core 0: the node is shutting down. */
     uint64_t node_id;

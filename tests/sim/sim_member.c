@@ -146,11 +146,10 @@ static uint32_t some_node(struct sim *sim, enum sim_wish least, enum sim_wish mo
 }
 
 /* The id of the member at machine @node, as committed; 0: none. */
-static uint64_t committed_id(const struct sim *sim, uint32_t node)
+static uint64_t committed_id(const struct sim *sim, const struct sim_shard *shard, uint32_t node)
 {
     struct guard_configuration members;
-    if (guard_decode_configuration(buf_slice(&sim->shards[0].member.payload), &members) != OK)
-        return 0;
+    if (guard_decode_configuration(buf_slice(&shard->member.payload), &members) != OK) return 0;
     for (uint32_t i = 0; i < members.count; i++) {
         if (sim_machine_at(sim, members.members[i].address) == node) return members.members[i].id;
     }
@@ -160,20 +159,25 @@ static uint64_t committed_id(const struct sim *sim, uint32_t node)
 bool sim_member_has_lost(const struct sim *sim)
 {
     struct guard_configuration members;
-    if (sim->members.lost_id == 0) return false;
-    if (guard_decode_configuration(buf_slice(&sim->shards[0].member.payload), &members) != OK)
-        return true;
-    return guard_role(&members, sim->members.lost_id) != GUARD_NO_MEMBER;
+    for (const struct sim_shard *shard = sim->shards; shard < sim->shards + sim->shard_count;
+         shard++) {
+        if (shard->lost_id == 0) continue;
+        if (guard_decode_configuration(buf_slice(&shard->member.payload), &members) != OK ||
+            guard_role(&members, shard->lost_id) != GUARD_NO_MEMBER)
+            return true;
+    }
+    return false;
 }
 
-bool sim_member_has_spares(const struct sim *sim, uint32_t node)
+bool sim_member_has_spares(const struct sim *sim, uint32_t id)
 {
+    const struct sim_shard *shard = sim->nodes[id].shard;
+    const uint32_t node = sim->nodes[id].number;
     struct guard_configuration members;
     uint32_t spares = 0;
-    if (!sim->members.is_on) return sim->node_count >= 3;
-    if (sim_member_has_lost(sim) || !sim_member_is(sim, node)) return false;
-    if (guard_decode_configuration(buf_slice(&sim->shards[0].member.payload), &members) != OK)
-        return false;
+    if (!sim_node_is_dynamic(&sim->nodes[id])) return sim->node_count >= 3;
+    if (shard == NULL || sim_member_has_lost(sim) || !sim_member_is(sim, node)) return false;
+    if (guard_decode_configuration(buf_slice(&shard->member.payload), &members) != OK) return false;
     for (uint32_t i = 0; i < members.count; i++) {
         const uint32_t at = sim_machine_at(sim, members.members[i].address);
         const bool stays = at < sim->node_count && sim->members.wishes[at] == SIM_WISH_VOTER;
@@ -196,7 +200,8 @@ static bool may_go(const struct sim *sim, uint32_t node)
 static bool may_lose_disk(struct sim *sim)
 {
     if (sim_member_has_lost(sim)) return false; /* It stands where its successor will. */
-    for (uint32_t i = 0; i < sim->node_count; i++) {
+    for (uint32_t i = 0; i < sim->core_count; i++) {
+        if (sim->nodes[i].host.has_directory && !sim_member_has_spares(sim, i)) return false;
         if (sim_disk_exists(&sim->nodes[i].disk, "shard-0000/QUARANTINE")) return false;
     }
     return count(sim, SIM_WISH_VOTER) >= 3 && is_as_agreed(sim) && !sim_decay_any(sim);
@@ -204,7 +209,10 @@ static bool may_lose_disk(struct sim *sim)
 
 static void lose_disk(struct sim *sim, uint32_t node)
 {
-    sim->members.lost_id = committed_id(sim, node);
+    for (uint32_t id = node; id < sim->core_count; id += sim->node_count) {
+        struct sim_shard *shard = sim->nodes[id].shard;
+        if (sim_member_is(sim, id)) shard->lost_id = committed_id(sim, shard, node);
+    }
     sim_machine_wipe(sim, node);
 }
 

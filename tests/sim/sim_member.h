@@ -40,7 +40,6 @@ struct sim_members {
     enum sim_wish wanted; /* what the target is then */
     bool is_doubtful;     /* It may have been done already. */
     uint64_t began;
-    uint64_t lost_id; /* of the member whose disk was lost last */
     uint64_t step;
     struct sim_conn *conn;
     struct buf in;
@@ -61,8 +60,8 @@ uint32_t sim_member_count(const struct sim *sim);
 
 /* A disk is lost for good, and its node is still a member: no other one may lose anything. */
 bool sim_member_has_lost(const struct sim *sim);
-/* Two voters beside @node have what it may lose, and keep it as long as sim_decay_any(). */
-bool sim_member_has_spares(const struct sim *sim, uint32_t node);
+/* Two voters beside the core @id have what it may lose, and keep it as long as sim_decay_any(). */
+bool sim_member_has_spares(const struct sim *sim, uint32_t id);
 /* The operator wants @deed next: @target is @wanted then. For scenarios, after sim_member_finish(). */
 void sim_member_wish(struct sim *sim, enum sim_deed deed, uint32_t target, enum sim_wish wanted);
 /* From now on nothing more is wished. */

@@ -100,11 +100,10 @@ static void serve(struct sim *sim)
 
 /* Reading everything finds what is damaged; what is found is repaired, since the others have it. Clients go on
  * writing: a file in the window of the log is repaired when it leaves that. */
-static void repair(struct sim *sim)
+static void repair(struct sim *sim, struct sim_node *node)
 {
-    struct sim_node *node = &sim->nodes[sim->patient];
     const uint64_t end = sim->now + REPAIR_MS * SIM_MS;
-    if (!node->is_decayed || !sim_member_is(sim, sim->patient)) return;
+    if (!node->is_decayed || !sim_member_is(sim, node->id)) return;
     while (!sim->has_failed) {
         if (sim_run_until_true(sim, REPAIR_MS, sim_decay_all_whole)) {
             if (check_state_hash(sim, node) != 0 ||
@@ -115,7 +114,7 @@ static void repair(struct sim *sim)
             sim_run_for(sim, 50);
             continue;
         }
-        for (uint32_t i = 0; i < sim->node_count; i++) {
+        for (uint32_t i = 0; i < sim->core_count; i++) {
             if (!sim_member_is(sim, i)) continue;
             const struct damage *damage = store_damage(core_store(sim->nodes[i].core));
             for (uint32_t k = 0; k < damage->count; k++) {
@@ -196,7 +195,8 @@ void sim_run_settle(struct sim *sim)
     }
     sim->clients.is_quiet = false;
     const uint64_t in_vain = given_up(sim);
-    repair(sim);
+    for (uint32_t id = sim->patient; id < sim->core_count; id += sim->node_count)
+        repair(sim, &sim->nodes[id]);
     const uint64_t unknown = sim->clients.unknown_count;
     const uint64_t failed = sim->clients.failed_count;
     sim_client_finish(sim);

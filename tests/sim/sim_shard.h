@@ -19,6 +19,7 @@ struct sim_shard {
     struct check_past past;
     struct check_member member;
     struct check_large large;
+    uint64_t lost_id;  /* The member whose disk was lost last. */
     uint64_t led_term; /* The highest term that has had a leader. */
 };
 
