@@ -8,7 +8,6 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define QUIET_MS 200u
 #define HEADER_SIZE 19u
 #define QUOTED_SIZE 32u       /* Of a message that is returned to its sender. */
 #define KEPT_SIZE (64u * KIB) /* Of an empty queue. */
@@ -21,7 +20,6 @@ STATIC_CHECK(SHARDS_MAX <= 64, "a set of shards fits in a word");
 struct bus {
     struct buf queues[SHARDS_MAX]; /* For each local core; this core's is its inbox. */
     struct buf taken;              /* The result of bus_take(). */
-    uint64_t relayed_ms;           /* When channel traffic last passed between two other cores. */
     uint64_t queued;               /* Other cores whose queue is not empty. */
     uint64_t known;                /* Local cores that have exchanged messages with this one. */
 };
@@ -83,10 +81,6 @@ static bool route(struct core *core, const struct bus_message *message)
     struct bus *bus = bus_of(core);
     const struct bus_address self = bus_self(core);
     const bool is_local = message->to.node == self.node;
-    const struct bus_address local = is_local ? message->to : message->from;
-    if (message->type == BUS_CHANNEL && message->from.node != message->to.node &&
-        local.shard != self.shard)
-        bus->relayed_ms = context_now_ms(core);
     if (!is_local && self.shard == 0) return send_to_peer(core, message);
     const uint8_t hop = is_local ? message->to.shard : 0;
     buf_u32(&bus->queues[hop], (uint32_t)(HEADER_SIZE + message->body.size));
@@ -201,12 +195,6 @@ void bus_flush(struct core *core)
         queue->size = 0;
         buf_trim(queue, KEPT_SIZE);
     }
-}
-
-bool bus_is_relaying(const struct core *core)
-{
-    const struct bus *bus = context_sharding(core)->bus;
-    return bus != NULL && bus->relayed_ms != 0 && context_now_ms(core) - bus->relayed_ms < QUIET_MS;
 }
 
 void bus_close(struct core *core)

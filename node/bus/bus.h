@@ -49,8 +49,6 @@ bool bus_next(struct reader *messages, struct bus_message *message);
 /* Reports to the sender that @message was not delivered. */
 void bus_reject(struct core *core, const struct bus_message *message);
 void bus_flush(struct core *core);
-/* Core 0: returns true if other nodes have just used the replicas of this one. */
-bool bus_is_relaying(const struct core *core);
 void bus_close(struct core *core);
 
 #endif
