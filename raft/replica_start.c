@@ -29,9 +29,13 @@ static void *heap_resize(void *data, void *pointer, size_t size)
     (void)data;
     return mem_resize(pointer, size);
 }
+/* Each shard runs the self-test on its own thread. */
+static _Thread_local bool was_freed;
+
 static void heap_give(void *data, void *pointer)
 {
-    *(bool *)data = true;
+    (void)data;
+    was_freed = true;
     mem_free(pointer);
 }
 /* Only the library's own storage, which is not used, asks for aligned memory. */
@@ -51,7 +55,7 @@ static void heap_give_aligned(void *data, size_t alignment, void *pointer)
 
 /* Does the library free the configuration of a RAFT_CONFIGURATION that it does not need? 0.22.1
  * does; its successor of the same version number and soname leaves it to the caller. */
-static bool frees_configuration(bool *was_freed)
+static bool frees_configuration(void)
 {
     struct raft raft;
     struct raft_event event;
@@ -74,8 +78,8 @@ static bool frees_configuration(bool *was_freed)
     bool is_freed = false;
     if (is_started &&
         raft_configuration_add(&event.configuration.conf, 1, "self-test", RAFT_VOTER) == 0) {
-        *was_freed = false;
-        is_freed = raft_step(&raft, &event, &update) == 0 && *was_freed;
+        was_freed = false;
+        is_freed = raft_step(&raft, &event, &update) == 0 && was_freed;
         if (!is_freed) raft_configuration_close(&event.configuration.conf);
     }
     raft_close(&raft, NULL);
@@ -84,11 +88,14 @@ static bool frees_configuration(bool *was_freed)
 
 enum err replica_self_test(void)
 {
-    static bool was_freed;
-    static struct raft_heap heap = {&was_freed,  heap_get,         heap_give,        heap_zero,
+    static bool is_set; /* Written only by the first call, before other shards start. */
+    static struct raft_heap heap = {NULL,        heap_get,         heap_give,        heap_zero,
                                     heap_resize, heap_get_aligned, heap_give_aligned};
-    raft_heap_set(&heap);
-    return frees_configuration(&was_freed) ? OK : ERR_NEWER;
+    if (!is_set) {
+        raft_heap_set(&heap);
+        is_set = true;
+    }
+    return frees_configuration() ? OK : ERR_NEWER;
 }
 
 /* ---- configurations ------------------------------------------------------------------------------ */

@@ -2,12 +2,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "node/host/host_log.h"
 #include "storage/base/bytes.h"
 
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the variables below */
 static int file = STDERR_FILENO;
 static bool is_failing; /* writes are failing, and that was logged */
 static bool is_torn;    /* The file ends in the middle of a line. */
@@ -18,8 +20,10 @@ enum err host_audit_log_open(const char *path, char *message)
     const int opened = open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK, 0600);
     if (opened < 0)
         return err_say(ERR_INVALID, message, "audit: cannot open %s: %s", path, strerror(errno));
+    (void)pthread_mutex_lock(&lock);
     if (file != STDERR_FILENO) (void)close(file);
     file = opened;
+    (void)pthread_mutex_unlock(&lock);
     return OK;
 }
 
@@ -45,6 +49,7 @@ void host_audit_log_write(const char *fields)
     if (gmtime_r(&now.tv_sec, &parts) != NULL)
         (void)strftime(stamp, sizeof stamp, "%Y-%m-%dT%H:%M:%S", &parts);
     buf_printf(&line, "{\"time\":\"%s.%03ldZ\",%s}\n", stamp, now.tv_nsec / 1000000, fields);
+    (void)pthread_mutex_lock(&lock);
     if (is_torn) is_torn = write_all(file, slice_text("\n")) == 0;
     const uint64_t done = is_torn ? 0 : write_all(file, buf_slice(&line));
     if (done < line.size && file != STDERR_FILENO) {
@@ -57,5 +62,6 @@ void host_audit_log_write(const char *fields)
         (void)write_all(STDERR_FILENO, buf_slice(&line));
     }
     is_failing = done < line.size;
+    (void)pthread_mutex_unlock(&lock);
     buf_close(&line);
 }

@@ -10,6 +10,7 @@
 #include "node/host/host_files.h"
 #include "node/host/host_hash.h"
 #include "node/host/host_log.h"
+#include "node/host/host_net.h"
 #include "node/host/host_options.h"
 #include "node/setup/exposure.h"
 #include "node/setup/identity.h"
@@ -125,7 +126,7 @@ void host_auth_reload(const struct config *fresh)
 static void hash(void *context, struct password_work *job)
 {
     disable_dumps(context);
-    host_hash_submit(job);
+    host_hash_submit(&((struct host_net *)context)->hash, job);
 }
 
 static void random_bytes(void *context, uint8_t *bytes, uint64_t size)

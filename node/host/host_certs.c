@@ -7,6 +7,7 @@
 #include "node/host/host_log.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
+#include "storage/base/mem.h"
 
 #define DAY_S 86400u
 /* Rejected files may become valid or readable without changing, so they are retried. */
@@ -194,6 +195,20 @@ void host_certs_start(struct host_certs *certs, uv_loop_t *loop, struct core_tls
     certs->poll.data = certs;
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) publish_status(certs, i);
     on_timer(&certs->timer);
+}
+
+struct host_trust *host_certs_share(const struct host_certs *certs)
+{
+    const struct host_trust copy = host_trust_copy(&certs->sides[CORE_SIDE_PEERS].trust);
+    return mem_copy(&copy, sizeof copy);
+}
+
+void host_certs_adopt(struct host_certs *certs, struct host_trust *trust)
+{
+    host_trust_close(&certs->sides[CORE_SIDE_PEERS].trust);
+    certs->sides[CORE_SIDE_PEERS].trust = *trust;
+    certs->taken_count++;
+    mem_free(trust);
 }
 
 void host_certs_reload(struct host_certs *certs)

@@ -40,6 +40,10 @@ struct host_certs {
 /* Returns the errors of host_trust_open(). Keeps @config. */
 enum err host_certs_open(struct host_certs *certs, const struct config *config, char *message);
 void host_certs_start(struct host_certs *certs, uv_loop_t *loop, struct core_tls *stats);
+/* Only the main thread polls. The first function gives a copy of its peer certificates, and the second takes that copy
+ * into the zero-initialized @certs of another core. */
+struct host_trust *host_certs_share(const struct host_certs *certs);
+void host_certs_adopt(struct host_certs *certs, struct host_trust *trust);
 /* Handles SIGHUP. */
 void host_certs_reload(struct host_certs *certs);
 /* After stopping, run the event loop until the libuv handles are closed, then call host_certs_close(). */

@@ -1,7 +1,11 @@
 #include "node/host/host_connection.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
 
+#include "node/host/host_tsan.h"
+#include "node/setup/shard_map.h"
 #include "raft/handshake.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -294,6 +298,43 @@ static void check_tls_state(struct host_connection *connection)
     }
 }
 
+/* Returns false if the connection belongs to shard 0. Until that is known, the limits and timeouts of shard 0 apply. */
+static COLD bool route_to_shard(struct host_connection *connection, struct slice bytes)
+{
+    const enum err err = preamble_read(&connection->preamble, &bytes);
+    const uint8_t shard = connection->preamble.shard;
+    connection->expects_preamble = err == ERR_MORE;
+    if (err == ERR_NOT_FOUND || err == ERR_MORE) return err == ERR_MORE;
+    const bool is_valid = err == OK && shard < SHARDS_MAX && connection->linger_ms == 0;
+    /* libuv cannot close a handle without its descriptor, so the shard gets a duplicate. */
+    const int file = is_valid ? host_tsan_fresh(fcntl(host_socket_handle(&connection->socket),
+                                                      F_DUPFD_CLOEXEC, 0))
+                              : -1;
+    host_connection_abort(connection);
+    if (file < 0) return true;
+    const struct host_io_message mail = {
+        .kind = HOST_MAIL_SOCKET, .number = (uint64_t)file, .bytes = bytes};
+    (void)host_mailbox_send(&connection->net->mailboxes[shard], mail); /* The peer dials again. */
+    return true;
+}
+
+static void receive(struct host_connection *connection, struct slice bytes)
+{
+    struct host_net *net = connection->net;
+    if (connection->caller.tls_accept != NULL) {
+        read_at_tls_accept(connection, &bytes);
+    } else if (connection->session != NULL) {
+        (void)host_socket_receive(&connection->socket, &bytes); /* see check_tls_state() */
+    }
+    if (connection->session == NULL) return;
+    if (bytes.size > 0 && connection->face == HOST_FACE_LINK) {
+        core_link_bytes(net->core, connection->session, bytes.data, bytes.size);
+    } else if (bytes.size > 0) {
+        core_client_bytes(net->core, connection->session, bytes.data, bytes.size);
+    }
+    if (connection->socket.tls != NULL && connection->session != NULL) check_tls_state(connection);
+}
+
 static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
 {
     struct host_connection *connection = socket->data;
@@ -314,18 +355,8 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
     }
     if (size == 0) return;
     struct slice bytes = slice_of(buffer->base, (uint64_t)size);
-    if (connection->caller.tls_accept != NULL) {
-        read_at_tls_accept(connection, &bytes);
-    } else if (connection->session != NULL) {
-        (void)host_socket_receive(&connection->socket, &bytes); /* see check_tls_state() */
-    }
-    if (connection->session == NULL) return;
-    if (bytes.size > 0 && connection->face == HOST_FACE_LINK) {
-        core_link_bytes(net->core, connection->session, bytes.data, bytes.size);
-    } else if (bytes.size > 0) {
-        core_client_bytes(net->core, connection->session, bytes.data, bytes.size);
-    }
-    if (connection->socket.tls != NULL && connection->session != NULL) check_tls_state(connection);
+    if (connection->expects_preamble && route_to_shard(connection, bytes)) return;
+    receive(connection, bytes);
 }
 
 /* Removes the connections whose state has changed since they joined the batch. */
@@ -494,8 +525,8 @@ void host_connection_bind(struct net *net)
 
 /* ---- accepting ------------------------------------------------------------------------------------------ */
 
-void host_connection_accept(struct host_net *net, enum host_face face, enum config_listener kind,
-                            struct host_tls_accept *tls_accept)
+/* Returns NULL if libuv fails. */
+static struct host_connection *create(struct host_net *net, enum host_face face)
 {
     struct host_connection *connection = mem_zero(sizeof *connection);
     connection->net = net;
@@ -506,16 +537,18 @@ void host_connection_accept(struct host_net *net, enum host_face face, enum conf
     connection->ref_count = 1;
     if (host_socket_init(&connection->socket, net->loop, on_written) != 0) {
         mem_free(connection);
-        return;
+        return NULL;
     }
     connection->socket.tcp.data = connection;
-    if (host_listener_take(&net->listeners[face], &connection->socket.tcp) != 0) {
-        host_connection_drop(connection);
-        return;
-    }
+    return connection;
+}
+
+static void begin(struct host_connection *connection, enum config_listener kind,
+                  struct host_tls_accept *tls_accept)
+{
     host_socket_options(&connection->socket, KEEPALIVE_S,
-                        face == HOST_FACE_LINK ? HOST_PEER_GIVE_UP_MS : 0);
-    list_append(&net->open, &connection->all);
+                        connection->face == HOST_FACE_LINK ? HOST_PEER_GIVE_UP_MS : 0);
+    list_append(&connection->net->open, &connection->all);
     host_socket_save_remote(&connection->socket);
     start_reading(connection);
     connection->caller = (struct host_tls_pending){.socket = &connection->socket, .listener = kind};
@@ -524,4 +557,30 @@ void host_connection_accept(struct host_net *net, enum host_face face, enum conf
     } else {
         admit(connection);
     }
+}
+
+void host_connection_accept(struct host_net *net, enum host_face face, enum config_listener kind,
+                            struct host_tls_accept *tls_accept)
+{
+    struct host_connection *connection = create(net, face);
+    if (connection == NULL) return;
+    if (host_listener_take(&net->listeners[face], &connection->socket.tcp) != 0) {
+        host_connection_drop(connection);
+        return;
+    }
+    connection->expects_preamble = face == HOST_FACE_LINK;
+    begin(connection, kind, tls_accept);
+}
+
+void host_connection_adopt(struct host_net *net, int file, struct slice input,
+                           struct host_tls_accept *tls_accept)
+{
+    struct host_connection *connection = create(net, HOST_FACE_LINK);
+    if (connection == NULL || uv_tcp_open(&connection->socket.tcp, file) != 0) {
+        (void)close(file);
+        if (connection != NULL) host_connection_drop(connection);
+        return;
+    }
+    begin(connection, CONFIG_PEER, tls_accept);
+    if (input.size > 0) receive(connection, input);
 }

@@ -16,6 +16,7 @@
 
 #include "node/host/host_io_threads.h"
 #include "node/host/host_net.h"
+#include "raft/preamble.h"
 
 struct host_connection {
     struct host_socket socket; /* must be the first field */
@@ -34,9 +35,11 @@ struct host_connection {
     uint64_t read_turn;   /* event loop iteration of the last read */
     /* Used when an I/O thread serves the client; the field socket is then closed and meaningless. */
     struct host_remote remote;
-    bool is_batched;    /* the connection is in net->batch */
-    bool skips_batch;   /* the last read was too large for a batch */
-    uint8_t read_count; /* wraps around */
+    bool is_batched;       /* the connection is in net->batch */
+    bool skips_batch;      /* the last read was too large for a batch */
+    uint8_t read_count;    /* wraps around */
+    bool expects_preamble; /* a peer connection whose shard is not known yet */
+    struct preamble preamble;
     bool is_dropped;
     uint8_t ref_count; /* references: the libuv handle and an I/O thread */
 };
@@ -46,6 +49,9 @@ void host_connection_bind(struct net *net);
 /* Accepts a pending connection on the listener of type @kind for @face. @tls_accept is NULL without TLS. */
 void host_connection_accept(struct host_net *net, enum host_face face, enum config_listener kind,
                             struct host_tls_accept *tls_accept);
+/* Implements host_net_adopt_link(). */
+void host_connection_adopt(struct host_net *net, int file, struct slice input,
+                           struct host_tls_accept *tls_accept);
 /* Both functions run and empty net->batch. The read passes the input to the core; the write never calls the core. */
 void host_connection_read_batch(struct host_net *net);
 void host_connection_write_batch(struct host_net *net);

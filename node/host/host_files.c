@@ -73,6 +73,14 @@ static bool evict_one(struct host_files *files, bool may_be_writable)
     return false;
 }
 
+void host_files_limit(struct host_files *files, uint32_t open_max)
+{
+    (void)pthread_mutex_lock(&files->mutex);
+    files->open_max = open_max;
+    while (files->open_count > open_max && evict_one(files, false)) continue;
+    (void)pthread_mutex_unlock(&files->mutex);
+}
+
 /* A descriptor released during a shortage may not be available again, and a failed write stops the node. A writable
  * file is therefore evicted only for an @is_urgent open: another writable file that the store has open. */
 static int open_evicting(struct host_files *files, const char *name, int flags, bool is_urgent)

@@ -43,6 +43,8 @@ struct host_files {
 
 void host_files_init(struct host_files *files, int folder, uint32_t open_max);
 void host_files_destroy(struct host_files *files);
+/* Changes open_max, and closes the descriptors of idle files beyond it. */
+void host_files_limit(struct host_files *files, uint32_t open_max);
 bool host_files_exists(const char *folder, const char *name);
 /* Like openat(), but closes files that are only being read if no descriptor is available. Negative: see errno. */
 int host_files_openat(struct host_files *files, const char *name, int flags);

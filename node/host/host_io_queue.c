@@ -61,15 +61,28 @@ static void swap(struct buf *a, struct buf *b)
     *b = was;
 }
 
-void host_io_queue_write(struct host_io_queue *queue, struct host_io_message message)
+static void encode(struct buf *out, struct host_io_message message)
 {
-    uint8_t *at = buf_extend(&queue->written,
-                             sizeof message + message.bytes.size + message.note.size);
+    uint8_t *at = buf_extend(out, sizeof message + message.bytes.size + message.note.size);
     memcpy(at, &message, sizeof message);
     at += sizeof message;
     if (message.bytes.size > 0) memcpy(at, message.bytes.data, message.bytes.size);
     if (message.note.size > 0)
         memcpy(at + message.bytes.size, message.note.data, message.note.size);
+}
+
+void host_io_queue_write(struct host_io_queue *queue, struct host_io_message message)
+{
+    encode(&queue->written, message);
+}
+
+static bool unlock_and_wake(struct host_io_queue *queue)
+{
+    const bool must_wake = queue->is_asleep;
+    queue->is_asleep = false;
+    uv_mutex_unlock(&queue->mutex);
+    if (must_wake) CHECK(eventfd_write(queue->wakeup->file, 1) == 0);
+    return must_wake;
 }
 
 bool host_io_queue_post(struct host_io_queue *queue)
@@ -82,11 +95,14 @@ bool host_io_queue_post(struct host_io_queue *queue)
         buf_append(&queue->posted, queue->written.data, queue->written.size);
         queue->written.size = 0;
     }
-    const bool must_wake = queue->is_asleep;
-    queue->is_asleep = false;
-    uv_mutex_unlock(&queue->mutex);
-    if (must_wake) CHECK(eventfd_write(queue->wakeup->file, 1) == 0);
-    return must_wake;
+    return unlock_and_wake(queue);
+}
+
+void host_io_queue_send(struct host_io_queue *queue, struct host_io_message message)
+{
+    uv_mutex_lock(&queue->mutex);
+    encode(&queue->posted, message);
+    (void)unlock_and_wake(queue);
 }
 
 bool host_io_queue_sleep(struct host_io_queue *queue)

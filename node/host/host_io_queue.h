@@ -56,6 +56,8 @@ void host_io_queue_close(struct host_io_queue *queue);
 /* Sender side. The write copies bytes and note. The post returns true if it woke the receiver. */
 void host_io_queue_write(struct host_io_queue *queue, struct host_io_message message);
 bool host_io_queue_post(struct host_io_queue *queue);
+/* Writes and posts one message. Any number of threads may call this function instead of those two. */
+void host_io_queue_send(struct host_io_queue *queue, struct host_io_message message);
 
 /* Receiver side: call before the event loop sleeps. False: messages are pending, and the loop must not sleep. */
 bool host_io_queue_sleep(struct host_io_queue *queue);

@@ -51,6 +51,14 @@ void host_issuers_add(struct host_issuers *issuers, X509 *certificate, bool is_t
         .is_trusted = is_trusted};
 }
 
+struct host_issuers host_issuers_copy(const struct host_issuers *issuers)
+{
+    struct host_issuers copy = *issuers;
+    copy.list = mem_copy(issuers->list, issuers->count * sizeof *issuers->list);
+    for (uint32_t i = 0; i < copy.count; i++) CHECK(X509_up_ref(copy.list[i].certificate) == 1);
+    return copy;
+}
+
 void host_issuers_close(struct host_issuers *issuers)
 {
     for (uint32_t i = 0; i < issuers->count; i++) X509_free(issuers->list[i].certificate);

@@ -36,6 +36,8 @@ bool host_issuers_is_listed(STACK_OF(X509_CRL) * lists, X509 *certificate);
 void host_issuers_add(struct host_issuers *issuers, X509 *certificate, bool is_trusted);
 /* Call after all CAs are added. @own is the node's certificate. */
 void host_issuers_link(struct host_issuers *issuers, STACK_OF(X509_CRL) * lists, X509 *own);
+/* Gives a copy with its own references. */
+struct host_issuers host_issuers_copy(const struct host_issuers *issuers);
 void host_issuers_close(struct host_issuers *issuers);
 
 /* True if @anchor, the last certificate of a verified chain, is revoked. The chain may predate a reload of the

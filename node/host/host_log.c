@@ -43,6 +43,8 @@ static _Atomic int level_now = 1;
 static _Atomic bool is_json;
 static _Atomic uint64_t dropped_count; /* lines that standard error did not take */
 static char node_name[NAME_SIZE_MAX + 1];
+static _Thread_local unsigned shard_id;
+static _Thread_local char shard_prefix[24];
 static struct allowance allowances[EVENTS_MAX];
 static pthread_mutex_t allowances_lock = PTHREAD_MUTEX_INITIALIZER;
 
@@ -110,13 +112,15 @@ static bool try_output(const struct net_line *line)
     if (is_json) {
         put(&out, "{\"time\":\"%s.%03uZ\",\"level\":\"%s\"", stamp, ms, level_names[line->level]);
         put_field(&out, &(struct net_field){.name = "node", .text = node_name});
+        if (shard_id != 0)
+            put_field(&out, &(struct net_field){.name = "shard", .number = shard_id});
         put_field(&out, &(struct net_field){.name = "event", .text = line->event});
         put_field(&out, &(struct net_field){.name = "message", .text = line->text});
         for (const struct net_field *at = line->fields; at != NULL && at->name != NULL; at++)
             put_field(&out, at);
         put(&out, "}\n");
     } else {
-        put(&out, "%s.%03uZ %-5s ", stamp, ms, level_names[line->level]);
+        put(&out, "%s.%03uZ %-5s %s", stamp, ms, level_names[line->level], shard_prefix);
         put_escaped(&out, line->text, false);
         put(&out, "\n");
     }
@@ -148,6 +152,28 @@ static void log_fatal(const char *event, const char *text, void *const *stack, i
     output(&(struct net_line){.level = 3, .event = event, .text = text, .fields = fields});
 }
 
+static void print_fatal(const char *event, const char *text, void *const *stack, int depth)
+{
+    struct output out = {.size = 0};
+    put(&out, "kvnode: %s: %s%s\n", event, shard_prefix, text);
+    if (host_stderr_write(out.text, out.size) && depth > 0)
+        backtrace_symbols_fd(stack, depth, STDERR_FILENO);
+}
+
+void host_log_expect_shards(void)
+{
+    static bool is_done;
+    if (!is_done && !is_json) check_set_reporter(print_fatal);
+    is_done = true;
+}
+
+void host_log_set_shard(unsigned id)
+{
+    shard_id = id;
+    shard_prefix[0] = 0;
+    if (id != 0) (void)snprintf(shard_prefix, sizeof shard_prefix, "shard %u: ", id);
+}
+
 void host_log_setup(int level, bool json, const char *node)
 {
     (void)snprintf(node_name, sizeof node_name, "%s", node);
@@ -167,7 +193,7 @@ void host_log_refusal(const char *text)
     if (is_json) {
         output(&(struct net_line){.level = 3, .event = "start_failed", .text = text});
     } else {
-        fprintf(stderr, "kvnode: %s\n", text);
+        fprintf(stderr, "kvnode: %s%s\n", shard_prefix, text);
     }
 }
 

@@ -17,6 +17,10 @@ struct net_line;
 /* Levels are 0 debug, 1 info, 2 warn, 3 error: those of enum config_log_level. */
 void host_log_setup(int level, bool json, const char *node);
 void host_log_level(int level); /* from here on */
+/* Call on the main thread before it starts a shard's thread, so that fatal errors name their shard, too. */
+void host_log_expect_shards(void);
+/* The calling thread's lines name shard @id from now on, unless it is 0. */
+void host_log_set_shard(unsigned id);
 
 /* @event: a literal that docs/reference/logs.md lists. */
 void host_log_write(const struct net_line *line);

@@ -1,100 +1,50 @@
 #include "node/host/host_loop.h"
 
-#include <errno.h>
-#ifdef __GLIBC__
-#endif
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "node/cluster/log_backoff.h"
 #include "node/core.h"
 #include "node/host/host_auth.h"
-#include "node/host/host_disk.h"
 #include "node/host/host_folder.h"
-#include "node/host/host_hash.h"
 #include "node/host/host_http.h"
 #include "node/host/host_io_threads.h"
 #include "node/host/host_join.h"
 #include "node/host/host_log.h"
-#include "node/host/host_net.h"
-#include "node/host/host_parallel.h"
-#include "node/host/host_poll.h"
 #include "node/host/host_process.h"
+#include "node/host/host_shards.h"
 #include "node/host/host_signal.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "node/host/host_memory.h"
 
-#define FLUSH_MS 1000u         /* for the last replies, after the core has ended */
 #define FILES_RESERVED_MIN 64u /* handles for files, peers and listeners, beside those of clients */
 #define FILES_RESERVED_MAX (256u * 1024u) /* each data file has one, and there may be 233,000 */
 #define FILES_MAX (4u * MIB)
-#define CLOCKS_TRIES 3u
-#define CLOCKS_APART_MS 10u
-#define MEASURE_NS 500000u
 #define LISTEN_AGAIN_MS 500u
-#define SPACE_AGAIN_MS 2000u
-#define WAIT_SAY_MS 5000u /* a line at once, the next one after this, then ever more rarely, */
-#define WAIT_SAY_MAX_MS 600000u /* but not less than that */
 
 struct host {
+    struct host_core first; /* Core 0. Must be the first field, for the callbacks. */
     struct host_options *options;
     struct config *config;
     struct config *given; /* as it was read at the start */
-    uv_loop_t loop;
-    struct host_disk disk;
-    struct host_certs certs;
-    struct host_net net;
+    struct host_shared shared;
+    struct host_shards shards;
     struct host_io_threads io_threads;
     struct host_http http;
-    struct host_poll poll;
-    struct core *core;
-    uv_prepare_t prepare;
-    uv_check_t check;
-    uv_timer_t timer;
     uv_timer_t log_timer;
-    uv_idle_t idle; /* Runs while the next turn is due at once. */
     uv_signal_t signals[3];
-    uint64_t armed_ms; /* what the timer is set to; UINT64_MAX: not set */
-    uint64_t
-        finish_ms;    /* not 0: the core has ended, the last bytes leave until then at the latest */
-    bool is_stopping; /* by a signal */
+    bool is_stopping;     /* by a signal */
     bool is_ready_logged; /* "ready" was said */
     uint64_t file_limit;  /* file handles that this process may have */
     uint32_t reserved;    /* of them not for clients, at least */
     uint32_t beside_data; /* of those not for files of the data */
-    int exit_code;
     struct host_memory memory;
-    uint64_t measured_ns; /* When was looked at how busy the loop had been, */
-    uint64_t due_ms;      /* When the next turn is wanted at the latest. */
-    uint64_t busy_us;     /* and what it was since the start. */
 };
-
-static uint64_t wall_ms(void)
-{
-    struct timespec now;
-    if (clock_gettime(CLOCK_REALTIME, &now) != 0 || now.tv_sec < 0) return 0;
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
-/* Reads the monotonic clock and the wall clock together. The function retries if the thread was delayed between the
- * two reads, because the delay would look like a clock jump. */
-static uint64_t read_clocks(uv_loop_t *loop, uint64_t *wall)
-{
-    uint64_t now = 0;
-    for (uint32_t i = 0; i < CLOCKS_TRIES; i++) {
-        uv_update_time(loop);
-        now = uv_now(loop);
-        *wall = wall_ms();
-        if (uv_hrtime() / 1000000 <= now + CLOCKS_APART_MS) break;
-    }
-    return now;
-}
 
 static int fail_start(int code, const char *message)
 {
@@ -109,7 +59,7 @@ static void say_ready(struct host *host)
     char reason[64];
     struct buf client = {0};
     struct buf peer = {0};
-    if (host->is_ready_logged || !core_serving(host->core, reason)) return;
+    if (core_failed(host->first.core) != 0 || !core_serving(host->first.core, reason)) return;
     host->is_ready_logged = true;
     const bool is_off = host->config->client.host[0] == 0;
     config_get(host->config, is_off ? "tls-client" : "client", &client);
@@ -121,154 +71,51 @@ static void say_ready(struct host *host)
     buf_close(&peer);
 }
 
-static void turn(struct host *host);
-
-static void on_timer(uv_timer_t *timer)
-{
-    struct host *host = timer->data;
-    host->armed_ms = UINT64_MAX;
-    /* Here and not in on_check: without a timer the loop would sleep before it gets there. */
-    turn(host);
-}
-
-/* While it runs the loop looks at its sockets without sleeping, and then the next turn comes. */
-static void on_idle(uv_idle_t *idle)
-{
-    (void)idle;
-}
-
-static void arm(struct host *host, uint64_t deadline_ms)
-{
-    host->due_ms = deadline_ms;
-    if (deadline_ms <= uv_now(&host->loop)) {
-        /* Not by a timer of 0 ms: libuv would run it, and thereby turn after turn, before it looks at any socket. */
-        (void)uv_idle_start(&host->idle, on_idle);
-        deadline_ms = UINT64_MAX;
-    } else {
-        (void)uv_idle_stop(&host->idle);
-    }
-    if (deadline_ms == host->armed_ms) return;
-    host->armed_ms = deadline_ms;
-    if (deadline_ms == UINT64_MAX) {
-        (void)uv_timer_stop(&host->timer);
-        return;
-    }
-    const uint64_t now = uv_now(&host->loop);
-    const uint64_t left = deadline_ms > now ? deadline_ms - now : 0;
-    (void)uv_timer_start(&host->timer, on_timer, left, 0);
-}
-
-/* The core has ended; only what sockets have not taken yet keeps us. */
-static void finish(struct host *host)
-{
-    const uint64_t now = uv_now(&host->loop);
-    if (host->finish_ms == 0) host->finish_ms = now + FLUSH_MS;
-    if (host_net_flushed(&host->net) || now >= host->finish_ms) {
-        uv_stop(&host->loop);
-        return;
-    }
-    arm(host, host->finish_ms);
-}
-
 /* When the files of the data have used up what was kept for them, clients make way for them. */
 static void share_files(struct host *host)
 {
-    const uint64_t data = atomic_load(&host->disk.files.open_count) + host->beside_data;
+    const uint64_t data = atomic_load(&host->first.disk.files.open_count) +
+                          host->shared.file_count + host->beside_data;
     const uint64_t kept = data > host->reserved ? data : host->reserved;
     const uint64_t room = host->file_limit > kept ? host->file_limit - kept : 1;
-    core_set_room(host->core, room);
+    core_set_room(host->first.core, room);
 }
 
-/* How long the loop kept its thread busy, as others who wait for it feel it; what the system gave to other processes
- * meanwhile does not count. Asking for that costs half a microsecond, so short rounds are taken together. */
-static void measure(struct host *host, uint64_t due_ms)
+static void after_turn(struct host_core *first, uint64_t now_ms)
 {
-    const uint64_t now_ns = uv_hrtime();
-    if (now_ns - host->measured_ns < MEASURE_NS) return;
-    /* It stood still since this turn began, or since it was due: a process is mostly stopped in its sleep. */
-    const uint64_t since_ms = due_ms < uv_now(&host->loop) ? due_ms : uv_now(&host->loop);
-    const uint64_t turn_ms = (now_ns - (since_ms * 1000000 > host->measured_ns
-                                            ? since_ms * 1000000
-                                            : host->measured_ns)) /
-                             1000000;
-    host->measured_ns = now_ns;
-    const uint64_t busy_us = host_process_busy_ns() / 1000;
-    if (busy_us == 0) return;
-    const uint64_t spent_us = busy_us - host->busy_us;
-    /* Nobody waits for a loop that polls. */
-    const uint64_t polled_us = host->poll.polled_ns / 1000 - host->net.net.polled_us;
-    const uint64_t worked_us = spent_us > polled_us ? spent_us - polled_us : 0;
-    const uint64_t busy_ms = spent_us / 1000;
-    host->net.net.polled_us += polled_us;
-    if (host->busy_us != 0) core_note_busy(host->core, worked_us);
-    if (host->busy_us != 0 && turn_ms > busy_ms) {
-        core_note_blocked(host->core, turn_ms - busy_ms,
-                          atomic_exchange(&host->disk.watch.has_held_loop, false));
-    }
-    host->busy_us = busy_us;
-}
-
-static void turn_once(struct host *host)
-{
-    uint64_t wall = 0;
-    host_net_read(&host->net);
-    const uint64_t now = read_clocks(&host->loop, &wall);
-    if (host->finish_ms != 0) {
-        finish(host);
-        return;
-    }
+    struct host *host = (void *)first;
     share_files(host);
-    host_net_begin_turn(&host->net);
-    core_turn(host->core, now, wall);
-    if (core_closing(host->core)) host_net_refuse(&host->net);
-    if (now >= host->memory.check_ms) host_memory_check(&host->memory, host->config, "", now);
-    const bool reported = host_net_turn(&host->net);
+    if (now_ms >= host->memory.check_ms) {
+        host_memory_check(&host->memory, host->config, "", now_ms);
+        host_shared_publish_limits(&host->shared, host->config);
+        host_shards_tick(&host->shards);
+    }
     host_http_turn(&host->http);
-    host->exit_code = core_failed(host->core);
-    if (host->exit_code != 0) {
-        uv_stop(&host->loop);
-        return;
-    }
-    if (core_stopped(host->core)) {
-        finish(host);
-        return;
-    }
-    say_ready(host);
-    arm(host, reported ? now : core_deadline(host->core));
+    if (!host->is_ready_logged) say_ready(host);
 }
 
-static void turn(struct host *host)
+static void net_shard_start(void *context, const struct net_shard *shard)
 {
-    const uint64_t due_ms = host->due_ms;
-    host_poll_woken(&host->poll);
-    turn_once(host);
-    measure(host, due_ms);
+    struct host *host = context;
+    host_shards_start(&host->shards, shard);
 }
 
-static void on_prepare(uv_prepare_t *prepare)
+static void net_shard_delete(void *context, uint8_t id)
 {
-    struct host *host = prepare->data;
-    if (host->net.io_threads != NULL) host_io_threads_post(&host->io_threads);
-    host->poll.rule.window_ns = host->net.net.may_poll ? host->config->busy_poll_us * 1000 : 0;
-    host_poll_wait(&host->poll, &host->loop);
+    struct host *host = context;
+    host_shards_delete(&host->shards, id);
 }
 
-static void on_check(uv_check_t *check)
+static enum net_shard_state net_shard_state(void *context, uint8_t id)
 {
-    turn(check->data);
-}
-
-static void on_check_with_io_threads(uv_check_t *check)
-{
-    struct host *host = check->data;
-    host_io_threads_take(&host->io_threads);
-    turn(host);
+    const struct host *host = context;
+    return host_shards_state(&host->shards, id);
 }
 
 static int answer_http(void *context, const char *path, struct buf *body, const char **type)
 {
     struct host *host = context;
-    return core_http(host->core, path, body, type);
+    return core_http(host->first.core, path, body, type);
 }
 
 /* ---- signals -------------------------------------------------------------------------------------------- */
@@ -283,7 +130,8 @@ static void on_stop(uv_signal_t *handle, int number)
         return;
     }
     host->is_stopping = true;
-    core_stop(host->core, uv_now(&host->loop));
+    host_shards_hand_over(&host->shards);
+    core_stop(host->first.core, uv_now(&host->first.loop));
 }
 
 /* Says which options have changed and are not in force. The members are in the data directory. */
@@ -307,9 +155,9 @@ static void on_reload(uv_signal_t *handle, int number)
     char message[HOST_OPTIONS_MESSAGE_SIZE];
     struct config *fresh = mem_alloc(sizeof *fresh);
     (void)number;
-    host_certs_reload(&host->certs);
+    host_certs_reload(&host->first.certs);
     if (host_options_load(host->options, fresh, message) == OK) {
-        core_reload(host->core, fresh);
+        core_reload(host->first.core, fresh);
         host_auth_reload(fresh);
         memcpy(host->given->requirepass, fresh->requirepass, sizeof fresh->requirepass);
         memcpy(host->given->acl_file, fresh->acl_file, sizeof fresh->acl_file);
@@ -326,7 +174,7 @@ static void start_signals(struct host *host)
     const int numbers[3] = {SIGTERM, SIGINT, SIGHUP};
     for (uint32_t i = 0; i < 3; i++) {
         uv_signal_t *handle = &host->signals[i];
-        CHECK(uv_signal_init(&host->loop, handle) == 0);
+        CHECK(uv_signal_init(&host->first.loop, handle) == 0);
         handle->data = host;
         CHECK(uv_signal_start(handle, i < 2 ? on_stop : on_reload, numbers[i]) == 0);
     }
@@ -417,7 +265,7 @@ static void tell_ports(struct config *config, const struct config *before)
 static enum err listen_once(struct host *host, char *message)
 {
     char other[ERR_MESSAGE_SIZE] = "";
-    const enum err err = host_net_listen(&host->net, host->config, message);
+    const enum err err = host_net_listen(&host->first.net, host->config, message);
     if (err != OK && err != ERR_AGAIN) return err;
     const enum err http = host_http_listen(&host->http, host->config, other);
     if (http == OK || (http == ERR_AGAIN && err == ERR_AGAIN)) return err;
@@ -434,7 +282,8 @@ static enum err listen_all(struct host *host, char *message)
     enum err err = listen_once(host, message);
     const bool has_waited = err == ERR_AGAIN;
     while (err == ERR_AGAIN) {
-        if (log_backoff_due(&log_backoff, uv_hrtime() / 1000000, WAIT_SAY_MS, WAIT_SAY_MAX_MS)) {
+        if (log_backoff_due(&log_backoff, uv_hrtime() / 1000000, HOST_WAIT_LOG_MS,
+                            HOST_WAIT_LOG_MAX_MS)) {
             host_log_printf(2, "listen_waits", "%s; the node waits until that changes", message);
         }
         uv_sleep(LISTEN_AGAIN_MS);
@@ -449,58 +298,50 @@ static enum err listen_all(struct host *host, char *message)
 
 /* A start may need more space than the reserve gives, as for a quarantine. That is waited for, too: no supervisor
  * starts a node again that has refused its directory. A first start is refused: somebody is setting it up. */
-static enum err start_core(struct host *host, uint64_t seed, char *message, int *code)
+static enum err start_core(struct host *host, char *message, int *code)
 {
     struct log_backoff log_backoff = {0};
     for (;;) {
-        host->core = core_create(host->config, &host->disk.disk, &host->net.net, seed++);
-        uv_update_time(&host->loop);
-        const uint64_t now_ms = uv_now(&host->loop);
-        const enum err err = core_start(host->core, now_ms, wall_ms(), message, code);
-        if (err != ERR_NOSPACE || !core_begun(host->core)) return err;
-        core_destroy(host->core);
-        if (log_backoff_due(&log_backoff, now_ms, WAIT_SAY_MS, WAIT_SAY_MAX_MS)) {
+        const enum err err = host_core_start(&host->first, NULL, message, code);
+        if (err != ERR_NOSPACE || !core_begun(host->first.core)) return err;
+        if (log_backoff_due(&log_backoff, uv_now(&host->first.loop), HOST_WAIT_LOG_MS,
+                            HOST_WAIT_LOG_MAX_MS)) {
             host_log_printf(3, "start_waits", "%s; the node waits: free or add space for %s",
                             message, host->config->data);
         }
-        uv_sleep(SPACE_AGAIN_MS);
+        uv_sleep(HOST_SPACE_RETRY_MS);
     }
 }
 
 static uint32_t public_listeners(const struct host *host)
 {
-    uint32_t bits = host_net_public(&host->net);
+    uint32_t bits = host_net_public(&host->first.net);
     if (host_listener_is_public(&host->http.listener)) bits |= 1u << CONFIG_HTTP;
     if (host_listener_is_public(&host->http.tls_listener)) bits |= 1u << CONFIG_TLS_HTTP;
     return bits;
 }
 
 /* Opens ports, directory and core. Gives the exit code and one line in @message, or 0. */
-static int start(struct host *host, uint64_t seed, char *message)
+static int start(struct host *host, char *message)
 {
     struct config *config = host->config;
     int code = EXIT_BAD_DATA;
     host->given = mem_copy(config, sizeof *config);
     if (config->is_excepted) host->given->insecure = false;
-    if (host_certs_open(&host->certs, config, message) != OK) return EXIT_BAD_CONFIG;
+    if (host_certs_open(&host->first.certs, config, message) != OK) return EXIT_BAD_CONFIG;
     enum err err = listen_all(host, message);
     tell_ports(config, host->given);
     if (err == OK) err = host_auth_listen(public_listeners(host), message);
     if (err != OK) return EXIT_BAD_CONFIG;
-    err = host_disk_open(&host->disk, config->data, message);
-    if (err != OK) return err == ERR_NOT_FOUND ? EXIT_BAD_CONFIG : EXIT_BAD_DATA;
-    host->disk.files.open_max = files_reserved(host->file_limit) / 2;
-    if (config->batch_sockets) host_batch_open(&host->net.batch);
-    host_maps_allow(&host->disk.maps, &host->loop, config->map_size);
-    err = host_disk_start(&host->disk, &host->loop, config->prewrite);
-    if (err != OK) {
-        (void)snprintf(message, 512, "cannot start the disk's threads: %s", strerror(errno));
-        return EXIT_BAD_CONFIG;
-    }
-    err = start_core(host, seed, message, &code);
+    host->shared.data_files_max = files_reserved(host->file_limit) / 2;
+    if (config->batch_sockets) host_batch_open(&host->first.net.batch);
+    if (host_core_open_disk(&host->first, message, &code) != OK) return code;
+    err = host_shards_open(&host->shards, &host->first, message);
+    if (err != OK) return err == ERR_IO ? EXIT_DISK : EXIT_BAD_DATA;
+    err = start_core(host, message, &code);
     host_memory_trim(); /* What it took to make the keydir. */
     if (err != OK) return code;
-    err = host_auth_start(host->core, &host->disk.disk, message);
+    err = host_auth_start(host->first.core, &host->first.disk.disk, message);
     return err == OK ? 0 : err == ERR_IO ? EXIT_DISK : EXIT_BAD_CONFIG;
 }
 
@@ -524,49 +365,30 @@ static void on_log_timer(uv_timer_t *timer)
     host_log_report_suppressed();
 }
 
-/* Polling needs a CPU that the disk threads can spare, and no CPU quota that it could exhaust. */
-static bool has_spare_cpu(void)
-{
-    const uint32_t cpu_count = host_parallel_cpu_count();
-    return cpu_count >= 2 && host_process_quota("") >= cpu_count;
-}
-
 static void serve(struct host *host)
 {
-    host_io_threads_start(&host->io_threads, &host->net, &host->idle, host->file_limit);
+    host_io_threads_start(&host->io_threads, &host->first.net, &host->first.idle, host->file_limit);
     const uint32_t reserved = divide_files(host->config, host->file_limit);
     host->reserved = reserved;
     host->beside_data = FILES_RESERVED_MIN + files_of_io_threads(host->config);
     warn_of_names(host->config);
-    host_folder_warn(host->disk.folder, host->config->data);
-    host_certs_start(&host->certs, &host->loop, core_tls_of(host->core));
-    host_net_start(&host->net, host->core, &host->certs, reserved / 4);
+    host_folder_warn(host->first.disk.folder, host->config->data);
+    host_certs_start(&host->first.certs, &host->first.loop, core_tls_of(host->first.core));
+    host_net_start(&host->first.net, host->first.core, &host->first.certs, reserved / 4);
     if (reserved / 4 < host->http.count_max) host->http.count_max = reserved / 4;
-    host_http_secure(&host->http, &host->certs.sides[CORE_SIDE_CLIENTS].trust,
-                     core_tls_of(host->core));
+    host_http_secure(&host->http, &host->first.certs.sides[CORE_SIDE_CLIENTS].trust,
+                     core_tls_of(host->first.core));
     host->http.answer = answer_http;
     host->http.context = host;
-    host->http.core = host->core;
+    host->http.core = host->first.core;
     start_signals(host);
     host_signal_end();
     log_listeners(host->config);
-    CHECK(uv_timer_init(&host->loop, &host->timer) == 0);
-    CHECK(uv_timer_init(&host->loop, &host->log_timer) == 0);
+    CHECK(uv_timer_init(&host->first.loop, &host->log_timer) == 0);
     CHECK(uv_timer_start(&host->log_timer, on_log_timer, HOST_LOG_REPORT_MS, HOST_LOG_REPORT_MS) ==
           0);
-    CHECK(uv_check_init(&host->loop, &host->check) == 0);
-    CHECK(uv_idle_init(&host->loop, &host->idle) == 0);
-    CHECK(uv_prepare_init(&host->loop, &host->prepare) == 0);
-    host->net.net.may_poll = has_spare_cpu();
-    host->prepare.data = host;
-    host->timer.data = host;
-    host->check.data = host;
-    host->armed_ms = UINT64_MAX;
-    CHECK(uv_check_start(&host->check,
-                         host->net.io_threads != NULL ? on_check_with_io_threads : on_check) == 0);
-    CHECK(uv_prepare_start(&host->prepare, on_prepare) == 0);
-    arm(host, uv_now(&host->loop));
-    (void)uv_run(&host->loop, UV_RUN_DEFAULT);
+    share_files(host);
+    host_core_run(&host->first);
     host_log_report_suppressed();
 }
 
@@ -575,42 +397,33 @@ static void serve(struct host *host)
 /* The orderly end. Everything durable is done already: this is for memory checkers and good manners. */
 static void stop(struct host *host)
 {
-    const bool is_removed = core_removed(host->core);
-    host_hash_stop();
-    core_destroy(host->core);
-    if (is_removed) host_join_leave(&host->disk.disk, host->config->name);
-    host_certs_stop(&host->certs);
-    host_io_threads_stop(&host->io_threads);
-    host_net_close(&host->net);
+    const bool is_removed = core_removed(host->first.core);
+    host_certs_stop(&host->first.certs);
+    host_core_stop(&host->first);
     host_http_close(&host->http);
-    host_disk_close(&host->disk);
-    uv_close((uv_handle_t *)&host->prepare, NULL);
-    uv_close((uv_handle_t *)&host->check, NULL);
-    uv_close((uv_handle_t *)&host->timer, NULL);
     uv_close((uv_handle_t *)&host->log_timer, NULL);
-    uv_close((uv_handle_t *)&host->idle, NULL);
+    const bool has_threads = !host_shards_close(&host->shards);
+    if (is_removed) host_join_leave(&host->first.disk.disk, host->config->name);
+    if (!has_threads) host_disk_close(&host->first.disk); /* It holds the lock and the watchdog. */
     for (uint32_t i = 0; i < 3; i++) uv_close((uv_handle_t *)&host->signals[i], NULL);
-    if (host->net.peers.lookup_count > 0) {
+    if (has_threads || host->first.net.peers.lookup_count > 0) {
         /* libuv would wait for the look-up of a name at exit, and that can take long. */
         host_log_line(1, "stopped", "stopped");
         _exit(0);
     }
-    while (uv_run(&host->loop, UV_RUN_DEFAULT) != 0) continue;
-    CHECK(uv_loop_close(&host->loop) == 0);
-    host_certs_close(&host->certs);
-    host_net_free(&host->net);
+    host_core_close(&host->first);
+    host_shared_close(&host->shared);
     host_log_line(1, "stopped", "stopped");
 }
 
 int host_loop_run(struct host_options *options, struct config *config)
 {
     char message[ERR_MESSAGE_SIZE] = "";
-    const uint64_t seed = host_process_random();
     bool is_over = false;
     (void)umask(077);
     host_memory_start(config);
     if (host_auth_check(config, message) != OK) return fail_start(EXIT_BAD_CONFIG, message);
-    const int code = host_join_run(config, seed ^ 2, &is_over, message);
+    const int code = host_join_run(config, host_process_random(), &is_over, message);
     if (is_over) return 0;
     if (code != 0) return fail_start(code, message);
     struct host *host = mem_zero(sizeof *host);
@@ -618,22 +431,24 @@ int host_loop_run(struct host_options *options, struct config *config)
     (void)setenv("UV_USE_IO_URING", "0", 0); /* host_disk.h does what the disk needs. */
     host->options = options;
     host->config = config;
-    CHECK(uv_loop_init(&host->loop) == 0);
-    host_net_init(&host->net, &host->loop, seed ^ 1);
-    host_http_init(&host->http, &host->loop);
-    host_hash_start(&host->loop);
-    host_auth_bind(&host->net.net);
+    host_shared_init(&host->shared, config);
+    CHECK(host_core_init(&host->first, 0, config, &host->shared) == 0);
+    host->first.after_turn = after_turn;
+    host->first.net.net.shard_start = net_shard_start;
+    host->first.net.net.shard_delete = net_shard_delete;
+    host->first.net.net.shard_state = net_shard_state;
+    host_http_init(&host->http, &host->first.loop);
     host->file_limit = raise_file_limit();
-    host->exit_code = start(host, seed, message);
+    host->first.exit_code = start(host, message);
     /* The process ends here: what is open goes with it, without a chance to touch anything. */
-    if (host->exit_code != 0) return fail_start(host->exit_code, message);
+    if (host->first.exit_code != 0) return fail_start(host->first.exit_code, message);
     host_memory_log(config);
     serve(host);
-    if (host->exit_code != 0) {
+    if (host->first.exit_code != 0) {
         host_io_threads_stop(
             &host->io_threads);           /* They would use OpenSSL while exit() takes it apart. */
         host_watchdog_shut_connections(); /* A hung disk may keep the process for longer. */
-        return host->exit_code;
+        return host->first.exit_code;
     }
     stop(host);
     mem_free(host->given);

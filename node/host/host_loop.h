@@ -1,4 +1,4 @@
-/* host_loop.h - the node on libuv: events in, one core_turn() per iteration of the loop, signals, the end.
+/* host_loop.h - the main thread: listeners, signals, and the start and end of the node. It runs core 0 (host_core.h).
  *
  * The loop sleeps until something happens or core_deadline() has come; it never spins. Start-up goes from what
  * changes nothing (ports) to what does (the data directory), and nobody is served before all of it succeeded. */

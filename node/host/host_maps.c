@@ -49,6 +49,9 @@ struct host_maps_range {
     struct host_maps_range *next;
 };
 
+/* The mappings of all shards. Threads that map at the same time can exceed a limit by one file each. */
+static _Atomic uint64_t total_size, total_count;
+
 /* ---- helper thread ----------------------------------------------------------------------------------- */
 
 static void unmap(struct host_maps_range *range)
@@ -99,7 +102,8 @@ static void retire(struct host_maps *maps, struct host_map *map)
         (void)pthread_mutex_unlock(&maps->mutex);
         (void)pthread_cond_signal(&maps->work);
         maps->size -= map->size;
-        maps->count--;
+        total_size -= map->size;
+        total_count--;
         mem_free(map->spans);
     }
     *map = (struct host_map){0};
@@ -218,7 +222,7 @@ static void remap(struct host_maps *maps, struct host_map *map, int handle)
     unsigned char first;
     if (fstat(handle, &status) != 0 || (uint64_t)status.st_size <= map->size) return;
     const uint64_t size = (uint64_t)status.st_size;
-    if (maps->size - map->size + size > maps->size_max) return;
+    if (total_size - map->size + size > maps->size_max) return;
     if (is_address_space_limited()) {
         host_log_line(1, "no_maps",
                       "address space is limited (ulimit -v), mmap is disabled: each read of an "
@@ -226,7 +230,7 @@ static void remap(struct host_maps *maps, struct host_map *map, int handle)
         maps->size_max = 0;
         return;
     }
-    if (maps->count >= HOST_MAPS_COUNT_MAX || !start(maps)) return;
+    if (total_count >= HOST_MAPS_COUNT_MAX || !start(maps)) return;
     /* No MADV_RANDOM: the kernel would then not count a copy as an access, and would evict hot pages like any
      * others. */
     uint8_t *bytes = mmap(NULL, (size_t)size, PROT_READ, MAP_SHARED, handle, 0);
@@ -245,7 +249,8 @@ static void remap(struct host_maps *maps, struct host_map *map, int handle)
     *map = (struct host_map){
         .bytes = bytes, .size = size, .spans = mem_zero((size_t)spans * sizeof(struct span))};
     maps->size += size;
-    maps->count++;
+    total_size += size;
+    total_count++;
 }
 
 static __attribute__((noinline)) struct host_map *map_first(struct host_maps *maps, disk_file file,

@@ -45,9 +45,8 @@ struct host_maps {
     struct host_files *files;
     const uv_loop_t *loop; /* its clock expires mincore() results; NULL: nothing is mapped */
     pthread_t owner;
-    uint64_t size_max;
-    uint64_t size; /* total mapped bytes */
-    uint32_t count;
+    uint64_t size_max; /* for the mapped files of the whole process */
+    uint64_t size;     /* total mapped bytes */
     uint32_t page_shift;
     struct host_map *list; /* indexed by disk_file */
     uint32_t capacity;

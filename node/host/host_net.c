@@ -57,6 +57,11 @@ static void accept_one(struct host_listener *listener)
     host_connection_accept(net, face, listener_of[face], tls_accept_of(net, face));
 }
 
+void host_net_adopt_link(struct host_net *net, int file, struct slice input)
+{
+    host_connection_adopt(net, file, input, tls_accept_of(net, HOST_FACE_LINK));
+}
+
 /* The youngest client goes, unless a worker is about to close a handle. */
 static void give_way(struct host_listener *listener)
 {
@@ -152,7 +157,6 @@ enum err host_net_listen(struct host_net *net, struct config *config, char *mess
         [HOST_FACE_TLS_CLUSTER] = &config->tls_cluster_client,
     };
     enum err result = OK;
-    net->config = config;
     for (uint32_t i = 0; i < HOST_FACE_COUNT; i++) {
         const enum err err = host_listener_open(&net->listeners[i], net->loop,
                                                 config_listener_name(listener_of[i]), addresses[i],

@@ -8,7 +8,9 @@
 #include "node/core.h"
 #include "node/host/host_batch.h"
 #include "node/host/host_certs.h"
+#include "node/host/host_hash.h"
 #include "node/host/host_listen.h"
+#include "node/host/host_mailbox.h"
 #include "node/host/host_peer.h"
 #include "node/host/host_socket.h"
 #include "node/host/host_tls_accept.h"
@@ -42,8 +44,11 @@ enum host_face {
 struct host_net {
     struct net net; /* what the core is given */
     uv_loop_t *loop;
-    struct config *config; /* NULL until host_net_listen */
-    struct core *core;     /* NULL until host_net_start */
+    uint8_t shard;                  /* Only shard 0 has listeners. */
+    struct host_mailbox *mailboxes; /* Indexed by shard. */
+    struct host_hash hash;
+    struct config *config;
+    struct core *core; /* NULL until host_net_start */
     struct host_listener listeners[HOST_FACE_COUNT];
     struct list open;
     struct list closing;
@@ -76,6 +81,8 @@ uint32_t host_net_public(const struct host_net *net);
  * and those in host_tls_accept.h. */
 void host_net_start(struct host_net *net, struct core *core, const struct host_certs *certs,
                     uint32_t closing_max);
+/* Takes the peer connection @file, which the main thread has accepted and read @input from. */
+void host_net_adopt_link(struct host_net *net, int file, struct slice input);
 /* When the loop has looked at its sockets: reads those that wait for a batch. */
 void host_net_read(struct host_net *net);
 /* Before each core_turn(). */

@@ -7,6 +7,7 @@
 #include "node/host/host_net.h"
 #include "node/host/host_socket.h"
 #include "node/setup/config.h"
+#include "raft/preamble.h"
 #include "raft/wire.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -279,6 +280,12 @@ static void on_connect(uv_connect_t *connect, int status)
     }
     host_socket_options(&attempt->socket, KEEPALIVE_S, HOST_PEER_GIVE_UP_MS);
     (void)uv_read_start((uv_stream_t *)&attempt->socket.tcp, on_alloc, on_read);
+    if (peer->net->shard != 0) {
+        uint8_t preamble[PREAMBLE_SIZE];
+        preamble_encode(peer->net->shard, preamble);
+        /* A socket without pending output accepts all of it. */
+        (void)host_socket_send(&attempt->socket, preamble, sizeof preamble, sizeof preamble);
+    }
     if (attempt->is_plain && config_takes_plain(peer->net->config, CONFIG_PEER)) {
         come_up(peer);
         return;

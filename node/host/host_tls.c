@@ -42,16 +42,21 @@ static long bio_control(BIO *bio, int command, long number, void *pointer)
     return command == BIO_CTRL_FLUSH;
 }
 
+static BIO_METHOD *method;
+
+static void create_method(void)
+{
+    method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "flashkv");
+    CHECK(method != NULL);
+    (void)BIO_meth_set_read_ex(method, bio_read);
+    (void)BIO_meth_set_write_ex(method, bio_write);
+    (void)BIO_meth_set_ctrl(method, bio_control);
+}
+
 static BIO *bio_create(struct host_tls *tls)
 {
-    static BIO_METHOD *method;
-    if (method == NULL) {
-        method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "flashkv");
-        CHECK(method != NULL);
-        (void)BIO_meth_set_read_ex(method, bio_read);
-        (void)BIO_meth_set_write_ex(method, bio_write);
-        (void)BIO_meth_set_ctrl(method, bio_control);
-    }
+    static uv_once_t once = UV_ONCE_INIT;
+    uv_once(&once, create_method);
     BIO *bio = BIO_new(method);
     CHECK(bio != NULL);
     BIO_set_data(bio, tls);

@@ -3,7 +3,7 @@
  * All input is consumed, and all output goes to the caller's buffers. Only a partial record is buffered here, so an
  * idle connection holds no buffer.
  *
- * The state is created on the main thread. After the handshake it no longer needs its struct host_trust and may move
+ * The state is created on a core's thread. After the handshake it no longer needs its struct host_trust and may move
  * to another thread. */
 #ifndef KV_HOST_HOST_TLS_H
 #define KV_HOST_HOST_TLS_H

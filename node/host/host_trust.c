@@ -358,6 +358,24 @@ enum err host_trust_open(struct host_trust *trust, const struct host_trust_files
     return err;
 }
 
+struct host_trust host_trust_copy(const struct host_trust *trust)
+{
+    struct host_trust copy = *trust;
+    if (trust->context == NULL) return copy;
+    CHECK(SSL_CTX_up_ref(copy.context) == 1);
+    copy.issuers = host_issuers_copy(&trust->issuers);
+    copy.lists = sk_X509_CRL_dup(trust->lists);
+    CHECK(copy.lists != NULL);
+    for (int i = 0; i < sk_X509_CRL_num(copy.lists); i++) {
+        X509_CRL *list = sk_X509_CRL_value(copy.lists, i);
+        /* OpenSSL would sort the entries on the first lookup, while another thread may read them. */
+        STACK_OF(X509_REVOKED) *entries = X509_CRL_get_REVOKED(list);
+        if (!sk_X509_REVOKED_is_sorted(entries)) sk_X509_REVOKED_sort(entries);
+        CHECK(X509_CRL_up_ref(list) == 1);
+    }
+    return copy;
+}
+
 void host_trust_close(struct host_trust *trust)
 {
     SSL_CTX_free(trust->context);

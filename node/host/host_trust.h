@@ -45,6 +45,8 @@ struct host_trust_files host_trust_files(const struct config *config, bool is_pe
 /* Runs on any thread. ERR_INVALID: @message names the option, file and cause, and there is nothing to close. */
 enum err host_trust_open(struct host_trust *trust, const struct host_trust_files *files,
                          char *message);
+/* Gives a copy for another thread. Both refer to the same OpenSSL objects. @trust may be all zero. */
+struct host_trust host_trust_copy(const struct host_trust *trust);
 /* Open connections keep the parts of @trust that they need. */
 void host_trust_close(struct host_trust *trust);
 

@@ -62,7 +62,8 @@ static void watch_main(void *argument)
     while (!watch->is_ending) {
         (void)uv_cond_timedwait(&watch->ending, &watch->mutex, (uint64_t)LOOK_MS * 1000000);
         const uint64_t now = uv_hrtime();
-        look(watch, (now - before) / 1000000);
+        for (struct host_watchdog *at = watch; at != NULL; at = at->next)
+            look(at, (now - before) / 1000000);
         before = now;
     }
     uv_mutex_unlock(&watch->mutex);
@@ -74,6 +75,14 @@ bool host_watchdog_start(struct host_watchdog *watch, const char *path)
     watch->path = path;
     watch->is_ending = false;
     if (watch->limit_ms == 0) watch->limit_ms = HOST_WATCHDOG_LIMIT_MS;
+    if (watch->parent != NULL) {
+        uv_mutex_lock(&watch->parent->mutex);
+        watch->next = watch->parent->next;
+        watch->parent->next = watch;
+        uv_mutex_unlock(&watch->parent->mutex);
+        watch->is_running = true;
+        return true;
+    }
     if (uv_mutex_init(&watch->mutex) != 0 || uv_cond_init(&watch->ending) != 0) return false;
     if (uv_thread_create(&watch->thread, watch_main, watch) != 0) return false;
     watch->is_running = true;
@@ -83,6 +92,15 @@ bool host_watchdog_start(struct host_watchdog *watch, const char *path)
 void host_watchdog_stop(struct host_watchdog *watch)
 {
     if (!watch->is_running) return;
+    watch->is_running = false;
+    if (watch->parent != NULL) {
+        struct host_watchdog *before = watch->parent;
+        uv_mutex_lock(&watch->parent->mutex);
+        while (before->next != watch) before = before->next;
+        before->next = watch->next;
+        uv_mutex_unlock(&watch->parent->mutex);
+        return;
+    }
     uv_mutex_lock(&watch->mutex);
     watch->is_ending = true;
     uv_cond_signal(&watch->ending);
@@ -90,5 +108,4 @@ void host_watchdog_stop(struct host_watchdog *watch)
     (void)uv_thread_join(&watch->thread);
     uv_cond_destroy(&watch->ending);
     uv_mutex_destroy(&watch->mutex);
-    watch->is_running = false;
 }

@@ -36,9 +36,12 @@ struct host_watchdog {
     struct host_watchdog_mark marks[HOST_WATCHDOG_COUNT];
     const char *path; /* of the data directory, for the message */
     uint64_t limit_ms;
+    /* Set before the start to use that watchdog's thread, which must outlive this watchdog. */
+    struct host_watchdog *parent;
+    struct host_watchdog *next; /* in the list that begins at the parent */
     _Atomic bool has_held_loop; /* A call of the loop was seen twice; who asks clears it. */
     uv_thread_t thread;
-    uv_mutex_t mutex; /* guards is_ending */
+    uv_mutex_t mutex; /* guards is_ending and the list */
     uv_cond_t ending;
     bool is_ending;
     bool is_running;

@@ -33,6 +33,7 @@ static enum err set_aside(struct disk *disk, const char *aside)
         err = move(disk, FOLDER "/", file, aside);
     }
     buf_close(&names);
+    if (err == OK) err = move(disk, "", "shards", aside);
     if (err == OK) err = move(disk, "", ROSTER_FILE, aside);
     if (err == OK) err = move(disk, "", IDENTITY_USERS_FILE, aside);
     if (err == OK) err = move(disk, "", IDENTITY_PEERS_FILE, aside);

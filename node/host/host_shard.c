@@ -1,0 +1,108 @@
+#include "node/host/host_shard.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "node/cluster/log_backoff.h"
+#include "node/host/host_log.h"
+#include "node/host/host_memory.h"
+#include "node/host/host_shard_folder.h"
+#include "storage/base/check.h"
+#include "storage/base/mem.h"
+
+static _Noreturn void exit_process(int exit_code)
+{
+    host_watchdog_shut_connections(); /* A hung disk may delay the exit. */
+    _exit(exit_code);
+}
+
+_Noreturn void host_shard_fail(uint8_t id, int exit_code, const char *message)
+{
+    host_log_set_shard(id);
+    host_log_refusal(message);
+    exit_process(exit_code);
+}
+
+void host_shard_require(uint8_t id, int code)
+{
+    char message[ERR_MESSAGE_SIZE];
+    if (code == 0) return;
+    (void)snprintf(message, sizeof message,
+                   "cannot start its thread: %s; raise the limits on open files and processes",
+                   uv_strerror(code));
+    host_shard_fail(id, EXIT_BAD_CONFIG, message);
+}
+
+struct host_shard *host_shard_create(const struct host_core *first, const struct net_shard *replica)
+{
+    struct host_shard *shard = mem_zero(sizeof *shard);
+    struct host_core *host = &shard->host;
+    const uint8_t id = replica->id;
+    buf_append(&shard->setup, replica->setup, replica->setup_size);
+    shard->replica = *replica;
+    shard->replica.setup = shard->setup.data;
+    shard->data = first->config->data;
+    shard->config = *first->config;
+    shard->config.io_threads = 1;
+    if (!host_shard_folder_path(shard->data, id, shard->config.data))
+        host_shard_fail(id, EXIT_BAD_CONFIG, "data: the path is too long: use a shorter one");
+    host_shard_require(id, host_core_init(host, id, &shard->config, first->shared));
+    host_shard_require(id, host_core_open_mailbox(host));
+    /* Only core 0 has the users of the options, and sets the log level. */
+    host->net.net.load_users = NULL;
+    host->net.net.log_level = NULL;
+    host_certs_adopt(&host->certs, host_certs_share(&first->certs));
+    return shard;
+}
+
+static enum err try_start(struct host_shard *shard, char *message, int *exit_code)
+{
+    struct host_core *host = &shard->host;
+    if (!host->disk.is_running) {
+        enum err err = host_shard_folder_prepare(shard->data, message);
+        if (err == OK) err = host_core_open_disk(host, message, exit_code);
+        if (err != OK) return err;
+    }
+    uv_sem_wait(&host->shared->loads);
+    const enum err err = host_core_start(host, &shard->replica, message, exit_code);
+    host_memory_trim();
+    uv_sem_post(&host->shared->loads);
+    return err;
+}
+
+/* Waits while the disk is full, because the other shards still serve reads and deletes. False: cancelled. */
+static bool start(struct host_shard *shard)
+{
+    struct log_backoff log_backoff = {0};
+    while (!shard->is_cancelled) {
+        char message[ERR_MESSAGE_SIZE] = "";
+        int exit_code = EXIT_BAD_DATA;
+        const enum err err = try_start(shard, message, &exit_code);
+        if (err == OK) return true;
+        if (err != ERR_NOSPACE) host_shard_fail(shard->replica.id, exit_code, message);
+        if (log_backoff_due(&log_backoff, uv_hrtime() / 1000000, HOST_WAIT_LOG_MS,
+                            HOST_WAIT_LOG_MAX_MS)) {
+            host_log_printf(3, "start_waits", "%s; the shard waits: free or add space for %s",
+                            message, shard->data);
+        }
+        uv_sleep(HOST_SPACE_RETRY_MS);
+    }
+    return false;
+}
+
+void host_shard_run(struct host_shard *shard)
+{
+    struct host_core *host = &shard->host;
+    if (start(shard)) {
+        shard->is_serving = true;
+        host_net_start(&host->net, host->core, &host->certs, HOST_MAILBOX_SOCKETS_MAX);
+        host_core_run(host);
+        if (host->exit_code != 0) exit_process(host->exit_code); /* The core has logged why. */
+    }
+    host_core_stop(host);
+    if (host->disk.is_running) host_disk_close(&host->disk);
+    shard->is_serving = false;
+    host_core_close(host);
+    host_socket_leave_thread();
+    buf_close(&shard->setup);
+}
