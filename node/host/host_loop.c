@@ -90,6 +90,7 @@ static void after_turn(struct host_core *first, uint64_t now_ms)
         host_shared_publish_limits(&host->shared, host->config);
         host_shards_tick(&host->shards);
     }
+    if (host->is_stopping && core_drained(first->core)) host_shards_stop(&host->shards);
     host_http_turn(&host->http);
     if (!host->is_ready_logged) say_ready(host);
 }
@@ -400,6 +401,7 @@ static void stop(struct host *host)
     const bool is_removed = core_removed(host->first.core);
     host_certs_stop(&host->first.certs);
     host_core_stop(&host->first);
+    host_io_threads_stop(&host->io_threads); /* If none could start, the core never had them. */
     host_http_close(&host->http);
     uv_close((uv_handle_t *)&host->log_timer, NULL);
     const bool has_threads = !host_shards_close(&host->shards);

@@ -70,7 +70,8 @@ static enum err try_start(struct host_shard *shard, char *message, int *exit_cod
     return err;
 }
 
-/* Waits while the disk is full, because the other shards still serve reads and deletes. False: cancelled. */
+/* Waits while the disk is full, because the other shards still serve reads and deletes. Returns false if the
+ * start was cancelled, or the directory does not hold this replica; the control plane then replaces it. */
 static bool start(struct host_shard *shard)
 {
     struct log_backoff log_backoff = {0};
@@ -79,6 +80,8 @@ static bool start(struct host_shard *shard)
         int exit_code = EXIT_BAD_DATA;
         const enum err err = try_start(shard, message, &exit_code);
         if (err == OK) return true;
+        if (err == ERR_NOT_FOUND && shard->host.core != NULL && !core_begun(shard->host.core))
+            return false;
         if (err != ERR_NOSPACE) host_shard_fail(shard->replica.id, exit_code, message);
         if (log_backoff_due(&log_backoff, uv_hrtime() / 1000000, HOST_WAIT_LOG_MS,
                             HOST_WAIT_LOG_MAX_MS)) {

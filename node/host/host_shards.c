@@ -131,8 +131,9 @@ static void stop_all(struct host_shards *shards, enum host_mail kind)
 {
     shards->is_stopping = true;
     for (uint8_t id = 1; id < SHARDS_MAX; id++) {
-        if (shards->slots[id].shard == NULL) continue;
-        if (kind == HOST_MAIL_STOP) shards->slots[id].shard->is_cancelled = true;
+        struct host_shard *shard = shards->slots[id].shard;
+        if (shard == NULL || shard->is_cancelled) continue;
+        if (kind == HOST_MAIL_STOP) shard->is_cancelled = true;
         send_mail(shards, id, kind, NULL);
     }
 }
@@ -140,6 +141,11 @@ static void stop_all(struct host_shards *shards, enum host_mail kind)
 void host_shards_hand_over(struct host_shards *shards)
 {
     stop_all(shards, HOST_MAIL_HAND_OVER);
+}
+
+void host_shards_stop(struct host_shards *shards)
+{
+    stop_all(shards, HOST_MAIL_STOP);
 }
 
 static bool is_any_serving(const struct host_shards *shards)
@@ -152,7 +158,7 @@ static bool is_any_serving(const struct host_shards *shards)
 
 bool host_shards_close(struct host_shards *shards)
 {
-    stop_all(shards, HOST_MAIL_STOP);
+    host_shards_stop(shards);
     /* The core bounds each stage of its stop, and the watchdog bounds its disk operations. */
     for (uint32_t waited_ms = 0; shards->threads != 0 && waited_ms < CLOSE_WAIT_MS;) {
         uv_sleep(CLOSE_STEP_MS);

@@ -36,6 +36,8 @@ enum net_shard_state host_shards_state(const struct host_shards *shards, uint8_t
 void host_shards_tick(struct host_shards *shards);
 /* The node begins to stop: every shard transfers its leadership and keeps serving. */
 void host_shards_hand_over(struct host_shards *shards);
+/* Core 0 has drained the clients: every shard stops. May be called repeatedly. */
+void host_shards_stop(struct host_shards *shards);
 /* Stops all shards and waits for them. Returns false if a thread is still loading an index, resolving a name or
  * deleting files. The process must then end with _exit(). */
 bool host_shards_close(struct host_shards *shards);

@@ -4,6 +4,7 @@
 
 #include "node/setup/identity.h"
 #include "node/setup/roster.h"
+#include "node/setup/shard_store.h"
 
 #define FOLDER "shard-0000"
 #define NAME_SIZE 256u
@@ -34,6 +35,7 @@ static enum err set_aside(struct disk *disk, const char *aside)
     }
     buf_close(&names);
     if (err == OK) err = move(disk, "", "shards", aside);
+    if (err == OK) err = move(disk, "", SHARD_STORE_FILE, aside);
     if (err == OK) err = move(disk, "", ROSTER_FILE, aside);
     if (err == OK) err = move(disk, "", IDENTITY_USERS_FILE, aside);
     if (err == OK) err = move(disk, "", IDENTITY_PEERS_FILE, aside);
