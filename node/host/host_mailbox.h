@@ -1,7 +1,7 @@
 /* host_mailbox.h - the inbox of one core's thread, to which the other cores of the process send.
  *
  * A mailbox exists for the life of the process, and is open while its core exists. A send takes one copy, and one
- * system call if the receiver sleeps. The bus applies backpressure; only the number of queued sockets is limited here. */
+ * system call if the receiver sleeps. The bus applies backpressure; only queued sockets are limited here. */
 #ifndef KV_HOST_HOST_MAILBOX_H
 #define KV_HOST_HOST_MAILBOX_H
 
