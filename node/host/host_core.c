@@ -6,7 +6,7 @@
 #include "node/host/host_auth.h"
 #include "node/host/host_io_threads.h"
 #include "node/host/host_process.h"
-#include "node/shard/memory.h"
+#include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "storage/base/check.h"
 
@@ -44,7 +44,8 @@ static void report_usage(struct host_core *host)
 {
     struct host_usage usage = {.index_size = host->usage.index_size};
     const struct shard *shard = context_shard(host->core);
-    if (core_store(host->core) != NULL) usage.index_size = memory_index_size(shard);
+    if (core_store(host->core) != NULL)
+        usage.index_size = memory_index_size(shard) - memory_other_size(shard);
     /* The main thread accounts for the descriptors of core 0. */
     if (host->net.shard != 0)
         usage.file_count = host->disk.files.open_count + LOOP_FILES +
@@ -286,6 +287,7 @@ enum err host_core_open_disk(struct host_core *host, char *message, int *exit_co
     *exit_code = err == ERR_NOT_FOUND ? EXIT_BAD_CONFIG : EXIT_BAD_DATA;
     if (err != OK) return err;
     divide_resources(host);
+    disk->shared_claim_ms = &shared->reserve_claim_ms;
     if (host->net.shard == 0) {
         host_maps_allow(&disk->maps, &host->loop, host->config->map_size);
         shared->map_size_max = disk->maps.size_max;
@@ -300,6 +302,15 @@ enum err host_core_open_disk(struct host_core *host, char *message, int *exit_co
     return err_say(ERR_IO, message, "cannot start the disk's threads: %s", strerror(errno));
 }
 
+/* The next shard to load may need the memory of the deleted keys that this one has replayed. */
+static void defragment(struct store *store)
+{
+    if (store == NULL) return;
+    const struct spaces_memory *index = store_memory(store);
+    if (index->allocated_size < index->used_size + index->used_size / 8 + 4 * MIB) return;
+    for (struct store_defrag position = {0}; store_defrag(store, &position, KIB);) continue;
+}
+
 enum err host_core_start(struct host_core *host, const struct net_shard *shard, char *message,
                          int *exit_code)
 {
@@ -308,10 +319,13 @@ enum err host_core_start(struct host_core *host, const struct net_shard *shard, 
     follow_budgets(host);
     host->core = core_create(host->config, &host->disk.disk, &host->net.net, host_process_random());
     const uint64_t now = read_clocks(&host->loop, &wall);
-    if (shard == NULL) return core_start(host->core, now, wall, message, exit_code);
-    const enum err err = core_start_shard(host->core, shard, now, wall, message, exit_code);
-    if (err == OK) report_usage(host);
-    return err;
+    const enum err err = shard == NULL
+                             ? core_start(host->core, now, wall, message, exit_code)
+                             : core_start_shard(host->core, shard, now, wall, message, exit_code);
+    if (err != OK || !context_shard(host->core)->is_sharded) return err;
+    defragment(core_store(host->core));
+    if (host->mailbox != NULL) report_usage(host);
+    return OK;
 }
 
 void host_core_run(struct host_core *host)

@@ -19,9 +19,11 @@
 #include "node/host/host_tsan.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "storage/reserve.h"
 
 #define PATH_SIZE 256u /* names of ours, relative to the data directory */
 #define RECLAIM_SPACE_MIN (256u * MIB)
+#define CLAIM_MS 1000u
 #define TEMPORARY ".tmp"
 #define OPEN_FLAGS                                                                                 \
     (O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK) /* a pipe in a file's place must not block */
@@ -508,8 +510,30 @@ static enum err remove_op(struct host_disk *disk, const struct disk_op *op)
     return err;
 }
 
+static void claim_released_space(struct host_disk *disk, const struct disk_op *op)
+{
+    const char *slash = op->name != NULL ? strrchr(op->name, '/') : NULL;
+    if (disk->shared_claim_ms == NULL || slash == NULL || strcmp(slash + 1, RESERVE_NAME) != 0)
+        return;
+    const uint64_t until_ms = uv_hrtime() / 1000000 + CLAIM_MS;
+    disk->claim_ms = until_ms;
+    *disk->shared_claim_ms = until_ms;
+}
+
+static bool is_space_claimed(const struct host_disk *disk)
+{
+    const uint64_t now_ms = uv_hrtime() / 1000000;
+    return disk->shared_claim_ms != NULL && now_ms < *disk->shared_claim_ms &&
+           now_ms >= disk->claim_ms;
+}
+
 static enum err run_op(struct host_disk *disk, struct disk_op *op)
 {
+    if (op->kind == DISK_TRIM && op->size == RESERVE_REST) claim_released_space(disk, op);
+    if (op->kind == DISK_CREATE && op->size > 0 && is_space_claimed(disk)) {
+        op->file = -1;
+        return ERR_NOSPACE;
+    }
     switch (op->kind) {
     case DISK_WRITE: return write_file(disk, op);
     case DISK_CREATE: return disk_create(disk, op->name, op->size, op->data, &op->file);

@@ -85,7 +85,7 @@ static void after_turn(struct host_core *first, uint64_t now_ms)
 {
     struct host *host = (void *)first;
     share_files(host);
-    if (now_ms >= host->memory.check_ms) {
+    if (now_ms >= host->memory.check_ms || host->shards.is_starting) {
         host_memory_check(&host->memory, host->config, "", now_ms);
         host_shared_publish_limits(&host->shared, host->config);
         host_shards_tick(&host->shards);

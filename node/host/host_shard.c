@@ -7,6 +7,7 @@
 #include "node/host/host_log.h"
 #include "node/host/host_memory.h"
 #include "node/host/host_shard_folder.h"
+#include "node/setup/config_shards.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -33,6 +34,14 @@ void host_shard_require(uint8_t id, int code)
     host_shard_fail(id, EXIT_BAD_CONFIG, message);
 }
 
+static void after_turn(struct host_core *host, uint64_t now_ms)
+{
+    struct host_shard *shard = (void *)host;
+    (void)now_ms;
+    host_shrinkage_update(&shard->shrinkage, &host->disk.disk, host->usage.index_size,
+                          shard->config.memory_size / 32);
+}
+
 struct host_shard *host_shard_create(const struct host_core *first, const struct net_shard *replica)
 {
     struct host_shard *shard = mem_zero(sizeof *shard);
@@ -44,10 +53,12 @@ struct host_shard *host_shard_create(const struct host_core *first, const struct
     shard->data = first->config->data;
     shard->config = *first->config;
     shard->config.io_threads = 1;
+    shard->config.segment_size = config_shard_segment_size(first->config);
     if (!host_shard_folder_path(shard->data, id, shard->config.data))
         host_shard_fail(id, EXIT_BAD_CONFIG, "data: the path is too long: use a shorter one");
     host_shard_require(id, host_core_init(host, id, &shard->config, first->shared));
     host_shard_require(id, host_core_open_mailbox(host));
+    host->after_turn = after_turn;
     /* Only core 0 has the users of the options, and sets the log level. */
     host->net.net.load_users = NULL;
     host->net.net.log_level = NULL;
@@ -61,12 +72,16 @@ static enum err try_start(struct host_shard *shard, char *message, int *exit_cod
     if (!host->disk.is_running) {
         enum err err = host_shard_folder_prepare(shard->data, message);
         if (err == OK) err = host_core_open_disk(host, message, exit_code);
-        if (err != OK) return err;
+        if (err != OK) {
+            host_loads_expect(&host->shared->loads, shard->replica.id, false);
+            return err;
+        }
     }
-    uv_sem_wait(&host->shared->loads);
+    shard->shrinkage = host_shrinkage_read(&host->disk.disk);
+    host_loads_begin(&host->shared->loads, shard->replica.id, shard->shrinkage.saved_size);
     const enum err err = host_core_start(host, &shard->replica, message, exit_code);
     host_memory_trim();
-    uv_sem_post(&host->shared->loads);
+    host_loads_end(&host->shared->loads);
     return err;
 }
 
@@ -75,7 +90,7 @@ static enum err try_start(struct host_shard *shard, char *message, int *exit_cod
 static bool start(struct host_shard *shard)
 {
     struct log_backoff log_backoff = {0};
-    while (!shard->is_cancelled) {
+    do {
         char message[ERR_MESSAGE_SIZE] = "";
         int exit_code = EXIT_BAD_DATA;
         const enum err err = try_start(shard, message, &exit_code);
@@ -89,7 +104,7 @@ static bool start(struct host_shard *shard)
                             message, shard->data);
         }
         uv_sleep(HOST_SPACE_RETRY_MS);
-    }
+    } while (!shard->is_cancelled);
     return false;
 }
 

@@ -8,10 +8,11 @@
 #include "node/host/host_core.h"
 
 struct host_shard {
-    struct host_core host;
+    struct host_core host; /* Must be the first field. */
     struct config config;
     const char *data; /* The node's data directory. */
     struct net_shard replica;
+    struct host_shrinkage shrinkage;
     struct buf setup;          /* Owns replica.setup. */
     _Atomic bool is_serving;   /* The core has started and not stopped yet. */
     _Atomic bool is_cancelled; /* Set by the main thread: the core need not start any more. */

@@ -93,6 +93,9 @@ void host_shards_start(struct host_shards *shards, const struct net_shard *repli
     if (host_shards_state(shards, id) == NET_SHARD_RUNNING || shards->is_stopping) return;
     if (first->mailbox == NULL) host_shard_require(id, host_core_open_mailbox(first));
     host_log_expect_shards();
+    shards->is_starting = true;
+    host_loads_expect(&first->shared->loads, 0, true);
+    host_loads_expect(&first->shared->loads, id, true);
     first->shared->other_count++;
     shards->folders |= bit_of(id);
     launch(shards, id, host_shard_create(first, replica));
@@ -118,6 +121,8 @@ enum net_shard_state host_shards_state(const struct host_shards *shards, uint8_t
 void host_shards_tick(struct host_shards *shards)
 {
     const struct host_certs *certs = &shards->first->certs;
+    if (shards->is_starting) host_loads_expect(&shards->first->shared->loads, 0, false);
+    shards->is_starting = false;
     for (uint64_t left = shards->threads; left != 0; left &= left - 1) {
         struct host_shards_slot *slot = &shards->slots[__builtin_ctzll(left)];
         if (slot->is_done) join(shards, slot);

@@ -21,6 +21,7 @@ struct host_shards {
     uint64_t folders;        /* A bit for each shard that has a directory. */
     uint64_t threads;        /* A bit for each slot that has a thread. */
     uint64_t certs_count;    /* The host_certs.taken_count that the shards know. */
+    bool is_starting;        /* Shards were started since the last tick, and wait for it to load. */
     bool is_stopping;
     struct host_shards_slot slots[SHARDS_MAX];
 };
@@ -32,7 +33,7 @@ enum err host_shards_open(struct host_shards *shards, struct host_core *first, c
 void host_shards_start(struct host_shards *shards, const struct net_shard *replica);
 void host_shards_delete(struct host_shards *shards, uint8_t id);
 enum net_shard_state host_shards_state(const struct host_shards *shards, uint8_t id);
-/* Call regularly. Joins the threads that have ended, and passes on new certificates. */
+/* Call regularly, and at once if is_starting. Joins the threads that have ended, and passes on new certificates. */
 void host_shards_tick(struct host_shards *shards);
 /* The node begins to stop: every shard transfers its leadership and keeps serving. */
 void host_shards_hand_over(struct host_shards *shards);

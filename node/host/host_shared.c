@@ -3,7 +3,6 @@
 #include "node/host/host_parallel.h"
 #include "node/host/host_process.h"
 #include "node/setup/config_memory.h"
-#include "storage/base/check.h"
 
 /* A shard buffers hint files while it loads. One more may load for each multiple of this memory limit. */
 #define LOAD_MEMORY_SIZE (4096ull * MIB)
@@ -15,8 +14,7 @@ void host_shared_init(struct host_shared *shared, const struct config *config)
     /* Polling could exhaust a CPU quota. */
     *shared = (struct host_shared){.poll_cpu_count = host_process_quota("") >= cpu_count ? cpu_count
                                                                                          : 0};
-    CHECK(uv_sem_init(&shared->loads, load_count < cpu_count ? (unsigned)load_count : cpu_count) ==
-          0);
+    host_loads_init(&shared->loads, load_count < cpu_count ? (uint32_t)load_count : cpu_count);
     for (uint32_t i = 0; i < SHARDS_MAX; i++) host_mailbox_init(&shared->mailboxes[i]);
     host_shared_publish_limits(shared, config);
 }
@@ -24,7 +22,7 @@ void host_shared_init(struct host_shared *shared, const struct config *config)
 void host_shared_close(struct host_shared *shared)
 {
     for (uint32_t i = 0; i < SHARDS_MAX; i++) host_mailbox_destroy(&shared->mailboxes[i]);
-    uv_sem_destroy(&shared->loads);
+    host_loads_close(&shared->loads);
 }
 
 void host_shared_report(struct host_shared *shared, struct host_usage *usage, struct host_usage now)

@@ -4,6 +4,7 @@
 #ifndef KV_HOST_HOST_SHARED_H
 #define KV_HOST_HOST_SHARED_H
 
+#include "node/host/host_loads.h"
 #include "node/host/host_mailbox.h"
 #include "node/setup/config.h"
 #include "node/setup/shard_map.h"
@@ -22,13 +23,14 @@ struct host_shared {
     uint32_t data_files_max;        /* For the descriptors of idle data files, likewise. */
     uint32_t poll_cpu_count;        /* CPUs that `busy-poll` may count on. */
     struct host_watchdog *watchdog; /* Of core 0. Its thread watches all disks. */
-    uv_sem_t loads;                 /* Limits the shards that load their index at the same time. */
 
     /* Written by the main thread. */
     _Atomic uint32_t other_count; /* Cores other than core 0. */
     _Atomic uint64_t memory_size, heap_size_max;
 
     _Atomic uint64_t index_size, file_count; /* The sums of struct host_usage. */
+    _Atomic uint64_t reserve_claim_ms;       /* See struct host_disk. */
+    struct host_loads loads;
     struct host_mailbox mailboxes[SHARDS_MAX];
 };
 

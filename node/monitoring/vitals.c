@@ -120,8 +120,8 @@ static uint32_t history_source(const struct core *core)
     return slot;
 }
 
-/* Sends to all peers if @is_due, otherwise only on new connections and to request a history. */
-static void send_vitals(struct core *core, bool is_due)
+/* Sends to all peers if @is_due or @is_urgent, otherwise only on new connections and to request a history. */
+static void send_vitals(struct core *core, bool is_due, bool is_urgent)
 {
     struct vitals *vitals = core->vitals;
     const uint32_t source = history_source(core);
@@ -130,7 +130,8 @@ static void send_vitals(struct core *core, bool is_due)
         struct peer *peer = &core->peers.list[i];
         struct vitals_sent *sent = &vitals->sent[i];
         const bool is_new = sent->link_count != peer->link_count;
-        if (!supports_vitals(core, peer) || !(is_due || is_new || i == source)) continue;
+        if (!supports_vitals(core, peer) || !(is_due || is_urgent || is_new || i == source))
+            continue;
         /* Vitals must not fill the send queue of a peer that is not reading. */
         if (peer_queued(peer) > CORE_FORWARD_SHARE_SIZE) continue;
         body.size = 0;
@@ -169,6 +170,23 @@ static void update_history(struct core *core)
     history_add_requests(core->history, &core->vitals->second);
 }
 
+/* Learners count too, since their node would fail with all its shards. A member that is down does not: its report
+ * would reject writes even after keys were deleted. */
+static void find_fullest_member(struct core *core, uint64_t index_size_max)
+{
+    struct memory *memory = &core->shard.memory;
+    memory->other_size = memory->other_size_max = 0;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct vitals_member *member = &core->vitals->members[i];
+        const uint64_t other = or_zero(member->report.numbers.other_index_size);
+        if (member->id == 0 || member->state != VITALS_UP || other == 0) continue;
+        const uint64_t limit = config_index_limit(or_zero(member->report.numbers.usable_size));
+        if (other > memory->other_size_max) memory->other_size_max = other;
+        if (other + index_size_max > limit + memory->other_size)
+            memory->other_size = other + index_size_max - limit;
+    }
+}
+
 /* A voter that is down keeps its last report, so the data still fits when it returns. */
 static void find_least_memory(struct core *core)
 {
@@ -182,7 +200,24 @@ static void find_least_memory(struct core *core)
         id = member->id;
         size = limit;
     }
+    if (core->shard.is_sharded) find_fullest_member(core, config_index_limit(size));
     memory_set_least(&core->shard, id, size);
+}
+
+/* Leaders on other nodes need the size of this node's other shards more often as the node fills up. */
+static bool sample_other_shards(struct core *core, bool is_due)
+{
+    uint64_t *reported = &core->vitals->members[VITALS_SELF].report.numbers.other_index_size;
+    const uint64_t size = core->config->other_index_size;
+    if (!is_due) {
+        if (size == *reported || core->shard.store == NULL) return false;
+        const uint64_t limit = memory_index_limit(&core->shard);
+        const uint64_t used = size + store_memory(core->shard.store)->used_size;
+        const uint64_t step = limit / 512 + (limit > used ? (limit - used) / 8 : 0);
+        if (size < *reported + step && *reported < size + step) return false;
+    }
+    *reported = size;
+    return true;
 }
 
 void vitals_tick(struct core *core)
@@ -197,13 +232,13 @@ void vitals_tick(struct core *core)
         vitals_sample(core);
         update_history(core);
     }
-    send_vitals(core, is_due);
+    send_vitals(core, is_due, sample_other_shards(core, is_due));
 }
 
 void vitals_announce_shutdown(struct core *core)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) core->vitals->sent[i].link_count = 0;
-    send_vitals(core, false);
+    send_vitals(core, false, false);
 }
 
 enum err vitals_receive(struct core *core, const struct wire_frame *frame)

@@ -40,10 +40,11 @@ struct vitals_numbers {
     uint64_t cpu_percent; /* 100 is one CPU core */
     uint64_t disk_size, disk_free_size, disk_total_size;
     uint64_t memory_size, index_size, index_size_max;
-    uint64_t is_https;        /* the HTTP listener uses TLS */
-    uint64_t history_steps;   /* length of the member's history */
-    uint64_t memory_size_max; /* memory-limit */
-    uint64_t usable_size;     /* config_usable_memory() */
+    uint64_t is_https;         /* the HTTP listener uses TLS */
+    uint64_t history_steps;    /* length of the member's history */
+    uint64_t memory_size_max;  /* memory-limit */
+    uint64_t usable_size;      /* config_usable_memory() */
+    uint64_t other_index_size; /* of the member's other shards */
 };
 
 /* A member's latest report. Texts are not sanitized and may contain any byte except zero. */

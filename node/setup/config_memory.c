@@ -2,6 +2,7 @@
 
 #include <stddef.h>
 
+#include "node/setup/config_shards.h"
 #include "storage/base/mem.h"
 
 #define BUFFERS_SIZE (56ull * MIB) /* Kept from the index, in addition to a quarter of the limit. */
@@ -58,7 +59,8 @@ void config_refit_memory(struct config *config, uint64_t limit)
 uint64_t config_usable_memory(const struct config *config)
 {
     const uint64_t extra = 4 * (config->segment_size -
-                                config_buffer_limit(config, config->segment_size));
+                                config_buffer_limit(config, config->segment_size)) +
+                           config_shards_memory(config);
     return extra < config->memory_size / 2 ? config->memory_size - extra : config->memory_size / 2;
 }
 

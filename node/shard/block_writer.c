@@ -174,7 +174,7 @@ static void update_stall(struct shard *shard, bool has_work)
 {
     struct block_writer *writer = &shard->block_writer;
     const uint64_t limit = memory_index_limit(shard);
-    const uint64_t used = store_memory(shard->store)->used_size;
+    const uint64_t used = store_memory(shard->store)->used_size + memory_other_size(shard);
     const uint64_t allowed = used + (used < limit ? (limit - used) / 8 : 0);
     if (!has_work || writer->stall_size == 0 || allowed < writer->stall_size)
         writer->stall_size = allowed > limit / 8 * 5 ? allowed : limit / 8 * 5;
@@ -191,7 +191,8 @@ static void update_triggers(struct shard *shard, uint64_t now_ms)
     /* A backlog that has caused pressure moves entirely, and so does what its producer keeps adding. */
     if (writer->is_pressed && writer->id_count > 0) writer->pressed_until_ms = now_ms + PRESSURE_MS;
     writer->is_pressed = after_ms == 0 || now_ms < writer->pressed_until_ms ||
-                         store_memory(shard->store)->used_size > memory_index_limit(shard) / 2;
+                         store_memory(shard->store)->used_size + memory_other_size(shard) >
+                             memory_index_limit(shard) / 2;
     if (writer->is_pressed && !was_pressed) writer->scan_ms = now_ms;
     if (writer->mark_index != 0 && now_ms - writer->mark_ms < after_ms) return;
     writer->old_index = writer->mark_index;

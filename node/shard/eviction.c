@@ -74,13 +74,24 @@ static void classify_databases(struct shard *shard)
     shard->measures_growth |= eviction->full != 0;
 }
 
+/* What the other shards take of memory_index_limit(). They count a little less than they take, so that the largest
+ * shard evicts first. Otherwise a small shard that is written to would evict all of its keys. */
+static uint64_t other_shards_size(const struct shard *shard)
+{
+    const uint64_t keys_limit = memory_keys_limit(shard);
+    uint64_t left = minus(shard->memory.index_size_max, memory_other_size(shard));
+    if (keys_limit != 0 && keys_limit < left) left = keys_limit;
+    const uint64_t size = memory_index_limit(shard) - left;
+    return size - size / SLACK_DIVISOR / 2;
+}
+
 static void measure(struct shard *shard)
 {
     struct eviction *eviction = &shard->eviction;
     struct eviction_limit *limits = eviction->limits;
     const uint64_t index_max = memory_index_limit(shard);
     limits[EVICTION_INDEX].max = index_max - index_max / SLACK_DIVISOR;
-    limits[EVICTION_INDEX].used = store_memory(shard->store)->used_size;
+    limits[EVICTION_INDEX].used = store_memory(shard->store)->used_size + other_shards_size(shard);
     limits[EVICTION_CLUSTER].used = 0;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         limits[i].used = quota_size(shard, i);
@@ -156,7 +167,7 @@ void eviction_note_change(struct shard *shard)
 uint64_t eviction_unevictable_size(const struct shard *shard)
 {
     const struct spaces *spaces = store_spaces(shard->store);
-    uint64_t size = memory_index_size(shard);
+    uint64_t size = memory_index_size(shard) - memory_other_size(shard);
     SPACES_EACH(space, spaces->made) {
         const uint32_t database = space_database(space);
         if ((shard->eviction.evictable >> database & 1) == 0) continue;

@@ -7,10 +7,12 @@
 #include "storage/base/mem.h"
 #include "storage/tail.h"
 #include "node/lua/script.h"
+#include "node/setup/config_shards.h"
 #include "node/setup/config_share.h"
 
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
+#define CEILING_SIZE_MIN (4u * MIB)
 #define DEFRAG_SIZE_MIN (16u * MIB)
 #define DEFRAG_STEPS 10u
 #define DEFRAG_PAUSE_MS 1000u
@@ -22,21 +24,25 @@ uint64_t memory_tail_size(const struct config *config)
     const uint64_t files = 2 * config->segment_size;
     const uint64_t value = config->max_value_size + MIB;
     const uint64_t values = 2 * (value < TAIL_LARGE_SIZE ? value : TAIL_LARGE_SIZE);
-    return config_buffer_limit(config, files > values ? files : values);
+    return config_shard_buffer_limit(config, files > values ? files : values);
 }
 
 void memory_set_least(struct shard *shard, uint64_t node_id, uint64_t size)
 {
     struct memory *memory = &shard->memory;
-    const uint64_t margin = WATCH_SIZE + 2 * shard->config->max_inflight_size;
-    memory->log_buffer_size = config_buffer_limit(shard->config, LOG_BUFFER_SIZE);
+    const uint32_t shard_count = shard->config->other_shard_count + 1;
+    memory->log_buffer_size = config_shard_buffer_limit(shard->config, LOG_BUFFER_SIZE);
     memory->least_id = node_id;
     memory->least_size = size;
     memory->index_size_max = config_index_limit(size);
     memory->reserve_size = size / 64;
     memory->value_size_max = size <= config_usable_memory(shard->config) / 2 ? size / 32
                                                                              : UINT64_MAX;
-    memory->slack_size = size / 64 + 4 * MIB;
+    memory->slack_size = (size / 64 + 4 * MIB) / shard_count;
+    memory->inflight_size = shard_count == 1 ? UINT64_MAX
+                                             : MIB + shard->config->max_inflight_size / shard_count;
+    const uint64_t margin = WATCH_SIZE + 2 * shard->config->max_inflight_size +
+                            memory_other_size(shard);
     memory->watch_size = memory->index_size_max > margin ? memory->index_size_max - margin : 0;
 }
 
@@ -49,12 +55,39 @@ void memory_set_peer(struct shard *shard, uint32_t place, uint64_t size)
                                                 : 0;
 }
 
-uint64_t memory_index_size(const struct shard *shard)
+static uint64_t own_index_size(const struct shard *shard)
 {
     const struct spaces_memory *index = store_memory(shard->store);
     const uint64_t slack = shard->memory.slack_size;
     return index->allocated_size > index->used_size + slack ? index->allocated_size - slack
                                                             : index->used_size;
+}
+
+uint64_t memory_other_size(const struct shard *shard)
+{
+    const struct memory *memory = &shard->memory;
+    const uint64_t local = shard->config->other_index_size;
+    if (local == 0) return memory->other_size;
+    /* This node may have more memory than the smallest voter. */
+    const uint64_t limit = config_index_limit(config_usable_memory(shard->config));
+    return local + memory->index_size_max > limit + memory->other_size
+               ? local + memory->index_size_max - limit
+               : memory->other_size;
+}
+
+uint64_t memory_index_size(const struct shard *shard)
+{
+    return own_index_size(shard) + memory_other_size(shard);
+}
+
+uint64_t memory_keys_limit(const struct shard *shard)
+{
+    const uint64_t option = shard->config->max_index_memory;
+    if (option == 0) return 0;
+    const uint64_t local = shard->config->other_index_size;
+    const uint64_t other = local > shard->memory.other_size_max ? local
+                                                                : shard->memory.other_size_max;
+    return option > other ? option - other : 1;
 }
 
 uint64_t memory_index_limit(const struct shard *shard)
@@ -89,7 +122,7 @@ static uint64_t fetch_total_limit(const struct shard *shard)
 {
     /* A command that waits for a job's lock keeps its values, so the job must not wait for that command. */
     if (shard->jobs.running != NULL) return UINT64_MAX;
-    const uint64_t share = config_buffer_limit(shard->config, FETCH_TOTAL_SIZE);
+    const uint64_t share = config_shard_buffer_limit(shard->config, FETCH_TOTAL_SIZE);
     return memory_is_available(shard, 4 * share) ? FETCH_TOTAL_SIZE : share;
 }
 
@@ -110,7 +143,10 @@ uint64_t memory_index_ceiling(const struct config *config)
     /* Startup reads two hint files at a time, and applies one between checks. */
     const uint64_t limit = config_heap_limit(config->memory_size);
     const uint64_t buffers = 3 * config_buffer_limit(config, SEGMENT_SIZE_DEFAULT) + 16 * MIB;
-    return limit > 2 * buffers ? limit - buffers : limit / 2;
+    const uint64_t ceiling = limit > 2 * buffers ? limit - buffers : limit / 2;
+    return ceiling > config->other_index_size + CEILING_SIZE_MIN
+               ? ceiling - config->other_index_size
+               : CEILING_SIZE_MIN;
 }
 
 enum err memory_explain(const struct config *config, uint64_t index_size, char *message)
@@ -119,7 +155,8 @@ enum err memory_explain(const struct config *config, uint64_t index_size, char *
                    "the data does not fit in memory: its index takes about %" PRIu64
                    " MiB, so this node needs at least %" PRIu64 " MiB, but has %" PRIu64
                    " MiB; %s and restart the node. No data was lost",
-                   index_size / MIB, config_memory_needed(index_size) / MIB,
+                   index_size / MIB,
+                   (config_memory_needed(index_size) + config_shards_memory(config)) / MIB,
                    config->memory_size / MIB,
                    config_share_is_size(config->memory_limit) ? "raise memory-limit"
                    : config->memory_limit != 0
@@ -133,19 +170,21 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
     const struct spaces_memory *index = store_memory(shard->store);
     const uint64_t applied = store_applied_index(shard->store);
     if (index->used_size > memory_index_ceiling(shard->config))
-        return memory_explain(shard->config, index->used_size, message);
+        return memory_explain(shard->config, index->used_size + shard->config->other_index_size,
+                              message);
     memory->reply_extra_size = config_reply_extra(shard->config, memory_index_size(shard));
     store_limit_buffers(shard->store, memory_tail_size(shard->config),
-                        config_buffer_limit(shard->config, UINT64_MAX));
+                        config_shard_buffer_limit(shard->config, UINT64_MAX));
     if (shard->machine != NULL &&
         script_size(shard->machine) >
-            2 * config_buffer_limit(shard->config, SCRIPT_IDLE_SIZE_MAX)) {
+            2 * config_shard_buffer_limit(shard->config, SCRIPT_IDLE_SIZE_MAX)) {
         script_destroy(shard->machine); /* Scripts are compiled again on demand. */
         shard->machine = NULL;
     }
     if (store_hint_backlog_size(shard->store) > memory->log_buffer_size) memory->watch_size = 0;
     shard_log_index(shard);
-    const bool is_tight = index->allocated_size > memory->index_size_max / 2 &&
+    const bool is_tight = index->allocated_size + memory_other_size(shard) >
+                              memory->index_size_max / 2 &&
                           index->allocated_size > index->used_size + memory->slack_size;
     /* For example, the keys of a few blocks remain in all the regions that a backlog once filled. */
     const bool is_sparse = index->allocated_size > 2 * index->used_size + DEFRAG_SIZE_MIN;

@@ -77,7 +77,8 @@ enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char 
     if (err != ERR_TOO_BIG || message[0] != 0) return err;
     /* If the sample misses it, the index or a hint file is still known to exceed this node's share. */
     const uint64_t share = config_index_limit(config->memory_size);
-    return memory_explain(config, startup.index_size > share ? startup.index_size : share, message);
+    const uint64_t size = startup.index_size + config->other_index_size;
+    return memory_explain(config, size > share ? size : share, message);
 }
 
 enum err shard_bootstrap(struct shard *shard, const struct replica_member *members, uint32_t count,
@@ -245,7 +246,8 @@ bool shard_is_full(const struct shard *shard)
     if (batches_open_size(batches) >= BATCH_SIZE_SOFT || shard->budget.pack_left == 0) return true;
     if (batches->open->effect_count >= SHARD_BATCH_EFFECTS_SOFT) return true;
     if (shard->measures_growth && memory_throttles_writes(shard)) return true;
-    return batches->flying_size + batches_open_size(batches) >= shard->config->max_inflight_size;
+    const uint64_t size = batches->flying_size + batches_open_size(batches);
+    return size >= shard->config->max_inflight_size || size >= shard->memory.inflight_size;
 }
 
 uint64_t shard_reply_limit(const struct shard *shard)
@@ -334,7 +336,7 @@ void shard_drop_own(struct shard *shard, struct slice key)
 
 bool shard_keys_full(const struct shard *shard)
 {
-    return store_keys_full(shard->store, shard->config->max_index_memory) || memory_is_full(shard);
+    return store_keys_full(shard->store, memory_keys_limit(shard)) || memory_is_full(shard);
 }
 
 static const char *write_refusal(struct shard *shard, uint32_t flags, bool is_nospace)
@@ -343,7 +345,7 @@ static const char *write_refusal(struct shard *shard, uint32_t flags, bool is_no
     if (refusal != NULL) return refusal;
     /* Before the log: what is in it must be applied by every node. */
     if ((flags & (CMD_FREES | CMD_EXPIRY)) == 0 &&
-        store_keys_full(shard->store, shard->config->max_index_memory) &&
+        store_keys_full(shard->store, memory_keys_limit(shard)) &&
         !eviction_frees_index(&shard->eviction)) {
         shard->oom_count++;
         return "OOM command not allowed when used memory > 'max-index-memory'.";

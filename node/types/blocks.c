@@ -141,7 +141,8 @@ static const struct block_cache_slot *read_block(const struct collection *collec
                                                  const struct block_key *key)
 {
     struct eval *eval = collection->eval;
-    const uint64_t share = config_usable_memory(eval->shard->config) / CACHE_SHARE;
+    const uint64_t share = config_usable_memory(eval->shard->config) / CACHE_SHARE /
+                           (eval->shard->config->other_shard_count + 1);
     struct slice value;
     struct item item;
     for (;; task_await(eval)) {

@@ -1,0 +1,16 @@
+#include "node/setup/config_shards.h"
+
+#include "node/setup/config_memory.h"
+
+#define SHARD_MEMORY_SIZE (3ull * MIB) /* A core, its threads and its smallest buffers. */
+
+uint64_t config_shard_segment_size(const struct config *config)
+{
+    const uint64_t usual = config_buffer_limit(config, SEGMENT_SIZE_DEFAULT) / MIB * MIB;
+    return config->segment_size == usual ? usual / 4 : config->segment_size;
+}
+
+uint64_t config_shards_memory(const struct config *config)
+{
+    return config->other_shard_count * (SHARD_MEMORY_SIZE + 2 * config_shard_segment_size(config));
+}

@@ -1,0 +1,13 @@
+/* config_shards.h - the fixed cost of each shard other than shard 0. */
+#ifndef KV_SETUP_CONFIG_SHARDS_H
+#define KV_SETUP_CONFIG_SHARDS_H
+
+#include "node/setup/config.h"
+
+/* The segment size of such a shard: segment-size, or a quarter of it if that option has its default. A shard keeps four
+ * segments on disk even when it is empty, and the hints of up to two in memory. */
+uint64_t config_shard_segment_size(const struct config *config);
+/* The memory that the node sets aside for all of those shards. Every core gets the same result. */
+uint64_t config_shards_memory(const struct config *config);
+
+#endif
