@@ -200,7 +200,7 @@ static void find_least_memory(struct core *core)
         id = member->id;
         size = limit;
     }
-    if (core->shard.is_sharded) find_fullest_member(core, config_index_limit(size));
+    find_fullest_member(core, config_index_limit(size));
     memory_set_least(&core->shard, id, size);
 }
 

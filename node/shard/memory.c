@@ -12,7 +12,6 @@
 
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
-#define CEILING_SIZE_MIN (4u * MIB)
 #define DEFRAG_SIZE_MIN (16u * MIB)
 #define DEFRAG_STEPS 10u
 #define DEFRAG_PAUSE_MS 1000u
@@ -144,9 +143,8 @@ uint64_t memory_index_ceiling(const struct config *config)
     const uint64_t limit = config_heap_limit(config->memory_size);
     const uint64_t buffers = 3 * config_buffer_limit(config, SEGMENT_SIZE_DEFAULT) + 16 * MIB;
     const uint64_t ceiling = limit > 2 * buffers ? limit - buffers : limit / 2;
-    return ceiling > config->other_index_size + CEILING_SIZE_MIN
-               ? ceiling - config->other_index_size
-               : CEILING_SIZE_MIN;
+    return ceiling > config->other_index_size + ceiling / 32 ? ceiling - config->other_index_size
+                                                             : ceiling / 32;
 }
 
 enum err memory_explain(const struct config *config, uint64_t index_size, char *message)

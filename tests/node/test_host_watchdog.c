@@ -149,3 +149,23 @@ TEST(host_watchdog, f15_a_process_that_was_stopped_does_not_blame_the_disk)
     (void)close(connection);
     (void)close(errors);
 }
+
+static void hang_in_a_shard(struct host_watchdog *watch)
+{
+    static struct host_watchdog shards[2];
+    for (uint32_t i = 0; i < 2; i++) {
+        shards[i].limit_ms = LIMIT_MS;
+        shards[i].parent = watch;
+        if (!host_watchdog_start(&shards[i], i == 0 ? "shards/1" : "shards/2")) _exit(99);
+        host_watchdog_begin(&shards[i], HOST_WATCHDOG_LOG, "a write of the log");
+    }
+    host_watchdog_stop(&shards[1]);
+    sleep_ms(60000);
+}
+
+TEST(host_watchdog, one_thread_watches_the_disks_of_all_shards)
+{
+    const struct ending ending = run(hang_in_a_shard);
+    EXPECT_EQ(ending.code, EXIT_DISK);
+    EXPECT_TRUE(strstr(ending.said, "shards/1") != NULL);
+}
