@@ -1,5 +1,6 @@
 #include "node/cluster/role.h"
 
+#include "node/bus/topology.h"
 #include "node/cluster/forward.h"
 #include "node/cluster/leader.h"
 #include "node/cluster/workers.h"
@@ -13,8 +14,23 @@
 #define PROBE_WINDOW_MS 1000u /* An older connection belongs to another client. */
 #define PROBE_SCAN_MAX 4096u  /* Connections that one probe examines. */
 
+static bool follows_topology(const struct core *core, const struct session *session)
+{
+    return session != NULL && session->face == CORE_FACE_CLUSTER && topology_map(core) != NULL;
+}
+
+uint64_t role_master(const struct core *core, const struct session *session)
+{
+    struct topology topology;
+    if (!follows_topology(core, session)) return replica_leader(context_shard(core)->replica);
+    topology_get(core, &topology);
+    return topology_master(core, &topology, context_peers(core)->self.node_id);
+}
+
 bool role_is_replica(const struct core *core, const struct session *session)
 {
+    if (follows_topology(core, session))
+        return role_master(core, session) != context_peers(core)->self.node_id;
     if (session == NULL || replica_role(context_shard(core)->replica) == REPLICA_LEADER)
         return false;
     return session->face == CORE_FACE_CLUSTER || session->client.knows_leader;

@@ -1,7 +1,7 @@
 /* role.h - the replication role that ROLE, INFO and HELLO report to a connection.
  *
  * On the standalone port every node accepts writes, so every node is a master: many clients do not write to a replica.
- * On the cluster port only the leader is.
+ * On the cluster port only the leader is, or the masters of node/bus/topology.h.
  *
  * Valkey GLIDE in standalone mode connects to all its addresses at once, sends INFO to each, and requires exactly one
  * master. A follower must be a replica if the client also has the leader's address, and a master if it does not. Before
@@ -14,6 +14,8 @@
 
 #include "node/session/session.h"
 
+/* Returns the node that a replica names as its master, or 0 if there is none. */
+uint64_t role_master(const struct core *core, const struct session *session);
 bool role_is_replica(const struct core *core, const struct session *session);
 
 /* True if the INFO at the head of @session must wait for role_probe(). */

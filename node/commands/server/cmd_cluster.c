@@ -1,9 +1,11 @@
-/* cmd_cluster.c - the topology as Redis Cluster clients want it: one shard that owns every slot, the leader its
- * master. Only on the listener cluster-client; shapes are those of Redis 7. */
+/* cmd_cluster.c - the topology for Redis Cluster clients (node/bus/topology.h), in the reply shapes of Redis 7. Without
+ * shards, the leader is the master of every slot. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "client/resp/slot.h"
+#include "node/bus/shard_status.h"
+#include "node/bus/topology.h"
 #include "node/cluster/leader.h"
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/subcommand.h"
@@ -13,9 +15,19 @@
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 
-struct topology {
-    struct cmd_node nodes[PEERS_MAX + 1]; /* the leader first */
-    uint32_t count;
+/* The known members that have a listener for Cluster clients. The small numbers are indexes of nodes. */
+struct view {
+    const struct shard_map *map;          /* NULL without shards */
+    struct cmd_node nodes[PEERS_MAX + 1]; /* the leader of shard 0 first */
+    uint32_t count, self;
+    uint8_t node_masters[PEERS_MAX + 1], shard_masters[SHARDS_MAX];
+    uint32_t failed_count; /* slots without a leader */
+    uint64_t epoch;
+};
+
+/* Consecutive slots with the same master. */
+struct run {
+    uint32_t first, last, master;
 };
 
 void cmd_node_id(const struct core *core, uint64_t node_id, char *text)
@@ -43,58 +55,134 @@ bool cmd_node_at(const struct core *core, uint32_t at, struct advertise advertis
     return true;
 }
 
-/* The members that have a listener for cluster clients and that we can see. */
-static struct topology look(const struct eval *eval)
+/* Returns @otherwise for a node that is not in the view. */
+static uint8_t index_of(const struct view *view, uint64_t node, uint32_t otherwise)
 {
-    const struct core *core = eval->core;
-    struct topology topology = {0};
+    for (uint32_t i = 0; i < view->count; i++)
+        if (view->nodes[i].identity->node_id == node) return (uint8_t)i;
+    return (uint8_t)otherwise;
+}
+
+static void assign_roles(const struct core *core, struct view *view)
+{
+    struct topology topology;
+    topology_get(core, &topology);
+    for (uint32_t i = 0; i < view->count; i++) {
+        const uint64_t master = topology_master(core, &topology, view->nodes[i].identity->node_id);
+        view->node_masters[i] = index_of(view, master, view->self);
+        view->nodes[i].leads = false;
+    }
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        if (topology.slot_counts[id] == 0) continue;
+        /* This node forwards to a leader that has no listener for the client. */
+        const uint8_t master = index_of(view, topology.masters[id], view->self);
+        view->shard_masters[id] = view->node_masters[master] = master;
+        view->nodes[master].leads = true;
+        if (shard_status_leader(core, id) == 0) view->failed_count += topology.slot_counts[id];
+    }
+    view->epoch += view->map->version;
+}
+
+static struct view look(const struct eval *eval)
+{
+    struct core *core = eval->core;
+    struct view view = {.map = topology_map(core), .epoch = replica_term(eval->shard->replica)};
     for (uint32_t i = 0; i <= context_peers(core)->count; i++) {
-        struct cmd_node *node = &topology.nodes[topology.count];
+        struct cmd_node *node = &view.nodes[view.count];
         if (!cmd_node_at(core, i, advertise_of(eval->session, true), node)) continue;
         if (node->leads) {
             const struct cmd_node leader = *node;
-            *node = topology.nodes[0];
-            topology.nodes[0] = leader;
+            *node = view.nodes[0];
+            view.nodes[0] = leader;
         }
-        topology.count++;
+        view.count++;
     }
-    return topology;
+    view.self = index_of(&view, context_identity(core)->node_id, 0);
+    if (view.map != NULL) {
+        assign_roles(core, &view);
+    } else if (!leader_in_reach(core)) {
+        view.failed_count = SLOT_COUNT;
+    }
+    return view;
+}
+
+/* Returns the run that begins at @first, which may be SLOT_COUNT. */
+static struct run run_at(const struct view *view, uint32_t first)
+{
+    if (view->map == NULL || first == SLOT_COUNT) return (struct run){first, SLOT_COUNT - 1, 0};
+    const uint8_t *owners = view->map->owners[0];
+    struct run run = {first, first, view->shard_masters[owners[first]]};
+    while (run.last + 1 < SLOT_COUNT && view->shard_masters[owners[run.last + 1]] == run.master)
+        run.last++;
+    return run;
+}
+
+#define RUNS_EACH(run_name, view)                                                                  \
+    for (struct run run_name = run_at(view, 0); (run_name).first < SLOT_COUNT;                     \
+         (run_name) = run_at(view, (run_name).last + 1))
+
+/* Lists @master and then its replicas, and returns their number. */
+static uint32_t group_of(const struct view *view, uint32_t master, bool only_up,
+                         uint32_t group[PEERS_MAX + 1])
+{
+    uint32_t count = 0;
+    group[count++] = master;
+    for (uint32_t i = 0; i < view->count; i++)
+        if (i != master && view->node_masters[i] == master && (view->nodes[i].is_up || !only_up))
+            group[count++] = i;
+    return count;
+}
+
+static uint32_t master_count(const struct view *view)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < view->count; i++) count += view->node_masters[i] == i;
+    return count;
 }
 
 void cmd_cluster_slots(struct eval *eval)
 {
-    const struct topology topology = look(eval);
-    uint32_t shown = 0;
-    for (uint32_t i = 0; i < topology.count; i++) shown += topology.nodes[i].is_up;
-    resp_put_array(eval->out, 1);
-    resp_put_array(eval->out, 2 + shown);
-    resp_put_int(eval->out, 0);
-    resp_put_int(eval->out, SLOT_COUNT - 1);
-    for (uint32_t i = 0; i < topology.count; i++) {
-        const struct cmd_node *node = &topology.nodes[i];
-        if (!node->is_up) continue; /* A client must not be sent to a node that is away. */
-        resp_put_array(eval->out, 4);
-        resp_put_text(eval->out, node->host);
-        resp_put_int(eval->out, node->port);
-        resp_put_text(eval->out, node->id);
-        resp_put_array(eval->out, 0);
+    const struct view view = look(eval);
+    uint32_t run_count = 0;
+    RUNS_EACH(run, &view) run_count++;
+    resp_put_array(eval->out, run_count);
+    RUNS_EACH(run, &view)
+    {
+        uint32_t group[PEERS_MAX + 1];
+        const uint32_t count = group_of(&view, run.master, true, group);
+        resp_put_array(eval->out, 2 + count);
+        resp_put_int(eval->out, run.first);
+        resp_put_int(eval->out, run.last);
+        for (uint32_t i = 0; i < count; i++) {
+            const struct cmd_node *node = &view.nodes[group[i]];
+            resp_put_array(eval->out, 4);
+            resp_put_text(eval->out, node->host);
+            resp_put_int(eval->out, node->port);
+            resp_put_text(eval->out, node->id);
+            resp_put_array(eval->out, 0);
+        }
     }
 }
 
-void cmd_cluster_shards(struct eval *eval)
+static void put_shard(struct eval *eval, const struct view *view, uint32_t master)
 {
-    const struct topology topology = look(eval);
-    const uint64_t applied = store_applied_index(eval->shard->store);
-    resp_put_array(eval->out, 1);
+    uint32_t group[PEERS_MAX + 1];
+    const uint32_t count = group_of(view, master, false, group);
+    uint32_t bound_count = 0;
+    RUNS_EACH(run, view) bound_count += run.master == master ? 2 : 0;
     resp_put_map(eval->out, 2, eval->protocol);
     resp_put_text(eval->out, "slots");
-    resp_put_array(eval->out, 2);
-    resp_put_int(eval->out, 0);
-    resp_put_int(eval->out, SLOT_COUNT - 1);
+    resp_put_array(eval->out, bound_count);
+    RUNS_EACH(run, view)
+    {
+        if (run.master != master) continue;
+        resp_put_int(eval->out, run.first);
+        resp_put_int(eval->out, run.last);
+    }
     resp_put_text(eval->out, "nodes");
-    resp_put_array(eval->out, topology.count);
-    for (uint32_t i = 0; i < topology.count; i++) {
-        const struct cmd_node *node = &topology.nodes[i];
+    resp_put_array(eval->out, count);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct cmd_node *node = &view->nodes[group[i]];
         resp_put_map(eval->out, eval->session->is_tls ? 8 : 7, eval->protocol);
         eval_field(eval, "id", node->id);
         eval_field_int(eval, "port", node->port);
@@ -103,28 +191,41 @@ void cmd_cluster_shards(struct eval *eval)
         eval_field(eval, "ip", node->host);
         eval_field(eval, "endpoint", node->host);
         eval_field(eval, "role", node->leads ? "master" : "replica");
-        eval_field_int(eval, "replication-offset", applied);
+        eval_field_int(eval, "replication-offset", store_applied_index(eval->shard->store));
         eval_field(eval, "health", node->is_up ? "online" : "fail");
     }
 }
 
-static void describe_node(struct eval *eval, const struct topology *topology, uint32_t at,
-                          struct buf *text)
+void cmd_cluster_shards(struct eval *eval)
 {
-    const struct cmd_node *node = &topology->nodes[at];
-    buf_printf(text, "%s %s:%u@%u %s%s %s 0 0 %" PRIu64 " %s%s", node->id, node->host, node->port,
-               node->port, node->identity == &context_peers(eval->core)->self ? "myself," : "",
-               node->leads ? "master" : "slave", node->leads ? "-" : topology->nodes[0].id,
-               replica_term(eval->shard->replica), node->is_up ? "connected" : "disconnected",
-               node->leads ? " 0-16383" : "");
+    const struct view view = look(eval);
+    resp_put_array(eval->out, master_count(&view));
+    for (uint32_t i = 0; i < view.count; i++)
+        if (view.node_masters[i] == i) put_shard(eval, &view, i);
+}
+
+static void describe_node(const struct view *view, uint32_t at, struct buf *text)
+{
+    const struct cmd_node *node = &view->nodes[at];
+    buf_printf(text, "%s %s:%u@%u %s%s %s 0 0 %" PRIu64 " %s", node->id, node->host, node->port,
+               node->port, at == view->self ? "myself," : "", node->leads ? "master" : "slave",
+               node->leads ? "-" : view->nodes[view->node_masters[at]].id, view->epoch,
+               node->is_up ? "connected" : "disconnected");
+    if (!node->leads) return;
+    RUNS_EACH(run, view)
+    {
+        if (run.master != at) continue;
+        buf_printf(text, " %u", run.first);
+        if (run.last > run.first) buf_printf(text, "-%u", run.last);
+    }
 }
 
 void cmd_cluster_nodes(struct eval *eval)
 {
-    const struct topology topology = look(eval);
+    const struct view view = look(eval);
     struct buf text = {0};
-    for (uint32_t i = 0; i < topology.count; i++) {
-        describe_node(eval, &topology, i, &text);
+    for (uint32_t i = 0; i < view.count; i++) {
+        describe_node(&view, i, &text);
         buf_text(&text, "\n");
     }
     eval_page(eval, &text);
@@ -132,44 +233,82 @@ void cmd_cluster_nodes(struct eval *eval)
 
 void cmd_cluster_replicas(struct eval *eval)
 {
-    const struct topology topology = look(eval);
+    const struct view view = look(eval);
     const struct slice id = eval->args[2];
-    uint32_t found = topology.count;
-    for (uint32_t i = 0; i < topology.count; i++) {
-        if (slice_equal(id, slice_text(topology.nodes[i].id))) found = i;
+    uint32_t found = view.count;
+    for (uint32_t i = 0; i < view.count; i++) {
+        if (slice_equal(id, slice_text(view.nodes[i].id))) found = i;
     }
-    if (found == topology.count) {
+    if (found == view.count) {
         eval_errorf(eval, "ERR Unknown node %.*s", id.size < 40 ? (int)id.size : 40,
                     (const char *)id.data);
         return;
     }
-    if (!topology.nodes[found].leads) {
+    if (!view.nodes[found].leads) {
         eval_error(eval, "ERR The specified node is not a master");
         return;
     }
-    resp_put_array(eval->out, topology.count - 1);
-    for (uint32_t i = 0; i < topology.count; i++) {
+    uint32_t group[PEERS_MAX + 1];
+    const uint32_t count = group_of(&view, found, false, group);
+    resp_put_array(eval->out, count - 1);
+    for (uint32_t i = 1; i < count; i++) {
         struct buf text = {0};
-        if (i == found) continue;
-        describe_node(eval, &topology, i, &text);
+        describe_node(&view, group[i], &text);
         resp_put_bulk(eval->out, buf_slice(&text));
         buf_close(&text);
     }
 }
 
+/* The state is ok while any slot is served, as in Redis with cluster-require-full-coverage no. */
 void cmd_cluster_info(struct eval *eval)
 {
-    const struct topology topology = look(eval);
+    const struct view view = look(eval);
     struct buf text = {0};
-    const uint64_t term = replica_term(eval->shard->replica);
-    const bool ok = leader_in_reach(eval->core);
     buf_printf(&text,
                "cluster_enabled:1\r\ncluster_state:%s\r\ncluster_slots_assigned:16384\r\n"
-               "cluster_slots_ok:%u\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:0\r\n"
-               "cluster_known_nodes:%u\r\ncluster_size:1\r\ncluster_current_epoch:%" PRIu64
+               "cluster_slots_ok:%u\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:%u\r\n"
+               "cluster_known_nodes:%u\r\ncluster_size:%u\r\ncluster_current_epoch:%" PRIu64
                "\r\ncluster_my_epoch:%" PRIu64 "\r\n",
-               ok ? "ok" : "fail", ok ? SLOT_COUNT : 0u, topology.count, term, term);
+               view.failed_count < SLOT_COUNT ? "ok" : "fail", SLOT_COUNT - view.failed_count,
+               view.map != NULL ? view.failed_count : 0, view.count, master_count(&view),
+               view.epoch, view.epoch);
     eval_page(eval, &text);
+}
+
+bool cmd_cluster_wants_leaders(const struct eval *eval)
+{
+    const char *library = eval->session->library;
+    return topology_map(eval->core) != NULL && library != NULL && strcmp(library, "kvclient") == 0;
+}
+
+void cmd_cluster_put_leaders(struct eval *eval)
+{
+    const struct shard_map *map = topology_map(eval->core);
+    struct peers *peers = context_peers(eval->core);
+    struct buf rows = {0};
+    uint32_t count = 0;
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        for (uint32_t first = 0, last = 0; first < SLOT_COUNT; first = last + 1) {
+            last = map->is_split[database] ? shard_map_run_end(map, database, first)
+                                           : SLOT_COUNT - 1;
+            const uint32_t shard = map->owners[database][first];
+            const uint64_t leader = shard != 0 ? shard_status_leader(eval->core, shard) : 0;
+            const struct peer *peer = leader != 0 ? peers_find(peers, leader) : NULL;
+            if (peer == NULL && leader != peers->self.node_id) continue;
+            char address[ADDRESS_SIZE_MAX + 1];
+            resp_put_array(&rows, 4);
+            resp_put_int(&rows, database);
+            resp_put_int(&rows, first);
+            resp_put_int(&rows, last);
+            resp_put_text(&rows, advertise_client_address(
+                                     eval->core, eval->session,
+                                     peer != NULL ? &peer->identity : &peers->self, address));
+            count++;
+        }
+    }
+    resp_put_array(eval->out, count);
+    buf_append(eval->out, rows.data, rows.size);
+    buf_close(&rows);
 }
 
 void cmd_cluster_keyslot(struct eval *eval)
@@ -187,8 +326,16 @@ void cmd_cluster_myid(struct eval *eval)
 void cmd_cluster_myshardid(struct eval *eval)
 {
     char id[CMD_NODE_ID_SIZE];
+    const struct view view = look(eval);
+    uint32_t shard = 0; /* The one that owns the first slot of this node's master. */
+    RUNS_EACH(run, &view)
+    {
+        if (view.map == NULL || run.master != view.node_masters[view.self]) continue;
+        shard = view.map->owners[0][run.first];
+        break;
+    }
     (void)snprintf(id, sizeof id, "%016" PRIx64 "%024x", context_identity(eval->core)->cluster_id,
-                   0u);
+                   shard);
     resp_put_text(eval->out, id);
 }
 
@@ -230,7 +377,7 @@ void cmd_readwrite(struct eval *eval)
     eval_ok(eval);
 }
 
-/* Slots do not move here. */
+/* A slot changes its owner atomically, so no node replies ASK. */
 void cmd_asking(struct eval *eval)
 {
     eval_ok(eval);

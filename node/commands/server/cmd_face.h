@@ -42,6 +42,10 @@ struct cmd_node {
  * not sent its identity yet. */
 bool cmd_node_at(const struct core *core, uint32_t at, struct advertise advertise,
                  struct cmd_node *node);
+/* In a sharded cluster, libkvclient gets a third element in the reply to KV.LEADER: an array of [database, first slot,
+ * last slot, client address of the leader] for the slots outside shard 0. */
+bool cmd_cluster_wants_leaders(const struct eval *eval);
+void cmd_cluster_put_leaders(struct eval *eval);
 /* Call once per event loop iteration. Notifies the subscribers of +switch-master when the leader changes. */
 void cmd_sentinel_turn(struct core *core);
 

@@ -56,7 +56,7 @@ void cmd_role(struct eval *eval)
 {
     struct core *core = eval->core;
     const struct replica *replica = context_shard(core)->replica;
-    const struct peer *leader = peers_find(context_peers(core), replica_leader(replica));
+    const struct peer *leader = peers_find(context_peers(core), role_master(core, eval->session));
     const uint64_t applied = store_applied_index(context_shard(core)->store);
     if (role_is_replica(core, eval->session)) {
         struct config_address client = {0};

@@ -19,7 +19,7 @@
 static void collect_roles(struct core *core, const struct session *session, bool is_tls,
                           struct metrics_node *node)
 {
-    const struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));
+    const struct peer *leader = peers_find(&core->peers, role_master(core, session));
     struct config_address master = {0};
     node->redis_role = "master";
     node->master_port = METRIC_UNKNOWN;
