@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "client/kv_engine_inner.h"
+
 enum kv_err kv_strange(struct kv *kv, bool read)
 {
     return kv_say(kv, read ? KV_ERR_FAILED : KV_ERR_UNKNOWN, KV_STRANGE_ANSWER);
@@ -191,10 +193,27 @@ static enum kv_err check_command(struct kv *kv, const struct kv_bytes *args, siz
     return KV_OK;
 }
 
+/* KV.ROUTE changes the connection, so the handle repeats it on every later one. */
+static enum kv_err route(struct kv *kv, const struct kv_bytes *args, const struct kv_reply **reply)
+{
+    struct kv_async *async = kv->async;
+    if (async->shard[0] != 0) kv_route_close_others(async, NULL);
+    async->shard[0] = 0;
+    const enum kv_err err = call(kv, KV_READ, args, 2, reply);
+    /* After a timeout the node may still execute the command. */
+    if (err != KV_ERR_FAILED) kv_route_close_others(async, err == KV_OK ? async->main : NULL);
+    if (err != KV_OK) return err;
+    (void)snprintf(async->shard, sizeof async->shard, "%.*s", (int)args[1].size,
+                   (const char *)args[1].data);
+    if (!async->stays) async->leader_check_ms = 0;
+    return KV_OK;
+}
+
 enum kv_err kv_command(struct kv *kv, unsigned flags, const struct kv_bytes *args, size_t count,
                        const struct kv_reply **reply)
 {
     if (reply != NULL) *reply = NULL;
+    if (kv_is_route(args, count)) return route(kv, args, reply);
     const enum kv_err err = check_command(kv, args, count);
     if (err != KV_OK) return err;
     return call(kv, flags, args, count, reply);

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <sys/uio.h>
 
+#include "client/kv_slots.h"
+
 #define PARTS_MAX 256u /* operations whose commands are sent together */
 #define READ_SIZE (64u * 1024u)
 #define READ_SIZE_MIN KV_TLS_RECORD_SIZE
@@ -24,7 +26,8 @@ static void greet(struct kv_conn *conn)
     conn->state = KV_CONN_GREETING;
     conn->greeting.state = KV_OP_SENT;
     if (!kv_access_hello(conn->async->access, &conn->greeting.batch, &conn->async->log) ||
-        !kv_greeting_add(&conn->greeting.batch) || !kv_questions_add(&conn->greeting.batch) ||
+        !kv_greeting_add(&conn->greeting.batch, conn->async->shard) ||
+        !kv_questions_add(&conn->greeting.batch) ||
         !kv_select_add(&conn->greeting.batch, conn->async->options.database) ||
         !kv_batch_prepare(&conn->greeting.batch) ||
         !kv_conn_put(conn, &conn->greeting, conn->greeting.batch.count)) {
@@ -567,6 +570,7 @@ void kv_conn_event(struct kv_conn *conn, bool readable, bool writable, bool fail
 void kv_conn_leave(struct kv_conn *conn)
 {
     struct kv_async *async = conn->async;
+    kv_slots_drop(conn);
     conn->leaving = true;
     if (async->main == conn) async->main = NULL;
     if (async->asked == conn) { /* Where the leader is, another one will say. */
@@ -608,6 +612,7 @@ void kv_conn_close(struct kv_conn *conn, enum kv_socket_status status)
         kv_socket_close(&conn->fd);
     }
     /* Who leads them now must be settled before they look for another connection. */
+    kv_slots_drop(conn);
     kv_route_lost(conn, status);
     for (uint64_t at = conn->taken_count; at < conn->put_count; at++) {
         struct kv_op *op = place(conn, at)->op;

@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "client/kv_slots.h"
+
 #define NOWHERE SIZE_MAX
 #define SPARE_MAX 256u
 #define MARGIN_MAX_MS 50
@@ -327,7 +329,11 @@ static void dispatch(struct kv_async *async, int64_t now)
         } else {
             if (op->slot_count == 0) give_slots(op);
             const bool is_in_way = op->batch.blocks && async->loop != NULL;
-            begin_try(op, is_in_way ? kv_route_aside(async) : async->main, now);
+            begin_try(op,
+                      is_in_way              ? kv_route_aside(async)
+                      : async->slots != NULL ? kv_slots_choose(async, op, now)
+                                             : async->main,
+                      now);
         }
     }
 }
@@ -367,7 +373,7 @@ void kv_op_settle(struct kv_op *op, enum kv_socket_status status)
     if (attempt.leave && !attempt.moved && !op->batch.blocks) {
         op->refused_ms = kv_now_ms() - op->begin_ms;
     }
-    if (attempt.leave && (conn == async->main || conn->is_aside)) {
+    if (attempt.leave && (conn == async->main || conn->is_aside || conn->is_direct)) {
         if (!attempt.moved) {
             async->nodes.next++;
             kv_nodes_failed(&async->nodes, conn->address);
@@ -398,7 +404,7 @@ static void suspect(struct kv_op *op)
 {
     struct kv_conn *conn = op->conn;
     struct kv_async *async = op->async;
-    if (conn != async->main && !conn->is_aside) return;
+    if (conn != async->main && !conn->is_aside && !conn->is_direct) return;
     if (async->loop != NULL && conn->heard_ms > op->begin_ms) return;
     async->nodes.next++;
     kv_nodes_failed(&async->nodes, conn->address);
@@ -563,7 +569,8 @@ void kv_engine_free(struct kv_async *async)
     const struct kv_allocator allocator = async->allocator;
     void (*closed)(void *context) = async->closed;
     void *context = async->closed_context;
-    void *lists[] = {async->heap, async->table, async->generations, async->places, async->entries};
+    void *lists[] = {async->heap,   async->table,   async->generations,
+                     async->places, async->entries, async->slots};
     while (async->spare != NULL) {
         struct kv_op *op = async->spare;
         async->spare = op->next;

@@ -111,9 +111,10 @@ struct kv_conn {
     struct kv_tls *tls; /* NULL: plain */
     char address[KV_ADDRESS_SIZE];
     enum kv_conn_state state;
-    bool leaving;  /* takes nothing more; closed when nobody waits for an answer */
-    bool is_aside; /* for one pop that waits at a time: kv_route_aside() */
-    bool deaf;     /* the peer takes no more, but what it said before may still be there */
+    bool leaving;   /* takes nothing more; closed when nobody waits for an answer */
+    bool is_aside;  /* for one pop that waits at a time: kv_route_aside() */
+    bool is_direct; /* to the leader of a shard: kv_slots.h */
+    bool deaf;      /* the peer takes no more, but what it said before may still be there */
     struct kv_feed *feed;
     struct addrinfo *found; /* the addresses of its name */
     bool found_is_loops;    /* the loop's resolver made it */
@@ -151,8 +152,10 @@ struct kv_async {
     struct kv_access *access;  /* NULL: neither TLS nor a user */
     struct kv_log log;
     struct kv_nodes nodes;
-    bool stays;     /* kv_stay(): nobody else is asked */
-    bool asks_once; /* and that node has one try */
+    struct kv_slots *slots; /* NULL unless the cluster is sharded */
+    char shard[4];          /* Every connection begins with KV.ROUTE to this shard; empty: none. */
+    bool stays;             /* kv_stay(): nobody else is asked */
+    bool asks_once;         /* and that node has one try */
     struct kv_once once;
     uint32_t once_free[KV_ONCE_SLOTS];
     uint32_t once_free_count;

@@ -66,6 +66,7 @@ void kv_route_rest(struct kv_async *async, int64_t now);
 int64_t kv_route_wake_ms(const struct kv_async *async);                 /* when that is due */
 void kv_route_lost(struct kv_conn *conn, enum kv_socket_status status); /* it is closed */
 void kv_route_stay(struct kv_async *async, const char *address);        /* kv_stay() */
+void kv_route_close_others(struct kv_async *async, const struct kv_conn *kept); /* NULL: all */
 /* Returns a dedicated connection to the node of the main connection. If no idle one exists, the main connection becomes
  * the dedicated one, and the client looks for a new main connection. */
 struct kv_conn *kv_route_aside(struct kv_async *async);

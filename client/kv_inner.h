@@ -67,8 +67,8 @@ void kv_nodes_members(struct kv_nodes *nodes, const struct kv_reply *reply, bool
 /* The address in the reply to KV.LEADER, empty when nobody leads; false: the node does not know the question. */
 bool kv_leader_address(const struct kv_reply *reply, char *address);
 /* What is said on a new connection behind kv_access_hello(), then KV.LEADER and KV.MEMBERS; false: no memory. */
-#define KV_GREETING_COUNT 3u /* with HELLO */
-bool kv_greeting_add(struct kv_batch *batch);
+#define KV_GREETING_COUNT 3u /* with HELLO, without KV.ROUTE */
+bool kv_greeting_add(struct kv_batch *batch, const char *shard);
 bool kv_questions_add(struct kv_batch *batch);
 bool kv_select_add(struct kv_batch *batch, int database); /* at last, unless it is 0 */
 
@@ -196,9 +196,10 @@ enum kv_err kv_txn_words(const struct kv_allocator *allocator, const struct kv_t
 bool kv_txn_read(const struct kv_reply *reply, int64_t *held, const struct kv_reply **replies);
 /* Commands after which a connection is no longer what the library takes it for. */
 bool kv_changes_connection(const struct kv_bytes *args, size_t count, int database);
-bool kv_is_blocking(struct kv_bytes name);                  /* pops that wait */
-bool kv_is_secret(struct kv_bytes name);                    /* commands that may hold a password */
-bool kv_is_lock(const struct kv_bytes *args, size_t count); /* KV.LOCK, with or without WAIT */
+bool kv_is_route(const struct kv_bytes *args, size_t count); /* KV.ROUTE and a shard */
+bool kv_is_blocking(struct kv_bytes name);                   /* pops that wait */
+bool kv_is_secret(struct kv_bytes name);                     /* commands that may hold a password */
+bool kv_is_lock(const struct kv_bytes *args, size_t count);  /* KV.LOCK, with or without WAIT */
 int64_t kv_lock_wait_ms(const struct kv_bytes *args,
                         size_t count); /* what is behind WAIT, else 0 */
 

@@ -5,7 +5,9 @@
 #include <poll.h>
 #include <unistd.h>
 
-#define WATCHED_MAX 17u
+#include "client/kv_slots.h"
+
+#define WATCHED_MAX (17u + KV_SLOTS_LEADERS_MAX)
 
 void kv_loop_wake(struct kv_async *async)
 {

@@ -235,11 +235,13 @@ static bool add_words(struct kv_batch *batch, const char *const *words, size_t c
     return kv_batch_add(batch, true, args, count) == KV_OK;
 }
 
-bool kv_greeting_add(struct kv_batch *batch)
+bool kv_greeting_add(struct kv_batch *batch, const char *shard)
 {
     static const char *const name[] = {"CLIENT", "SETINFO", "LIB-NAME", "kvclient"};
     static const char *const version[] = {"CLIENT", "SETINFO", "LIB-VER", KV_VERSION};
-    return add_words(batch, name, 4) && add_words(batch, version, 4);
+    const char *const route[] = {"KV.ROUTE", shard};
+    return add_words(batch, name, 4) && add_words(batch, version, 4) &&
+           (shard[0] == 0 || add_words(batch, route, 2));
 }
 
 bool kv_questions_add(struct kv_batch *batch)

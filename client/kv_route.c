@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "client/kv_slots.h"
+
 #define LEADER_CHECK_MS 5000        /* how often to look whether the leader moved */
 #define LEADER_CHECK_SOON_MS 500    /* while there is none, or it cannot be reached */
 #define LEADER_CHECK_NEVER_MS 60000 /* the node does not know the question */
@@ -69,8 +71,10 @@ void kv_route_ensure(struct kv_async *async)
  * does not know the question. */
 static bool learn(struct kv_async *async, struct kv_batch *batch, size_t at, char *leader)
 {
-    const bool knows = kv_leader_address(kv_batch_reply(batch, at), leader);
+    const struct kv_reply *reply = kv_batch_reply(batch, at);
+    const bool knows = kv_leader_address(reply, leader);
     if (async->stays) return knows;
+    kv_slots_learn(async, reply);
     /* One without a leader may have slept while the members changed, or be none any more. */
     kv_nodes_members(&async->nodes, kv_batch_reply(batch, at + 1), leader[0] != 0);
     return knows;
@@ -118,6 +122,20 @@ static bool is_selected(struct kv_conn *conn)
     return false;
 }
 
+/* After a KV.ROUTE that failed, commands would run in another shard. */
+static bool is_routed(struct kv_conn *conn)
+{
+    struct kv_batch *batch = &conn->greeting.batch;
+    const struct kv_item *item = &batch->items[KV_GREETING_COUNT];
+    struct slice text = slice_text("no answer");
+    if (conn->async->shard[0] == 0 || item->err == KV_OK) return true;
+    if (item->answered) (void)kv_batch_error(batch, KV_GREETING_COUNT, &text);
+    (void)snprintf(conn->why, sizeof conn->why, "%.*s (KV.ROUTE at %s)",
+                   (int)(text.size < REFUSAL_SIZE_MAX ? text.size : REFUSAL_SIZE_MAX),
+                   (const char *)text.data, conn->address);
+    return false;
+}
+
 void kv_route_greeted(struct kv_conn *conn)
 {
     struct kv_async *async = conn->async;
@@ -126,7 +144,7 @@ void kv_route_greeted(struct kv_conn *conn)
     /* Behind a log-in that failed, for whatever reason, commands would run as another user. */
     const bool is_out = kv_batch_error(&conn->greeting.batch, 0, &text) &&
                         (kv_unwelcome(text) || kv_access_has_user(async->access));
-    if (is_out || !is_selected(conn)) {
+    if (is_out || !is_routed(conn) || !is_selected(conn)) {
         kv_conn_close(conn, KV_SOCKET_LOST);
         return;
     }
@@ -134,6 +152,10 @@ void kv_route_greeted(struct kv_conn *conn)
     conn->until_ms = KV_NEVER;
     async->slow_count = 0;
     kv_nodes_met(&async->nodes, conn->address);
+    if (conn->is_direct) {
+        kv_op_clear(&conn->greeting);
+        return;
+    }
     if (conn->feed != NULL) {
         char leader[KV_ADDRESS_SIZE];
         (void)learn(async, &conn->greeting.batch, KV_GREETING_COUNT, leader);
@@ -154,7 +176,8 @@ void kv_route_greeted(struct kv_conn *conn)
     async->why[0] = 0;
     if (old != NULL) kv_conn_leave(old);
     async->main = conn;
-    follow_leader(conn, &conn->greeting.batch, KV_GREETING_COUNT, is_leader);
+    follow_leader(conn, &conn->greeting.batch, KV_GREETING_COUNT + (async->shard[0] != 0),
+                  is_leader);
     kv_op_clear(&conn->greeting);
 }
 
@@ -313,11 +336,16 @@ struct kv_conn *kv_route_aside(struct kv_async *async)
     return taken;
 }
 
-void kv_route_stay(struct kv_async *async, const char *address)
+void kv_route_close_others(struct kv_async *async, const struct kv_conn *kept)
 {
     for (struct kv_conn *conn = async->conns; conn != NULL; conn = conn->next) {
-        kv_conn_close(conn, KV_SOCKET_LOST);
+        if (conn != kept) kv_conn_close(conn, KV_SOCKET_LOST);
     }
+}
+
+void kv_route_stay(struct kv_async *async, const char *address)
+{
+    kv_route_close_others(async, NULL);
     async->stays = true;
     async->nodes = (struct kv_nodes){.count = 0};
     async->dial_ready_ms = 0;

@@ -188,10 +188,18 @@ static enum kv_err ask_at(struct kv *kv, const char *address, const char *comman
     if (err == KV_OK) {
         (void)kv_stay(*node, address);
         (*node)->async->asks_once = true;
+        memcpy((*node)->async->shard, kv->async->shard, sizeof kv->async->shard);
         (*node)->until_ms = deadline_ms;
         err = kv_ensure_connected(*node);
     }
     return err == KV_OK ? kv_call(*node, true, args, 1, reply) : err;
+}
+
+/* KV.ROUTE connects to another node's replica if the node's own is down. */
+static bool is_from(const struct kv_reply *status, const char *name)
+{
+    const struct kv_reply *field = field_of(status, "name");
+    return field->type == KV_STRING && strcmp(field->data, name) == 0;
 }
 
 static enum kv_err ask_node(struct kv *kv, struct kv_overview *overview, size_t at,
@@ -203,6 +211,9 @@ static enum kv_err ask_node(struct kv *kv, struct kv_overview *overview, size_t 
     enum kv_err err = ask_at(kv, address, "KV.STATUS", deadline_ms, &node, &reply);
     if (err == KV_OK && reply->type != KV_MAP && reply->type != KV_ARRAY) {
         err = kv_strange(kv, true);
+    } else if (err == KV_OK && kv->async->shard[0] != 0 &&
+               !is_from(reply, overview->texts[at].name)) {
+        set_down(overview, at, "the node is up, but its replica of this shard is not");
     } else if (err == KV_OK) {
         read_status(overview, at, reply);
     } else if (err == KV_ERR_NOMEM) {

@@ -241,6 +241,11 @@ bool kv_is_lock(const struct kv_bytes *args, size_t count)
     return count > 0 && is_word(args[0], "KV.LOCK");
 }
 
+bool kv_is_route(const struct kv_bytes *args, size_t count)
+{
+    return count == 2 && is_word(args[0], "KV.ROUTE");
+}
+
 int64_t kv_lock_wait_ms(const struct kv_bytes *args, size_t count)
 {
     const char *digits = count == 6 ? args[5].data : "";
@@ -275,7 +280,7 @@ bool kv_changes_connection(const struct kv_bytes *args, size_t count, int databa
         "HELLO",      "RESET",        "QUIT",       "MULTI",        "EXEC",
         "DISCARD",    "WATCH",        "UNWATCH",    "SUBSCRIBE",    "UNSUBSCRIBE",
         "PSUBSCRIBE", "PUNSUBSCRIBE", "SSUBSCRIBE", "SUNSUBSCRIBE", "MONITOR",
-        "SYNC",       "PSYNC",        "ASKING",     "AUTH",
+        "SYNC",       "PSYNC",        "ASKING",     "AUTH",         "KV.ROUTE",
     };
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (is_word(args[0], names[i])) return true;
