@@ -31,6 +31,7 @@ struct ctl {
     bool is_script; /* not typed on a terminal: complaints name the line */
     struct kv *kv;  /* NULL: not connected yet */
     int kv_database;
+    const char *shard;  /* The id of the shard that connections go to; NULL: the whole cluster. */
     const char *effect; /* what the command has changed, reported if its output is lost; or NULL */
 };
 

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/kvctl/ctl_util.h"
 #include "storage/base/input.h"
 
 enum setting { TLS, CACERT, CERT, KEY, SNI, USER, PASS, PASS_FILE, SETTING_COUNT };
@@ -144,7 +145,9 @@ struct kv_options ctl_access_options(const struct ctl *ctl, const char *nodes)
 enum kv_err ctl_access_connect(const struct ctl *ctl, const char *nodes, struct kv **kv)
 {
     const struct kv_options settings = ctl_access_options(ctl, nodes);
-    return kv_connect(&settings, kv);
+    const enum kv_err err = kv_connect(&settings, kv);
+    if (err != KV_OK || ctl->shard == NULL || streq(ctl->shard, "0")) return err;
+    return ctl_query(*kv, "KV.ROUTE", ctl->shard, NULL);
 }
 
 const char *ctl_access_hint(const char *message)

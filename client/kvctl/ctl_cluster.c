@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
 
@@ -47,7 +48,8 @@ static uint64_t ask_level(struct ctl *ctl)
     return err == KV_OK ? ctl_field_number(reply, "level") : 0;
 }
 
-static void put_status_json(const struct ctl *ctl, const struct kv_cluster *cluster, uint64_t level)
+static void put_status_json(const struct ctl *ctl, const struct kv_cluster *cluster, uint64_t level,
+                            const struct json_t *shards)
 {
     ctl_json_begin();
     ctl_json_text("cluster", cluster->cluster);
@@ -79,6 +81,8 @@ static void put_status_json(const struct ctl *ctl, const struct kv_cluster *clus
         ctl_json_end();
     }
     ctl_json_end();
+    ctl_shard_json_id(ctl);
+    if (shards != NULL) ctl_shard_put(ctl, shards);
     ctl_json_end_line();
 }
 
@@ -193,11 +197,18 @@ enum ctl_exit ctl_status(struct ctl *ctl, const struct ctl_args *args)
     const enum kv_err err = kv_status(ctl->kv, &cluster);
     if (err != KV_OK) return ctl_failed(ctl, err);
     const uint64_t level = ask_level(ctl);
+    struct json_t *shards = ctl_shard_status(ctl, cluster.leader[0] != 0 ? until_ms : 0);
     if (ctl->json) {
-        put_status_json(ctl, &cluster, level);
+        put_status_json(ctl, &cluster, level, shards);
     } else {
         put_status_text(ctl, &cluster, level);
+        if (shards != NULL) {
+            (void)fputc('\n', stdout);
+            ctl_shard_put(ctl, shards);
+        }
     }
+    const enum ctl_exit exit = ctl_shard_verdict(ctl, shards);
+    if (exit != CTL_DONE) return exit;
     size_t answers = 0;
     size_t rejections = 0;
     for (size_t i = 0; i < cluster.node_count; i++) {
@@ -218,13 +229,11 @@ static enum ctl_exit no_leader(const struct ctl *ctl)
     return ctl_complain(ctl, CTL_NO_ANSWER, "no_leader", "there is no leader");
 }
 
-enum ctl_exit ctl_leader(struct ctl *ctl, const struct ctl_args *args)
+static enum ctl_exit put_leader(struct ctl *ctl, const struct ctl_args *args)
 {
     const char *name = NULL;
     const char *client = NULL;
-    if (args->count > 0 && !streq(args->words[0].data, "0")) {
-        return ctl_complain(ctl, CTL_REFUSED, "not_found", "there is only shard 0");
-    }
+    (void)args;
     enum kv_err err = kv_leader(ctl->kv, &name, &client);
     /* A node names a dead leader until its election timeout. */
     if (err == KV_OK) {
@@ -243,6 +252,11 @@ enum ctl_exit ctl_leader(struct ctl *ctl, const struct ctl_args *args)
         (void)printf("%s %s\n", name, client);
     }
     return CTL_DONE;
+}
+
+enum ctl_exit ctl_leader(struct ctl *ctl, const struct ctl_args *args)
+{
+    return ctl_shard_run(ctl, args, args->count > 0 ? args->words[0] : kv_text("0"), put_leader);
 }
 
 /* The leader replies before the transfer, which may fail. An operator about to stop it needs the outcome. */

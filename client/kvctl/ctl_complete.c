@@ -1,10 +1,13 @@
 #include "client/kvctl/ctl_complete.h"
 
+#include <inttypes.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_util.h"
 
 #define REPLY_TIMEOUT_MS 300
@@ -64,6 +67,22 @@ static void complete_members(struct ctl *ctl, struct ctl_candidates *candidates,
     kv_set_timeout(ctl->kv, ctl->timeout_ms);
 }
 
+static void complete_shards(struct ctl *ctl, struct ctl_candidates *candidates, const char *text)
+{
+    json_t *list = NULL;
+    if (!is_connected(ctl)) return;
+    kv_next_timeout(ctl->kv, REPLY_TIMEOUT_MS);
+    if (ctl_shard_fetch(ctl, &list) != KV_OK) return;
+    const json_t *shards = json_object_get(list, "shards");
+    for (size_t i = 0; i < json_array_size(shards); i++) {
+        char id[24];
+        (void)snprintf(id, sizeof id, "%" PRIu64,
+                       ctl_shard_number(json_array_get(shards, i), "id"));
+        add_candidate(candidates, text, id);
+    }
+    json_decref(list);
+}
+
 static void complete_users(struct ctl *ctl, struct ctl_candidates *candidates, const char *text)
 {
     const struct kv_reply *names = NULL;
@@ -92,7 +111,7 @@ static void complete_commands(const struct ctl *ctl, struct ctl_candidates *cand
 
 static bool takes_member(const struct ctl_command *command, const char *second)
 {
-    if (command->run == ctl_disk || command->run == ctl_compact) return true;
+    if (command->run == ctl_shard_disk || command->run == ctl_shard_compact) return true;
     if (command->second == NULL || second[0] == 0) return false;
     return command->run == ctl_leader_transfer ||
            (strcmp(command->name, "member") == 0 && command->run != ctl_member_list &&
@@ -126,6 +145,8 @@ static void complete_arguments(struct ctl *ctl, struct ctl_candidates *candidate
             complete_keys(ctl, candidates, text);
         if (text[0] != '-' && takes_member(command, second))
             complete_members(ctl, candidates, text);
+        if (second[0] != 0 && command->run == ctl_reshard_remove)
+            complete_shards(ctl, candidates, text);
         if (text[0] != '-' && takes_user(command, second)) complete_users(ctl, candidates, text);
     }
     if (strcasecmp(name, "help") == 0) complete_commands(ctl, candidates, text);
@@ -162,7 +183,9 @@ static void complete_value(struct ctl *ctl, struct ctl_candidates *candidates, c
     if (strcmp(option, "-o") == 0 || strcasecmp(option, "--output") == 0) {
         add_candidate(candidates, text, "text");
         add_candidate(candidates, text, "json");
-    } else if (strcasecmp(option, "--node") == 0) {
+    } else if (strcasecmp(option, "--shard") == 0 || strcasecmp(option, "--shards") == 0) {
+        complete_shards(ctl, candidates, text);
+    } else if (strcasecmp(option, "--node") == 0 || strcasecmp(option, "--replicas") == 0) {
         complete_members(ctl, candidates, text);
     }
 }

@@ -7,7 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/kvctl/ctl_keys.h"
 #include "storage/base/limits.h"
+
+#define SORT_SIZE_MAX (128u * MIB) /* for the keys of a split database */
 
 enum ctl_exit ctl_put_outcome(struct ctl *ctl, enum kv_err err)
 {
@@ -257,6 +260,28 @@ static enum kv_err put_next(struct ctl *ctl, struct kv_scan *scan, bool has_elem
     return err == KV_ERR_NOT_FOUND ? KV_OK : err; /* It has expired since. */
 }
 
+/* The shards of a split database have no common revision, so each key is read when it is printed. */
+static enum kv_err scan_split(struct ctl *ctl, const struct kv_scan_options *options,
+                              bool has_elements)
+{
+    struct ctl_keys keys = {.options = *options, .size_max = SORT_SIZE_MAX};
+    struct kv_bytes key;
+    enum kv_err err = KV_OK;
+    while (!ferror(stdout) && (err = ctl_keys_next(ctl->kv, &keys, &key)) == KV_OK) {
+        struct kv_entry entry = {.key = key.data, .key_size = key.size};
+        struct kv_collection collection = {.count = 0};
+        if (!options->keys_only) err = kv_read(ctl->kv, key, 0, &entry.value, &collection);
+        if (err == KV_ERR_NOT_FOUND) continue;
+        if (err != KV_OK) break;
+        if (collection.type != KV_KEY_STRING) entry.value.data = "";
+        if (!has_elements)
+            collection = (struct kv_collection){.type = collection.type, .count = collection.count};
+        put_entry(ctl, &entry, &collection);
+    }
+    ctl_keys_close(&keys);
+    return err;
+}
+
 enum ctl_exit ctl_scan(struct ctl *ctl, const struct ctl_args *args)
 {
     struct kv_scan_options options = {.struct_size = sizeof options,
@@ -284,6 +309,9 @@ enum ctl_exit ctl_scan(struct ctl *ctl, const struct ctl_args *args)
         err = put_next(ctl, scan, ctl_is_given(args, CTL_ELEMENTS));
         if (ferror(stdout)) break; /* Nobody reads any more. */
     }
+    if (err == KV_ERR_FAILED && kv_scan_revision(scan) == 0 &&
+        strstr(kv_message(ctl->kv), "split") != NULL)
+        err = scan_split(ctl, &options, ctl_is_given(args, CTL_ELEMENTS));
     kv_scan_close(scan);
     /* A scan that finds nothing is done: there was nothing to be found. */
     return err == KV_OK || err == KV_ERR_NOT_FOUND ? CTL_DONE : ctl_failed(ctl, err);

@@ -9,6 +9,7 @@
 #include <strings.h>
 
 #include "client/kvctl/ctl_doctor.h"
+#include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
 #include "storage/base/input.h"
@@ -19,7 +20,6 @@
 #define PROBE_MS 1000   /* per node, when diagnosing a missing leader */
 #define MEMBERS_MAX 80u /* including expected members */
 #define MESSAGE_SIZE 512u
-#define CODE_SIZE 32u
 
 struct member {
     char name[64];
@@ -188,7 +188,7 @@ struct change {
     struct member before;
     char typed_name[64]; /* trimmed storage for name and address */
     char typed_address[300];
-    char code[CODE_SIZE]; /* machine-readable code of the reply */
+    char code[CTL_CODE_SIZE]; /* machine-readable code of the reply */
     char text[MESSAGE_SIZE];
 };
 
@@ -240,15 +240,14 @@ static bool is_done(const struct members *members, const struct change *change)
     return streq(member->role, "voter") || (change->is_learner && streq(member->role, "learner"));
 }
 
-/* Splits "REFUSED busy node3 is being removed: …" into its code and its text. Returns NULL for any other message. */
-static const char *parse_rejection(const char *message, char code[CODE_SIZE])
+const char *ctl_parse_rejection(const char *message, char code[CTL_CODE_SIZE])
 {
     static const char begin[] = "REFUSED ";
     const char *at = message + sizeof begin - 1;
     if (strncmp(message, begin, sizeof begin - 1) != 0) return NULL;
     const size_t size = strspn(at, "abcdefghijklmnopqrstuvwxyz_");
-    if (size == 0 || size >= CODE_SIZE || at[size] != ' ') return NULL;
-    (void)snprintf(code, CODE_SIZE, "%.*s", (int)size, at);
+    if (size == 0 || size >= CTL_CODE_SIZE || at[size] != ' ') return NULL;
+    (void)snprintf(code, CTL_CODE_SIZE, "%.*s", (int)size, at);
     return at + size + 1;
 }
 
@@ -303,9 +302,9 @@ static enum ctl_exit fail(struct ctl *ctl, enum kv_err err)
 {
     const bool is_down = strncmp(kv_message(ctl->kv), "CLUSTERDOWN", 11) == 0;
     if (is_down || ctl_is_leaderless(ctl, err)) return report_leaderless(ctl);
-    char code[CODE_SIZE];
+    char code[CTL_CODE_SIZE];
     const char *message = kv_message(ctl->kv);
-    const char *text = err == KV_ERR_FAILED ? parse_rejection(message, code) : NULL;
+    const char *text = err == KV_ERR_FAILED ? ctl_parse_rejection(message, code) : NULL;
     if (text != NULL) {
         return ctl_complain(ctl, streq(code, "no_leader") ? CTL_NO_ANSWER : CTL_REFUSED, code, "%s",
                             text);
@@ -322,8 +321,9 @@ static enum ctl_exit fail(struct ctl *ctl, enum kv_err err)
 /* Whether the error is transient: the leader may have just been elected, or be about to finish another change. */
 static bool is_transient(const struct ctl *ctl, enum kv_err err)
 {
-    char code[CODE_SIZE];
-    if (err != KV_ERR_FAILED || parse_rejection(kv_message(ctl->kv), code) == NULL) return false;
+    char code[CTL_CODE_SIZE];
+    if (err != KV_ERR_FAILED || ctl_parse_rejection(kv_message(ctl->kv), code) == NULL)
+        return false;
     return streq(code, "busy") || streq(code, "no_leader");
 }
 
@@ -352,7 +352,7 @@ static enum ctl_exit submit(struct ctl *ctl, struct change *change)
 }
 
 /* Waits until the member list reflects the change. */
-static enum ctl_exit await(struct ctl *ctl, const struct change *change, struct members *members)
+static enum ctl_exit await(struct ctl *ctl, struct change *change, struct members *members)
 {
     struct ctl_progress progress;
     char note[MESSAGE_SIZE];
@@ -365,6 +365,9 @@ static enum ctl_exit await(struct ctl *ctl, const struct change *change, struct 
             ctl, left_ms < ctl->timeout_ms ? left_ms : ctl->timeout_ms, members);
         if (err == KV_OK && is_done(members, change)) break;
         const struct member *member = err == KV_OK ? subject(members, change) : NULL;
+        /* Moving a member's replicas takes as long as their data requires. */
+        if (member != NULL && !ctl->has_timeout && strstr(member->note, "being drained") != NULL)
+            change->until_ms = ctl_now_ms() + CHANGE_MS;
         /* A final poll that the deadline cuts short is less informative than the previous one. */
         const bool is_truncated = err != KV_OK && has_polled && ctl_now_ms() >= change->until_ms;
         has_polled |= err == KV_OK;

@@ -55,6 +55,9 @@ enum ctl_option {
     CTL_TARGET_CACERT,
     CTL_TARGET_CERT,
     CTL_TARGET_KEY,
+    CTL_SHARD,
+    CTL_SHARDS,
+    CTL_REPLICAS,
     CTL_OPTION_COUNT,
 };
 

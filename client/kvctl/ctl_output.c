@@ -277,7 +277,7 @@ void ctl_json_end(void)
 void ctl_json_end_line(void)
 {
     ctl_json_end();
-    (void)fputc('\n', stdout);
+    if (writer.depth == 0) (void)fputc('\n', stdout);
 }
 
 void ctl_json_bytes(const char *name, struct kv_bytes bytes)

@@ -13,6 +13,7 @@
 #include "client/kvctl/ctl_database.h"
 #include "client/kvctl/ctl_doctor.h"
 #include "client/kvctl/ctl_foreign.h"
+#include "client/kvctl/ctl_shard.h"
 #include "storage/base/input.h"
 #include "storage/space.h"
 #include "storage/base/check.h"
@@ -31,8 +32,9 @@ static const char *const default_nodes[] = {"127.0.0.1:6379", "127.0.0.1:7001", 
 static enum ctl_exit help(struct ctl *ctl, const struct ctl_args *args);
 
 static const struct ctl_command commands[] = {
-    {"status", NULL, "", "show each node's role, term, indexes, lag, keys, disk usage and health",
-     0, 0, 0, ctl_status, false},
+    {"status", NULL, "[--shard ID]",
+     "show each node's role, term, indexes, lag, keys, disk usage and health", 0, 0, BIT(CTL_SHARD),
+     ctl_status, false},
     {"doctor", NULL, "",
      "diagnose the cluster: list problems with severity, start time and advice; exit code 1 if "
      "there is a problem, 3 without a leader; see docs/operating/troubleshooting.md",
@@ -82,8 +84,9 @@ static const struct ctl_command commands[] = {
      CTL_WORDS_MAX, BIT(CTL_TTL) | BIT(CTL_WAIT), ctl_elect, false},
     {"leader", NULL, "[SHARD]", "print the name and client address of the leader", 0, 1, 0,
      ctl_leader, false},
-    {"leader", "transfer", "NAME", "transfer leadership to a member and wait for completion", 1, 1,
-     0, ctl_leader_transfer, false},
+    {"leader", "transfer", "NAME [--shard ID]",
+     "transfer leadership to a member and wait for completion", 1, 1, BIT(CTL_SHARD),
+     ctl_leader_transfer, false},
     {"member", "list", "",
      "list the members and what each is waiting for; without a quorum, print one node's possibly "
      "stale copy and exit with code 3",
@@ -123,12 +126,15 @@ static const struct ctl_command commands[] = {
      "set the budget (0: none) or the eviction policy of a database: a Redis policy such as "
      "allkeys-lru, or default to follow maxmemory-policy",
      1, 1, BIT(CTL_MAX_BYTES) | BIT(CTL_POLICY), ctl_database_set, false},
-    {"check", NULL, "", "recount all keys and compare the replicas; exit code 1 if they differ", 0,
-     0, 0, ctl_check, false},
-    {"disk", NULL, "[NAME]", "show live and reclaimable bytes per file on each node", 0, 1, 0,
-     ctl_disk, false},
-    {"compact", NULL, "[NAME]", "reclaim disk space on each node and wait for completion", 0, 1, 0,
-     ctl_compact, false},
+#include "client/kvctl/commands_shard.def"
+    {"check", NULL, "[--shard ID]",
+     "recount all keys and compare the replicas; exit code 1 if they differ", 0, 0, BIT(CTL_SHARD),
+     ctl_shard_check, false},
+    {"disk", NULL, "[NAME] [--shard ID]", "show live and reclaimable bytes per file on each node",
+     0, 1, BIT(CTL_SHARD), ctl_shard_disk, false},
+    {"compact", NULL, "[NAME] [--shard ID]",
+     "reclaim disk space on each node and wait for completion", 0, 1, BIT(CTL_SHARD),
+     ctl_shard_compact, false},
 #include "client/kvctl/commands_backup.def"
 #include "client/kvctl/commands_restore.def"
 
@@ -201,6 +207,9 @@ static const struct {
     [CTL_TARGET_CACERT] = {"--target-cacert", true, NULL},
     [CTL_TARGET_CERT] = {"--target-cert", true, NULL},
     [CTL_TARGET_KEY] = {"--target-key", true, NULL},
+    [CTL_SHARD] = {"--shard", true, NULL},
+    [CTL_SHARDS] = {"--shards", true, NULL},
+    [CTL_REPLICAS] = {"--replicas", true, NULL},
 };
 
 const struct ctl_command *ctl_command_at(size_t at)
@@ -272,7 +281,7 @@ void ctl_help(const char *name)
                "  -o text|json                output format\n"
                "  --timeout TIME              time limit for a command, in ms or as 10s;\n"
                "                              default 5000; for a membership change 60s;\n"
-               "                              for check 10m;\n"
+               "                              for check 10m; none for moving data;\n"
                "                              for each step of an import 30s;\n"
                "                              per node 3s for doctor and 1.5s for top\n"
                "  --help, --version\n"
@@ -619,7 +628,14 @@ static bool makes_change(const struct ctl_command *command, const struct ctl_arg
                                                                          ctl_user_rules,
                                                                          ctl_user_password,
                                                                          ctl_user_remove,
-                                                                         ctl_compact,
+                                                                         ctl_shard_compact,
+                                                                         ctl_reshard_add,
+                                                                         ctl_reshard_remove,
+                                                                         ctl_reshard_move,
+                                                                         ctl_reshard_split,
+                                                                         ctl_reshard_merge,
+                                                                         ctl_reshard_rebalance,
+                                                                         ctl_reshard_cancel,
                                                                          ctl_database_set,
                                                                          ctl_backup_save,
                                                                          ctl_backup_restore,
@@ -631,13 +647,20 @@ static bool makes_change(const struct ctl_command *command, const struct ctl_arg
     return false;
 }
 
+static enum ctl_exit execute(struct ctl *ctl, const struct ctl_command *command,
+                             const struct ctl_args *args)
+{
+    if (command->offline || !ctl_is_given(args, CTL_SHARD)) return command->run(ctl, args);
+    return ctl_shard_run(ctl, args, args->options[CTL_SHARD], command->run);
+}
+
 /* SIGPIPE and SIGXFSZ are ignored meanwhile: they would end kvctl without a word about the change. */
 static enum ctl_exit run_change(struct ctl *ctl, const struct ctl_command *command,
                                 const struct ctl_args *args)
 {
     void (*const handler)(int) = signal(SIGPIPE, SIG_IGN);
     void (*const size_handler)(int) = signal(SIGXFSZ, SIG_IGN);
-    const enum ctl_exit exit = command->run(ctl, args);
+    const enum ctl_exit exit = execute(ctl, command, args);
     if (exit == CTL_DONE && ctl->effect == NULL)
         ctl->effect = "the change was made: do not retry it blindly";
     (void)fflush(stdout); /* ctl_flush() reports a failure. */
@@ -666,7 +689,8 @@ static enum ctl_exit run_command(struct ctl *ctl, struct ctl_args *args)
     enum ctl_exit exit = check_args(ctl, command, args);
     if (exit == CTL_DONE && !command->offline) exit = ctl_connect(ctl);
     if (exit != CTL_DONE) return exit;
-    return makes_change(command, args) ? run_change(ctl, command, args) : command->run(ctl, args);
+    return makes_change(command, args) ? run_change(ctl, command, args)
+                                       : execute(ctl, command, args);
 }
 
 enum ctl_exit ctl_run_line(struct ctl *ctl, struct kv_bytes *words, size_t count)

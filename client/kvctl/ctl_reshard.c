@@ -1,0 +1,269 @@
+/* ctl_reshard.c - the commands that change shards. Each submits an operation with KV.SHARD and polls for its end. The
+ * cluster executes the operation, which survives failovers and the end of kvctl. */
+#include <inttypes.h>
+#include <jansson.h>
+#include <stdio.h>
+
+#include "client/kvctl/ctl_data.h"
+#include "client/kvctl/ctl_shard.h"
+#include "client/kvctl/ctl_sync.h"
+#include "client/kvctl/ctl_util.h"
+#include "storage/space.h"
+
+#define POLL_MS 100
+#define SILENCE_MS 60000 /* kvctl stops waiting after this long without a leader. */
+#define CONTINUES "The operation continues in the cluster: `kvctl shard list` shows its progress"
+
+struct request {
+    struct kv_bytes words[6];
+    size_t count;
+    bool is_idempotent;
+    char done[96]; /* What to print after success. */
+};
+
+static struct request request_of(const char *verb, const struct ctl_args *args)
+{
+    struct request request = {.words = {kv_text("KV.SHARD"), kv_text(verb)},
+                              .count = 2,
+                              .is_idempotent = !streq(verb, "ADD") && !streq(verb, "REMOVE")};
+    for (size_t i = 0; i < args->count; i++) request.words[request.count++] = args->words[i];
+    return request;
+}
+
+static void add_option(struct request *request, const char *name, struct kv_bytes value)
+{
+    if (value.data == NULL) return;
+    request->words[request->count++] = kv_text(name);
+    request->words[request->count++] = value;
+}
+
+static bool may_retry(const struct ctl *ctl, const struct request *request, enum kv_err err)
+{
+    char code[CTL_CODE_SIZE];
+    if (err == KV_ERR_UNKNOWN) return request->is_idempotent;
+    return err == KV_ERR_FAILED && ctl_parse_rejection(kv_message(ctl->kv), code) != NULL &&
+           (streq(code, "no_leader") || streq(code, "busy"));
+}
+
+static enum kv_err submit(const struct ctl *ctl, const struct request *request,
+                          const struct kv_reply **reply)
+{
+    const int64_t until_ms = ctl_now_ms() + ctl->timeout_ms;
+    for (;;) {
+        const enum kv_err err = kv_command(ctl->kv, KV_WRITE, request->words, request->count,
+                                           reply);
+        if (!may_retry(ctl, request, err) || ctl_now_ms() >= until_ms) return err;
+        ctl_sleep_ms(POLL_MS);
+    }
+}
+
+/* ---- waiting --------------------------------------------------------------------------------- */
+
+static void show_progress(struct ctl_progress *progress, const json_t *operation)
+{
+    char keys[64] = "";
+    char text[400];
+    const uint64_t total = ctl_shard_number(operation, "keys_total");
+    if (total > 0)
+        (void)snprintf(keys, sizeof keys, ": %" PRIu64 " of %" PRIu64 " keys",
+                       ctl_shard_number(operation, "keys_copied"), total);
+    (void)snprintf(text, sizeof text, "%.300s%s", ctl_shard_text(operation, "step"), keys);
+    for (char *at = text; *at != 0; at++)
+        if (*at < ' ' || *at > '~') *at = '?';
+    if (text[0] != 0) ctl_progress_say(progress, text);
+}
+
+/* Gives the first shard list in which operation @id no longer runs, or reports why there is none and returns NULL. */
+static json_t *await_end(struct ctl *ctl, uint64_t id)
+{
+    struct ctl_progress progress;
+    ctl_progress_begin(&progress, ctl, "resharding");
+    int64_t heard_ms = ctl_now_ms();
+    const int64_t until_ms = ctl->has_timeout ? heard_ms + ctl->timeout_ms : INT64_MAX;
+    while (ctl_now_ms() < (ctl->has_timeout ? until_ms : heard_ms + SILENCE_MS)) {
+        json_t *list = NULL;
+        /* The list is local to a node. This read moves the connection away from one that is cut off. */
+        const enum kv_err err = ctl_query(ctl->kv, "KV.INDEX", NULL, NULL);
+        if (err == KV_OK || err == KV_ERR_FAILED) (void)ctl_shard_fetch(ctl, &list); /* Retried. */
+        const json_t *operation = json_object_get(list, "operation");
+        const uint64_t current = ctl_shard_number(operation, "id");
+        if (current > id ||
+            (current == id && !streq(ctl_shard_text(operation, "state"), "running"))) {
+            ctl_progress_end(&progress);
+            return list;
+        }
+        if (current == id) {
+            heard_ms = ctl_now_ms();
+            show_progress(&progress, operation);
+        } else {
+            ctl_progress_say(&progress, "waiting for a leader");
+        }
+        json_decref(list);
+        ctl_sleep_ms(POLL_MS);
+    }
+    ctl_progress_end(&progress);
+    (void)ctl_complain(ctl, CTL_UNKNOWN, "pending", "%s. " CONTINUES,
+                       ctl->has_timeout ? "the time given with --timeout has passed"
+                                        : "no leader has replied for a minute");
+    return NULL;
+}
+
+static enum ctl_exit await_success(struct ctl *ctl, uint64_t id)
+{
+    json_t *list = await_end(ctl, id);
+    if (list == NULL) return CTL_UNKNOWN;
+    const json_t *operation = json_object_get(list, "operation");
+    enum ctl_exit exit = CTL_DONE;
+    if (ctl_shard_number(operation, "id") != id) {
+        exit = ctl_complain(ctl, CTL_UNKNOWN, "unknown",
+                            "the operation has ended, but another one began before its result was "
+                            "read: check `kvctl shard list`");
+    } else if (!streq(ctl_shard_text(operation, "state"), "done")) {
+        exit = ctl_complain(ctl, CTL_REFUSED, "failed",
+                            "the operation failed: %s. Its completed steps remain: see `kvctl "
+                            "shard list`",
+                            ctl_shard_text(operation, "error"));
+    } else {
+        struct ctl_sync sync;
+        ctl_sync_open(ctl, &sync);
+        ctl_sync_wait(ctl, &sync);
+        ctl_sync_close(&sync);
+    }
+    json_decref(list);
+    return exit;
+}
+
+/* ---- the commands ---------------------------------------------------------------------------- */
+
+static void put_lines(const char *prefix, const json_t *lines)
+{
+    for (size_t i = 0; i < json_array_size(lines); i++) {
+        const char *line = json_string_value(json_array_get(lines, i));
+        (void)fputs(prefix, stdout);
+        ctl_put_text(kv_text(line != NULL ? line : ""), true);
+        (void)fputc('\n', stdout);
+    }
+    (void)fflush(stdout);
+}
+
+static void put_outcome(const struct ctl *ctl, const struct request *request, json_t *plan,
+                        bool is_dry_run)
+{
+    if (ctl->json) {
+        (void)json_object_set_new(plan, "ok", json_true());
+        (void)json_object_set_new(plan, "dry_run", json_boolean(is_dry_run));
+        (void)json_dumpf(plan, stdout, JSON_COMPACT); /* ctl_flush() reports a failure. */
+        (void)fputc('\n', stdout);
+    } else if (ctl_shard_number(plan, "operation") == 0) {
+        const bool has_steps = json_array_size(json_object_get(plan, "steps")) > 0;
+        (void)puts(has_steps ? "dry run: nothing was changed" : "nothing to do");
+    } else if (request->done[0] == 0) {
+        (void)printf("shard %" PRIu64 " is ready and empty: fill it with `kvctl database move`, "
+                     "`database split` or `rebalance`\n",
+                     ctl_shard_number(plan, "shard"));
+    } else {
+        (void)puts(request->done);
+    }
+}
+
+static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct request *request)
+{
+    const struct kv_reply *reply = NULL;
+    const bool is_dry_run = ctl_is_given(args, CTL_DRY_RUN);
+    if (is_dry_run) request->words[request->count++] = kv_text("DRYRUN");
+    request->is_idempotent |= is_dry_run;
+    const enum kv_err err = submit(ctl, request, &reply);
+    json_t *plan = err == KV_OK ? ctl_shard_parse(reply) : NULL;
+    if (!json_is_integer(json_object_get(plan, "operation"))) {
+        json_decref(plan);
+        return ctl_shard_failed(ctl, err);
+    }
+    if (!ctl->json) {
+        put_lines("- ", json_object_get(plan, "steps"));
+        put_lines("warning: ", json_object_get(plan, "warnings"));
+    }
+    const uint64_t id = ctl_shard_number(plan, "operation");
+    const enum ctl_exit exit = id != 0 ? await_success(ctl, id) : CTL_DONE;
+    if (exit == CTL_DONE) put_outcome(ctl, request, plan, is_dry_run);
+    json_decref(plan);
+    return exit;
+}
+
+static bool is_shard(const struct ctl *ctl, struct kv_bytes word)
+{
+    int64_t number = 0;
+    if (ctl_number(word, 0, INT32_MAX, &number)) return true;
+    (void)ctl_complain(ctl, CTL_USAGE, "usage", "a shard is a number: see `kvctl shard list`");
+    return false;
+}
+
+static enum ctl_exit run_on_database(struct ctl *ctl, const struct ctl_args *args, const char *verb)
+{
+    struct request request = request_of(verb, args);
+    int64_t database = 0;
+    if (!ctl_number(args->words[0], 0, SPACE_DATABASES - 1, &database))
+        return ctl_complain(ctl, CTL_USAGE, "usage", "DB must be a number from 0 to 15");
+    if (args->count > 1 && !is_shard(ctl, args->words[1])) return CTL_USAGE;
+    const char *shards = args->options[CTL_SHARDS].data;
+    if (shards != NULL && (shards[0] == 0 || shards[strspn(shards, "0123456789, ")] != 0))
+        return ctl_complain(ctl, CTL_USAGE, "usage", "--shards takes numbers, such as 1,2,3");
+    add_option(&request, "SHARDS", args->options[CTL_SHARDS]);
+    (void)snprintf(request.done, sizeof request.done, "database %" PRId64 " is %s%.20s", database,
+                   args->count > 1 ? "whole in shard " : "split",
+                   args->count > 1 ? (const char *)args->words[1].data : "");
+    return run(ctl, args, &request);
+}
+
+enum ctl_exit ctl_reshard_move(struct ctl *ctl, const struct ctl_args *args)
+{
+    return run_on_database(ctl, args, "MOVE");
+}
+
+enum ctl_exit ctl_reshard_split(struct ctl *ctl, const struct ctl_args *args)
+{
+    return run_on_database(ctl, args, "SPLIT");
+}
+
+enum ctl_exit ctl_reshard_merge(struct ctl *ctl, const struct ctl_args *args)
+{
+    return run_on_database(ctl, args, "MERGE");
+}
+
+enum ctl_exit ctl_reshard_add(struct ctl *ctl, const struct ctl_args *args)
+{
+    struct request request = request_of("ADD", args);
+    add_option(&request, "REPLICAS", args->options[CTL_REPLICAS]);
+    return run(ctl, args, &request);
+}
+
+enum ctl_exit ctl_reshard_remove(struct ctl *ctl, const struct ctl_args *args)
+{
+    struct request request = request_of("REMOVE", args);
+    if (!is_shard(ctl, args->words[0])) return CTL_USAGE;
+    (void)snprintf(request.done, sizeof request.done, "shard %.20s is removed",
+                   (const char *)args->words[0].data);
+    return run(ctl, args, &request);
+}
+
+enum ctl_exit ctl_reshard_rebalance(struct ctl *ctl, const struct ctl_args *args)
+{
+    struct request request = request_of("REBALANCE", args);
+    (void)snprintf(request.done, sizeof request.done, "the cluster is balanced");
+    return run(ctl, args, &request);
+}
+
+enum ctl_exit ctl_reshard_cancel(struct ctl *ctl, const struct ctl_args *args)
+{
+    const struct request request = request_of("CANCEL", args);
+    json_t *list = NULL;
+    enum kv_err err = submit(ctl, &request, NULL);
+    if (err == KV_OK) err = ctl_sync_barrier(ctl);
+    if (err == KV_OK) err = ctl_shard_fetch(ctl, &list);
+    if (list == NULL) return ctl_shard_failed(ctl, err);
+    const uint64_t id = ctl_shard_number(json_object_get(list, "operation"), "id");
+    json_decref(list);
+    list = await_end(ctl, id); /* The current step must first finish or roll back. */
+    if (list == NULL) return CTL_UNKNOWN;
+    json_decref(list);
+    return ctl_put_outcome(ctl, KV_OK);
+}
