@@ -3,20 +3,20 @@
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 
-static const struct shard_status *status_of(const struct core *core, uint32_t shard)
+static const struct shard_status *known_status(const struct core *core, uint32_t shard)
 {
     return shard < SHARDS_MAX ? context_sharding(core)->status : NULL;
 }
 
 uint64_t shard_status_leader(const struct core *core, uint32_t shard)
 {
-    const struct shard_status *status = status_of(core, shard);
+    const struct shard_status *status = known_status(core, shard);
     return status != NULL ? status->leaders[shard] : 0;
 }
 
 bool shard_status_is_up(const struct core *core, uint32_t shard, uint64_t node)
 {
-    const struct shard_status *status = status_of(core, shard);
+    const struct shard_status *status = known_status(core, shard);
     for (uint32_t i = 0; status != NULL && i < SHARD_NODES_MAX; i++)
         if (status->nodes[i] == node) return (status->up[shard] >> i & 1u) != 0;
     return false;
@@ -24,7 +24,7 @@ bool shard_status_is_up(const struct core *core, uint32_t shard, uint64_t node)
 
 struct bus_address shard_status_address(const struct core *core, uint32_t shard)
 {
-    const struct shard_status *status = status_of(core, shard);
+    const struct shard_status *status = known_status(core, shard);
     struct bus_address address = {.node = shard_status_leader(core, shard),
                                   .shard = (uint8_t)shard};
     if (address.node == 0 && status != NULL && status->up[shard] != 0)

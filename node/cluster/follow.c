@@ -258,3 +258,9 @@ void follow_turn(struct core *core)
 {
     if (!is_settled(core)) follow_changes(core);
 }
+
+bool follow_is_active(const struct core *core)
+{
+    return core->stage == CORE_RUNNING && !core->peers.self_quarantined &&
+           !core->peers.self_refused && !replica_installing(core->shard.replica);
+}

@@ -6,6 +6,8 @@
 #ifndef KV_CLUSTER_FOLLOW_H
 #define KV_CLUSTER_FOLLOW_H
 
+#include <stdbool.h>
+
 struct core;
 
 /* Assigns peer slots to the members in core->roster and frees the slots of former members. Announces this node's
@@ -17,4 +19,7 @@ void follow_turn(struct core *core);
 void follow_check(const struct core *core);
 /* Records the identities that the peers have reported. */
 void follow_record_peers(struct core *core);
+/* False while this member is stopping, leaving, rejected by its peers or recovering its state. */
+bool follow_is_active(const struct core *core);
+
 #endif

@@ -459,6 +459,7 @@ static enum member_check_answer check_reach(const struct proposal *proposal,
         const struct member_check_node *voter = node_of(view, member->id);
         const bool is_self = member->id == view->self;
         if (!is_voter(member)) continue;
+        if (view->is_managed && health_of(view, voter) == HEALTH_UNREACHABLE) continue;
         if (is_self ? health_of(view, node) != HEALTH_UNREACHABLE : reaches(view, voter, node->id))
             continue;
         buf_printf(proposal->text, "%s is a learner; ", node->name);
@@ -500,7 +501,7 @@ static enum member_check_answer check_promotion(const struct proposal *proposal)
         buf_printf(text, "%s is ", node->name);
         put_lag(text, behind);
         if (node->left_ms > 0) buf_printf(text, ", about %" PRIu64 " s", node->left_ms / 1000 + 1);
-    } else if (node->near_ms < MEMBER_CHECK_NEAR_MS) {
+    } else if (node->near_ms < MEMBER_CHECK_NEAR_MS && !view->is_empty) {
         buf_printf(text, "%s has only just caught up", node->name);
         when = "in a few seconds";
     } else {
@@ -548,7 +549,7 @@ enum member_check_answer member_check_decide(const struct member_check_view *vie
         buf_printf(text, "%s is the leader: it transfers leadership first",
                    name_of(view, view->self));
     }
-    if (eventual_voters(view, to) == 2 && eventual_voters(view, from) != 2) {
+    if (!view->is_empty && eventual_voters(view, to) == 2 && eventual_voters(view, from) != 2) {
         if (answer != MEMBER_CHECK_OK) buf_text(text, ". ");
         buf_text(text, "two voters: if either stops, nothing is served until it is back. Add a "
                        "third node to tolerate a failure");

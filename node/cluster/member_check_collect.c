@@ -1,6 +1,7 @@
 #include "node/cluster/member_check_collect.h"
 
 #include "node/cluster/member_check.h"
+#include "node/cluster/member_shards.h"
 #include "node/core_inner.h"
 #include "node/shard/cluster_version.h"
 
@@ -127,6 +128,8 @@ void member_check_collect(const struct core *core, struct guard_configuration *m
                                                           replica_transferring(replica),
                                        .has_regressed = replica_has_regressed(replica),
                                        .is_changing = replica_is_changing(replica),
+                                       .is_managed = shard->id != 0,
+                                       .is_empty = member_shards_is_new(core),
                                        .stalled_ms = shard->stalled_ms,
                                        .last_before = last_before(core)};
     members->count = replica_members(replica, list, GUARD_MEMBERS_MAX);

@@ -4,6 +4,7 @@
 
 #include "node/cluster/member_check_collect.h"
 #include "node/cluster/member_reconcile_view.h"
+#include "node/cluster/member_shards.h"
 #include "node/core_inner.h"
 #include "node/shard/cluster_version.h"
 #include "raft/guard.h"
@@ -119,6 +120,7 @@ static bool is_drained(struct core *core, const struct member_reconcile_view *vi
                        const struct member_intent *row)
 {
     struct member_reconcile *member_reconcile = &core->member_reconcile;
+    if (member_shards_retain(core, row->id)) return false;
     if (row->id == core->identity.node_id) {
         /* A leaving leader transfers leadership, even if it was re-elected after draining its clients. */
         struct shard *shard = &core->shard;
@@ -229,7 +231,8 @@ void member_reconcile_turn(struct core *core)
     const bool has_members = cluster_version_logged(shard) >= WIRE_LEVEL_MEMBERS;
     if (!has_members || loss_quarantined(shard)) return;
     if (member_intent_find(core, core->identity.node_id, &own)) {
-        member_reconcile->is_leaving = own.state == MEMBER_INTENT_LEAVING ||
+        member_reconcile->is_leaving = (own.state == MEMBER_INTENT_LEAVING &&
+                                        !member_shards_retain(core, own.id)) ||
                                        own.state == MEMBER_INTENT_GONE;
     }
     if (shard_ready(shard)) reconcile(core);

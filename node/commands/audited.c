@@ -100,6 +100,7 @@ static const char *event_of(const struct slice *args, uint32_t count)
         {"config " CONFIG_CHANGE, "set resetstat", "config"},
         {"kv.budget", NULL, "config"},
         {"kv.member", "add address promote remove replace", "members"},
+        {"kv.shard", "add cancel merge move rebalance remove split", "members"},
         {"failover kv.join kv.transfer", NULL, "members"},
         {"kv.backup", "begin end", "backup"},
         {"kv.backupdone", "clear save", "backup"},

@@ -28,6 +28,24 @@ uint32_t shard_map_replica(const struct shard_entry *entry, uint64_t node)
     return at;
 }
 
+bool shard_map_is_replaced(const struct shard_entry *entry, uint64_t node)
+{
+    for (uint32_t i = 0; i < entry->replica_count; i++)
+        if (entry->members[i].replaces == node) return true;
+    return false;
+}
+
+uint32_t shard_map_load(const struct shard_map *map, uint64_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t id = 1; id < SHARDS_MAX; id++) {
+        const struct shard_entry *entry = &map->shards[id];
+        for (uint32_t i = 0; i < entry->replica_count; i++)
+            count += entry->replicas[i] == node || entry->members[i].successor == node;
+    }
+    return count;
+}
+
 uint32_t shard_map_run_end(const struct shard_map *map, uint32_t database, uint32_t first)
 {
     const uint8_t *owners = map->owners[database];

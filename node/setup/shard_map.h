@@ -108,6 +108,10 @@ enum err shard_map_decode(struct slice bytes, struct shard_map *map);
 const struct shard_node *shard_map_node(const struct shard_map *map, uint64_t id);
 /* Returns the index of the replica on @node, or replica_count if there is none. */
 uint32_t shard_map_replica(const struct shard_entry *entry, uint64_t node);
+/* True if a new replica is about to replace the one on @node. */
+bool shard_map_is_replaced(const struct shard_entry *entry, uint64_t node);
+/* Counts the replicas, other than of shard 0, that @node has or is the successor for. */
+uint32_t shard_map_load(const struct shard_map *map, uint64_t node);
 /* Returns the last slot of the run of slots with the same owner that starts at @first. */
 uint32_t shard_map_run_end(const struct shard_map *map, uint32_t database, uint32_t first);
 

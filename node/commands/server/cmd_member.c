@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "node/cluster/member_reconcile_view.h"
+#include "node/cluster/member_shards.h"
 #include "node/core_inner.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/setup/admission.h"
@@ -76,6 +77,7 @@ static void run(struct eval *eval, void (*handler)(struct request *request))
 {
     struct core *core = eval->core;
     struct request request = {.eval = eval, .core = core};
+    if (!member_shards_allow(eval)) return;
     member_reconcile_collect(core, &request.view);
     request.next = request.view.members;
     /* The level that all members now support is logged with the first change. */
@@ -432,7 +434,9 @@ static enum member_check_answer check_remove(struct request *request, uint64_t i
                                                    cluster_version_logged(&core->shard), id);
     note_intent(request, id);
     member_reconcile_remove(&request->next, member_reconcile_member(&request->next, id));
-    return check_change(request);
+    const enum member_check_answer answer = check_change(request);
+    if (answer != MEMBER_CHECK_OK && answer != MEMBER_CHECK_TRANSFER) return answer;
+    return member_shards_may_drain(core, id, &request->text) ? answer : MEMBER_CHECK_WOULD_STOP;
 }
 
 static void remove_member(struct request *request)
@@ -631,14 +635,15 @@ static void put_member(struct request *request, const struct guard_member *membe
     struct member_intent row = row_of(request, &node);
     const char *note = member_reconcile_why(core, row.id);
     const char *client = peer != NULL ? status_client(&peer->identity, false) : "";
-    if (row.state == MEMBER_INTENT_LEAVING && note[0] == 0) note = "is being removed";
-    char silence[128];
+    char text[128];
+    if (row.state == MEMBER_INTENT_LEAVING && note[0] == 0)
+        note = member_shards_note(core, row.id, text, sizeof text);
     if (note[0] == 0 && is_hung(request, &node)) {
-        (void)snprintf(silence, sizeof silence,
+        (void)snprintf(text, sizeof text,
                        "has not answered for %" PRIu64
                        " s, but its connection is still open: it may be hung",
                        node.silent_ms / 1000);
-        note = silence;
+        note = text;
     }
     (void)snprintf(row.address, sizeof row.address, "%s", member->address);
     put_row(request->eval, &row, is_self ? status_client(&core->peers.self, false) : client,
@@ -755,6 +760,10 @@ static void join(struct request *request)
     if (!read_member(eval, name, address, &member)) return;
     if (level < WIRE_LEVEL_MEMBERS || level > WIRE_LEVEL_MAX || directory_id == 0) {
         (void)eval_error(eval, "REFUSED too_old this version does not support membership changes");
+        return;
+    }
+    if (level < WIRE_LEVEL_LARGE && eval->shard->is_sharded) {
+        (void)eval_error(eval, "REFUSED too_old this version does not support shards: upgrade it");
         return;
     }
     const struct member_intent *row = NULL;

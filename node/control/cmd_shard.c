@@ -1,0 +1,393 @@
+/* cmd_shard.c - KV.SHARD validates an operation and logs its goal in the map. The controller then executes it. */
+#include "node/control/cmd_shard.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/cluster/member_reconcile_view.h"
+#include "node/control/control_inner.h"
+#include "node/setup/identity.h"
+#include "node/shard/cluster_version.h"
+#include "node/shard/databases.h"
+#include "storage/base/input.h"
+#include "storage/base/mem.h"
+
+#define STEPS_MAX 256u /* That a reply lists; planning blocks the event loop. */
+
+struct request {
+    struct eval *eval;
+    struct shard_map *map;
+    struct shard_operation operation;
+    bool is_dry_run;
+    struct buf steps, warnings; /* Texts that each end with a zero byte. */
+};
+
+struct shard_map *cmd_shard_copy_map(struct eval *eval)
+{
+    struct core *core = eval->core;
+    struct member_reconcile_view view;
+    if (eval->shard->id != 0) {
+        eval_error(eval, "REFUSED invalid KV.SHARD is not available after KV.ROUTE");
+        return NULL;
+    }
+    const bool is_logged = control_map_is_logged(core);
+    if (is_logged) (void)control_map_turn(core); /* The next iteration sets the deadline. */
+    if (context_sharding(core)->map != NULL)
+        return mem_copy(context_sharding(core)->map, sizeof(struct shard_map));
+    if (is_logged || context_identity(core)->is_sharded) {
+        eval_error(eval, "TRYAGAIN this node does not have the shard map yet");
+        return NULL;
+    }
+    struct shard_map *map = mem_zero(sizeof *map);
+    member_reconcile_collect(core, &view);
+    control_topology_nodes(core, &view, map);
+    return map;
+}
+
+bool cmd_shard_has_usage(struct eval *eval)
+{
+    struct head_acks *wait = &eval->session->head.acks;
+    return eval->shard->id != 0 || control_usage_refresh(eval->core, &wait->index, &wait->until_ms);
+}
+
+void cmd_shard_reply(struct eval *eval, struct json *json)
+{
+    json_end(json);
+    resp_put_bulk(eval->out, buf_slice(json->out));
+    buf_close(json->out);
+}
+
+/* ---- arguments: each function returns false after an error reply ----------------------------------------- */
+
+static int quoted_size(struct slice text)
+{
+    return text.size < NAME_SIZE_MAX ? (int)text.size : (int)NAME_SIZE_MAX;
+}
+
+static bool read_database(struct request *request)
+{
+    int64_t database = 0;
+    if (!eval_int(request->eval, 2, &database)) return false;
+    if ((uint64_t)database >= request->eval->shard->config->databases)
+        return eval_error(request->eval, DATABASES_RANGE_TEXT);
+    request->operation.database = (uint8_t)database;
+    return true;
+}
+
+static bool read_shard(struct request *request, struct slice text, uint8_t *shard)
+{
+    const struct shard_operation *last = &request->map->operation;
+    int64_t id = -1;
+    if (slice_int64(text, &id) && (uint64_t)id < SHARDS_MAX &&
+        (request->map->shards[id].state != SHARD_ABSENT ||
+         (last->is_running && last->shard == id))) {
+        *shard = (uint8_t)id;
+        return true;
+    }
+    return eval_errorf(request->eval,
+                       "REFUSED not_found there is no shard '%.*s': `kvctl shard list` shows them",
+                       quoted_size(text), text.data);
+}
+
+static bool read_targets(struct request *request, struct slice list)
+{
+    request->operation.targets = 0;
+    do {
+        uint8_t shard = 0;
+        if (!read_shard(request, input_item(&list), &shard)) return false;
+        request->operation.targets |= 1ull << shard;
+    } while (list.size > 0);
+    return true;
+}
+
+/* An exact match takes precedence over one that ignores case. */
+static const struct shard_node *find_member(const struct shard_map *map, struct slice name)
+{
+    const struct shard_node *found = NULL;
+    for (uint32_t i = 0; i < map->shards[0].replica_count; i++) {
+        const struct shard_node *node = shard_map_node(map, map->shards[0].replicas[i]);
+        if (node == NULL || node->is_draining || !slice_equal_fold(name, node->name)) continue;
+        if (found == NULL || slice_equal(name, slice_text(node->name))) found = node;
+    }
+    return found;
+}
+
+static bool read_replicas(struct request *request, struct slice list)
+{
+    uint64_t *nodes = request->operation.nodes;
+    uint32_t count = 0;
+    do {
+        const struct slice name = input_item(&list);
+        const struct shard_node *node = find_member(request->map, name);
+        if (node == NULL)
+            return eval_errorf(request->eval,
+                               "REFUSED not_found '%.*s' is not a member, or is being removed: see "
+                               "`kvctl member list`",
+                               quoted_size(name), name.data);
+        for (uint32_t i = 0; i < count; i++)
+            if (nodes[i] == node->id)
+                return eval_errorf(request->eval, "REFUSED invalid %s is listed twice", node->name);
+        nodes[count++] = node->id;
+    } while (list.size > 0);
+    return true;
+}
+
+static bool read_options(struct request *request, uint32_t at)
+{
+    struct eval *eval = request->eval;
+    const enum shard_operation_kind kind = request->operation.kind;
+    const struct slice *list = NULL;
+    for (; at < eval->count; at++) {
+        const struct slice word = eval->args[at];
+        const bool starts_list = (kind == SHARD_OPERATION_ADD &&
+                                  slice_equal_fold(word, "replicas")) ||
+                                 (kind == SHARD_OPERATION_SPLIT &&
+                                  slice_equal_fold(word, "shards"));
+        if (slice_equal_fold(word, "dryrun")) {
+            request->is_dry_run = true;
+        } else if (starts_list && list == NULL && at + 1 < eval->count) {
+            list = &eval->args[++at];
+        } else {
+            return eval_syntax_error(eval);
+        }
+    }
+    if (list == NULL) return true;
+    return kind == SHARD_OPERATION_ADD ? read_replicas(request, *list)
+                                       : read_targets(request, *list);
+}
+
+static bool read_arguments(struct request *request)
+{
+    struct shard_operation *operation = &request->operation;
+    const struct slice *args = request->eval->args;
+    switch (operation->kind) {
+    case SHARD_OPERATION_REMOVE:
+        return read_shard(request, args[2], &operation->shard) && read_options(request, 3);
+    case SHARD_OPERATION_MOVE:
+    case SHARD_OPERATION_MERGE:
+        return read_database(request) && read_shard(request, args[3], &operation->shard) &&
+               read_options(request, 4);
+    case SHARD_OPERATION_SPLIT:
+        for (uint32_t id = 0; id < SHARDS_MAX; id++)
+            if (request->map->shards[id].state == SHARD_ACTIVE) operation->targets |= 1ull << id;
+        return read_database(request) && read_options(request, 3);
+    default: return read_options(request, 2);
+    }
+}
+
+/* ---- planning: each function that returns false has replied with an error -------------------------------- */
+
+static void warn(struct request *request, const char *text)
+{
+    buf_append(&request->warnings, text, strlen(text) + 1);
+}
+
+static bool supports_shards(struct request *request)
+{
+    const struct shard *shard = request->eval->shard;
+    for (uint32_t i = 0; i < shard->peers->count; i++) {
+        const struct peer *peer = &shard->peers->list[i];
+        if (!peer_exists(peer) ||
+            (peer->is_known ? peer->level : cluster_version_logged(shard)) >= WIRE_LEVEL_LARGE)
+            continue;
+        return eval_errorf(
+            request->eval,
+            peer->is_known
+                ? "REFUSED too_old %s runs a version that does not support shards: upgrade it"
+                : "REFUSED too_old %s has not yet reported whether it supports shards: start it",
+            peer->identity.name);
+    }
+    return true;
+}
+
+static bool plan_add(struct request *request, const struct placement *placement)
+{
+    struct eval *eval = request->eval;
+    const struct shard_map *map = request->map;
+    const uint64_t *nodes = request->operation.nodes;
+    struct placement_step step = {0};
+    if (!supports_shards(request)) return false;
+    const bool is_placed = placement_new_shard(placement, &step);
+    if (step.shard == 0)
+        return eval_errorf(eval, "REFUSED full a cluster cannot exceed %u shards", SHARDS_MAX);
+    if (!is_placed && nodes[0] == 0)
+        return eval_error(eval, "REFUSED unreachable too few nodes are up for a new shard: start "
+                                "them, or name its replicas");
+    request->operation.shard = (uint8_t)step.shard;
+    uint32_t count = nodes[0] == 0 ? step.replica_count : 0;
+    /* Nodes report their zones only once there is a map, so the first shard is placed later. */
+    if (nodes[0] != 0 || map->version == 0) step.replica_count = 0;
+    control_plan_describe(map, &step, &request->steps);
+    for (uint32_t i = 0; i < SHARD_NODES_MAX && nodes[i] != 0; i++, count++) {
+        const char *name = shard_map_node(map, nodes[i])->name;
+        if (!control_status_is_up(eval->core, nodes[i]))
+            return eval_errorf(
+                eval, "REFUSED unreachable %s is down: start it, or name another node", name);
+        buf_printf(&request->steps, "%s%s", i == 0 ? " on " : ", ", name);
+    }
+    buf_u8(&request->steps, 0);
+    if (count < PLACEMENT_REPLICAS)
+        warn(request, "a shard with fewer than three replicas does not tolerate a node failure");
+    if (map->version == 0) warn(request, "a sharded cluster cannot be downgraded to release 0.2");
+    return true;
+}
+
+static void list_steps(struct request *request, struct placement *placement)
+{
+    struct placement_step step;
+    for (uint32_t count = 0; count < STEPS_MAX; count++) {
+        const enum placement_result result = control_plan_next(placement, &request->operation,
+                                                               &step);
+        if (result == PLACEMENT_BLOCKED)
+            buf_printf(&request->steps, "wait until %s is drained%c",
+                       request->map->nodes[step.from].name, 0);
+        if (result != PLACEMENT_STEP) return;
+        control_plan_describe(request->map, &step, &request->steps);
+        buf_u8(&request->steps, 0);
+        placement_apply(placement, &step);
+    }
+    warn(request, "only the first steps are listed");
+}
+
+static bool plan(struct request *request, struct placement *placement)
+{
+    const struct shard_operation *operation = &request->operation;
+    const enum shard_operation_kind kind = operation->kind;
+    const struct shard_map *map = request->map;
+    const bool is_split = map->is_split[operation->database];
+    if (kind == SHARD_OPERATION_ADD) return plan_add(request, placement);
+    if (kind == SHARD_OPERATION_REMOVE && operation->shard == 0)
+        return eval_error(
+            request->eval,
+            "REFUSED invalid shard 0 holds the cluster's metadata and cannot be removed");
+    if (kind == SHARD_OPERATION_MOVE && is_split)
+        return eval_errorf(request->eval,
+                           "REFUSED invalid database %u is split: use `kvctl database merge`",
+                           operation->database);
+    for (uint32_t id = 1; kind == SHARD_OPERATION_REBALANCE && id < SHARDS_MAX; id++)
+        if (map->shards[id].state == SHARD_ACTIVE &&
+            (shard_status_leader(request->eval->core, id) == 0 ||
+             control_topology_is_moving(request->eval->core, &map->shards[id])))
+            buf_printf(&request->steps, "wait for the replicas of shard %u%c", id, 0);
+    list_steps(request, placement);
+    if (kind == SHARD_OPERATION_REMOVE)
+        buf_printf(&request->steps, "delete shard %u%c", operation->shard, 0);
+    if (kind == SHARD_OPERATION_MERGE && is_split)
+        buf_printf(&request->steps, "make database %u whole on shard %u%c", operation->database,
+                   operation->shard, 0);
+    if (kind != SHARD_OPERATION_SPLIT || is_split) return true;
+    warn(request,
+         request->steps.size > 0
+             ? "commands on keys of different hash slots will fail with CROSSSLOT in this database"
+             : "the database stays whole, because a split needs another shard: see `kvctl shard "
+               "add`");
+    if (request->steps.size > 0 && (operation->targets & 1) != 0 &&
+        map->node_count > PLACEMENT_REPLICAS)
+        warn(request, "every node stores the slots of shard 0: `kvctl rebalance` moves them away");
+    return true;
+}
+
+/* ---- commands -------------------------------------------------------------------------------------------- */
+
+static void write_map(struct eval *eval, struct shard_map *map)
+{
+    control_map_propose(eval->core, map);
+    eval->wrote = true;
+    eval->batch = eval->shard->batches.open->number;
+}
+
+/* A client that lost the reply may repeat its command. */
+static bool attach(struct request *request)
+{
+    const struct shard_operation *running = &request->map->operation;
+    struct shard_operation *operation = &request->operation;
+    if (operation->kind == SHARD_OPERATION_ADD) operation->shard = running->shard;
+    if (!running->is_running)
+        return eval_error(request->eval,
+                          "REFUSED busy a migration is finishing: try again in a moment");
+    if (request->is_dry_run || running->error[0] != 0 || running->kind != operation->kind ||
+        running->shard != operation->shard || running->database != operation->database ||
+        running->targets != operation->targets ||
+        memcmp(running->nodes, operation->nodes, sizeof running->nodes) != 0)
+        return eval_errorf(request->eval,
+                           "REFUSED busy operation %" PRIu64
+                           " (%s) is running: wait for it, or cancel it",
+                           running->id, control_operation_name(running->kind));
+    operation->id = running->id;
+    return true;
+}
+
+static bool submit(struct request *request)
+{
+    struct shard_map *map = request->map;
+    struct placement placement;
+    if (map->operation.is_running || map->migration.id != 0) return attach(request);
+    control_plan_init(request->eval->core, map, SPACE_DATABASES, &placement);
+    const bool is_valid = plan(request, &placement);
+    placement_close(&placement);
+    if (!is_valid || request->is_dry_run || request->steps.size == 0) return is_valid;
+    /* Logs the cluster version, which plan_add() has checked. Older releases are then rejected as peers. */
+    (void)cluster_version_has(request->eval->shard, WIRE_LEVEL_LARGE);
+    request->operation.id = map->operation.id + 1;
+    map->operation = request->operation;
+    if (map->operation.kind == SHARD_OPERATION_ADD)
+        map->shards[map->operation.shard].state = SHARD_CREATING;
+    write_map(request->eval, map);
+    return true;
+}
+
+static void put_texts(struct json *json, const char *name, const struct buf *texts)
+{
+    json_list(json, name);
+    for (uint64_t at = 0; at < texts->size; at += strlen((const char *)texts->data + at) + 1)
+        json_text(json, NULL, (const char *)texts->data + at);
+    json_end(json);
+}
+
+void cmd_shard_submit(struct eval *eval)
+{
+    struct request request = {.eval = eval, .operation.is_running = true};
+    struct member_reconcile_view view;
+    while (!slice_equal_fold(eval->args[1], control_operation_name(request.operation.kind)))
+        request.operation.kind++;
+    const enum shard_operation_kind kind = request.operation.kind;
+    eval->waits = (kind == SHARD_OPERATION_REBALANCE || kind == SHARD_OPERATION_REMOVE) &&
+                  !cmd_shard_has_usage(eval);
+    request.map = eval->waits ? NULL : cmd_shard_copy_map(eval);
+    if (request.map == NULL) return;
+    member_reconcile_collect(eval->core, &view);
+    control_topology_nodes(eval->core, &view, request.map);
+    if (read_arguments(&request) && submit(&request)) {
+        struct buf text = {0};
+        struct json json = {.out = &text};
+        json_map(&json, NULL);
+        json_number(&json, "operation", request.operation.id);
+        if (kind == SHARD_OPERATION_ADD) json_number(&json, "shard", request.operation.shard);
+        put_texts(&json, "steps", &request.steps);
+        put_texts(&json, "warnings", &request.warnings);
+        cmd_shard_reply(eval, &json);
+    }
+    buf_close(&request.steps);
+    buf_close(&request.warnings);
+    mem_free(request.map);
+}
+
+void cmd_shard_cancel(struct eval *eval)
+{
+    struct shard_map *map = cmd_shard_copy_map(eval);
+    if (map == NULL) return;
+    struct shard_operation *operation = &map->operation;
+    const bool is_active = map->shards[operation->shard].state == SHARD_ACTIVE;
+    if (!operation->is_running) {
+        eval_error(eval, "REFUSED not_found no operation is running");
+    } else if (operation->kind == (is_active ? SHARD_OPERATION_ADD : SHARD_OPERATION_REMOVE)) {
+        eval_error(eval, "REFUSED busy the operation is about to finish");
+    } else {
+        if (operation->error[0] == 0) {
+            (void)snprintf(operation->error, sizeof operation->error, "cancelled");
+            write_map(eval, map);
+        }
+        eval_ok(eval);
+    }
+    mem_free(map);
+}

@@ -1,0 +1,115 @@
+/* control_migration.c - polls the source shard of the migration in the map, and records the outcome. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "client/resp/resp.h"
+#include "node/control/control_inner.h"
+
+#define RETRY_MS 500u
+#define PROGRESS_MS 200u
+#define NUMBERS_MAX 6u
+
+/* Returns true if there is a @reply to a call that was made for this version of the map. */
+static bool receive(struct core *core, struct control_leader *leader, struct resp_reply *reply)
+{
+    struct slice bytes;
+    return rpc_poll(core, &leader->rpc, CONTROL_RPC_TIMEOUT_MS, &bytes) == RPC_REPLY &&
+           leader->rpc_version == leader->next.version && resp_read(reply, bytes) == RESP_OK;
+}
+
+static void call(struct core *core, struct control_leader *leader, uint32_t shard, const char *name,
+                 const uint64_t *numbers, uint32_t count)
+{
+    const struct bus_address to = shard_status_address(core, shard);
+    const struct shard_map *map = &leader->next;
+    char texts[NUMBERS_MAX][24];
+    struct slice args[NUMBERS_MAX + 2] = {slice_text(name)};
+    if (to.node == 0 || leader->rpc.pending_count > 0) return;
+    for (uint32_t i = 0; i < count; i++) {
+        (void)snprintf(texts[i], sizeof texts[i], "%" PRIu64, numbers[i]);
+        args[1 + i] = slice_text(texts[i]);
+    }
+    if (map->migration.id != 0 && map->operation.error[0] != 0) args[++count] = slice_text("ABORT");
+    leader->rpc_version = map->version;
+    rpc_send(core, &leader->rpc, to, args, 1 + count);
+}
+
+static bool starts_with(struct slice text, const char *prefix)
+{
+    return text.size >= strlen(prefix) && memcmp(text.data, prefix, strlen(prefix)) == 0;
+}
+
+/* @fields are the state, the keys copied, the keys in total and the reason. */
+static void record(struct core *core, struct control_leader *leader, const struct resp_node *fields)
+{
+    struct control_root *root = control_of(core)->root;
+    struct shard_map *map = &leader->next;
+    const struct slot_range range = map->migration.range;
+    const struct slice reason = fields[3].text;
+    root->nodes[0].report.progress.copied_count = (uint64_t)fields[1].integer;
+    root->nodes[0].report.progress.total_count = (uint64_t)fields[2].integer;
+    root->heartbeat_ms = control_earlier(root->heartbeat_ms, context_now_ms(core) + PROGRESS_MS);
+    if (slice_equal_fold(fields[0].text, "done")) {
+        memset(map->owners[range.database] + range.first, map->migration.target,
+               range.last + 1u - range.first);
+        map->migration = (struct shard_migration){0};
+    } else if (slice_equal_fold(fields[0].text, "aborted")) {
+        if (map->operation.is_running &&
+            (starts_with(reason, "OOM") || starts_with(reason, "NOSPACE")))
+            (void)snprintf(map->operation.error, sizeof map->operation.error, "%.*s",
+                           (int)reason.size, (const char *)reason.data);
+        control_leader_progress(core, "the migration was aborted: %.*s", (int)reason.size,
+                                (const char *)reason.data);
+        leader->retry_ms = context_now_ms(core) + RETRY_MS;
+        map->migration = (struct shard_migration){0};
+    }
+}
+
+static void describe(struct core *core, const struct shard_map *map)
+{
+    const struct shard_migration *migration = &map->migration;
+    const struct placement_step step = {.kind = migration->is_split ? PLACEMENT_MOVE_SLOTS
+                                                                    : PLACEMENT_MOVE_DATABASE,
+                                        .from = migration->source,
+                                        .to = migration->target,
+                                        .database = migration->range.database,
+                                        .first = migration->range.first,
+                                        .last = migration->range.last};
+    const uint32_t awaited = shard_status_leader(core, step.from) == 0 ? step.from : step.to;
+    struct buf text = {0};
+    control_plan_describe(map, &step, &text);
+    if (shard_status_leader(core, awaited) == 0)
+        buf_printf(&text, ": shard %u has no leader", awaited);
+    control_leader_progress(core, "%.*s", (int)text.size, (const char *)text.data);
+    buf_close(&text);
+}
+
+void control_migration_advance(struct core *core, struct control_leader *leader)
+{
+    const struct shard_migration *migration = &leader->next.migration;
+    struct resp_reply reply = {0};
+    describe(core, &leader->next);
+    if (receive(core, leader, &reply) && reply.count == 5 && reply.nodes[1].kind == RESP_BULK &&
+        reply.nodes[4].kind == RESP_BULK)
+        record(core, leader, reply.nodes + 1);
+    resp_reply_close(&reply);
+    if (migration->id == 0 || !control_status_has_spread(core)) return;
+    const uint64_t numbers[] = {migration->id,          migration->range.database,
+                                migration->range.first, migration->range.last,
+                                migration->target,      migration->is_split};
+    call(core, leader, migration->source, "\r\nmigrate", numbers, NUMBERS_MAX);
+}
+
+void control_migration_unsplit(struct core *core, struct control_leader *leader, uint32_t database)
+{
+    struct resp_reply reply = {0};
+    const uint64_t number = database;
+    const uint32_t shard = leader->next.owners[database][0];
+    control_leader_progress(core, "make database %u whole on shard %u", database, shard);
+    if (receive(core, leader, &reply) && reply.nodes[0].kind == RESP_SIMPLE) {
+        leader->next.is_split[database] = false;
+    } else {
+        call(core, leader, shard, "\r\nunsplit", &number, 1);
+    }
+    resp_reply_close(&reply);
+}

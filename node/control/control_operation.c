@@ -1,0 +1,229 @@
+/* control_operation.c - takes the running operation one step towards its goal. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/control/control_inner.h"
+#include "node/global/global.h"
+#include "node/util/logger.h"
+
+#define REMOVAL_GRACE_MS                                                                           \
+    1000u /* Commands that are on their way to a removed shard are still redirected. */
+#define TRANSFERS_MAX 8u /* For each shard. An attempt that fails pauses the shard's writes. */
+
+const char *control_operation_name(enum shard_operation_kind kind)
+{
+    static const char *const names[] = {"add", "remove", "move", "split", "merge", "rebalance"};
+    return names[kind];
+}
+
+/* ---- creating a shard ------------------------------------------------------------------------------------ */
+
+/* This and the next function return the number of @nodes, or 0 if the shard cannot be created now. */
+static uint32_t requested_nodes(struct core *core, struct shard_map *map, uint64_t *nodes)
+{
+    struct shard_operation *operation = &map->operation;
+    uint32_t count = 0;
+    for (; count < SHARD_NODES_MAX && operation->nodes[count] != 0; count++) {
+        const struct shard_node *node = shard_map_node(map, operation->nodes[count]);
+        if (node == NULL || node->is_draining) {
+            (void)snprintf(operation->error, sizeof operation->error,
+                           "a requested replica's node was removed: add the shard again");
+            return 0;
+        }
+        if (!control_status_is_up(core, node->id)) return 0;
+        nodes[count] = node->id;
+    }
+    /* The founder becomes the leader, so it is the node that leads the fewest shards. */
+    uint32_t fewest = UINT32_MAX;
+    for (uint32_t i = 0; i < count; i++) {
+        const uint64_t node = nodes[i];
+        uint32_t led_count = 0;
+        for (uint32_t id = 0; id < SHARDS_MAX; id++)
+            led_count += shard_status_leader(core, id) == node;
+        if (led_count >= fewest) continue;
+        fewest = led_count;
+        nodes[i] = nodes[0];
+        nodes[0] = node;
+    }
+    return count;
+}
+
+static uint32_t planned_nodes(struct core *core, const struct shard_map *map, uint64_t *nodes)
+{
+    struct placement placement;
+    struct placement_step step;
+    control_plan_init(core, map, 0, &placement);
+    const uint32_t count = placement_new_shard(&placement, &step) ? step.replica_count : 0;
+    for (uint32_t i = 0; i < count; i++) nodes[i] = map->nodes[step.replicas[i]].id;
+    placement_close(&placement);
+    return count;
+}
+
+/* Returns true, and publishes the reason, if @shard has no leader or a replica that does not vote. */
+static bool waits_for_shard(struct core *core, const struct shard_map *map, uint32_t shard)
+{
+    const struct shard_entry *entry = &map->shards[shard];
+    if (shard_status_leader(core, shard) == 0) {
+        control_leader_progress(core, "wait for shard %u to elect a leader", shard);
+        return true;
+    }
+    for (uint32_t i = 0; i < entry->replica_count; i++) {
+        const enum shard_replica_state state = entry->members[i].state;
+        if (state == SHARD_REPLICA_VOTER) continue;
+        control_leader_progress(
+            core,
+            state == SHARD_REPLICA_LEAVING ? "remove the replica of shard %u from %s%s"
+                                           : "add a replica of shard %u on %s%s",
+            shard, peers_name(context_peers(core), entry->replicas[i]),
+            control_status_is_up(core, entry->replicas[i]) ? "" : ", which is down");
+        return true;
+    }
+    return false;
+}
+
+static void advance_creation(struct core *core, struct shard_map *map, uint32_t shard)
+{
+    struct shard_entry *entry = &map->shards[shard];
+    uint64_t nodes[SHARD_NODES_MAX];
+    if (map->operation.error[0] != 0) {
+        *entry = (struct shard_entry){0};
+    } else if (entry->replica_count == 0) {
+        const uint32_t count = map->operation.nodes[0] != 0 ? requested_nodes(core, map, nodes)
+                                                            : planned_nodes(core, map, nodes);
+        control_leader_progress(core, "create shard %u%s", shard,
+                                count == 0 ? ": too few nodes are up" : "");
+        if (count > 0) control_topology_found(core, entry, nodes, count);
+    } else if (!waits_for_shard(core, map, shard)) {
+        control_leader_progress(core, "copy users and scripts to shard %u", shard);
+        if (global_is_synced(core, shard)) entry->state = SHARD_ACTIVE;
+    }
+}
+
+/* ---- steps ----------------------------------------------------------------------------------------------- */
+
+static void transfer(struct core *core, struct control_leader *leader,
+                     const struct placement_step *step)
+{
+    struct shard_map *map = &leader->next;
+    const struct shard_entry *entry = &map->shards[step->shard];
+    const struct shard_node *node = &map->nodes[step->to];
+    const uint32_t at = shard_map_replica(entry, node->id);
+    if (at == entry->replica_count || leader->transfer_counts[step->shard]++ >= TRANSFERS_MAX) {
+        (void)snprintf(map->operation.error, sizeof map->operation.error,
+                       "the leadership of shard %u could not be transferred to %s: see `kvctl "
+                       "doctor`, then rebalance again",
+                       step->shard, node->name);
+        return;
+    }
+    control_send_number(core, shard_status_address(core, step->shard), CONTROL_TRANSFER,
+                        entry->members[at].id);
+    leader->transfer_shard = step->shard;
+    leader->transfer_node = node->id;
+    leader->retry_ms = context_now_ms(core) + 1000 + 4 * context_config(core)->election_timeout_ms;
+}
+
+static void start_step(struct core *core, struct control_leader *leader,
+                       const struct placement_step *step)
+{
+    struct shard_map *map = &leader->next;
+    struct buf text = {0};
+    control_plan_describe(map, step, &text);
+    control_leader_progress(core, "%.*s", (int)text.size, (const char *)text.data);
+    logger_write(core, CONFIG_INFO, "shard_step", "operation %" PRIu64 ": %.*s", map->operation.id,
+                 (int)text.size, (const char *)text.data);
+    buf_close(&text);
+    switch (step->kind) {
+    case PLACEMENT_ADD_SHARD: map->shards[step->shard].state = SHARD_CREATING; break;
+    case PLACEMENT_MOVE_REPLICA: control_topology_move(map, step); break;
+    case PLACEMENT_TRANSFER_LEADER: transfer(core, leader, step); break;
+    case PLACEMENT_MOVE_SLOTS:
+    case PLACEMENT_MOVE_DATABASE:
+        map->is_split[step->database] = step->kind == PLACEMENT_MOVE_SLOTS;
+        map->migration = (struct shard_migration){
+            .id = map->version + 1,
+            .range = {(uint8_t)step->database, step->first, step->last},
+            .source = (uint8_t)step->from,
+            .target = (uint8_t)step->to,
+            .is_split = map->is_split[step->database]};
+        break;
+    }
+}
+
+/* A rebalance plans from the leaders, replicas and sizes, so those must be stable and known. */
+static bool may_rebalance(struct core *core, struct control_leader *leader)
+{
+    const struct shard_map *map = &leader->next;
+    for (uint32_t id = 1; id < SHARDS_MAX; id++) {
+        if (map->shards[id].state != SHARD_ACTIVE) continue;
+        if (shard_status_leader(core, id) == 0 ||
+            control_topology_is_moving(core, &map->shards[id]))
+            return !waits_for_shard(core, map, id);
+    }
+    return control_usage_refresh(core, &leader->usage_round, &leader->usage_until_ms);
+}
+
+/* Returns true if the planner has no further step. */
+static bool plan(struct core *core, struct control_leader *leader)
+{
+    struct shard_map *map = &leader->next;
+    struct placement placement;
+    struct placement_step step;
+    if (map->operation.kind == SHARD_OPERATION_REBALANCE && !may_rebalance(core, leader))
+        return false;
+    control_plan_init(core, map, SPACE_DATABASES, &placement);
+    const enum placement_result result = control_plan_next(&placement, &map->operation, &step);
+    placement_close(&placement);
+    if (result == PLACEMENT_STEP) start_step(core, leader, &step);
+    if (result == PLACEMENT_BLOCKED)
+        control_leader_progress(core, "wait for a node to take the replica of shard %u from %s",
+                                step.shard, map->nodes[step.from].name);
+    return result == PLACEMENT_DONE;
+}
+
+static void finish(struct core *core, struct control_leader *leader)
+{
+    struct shard_map *map = &leader->next;
+    struct shard_operation *operation = &map->operation;
+    const bool has_failed = operation->error[0] != 0;
+    const bool wants_whole = operation->kind == SHARD_OPERATION_MERGE ||
+                             (operation->kind == SHARD_OPERATION_SPLIT && has_failed);
+    if (wants_whole && map->is_split[operation->database] &&
+        shard_map_run_end(map, operation->database, 0) == SLOT_COUNT - 1) {
+        control_migration_unsplit(core, leader, operation->database);
+    } else if (operation->kind == SHARD_OPERATION_REMOVE && !has_failed &&
+               map->shards[operation->shard].state == SHARD_ACTIVE) {
+        map->shards[operation->shard].state = SHARD_REMOVING;
+    } else {
+        operation->is_running = false;
+        memset(leader->transfer_counts, 0, sizeof leader->transfer_counts);
+        logger_write(core, has_failed ? CONFIG_WARN : CONFIG_INFO, "shard_operation",
+                     "operation %" PRIu64 " (%s) %s%s", operation->id,
+                     control_operation_name(operation->kind), has_failed ? "failed: " : "is done",
+                     operation->error);
+    }
+}
+
+void control_operation_advance(struct core *core, struct control_leader *leader)
+{
+    struct shard_map *map = &leader->next;
+    const uint64_t now_ms = context_now_ms(core);
+    const bool is_transferred = leader->transfer_node != 0 &&
+                                shard_status_leader(core, leader->transfer_shard) ==
+                                    leader->transfer_node;
+    if ((now_ms < leader->retry_ms && !is_transferred) || !control_status_has_spread(core)) return;
+    leader->transfer_node = 0;
+    leader->retry_ms = 0;
+    for (uint32_t id = 1; id < SHARDS_MAX; id++) {
+        if (map->shards[id].state == SHARD_CREATING) {
+            advance_creation(core, map, id);
+            return;
+        }
+        if (map->shards[id].state == SHARD_REMOVING) {
+            control_leader_progress(core, "delete shard %u", id);
+            if (now_ms - control_of(core)->root->map_ms >= REMOVAL_GRACE_MS)
+                map->shards[id] = (struct shard_entry){0};
+            return;
+        }
+    }
+    if (map->operation.error[0] != 0 || plan(core, leader)) finish(core, leader);
+}

@@ -1,0 +1,186 @@
+/* control_replicas.c - creates, starts and deletes the replicas of this node according to the map.
+ *
+ * A replica that lost its directory has forgotten its votes, and must not be created again under the same id. The map
+ * therefore names the run of the process that may create it. To any later run, a missing directory is a lost member.
+ *
+ *   setup   u8 enum setup_kind, u64 replica id; SETUP_FOUND: u64 cluster id, u64 storage id, sized address;
+ *           SETUP_JOIN: sized admission */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "client/resp/resp.h"
+#include "node/control/control_inner.h"
+#include "node/net.h"
+#include "node/setup/admission.h"
+#include "node/setup/sealed.h"
+#include "node/util/logger.h"
+
+enum setup_kind { SETUP_OPEN, SETUP_FOUND, SETUP_JOIN };
+
+static enum err create_founder(struct disk *disk, const struct config *config, uint64_t id,
+                               struct reader *setup)
+{
+    struct identity identity = {
+        .node_id = id, .directory_id = id, .member_count = 1, .members = {{.id = id}}};
+    identity.cluster_id = reader_u64(setup);
+    identity.storage_id = reader_u64(setup);
+    CHECK(sealed_text(setup, identity.members[0].address, sizeof identity.members[0].address));
+    memcpy(identity.name, config->name, sizeof identity.name);
+    memcpy(identity.members[0].name, config->name, sizeof identity.name);
+    return identity_save(disk, &identity);
+}
+
+enum err control_prepare(struct core *core, struct disk *disk, struct slice setup, char *message)
+{
+    struct config *config = context_config(core);
+    struct identity identity;
+    struct reader reader = reader_of(setup);
+    const uint8_t kind = reader_u8(&reader);
+    const uint64_t id = reader_u64(&reader);
+    config->member_count = 0; /* The option `cluster` describes shard 0. */
+    const enum err err = identity_read(disk, &identity, message);
+    if (err == OK && identity.node_id != id)
+        return err_say(ERR_NOT_FOUND, message, "the directory belongs to a former replica");
+    if (err != ERR_NOT_FOUND) return err;
+    if (kind == SETUP_FOUND) return create_founder(disk, config, id, &reader);
+    if (kind == SETUP_JOIN) return admission_apply(disk, config->name, id, reader_sized(&reader));
+    return err_say(ERR_NOT_FOUND, message, "the directory has no file identity");
+}
+
+/* @text is the founder's address, or the admission. */
+static void start(struct core *core, uint8_t shard, enum setup_kind kind, uint64_t id,
+                  struct slice text)
+{
+    const struct net *net = context_net(core);
+    struct buf setup = {0};
+    buf_u8(&setup, (uint8_t)kind);
+    buf_u64(&setup, id);
+    if (kind == SETUP_FOUND) {
+        buf_u64(&setup, context_sharding(core)->map->shards[shard].cluster_id);
+        buf_u64(&setup, context_identity(core)->storage_id);
+    }
+    buf_sized(&setup, text);
+    control_of(core)->root->replicas[shard].id = id;
+    if (kind != SETUP_OPEN)
+        logger_write(core, CONFIG_INFO, "replica_created", "creating a replica of shard %u", shard);
+    net->shard_start(net->context, &(struct net_shard){.id = shard,
+                                                       .node_id = bus_self(core).node,
+                                                       .setup = setup.data,
+                                                       .setup_size = setup.size});
+    buf_close(&setup);
+}
+
+/* Requests the admission, which the shard's leader grants once it has seen the replica in the map. */
+static void join(struct core *core, uint8_t shard, uint64_t id, const struct shard_node *self)
+{
+    struct rpc *rpc = &control_of(core)->root->replicas[shard].join;
+    const struct bus_address to = shard_status_address(core, shard);
+    struct slice bytes;
+    struct admission admission;
+    struct resp_reply reply = {0};
+    if (rpc_poll(core, rpc, CONTROL_RPC_TIMEOUT_MS, &bytes) == RPC_REPLY &&
+        resp_read(&reply, bytes) == RESP_OK && reply.nodes[0].kind == RESP_BULK &&
+        admission_decode(reply.nodes[0].text, &admission) == OK && admission.node_id == id) {
+        start(core, shard, SETUP_JOIN, id, reply.nodes[0].text);
+        rpc_close(rpc);
+    } else if (rpc->pending_count == 0 && to.node != 0) {
+        char directory[24];
+        char level[8];
+        (void)snprintf(directory, sizeof directory, "%" PRIu64, id);
+        (void)snprintf(level, sizeof level, "%u", context_peers(core)->self_level);
+        const struct slice args[] = {slice_text("kv.join"), slice_text(self->name),
+                                     slice_text(self->address), slice_text(directory),
+                                     slice_text(level)};
+        rpc_send(core, rpc, to, args, 5);
+    }
+    resp_reply_close(&reply);
+}
+
+static void forget(struct core *core, uint8_t shard)
+{
+    struct control_replica *local = &control_of(core)->root->replicas[shard];
+    rpc_close(&local->join);
+    *local = (struct control_replica){0};
+    control_status_set(core, shard, (struct gossip_replica){0});
+}
+
+static void delete_directory(struct core *core, uint8_t shard)
+{
+    struct control_root *root = control_of(core)->root;
+    const struct net *net = context_net(core);
+    /* A node that lost the map's file replays old versions, which lack its newer replicas. */
+    if (!root->is_confirmed) return;
+    logger_write(core, CONFIG_INFO, "replica_deleted", "deleting the former replica of shard %u",
+                 shard);
+    forget(core, shard);
+    root->replicas[shard].is_deleting = true;
+    net->shard_delete(net->context, shard);
+}
+
+/* Returns true once the replica has reported, or is known to be missing. */
+static bool await_start(struct core *core, uint8_t shard, enum net_shard_state state)
+{
+    const struct control_root *root = control_of(core)->root;
+    if (root->nodes[0].report.replicas[shard].id != 0) return true;
+    if (state == NET_SHARD_RUNNING || !root->is_confirmed ||
+        !shard_status_is_up(core, 0, root->nodes[0].id))
+        return false;
+    logger_write(
+        core, CONFIG_WARN, "replica_missing",
+        "the replica in shards/%u is missing: it is rebuilt once the other replicas have a quorum",
+        shard);
+    control_status_set(
+        core, shard,
+        (struct gossip_replica){.id = root->replicas[shard].id, .flags = GOSSIP_MISSING});
+    return true;
+}
+
+/* Returns true if there is nothing more to do for this version of the map. */
+static bool reconcile(struct core *core, struct control_root *root, uint8_t shard)
+{
+    const struct net *net = context_net(core);
+    const struct shard_map *map = context_sharding(core)->map;
+    const struct shard_entry *entry = &map->shards[shard];
+    const struct shard_node *self = shard_map_node(map, root->nodes[0].id);
+    const uint32_t at = shard_map_replica(entry, root->nodes[0].id);
+    const struct shard_replica wanted = at < entry->replica_count ? entry->members[at]
+                                                                  : (struct shard_replica){0};
+    const bool may_create = self != NULL && wanted.run_id == root->nodes[0].report.run_id;
+    const enum net_shard_state state = net->shard_state(net->context, shard);
+    struct control_replica *local = &root->replicas[shard];
+    /* After a forced recovery, a directory that the map does not list may be the last copy. */
+    if (entry->state == SHARD_ACTIVE && entry->replica_count == 0) return true;
+    if (local->is_deleting && state == NET_SHARD_RUNNING) return false;
+    local->is_deleting = false;
+    if (wanted.id != 0 && wanted.id == local->id) return await_start(core, shard, state);
+    if (state == NET_SHARD_RUNNING ||
+        (state == NET_SHARD_STOPPED && (wanted.id == 0 || may_create))) {
+        delete_directory(core, shard);
+        return false;
+    }
+    if (local->id != 0 || !may_create) forget(core, shard);
+    if (wanted.id == 0) return true;
+    if (state == NET_SHARD_STOPPED) {
+        start(core, shard, SETUP_OPEN, wanted.id, slice_text(""));
+    } else if (may_create && wanted.state == SHARD_REPLICA_FOUNDING) {
+        start(core, shard, SETUP_FOUND, wanted.id, slice_text(self->address));
+    } else if (may_create && wanted.state == SHARD_REPLICA_JOINING) {
+        join(core, shard, wanted.id, self);
+    } else {
+        local->id = wanted.id;
+    }
+    return false;
+}
+
+uint64_t control_replicas_turn(struct core *core)
+{
+    struct control_root *root = control_of(core)->root;
+    if (context_now_ms(core) < root->replicas_ms) return root->replicas_ms;
+    uint64_t unsettled = 0;
+    for (uint32_t id = 1; id < SHARDS_MAX; id++)
+        if ((root->unsettled >> id & 1) != 0 && !reconcile(core, root, (uint8_t)id))
+            unsettled |= 1ull << id;
+    root->unsettled = unsettled;
+    root->replicas_ms = unsettled != 0 ? context_now_ms(core) + CONTROL_POLL_MS : UINT64_MAX;
+    return root->replicas_ms;
+}

@@ -1,0 +1,190 @@
+/* control_status.c - exchanges the reports of gossip.h, and derives the leader and live replicas of each shard. */
+#include "node/cluster/follow.h"
+#include "node/control/control_inner.h"
+#include "storage/base/mem.h"
+
+#define HEARTBEAT_MS 1000u
+#define SILENCE_MS                                                                                 \
+    3000u /* Plus an election timeout: the node is down although its connection is open. */
+#define DEAD_MS 30000u
+#define SPREAD_MS 5000u
+
+void control_status_set(struct core *core, uint32_t shard, struct gossip_replica report)
+{
+    struct control_root *root = control_of(core)->root;
+    struct gossip_replica *known = &root->nodes[0].report.replicas[shard];
+    root->has_own_change |= !gossip_replica_equal(known, &report);
+    *known = report;
+}
+
+void control_status_report(struct core *core)
+{
+    struct control *control = control_of(core);
+    const struct shard *shard = context_shard(core);
+    const struct peers *peers = shard->peers;
+    struct gossip_replica report = {
+        .id = peers->self.node_id, .cluster_id = peers->cluster_id, .term = shard->term};
+    if (follow_is_active(core) && (shard->id == 0 || peers->self_votes != 0))
+        report.flags |= GOSSIP_UP;
+    if (shard->was_ready) {
+        report.flags |= GOSSIP_LEADER;
+        report.promoted_id = control->promoted_id;
+        report.removed_id = control->removed_id;
+    }
+    if (gossip_replica_equal(&report, &control->reported)) return;
+    control->reported = report;
+    if (shard->id == 0) {
+        control_status_set(core, 0, report);
+        return;
+    }
+    struct buf body = {0};
+    gossip_encode_replica(&report, &body);
+    control_send(core, (struct bus_address){.node = bus_self(core).node}, CONTROL_REPLICA,
+                 buf_slice(&body));
+    buf_close(&body);
+}
+
+static struct control_node *slot_of(struct core *core, const struct peer *peer)
+{
+    struct control_root *root = control_of(core)->root;
+    struct control_node *node = &root->nodes[1 + (peer - context_peers(core)->list)];
+    if (node->id == peer->identity.node_id) return node;
+    *node = (struct control_node){.id = peer->identity.node_id, .heard_ms = context_now_ms(core)};
+    root->has_change = true;
+    return node;
+}
+
+void control_status_receive(struct core *core, uint64_t node, struct reader *reader)
+{
+    struct gossip_node report;
+    const struct peer *peer = peers_find(context_peers(core), node);
+    if (peer == NULL || !gossip_decode_node(reader, &report)) return;
+    struct control_node *slot = slot_of(core, peer);
+    slot->report = report;
+    slot->heard_ms = context_now_ms(core);
+    control_of(core)->root->has_change = true;
+}
+
+/* ---- the status of the shards ---------------------------------------------------------------------------- */
+
+static bool is_staying(const struct shard_map *map, uint32_t shard, const struct control_node *node)
+{
+    const struct shard_entry *entry = &map->shards[shard];
+    const uint32_t at = shard_map_replica(entry, node->id);
+    if (shard == 0 || node->report.map_version > map->version) return true;
+    return at < entry->replica_count && entry->members[at].id == node->report.replicas[shard].id &&
+           entry->members[at].state != SHARD_REPLICA_LEAVING;
+}
+
+static void summarize_shard(const struct control_root *root, const struct shard_map *map,
+                            uint32_t shard, struct shard_status *status)
+{
+    uint64_t term = 0;
+    for (uint32_t i = 0; i < SHARD_NODES_MAX; i++) {
+        const struct control_node *node = &root->nodes[i];
+        const struct gossip_replica *report = &node->report.replicas[shard];
+        if (!node->is_up || report->cluster_id != map->shards[shard].cluster_id) continue;
+        if ((report->flags & GOSSIP_UP) != 0 && is_staying(map, shard, node))
+            status->up[shard] |= 1u << i;
+        if (report->term > term) {
+            term = report->term;
+            status->leaders[shard] = 0;
+        }
+        if (report->term == term && (report->flags & GOSSIP_LEADER) != 0)
+            status->leaders[shard] = node->id;
+    }
+}
+
+void control_status_install(struct core *core, struct slice bytes)
+{
+    struct sharding *sharding = context_sharding(core);
+    CHECK(bytes.size == sizeof *sharding->status);
+    if (sharding->status == NULL) sharding->status = mem_alloc(bytes.size);
+    memcpy(sharding->status, bytes.data, bytes.size);
+}
+
+static void summarize(struct core *core, struct control_root *root)
+{
+    const struct sharding *sharding = context_sharding(core);
+    struct shard_status status = {0};
+    for (uint32_t i = 0; i < SHARD_NODES_MAX; i++) status.nodes[i] = root->nodes[i].id;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++)
+        if (sharding->map->shards[id].state != SHARD_ABSENT)
+            summarize_shard(root, sharding->map, id, &status);
+    const struct gossip_node *leader = control_status_of(core, status.leaders[0]);
+    root->is_confirmed |= leader != NULL && leader->map_version <= sharding->map->version;
+    if (sharding->status != NULL && memcmp(&status, sharding->status, sizeof status) == 0) return;
+    control_status_install(core, slice_of(&status, sizeof status));
+    control_send_local(core, CONTROL_STATUS, slice_of(&status, sizeof status));
+}
+
+uint64_t control_status_turn(struct core *core)
+{
+    struct control_root *root = control_of(core)->root;
+    const struct peers *peers = context_peers(core);
+    const uint64_t now_ms = context_now_ms(core);
+    const uint64_t silence_ms = SILENCE_MS + context_config(core)->election_timeout_ms;
+    const bool is_due = root->has_own_change || now_ms >= root->heartbeat_ms;
+    struct buf body = {0};
+    for (uint32_t i = 0; i < peers->count; i++) {
+        const struct peer *peer = &peers->list[i];
+        struct control_node *node = slot_of(core, peer);
+        const bool is_up = peer->is_connected && node->report.run_id != 0 &&
+                           now_ms - node->heard_ms < silence_ms;
+        root->has_change |= is_up != node->is_up;
+        node->is_up = is_up;
+        if (!peer->is_connected || (!is_due && node->link_count == peer->link_count)) continue;
+        node->link_count = peer->link_count;
+        if (body.size == 0) gossip_encode_node(&root->nodes[0].report, &body);
+        control_send(core, (struct bus_address){.node = node->id}, CONTROL_NODE, buf_slice(&body));
+    }
+    buf_close(&body);
+    if (is_due) root->heartbeat_ms = now_ms + HEARTBEAT_MS;
+    if (root->has_change || root->has_own_change) summarize(core, root);
+    root->has_change = false;
+    root->has_own_change = false;
+    return root->heartbeat_ms;
+}
+
+/* ---- the status of the nodes ----------------------------------------------------------------------------- */
+
+static const struct control_node *find_node(const struct core *core, uint64_t id)
+{
+    const struct control *control = context_sharding(core)->control;
+    for (uint32_t i = 0; control != NULL && id != 0 && i < SHARD_NODES_MAX; i++)
+        if (control->root->nodes[i].id == id) return &control->root->nodes[i];
+    return NULL;
+}
+
+const struct gossip_node *control_status_of(const struct core *core, uint64_t node)
+{
+    const struct control_node *found = find_node(core, node);
+    return found != NULL && found->is_up ? &found->report : NULL;
+}
+
+bool control_status_is_up(const struct core *core, uint64_t node)
+{
+    if (context_sharding(core)->map != NULL) return control_status_of(core, node) != NULL;
+    const struct peer *peer = peers_find(context_peers(core), node);
+    return node == bus_self(core).node || (peer != NULL && peer->is_connected);
+}
+
+bool control_status_is_dead(struct core *core, uint64_t node)
+{
+    const struct control_node *found = find_node(core, node);
+    return found == NULL || (!found->is_up && context_now_ms(core) - found->heard_ms >= DEAD_MS);
+}
+
+bool control_status_has_spread(struct core *core)
+{
+    const struct control_root *root = control_of(core)->root;
+    const struct peers *peers = context_peers(core);
+    if (context_now_ms(core) - root->map_ms >= SPREAD_MS) return true;
+    for (uint32_t i = 0; i < peers->count; i++) {
+        const struct control_node *node = &root->nodes[1 + i];
+        const bool is_new = peers->list[i].is_connected && node->report.run_id == 0;
+        if (is_new || (node->is_up && node->report.map_version < root->logged_version))
+            return false;
+    }
+    return true;
+}

@@ -1,0 +1,65 @@
+/* control_usage.c - collects the keys and bytes of each shard and database on demand, so idle shards send nothing. */
+#include "node/control/control_inner.h"
+#include "node/shard/quota.h"
+
+#define TIMEOUT_MS 1000u /* A shard that does not reply keeps its last known usage. */
+
+struct control_usage control_usage_measure(struct core *core)
+{
+    struct control_usage usage = {0};
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        const struct quota_usage used = quota_usage(context_shard(core), database);
+        usage.key_counts[database] = used.key_count;
+        usage.sizes[database] = used.key_count > 0 ? used.size : 0;
+    }
+    return usage;
+}
+
+void control_usage_reply(struct core *core, struct bus_address to, uint64_t round)
+{
+    const struct control_usage usage = control_usage_measure(core);
+    struct buf body = {0};
+    buf_u64(&body, round);
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        buf_u64(&body, usage.key_counts[database]);
+        buf_u64(&body, usage.sizes[database]);
+    }
+    control_send(core, to, CONTROL_USAGE, buf_slice(&body));
+    buf_close(&body);
+}
+
+void control_usage_receive(struct core *core, uint32_t shard, struct reader *reader)
+{
+    struct control_root *root = control_of(core)->root;
+    struct control_usage usage = {.round = reader_u64(reader)};
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        usage.key_counts[database] = reader_u64(reader);
+        usage.sizes[database] = reader_u64(reader);
+    }
+    if (!reader->bad && usage.round > root->usage[shard].round && usage.round <= root->usage_round)
+        root->usage[shard] = usage;
+}
+
+bool control_usage_refresh(struct core *core, uint64_t *round, uint64_t *until_ms)
+{
+    if (context_sharding(core)->map == NULL) return true;
+    struct control_root *root = control_of(core)->root;
+    const bool is_new = *round == 0;
+    bool is_complete = true;
+    if (is_new) {
+        *round = ++root->usage_round;
+        *until_ms = context_now_ms(core) + TIMEOUT_MS;
+    }
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        const struct bus_address address = shard_status_address(core, id);
+        if (context_sharding(core)->map->shards[id].state != SHARD_ACTIVE) {
+            root->usage[id] = (struct control_usage){.round = root->usage_round};
+        } else if (address.node != 0) {
+            if (is_new) control_send_number(core, address, CONTROL_USAGE_REQUEST, *round);
+            is_complete &= root->usage[id].round >= *round;
+        }
+    }
+    if (!is_complete && context_now_ms(core) < *until_ms) return false;
+    *round = 0;
+    return true;
+}
