@@ -225,7 +225,7 @@ static enum member_check_answer check_leader(const struct proposal *proposal)
                    "%s depends on entries that another voter has lost: try again when another node "
                    "leads, in a moment",
                    self);
-    } else if (!view->is_ready || view->last_before == 0) {
+    } else if (!view->is_ready || (view->last_before == 0 && !view->is_empty)) {
         /* Rule A. A new leader must also measure the followers' progress again. */
         buf_printf(text, "%s has only just become the leader: try again in a moment", self);
     } else if (view->intent != NULL || view->is_changing) {

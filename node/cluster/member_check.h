@@ -70,7 +70,7 @@ struct member_check_view {
     bool is_changing; /* a membership change is not committed yet */
     /* The group is a shard other than shard 0. Its new replica may replace a voter that is down. */
     bool is_managed;
-    bool is_empty; /* a new shard, so a learner cannot fall behind again */
+    bool is_empty; /* a new shard, so progress need not be measured over time */
     /* Another change in progress, such as "node3 is being replaced"; NULL: none. */
     const char *intent;
     uint64_t stalled_ms; /* how long the local disk has been stalled; 0: not stalled */

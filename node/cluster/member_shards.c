@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/bus/shard_status.h"
+#include "node/cluster/member_reconcile_view.h"
 #include "node/setup/identity.h"
 #include "node/shard/eval.h"
 #include "node/util/context.h"
@@ -79,4 +80,18 @@ bool member_shards_allow(struct eval *eval)
     return slice_equal_fold(eval->args[1], "list") ||
            eval_error(eval, "REFUSED invalid a membership change applies to all shards: send it "
                             "without KV.ROUTE");
+}
+
+bool member_shards_admit(struct eval *eval, const struct member_reconcile_view *view,
+                         uint64_t directory_id, uint64_t level)
+{
+    if (level < WIRE_LEVEL_LARGE && context_sharding(eval->core)->map != NULL)
+        return eval_error(eval, "REFUSED too_old this version does not support shards: upgrade it");
+    if (bus_self(eval->core).shard == 0) return true;
+    /* A replica's directory id is also its Raft id. */
+    bool is_known = !view->member_check.is_changing &&
+                    guard_find(&view->members, directory_id) != NULL;
+    for (uint32_t i = 0; view->member_check.is_empty && i < view->count; i++)
+        is_known &= guard_find(&view->members, view->rows[i].id) != NULL;
+    return is_known || eval_error(eval, "WAIT the replica is not a learner yet");
 }

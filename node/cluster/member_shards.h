@@ -6,6 +6,7 @@
 
 struct core;
 struct eval;
+struct member_reconcile_view;
 
 /* Shard 0: true until the controller has moved all replicas off the leaving @node and dropped it from the map. */
 bool member_shards_retain(const struct core *core, uint64_t node);
@@ -17,5 +18,8 @@ bool member_shards_may_drain(const struct core *core, uint64_t node, struct buf 
 const char *member_shards_note(const struct core *core, uint64_t node, char *text, uint64_t size);
 /* Rejects a KV.MEMBER that would change a shard other than shard 0, whose members the map determines. */
 bool member_shards_allow(struct eval *eval);
+/* Rejects the KV.JOIN of a release without shards, and that of a replica which its peers would not accept yet. */
+bool member_shards_admit(struct eval *eval, const struct member_reconcile_view *view,
+                         uint64_t directory_id, uint64_t level);
 
 #endif

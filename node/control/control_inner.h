@@ -59,8 +59,9 @@ struct control_leader {
     struct rpc rpc;
     uint64_t rpc_version; /* The map's version when the pending call was sent. */
     uint64_t usage_round, usage_until_ms;
-    uint64_t transfer_node;              /* The target of the last leadership transfer, */
-    uint32_t transfer_shard;             /* and its shard. */
+    uint32_t slots_max;      /* Of a migration, after one ran out of memory; 0: no limit. */
+    uint64_t transfer_node;  /* The target of the last leadership transfer, */
+    uint32_t transfer_shard; /* and its shard. */
     uint8_t transfer_counts[SHARDS_MAX]; /* In this operation. */
     struct shard_map next;               /* The version being prepared. */
 };

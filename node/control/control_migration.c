@@ -7,6 +7,7 @@
 
 #define RETRY_MS 500u
 #define PROGRESS_MS 200u
+#define SLOTS_MIN 256u /* Every migration scans the whole database. */
 #define NUMBERS_MAX 6u
 
 /* Returns true if there is a @reply to a call that was made for this version of the map. */
@@ -54,10 +55,15 @@ static void record(struct core *core, struct control_leader *leader, const struc
                range.last + 1u - range.first);
         map->migration = (struct shard_migration){0};
     } else if (slice_equal_fold(fields[0].text, "aborted")) {
-        if (map->operation.is_running &&
-            (starts_with(reason, "OOM") || starts_with(reason, "NOSPACE")))
+        const uint32_t slot_count = range.last + 1u - range.first;
+        if (starts_with(reason, "OOM") && map->migration.is_split && slot_count > SLOTS_MIN) {
+            /* A node with both shards holds the range twice, so a smaller one may fit. */
+            leader->slots_max = slot_count / 4;
+        } else if (map->operation.is_running &&
+                   (starts_with(reason, "OOM") || starts_with(reason, "NOSPACE"))) {
             (void)snprintf(map->operation.error, sizeof map->operation.error, "%.*s",
                            (int)reason.size, (const char *)reason.data);
+        }
         control_leader_progress(core, "the migration was aborted: %.*s", (int)reason.size,
                                 (const char *)reason.data);
         leader->retry_ms = context_now_ms(core) + RETRY_MS;

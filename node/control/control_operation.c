@@ -173,6 +173,9 @@ static bool plan(struct core *core, struct control_leader *leader)
     control_plan_init(core, map, SPACE_DATABASES, &placement);
     const enum placement_result result = control_plan_next(&placement, &map->operation, &step);
     placement_close(&placement);
+    if (step.kind == PLACEMENT_MOVE_SLOTS && leader->slots_max != 0 &&
+        step.last + 1u - step.first > leader->slots_max)
+        step.first = (uint16_t)(step.last + 1u - leader->slots_max);
     if (result == PLACEMENT_STEP) start_step(core, leader, &step);
     if (result == PLACEMENT_BLOCKED)
         control_leader_progress(core, "wait for a node to take the replica of shard %u from %s",
@@ -195,6 +198,7 @@ static void finish(struct core *core, struct control_leader *leader)
         map->shards[operation->shard].state = SHARD_REMOVING;
     } else {
         operation->is_running = false;
+        leader->slots_max = 0;
         memset(leader->transfer_counts, 0, sizeof leader->transfer_counts);
         logger_write(core, has_failed ? CONFIG_WARN : CONFIG_INFO, "shard_operation",
                      "operation %" PRIu64 " (%s) %s%s", operation->id,

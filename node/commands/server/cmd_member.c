@@ -762,10 +762,7 @@ static void join(struct request *request)
         (void)eval_error(eval, "REFUSED too_old this version does not support membership changes");
         return;
     }
-    if (level < WIRE_LEVEL_LARGE && eval->shard->is_sharded) {
-        (void)eval_error(eval, "REFUSED too_old this version does not support shards: upgrade it");
-        return;
-    }
+    if (!member_shards_admit(eval, &request->view, directory_id, level)) return;
     const struct member_intent *row = NULL;
     for (uint32_t i = 0; i < request->view.count; i++) {
         const struct member_intent *one = &request->view.rows[i];
