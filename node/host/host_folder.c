@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "node/host/host_log.h"
+#include "node/host/host_tsan.h"
 
 #define LOCK_NAME "LOCK"
 /* A process that was just killed keeps its locks until the kernel has taken all of it apart: a second. */
@@ -33,7 +34,9 @@ static enum err make(const char *path, char *message)
                        strerror(errno));
     }
     const int made = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    const int above = made >= 0 ? openat(made, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    const int above = made >= 0
+                          ? host_tsan_fresh(openat(made, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC))
+                          : -1;
     enum err err = OK;
     if (above < 0 || fsync(above) != 0) {
         /* A folder above that we may pass but not read cannot be synced; nothing depends on it yet. */
@@ -50,7 +53,7 @@ static enum err make(const char *path, char *message)
 /* What is in the folder, but for the LOCK and what every new file system holds. */
 static enum err look(int folder, bool *is_empty, bool *is_ours)
 {
-    const int copy = openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    const int copy = host_tsan_fresh(openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     DIR *listing = copy >= 0 ? fdopendir(copy) : NULL;
     *is_empty = true;
     *is_ours = false;
@@ -103,7 +106,7 @@ static enum err check_owner(int folder, const char *path, char *message)
 static enum err take_lock(int folder, const char *path, int *lock, char *message)
 {
     const int flags = O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW;
-    const int opened = openat(folder, LOCK_NAME, flags, 0600);
+    const int opened = host_tsan_fresh(openat(folder, LOCK_NAME, flags, 0600));
     if (opened < 0) {
         return err_say(err_of_errno(errno), message, "data: cannot write to %s: %s", path,
                        strerror(errno));

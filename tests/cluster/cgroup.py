@@ -1,4 +1,4 @@
-"""cgroup.py - memory cgroups for nodes, below the cgroup of the test itself."""
+"""cgroup.py - memory and CPU cgroups for nodes, below the cgroup of the test itself."""
 
 import contextlib
 import itertools
@@ -10,18 +10,23 @@ import harness
 _numbers = itertools.count()
 
 
-def _own_folder():
+def _own_folder(controller):
     with open("/proc/self/cgroup", encoding="ascii") as file:
         paths = dict(line.rstrip("\n").split(":", 2)[1:] for line in file)
-    return "/sys/fs/cgroup/memory" + paths["memory"] if "memory" in paths else "/sys/fs/cgroup" + paths.get("", "")
+    for controllers, path in paths.items():
+        if controller in controllers.split(","):
+            return f"/sys/fs/cgroup/{controller}{path}"
+    return "/sys/fs/cgroup" + paths.get("", "")
 
 
-class MemoryGroup:
-    """Runs a node in a cgroup of version 1 or 2, without swap. Skips the test where none can be created."""
+class _Group:
+    """Runs a node in a cgroup of version 1 or 2. Skips the test where none can be created."""
+
+    controller = ""
 
     def __init__(self, node, size):
         self.node, self.size = node, size
-        self.folder = os.path.join(_own_folder(), f"flashkv-test-{os.getpid()}-{next(_numbers)}")
+        self.folder = os.path.join(_own_folder(self.controller), f"flashkv-test-{os.getpid()}-{next(_numbers)}")
 
     def _write(self, name, value):
         path = os.path.join(self.folder, name)
@@ -31,22 +36,14 @@ class MemoryGroup:
             file.write(str(value))
         return True
 
-    def resize(self, size):
-        self.size = size
-        return self._write("memory.max", size) or self._write("memory.limit_in_bytes", size)
-
     def __enter__(self):
-        if harness.SLOW > 1:
-            raise unittest.SkipTest("a sanitizer multiplies the memory of a node")
         try:
             os.mkdir(self.folder)
         except OSError as error:
             raise unittest.SkipTest(f"cannot create a cgroup: {error}") from None
         if not self.resize(self.size):
             os.rmdir(self.folder)
-            raise unittest.SkipTest("the memory controller is not delegated to this cgroup")
-        self._write("memory.swap.max", 0)
-        self._write("memory.swappiness", 0)
+            raise unittest.SkipTest(f"the {self.controller} controller is not delegated to this cgroup")
         self.node.prefix = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"', self.folder]
         self.node.group = self
         return self
@@ -56,10 +53,38 @@ class MemoryGroup:
         harness.wait_until("the cgroup is removed", lambda: os.rmdir(self.folder) is None)
 
 
+class MemoryGroup(_Group):
+    """`size` is in bytes. The node gets no swap."""
+
+    controller = "memory"
+
+    def resize(self, size):
+        self.size = size
+        return self._write("memory.max", size) or self._write("memory.limit_in_bytes", size)
+
+    def __enter__(self):
+        if harness.SLOW > 1:
+            raise unittest.SkipTest("a sanitizer multiplies the memory of a node")
+        super().__enter__()
+        self._write("memory.swap.max", 0)
+        self._write("memory.swappiness", 0)
+        return self
+
+
+class CpuGroup(_Group):
+    """`size` is the quota in percent of one CPU, over the kernel's default period of 100 ms."""
+
+    controller = "cpu"
+
+    def resize(self, size):
+        self.size = size
+        return self._write("cpu.max", round(1000 * size)) or self._write("cpu.cfs_quota_us", round(1000 * size))
+
+
 @contextlib.contextmanager
-def limited_cluster(*sizes, **options):
+def limited_cluster(*sizes, kind=harness.Cluster, **options):
     """A running cluster with one node for each size. No node may have died by the end."""
-    cluster = harness.Cluster(len(sizes), start=False, **options)
+    cluster = kind(len(sizes), start=False, **options)
     with contextlib.ExitStack() as groups:
         for node, size in zip(cluster.nodes, sizes, strict=True):
             groups.enter_context(MemoryGroup(node, size))

@@ -17,7 +17,6 @@
 #include "node/host/host_disk.h"
 #include "node/host/host_folder.h"
 #include "storage/base/limits.h"
-#include "storage/reserve.h"
 
 struct fixture {
     char path[128];
@@ -791,36 +790,4 @@ TEST(host_disk, read_only_file_system_is_named_as_such)
     EXPECT_TRUE(strstr(message, "Read-only file system") != NULL);
     EXPECT_EQ(umount(fixture.path), 0);
     wipe(fixture.path);
-}
-
-static bool make_reserve(struct fixture *fixture, struct reserve *reserve)
-{
-    reserve_init(reserve, fixture->disk, ".", MIB);
-    reserve_turn(reserve, true, 0);
-    reserve_settle(reserve);
-    return reserve_whole(reserve);
-}
-
-TEST(host_disk, a_released_reserve_is_not_taken_by_another_shard)
-{
-    struct fixture shards[2];
-    struct reserve reserve;
-    _Atomic uint64_t claim_ms = 0;
-    for (uint32_t i = 0; i < 2; i++) {
-        start(&shards[i]);
-        shards[i].host.shared_claim_ms = &claim_ms;
-    }
-    EXPECT_TRUE(make_reserve(&shards[0], &reserve));
-    EXPECT_TRUE(reserve_release(&reserve));
-    reserve_settle(&reserve);
-    EXPECT_TRUE(claim_ms != 0 && claim_ms == shards[0].host.claim_ms);
-    claim_ms = shards[0].host.claim_ms = UINT64_MAX; /* The claim must outlast a slow test. */
-    EXPECT_FALSE(make_reserve(&shards[1], &reserve));
-    EXPECT_TRUE(make_reserve(&shards[0], &reserve));
-    claim_ms = 1;
-    EXPECT_TRUE(make_reserve(&shards[1], &reserve));
-    for (uint32_t i = 0; i < 2; i++) {
-        stop(&shards[i]);
-        wipe(shards[i].path);
-    }
 }

@@ -1,10 +1,14 @@
-/* What the threads of several shards share: mailboxes, and the order in which they load. */
+/* What the threads of several shards share: mailboxes, the order in which they load, and disk space. */
 #include "tests/test.h"
 
 #include <fcntl.h>
+#include <stdlib.h>
 #include <unistd.h>
 
+#include "node/host/host_disk.h"
+#include "node/host/host_shard_folder.h"
 #include "node/host/host_shared.h"
+#include "storage/reserve.h"
 
 #define THREADS 3u
 #define MESSAGES 20000u
@@ -101,4 +105,80 @@ TEST(host_loads, the_shard_that_shrank_most_loads_first)
     for (uint32_t i = 0; i < THREADS; i++) EXPECT_EQ(uv_thread_join(&threads[i]), 0);
     EXPECT_EQ(load_order, 231);
     host_loads_close(&loads);
+}
+
+static char data[32], paths[2][CONFIG_PATH_MAX], message[ERR_MESSAGE_SIZE];
+static struct host_disk disks[2];
+
+static void open_disks(void)
+{
+    (void)snprintf(data, sizeof data, "/tmp/kv_shards_XXXXXX");
+    EXPECT_TRUE(mkdtemp(data) != NULL);
+    EXPECT_EQ(uv_loop_init(&loop), 0);
+    for (uint32_t i = 0; i < 2; i++) {
+        EXPECT_EQ(host_shard_folder_prepare(data, message), OK);
+        EXPECT_TRUE(host_shard_folder_path(data, ids[i], paths[i]));
+        EXPECT_EQ(host_disk_open(&disks[i], paths[i], message), OK);
+        EXPECT_EQ(host_disk_start(&disks[i], &loop, false), OK);
+    }
+}
+
+/* Deletes one directory, and leaves the other as a crash during its deletion would. */
+static void delete_disks(void)
+{
+    char path[64];
+    uint64_t found = 0;
+    for (uint32_t i = 0; i < 2; i++) host_disk_close(&disks[i]);
+    (void)uv_run(&loop, UV_RUN_DEFAULT);
+    EXPECT_EQ(uv_loop_close(&loop), 0);
+    (void)snprintf(path, sizeof path, "%s/shards/1.deleted", data);
+    EXPECT_EQ(rename(paths[0], path), 0);
+    EXPECT_EQ(host_shard_folder_scan(data, &found, message), OK);
+    EXPECT_EQ(found, 1u << 2);
+    EXPECT_EQ(host_shard_folder_delete(data, 2, message), OK);
+    *strrchr(path, '/') = 0;
+    EXPECT_EQ(rmdir(path), 0);
+    EXPECT_EQ(rmdir(data), 0);
+}
+
+TEST(host_loads, shrinkage_lasts_across_restarts_until_the_index_grows)
+{
+    open_disks();
+    struct disk *disk = &disks[0].disk;
+    struct host_shrinkage shrinkage = host_shrinkage_read(disk);
+    host_shrinkage_update(&shrinkage, disk, 100, 10);
+    host_shrinkage_update(&shrinkage, disk, 30, 10);
+    shrinkage = host_shrinkage_read(disk);
+    host_shrinkage_update(&shrinkage, disk, 30, 10);
+    host_shrinkage_update(&shrinkage, disk, 35, 10);
+    EXPECT_EQ(host_shrinkage_read(disk).saved_size, 70);
+    host_shrinkage_update(&shrinkage, disk, 200, 10);
+    EXPECT_EQ(host_shrinkage_read(disk).saved_size, 0);
+    delete_disks();
+}
+
+static bool make_reserve(struct host_disk *disk, struct reserve *reserve)
+{
+    reserve_init(reserve, &disk->disk, ".", MIB);
+    reserve_turn(reserve, true, 0);
+    reserve_settle(reserve);
+    return reserve_whole(reserve);
+}
+
+TEST(host_disk, a_released_reserve_is_not_taken_by_another_shard)
+{
+    struct reserve reserve;
+    static _Atomic uint64_t claim_ms;
+    open_disks();
+    disks[0].shared_claim_ms = disks[1].shared_claim_ms = &claim_ms;
+    EXPECT_TRUE(make_reserve(&disks[0], &reserve));
+    EXPECT_TRUE(reserve_release(&reserve));
+    reserve_settle(&reserve);
+    EXPECT_TRUE(claim_ms != 0 && claim_ms == disks[0].claim_ms);
+    claim_ms = disks[0].claim_ms = UINT64_MAX; /* The claim must outlast a slow test. */
+    EXPECT_FALSE(make_reserve(&disks[1], &reserve));
+    EXPECT_TRUE(make_reserve(&disks[0], &reserve));
+    claim_ms = 1;
+    EXPECT_TRUE(make_reserve(&disks[1], &reserve));
+    delete_disks();
 }
