@@ -62,10 +62,12 @@ const struct ctl_command *ctl_command_at(size_t at); /* NULL past the end */
 const char *ctl_option_name(enum ctl_option option);
 bool ctl_takes_value(const char *word); /* Is it an option behind which a value follows? */
 enum ctl_exit ctl_run_line(struct ctl *ctl, struct kv_bytes *words, size_t count);
-enum ctl_exit ctl_connect(struct ctl *ctl);   /* if it is not connected; complains */
-const char *ctl_nodes(const struct ctl *ctl); /* where to look: as given, else the usual places */
 enum ctl_exit ctl_set_database(struct ctl *ctl, const char *number); /* complains */
 void ctl_help(const char *name); /* of one command; NULL: of all */
+
+/* ctl_connect.c */
+enum ctl_exit ctl_connect(struct ctl *ctl);   /* if it is not connected; complains */
+const char *ctl_nodes(const struct ctl *ctl); /* where to look: as given, else the usual places */
 
 /* ctl_txn.c, ctl_watch.c, ctl_lock.c, ctl_cluster.c, ctl_member.c, ctl_shell.c, ctl_backup.c, ctl_restore.c */
 enum ctl_exit ctl_txn(struct ctl *ctl, const struct ctl_args *args);
