@@ -1,7 +1,7 @@
 /* fake_server.h - a node that does what a test tells it, on a loopback port of its own and in a thread.
  *
- * It answers greetings and the questions of the library (HELLO, CLIENT, KV.LEADER, KV.MEMBERS) by itself. Every other
- * command takes the next step of the script; without one it gets +OK. All those commands are noted, one a line. */
+ * It answers greetings and the questions of the library (HELLO, CLIENT, KV.LEADER, KV.MEMBERS) and KV.SHARD by itself.
+ * Every other command takes the next step of the script, or else gets +OK. All those commands are noted, one a line. */
 #ifndef KV_TESTS_CLIENT_FAKE_SERVER_H
 #define KV_TESTS_CLIENT_FAKE_SERVER_H
 
@@ -114,6 +114,7 @@ static inline bool fake_small_talk(struct fake *fake, struct fake_connection *co
     if (slice_equal_fold(args[0], "client")) text = "+OK\r\n";
     if (slice_equal_fold(args[0], "kv.leader")) text = fake->leader;
     if (slice_equal_fold(args[0], "kv.members")) text = fake->members;
+    if (slice_equal_fold(args[0], "kv.shard")) text = "+{\"shards\":[{\"id\":0}]}\r\n";
     if (text != NULL) fake_send(connection->fd, text, strlen(text));
     return text != NULL;
 }

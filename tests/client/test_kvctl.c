@@ -329,8 +329,9 @@ TEST(kvctl, leader)
     result = RUN(&fake, "-o", "json", "leader", "0");
     (void)snprintf(want, sizeof want, "{\"leader\":\"node1\",\"client\":\"%s\"}\n", fake.address);
     expect(&result, 0, want, "");
+    fake_step(&fake, FAKE_REPLY, "-ERR no such shard\r\n");
     result = RUN(&fake, "leader", "7");
-    expect(&result, 1, "", "kvctl: there is only shard 0\n");
+    expect(&result, 1, "", "kvctl: there is no shard 7: see `kvctl shard list`\n");
     result = RUN(&fake, "--timeout", "100", "leader", "transfer", "node2");
     expect(&result, 1, "",
            "kvctl: node2 did not take over, node1 still leads: check in kvctl status that the "
@@ -341,8 +342,8 @@ TEST(kvctl, leader)
     fake_step(&fake, FAKE_REPLY, "-ERR no such member\r\n");
     result = RUN(&fake, "leader", "transfer", "node9");
     expect(&result, 1, "", "kvctl: ERR no such member\n");
-    expect_log(&fake,
-               "KV.INDEX\nKV.INDEX\nKV.TRANSFER node2\nKV.TRANSFER node2\nKV.TRANSFER node9\n");
+    expect_log(&fake, "KV.INDEX\nKV.INDEX\nKV.ROUTE 7\nKV.TRANSFER node2\nKV.TRANSFER "
+                      "node2\nKV.TRANSFER node9\n");
     fake_stop(&fake);
 }
 
