@@ -2,6 +2,7 @@
 #include "node/clients/feed_inner.h"
 #include "node/core_inner.h"
 
+#include "node/shard/ownership.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/prewrite.h"
@@ -67,6 +68,8 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
     feed->id = ++push->last_watch;
     feed->database = want->database;
     feed->selected = push->session->database;
+    feed->is_key = want->is_key;
+    feed->revisions = ownership_revisions(&core->shard, feed->selected, want->database, want->from);
     struct spans *spans = &feeds->spans[want->database];
     if (want->is_key) {
         spans_add_key(spans, &feed->span, want->from);
@@ -203,6 +206,12 @@ static uint32_t match_effect(struct core *core, const struct effect *effect, uin
         match_databases(core, effect, revision);
         return feeds->count;
     }
+    if (effect_is_internal(effect) && slice_equal(effect->key, ownership_marker_key())) {
+        LIST_EACH(struct feed, feed, &feeds->all, all) {
+            if (feed_has_migrated(core, feed)) match_feed(feeds, feed, revision);
+        }
+        return feeds->count;
+    }
     if (prewrite_is_commit(effect) || prewrite_is_end(effect)) {
         LIST_EACH(struct feed, feed, &feeds->all, all) {
             if (!is_ignored(feed, effect)) match_feed(feeds, feed, revision);
@@ -332,7 +341,8 @@ void feeds_tick(struct core *core)
             if (age_ms < feed->progress_ms || feed_is_full(core, feed)) continue;
             struct buf *out = feed_message_begin(feed, 3, "kv.progress");
             const uint64_t revision = read_revision(&core->feeds, feed);
-            resp_put_int(out, (int64_t)feed_resume_revision(feed, revision));
+            resp_put_int(out,
+                         (int64_t)(feed_resume_revision(feed, revision) + feed->revisions.offset));
             feed_message_end(core, feed);
         }
     }

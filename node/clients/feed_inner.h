@@ -5,6 +5,7 @@
 
 #include "node/clients/change.h"
 #include "node/clients/feed.h"
+#include "node/shard/ownership_filter.h"
 #include "storage/effect.h"
 
 enum feed_state {
@@ -41,6 +42,8 @@ struct feed {
     uint64_t id;
     uint8_t database; /* The stored database number. */
     uint8_t selected; /* The same database as the client names it. */
+    bool is_key;
+    struct ownership_revisions revisions; /* The other fields have revisions of the log. */
     bool has_previous;
     bool has_time;
     uint64_t progress_ms;
@@ -115,6 +118,8 @@ static inline uint64_t feed_resume_revision(const struct feed *feed, uint64_t re
 
 /* Advances through the log up to feed.until. OUTCOME_OVER: the client was notified, and the caller frees the feed. */
 enum feed_outcome feed_run(struct core *core, struct feed *feed, int64_t *budget);
+/* True if the keys of @feed have migrated, or no longer have common revisions. */
+bool feed_has_migrated(struct core *core, const struct feed *feed);
 /* Backpressure: returns true if the client has so much unsent output that the feed must pause. */
 bool feed_is_full(const struct core *core, const struct feed *feed);
 /* To send a message of @items items: call begin, append the items that follow the feed id, then call end. */

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/shard/ownership.h"
 #include "storage/prewrite.h"
 
 #define WAY_STEPS_MAX                                                                              \
@@ -113,7 +114,7 @@ static enum feed_outcome close_with(struct core *core, struct feed *feed, const 
     struct buf *out = feed_message_begin(feed, 5, "kv.closed");
     resp_put_text(out, code);
     resp_put_text(out, text);
-    resp_put_int(out, (int64_t)oldest);
+    resp_put_int(out, (int64_t)(oldest + feed->revisions.offset));
     feed_message_end(core, feed);
     return OUTCOME_OVER;
 }
@@ -129,17 +130,39 @@ static enum feed_outcome close_compacted(struct core *core, struct feed *feed)
     char text[128];
     const uint64_t oldest = feed_oldest(core, feed->database);
     (void)snprintf(text, sizeof text, "revision %" PRIu64 " %s: the oldest is %" PRIu64,
-                   feed_resume_revision(feed, feed->told),
-                   is_swapped(core, feed) ? "precedes a SWAPDB" : "is no longer retained", oldest);
+                   feed_resume_revision(feed, feed->told) + feed->revisions.offset,
+                   is_swapped(core, feed) ? "precedes a SWAPDB" : "is no longer retained",
+                   oldest + feed->revisions.offset);
     core->feeds.compacted++;
     return close_with(core, feed, "COMPACTED", text, oldest);
+}
+
+bool feed_has_migrated(struct core *core, const struct feed *feed)
+{
+    struct shard *shard = &core->shard;
+    const struct slice key = buf_slice(&feed->span.from);
+    if (shard->ownership == NULL) return false;
+    if (feed->is_key ? ownership_is_foreign(shard, feed->database, key)
+                     : !ownership_is_whole(shard, feed->selected))
+        return true;
+    return ownership_revisions(shard, feed->selected, feed->database, key).floor !=
+           feed->revisions.floor;
+}
+
+/* Only the new owner knows its oldest revision, and reports it to a client that tries to resume. */
+static enum feed_outcome close_migrated(struct core *core, struct feed *feed)
+{
+    core->feeds.compacted++;
+    return close_with(core, feed, "COMPACTED",
+                      "the keys were moved, split or merged: read them again and start a new watch",
+                      feed_resume_revision(feed, feed->told));
 }
 
 void feed_send(struct core *core, struct feed *feed, uint64_t revision, uint64_t stamp_ms,
                uint32_t count, struct slice rows)
 {
     struct buf *out = feed_message_begin(feed, feed->has_time ? 5 : 4, "kv.watch");
-    resp_put_int(out, (int64_t)revision);
+    resp_put_int(out, (int64_t)(revision + feed->revisions.offset));
     resp_put_array(out, count);
     buf_append(out, rows.data, rows.size);
     if (feed->has_time)
@@ -322,7 +345,7 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
     } else {
         resp_put_null(rows, protocol);
     }
-    resp_put_int(rows, (int64_t)revision);
+    resp_put_int(rows, (int64_t)(revision + feed->revisions.offset));
     if (err == OK && feed->has_previous) {
         err = previous_of(core, feed, payload, effect, revision, &value, budget);
         if (err == OK) resp_put_bulk(rows, value);
@@ -507,6 +530,7 @@ enum feed_outcome feed_run(struct core *core, struct feed *feed, int64_t *budget
             pause_feed(core, feed);
             return OUTCOME_WAITS;
         }
+        if (feed_has_migrated(core, feed)) return close_migrated(core, feed);
         if (is_swapped(core, feed)) return close_compacted(core, feed);
         if (!feed_gather_may_run(feed)) return OUTCOME_WAITS;
         if (feed->wants_builder && !become_maker(core, feed)) return OUTCOME_WAITS;

@@ -5,6 +5,8 @@
 #include "client/resp/slot.h"
 #include "node/clients/query_inner.h"
 #include "node/core_inner.h"
+#include "node/shard/ownership.h"
+#include "node/shard/ownership_guard.h"
 #include "node/util/glob.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
@@ -34,9 +36,11 @@ enum query_result query_compacted(struct query *query, struct eval *eval)
     uint64_t oldest = store_oldest_revision(eval->shard->store, query->database);
     /* The elements may have to be read at the revision before that entry. */
     if (query->has_subkeys) oldest = revision_of(revision_index(oldest), BATCH_EFFECTS_MAX);
-    eval_errorf(eval,
-                "COMPACTED revision %" PRIu64 " is no longer retained: the oldest is %" PRIu64,
-                query->revision, oldest);
+    if (oldest < query->revisions.floor) oldest = query->revisions.floor;
+    eval_errorf(
+        eval, "COMPACTED revision %" PRIu64 " is no longer retained: the oldest is %" PRIu64,
+        query->options.has_at ? query->options.at : query->revision + query->revisions.offset,
+        oldest + query->revisions.offset);
     return QUERY_DONE;
 }
 
@@ -174,8 +178,14 @@ static bool parse(struct query *query, struct eval *eval)
 
 static enum query_result choose_revision(struct query *query, struct eval *eval)
 {
-    const struct store *store = eval->shard->store;
-    const uint64_t newest = store_newest_revision(store);
+    const struct slice key = buf_slice(&query->from);
+    if (query->kind != QUERY_KEYS &&
+        !(query->kind == QUERY_RANGE ? ownership_require_database(eval)
+                                     : ownership_require_key(eval, key)))
+        return eval->waits ? QUERY_MORE : QUERY_DONE;
+    query->ownership_version = ownership_version(eval->shard, eval->selected);
+    query->revisions = ownership_revisions(eval->shard, eval->selected, eval->database, key);
+    const uint64_t newest = store_newest_revision(eval->shard->store) + query->revisions.offset;
     query->database = eval->database;
     query->has_subkeys = false;
     query->revision = query->options.has_at ? query->options.at : newest;
@@ -184,6 +194,7 @@ static enum query_result choose_revision(struct query *query, struct eval *eval)
                     query->revision, newest);
         return QUERY_DONE;
     }
+    if (!ownership_resolve(query->revisions, &query->revision)) return query_compacted(query, eval);
     query->stage = query->kind == QUERY_HISTORY ? QUERY_LOG : QUERY_OPEN;
     query->since_ms = eval->core->now_ms;
     return QUERY_AGAIN;
@@ -240,7 +251,7 @@ static bool is_next_page(const struct query *query, const struct query *page)
     const struct buf *end = query->options.is_reverse ? &query->from : &query->to;
     const struct slice page_end = query->options.is_reverse ? past->from : past->to;
     if (page->past->store == NULL || page->past->state != STORE_PAST_READY) return false;
-    return query->options.has_at && query->options.at == page->revision &&
+    return query->options.has_at && query->revision == page->revision &&
            query->database == page->database &&
            query->options.is_reverse == page->options.is_reverse &&
            query->options.keys_only == page->options.keys_only && !query->options.count_only &&
@@ -362,6 +373,22 @@ static enum query_result abort_range(struct query *query, struct eval *eval)
     return QUERY_AGAIN;
 }
 
+static void restart(struct query *query)
+{
+    query_close_pasts(query);
+    query->gathered.size = 0;
+    query->count = 0;
+    query->done = 0;
+    query->stage = QUERY_WAIT;
+}
+
+bool query_restart_if_migrated(struct query *query, struct eval *eval)
+{
+    if (query->ownership_version == ownership_version(eval->shard, eval->selected)) return false;
+    restart(query);
+    return true;
+}
+
 /* Handles data that is no longer retained or cannot be read. */
 static enum query_result handle_read_error(struct query *query, struct eval *eval, enum err err)
 {
@@ -389,11 +416,7 @@ static enum query_result handle_read_error(struct query *query, struct eval *eva
     if (query->restarts++ == RESTARTS_MAX) {
         return query_error(eval, "TRYAGAIN the keys changed too fast to be read at one revision");
     }
-    query_close_pasts(query);
-    query->gathered.size = 0;
-    query->count = 0;
-    query->done = 0;
-    query->stage = QUERY_WAIT;
+    restart(query);
     return QUERY_AGAIN;
 }
 
@@ -404,10 +427,12 @@ void query_put_header(struct query *query, struct eval *eval)
     if (query->has_begun) return;
     query->has_begun = true;
     if (query->has_subkeys)
-        contents_put_head(&query->subkeys.to, query->subkeys.key_revision, query->subkeys.ttl_ms);
+        contents_put_head(&query->subkeys.to,
+                          ownership_show(query->revisions, query->subkeys.key_revision),
+                          query->subkeys.ttl_ms);
     if (query->options.tells_revision) {
         resp_put_array(eval->out, 2);
-        resp_put_int(eval->out, (int64_t)query->revision);
+        resp_put_int(eval->out, (int64_t)(query->revision + query->revisions.offset));
     }
     if (query->options.count_only) {
         resp_put_int(eval->out, (int64_t)query->count);
@@ -426,10 +451,12 @@ static enum err put_collection(struct query *query, struct eval *eval,
                                const struct keydir_info *info, struct slice value)
 {
     struct metadata metadata;
+    struct keydir_info shown = *info;
+    shown.revision = ownership_show(query->revisions, info->revision);
     if (!contents_decode(info->type, value, &metadata)) return ERR_CORRUPT;
     if (query->kind == QUERY_RANGE) {
         query_put_header(query, eval);
-        contents_put_row(eval->out, info, &metadata);
+        contents_put_row(eval->out, &shown, &metadata);
         query->done++;
         return OK;
     }
@@ -443,7 +470,7 @@ static enum err put_collection(struct query *query, struct eval *eval,
         query_subkeys_note(query, info, &metadata);
         return OK;
     }
-    contents_put_head(&to, info->revision, ttl_of(query, info));
+    contents_put_head(&to, shown.revision, ttl_of(query, info));
     contents_put_embedded(&to, &metadata);
     query->done++;
     return OK;
@@ -462,7 +489,7 @@ static enum err put_element(struct query *query, struct eval *eval,
         const bool fits = (query->is_every || glob_match_counting(pattern, info.key, &steps)) &&
                           user_sees_key(eval->session->user, eval->selected, info.key, &steps);
         *budget -= (int64_t)(steps / BUDGET_STEPS_PER_QUERY_UNIT);
-        if (!fits) return OK;
+        if (!fits || ownership_is_foreign(eval->shard, query->database, info.key)) return OK;
         if (query->has_slot && slot_of_key(info.key) != query->slot) return OK;
         if (!query->options.count_only) resp_put_bulk(&query->gathered, info.key);
         query->done++;
@@ -482,7 +509,7 @@ static enum err put_element(struct query *query, struct eval *eval,
     resp_put_array(eval->out, 3);
     if (query->kind == QUERY_RANGE) resp_put_bulk(eval->out, info.key);
     eval_reply(eval, value);
-    resp_put_int(eval->out, (int64_t)info.revision);
+    resp_put_int(eval->out, (int64_t)ownership_show(query->revisions, info.revision));
     if (query->kind == QUERY_POINT) resp_put_int(eval->out, ttl_of(query, &info));
     query->done++;
     return OK;
@@ -621,6 +648,7 @@ static enum query_result next_stage(struct query *query, struct eval *eval)
 
 static enum query_result walk(struct query *query, struct eval *eval, int64_t *budget)
 {
+    if (query->kind == QUERY_KEYS && query_restart_if_migrated(query, eval)) return QUERY_AGAIN;
     enum err err = store_past_step(query->past, budget);
     for (uint32_t i = 1; i < QUERY_PASTS && err == OK; i++) {
         if (query->pasts[i] != NULL) err = store_past_step(query->pasts[i], budget);
@@ -740,6 +768,7 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     }
     if (result != QUERY_DONE) {
         if (!is_waiting(query, session)) core->more = true;
+        if (eval.waits) query_drop(session); /* Another shard has the keys. */
         return false;
     }
     shard->read_count++;

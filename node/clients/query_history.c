@@ -25,7 +25,7 @@ static enum err put_row(struct query *query, struct eval *eval, const struct rec
         resp_put_int(out, moment_unix(offset_ms, record->stamp_ms));
     }
     resp_put_array(out, ROW_ITEMS + (is_collection ? CHANGE_ITEMS : 0));
-    resp_put_int(out, (int64_t)revision);
+    resp_put_int(out, (int64_t)ownership_show(query->revisions, revision));
     resp_put_text(out, effect_word(effect));
     if (effect->kind == EFFECT_PUT) {
         resp_put_bulk(out, is_collection ? slice_text("") : effect->value);
@@ -131,6 +131,13 @@ static enum err entry_rows(struct query *query, struct eval *eval, const struct 
     return err;
 }
 
+/* Earlier entries are not retained, or precede the arrival of the key's slot. */
+static uint64_t first_index(const struct query *query, const struct store *store)
+{
+    const uint64_t arrived = revision_index(query->revisions.floor) + 1;
+    return arrived > store_first_index(store) ? arrived : store_first_index(store);
+}
+
 /* What the present says: where the newest change is, or, when that is not kept any more, what it was. */
 static enum err look_at_present(struct query *query, struct eval *eval, int64_t *budget)
 {
@@ -140,7 +147,7 @@ static enum err look_at_present(struct query *query, struct eval *eval, int64_t 
     struct slice value;
     if (entry == NULL) return OK;
     const struct keydir_info info = keydir_info(entry);
-    if (revision_index(info.revision) >= store_first_index(store)) {
+    if (revision_index(info.revision) >= first_index(query, store)) {
         if (revision_index(info.revision) < query->next) {
             query->next = revision_index(info.revision);
         }
@@ -186,6 +193,7 @@ enum query_result query_history(struct query *query, struct eval *eval, int64_t 
         query->has_below = false;
     }
     if (!query->is_log_opened) {
+        if (query_restart_if_migrated(query, eval)) return QUERY_AGAIN;
         if (query_is_locked(query)) return query_wait_for_locks(query);
         query->next = store_applied_index(store);
         const enum err err = look_at_present(query, eval, budget);
@@ -197,7 +205,7 @@ enum query_result query_history(struct query *query, struct eval *eval, int64_t 
         struct record record;
         struct place place;
         uint64_t previous = UINT64_MAX;
-        const uint64_t first = store_first_index(store);
+        const uint64_t first = first_index(query, store);
         if (query->done >= query->options.limit || query->next < first) return finish(query, eval);
         enum err err = store_records_read(store, &query->records, query->next, first, &record,
                                           &place);

@@ -5,6 +5,7 @@
 #include "node/clients/change.h"
 #include "node/clients/query.h"
 #include "node/shard/eval.h"
+#include "node/shard/ownership_filter.h"
 #include "storage/block.h"
 #include "storage/store_past.h"
 
@@ -59,6 +60,8 @@ struct query {
     uint64_t since_ms;     /* When the query began to wait for a slot or for a leader. */
     uint64_t epoch_locked; /* The store's epoch when QUERY_LOCKED began, as in struct fetches. */
     uint32_t restarts;
+    struct ownership_revisions revisions; /* Translates `revision` for the client. */
+    uint64_t ownership_version;           /* When `revision` was chosen. */
     union {
         struct store_past *past;
         struct store_past *pasts[QUERY_PASTS]; /* For subkeys; NULL: nothing to read there. */
@@ -98,6 +101,8 @@ enum query_result query_history(struct query *query, struct eval *eval, int64_t 
 bool query_is_locked(const struct query *query);
 /* Enters the QUERY_LOCKED stage. The query starts again once its range is unlocked. */
 enum query_result query_wait_for_locks(struct query *query);
+/* Restarts a query that has sent nothing if slots have migrated since it began. Returns true in that case. */
+bool query_restart_if_migrated(struct query *query, struct eval *eval);
 /* Makes one error the whole reply. */
 enum query_result query_error(struct eval *eval, const char *text);
 enum query_result query_compacted(struct query *query, struct eval *eval);

@@ -155,6 +155,7 @@ static struct session *listener_of(struct core *core, struct tracker *tracker)
 {
     struct session *own = tracker->session;
     struct buf message = {0};
+    if (own->client.is_routed) return own;
     if (tracker->redirect == 0) return own->protocol == 3 ? own : NULL;
     struct session *other = sessions_find(core, tracker->redirect);
     if (other != NULL && !other->closing && other->user != NULL)
@@ -168,15 +169,15 @@ static struct session *listener_of(struct core *core, struct tracker *tracker)
     return NULL;
 }
 
-/* @keys holds @count bulk strings. A count of 0 invalidates all keys. */
-static void send_invalidation(struct core *core, struct tracker *tracker, struct slice keys,
-                              uint64_t count)
+void tracking_send(struct core *core, struct tracker *tracker, struct slice keys, uint64_t count)
 {
     struct buf message = {0};
     struct session *listener = listener_of(core, tracker);
     if (listener == NULL) return;
-    if (listener->protocol == 3) {
-        resp_put_push(&message, 2, listener->protocol);
+    /* A router tells messages from replies by their RESP3 form. */
+    const int protocol = listener->client.is_routed ? 3 : listener->protocol;
+    if (protocol == 3) {
+        resp_put_push(&message, 2, protocol);
         resp_put_text(&message, "invalidate");
     } else {
         resp_put_array(&message, 3);
@@ -185,7 +186,7 @@ static void send_invalidation(struct core *core, struct tracker *tracker, struct
     }
     /* Another user may not be allowed to know these names. */
     if (count == 0 || (!listener->is_unrestricted && listener->user != tracker->session->user)) {
-        resp_put_null(&message, listener->protocol);
+        resp_put_null(&message, protocol);
     } else {
         resp_put_array(&message, count);
         buf_append(&message, keys.data, keys.size);
@@ -197,7 +198,7 @@ static void invalidate_client_key(struct core *core, struct tracker *tracker, st
 {
     struct buf bulk = {0};
     resp_put_bulk(&bulk, key);
-    send_invalidation(core, tracker, buf_slice(&bulk), 1);
+    tracking_send(core, tracker, buf_slice(&bulk), 1);
     buf_close(&bulk);
 }
 
@@ -221,7 +222,7 @@ static void send_deferred(struct core *core, struct tracker *tracker, uint64_t a
 {
     if (tracker->all_number != 0 && tracker->all_number <= answered) {
         tracker->all_number = tracker->all_last > answered ? tracker->all_last : 0;
-        send_invalidation(core, tracker, slice_text(""), 0);
+        tracking_send(core, tracker, slice_text(""), 0);
     }
     if (tracker->due.size == 0 || tracker->due_number > answered) return;
     struct buf due = tracker->due;
@@ -292,7 +293,7 @@ void tracking_changed(struct core *core, struct slice key, uint64_t writer)
 static void invalidate_all(struct core *core, struct tracker *tracker)
 {
     const uint64_t answered = answered_number(tracker->session);
-    send_invalidation(core, tracker, slice_text(""), 0);
+    tracking_send(core, tracker, slice_text(""), 0);
     for (struct list *at = tracker->reads.prev; at != &tracker->reads; at = at->prev) {
         const struct tracking_read *read = LIST_ITEM(at, struct tracking_read, of_tracker);
         if (read->number <= answered) break;
@@ -370,7 +371,7 @@ void tracking_turn(struct core *core)
     tracking->left = TURN_UNITS;
     if (tracking->client_count > 0) tracking_log_turn(core);
     LIST_EACH(struct tracking_prefix, prefix, &tracking->gathering, gathering) {
-        send_invalidation(core, prefix->tracker, buf_slice(&prefix->keys), prefix->key_count);
+        tracking_send(core, prefix->tracker, buf_slice(&prefix->keys), prefix->key_count);
         buf_close(&prefix->keys);
         prefix->key_count = 0;
         list_remove(&prefix->gathering);

@@ -130,6 +130,8 @@ void tracking_wrote(struct core *core, const struct session *session, uint64_t b
 void tracking_executed(struct core *core, const struct session *session, uint64_t begin);
 /* Returns whether a change of @key may cause an invalidation. */
 bool tracking_has_key(struct core *core, struct slice key);
+/* Sends an invalidation. @keys holds @count bulk strings; a count of 0 invalidates all keys. */
+void tracking_send(struct core *core, struct tracker *tracker, struct slice keys, uint64_t count);
 /* Returns whether the head command must wait, so that the invalidations of the client's own writes precede its reply.
  * Consecutive writes stay pipelined: their replies are sent together with their invalidations. */
 bool tracking_delays(struct core *core, struct tracker *tracker, bool is_write);

@@ -1,6 +1,8 @@
 /* tracking_log.c - finds the keys that applied entries changed and their writers, and detects missed entries. */
 #include "node/clients/tracking_inner.h"
 #include "node/core_inner.h"
+#include "node/shard/ownership_filter.h"
+#include "node/shard/ownership_record.h"
 #include "storage/base/mem.h"
 #include "storage/prewrite.h"
 
@@ -95,7 +97,9 @@ static uint64_t writer_of(struct tracking *tracking, const struct record *record
 static void process_effect(struct core *core, const struct effect *effect, uint64_t writer)
 {
     if (!effect_is_change(effect->kind) || space_has_elements(effect->space)) return;
-    if (effect->kind == EFFECT_FLUSH) {
+    /* The new owner of a released slot does not know who has cached its keys. */
+    const bool is_release = effect->kind == EFFECT_PUT && ownership_is_release_key(effect->key);
+    if (effect->kind == EFFECT_FLUSH || is_release) {
         tracking_changed_all(core);
     } else if (!effect_is_internal(effect)) {
         const bool has_expired = (effect->flags & EFFECT_FLAG_EXPIRED) != 0;
@@ -115,7 +119,8 @@ static bool process_entry(struct core *core, const struct record *record)
     if (record->type != RECORD_COMMAND) return true;
     effect_walk_resume(&walk, record->payload, tracking->position, tracking->ordinal);
     while (effect_walk_next(&walk, &effect) == OK) {
-        process_effect(core, &effect, writer_of(tracking, record, walk.ordinal));
+        if (!ownership_hides(&core->shard, &effect, record->index))
+            process_effect(core, &effect, writer_of(tracking, record, walk.ordinal));
         if (--tracking->left > 0) continue;
         tracking->position = walk.position;
         tracking->ordinal = walk.ordinal + 1;

@@ -13,6 +13,7 @@
 #include "node/commands/eval_nested.h"
 #include "node/commands/subcommand.h"
 #include "node/shard/eval.h"
+#include "node/shard/ownership_filter.h"
 #include "storage/base/check.h"
 
 #define ARGS_PER_PART 4u /* An estimate, from 3 SET key value. */
@@ -170,11 +171,11 @@ bool cmd_kv_txn_may_write(const struct command *command, const struct slice *arg
 /* ---- conditions --------------------------------------------------------------------------------------- */
 
 /* A change whose entry has no index yet is newer than any revision that somebody can know. */
-static uint64_t revision_of_item(const struct item *item)
+static uint64_t revision_of_item(const struct eval *eval, struct slice key, const struct item *item)
 {
     if (!item->exists) return 0;
-    if (item->revision != 0) return item->revision;
-    return item->flight_revision != 0 ? item->flight_revision : UINT64_MAX;
+    const uint64_t revision = item->revision != 0 ? item->revision : item->flight_revision;
+    return revision != 0 ? ownership_show_key(eval, key, revision) : UINT64_MAX;
 }
 
 /* The condition at @at. *@ok: false when its value could not be had (eval->waits, or an error was replied). */
@@ -188,7 +189,7 @@ static bool condition_holds(struct eval *eval, uint32_t at, bool *ok)
     if (target == TARGET_ABSENT) return !item.exists;
     const char sign = operator_of(eval->args[at + 2]);
     if (target == TARGET_REVISION) {
-        const uint64_t revision = revision_of_item(&item);
+        const uint64_t revision = revision_of_item(eval, eval->args[at + 1], &item);
         const uint64_t wanted = slice_int64(eval->args[at + 3], &number) ? (uint64_t)number : 0;
         return holds_for(sign, (revision > wanted) - (revision < wanted));
     }

@@ -160,7 +160,8 @@ static void receive_upload(struct eval *eval)
         return;
     }
     /* A node that has become the leader reads its own client's commands in place. */
-    for (uint32_t at = 6; at < eval->count && session_is_proxy(eval->session); at++) {
+    const bool is_remote = session_is_proxy(eval->session) || eval->session->client.is_routed;
+    for (uint32_t at = 6; at < eval->count && is_remote; at++) {
         uploads_add(eval->shard, eval->session->id, id_of(eval->args[3]), (uint64_t)offset,
                     (uint64_t)size, eval->args[at]);
         offset += offset < size - (int64_t)eval->args[at].size ? (int64_t)eval->args[at].size

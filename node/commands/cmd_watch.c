@@ -6,6 +6,9 @@
 #include "node/session/session.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
+#include "node/shard/ownership.h"
+#include "node/shard/ownership_filter.h"
+#include "node/shard/ownership_guard.h"
 #include "node/shard/shard.h"
 #include "node/shard/view.h"
 #include "storage/store_past.h"
@@ -26,7 +29,13 @@ static uint64_t revision_in_flight(const struct shard *shard, const struct batch
            (hit->exists ? 0 : REVISION_ABSENT);
 }
 
-/* Returns the revision for the token of @key. */
+/* A token has the revision that clients see, so that one from an earlier owner of the slot is recognized. */
+static uint64_t shown(const struct eval *eval, struct slice key, uint64_t revision)
+{
+    return ownership_show_key(eval, key, revision & ~REVISION_FLAGS) | (revision & REVISION_FLAGS);
+}
+
+/* Returns the revision in the log for the token of @key. */
 static uint64_t watched_revision(struct eval *eval, struct slice key)
 {
     const struct shard *shard = eval->shard;
@@ -45,28 +54,30 @@ void cmd_watch(struct eval *eval)
     struct txn_token token = {.term = eval->is_local ? 0 : eval->shard->term,
                               .database = eval->selected};
     const uint32_t count = eval->count - 1;
+    const bool is_remote = session_is_proxy(eval->session) || eval->session->client.is_routed;
     for (uint32_t i = 0; i < count; i++)
-        buf_u64(&revisions, watched_revision(eval, eval->args[i + 1]));
+        buf_u64(&revisions,
+                shown(eval, eval->args[i + 1], watched_revision(eval, eval->args[i + 1])));
     if (eval->shard->jobs.is_hit) { /* It is retried after a job, and would keep this token. */
         buf_close(&revisions);
         return;
     }
     /* A key that was found expired counts as changed before. */
     token.count = eval->shard->batches.change_count;
-    if (session_is_proxy(eval->session)) {
+    if (is_remote) {
         resp_put_array(eval->out, count + 2);
         resp_put_int(eval->out, (int64_t)token.term);
         resp_put_int(eval->out, (int64_t)token.count);
     }
     for (uint32_t i = 0; i < count; i++) {
         token.revision = get_u64(revisions.data + 8 * i);
-        if (session_is_proxy(eval->session)) {
+        if (is_remote) {
             resp_put_int(eval->out, (int64_t)token.revision);
         } else {
             txn_watch(eval->core, eval->session, eval->args[i + 1], &token);
         }
     }
-    if (!session_is_proxy(eval->session)) eval_ok(eval);
+    if (!is_remote) eval_ok(eval);
     buf_close(&revisions);
 }
 
@@ -77,6 +88,7 @@ static bool is_swapped_in(struct eval *eval, struct slice key, uint64_t since)
     for (uint32_t name = 0; name < SPACE_DATABASES; name++) {
         databases_select(eval, name);
         if (batches->swap_changes[eval->database] <= since) continue;
+        if (!ownership_is_whole(eval->shard, name)) return true;
         if (batches_touched(batches, eval_space(eval, key), key, since, false)) return true;
         if (eval_find(eval, key).exists) return true;
     }
@@ -99,18 +111,19 @@ static bool has_revision(const struct eval *eval, uint16_t space, struct slice k
     if (hit.is_hidden) return false;
     if (hit.is_flying) return is_same_term && token->revision == revision_in_flight(shard, &hit);
     const struct item item = view_find(shard, space, key, true);
-    if ((token->revision & REVISION_ABSENT) == 0) return item.exists && item.revision == revision;
+    if ((token->revision & REVISION_ABSENT) == 0)
+        return item.exists && shown(eval, key, item.revision) == shown(eval, key, revision);
     if (item.exists || store_may_have_deleted(shard->store, space, key, revision)) return false;
     return is_same_term || (shard->swap_number <= shard->batches.retired_number &&
                             store_swap_revision(shard->store, space_database(space)) <= revision);
 }
 
-bool cmd_watch_is_unchanged(struct eval *eval, struct slice key, const struct txn_token *token)
+/* @token has a revision of this log. */
+static bool is_unchanged(struct eval *eval, struct slice key, const struct txn_token *token)
 {
     const struct shard *shard = eval->shard;
     const bool existed = token->revision != 0 && (token->revision & REVISION_ABSENT) == 0;
     const bool is_same_term = token->term == shard->term;
-    databases_select(eval, token->database);
     if (is_same_term && shard->batches.swap_changes[eval->database] > token->count)
         return !existed && !is_swapped_in(eval, key, token->count);
     /* This deletes the key if it has expired. */
@@ -119,4 +132,18 @@ bool cmd_watch_is_unchanged(struct eval *eval, struct slice key, const struct tx
     if (is_same_term && !batches_touched(&shard->batches, space, key, token->count, existed))
         return true;
     return has_revision(eval, space, key, token);
+}
+
+bool cmd_watch_is_unchanged(struct eval *eval, struct slice key, const struct txn_token *token)
+{
+    struct txn_token own = *token;
+    databases_select(eval, token->database);
+    if (eval->shard->ownership != NULL && !ownership_admits_key(eval, key)) return false;
+    own.revision &= ~REVISION_FLAGS;
+    /* The term and count of another shard's leader could equal those of this one. */
+    if (!ownership_resolve(ownership_revisions(eval->shard, eval->selected, eval->database, key),
+                           &own.revision))
+        return false;
+    own.revision |= token->revision & REVISION_FLAGS;
+    return is_unchanged(eval, key, &own);
 }

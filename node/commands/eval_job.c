@@ -6,6 +6,7 @@
 #include "node/scripting/eval_script.h"
 #include "node/shard/blocking.h"
 #include "node/shard/keys_in_flight.h"
+#include "node/shard/ownership_guard.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 
@@ -154,6 +155,7 @@ void eval_job_run_part(struct eval *part)
 {
     const struct command *command = part->command;
     const struct eval *job = part->write_set->job;
+    if (part->shard->ownership != NULL && !ownership_admits(part)) job_exit_if_aborted(job->job);
     if (command->kind != COMMAND_ORDINARY) {
         run_outer(part, eval_part_run);
     } else if (is_any(part, "script") && slice_equal_fold(part->args[1], "load")) {

@@ -10,6 +10,7 @@
 #include "node/commands/subcommand.h"
 #include "node/core_inner.h"
 #include "node/shard/databases.h"
+#include "node/shard/ownership_guard.h"
 #include "node/shard/task_run.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
@@ -87,6 +88,8 @@ struct eval eval_part(struct eval *eval, const struct command *command, const st
 void eval_part_run(struct eval *part)
 {
     const struct jobs *jobs = &part->shard->jobs;
+    if (part->shard->ownership != NULL && part->write_set == NULL && !ownership_admits(part))
+        return;
     if (!is_at_one_moment(part) || !shard_admits(part) || roll_forward_blocks_scan(part)) return;
     task_call(part);
     /* It saw a locked key as absent, and nothing may act on its reply. */

@@ -1,5 +1,6 @@
 #include "node/shard/block_writer.h"
 
+#include "node/shard/ownership_filter.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 #include "node/shard/write_set.h"
@@ -121,6 +122,7 @@ static bool visit(struct shard *shard, uint32_t database, struct slice key, int6
     struct metadata metadata;
     const enum key_type type = view_subkeys(shard, space_of_keys(database), key, &metadata);
     if ((type != KEY_LIST && type != KEY_STREAM) || metadata.count < count_min(shard)) return false;
+    if (!ownership_is_active(shard, database, key)) return false;
     if (jobs_is_locked(&shard->jobs, NULL, database, key)) return true;
     if (gc_is_merging(shard, database, &metadata, false)) return true;
     const struct block_writer_target target = {space_of_elements(database), type, metadata.id};

@@ -2,6 +2,7 @@
 
 #include "node/core_inner.h"
 #include "node/shard/databases.h"
+#include "node/shard/ownership_record.h"
 #include "node/shard/task_run.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
@@ -428,6 +429,22 @@ void blocking_turn(struct core *core)
     LIST_EACH(struct blocked, blocked, &core->blocking.queued, queued) {
         blocking_dequeue(blocked);
         wake(blocked);
+    }
+}
+
+void blocking_wake_foreign(struct core *core, uint32_t database,
+                           const struct ownership_record *owned)
+{
+    if (core->blocking.place_count == 0) return;
+    LIST_EACH(struct blocked, blocked, &core->blocking.queued, queued) {
+        for (uint32_t i = 0; i < blocked->place_count; i++) {
+            const struct blocking_queue *queue = blocked->places[i].queue;
+            if (queue->database != database ||
+                ownership_has_slot(owned, slot_of_key(key_of(queue))))
+                continue;
+            blocking_dequeue(blocked);
+            wake(blocked);
+        }
     }
 }
 

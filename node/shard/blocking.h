@@ -21,6 +21,7 @@
 struct command;
 struct core;
 struct eval;
+struct ownership_record;
 struct session;
 struct shard;
 
@@ -169,6 +170,9 @@ struct session *blocking_next(struct core *core);
 void blocking_dequeue(struct blocked *blocked);
 /* Call before sessions run. Clears the queues if this node is not the leader. */
 void blocking_turn(struct core *core);
+/* Wakes the clients that wait for a key of @database whose slot is not in @owned. */
+void blocking_wake_foreign(struct core *core, uint32_t database,
+                           const struct ownership_record *owned);
 /* Wakes clients that have timed out. */
 void blocking_tick(struct core *core);
 /* Call when the command is answered or the session closes. */

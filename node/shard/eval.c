@@ -6,6 +6,7 @@
 #include "node/shard/blocking.h"
 #include "node/shard/cluster_version.h"
 #include "node/shard/eval_reserved.h"
+#include "node/shard/ownership_guard.h"
 #include "node/shard/shard.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
@@ -171,6 +172,7 @@ static COLD bool waits_for_roll_forward(struct eval *eval, uint16_t space, struc
 static struct item find(struct eval *eval, struct slice key, bool is_counted)
 {
     const uint16_t space = eval_space(eval, key);
+    if (eval->shard->ownership != NULL && !ownership_admits_key(eval, key)) return (struct item){0};
     if (eval->is_scripted || eval->write_set != NULL) look_for_script(eval, key);
     if (eval->shard->jobs.roll_forward != NULL && waits_for_roll_forward(eval, space, key))
         return (struct item){0};

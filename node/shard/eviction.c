@@ -1,7 +1,9 @@
 #include "node/shard/eviction.h"
 
+#include "client/resp/slot.h"
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
+#include "node/shard/ownership_filter.h"
 #include "node/shard/pins.h"
 #include "node/shard/victims.h"
 #include "node/shard/view.h"
@@ -123,6 +125,13 @@ static void retire_pending(struct shard *shard)
     }
 }
 
+/* A split database's budget is divided among its shards by their slots. Rounds up, because 0 is unlimited. */
+static uint64_t share_of(uint64_t size_max, uint64_t slot_count)
+{
+    return size_max / SLOT_COUNT * slot_count +
+           (size_max % SLOT_COUNT * slot_count + SLOT_COUNT - 1) / SLOT_COUNT;
+}
+
 NOINLINE void eviction_refresh(struct shard *shard)
 {
     struct eviction *eviction = &shard->eviction;
@@ -139,7 +148,8 @@ NOINLINE void eviction_refresh(struct shard *shard)
         if (policy != eviction->policies[database] || !shard->was_ready)
             eviction->cursors[database].miss_count = 0;
         eviction->policies[database] = policy;
-        eviction->limits[database].max = quotas.scopes[name].size_max;
+        eviction->limits[database].max = share_of(quotas.scopes[name].size_max,
+                                                  ownership_slot_count(shard, database));
     }
     eviction->limits[EVICTION_CLUSTER].max = quotas.scopes[QUOTA_CLUSTER].size_max;
     eviction->is_enabled = true;

@@ -1,6 +1,7 @@
 #include "node/shard/expiry.h"
 
 #include "node/shard/batch.h"
+#include "node/shard/ownership_filter.h"
 #include "node/shard/shard.h"
 #include "storage/offsets.h"
 
@@ -65,12 +66,17 @@ static void expired_next(const struct shard *shard, struct expired *expired)
 }
 
 /* Starts after the database in which the last run stopped, so that no database starves. */
-static struct expired expired_first(const struct shard *shard, struct moment now)
+static struct expired expired_first_in(const struct shard *shard, struct moment now,
+                                       uint32_t spaces)
 {
-    struct expired expired = {
-        .now = now, .spaces = swept_spaces(shard), .space = shard->expiry.swept_space};
+    struct expired expired = {.now = now, .spaces = spaces, .space = shard->expiry.swept_space};
     expired_next(shard, &expired);
     return expired;
+}
+
+static struct expired expired_first(const struct shard *shard, struct moment now)
+{
+    return expired_first_in(shard, now, swept_spaces(shard));
 }
 
 static void delete_expired(struct shard *shard, uint16_t space, struct slice key,
@@ -91,6 +97,7 @@ static void delete_applied(struct shard *shard, const struct expired *expired)
     const struct keydir_info info = keydir_info(expired->entry);
     const struct batch_hit hit = batches_find(&shard->batches, expired->space, info.key);
     if (hit.is_flying || hit.is_hidden) return;
+    if (!ownership_is_active(shard, space_database(expired->space), info.key)) return;
     if (jobs_pause_expiry(&shard->jobs, space_database(expired->space), info.key, info.expiry_ms))
         return;
     if (roll_forward_locks(shard->jobs.roll_forward, space_database(expired->space), info.key))
@@ -118,6 +125,59 @@ static bool sweeps_gently(struct shard *shard, uint64_t now_ms)
     return now_ms < expiry->active_ms + SWEEP_IDLE_MS && expiry_lag(shard) < SWEEP_LAG_MS;
 }
 
+/* The number of keys that expire by log time. They precede those that expire by the wall clock. */
+static uint64_t first_wall_rank(const struct keydir *keys)
+{
+    uint64_t low = 0;
+    for (uint64_t high = keydir_expiring(keys); low < high;) {
+        const uint64_t middle = (low + high) / 2;
+        if ((keydir_entry_expiry(keydir_expiring_at(keys, middle)) & EXPIRY_WALL) == 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+/* Sweeps @space from the expiring key at *@resume on. True if the pass is incomplete. */
+static bool sweep_from(struct shard *shard, uint16_t space, uint64_t *resume)
+{
+    const struct keydir *keys = store_keydir(shard->store, space);
+    const uint64_t before = shard->expired_count;
+    for (uint64_t rank = *resume, steps = 0; rank < keydir_expiring(keys); steps++) {
+        if (steps == SWEEP_EFFECTS_MAX || shard_is_full(shard)) {
+            *resume = rank - (shard->expired_count - before);
+            return true;
+        }
+        const struct expired expired = {.space = space, .entry = keydir_expiring_at(keys, rank)};
+        const uint64_t expiry_ms = keydir_entry_expiry(expired.entry);
+        if (moment_passed(shard->now, expiry_ms)) {
+            delete_applied(shard, &expired);
+            rank++;
+        } else {
+            rank = (expiry_ms & EXPIRY_WALL) == 0 ? first_wall_rank(keys) : UINT64_MAX;
+        }
+    }
+    *resume = 0;
+    return false;
+}
+
+/* Sweeps the databases that have inactive keys, which stay at the front. Returns the other spaces. */
+static uint32_t sweep_migrating(struct shard *shard, uint64_t now_ms)
+{
+    uint32_t others = 0;
+    SPACES_EACH(space, swept_spaces(shard)) {
+        struct ownership_cursors *cursors = ownership_cursors(shard, space_database(space));
+        if (cursors == NULL) {
+            others |= 1u << space;
+        } else if (sweep_from(shard, space, &cursors->expiry_rank)) {
+            shard->expiry.sweep_ms = now_ms + SWEEP_REPEAT_GENTLE_MS;
+        }
+    }
+    return others;
+}
+
 NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
 {
     struct expiry *expiry = &shard->expiry;
@@ -125,7 +185,7 @@ NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
     uint32_t skips = 0;
     expiry->sweep_ms = now_ms + SWEEP_INTERVAL_MS;
     if (!shard_may_delete(shard)) return;
-    struct expired expired = expired_first(shard, shard->now);
+    struct expired expired = expired_first_in(shard, shard->now, sweep_migrating(shard, now_ms));
     const bool is_gentle = sweeps_gently(shard, now_ms);
     const uint32_t max = is_gentle ? SWEEP_EFFECTS_GENTLE : SWEEP_EFFECTS_MAX;
     while (expired.entry != NULL && count < max && skips < SWEEP_SKIPS_MAX &&
@@ -145,6 +205,8 @@ NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
     expiry->sweep_ms = now_ms + (is_gentle ? SWEEP_REPEAT_GENTLE_MS : SWEEP_REPEAT_MS);
 }
 
+static void log_offset(struct shard *shard, int64_t offset_ms);
+
 uint64_t expiry_log(struct shard *shard, uint32_t keys_max)
 {
     struct batches *batches = &shard->batches;
@@ -159,6 +221,10 @@ uint64_t expiry_log(struct shard *shard, uint32_t keys_max)
         delete_applied(shard, &expired);
         expired_next(shard, &expired);
     }
+    /* Inactive keys cannot be deleted, but any entry records the time. */
+    if (shard->ownership != NULL && !is_stamped && shard_may_delete(shard) &&
+        batches_open_empty(batches) && (expired.entry != NULL || ownership_is_paused(shard)))
+        log_offset(shard, shard->expiry.offset_ms);
     return newest + (batches_open_empty(batches) ? 0 : 1);
 }
 
@@ -176,13 +242,16 @@ static COLD bool delete_wall_expired(struct shard *shard)
         const uint16_t space = reader_u16(&reader);
         const struct batch_hit hit = batches_find(&shard->batches, space, key);
         if (!hit.is_flying || !hit.exists || !moment_passed(now, hit.expiry_ms)) continue;
+        if (ownership_is_foreign(shard, space_database(space), key)) continue;
         delete_expired(shard, space, key, hit.expiry_ms, batch_hit_revision(&hit));
     }
     const bool is_done = reader.at == reader.end;
     buf_close(&in_flight);
     struct expired expired = expired_first(shard, now);
-    for (uint32_t i = 0; is_done && expired.entry != NULL; i++) {
+    for (uint32_t i = 0; is_done && expired.entry != NULL;) {
         if (i == SWEEP_EFFECTS_MAX || shard_is_full(shard)) return false;
+        i += !ownership_is_foreign(shard, space_database(expired.space),
+                                   keydir_entry_key(expired.entry));
         delete_applied(shard, &expired);
         expired_next(shard, &expired);
     }
@@ -243,6 +312,7 @@ void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     if (!shard_ready(shard) || shard_is_full(shard) || !shard_may_delete(shard)) return;
     /* A locked key that has expired cannot be deleted yet, and a lower offset would revive it. */
     if (is_moved && moved_ms < 0 && shard->jobs.roll_forward != NULL) return;
+    if (is_moved && moved_ms < 0 && ownership_is_paused(shard)) return;
     if (is_moved) jobs_abort_timed(&shard->jobs);
     /* If more keys remain, the next call continues. */
     if (is_moved && moved_ms < 0 && !delete_wall_expired(shard)) return;

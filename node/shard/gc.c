@@ -1,6 +1,9 @@
 #include "node/shard/gc.h"
 
 #include "node/shard/blocking.h"
+#include "node/shard/ownership.h"
+#include "node/shard/ownership_filter.h"
+#include "node/shard/ownership_split.h"
 #include "node/shard/view.h"
 #include "node/util/context.h"
 #include "node/util/counters.h"
@@ -15,6 +18,7 @@
 #define DEBT_MAX 32768u        /* Writes stall above this gc.debt. */
 #define REPEAT_MS 5u      /* Pause between slices that compete with clients and are not urgent. */
 #define TIMER_MS_MAX 1000 /* The wall clock may be corrected before a timer is due. */
+#define TIMER_SKIPS_MAX 1024u /* Timers of inactive keys in one slice. */
 #define TIMER_HEADER_SIZE 9u
 #define DUE_HEADER_SIZE (ELEMENT_PREFIX_SIZE + 8)
 
@@ -37,15 +41,21 @@ void gc_change_task(struct shard *shard, uint32_t database, uint8_t kind,
 }
 
 /* The number is the revision that the mark would have in the next entry, as in node/types/collection_subkeys.c. */
-struct element_id gc_new_garbage(struct shard *shard, uint32_t database)
+struct element_id gc_new_garbage_in(struct shard *shard, uint32_t database, uint16_t slot)
 {
-    const struct element_id id = element_id_make(
-        0, revision_of(store_last_index(shard->store) + 1, shard->batches.open->effect_count));
+    const uint64_t number = revision_of(store_last_index(shard->store) + 1,
+                                        shard->batches.open->effect_count);
+    const struct element_id id = element_id_make(slot, number + ownership_id_offset(shard));
     view_add(shard,
              &(struct effect){.kind = EFFECT_PUT,
                               .space = space_of_elements(database),
                               .key = element_key_gc_task(&shard->gc.key, ELEMENT_GARBAGE, &id)});
     return id;
+}
+
+struct element_id gc_new_garbage(struct shard *shard, uint32_t database)
+{
+    return gc_new_garbage_in(shard, database, shard->ownership != NULL ? OWNERSHIP_LOCAL_SLOT : 0);
 }
 
 static void set_timer(struct shard *shard, uint32_t database, uint8_t kind, struct slice key,
@@ -208,16 +218,38 @@ struct prefix_scan {
     struct keydir_info info;
 };
 
-static bool prefix_scan_next(const struct gc_slice *work, struct prefix_scan *prefix_scan)
+static bool prefix_scan_load(struct prefix_scan *prefix_scan)
 {
-    prefix_scan->entry = prefix_scan->entry == NULL
-                             ? keydir_seek(work->keys, prefix_scan->prefix, &prefix_scan->cursor)
-                             : keydir_next(&prefix_scan->cursor);
     if (prefix_scan->entry == NULL) return false;
     prefix_scan->info = keydir_info(prefix_scan->entry);
     return prefix_scan->info.key.size >= prefix_scan->prefix.size &&
            memcmp(prefix_scan->info.key.data, prefix_scan->prefix.data, prefix_scan->prefix.size) ==
                0;
+}
+
+static bool prefix_scan_next(const struct gc_slice *work, struct prefix_scan *prefix_scan)
+{
+    prefix_scan->entry = prefix_scan->entry == NULL
+                             ? keydir_seek(work->keys, prefix_scan->prefix, &prefix_scan->cursor)
+                             : keydir_next(&prefix_scan->cursor);
+    return prefix_scan_load(prefix_scan);
+}
+
+/* Like prefix_scan_next(), for the GC tasks of active slots (ownership_filter.h). */
+static bool next_task(const struct gc_slice *work, struct prefix_scan *gc_tasks)
+{
+    bool has_task = prefix_scan_next(work, gc_tasks);
+    while (has_task && gc_tasks->info.key.size == 1 + ELEMENT_ID_SIZE) {
+        const uint8_t *key = gc_tasks->info.key.data;
+        const uint32_t slot = (uint32_t)key[1] << 8 | key[2];
+        const uint32_t active = ownership_next_active(work->shard, space_database(work->space),
+                                                      slot);
+        if (active == slot) break;
+        const uint8_t from[] = {key[0], (uint8_t)(active >> 8), (uint8_t)active};
+        gc_tasks->entry = keydir_seek(work->keys, slice_of(from, sizeof from), &gc_tasks->cursor);
+        has_task = prefix_scan_load(gc_tasks);
+    }
+    return has_task;
 }
 
 static bool has_budget(const struct gc_slice *work)
@@ -283,6 +315,9 @@ static void merge_some(struct gc_slice *work, const struct keydir_info *gc_task,
 static uint64_t gc_task_count(const struct gc_slice *work, enum element_gc_task gc_task)
 {
     const uint8_t bounds[] = {(uint8_t)gc_task, (uint8_t)(gc_task + 1)};
+    if (work->shard->ownership != NULL &&
+        !next_task(work, &(struct prefix_scan){.prefix = slice_of(bounds, 1)}))
+        return 0;
     return keydir_rank(work->keys, slice_of(bounds + 1, 1)) -
            keydir_rank(work->keys, slice_of(bounds, 1));
 }
@@ -291,7 +326,7 @@ static bool next_merge(const struct gc_slice *work, struct prefix_scan *gc_tasks
 {
     static const uint8_t first = ELEMENT_MERGE;
     gc_tasks->prefix = slice_of(&first, 1);
-    while (prefix_scan_next(work, gc_tasks)) {
+    while (next_task(work, gc_tasks)) {
         if (gc_tasks->info.key.size == 1 + ELEMENT_ID_SIZE &&
             gc_tasks->info.inline_value.size == ELEMENT_ID_SIZE)
             return true;
@@ -317,13 +352,14 @@ static void collect_garbage(struct gc_slice *work)
     struct prefix_scan gc_tasks = {.prefix = slice_of(&first, 1)};
     struct keydir *targets = merge_targets(work);
     const uint32_t before = work->shard->batches.open->effect_count;
-    while (prefix_scan_next(work, &gc_tasks)) {
+    while (next_task(work, &gc_tasks)) {
         const struct slice key = gc_tasks.info.key;
         if (key.size != 1 + ELEMENT_ID_SIZE) continue;
         const struct element_id id = element_id_at(key.data + 1);
         struct prefix_scan elements = {.prefix = slice_of(id.bytes, ELEMENT_ID_SIZE)};
         work->has_gc_tasks = true;
         if (!is_pending(work, key) || jobs_shadow(&work->shard->jobs, &id)) continue;
+        if (work->shard->ownership != NULL && ownership_split_is_shadow(work->shard, &id)) continue;
         /* Deleting a merge target would orphan the rest of its delta. */
         if (targets != NULL && keydir_find(targets, elements.prefix) != NULL) continue;
         while (has_budget(work) && prefix_scan_next(work, &elements))
@@ -343,7 +379,7 @@ static void purge_tombstones(struct gc_slice *work)
     const struct batch *open = work->shard->batches.open;
     const uint32_t before = open->effect_count;
     struct prefix_scan gc_tasks = {.prefix = slice_of(&first, 1)};
-    while (has_budget(work) && prefix_scan_next(work, &gc_tasks)) {
+    while (has_budget(work) && next_task(work, &gc_tasks)) {
         if (gc_tasks.info.key.size != 1 + ELEMENT_ID_SIZE) continue;
         const struct element_id id = element_id_at(gc_tasks.info.key.data + 1);
         work->has_garbage_left |= !purge_some(work->shard, work->space, &id,
@@ -353,26 +389,48 @@ static void purge_tombstones(struct gc_slice *work)
     work->has_gc_tasks = work->is_urgent = true;
 }
 
-/* Fires the due timers of one clock, whose timers start at @from. */
-static void fire_timers(struct gc_slice *work, uint64_t from)
+static void schedule_timers(const struct gc_slice *work, int64_t left_ms)
+{
+    struct gc *gc = &work->shard->gc;
+    const uint64_t due_ms = work->now_ms +
+                            (uint64_t)(left_ms < TIMER_MS_MAX ? left_ms : TIMER_MS_MAX);
+    if (gc->timer_ms == 0 || due_ms < gc->timer_ms) gc->timer_ms = due_ms;
+}
+
+/* Fires the due timers of one clock from @from on. Returns where to resume after too many inactive keys, or 0. */
+static uint64_t fire_timers_from(struct gc_slice *work, uint64_t from)
 {
     struct shard *shard = work->shard;
-    struct gc *gc = &shard->gc;
     const uint32_t database = space_database(work->space);
+    uint32_t skips = 0;
     for (struct gc_timer timer = {.due = from}; gc_timer_next(shard, database, &timer);) {
         const int64_t left_ms = moment_left(shard->now, timer.due);
         if (left_ms > 0) {
-            const uint64_t due_ms = work->now_ms +
-                                    (uint64_t)(left_ms < TIMER_MS_MAX ? left_ms : TIMER_MS_MAX);
-            if (gc->timer_ms == 0 || due_ms < gc->timer_ms) gc->timer_ms = due_ms;
-            return;
+            schedule_timers(work, left_ms);
+            break;
+        }
+        if (!ownership_is_active(shard, database, timer.key)) {
+            if (++skips >= TIMER_SKIPS_MAX && timer.due > from) return timer.due;
+            continue;
         }
         work->has_gc_tasks = true;
-        if (!has_budget(work)) return;
+        if (!has_budget(work)) return from;
         if (is_pending(work, keydir_info(timer.entry).key) &&
             !jobs_is_locked(&shard->jobs, NULL, database, timer.key))
             gc_fields(shard, database, timer.key, shard->now, 0);
     }
+    return 0;
+}
+
+/* The timers of the clock start at @first. */
+static void fire_timers(struct gc_slice *work, uint64_t first)
+{
+    struct ownership_cursors *cursors = ownership_cursors(work->shard, space_database(work->space));
+    const uint64_t from = cursors != NULL ? cursors->timer_dues[first != 0] : 0;
+    const uint64_t next = fire_timers_from(work, from != 0 ? from : first);
+    if (cursors == NULL) return;
+    cursors->timer_dues[first != 0] = next;
+    if (next != 0 || from != 0) schedule_timers(work, next != 0 ? REPEAT_MS : TIMER_MS_MAX);
 }
 
 /* The next step gets one of @shares equal parts of the budget left until @end. */

@@ -37,6 +37,8 @@ void gc_change_task(struct shard *shard, uint32_t database, uint8_t kind,
                     enum element_gc_task gc_task, const struct element_id *id, struct slice value);
 /* Returns a new id, and marks it as garbage in the open batch. */
 struct element_id gc_new_garbage(struct shard *shard, uint32_t database);
+/* The same for a collection in @slot. */
+struct element_id gc_new_garbage_in(struct shard *shard, uint32_t database, uint16_t slot);
 /* Updates the timers of the hash @key, whose dues change from @before to @after. NULL means no dues. */
 void gc_retime(struct shard *shard, uint32_t database, struct slice key, const uint64_t *before,
                const uint64_t *after);

@@ -118,6 +118,7 @@ void job_observe_all(struct job *job, uint32_t database);
 /* The job has read the clock. Unlike the others, this function may be called at any point. */
 void job_fix_time(struct job *job);
 /* An aborted job has no effect. job_exit_if_aborted() ends its task. */
+void job_abort(struct job *job); /* Its command runs again, inline at first. */
 bool job_is_aborted(const struct job *job);
 void job_exit_if_aborted(struct job *job);
 

@@ -21,7 +21,7 @@ struct job {
     void *context;
     struct buf *shadows; /* struct element_id */
 
-    /* TASK_LOCKED or TASK_CONFLICT once the job is aborted; otherwise TASK_DONE. */
+    /* TASK_LOCKED, TASK_CONFLICT or TASK_WAITS once the job is aborted; otherwise TASK_DONE. */
     enum task_end abort;
     /* Locked keys; NULL: none. A declared key carries the expiry that it had when declared. */
     struct keydir *held[SPACE_DATABASES];

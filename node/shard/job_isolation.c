@@ -44,6 +44,11 @@ static void database_conflict(struct job *job, uint32_t database)
     abort_as(job, TASK_CONFLICT);
 }
 
+void job_abort(struct job *job)
+{
+    abort_as(job, TASK_WAITS);
+}
+
 bool job_is_aborted(const struct job *job)
 {
     return job->abort != TASK_DONE;

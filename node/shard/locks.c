@@ -3,6 +3,7 @@
 
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/shard/ownership_record.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
@@ -101,6 +102,16 @@ void locks_drop(struct core *core)
         sessions_mark_ready(core, session);
         session->head.lock = NULL;
         locks_leave(wait);
+    }
+}
+
+void locks_wake_foreign(struct core *core, uint32_t database, const struct ownership_record *owned)
+{
+    if (core->locks.count == 0) return;
+    LIST_EACH(struct lock_wait, wait, &core->locks.all, all) {
+        if (wait->database == database &&
+            !ownership_has_slot(owned, slot_of_key(buf_slice(&wait->name))))
+            wake(core, wait);
     }
 }
 

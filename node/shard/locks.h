@@ -17,6 +17,7 @@
 
 struct core;
 struct eval;
+struct ownership_record;
 struct session;
 
 struct locks {
@@ -47,6 +48,8 @@ void locks_init(struct locks *locks);
 void locks_drop(struct core *core);
 /* Before sessions run: wakes whoever may have its lock now, or has waited long enough. */
 void locks_turn(struct core *core);
+/* Wakes the clients that wait for a key of @database whose slot is not in @owned. */
+void locks_wake_foreign(struct core *core, uint32_t database, const struct ownership_record *owned);
 uint64_t locks_deadline(const struct core *core);
 
 /* Does anybody wait for @name in the database of @eval? */

@@ -2,6 +2,7 @@
 
 #include "node/shard/databases.h"
 #include "node/shard/eval_reserved.h"
+#include "node/shard/ownership_filter.h"
 #include "node/shard/shard.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
@@ -99,8 +100,9 @@ uint64_t quota_size(const struct shard *shard, uint32_t database)
     const struct spaces *spaces = store_spaces(shard->store);
     const struct keydir *keys = spaces->keydirs[space_of_keys(database)];
     const struct keydir *subkeys = spaces->keydirs[space_of_elements(database)];
-    return (keys != NULL ? keydir_data_size(keys) : 0) +
-           (subkeys != NULL ? keydir_data_size(subkeys) : 0);
+    const uint64_t size = (keys != NULL ? keydir_data_size(keys) : 0) +
+                          (subkeys != NULL ? keydir_data_size(subkeys) : 0);
+    return ownership_data_size(shard, database, size);
 }
 
 struct quota_usage quota_usage(const struct shard *shard, uint32_t name)
@@ -110,11 +112,10 @@ struct quota_usage quota_usage(const struct shard *shard, uint32_t name)
     const struct quota own = quotas.scopes[name];
     const uint32_t database = databases_stored(shard, name);
     const uint64_t size = quota_size(shard, database);
-    struct keydir *keys = store_spaces(shard->store)->keydirs[space_of_keys(database)];
-    return (struct quota_usage){
-        .key_count = keys != NULL ? keydir_visible(keys) - keydir_due(keys, shard->now) : 0,
-        .size = size,
-        .size_max = own.size_max,
-        .policy = quota_policy_of(&quotas, name),
-        .is_used = name == 0 || size > 0 || own.size_max != 0 || own.policy != QUOTA_DEFAULT};
+    return (struct quota_usage){.key_count = ownership_key_count(shard, database),
+                                .size = size,
+                                .size_max = own.size_max,
+                                .policy = quota_policy_of(&quotas, name),
+                                .is_used = name == 0 || size > 0 || own.size_max != 0 ||
+                                           own.policy != QUOTA_DEFAULT};
 }

@@ -7,6 +7,9 @@
 #include "node/shard/cluster_version.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
+#include "node/shard/ownership.h"
+#include "node/shard/ownership_guard.h"
+#include "node/shard/ownership_split.h"
 #include "node/shard/task_run.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
@@ -71,6 +74,7 @@ enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char 
         .startup = &startup,
     };
     const enum err err = store_open(&store_config, &shard->store, message, 512);
+    shard->ownership_index = UINT64_MAX;
     if (err == OK) store_set_flush_grace(shard->store, config->flush_grace_ms);
     if (shard->memory.least_size == 0)
         memory_set_least(shard, shard->peers->self.node_id, config_usable_memory(config));
@@ -97,6 +101,7 @@ enum err shard_bootstrap(struct shard *shard, const struct replica_member *membe
 /* What the leader keeps for collections and scripts. */
 static COLD void forget_leading(struct shard *shard)
 {
+    if (shard->ownership != NULL) ownership_step_down(shard);
     jobs_close(&shard->jobs);
     roll_forward_close(&shard->roll_forward);
     outbox_close(&shard->outbox);
@@ -120,6 +125,7 @@ void shard_close(struct shard *shard)
         fetches_close(&shard->fetches);
     }
     touches_close(&shard->touches);
+    if (shard->ownership != NULL) ownership_close(shard);
     script_destroy(shard->machine);
     shard->machine = NULL;
     buf_close(&shard->packed);
@@ -215,8 +221,14 @@ static NOINLINE void turn_fetches(struct shard *shard)
     fetches_turn(&shard->fetches);
 }
 
+static void refresh_ownership(struct shard *shard)
+{
+    if (shard->ownership_index != store_applied_index(shard->store)) ownership_refresh(shard);
+}
+
 void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
 {
+    refresh_ownership(shard);
     rest(shard, now_ms);
     shard->retired_effects = 0;
     follow_role(shard, now_ms, wall_ms);
@@ -402,6 +414,7 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
         return;
     }
     expiry_mark(shard, false);
+    if (shard->ownership != NULL) ownership_split_observe(shard);
     const uint32_t effects = batches->open->effect_count;
     bool is_given = false;
     struct buf *record = batches_seal(batches, &is_given);
@@ -466,11 +479,26 @@ static NOINLINE void call_measured(struct eval *eval, uint64_t begin)
     growth_reject(eval, rejection);
 }
 
+/* A command of another shard is redirected even if this one has not admitted it. */
+static NOINLINE void call_guarded(struct eval *eval, bool is_admitted, uint64_t begin)
+{
+    const struct eval_mark mark = eval_here(eval);
+    const bool may_run = ownership_begin(eval) && is_admitted;
+    if (may_run && eval->shard->measures_growth) {
+        call_measured(eval, begin);
+    } else if (may_run) {
+        call(eval);
+    }
+    ownership_end(eval, &mark, begin);
+}
+
 /* Executes the command if @is_admitted; else an error was replied. False: deferred, output is reset to @begin. */
 static bool run(struct eval *eval, bool is_admitted, uint64_t begin)
 {
     struct commandstats *commandstats = &eval->core->commandstats;
-    if (is_admitted && eval->shard->measures_growth) {
+    if (eval->shard->ownership != NULL) {
+        call_guarded(eval, is_admitted, begin);
+    } else if (is_admitted && eval->shard->measures_growth) {
         call_measured(eval, begin);
     } else if (is_admitted) {
         call(eval);
@@ -625,6 +653,7 @@ void shard_end(struct shard *shard, uint64_t now_ms)
     if (now_ms >= gc_deadline(shard) && shard_ready(shard)) gc_turn(shard, now_ms);
     if (now_ms >= shard->block_writer.next_ms && shard_ready(shard))
         block_writer_turn(shard, now_ms);
+    if (shard->ownership != NULL && shard_ready(shard)) ownership_split_turn(shard);
     if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
     if (shard->level_wanted != 0) cluster_version_turn(shard);
     if (!batches_open_empty(&shard->batches)) propose_gathered(shard, now_ms);
@@ -638,6 +667,7 @@ static NOINLINE void retire(struct shard *shard)
         order_retire(shard);
         if (shard->eviction.is_enabled) eviction_refresh(shard);
         if (shard->jobs.roll_forward != NULL) shard->core->more = true;
+        if (shard->ownership != NULL) ownership_split_wake(shard);
     }
     shard->retired_effects += flying_count - shard->batches.node_count;
 }
@@ -645,6 +675,7 @@ static NOINLINE void retire(struct shard *shard)
 bool shard_release(struct shard *shard)
 {
     const struct replica *replica = shard->replica;
+    refresh_ownership(shard);
     if (shard->lost || !shard->was_ready) return false;
     if (!replica_ready(replica) || replica_term(replica) != shard->term) return false;
     if (shard->batches.flying_count > 0) retire(shard);

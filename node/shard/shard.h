@@ -47,6 +47,7 @@ struct shard {
     uint8_t id;
     bool is_sharded;             /* The cluster has or had several shards. */
     struct ownership *ownership; /* NULL: this shard owns every slot. */
+    uint64_t ownership_index;    /* The applied index at which that was last checked. */
     struct migration *migration; /* node/migration/migration.h; may be NULL. */
     uint64_t storage_id;         /* What the files of the log carry, see identity.h. */
     uint64_t random;             /* For the seeds of store and replica: grows with each use. */

@@ -1,5 +1,6 @@
 #include "node/shard/victims.h"
 
+#include "node/shard/ownership_filter.h"
 #include "node/shard/pins.h"
 #include "node/shard/view.h"
 
@@ -109,7 +110,7 @@ uint64_t victims_population(const struct shard *shard, uint32_t database)
 {
     const struct keydir *keys = store_spaces(shard->store)->keydirs[space_of_keys(database)];
     if (keys == NULL || shard->eviction.policies[database] == QUOTA_NOEVICTION ||
-        keydir_visible(keys) == 0)
+        keydir_visible(keys) == 0 || ownership_slot_count(shard, database) == 0)
         return 0;
     return is_volatile(shard, database) ? keydir_expiring(keys) : keydir_visible(keys);
 }
@@ -152,6 +153,7 @@ static bool is_protected(const struct shard *shard, uint32_t database, struct sl
                          const struct item *item)
 {
     if (reserved_key(key)) return true;
+    if (ownership_is_foreign(shard, database, key)) return true;
     if (!item->exists) return false;
     if (item->expiry_ms == 0) return is_volatile(shard, database);
     return item->type == KEY_STRING && pins_has(shard, database, key, item);
@@ -189,6 +191,7 @@ static bool examine(struct shard *shard, uint32_t database, struct victim *victi
     }
     cursor->miss_count = 0;
     if (!item.exists || jobs_is_locked(&shard->jobs, NULL, database, key)) return false;
+    if (!ownership_is_active(shard, database, key)) return false;
     *victim = (struct victim){
         .entry = entry, .database = database, .score = score_of(shard, database, key, &item)};
     return true;

@@ -4,6 +4,7 @@
  *   a shadow   when a job creates a collection: also in place, but no metadata refers to the id yet
  *   a delta    when a job changes much of an existing collection: the GC merges it once the metadata refers to it */
 #include "client/resp/slot.h"
+#include "node/shard/ownership_filter.h"
 #include "node/shard/write_set.h"
 #include "node/types/collection_inner.h"
 
@@ -19,7 +20,8 @@ static struct element_id new_id(const struct collection *collection)
                                 ? write_set_id(eval)
                                 : revision_of(store_last_index(shard->store) + 1,
                                               shard->batches.open->effect_count);
-    const struct element_id id = element_id_make((uint16_t)slot_of_key(collection->key), number);
+    const struct element_id id = element_id_make((uint16_t)slot_of_key(collection->key),
+                                                 number + ownership_id_offset(shard));
     if (eval->job == NULL) return id;
     job_add_shadow(eval->job, &id);
     task_add(eval,

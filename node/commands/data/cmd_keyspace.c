@@ -6,10 +6,14 @@
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
 #include "node/shard/keys_in_flight.h"
+#include "node/shard/ownership.h"
+#include "node/shard/ownership_filter.h"
+#include "node/shard/ownership_guard.h"
 #include "node/shard/shard.h"
 #include "node/shard/task.h"
 #include "node/types/type.h"
 #include "node/users/user.h"
+#include "node/util/context.h"
 #include "node/util/glob.h"
 #include "storage/base/limits.h"
 #include "storage/reserved.h"
@@ -21,8 +25,55 @@
 #define KEYS_STEP 100000u
 #define KEYS_STEPS_MAX (4u * MIB) /* in a transaction, which has one turn for all of it */
 #define CURSOR_BITS 48u
+#define OWNED_STEP 4096u /* keys per iteration, while foreign ones are among them */
 #define RANDOM_TRIES 100u
 #define KEYS_TOO_LONG_TEXT "TOOBIG the reply would be longer than output-limit: use SCAN"
+
+/* A slice of a scan for the live keys that the shard owns. */
+struct owned {
+    struct eval *eval;
+    uint64_t count;
+    struct slice random; /* One of them that the user may see, if is_random. */
+    bool is_random;
+};
+
+static void visit_owned(void *context, const struct keydir_entry *entry)
+{
+    struct owned *owned = context;
+    struct eval *eval = owned->eval;
+    const struct keydir_info info = keydir_info(entry);
+    uint64_t steps = 0;
+    if (reserved_key(info.key) || ownership_is_foreign(eval->shard, eval->database, info.key) ||
+        eval_is_gone(eval, info.key, info.expiry_ms))
+        return;
+    if (owned->is_random && !user_sees_key(eval->session->user, eval->selected, info.key, &steps))
+        return;
+    owned->count++;
+    if (owned->is_random && shard_random(eval->shard) % owned->count == 0) owned->random = info.key;
+}
+
+/* False if the command continues in the next iteration. A cursor stays valid, as that of SCAN does. */
+static bool scan_owned(struct owned *owned)
+{
+    struct eval *eval = owned->eval;
+    struct head_slots *slots = &eval->session->head.slots;
+    const uint64_t version = ownership_version(eval->shard, eval->selected);
+    if (slots->version != version) slots->cursor = slots->count = 0;
+    slots->version = version;
+    if (ownership_slot_count(eval->shard, eval->database) == 0) return true;
+    slots->cursor = keydir_scan(eval_keys(eval), slots->cursor, OWNED_STEP, visit_owned, owned);
+    budget_charge(&eval->shard->budget, OWNED_STEP / BUDGET_KEYS_PER_COMMAND);
+    owned->count += slots->count;
+    eval->waits = slots->cursor != 0 && owned->random.size == 0;
+    /* A command that has finished may still be rolled back, and then starts again. */
+    slots->count = eval->waits ? owned->count : 0;
+    if (eval->waits) {
+        context_wake(eval->core);
+    } else {
+        slots->cursor = 0;
+    }
+    return !eval->waits;
+}
 
 static void dbsize_of_script(struct eval *eval)
 {
@@ -37,6 +88,11 @@ void cmd_dbsize(struct eval *eval)
         return;
     }
     eval_note_count(eval);
+    if (ownership_has_foreign_keys(eval->shard, eval->database)) {
+        struct owned owned = {.eval = eval};
+        if (scan_owned(&owned)) resp_put_int(eval->out, (int64_t)owned.count);
+        return;
+    }
     resp_put_int(eval->out, (int64_t)(keydir_visible(keys) - keydir_due(keys, eval->gone)));
 }
 
@@ -65,6 +121,17 @@ static const struct keydir_entry *other_key(const struct keydir *keys, uint64_t 
     return entry == NULL || reserved_key(keydir_info(entry).key) ? NULL : entry;
 }
 
+static void randomkey_among_foreign(struct eval *eval)
+{
+    struct owned owned = {.eval = eval, .is_random = true};
+    if (!scan_owned(&owned)) return;
+    if (owned.count > 0) {
+        resp_put_bulk(eval->out, owned.random);
+    } else {
+        resp_put_null(eval->out, eval->protocol);
+    }
+}
+
 static void randomkey_of_script(struct eval *eval);
 
 void cmd_randomkey(struct eval *eval)
@@ -87,11 +154,19 @@ void cmd_randomkey(struct eval *eval)
             entry = NULL;
             continue;
         }
+        if (ownership_is_foreign(eval->shard, eval->database, info.key)) {
+            entry = NULL;
+            continue;
+        }
         if (!eval_is_gone(eval, info.key, info.expiry_ms)) {
             resp_put_bulk(eval->out, info.key);
             return;
         }
         eval_note_expired(eval, &info);
+    }
+    if (ownership_has_foreign_keys(eval->shard, eval->database)) {
+        randomkey_among_foreign(eval);
+        return;
     }
     if (entry != NULL && wait_for_sweep(eval)) return;
     resp_put_null(eval->out, eval->protocol);
@@ -105,6 +180,10 @@ static void flush(struct eval *eval, uint32_t databases)
         return;
     }
     const uint32_t ordinal = eval->shard->batches.open->effect_count;
+    if (eval->shard->ownership != NULL && !ownership_admits_flush(eval, &databases)) return;
+    /* The flush is reported under a database that it empties. */
+    if (databases != 0 && (databases >> eval->database & 1) == 0)
+        eval->database = (uint8_t)__builtin_ctz(databases);
     if (!eval_flush(eval, databases)) return;
     flushes_note(eval, ordinal);
     eval_ok(eval);
@@ -141,6 +220,9 @@ void cmd_swapdb(struct eval *eval)
     int64_t names[2] = {0};
     if (!read_swapped(eval, names)) return;
     if (names[0] != names[1]) {
+        if (eval->shard->ownership != NULL &&
+            !ownership_admits_swap(eval, (uint32_t)names[0], (uint32_t)names[1]))
+            return;
         if (!databases_have_level(eval)) return;
         const uint32_t ordinal = eval->shard->batches.open->effect_count;
         databases_swap(eval, (uint32_t)names[0], (uint32_t)names[1]);
@@ -188,6 +270,7 @@ static void visit(void *context, const struct keydir_entry *entry)
     found->size += info.key.size;
     found->reserved_count += found->eval->whole == NULL && reserved_key(info.key);
     if (found->no_pattern || reserved_key(info.key)) return;
+    if (ownership_is_foreign(found->eval->shard, found->eval->database, info.key)) return;
     if (found->eval->is_scripted) {
         if (!keys_in_flight_has(found->eval, &info, &type)) return;
     } else if (eval_is_gone(found->eval, info.key, info.expiry_ms)) {

@@ -8,6 +8,7 @@
 #include "node/monitoring/metrics/status.h"
 #include "node/monitoring/overview.h"
 #include "node/shard/eval.h"
+#include "node/shard/ownership_filter.h"
 #include "node/types/collection.h"
 
 /* ---- keys --------------------------------------------------------------------------------------------------- */
@@ -37,6 +38,7 @@ static void get_subkeys(struct eval *eval)
     struct element element;
     uint64_t revision = 0;
     if (!eval_revision(eval, &item, &revision)) return;
+    revision = ownership_show_key(eval, eval->args[1], revision);
     struct collection *collection = collection_open(eval, eval->args[1], to.type);
     const uint64_t count = collection_count(collection);
     if (count == 0) { /* All its fields have expired. */
@@ -79,6 +81,7 @@ void cmd_kv_get(struct eval *eval)
         return;
     }
     if (!eval_revision(eval, &item, &revision)) return;
+    revision = ownership_show_key(eval, eval->args[1], revision);
     if (!eval_any_value(eval, &item, &value)) return;
     if (item.type != KEY_STRING) {
         get_collection(eval, &item, value, revision);
@@ -107,13 +110,14 @@ struct range {
 
 static bool range_add(struct range *range, const struct keydir_entry *entry)
 {
-    const struct keydir_info info = keydir_info(entry);
+    struct keydir_info info = keydir_info(entry);
     struct slice value;
     if (eval_is_gone(range->eval, info.key, info.expiry_ms)) {
         eval_note_expired(range->eval, &info);
         return true;
     }
     range->count++;
+    info.revision = ownership_show_key(range->eval, info.key, info.revision);
     if (range->options.keys_only) {
         resp_put_bulk(&range->out, info.key);
         return true;

@@ -3,6 +3,7 @@
 #include "node/commands/data/cmd_expiry.h"
 #include "node/commands/data/cmd_string.h"
 #include "node/shard/eval.h"
+#include "node/shard/ownership_filter.h"
 
 struct set_options {
     bool if_absent, if_present, get, keep_ttl, persist, if_revision;
@@ -82,14 +83,16 @@ static NOINLINE bool set_options(struct eval *eval, struct set_options *options)
     return set_expiry(eval, options) && cmd_condition_valid(eval, &options->condition);
 }
 
-static bool set_holds(const struct set_options *options, const struct item *item)
+static bool set_holds(const struct eval *eval, const struct set_options *options,
+                      const struct item *item)
 {
     if (options->if_absent && item->exists) return false;
     if (options->if_present && !item->exists) return false;
     if (!options->if_revision) return true;
     /* A key that is changed in flight has no revision yet: the condition, which names an older one, fails. */
     if (options->revision == 0) return !item->exists;
-    return item->exists && item->revision == options->revision;
+    return item->revision != 0 &&
+           ownership_show_key(eval, eval->args[1], item->revision) == options->revision;
 }
 
 static NOINLINE bool reply_old(struct eval *eval, struct item item)
@@ -107,7 +110,7 @@ FLATTEN void cmd_set(struct eval *eval)
     if (options.condition.kind != CMD_IF_NONE &&
         !cmd_condition_check(eval, &item, &options.condition, &holds))
         return;
-    holds = holds && set_holds(&options, &item);
+    holds = holds && set_holds(eval, &options, &item);
     if (options.get) {
         /* Before the put: the old value may live in the batch. */
         if (!reply_old(eval, item)) return;

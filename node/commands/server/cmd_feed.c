@@ -4,10 +4,13 @@
 #include "node/clients/feed.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/shard/ownership_filter.h"
+#include "node/shard/ownership_guard.h"
 
 struct request {
     struct feed_want want;
     bool has_from;
+    struct ownership_revisions revisions;
 };
 
 static bool parse_progress(struct eval *eval, uint32_t at, uint64_t *progress_ms)
@@ -69,8 +72,17 @@ static bool settle(struct eval *eval, struct request *request)
     struct core *core = eval->core;
     struct feed_want *want = &request->want;
     const struct store *store = core->shard.store;
+    if (!(want->is_key ? ownership_require_key(eval, want->from)
+                       : ownership_require_database(eval))) {
+        eval->is_later = eval->waits;
+        return false;
+    }
+    request->revisions = ownership_revisions(eval->shard, eval->selected, eval->database,
+                                             want->from);
+    const uint64_t offset = request->revisions.offset;
+    const uint64_t newest = store_newest_revision(store) + offset;
     /* Whoever names a revision that this node knows needs no leader. */
-    if (!request->has_from || want->revision > store_newest_revision(store)) {
+    if (!request->has_from || want->revision > newest) {
         const enum readindex_state state = readindex_ready(core, &eval->session->head.read);
         eval->is_later = state == READINDEX_WAITS;
         if (eval->is_later) return false;
@@ -78,18 +90,21 @@ static bool settle(struct eval *eval, struct request *request)
             return eval_error(eval, READINDEX_FAILED_TEXT);
         }
     }
-    const uint64_t newest = store_newest_revision(store);
     if (!request->has_from) want->revision = newest;
     if (want->revision > newest) {
         return eval_errorf(eval,
                            "ERR revision %" PRIu64 " is in the future: the newest is %" PRIu64,
                            want->revision, newest);
     }
-    if (want->revision < feed_oldest(core, want->database)) {
+    const uint64_t kept = feed_oldest(core, want->database);
+    const uint64_t oldest = (kept > request->revisions.floor ? kept : request->revisions.floor) +
+                            offset;
+    if (want->revision < oldest) {
         return eval_errorf(
             eval, "COMPACTED revision %" PRIu64 " is no longer retained: the oldest is %" PRIu64,
-            want->revision, feed_oldest(core, want->database));
+            want->revision, oldest);
     }
+    want->revision -= offset;
     return true;
 }
 
@@ -119,7 +134,7 @@ void cmd_kv_watch(struct eval *eval)
     const uint64_t id = feed_open(core, push_of(session), &request.want);
     resp_put_array(eval->out, 2);
     resp_put_int(eval->out, (int64_t)id);
-    resp_put_int(eval->out, (int64_t)request.want.revision);
+    resp_put_int(eval->out, (int64_t)(request.want.revision + request.revisions.offset));
 }
 
 void cmd_kv_unwatch(struct eval *eval)

@@ -1,0 +1,182 @@
+#include "node/shard/ownership_filter.h"
+
+#include "node/shard/eval.h"
+#include "node/shard/ownership_inner.h"
+#include "node/util/context.h"
+
+#define SAMPLE_COUNT 1024u
+#define SAMPLE_MS 100u
+#define SAMPLE_DRIFT_DIVISOR 64u
+#define FLOOR_ORDINAL 0xFF00u /* After all effects of an entry. */
+
+bool ownership_is_foreign(const struct shard *shard, uint32_t stored, struct slice key)
+{
+    if (shard->ownership == NULL || reserved_key(key)) return false;
+    const struct ownership_state *state = ownership_of_stored(shard, stored);
+    return state->slot_count < SLOT_COUNT && !ownership_has_slot(&state->record, slot_of_key(key));
+}
+
+bool ownership_has_foreign_keys(const struct shard *shard, uint32_t stored)
+{
+    if (shard->ownership == NULL) return false;
+    const struct ownership_state *state = ownership_of_stored(shard, stored);
+    return state->slot_count < SLOT_COUNT && state->record.has_foreign_keys;
+}
+
+uint32_t ownership_slot_count(const struct shard *shard, uint32_t stored)
+{
+    return shard->ownership != NULL ? ownership_of_stored(shard, stored)->slot_count : SLOT_COUNT;
+}
+
+bool ownership_hides(const struct shard *shard, const struct effect *effect, uint64_t index)
+{
+    if (shard->ownership == NULL || effect->key.size == 0 || space_has_elements(effect->space) ||
+        effect_is_internal(effect))
+        return false;
+    const struct ownership_state *state = ownership_of_stored(shard, space_database(effect->space));
+    const uint32_t slot = ownership_state_is_whole(state) ? 0 : slot_of_key(effect->key);
+    const struct ownership_segment *segment = ownership_state_segment(state, slot);
+    return index <= segment->arrival_index ||
+           (!ownership_has_slot(&state->record, slot) && index > segment->release_index);
+}
+
+/* ---- background work ------------------------------------------------------------------------- */
+
+bool ownership_is_paused(const struct shard *shard)
+{
+    return shard->ownership != NULL && shard->ownership->hold == OWNERSHIP_PAUSED;
+}
+
+static bool is_active_slot(const struct ownership *ownership, const struct ownership_state *state,
+                           uint32_t slot)
+{
+    if (!ownership_has_slot(&state->record, slot)) return false;
+    return !ownership_is_paused_in(ownership, state->database) || slot < ownership->held.first ||
+           slot > ownership->held.last;
+}
+
+bool ownership_is_active(const struct shard *shard, uint32_t stored, struct slice key)
+{
+    if (shard->ownership == NULL || reserved_key(key)) return true;
+    return is_active_slot(shard->ownership, ownership_of_stored(shard, stored), slot_of_key(key));
+}
+
+uint32_t ownership_next_active(const struct shard *shard, uint32_t stored, uint32_t slot)
+{
+    if (shard->ownership == NULL) return slot;
+    const struct ownership_state *state = ownership_of_stored(shard, stored);
+    while (slot < SLOT_COUNT && !is_active_slot(shard->ownership, state, slot))
+        slot += state->record.slots[slot / 64] == 0 ? 64 - slot % 64 : 1;
+    return slot;
+}
+
+struct ownership_cursors *ownership_cursors(const struct shard *shard, uint32_t stored)
+{
+    if (shard->ownership == NULL) return NULL;
+    const bool has_inactive = ownership_has_foreign_keys(shard, stored) ||
+                              ownership_is_paused_in(shard->ownership,
+                                                     ownership_of_stored(shard, stored)->database);
+    return has_inactive ? &shard->ownership->cursors[stored] : NULL;
+}
+
+/* ---- statistics ------------------------------------------------------------------------------ */
+
+/* Estimated totals of the foreign entries (0) and the owned ones (1). */
+struct tally {
+    uint64_t live_counts[2], sizes[2];
+};
+
+static bool is_owned_subkey(const struct shard *shard, uint32_t stored, struct slice key)
+{
+    if (key.size < ELEMENT_ID_SIZE) return true;
+    const uint32_t slot = (uint32_t)key.data[0] << 8 | key.data[1];
+    return slot >= SLOT_COUNT ||
+           ownership_has_slot(&ownership_of_stored(shard, stored)->record, slot);
+}
+
+static void sample_space(const struct shard *shard, uint16_t space, struct tally *tally)
+{
+    struct keydir_cursor cursor;
+    const struct keydir *keys = store_spaces(shard->store)->keydirs[space];
+    const uint32_t stored = space_database(space);
+    const uint64_t count = keys != NULL ? keydir_count(keys) : 0;
+    for (uint64_t i = 0; i < SAMPLE_COUNT && count > 0; i++) {
+        const uint64_t rank = count * i / SAMPLE_COUNT;
+        const uint64_t weight = count * (i + 1) / SAMPLE_COUNT - rank;
+        if (weight == 0) continue;
+        const struct keydir_info info = keydir_info(keydir_at(keys, rank, &cursor));
+        if (reserved_in(space, info.key)) continue;
+        const bool is_owned = space_has_elements(space)
+                                  ? is_owned_subkey(shard, stored, info.key)
+                                  : !ownership_is_foreign(shard, stored, info.key);
+        if (!moment_passed(shard->now, info.expiry_ms)) tally->live_counts[is_owned] += weight;
+        tally->sizes[is_owned] += weight * (info.key.size + info.value_size);
+    }
+}
+
+uint64_t ownership_key_count(const struct shard *shard, uint32_t stored)
+{
+    struct tally tally = {0};
+    struct keydir *keys = store_spaces(shard->store)->keydirs[space_of_keys(stored)];
+    if (keys == NULL || ownership_slot_count(shard, stored) == 0) return 0;
+    const uint64_t count = keydir_visible(keys) - keydir_due(keys, shard->now);
+    if (!ownership_has_foreign_keys(shard, stored)) return count;
+    sample_space(shard, space_of_keys(stored), &tally);
+    return count > tally.live_counts[0] ? count - tally.live_counts[0] : 0;
+}
+
+uint64_t ownership_total_key_count(const struct shard *shard)
+{
+    uint64_t count = 0;
+    SPACES_EACH(space, store_spaces(shard->store)->made & SPACES_OF_KEYS)
+        count += ownership_key_count(shard, space_database(space));
+    return count;
+}
+
+uint64_t ownership_data_size(const struct shard *shard, uint32_t stored, uint64_t total_size)
+{
+    if (!ownership_has_foreign_keys(shard, stored)) return total_size;
+    if (ownership_slot_count(shard, stored) == 0) return 0;
+    struct ownership_sample *sample = &shard->ownership->samples[stored];
+    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t drift = total_size > sample->total_size ? total_size - sample->total_size
+                                                           : sample->total_size - total_size;
+    if (now_ms >= sample->until_ms || drift > total_size / SAMPLE_DRIFT_DIVISOR) {
+        struct tally tally = {0};
+        sample_space(shard, space_of_keys(stored), &tally);
+        sample_space(shard, space_of_elements(stored), &tally);
+        const uint64_t sum = tally.sizes[0] + tally.sizes[1];
+        *sample = (struct ownership_sample){
+            .until_ms = now_ms + SAMPLE_MS,
+            .total_size = total_size,
+            .owned_share = sum > 0 ? (double)tally.sizes[1] / (double)sum : 1};
+    }
+    return (uint64_t)((double)total_size * sample->owned_share);
+}
+
+/* ---- revisions ------------------------------------------------------------------------------- */
+
+struct ownership_revisions ownership_revisions(const struct shard *shard, uint32_t database,
+                                               uint32_t stored, struct slice key)
+{
+    if (shard->ownership == NULL) return (struct ownership_revisions){0};
+    const struct ownership_state *state = &shard->ownership->states[database];
+    const struct ownership_segment *segment = ownership_state_segment(
+        state, ownership_state_is_whole(state) ? 0 : slot_of_key(key));
+    if (segment->floor_index == 0) return (struct ownership_revisions){0};
+    const uint64_t floor = revision_of(segment->floor_index, FLOOR_ORDINAL);
+    /* A SWAPDB must change the revision of a key that is old in both databases. */
+    return (struct ownership_revisions){
+        .offset = segment->revision_offset, .floor = floor, .arrival = floor + stored};
+}
+
+uint64_t ownership_show_key(const struct eval *eval, struct slice key, uint64_t revision)
+{
+    return ownership_show(ownership_revisions(eval->shard, eval->selected, eval->database, key),
+                          revision);
+}
+
+uint64_t ownership_id_offset(const struct shard *shard)
+{
+    return shard->ownership != NULL ? shard->ownership->offset_max : 0;
+}

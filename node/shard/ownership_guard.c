@@ -1,0 +1,354 @@
+#include "node/shard/ownership_guard.h"
+
+#include "node/shard/blocking.h"
+#include "node/shard/migration_record.h"
+#include "node/shard/ownership_inner.h"
+#include "node/shard/task_run.h"
+#include "node/shard/uploads.h"
+#include "node/util/context.h"
+
+#define SAMPLE_INTERVAL 61u /* A prime, so that it does not follow a client's pattern. */
+#define SAMPLE_PERIOD_MS 600000u
+#define ARRIVAL_WAIT_MS 200u
+
+enum verdict {
+    VERDICT_NONE,
+    VERDICT_WAIT,
+    VERDICT_REDIRECT,
+    VERDICT_SLOTS,
+    VERDICT_DATABASES,
+    VERDICT_ALL_KEYS,
+    VERDICT_UNDECLARED,
+};
+
+static const char *const errors[] = {
+    [VERDICT_SLOTS] = "CROSSSLOT Keys in request don't hash to the same slot",
+    [VERDICT_DATABASES] = "CROSSSLOT a command may use several databases only if they are in one "
+                          "shard and not split: nothing was changed",
+    [VERDICT_ALL_KEYS] = "CROSSSLOT the database is split, so its keys cannot all be accessed "
+                         "atomically: use SCAN or FLUSHDB outside transactions and scripts",
+    [VERDICT_UNDECLARED] = "CROSSSLOT the database is split, so a script must be passed a key of "
+                           "the slot that it uses: nothing was changed",
+};
+
+/* ---- accesses -------------------------------------------------------------------------------- */
+
+static COLD bool refuse(const struct eval *eval, enum verdict verdict)
+{
+    struct head_slots *slots = &eval->session->head.slots;
+    if (slots->verdict == VERDICT_NONE) slots->verdict = (uint8_t)verdict;
+    if (eval->shard->jobs.running != NULL) job_abort(eval->shard->jobs.running);
+    return false;
+}
+
+/* The router cannot know what a script accesses, and would send it here again. */
+static COLD bool refuse_foreign(const struct eval *eval, uint32_t database, uint32_t slot)
+{
+    struct head_slots *slots = &eval->session->head.slots;
+    if (slots->verdict != VERDICT_NONE || slots->databases != 0 || eval->is_scripted)
+        return refuse(eval, VERDICT_DATABASES);
+    slots->database = (uint8_t)database;
+    slots->slot = (uint16_t)slot;
+    return refuse(eval, VERDICT_REDIRECT);
+}
+
+static bool is_held(const struct eval *eval)
+{
+    const struct ownership *ownership = eval->shard->ownership;
+    const struct head_slots *slots = &eval->session->head.slots;
+    if (ownership->hold == OWNERSHIP_OPEN || eval->is_local ||
+        !ownership_has_accessed(slots, ownership->held))
+        return false;
+    /* A throttled job keeps its work, and waits before its next slice. */
+    return ownership->hold == OWNERSHIP_PAUSED ||
+           ((eval->command->flags & CMD_WRITE) != 0 && eval->shard->jobs.running == NULL);
+}
+
+static bool access_whole(const struct eval *eval, uint32_t database)
+{
+    struct head_slots *slots = &eval->session->head.slots;
+    if (slots->is_split && slots->databases != 1u << database)
+        return refuse(eval, VERDICT_DATABASES);
+    slots->is_split = false; /* The database may have been merged during a job. */
+    slots->databases |= (uint16_t)(1u << database);
+    return !is_held(eval) || refuse(eval, VERDICT_WAIT);
+}
+
+static bool access_slot(const struct eval *eval, const struct ownership_state *state, uint32_t slot)
+{
+    struct head_slots *slots = &eval->session->head.slots;
+    if (slots->databases != 0) {
+        if (slots->databases != 1u << state->database) return refuse(eval, VERDICT_DATABASES);
+        if (slots->slot != slot) return refuse(eval, VERDICT_SLOTS);
+    } else if (eval->is_scripted && state->slot_count > 0) {
+        return refuse(eval, VERDICT_UNDECLARED);
+    } else if (!ownership_has_slot(&state->record, slot)) {
+        return refuse_foreign(eval, state->database, slot);
+    }
+    slots->databases = (uint16_t)(1u << state->database);
+    slots->slot = (uint16_t)slot;
+    slots->is_split = true;
+    return !is_held(eval) || refuse(eval, VERDICT_WAIT);
+}
+
+static bool access_key(const struct eval *eval, struct slice key)
+{
+    struct head_slots *slots = &eval->session->head.slots;
+    const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
+    if (!ownership_state_is_whole(state)) return access_slot(eval, state, slot_of_key(key));
+    if (slots->is_sampled && slots->verdict == VERDICT_NONE) {
+        const uint16_t slot = (uint16_t)slot_of_key(key);
+        slots->is_crossing |= slots->has_sample ? slots->slot != slot : eval->is_scripted;
+        slots->has_sample = true;
+        slots->slot = slot;
+    }
+    return access_whole(eval, state->database);
+}
+
+/* A shard without slots may still have is_split after the database was merged elsewhere. */
+static bool access_database(const struct eval *eval, const struct ownership_state *state,
+                            enum verdict if_split)
+{
+    eval->session->head.slots.is_crossing = true;
+    if (state->slot_count == 0) return refuse_foreign(eval, state->database, 0);
+    return ownership_state_is_whole(state) ? access_whole(eval, state->database)
+                                           : refuse(eval, if_split);
+}
+
+/* ---- checks before a command runs ------------------------------------------------------------ */
+
+static bool access_arguments(const struct eval *eval, int64_t first, int64_t last, int64_t step)
+{
+    const bool is_whole = ownership_state_is_whole(
+        ownership_of_stored(eval->shard, eval->database));
+    for (int64_t at = first; at <= last && at < eval->count; at += step) {
+        if (!access_key(eval, eval->args[at])) return false;
+        if (is_whole && !eval->session->head.slots.is_sampled) break;
+    }
+    return true;
+}
+
+static bool access_counted(const struct eval *eval, uint32_t at)
+{
+    int64_t count = 0;
+    const bool is_script = eval->command->kind == COMMAND_SCRIPT;
+    const int64_t step = !is_script && strcmp(eval->command->name, "msetex") == 0 ? 2 : 1;
+    /* The command reports a wrong count. */
+    if (at >= eval->count || !slice_int64(eval->args[at], &count) || count < 0 ||
+        count > (eval->count - at - 1) / step)
+        return true;
+    if (count > 0 || !is_script) return access_arguments(eval, at + 1, at + count * step, step);
+    const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
+    if (state->slot_count == 0) return refuse_foreign(eval, state->database, 0);
+    return !ownership_state_is_whole(state) || access_whole(eval, state->database);
+}
+
+static bool access_all_databases(const struct eval *eval)
+{
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        if (!ownership_state_is_whole(&eval->shard->ownership->states[i]))
+            return refuse(eval, VERDICT_DATABASES);
+        if (!access_whole(eval, i)) return false;
+    }
+    return true;
+}
+
+/* The router combines the outermost scans and flushes of several shards. It cannot do that for nested ones. */
+static bool access_keyspace(const struct eval *eval)
+{
+    const struct command *command = eval->command;
+    const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
+    const bool is_scan = (command->flags & CMD_SCANS) != 0;
+    if (eval->whole == NULL && command->query != QUERY_RANGE) {
+        /* A scan deletes the expired keys that it meets. */
+        return !is_scan || !ownership_is_paused_in(eval->shard->ownership, state->database) ||
+               refuse(eval, VERDICT_WAIT);
+    }
+    if (is_scan || strcmp(command->name, "flushdb") == 0)
+        return access_database(eval, state, VERDICT_ALL_KEYS);
+    return strcmp(command->name, "flushall") != 0 || access_all_databases(eval);
+}
+
+static bool access_declared(const struct eval *eval)
+{
+    const struct command *command = eval->command;
+    const uint32_t count_at = command->kind == COMMAND_SCRIPT ? 2 : command->key_count_arg;
+    const int64_t last = command->key_last + (command->key_last < 0 ? (int64_t)eval->count : 0);
+    if (command->key_first == 0 && count_at == 0) return access_keyspace(eval);
+    if (command->key_first != 0 &&
+        !access_arguments(eval, command->key_first, last, command->key_step))
+        return false;
+    return count_at == 0 || access_counted(eval, count_at);
+}
+
+static void forget_accesses(struct head_slots *slots)
+{
+    slots->databases = 0;
+    slots->verdict = VERDICT_NONE;
+    slots->is_split = slots->is_sampled = slots->has_sample = slots->is_crossing = false;
+}
+
+bool ownership_begin(struct eval *eval)
+{
+    struct head *head = &eval->session->head;
+    if (head->task.job != NULL) {
+        head->slots.verdict = VERDICT_NONE;
+        return !is_held(eval) || refuse(eval, VERDICT_WAIT);
+    }
+    forget_accesses(&head->slots);
+    head->slots.is_sampled = ++eval->shard->ownership->command_count % SAMPLE_INTERVAL == 0;
+    return access_declared(eval);
+}
+
+NOINLINE bool ownership_admits(struct eval *part)
+{
+    if (part->session->head.slots.verdict == VERDICT_NONE && access_declared(part)) return true;
+    part->waits = true;
+    return false;
+}
+
+/* ---- checks while it runs -------------------------------------------------------------------- */
+
+/* Spares most commands a second checksum. Only a task can switch to another database. */
+static bool is_checked(const struct eval *eval, struct slice key)
+{
+    return eval->command->key_first == 1 && eval->task == NULL && eval->write_set == NULL &&
+           key.data == eval->args[1].data && key.size == eval->args[1].size;
+}
+
+NOINLINE bool ownership_admits_key(struct eval *eval, struct slice key)
+{
+    if (reserved_key(key) || is_checked(eval, key) || access_key(eval, key)) return true;
+    if (eval->task == NULL) return false;
+    eval->waits = true;
+    task_exit(eval, TASK_WAITS);
+}
+
+bool ownership_admits_swap(struct eval *eval, uint32_t first, uint32_t second)
+{
+    const struct ownership_state *states = eval->shard->ownership->states;
+    /* A record in flight may split one of the databases. */
+    eval->waits = !access_database(eval, &states[first], VERDICT_DATABASES) ||
+                  !access_database(eval, &states[second], VERDICT_DATABASES) ||
+                  !ownership_is_applied(eval->shard);
+    return !eval->waits;
+}
+
+bool ownership_admits_flush(struct eval *eval, uint32_t *databases)
+{
+    const struct shard *shard = eval->shard;
+    for (uint32_t stored = 0; stored < SPACE_DATABASES; stored++) {
+        const struct ownership_state *state = ownership_of_stored(shard, stored);
+        if ((*databases >> stored & 1) == 0) continue;
+        eval->waits |= ownership_is_paused_in(shard->ownership, state->database);
+        if (state->slot_count == 0) *databases &= ~(1u << stored);
+    }
+    eval->waits |= !ownership_is_applied(shard) || migration_record_blocks_flush(shard, *databases);
+    return !eval->waits;
+}
+
+/* ---- the outcome ----------------------------------------------------------------------------- */
+
+static void advance_period(struct ownership *ownership, uint64_t now_ms)
+{
+    const uint64_t period = now_ms / SAMPLE_PERIOD_MS;
+    for (uint64_t age = 0; age < 2 && ownership->period + age < period; age++) {
+        memset(ownership->cross_slot_counts[(period - age) % 2], 0,
+               sizeof ownership->cross_slot_counts[0]);
+    }
+    ownership->period = period;
+}
+
+static void count_sample(const struct eval *eval)
+{
+    struct ownership *ownership = eval->shard->ownership;
+    const struct head_slots *slots = &eval->session->head.slots;
+    if (!slots->is_crossing && __builtin_popcount(slots->databases) < 2) return;
+    advance_period(ownership, context_now_ms(eval->core));
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        if ((slots->databases >> i & 1) != 0)
+            ownership->cross_slot_counts[ownership->period % 2][i] += SAMPLE_INTERVAL;
+    }
+}
+
+uint64_t ownership_cross_slot_count(struct shard *shard, uint32_t database)
+{
+    struct ownership *ownership = shard->ownership;
+    if (ownership == NULL) return 0;
+    advance_period(ownership, context_now_ms(shard->core));
+    return ownership->cross_slot_counts[0][database] + ownership->cross_slot_counts[1][database];
+}
+
+/* The source sends commands here as soon as it has released their slot, one commit before this shard owns it. */
+static bool awaits_arrival(const struct eval *eval)
+{
+    struct head_slots *slots = &eval->session->head.slots;
+    const struct migration_record record = migration_record_get(eval->shard);
+    const uint64_t now_ms = context_now_ms(eval->core);
+    if (record.state != MIGRATION_READY && record.state != MIGRATION_OWNED) return false;
+    if (record.range.database != slots->database || slots->slot < record.range.first ||
+        slots->slot > record.range.last)
+        return false;
+    if (slots->until_ms == 0) slots->until_ms = now_ms + ARRIVAL_WAIT_MS;
+    return now_ms < slots->until_ms;
+}
+
+static COLD void deliver_verdict(struct eval *eval)
+{
+    struct head *head = &eval->session->head;
+    struct head_slots *slots = &head->slots;
+    if (slots->verdict == VERDICT_REDIRECT && awaits_arrival(eval)) slots->verdict = VERDICT_WAIT;
+    eval->waits = errors[slots->verdict] == NULL;
+    if (slots->verdict == VERDICT_WAIT) return;
+    if (eval->shard->jobs.uploads != NULL) uploads_drop(&eval->shard->jobs, eval->session->id);
+    if (slots->verdict != VERDICT_REDIRECT) {
+        eval_error(eval, errors[slots->verdict]);
+        return;
+    }
+    slots->hint = ownership_hint(eval->shard, slots->database, slots->slot);
+    if (head->blocked != NULL) blocking_dequeue(head->blocked);
+}
+
+void ownership_end(struct eval *eval, const struct eval_mark *mark, uint64_t begin)
+{
+    const struct head_slots *slots = &eval->session->head.slots;
+    if (slots->verdict == VERDICT_NONE) {
+        if (slots->is_sampled && !eval->waits) count_sample(eval);
+        return;
+    }
+    eval_rollback(eval, mark);
+    eval->out->size = begin;
+    deliver_verdict(eval);
+}
+
+bool ownership_take_redirect(struct session *session, struct ownership_redirect *redirect)
+{
+    struct head_slots *slots = &session->head.slots;
+    if (slots->verdict != VERDICT_REDIRECT) return false;
+    slots->verdict = VERDICT_NONE;
+    *redirect = (struct ownership_redirect){
+        .database = slots->database, .hint = slots->hint, .slot = slots->slot};
+    return true;
+}
+
+/* @key is NULL for all keys. */
+static bool require(struct eval *eval, const struct slice *key)
+{
+    if (eval->shard->ownership == NULL) return true;
+    const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
+    forget_accesses(&eval->session->head.slots);
+    if (key != NULL ? access_key(eval, *key) : access_database(eval, state, VERDICT_ALL_KEYS))
+        return true;
+    deliver_verdict(eval);
+    return false;
+}
+
+bool ownership_require_key(struct eval *eval, struct slice key)
+{
+    return require(eval, &key);
+}
+
+bool ownership_require_database(struct eval *eval)
+{
+    return require(eval, NULL);
+}

@@ -1,0 +1,32 @@
+/* ownership_guard.h - keeps commands within the slots that the shard owns (ownership.h).
+ *
+ * A command may access one slot of a split database, or any keys of whole databases. Keys at known positions are
+ * checked before it runs, and every key again when it is looked up. The first access decides whether the command
+ * belongs to another shard; a later violation is a CROSSSLOT error. In either case, and while the slot is paused, the
+ * outermost command is rolled back. Scripts cannot catch that.
+ *
+ * Except for the last two, the functions require shard.ownership. */
+#ifndef KV_SHARD_OWNERSHIP_GUARD_H
+#define KV_SHARD_OWNERSHIP_GUARD_H
+
+#include "node/shard/eval.h"
+
+/* Call around each attempt at an outermost command, which runs only if the first returns true. The second rolls it back
+ * to @mark and its reply to @begin if necessary, and then sets eval.waits or replies with an error. */
+bool ownership_begin(struct eval *eval);
+void ownership_end(struct eval *eval, const struct eval_mark *mark, uint64_t begin);
+
+/* Call before a nested command runs. False: it must not, and eval.waits is set. */
+bool ownership_admits(struct eval *part);
+/* Call before @key is looked up. False: the command sees no key. Ends a task instead. */
+bool ownership_admits_key(struct eval *eval, struct slice key);
+/* The command returns if one of these is false. The second removes the stored @databases of other shards. */
+bool ownership_admits_swap(struct eval *eval, uint32_t first, uint32_t second);
+bool ownership_admits_flush(struct eval *eval, uint32_t *databases);
+
+/* For queries and feeds, which read this replica's state without being evaluated. False: the command belongs to another
+ * shard (eval.waits), or an error was replied. */
+bool ownership_require_key(struct eval *eval, struct slice key);
+bool ownership_require_database(struct eval *eval);
+
+#endif
