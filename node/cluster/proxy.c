@@ -2,6 +2,7 @@
 
 #include "node/cluster/forward.h"
 #include "node/core_inner.h"
+#include "node/shard/ownership_filter.h"
 #include "node/session/buffers.h"
 #include "node/session/traceparent.h"
 #include "storage/base/check.h"
@@ -319,9 +320,11 @@ static void send_keepalive(struct core *core, struct session *session, bool *is_
 void proxy_tick(struct core *core)
 {
     bool is_sent[PEERS_MAX] = {false};
-    if (!shard_works_long(&core->shard)) return;
-    LIST_EACH(struct session, session, &core->ready, ready) send_keepalive(core, session, is_sent);
-    if (!core->shard.roll_forward.holds_reply) return;
+    const bool works_long = shard_works_long(&core->shard) || ownership_is_paused(&core->shard);
+    LIST_EACH(struct session, session, &core->ready, ready) {
+        if (works_long || session->head.slots.cursor != 0) send_keepalive(core, session, is_sent);
+    }
+    if (!works_long || !core->shard.roll_forward.holds_reply) return;
     LIST_EACH(struct session, session, &core->waiting, waiting)
         send_keepalive(core, session, is_sent);
 }
