@@ -3,6 +3,7 @@
 #include "node/core_inner.h"
 #include "node/setup/config.h"
 #include "node/setup/config_events.h"
+#include "node/shard/ownership_filter.h"
 #include "node/types/type.h"
 #include "storage/effect.h"
 #include "storage/metadata.h"
@@ -137,7 +138,7 @@ static bool tell_entry(struct core *core, const struct record *record, int64_t *
     if (record->type != RECORD_COMMAND) return true;
     effect_walk_resume(&walk, record->payload, pubsub->position, pubsub->ordinal);
     while (effect_walk_next(&walk, &effect) == OK) {
-        tell_effect(core, &effect);
+        if (!ownership_hides(&core->shard, &effect, record->index)) tell_effect(core, &effect);
         if (--*budget > 0 && list_empty(&pubsub->queue)) continue;
         pubsub->position = walk.position;
         pubsub->ordinal = walk.ordinal + 1;

@@ -56,6 +56,19 @@ struct head_task {
     struct buf *contended;
 };
 
+/* What the command has accessed, in a cluster with several shards (node/shard/ownership_guard.h). */
+struct head_slots {
+    uint16_t databases; /* A bit for each. */
+    uint16_t slot;
+    bool is_split;          /* The one database is split, and the command is confined to `slot`. */
+    uint8_t verdict;        /* Why the command may not run; 0: it may. */
+    uint8_t database, hint; /* Of a redirect. */
+    bool is_sampled, has_sample, is_crossing; /* For the count of cross-slot commands. */
+    uint64_t until_ms; /* End of the wait for a slot that is about to arrive. */
+    /* Progress of a scan for the owned keys, and the ownership version at which it began. */
+    uint64_t cursor, count, version;
+};
+
 /* All zero before the command is examined and after it completes. */
 struct head {
     uint64_t applied_batch;  /* Batch that must be applied first (CMD_APPLIED); 0: none. */
@@ -74,6 +87,7 @@ struct head {
     struct head_publish publish; /* Waiting for message delivery. */
     struct head_access access;
     struct head_task task;
+    struct head_slots slots;
 };
 
 #endif
