@@ -9,14 +9,18 @@
  *
  *   value   u8 form (1)   u64 highest sequence that is forgotten, 0: none   entries, the lowest sequence first
  *   entry   u64 sequence   u32 hash of database and command   u32 size, the reply as RESP2 */
+#include "node/commands/cmd_once.h"
+
 #include <inttypes.h>
 
 #include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
 #include "node/commands/eval_job.h"
 #include "node/commands/eval_nested.h"
+#include "node/commands/getkeys.h"
 #include "node/shard/eval_reserved.h"
 #include "node/shard/once_timed.h"
+#include "node/shard/ownership_guard.h"
 #include "node/shard/shard.h"
 #include "node/users/login.h"
 #include "storage/base/hash.h"
@@ -288,6 +292,13 @@ static void run(struct eval *eval, struct slice key, struct once *once, uint64_t
     eval_job_buf_close(eval, reply);
 }
 
+/* Only the records of the shard that owns the command's slot are complete. */
+static NOINLINE bool is_owned(struct eval *eval, const struct slice *inner)
+{
+    const struct slice key = getkeys_first(command_find(inner[0]), inner, eval->count - 3);
+    return key.size == 0 || ownership_admits_key(eval, key);
+}
+
 void cmd_kv_once(struct eval *eval)
 {
     struct buf locals[2] = {0};
@@ -304,6 +315,7 @@ void cmd_kv_once(struct eval *eval)
         if (eval->overflows && !eval->waits) eval_overflow(eval);
         return;
     }
+    if (eval->shard->ownership != NULL && !is_owned(eval, inner)) return;
     struct buf *key = eval_job_buf(eval, &locals[0]);
     struct once once = {.bytes = eval_job_buf(eval, &locals[1])};
     eval_reserved_key(key, "once:", eval->args[1]);
@@ -318,4 +330,67 @@ void cmd_kv_once(struct eval *eval)
     run(eval, buf_slice(key), &once, sequence);
     eval_job_buf_close(eval, once.bytes);
     eval_job_buf_close(eval, key);
+}
+
+/* ---- slot migration -------------------------------------------------------------------------- */
+
+static void merge_entries(struct once *once, const struct once *other)
+{
+    while (once->count > 0 && once->entries[0].sequence <= other->forgotten) forget_first(once);
+    if (once->forgotten < other->forgotten) once->forgotten = other->forgotten;
+    for (uint32_t i = 0; i < other->count; i++) {
+        const uint64_t sequence = other->entries[i].sequence;
+        uint32_t at = 0;
+        while (at < once->count && once->entries[at].sequence != sequence) at++;
+        if (at < once->count || sequence <= once->forgotten) continue;
+        if (once->count == ONCE_WINDOW && sequence < once->entries[0].sequence) {
+            once->forgotten = sequence;
+        } else {
+            remember(once, other->entries[i]);
+        }
+    }
+}
+
+static enum err put_merged(struct eval *eval, struct slice key, const struct once *once,
+                           struct slice value, uint64_t expiry_ms)
+{
+    const uint64_t id_offset = sizeof RESERVED_PREFIX "once:" - 1;
+    const bool is_timed = once_timed_is(slice_of(key.data + id_offset, key.size - id_offset));
+    const uint64_t highest = once->count > 0 ? once->entries[once->count - 1].sequence
+                                             : once->forgotten;
+    if (is_timed) {
+        if (!once_timed_raise_floor(eval, 0))
+            return ERR_CORRUPT; /* Creates or updates the floor. */
+        once_timed_evict(eval);
+        expiry_ms = once_timed_expiry_ms(eval, highest);
+    }
+    const struct item item = eval_find(eval, key);
+    if (expiry_ms < item.expiry_ms) expiry_ms = item.expiry_ms;
+    if (expiry_ms == item.expiry_ms && slice_equal(value, buf_slice(once->bytes))) return OK;
+    if (!eval_reserved_room(eval, !item.exists, value.size))
+        return is_timed && once_timed_raise_floor(eval, highest) ? OK : ERR_TOO_BIG;
+    eval_put(eval, key, value, expiry_ms, &item);
+    return OK;
+}
+
+enum err cmd_once_merge(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms)
+{
+    struct buf own_bytes = {0};
+    struct buf other_bytes = {0};
+    struct buf merged = {0};
+    struct once once = {.bytes = &own_bytes};
+    struct once other = {.bytes = &other_bytes};
+    struct slice stored;
+    struct item item = eval_find(eval, key);
+    enum err err = ERR_CORRUPT;
+    if (read_record(&other, value) &&
+        (!item.exists || (eval_value(eval, &item, &stored) && read_record(&once, stored)))) {
+        merge_entries(&once, &other);
+        write_record(&once, &merged);
+        err = put_merged(eval, key, &once, buf_slice(&merged), expiry_ms);
+    }
+    buf_close(&own_bytes);
+    buf_close(&other_bytes);
+    buf_close(&merged);
+    return err;
 }

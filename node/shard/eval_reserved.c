@@ -93,7 +93,12 @@ void eval_reserved_put_back(struct eval *eval, struct slice kept)
         const struct slice key = reader_sized(&reader);
         const struct slice value = reader_sized(&reader);
         const struct item item = eval_find(eval, key);
-        if (!item.exists) eval_put(eval, key, value, expiry_ms, &item);
+        if (item.exists) continue;
+        struct effect effect = {
+            .kind = EFFECT_PUT, .expiry_ms = expiry_ms, .key = key, .value = value};
+        /* Some short values are read directly from the keydir, which has no copy of compressed ones. */
+        if (value.size > VALUE_INLINE_MAX) eval_pack(eval, &effect);
+        eval_add(eval, effect, false);
     }
     CHECK(!reader.bad);
 }

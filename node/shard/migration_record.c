@@ -19,7 +19,6 @@ void migration_record_encode(const struct migration_record *record, struct buf *
     buf_u16(out, record->range.first);
     buf_u16(out, record->range.last);
     buf_u64(out, record->id);
-    buf_u64(out, record->index);
     buf_u64(out, record->key_count);
     buf_u64(out, record->released.log_ms);
     buf_u64(out, record->released.wall_ms);
@@ -43,7 +42,6 @@ bool migration_record_decode(struct slice value, struct migration_record *record
     record->range.first = reader_u16(&reader);
     record->range.last = reader_u16(&reader);
     record->id = reader_u64(&reader);
-    record->index = reader_u64(&reader);
     record->key_count = reader_u64(&reader);
     record->released.log_ms = reader_u64(&reader);
     record->released.wall_ms = reader_u64(&reader);

@@ -4,7 +4,7 @@
  *
  *    0 u8 format (1)   1 u8 state   2 u8 reason   3 u8 peer   4 u8 flags: 1 is_split, 2 is_clean
  *    5 u8 stored database   6 u8 database   7 u16 first slot   9 u16 last slot
- *   11 u64 id   19 u64 index   27 u64 key count   35 u64 log time   43 u64 wall clock time */
+ *   11 u64 id   19 u64 key count   27 u64 log time   35 u64 wall clock time */
 #ifndef KV_SHARD_MIGRATION_RECORD_H
 #define KV_SHARD_MIGRATION_RECORD_H
 
@@ -59,7 +59,6 @@ struct migration_record {
     uint8_t peer;            /* The other shard. */
     bool is_split;
     bool is_clean;          /* The migration has ended, and no key remains to be deleted. */
-    uint64_t index;         /* Target: all imported keys are in later log entries. */
     uint64_t key_count;     /* Source: keys copied. */
     struct moment released; /* Source: the time of the release, in the target's log time. */
 };

@@ -38,6 +38,16 @@ static uint64_t larger(uint64_t a, uint64_t b)
 
 /* ---- the floor ------------------------------------------------------------------------------------------ */
 
+static bool decode_floor(struct slice value, struct floor *floor)
+{
+    struct reader reader = reader_of(value);
+    const uint8_t format = reader_u8(&reader);
+    floor->sequence = reader_u64(&reader);
+    floor->retention_ms = reader_u64(&reader);
+    floor->offset_ms = (int64_t)reader_u64(&reader);
+    return format == FLOOR_FORMAT && !reader.bad && reader.at == reader.end;
+}
+
 /* False if the value must be fetched first, or after an error reply. */
 static bool read_floor(struct eval *eval, struct floor *floor)
 {
@@ -45,12 +55,7 @@ static bool read_floor(struct eval *eval, struct floor *floor)
     *floor = (struct floor){.item = eval_find(eval, FLOOR_KEY)};
     if (!floor->item.exists) return true;
     if (!eval_value(eval, &floor->item, &value)) return false;
-    struct reader reader = reader_of(value);
-    const uint8_t format = reader_u8(&reader);
-    floor->sequence = reader_u64(&reader);
-    floor->retention_ms = reader_u64(&reader);
-    floor->offset_ms = (int64_t)reader_u64(&reader);
-    if (format == FLOOR_FORMAT && !reader.bad && reader.at == reader.end) return true;
+    if (decode_floor(value, floor)) return true;
     return eval_error(
         eval,
         "ERR the record of evicted KV.ONCE clients has an unknown format: nothing was executed");
@@ -190,4 +195,37 @@ void once_timed_evict(struct eval *eval)
         evict_until(eval, buf_slice(&prefix), until_ms);
     }
     buf_close(&prefix);
+}
+
+/* ---- slot migration -------------------------------------------------------------------------- */
+
+struct slice once_timed_floor_key(void)
+{
+    return FLOOR_KEY;
+}
+
+bool once_timed_export_floor(struct shard *shard, uint64_t *sequence)
+{
+    struct floor floor;
+    struct slice value;
+    const struct keydir_entry *entry = keydir_find(store_keys(shard->store), FLOOR_KEY);
+    *sequence = 0;
+    if (entry == NULL) return true;
+    if (store_value(shard->store, entry, &value) != OK || !decode_floor(value, &floor))
+        return false;
+    /* The other shard's clock may be behind, so expired records count as evicted. */
+    const uint64_t expired_ms =
+        moment_of(shard->now.log_ms, floor.offset_ms - (int64_t)floor.retention_ms).wall_ms;
+    *sequence = larger(floor.sequence, expired_ms * 1000 + 999);
+    return true;
+}
+
+bool once_timed_raise_floor(struct eval *eval, uint64_t sequence)
+{
+    struct floor floor;
+    if (!update_floor(eval, &floor) || !read_floor(eval, &floor)) return false;
+    if (sequence <= floor.sequence) return true;
+    floor.sequence = sequence;
+    write_floor(eval, &floor);
+    return true;
 }

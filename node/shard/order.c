@@ -22,9 +22,10 @@ struct journal_record {
     uint32_t space : 8;
 };
 
-static uint32_t overlay_of(const uint8_t *prefix)
+/* Databases that come from different shards may use the same id, and then get different overlays. */
+static uint32_t overlay_of(uint16_t space, const uint8_t *prefix)
 {
-    return (4u * prefix[ELEMENT_ID_SIZE - 1] + prefix[ELEMENT_ID_SIZE]) % ORDER_OVERLAYS;
+    return (4u * prefix[ELEMENT_ID_SIZE - 1] + prefix[ELEMENT_ID_SIZE] + space) % ORDER_OVERLAYS;
 }
 
 static struct journal_record record_at(const struct order_overlay *overlay, uint64_t offset)
@@ -155,13 +156,13 @@ bool order_may_tie(struct shard *shard, uint16_t space, struct slice prefix)
     if (shard->ties.since > retired || (next != NULL && is_tie(keydir_entry_key(next), prefix)))
         return true;
     return *tie_slot(shard, prefix) > retired &&
-           journal_may_tie(&shard->order.overlays[overlay_of(prefix.data)], prefix);
+           journal_may_tie(&shard->order.overlays[overlay_of(space, prefix.data)], prefix);
 }
 
 void order_note(struct shard *shard, const struct effect *effect)
 {
     const struct batch *open = shard->batches.open;
-    const uint32_t at = overlay_of(effect->key.data);
+    const uint32_t at = overlay_of(effect->space, effect->key.data);
     struct order_overlay *overlay = &shard->order.overlays[at];
     const struct journal_record record = {.batch = open->number,
                                           .key_size = effect->key.size & 0xFFFFFF,
@@ -247,7 +248,7 @@ struct order_range order_range(struct shard *shard, uint16_t space, const struct
     uint8_t prefix[ELEMENT_PREFIX_SIZE];
     memcpy(prefix, id->bytes, ELEMENT_ID_SIZE);
     prefix[ELEMENT_ID_SIZE] = section;
-    struct order_overlay *overlay = &shard->order.overlays[overlay_of(prefix)];
+    struct order_overlay *overlay = &shard->order.overlays[overlay_of(space, prefix)];
     struct order_range range = {.applied = part_of(store_keydir(shard->store, space), prefix)};
     if (is_applied || overlay->journal.size == 0) return range;
     merge(shard, overlay, 0);

@@ -82,6 +82,23 @@ void pins_remove(struct eval *eval, struct slice key)
     if (item.exists) eval_delete(eval, name, &item);
 }
 
+void pins_drop(struct shard *shard, uint32_t database, struct slice key)
+{
+    struct pin pin;
+    view_change(shard,
+                (struct effect){.kind = EFFECT_DELETE, .key = name_of(shard, database, key, &pin)});
+}
+
+uint64_t pins_expiry_ms(const struct shard *shard, uint32_t database, struct slice key)
+{
+    struct pin pin;
+    const struct keydir *keys = store_keys(shard->store);
+    if (keydir_find(keys, pins_token_key()) == NULL) return 0;
+    const struct keydir_entry *entry = keydir_find(keys, name_of(shard, database, key, &pin));
+    if (entry == NULL) entry = keydir_find(keys, name_of(shard, database, slice_text(""), &pin));
+    return view_item(entry).expiry_ms;
+}
+
 static struct slice watermark_key(void)
 {
     return slice_of(WATERMARK_KEY, sizeof WATERMARK_KEY - 1);

@@ -22,11 +22,20 @@
 #define LOCK_OWNER_SIZE_MAX 1024u
 #define LOCK_TOKEN_KEY RESERVED_PREFIX "token" /* The fencing token counter. */
 
+static inline struct slice pins_token_key(void)
+{
+    return slice_of(LOCK_TOKEN_KEY, sizeof LOCK_TOKEN_KEY - 1);
+}
+
 /* Call before a lock is granted. Returns false after an error reply if the lock needs a pin and there is no room. */
 bool pins_admit(struct eval *eval, struct slice key);
 /* Creates or extends the pin of @key, or that of its database. */
 void pins_put(struct eval *eval, struct slice key, uint64_t expiry_ms);
 void pins_remove(struct eval *eval, struct slice key);
+/* The same outside a command. */
+void pins_drop(struct shard *shard, uint32_t database, struct slice key);
+/* Returns the expiry of the applied pin of @key, else that of its database, else 0. */
+uint64_t pins_expiry_ms(const struct shard *shard, uint32_t database, struct slice key);
 uint64_t pins_count(const struct shard *shard); /* Applied pins. */
 /* True if the expiring string @key, with @item, may be a lock. Includes the effects in flight. */
 bool pins_has(const struct shard *shard, uint32_t database, struct slice key,
