@@ -7,6 +7,7 @@
 #define SLICE_KEYS 2048u
 #define SLICE_DELETES 256u /* One slice per millisecond while clients are active. */
 #define IN_FLIGHT_DELETES 4096u
+#define BUSY_IN_FLIGHT_DELETES 512u
 
 void migration_cleanup_close(struct migration_cleanup *cleanup)
 {
@@ -59,10 +60,12 @@ uint64_t migration_cleanup_turn(struct migration *migration, struct migration_re
     }
     (void)migration_keys_scan(&cleanup->scan, shard->store, record, SLICE_KEYS, delete_entry,
                               migration); /* The pace is per slice. */
-    if (cleanup->count >= IN_FLIGHT_DELETES || cleanup->scan.stage == MIGRATION_SCAN_END) {
+    const bool is_busy = migration_is_busy(migration);
+    if (cleanup->count >= (is_busy ? BUSY_IN_FLIGHT_DELETES : IN_FLIGHT_DELETES) ||
+        cleanup->scan.stage == MIGRATION_SCAN_END) {
         cleanup->batch = view_newest_batch(shard);
         cleanup->count = 0;
     }
-    cleanup->next_ms = now_ms + migration_is_busy(migration);
+    cleanup->next_ms = now_ms + is_busy;
     return cleanup->next_ms;
 }

@@ -8,8 +8,7 @@
 
 #define WINDOW 16u /* Requests without a reply. */
 #define SCAN_KEYS 1024u
-#define SCAN_CHUNKS 2u /* Per event loop iteration. */
-#define CATCH_UP_CHUNKS 4u
+#define SLICE_CHUNKS 8u /* As many keys as clients can change in one event loop iteration. */
 #define CHANGES_SIZE_MIN (8u * MIB)
 #define CHANGES_SIZE_MAX (128u * MIB)
 #define PROBES_MAX 32u
@@ -44,7 +43,8 @@ struct migration_copy {
     /* The scan leaves keys that changed after start_index to the dirty set. */
     struct migration_scan scan;
     uint64_t start_index, key_count, scanned_ms;
-    uint64_t pace; /* When the scan may continue, in units of 1 / PACE_PER_MS milliseconds. */
+    uint64_t pace;       /* When the scan may continue, in units of 1 / PACE_PER_MS milliseconds. */
+    uint64_t latency_ms; /* The shortest time that the target has taken for data; 0: unknown. */
     bool is_target_busy, was_scan_last;
     struct migration_changes changes;
     struct migration_clock clock;
@@ -133,6 +133,9 @@ static void receive(struct migration_copy *copy)
             return;
         }
         const struct pending *pending = &copy->window[copy->reply_count++ % WINDOW];
+        const uint64_t latency_ms = shard->now.log_ms - pending->log_ms + 1;
+        if (pending->cost > 0 && (copy->latency_ms == 0 || latency_ms < copy->latency_ms))
+            copy->latency_ms = latency_ms;
         fail(copy, reply.reason);
         copy->unacked_cost -= pending->cost;
         copy->is_target_busy = reply.is_busy;
@@ -213,6 +216,9 @@ static bool is_paced(struct migration_copy *copy)
     const uint64_t earliest = copy->now_ms * PACE_PER_MS;
     const bool is_busy = migration_is_busy(copy->migration) || copy->is_target_busy;
     if (!is_busy || copy->pace < earliest) copy->pace = earliest;
+    /* Much more than the bandwidth-delay product would only queue up ahead of clients. */
+    if (is_busy && copy->was_scan_last && copy->unacked_cost > 2 * copy->latency_ms * PACE_PER_MS)
+        return true;
     if (copy->pace <= earliest + PACE_BURST_MS * PACE_PER_MS) return false;
     wake_in(copy, 1);
     return true;
@@ -233,20 +239,22 @@ static bool fill(struct migration_copy *copy)
     const bool has_changes = copy->changes.cost > 0 &&
                              (!is_scanning || migration_changes_memory(&copy->changes) >
                                                   changes_size_max(copy) / 16);
-    copy->was_scan_last = is_scanning && !(has_changes && copy->was_scan_last) && !is_paced(copy);
-    if (copy->was_scan_last) {
+    const bool scans = is_scanning && !(has_changes && copy->was_scan_last) && !is_paced(copy);
+    if (!scans && !has_changes) return false;
+    copy->was_scan_last = scans;
+    if (scans) {
         scan(copy);
-    } else if (has_changes) {
+    } else {
         migration_changes_drain(&copy->changes, migration->shard, copy->record.stored_database,
                                 &migration->chunk);
     }
-    return copy->was_scan_last || has_changes;
+    return true;
 }
 
 static void transfer(struct migration_copy *copy)
 {
     const struct migration_chunk *chunk = &copy->migration->chunk;
-    for (uint32_t i = 0; i < (copy->phase == PHASE_SCAN ? SCAN_CHUNKS : CATCH_UP_CHUNKS); i++) {
+    for (uint32_t i = 0; i < SLICE_CHUNKS; i++) {
         if (chunk->count == 0 && !fill(copy)) return;
         if (chunk->count > 0 && !send_chunk(copy)) return;
     }
