@@ -340,9 +340,10 @@ static void merge_entries(struct once *once, const struct once *other)
     if (once->forgotten < other->forgotten) once->forgotten = other->forgotten;
     for (uint32_t i = 0; i < other->count; i++) {
         const uint64_t sequence = other->entries[i].sequence;
-        uint32_t at = 0;
-        while (at < once->count && once->entries[at].sequence != sequence) at++;
-        if (at < once->count || sequence <= once->forgotten) continue;
+        bool is_known = sequence <= once->forgotten;
+        for (uint32_t at = 0; at < once->count; at++)
+            is_known |= once->entries[at].sequence == sequence;
+        if (is_known) continue;
         if (once->count == ONCE_WINDOW && sequence < once->entries[0].sequence) {
             once->forgotten = sequence;
         } else {

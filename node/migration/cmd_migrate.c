@@ -75,14 +75,17 @@ static uint64_t estimate_keys(struct shard *shard, const struct migration_record
 static void reply(struct migration *migration, struct eval *eval,
                   const struct migration_record *record)
 {
+    /* A full target may be unable to confirm the abort until the operator has seen the error. */
+    const bool is_aborted = record->state == MIGRATION_ABORTED ||
+                            record->reason == MIGRATION_NOSPACE;
     const bool is_copying = record->state == MIGRATION_OUTGOING;
     const uint64_t copied = is_copying ? migration_copy_key_count(migration) : record->key_count;
     const uint64_t total = is_copying ? estimate_keys(eval->shard, record) : 0;
     migration_end_command(migration, eval);
     resp_put_array(eval->out, 4);
-    resp_put_text(eval->out, record->state == MIGRATION_DONE      ? "done"
-                             : record->state == MIGRATION_ABORTED ? "aborted"
-                                                                  : "running");
+    resp_put_text(eval->out, record->state == MIGRATION_DONE ? "done"
+                             : is_aborted                    ? "aborted"
+                                                             : "running");
     resp_put_int(eval->out, (int64_t)copied);
     resp_put_int(eval->out, (int64_t)(total > copied ? total : copied));
     resp_put_text(eval->out, migration_reason_text(record->reason));

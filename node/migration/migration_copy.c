@@ -127,6 +127,7 @@ static void receive(struct migration_copy *copy)
         const enum rpc_result result = rpc_poll(shard->core, &migration->rpc, MIGRATION_TIMEOUT_MS,
                                                 &bytes);
         if (result == RPC_WAITING) return;
+        if (result == RPC_REPLY && migration_wire_is_nospace(bytes)) fail(copy, MIGRATION_NOSPACE);
         if (result == RPC_FAILED || !migration_wire_decode_reply(bytes, &reply) ||
             reply.status == MIGRATION_RETRY) {
             fail(copy, MIGRATION_UNREACHABLE);

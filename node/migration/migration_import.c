@@ -186,6 +186,13 @@ enum migration_reason migration_import_payload(struct migration_import *import, 
                                                const struct migration_record *record,
                                                const struct migration_request *request)
 {
+    const struct batches *batches = &eval->shard->batches;
+    /* If the disk fills up, the writes in flight must leave enough of the reserve for the abort. */
+    if (batches->flying_size + batches_open_size(batches) > eval->shard->config->segment_size / 4) {
+        eval->session->head.applied_batch = view_newest_batch(eval->shard);
+        eval->waits = true;
+        return MIGRATION_NO_REASON;
+    }
     eval->database = record->stored_database;
     const enum migration_reason reason = check_memory(import, eval);
     if (reason != MIGRATION_NO_REASON) return reason;

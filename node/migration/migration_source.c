@@ -4,6 +4,7 @@
 #include "node/bus/shard_status.h"
 #include "node/migration/migration_inner.h"
 #include "node/util/logger.h"
+#include "node/util/sharding.h"
 
 #define CALL_TIMEOUT_MS 5000u
 
@@ -36,6 +37,12 @@ bool migration_source_call(struct migration *migration, const struct migration_r
         const enum rpc_result result = rpc_poll(core, rpc, CALL_TIMEOUT_MS, &bytes);
         const uint64_t leader = shard_status_leader(core, record->peer);
         if (result == RPC_WAITING && (leader == 0 || leader == rpc->to.node)) return false;
+        if (result == RPC_REPLY && request.kind != MIGRATION_COMMIT &&
+            record->reason != MIGRATION_NOSPACE && migration_wire_is_nospace(bytes)) {
+            *reply = (struct migration_reply){.status = MIGRATION_REJECTED,
+                                              .reason = MIGRATION_NOSPACE};
+            return true;
+        }
         const bool is_valid = result == RPC_REPLY && migration_wire_decode_reply(bytes, reply);
         if (is_valid && reply->status != MIGRATION_RETRY) return true;
         if (!is_valid) rpc_close(rpc);
@@ -75,16 +82,25 @@ static void reclaim(struct shard *shard, struct migration_record *record)
                  record->id, record->peer);
 }
 
+/* The controller does not wait for a full target to confirm an abort, and may remove that shard. */
+static bool is_target_removed(const struct shard *shard, const struct migration_record *record)
+{
+    const struct shard_map *map = context_sharding(shard->core)->map;
+    return record->reason == MIGRATION_NOSPACE && map != NULL &&
+           map->shards[record->peer].state == SHARD_ABSENT;
+}
+
 uint64_t migration_source_turn(struct migration *migration, struct migration_record *record)
 {
     struct shard *shard = migration->shard;
-    struct migration_reply reply;
+    struct migration_reply reply = {0};
     const uint64_t now_ms = context_now_ms(shard->core);
     const bool is_released = record->state == MIGRATION_RELEASED;
     const struct migration_request request = {.kind = is_released ? MIGRATION_COMMIT
                                                                   : MIGRATION_ABORT,
                                               .number = ownership_revision_ceiling(shard)};
-    if (!migration_source_call(migration, record, request, &reply))
+    if (!is_target_removed(shard, record) &&
+        !migration_source_call(migration, record, request, &reply))
         return now_ms + MIGRATION_RETRY_MS;
     rpc_close(&migration->rpc);
     if (is_released && reply.status == MIGRATION_ACCEPTED) {
@@ -93,6 +109,8 @@ uint64_t migration_source_turn(struct migration *migration, struct migration_rec
                      "migration %" PRIu64 " moved slots %u-%u of database %u to shard %u",
                      record->id, record->range.first, record->range.last, record->range.database,
                      record->peer);
+    } else if (reply.reason == MIGRATION_NOSPACE) {
+        record->reason = MIGRATION_NOSPACE; /* The abort is still to be delivered. */
     } else {
         if (is_released) reclaim(shard, record);
         record->state = MIGRATION_ABORTED;

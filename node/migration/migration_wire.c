@@ -70,3 +70,9 @@ bool migration_wire_decode_reply(struct slice bytes, struct migration_reply *rep
     return skip(&reader, REPLY_SUFFIX) && !reader.bad && reader.at == reader.end &&
            reply->log_ms < CLOCK_LOG_MAX;
 }
+
+bool migration_wire_is_nospace(struct slice bytes)
+{
+    struct reader reader = reader_of(bytes);
+    return skip(&reader, "-NOSPACE");
+}

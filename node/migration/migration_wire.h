@@ -54,5 +54,7 @@ bool migration_wire_next_effect(struct slice *payload, struct slot_range range,
 /* Both work on RESP. */
 void migration_wire_encode_reply(const struct migration_reply *reply, struct buf *out);
 bool migration_wire_decode_reply(struct slice bytes, struct migration_reply *reply);
+/* True for the error of a target that cannot log anything. */
+bool migration_wire_is_nospace(struct slice bytes);
 
 #endif

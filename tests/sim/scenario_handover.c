@@ -188,9 +188,10 @@ TEST(handover, a_flush_or_swap_during_the_copy_leaves_no_old_key)
     }
 }
 
-static bool is_aborted(struct sim *sim)
+static bool is_target_full(struct sim *sim)
 {
-    return migration_record_get(leader_of(sim, 0)).state == MIGRATION_ABORTED;
+    const enum migration_reason reason = migration_record_get(leader_of(sim, 0)).reason;
+    return reason == MIGRATION_OOM || reason == MIGRATION_NOSPACE;
 }
 
 static void limit_target(struct sim *sim, enum migration_reason reason)
@@ -212,7 +213,7 @@ TEST(handover, a_full_target_fails_the_operation_and_keeps_nothing)
         EXPECT_NE(scenario_shard_submit(sim, "MOVE 0 1"), 0);
         run_until(sim, is_copying);
         limit_target(sim, i == 0 ? MIGRATION_OOM : MIGRATION_NOSPACE);
-        run_until(sim, is_aborted);
+        run_until(sim, is_target_full);
         sim_run_for(sim, 1000);
         EXPECT_TRUE(
             strstr(scenario_ask(sim, NOBODY, "KV.SHARD LIST"), i == 0 ? "OOM" : "NOSPACE") != NULL);
@@ -223,6 +224,35 @@ TEST(handover, a_full_target_fails_the_operation_and_keeps_nothing)
         scenario_shard_run(sim, "MOVE 0 1");
         end_moved(sim, 5999);
     }
+}
+
+TEST(handover, a_target_that_cannot_even_log_the_abort_fails_the_operation)
+{
+    struct sim *sim = begin(7);
+    static const uint8_t value[6000] = {0};
+    scenario_set(sim, NOBODY, "k", 1);
+    limit_target(sim, MIGRATION_NOSPACE);
+    for (uint32_t i = 0;
+         i < 200 && (sim_shard_leader(sim, 1) == NULL || shard_may_delete(leader_of(sim, 1)));
+         i++) {
+        const struct sim_node *leader = sim_shard_leader(sim, 1);
+        uint8_t key[] = RESERVED_PREFIX "filler";
+        key[sizeof key - 1] = (uint8_t)i;
+        if (leader != NULL && shard_ready(leader_of(sim, 1))) {
+            shard_put_own(leader_of(sim, 1), slice_of(key, sizeof key),
+                          slice_of(value, sizeof value));
+            sim_wake(sim, leader->id);
+        }
+        sim_run_for(sim, 10);
+    }
+    EXPECT_NE(scenario_shard_submit(sim, "MOVE 0 1"), 0);
+    sim_run_for(sim, 3000);
+    EXPECT_TRUE(strstr(scenario_ask(sim, NOBODY, "KV.SHARD LIST"), "NOSPACE") != NULL);
+    EXPECT_EQ(migration_record_get(leader_of(sim, 0)).state, MIGRATION_ABORTING);
+    limit_target(sim, MIGRATION_NO_REASON);
+    sim_run_for(sim, 5000);
+    scenario_shard_run(sim, "MOVE 0 1");
+    end_moved(sim, 1);
 }
 
 TEST(handover, ten_moves_extend_a_ttl_by_a_few_milliseconds_each)
