@@ -5,6 +5,7 @@
 #include "node/commands/server/cmd_face.h"
 #include "node/core_inner.h"
 #include "node/output_stall.h"
+#include "node/router/router.h"
 
 /* Returns whether the session's command is blocked, and for how long. WAIT does not count: it acquires nothing for
  * its client, and bulk loads rely on backpressure behind it. */
@@ -13,6 +14,10 @@ static bool is_blocked(const struct core *core, const struct session *session, u
     if (session->closing) return false;
     if (session->head.blocked != NULL && !session->head.blocked->is_ordinary) {
         *waited_ms = core->now_ms - session->head.blocked->since_ms;
+        return true;
+    }
+    if (session_route_wait(session) == ROUTE_POPS || session_route_wait(session) == ROUTE_LOCKS) {
+        *waited_ms = core->now_ms - session->route->since_ms;
         return true;
     }
     if (session->head.lock != NULL) { /* Another client holds the lock: not just a round trip. */
@@ -61,13 +66,15 @@ static void disconnect(struct core *core, struct session *session)
 {
     /* A pop may be pending at the leader. Recall it first, so that an element in flight is still delivered. */
     if (session->head.blocked != NULL && !blocking_cancel(session, BLOCKING_AS_OVERFLOW)) return;
+    const bool is_routed = session_route_wait(session) == ROUTE_POPS;
+    if (is_routed && !router_cancel(session, BLOCKING_AS_OVERFLOW)) return;
     logger_write(core, CONFIG_WARN, "client_closed", "client %s has pipelined %" PRIu64 " bytes %s",
                  session->address, session_input(session),
                  output_stall_is_full(core, session)
                      ? "without reading its replies: closed at max-inflight; use shorter pipelines"
                      : "behind a blocking command: closed at max-inflight; give blocking commands "
                        "a connection of their own");
-    if (session->head.blocked == NULL) cmd_client_close(core, session);
+    if (session->head.blocked == NULL && !is_routed) cmd_client_close(core, session);
 }
 
 void backlog_tick(struct core *core)

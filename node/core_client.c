@@ -14,6 +14,7 @@
 #include "storage/base/mem.h"
 #include "node/cluster/forward.h"
 #include "node/bus/channel.h"
+#include "node/router/router.h"
 
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */
 #define TURN_COMMANDS_MIN 16u  /* and as few when many have very many */
@@ -64,6 +65,7 @@ static bool may_run(const struct session *session)
         const uint64_t waiting = session_end(session) - session->sent;
         return session->answered_bytes + waiting < session->credit + OUTPUT_PAUSE_SIZE;
     }
+    if (session->route != NULL && session->route->is_pipe) return false;
     return session_end(session) - session->sent <
            (session->user != NULL ? session->unread.room : UNAUTHENTICATED_SIZE);
 }
@@ -224,7 +226,7 @@ static NOINLINE bool succeed(struct core *core, struct session *session)
 static COLD void break_off(struct core *core, struct session *session)
 {
     core->stats.protocol_errors_total++;
-    if (session->forward_count > 0) return; /* Its turn has not come yet. */
+    if (session_awaits_replies(session)) return; /* Its turn has not come yet. */
     core_reply_error(session, session->parser.error);
     session->closing = true;
     sessions_mark_dirty(core, session);
@@ -301,7 +303,8 @@ static bool run_session(struct core *core, struct session *session, const struct
         if (result == CORE_LATER) {
             /* An array stays parsed: one with very many arguments may come back many times. */
             if (parser->is_inline) resp_parser_next(parser);
-            if (!blocking_sleeps(session)) sessions_mark_ready(core, session);
+            if (!blocking_sleeps(session) && !session_is_routing(session))
+                sessions_mark_ready(core, session);
             return false;
         }
         session->begun_ms = 0;
@@ -353,8 +356,9 @@ static bool is_short_of_memory(const struct core *core)
 static void count_requests(struct core *core, struct session *session)
 {
     /* Bytes of commands that were taken from the socket and are not answered, or not even whole. */
-    const uint64_t size = session_input(session) + session->forwarded.size -
-                          session->forwarded_start - session->backlog_size;
+    uint64_t size = session_input(session) + session->forwarded.size - session->forwarded_start -
+                    session->backlog_size;
+    if (session->route != NULL && session->route->wait == ROUTE_RUNS) size += session->route->size;
     core->request_size += size - session->request_counted;
     session->request_counted = size;
     /* Nobody waits for one that waits until its client reads. */
@@ -372,6 +376,8 @@ static void count_requests(struct core *core, struct session *session)
 static bool is_over(const struct core *core, const struct session *session)
 {
     if (list_empty(&session->hog)) return false;
+    /* Its router has bounded the input already, and may be the connection that all others wait for. */
+    if (session->is_upstream && core->shard.id == 0) return false;
     /* Forwarded commands complete without further input, so even the first connection can wait for them. */
     if (core->hogs.next == &session->hog)
         return is_short_of_memory(core) &&
@@ -385,7 +391,7 @@ static NOINLINE void apply_backpressure(struct core *core, struct session *sessi
     const bool must_read = backlog_update(core, session);
     count_requests(core, session);
     const bool blocked = !must_read && (!list_empty(&session->ready) || !may_run(session) ||
-                                        session->head.lock != NULL ||
+                                        session->head.lock != NULL || session_is_routing(session) ||
                                         session->head.blocked != NULL || session->head.is_paused);
     uint64_t input_max = sessions_crowd(core, session) ? SESSIONS_CROWDED_SIZE : INPUT_PAUSE_SIZE;
     if (session->user == NULL) input_max = UNAUTHENTICATED_SIZE;
@@ -465,6 +471,7 @@ static FLATTEN NOINLINE bool serve(struct core *core, struct session *session,
                            --core->stages.reads.left == 0);
     const uint64_t count = session->command_count;
     const uint64_t begun_ns = is_timed ? stages_now(core) : 0;
+    if (session->route != NULL) router_serve(session);
     const bool has_more = session->txn != NULL && txn_large_is_running(session)
                               ? run_large(core, session, work)
                               : run_session(core, session, work, commands_max);
@@ -561,7 +568,8 @@ static bool is_overdue(const struct core *core, const struct session *session)
 {
     const struct config *config = core->config;
     const uint64_t now = core->now_ms;
-    if (session->head.is_paused || session->is_upstream) return false;
+    if (session->head.is_paused || session->is_upstream || session_is_routing(session))
+        return false;
     if (session->begun_ms != 0 && !session->paused && list_empty(&session->ready) &&
         now - session->begun_ms >= config->handshake_timeout_ms &&
         now - session->active_ms >= config->handshake_timeout_ms) {
@@ -582,6 +590,8 @@ static bool is_forsaken(const struct session *session)
 {
     /* A pop ends by itself then: an element that is on its way is still sent. */
     if (session->head.blocked != NULL) return session->closing;
+    if (session_route_wait(session) != ROUTE_RUNS)
+        return session->closing || (session->is_eof && session_route_wait(session) != ROUTE_POPS);
     return session->is_eof && blocking_is_blocked(session);
 }
 
@@ -597,13 +607,13 @@ static bool trim_idle(const struct core *core, struct session *session)
 static void drop_stale_uploads(struct core *core)
 {
     for (struct upload *upload = core->shard.jobs.uploads, *next; upload != NULL; upload = next) {
-        bool is_used = false;
+        const struct session *sender = sessions_find(core, upload->session_id);
         next = upload->next;
         LIST_EACH(const struct session, proxy, &core->proxies, all) {
-            if (proxy->id != upload->session_id) continue;
-            is_used = session_input(proxy) > 0 || core->now_ms - proxy->active_ms < UPLOAD_IDLE_MS;
-            break;
+            if (proxy->id == upload->session_id) sender = proxy;
         }
+        const bool is_used = sender != NULL && (session_input(sender) > 0 ||
+                                                core->now_ms - sender->active_ms < UPLOAD_IDLE_MS);
         if (!is_used) uploads_drop(&core->shard.jobs, upload->session_id);
     }
 }
@@ -624,7 +634,7 @@ void core_tick_clients(struct core *core)
         if (is_overdue(core, session) || is_forsaken(session)) {
             core->stats.idle_closed++;
             cmd_client_close(core, session);
-        } else {
+        } else if (!session->is_upstream) { /* Its router watches the client. */
             output_stall_tick(core, session, &is_first);
         }
     }

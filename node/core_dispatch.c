@@ -23,20 +23,16 @@
 #include "node/where.h"
 #include "storage/base/limits.h"
 #include "node/global/global.h"
+#include "node/router/merge.h"
+#include "node/router/routed.h"
+#include "node/router/router.h"
+#include "node/shard/ownership.h"
 
 #define FORWARD_COUNT_MAX 2048u
 #define REFUSAL_SIZE_MAX 192u
 #define RELAYED_WRITE_SIZE_MAX (256u * KIB)
 
-/* One command as the client sent it. */
-struct call {
-    const struct command *command; /* NULL: unknown command */
-    const struct slice *args;
-    uint32_t count;
-    struct slice request; /* the raw request */
-};
-
-/* Returns the Raft group that serves a command. There is only one; with several, routing by key belongs here. */
+/* Returns the Raft group of this core. Commands for other ones go through node/router/router.h. */
 static struct shard *group_of(struct core *core)
 {
     return &core->shard;
@@ -50,7 +46,7 @@ static enum core_result done_if(bool is_done)
 /* Replies with an error, once all forwarded commands are answered. */
 static COLD enum core_result fail(struct session *session, const char *text)
 {
-    if (session->forward_count > 0) return CORE_LATER;
+    if (session_awaits_replies(session)) return CORE_LATER;
     core_reply_error(session, text);
     return CORE_DONE;
 }
@@ -101,19 +97,11 @@ static enum where where_of(struct core *core, const struct shard *shard,
                        : where_follower(core, session, call->command, state);
 }
 
-static bool is_blocking_pop(const struct call *call)
-{
-    const uint32_t skip = call->command->kind == COMMAND_KV_ONCE ? 3 : 0;
-    const struct command *command = skip > 0 ? command_find(call->args[skip]) : call->command;
-    return blocking_is_pop(command) &&
-           getkeys_may_block(command, call->args + skip, call->count - skip);
-}
-
 /* A client that wraps its pops in KV.ONCE retries after an error, so only plain ones mark a worker. */
 static NOINLINE void note_worker(struct core *core, struct session *session,
                                  const struct call *call)
 {
-    if (call->command->kind != COMMAND_KV_ONCE && is_blocking_pop(call))
+    if (call->command->kind != COMMAND_KV_ONCE && call_is_blocking_pop(call))
         workers_add(&core->relay.workers, session);
 }
 
@@ -127,7 +115,7 @@ static COLD enum core_result park(struct core *core, struct session *session,
         core->stats.parked_total++;
     }
     /* The pop's timeout runs from now on, and nothing is popped if its client leaves meanwhile. */
-    if (session->forward_count == 0 && is_blocking_pop(call))
+    if (session->forward_count == 0 && call_is_blocking_pop(call))
         blocking_begin(core, session)->has_waited = true;
     const uint64_t waited_ms = core->now_ms - session->parked_ms;
     if (waited_ms < core->config->park_ms) return CORE_LATER;
@@ -149,6 +137,7 @@ static NOINLINE bool is_relayed_write(struct core *core, struct session *session
     if (session->head.blocked != NULL) return session->head.blocked->is_ordinary;
     if (session->forward_count > 0 || call->request.size > RELAYED_WRITE_SIZE_MAX) return false;
     if (txn_large_is_running(session)) return false; /* It handles the leader's replies itself. */
+    if (session->is_upstream && merge_kind_of(command) != MERGE_NONE) return false;
     if (!is_exec) {
         if (command->kind != COMMAND_ORDINARY && command->kind != COMMAND_SCRIPT) return false;
         if ((command->flags & (CMD_ALONE | CMD_BLOCKS | CMD_APPLIED | CMD_RETRYABLE)) != 0 &&
@@ -202,12 +191,16 @@ static NOINLINE enum core_result forward_or_redirect(struct core *core, struct s
         return CORE_LATER;
     }
     if (leader->level >= WIRE_LEVEL_TYPES) {
-        if (is_blocking_pop(call)) return relay(core, session, call, leader, false);
+        if (call_is_blocking_pop(call)) return relay(core, session, call, leader, false);
         if (session->client.may_be_worker && is_relayed_write(core, session, call))
             return relay(core, session, call, leader, true);
     }
     struct buf encoded = {0};
-    if (request.data[0] != '*') { /* An inline command is forwarded as an array. */
+    if (session->is_upstream && merge_kind_of(call->command) != MERGE_NONE &&
+        !routed_is_gather(session)) {
+        routed_put_gather(slice_text(""), call, &encoded); /* KV.ROUTE wants this shard's keys. */
+        request = buf_slice(&encoded);
+    } else if (request.data[0] != '*') { /* An inline command is forwarded as an array. */
         resp_put_command(&encoded, call->args, call->count);
         request = buf_slice(&encoded);
     }
@@ -221,7 +214,8 @@ static NOINLINE enum core_result forward_or_redirect(struct core *core, struct s
         session_last_forward(session)->is_patient = false;
     if (is_sent && call->command->kind != COMMAND_ORDINARY) {
         struct session_forward *forward = session_last_forward(session);
-        if (call->command->kind == COMMAND_WATCH) forward->take = txn_watched;
+        if (call->command->kind == COMMAND_WATCH && !session->client.is_routed)
+            forward->take = txn_watched;
         if (call->command->kind == COMMAND_ACL_CHANGE) forward->take = barrier_hold_reply;
     }
     return done_if(is_sent);
@@ -344,27 +338,16 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
 }
 
 /* Returns a forwarded request that this node cannot execute to its origin, along with all later requests. */
-static COLD enum core_result return_to_origin(struct session *proxy)
+static COLD enum core_result return_to_origin(struct session *session)
 {
-    proxy->moved = true;
-    session_add_wait(proxy, (struct session_wait){.moved = true});
+    if (session->forward_count > 0) return CORE_LATER;
+    routed_return(session, session->head.is_wrong_shard ? ROUTED_WRONG_SHARD : ROUTED_CANCELLED);
     return CORE_DONE;
 }
 
 static enum core_result result_of(struct session *session, enum blocking_step step)
 {
     return step == BLOCKING_RETURNS ? return_to_origin(session) : done_if(step == BLOCKING_DONE);
-}
-
-/* Returns true if the leader gives the same reply to this local command, and it changes nothing here. */
-static bool is_same_on_leader(const struct session *session, const struct call *call)
-{
-    int64_t database = 0;
-    const char *name = call->command->name;
-    if (strcmp(name, "ping") == 0) return session->protocol != 2 || !push_is_used(session);
-    if (strcmp(name, "select") == 0)
-        return slice_int64(call->args[1], &database) && database == session->database;
-    return strcmp(name, "echo") == 0 || strcmp(name, "time") == 0;
 }
 
 /* Local execution waits for forwarded commands, which drains the pipeline. Some commands can follow them instead. */
@@ -374,7 +357,7 @@ static NOINLINE enum core_result follow_forwarded(struct core *core, struct sess
     /* Behind a command that blocks, the input is better kept here (node/backlog.h). */
     if (session_first_forward(session)->is_patient || session_last_forward(session)->is_patient)
         return CORE_LATER;
-    if (!is_same_on_leader(session, call) || leader_peer(core) == NULL ||
+    if (!call_is_same_on_leader(session, call) || leader_peer(core) == NULL ||
         call->request.size > FORWARD_FRAME_SIZE_MAX)
         return CORE_LATER;
     return forward_or_redirect(core, session, call, false);
@@ -433,7 +416,7 @@ static enum core_result queue(struct core *core, struct session *session, const 
         return fail_txn(session, text);
     }
     const char *refusal = NULL;
-    if (!is_local && where == WHERE_LEADER) {
+    if (!is_local && where == WHERE_LEADER && router_is_home(core, session->database)) {
         refusal = shard_refusal(group_of(core), command->flags);
     }
     if (refusal == NULL) refusal = txn_queue(core, session, command, call->args, call->count);
@@ -486,7 +469,7 @@ static COLD bool settle_select(const struct shard *shard, struct session *sessio
                                const struct command *command)
 {
     if (command->kind == COMMAND_TRANSACTION) return true;
-    if (session->forward_count > 0 || session->exec.batch > shard->retired_seen ||
+    if (session_awaits_replies(session) || session->exec.batch > shard->retired_seen ||
         session->exec.read > shard->confirmed_seen)
         return false;
     session->database = session_database(session);
@@ -514,7 +497,11 @@ static COLD enum core_result reject_unknown(struct core *core, struct session *s
         return result_of(session, relay_answer_recall(core, session));
     if (role_is_probe(session, call->args, call->count))
         return done_if(role_answer_probe(core, &core->sessions, session, call->args[1]));
-    if (session->forward_count > 0) return CORE_LATER;
+    if (session_awaits_replies(session)) return CORE_LATER;
+    if (routed_is_message(session, call)) {
+        routed_receive(core, session, call->args[1]);
+        return CORE_DONE;
+    }
     if (is_http(call->args[0])) {
         core->stats.protocol_errors_total++;
         session->closing = true;
@@ -553,9 +540,10 @@ static COLD enum core_result deny(struct core *core, struct session *session,
         if (!shard_ready(group_of(core))) return return_to_origin(session);
         /* A follower may apply an entry before the leader does. */
         if (group_of(core)->batches.retired_number < group_of(core)->own_number) return CORE_LATER;
-    } else if (session->forward_count > 0 || ((session->user != NULL || session->login->is_chosen ||
-                                               session->certified != NULL || is_behind) &&
-                                              !access_catch_up(core, session))) {
+    } else if (session_awaits_replies(session) ||
+               ((session->user != NULL || session->login->is_chosen || session->certified != NULL ||
+                 is_behind) &&
+                !access_catch_up(core, session))) {
         return CORE_LATER;
     }
     if (call->command->kind == COMMAND_EXEC) txn_drop(core, session);
@@ -569,13 +557,81 @@ static uint32_t checked_database(const struct session *session)
     return session->txn != NULL && txn_is_open(session) ? USER_ANY_DATABASE : session->database;
 }
 
+/* Queues or executes a valid command in this core's shard. */
+static enum core_result run_direct(struct core *core, struct session *session,
+                                   const struct call *call, const struct subcommand *subcommand)
+{
+    char text[REFUSAL_SIZE_MAX];
+    const struct command *command = call->command;
+    if (session->push != NULL) {
+        const char *refusal = push_refusal(session, command, text);
+        if (refusal != NULL) return fail(session, refusal);
+        if (session->push->tracker != NULL) {
+            const bool is_forwarded = where_of(core, group_of(core), session, call) ==
+                                      WHERE_FORWARDED;
+            if (!cmd_tracking_note(core, session, command, call->args, call->count, is_forwarded))
+                return CORE_LATER;
+        }
+    }
+    if (session->debugs && command->kind == COMMAND_SCRIPT)
+        return fail_txn(session, CMD_SCRIPT_DEBUGGER_TEXT);
+    if (is_for_transaction(session, command)) return in_transaction(core, session, call);
+    if ((command->flags & CMD_BLOCKS) != 0) note_worker(core, session, call);
+    if (subcommand == NULL || (subcommand->flags & SUBCOMMAND_LOCAL) == 0)
+        return execute(core, session, call);
+    return session->forward_count > 0 ? CORE_LATER : run_local(group_of(core), session, call);
+}
+
+static enum router_result route(struct core *core, struct session *session, const struct call *call)
+{
+    if ((call->command->flags & CMD_BLOCKS) != 0 && !txn_is_open(session))
+        note_worker(core, session, call);
+    (void)workers_include(&core->relay.workers, session); /* The router reads client.is_worker. */
+    return router_dispatch(core, session, call);
+}
+
+/* A command that turns out to belong to another shard comes here again, with head.is_wrong_shard. */
+static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct session *session,
+                                                     const struct call *call,
+                                                     const struct subcommand *subcommand)
+{
+    const struct command *command = call->command;
+    const bool is_client = !session->is_upstream && !session_is_proxy(session);
+    const enum router_result routing = is_client ? route(core, session, call) : ROUTER_DIRECT;
+    struct head *head = &session->head;
+    struct ownership_redirect redirect;
+    enum routed_step step = ROUTED_RUNS;
+    if (routing != ROUTER_DIRECT) return done_if(routing == ROUTER_DONE);
+    if (head->is_wrong_shard)
+        return is_client ? park(core, session, call) : return_to_origin(session);
+    if (merge_kind_of(command) != MERGE_NONE && !txn_is_open(session))
+        step = routed_admit(core, session, command);
+    if (step == ROUTED_ANSWERED) return CORE_DONE;
+    const uint64_t end = session_end(session);
+    const enum core_result result = head->is_wrong_shard
+                                        ? CORE_LATER
+                                        : run_direct(core, session, call, subcommand);
+    if (step == ROUTED_PROVES) routed_prove(core, session, command, end);
+    if (result != CORE_LATER) {
+        if (is_client && (command->flags & CMD_LOCAL) != 0)
+            router_note_local(core, session, call, end);
+    } else if (ownership_take_redirect(session, &redirect)) {
+        head->is_wrong_shard = true;
+        head->shard_hint = redirect.hint;
+    }
+    if (!head->is_wrong_shard) return result;
+    query_drop(session);
+    core->more = true;
+    return CORE_LATER;
+}
+
 static enum core_result dispatch(struct core *core, struct session *session,
                                  const struct call *call)
 {
     char text[REFUSAL_SIZE_MAX];
     const struct command *command = call->command;
     const struct subcommand *subcommand = NULL;
-    if (session_is_proxy(session) && session->moved) return return_to_origin(session);
+    if (session->moved) return return_to_origin(session);
     if (session->head.blocked != NULL) {
         const enum blocking_step step = relay_resume(session->head.blocked);
         if (step == BLOCKING_DONE && core->successor.size > 0) return CORE_EXEC;
@@ -611,23 +667,8 @@ static enum core_result dispatch(struct core *core, struct session *session,
     if (core->pause.until_ms != 0 &&
         cmd_pause_delays(core, session, command, call->args, call->count))
         return CORE_LATER;
-    if (session->push != NULL) {
-        const char *refusal = push_refusal(session, command, text);
-        if (refusal != NULL) return fail(session, refusal);
-        if (session->push->tracker != NULL) {
-            const bool is_forwarded = where_of(core, group_of(core), session, call) ==
-                                      WHERE_FORWARDED;
-            if (!cmd_tracking_note(core, session, command, call->args, call->count, is_forwarded))
-                return CORE_LATER;
-        }
-    }
-    if (session->debugs && command->kind == COMMAND_SCRIPT)
-        return fail_txn(session, CMD_SCRIPT_DEBUGGER_TEXT);
-    if (is_for_transaction(session, command)) return in_transaction(core, session, call);
-    if ((command->flags & CMD_BLOCKS) != 0) note_worker(core, session, call);
-    if (subcommand == NULL || (subcommand->flags & SUBCOMMAND_LOCAL) == 0)
-        return execute(core, session, call);
-    return session->forward_count > 0 ? CORE_LATER : run_local(group_of(core), session, call);
+    return core->shard.is_sharded ? run_sharded(core, session, call, subcommand)
+                                  : run_direct(core, session, call, subcommand);
 }
 
 /* Writes the audit record of a finished command whose reply starts at @end. */
@@ -650,7 +691,9 @@ static FLATTEN NOINLINE enum core_result run_with_stats(struct core *core, struc
 {
     struct commandstats *commandstats = &core->commandstats;
     const struct command *command = command_find_again(args[0], session->guess);
-    if (command == NULL && relay_unwrap(core, session, args, count)) {
+    STATIC_CHECK(RELAY_WRAP_COUNT == ROUTED_WRAP_COUNT, "both wrappers are removed alike");
+    if (command == NULL &&
+        (relay_unwrap(core, session, args, count) || routed_is_gather(session))) {
         args += RELAY_WRAP_COUNT;
         count -= RELAY_WRAP_COUNT;
         command = command_find_again(args[0], session->guess);
@@ -735,6 +778,8 @@ COLD void core_refuse_big(struct core *core, struct session *session)
     txn_break(session);
     if (session->forward_count > 0) {
         (void)session_add_forward(session, (struct slice){0}, false, answer);
+    } else if (session_is_routing(session)) {
+        router_refuse(session, answer);
     } else if (session->user == NULL) {
         core_reply_error(session,
                          users_are_unknown(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT);

@@ -10,6 +10,7 @@
 #include "node/commands/manual.h"
 #include "node/core_inner.h"
 #include "storage/base/check.h"
+#include "node/router/router.h"
 
 void core_reply_error(struct session *session, const char *text)
 {
@@ -54,7 +55,7 @@ bool core_sends_away(const struct core *core, const struct session *session,
     struct config_address address;
     if (session_is_proxy(session) || session->is_upstream) return false;
     if (session->face != CORE_FACE_CLUSTER && !session->redirects) return false;
-    return address_for(core, session, leader, &address);
+    return router_is_home(core, session->database) && address_for(core, session, leader, &address);
 }
 
 /* The slot that a MOVED names is that of the command's first key, 0 without keys. */

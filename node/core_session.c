@@ -12,6 +12,7 @@
 #include "storage/base/mem.h"
 #include "node/bus/channel.h"
 #include "node/upstream.h"
+#include "node/session/session_route.h"
 
 #define TURN_SENT_SIZE (2u * MIB) /* bytes of replies given to sockets in one turn, and one reply */
 
@@ -137,7 +138,8 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
         session_sent(session, sent);
         if (session->clogged || session->unread.counted > 0)
             output_limit_count(core, session, sent);
-        if (sent > 0 && session_input(session) > 0) {
+        if (sent > 0 && (session_input(session) > 0 ||
+                         (session->route != NULL && session->route->is_stalled))) {
             sessions_mark_ready(core, session);
             core->more = true;
         }
@@ -147,7 +149,7 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
         output_limit_count(core, session, 0); /* Replies accumulate while the socket is full. */
     }
     const bool is_done = session->closing || (session->is_eof && list_empty(&session->ready));
-    if (is_done && session->sent == session_end(session) && session->forward_count == 0) {
+    if (is_done && session->sent == session_end(session) && !session_awaits_replies(session)) {
         cmd_client_close(core, session);
         return;
     }

@@ -4,10 +4,12 @@
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/router/router.h"
+#include "node/router/routed.h"
 
 static bool has_all_replies(const struct session *session)
 {
-    return session->wait_count == 0 && session->forward_count == 0 &&
+    return session->wait_count == 0 && !session_awaits_replies(session) &&
            session->released == session_end(session);
 }
 
@@ -24,11 +26,11 @@ void drain_with_replies(struct core *core)
 {
     const struct net *net = core->net;
     LIST_EACH(struct session, session, &core->dirty, dirty) {
-        if (session->closing || session->sent == session->released) continue;
+        if (session->closing || session->is_upstream || session->sent == session->released)
+            continue;
         if (!has_all_replies(session) || !is_between_operations(session)) continue;
         session->closing = true;
-        if (net->client_cork != NULL && !session->is_upstream)
-            net->client_cork(net->context, session->connection);
+        if (net->client_cork != NULL) net->client_cork(net->context, session->connection);
     }
 }
 
@@ -40,6 +42,28 @@ bool drain_expects_requests(const struct core *core)
     return false;
 }
 
+/* Tells the router that the unanswered commands were not executed, so that it can send them to another replica. */
+static void return_commands(struct core *core, struct session *session)
+{
+    const struct blocked *blocked = session->head.blocked;
+    if (session->closing) return;
+    /* The router retries a lock that is awaited at the leader, and WAIT. */
+    const bool is_waiting = blocked == NULL && blocking_is_blocked(session) &&
+                            session->forward_count > 0;
+    if (is_waiting && session->sent == session_end(session)) {
+        cmd_client_close(core, session);
+        return;
+    }
+    if (!has_all_replies(session)) return;
+    const bool is_in_doubt = blocked != NULL && (blocked->away.fate == BLOCKING_IN_DOUBT ||
+                                                 blocked->away.fate == BLOCKING_EXECUTED);
+    if (!is_in_doubt && !query_has_begun(session) && session->head.task.job == NULL)
+        routed_return(session, ROUTED_STOPPING);
+    session->closing = true;
+    sessions_mark_dirty(core, session);
+    core->more = true;
+}
+
 void drain_idle(struct core *core)
 {
     LIST_EACH(struct session, session, &core->sessions, all) {
@@ -48,6 +72,11 @@ void drain_idle(struct core *core)
             barrier_release(session);
             sessions_mark_dirty(core, session);
             core->more = true;
+        }
+        if (session->route != NULL) router_drain(session);
+        if (session->client.is_routed) {
+            return_commands(core, session);
+            continue;
         }
         /* A subscriber may still be sent what the last writes publish. */
         if (session->push != NULL || !has_all_replies(session)) continue;

@@ -8,6 +8,7 @@
 #include "node/shard/traits.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "node/session/session_route.h"
 
 #define TURN_LARGE_SIZE (4u * MIB) /* bytes of large messages copied per iteration */
 #define FLUSH_SIZE (128u * KIB)    /* bytes of queued messages sent per client and iteration */
@@ -81,11 +82,16 @@ void push_release(struct core *core, struct push_text *text)
     mem_free(text);
 }
 
+static bool is_streaming(const struct session *session)
+{
+    return session->head.query != NULL || (session->route != NULL && session->route->is_streaming);
+}
+
 /* Returns true if a message must be queued: a reply is being streamed and must not be interrupted, or earlier
  * messages are queued. */
 static bool is_busy(const struct push *push)
 {
-    return push->session->head.query != NULL || push->held_count > 0;
+    return is_streaming(push->session) || push->held_count > 0;
 }
 
 static void update_output_size(struct core *core, const struct push *push)
@@ -108,7 +114,7 @@ static void enqueue(struct core *core, struct push *push, struct push_text *text
     push->is_over = push->held_size - (first->is_large ? first->size : 0) >
                     shard_reply_limit(&core->shard);
     if (push->is_over) core->more = true;
-    if ((push->is_over || push->session->head.query != NULL) && list_empty(&push->holding)) {
+    if ((push->is_over || is_streaming(push->session)) && list_empty(&push->holding)) {
         list_append(&core->holding, &push->holding);
     }
     update_output_size(core, push);
@@ -203,7 +209,8 @@ void push_resume(struct core *core, struct session *session)
 
 void push_settle(struct core *core, struct session *session)
 {
-    if (session->push != NULL) flush_held(core, session->push, UINT64_MAX);
+    if (session->push != NULL && !is_streaming(session))
+        flush_held(core, session->push, UINT64_MAX);
 }
 
 /* Flushes the large message at the front, and charges it to @left. Returns false if it must wait. */
@@ -225,7 +232,7 @@ void push_turn(struct core *core)
     list_init(&served);
     LIST_EACH(struct push, push, &core->holding, holding) {
         struct session *session = push->session;
-        if (session->head.query != NULL) continue;
+        if (is_streaming(session)) continue;
         if (!session->clogged && push->held_count > 0 && push->held[push->held_first]->is_large) {
             if (!flush_large(core, push, &large_left)) continue;
             list_remove(&push->holding);

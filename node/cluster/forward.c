@@ -449,6 +449,25 @@ static bool take_reply(struct core *core, struct session *session, struct slice 
     return ok;
 }
 
+/* The leader has executed neither the first request nor any later one. @hint: see FORWARD_MOVED. */
+static COLD void take_moved(struct core *core, struct session *session, struct slice hint)
+{
+    (void)recall(core, session);
+    session->retry_ms = core->now_ms + RETRY_MS;
+    session->forward_losses = core->forward_losses - 1;
+    session->forward_unsent = session->forward_count;
+    sessions_mark_dirty(core, session); /* Replies before it in the frame. */
+    if (session->head.blocked != NULL) abandon(core, session, true);
+    if (hint.size != 1 || session->parser.too_big) return; /* See send_again(). */
+    if (session->head.blocked != NULL) {
+        session->head.blocked->away.again_ms = 0;
+    } else {
+        take_back(core, session);
+    }
+    session->head.is_wrong_shard = core->shard.is_sharded = true;
+    session->head.shard_hint = hint.data[0];
+}
+
 enum err forward_receive(struct core *core, const struct wire_frame *frame)
 {
     struct reader reader = reader_of(frame->body);
@@ -474,13 +493,8 @@ enum err forward_receive(struct core *core, const struct wire_frame *frame)
         if (session->forward_count <= session->forward_unsent + leaving) {
             return ERR_CORRUPT; /* None was sent, or not all of it. */
         }
-        if (status == FORWARD_MOVED) { /* Neither this one nor any behind it was carried out. */
-            (void)recall(core, session);
-            session->retry_ms = core->now_ms + RETRY_MS;
-            session->forward_losses = core->forward_losses - 1;
-            session->forward_unsent = session->forward_count;
-            sessions_mark_dirty(core, session); /* Replies before it in the frame. */
-            if (session->head.blocked != NULL) abandon(core, session, true);
+        if (status == FORWARD_MOVED) {
+            take_moved(core, session, reply);
             return OK;
         }
         if (reply.size > 0 && reply.data[0] == '-' && disconnects(core, session, reply)) {

@@ -37,6 +37,8 @@ static inline bool forward_knows_database(const struct peer *leader, const struc
 #define FORWARD_WANTS_INDEX 8u
 #define FORWARD_HAS_INDEX 0x80000000u
 
+/* If the shard does not own the request's slot, the reply of FORWARD_MOVED is one byte, the probable owner. The origin
+ * then dispatches the request again. */
 enum forward_status { FORWARD_DONE = 0, FORWARD_MOVED = 1 };
 
 /* What a client hears when there was nobody to send its command to for as long as `park`. */

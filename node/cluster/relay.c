@@ -51,7 +51,8 @@ static bool handle_reply(struct core *core, struct session *session, struct slic
     (void)core;
     (void)request;
     if (forward_reply_begins(reply, FORWARD_DEPOSED_PREFIX)) return true; /* the log decides */
-    if (!session->head.blocked->is_ordinary && begins_with(reply, slice_text("=")))
+    if (!session->head.blocked->is_ordinary && !session->client.is_routed &&
+        begins_with(reply, slice_text("=")))
         return read_marks(session->head.blocked, reply);
     buf_append(out, reply.data, reply.size);
     session->head.blocked->away.fate = BLOCKING_REPLIED;
@@ -107,11 +108,23 @@ void relay_recall_all(struct core *core)
     LIST_EACH(struct blocked, blocked, &core->relay.asked, asked) recall(blocked);
 }
 
+void relay_put_request(const struct blocking_order *order, struct slice marks,
+                       const struct slice *args, uint32_t count, struct buf *out)
+{
+    struct buf bytes = {0};
+    resp_put_array(out, RELAY_WRAP_COUNT + count);
+    resp_put_text(out, RELAY_NAME);
+    buf_append(&bytes, order, sizeof *order);
+    buf_append(&bytes, marks.data, marks.size);
+    resp_put_bulk(out, buf_slice(&bytes));
+    buf_close(&bytes);
+    for (uint32_t i = 0; i < count; i++) resp_put_bulk(out, args[i]);
+}
+
 void relay_forward(struct core *core, struct session *session, uint64_t node,
                    const struct slice *args, uint32_t count)
 {
     struct buf request = {0};
-    struct buf order = {0};
     struct blocked *blocked = blocking_begin(core, session);
     CHECK(session->forward_count == 0);
     blocked->has_waited = true;
@@ -125,14 +138,9 @@ void relay_forward(struct core *core, struct session *session, uint64_t node,
         .fate = BLOCKING_IN_DOUBT, .gap_count = core->relay.gap_count, .settled_index = UINT64_MAX};
     list_append(&core->relay.asked, &blocked->asked);
 
-    resp_put_array(&request, RELAY_WRAP_COUNT + count);
-    resp_put_text(&request, RELAY_NAME);
-    buf_append(&order, &blocked->order, sizeof blocked->order);
-    if (blocked->marks.is_sure)
-        buf_append(&order, blocked->marks.bytes.data, blocked->marks.bytes.size);
-    resp_put_bulk(&request, buf_slice(&order));
-    buf_close(&order);
-    for (uint32_t i = 0; i < count; i++) resp_put_bulk(&request, args[i]);
+    const struct slice marks = buf_slice(&blocked->marks.bytes);
+    relay_put_request(&blocked->order, blocked->marks.is_sure ? marks : slice_text(""), args, count,
+                      &request);
     struct session_forward *forward = send(blocked, node, &request);
     forward->take = handle_reply;
     forward->is_write = true;
@@ -314,16 +322,22 @@ static enum blocking_step resume_origin(struct blocked *blocked)
 bool relay_unwrap(struct core *core, struct session *session, const struct slice *args,
                   uint32_t count)
 {
-    if (!session_is_proxy(session) || count <= RELAY_WRAP_COUNT) return false;
+    const bool is_routed = session->client.is_routed;
+    if ((!session_is_proxy(session) && !is_routed) || count <= RELAY_WRAP_COUNT) return false;
     if (!slice_equal(args[0], slice_text(RELAY_NAME)) ||
         args[1].size < sizeof(struct blocking_order))
         return false;
+    if (is_routed && session->head.blocked != NULL) return true;
     struct blocked *blocked = blocking_begin(core, session);
     const uint64_t size = sizeof blocked->order;
     memcpy(&blocked->order, args[1].data, size);
     if (!blocked->is_relayed && args[1].size > size) {
         buf_append(&blocked->marks.bytes, args[1].data + size, args[1].size - size);
         blocked->marks.is_sure = true;
+    }
+    if (is_routed) {
+        blocked->since_ms -= blocked->order.waited_ms;
+        return true;
     }
     blocked->is_relayed = true;
     /* Only a RECALL can follow the command. */
@@ -355,6 +369,9 @@ enum blocking_step relay_resume(struct blocked *blocked)
     const enum blocking_step step = resume_origin(blocked);
     if (step != BLOCKING_RUNS) return step;
     list_remove(&blocked->asked);
+    /* The router half-closes the session to cancel the command. */
+    if (blocked->session->client.is_routed && blocking_is_cancelled(blocked))
+        return BLOCKING_RETURNS;
     return blocking_resume(blocked);
 }
 
@@ -379,7 +396,8 @@ enum blocking_step relay_answer_recall(struct core *core, struct session *proxy)
 bool relay_answer_marks(const struct blocked *blocked)
 {
     const struct blocking_marks *marks = &blocked->marks;
-    if (!blocked->is_relayed || marks->is_sure || marks->bytes.size == 0) return false;
+    if (!blocked->is_relayed && !blocked->session->client.is_routed) return false;
+    if (marks->is_sure || marks->bytes.size == 0) return false;
     const bool is_in_flight = marks->batch > blocked->core->shard.batches.retired_number;
     resp_put_verbatim(&blocked->session->out, buf_slice(&marks->bytes), 3);
     session_add_wait(

@@ -48,6 +48,9 @@ enum blocking_step relay_resume(struct blocked *blocked);
 
 /* ---- the origin ------------------------------------------------------------------------------------------- */
 
+/* Appends a RELAY request. The router sends one to an upstream session, which uses only waited_ms of @order. */
+void relay_put_request(const struct blocking_order *order, struct slice marks,
+                       const struct slice *args, uint32_t count, struct buf *out);
 /* Sends the head command of @session to the leader @node. The session must have no other request outstanding. Set
  * is_ordinary and is_exec of its struct blocked first. */
 void relay_forward(struct core *core, struct session *session, uint64_t node,

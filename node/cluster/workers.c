@@ -9,6 +9,7 @@
 /* Cluster clients and libkvclient retry or report CLUSTERDOWN and UNCERTAIN by themselves. */
 static bool handles_errors(const struct session *session)
 {
+    if (session->client.is_routed) return true; /* Its router decides. */
     if (session_is_proxy(session) || session->face == CORE_FACE_CLUSTER) return true;
     return session->library != NULL && strcmp(session->library, "kvclient") == 0;
 }

@@ -118,6 +118,12 @@ void txn_large_begin(struct session *session);
 bool txn_large_is_running(const struct session *session);
 enum txn_step txn_large_step(struct shard *shard, struct session *session);
 void txn_large_ran(struct core *core, struct session *session);
+/* True while a piece of the upload is being dispatched. */
+bool txn_large_is_uploading(const struct session *session);
+/* True if @reply to the EXEC says that the leader lacks the upload. The transaction is then sent again. */
+bool txn_large_retries(struct session *session, struct slice reply);
+/* The first watched key, or else the first key of a staged command; empty if there is none. */
+struct slice txn_large_first_key(const struct session *session, uint8_t *database);
 /* The staged commands of the EXEC that is being dispatched; data is NULL if there are none. */
 struct slice txn_large_parts(const struct session *session);
 

@@ -62,9 +62,11 @@ struct txn {
 
     /* A large transaction, from its EXEC on. */
     enum txn_stage stage;
-    uint64_t id;      /* session.command_count at the EXEC. */
-    uint32_t next;    /* The first command that is not checked or staged yet. */
-    uint8_t database; /* The session's database at the EXEC. */
+    uint64_t id;          /* session.command_count at the EXEC. */
+    uint32_t next;        /* The first command that is not checked or staged yet. */
+    uint8_t database;     /* The session's database at the EXEC. */
+    bool has_key;         /* A staged command has one, which is now slot_key, */
+    uint8_t key_database; /* in this database. */
     struct buf request;
     struct buf parts;
     struct txn_messages messages;

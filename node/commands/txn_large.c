@@ -14,6 +14,9 @@
 #include "node/shard/shard.h"
 #include "node/shard/write_set.h"
 #include "node/util/context.h"
+#include "node/router/router.h"
+#include "node/router/target.h"
+#include "node/router/reply_scan.h"
 
 #define SLICE_SIZE MIB /* Bytes staged in one iteration, with an overhead for each command. */
 #define COMMAND_OVERHEAD_SIZE 64u
@@ -52,7 +55,7 @@ void txn_large_begin(struct session *session)
     struct txn *txn = session->txn;
     txn->stage = TXN_CHECKS;
     txn->id = session->command_count;
-    txn->database = session->database;
+    txn->database = txn->key_database = session->database;
     txn->returned_count = session->returned_count;
     txn_put_head(txn, 1, &txn->request);
     put_marker(txn, TXN_STAGED, &txn->request);
@@ -118,6 +121,34 @@ static void track(struct shard *shard, struct session *session, const struct txn
     buf_close(&request);
 }
 
+static void find_key(const struct session *session, const struct txn_queued *queued)
+{
+    struct txn *txn = session->txn;
+    struct resp_parser parser;
+    struct buf request = {0};
+    struct slice key;
+    txn_read_queued(txn, queued, &request, &parser);
+    const struct call call = {
+        .command = command_find(parser.args[0]), .args = parser.args, .count = parser.arg_count};
+    txn->has_key = target_first_key(&call, &key);
+    txn->key_database = session->database;
+    txn->slot_key.size = 0;
+    if (txn->has_key) buf_append(&txn->slot_key, key.data, key.size);
+    resp_parser_close(&parser);
+    buf_close(&request);
+}
+
+struct slice txn_large_first_key(const struct session *session, uint8_t *database)
+{
+    const struct txn *txn = session->txn;
+    struct reader watched = reader_of(buf_slice(&txn->watched));
+    struct txn_token token;
+    const struct slice key = reply_read_string(&watched, RESP_BULK);
+    const bool is_watched = txn_token_get(reply_read_string(&watched, RESP_BULK), &token);
+    *database = is_watched ? token.database : txn->key_database;
+    return is_watched ? key : buf_slice(&txn->slot_key);
+}
+
 static void stage(struct shard *shard, struct session *session, const struct txn_queued *queued)
 {
     struct txn *txn = session->txn;
@@ -129,6 +160,7 @@ static void stage(struct shard *shard, struct session *session, const struct txn
         buf_close(&answer);
         return;
     }
+    if (!txn->has_key) find_key(session, queued);
     if (session->push != NULL) track(shard, session, queued);
     resp_put_array(&txn->parts, 1 + queued->arg_count);
     resp_put_decimal(&txn->parts, queued->arg_count);
@@ -140,7 +172,7 @@ static void stage_some(struct shard *shard, struct session *session)
     struct txn *txn = session->txn;
     for (uint64_t size = 0; txn->next < txn->count && size < SLICE_SIZE; txn->next++) {
         const struct txn_queued *queued = &txn->list[txn->next];
-        const bool is_parsed = queued->is_local || session->push != NULL;
+        const bool is_parsed = queued->is_local || session->push != NULL || !txn->has_key;
         const uint64_t before = txn->parts.size + txn->messages.bulks.size;
         stage(shard, session, queued);
         size += txn->parts.size + txn->messages.bulks.size - before +
@@ -188,7 +220,8 @@ static void upload_some(struct shard *shard, struct session *session)
     const struct peer *leader = shard_ready(shard) ? NULL : leader_peer(shard->core);
     if (leader != NULL && leader->level < WIRE_LEVEL_LARGE) {
         fail(shard->core, session, TXN_TOO_OLD_TEXT);
-    } else if (leader != NULL && txn->uploaded_size < txn->parts.size) {
+    } else if ((leader != NULL || router_takes_large(shard->core, session)) &&
+               txn->uploaded_size < txn->parts.size) {
         unread_upload(session);
         txn->stage = TXN_SENDS_PIECE;
     } else {
@@ -196,22 +229,30 @@ static void upload_some(struct shard *shard, struct session *session)
     }
 }
 
-/* A leader that lacks the upload has executed nothing, so the transaction is sent again. */
-static bool take_reply(struct core *core, struct session *session, struct slice request,
-                       struct slice reply, struct buf *out)
+bool txn_large_is_uploading(const struct session *session)
+{
+    return session->txn != NULL && session->txn->stage == TXN_SENDS_PIECE;
+}
+
+bool txn_large_retries(struct session *session, struct slice reply)
 {
     struct txn *txn = session->txn;
-    (void)core;
-    (void)request;
     if (txn == NULL || !slice_equal(reply, slice_text("-" TXN_MISSING_TEXT "\r\n")) ||
-        ++txn->upload_count == UPLOADS_MAX) {
-        buf_append(out, reply.data, reply.size);
-        return true;
-    }
+        ++txn->upload_count == UPLOADS_MAX)
+        return false;
     txn->returned_count = ++session->returned_count;
     txn->uploaded_size = 0;
     txn->stage = TXN_UPLOADS;
     unread_request(session);
+    return true;
+}
+
+static bool take_reply(struct core *core, struct session *session, struct slice request,
+                       struct slice reply, struct buf *out)
+{
+    (void)core;
+    (void)request;
+    if (!txn_large_retries(session, reply)) buf_append(out, reply.data, reply.size);
     return true;
 }
 
@@ -247,7 +288,7 @@ static bool unread_messages(struct session *session)
 enum txn_step txn_large_step(struct shard *shard, struct session *session)
 {
     struct txn *txn = session->txn;
-    if (session->closing) return TXN_STEP_WAITS;
+    if (session->closing || session_is_routing(session)) return TXN_STEP_WAITS;
     if (session->forward_count > 0 && session->head.blocked == NULL) return TXN_STEP_WAITS;
     if (txn->returned_count != session->returned_count) {
         /* This node leads now, and has put the forwarded request back into the input. */

@@ -50,7 +50,7 @@ struct session_client {
     bool may_be_worker;           /* is_worker is set, or the connection has named its library. */
     bool is_probed, knows_leader; /* The probe is sent, and its result (node/cluster/role.h). */
     bool wants_index;             /* Of a proxy: FORWARD_WANTS_INDEX (node/cluster/forward.h). */
-    bool is_routed;      /* An upstream session that serves a router (node/router/upstream.h). */
+    bool is_routed;      /* An upstream session that serves a router (node/router/routed.h). */
     uint32_t job_credit; /* Bytes that it may write to a full database (node/shard/growth.h). */
     uint64_t probe_ms;   /* Of a proxy: when the leader first examined its probe. */
     uint64_t workers_version; /* workers.version when it was last found not to be a worker. */

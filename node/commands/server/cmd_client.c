@@ -10,6 +10,7 @@
 #include "node/shard/eval.h"
 #include "storage/base/mem.h"
 #include "node/bus/channel.h"
+#include "node/router/router.h"
 
 #define FLAGS_SIZE 12u
 
@@ -100,6 +101,7 @@ void cmd_client_gone(struct core *core, struct session *session)
     core->request_size -= session->request_counted;
     core->backlog_size -= session->backlog_size;
     forward_forget(core, session);
+    if (session->route != NULL) router_drop(session);
     txn_drop(core, session);
     push_drop(core, session);
     query_drop(session);
@@ -139,6 +141,7 @@ static const char *listener_of(const struct core *core, const struct session *se
 static bool is_chosen(const struct core *core, const struct session *session,
                       const struct chosen *chosen)
 {
+    if (session->is_upstream && core->shard.id == 0) return false;
     bool found = chosen->ids == NULL;
     for (uint32_t i = 0; i < chosen->id_count && !found; i++) {
         int64_t id = 0;
@@ -174,7 +177,9 @@ static void flags_of(const struct session *session, char flags[FLAGS_SIZE])
     if (push_is_monitor(session->push)) *at++ = 'O';
     if (push_is_used(session)) *at++ = 'P';
     if (txn_is_open(session)) *at++ = 'x';
-    if (blocking_is_blocked(session) || session->head.is_paused) *at++ = 'b';
+    if (blocking_is_blocked(session) || session->head.is_paused ||
+        session_route_wait(session) != ROUTE_RUNS)
+        *at++ = 'b';
     if (tracker != NULL) *at++ = 't';
     if (tracker != NULL && tracker->is_broken) *at++ = 'R';
     if (tracker != NULL && (tracker->flags & TRACKING_BCAST) != 0) *at++ = 'B';
@@ -379,7 +384,10 @@ void cmd_client_unblock(struct eval *eval)
     } else if (eval_int(eval, 2, &id)) {
         struct session *session = sessions_find(eval->core, (uint64_t)id);
         const enum blocking_cancel cancel = is_error ? BLOCKING_AS_ERROR : BLOCKING_AS_TIMEOUT;
-        resp_put_int(eval->out, session != NULL && blocking_cancel(session, cancel));
+        const bool is_client = session != NULL && !session->client.is_routed;
+        resp_put_int(eval->out,
+                     is_client && (session_is_routing(session) ? router_cancel(session, cancel)
+                                                               : blocking_cancel(session, cancel)));
     }
 }
 

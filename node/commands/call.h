@@ -1,0 +1,22 @@
+/* call.h - one command as the client sent it. */
+#ifndef KV_COMMANDS_CALL_H
+#define KV_COMMANDS_CALL_H
+
+#include "node/shard/traits.h"
+#include "storage/base/bytes.h"
+
+struct session;
+
+struct call {
+    const struct command *command; /* NULL: unknown command */
+    const struct slice *args;
+    uint32_t count;
+    struct slice request; /* the raw request */
+};
+
+/* True for a pop or stream read that may block, also within KV.ONCE. The arity must be valid. */
+bool call_is_blocking_pop(const struct call *call);
+/* Returns true if the leader gives the same reply to this local command, and it changes nothing here. */
+bool call_is_same_on_leader(const struct session *session, const struct call *call);
+
+#endif

@@ -1,0 +1,170 @@
+/* router_dispatch.c - decides whether a command runs directly, is routed, or is redirected. */
+#include <stdio.h>
+
+#include "node/bus/shard_status.h"
+#include "node/clients/advertise.h"
+#include "node/clients/feed.h"
+#include "node/clients/query.h"
+#include "node/clients/tracking.h"
+#include "node/commands/txn.h"
+#include "node/core.h"
+#include "node/router/router_inner.h"
+#include "node/util/context.h"
+#include "node/util/sharding.h"
+
+#define REFUSAL_SIZE_MAX 192u
+
+static enum router_result direct(const struct session *session)
+{
+    return session_is_routing(session) ? ROUTER_LATER : ROUTER_DIRECT;
+}
+
+/* ---- Cluster clients -------------------------------------------------------------------------- */
+
+/* Nodes learn of a handover at different times, and would redirect a client to each other. */
+static bool is_migrating(const struct router *router, struct target target)
+{
+    const struct shard_map *map = context_sharding(router->core)->map;
+    const struct slot_range range = map->migration.range;
+    if (map->owners[target.database][target.slot] != router->owners[target.database][target.slot])
+        return true;
+    return map->migration.id != 0 && range.database == target.database &&
+           range.first <= target.slot && target.slot <= range.last;
+}
+
+/* Returns ROUTER_DIRECT if this node serves the command. */
+static NOINLINE enum router_result redirect(struct router *router, struct session *session,
+                                            const struct call *call, struct target target)
+{
+    struct core *core = router->core;
+    char text[ADDRESS_SIZE_MAX + 64];
+    struct config_address address;
+    const uint8_t shard = router->owners[target.database][target.slot];
+    const uint64_t self = bus_self(core).node;
+    const uint64_t leader = shard_status_leader(core, shard);
+    if (leader == self || leader == 0 || is_migrating(router, target)) return ROUTER_DIRECT;
+    const uint32_t flags = call->command->flags;
+    const bool is_read = (flags & (CMD_READ | CMD_LEADER | CMD_ALONE)) == CMD_READ;
+    if (((flags & CMD_HERE) != 0 || (is_read && session->is_readonly)) && !txn_is_open(session) &&
+        router_replica(router, shard) == self)
+        return ROUTER_DIRECT;
+    const struct peer *peer = peers_find(context_peers(core), leader);
+    if (peer == NULL || !peer->is_connected || session->head.query != NULL ||
+        !advertise_find(core, advertise_of(session, true), &peer->identity, &address))
+        return ROUTER_DIRECT;
+    if (session_awaits_replies(session)) return ROUTER_LATER;
+    (void)snprintf(text, sizeof text, "MOVED %u %s:%u", target.slot, address.host, address.port);
+    txn_break(session);
+    resp_put_error(&session->out, text);
+    session_add_wait(session, (struct session_wait){0});
+    return ROUTER_DONE;
+}
+
+/* ---- all clients ------------------------------------------------------------------------------ */
+
+/* True if core 0 queues the command, or rejects it because of the connection's state. */
+static NOINLINE bool stays(struct core *core, const struct session *session,
+                           const struct call *call, struct target target)
+{
+    char text[REFUSAL_SIZE_MAX];
+    const struct command *command = call->command;
+    if (txn_is_open(session) || (session->debugs && command->kind == COMMAND_SCRIPT)) return true;
+    if (command->kind == COMMAND_WATCH &&
+        txn_watch_refusal(core, session, call->args, call->count) != NULL)
+        return true;
+    return session->push != NULL &&
+           (push_refusal(session, command, text) != NULL ||
+            (target.is_feed && session->push->watch_count >= FEED_SESSION_MAX));
+}
+
+/* The direct path is shorter, but would drain a pipeline that also uses other shards. */
+static bool prefers_direct(const struct router *router, const struct session *session,
+                           const struct call *call)
+{
+    if ((call->command->flags & (CMD_BLOCKS | CMD_ALONE)) != 0 || session->head.blocked != NULL ||
+        tracking_of(session) != NULL)
+        return true;
+    if (session_is_routing(session)) return false;
+    return session->face == CORE_FACE_CLUSTER || session_input(session) == call->request.size ||
+           router->shards_of[session->database] == ROUTER_BIT(0);
+}
+
+static NOINLINE enum router_result to_node(struct router *router, struct session *session,
+                                           const struct call *call)
+{
+    const char *name = call->command->name;
+    if (session_is_routing(session)) return ROUTER_LATER;
+    if (strcmp(name, "script") == 0 && slice_equal_fold(call->args[1], "flush"))
+        router_scripts_forget(router);
+    /* See router_note_local(). */
+    if (session->wait_count > 0 && strcmp(name, "client") == 0 &&
+        slice_equal_fold(call->args[1], "tracking"))
+        return ROUTER_LATER;
+    if (session->route == NULL || session->forward_count > 0 || strcmp(name, "kv.unwatch") != 0)
+        return ROUTER_DIRECT;
+    return router_feed_unwatch(router_client_of(router, session), call->args[1]) ? ROUTER_DONE
+                                                                                 : ROUTER_DIRECT;
+}
+
+static NOINLINE enum router_result to_shards(struct router *router, struct session *session,
+                                             const struct call *call, enum merge_kind kind)
+{
+    if (!session->head.is_wrong_shard && router_is_home(router->core, session->database) &&
+        router_gather_shards(router, session, kind) == ROUTER_BIT(0))
+        return direct(session);
+    if (session_awaits_replies(session) || session->wait_count > 0) return ROUTER_LATER;
+    router_gather_begin(router_client_of(router, session), call, kind);
+    return ROUTER_DONE;
+}
+
+static enum router_result to_owner(struct router *router, struct session *session,
+                                   const struct call *call, struct target target)
+{
+    if (router->owners[target.database][target.slot] == 0 && !session->head.is_wrong_shard &&
+        prefers_direct(router, session, call))
+        return direct(session);
+    if (session->forward_count > 0 || session->wait_count > 0) return ROUTER_LATER;
+    return router_queue_add(router_client_of(router, session), call, target) ? ROUTER_DONE
+                                                                             : ROUTER_LATER;
+}
+
+NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct session *session,
+                                                    const struct call *call)
+{
+    struct router *router = router_of(core);
+    const struct command *command = call->command;
+    const struct head *head = &session->head;
+    if (router == NULL) return ROUTER_DIRECT;
+    const bool is_home = router_is_home(core, session->database);
+    /* Shard 0 completes or returns a command that it has begun. */
+    if (!head->is_wrong_shard &&
+        ((is_home && command->key_first != 0) || head->query != NULL || head->task.job != NULL))
+        return direct(session);
+    if (command->kind == COMMAND_SCRIPT &&
+        !router_scripts_share(router_client_of(router, session), call))
+        return ROUTER_LATER;
+    /* The local commands of the transaction have just been executed. */
+    if (command->kind == COMMAND_TRANSACTION)
+        router_note_local(core, session, call, session_end(session));
+    const struct target target = target_of(session, call);
+    if (!head->is_wrong_shard) {
+        if (session->face == CORE_FACE_CLUSTER && target.kind == TARGET_KEY && !is_home) {
+            const enum router_result result = redirect(router, session, call, target);
+            if (result != ROUTER_DIRECT) return result;
+        }
+        if ((session->txn != NULL || session->push != NULL || command->kind != COMMAND_ORDINARY) &&
+            stays(core, session, call, target))
+            return direct(session);
+        if (target.kind == TARGET_NODE) return to_node(router, session, call);
+    }
+    return target.kind == TARGET_SHARDS ? to_shards(router, session, call, target.merge)
+                                        : to_owner(router, session, call, target);
+}
+
+bool router_takes_large(struct core *core, const struct session *session)
+{
+    const struct router *router = session->is_upstream ? NULL : router_of(core);
+    if (router == NULL) return false;
+    const struct target target = target_of_large(session);
+    return router->owners[target.database][target.slot] != 0;
+}

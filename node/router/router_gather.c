@@ -1,0 +1,246 @@
+/* router_gather.c - scatter-gather: sends a command to several shards, in rounds until their replies cover all slots
+ * (merge.h). */
+#include "node/bus/shard_status.h"
+#include "node/cluster/forward.h"
+#include "node/core.h"
+#include "node/router/router_inner.h"
+#include "node/session/sessions.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "node/util/sharding.h"
+#include "storage/base/mem.h"
+
+#define TOO_LONG_TEXT "TOOBIG the reply would be longer than output-limit: use SCAN"
+
+struct router_gather {
+    struct merge merge;
+    struct buf request;
+    uint64_t unsent, pending; /* Shards. */
+    bool is_begun, is_mute;
+    struct router_backoff backoff;
+};
+
+/* Cluster clients send these commands to every master, and combine the replies themselves. */
+static bool is_partial(const struct router *router, const struct session *session,
+                       enum merge_kind kind)
+{
+    return session->face == CORE_FACE_CLUSTER && kind <= MERGE_FLUSHDB && kind != MERGE_RANDOMKEY &&
+           context_sharding(router->core)->map->is_split[session->database];
+}
+
+uint64_t router_gather_shards(const struct router *router, const struct session *session,
+                              enum merge_kind kind)
+{
+    const struct router_client *client = (const struct router_client *)session->route;
+    uint64_t shards = router->shards_of[session->database];
+    if (kind == MERGE_KILL) return router->shards;
+    if (kind == MERGE_SYNC) return router->shards & ~ROUTER_BIT(0);
+    if (!merge_has_coverage(kind) && client != NULL) shards |= client->written & router->shards;
+    for (uint32_t database = 0; kind == MERGE_FLUSHALL && database < SPACE_DATABASES; database++)
+        shards |= router->shards_of[database];
+    if (!is_partial(router, session, kind)) return shards;
+    const uint64_t self = bus_self(router->core).node;
+    ROUTER_EACH(shard, shards) {
+        if (shard_status_leader(router->core, (uint32_t)shard) != self)
+            shards &= ~ROUTER_BIT(shard);
+    }
+    return shards;
+}
+
+static uint64_t reachable(struct router *router, uint64_t shards)
+{
+    ROUTER_EACH(shard, shards) {
+        if (router_replica(router, shard) == 0) shards &= ~ROUTER_BIT(shard);
+    }
+    return shards;
+}
+
+static void want_slots_of(struct merge *merge, const uint8_t *owners, uint64_t shards)
+{
+    struct slot_range range = {.database = merge->database};
+    for (; range.last < SLOT_COUNT; range.last++) {
+        if (range.last + 1u < SLOT_COUNT && owners[range.last + 1] == owners[range.last]) continue;
+        if ((shards & ROUTER_BIT(owners[range.last])) != 0) merge_want(merge, range);
+        range.first = (uint16_t)(range.last + 1);
+    }
+}
+
+/* A flush should not begin if it cannot be completed, so the first round waits until all its shards are up. */
+static void plan(struct router_client *client)
+{
+    struct router *router = client->router;
+    struct router_gather *gather = client->gather;
+    struct merge *merge = &gather->merge;
+    const uint64_t shards = router_gather_shards(router, client->session, merge->kind);
+    merge_reset(merge);
+    gather->unsent = merge->kind >= MERGE_KILL ? reachable(router, shards) : shards;
+    gather->is_begun = reachable(router, shards) == gather->unsent;
+    if (is_partial(router, client->session, merge->kind)) {
+        want_slots_of(merge, router->owners[merge->database], shards);
+        return;
+    }
+    for (uint8_t name = 0; merge_has_coverage(merge->kind) && name < SPACE_DATABASES; name++) {
+        if (merge->kind == MERGE_FLUSHALL || name == merge->database)
+            merge_want(merge, (struct slot_range){.database = name, .last = SLOT_COUNT - 1});
+    }
+}
+
+static void put_request(const struct router_gather *gather, struct buf *out)
+{
+    const struct merge *merge = &gather->merge;
+    struct resp_parser parser;
+    struct buf slots = {0};
+    if (!merge_has_coverage(merge->kind)) {
+        buf_append(out, gather->request.data, gather->request.size);
+        return;
+    }
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        if (merge->kind == MERGE_FLUSHALL || database == merge->database)
+            coverage_encode(merge->missing[database], database, &slots);
+    }
+    const struct call call = router_parse(&parser, buf_slice(&gather->request));
+    routed_put_gather(buf_slice(&slots), &call, out);
+    resp_parser_close(&parser);
+    buf_close(&slots);
+}
+
+static void send_round(struct router_client *client)
+{
+    struct router_gather *gather = client->gather;
+    struct buf request = {0};
+    if (!gather->is_begun || gather->merge.must_restart) {
+        plan(client);
+    } else if (merge_has_coverage(gather->merge.kind)) {
+        gather->unsent = client->router->shards;
+    } else {
+        gather->unsent &= client->router->shards;
+    }
+    if (!gather->is_begun) return;
+    put_request(gather, &request);
+    ROUTER_EACH(shard, gather->unsent) {
+        struct router_upstream *upstream = router_upstream_get(client, shard);
+        if (upstream == NULL) continue;
+        router_upstream_sync(client, upstream);
+        channel_write(upstream->channel, buf_slice(&request));
+        upstream->pending_count++;
+        gather->pending |= ROUTER_BIT(shard);
+    }
+    gather->unsent &= ~gather->pending;
+    buf_close(&request);
+}
+
+void router_gather_begin(struct router_client *client, const struct call *call,
+                         enum merge_kind kind)
+{
+    struct core *core = client->router->core;
+    struct shard *shard = context_shard(core);
+    struct router_gather *gather = mem_zero(sizeof *gather);
+    gather->merge.kind = kind;
+    gather->merge.database = client->session->database;
+    gather->merge.seed = kind == MERGE_RANDOMKEY ? shard_random(shard) : shard->storage_id;
+    gather->is_mute = client->session->mute != SESSION_REPLIES;
+    if (kind == MERGE_SYNC) {
+        routed_put_message(slice_of(&(uint8_t){ROUTED_SYNC}, 1), &gather->request);
+    } else {
+        buf_append(&gather->request, call->request.data, call->request.size);
+    }
+    client->gather = gather;
+    client->is_subscribing = kind == MERGE_SYNC;
+    client->route.pending_count++;
+    client->session->indexed_size = 0;
+    if (kind == MERGE_WAIT || kind == MERGE_WAITAOF) client->route.wait = ROUTE_REPLICATES;
+    sessions_mark_ready(core, client->session);
+    context_wake(core);
+}
+
+NOINLINE void router_gather_end(struct router_client *client)
+{
+    struct router_gather *gather = client->gather;
+    ROUTER_EACH(shard, gather->pending) router_upstream_close(client, client->upstreams[shard]);
+    merge_reset(&gather->merge);
+    buf_close(&gather->request);
+    mem_free(gather);
+    client->gather = NULL;
+    client->is_subscribing = false;
+    client->route.pending_count--;
+    client->route.wait = ROUTE_RUNS;
+}
+
+static void fail(struct merge *merge, const char *error)
+{
+    merge->error.size = 0;
+    resp_put_error(&merge->error, error);
+}
+
+/* Returns false if the replies are too long. */
+static bool receive(struct router_client *client)
+{
+    struct router_gather *gather = client->gather;
+    struct merge *merge = &gather->merge;
+    struct slice reply;
+    uint64_t size = 0;
+    ROUTER_EACH(shard, gather->pending) {
+        struct router_upstream *upstream = client->upstreams[shard];
+        const enum router_input input = router_upstream_read(client, upstream, READ_WHOLE, &reply);
+        if (input == INPUT_NONE) {
+            size += upstream->collected.size;
+            continue;
+        }
+        gather->pending &= ~ROUTER_BIT(shard);
+        upstream->pending_count--;
+        if (input == INPUT_REPLY) {
+            merge_add(merge, reply);
+            router_upstream_consume(upstream);
+            continue;
+        }
+        router_upstream_close(client, upstream);
+        gather->unsent |= ROUTER_BIT(shard);
+        if (input == INPUT_LOST && merge_is_flush(merge->kind))
+            fail(merge, forward_answer(SESSION_UNCERTAIN));
+    }
+    return merge->kind != MERGE_KEYS ||
+           size + merge->keys.size <= shard_reply_limit(context_shard(client->router->core));
+}
+
+static bool is_complete(const struct router_gather *gather)
+{
+    const struct merge *merge = &gather->merge;
+    if (merge->error.size > 0) return true;
+    if (!merge_has_coverage(merge->kind)) return gather->unsent == 0;
+    return merge->missing_count == 0 && !merge->must_restart;
+}
+
+static void finish(struct router_client *client, bool fits)
+{
+    struct session *session = client->session;
+    const uint64_t size = session->out.size;
+    if (fits) {
+        merge_reply(&client->gather->merge, session->protocol, &session->out);
+    } else {
+        resp_put_error(&session->out, TOO_LONG_TEXT);
+    }
+    const struct slice reply = slice_of(session->out.data + size, session->out.size - size);
+    const bool disconnects = session->client.is_worker &&
+                             (forward_reply_begins(reply, "-CLUSTERDOWN") ||
+                              forward_reply_begins(reply, "-UNCERTAIN"));
+    if (client->gather->is_mute || disconnects) session->out.size = size;
+    session_add_wait(session, (struct session_wait){0});
+    router_gather_end(client);
+    if (disconnects) router_disconnect(client);
+}
+
+NOINLINE void router_gather_serve(struct router_client *client)
+{
+    struct router_gather *gather = client->gather;
+    while (gather->pending != 0 || router_backoff_is_over(client, &gather->backoff)) {
+        if (gather->pending == 0) send_round(client);
+        const bool fits = receive(client);
+        if (fits && gather->pending != 0) return;
+        if (fits && !is_complete(gather)) {
+            if (router_backoff(client, &gather->backoff)) continue;
+            fail(&gather->merge, ROUTER_DOWN_TEXT);
+        }
+        finish(client, fits);
+        return;
+    }
+}

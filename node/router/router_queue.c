@@ -1,0 +1,392 @@
+/* router_queue.c - a client's pending commands that each go to one shard. */
+#include "node/clients/push.h"
+#include "node/clients/tracking.h"
+#include "node/cluster/forward.h"
+#include "node/cluster/relay.h"
+#include "node/commands/cmd_txn.h"
+#include "node/commands/getkeys.h"
+#include "node/commands/txn.h"
+#include "node/router/router_inner.h"
+#include "node/session/sessions.h"
+#include "node/shard/locks.h"
+#include "node/util/context.h"
+#include "node/util/counters.h"
+#include "node/util/errors.h"
+#include "storage/base/check.h"
+#include "storage/base/mem.h"
+
+#define QUEUE_COUNT_MAX 4096u
+#define QUEUE_SIZE_MAX (4u * MIB) /* A single request may be larger. */
+#define KEPT_SIZE (64u * KIB)
+#define LOCK_WAIT_AT 5u /* KV.LOCK key ttl owner WAIT ms */
+
+/* ---- the ring --------------------------------------------------------------------------------- */
+
+static struct router_request *push(struct router_client *client)
+{
+    if (client->count == client->capacity) {
+        client->requests = mem_ring_grow(client->requests, &client->capacity, &client->first,
+                                         sizeof *client->requests);
+    }
+    client->route.pending_count++;
+    struct router_request *request = router_request_at(client, client->count++);
+    *request = (struct router_request){.is_mute = client->session->mute != SESSION_REPLIES};
+    return request;
+}
+
+static struct slice first_bytes(const struct router_client *client)
+{
+    return slice_of(client->bytes.data + client->bytes.size - client->route.size,
+                    router_request_at(client, 0)->size);
+}
+
+static void detach(struct router_client *client, struct router_request *request)
+{
+    struct router_upstream *upstream = request->upstream;
+    request->upstream = NULL;
+    if (upstream != NULL && --upstream->pending_count == 0 &&
+        client->upstreams[upstream->to.shard] != upstream)
+        router_upstream_close(client, upstream);
+}
+
+static NOINLINE void end_special(struct router_client *client)
+{
+    client->route.wait = ROUTE_RUNS;
+    client->cancel = BLOCKING_NOT_CANCELLED;
+    client->is_recalled = client->detour.is_active = false;
+    buf_close(&client->marks);
+    if (client->count == 0) client->is_exclusive = false;
+}
+
+static void pop(struct router_client *client)
+{
+    struct router_request *request = router_request_at(client, 0);
+    detach(client, request);
+    client->route.size -= request->size;
+    client->first = (client->first + 1) & (client->capacity - 1);
+    client->route.pending_count--;
+    if (--client->count == 0) {
+        client->bytes.size = 0;
+        buf_trim(&client->bytes, KEPT_SIZE);
+    } else if (client->bytes.size > 2 * client->route.size + KEPT_SIZE / 2) {
+        buf_shift(&client->bytes, client->bytes.size - client->route.size);
+    }
+    if (client->is_exclusive) end_special(client);
+}
+
+NOINLINE void router_queue_clear(struct router_client *client)
+{
+    while (client->count > 0) pop(client);
+    buf_close(&client->bytes);
+    mem_free(client->requests);
+    client->requests = NULL;
+    client->capacity = client->first = 0;
+}
+
+NOINLINE struct call router_parse(struct resp_parser *parser, struct slice request)
+{
+    const struct resp_limits limits = {.args_max = COMMAND_ARGS_MAX,
+                                       .bulk_max = REQUEST_SIZE_MAX,
+                                       .request_max = 2 * REQUEST_SIZE_MAX,
+                                       .inline_max = COMMAND_INLINE_SIZE_MAX};
+    resp_parser_init(parser);
+    CHECK(resp_parse(parser, &limits, request) == RESP_OK);
+    return (struct call){.args = parser->args, .count = parser->arg_count, .request = request};
+}
+
+/* ---- requests --------------------------------------------------------------------------------- */
+
+static uint64_t lock_timeout_ms(const struct call *call)
+{
+    int64_t timeout_ms = 0;
+    CHECK(slice_int64(call->args[LOCK_WAIT_AT], &timeout_ms)); /* getkeys_may_block() */
+    return (uint64_t)timeout_ms;
+}
+
+/* Sends a blocking command with the rest of its timeout. */
+static NOINLINE void send_blocking(struct router_client *client, struct channel *channel,
+                                   struct slice bytes)
+{
+    const uint64_t waited_ms = context_now_ms(client->router->core) - client->route.since_ms;
+    if (waited_ms == 0 && client->marks.size == 0) {
+        channel_write(channel, bytes);
+        return;
+    }
+    struct resp_parser parser;
+    struct buf request = {0};
+    const struct call call = router_parse(&parser, bytes);
+    if (client->route.wait == ROUTE_POPS) {
+        relay_put_request(&(struct blocking_order){.waited_ms = waited_ms},
+                          buf_slice(&client->marks), call.args, call.count, &request);
+    } else {
+        const uint64_t timeout_ms = lock_timeout_ms(&call);
+        resp_put_array(&request, call.count);
+        for (uint32_t i = 0; i < LOCK_WAIT_AT; i++) resp_put_bulk(&request, call.args[i]);
+        resp_put_decimal(&request, timeout_ms > waited_ms ? timeout_ms - waited_ms : 0);
+    }
+    channel_write(channel, buf_slice(&request));
+    buf_close(&request);
+    resp_parser_close(&parser);
+}
+
+void router_queue_send(struct router_client *client, struct router_request *request,
+                       struct slice bytes)
+{
+    struct router_upstream *upstream = request->upstream;
+    upstream->pending_count++;
+    if (request->kind == REQUEST_FEED) {
+        router_feed_send(client, request, bytes);
+        return;
+    }
+    router_upstream_sync(client, upstream);
+    if (request->is_write) client->written |= ROUTER_BIT(upstream->to.shard);
+    if (request->has_caching)
+        router_upstream_message(client, upstream, slice_of(&(uint8_t){ROUTED_CACHING}, 1));
+    if (client->route.wait == ROUTE_RUNS) {
+        channel_write(upstream->channel, bytes);
+    } else {
+        send_blocking(client, upstream->channel, bytes);
+    }
+}
+
+static enum route_wait wait_of(const struct call *call)
+{
+    const bool blocks = (call->command->flags & CMD_BLOCKS) != 0;
+    if (!blocks && call->command->kind != COMMAND_KV_ONCE) return ROUTE_RUNS;
+    if (call_is_blocking_pop(call)) return ROUTE_POPS;
+    return strcmp(call->command->name, "kv.lock") == 0 &&
+                   getkeys_may_block(call->command, call->args, call->count)
+               ? ROUTE_LOCKS
+               : ROUTE_RUNS;
+}
+
+/* The command may already have waited in shard 0. */
+static NOINLINE void begin_wait(struct router_client *client, const struct call *call,
+                                enum route_wait wait)
+{
+    const struct head *head = &client->session->head;
+    client->route.wait = wait;
+    client->route.since_ms = context_now_ms(client->router->core);
+    if (wait == ROUTE_LOCKS && head->lock != NULL)
+        client->route.since_ms = head->lock->until_ms - lock_timeout_ms(call);
+    if (head->blocked == NULL) return;
+    blocking_dequeue(head->blocked);
+    client->route.since_ms = head->blocked->since_ms;
+    const struct buf *marks = &head->blocked->marks.bytes;
+    if (head->blocked->marks.is_sure) buf_append(&client->marks, marks->data, marks->size);
+}
+
+static enum router_request_kind kind_of(const struct call *call, struct target target,
+                                        enum route_wait wait)
+{
+    if (target.is_feed) return REQUEST_FEED;
+    if (wait == ROUTE_POPS) return REQUEST_POP;
+    if (call->command->kind == COMMAND_WATCH) return REQUEST_WATCH;
+    return call->command->kind == COMMAND_TRANSACTION ? REQUEST_EXEC : REQUEST_PLAIN;
+}
+
+static bool has_caching(const struct session *session, enum router_request_kind kind)
+{
+    const struct tracker *tracker = tracking_of(session);
+    return tracker != NULL && tracker->caching_number == tracking_number(session) &&
+           (!tracker->is_caching_queued || kind == REQUEST_EXEC);
+}
+
+static bool can_join(const struct router_client *client, uint64_t size)
+{
+    if (client->is_exclusive || client->gather != NULL) return false;
+    if (client->version != client->router->version) return false;
+    size += client->route.size;
+    return client->count < QUEUE_COUNT_MAX && size <= QUEUE_SIZE_MAX &&
+           (size <= SESSIONS_CROWDED_SIZE ||
+            !sessions_crowd(client->router->core, client->session));
+}
+
+bool router_queue_add(struct router_client *client, const struct call *call, struct target target)
+{
+    struct router *router = client->router;
+    struct session *session = client->session;
+    const enum route_wait wait = wait_of(call);
+    const enum router_request_kind kind = kind_of(call, target, wait);
+    const bool is_exclusive = wait != ROUTE_RUNS || kind == REQUEST_WATCH;
+    const bool is_first = client->route.pending_count == 0;
+    if (!is_first && (is_exclusive || !can_join(client, call->request.size))) return false;
+    struct router_upstream *upstream = NULL;
+    if (kind != REQUEST_FEED && !session->head.is_wrong_shard)
+        upstream = router_upstream_get(client, router->owners[target.database][target.slot]);
+    if (upstream == NULL && !is_first) return false;
+
+    struct router_request *request = push(client);
+    request->upstream = upstream;
+    request->size = (uint32_t)call->request.size;
+    request->slot = target.slot;
+    request->database = target.database;
+    request->kind = (uint8_t)kind;
+    request->is_write = cmd_kv_txn_may_write(call->command, call->args, call->count);
+    request->is_retryable = (call->command->flags & CMD_RETRYABLE) != 0;
+    request->has_caching = has_caching(session, kind);
+    if (kind == REQUEST_EXEC && txn_large_is_uploading(session)) {
+        request->kind = REQUEST_PLAIN;
+        request->is_write = false;
+    }
+    buf_append(&client->bytes, call->request.data, call->request.size);
+    client->route.size += call->request.size;
+    client->version = router->version;
+    client->is_exclusive = is_exclusive || upstream == NULL;
+    session->indexed_size = 0; /* A later read in shard 0 must see what this command does. */
+    if (wait != ROUTE_RUNS) begin_wait(client, call, wait);
+    if (upstream != NULL) router_queue_send(client, request, call->request);
+    if (session->head.is_wrong_shard) router_retry_elsewhere(client, 0, session->head.shard_hint);
+    if (upstream == NULL || session->is_eof) {
+        sessions_mark_ready(router->core, session);
+        context_wake(router->core);
+    }
+    return true;
+}
+
+void router_refuse(struct session *session, enum session_answer answer)
+{
+    push((struct router_client *)session->route)->answer = (uint8_t)answer;
+}
+
+/* ---- replies ---------------------------------------------------------------------------------- */
+
+COLD void router_queue_fail(struct router_client *client, const char *error)
+{
+    struct session *session = client->session;
+    struct core *core = client->router->core;
+    const struct router_request *request = router_request_at(client, 0);
+    if (request->answer == SESSION_UNCERTAIN) context_stats(core)->uncertain_total++;
+    if (session->client.is_worker && request->answer <= SESSION_TRY_AGAIN) {
+        router_disconnect(client);
+        return;
+    }
+    if (!request->is_mute) resp_put_error(&session->out, error);
+    session_add_wait(session, (struct session_wait){0});
+    errors_count(core, slice_text(error));
+    pop(client);
+}
+
+static bool is_cancelled(const struct router_client *client)
+{
+    return client->cancel != BLOCKING_NOT_CANCELLED || client->session->is_eof ||
+           client->is_stopping;
+}
+
+/* After a half-close, the shard either delivers an element that it has popped, or returns the command. Returns true
+ * if the command is over. */
+static COLD bool cancel_pop(struct router_client *client, const struct router_request *request)
+{
+    struct session *session = client->session;
+    if (request->upstream != NULL) {
+        if (!client->is_recalled) channel_shutdown(request->upstream->channel);
+        router_upstream_retire(client, request->upstream);
+        client->is_recalled = true;
+        return false;
+    }
+    if (client->cancel == BLOCKING_NOT_CANCELLED) {
+        router_disconnect(client);
+        return true;
+    }
+    const uint64_t end = session_end(session);
+    struct blocked blocked = {
+        .core = client->router->core, .session = session, .cancel = client->cancel};
+    CHECK(blocking_resume(&blocked) == BLOCKING_DONE);
+    if (request->is_mute) session_drop_replies(session, end, 0);
+    pop(client);
+    return true;
+}
+
+/* The router keeps the ids that $ stands for, so that they survive the shard's replica. */
+static NOINLINE void take_marks(struct router_client *client, struct router_request *request,
+                                struct slice reply)
+{
+    struct reader reader = reader_of(reply);
+    reader = reader_of(reply_read_string(&reader, RESP_VERBATIM));
+    (void)reader_bytes(&reader, strlen("txt:"));
+    client->marks.size = 0;
+    buf_append(&client->marks, reader.at, (uint64_t)(reader.end - reader.at));
+    router_upstream_consume(request->upstream);
+    detach(client, request);
+}
+
+/* Handles the beginning of a reply that changes the connection's state. */
+static NOINLINE void put_special(struct router_client *client, struct router_request *request,
+                                 struct slice reply)
+{
+    struct session *session = client->session;
+    struct core *core = client->router->core;
+    if (request->kind == REQUEST_WATCH) {
+        if (!txn_watched(core, session, first_bytes(client), reply, &session->out))
+            session->closing = true;
+        return;
+    }
+    if (request->kind == REQUEST_FEED)
+        router_feed_adopt(client, request, first_bytes(client), reply);
+    if (request->kind == REQUEST_EXEC) session_note_exec(session, reply, NULL);
+    if (request->kind == REQUEST_EXEC && txn_large_is_running(session)) {
+        if (txn_large_retries(session, reply)) return;
+        /* The shard has not tracked its reads. Closing the session invalidates all keys. */
+        if (client->tracker_serial != 0) router_upstream_retire(client, request->upstream);
+    }
+    buf_append(&session->out, reply.data, reply.size);
+}
+
+static void deliver(struct router_client *client, struct router_request *request,
+                    struct slice bytes, bool is_last)
+{
+    struct session *session = client->session;
+    struct router_upstream *upstream = request->upstream;
+    const uint64_t size = session->out.size;
+    const bool is_first = !client->route.is_streaming;
+    if (is_first && client->is_exclusive) router_retry_succeeded(client, bytes);
+    if (bytes.data[0] == RESP_ERROR && forward_reply_begins(bytes, "-NOSCRIPT"))
+        router_scripts_forget(client->router);
+    if (is_first && request->kind != REQUEST_PLAIN) {
+        put_special(client, request, bytes);
+    } else {
+        buf_append(&session->out, bytes.data, bytes.size);
+    }
+    if (request->is_mute) session->out.size = size;
+    session_add_wait(session, (struct session_wait){0});
+    router_upstream_consume(upstream);
+    client->route.is_streaming = !is_last;
+    if (is_last) pop(client);
+}
+
+static enum router_read mode_of(const struct router_request *request)
+{
+    return request->kind == REQUEST_PLAIN || request->kind == REQUEST_EXEC ? READ_PIECES
+                                                                           : READ_WHOLE;
+}
+
+/* Returns false if the first request must wait. */
+static bool advance(struct router_client *client)
+{
+    struct router_request *request = router_request_at(client, 0);
+    struct slice bytes;
+    if (request->answer != SESSION_ASK) {
+        router_queue_fail(client, forward_answer(request->answer));
+        return true;
+    }
+    if (request->kind == REQUEST_POP && is_cancelled(client) && cancel_pop(client, request))
+        return true;
+    if (request->upstream == NULL) return router_retry_send(client);
+    if (router_is_stalled(client, client->session->unread.room)) return false;
+    const enum router_input input = router_upstream_read(client, request->upstream,
+                                                         mode_of(request), &bytes);
+    if (input == INPUT_NONE) return false;
+    if (input > INPUT_REPLY) {
+        router_retry_after(client, input, bytes);
+    } else if (request->kind == REQUEST_POP && bytes.data[0] == RESP_VERBATIM) {
+        take_marks(client, request, bytes);
+    } else {
+        deliver(client, request, bytes, input == INPUT_REPLY);
+    }
+    return true;
+}
+
+void router_queue_serve(struct router_client *client)
+{
+    while (client->count > 0 && advance(client)) continue;
+}

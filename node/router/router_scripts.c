@@ -1,0 +1,144 @@
+/* router_scripts.c - stores the text of an EVAL in all shards first, so that EVALSHA works for any key.
+ *
+ * A shard that is down is skipped. It later replies NOSCRIPT, and the EVAL with which the client reacts stores the
+ * text again. */
+#include "node/bus/rpc.h"
+#include "node/bus/shard_status.h"
+#include "node/router/router_inner.h"
+#include "node/scripting/cmd_script.h"
+#include "node/scripting/eval_script.h"
+#include "node/scripting/scripts.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+#include "storage/base/sha1.h"
+
+#define ADD_NAME "\r\nscript-add"
+#define SET_COUNT 256u
+#define SET_SIZE 8u
+#define TIMEOUT_MS 1000u
+
+struct shared_script {
+    uint64_t hash; /* Of the text and the set of shards; 0: unused. */
+    uint64_t ticket, sent_ms;
+    char sha[SHA1_TEXT_SIZE + 1];
+    bool was_stored; /* This node's replica of shard 0 has had it. */
+};
+
+struct router_scripts {
+    struct shared_script sets[SET_COUNT][SET_SIZE];
+    uint64_t sent_ticket, done_ticket;
+    uint64_t pending; /* Shards that owe a reply. */
+    struct rpc rpcs[SHARDS_MAX];
+};
+
+void router_scripts_add(struct eval *eval)
+{
+    char sha[SHA1_TEXT_SIZE + 1];
+    const struct slice text = eval->args[1];
+    if (!cmd_script_text_fits(eval, text.size)) return;
+    sha1_text(text, sha);
+    eval->shard->budget.work_left = BUDGET_TRANSACTION_UNITS;
+    if (!eval_script_load(eval, sha, text, NULL)) return;
+    if (scripts_find(eval, sha).exists || scripts_add(eval, SCRIPTS_SEEN, sha, text)) {
+        eval_ok(eval);
+    } else {
+        eval_error(eval, SCRIPTS_FULL_TEXT);
+    }
+}
+
+/* Returns the entry for @hash, or else the one to replace. */
+static struct shared_script *find(struct router_scripts *scripts, uint64_t hash)
+{
+    struct shared_script *set = scripts->sets[(hash >> 32) % SET_COUNT];
+    struct shared_script *oldest = set;
+    for (uint32_t i = 0; i < SET_SIZE; i++) {
+        if (set[i].hash == hash) return &set[i];
+        if (set[i].ticket < oldest->ticket) oldest = &set[i];
+    }
+    return oldest;
+}
+
+/* Shard 0 shows whether the script was flushed through another node, or evicted. */
+static bool is_stored(const struct router_client *client, const struct call *call,
+                      struct shared_script *script)
+{
+    struct core *core = client->router->core;
+    struct eval eval = eval_begin(context_shard(core), client->session, call->command, call->args,
+                                  call->count);
+    eval.is_local = true;
+    if (scripts_find(&eval, script->sha).exists || cmd_script_lock_is_known(script->sha)) {
+        script->was_stored = true;
+        return true;
+    }
+    return !script->was_stored && context_now_ms(core) - script->sent_ms < 10 * TIMEOUT_MS;
+}
+
+static void distribute(struct router *router, struct shared_script *script, struct slice text)
+{
+    struct router_scripts *scripts = router->scripts;
+    const struct slice args[] = {slice_text(ADD_NAME), text};
+    sha1_text(text, script->sha);
+    script->ticket = ++scripts->sent_ticket;
+    script->sent_ms = context_now_ms(router->core);
+    ROUTER_EACH(shard, cmd_script_lock_is_known(script->sha) ? 0 : router->shards) {
+        const struct bus_address to = {.node = router_replica(router, shard),
+                                       .shard = (uint8_t)shard};
+        if (to.node == 0 || shard_status_leader(router->core, to.shard) == 0) continue;
+        rpc_send(router->core, &scripts->rpcs[shard], to, args, 2);
+        scripts->pending |= ROUTER_BIT(shard);
+    }
+    if (scripts->pending == 0) scripts->done_ticket = scripts->sent_ticket;
+}
+
+NOINLINE bool router_scripts_share(struct router_client *client, const struct call *call)
+{
+    struct router *router = client->router;
+    const struct slice text = call->args[1];
+    const char *name = call->command->name;
+    if (strcmp(name, "eval") != 0 && strcmp(name, "eval_ro") != 0) return true;
+    if (text.size > SCRIPTS_TEXT_SIZE_MAX) return true;
+    if (router->scripts == NULL) router->scripts = mem_zero(sizeof *router->scripts);
+    if (client->script_ticket == 0) {
+        const uint64_t hash = hash64_seeded(text.data, text.size, router->shards) | 1;
+        struct shared_script *script = find(router->scripts, hash);
+        if (script->hash != hash || !is_stored(client, call, script)) {
+            *script = (struct shared_script){.hash = hash};
+            distribute(router, script, text);
+        }
+        client->script_ticket = script->ticket;
+    }
+    if (client->script_ticket > router->scripts->done_ticket) return false;
+    client->script_ticket = 0;
+    return true;
+}
+
+NOINLINE void router_scripts_forget(struct router *router)
+{
+    if (router->scripts != NULL) memset(router->scripts->sets, 0, sizeof router->scripts->sets);
+}
+
+void router_scripts_turn(struct router *router)
+{
+    struct router_scripts *scripts = router->scripts;
+    struct slice reply;
+    uint32_t pending_max = 0;
+    ROUTER_EACH(shard, scripts->pending) {
+        struct rpc *rpc = &scripts->rpcs[shard];
+        /* The EVAL itself reports a script that does not compile. */
+        while (rpc_poll(router->core, rpc, TIMEOUT_MS, &reply) == RPC_REPLY) continue;
+        if (rpc->pending_count > pending_max) pending_max = rpc->pending_count;
+        if (rpc->pending_count > 0) continue;
+        rpc_close(rpc);
+        scripts->pending &= ~ROUTER_BIT(shard);
+    }
+    scripts->done_ticket = scripts->sent_ticket - pending_max;
+}
+
+void router_scripts_close(struct router *router)
+{
+    if (router->scripts == NULL) return;
+    ROUTER_EACH(shard, router->scripts->pending) rpc_close(&router->scripts->rpcs[shard]);
+    mem_free(router->scripts);
+}

@@ -1,0 +1,180 @@
+#include "node/router/target.h"
+
+#include "node/clients/query.h"
+#include "node/commands/cmd_txn.h"
+#include "node/commands/command.h"
+#include "node/commands/getkeys.h"
+#include "node/commands/subcommand.h"
+#include "node/commands/txn.h"
+#include "node/shard/eval.h"
+
+#define ONCE_COMMAND_AT 3u
+
+static bool is_named(const struct call *call, const char *name)
+{
+    return strcmp(call->command->name, name) == 0;
+}
+
+/* Moves @call to the command that it wraps, of @count arguments from @at on. False if that is malformed. */
+static bool enter(struct call *call, uint32_t at, int64_t count)
+{
+    if (count < 1 || count > (int64_t)call->count - at) return false;
+    call->args += at;
+    call->count = (uint32_t)count;
+    call->command = command_find(call->args[0]);
+    return call->command != NULL && command_arity_fits(call->command, call->count);
+}
+
+static bool plain_key(const struct call *call, struct slice *key)
+{
+    const struct command *command = call->command;
+    if ((command->flags & CMD_LOCAL) != 0) return false;
+    if ((command->flags & CMD_SUBCOMMANDS) != 0) {
+        const struct subcommand *part = subcommand_find(command, call->args[1]);
+        if (part == NULL || (part->flags & SUBCOMMAND_KEY) == 0) return false;
+    }
+    uint32_t at = getkeys_fixed(command, call->count).first;
+    if (at == 0) at = getkeys_movable(command, call->args, call->count).first;
+    *key = call->args[at];
+    return at != 0;
+}
+
+/* KV.TXN [IF count condition...] [THEN count {size command}...] [ELSE ...] */
+static bool conditional_key(const struct call *call, struct slice *key)
+{
+    int64_t count = 0;
+    int64_t size = 0;
+    for (uint32_t at = 1; at + 3 < call->count && slice_int64(call->args[at + 1], &count);) {
+        if (count > 0 && slice_equal_fold(call->args[at], "if")) {
+            *key = call->args[at + 3];
+            return true;
+        }
+        for (at += 2; count > 0 && at < call->count; count--, at += 1 + (uint32_t)size) {
+            struct call part = *call;
+            if (!slice_int64(call->args[at], &size) || !enter(&part, at + 1, size)) return false;
+            if (plain_key(&part, key)) return true;
+        }
+    }
+    return false;
+}
+
+bool target_first_key(const struct call *call, struct slice *key)
+{
+    struct call inner = *call;
+    if (call->command->kind == COMMAND_KV_ONCE &&
+        !enter(&inner, ONCE_COMMAND_AT, call->count - ONCE_COMMAND_AT))
+        return false;
+    return inner.command->kind == COMMAND_KV_TXN ? conditional_key(&inner, key)
+                                                 : plain_key(&inner, key);
+}
+
+static struct target of_key(enum target_kind kind, uint8_t database, struct slice key)
+{
+    return (struct target){
+        .kind = (uint8_t)kind, .database = database, .slot = (uint16_t)slot_of_key(key)};
+}
+
+struct target target_of_large(const struct session *session)
+{
+    uint8_t database = 0;
+    const struct slice key = txn_large_first_key(session, &database);
+    return of_key(TARGET_SLOT, database, key);
+}
+
+/* SWAPDB goes to the shard of its first database. */
+static struct target of_database(const struct call *call, uint8_t selected)
+{
+    int64_t name = 0;
+    const bool is_swap = is_named(call, "swapdb") && slice_int64(call->args[1], &name) &&
+                         (uint64_t)name < SPACE_DATABASES;
+    return (struct target){.kind = TARGET_DATABASE, .database = is_swap ? (uint8_t)name : selected};
+}
+
+static struct target of_parts(const struct eval *exec, const struct cmd_parts *parts,
+                              uint8_t database)
+{
+    struct target target = {.kind = TARGET_NODE, .database = database};
+    struct cmd_part part;
+    struct slice key;
+    for (uint32_t at = parts->first; at < parts->end && cmd_parts_next(exec, parts, &at, &part);) {
+        struct call call = {.args = part.args, .count = part.count};
+        if (part.selects) database = part.database;
+        if (!enter(&call, 0, part.count)) continue;
+        if (target_first_key(&call, &key)) return of_key(TARGET_SLOT, database, key);
+        if (target.kind == TARGET_NODE && (call.command->flags & CMD_FORWARDED) == 0)
+            target = of_database(&call, database);
+    }
+    return target;
+}
+
+/* The queued commands of a Cluster client have been redirected already. */
+static struct target of_transaction(const struct session *session, const struct call *call)
+{
+    struct txn_token token;
+    if (txn_large_is_running(session)) return target_of_large(session);
+    if (call->count > 4 && !slice_equal(call->args[2], slice_text("0")) &&
+        txn_token_get(call->args[4], &token))
+        return of_key(TARGET_SLOT, token.database, call->args[3]);
+    struct target target = {.kind = TARGET_NODE, .database = session->database};
+    struct eval exec = {.args = call->args, .count = call->count};
+    struct cmd_parts parts;
+    struct buf packed = {0};
+    struct resp_parser parser;
+    resp_parser_init(&parser);
+    if (cmd_parts_of_exec(&exec, &packed, &parser, &parts))
+        target = of_parts(&exec, &parts, session->database);
+    resp_parser_close(&parser);
+    buf_close(&packed);
+    return target;
+}
+
+static struct target of_local(const struct session *session, const struct call *call)
+{
+    struct target target = {.kind = TARGET_NODE, .database = session->database};
+    int64_t slot = 0;
+    if (is_named(call, "kv.watch")) {
+        target.kind = TARGET_SLOT;
+        target.is_feed = true;
+        if (slice_equal_fold(call->args[1], "key"))
+            target.slot = (uint16_t)slot_of_key(call->args[2]);
+    } else if (call->command->query == QUERY_SLOT &&
+               query_takes(session, call->command, call->args, call->count) &&
+               slice_int64(call->args[2], &slot) && (uint64_t)slot < SLOT_COUNT) {
+        target.kind = TARGET_SLOT;
+        target.slot = (uint16_t)slot;
+    }
+    return target;
+}
+
+static enum merge_kind merge_of(const struct call *call)
+{
+    if (is_named(call, "wait")) return MERGE_WAIT;
+    if (is_named(call, "waitaof")) return MERGE_WAITAOF;
+    if (is_named(call, "script") || is_named(call, "function"))
+        return slice_equal_fold(call->args[1], "kill") ? MERGE_KILL : MERGE_NONE;
+    return merge_kind_of(call->command);
+}
+
+static NOINLINE struct target of_other(const struct session *session, const struct call *call)
+{
+    const struct command *command = call->command;
+    const uint8_t database = session->database;
+    struct slice key;
+    if ((command->flags & CMD_LOCAL) != 0) return of_local(session, call);
+    if (command->kind == COMMAND_TRANSACTION) return of_transaction(session, call);
+    if (target_first_key(call, &key)) return of_key(TARGET_KEY, database, key);
+    const enum merge_kind merge = merge_of(call);
+    if (merge != MERGE_NONE)
+        return (struct target){
+            .kind = TARGET_SHARDS, .merge = (uint8_t)merge, .database = database};
+    if (getkeys_moves(command) || command->query == QUERY_RANGE || is_named(call, "swapdb"))
+        return of_database(call, database);
+    return (struct target){.kind = TARGET_NODE, .database = database};
+}
+
+struct target target_of(const struct session *session, const struct call *call)
+{
+    if (call->command->key_first == 1 && (call->command->flags & CMD_LOCAL) == 0)
+        return of_key(TARGET_KEY, session->database, call->args[1]);
+    return of_other(session, call);
+}

@@ -1,0 +1,33 @@
+/* target.h - what a command is routed by. Only its first key counts; the shard checks the others. */
+#ifndef KV_ROUTER_TARGET_H
+#define KV_ROUTER_TARGET_H
+
+#include "node/commands/call.h"
+#include "node/router/merge.h"
+
+struct session;
+
+enum target_kind {
+    TARGET_NODE,     /* The connection, this node, or state that shard 0 replicates. */
+    TARGET_KEY,      /* The owner of a key's slot. */
+    TARGET_SLOT,     /* The same, but Cluster clients are not redirected. */
+    TARGET_DATABASE, /* The shard of a whole database; in a split one, the owner of slot 0. */
+    TARGET_SHARDS,   /* Several shards. */
+};
+
+struct target {
+    uint8_t kind;  /* enum target_kind */
+    uint8_t merge; /* enum merge_kind, for TARGET_SHARDS */
+    uint8_t database;
+    bool is_feed; /* KV.WATCH */
+    uint16_t slot;
+};
+
+/* The arity and the subcommand must be valid. */
+struct target target_of(const struct session *session, const struct call *call);
+/* The target of the session's large transaction, once it is staged. */
+struct target target_of_large(const struct session *session);
+/* Returns false if the command has no key. Looks into KV.TXN and KV.ONCE. */
+bool target_first_key(const struct call *call, struct slice *key);
+
+#endif

@@ -1,0 +1,308 @@
+"""test_router.py - any node takes any command of a cluster with several shards."""
+
+import binascii
+import hashlib
+import itertools
+import socket
+import threading
+import unittest
+
+import harness
+from harness import Client, Lost, ReplyError, wait_until
+from sharding import ShardedCluster
+
+PATIENCE = 60.0
+WHOLE = 5  # A database that lives whole in shard 1.
+
+
+def slot_of(key):
+    return binascii.crc_hqx(key.encode(), 0) % 16384
+
+
+class Client3(Client):
+    """Reads RESP3. Push messages become tuples."""
+
+    def read(self):
+        while not self.buffer:
+            self._more()
+        kind = self.buffer[:1]
+        if kind not in b">%_":
+            return super().read()
+        count = int(self._line()[1:] or 0) * (2 if kind == b"%" else 1)
+        return None if kind == b"_" else tuple(self.read() for _ in range(count))
+
+
+class Base(unittest.TestCase):
+    """Four nodes. The last one has no replica of shard 1, the first one none of shard 2."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(ShardedCluster(4, shards=1, park="30s", election_timeout="2s"))
+        cls.nodes = cls.cluster.nodes
+        cls.ports = [node.cluster_client_port for node in cls.nodes]
+        cls.cluster.add_shard(*cls.nodes[:3])
+        cls.cluster.add_shard(*cls.nodes[1:])
+        cls.cluster.run("SPLIT", 0, "SHARDS", "0,1,2")
+        cls.cluster.run("MOVE", WHOLE, 1)
+
+    def connect(self, node=3, database=0, protocol=2):
+        client = self.enterContext(Client3(self.nodes[node].client_port, PATIENCE))
+        client.pipeline([("HELLO", protocol), ("SELECT", database)])
+        return client
+
+    def key(self, shard, prefix=""):
+        """A key of database 0 in the shard, unique to the test."""
+        ranges = [row for row in self.cluster.shards()[shard]["slots"] if row["database"] == 0]
+        names = (f"{prefix}{self._testMethodName}{i}" for i in range(1000))
+        return next(name for name in names if any(row["first"] <= slot_of(name) <= row["last"] for row in ranges))
+
+    def block(self, client, *words, node=3):
+        number = client.call("CLIENT", "ID")
+        client.send(*words)
+        wait_until("the client is blocked", lambda: b"flags=b" in self.nodes[node].call("CLIENT", "LIST", "ID", number))
+        return number
+
+    def scan(self, client, count=50):
+        keys, cursor = [], b"0"
+        for _ in range(100000):
+            cursor, page = client.call("SCAN", cursor, "COUNT", count)
+            keys += page
+            if cursor == b"0":
+                return sorted(keys)
+        raise AssertionError("SCAN does not end")
+
+
+class Commands(Base):
+    def test_pipeline_keeps_the_order_of_replies(self):
+        for node in range(4):
+            commands, expected = [], []
+            for i in range(1500):
+                commands.append(("INCRBY", f"order{node}:{i % 100}", i))
+                expected.append(sum(range(i % 100, i + 1, 100)))
+                if i % 301 == 0:
+                    commands += [("ECHO", i), ("GET",), ("NOSUCH",)]
+                    expected += [b"%d" % i, "ERR", "ERR"]
+            replies = self.connect(node).pipeline(commands)
+            self.assertEqual([getattr(reply, "code", reply) for reply in replies], expected)
+
+    def test_half_close_gets_all_replies(self):
+        client = self.connect()
+        client.send_raw(b"".join(b"INCR half%d\r\n" % i for i in range(50)) + b"DBSIZE\r\n")
+        client.socket.shutdown(socket.SHUT_WR)
+        self.assertEqual([client.read() for _ in range(50)], [1] * 50)
+        self.assertGreaterEqual(client.read(), 50)
+        self.assertRaisesRegex(Lost, "closed", client.read)
+
+    def test_large_replies_are_not_interrupted_by_messages(self):
+        client, other = self.connect(protocol=3), self.connect()
+        values = {self.key(shard): bytes([65 + shard]) * 900000 for shard in range(3)}
+        client.pipeline([("SET", key, value) for key, value in values.items()])
+        client.call("SUBSCRIBE", "news")
+        client.send_raw(b"".join(client.encode(("GET", key)) for key in values) * 8)
+        other.pipeline([("PUBLISH", "news", i) for i in range(5)])
+        replies = [client.read() for _ in range(29)]
+        self.assertTrue([reply for reply in replies if isinstance(reply, bytes)] == list(values.values()) * 8)
+
+    def test_commands_on_all_keys(self):
+        client, whole = self.connect(), self.connect(database=WHOLE)
+        client.call("FLUSHALL")
+        self.assertIsNone(client.call("RANDOMKEY"))
+        keys = sorted(b"all%d" % i for i in range(500))
+        client.pipeline([("SET", key, 1) for key in keys])
+        whole.call("MSET", "a", 1, "b", 2)
+        for node in range(4):
+            other = self.connect(node)
+            self.assertEqual(self.scan(other), keys)
+            self.assertEqual(sorted(other.call("KEYS", "*")), keys)
+            self.assertEqual(other.call("DBSIZE"), 500)
+            self.assertIn(other.call("RANDOMKEY"), keys)
+            sizes = [self.enterContext(self.cluster.route(shard, self.nodes[node])).call("DBSIZE") for shard in range(3)]
+            self.assertEqual((sum(sizes), min(sizes) > 0), (500, True))
+        self.assertRaisesRegex(ReplyError, "invalid cursor", client.call, "SCAN", "x")
+        self.assertEqual(client.pipeline([("FLUSHDB",), ("DBSIZE",)]), ["OK", 0])
+        self.assertEqual(self.scan(whole), [b"a", b"b"])
+        self.connect(database=9).call("FLUSHALL")
+        self.assertEqual(whole.call("DBSIZE"), 0)
+
+    def test_commands_across_shards_are_rejected(self):
+        client, whole = self.connect(), self.connect(database=WHOLE)
+        whole.call("SET", "here", 1)
+        replies = client.pipeline([("MSET", self.key(1), 1, self.key(2), 2), ("KV.RANGE", "a", "z"),
+                                   ("KV.WATCH", "PREFIX", "a"), ("SWAPDB", WHOLE, 9), ("SWAPDB", 9, 0)])
+        replies += whole.pipeline([("MOVE", "here", 9), ("COPY", "here", "there", "DB", 9)])
+        self.assertEqual([getattr(reply, "code", reply) for reply in replies], ["CROSSSLOT"] * 7)
+        self.assertEqual(whole.call("KV.RANGE", "here", "herf", "KEYS"), [b"here"])
+
+    def test_keys_in_any_position(self):
+        client = self.connect()
+        for shard in range(3):
+            key = self.key(shard)
+            self.assertEqual(client.pipeline([
+                ("KV.ONCE", key, 1, "RPUSH", key, "a", "b"), ("KV.ONCE", key, 1, "RPUSH", key, "a", "b"),
+                ("OBJECT", "REFCOUNT", key), ("LMPOP", 1, key, "LEFT"), ("KV.TXN", "THEN", 1, 2, "LLEN", key),
+                ("KV.TXN", "IF", 1, "EXISTS", key, "THEN", 1, 2, "DEL", key),
+            ]), [2, 2, 1, [key.encode(), [b"a"]], [1, [1]], [1, [1]]])
+        self.assertEqual(client.call("WAIT", 2, 0), 2)
+
+    def test_transactions(self):
+        for node, shard in itertools.product((0, 1, 3), range(3)):
+            client, key = self.connect(node), self.key(shard, str(node))
+            body = [("MULTI",), ("INCR", key), ("EXEC",)]
+            self.assertEqual(client.pipeline([("WATCH", key), *body]), ["OK", "OK", "QUEUED", [1]])
+            self.assertIsNone(client.pipeline([("WATCH", key), ("INCR", key), *body])[-1])
+        listener = self.connect()
+        listener.call("SUBSCRIBE", "done")
+        replies = client.pipeline([("MULTI",), ("SELECT", WHOLE), ("SET", key, "x"), ("PUBLISH", "done", key), ("EXEC",),
+                                   ("GET", key)])
+        self.assertEqual(replies[-2:], [["OK", "OK", 1], b"x"])
+        self.assertEqual(listener.read()[2], key.encode())
+
+    def test_large_transaction(self):
+        for node in (3, next(i for i in range(3) if self.nodes[i] is not self.cluster.shard_leader(1))):
+            client, key = self.connect(node), self.key(1, str(node))
+            replies = client.pipeline([("WATCH", key), ("MULTI",), *[("SADD", key, *"a" * 1000)] * 201, ("EXEC",)])
+            self.assertEqual(replies[-1], [1] + [0] * 200)
+
+    def test_scripts_are_known_to_all_shards(self):
+        client, text = self.connect(), "return redis.call('INCR', KEYS[1])"
+        sha = hashlib.sha1(text.encode()).hexdigest()
+        for count in (1, 2):
+            client.call("SCRIPT", "FLUSH")
+            replies = client.pipeline([("EVAL", text, 1, self.key(1)), ("EVALSHA", sha, 1, self.key(2)),
+                                       ("EVALSHA", sha, 1, self.key(0)), ("SCRIPT", "EXISTS", sha)])
+            self.assertEqual(replies, [count, count, count, [1]])
+        self.assertEqual(client.call("EVAL", "return 7", 0), 7)
+        key = self.key(1, "own")
+        replies = client.pipeline([("EVAL", "redis.call('INCR', KEYS[1]) return {err='WRONGSHARD 2'}", 1, key),
+                                   ("GET", key)])
+        self.assertEqual((replies[0].code, replies[1]), ("WRONGSHARD", b"1"))
+
+    def test_script_kill(self):
+        client = self.connect()
+        self.assertRaisesRegex(ReplyError, "NOTBUSY", client.call, "SCRIPT", "KILL")
+        client.send("EVAL", "while true do end", 1, self.key(1))
+        wait_until("the script is killed", lambda: self.nodes[0].call("SCRIPT", "KILL"), PATIENCE)
+        self.assertIn("killed", str(client.read()))
+
+    def test_connection_state(self):
+        client, key = self.connect(), self.key(1)
+        client.call("HSET", key, "f", "v")
+        client.call("ACL", "SETUSER", "reader", "on", "nopass", "~*", "+@read", "+eval")
+        self.assertEqual(client.pipeline([("HELLO", 3), ("HGETALL", key)])[1], (b"f", b"v"))
+        client.call("AUTH", "reader", "any")
+        self.assertRaisesRegex(ReplyError, "reader", client.call, "EVAL", "return redis.call('DEL', KEYS[1])", 1, key)
+        self.assertEqual(client.pipeline([("RESET",), ("HGETALL", key), ("DEL", key)]), ["RESET", [b"f", b"v"], 1])
+        client.send_raw(f"CLIENT REPLY OFF\r\nINCR {key}\r\nDBSIZE\r\nCLIENT REPLY ON\r\n"
+                        f"CLIENT REPLY SKIP\r\nINCR {key}\r\nINCR {key}\r\n".encode())
+        self.assertEqual([client.read(), client.read()], ["OK", 3])
+        client.pipeline([("CLIENT", "SETNAME", "only"), ("DBSIZE",)])
+        self.assertEqual(client.call("CLIENT", "LIST").count(b"name=only"), 1)
+
+    def test_blocking_commands(self):
+        client, other, key = self.connect(), self.connect(), self.key(1)
+        self.assertIsNone(client.call("BLPOP", key, "0.01"))
+        number = self.block(client, "BLPOP", key, 0)
+        self.assertEqual(other.call("CLIENT", "UNBLOCK", number, "ERROR"), 1)
+        self.assertEqual(client.read().code, "UNBLOCKED")
+        self.block(client, "BLPOP", key, 0)
+        other.call("RPUSH", key, "a")
+        self.assertEqual(client.read(), [key.encode(), b"a"])
+        self.block(client, "BLPOP", key, 0)
+        client.socket.shutdown(socket.SHUT_WR)
+        self.assertRaisesRegex(Lost, "closed", client.read)
+        self.assertEqual(other.pipeline([("RPUSH", key, "b"), ("LLEN", key)]), [1, 1])
+
+    def test_tracking(self):
+        for shard in range(3):
+            key, writer = self.key(shard), self.connect(0)
+            opted, broadcast, plain, listener = self.connect(protocol=3), self.connect(protocol=3), self.connect(), self.connect()
+            opted.pipeline([("CLIENT", "TRACKING", "ON", "OPTIN"), ("GET", f"{{{key}}}"), ("CLIENT", "CACHING", "YES"),
+                            ("GET", key)])
+            plain.pipeline([("CLIENT", "TRACKING", "ON", "REDIRECT", listener.call("CLIENT", "ID")), ("GET", key)])
+            listener.call("SUBSCRIBE", "__redis__:invalidate")
+            broadcast.call("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", key)
+            writer.pipeline([("SET", f"{{{key}}}", 1), ("SET", key, 1)])
+            for client in (opted, broadcast, listener):
+                self.assertEqual(client.read()[-1], [key.encode()])
+
+    def test_feeds(self):
+        keys, writer = [self.key(shard) for shard in (1, 0, 2)], self.connect(0)
+        for protocol in (2, 3):
+            client = self.connect(protocol=protocol)
+            self.assertEqual([reply[0] for reply in client.pipeline([("KV.WATCH", "KEY", key) for key in keys])], [1, 2, 3])
+            for number, key in enumerate(keys, 1):
+                writer.call("SET", key, protocol)
+                message = client.read()
+                self.assertEqual((message[1], message[3][0][1]), (number, key.encode()))
+            self.assertEqual(client.pipeline([("KV.UNWATCH", number) for number in (1, 2, 3)]), ["OK"] * 3)
+            self.assertEqual(client.call("GET", keys[0]), b"%d" % protocol)
+
+    def test_cluster_port(self):
+        clients = [self.enterContext(Client(port, PATIENCE)) for port in self.ports]
+
+        def is_redirected(shard, key):
+            leader = self.nodes.index(self.cluster.shard_leader(shard))
+            moved = f"MOVED {slot_of(key)} 127.0.0.1:{self.ports[leader]}"
+            return [str(client.pipeline([("SET", key, 1)])[0]) for client in clients] == [
+                "OK" if i == leader else moved for i in range(4)]
+        for shard in range(3):
+            wait_until("only the leader serves the key", lambda shard=shard: is_redirected(shard, self.key(shard)))
+            self.assertIn(self.key(shard).encode(), clients[3].call("CLUSTER", "GETKEYSINSLOT", slot_of(self.key(shard)), 99))
+        keys = self.scan(self.connect())
+        wait_until("each key is on one master", lambda: sorted(key for each in clients for key in self.scan(each)) == keys)
+
+    def test_route_rejects_an_unknown_shard(self):
+        self.assertRaisesRegex(ReplyError, "no shard 9", self.connect().call, "KV.ROUTE", 9)
+
+
+class Changes(Base):
+    def under_load(self, nodes, database, action):
+        """Runs the action while clients check their counters, and that all keys are listed once."""
+        is_over, problems = threading.Event(), []
+        keys = {node: [b"load%d:%d" % (node, i) for i in range(30)] for node in nodes}
+        every = sorted(key for own in keys.values() for key in own)
+        self.connect(nodes[0], database).pipeline([("FLUSHDB",)] + [("SET", key, 0) for key in every])
+
+        def work(client, own):
+            try:
+                for count in itertools.count(0, 3):
+                    replies = client.pipeline([("INCR", key) for key in own] * 3)
+                    self.assertEqual(replies, [count + i for i in (1, 2, 3) for _ in own])
+                    self.assertEqual((self.scan(client), client.call("DBSIZE")), (every, len(every)))
+                    if is_over.wait(0.01):
+                        return
+            except (AssertionError, Lost, ReplyError) as error:
+                problems.append(error)
+        threads = [threading.Thread(target=work, args=(self.connect(node, database), keys[node])) for node in nodes]
+        for thread in threads:
+            thread.start()
+        try:
+            action()
+        finally:
+            is_over.set()
+            for thread in threads:
+                thread.join()
+        self.assertEqual(problems, [])
+
+    def test_migration_is_invisible(self):
+        def migrate():
+            for words in (("MOVE", 6, 1), ("MOVE", 6, 0), ("SPLIT", 6), ("MERGE", 6, 2)):
+                self.cluster.run(*words)
+        self.under_load(range(4), 6, migrate)
+
+    def test_stopping_replica_is_invisible(self):
+        feed = self.connect(database=WHOLE)
+        leader = self.cluster.shard_leader(1)
+
+        def stop():
+            feed.call("KV.WATCH", "KEY", "watched")
+            leader.terminate()
+        self.under_load([3], WHOLE, stop)
+        self.connect(database=WHOLE).call("SET", "watched", "after")
+        self.assertEqual(feed.read()[3][0][2], b"after")
+        leader.start()
+        leader.wait_serving()
+
+
+if __name__ == "__main__":
+    harness.main()
