@@ -462,7 +462,10 @@ static COLD void take_moved(struct core *core, struct session *session, struct s
     if (session->head.blocked != NULL) {
         session->head.blocked->away.again_ms = 0;
     } else {
+        const bool has_waited = session_first_forward(session)->is_patient;
         take_back(core, session);
+        /* The router deducts the time that KV.LOCK has waited. */
+        if (has_waited) blocking_begin(core, session)->since_ms = session->forward_moved_ms;
     }
     session->head.is_wrong_shard = core->shard.is_sharded = true;
     session->head.shard_hint = hint.data[0];

@@ -17,7 +17,14 @@
 #define MESSAGE_NAME "\r\nROUTER"
 #define GATHER_NAME "\r\nGATHER"
 
-enum state_flag { READONLY = 1, REDIRECTS = 2, NO_TOUCH = 4, WORKER = 8, EXEC_TRACE = 16 };
+enum state_flag {
+    READONLY = 1,
+    REDIRECTS = 2,
+    NO_TOUCH = 4,
+    WORKER = 8,
+    EXEC_TRACE = 16,
+    NO_EVICT = 32
+};
 
 /* ---- connection state ------------------------------------------------------------------------- */
 
@@ -37,7 +44,8 @@ void routed_put_state(const struct session *client, struct buf *out)
     buf_u8(out,
            (uint8_t)((client->is_readonly ? READONLY : 0) | (client->redirects ? REDIRECTS : 0) |
                      (client->no_touch ? NO_TOUCH : 0) | (client->client.is_worker ? WORKER : 0) |
-                     (client->is_trace_for_exec ? EXEC_TRACE : 0)));
+                     (client->is_trace_for_exec ? EXEC_TRACE : 0) |
+                     (client->no_evict ? NO_EVICT : 0)));
     /* The channel carries the login. This hash only makes the state differ when the login does. */
     buf_u64(out, hash64_seeded(user, strlen(user), client->login->way));
     buf_sized(out, slice_text(client->name != NULL ? client->name : ""));
@@ -84,6 +92,7 @@ static void read_state(struct core *core, struct session *session, struct reader
     cmd_client_set_text(&session->name, name);
     session->is_readonly = (flags & READONLY) != 0;
     session->redirects = (flags & REDIRECTS) != 0;
+    session->no_evict = (flags & NO_EVICT) != 0;
     session->no_touch = (flags & NO_TOUCH) != 0;
     session->client.is_worker = session->client.may_be_worker = (flags & WORKER) != 0;
     session->client.is_routed = true;

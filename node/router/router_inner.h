@@ -61,7 +61,7 @@ struct router_request {
     uint8_t database;
     uint8_t kind;   /* enum router_request_kind */
     uint8_t answer; /* enum session_answer */
-    bool is_write, is_retryable, is_mute;
+    bool is_write, is_retryable, is_mute, is_postponed;
     bool has_caching;  /* CLIENT CACHING applies to it. */
     bool may_have_run; /* A retryable write was lost. */
 };

@@ -6,6 +6,7 @@
 #include "node/shard/eval.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
+#include "node/cluster/readindex.h"
 
 #define DOWN_TEXT "CLUSTERDOWN no replica of the shard is available: try again later"
 
@@ -23,6 +24,9 @@ void router_pipe_command(struct eval *eval)
         eval_ok(eval);
     } else if (router == NULL || (uint64_t)shard >= SHARDS_MAX ||
                context_sharding(eval->core)->map->shards[shard].state == SHARD_ABSENT) {
+        /* This node may not have applied the shard's creation yet. */
+        eval->is_later = readindex_ready(eval->core, &session->head.read) == READINDEX_WAITS;
+        if (eval->is_later) return;
         eval_errorf(eval, "ERR there is no shard %" PRId64 ": see KV.SHARD LIST", shard);
     } else if (session->wait_count > 0) {
         eval->is_later = true;

@@ -53,6 +53,7 @@ static void postpone(struct router_client *client)
     struct router_request *request = router_request_at(client, 0);
     if (client->backoff_shard != owner_of(client, request)) client->backoff.last_ms = 0;
     client->backoff_shard = owner_of(client, request);
+    request->is_postponed = true;
     if (router_backoff(client, &client->backoff)) return;
     if (request->may_have_run) {
         request->answer = SESSION_UNCERTAIN;
@@ -75,6 +76,9 @@ static void survey(struct router_client *client, const struct router_request *re
     const struct shard_map *map = context_sharding(client->router->core)->map;
     const struct shard_migration *migration = &map->migration;
     struct router_detour *detour = &client->detour;
+    /* A blocked command may go through many handovers, which are not one outage. */
+    if (detour->candidates != 0 && detour->version != client->router->version)
+        client->backoff.last_ms = 0;
     detour->version = client->router->version;
     detour->candidates |= ROUTER_BIT(map->owners[request->database][request->slot]);
     detour->range = (struct slot_range){.database = request->database, .last = SLOT_COUNT - 1};
@@ -111,7 +115,8 @@ NOINLINE void router_retry_succeeded(struct router_client *client, struct slice 
 {
     const struct router_detour *detour = &client->detour;
     if (forward_reply_begins(reply, "-CLUSTERDOWN")) return;
-    if (owner_of(client, router_request_at(client, 0)) == client->backoff_shard)
+    const struct router_request *request = router_request_at(client, 0);
+    if (request->is_postponed || owner_of(client, request) == client->backoff_shard)
         client->backoff = (struct router_backoff){0};
     if (detour->is_active && detour->version == client->router->version)
         router_table_learn(client->router, detour->range, detour->shard);

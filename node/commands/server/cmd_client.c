@@ -177,9 +177,7 @@ static void flags_of(const struct session *session, char flags[FLAGS_SIZE])
     if (push_is_monitor(session->push)) *at++ = 'O';
     if (push_is_used(session)) *at++ = 'P';
     if (txn_is_open(session)) *at++ = 'x';
-    if (blocking_is_blocked(session) || session->head.is_paused ||
-        session_route_wait(session) != ROUTE_RUNS)
-        *at++ = 'b';
+    if (blocking_is_blocked(session) || session->head.is_paused) *at++ = 'b';
     if (tracker != NULL) *at++ = 't';
     if (tracker != NULL && tracker->is_broken) *at++ = 'R';
     if (tracker != NULL && (tracker->flags & TRACKING_BCAST) != 0) *at++ = 'B';
