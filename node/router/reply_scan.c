@@ -28,6 +28,7 @@ static enum state state_after(uint8_t kind)
 
 static enum state end_header(struct reply_scan *scan)
 {
+    if (scan->is_negative && scan->length > 0) return AT_END; /* A null of RESP2. */
     switch (scan->kind) {
     case RESP_BULK:
     case RESP_BULK_ERROR:
@@ -47,8 +48,10 @@ static enum state scan_header(struct reply_scan *scan, struct reader *input)
             scan->length = scan->length * 10 + (uint64_t)(byte - '0');
         } else if (byte == '\n') {
             return end_header(scan);
-        } else if (byte != '\r') {
-            return byte == '-' ? IN_LINE : BROKEN; /* A null of RESP2. */
+        } else if (byte == '-') {
+            scan->is_negative = true;
+        } else if (byte != '\r' && byte != '+') {
+            return BROKEN;
         }
     }
     return IN_HEADER;
@@ -79,6 +82,7 @@ enum resp_status reply_scan(struct reply_scan *scan, struct slice bytes, uint64_
         if (state == AT_VALUE) {
             scan->kind = *input.at++;
             scan->length = 0;
+            scan->is_negative = false;
             state = state_after(scan->kind);
         }
         if (state == IN_HEADER) state = scan_header(scan, &input);
@@ -98,6 +102,11 @@ enum resp_status reply_scan(struct reply_scan *scan, struct slice bytes, uint64_
     return state == BROKEN ? RESP_BAD : RESP_MORE;
 }
 
+static void read_line_end(struct reader *reader)
+{
+    if (!slice_equal(reader_bytes(reader, 2), slice_text("\r\n"))) reader->bad = true;
+}
+
 uint64_t reply_read_number(struct reader *reader, enum resp_kind kind)
 {
     int64_t number = 0;
@@ -106,13 +115,13 @@ uint64_t reply_read_number(struct reader *reader, enum resp_kind kind)
     while (reader->at < reader->end && *reader->at != '\r') reader->at++;
     if (!slice_int64(slice_of(digits, (uint64_t)(reader->at - digits)), &number) || number < 0)
         reader->bad = true;
-    (void)reader_bytes(reader, 2); /* CRLF */
+    read_line_end(reader);
     return reader->bad ? 0 : (uint64_t)number;
 }
 
 struct slice reply_read_string(struct reader *reader, enum resp_kind kind)
 {
     const struct slice bytes = reader_bytes(reader, reply_read_number(reader, kind));
-    (void)reader_bytes(reader, 2); /* CRLF */
+    read_line_end(reader);
     return bytes;
 }

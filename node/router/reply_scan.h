@@ -11,6 +11,7 @@
 struct reply_scan {
     uint64_t value_count; /* Values of the reply that follow the current one. */
     uint64_t length;      /* The number in the current header, or the rest of the current string. */
+    bool is_negative;
     uint8_t state;
     uint8_t kind; /* enum resp_kind of the current value. */
 };

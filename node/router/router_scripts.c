@@ -17,7 +17,8 @@
 #define ADD_NAME "\r\nscript-add"
 #define SET_COUNT 256u
 #define SET_SIZE 8u
-#define TIMEOUT_MS 1000u
+#define TIMEOUT_MS_MIN 1000u
+#define RETRY_MS 10000u /* For a script that shard 0 has not stored. */
 
 struct shared_script {
     uint64_t hash; /* Of the text and the set of shards; 0: unused. */
@@ -72,7 +73,7 @@ static bool is_stored(const struct router_client *client, const struct call *cal
         script->was_stored = true;
         return true;
     }
-    return !script->was_stored && context_now_ms(core) - script->sent_ms < 10 * TIMEOUT_MS;
+    return !script->was_stored && context_now_ms(core) - script->sent_ms < RETRY_MS;
 }
 
 static void distribute(struct router *router, struct shared_script *script, struct slice text)
@@ -124,10 +125,12 @@ void router_scripts_turn(struct router *router)
     struct router_scripts *scripts = router->scripts;
     struct slice reply;
     uint32_t pending_max = 0;
+    const uint64_t park_ms = context_config(router->core)->park_ms;
+    const uint64_t timeout_ms = park_ms > TIMEOUT_MS_MIN ? park_ms : TIMEOUT_MS_MIN;
     ROUTER_EACH(shard, scripts->pending) {
         struct rpc *rpc = &scripts->rpcs[shard];
         /* The EVAL itself reports a script that does not compile. */
-        while (rpc_poll(router->core, rpc, TIMEOUT_MS, &reply) == RPC_REPLY) continue;
+        while (rpc_poll(router->core, rpc, timeout_ms, &reply) == RPC_REPLY) continue;
         if (rpc->pending_count > pending_max) pending_max = rpc->pending_count;
         if (rpc->pending_count > 0) continue;
         rpc_close(rpc);

@@ -44,6 +44,9 @@ class Base(unittest.TestCase):
         cls.cluster.add_shard(*cls.nodes[1:])
         cls.cluster.run("SPLIT", 0, "SHARDS", "0,1,2")
         cls.cluster.run("MOVE", WHOLE, 1)
+        wait_until("all nodes know the map and the leaders", lambda: all(
+            row["version"] == cls.cluster.listing()["version"] and all(shard["leader"] for shard in row["shards"])
+            for row in map(cls.cluster.listing, cls.nodes)), PATIENCE)
 
     def connect(self, node=3, database=0, protocol=2):
         client = self.enterContext(Client3(self.nodes[node].client_port, PATIENCE))
@@ -116,7 +119,7 @@ class Commands(Base):
             self.assertEqual(sorted(other.call("KEYS", "*")), keys)
             self.assertEqual(other.call("DBSIZE"), 500)
             self.assertIn(other.call("RANDOMKEY"), keys)
-            sizes = [self.enterContext(self.cluster.route(shard, self.nodes[node])).call("DBSIZE") for shard in range(3)]
+            sizes = [self.connect(node).pipeline([("KV.ROUTE", shard), ("DBSIZE",)])[1] for shard in range(3)]
             self.assertEqual((sum(sizes), min(sizes) > 0), (500, True))
         self.assertRaisesRegex(ReplyError, "invalid cursor", client.call, "SCAN", "x")
         self.assertEqual(client.pipeline([("FLUSHDB",), ("DBSIZE",)]), ["OK", 0])
@@ -152,8 +155,8 @@ class Commands(Base):
             self.assertIsNone(client.pipeline([("WATCH", key), ("INCR", key), *body])[-1])
         listener = self.connect()
         listener.call("SUBSCRIBE", "done")
-        replies = client.pipeline([("MULTI",), ("SELECT", WHOLE), ("SET", key, "x"), ("PUBLISH", "done", key), ("EXEC",),
-                                   ("GET", key)])
+        replies = client.pipeline([("MULTI",), ("SELECT", WHOLE), ("SET", key, "x"), ("PUBLISH", "done", key),
+                                   ("EXEC",), ("GET", key)])
         self.assertEqual(replies[-2:], [["OK", "OK", 1], b"x"])
         self.assertEqual(listener.read()[2], key.encode())
 
@@ -213,23 +216,26 @@ class Commands(Base):
         self.assertEqual(other.pipeline([("RPUSH", key, "b"), ("LLEN", key)]), [1, 1])
 
     def test_tracking(self):
-        for shard in range(3):
-            key, writer = self.key(shard), self.connect(0)
-            opted, broadcast, plain, listener = self.connect(protocol=3), self.connect(protocol=3), self.connect(), self.connect()
+        def invalidates_only(key):
+            opted, broadcast = self.connect(protocol=3), self.connect(protocol=3)
+            writer, plain, listener = self.connect(0), self.connect(), self.connect()
             opted.pipeline([("CLIENT", "TRACKING", "ON", "OPTIN"), ("GET", f"{{{key}}}"), ("CLIENT", "CACHING", "YES"),
                             ("GET", key)])
-            plain.pipeline([("CLIENT", "TRACKING", "ON", "REDIRECT", listener.call("CLIENT", "ID")), ("GET", key)])
-            listener.call("SUBSCRIBE", "__redis__:invalidate")
+            number = listener.pipeline([("CLIENT", "ID"), ("SUBSCRIBE", "__redis__:invalidate")])[0]
+            plain.pipeline([("CLIENT", "TRACKING", "ON", "REDIRECT", number), ("GET", key)])
             broadcast.call("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", key)
             writer.pipeline([("SET", f"{{{key}}}", 1), ("SET", key, 1)])
-            for client in (opted, broadcast, listener):
-                self.assertEqual(client.read()[-1], [key.encode()])
+            return [client.read() for client in (opted, broadcast, listener)] == [
+                *[(b"invalidate", [key.encode()])] * 2, [b"message", b"__redis__:invalidate", [key.encode()]]]
+        for shard in range(3):  # A leader change invalidates all keys instead.
+            wait_until("only the key is invalidated", lambda shard=shard: invalidates_only(self.key(shard)))
 
     def test_feeds(self):
         keys, writer = [self.key(shard) for shard in (1, 0, 2)], self.connect(0)
         for protocol in (2, 3):
             client = self.connect(protocol=protocol)
-            self.assertEqual([reply[0] for reply in client.pipeline([("KV.WATCH", "KEY", key) for key in keys])], [1, 2, 3])
+            replies = client.pipeline([("KV.WATCH", "KEY", key) for key in keys])
+            self.assertEqual([reply[0] for reply in replies], [1, 2, 3])
             for number, key in enumerate(keys, 1):
                 writer.call("SET", key, protocol)
                 message = client.read()
@@ -247,9 +253,11 @@ class Commands(Base):
                 "OK" if i == leader else moved for i in range(4)]
         for shard in range(3):
             wait_until("only the leader serves the key", lambda shard=shard: is_redirected(shard, self.key(shard)))
-            self.assertIn(self.key(shard).encode(), clients[3].call("CLUSTER", "GETKEYSINSLOT", slot_of(self.key(shard)), 99))
+            key = self.key(shard)
+            self.assertIn(key.encode(), clients[3].call("CLUSTER", "GETKEYSINSLOT", slot_of(key), 99))
         keys = self.scan(self.connect())
-        wait_until("each key is on one master", lambda: sorted(key for each in clients for key in self.scan(each)) == keys)
+        wait_until("each key is on one master",
+                   lambda: sorted(key for each in clients for key in self.scan(each)) == keys)
 
     def test_route_rejects_an_unknown_shard(self):
         self.assertRaisesRegex(ReplyError, "no shard 9", self.connect().call, "KV.ROUTE", 9)

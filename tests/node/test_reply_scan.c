@@ -27,6 +27,7 @@ TEST(reply_scan, finds_the_end_of_a_reply_wherever_it_is_cut)
 {
     expect_reply("+OK\r\n");
     expect_reply("$-1\r\n");
+    expect_reply("*+1\r\n$-0\r\n\r\n");
     expect_reply("*0\r\n");
     expect_reply("$0\r\n\r\n");
     expect_reply("$10\r\n\r\n*3\r\n$1\r\n\r\n");
