@@ -875,7 +875,7 @@ MUTANTS = [
     (
         "types, stream: the next leader is not told what $ stood for",
         "node/cluster/relay.c",
-        "if (!blocked->is_relayed || marks->is_sure || marks->bytes.size == 0) return false;",
+        "if (marks->is_sure || marks->bytes.size == 0) return false;",
         "if (blocked != NULL) return false;",
         ["test_stream"],
     ),

@@ -7,6 +7,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
+#include "node/session/session_route.h"
 
 #define DRAINED_COUNT 4u
 #define ONCE_DATABASE SPACE_DATABASES /* For queues without a key; see join_retries(). */
@@ -322,6 +323,7 @@ bool blocking_is_blocked(const struct session *session)
     const struct head *head = &session->head;
     if (head->blocked != NULL) return !head->blocked->is_ordinary;
     if (head->lock != NULL || head->acks.is_begun) return true;
+    if (session_route_wait(session) != ROUTE_RUNS) return true;
     return session->forward_count > 0 && session_forward_at(session, 0)->is_patient;
 }
 
