@@ -94,7 +94,7 @@ static bool read_targets(struct request *request, struct slice list)
     request->operation.targets = 0;
     do {
         uint8_t shard = 0;
-        if (!read_shard(request, input_item(&list), &shard)) return false;
+        if (!read_shard(request, input_trim(input_item(&list)), &shard)) return false;
         request->operation.targets |= 1ull << shard;
     } while (list.size > 0);
     return true;
@@ -117,7 +117,7 @@ static bool read_replicas(struct request *request, struct slice list)
     uint64_t *nodes = request->operation.nodes;
     uint32_t count = 0;
     do {
-        const struct slice name = input_item(&list);
+        const struct slice name = input_trim(input_item(&list));
         const struct shard_node *node = find_member(request->map, name);
         if (node == NULL)
             return eval_errorf(request->eval,
@@ -249,6 +249,44 @@ static void list_steps(struct request *request, struct placement *placement)
     warn(request, "only the first steps are listed");
 }
 
+static void list_obstacles(struct request *request)
+{
+    struct core *core = request->eval->core;
+    const struct shard_map *map = request->map;
+    for (uint32_t id = 1; id < SHARDS_MAX; id++) {
+        if (map->shards[id].state != SHARD_ACTIVE) continue;
+        if (shard_status_leader(core, id) == 0 ||
+            control_topology_is_moving(core, &map->shards[id]))
+            buf_printf(&request->steps, "wait for the replicas of shard %u%c", id, 0);
+    }
+    for (uint32_t i = 0; i < map->node_count; i++)
+        if (!map->nodes[i].is_draining && !control_status_is_up(core, map->nodes[i].id))
+            buf_printf(&request->warnings, "%s is down: rebalance again when it is back%c",
+                       map->nodes[i].name, 0);
+}
+
+static void warn_of_split(struct request *request)
+{
+    const struct shard_map *map = request->map;
+    const uint32_t database = request->operation.database;
+    if (request->steps.size == 0) {
+        warn(
+            request,
+            "the database stays whole, because a split needs another shard: see `kvctl shard add`");
+        return;
+    }
+    const struct control_usage *usage =
+        &control_of(request->eval->core)->root->usage[map->owners[database][0]];
+    buf_text(&request->warnings,
+             "commands on keys of different hash slots will fail with CROSSSLOT in this database");
+    if (usage->cross_slot_counts[database] > 0)
+        buf_printf(&request->warnings, "; about %" PRIu64 " recent commands would have failed",
+                   usage->cross_slot_counts[database]);
+    buf_u8(&request->warnings, 0);
+    if ((request->operation.targets & 1) != 0 && map->node_count > PLACEMENT_REPLICAS)
+        warn(request, "every node stores the slots of shard 0: `kvctl rebalance` moves them away");
+}
+
 static bool plan(struct request *request, struct placement *placement)
 {
     const struct shard_operation *operation = &request->operation;
@@ -264,26 +302,14 @@ static bool plan(struct request *request, struct placement *placement)
         return eval_errorf(request->eval,
                            "REFUSED invalid database %u is split: use `kvctl database merge`",
                            operation->database);
-    for (uint32_t id = 1; kind == SHARD_OPERATION_REBALANCE && id < SHARDS_MAX; id++)
-        if (map->shards[id].state == SHARD_ACTIVE &&
-            (shard_status_leader(request->eval->core, id) == 0 ||
-             control_topology_is_moving(request->eval->core, &map->shards[id])))
-            buf_printf(&request->steps, "wait for the replicas of shard %u%c", id, 0);
+    if (kind == SHARD_OPERATION_REBALANCE) list_obstacles(request);
     list_steps(request, placement);
     if (kind == SHARD_OPERATION_REMOVE)
         buf_printf(&request->steps, "delete shard %u%c", operation->shard, 0);
     if (kind == SHARD_OPERATION_MERGE && is_split)
         buf_printf(&request->steps, "make database %u whole on shard %u%c", operation->database,
                    operation->shard, 0);
-    if (kind != SHARD_OPERATION_SPLIT || is_split) return true;
-    warn(request,
-         request->steps.size > 0
-             ? "commands on keys of different hash slots will fail with CROSSSLOT in this database"
-             : "the database stays whole, because a split needs another shard: see `kvctl shard "
-               "add`");
-    if (request->steps.size > 0 && (operation->targets & 1) != 0 &&
-        map->node_count > PLACEMENT_REPLICAS)
-        warn(request, "every node stores the slots of shard 0: `kvctl rebalance` moves them away");
+    if (kind == SHARD_OPERATION_SPLIT && !is_split) warn_of_split(request);
     return true;
 }
 
@@ -351,8 +377,7 @@ void cmd_shard_submit(struct eval *eval)
     while (!slice_equal_fold(eval->args[1], control_operation_name(request.operation.kind)))
         request.operation.kind++;
     const enum shard_operation_kind kind = request.operation.kind;
-    eval->waits = (kind == SHARD_OPERATION_REBALANCE || kind == SHARD_OPERATION_REMOVE) &&
-                  !cmd_shard_has_usage(eval);
+    eval->waits = !cmd_shard_has_usage(eval);
     request.map = eval->waits ? NULL : cmd_shard_copy_map(eval);
     if (request.map == NULL) return;
     member_reconcile_collect(eval->core, &view);

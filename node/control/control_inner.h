@@ -27,7 +27,7 @@ enum control_message {
     CONTROL_REPLICA,       /* gossip.h */
     CONTROL_NODE,          /* gossip.h */
     CONTROL_USAGE_REQUEST, /* u64 round */
-    CONTROL_USAGE,         /* u64 round, and for each database u64 keys, u64 bytes */
+    CONTROL_USAGE,         /* u64 round; by database u64 keys, bytes, cross-slot commands */
     CONTROL_TRANSFER,      /* u64 id of the replica that is to lead */
 };
 
@@ -49,6 +49,7 @@ struct control_replica {
 struct control_usage {
     uint64_t round;
     uint64_t key_counts[SPACE_DATABASES], sizes[SPACE_DATABASES];
+    uint64_t cross_slot_counts[SPACE_DATABASES]; /* Of recent commands. */
 };
 
 /* Lasts for one term as the leader of shard 0. */

@@ -8,6 +8,7 @@
 
 #define REMOVAL_GRACE_MS                                                                           \
     1000u /* Commands that are on their way to a removed shard are still redirected. */
+#define CACHE_SLOTS_MAX 1024u
 #define TRANSFERS_MAX 8u /* For each shard. An attempt that fails pauses the shard's writes. */
 
 const char *control_operation_name(enum shard_operation_kind kind)
@@ -162,6 +163,18 @@ static bool may_rebalance(struct core *core, struct control_leader *leader)
     return control_usage_refresh(core, &leader->usage_round, &leader->usage_until_ms);
 }
 
+/* A node may hold the range twice. A cache does not fail for that, but evicts as many other keys. */
+static void limit_range(const struct shard *shard, const struct control_leader *leader,
+                        struct placement_step *step)
+{
+    uint32_t count = step->last + 1u - step->first;
+    const bool may_evict = shard->eviction.is_enabled &&
+                           memory_index_size(shard) > memory_index_limit(shard) / 2;
+    if (may_evict && count > CACHE_SLOTS_MAX) count = CACHE_SLOTS_MAX;
+    if (leader->slots_max != 0 && count > leader->slots_max) count = leader->slots_max;
+    step->first = (uint16_t)(step->last + 1u - count);
+}
+
 /* Returns true if the planner has no further step. */
 static bool plan(struct core *core, struct control_leader *leader)
 {
@@ -173,9 +186,7 @@ static bool plan(struct core *core, struct control_leader *leader)
     control_plan_init(core, map, SPACE_DATABASES, &placement);
     const enum placement_result result = control_plan_next(&placement, &map->operation, &step);
     placement_close(&placement);
-    if (step.kind == PLACEMENT_MOVE_SLOTS && leader->slots_max != 0 &&
-        step.last + 1u - step.first > leader->slots_max)
-        step.first = (uint16_t)(step.last + 1u - leader->slots_max);
+    if (step.kind == PLACEMENT_MOVE_SLOTS) limit_range(context_shard(core), leader, &step);
     if (result == PLACEMENT_STEP) start_step(core, leader, &step);
     if (result == PLACEMENT_BLOCKED)
         control_leader_progress(core, "wait for a node to take the replica of shard %u from %s",

@@ -1,5 +1,6 @@
 /* control_usage.c - collects the keys and bytes of each shard and database on demand, so idle shards send nothing. */
 #include "node/control/control_inner.h"
+#include "node/shard/ownership.h"
 #include "node/shard/quota.h"
 
 #define TIMEOUT_MS 1000u /* A shard that does not reply keeps its last known usage. */
@@ -23,6 +24,7 @@ void control_usage_reply(struct core *core, struct bus_address to, uint64_t roun
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         buf_u64(&body, usage.key_counts[database]);
         buf_u64(&body, usage.sizes[database]);
+        buf_u64(&body, ownership_cross_slot_count(context_shard(core), database));
     }
     control_send(core, to, CONTROL_USAGE, buf_slice(&body));
     buf_close(&body);
@@ -35,6 +37,7 @@ void control_usage_receive(struct core *core, uint32_t shard, struct reader *rea
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         usage.key_counts[database] = reader_u64(reader);
         usage.sizes[database] = reader_u64(reader);
+        usage.cross_slot_counts[database] = reader_u64(reader);
     }
     if (!reader->bad && usage.round > root->usage[shard].round && usage.round <= root->usage_round)
         root->usage[shard] = usage;
