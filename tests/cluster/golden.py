@@ -2,7 +2,7 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
-    python3 tests/cluster/golden.py BIN tests/cluster/golden/eviction.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/{eviction,lease,shards}.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
@@ -16,10 +16,12 @@ import time
 import harness
 import typed
 from harness import Cluster
+from sharding import ShardedCluster
 
 # The node's own addresses are in its files, and the ports of a test differ: this one is nobody's.
 OPTIONS = {"advertise_peer": "golden.invalid:7379", "cluster": "node1=golden.invalid:7379", "segment_size": "64kb",
            "max_value": "2kb", "retention": "64kb", "election_timeout": 100, "heartbeat": 20}
+LEASE_OPTIONS = {"segment_size": "64kb", "max_value": "2kb", "reads": "lease", "park": 30_000}
 EXPIRY_MS = 4_000_000_000_000  # in the year 2096
 # A large transaction in database 3. The node is killed while it rolls this forward.
 TRANSACTION = """for i = 1, 34000 do redis.call('SET', 'counter:' .. i % 10, math.ceil(i / 1000)) end
@@ -102,11 +104,46 @@ def write_eviction_state(node):
             client.call(*line.split())
 
 
+def write_shards(path):
+    """Database 0 is split over three shards, and database 1 is in shard 2."""
+    with ShardedCluster(1, shards=3, zone="golden", **OPTIONS) as cluster:
+        node = cluster.nodes[0]
+        for operation in operations():
+            node.call(*operation)
+        typed.fill(node, 1, "moved")
+        node.call("ACL", "SETUSER", "app", "on", ">golden", "allkeys", "+@read")
+        cluster.run("SPLIT", 0)
+        cluster.run("MOVE", 1, 2)
+        node.kill()
+        pack(node.data, path)
+
+
+def vote_format(node):
+    with open(os.path.join(node.data, "shard-0000", "vote"), "rb") as vote:
+        return int.from_bytes(vote.read(12)[8:], "little")
+
+
+def write_lease(path):
+    """The directories of two nodes, because only a follower stores a lease promise in `vote`."""
+    with Cluster(2, **LEASE_OPTIONS) as cluster:
+        cluster.nodes[0].call("SET", "k", "v")
+        harness.wait_until("a stored promise", lambda: cluster.nodes[0].call("GET", "k")
+                           and 2 in map(vote_format, cluster.nodes))
+        for node in cluster.nodes:
+            node.kill()
+            os.unlink(node.log_path)
+        pack(cluster.directory, path)
+
+
 def main():
     if len(sys.argv) != 3:
         print(__doc__, file=sys.stderr)
         sys.exit(2)
     harness.BIN = os.path.abspath(sys.argv[1])
+    writer = {"lease.tar.gz": write_lease, "shards.tar.gz": write_shards}.get(os.path.basename(sys.argv[2]))
+    if writer:
+        writer(sys.argv[2])
+        return
     with Cluster(1, start=False, **OPTIONS) as cluster:
         node = cluster.nodes[0]
         node.start().wait_serving()

@@ -11,6 +11,7 @@ import golden
 import harness
 import typed
 from harness import Cluster
+from sharding import ShardedCluster
 
 FOLDER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "golden")
 
@@ -89,6 +90,31 @@ class Golden(unittest.TestCase):
                 self.assertEqual("OK", client.call("AUTH", "cache", "golden"))
                 replies = client.pipeline([("SELECT", database) for database in range(4)])
                 self.assertEqual(["NOPERM", "OK", "NOPERM", "OK"], [getattr(one, "code", one) for one in replies])
+
+    def test_a_sharded_node_of_release_0_3(self):
+        with ShardedCluster(1, start=False, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "shards.tar.gz"), node.data)
+            node.start()
+            for shard in range(3):
+                cluster.shard_leader(shard)
+            self.assertEqual([0], cluster.listing()["split"])
+            self.assertNotIn("file shard-map", node.log())
+            self.expect_content(node, {})
+            typed.verify(node, 1, "moved")
+            with node.client(30) as client:
+                client.call("AUTH", "app", "golden")
+                for key, (value, _) in golden.content().items():
+                    self.assertEqual(value, client.call("GET", key))
+            cluster.run("MERGE", 0, 1)
+            self.expect_content(node, {})
+
+    def test_a_lease_promise_of_release_0_3(self):
+        with Cluster(2, start=False, **golden.LEASE_OPTIONS) as cluster:
+            unpack(os.path.join(FOLDER, "lease.tar.gz"), cluster.directory)
+            self.assertIn(2, map(golden.vote_format, cluster.nodes))
+            for node in cluster.start().nodes:
+                self.assertEqual(b"v", harness.wait_until("a read", lambda node=node: node.call("GET", "k"), 60))
 
 
 if __name__ == "__main__":

@@ -18,6 +18,7 @@ import typed
 from applications import Applications
 from harness import EXIT_CLEAN, SMALL, TOP, Cluster, ReplyError, wait_until
 from history import Load
+from sharding import ShardedCluster
 from test_backup import contents
 from test_catchup import INSTALLED, make_leader
 from test_damage import metric, sealed
@@ -409,6 +410,43 @@ class Afterwards(unittest.TestCase):
             for node in (new, old):
                 blocks.wait_moved(node, 4 * blocks.COUNT)
                 wait_until("it serves the entries", lambda node=node: typed.verify(node, 0, None, blocks.rows) is None, 60)
+
+    def test_nodes_can_go_back_to_0_2_until_the_first_shard_is_added(self):
+        with ShardedCluster(3, start=False) as cluster:
+            first, second, last = cluster.nodes
+            for node in cluster.nodes:
+                node.bin = RELEASE_0_2
+                node.start()
+            wait_until("a write", lambda: first.call("SET", "k", "v"), 60)
+            replace(first, TODAY)
+            replace(second, TODAY)
+
+            def is_too_old():
+                make_leader(cluster, first)
+                with self.assertRaises(ReplyError) as refused:
+                    first.call("KV.SHARD", "ADD")
+                return str(refused.exception).startswith("REFUSED too_old node3 runs a version")
+            wait_until("node3 is too old", is_too_old, 60)
+            for program in (TODAY, RELEASE_0_2, TODAY):
+                replace(last, program)
+                if program is TODAY:
+                    wait_until("a dry run", lambda: last.call("KV.SHARD", "ADD", "DRYRUN"), 60)
+                    self.assertEqual([0], list(cluster.shards(last)))
+
+            # This node never sees the map, so only its peers can reject it.
+            last.kill()
+            wait_until("the shard is accepted", lambda: first.call("KV.SHARD", "ADD", "REPLICAS", "node1,node2"), 60)
+            cluster.wait({"operation": 1})
+            last.bin = RELEASE_0_2
+            last.start()
+            wait_until("it is rejected", lambda: "is too old for this cluster" in last.log(), 60)
+            replace(last, TODAY)
+            cluster.run("MOVE", 0, 1)
+            self.assertNotEqual(EXIT_CLEAN, start_other(second, RELEASE_0_2).wait_exit())
+            self.assertIn("start the newer program", second.log())
+            second.bin = TODAY
+            second.start()
+            self.assertEqual(b"v", wait_until("a read", lambda: last.call("GET", "k"), 60))
 
     def test_release_0_2_rejects_blocks_as_newer(self):
         with cluster_of(RELEASE_0_2, **golden.OPTIONS) as cluster:
