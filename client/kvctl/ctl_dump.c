@@ -162,6 +162,7 @@ static const struct kind kinds[] = {
     {"vkIdenty", 0, "identity", ctl_dump_identity},
     {"kVpeers\0", 0, "peers", ctl_dump_peers},
     {"kMembers", 0, "members", ctl_dump_roster},
+    {"kvShards", 0, "shard-map", ctl_dump_shard_map},
     {"VQUARAN1", 0, "QUARANTINE", ctl_dump_quarantine},
     {"KVBACKUP", 0, ".backup", ctl_dump_backup},
     {NULL, 0, "reserve", put_reserve},

@@ -81,6 +81,7 @@ void ctl_dump_vote(struct ctl_dump *dump);
 void ctl_dump_expected(struct ctl_dump *dump);
 void ctl_dump_identity(struct ctl_dump *dump);
 void ctl_dump_peers(struct ctl_dump *dump);
+void ctl_dump_shard_map(struct ctl_dump *dump);
 void ctl_dump_roster(struct ctl_dump *dump);
 void ctl_dump_users(struct ctl_dump *dump);
 void ctl_dump_quarantine(struct ctl_dump *dump);

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "client/kvctl/backup/backup_shards.h"
 #include "client/kvctl/ctl.h"
 #include "node/setup/identity.h"
 #include "node/setup/roster.h"
@@ -10,6 +11,7 @@
 #include "storage/backup.h"
 #include "storage/ballot.h"
 #include "storage/base/hash.h"
+#include "storage/base/mem.h"
 #include "storage/expected.h"
 #include "storage/hint.h"
 #include "storage/manifest.h"
@@ -326,6 +328,49 @@ void ctl_dump_roster(struct ctl_dump *dump)
     buf_close(&bytes);
 }
 
+static void put_shard_map(struct ctl_dump *dump, const struct shard_map *map)
+{
+    ctl_dump_begin(dump, 0, 0, "shard-map");
+    ctl_dump_hex(dump, "cluster", map->cluster_id);
+    ctl_dump_number(dump, "version", map->version);
+    ctl_dump_number(dump, "migration", map->migration.id);
+    ctl_dump_end(dump);
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        for (uint32_t i = 0; i < map->shards[id].replica_count; i++) {
+            const struct shard_node *node = shard_map_node(map, map->shards[id].replicas[i]);
+            ctl_dump_begin(dump, 1, 0, "replica");
+            ctl_dump_number(dump, "shard", id);
+            ctl_dump_hex(dump, "cluster", map->shards[id].cluster_id);
+            ctl_dump_bytes(dump, "name", slice_text(node != NULL ? node->name : ""), NAME_SIZE_MAX);
+            ctl_dump_end(dump);
+        }
+    }
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        for (uint32_t first = 0, last = 0; first < SLOT_COUNT; first = last + 1) {
+            last = shard_map_run_end(map, database, first);
+            ctl_dump_begin(dump, 1, 0, "slots");
+            ctl_dump_number(dump, "database", database);
+            ctl_dump_number(dump, "first", first);
+            ctl_dump_number(dump, "last", last);
+            ctl_dump_number(dump, "shard", map->owners[database][first]);
+            ctl_dump_end(dump);
+        }
+    }
+}
+
+void ctl_dump_shard_map(struct ctl_dump *dump)
+{
+    struct buf bytes = {0};
+    struct shard_map *map = mem_alloc(sizeof *map);
+    if (read_small(dump, 24, MIB, &bytes)) {
+        const enum err err = shard_map_decode(buf_slice(&bytes), map);
+        if (err == OK) put_shard_map(dump, map);
+        if (err != OK) ctl_dump_damage(dump, 0, 0, err_name(err));
+    }
+    mem_free(map);
+    buf_close(&bytes);
+}
+
 void ctl_dump_quarantine(struct ctl_dump *dump)
 {
     struct buf bytes = {0};
@@ -410,6 +455,25 @@ void ctl_dump_expected(struct ctl_dump *dump)
 
 /* ---- backups --------------------------------------------------------------------------------- */
 
+/* Prints each shard's index in the cut, and its manifest. */
+static void put_backup_shards(struct ctl_dump *dump, struct backup *backup)
+{
+    struct cut cut = {0};
+    enum err err = backup_shards_cut(backup, &cut);
+    for (uint32_t i = 0; i < cut.count && err == OK; i++) {
+        struct manifest manifest = {0};
+        ctl_dump_begin(dump, 0, 0, "cut");
+        ctl_dump_number(dump, "shard", cut.shards[i].id);
+        ctl_dump_number(dump, "index", cut.shards[i].index);
+        ctl_dump_time(dump, "time", cut.wall_ms);
+        ctl_dump_end(dump);
+        err = backup_shards_manifest(backup, &cut.shards[i], &manifest);
+        if (err == OK) put_manifest(dump, &manifest);
+        manifest_close(&manifest);
+    }
+    if (err != OK) ctl_dump_damage(dump, 0, 0, "the cut or a shard's manifest cannot be read");
+}
+
 void ctl_dump_backup(struct ctl_dump *dump)
 {
     struct backup backup;
@@ -439,7 +503,9 @@ void ctl_dump_backup(struct ctl_dump *dump)
         ctl_dump_number(dump, "pieces", file->piece_count);
         ctl_dump_end(dump);
     }
-    if (err == OK) {
+    if (err == OK && backup.header.is_sharded) {
+        put_backup_shards(dump, &backup);
+    } else if (err == OK) {
         if (backup_manifest(&backup, &manifest, &wrong, &at) == OK) {
             put_manifest(dump, &manifest);
             manifest_close(&manifest);

@@ -160,10 +160,25 @@ static void delete_everywhere(struct ctl_import *import, const char *key)
     }
 }
 
-static void name_partial(struct ctl_import *import)
+/* Returns the lowest positive number whose decimal form is in @slot. */
+static uint32_t tag_of_slot(uint32_t slot)
 {
-    (void)snprintf(import->partial, sizeof import->partial, "%s:%" PRIu64, import->name,
-                   import->bookmark.run);
+    static uint32_t tags[SLOT_COUNT];
+    static uint32_t last;
+    while (tags[slot] == 0) {
+        char text[RDB_DIGITS_SIZE];
+        uint32_t *tag = &tags[slot_of_key(slice_text(ctl_digits(++last, text).data))];
+        if (*tag == 0) *tag = last;
+    }
+    return tags[slot];
+}
+
+void ctl_import_name_partial(struct ctl_import *import, uint64_t number, uint32_t slot)
+{
+    char tag[16] = "";
+    if (slot < SLOT_COUNT) (void)snprintf(tag, sizeof tag, "{%u}", tag_of_slot(slot));
+    (void)snprintf(import->partial, sizeof import->partial, "%s:%" PRIu64 "%s", import->name,
+                   number, tag);
 }
 
 static void resume(struct ctl_import *import, const struct kv_reply *saved)
@@ -176,7 +191,8 @@ static void resume(struct ctl_import *import, const struct kv_reply *saved)
     memcpy(import->saved, saved->data, saved->size + 1);
     import->is_resumed = true;
     ctl_note(import->ctl, &import->progress, "resuming an earlier import of this source");
-    name_partial(import);
+    ctl_import_name_partial(import, import->bookmark.run,
+                            (uint32_t)(import->bookmark.databases >> CTL_BOOKMARK_SLOT_SHIFT) - 1);
     delete_everywhere(import, import->partial);
 }
 
@@ -206,7 +222,6 @@ void ctl_import_begin(struct ctl_import *import, uint64_t identity)
     const struct kv_reply *saved = ctl_import_call(import, KV_READ, args, 2);
     if (saved->type == KV_STRING) resume(import, saved);
     import->bookmark.run = hash64(run, sizeof run);
-    name_partial(import);
 }
 
 void ctl_import_end(struct ctl_import *import)

@@ -6,7 +6,7 @@
  *   kvctl-import:SOURCE        the bookmark
  *   kvctl-import:SOURCE:keys   the ledger, per database: keys copied from a server. Only these are pruned.
  *   kvctl-import:SOURCE:libs   the function libraries that the import loaded. Only these are deleted.
- *   kvctl-import:SOURCE:RUN    a collection that is written in pieces, until it is renamed
+ *   kvctl-import:SOURCE:RUN    a collection that is written in pieces, until it is renamed; a hash tag follows
  *
  * Backups, archives and kvctl export use export/mirror.h, which has a marker instead of the first three keys.
  *
@@ -17,6 +17,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl_data.h"
+#include "client/resp/slot.h"
 #include "node/types/rdb_stream.h"
 #include "storage/base/limits.h"
 
@@ -28,6 +29,8 @@
 
 /* In bookmark.databases: the import may have loaded function libraries. */
 #define CTL_BOOKMARK_LIBRARIES (UINT64_C(1) << SPACE_DATABASES)
+/* From this bit on, it holds 1 + the slot of import.partial, or 0. */
+#define CTL_BOOKMARK_SLOT_SHIFT 32u
 
 struct ctl_bookmark {
     uint64_t run;           /* random id of the run */
@@ -62,7 +65,7 @@ struct ctl_import {
     struct ctl_bookmark bookmark;
     char saved[CTL_IMPORT_TEXT_SIZE]; /* the bookmark as stored; empty: none */
     int64_t saved_ms;
-    char name[32], ledger[64], library_ledger[64], partial[64]; /* the import's own keys */
+    char name[32], ledger[64], library_ledger[64], partial[72]; /* the import's own keys */
 
     struct ctl_import_connection {
         struct kv *kv;
@@ -100,6 +103,8 @@ ctl_import_state_database(const struct ctl_import *import); /* the database of t
 void ctl_import_begin(struct ctl_import *import, uint64_t identity);
 /* Writes the bookmark after all queued commands. */
 void ctl_import_save(struct ctl_import *import);
+/* Sets import.partial to a name in @slot, because a split database renames only within a slot. SLOT_COUNT: any. */
+void ctl_import_name_partial(struct ctl_import *import, uint64_t number, uint32_t slot);
 bool ctl_import_is_save_due(const struct ctl_import *import);
 void ctl_import_end(struct ctl_import *import); /* removes the import's own keys */
 /* Reports and counts a key that cannot be imported. */
@@ -144,6 +149,8 @@ const struct kv_reply *ctl_import_call(struct ctl_import *import, unsigned flags
 const char *ctl_import_key_error(uint64_t target, struct slice key);
 /* Writes the key, which must not point into import.room. Returns why it cannot be imported, or NULL. */
 const char *ctl_import_put(struct ctl_import *import, const struct rdb_entry *entry);
+/* Replaces the key of @entry with import.partial. */
+void ctl_import_publish(struct ctl_import *import, const struct rdb_entry *entry);
 struct kv_bytes ctl_digits(uint64_t number, char text[RDB_DIGITS_SIZE]);
 /* Like rdb_stream_read(), and reports the work to the reader's struct rdb_scratch. */
 bool ctl_import_next_item(struct rdb_stream *stream, struct rdb_stream_item *item);

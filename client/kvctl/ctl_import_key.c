@@ -173,7 +173,7 @@ static void send_expiring(struct ctl_import *import, const struct element *field
 }
 
 /* Sets the name and the expiry atomically. There is nothing to rename if all fields have expired. */
-static void publish(struct ctl_import *import, const struct rdb_entry *entry)
+void ctl_import_publish(struct ctl_import *import, const struct rdb_entry *entry)
 {
     char expiry[RDB_DIGITS_SIZE];
     const struct kv_bytes key = ctl_bytes(entry->key);
@@ -188,7 +188,6 @@ static void publish(struct ctl_import *import, const struct rdb_entry *entry)
                                .then_count = entry->expiry_ms != 0 ? 2 : 1};
     const struct kv_reply *replies = NULL;
     int held = 0;
-    ctl_import_save(import); /* A run that took over has deleted the pieces so far. */
     if (import->exit != CTL_DONE) return;
     const enum kv_err err = kv_txn(import->place->kv, &txn, &held, &replies);
     if (!ctl_import_check(import, err)) return;
@@ -221,10 +220,24 @@ static void put_pieces(struct ctl_import *import, const struct rdb_entry *entry)
     send_piece(import, reader.type, words);
 }
 
+/* The bookmark records the slot first, so that the next run can delete the pieces. */
+static void stage(struct ctl_import *import, struct slice key)
+{
+    struct ctl_bookmark *mark = &import->bookmark;
+    const uint32_t slot = slot_of_key(key);
+    mark->databases = (uint32_t)mark->databases | (uint64_t)(slot + 1) << CTL_BOOKMARK_SLOT_SHIFT;
+    ctl_import_save(import);
+    ctl_import_name_partial(import, mark->run, slot);
+}
+
 static void put_staged(struct ctl_import *import, const struct rdb_entry *entry,
                        const struct summary *summary)
 {
-    if (import->target != NULL) target_stage(import->target);
+    if (import->target != NULL) {
+        target_stage(import->target, entry->key);
+    } else {
+        stage(import, entry->key);
+    }
     if (summary->type == KEY_STREAM) {
         ctl_import_stream(import, &entry->value, summary->groups, summary->item_count);
     } else {
@@ -233,7 +246,8 @@ static void put_staged(struct ctl_import *import, const struct rdb_entry *entry,
     if (import->target != NULL) {
         target_publish(import->target, entry, summary->type);
     } else {
-        publish(import, entry);
+        ctl_import_save(import); /* A run that took over has deleted the pieces so far. */
+        ctl_import_publish(import, entry);
     }
 }
 

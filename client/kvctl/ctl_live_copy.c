@@ -174,17 +174,16 @@ static void query_actions(struct batch *batch)
     }
 }
 
-/* Queues the command @name for all keys with this @action. @first precedes the keys unless it is NULL. */
-static void queue_keys(struct batch *batch, const char *name, const char *first, enum action action)
+/* Queues the command @name on the ledger, for all keys with this @action. */
+static void change_ledger(struct batch *batch, const char *name, enum action action)
 {
-    struct kv_bytes args[2 + CTL_IMPORT_BATCH_COUNT] = {kv_text(name)};
-    const size_t head_count = first != NULL ? 2 : 1;
-    size_t count = head_count;
-    if (first != NULL) args[1] = kv_text(first);
+    struct kv_bytes args[2 + CTL_IMPORT_BATCH_COUNT] = {kv_text(name),
+                                                        kv_text(batch->live->import->ledger)};
+    size_t count = 2;
     for (uint32_t i = 0; i < batch->count; i++) {
         if (batch->rows[i].action == action) args[count++] = ctl_bytes(batch->rows[i].key);
     }
-    if (count > head_count) ctl_import_queue(batch->live->import, args, count);
+    if (count > 2) ctl_import_queue(batch->live->import, args, count);
 }
 
 /* ---- comparing ------------------------------------------------------------------------------- */
@@ -264,7 +263,7 @@ static void delete_absent(struct batch *batch, const struct row *row)
         live->import->deleted_count++;
     }
     ctl_import_delete(live->import, ctl_bytes(row->key));
-    ctl_import_queue(live->import, args, 3);
+    if (ctl_import_flush(live->import)) ctl_import_queue(live->import, args, 3);
     update_skipped(batch, row->key, NULL);
 }
 
@@ -351,7 +350,8 @@ static void count_absent(struct batch *batch)
     }
 }
 
-/* A key is in the ledger before it is written, and until it is deleted. */
+/* A key is in the ledger before it is written, and until it is deleted. The ledger may be in another shard, so a
+ * pipeline alone does not ensure that order. */
 static void run_batch(struct batch *batch)
 {
     struct ctl_live *live = batch->live;
@@ -361,10 +361,13 @@ static void run_batch(struct batch *batch)
     if (ctl_live_is_healthy(live)) query_actions(batch);
     if (ctl_live_is_healthy(live) && target < SPACE_DATABASES && ctl_import_enter(import, target)) {
         count_absent(batch);
-        queue_keys(batch, "DEL", NULL, ACTION_DELETE);
-        queue_keys(batch, "SREM", import->ledger, ACTION_UNTRACK);
-        queue_keys(batch, "SREM", import->ledger, ACTION_DELETE);
-        queue_keys(batch, "SADD", import->ledger, ACTION_COPY);
+        for (const struct row *row = batch->rows; row < batch->rows + batch->count; row++) {
+            if (row->action == ACTION_DELETE) ctl_import_delete(import, ctl_bytes(row->key));
+        }
+        change_ledger(batch, "SREM", ACTION_UNTRACK);
+        change_ledger(batch, "SADD", ACTION_COPY);
+        (void)ctl_import_flush(import); /* A failure is sticky. */
+        change_ledger(batch, "SREM", ACTION_DELETE);
         copy_values(batch);
     }
     if (ctl_import_is_save_due(import)) ctl_import_save(import);

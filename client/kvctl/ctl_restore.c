@@ -7,11 +7,12 @@
 #include <unistd.h>
 
 #include "client/kvctl/backup/archive_verify.h"
-#include "client/kvctl/backup/backup_input.h"
 #include "client/kvctl/backup/object_store.h"
 #include "client/kvctl/backup/replay.h"
+#include "client/kvctl/backup/restore_node.h"
 #include "client/kvctl/backup/timestamp.h"
-#include "node/setup/restore.h"
+#include "client/kvctl/export/dataset.h"
+#include "storage/base/mem.h"
 
 static enum ctl_exit source_failed(const struct ctl *ctl, enum err err, const char *message)
 {
@@ -22,14 +23,22 @@ static enum ctl_exit source_failed(const struct ctl *ctl, enum err err, const ch
 
 /* ---- verify ---------------------------------------------------------------------------------- */
 
-static void tell(const struct ctl *ctl, const char *path, const struct backup *backup,
+static void tell(const struct ctl *ctl, const char *path, const struct source_set *set,
                  const struct backup_facts *facts)
 {
+    const struct backup *backup = &set->input->backup;
     char size[CTL_SIZE_TEXT];
     char made[TIMESTAMP_SIZE];
     char id[20];
+    (void)timestamp_format(backup->header.made_ms, made);
+    if (!ctl->json && set->is_sharded) {
+        (void)printf(
+            "%s: sound; cluster %016" PRIx64 ", made %s, %u shard%s, %" PRIu64 " key%s, %s\n", path,
+            backup->header.cluster_id, made, set->cut.count, set->cut.count == 1 ? "" : "s",
+            facts->keys, facts->keys == 1 ? "" : "s", ctl_size_text(backup->size, size));
+        return;
+    }
     if (!ctl->json) {
-        (void)timestamp_format(backup->header.made_ms, made);
         (void)printf("%s: sound; cluster %016" PRIx64 ", made %s, up to index %" PRIu64
                      " (revision %" PRIu64 "), %" PRIu64 " key%s, %u file%s, %s\n",
                      path, backup->header.cluster_id, made, facts->index, facts->revision,
@@ -50,7 +59,52 @@ static void tell(const struct ctl *ctl, const char *path, const struct backup *b
     ctl_json_uint("keys", facts->keys);
     ctl_json_uint("files", facts->files);
     ctl_json_uint("bytes", backup->size);
+    if (set->is_sharded) ctl_json_uint("shards", set->cut.count);
     ctl_json_end_line();
+}
+
+/* During a migration, a shard also has keys that it does not own. */
+static uint64_t count_owned_keys(struct store *store, uint8_t shard,
+                                 const struct slot_owners *owners)
+{
+    struct dataset dataset;
+    uint64_t count = 0;
+    dataset_init(&dataset, store, 0);
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        struct dataset_cursor cursor = dataset_keys(&dataset, store_databases(store)[database],
+                                                    slice_text(""));
+        for (struct dataset_item item; dataset_next(&cursor, &item);)
+            count += owners->ids[database][slot_of_key(item.key)] == shard;
+    }
+    dataset_close(&dataset);
+    return count;
+}
+
+/* Restores one shard at a time into a temporary store. */
+static enum err verify_shards(struct source_set *set, struct backup_facts *facts, char *message)
+{
+    struct slot_owners *owners = slot_owners_create();
+    enum err err = OK;
+    *facts = (struct backup_facts){.index = set->cut.shards[0].index,
+                                   .revision = source_set_point(set, 0).revision,
+                                   .stamp_ms = facts->stamp_ms};
+    for (uint32_t at = 0; at < set->cut.count && err == OK; at++) {
+        const uint8_t id = set->cut.shards[at].id;
+        struct replay *replay = NULL;
+        err = source_set_acquire(set, at, message);
+        if (err == OK)
+            err = replay_open(set->ctl, set->sources[at], source_set_point(set, at), &replay,
+                              message);
+        if (err == OK) err = slot_owners_add(owners, id, replay_store(replay), message);
+        if (err == OK) {
+            facts->keys += count_owned_keys(replay_store(replay), id, owners);
+            facts->files += set->sources[at]->manifest.file_count;
+        }
+        replay_close(replay);
+    }
+    if (err == OK && slot_owners_check(owners, UINT32_MAX, message) != OK) err = ERR_CORRUPT;
+    mem_free(owners);
+    return err;
 }
 
 enum ctl_exit ctl_backup_verify(struct ctl *ctl, const struct ctl_args *args)
@@ -59,20 +113,20 @@ enum ctl_exit ctl_backup_verify(struct ctl *ctl, const struct ctl_args *args)
     const char *wrong = NULL;
     char message[ERR_MESSAGE_SIZE];
     struct source_options options;
-    struct backup_input input;
+    struct source_set *set = NULL;
     struct backup_facts facts;
     uint64_t file = 0;
     uint64_t offset = 0;
     if (object_store_is_url(path)) return archive_verify(ctl, args);
     const enum ctl_exit exit = source_parse_options(ctl, args, path, &options);
     if (exit != CTL_DONE) return exit;
-    enum err err = backup_input_open(&input, ctl, &options, message);
-    if (err == OK) {
-        err = backup_verify(&input.backup, &facts, &wrong, &file, &offset);
-        if (err == OK) tell(ctl, path, &input.backup, &facts);
-        if (err != OK) err = backup_input_corrupt(&input, err, file, offset, wrong, message);
-    }
-    backup_input_close(&input);
+    enum err err = source_set_open(ctl, &options, &set, message);
+    if (err != OK) return source_failed(ctl, err, message);
+    err = backup_verify(&set->input->backup, &facts, &wrong, &file, &offset);
+    if (err != OK) err = backup_input_corrupt(set->input, err, file, offset, wrong, message);
+    if (err == OK && set->is_sharded) err = verify_shards(set, &facts, message);
+    if (err == OK) tell(ctl, path, set, &facts);
+    source_set_close(set);
     return err == OK ? CTL_DONE : source_failed(ctl, err, message);
 }
 
@@ -103,7 +157,34 @@ static enum ctl_exit read_config(const struct ctl *ctl, const struct ctl_args *a
     return err == OK ? CTL_DONE : ctl_complain(ctl, CTL_USAGE, "usage", "%s", message);
 }
 
-static void print_text(const struct replay_target *target)
+/* Prints the option that selects the same point, even if the archive grows. */
+static void print_point(const struct restore_node *target, const struct source_set *set)
+{
+    const uint64_t wall_ms = set->is_consistent ? set->cut.wall_ms : set->options.point.wall_ms;
+    char time[TIMESTAMP_SIZE];
+    if (target->shards == 0) {
+        (void)printf("--rev %" PRIu64, target->revision);
+    } else if (wall_ms != 0) {
+        (void)printf("--at %s", timestamp_format(wall_ms, time));
+    } else {
+        (void)printf("--rev 0:%" PRIu64, target->revision);
+        for (uint32_t at = 1; at < set->cut.count; at++)
+            (void)printf(",%u:%" PRIu64, set->cut.shards[at].id,
+                         source_set_point(set, at).revision);
+    }
+}
+
+static void print_shards(const struct restore_node *target, const struct source_set *set)
+{
+    (void)printf("shards: %d, %s; on this node:", __builtin_popcountll(target->shards),
+                 set->is_consistent ? "at a consistent cut" : "each at its own point");
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        if ((target->local_shards >> id & 1) != 0) (void)printf(" %u", id);
+    }
+    (void)putchar('\n');
+}
+
+static void print_text(const struct restore_node *target, const struct source_set *set)
 {
     const struct identity *identity = target->identity;
     const char *data = target->config->data;
@@ -117,18 +198,20 @@ static void print_text(const struct replay_target *target)
         const struct identity_member *member = &identity->members[i];
         if (member->id == identity->node_id) (void)printf(" --peer %s ...\n", member->address);
     }
-    if (target->wall_ms != 0)
+    if (target->shards != 0) print_shards(target, set);
+    if (target->wall_ms != 0 && (target->shards == 0 || set->is_consistent))
         (void)printf("last restored log entry: %s\n", timestamp_format(target->wall_ms, time));
     if (identity->member_count > 1) {
-        (void)printf("restore the other members with: --rev %" PRIu64 "%s\n", target->revision,
-                     target->resumes_ttls ? " --resume-ttls" : "");
+        (void)fputs("restore the other members with: ", stdout);
+        print_point(target, set);
+        (void)puts(target->resumes_ttls ? " --resume-ttls" : "");
     }
     (void)puts(target->resumes_ttls
                    ? "TTLs resume from that time: keys that have expired since come back"
                    : "the time since then counts against TTLs, unless you pass --resume-ttls");
 }
 
-static void print_json(const struct replay_target *target, uint64_t saved_ms)
+static void print_json(const struct restore_node *target, uint64_t saved_ms)
 {
     const struct identity *identity = target->identity;
     char id[20];
@@ -145,13 +228,15 @@ static void print_json(const struct replay_target *target, uint64_t saved_ms)
     ctl_json_uint("time_ms", target->wall_ms);
     (void)snprintf(id, sizeof id, "%016" PRIx64, target->state_hash);
     ctl_json_text("state_hash", id);
+    if (target->shards != 0)
+        ctl_json_uint("shards", (uint64_t)__builtin_popcountll(target->shards));
     ctl_json_bool("resume_ttls", target->resumes_ttls);
     ctl_json_uint("ttls_resume_from_ms", saved_ms != 0 ? saved_ms : target->wall_ms);
     ctl_json_end_line();
 }
 
-static enum ctl_exit run_restore(struct ctl *ctl, struct source *source, struct source_point point,
-                                 struct replay_target *target)
+static enum ctl_exit run_restore(struct ctl *ctl, struct source_set *set,
+                                 struct restore_node *target)
 {
     const char *data = target->config->data;
     char message[ERR_MESSAGE_SIZE] = "";
@@ -163,15 +248,15 @@ static enum ctl_exit run_restore(struct ctl *ctl, struct source *source, struct 
         return ctl_complain(ctl, CTL_REFUSED, "exists",
                             "%s is not empty: nothing was changed, choose another directory", data);
     }
-    err = replay_restore(ctl, source, point, target, message);
+    err = restore_node_run(target, set, message);
     if (err != OK) {
         return ctl_complain(ctl, err == ERR_INVALID ? CTL_USAGE : CTL_REFUSED, err_name(err), "%s",
                             message);
     }
     if (ctl->json) {
-        print_json(target, source->saved_ms);
+        print_json(target, set->sources[0]->saved_ms);
     } else {
-        print_text(target);
+        print_text(target, set);
     }
     return CTL_DONE;
 }
@@ -183,21 +268,21 @@ enum ctl_exit ctl_backup_restore(struct ctl *ctl, const struct ctl_args *args)
     char message[ERR_MESSAGE_SIZE] = "";
     char directory[sizeof config.data];
     struct source_options options;
-    struct source *source = NULL;
+    struct source_set *set = NULL;
     struct ctl_files files;
-    struct replay_target target = {.files = &files,
-                                   .config = &config,
-                                   .resumes_ttls = args->options[CTL_RESUME_TTLS].data != NULL,
-                                   .identity = &identity};
+    struct restore_node target = {.files = &files,
+                                  .config = &config,
+                                  .resumes_ttls = args->options[CTL_RESUME_TTLS].data != NULL,
+                                  .identity = &identity};
     enum ctl_exit exit = source_parse_options(ctl, args, args->words[0].data, &options);
     if (exit == CTL_DONE) exit = read_config(ctl, args, &config);
     if (exit != CTL_DONE) return exit;
     memcpy(directory, config.data, sizeof directory);
     options.spool_directory = access(directory, F_OK) == 0 ? directory : dirname(directory);
-    const enum err err = source_open(ctl, &options, &source, message);
+    const enum err err = source_set_open(ctl, &options, &set, message);
     if (err != OK) return source_failed(ctl, err, message);
-    exit = run_restore(ctl, source, options.point, &target);
+    exit = run_restore(ctl, set, &target);
     ctl_files_close(&files);
-    source->close(source);
+    source_set_close(set);
     return exit;
 }

@@ -9,17 +9,21 @@
 
 #include "node/host/host_disk.h"
 #include "node/host/host_process.h"
+#include "node/host/host_rescue_shards.h"
 #include "node/setup/rescue.h"
 #include "storage/base/check.h"
 
 #define WORDS_SIZE (NAME_SIZE_MAX + 96u)
 
 static const char usage[] =
-    "usage: kvnode recover --force --data DIR\n"
+    "usage: kvnode recover --force --data DIR [--shard ID]\n"
     "\n"
     "For a stopped node of a cluster that has permanently lost its quorum. The node becomes a\n"
     "single-node cluster with a new id and keeps all its data. Acknowledged writes that did not\n"
-    "reach it are lost. The command shows the node's state and asks for confirmation first.\n";
+    "reach it are lost. The command shows the node's state and asks for confirmation first.\n"
+    "\n"
+    "With --shard, only that shard has lost its quorum. This node's replica becomes its only one,\n"
+    "and the rest of the cluster keeps running.\n";
 
 bool host_rescue_wanted(int argc, char **argv)
 {
@@ -30,9 +34,21 @@ bool host_rescue_wanted(int argc, char **argv)
 
 struct wish {
     const char *data;
+    int64_t shard; /* 0: the whole cluster */
     bool is_forced;
     bool is_help;
 };
+
+static bool read_shard(const char *text, struct wish *wish)
+{
+    if (slice_int64(slice_text(text), &wish->shard) && wish->shard > 0 && wish->shard < SHARDS_MAX)
+        return true;
+    fprintf(stderr,
+            "kvnode: recover: --shard takes an id from 1 to %u; omit it if shard 0 has lost its "
+            "quorum\n",
+            SHARDS_MAX - 1);
+    return false;
+}
 
 static bool read_wish(int argc, char **argv, struct wish *wish)
 {
@@ -45,6 +61,10 @@ static bool read_wish(int argc, char **argv, struct wish *wish)
             wish->data = argv[++i];
         } else if (strncmp(argv[i], "--data=", 7) == 0) {
             wish->data = argv[i] + 7;
+        } else if (strcmp(argv[i], "--shard") == 0 && i + 1 < argc) {
+            if (!read_shard(argv[++i], wish)) return false;
+        } else if (strncmp(argv[i], "--shard=", 8) == 0) {
+            if (!read_shard(argv[i] + 8, wish)) return false;
         } else {
             fprintf(stderr, "kvnode: recover: unknown argument %.100s\n%s", argv[i], usage);
             return false;
@@ -89,15 +109,26 @@ static void say_facts(const struct rescue *rescue, const char *data)
     printf("\n"
            "It has the log up to index %" PRIu64 " (term %" PRIu64 "), revision %" PRIu64 ",\n"
            "written about %s.\n"
-           "\n"
-           "May be lost: every write that was acknowledged and is newer than that.\n"
-           "May take effect: writes at the end of the log that were never acknowledged.\n"
-           "Afterwards: a new cluster with a new id whose only member is this node. It rejects the "
-           "other\n"
-           "nodes of the old cluster: never start them again, and never recover two nodes.\n"
-           "Do this only when a quorum of the voters cannot come back.\n"
            "\n",
            rescue->last_index, rescue->last_term, rescue->last_index * 65536 + 65535, stamp);
+}
+
+static void print_consequences(bool is_one_shard)
+{
+    printf(
+        "May be lost: every write that was acknowledged and is newer than that.\n"
+        "May take effect: writes at the end of the log that were never acknowledged.\n"
+        "%s"
+        "Do this only when a quorum of the voters cannot come back.\n"
+        "\n",
+        is_one_shard
+            ? "Afterwards: this is the shard's only replica, and the others are deleted. Never "
+              "recover\n"
+              "two replicas. If slots have moved to or from the shard since then, restore a backup "
+              "instead.\n"
+            : "Afterwards: a new cluster with a new id whose only member is this node. It rejects "
+              "the other\n"
+              "nodes of the old cluster: never start them again, and never recover two nodes.\n");
 }
 
 /* Asks for the exact words. */
@@ -124,47 +155,50 @@ static int complain(enum err err, const char *message)
     return err == ERR_IO ? EXIT_DISK : EXIT_BAD_DATA;
 }
 
-static int continue_alone(struct host_disk *disk, const char *data)
+static int continue_alone(struct host_rescue_shards *shards, uint8_t id)
 {
-    static struct rescue rescue; /* too big for the stack */
     char message[ERR_MESSAGE_SIZE] = "";
-    int code = 0;
-    enum err err = rescue_open(&rescue, &disk->disk, host_process_random(), message);
-    if (err != OK) {
-        rescue_close(&rescue);
-        return complain(err, message);
-    }
-    if (rescue.members == 1 && !rescue.is_changing && !rescue.is_repeated) {
+    enum err err = host_rescue_shards_lock(shards, 0, message);
+    if (err == OK) err = host_rescue_shards_open(shards, id, message);
+    if (err != OK) return complain(err, message);
+    struct rescue *rescue = &shards->replicas[id]->rescue;
+    if (rescue->members == 1 && !rescue->is_changing && !rescue->is_repeated) {
         fprintf(stderr,
-                "kvnode: %s is the only member of its cluster, so there is nothing to recover: "
+                "kvnode: %s is the only member of its %s, so there is nothing to recover: "
                 "start it; nothing was changed\n",
-                rescue.identity.name);
-        rescue_close(&rescue);
+                rescue->identity.name, id != 0 ? "shard" : "cluster");
         return EXIT_BAD_CONFIG;
     }
-    say_facts(&rescue, data);
-    if (!is_confirmed(&rescue)) {
+    if (id == 0) err = host_rescue_shards_plan(shards, message);
+    if (err != OK) return complain(err, message);
+    for (uint32_t at = id; at < SHARDS_MAX; at++) {
+        const struct host_rescue_replica *replica = shards->replicas[at];
+        if (replica != NULL) say_facts(&replica->rescue, at != 0 ? replica->path : shards->data);
+    }
+    print_consequences(id != 0);
+    if (!is_confirmed(rescue)) {
         fprintf(stderr, "kvnode: the confirmation does not match: nothing was changed\n");
-        code = EXIT_BAD_CONFIG;
+        return EXIT_BAD_CONFIG;
+    }
+    if (shards->map != NULL) err = host_rescue_shards_run(shards, message);
+    if (err == OK) err = rescue_run(rescue, host_process_random(), message);
+    if (err != OK) return complain(err, message);
+    if (id != 0) {
+        printf("done: %s has the only replica of shard %u; start it, remove the lost members, and "
+               "run kvctl rebalance\n",
+               rescue->identity.name, id);
     } else {
-        err = rescue_run(&rescue, host_process_random(), message);
-        if (err != OK) code = complain(err, message);
-    }
-    if (code == 0) {
         printf("done: %s is the new cluster %016" PRIx64 "; start it as before, without others\n",
-               rescue.identity.name, rescue.identity.cluster_id);
+               rescue->identity.name, rescue->identity.cluster_id);
     }
-    rescue_close(&rescue);
-    return code;
+    return 0;
 }
 
 int host_rescue_run(int argc, char **argv)
 {
-    static struct host_disk disk;
     struct wish wish = {0};
     struct stat status;
     uv_loop_t loop;
-    char message[512] = "";
     if (!read_wish(argc, argv, &wish)) return EXIT_BAD_CONFIG;
     if (wish.is_help) {
         fputs(usage, stdout);
@@ -174,17 +208,10 @@ int host_rescue_run(int argc, char **argv)
         fprintf(stderr, "kvnode: data: %.400s: %s\n", wish.data, strerror(errno));
         return EXIT_BAD_CONFIG;
     }
-    const enum err err = host_disk_open(&disk, wish.data, message);
-    if (err != OK) return complain(err, message);
     CHECK(uv_loop_init(&loop) == 0);
-    int code = EXIT_BAD_CONFIG;
-    if (host_disk_start(&disk, &loop, false) == OK) {
-        code = continue_alone(&disk, wish.data);
-    } else {
-        fprintf(stderr, "kvnode: cannot start the disk's threads: %s\n", strerror(errno));
-    }
-    host_disk_close(&disk);
-    (void)uv_run(&loop, UV_RUN_DEFAULT);
+    struct host_rescue_shards shards = {.loop = &loop, .data = wish.data};
+    const int code = continue_alone(&shards, (uint8_t)wish.shard);
+    host_rescue_shards_close(&shards);
     (void)uv_loop_close(&loop);
     return code;
 }

@@ -84,7 +84,6 @@ static enum err look_at_quarantine(const struct rescue *rescue, char *message)
 
 enum err rescue_open(struct rescue *rescue, struct disk *disk, uint64_t random, char *message)
 {
-    struct identity_member self = {0};
     *rescue = (struct rescue){.disk = disk};
     enum err err = identity_read(disk, &rescue->identity, message);
     if (err == ERR_NOT_FOUND) (void)err_say(err, message, "there is no node in this directory");
@@ -118,16 +117,20 @@ enum err rescue_open(struct rescue *rescue, struct disk *disk, uint64_t random, 
         return err_say(ERR_NOT_FOUND, message,
                        "this node never held anything: there is nothing to recover");
     }
-    err = look_at_members(rescue, &self, message);
+    err = look_at_members(rescue, &rescue->self, message);
     return err == OK ? look_at_votes(rescue, message) : err;
 }
 
-enum err rescue_run(struct rescue *rescue, uint64_t random, char *message)
+static enum err describe_write(enum err err, char *message)
+{
+    if (err == OK) return OK;
+    return err_say(err, message, "the directory cannot be written: %s; run it again",
+                   err_name(err));
+}
+
+enum err rescue_mark(struct rescue *rescue, uint64_t random, char *message)
 {
     struct identity *identity = &rescue->identity;
-    struct identity_member self = {0};
-    enum err err = look_at_members(rescue, &self, message);
-    if (err != OK) return err;
     if (!identity->is_unfinished) {
         const uint64_t id = hash64_seeded("recovered", 9, random ^ identity->cluster_id) &
                             INT64_MAX;
@@ -136,9 +139,16 @@ enum err rescue_run(struct rescue *rescue, uint64_t random, char *message)
     identity->is_unfinished = true;
     identity->is_begun = true;
     identity->is_outdated = false; /* There is nobody any more to whom it promised anything. */
-    identity->members[0] = self;
+    identity->members[0] = rescue->self;
+    memcpy(identity->name, rescue->self.name, sizeof identity->name);
     identity->member_count = 1;
-    err = identity_save(rescue->disk, identity);
+    return describe_write(identity_save(rescue->disk, identity), message);
+}
+
+enum err rescue_run(struct rescue *rescue, uint64_t random, char *message)
+{
+    struct identity *identity = &rescue->identity;
+    enum err err = rescue_mark(rescue, random, message);
     if (err == OK) err = restore_members(rescue->store, identity->members, 1);
     if (err == OK) {
         store_close(rescue->store);
@@ -146,9 +156,7 @@ enum err rescue_run(struct rescue *rescue, uint64_t random, char *message)
         identity->is_unfinished = false;
         err = identity_save(rescue->disk, identity);
     }
-    if (err == OK) return OK;
-    return err_say(err, message, "the directory cannot be written: %s; run it again",
-                   err_name(err));
+    return describe_write(err, message);
 }
 
 void rescue_close(struct rescue *rescue)

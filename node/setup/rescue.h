@@ -18,6 +18,8 @@ struct rescue {
     struct disk *disk;
     struct identity identity;
     struct store *store;
+    struct identity_member
+        self; /* The only member afterwards. The caller may change its name and address. */
     /* What there is. */
     uint64_t last_index;
     uint64_t last_term;
@@ -38,6 +40,8 @@ struct rescue {
  *   ERR_CORRUPT and others: what a start would refuse
  * @message (ERR_MESSAGE_SIZE) is one line after every error. */
 enum err rescue_open(struct rescue *rescue, struct disk *disk, uint64_t random, char *message);
+/* The first step of rescue_run(): saves the new cluster id and the mark. */
+enum err rescue_mark(struct rescue *rescue, uint64_t random, char *message);
 /* Does it; durable when it returns OK. @random: for the new cluster id. */
 enum err rescue_run(struct rescue *rescue, uint64_t random, char *message);
 void rescue_close(struct rescue *rescue);

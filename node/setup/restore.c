@@ -101,6 +101,11 @@ static enum err begin_install(struct restore *restore, char *message)
     return err;
 }
 
+uint64_t restore_origin(uint64_t source_id)
+{
+    return hash64_seeded("restored", 8, source_id);
+}
+
 enum err restore_begin(struct restore *restore, struct disk *disk, const struct manifest *manifest,
                        uint64_t source_id, const struct config *config, uint64_t random,
                        char *message)
@@ -111,8 +116,8 @@ enum err restore_begin(struct restore *restore, struct disk *disk, const struct 
         return err_say(ERR_INVALID, message, "the backup is of shard %u, there is only shard 0",
                        restore->manifest->shard);
     }
-    const uint64_t origin = hash64_seeded("restored", 8, source_id);
-    enum err err = identity_make(config, origin, random, &restore->identity, message);
+    enum err err = identity_make(config, restore_origin(source_id), random, &restore->identity,
+                                 message);
     if (err != OK) return err;
     restore->identity.storage_id = restore->manifest->cluster_id;
     restore->identity.is_begun = true;
@@ -183,8 +188,7 @@ enum err restore_load(struct restore *restore, char *message)
 
 /* Mixes in everything that determines the log, because Raft assumes that entries with the same index and term are
  * equal. */
-static uint64_t final_cluster_id(const struct restore *restore, uint64_t revision,
-                                 bool resumes_ttls)
+uint64_t restore_cluster_id(const struct restore *restore, uint64_t revision, bool resumes_ttls)
 {
     struct store *store = restore->store;
     const uint64_t point[] = {revision, store_term_at(store, store_last_index(store)),
@@ -219,8 +223,13 @@ static enum err append_restored_key(struct store *store)
 enum err restore_finish(struct restore *restore, uint64_t revision, bool resumes_ttls,
                         char *message)
 {
-    struct identity *identity = &restore->identity;
-    identity->cluster_id = final_cluster_id(restore, revision, resumes_ttls);
+    restore->identity.cluster_id = restore_cluster_id(restore, revision, resumes_ttls);
+    return restore_commit(restore, resumes_ttls, message);
+}
+
+enum err restore_commit(struct restore *restore, bool resumes_ttls, char *message)
+{
+    const struct identity *identity = &restore->identity;
     enum err err = restore_members(restore->store, identity->members, identity->member_count);
     if (err == OK && !resumes_ttls) err = append_restored_key(restore->store);
     if (err != OK) {

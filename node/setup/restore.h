@@ -57,6 +57,11 @@ enum err restore_load(struct restore *restore, char *message);
  * since then does not count against relative TTLs. */
 enum err restore_finish(struct restore *restore, uint64_t revision, bool resumes_ttls,
                         char *message);
+/* The two steps of restore_finish(), for a caller that sets restore.identity.cluster_id itself. */
+uint64_t restore_cluster_id(const struct restore *restore, uint64_t revision, bool resumes_ttls);
+enum err restore_commit(struct restore *restore, bool resumes_ttls, char *message);
+/* The origin that restore_begin() passes to identity_make(). */
+uint64_t restore_origin(uint64_t source_id);
 /* After any of them. What is unfinished stays for the next restore to empty. */
 void restore_close(struct restore *restore);
 

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/kvctl/backup/archive_cuts.h"
 #include "client/kvctl/backup/archive_log.h"
 #include "client/kvctl/backup/archive_prune.h"
 #include "client/kvctl/backup/archive_snapshot.h"
@@ -254,5 +255,77 @@ TEST(archive, a_snapshot_is_due_by_time_or_by_bytes_of_log)
     EXPECT_TRUE(archive_snapshot_is_due(&catalog, &snapshot, 2001));
     snapshot.size = ARCHIVE_SNAPSHOT_LOG_SIZE + 1;
     EXPECT_FALSE(archive_snapshot_is_due(&catalog, &snapshot, 2001));
+    end();
+}
+
+/* The cut at @second has that index everywhere. Its other shard is number 1 until second 100, and then number 2. */
+static struct cut cut_at(uint64_t second)
+{
+    const uint8_t id = second <= 100 ? 1 : 2;
+    return (struct cut){second * 1000, 0, 2, {{0, 7, second}, {id, 7u + id, second}}};
+}
+
+static void write_cuts(uint64_t first, uint64_t last, uint64_t step)
+{
+    struct archive_cuts cuts = {0};
+    for (uint64_t second = first; second <= last; second += step) {
+        const struct cut cut = cut_at(second);
+        EXPECT_EQ(archive_cuts_append(&archive, &cuts, &cut, message), OK);
+    }
+    head = (struct archive_head){.is_sharded = true, .cut_index = last, .cut_sum = 2 * last};
+    EXPECT_EQ(archive_put_head(&archive, &head, message), OK);
+    buf_close(&cuts.payload);
+}
+
+TEST(archive, cuts_are_found_among_the_objects_of_two_archivers)
+{
+    struct archive_cuts cache = {0};
+    struct cut cut;
+    begin();
+    write_cuts(20, 180, 20);
+    write_cuts(145, 145, 1);
+    EXPECT_EQ(archive_cuts_newest(&archive, &cut, message), OK);
+    EXPECT_EQ(cut.wall_ms, 180000);
+    for (uint64_t extra = 0; extra < 2; extra++) {
+        EXPECT_EQ(archive_cuts_at(&archive, 100000 + extra, &cut, message), OK);
+        EXPECT_EQ(cut.wall_ms, 100000);
+        EXPECT_EQ(cut.count, 2 + extra);
+    }
+    for (uint64_t second = 20; second <= 180; second += 20) {
+        const struct cut current = cut_at(second);
+        EXPECT_EQ(archive_cuts_next(&archive, &cache, &current, &cut, message), OK);
+        EXPECT_EQ(cut_follows(&cut, &current), second < 180);
+        if (second < 180) EXPECT_EQ(cut.shards[0].index, second + 20);
+    }
+    head.cut_index = 181;
+    EXPECT_EQ(archive_put_head(&archive, &head, message), OK);
+    EXPECT_EQ(archive_cuts_newest(&archive, &cut, message), ERR_CORRUPT);
+    buf_close(&cache.payload);
+    end();
+}
+
+TEST(archive, a_removed_shard_is_pruned_only_after_its_cuts)
+{
+    const struct cut newest = cut_at(500);
+    struct cut cut;
+    begin();
+    write_cuts(50, 500, 50);
+    for (uint64_t id = 8; id <= 9; id++) {
+        archive_select(&archive, 7, id);
+        EXPECT_EQ(archive_put_head(&archive, &(struct archive_head){.wall_ms = 100000}, message),
+                  OK);
+    }
+    for (uint64_t is_late = 0; is_late < 2; is_late++) {
+        archive_select(&archive, 0, 7);
+        EXPECT_EQ(
+            archive_prune_shards(&archive, &newest, is_late ? 400000 : 200000, &never, message),
+            OK);
+        EXPECT_EQ(archive_cuts_at(&archive, 100000, &cut, message), OK);
+        EXPECT_EQ(cut_find(&cut, 1) == NULL, is_late);
+        archive_select(&archive, 7, 8);
+        EXPECT_EQ(archive_get_head(&archive, &head, message), is_late ? ERR_NOT_FOUND : OK);
+        archive_select(&archive, 7, 9);
+        EXPECT_EQ(archive_get_head(&archive, &head, message), OK);
+    }
     end();
 }

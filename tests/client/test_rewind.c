@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/backup/replay.h"
+#include "client/kvctl/backup/source_set.h"
 #include "client/kvctl/backup/temporary.h"
 #include "client/kvctl/ctl_files.h"
 #include "storage/backup.h"
@@ -93,7 +94,7 @@ static uint64_t compare_from(int file, uint64_t index)
     char path[32];
     char message[ERR_MESSAGE_SIZE];
     struct source_options options = {.location = path};
-    struct source *source = NULL;
+    struct source_set *set = NULL;
     struct replay *replay = NULL;
     struct record record;
     uint64_t count = 0;
@@ -103,10 +104,10 @@ static uint64_t compare_from(int file, uint64_t index)
     } else {
         options.point.wall_ms = STAMP_BASE + index;
     }
-    enum err err = source_file_open(&ctl, &options, &source, message);
+    enum err err = source_set_open(&ctl, &options, &set, message);
     if (err == ERR_NOT_FOUND) return 0;
     EXPECT_EQ(err, OK);
-    EXPECT_EQ(replay_open(&ctl, source, options.point, &replay, message), OK);
+    EXPECT_EQ(replay_open(&ctl, set->sources[0], options.point, &replay, message), OK);
     for (; err == OK; count++) {
         EXPECT_EQ(replay_revision(replay), revision_of(index + count, UINT16_MAX));
         EXPECT_EQ(spaces_hash(store_spaces(replay_store(replay))), hashes[index + count]);
@@ -115,7 +116,7 @@ static uint64_t compare_from(int file, uint64_t index)
     }
     EXPECT_EQ(err, ERR_MORE);
     replay_close(replay);
-    source->close(source);
+    source_set_close(set);
     return count;
 }
 

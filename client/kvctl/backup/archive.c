@@ -7,6 +7,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
+#define FULL_NAME_SIZE (ARCHIVE_ROOT_SIZE + OBJECT_NAME_SIZE)
 #define BUFFER_KEEP_SIZE (32u * MIB)
 
 void archive_objects_add(struct archive_objects *objects, const struct archive_object *object)
@@ -67,6 +68,28 @@ enum err archive_open(struct archive *archive, const struct source_options *opti
     return object_store_open(options->location, options->endpoint, &archive->store, message);
 }
 
+void archive_select(struct archive *archive, uint64_t parent_id, uint64_t cluster_id)
+{
+    archive->cluster_id = cluster_id;
+    archive->root[0] = 0;
+    if (parent_id != 0)
+        (void)snprintf(archive->root, sizeof archive->root, "%016" PRIx64 "/shards/", parent_id);
+}
+
+static const char *under_root(const struct archive *archive, const char *name,
+                              char full[FULL_NAME_SIZE])
+{
+    (void)snprintf(full, FULL_NAME_SIZE, "%s%s", name[0] != 0 ? archive->root : "", name);
+    return full;
+}
+
+static const char *full_name(const struct archive *archive, const struct archive_object *object,
+                             char full[FULL_NAME_SIZE])
+{
+    char name[OBJECT_NAME_SIZE];
+    return under_root(archive, archive_format_name(object, name), full);
+}
+
 void archive_set_recipients(struct archive *archive, const struct age_keys *recipients)
 {
     archive->recipients = *recipients;
@@ -105,12 +128,15 @@ static enum err list(struct archive *archive, const char *prefix, const char *af
                      struct archive_objects *objects, char *message)
 {
     struct buf infos = {0};
-    const enum err err = object_store_list(archive->store, prefix, after, &infos, message);
+    char names[2][FULL_NAME_SIZE];
+    const enum err err = object_store_list(archive->store, under_root(archive, prefix, names[0]),
+                                           under_root(archive, after, names[1]), &infos, message);
     objects->count = 0;
     for (uint64_t at = 0; err == OK && at < infos.size; at += sizeof(struct object_info)) {
         const struct object_info *info = (const void *)(infos.data + at);
         struct archive_object object;
-        if (archive_format_parse_name(info->name, &object)) archive_objects_add(objects, &object);
+        if (archive_format_parse_name(info->name + strlen(archive->root), &object))
+            archive_objects_add(objects, &object);
     }
     buf_close(&infos);
     return err;
@@ -168,18 +194,19 @@ static void clear_buffers(struct archive *archive)
 enum err archive_put(struct archive *archive, const struct archive_object *object,
                      struct slice payload, uint64_t state_hash, char *message)
 {
-    char name[OBJECT_NAME_SIZE];
+    char name[FULL_NAME_SIZE];
     clear_buffers(archive);
     archive_format_encode(object, payload, state_hash, &archive->plaintext);
     struct slice bytes = buf_slice(&archive->plaintext);
-    if (payload.size > 0 && object->kind != ARCHIVE_HEAD) CHECK(object->key_id == archive->key_id);
+    if (payload.size > 0 && object->kind != ARCHIVE_HEAD && object->kind != ARCHIVE_CUTS)
+        CHECK(object->key_id == archive->key_id);
     if (is_encrypted(object)) {
         struct age_writer *writer = age_writer_create(&archive->recipients, &archive->ciphertext);
         age_write(writer, bytes, true, &archive->ciphertext);
         age_writer_destroy(writer);
         bytes = buf_slice(&archive->ciphertext);
     }
-    return object_store_put(archive->store, archive_format_name(object, name), bytes, message);
+    return object_store_put(archive->store, full_name(archive, object, name), bytes, message);
 }
 
 enum err archive_put_marker(struct archive *archive, const struct archive_object *object,
@@ -190,7 +217,8 @@ enum err archive_put_marker(struct archive *archive, const struct archive_object
 
 enum err archive_put_head(struct archive *archive, const struct archive_head *head, char *message)
 {
-    const struct archive_object object = {.kind = ARCHIVE_HEAD, .cluster_id = archive->cluster_id};
+    const struct archive_object object = {
+        .kind = ARCHIVE_HEAD, .cluster_id = archive->cluster_id, .is_sharded = head->is_sharded};
     struct buf payload = {0};
     archive_format_encode_head(head, &payload);
     const enum err err = archive_put(archive, &object, buf_slice(&payload), 0, message);
@@ -200,33 +228,34 @@ enum err archive_put_head(struct archive *archive, const struct archive_head *he
 
 enum err archive_delete(struct archive *archive, const struct archive_object *object, char *message)
 {
-    char name[OBJECT_NAME_SIZE];
-    return object_store_delete(archive->store, archive_format_name(object, name), message);
+    char name[FULL_NAME_SIZE];
+    return object_store_delete(archive->store, full_name(archive, object, name), message);
 }
 
-static enum err reject(const struct archive_object *object, enum err err, char *message)
+static enum err reject(const struct archive *archive, const struct archive_object *object,
+                       enum err err, char *message)
 {
-    char name[OBJECT_NAME_SIZE];
+    char name[FULL_NAME_SIZE];
     const char *reason = err == ERR_NOT_FOUND ? "is missing" : "is corrupt";
     if (err == ERR_NEWER) reason = "has a newer format: upgrade kvctl";
     return err_say(
-        err, message, "the object %s %s%s", archive_format_name(object, name), reason,
+        err, message, "the object %s %s%s", full_name(archive, object, name), reason,
         err == ERR_NEWER ? "" : " (see docs/operating/continuous-backup.md#a-damaged-archive)");
 }
 
 enum err archive_get(struct archive *archive, const struct archive_object *object,
                      struct buf *payload, char *message)
 {
-    char name[OBJECT_NAME_SIZE];
+    char name[FULL_NAME_SIZE];
     payload->size = 0;
     clear_buffers(archive);
     if (is_encrypted(object) && archive->identities.count == 0)
         return err_say(ERR_PERMISSION, message,
                        "the archive is encrypted: give the private key with --identity FILE");
     enum err err = object_store_get(
-        archive->store, archive_format_name(object, name),
+        archive->store, full_name(archive, object, name),
         is_encrypted(object) ? &archive->ciphertext : &archive->plaintext, message);
-    if (err != OK) return err == ERR_NOT_FOUND ? reject(object, err, message) : err;
+    if (err != OK) return err == ERR_NOT_FOUND ? reject(archive, object, err, message) : err;
     if (is_encrypted(object)) {
         struct age_reader *reader = age_reader_create(&archive->identities);
         err = age_read(reader, buf_slice(&archive->ciphertext), true, &archive->plaintext, message);
@@ -240,7 +269,7 @@ enum err archive_get(struct archive *archive, const struct archive_object *objec
     if (err == OK)
         err = archive_format_decode(object, buf_slice(&archive->plaintext), payload,
                                     &archive->state_hash);
-    return err == OK ? OK : reject(object, err, message);
+    return err == OK ? OK : reject(archive, object, err, message);
 }
 
 enum err archive_get_head(struct archive *archive, struct archive_head *head, char *message)
@@ -249,7 +278,7 @@ enum err archive_get_head(struct archive *archive, struct archive_head *head, ch
     struct buf payload = {0};
     enum err err = archive_get(archive, &object, &payload, message);
     if (err == OK && !archive_format_decode_head(buf_slice(&payload), head))
-        err = reject(&object, ERR_CORRUPT, message);
+        err = reject(archive, &object, ERR_CORRUPT, message);
     if (err != OK) *head = (struct archive_head){0};
     buf_close(&payload);
     return err;
@@ -266,7 +295,7 @@ enum err archive_get_manifest(struct archive *archive, const struct archive_obje
         err = manifest_decode(buf_slice(&payload), manifest, &wrong);
         if (err == OK && (manifest->base_index != snapshot->index || !manifest->has_state_hash))
             err = ERR_CORRUPT;
-        if (err != OK) err = reject(snapshot, err, message);
+        if (err != OK) err = reject(archive, snapshot, err, message);
     }
     buf_close(&payload);
     return err;
@@ -282,5 +311,5 @@ enum err archive_get_part(struct archive *archive, const struct archive_object *
     if (err != OK || data->size == (left < ARCHIVE_PART_SIZE ? left : ARCHIVE_PART_SIZE))
         return err;
     data->size = 0;
-    return reject(&part, ERR_CORRUPT, message);
+    return reject(archive, &part, ERR_CORRUPT, message);
 }

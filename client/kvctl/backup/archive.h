@@ -9,10 +9,13 @@
 #include "client/kvctl/backup/archive_format.h"
 #include "client/kvctl/backup/source.h"
 
+#define ARCHIVE_ROOT_SIZE 32u
+
 struct archive {
     struct object_store *store;
     const char *url;
-    uint64_t cluster_id; /* Selects the history. The caller sets it. */
+    uint64_t cluster_id;          /* Selects the history. The caller sets it. */
+    char root[ARCHIVE_ROOT_SIZE]; /* Precedes all names; see archive_select(). */
     struct age_keys identities;
     struct age_keys recipients;
     uint64_t key_id;     /* Of the recipients. */
@@ -41,6 +44,8 @@ uint64_t archive_objects_missing_parts(const struct archive_objects *parts,
 
 /* Keeps options->location. Close @archive also after an error. */
 enum err archive_open(struct archive *archive, const struct source_options *options, char *message);
+/* Selects a history. Shards other than 0 form a nested archive under their cluster, @parent_id; otherwise it is 0. */
+void archive_select(struct archive *archive, uint64_t parent_id, uint64_t cluster_id);
 void archive_set_recipients(struct archive *archive, const struct age_keys *recipients);
 void archive_close(struct archive *archive);
 /* True if a retry may succeed. */

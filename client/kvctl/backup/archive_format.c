@@ -11,6 +11,7 @@
 
 #define MAGIC UINT64_C(0x564948435241564b) /* "KVARCHIV" */
 #define VERSION 1u
+#define VERSION_SHARDED 2u
 #define SHARD "shard-0000"
 #define FIELDS_MAX 7u
 #define FIELD(name) offsetof(struct archive_object, name)
@@ -42,6 +43,7 @@ static const struct layout {
     [ARCHIVE_FLOOR] = {"floors", 2, {FIELD(index), FIELD(wall_ms)}},
     [ARCHIVE_HEAD] = {"head", 0, {0}},
     [ARCHIVE_CLUSTER] = {"id", 0, {0}},
+    [ARCHIVE_CUTS] = {"cuts", 2, {FIELD(index), FIELD(wall_ms)}},
 };
 
 void archive_format_prefix(const struct archive_object *object, uint32_t field_count,
@@ -123,7 +125,7 @@ void archive_format_encode(const struct archive_object *object, struct slice pay
     out->size = 0;
     buf_u64(out, MAGIC);
     buf_u64(out, 0);
-    buf_u32(out, VERSION);
+    buf_u32(out, object->is_sharded ? VERSION_SHARDED : VERSION);
     buf_u32(out, (uint32_t)payload.size);
     buf_u64(out, state_hash);
     const int size = LZ4_compress_default(payload.size > 0 ? (const char *)payload.data : "",
@@ -154,7 +156,9 @@ enum err archive_format_decode(const struct archive_object *object, struct slice
     if (bytes.size <= ARCHIVE_HEADER_SIZE || bytes.size > OBJECT_SIZE_MAX) return ERR_CORRUPT;
     if (get_u64(bytes.data) != MAGIC) return ERR_CORRUPT;
     if (get_u64(bytes.data + 8) != checksum_of(object, bytes)) return ERR_CORRUPT;
-    if (get_u32(bytes.data + 16) != VERSION) return ERR_NEWER;
+    const uint32_t version = get_u32(bytes.data + 16);
+    if (version != VERSION && (version != VERSION_SHARDED || object->kind != ARCHIVE_HEAD))
+        return ERR_NEWER;
     const uint32_t size = get_u32(bytes.data + 20);
     if (size > ARCHIVE_PAYLOAD_SIZE_MAX || size > bytes.size * LZ4_RATIO_MAX) return ERR_CORRUPT;
     *state_hash = get_u64(bytes.data + 24);
@@ -178,6 +182,9 @@ void archive_format_encode_head(const struct archive_head *head, struct buf *pay
     buf_u64(payload, head->wall_ms);
     buf_sized(payload,
               slice_text(head->log.index > 0 ? archive_format_name(&head->log, name) : ""));
+    if (!head->is_sharded) return;
+    buf_u64(payload, head->cut_index);
+    buf_u64(payload, head->cut_sum);
 }
 
 bool archive_format_decode_head(struct slice payload, struct archive_head *head)
@@ -188,6 +195,11 @@ bool archive_format_decode_head(struct slice payload, struct archive_head *head)
     head->snapshot_index = reader_u64(&reader);
     head->wall_ms = reader_u64(&reader);
     const struct slice text = reader_sized(&reader);
+    head->is_sharded = reader.at != reader.end;
+    if (head->is_sharded) {
+        head->cut_index = reader_u64(&reader);
+        head->cut_sum = reader_u64(&reader);
+    }
     if (reader.bad || text.size >= sizeof name) return false;
     if (head->log_index > INDEX_MAX || head->snapshot_index > INDEX_MAX) return false;
     if (text.size == 0) return true;

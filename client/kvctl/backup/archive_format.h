@@ -27,6 +27,7 @@ enum archive_kind {
     ARCHIVE_FLOOR,    /* Everything before index has expired. */
     ARCHIVE_HEAD,     /* A struct archive_head; the only object that changes. */
     ARCHIVE_CLUSTER,  /* Keeps the cluster listed if its head is lost. */
+    ARCHIVE_CUTS, /* Consistent cuts (archive_cuts.h). The first has this time and index of shard 0. */
     ARCHIVE_KIND_COUNT,
 };
 
@@ -44,6 +45,8 @@ struct archive_object {
     uint64_t generation; /* The time of a full snapshot. Snapshots of one generation share parts. */
     uint64_t previous_index; /* Of the snapshot before, or 0. */
     uint64_t offset;         /* Of a part in its file. */
+    bool
+        is_sharded; /* Written as format version 2, which a kvctl without support for shards rejects. */
 };
 
 /* A lower bound on what the archive contains, so that the loss of its newest objects is detected. */
@@ -52,7 +55,10 @@ struct archive_head {
     uint64_t snapshot_index;
     uint64_t wall_ms; /* The log has all writes that were acknowledged before this time. */
     struct archive_object
-        log; /* The newest log object, which saves followers a listing; index 0: unknown. */
+        log;         /* The newest log object, which saves followers a listing; index 0: unknown. */
+    bool is_sharded; /* This is shard 0 of a sharded cluster. */
+    /* The sum of the indexes in the newest cut, and the index of shard 0 there; or 0. */
+    uint64_t cut_sum, cut_index;
 };
 
 const char *archive_format_name(const struct archive_object *object, char name[OBJECT_NAME_SIZE]);

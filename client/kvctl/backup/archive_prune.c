@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "client/kvctl/backup/archive_cuts.h"
+
 #define GRACE_MS_MAX (6u * 3600000u)
 
 enum err archive_prune_mark(struct archive *archive, const struct archive_catalog *catalog,
@@ -78,6 +80,67 @@ enum err archive_prune_expired(struct archive *archive, uint64_t expired_index,
     }
     archive_objects_close(&objects);
     return err == OK ? delete_parts(archive, expired_index, is_cancelled, message) : err;
+}
+
+/* The head and the cluster marker come last, so an interrupted deletion is found again. */
+static enum err delete_history(struct archive *archive, const atomic_bool *is_cancelled,
+                               char *message)
+{
+    struct archive_objects objects = {0};
+    enum err err = OK;
+    for (enum archive_kind kind = ARCHIVE_LOG; kind <= ARCHIVE_CLUSTER && err == OK; kind++) {
+        err = archive_find(archive, kind, 0, &objects, message);
+        for (uint64_t i = 0; i < objects.count && err == OK && !*is_cancelled; i++)
+            err = archive_delete(archive, &objects.items[i], message);
+    }
+    archive_objects_close(&objects);
+    return err;
+}
+
+static bool has_history(const struct cut *cut, uint64_t cluster_id)
+{
+    for (uint32_t i = 0; i < cut->count; i++) {
+        if (cut->shards[i].cluster_id == cluster_id) return true;
+    }
+    return false;
+}
+
+static enum err delete_removed_shards(struct archive *archive, const struct cut *newest,
+                                      uint64_t wall_ms, const atomic_bool *is_cancelled,
+                                      char *message)
+{
+    const uint64_t cluster_id = archive->cluster_id;
+    struct archive_objects shards = {0};
+    archive_select(archive, cluster_id, 0);
+    enum err err = archive_find_clusters(archive, NULL, &shards, message);
+    for (uint64_t i = 0; i < shards.count && (err == OK || err == ERR_NOT_FOUND); i++) {
+        struct archive_head head;
+        archive->cluster_id = shards.items[i].cluster_id;
+        if (has_history(newest, archive->cluster_id)) continue;
+        err = archive_get_head(archive, &head, message);
+        const uint64_t end_ms = head.wall_ms > head.log.wall_ms ? head.wall_ms : head.log.wall_ms;
+        /* A shard that is newer than the cut may have no time yet. */
+        if (end_ms != 0 && end_ms < wall_ms) err = delete_history(archive, is_cancelled, message);
+    }
+    archive_select(archive, 0, cluster_id);
+    archive_objects_close(&shards);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+enum err archive_prune_shards(struct archive *archive, const struct cut *newest, uint64_t wall_ms,
+                              const atomic_bool *is_cancelled, char *message)
+{
+    struct archive_objects cuts = {0};
+    enum err err = archive_find(archive, ARCHIVE_CUTS, 0, &cuts, message);
+    for (uint64_t i = 0; i + 1 < cuts.count && err == OK && !*is_cancelled; i++) {
+        if (cuts.items[i + 1].wall_ms + ARCHIVE_CUTS_SPAN_MS > wall_ms) break;
+        err = archive_delete(archive, &cuts.items[i], message);
+    }
+    archive_objects_close(&cuts);
+    /* A remaining cut is at most two spans older than @wall_ms, and must keep its shards. */
+    if (err != OK || wall_ms < 3 * ARCHIVE_CUTS_SPAN_MS) return err;
+    return delete_removed_shards(archive, newest, wall_ms - 3 * ARCHIVE_CUTS_SPAN_MS, is_cancelled,
+                                 message);
 }
 
 /* Sorts an object before those that it contains. */

@@ -17,6 +17,9 @@ enum err archive_prune_mark(struct archive *archive, const struct archive_catalo
 /* Deletes everything that only states before that floor need. */
 enum err archive_prune_expired(struct archive *archive, uint64_t expired_index,
                                const atomic_bool *is_cancelled, char *message);
+/* Deletes the cuts before @wall_ms, and the histories that end before it, of shards that @newest does not have. */
+enum err archive_prune_shards(struct archive *archive, const struct cut *newest, uint64_t wall_ms,
+                              const atomic_bool *is_cancelled, char *message);
 /* Deletes each log object from @index on that a larger one with the same recipients contains. */
 enum err archive_prune_merged(struct archive *archive, uint64_t index,
                               const atomic_bool *is_cancelled, char *message);

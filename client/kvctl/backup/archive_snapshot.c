@@ -185,7 +185,8 @@ static enum err attempt(struct upload *upload, char *message)
     return err == OK ? commit(upload, message) : err;
 }
 
-enum err archive_snapshot_upload(struct archive *archive, struct ctl *ctl, uint64_t keep_ms,
+enum err archive_snapshot_upload(struct archive *archive, struct ctl *ctl,
+                                 const struct cut_shard *shard, uint64_t keep_ms,
                                  const atomic_bool *is_cancelled, uint64_t *index, char *message)
 {
     struct upload *upload = mem_zero(sizeof *upload);
@@ -196,6 +197,7 @@ enum err archive_snapshot_upload(struct archive *archive, struct ctl *ctl, uint6
                                                                        : GENERATION_MS_MAX;
     upload->fetch.node.ctl = ctl;
     upload->fetch.node.cluster_id = archive->cluster_id;
+    if (shard != NULL) fetch_node_select_shard(&upload->fetch.node, shard);
     upload->fetch.is_cancelled = is_cancelled;
     ctl_progress_begin(&upload->progress, ctl, "uploading a snapshot");
     enum err err = fetch_snapshot_begin(&upload->fetch, message);
@@ -215,7 +217,8 @@ enum err archive_snapshot_upload(struct archive *archive, struct ctl *ctl, uint6
     if (err == OK) {
         *index = upload->snapshot.index;
         ctl_note(ctl, &upload->progress,
-                 "archived a snapshot at index %" PRIu64 " from %s: %s, of which %s is new", *index,
+                 "archived a snapshot%s%s at index %" PRIu64 " from %s: %s, of which %s is new",
+                 shard != NULL ? " of shard " : "", upload->fetch.node.shard_text, *index,
                  fetch_node_name(&upload->fetch.node),
                  ctl_size_text(upload->snapshot.size, sizes[0]),
                  ctl_size_text(upload->uploaded_size, sizes[1]));

@@ -17,9 +17,11 @@ const struct archive_object *archive_snapshot_newest(const struct archive_catalo
 /* True if the log after @snapshot covers @interval_ms, or is large. */
 bool archive_snapshot_is_due(const struct archive_catalog *catalog,
                              const struct archive_object *snapshot, uint64_t interval_ms);
-/* Uploads a snapshot of the cluster. @index holds an index that the leader has reported, and receives the snapshot's.
+/* Uploads a snapshot of @shard, or with NULL of an unsharded cluster.
+ * @index holds an index that the leader has reported, and receives the snapshot's.
  * @keep_ms: the option --keep, or 0. ERR_CLOSED: cancelled. ERR_FOREIGN: the cluster's log ends before @index. */
-enum err archive_snapshot_upload(struct archive *archive, struct ctl *ctl, uint64_t keep_ms,
+enum err archive_snapshot_upload(struct archive *archive, struct ctl *ctl,
+                                 const struct cut_shard *shard, uint64_t keep_ms,
                                  const atomic_bool *is_cancelled, uint64_t *index, char *message);
 
 #endif

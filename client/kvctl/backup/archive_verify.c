@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "client/kvctl/backup/archive_cuts.h"
 #include "client/kvctl/backup/archive_list.h"
 #include "storage/base/mem.h"
 #include "storage/hint_build.h"
@@ -153,7 +154,7 @@ static enum err verify_kind(struct verify *verify, enum archive_kind kind, char 
     return err;
 }
 
-static enum err verify_cluster(struct verify *verify, char *message)
+static enum err verify_history(struct verify *verify, char *message)
 {
     static const enum archive_kind kinds[] = {ARCHIVE_LOG, ARCHIVE_GAP, ARCHIVE_UPLOAD,
                                               ARCHIVE_FLOOR};
@@ -176,6 +177,59 @@ static enum err verify_cluster(struct verify *verify, char *message)
     return tolerate(verify, err, message);
 }
 
+/* Adds the shards other than 0 that the cuts in @payload name from @wall_ms on. */
+static void collect_shards(struct slice payload, uint64_t wall_ms, struct archive_objects *shards)
+{
+    struct cut cut;
+    for (struct reader reader = reader_of(payload); cut_decode(&reader, &cut);) {
+        for (uint32_t i = 1; i < cut.count && cut.wall_ms >= wall_ms; i++) {
+            const struct archive_object shard = {.cluster_id = cut.shards[i].cluster_id};
+            uint64_t at = 0;
+            while (at < shards->count && shards->items[at].cluster_id != shard.cluster_id) at++;
+            if (at == shards->count) archive_objects_add(shards, &shard);
+        }
+    }
+}
+
+static enum err verify_cuts(struct verify *verify, struct archive_objects *shards, char *message)
+{
+    struct archive *archive = &verify->archive;
+    const struct archive_catalog *catalog = &verify->catalog;
+    const bool is_pruned = catalog->floor_index > 0 && catalog->snapshots.count > 0;
+    struct archive_objects cuts = {0};
+    struct cut newest;
+    enum err err = archive_cuts_newest(archive, &newest, message);
+    if (err == OK) err = archive_cuts_check(archive, &newest, message);
+    err = tolerate(verify, err, message);
+    if (err == OK) err = archive_find(archive, ARCHIVE_CUTS, 0, &cuts, message);
+    for (uint64_t i = 0; i < cuts.count && err == OK; i++) {
+        err = archive_cuts_get(archive, &cuts.items[i], &verify->payload, message);
+        if (err == OK) {
+            count_object(verify, verify->payload.size);
+            const bool may_be_expired = is_pruned && i + 1 < cuts.count;
+            collect_shards(buf_slice(&verify->payload),
+                           may_be_expired ? catalog->snapshots.items[0].wall_ms : 0, shards);
+        }
+        err = err == ERR_NOT_FOUND ? OK : tolerate(verify, err, message);
+    }
+    archive_objects_close(&cuts);
+    return err;
+}
+
+static enum err verify_cluster(struct verify *verify, uint64_t cluster_id, char *message)
+{
+    struct archive_objects shards = {0};
+    archive_select(&verify->archive, 0, cluster_id);
+    enum err err = verify_history(verify, message);
+    if (err == OK && verify->catalog.head.is_sharded) err = verify_cuts(verify, &shards, message);
+    for (uint64_t i = 0; i < shards.count && err == OK; i++) {
+        archive_select(&verify->archive, cluster_id, shards.items[i].cluster_id);
+        err = verify_history(verify, message);
+    }
+    archive_objects_close(&shards);
+    return err;
+}
+
 enum ctl_exit archive_verify(struct ctl *ctl, const struct ctl_args *args)
 {
     const struct source_options options = {.location = args->words[0].data,
@@ -190,10 +244,8 @@ enum ctl_exit archive_verify(struct ctl *ctl, const struct ctl_args *args)
     if (err == OK)
         err = archive_find_clusters(&verify.archive, args->options[CTL_SOURCE_CLUSTER].data,
                                     &clusters, message);
-    for (uint64_t i = 0; i < clusters.count && err == OK; i++) {
-        verify.archive.cluster_id = clusters.items[i].cluster_id;
-        err = verify_cluster(&verify, message);
-    }
+    for (uint64_t i = 0; i < clusters.count && err == OK; i++)
+        err = verify_cluster(&verify, clusters.items[i].cluster_id, message);
     ctl_progress_end(&verify.progress);
     archive_catalog_close(&verify.catalog);
     if (verify.problem_count > 0) {

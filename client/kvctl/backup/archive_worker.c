@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "client/kvctl/backup/archive_cuts.h"
 #include "client/kvctl/backup/archive_prune.h"
 #include "client/kvctl/backup/archive_retry.h"
 #include "client/kvctl/backup/archive_snapshot.h"
@@ -55,9 +56,24 @@ static enum err ensure_snapshot(struct archive_worker *worker, struct archive_ca
     if (is_usable &&
         (is_final || !archive_snapshot_is_due(catalog, newest, worker->snapshot_interval_ms)))
         return OK;
-    err = archive_snapshot_upload(archive, &worker->ctl, worker->keep_ms, &worker->is_cancelled,
-                                  &index, message);
+    err = archive_snapshot_upload(archive, &worker->ctl, worker->shard, worker->keep_ms,
+                                  &worker->is_cancelled, &index, message);
     if (err == OK) worker->snapshot_index = index;
+    return err;
+}
+
+/* No point before shard 0's expired floor @index can be restored, so nothing needs the other shards' state there. */
+static enum err prune_shards(struct archive_worker *worker, uint64_t index, char *message)
+{
+    struct archive *archive = &worker->archive;
+    struct archive_objects snapshots = {0};
+    struct cut newest;
+    enum err err = archive_cuts_newest(archive, &newest, message);
+    if (err == OK) err = archive_find(archive, ARCHIVE_SNAPSHOT, index, &snapshots, message);
+    if (err == OK && newest.count > 0 && snapshots.count > 0)
+        err = archive_prune_shards(archive, &newest, snapshots.items[0].wall_ms,
+                                   &worker->is_cancelled, message);
+    archive_objects_close(&snapshots);
     return err;
 }
 
@@ -65,12 +81,17 @@ static enum err prune(struct archive_worker *worker, const struct archive_catalo
                       char *message)
 {
     uint64_t index = 0;
+    /* While another shard is down, the newest cut can become older than --keep. */
+    if (worker->shard != NULL &&
+        worker->cut_index < archive_objects_last_index(&catalog->snapshots))
+        return OK;
     const enum err marked = archive_prune_mark(&worker->archive, catalog, worker->keep_ms,
                                                (uint64_t)ctl_wall_ms(), &index, message);
     if (index <= worker->pruned_index) return marked;
     /* This runs even if the marker could not be written, because the store may be full. */
-    const enum err err = archive_prune_expired(&worker->archive, index, &worker->is_cancelled,
-                                               message);
+    enum err err = archive_prune_expired(&worker->archive, index, &worker->is_cancelled, message);
+    if (err == OK && worker->shard != NULL && worker->shard->id == 0)
+        err = prune_shards(worker, index, message);
     if (err != OK || worker->is_cancelled) return err;
     worker->pruned_index = index;
     ctl_note(&worker->ctl, &(struct ctl_progress){0}, "pruned the archive before index %" PRIu64,

@@ -10,11 +10,14 @@
 struct archive_worker {
     struct ctl ctl; /* With a connection of its own. */
     struct archive archive;
-    uint64_t keep_ms; /* 0: forever. */
+    const struct cut_shard *shard; /* NULL: the cluster is not sharded. */
+    uint64_t keep_ms;              /* 0: forever. */
     uint64_t snapshot_interval_ms;
     uint64_t pruned_index; /* Everything before it is deleted. */
 
     _Atomic uint64_t leader_index; /* Set by the caller: no new snapshot can be older. */
+    _Atomic uint64_t
+        cut_index; /* Set by the caller for a shard: this entry must stay restorable. */
     _Atomic uint64_t gap_index; /* Set by the caller: the log is complete only after this entry. */
     _Atomic uint64_t
         snapshot_index; /* Of the newest snapshot from which the log is complete, or 0. */

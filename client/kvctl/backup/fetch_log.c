@@ -44,9 +44,10 @@ static enum err request(struct fetch_log *log, uint64_t index, uint64_t offset, 
     char texts[2][24];
     (void)snprintf(texts[0], sizeof texts[0], "%" PRIu64, index);
     (void)snprintf(texts[1], sizeof texts[1], "%" PRIu64, offset);
-    const struct kv_bytes args[] = {kv_text("KV.BACKUP"), kv_text("LOG"), kv_text(texts[0]),
-                                    kv_text(texts[1])};
-    const enum kv_err err = kv_command(node->kv, KV_READ, args, 4, reply);
+    struct kv_bytes args[6] = {kv_text("KV.BACKUP"), kv_text("LOG"), kv_text(texts[0]),
+                               kv_text(texts[1])};
+    const enum kv_err err = kv_command(node->kv, KV_READ, args, fetch_node_add_shard(node, args, 4),
+                                       reply);
     if (err == KV_ERR_FAILED && strstr(kv_message(node->kv), "ERR syntax") != NULL)
         return err_say(ERR_NEWER, message,
                        "%s cannot stream its log: upgrade the nodes to version 0.3 or later",
@@ -147,6 +148,7 @@ static enum err read_any(struct fetch_log *log, uint64_t index, struct buf *reco
         err = read_node(log, index, records, message);
         if (err == OK) return OK;
         records->size = start;
+        if (err == FETCH_NODE_SHARDED) return err;
         errors |= BIT_OF(err);
         fetch_node_next(&log->node);
     }

@@ -6,7 +6,9 @@
 
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_util.h"
+#include "storage/base/mem.h"
 
+#define CUT_RETRY_MS 100
 #define REPORT_TIMEOUT_MS 1000
 /* A smaller lag does not affect the choice: snapshots are incremental only if they come from the same node. */
 #define LAG_UNIT 1024u
@@ -16,6 +18,7 @@ static enum err translate(const struct kv *kv, const char *who, enum kv_err err,
     const char *text = kv_message(kv);
     enum err result = err == KV_ERR_FAILED ? ERR_INVALID : ERR_AGAIN;
     if (strncmp(text, "NOBACKUP", 8) == 0) result = ERR_AGAIN;
+    if (strncmp(text, "SHARDED", 7) == 0) result = FETCH_NODE_SHARDED;
     if (strncmp(text, "COMPACTED", 9) == 0) result = ERR_NOT_FOUND;
     if (strncmp(text, "NOPERM", 6) == 0 || strncmp(text, "NOAUTH", 6) == 0) result = ERR_PERMISSION;
     return err_say(result, message, "%s: %s%s", who, text, ctl_access_hint(text));
@@ -29,7 +32,30 @@ static uint64_t cost_of(const struct kv_node *node)
     return cost;
 }
 
-enum err fetch_node_list(struct fetch_node *node, char *message)
+void fetch_node_select_shard(struct fetch_node *node, const struct cut_shard *shard)
+{
+    node->is_sharded = true;
+    node->shard = shard->id;
+    node->cluster_id = shard->cluster_id;
+    (void)snprintf(node->shard_text, sizeof node->shard_text, "%u", node->shard);
+}
+
+size_t fetch_node_add_shard(const struct fetch_node *node, struct kv_bytes *args, size_t count)
+{
+    if (!node->is_sharded) return count;
+    args[count++] = kv_text("SHARD");
+    args[count++] = kv_text(node->shard_text);
+    return count;
+}
+
+static enum kv_err query_shard(const struct fetch_node *node, const char *subcommand,
+                               const struct kv_reply **reply)
+{
+    struct kv_bytes args[4] = {kv_text("KV.BACKUP"), kv_text(subcommand)};
+    return kv_command(node->ctl->kv, KV_READ, args, fetch_node_add_shard(node, args, 2), reply);
+}
+
+static enum err list_members(struct fetch_node *node, const char *wanted, char *message)
 {
     struct kv_cluster cluster;
     bool is_listed[FETCH_NODE_COUNT_MAX] = {false};
@@ -43,7 +69,7 @@ enum err fetch_node_list(struct fetch_node *node, char *message)
             const struct kv_node *other = &cluster.nodes[i];
             const bool has_answered = other->version[0] != 0;
             if (is_listed[i] || !has_answered) continue;
-            if (node->wanted != NULL && !ctl_is_member(&cluster, i, node->wanted)) continue;
+            if (wanted != NULL && !ctl_is_member(&cluster, i, wanted)) continue;
             if (best == NULL || cost_of(other) < cost_of(best)) best = other;
         }
         if (best == NULL) break;
@@ -54,7 +80,39 @@ enum err fetch_node_list(struct fetch_node *node, char *message)
     }
     if (node->count > 0) return OK;
     return err_say(ERR_NOT_FOUND, message, "no member%s can be reached",
-                   node->wanted != NULL ? " of this name" : "");
+                   wanted != NULL ? " of this name" : "");
+}
+
+/* Like list_members(), but only those with a replica of the shard. */
+static enum err list_replicas(struct fetch_node *node, const char *wanted, char *message)
+{
+    static const char *const roles[] = {"follower", "leader"};
+    const struct kv_reply *replicas = NULL;
+    const enum err err = list_members(node, wanted, message);
+    if (err != OK) return err;
+    const enum kv_err result = query_shard(node, "REPLICAS", &replicas);
+    if (result != KV_OK)
+        return translate(node->ctl->kv, "cannot list the replicas", result, message);
+    struct fetch_node *all = memcpy(mem_alloc(sizeof *all), node, sizeof *all);
+    node->count = 0;
+    for (size_t role = 0; role < sizeof roles / sizeof roles[0]; role++) {
+        for (uint32_t i = 0; i < all->count; i++) {
+            if (streq(ctl_field_text(replicas, all->candidates[i].name), roles[role]))
+                node->candidates[node->count++] = all->candidates[i];
+        }
+    }
+    mem_free(all);
+    if (node->count > 0) return OK;
+    return err_say(ERR_AGAIN, message,
+                   "no replica of shard %u can be reached: see kvctl shard list", node->shard);
+}
+
+enum err fetch_node_list(struct fetch_node *node, char *message)
+{
+    if (node->shard == 0) return list_members(node, node->wanted, message);
+    const enum err err = list_replicas(node, node->wanted, message);
+    /* The wanted node need not have every shard. */
+    return err == ERR_AGAIN && node->wanted != NULL ? list_replicas(node, NULL, message) : err;
 }
 
 const char *fetch_node_name(const struct fetch_node *node)
@@ -127,7 +185,8 @@ enum err fetch_node_leader_index(const struct fetch_node *node, int64_t timeout_
     struct kv *kv = node->ctl->kv;
     const struct kv_reply *reply = NULL;
     kv_set_timeout(kv, timeout_ms);
-    const enum kv_err err = ctl_query(kv, "KV.INDEX", NULL, &reply);
+    const enum kv_err err = node->shard != 0 ? query_shard(node, "INDEX", &reply)
+                                             : ctl_query(kv, "KV.INDEX", NULL, &reply);
     kv_set_timeout(kv, node->ctl->timeout_ms);
     if (err != KV_OK) return translate(kv, "the leader", err, message);
     if (reply->type != KV_INTEGER || reply->integer < 0)
@@ -136,12 +195,29 @@ enum err fetch_node_leader_index(const struct fetch_node *node, int64_t timeout_
     return OK;
 }
 
-void fetch_node_report(const struct fetch_node *node, const char *kind, uint64_t index)
+enum err fetch_node_cut(struct ctl *ctl, int64_t patience_ms, struct cut *cut, char *message)
+{
+    const int64_t end_ms = ctl_now_ms() + patience_ms;
+    const struct kv_reply *reply = NULL;
+    for (enum kv_err result; (result = ctl_query(ctl->kv, "KV.BACKUP", "CUT", &reply)) != KV_OK;) {
+        const enum err err = translate(ctl->kv, "cannot take a consistent cut of the shards",
+                                       result, message);
+        if (err != ERR_AGAIN || ctl_now_ms() >= end_ms) return err;
+        ctl_sleep_ms(CUT_RETRY_MS);
+    }
+    struct reader reader = reader_of(reply->type == KV_STRING ? slice_of(reply->data, reply->size)
+                                                              : slice_text(""));
+    return cut_decode(&reader, cut)
+               ? OK
+               : err_say(ERR_INVALID, message, "unexpected reply to KV.BACKUP CUT");
+}
+
+void fetch_node_report(struct ctl *ctl, const char *kind, uint64_t index)
 {
     char text[24];
     (void)snprintf(text, sizeof text, "%" PRIu64, index);
     const struct kv_bytes args[] = {kv_text("KV.BACKUPDONE"), kv_text(kind), kv_text(text)};
-    if (streq(kind, "STREAM")) kv_set_timeout(node->ctl->kv, REPORT_TIMEOUT_MS);
-    (void)kv_command(node->ctl->kv, KV_WRITE, args, 3, NULL);
-    kv_set_timeout(node->ctl->kv, node->ctl->timeout_ms);
+    if (streq(kind, "STREAM")) kv_set_timeout(ctl->kv, REPORT_TIMEOUT_MS);
+    (void)kv_command(ctl->kv, KV_WRITE, args, 3, NULL);
+    kv_set_timeout(ctl->kv, ctl->timeout_ms);
 }

@@ -19,20 +19,20 @@ static enum err reject(const struct fetch_snapshot *snapshot, const char *reason
     return err_say(ERR_CORRUPT, message, "%s: %s", fetch_node_name(&snapshot->node), reason);
 }
 
-static enum kv_err call(struct kv *kv, const char *subcommand, uint64_t number,
+static enum kv_err call(struct fetch_node *node, const char *subcommand, uint64_t number,
                         const struct kv_reply **reply)
 {
     char text[24];
     (void)snprintf(text, sizeof text, "%" PRIu64, number);
-    const struct kv_bytes args[] = {kv_text("KV.BACKUP"), kv_text(subcommand), kv_text(text)};
-    return kv_command(kv, KV_WRITE, args, 3, reply);
+    struct kv_bytes args[5] = {kv_text("KV.BACKUP"), kv_text(subcommand), kv_text(text)};
+    return kv_command(node->kv, KV_WRITE, args, fetch_node_add_shard(node, args, 3), reply);
 }
 
 static void release(struct fetch_snapshot *snapshot)
 {
     if (snapshot->backup_id != 0 && snapshot->node.kv != NULL) {
         kv_set_timeout(snapshot->node.kv, END_TIMEOUT_MS);
-        (void)call(snapshot->node.kv, "END", snapshot->backup_id, NULL); /* It also expires. */
+        (void)call(&snapshot->node, "END", snapshot->backup_id, NULL); /* It also expires. */
     }
     snapshot->backup_id = 0;
     fetch_node_disconnect(&snapshot->node);
@@ -58,7 +58,7 @@ static enum err begin_once(struct fetch_snapshot *snapshot, char *message)
     if (err == OK) err = fetch_node_connect(node, timeout_ms, message);
     if (err != OK) return err;
     kv_set_timeout(node->kv, timeout_ms > BEGIN_TIMEOUT_MS ? timeout_ms : BEGIN_TIMEOUT_MS);
-    const enum kv_err result = call(node->kv, "BEGIN", index, &reply);
+    const enum kv_err result = call(node, "BEGIN", index, &reply);
     if (result != KV_OK) return fetch_node_error(node, result, message);
     snapshot->backup_id = ctl_field_number(reply, "id");
     err = fetch_node_check_cluster(node, reply, message);
@@ -96,6 +96,7 @@ enum err fetch_snapshot_retry(struct fetch_snapshot *snapshot, enum err err, cha
     while (err != OK) {
         release(snapshot);
         if (snapshot->is_cancelled != NULL && *snapshot->is_cancelled) return err;
+        if (err == FETCH_NODE_SHARDED) return err;
         if (++snapshot->failure_count >= ATTEMPTS_MAX || err == ERR_PERMISSION) return err;
         if (err != ERR_AGAIN || snapshot->failure_count % ATTEMPTS_PER_NODE == 0) {
             if (node->current + 1 == node->count) return err;
@@ -129,10 +130,10 @@ enum err fetch_snapshot_read(struct fetch_snapshot *snapshot, const struct log_f
         (void)snprintf(texts[count][1], 24, "%016" PRIx64, file->file_id);
         (void)snprintf(texts[count][2], 24, "%" PRIu64, end);
         (void)snprintf(texts[count][3], 24, "%" PRIu64, size);
-        const struct kv_bytes args[] = {kv_text("KV.BACKUP"),     kv_text("READ"),
-                                        kv_text(texts[count][0]), kv_text(texts[count][1]),
-                                        kv_text(texts[count][2]), kv_text(texts[count][3])};
-        result = kv_pipeline_add(pipeline, KV_READ, args, 6);
+        struct kv_bytes args[8] = {kv_text("KV.BACKUP"),     kv_text("READ"),
+                                   kv_text(texts[count][0]), kv_text(texts[count][1]),
+                                   kv_text(texts[count][2]), kv_text(texts[count][3])};
+        result = kv_pipeline_add(pipeline, KV_READ, args, fetch_node_add_shard(node, args, 6));
         end += size;
     }
     if (result == KV_OK) result = kv_pipeline_execute(pipeline);

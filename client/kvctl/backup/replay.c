@@ -25,6 +25,7 @@
 
 struct replay {
     const struct ctl *ctl;
+    struct replay *older; /* In the list of open replays. */
     struct source *source;
     struct temporary_store temporary;
     struct ctl_files temporary_files;
@@ -64,13 +65,14 @@ static enum err store_failed(const struct replay *replay, enum err err, char *me
                    temporary_root(), err_name(err));
 }
 
-static struct replay *active; /* For report_fatal(). */
+static struct replay *active; /* The newest open replay, for report_fatal(). */
 
 /* The store ends the process after a failed write, with a message and an exit code that are meant for a node. */
 static void report_fatal(const char *event, const char *text, void *const *stack, int depth)
 {
     const bool is_temporary = active->temporary.path[0] != 0;
-    temporary_store_remove(&active->temporary);
+    for (struct replay *replay = active; replay != NULL; replay = replay->older)
+        temporary_store_remove(&replay->temporary);
     if (streq(event, "bug")) {
         (void)fprintf(stderr, "kvctl: bug: %s\n", text);
         backtrace_symbols_fd(stack, depth, STDERR_FILENO);
@@ -286,6 +288,15 @@ static enum err append_log(struct replay *replay, struct source_point point,
     return OK;
 }
 
+enum err replay_advance(struct replay *replay, uint64_t index, char *message)
+{
+    const struct source_point point = {.revision = revision_of(index, UINT16_MAX)};
+    if (replay->source->last_index < index) replay->source->last_index = index;
+    const enum err err = append_log(replay, point, &(struct ctl_progress){.is_silent = true},
+                                    message);
+    return err == OK ? write_group(replay, message) : err;
+}
+
 static enum err rebuild(struct replay *replay, const struct ctl *ctl, const struct config *config,
                         struct source_point point, char *message)
 {
@@ -293,6 +304,7 @@ static enum err rebuild(struct replay *replay, const struct ctl *ctl, const stru
     struct ctl_progress progress;
     uint64_t random = 0;
     replay->ctl = ctl;
+    replay->older = active;
     active = replay;
     check_set_reporter(report_fatal);
     if (!ctl_random(&random))
@@ -349,7 +361,10 @@ void replay_close(struct replay *replay)
 {
     if (replay == NULL) return;
     restore_close(&replay->restore);
-    check_set_reporter(NULL);
+    struct replay **link = &active;
+    while (*link != NULL && *link != replay) link = &(*link)->older;
+    if (*link != NULL) *link = replay->older;
+    if (active == NULL) check_set_reporter(NULL);
     if (replay->files == &replay->temporary_files) ctl_files_close(replay->files);
     temporary_store_remove(&replay->temporary);
     buf_close(&replay->records);
@@ -373,22 +388,21 @@ static enum err seal(struct replay *replay, char *message)
     return store_failed(replay, ERR_NOSPACE, message);
 }
 
-enum err replay_restore(struct ctl *ctl, struct source *source, struct source_point point,
-                        struct replay_target *target, char *message)
+enum err replay_open_directory(struct ctl *ctl, struct source *source, struct source_point point,
+                               struct ctl_files *files, const struct config *config,
+                               struct replay **replay, char *message)
 {
-    struct replay *replay = mem_zero(sizeof *replay);
-    replay->source = source;
-    replay->files = target->files;
-    enum err err = rebuild(replay, ctl, target->config, point, message);
-    if (err == OK) err = seal(replay, message);
-    if (err == OK) {
-        struct store *store = replay->restore.store;
-        target->revision = replay_revision(replay);
-        target->wall_ms = store_moment(store).wall_ms;
-        target->state_hash = spaces_hash(store_spaces(store));
-        err = restore_finish(&replay->restore, target->revision, target->resumes_ttls, message);
-        *target->identity = replay->restore.identity;
-    }
-    replay_close(replay);
+    struct replay *opened = mem_zero(sizeof *opened);
+    opened->source = source;
+    opened->files = files;
+    enum err err = rebuild(opened, ctl, config, point, message);
+    if (err == OK) err = seal(opened, message);
+    if (err != OK) replay_close(opened);
+    *replay = err == OK ? opened : NULL;
     return err;
+}
+
+struct restore *replay_restore(struct replay *replay)
+{
+    return &replay->restore;
 }

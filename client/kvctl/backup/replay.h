@@ -9,8 +9,8 @@
 
 struct config;
 struct ctl_files;
-struct identity;
 struct replay;
+struct restore;
 
 /* Installs the snapshot and applies the log up to @point, or else to source.last_index. Shows progress. Keeps @source.
  * A large transaction may be committed but not yet rolled forward (storage/prewrite.h). */
@@ -24,21 +24,16 @@ uint64_t replay_revision(const struct replay *replay);
 enum err replay_peek(struct replay *replay, struct record *record, char *message);
 /* Applies that entry. The store is compacted as it grows. */
 enum err replay_apply(struct replay *replay, char *message);
+/* Applies the entries up to @index, which the source is known to have. */
+enum err replay_advance(struct replay *replay, uint64_t index, char *message);
 /* Deletes the temporary store. */
 void replay_close(struct replay *replay);
 
-struct replay_target {
-    struct ctl_files *files;     /* The new data directory. */
-    const struct config *config; /* See restore_begin(). */
-    bool resumes_ttls;
-    /* The results: the new node, and the point that was reached. */
-    struct identity *identity;
-    uint64_t revision;
-    uint64_t wall_ms;
-    uint64_t state_hash;
-};
-/* Like replay_open(), but builds the data directory for a node of a new cluster (node/setup/restore.h). */
-enum err replay_restore(struct ctl *ctl, struct source *source, struct source_point point,
-                        struct replay_target *target, char *message);
+/* Like replay_open(), but in the new data directory @files, with the @config of restore_begin(). The caller completes
+ * the directory through replay_restore(). */
+enum err replay_open_directory(struct ctl *ctl, struct source *source, struct source_point point,
+                               struct ctl_files *files, const struct config *config,
+                               struct replay **replay, char *message);
+struct restore *replay_restore(struct replay *replay);
 
 #endif

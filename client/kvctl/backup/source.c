@@ -1,7 +1,25 @@
 #include "client/kvctl/backup/source.h"
 
-#include "client/kvctl/backup/object_store.h"
 #include "client/kvctl/backup/timestamp.h"
+
+/* Parses "SHARD:R,SHARD:R". */
+static bool parse_shard_revisions(const char *text, uint64_t *revisions)
+{
+    do {
+        int64_t shard = 0;
+        int64_t revision = 0;
+        text += strspn(text, " ");
+        const size_t colon = strcspn(text, ":,");
+        const size_t end = strcspn(text, ",");
+        if (colon == end || !slice_int64(slice_of(text, colon), &shard) ||
+            !slice_int64(slice_of(text + colon + 1, end - colon - 1), &revision))
+            return false;
+        if (shard < 0 || shard >= SHARDS_MAX || revision < 1 || revisions[shard] != 0) return false;
+        revisions[shard] = (uint64_t)revision;
+        text += end;
+    } while (*text++ == ',');
+    return true;
+}
 
 enum ctl_exit source_parse_options(const struct ctl *ctl, const struct ctl_args *args,
                                    const char *location, struct source_options *options)
@@ -21,19 +39,16 @@ enum ctl_exit source_parse_options(const struct ctl *ctl, const struct ctl_args 
         return ctl_complain(ctl, CTL_USAGE, "usage", "--at and --rev need a backup or an archive");
     if (at != NULL && !timestamp_parse(at, (uint64_t)ctl_wall_ms(), &options->point.wall_ms))
         return ctl_complain(ctl, CTL_USAGE, "usage", "--at %s: expected " TIMESTAMP_FORMS, at);
+    if (rev != NULL && strchr(rev, ':') != NULL) {
+        if (parse_shard_revisions(rev, options->shard_revisions)) return CTL_DONE;
+        return ctl_complain(
+            ctl, CTL_USAGE, "usage",
+            "--rev %s: expected a revision, or SHARD:REVISION pairs separated by commas", rev);
+    }
     if (rev != NULL && !ctl_number(args->options[CTL_REV], 1, INT64_MAX, &revision)) {
         return ctl_complain(ctl, CTL_USAGE, "usage",
                             "--rev %s: expected a revision, as `kvctl history` prints it", rev);
     }
     options->point.revision = (uint64_t)revision;
     return CTL_DONE;
-}
-
-enum err source_open(struct ctl *ctl, const struct source_options *options, struct source **source,
-                     char *message)
-{
-    if (options->location == NULL) return source_cluster_open(ctl, source, message);
-    if (object_store_is_url(options->location))
-        return source_archive_open(ctl, options, source, message);
-    return source_file_open(ctl, options, source, message);
 }

@@ -1,10 +1,11 @@
-/* source.h - a snapshot and the committed log records after it, from a backup file, an archive or a running cluster.
+/* source.h - a shard's snapshot and the log records after it, from a backup file, an archive or a running cluster.
  *
  * After an error, @message (ERR_MESSAGE_SIZE) says what happened and what to do. */
 #ifndef KV_KVCTL_BACKUP_SOURCE_H
 #define KV_KVCTL_BACKUP_SOURCE_H
 
 #include "client/kvctl/ctl.h"
+#include "node/setup/cut.h"
 #include "storage/manifest.h"
 
 /* Where a restore stops. Zero-initialized: at the newest state. */
@@ -19,6 +20,9 @@ struct source_options {
     const char *identity; /* --identity, or NULL */
     const char *cluster;  /* --source-cluster: one of several in an archive; or NULL */
     struct source_point point;
+    uint64_t shard_revisions[SHARDS_MAX]; /* --rev SHARD:R, by shard id; 0: not given. */
+    /* Within an archive: the history to read, or 0 to choose one; and its cluster, if it is a shard other than 0. */
+    uint64_t history_id, parent_id;
     const char *spool_directory; /* For the copy of a piped or encrypted file; NULL: $TMPDIR. */
     struct slice consumed;       /* What the caller has already read from a pipe. */
 };
@@ -46,19 +50,20 @@ struct source {
     void (*close)(struct source *source);
 };
 
-/* These reject a point that the source cannot restore, and name those that it can. */
-enum err source_file_open(struct ctl *ctl, const struct source_options *options,
-                          struct source **source, char *message);
+struct backup_input;
+
+/* These reject a point that the source cannot restore, and name those that it can. @shard is NULL unless the source is
+ * sharded. The first keeps @input. */
+enum err source_file_open(struct backup_input *input, const struct cut_shard *shard,
+                          struct source_point point, struct source **source, char *message);
 enum err source_archive_open(struct ctl *ctl, const struct source_options *options,
                              struct source **source, char *message);
 /* Offers only the newest state. @ctl is connected. */
-enum err source_cluster_open(struct ctl *ctl, struct source **source, char *message);
+enum err source_cluster_open(struct ctl *ctl, const struct cut_shard *shard, struct source **source,
+                             char *message);
 
 /* Parses --at, --rev, --endpoint, --identity and --source-cluster, and reports a usage error. */
 enum ctl_exit source_parse_options(const struct ctl *ctl, const struct ctl_args *args,
                                    const char *location, struct source_options *options);
-/* Opens the kind of source that @options names. */
-enum err source_open(struct ctl *ctl, const struct source_options *options, struct source **source,
-                     char *message);
 
 #endif

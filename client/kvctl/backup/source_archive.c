@@ -374,6 +374,18 @@ static void close_source(struct source *source)
     mem_free(self);
 }
 
+enum err source_archive_choose(const struct source_options *options, struct archive *archive,
+                               char *message)
+{
+    struct archive_source *self = mem_zero(sizeof *self);
+    enum err err = archive_open(&self->archive, options, message);
+    if (err == OK) err = choose_cluster(self, options, message);
+    *archive = self->archive;
+    self->archive = (struct archive){0};
+    close_source(&self->source);
+    return err;
+}
+
 enum err source_archive_open(struct ctl *ctl, const struct source_options *options,
                              struct source **source, char *message)
 {
@@ -381,7 +393,10 @@ enum err source_archive_open(struct ctl *ctl, const struct source_options *optio
     self->source = (struct source){
         .read_file = read_file, .read_log = read_log, .refresh = refresh, .close = close_source};
     enum err err = archive_open(&self->archive, options, message);
-    if (err == OK) err = choose_cluster(self, options, message);
+    archive_select(&self->archive, options->parent_id, options->history_id);
+    if (err == OK && options->history_id == 0) err = choose_cluster(self, options, message);
+    if (err == OK && options->parent_id != 0 && options->point.wall_ms != 0)
+        await_time(&self->archive, options->point.wall_ms);
     if (err == OK && options->point.wall_ms != 0)
         err = choose_first_occurrence(self, options->point.wall_ms, message);
     if (err == OK && self->source.last_index == 0) {

@@ -83,12 +83,14 @@ static void close_source(struct source *source)
     mem_free(self);
 }
 
-enum err source_cluster_open(struct ctl *ctl, struct source **source, char *message)
+enum err source_cluster_open(struct ctl *ctl, const struct cut_shard *shard, struct source **source,
+                             char *message)
 {
     struct cluster_source *self = mem_zero(sizeof *self);
     self->source = (struct source){
         .read_file = read_file, .read_log = read_log, .refresh = refresh, .close = close_source};
     self->snapshot.node.ctl = ctl;
+    if (shard != NULL) fetch_node_select_shard(&self->snapshot.node, shard);
     const enum err err = fetch_snapshot_begin(&self->snapshot, message);
     if (err != OK) {
         close_source(&self->source);

@@ -93,7 +93,7 @@ static bool write_rdb(struct mirror *mirror, FILE *file, const struct format *fo
     struct buf libraries = {0};
     if (!mirror_load(mirror)) return false;
     if (mirror_selects_all(mirror))
-        import->library_count = dataset_libraries(&mirror->dataset, &libraries);
+        import->library_count = dataset_libraries(&mirror->shards[0]->dataset, &libraries);
     encoder->file = file;
     encoder->version = lowest_version(mirror, format);
     buf_printf(&encoder->out, encoder->version >= RDB_VERSION_VALKEY ? "VALKEY%03u" : "REDIS%04u",
@@ -107,8 +107,8 @@ static bool write_rdb(struct mirror *mirror, FILE *file, const struct format *fo
     buf_u64(&encoder->out, encoder->checksum);
     encoder_flush(encoder);
     import->copied_size = encoder->flushed_size;
-    import->revision = replay_revision(mirror->replay);
-    import->time_ms = store_moment(mirror->dataset.store).wall_ms;
+    import->revision = replay_revision(mirror->shards[0]->replay);
+    import->time_ms = mirror_checkpoint(mirror).time_ms;
     return mirror_is_ok(mirror);
 }
 

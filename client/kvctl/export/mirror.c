@@ -5,7 +5,6 @@
 #include "client/kvctl/backup/object_store.h"
 #include "client/kvctl/ctl_util.h"
 #include "storage/base/hash.h"
-#include "storage/base/list.h"
 #include "storage/effect.h"
 
 #define RELOAD_MS 1000
@@ -16,7 +15,6 @@ void mirror_init(struct mirror *mirror, struct ctl_import *import, const struct 
                               .follows = ctl_is_given(args, CTL_FOLLOW),
                               .prunes = ctl_is_given(args, CTL_PRUNE),
                               .resumes_ttls = ctl_is_given(args, CTL_RESUME_TTLS),
-                              .encoder.dataset = &mirror->dataset,
                               .target.import = import};
     import->is_from_flashkv = true;
     if (import->only_database >= (int64_t)SPACE_DATABASES)
@@ -25,10 +23,12 @@ void mirror_init(struct mirror *mirror, struct ctl_import *import, const struct 
 
 bool mirror_is_ok(struct mirror *mirror)
 {
-    if (mirror->dataset.error != NULL) {
+    for (uint32_t id = 0; id < mirror->shard_end; id++) {
+        const struct mirror_shard *shard = mirror->shards[id];
+        if (shard == NULL || shard->dataset.error == NULL) continue;
         ctl_import_fail(mirror->import, CTL_REFUSED, "source",
                         "cannot read the source's data: %s; check the source with kvctl %s",
-                        mirror->dataset.error,
+                        shard->dataset.error,
                         mirror->options.location != NULL ? "backup verify" : "check");
     }
     if (mirror->encoder.error != 0) {
@@ -42,81 +42,20 @@ bool mirror_is_ok(struct mirror *mirror)
 
 void mirror_commit(struct mirror *mirror)
 {
-    struct store *store = mirror->dataset.store;
-    const struct target_checkpoint checkpoint = {
-        store_applied_index(store), store_moment(store).wall_ms, mirror->dataset.offset_ms,
-        spaces_hash(store_spaces(store))};
+    const struct target_checkpoint checkpoint = mirror_checkpoint(mirror);
     if (mirror_is_ok(mirror)) target_commit(&mirror->target, &checkpoint);
     if (!mirror_is_ok(mirror)) return;
-    mirror->import->revision = replay_revision(mirror->replay);
+    mirror->import->revision = replay_revision(mirror->shards[0]->replay);
     mirror->import->time_ms = checkpoint.time_ms;
 }
 
 /* ---- the source ------------------------------------------------------------------------------ */
 
-static void unload(struct mirror *mirror)
-{
-    journal_close(&mirror->journal);
-    dataset_close(&mirror->dataset);
-    if (mirror->replay != NULL) replay_close(mirror->replay);
-    if (mirror->source != NULL) mirror->source->close(mirror->source);
-    mirror->replay = NULL;
-    mirror->source = NULL;
-}
-
 void mirror_close(struct mirror *mirror)
 {
     encoder_close(&mirror->encoder);
     target_close(&mirror->target);
-    unload(mirror);
-}
-
-static enum err open_source(struct mirror *mirror, struct source_point point, char *message)
-{
-    struct source_options options = mirror->options;
-    struct source *source = NULL;
-    char cluster[sizeof mirror->cluster];
-    if (mirror->source != NULL) return OK;
-    options.point = point;
-    const enum err err = source_open(mirror->import->ctl, &options, &source, message);
-    if (err != OK) return err;
-    mirror->source = source;
-    (void)snprintf(cluster, sizeof cluster, "%016" PRIx64, source->cluster_id);
-    if (mirror->cluster[0] != 0 && !streq(cluster, mirror->cluster))
-        return err_say(ERR_FOREIGN, message, "the source is now another cluster");
-    mirror->options.cluster = memcpy(mirror->cluster, cluster, sizeof cluster);
-    return OK;
-}
-
-static enum err read_file(struct source *source, uint64_t file_id, uint64_t offset, void *data,
-                          uint64_t size, char *message)
-{
-    const struct mirror *mirror = LIST_ITEM(source, struct mirror, interruptible);
-    if (!ctl_import_is_running(mirror->import)) return err_say(ERR_CLOSED, message, "interrupted");
-    return mirror->source->read_file(mirror->source, file_id, offset, data, size, message);
-}
-
-static enum err read_log(struct source *source, uint64_t index, struct buf *records, char *message)
-{
-    const struct mirror *mirror = LIST_ITEM(source, struct mirror, interruptible);
-    if (!ctl_import_is_running(mirror->import)) return err_say(ERR_CLOSED, message, "interrupted");
-    const enum err err = mirror->source->read_log(mirror->source, index, records, message);
-    source->state_hash = mirror->source->state_hash;
-    return err;
-}
-
-static enum err open_replay(struct mirror *mirror, struct source_point point, char *message)
-{
-    struct replay *replay = NULL;
-    ctl_progress_end(&mirror->import->progress);
-    enum err err = open_source(mirror, point, message);
-    if (err != OK) return err;
-    mirror->interruptible = *mirror->source;
-    mirror->interruptible.read_file = read_file;
-    mirror->interruptible.read_log = read_log;
-    err = replay_open(mirror->import->ctl, &mirror->interruptible, point, &replay, message);
-    if (err == OK) mirror->replay = replay;
-    return err;
+    mirror_unload(mirror);
 }
 
 /* Returns true after a pause if the attempt that gave @err should be repeated. Other errors fail the import. */
@@ -124,7 +63,7 @@ static bool should_retry(struct mirror *mirror, enum err err, const char *messag
 {
     struct ctl_import *import = mirror->import;
     if (err == OK) return false;
-    unload(mirror);
+    mirror_unload(mirror);
     /* After a gap, the archive's next snapshot may not be complete yet. */
     const bool is_temporary = err == ERR_AGAIN || (err == ERR_NOT_FOUND && import->ends_at_signal);
     if (!is_temporary || !mirror->follows || ctl_import_is_signalled()) {
@@ -137,28 +76,16 @@ static bool should_retry(struct mirror *mirror, enum err err, const char *messag
     return true;
 }
 
-static void open_dataset(struct mirror *mirror)
-{
-    struct store *store = replay_store(mirror->replay);
-    const uint64_t then_ms = store_moment(store).wall_ms;
-    /* The cluster's clock decides what has expired. A wrong local clock must not drop keys. */
-    const uint64_t now_ms = mirror->target.is_cluster ? target_now_ms(&mirror->target) : then_ms;
-    dataset_init(&mirror->dataset, store, now_ms);
-    if (mirror->resumes_ttls && now_ms > then_ms) mirror->dataset.shift_ms = now_ms - then_ms;
-    if (mirror->follows) journal_init(&mirror->journal, &mirror->dataset);
-}
-
 bool mirror_load(struct mirror *mirror)
 {
     char message[ERR_MESSAGE_SIZE];
-    while (mirror->replay == NULL && ctl_import_is_running(mirror->import)) {
-        const enum err err = open_replay(mirror, mirror->options.point, message);
-        if (should_retry(mirror, err, message) || err != OK) continue;
-        if (mirror->follows && !mirror_settle(mirror)) {
-            unload(mirror);
+    while (mirror->shards[0] == NULL && ctl_import_is_running(mirror->import)) {
+        const enum err err = mirror_open_shards(mirror, mirror->options.point, message);
+        if (err == ERR_MORE) {
+            mirror_unload(mirror);
             ctl_sleep_ms(RELOAD_MS);
-        } else {
-            open_dataset(mirror);
+        } else if (!should_retry(mirror, err, message)) {
+            break;
         }
     }
     return mirror_is_ok(mirror);
@@ -168,29 +95,33 @@ bool mirror_load(struct mirror *mirror)
 static bool resume(struct mirror *mirror, const struct target_checkpoint *checkpoint)
 {
     char message[ERR_MESSAGE_SIZE];
-    const struct source_point point = {.revision = revision_of(checkpoint->index, UINT16_MAX)};
-    if (checkpoint->index > mirror->source->last_index) {
+    const uint64_t revision = revision_of(checkpoint->index, UINT16_MAX);
+    const bool is_sharded = mirror->set->is_sharded;
+    const struct source_point point = {.revision = is_sharded ? 0 : revision,
+                                       .wall_ms = is_sharded ? checkpoint->time_ms : 0};
+    if (checkpoint->index > mirror->set->sources[0]->last_index ||
+        point.wall_ms > mirror->set->cut.wall_ms) {
         ctl_import_fail(
             mirror->import, CTL_REFUSED, "source",
             "the standby is ahead of this archive; give --prune to discard its newer data");
         return false;
     }
-    unload(mirror);
-    enum err err = open_replay(mirror, point, message);
+    mirror_unload(mirror);
+    enum err err = mirror_open_shards(mirror, point, message);
     while (err == ERR_AGAIN && should_retry(mirror, err, message))
-        err = open_replay(mirror, point, message);
-    if (err != OK || store_applied_index(replay_store(mirror->replay)) != checkpoint->index ||
-        spaces_hash(store_spaces(replay_store(mirror->replay))) != checkpoint->state_hash) {
+        err = mirror_open_shards(mirror, point, message);
+    if (err != OK || mirror->set->is_consistent != is_sharded ||
+        mirror_checkpoint(mirror).index != checkpoint->index ||
+        mirror_checkpoint(mirror).state_hash != checkpoint->state_hash) {
         if (mirror->import->exit == CTL_DONE)
             ctl_note(mirror->import->ctl, &mirror->import->progress,
                      "the archive does not have the standby's state; copying all keys again");
-        unload(mirror);
+        mirror_unload(mirror);
         return false;
     }
-    open_dataset(mirror);
-    mirror->dataset.offset_ms = checkpoint->offset_ms;
+    mirror->shards[0]->dataset.offset_ms = checkpoint->offset_ms;
     mirror->import->is_resumed = true;
-    mirror->import->revision = point.revision;
+    mirror->import->revision = revision;
     mirror->import->time_ms = checkpoint->time_ms;
     return true;
 }
@@ -206,7 +137,7 @@ static void require_selected_key(struct mirror *mirror)
                     "no key matches at revision %" PRIu64
                     ", so nothing was changed; check the point in time, "
                     "--source-db and --prefix (a literal prefix, not a pattern)",
-                    replay_revision(mirror->replay));
+                    replay_revision(mirror->shards[0]->replay));
 }
 
 /* Makes the target equal to some state of the source. */
@@ -238,7 +169,7 @@ static bool follow(struct mirror *mirror)
     ctl_note(import->ctl, &import->progress, "%s; following changes until Ctrl-C or SIGTERM",
              import->copy_count > 0 ? "all keys are copied" : "resuming where the standby stopped");
     if (!mirror_follow(mirror)) {
-        unload(mirror);
+        mirror_unload(mirror);
         return true;
     }
     /* A standby's marker is deleted to promote it. */
@@ -275,25 +206,25 @@ static void finish_standby(struct mirror *mirror)
 static void reject_own_archive(struct mirror *mirror)
 {
     char message[ERR_MESSAGE_SIZE];
-    struct source *own = NULL;
-    if (source_cluster_open(mirror->import->ctl, &own, message) != OK) {
+    struct source_set *own = NULL;
+    if (source_set_open(mirror->import->ctl, &(struct source_options){0}, &own, message) != OK) {
         ctl_import_fail(mirror->import, CTL_REFUSED, "target",
                         "cannot read the standby's cluster id: %s", message);
         return;
     }
-    if (own->cluster_id == mirror->source->cluster_id) {
+    if (own->sources[0]->cluster_id == mirror->set->sources[0]->cluster_id) {
         ctl_import_fail(mirror->import, CTL_REFUSED, "target",
                         "this is the cluster's own archive (cluster id %016" PRIx64
                         "); point --nodes at the standby, which needs a cluster-token of its own",
-                        own->cluster_id);
+                        own->sources[0]->cluster_id);
     }
-    own->close(own);
+    source_set_close(own);
 }
 
 static void name_marker(const struct mirror *mirror)
 {
     struct ctl_import *import = mirror->import;
-    const uint64_t parts[] = {mirror->source->cluster_id, (uint64_t)import->only_database,
+    const uint64_t parts[] = {mirror->set->sources[0]->cluster_id, (uint64_t)import->only_database,
                               hash64(import->prefix.data, import->prefix.size),
                               mirror->follows && mirror->target.is_cluster};
     (void)snprintf(import->name, sizeof import->name, CTL_IMPORT_PREFIX "%016" PRIx64,
@@ -307,9 +238,10 @@ void mirror_run(struct mirror *mirror)
     struct target *target = &mirror->target;
     const bool is_standby = mirror->follows && target->is_cluster;
     if (!ctl_import_connect(import)) return;
-    while (should_retry(mirror, open_source(mirror, mirror->options.point, message), message))
+    while (
+        should_retry(mirror, mirror_open_source(mirror, mirror->options.point, message), message))
         continue;
-    if (mirror->source == NULL) return;
+    if (mirror->set == NULL) return;
     name_marker(mirror);
     if (is_standby) reject_own_archive(mirror);
     if (import->exit != CTL_DONE || !target_open(target)) return;

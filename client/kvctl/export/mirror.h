@@ -4,31 +4,55 @@
 #define KV_KVCTL_EXPORT_MIRROR_H
 
 #include "client/kvctl/backup/replay.h"
+#include "client/kvctl/backup/source_set.h"
 #include "client/kvctl/export/encoder.h"
 #include "client/kvctl/export/journal.h"
 #include "client/kvctl/export/target.h"
+
+/* One shard of the source. An unsharded source has only shard 0. */
+struct mirror_shard {
+    struct mirror *mirror;
+    struct source *source;
+    struct source interruptible; /* Reads from the source until the import is interrupted. */
+    struct replay *replay;
+    struct dataset dataset;
+    struct journal journal;
+};
 
 struct mirror {
     struct ctl_import *import; /* The selection of keys, the totals and the sticky failure. */
     struct source_options options;
     bool follows, prunes, resumes_ttls;
 
-    struct source *source;
-    struct source interruptible; /* Reads from the source until the import is interrupted. */
+    struct source_set *set;
     char cluster[17]; /* The source's id. An archive may later contain other clusters too. */
-    struct replay *replay;
-    struct dataset dataset;
+    struct mirror_shard *shards[SHARDS_MAX]; /* By id; NULL: absent, or not loaded. */
+    uint32_t shard_end;                      /* Above the highest id. */
+    struct slot_owners *owners;
     struct encoder encoder;
-    struct journal journal;
     struct target target;
     uint64_t libraries_hash; /* Of the function libraries last sent; 0: none were sent. */
     uint64_t write_count;    /* Changes by clients that were forwarded. */
 };
 
-/* ---- mirror.c: the source and the phases ----------------------------------------------------- */
+/* ---- mirror_source.c: the source's state ----------------------------------------------------- */
+
+/* Opens mirror.set unless it is open. */
+enum err mirror_open_source(struct mirror *mirror, struct source_point point, char *message);
+/* Also rebuilds the state of each shard. ERR_MORE: retry without a message. Call mirror_unload() after an error. */
+enum err mirror_open_shards(struct mirror *mirror, struct source_point point, char *message);
+void mirror_unload(struct mirror *mirror);
+/* Returns the shard with the slot of @key in the selected @database. Others may have a stale copy. */
+struct mirror_shard *mirror_owner(const struct mirror *mirror, uint32_t database, struct slice key);
+/* Returns false if shard @id no longer has the slots that it had when it was loaded. */
+bool mirror_has_same_slots(const struct mirror *mirror, uint32_t id);
+/* Identifies the current state. */
+struct target_checkpoint mirror_checkpoint(const struct mirror *mirror);
+
+/* ---- mirror.c: the phases -------------------------------------------------------------------- */
 
 void mirror_init(struct mirror *mirror, struct ctl_import *import, const struct ctl_args *args);
-/* Opens the source and rebuilds its state as mirror.dataset. */
+/* Opens the source and rebuilds its state in mirror.shards. */
 bool mirror_load(struct mirror *mirror);
 /* Does the whole job, after the caller has described mirror.target. */
 void mirror_run(struct mirror *mirror);
@@ -46,19 +70,24 @@ void mirror_import(struct ctl_import *import, const struct ctl_args *args, const
 /* The selected keys of all databases. Zero-initialized but for the first two fields. */
 struct mirror_walk {
     struct mirror *mirror;
-    const char *activity; /* For the progress line. */
-    uint32_t next_database;
+    const char *activity;       /* For the progress line. */
+    uint32_t next_part;         /* Counts through the shards of each database. */
+    struct mirror_shard *shard; /* NULL: the cursor is not open. */
     uint32_t database,
         stored; /* The current key's database as clients see it, and as it is stored. */
     uint64_t count;
     struct dataset_cursor cursor;
     struct dataset_item item;
 };
+/* Also points the encoder at the key's shard. */
 bool mirror_next(struct mirror_walk *walk);
 /* Whether the source's @database is selected. */
 bool mirror_selects(const struct mirror *mirror, uint32_t database);
 /* Function libraries belong to no database or prefix. */
 bool mirror_selects_all(const struct mirror *mirror);
+/* Encodes a key of the source's @database. */
+enum encoder_result mirror_encode(struct mirror *mirror, uint32_t database,
+                                  const struct dataset_item *item, struct rdb_entry *entry);
 /* Queues the commands that replace a key of the source's @database. False: it has expired. */
 bool mirror_put(struct mirror *mirror, uint32_t database, const struct dataset_item *item);
 /* With @prunes, these delete what the source lacks. */
@@ -75,10 +104,10 @@ void mirror_verify(struct mirror *mirror);
 
 /* ---- mirror_forward.c, mirror_follow.c: changes ---------------------------------------------- */
 
-/* Sends the journal's changes as one transaction, and resets it. */
+/* Sends the journals' changes as one transaction, and resets them. */
 void mirror_forward(struct mirror *mirror);
-/* These return false if the source no longer has the next entry. */
-bool mirror_settle(struct mirror *mirror); /* Applies entries until the store is settled. */
+/* These return false if the source must be loaded again: it lacks the next entry, or slots have moved. */
+bool mirror_settle(struct mirror_shard *shard); /* Applies entries until the store is settled. */
 /* Forwards changes until kvctl is signalled and has caught up, or the target diverges. */
 bool mirror_follow(struct mirror *mirror);
 

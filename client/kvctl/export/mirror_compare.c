@@ -72,7 +72,7 @@ static bool next_key(struct scan *scan)
 
 static bool is_extra(const struct scan *scan)
 {
-    struct dataset *dataset = &scan->mirror->dataset;
+    struct dataset *dataset = &mirror_owner(scan->mirror, scan->database, scan->key)->dataset;
     struct dataset_item item;
     return scan->key.size == 0 || scan->key.size > KEY_SIZE_MAX || reserved_key(scan->key) ||
            !dataset_find(dataset, space_of_keys(store_databases(dataset->store)[scan->database]),
@@ -184,8 +184,8 @@ static bool is_equal(struct mirror *mirror, uint32_t database, const struct data
     const int64_t expiry_ms = target_expect(&mirror->target, "PEXPIRETIME")->integer;
     const struct resp_node *dump = read_dump(mirror, item->key);
     const uint64_t now_ms = target_now_ms(&mirror->target);
-    const uint64_t horizon_ms = HORIZON_MS +
-                                (now_ms > mirror->dataset.now_ms ? now_ms : mirror->dataset.now_ms);
+    const uint64_t source_ms = mirror_owner(mirror, database, item->key)->dataset.now_ms;
+    const uint64_t horizon_ms = HORIZON_MS + (now_ms > source_ms ? now_ms : source_ms);
     struct ctl_digest source = {.horizon_ms = horizon_ms, .expiry_ms = item->expiry_ms};
     struct ctl_digest copy = {.horizon_ms = horizon_ms,
                               .expiry_ms = expiry_ms > 0 ? (uint64_t)expiry_ms : 0};
@@ -193,8 +193,7 @@ static bool is_equal(struct mirror *mirror, uint32_t database, const struct data
     if (dump->kind != RESP_NULL && (!rdb_payload_open(dump->text, &import->room, &entry.value) ||
                                     !ctl_digest_add_value(&copy, import, &entry.value)))
         return false;
-    const enum encoder_result result = encoder_entry(
-        &mirror->encoder, store_databases(mirror->dataset.store)[database], item, &entry);
+    const enum encoder_result result = mirror_encode(mirror, database, item, &entry);
     if (result != ENCODER_EXPIRED &&
         (result != ENCODER_OK || !ctl_digest_add_value(&source, import, &entry.value)))
         return false;
@@ -228,7 +227,7 @@ static void verify_group(struct verifier *verifier)
 static void verify_libraries(struct mirror *mirror)
 {
     struct buf payload = {0};
-    (void)dataset_libraries(&mirror->dataset, &payload);
+    (void)dataset_libraries(&mirror->shards[0]->dataset, &payload);
     rdb_function_seal(&payload);
     if (digest_libraries(mirror, buf_slice(&payload)) != digest_target_libraries(mirror))
         ctl_import_fail(mirror->import, CTL_REFUSED, "differs",
@@ -251,7 +250,7 @@ void mirror_verify(struct mirror *mirror)
         verifier.items[verifier.count++] = walk.item;
         verifier.size += walk.item.entry->value_size;
         if (walk.item.type != KEY_STRING &&
-            dataset_collection(&mirror->dataset, walk.stored, &walk.item, &collection))
+            dataset_collection(&walk.shard->dataset, walk.stored, &walk.item, &collection))
             verifier.size += collection.metadata.count * ELEMENT_SIZE_ASSUMED;
     }
     verify_group(&verifier);

@@ -3,14 +3,17 @@
 
 #include <inttypes.h>
 
+#include "client/kvctl/backup/fetch_node.h"
 #include "client/kvctl/backup/source_archive.h"
 #include "client/kvctl/ctl_util.h"
 
 /* A transaction on the target ends at the first settled state after either limit. */
 #define BATCH_EFFECT_COUNT 2000u
 #define BATCH_SIZE MIB
+#define STEP_SIZE_MAX (256u * MIB) /* Of the log between two cuts. Bounds the journals. */
 #define POLL_CLUSTER_MS 10
 #define POLL_ARCHIVE_MS 250
+#define POLL_CUTS_MS 1000
 #define HEARTBEAT_MS 1000 /* An empty transaction detects a restarted target. */
 #define STATUS_MS 10000
 
@@ -24,16 +27,21 @@ struct follower {
     int64_t quiet_ms; /* Until then, no further outage is reported. */
 };
 
+/* Returns false, for a caller that gives up. */
+static bool request_reload(const struct mirror *mirror, const char *reason)
+{
+    ctl_note(mirror->import->ctl, &mirror->import->progress,
+             "%s; copying all keys again from a newer snapshot", reason);
+    return false;
+}
+
 /* Sleeps after @err, which is not OK. Returns false if waiting will not help. */
 static bool wait_for_source(struct follower *follower, enum err err)
 {
     const struct mirror *mirror = follower->mirror;
     struct ctl_import *import = mirror->import;
-    if (err == ERR_NOT_FOUND) {
-        ctl_note(import->ctl, &import->progress, "%s; copying all keys again from a newer snapshot",
-                 follower->message);
-        return false;
-    }
+    if (err == ERR_NOT_FOUND) return request_reload(mirror, follower->message);
+    if (err == FETCH_NODE_SHARDED) return request_reload(mirror, "the source now has shards");
     if (err != ERR_MORE && err != ERR_AGAIN) {
         ctl_import_fail(import, CTL_REFUSED, "source", "%s", follower->message);
         return false;
@@ -58,14 +66,15 @@ static bool wait_for_source(struct follower *follower, enum err err)
     return true;
 }
 
-bool mirror_settle(struct mirror *mirror)
+bool mirror_settle(struct mirror_shard *shard)
 {
+    struct mirror *mirror = shard->mirror;
     struct follower follower = {.mirror = mirror};
     struct record record;
     while (ctl_import_is_running(mirror->import) &&
-           !dataset_is_settled(replay_store(mirror->replay))) {
-        enum err err = replay_peek(mirror->replay, &record, follower.message);
-        if (err == OK) err = replay_apply(mirror->replay, follower.message);
+           !dataset_is_settled(replay_store(shard->replay))) {
+        enum err err = replay_peek(shard->replay, &record, follower.message);
+        if (err == OK) err = replay_apply(shard->replay, follower.message);
         if (err != OK && !wait_for_source(&follower, err)) return false;
         ctl_progress_say(&mirror->import->progress, "waiting for the rest of a large change");
     }
@@ -83,18 +92,18 @@ static bool is_batch_full(const struct journal *journal)
 
 static enum err read_batch(struct follower *follower)
 {
-    struct mirror *mirror = follower->mirror;
+    struct mirror_shard *shard = follower->mirror->shards[0];
     const int64_t begin_ms = ctl_now_ms();
     struct record record;
     do {
-        enum err err = replay_peek(mirror->replay, &record, follower->message);
+        enum err err = replay_peek(shard->replay, &record, follower->message);
         if (err != OK) return err;
-        journal_record(&mirror->journal, &record);
-        err = replay_apply(mirror->replay, follower->message);
+        journal_record(&shard->journal, &record);
+        err = replay_apply(shard->replay, follower->message);
         if (err != OK) return err;
         follower->patient_ms = ctl_now_ms();
         follower->is_unreachable = false;
-    } while (!is_batch_full(&mirror->journal) && follower->patient_ms - begin_ms < POLL_ARCHIVE_MS);
+    } while (!is_batch_full(&shard->journal) && follower->patient_ms - begin_ms < POLL_ARCHIVE_MS);
     return OK;
 }
 
@@ -102,9 +111,9 @@ static enum err read_batch(struct follower *follower)
 static uint64_t current_ms(const struct mirror *mirror, bool is_caught_up)
 {
     const uint64_t entry_ms = mirror->import->time_ms;
-    if (!is_caught_up) return entry_ms;
+    if (!is_caught_up || mirror->set->is_sharded) return entry_ms;
     const uint64_t idle_ms = mirror->options.location != NULL
-                                 ? source_archive_current_ms(mirror->source)
+                                 ? source_archive_current_ms(mirror->set->sources[0])
                                  : (uint64_t)ctl_wall_ms();
     return idle_ms > entry_ms ? idle_ms : entry_ms;
 }
@@ -112,7 +121,7 @@ static uint64_t current_ms(const struct mirror *mirror, bool is_caught_up)
 static void show_status(struct follower *follower, enum err err)
 {
     struct ctl_import *import = follower->mirror->import;
-    const bool is_caught_up = err == ERR_MORE && follower->mirror->journal.size == 0;
+    const bool is_caught_up = err == ERR_MORE && follower->mirror->shards[0]->journal.size == 0;
     const char *state = is_caught_up ? "caught up" : "catching up";
     if (follower->status_ms != 0 && ctl_now_ms() - follower->status_ms < STATUS_MS) return;
     follower->status_ms = ctl_now_ms();
@@ -124,21 +133,23 @@ static void show_status(struct follower *follower, enum err err)
         err == ERR_AGAIN ? "source unreachable" : state, import->revision, lag_s > 0 ? lag_s : 0);
 }
 
-bool mirror_follow(struct mirror *mirror)
+static bool follow_log(struct mirror *mirror)
 {
+    struct mirror_shard *shard = mirror->shards[0];
     struct follower follower = {.mirror = mirror};
-    struct store *store = mirror->dataset.store;
+    struct store *store = shard->dataset.store;
     while (mirror_is_ok(mirror)) {
         enum err err = OK;
         if (ctl_import_is_signalled() && follower.final_index == 0) {
-            err = mirror->source->refresh(mirror->source, follower.message);
-            if (err == OK) follower.final_index = mirror->source->last_index;
+            err = shard->source->refresh(shard->source, follower.message);
+            if (err == OK) follower.final_index = shard->source->last_index;
         }
         if (err == OK) err = read_batch(&follower);
+        if (slot_owners_is_sharded(store)) err = FETCH_NODE_SHARDED;
         if ((err == OK || err == ERR_MORE || err == ERR_AGAIN) && dataset_is_settled(store)) {
             const bool is_done = follower.final_index != 0 &&
                                  store_applied_index(store) >= follower.final_index;
-            if (is_done || mirror->journal.size > 0 ||
+            if (is_done || shard->journal.size > 0 ||
                 ctl_now_ms() - follower.forwarded_ms >= HEARTBEAT_MS) {
                 mirror_forward(mirror);
                 follower.forwarded_ms = ctl_now_ms();
@@ -149,4 +160,76 @@ bool mirror_follow(struct mirror *mirror)
         if (err != OK && !wait_for_source(&follower, err)) return false;
     }
     return true;
+}
+
+/* ---- a sharded source: one transaction for each consistent cut ------------------------------- */
+
+/* Reads a shard's log up to @goal, and beyond it to the end of a large change. @size is that of the other journals. */
+static bool read_shard(struct follower *follower, const struct cut_shard *goal, uint64_t size)
+{
+    struct mirror *mirror = follower->mirror;
+    struct mirror_shard *shard = mirror->shards[goal->id];
+    struct store *store = shard->dataset.store;
+    struct record record;
+    while (store_applied_index(store) < goal->index || !dataset_is_settled(store)) {
+        if (!ctl_import_is_running(mirror->import)) return false;
+        if (size + shard->journal.size > STEP_SIZE_MAX)
+            return request_reload(mirror, "too much has changed between two cuts");
+        enum err err = replay_peek(shard->replay, &record, follower->message);
+        if (err == OK) {
+            journal_record(&shard->journal, &record);
+            err = replay_apply(shard->replay, follower->message);
+            follower->patient_ms = ctl_now_ms();
+        }
+        if (err != OK && !wait_for_source(follower, err)) return false;
+    }
+    return store_applied_index(store) == goal->index || mirror_has_same_slots(mirror, goal->id) ||
+           request_reload(mirror, "slots have moved between the source's shards");
+}
+
+static bool read_to_cut(struct follower *follower, const struct cut *cut)
+{
+    struct mirror *mirror = follower->mirror;
+    uint64_t size = 0;
+    for (const struct cut_shard *goal = cut->shards; goal < cut->shards + cut->count; goal++) {
+        if (cut->ownership_hash != mirror->set->cut.ownership_hash ||
+            mirror->shards[goal->id] == NULL)
+            return request_reload(mirror, "the source's shards or their slots have changed");
+        if (!read_shard(follower, goal, size)) return false;
+        size += mirror->shards[goal->id]->journal.size;
+    }
+    mirror->set->cut = *cut;
+    return true;
+}
+
+static bool follow_cuts(struct mirror *mirror)
+{
+    struct follower follower = {.mirror = mirror};
+    struct source_set *set = mirror->set;
+    struct cut final = {0}; /* The newest cut after the signal. */
+    struct cut cut;
+    while (mirror_is_ok(mirror) && (final.count == 0 || cut_follows(&final, &set->cut))) {
+        const bool wants_final = ctl_import_is_signalled() && final.count == 0;
+        const enum err err = source_set_poll(set, wants_final, &cut, follower.message);
+        if (err != OK) {
+            show_status(&follower, err);
+            if (!wait_for_source(&follower, err)) return false;
+        } else if (wants_final) {
+            final = cut;
+        } else {
+            const bool is_behind = cut_follows(&cut, &set->cut);
+            if (!cut_follows(&set->cut, &cut) && !read_to_cut(&follower, &cut)) return false;
+            mirror_forward(mirror);
+            follower.patient_ms = ctl_now_ms();
+            show_status(&follower, is_behind ? OK : ERR_MORE);
+            if (mirror->options.location == NULL) ctl_sleep_ms(POLL_CUTS_MS / 4);
+            if (mirror->options.location != NULL && !is_behind) ctl_sleep_ms(POLL_CUTS_MS);
+        }
+    }
+    return true;
+}
+
+bool mirror_follow(struct mirror *mirror)
+{
+    return mirror->set->is_sharded ? follow_cuts(mirror) : follow_log(mirror);
 }

@@ -13,15 +13,28 @@
 
 /* ---- databases ------------------------------------------------------------------------------- */
 
+/* Returns a bit for each shard that has flushed its slots of @database. */
+static uint64_t flushed_shards(const struct mirror *mirror, uint32_t database)
+{
+    uint64_t shards = 0;
+    for (uint32_t id = 0; id < mirror->shard_end; id++) {
+        if ((mirror->owners->shards[database] >> id & 1) == 0) continue;
+        const struct journal *journal = &mirror->shards[id]->journal;
+        shards |= (uint64_t)(journal->flushed >> journal->databases[database] & 1) << id;
+    }
+    return shards;
+}
+
 static void forward_flushes(struct mirror *mirror)
 {
     struct target *target = &mirror->target;
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         const uint64_t number = ctl_import_target(mirror->import, database);
-        if ((mirror->journal.flushed >> mirror->journal.databases[database] & 1) == 0 ||
-            !mirror_selects(mirror, database) || number >= target->database_count)
+        const uint64_t shards = flushed_shards(mirror, database);
+        if (shards == 0 || !mirror_selects(mirror, database) || number >= target->database_count)
             continue;
-        if (mirror->import->prefix.size > 0)
+        if (mirror->import->prefix.size > 0 || shards != mirror->owners->shards[database] ||
+            target->is_pipelined)
             target_diverge(target, "the source has flushed database %u", database);
         target_begin_flush(target);
         if (target_use(target, number))
@@ -30,17 +43,18 @@ static void forward_flushes(struct mirror *mirror)
     }
 }
 
-static void forward_swaps(struct mirror *mirror)
+static void forward_swaps(struct mirror *mirror, const struct mirror_shard *shard)
 {
     struct target *target = &mirror->target;
-    const uint8_t *wanted = store_databases(mirror->dataset.store);
+    const uint8_t *wanted = store_databases(shard->dataset.store);
     uint8_t table[SPACE_DATABASES];
-    memcpy(table, mirror->journal.databases, sizeof table);
+    memcpy(table, shard->journal.databases, sizeof table);
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         if (table[database] == wanted[database] || !mirror_selects(mirror, database)) continue;
         uint8_t *other = memchr(table, wanted[database], sizeof table);
         mirror->write_count++;
-        if (other == NULL || !mirror_selects_all(mirror)) {
+        if (other == NULL || !mirror_selects_all(mirror) || mirror->set->is_sharded ||
+            target->is_pipelined) {
             target_diverge(target, "the source has swapped database %u", database);
             return;
         }
@@ -55,17 +69,15 @@ static void forward_swaps(struct mirror *mirror)
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
-static bool try_patch(struct mirror *mirror, uint32_t stored, const struct dataset_item *item,
-                      const struct journal_key *before)
+static bool try_patch(struct mirror *mirror, struct mirror_shard *shard, uint32_t stored,
+                      const struct dataset_item *item, const struct journal_key *before)
 {
-    struct patch patch = {.target = &mirror->target,
-                          .journal = &mirror->journal,
-                          .key = item->key,
-                          .before = *before};
+    struct patch patch = {
+        .target = &mirror->target, .journal = &shard->journal, .key = item->key, .before = *before};
     if (element_id_is_none(&before->id)) {
         if (before->is_rewritten) return false;
     } else if (item->type == KEY_STRING ||
-               !dataset_collection(&mirror->dataset, stored, item, &patch.collection) ||
+               !dataset_collection(&shard->dataset, stored, item, &patch.collection) ||
                !element_id_equal(&before->id, &patch.collection.metadata.id) ||
                !patch_collection(&patch)) {
         return false;
@@ -78,7 +90,7 @@ static bool try_patch(struct mirror *mirror, uint32_t stored, const struct datas
 
 /* Forwards the changed keys, or with @is_repair only those that the target may have expired. Returns the earliest
  * expiry that a patch relies on. */
-static uint64_t forward_keys(struct mirror *mirror, bool is_repair)
+static uint64_t forward_keys(struct mirror *mirror, struct mirror_shard *shard, bool is_repair)
 {
     struct ctl_import *import = mirror->import;
     const uint64_t horizon_ms = target_now_ms(&mirror->target) + EXPIRY_MARGIN_MS;
@@ -86,16 +98,17 @@ static uint64_t forward_keys(struct mirror *mirror, bool is_repair)
     struct journal_key before;
     struct dataset_item item;
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
-        const uint32_t stored = store_databases(mirror->dataset.store)[database];
-        struct journal_cursor cursor = journal_keys(&mirror->journal, stored);
+        const uint32_t stored = store_databases(shard->dataset.store)[database];
+        struct journal_cursor cursor = journal_keys(&shard->journal, stored);
         for (struct slice key; journal_next_key(&cursor, &key, &before);) {
             const bool may_be_gone = before.expiry_ms != 0 && before.expiry_ms <= horizon_ms;
-            if (!ctl_import_includes(import, database, key) || (is_repair && !may_be_gone) ||
+            if (!ctl_import_includes(import, database, key) ||
+                mirror_owner(mirror, database, key) != shard || (is_repair && !may_be_gone) ||
                 !target_use(&mirror->target, ctl_import_target(import, database)))
                 continue;
-            const bool exists = dataset_find(&mirror->dataset, space_of_keys(stored), key, &item);
+            const bool exists = dataset_find(&shard->dataset, space_of_keys(stored), key, &item);
             mirror->write_count += before.is_written;
-            if (exists && !may_be_gone && try_patch(mirror, stored, &item, &before)) {
+            if (exists && !may_be_gone && try_patch(mirror, shard, stored, &item, &before)) {
                 if (before.expiry_ms != 0 && before.expiry_ms < deadline_ms)
                     deadline_ms = before.expiry_ms;
             } else if (!exists || !mirror_put(mirror, database, &item)) {
@@ -107,22 +120,35 @@ static uint64_t forward_keys(struct mirror *mirror, bool is_repair)
     return deadline_ms;
 }
 
-void mirror_forward(struct mirror *mirror)
+static void check_clock(struct target *target, const struct dataset *dataset)
 {
-    struct dataset *dataset = &mirror->dataset;
-    struct target *target = &mirror->target;
     const uint64_t drift_ms = (uint64_t)store_offset(dataset->store, UINT64_MAX) -
                               (uint64_t)dataset->offset_ms;
     if (drift_ms + OFFSET_DRIFT_MS > 2 * OFFSET_DRIFT_MS)
         target_diverge(target, "the source's clock was corrected, which changes expiry times");
+}
+
+void mirror_forward(struct mirror *mirror)
+{
+    struct mirror_shard *shards[SHARDS_MAX];
+    uint32_t count = 0;
+    uint64_t deadline_ms = UINT64_MAX;
+    for (uint32_t id = 0; id < mirror->shard_end; id++) {
+        if (mirror->shards[id] != NULL) shards[count++] = mirror->shards[id];
+    }
+    for (uint32_t i = 0; i < count; i++) check_clock(&mirror->target, &shards[i]->dataset);
     forward_flushes(mirror);
-    forward_swaps(mirror);
-    if (mirror->journal.has_library_change) mirror_copy_libraries(mirror, true);
-    const uint64_t deadline_ms = forward_keys(mirror, false);
+    for (uint32_t i = 0; i < count; i++) forward_swaps(mirror, shards[i]);
+    if (count > 0 && shards[0]->journal.has_library_change) mirror_copy_libraries(mirror, true);
+    for (uint32_t i = 0; i < count; i++) {
+        const uint64_t expiry_ms = forward_keys(mirror, shards[i], false);
+        if (expiry_ms < deadline_ms) deadline_ms = expiry_ms;
+    }
     mirror_commit(mirror);
-    if (target_now_ms(target) + CLOCK_ERROR_MS >= deadline_ms) {
-        (void)forward_keys(mirror, true); /* This pass patches nothing. */
+    if (target_now_ms(&mirror->target) + CLOCK_ERROR_MS >= deadline_ms) {
+        for (uint32_t i = 0; i < count; i++)
+            (void)forward_keys(mirror, shards[i], true); /* This pass patches nothing. */
         mirror_commit(mirror);
     }
-    journal_reset(&mirror->journal);
+    for (uint32_t i = 0; i < count; i++) journal_reset(&shards[i]->journal);
 }

@@ -4,6 +4,9 @@
  * connection or a leader change, the marker shows whether the batch was executed. It also reveals another kvctl, and a
  * target that has lost data. Its value is six decimal numbers: run id, batch number, and struct target_checkpoint.
  *
+ * A sharded cluster may reject transactions across slots. A batch then goes through the import's queue, whose writes
+ * carry ids, while the marker has no checkpoint.
+ *
  * The connection is a struct ctl_redis, because libkvclient has no transactions across databases. */
 #ifndef KV_KVCTL_EXPORT_TARGET_H
 #define KV_KVCTL_EXPORT_TARGET_H
@@ -29,6 +32,7 @@ struct target_batch {
 struct target {
     struct ctl_import *import; /* Holds the sticky failure. */
     bool is_cluster;
+    bool is_pipelined; /* The cluster rejects transactions across slots. */
     struct ctl_redis_url url;
     struct ctl_redis redis;
     uint16_t version; /* RDB version */
@@ -75,6 +79,13 @@ uint64_t target_now_ms(const struct target *target);
     (const struct slice[]){__VA_ARGS__},                                                           \
         (uint32_t)(sizeof((const struct slice[]){__VA_ARGS__}) / sizeof(struct slice))
 
+/* ---- target_pipeline.c ----------------------------------------------------------------------- */
+
+/* Sets target.is_pipelined. */
+void target_probe_shards(struct target *target);
+/* Executes the @commands of a batch one by one, each exactly once. */
+void target_send_pipelined(struct target *target, struct slice commands);
+
 /* ---- target.c -------------------------------------------------------------------------------- */
 
 bool target_is_ok(struct target *target); /* neither failed, interrupted nor diverged */
@@ -96,7 +107,7 @@ void target_add_element(struct target *target, struct slice key, enum key_type t
 /* Call before adding FLUSHDB or SWAPDB. */
 void target_begin_flush(struct target *target);
 /* The commands between these two calls build import.partial, which then replaces the key of @entry. */
-void target_stage(struct target *target);
+void target_stage(struct target *target, struct slice key);
 void target_publish(struct target *target, const struct rdb_entry *entry, enum key_type type);
 
 /* Executes the batch atomically. A NULL @checkpoint deletes the marker. */

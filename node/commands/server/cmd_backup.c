@@ -2,8 +2,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/commands/server/shard_backup.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/shard/slot_owners.h"
+#include "node/users/login.h"
 
 /* The newest entry that the leader has applied. As a linearizable read: everything that was acknowledged before this
  * command came is in the log up to there. */
@@ -167,7 +170,7 @@ static void backup_log(struct eval *eval)
     buf_close(&records);
 }
 
-void cmd_kv_backup(struct eval *eval)
+static void serve_replica(struct eval *eval)
 {
     struct core *core = eval->core;
     const struct slice what = eval->args[1];
@@ -176,7 +179,7 @@ void cmd_kv_backup(struct eval *eval)
         backup_begin(eval);
     } else if (slice_equal_fold(what, "read") && eval->count == 6) {
         backup_read(eval);
-    } else if (slice_equal_fold(what, "log") && eval->count <= 4) {
+    } else if (slice_equal_fold(what, "log") && eval->count >= 3 && eval->count <= 4) {
         backup_log(eval);
     } else if (slice_equal_fold(what, "end") && eval->count == 3) {
         if (!eval_uint(eval, 2, &id)) return;
@@ -187,5 +190,35 @@ void cmd_kv_backup(struct eval *eval)
         }
     } else {
         eval_syntax_error(eval);
+    }
+}
+
+/* A replica applies the first shard map before the rest of the node learns of it. */
+static bool is_sharded(const struct shard *shard)
+{
+    return shard->is_sharded || slot_owners_is_sharded(shard->store);
+}
+
+void cmd_kv_backup(struct eval *eval)
+{
+    const struct login *login = eval->session->login;
+    const bool is_cut = eval->count == 2 && slice_equal_fold(eval->args[1], "cut");
+    const bool names_shard = eval->count >= 4 &&
+                             slice_equal_fold(eval->args[eval->count - 2], "shard");
+    const bool is_system = login != NULL && login->way == LOGIN_SYSTEM;
+    const bool is_start = slice_equal_fold(eval->args[1], "begin") ||
+                          slice_equal_fold(eval->args[1], "log");
+    if (!is_system && (is_cut || names_shard)) {
+        if (!eval->shard->is_sharded || eval->shard->id != 0) {
+            eval_error(eval,
+                       "NOBACKUP this needs a sharded cluster, and a connection without KV.ROUTE");
+        } else {
+            (is_cut ? shard_backup_cut : shard_backup_forward)(eval);
+        }
+    } else if (!is_system && is_start && is_sharded(eval->shard)) {
+        eval_error(eval, "SHARDED this cluster has shards, and the backup would contain only one: "
+                         "use a kvctl of the same version as the nodes");
+    } else {
+        serve_replica(eval);
     }
 }

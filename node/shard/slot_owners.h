@@ -1,0 +1,36 @@
+/* slot_owners.h - offline: finds the owner of each hash slot from the stores of all shards.
+ *
+ * Stores from different points in time can disagree, so that a slot has no owner, or two. */
+#ifndef KV_SHARD_SLOT_OWNERS_H
+#define KV_SHARD_SLOT_OWNERS_H
+
+#include "node/shard/migration_record.h"
+#include "node/shard/ownership_record.h"
+
+struct store;
+
+struct slot_owners {
+    uint8_t ids[SPACE_DATABASES][SLOT_COUNT]; /* SHARDS_MAX or more: none, or several. */
+    uint64_t shards[SPACE_DATABASES];         /* A bit for each shard that owns a slot. */
+    bool is_split[SPACE_DATABASES];
+    struct migration_record migrations[SHARDS_MAX];
+};
+
+/* Returns true if @store, of shard 0, has a shard map. */
+bool slot_owners_is_sharded(struct store *store);
+
+/* The caller frees the result with mem_free(). */
+struct slot_owners *slot_owners_create(void);
+void slot_owners_add_record(struct slot_owners *owners, uint8_t shard, uint32_t database,
+                            const struct ownership_record *record);
+/* Adds the applied state of @shard. Fails with ERR_CORRUPT. */
+enum err slot_owners_add(struct slot_owners *owners, uint8_t shard, struct store *store,
+                         char *message);
+/* Assigns released slots to the shard that has their complete copy. Running shards do the same by themselves. */
+void slot_owners_finish_handovers(struct slot_owners *owners);
+/* ERR_NOT_FOUND: a slot has no owner, or several. @databases has a bit for each one to check. */
+enum err slot_owners_check(const struct slot_owners *owners, uint32_t databases, char *message);
+/* Replaces the assignment in @map, and ends its migration. */
+void slot_owners_assign(const struct slot_owners *owners, struct shard_map *map);
+
+#endif
