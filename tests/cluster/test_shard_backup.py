@@ -9,7 +9,6 @@ import shutil
 import subprocess
 import tarfile
 import threading
-import time
 
 import harness
 from archiving import KEYS, PATIENCE, Archive, kvctl
@@ -46,12 +45,16 @@ def keys_of(cluster):
         return wait_until("the keys are read", lambda: content(client), PATIENCE)
 
 
-def moment():
-    """Returns a time between the earlier and the later writes. A leader's clock may deviate a little."""
-    time.sleep(0.2)
-    now = rfc3339(time.time_ns() // 1_000_000)
-    time.sleep(0.2)
-    return now
+def moment(cluster):
+    """Returns a time between the earlier and the later writes, by the clock of every shard's leader."""
+    def clocks():
+        for shard in cluster.shards():
+            with cluster.route(shard) as client:
+                seconds, micros = map(int, client.call("TIME"))
+                yield seconds * 1000 + micros // 1000
+    now = wait_until("the clocks are read", lambda: max(clocks()), PATIENCE) + 1
+    wait_until("all clocks have passed it", lambda: min(clocks()) > now, PATIENCE)
+    return rfc3339(now)
 
 
 @contextlib.contextmanager
@@ -135,13 +138,13 @@ class Files(ShardTest):
             self.assertEqual(3000 + len(CHAIN), kvctl("backup", "verify", self.file)["keys"])
             with restored(self.file) as new:
                 self.assert_chain(new)
-                reshard(new, "MERGE 0 1")
+                wait_until("the restored migration ends", lambda: new.kvctl("database", "merge", "0", "1", timeout=PATIENCE).returncode == 0, PATIENCE)
                 self.assertEqual([3000 + len(CHAIN)], write(new, ("DBSIZE",)))
 
     def test_a_flush_is_undone_by_time_or_by_revisions(self):
         cluster = self.start("ADD", "SPLIT 0")
         write(cluster, *every_encoding(600))
-        expected, before = keys_of(cluster), moment()
+        expected, before = keys_of(cluster), moment(cluster)
         write(cluster, ("FLUSHALL",))
         kvctl("backup", "save", self.file, cluster=cluster)
         with restored(self.file, "--at", before) as new:
@@ -197,7 +200,7 @@ class Archives(ShardTest):
             reshard(cluster, *operations)
             archiver.wait_for(report)
             set_keys(cluster, report)
-            points[moment()] = keys_of(cluster)
+            points[moment(cluster)] = keys_of(cluster)
         wait_until("the points are archived", lambda: self.archive.list()["cut_time"] > max(points), PATIENCE)
         archiver.kill()
         reshard(cluster, "REMOVE 1", "ADD", "SPLIT 0")
