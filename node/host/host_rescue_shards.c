@@ -63,6 +63,11 @@ static enum err check_slots(const struct host_rescue_shards *shards,
                             const struct slot_owners *owners, char *message)
 {
     char problem[ERR_MESSAGE_SIZE];
+    if (slot_owners_check_migrations(owners, problem) != OK)
+        return err_say(ERR_NOT_FOUND, message,
+                       "%s, so nothing was changed: copy that directory in shards/ from another "
+                       "stopped node, or restore a backup",
+                       problem);
     if (slot_owners_check(owners, UINT32_MAX, problem) == OK) return OK;
     for (uint8_t id = 1; id < SHARDS_MAX; id++) {
         if (shards->replicas[id] != NULL ||

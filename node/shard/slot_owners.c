@@ -30,6 +30,7 @@ static void claim(struct slot_owners *owners, uint8_t shard, uint32_t database, 
 void slot_owners_add_record(struct slot_owners *owners, uint8_t shard, uint32_t database,
                             const struct ownership_record *record)
 {
+    owners->added |= UINT64_C(1) << shard;
     for (uint32_t slot = 0; slot < SLOT_COUNT; slot++) {
         if (ownership_has_slot(record, slot))
             claim(owners, shard, database, slot, record->is_split);
@@ -78,6 +79,20 @@ enum err slot_owners_check(const struct slot_owners *owners, uint32_t databases,
         return err_say(ERR_NOT_FOUND, message, "%s has slots %u-%u of database %u",
                        ids[first] == SEVERAL ? "more than one shard" : "no shard", first, last,
                        database);
+    }
+    return OK;
+}
+
+enum err slot_owners_check_migrations(const struct slot_owners *owners, char *message)
+{
+    for (uint32_t shard = 0; shard < SHARDS_MAX; shard++) {
+        const struct migration_record *source = &owners->migrations[shard];
+        const bool is_waiting = source->state == MIGRATION_OUTGOING ||
+                                source->state == MIGRATION_RELEASED ||
+                                source->state == MIGRATION_ABORTING;
+        if (is_waiting && (source->peer >= SHARDS_MAX || (owners->added >> source->peer & 1) == 0))
+            return err_say(ERR_NOT_FOUND, message,
+                           "shard %u is moving slots to the missing shard %u", shard, source->peer);
     }
     return OK;
 }

@@ -12,6 +12,7 @@ struct store;
 struct slot_owners {
     uint8_t ids[SPACE_DATABASES][SLOT_COUNT]; /* SHARDS_MAX or more: none, or several. */
     uint64_t shards[SPACE_DATABASES];         /* A bit for each shard that owns a slot. */
+    uint64_t added;                           /* A bit for each shard that was added. */
     bool is_split[SPACE_DATABASES];
     struct migration_record migrations[SHARDS_MAX];
 };
@@ -30,6 +31,8 @@ enum err slot_owners_add(struct slot_owners *owners, uint8_t shard, struct store
 void slot_owners_finish_handovers(struct slot_owners *owners);
 /* ERR_NOT_FOUND: a slot has no owner, or several. @databases has a bit for each one to check. */
 enum err slot_owners_check(const struct slot_owners *owners, uint32_t databases, char *message);
+/* ERR_NOT_FOUND: a shard would wait forever for the missing target of its migration. */
+enum err slot_owners_check_migrations(const struct slot_owners *owners, char *message);
 /* Replaces the assignment in @map, and ends its migration. */
 void slot_owners_assign(const struct slot_owners *owners, struct shard_map *map);
 

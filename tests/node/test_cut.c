@@ -122,3 +122,15 @@ TEST(slot_owners, only_a_complete_copy_of_released_slots_counts)
         mem_free(owners);
     }
 }
+
+TEST(slot_owners, an_unfinished_migration_needs_its_target)
+{
+    struct slot_owners *owners = with_a_gap();
+    owners->migrations[1] = (struct migration_record){.state = MIGRATION_DONE, .peer = 2};
+    EXPECT_EQ(slot_owners_check_migrations(owners, message), OK);
+    owners->migrations[1].state = MIGRATION_OUTGOING;
+    EXPECT_EQ(slot_owners_check_migrations(owners, message), ERR_NOT_FOUND);
+    slot_owners_add_record(owners, 2, 0, &(struct ownership_record){0});
+    EXPECT_EQ(slot_owners_check_migrations(owners, message), OK);
+    mem_free(owners);
+}

@@ -155,6 +155,12 @@ static enum err write_map(struct restorer *restorer, char *message)
         const enum err err = source_set_check(restorer->set, restorer->first->store,
                                               restorer->owners, UINT32_MAX, message);
         if (err != OK) return err;
+        char problem[ERR_MESSAGE_SIZE];
+        if (slot_owners_check_migrations(restorer->owners, problem) != OK)
+            return err_say(
+                ERR_NOT_FOUND, message,
+                "cannot restore that point: %s there; choose another time, or use kvctl import",
+                problem);
         slot_owners_assign(restorer->owners, map);
     }
     for (uint8_t id = 1; id < SHARDS_MAX; id++) {
