@@ -1,6 +1,8 @@
 #include "node/core_sharding.h"
 
 #include "node/bus/channel.h"
+#include "node/clients/pubsub_shards.h"
+#include "node/commands/server/shard_backup.h"
 #include "node/control/control.h"
 #include "node/core.h"
 #include "node/global/global.h"
@@ -10,7 +12,6 @@
 #include "node/upstream.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
-#include "node/clients/pubsub_shards.h"
 
 void core_bus_bytes(struct core *core, const uint8_t *data, uint64_t size)
 {
@@ -48,6 +49,7 @@ NOINLINE void core_sharding_turn(struct core *core)
     pubsub_shards_turn(core);
     wake_at(sharding, router_turn(core));
     wake_at(sharding, shard_reports_turn(core));
+    wake_at(sharding, shard_backup_turn(core));
 }
 
 void core_sharding_relay(struct core *core)
@@ -67,6 +69,7 @@ NOINLINE void core_sharding_flush(struct core *core)
 
 void core_sharding_close(struct core *core)
 {
+    shard_backup_close(core);
     shard_reports_close(core);
     pubsub_shards_close(core);
     global_close(core);

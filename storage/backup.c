@@ -183,7 +183,7 @@ void backup_put_header(struct backup *backup, const struct backup_header *header
     CHECK(backup->size == 0);
     uint8_t *at = buf_extend(out, BACKUP_HEADER_SIZE);
     put_u64(at, HEADER_MAGIC);
-    put_u32(at + 8, BACKUP_VERSION);
+    put_u32(at + 8, header->is_sharded ? BACKUP_VERSION : BACKUP_VERSION_UNSHARDED);
     put_u32(at + 12, 0);
     put_u64(at + 16, header->backup_id);
     put_u64(at + 24, header->storage_id);
@@ -263,13 +263,15 @@ static enum err header_load(struct backup *backup, const char **wrong)
     backup->chain = hash64(bytes, CHECKED_SIZE);
     if (get_u64(bytes + 56) != backup->chain) return ERR_CORRUPT;
     *wrong = "its format is newer than this program";
-    if (get_u32(bytes + 8) != BACKUP_VERSION) return ERR_NEWER;
+    const uint32_t version = get_u32(bytes + 8);
+    if (version != BACKUP_VERSION && version != BACKUP_VERSION_UNSHARDED) return ERR_NEWER;
     backup->header = (struct backup_header){
         .backup_id = get_u64(bytes + 16),
         .storage_id = get_u64(bytes + 24),
         .cluster_id = get_u64(bytes + 32),
         .node_id = get_u64(bytes + 40),
         .made_ms = get_u64(bytes + 48),
+        .is_sharded = version == BACKUP_VERSION,
     };
     return OK;
 }

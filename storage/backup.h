@@ -1,7 +1,7 @@
 /* backup.h - a backup in one file: the base of a replica, manifest and sealed files, in checksummed pieces.
  *
  *   header, 64 bytes
- *      0  u64 magic "KVBACKUP"   8  u32 format version (1)   12  u32 zero
+ *      0  u64 magic "KVBACKUP"   8  u32 format version       12  u32 zero
  *     16  u64 backup id         24  u64 storage id          32  u64 cluster id
  *     40  u64 node id: whose files these are                 48  u64 when it was made, ms since the epoch
  *     56  u64 checksum: XXH3-64 of bytes 0 .. 56
@@ -21,6 +21,8 @@
  * written last; files that the manifest does not name are left over from a save that was interrupted and had to begin
  * anew. The manifest comes last. So a file is whole only if its trailer is there, and every byte of it is covered.
  *
+ * Version 2 is only for a sharded cluster. It has further files, and the manifest is that of shard 0.
+ *
  * One struct serves writing and reading: it knows where each piece lies, so that what was written can be verified
  * before the next file is fetched. All reading goes through struct disk. */
 #ifndef KV_STORAGE_BACKUP_H
@@ -34,7 +36,8 @@
 #include "storage/disk.h"
 #include "storage/manifest.h"
 
-#define BACKUP_VERSION 1u
+#define BACKUP_VERSION 2u
+#define BACKUP_VERSION_UNSHARDED 1u
 #define BACKUP_HEADER_SIZE 64u
 #define BACKUP_PIECE_HEADER_SIZE 32u
 #define BACKUP_PIECE_SIZE_MAX (1024u * 1024u)
@@ -47,6 +50,7 @@ struct backup_header {
     uint64_t cluster_id;
     uint64_t node_id;
     uint64_t made_ms;
+    bool is_sharded;
 };
 
 struct backup_piece {

@@ -11,12 +11,13 @@
 #include "node/shard/ownership_guard.h"
 #include "node/shard/ownership_split.h"
 #include "node/shard/task_run.h"
+#include "node/util/sharding.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
+#include "storage/base/mem.h"
 #include "storage/store_disk.h"
 #include "storage/store_space.h"
-#include "storage/base/mem.h"
 
 #define REST_TURN_MS_MAX 1000u
 #define LARGE_BATCH_SIZE (8u * MIB)
@@ -399,6 +400,7 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
     struct batches *batches = &shard->batches;
     uint64_t index = 0;
     if (batches_open_empty(batches)) return;
+    if (shard->is_sharded && now_ms < shard->core->sharding->hold_until_ms) return;
     /* The batch gathers until our own disk or a majority has the entry before it, unless it is big enough. */
     if (!at_once && store_flushing(shard->store) > 0 &&
         replica_committed(shard->replica) < store_last_index(shard->store) &&
