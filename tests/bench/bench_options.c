@@ -10,6 +10,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "client/resp/slot.h"
 #include "tests/bench/bench.h"
 
 /* Split into parts, because C guarantees string literals of only 4095 bytes. */
@@ -44,6 +45,7 @@ static const char *const usage[] = {
     "  --read-percent N           percentage of reads in mix (default 90)\n"
     "  --keys N                   number of keys, named like key:000000000000 (default 100000)\n"
     "  --first-key N              number of the first key (default 0)\n"
+    "  --slots FIRST-LAST         use only the keys in these hash slots, to load one shard\n"
     "  --distribution NAME        of keys: uniform (default); zipfian: a few keys are hot\n"
     "                             (default for ycsb); latest: the highest keys are hot (ycsb-d)\n"
     "  --value-size BYTES         value size to write and expect (default 256, at most 8 MiB)\n"
@@ -235,6 +237,18 @@ static void parse_targets(struct bench_options *options, const char *text)
     }
 }
 
+static void parse_slots(struct bench_options *options, const char *text)
+{
+    char first[16];
+    const size_t size = strcspn(text, "-");
+    if (text[size] == '\0' || size >= sizeof first) bad("slots", text, "a range such as 0-8191");
+    snprintf(first, sizeof first, "%.*s", (int)size, text);
+    options->slot_first = whole_of("slots", first, no_units, 0, SLOT_COUNT - 1);
+    const uint32_t last = whole_of("slots", text + size + 1, no_units, options->slot_first,
+                                   SLOT_COUNT - 1);
+    options->slot_count = last - options->slot_first + 1;
+}
+
 static bool is_loopback(const char *host)
 {
     struct in_addr v4;
@@ -257,6 +271,7 @@ enum flag {
     RANDOM_PERCENT,
     KEYS,
     FIRST_KEY,
+    SLOTS,
     DISTRIBUTION,
     TYPE,
     ELEMENTS,
@@ -291,20 +306,20 @@ static const struct flag_row {
     const char *name;
     bool has_value;
 } flag_rows[] = {
-    {"protocol", true},  {"address", true},      {"allow-remote", false},
-    {"operation", true}, {"read-percent", true}, {"connections", true},
-    {"pipeline", true},  {"window", false},      {"rate", true},
-    {"channels", true},  {"value-size", true},   {"random-percent", true},
-    {"keys", true},      {"first-key", true},    {"distribution", true},
-    {"type", true},      {"elements", true},     {"scan", true},
-    {"ttl", true},       {"threads", true},      {"burst", true},
-    {"drop", false},     {"seed", true},         {"requests", true},
-    {"seconds", true},   {"warmup", true},       {"timeout", true},
-    {"interval", true},  {"format", true},       {"no-header", false},
-    {"label", true},     {"help", false},        {"version", false},
-    {"tls", false},      {"cacert", true},       {"cert", true},
-    {"key", true},       {"sni", true},          {"user", true},
-    {"pass", true},      {"pass-file", true},
+    {"protocol", true},     {"address", true},      {"allow-remote", false},
+    {"operation", true},    {"read-percent", true}, {"connections", true},
+    {"pipeline", true},     {"window", false},      {"rate", true},
+    {"channels", true},     {"value-size", true},   {"random-percent", true},
+    {"keys", true},         {"first-key", true},    {"slots", true},
+    {"distribution", true}, {"type", true},         {"elements", true},
+    {"scan", true},         {"ttl", true},          {"threads", true},
+    {"burst", true},        {"drop", false},        {"seed", true},
+    {"requests", true},     {"seconds", true},      {"warmup", true},
+    {"timeout", true},      {"interval", true},     {"format", true},
+    {"no-header", false},   {"label", true},        {"help", false},
+    {"version", false},     {"tls", false},         {"cacert", true},
+    {"cert", true},         {"key", true},          {"sni", true},
+    {"user", true},         {"pass", true},         {"pass-file", true},
 };
 #define FLAG_COUNT (sizeof flag_rows / sizeof flag_rows[0])
 _Static_assert(FLAG_COUNT == PASS_FILE + 1, "a row for each flag");
@@ -333,6 +348,7 @@ static void set_load(struct bench_options *options, enum flag flag, const char *
         break;
     case KEYS: options->keys = whole(name, value, 1, BENCH_KEYS_MAX); break;
     case FIRST_KEY: options->first_key = whole(name, value, 0, BENCH_KEYS_MAX); break;
+    case SLOTS: parse_slots(options, value); break;
     case DISTRIBUTION:
         options->distribution = (enum bench_distribution)choice(name, value,
                                                                 bench_distribution_names);
@@ -422,6 +438,8 @@ static void finish_work(struct bench_options *options, const bool *given)
         bench_die("--threads %u: must not exceed --connections%s", options->threads,
                   is_etcd ? " or --channels" : "");
     }
+    if (given[SLOTS] && (options->operation > BENCH_MIX || options->type != BENCH_STRINGS))
+        bench_die("--slots requires --operation set, get or mix, with --type string");
     if (options->type == BENCH_STRINGS) options->elements = 1;
     if (is_ycsb && !given[DISTRIBUTION]) {
         options->distribution = options->operation == BENCH_YCSB_D ? BENCH_LATEST : BENCH_ZIPFIAN;

@@ -2,7 +2,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/resp/slot.h"
 #include "tests/bench/bench.h"
+
+#define SLOT_DRAWS_MAX 1000000u
 
 /* So many of a hundred requests are of the first kind, the others of the second. */
 static const struct blend {
@@ -48,6 +51,22 @@ static uint32_t skewed_key(struct bench *bench)
     return is_latest ? (uint32_t)(count - 1 - rank) : bench_scramble(rank, bench->options.keys);
 }
 
+/* Returns @key if it is in the range of --slots, and otherwise draws keys until one is. */
+static uint32_t key_in_slots(struct bench *bench, uint32_t key)
+{
+    const struct bench_options *options = &bench->options;
+    uint8_t name[4 + BENCH_DIGITS] = "key:";
+    for (uint32_t i = 0; i < SLOT_DRAWS_MAX; i++) {
+        bench_digits(name + 4, key);
+        if (slot_of_key(slice_of(name, sizeof name)) - options->slot_first < options->slot_count)
+            return key;
+        key = options->first_key + (options->distribution == BENCH_UNIFORM
+                                        ? below(bench_random(&bench->random), options->keys)
+                                        : skewed_key(bench));
+    }
+    bench_die("--slots: no key is in these slots: raise --keys");
+}
+
 static enum bench_kind kind_of(const struct bench_options *options, uint64_t random)
 {
     const struct blend *blend = &blends[options->operation];
@@ -80,6 +99,7 @@ void bench_pick(struct bench *bench, struct bench_request *request)
     } else {
         request->key += skewed_key(bench);
     }
+    if (options->slot_count > 0) request->key = key_in_slots(bench, request->key);
     if (request->kind == BENCH_RANGE) {
         request->extent = 1 + below(bench_random(&bench->random), BENCH_SCAN_MAX);
     } else if (options->type != BENCH_STRINGS) {

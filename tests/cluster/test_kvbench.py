@@ -3,6 +3,7 @@
 
 Runs are counted in requests, and times have lower bounds only: a slow machine changes no result."""
 
+import binascii
 import contextlib
 import csv
 import json
@@ -69,6 +70,16 @@ def other_server(name, arguments_of):
 class Workloads(unittest.TestCase):
     def expect_all(self, count, result):
         self.assertEqual((count, count), (result["requests"], result["successes"]), result)
+
+    def test_slots_select_the_keys_of_one_shard(self):
+        with Cluster(1) as cluster:
+            node = cluster.nodes[0]
+            self.expect_all(2000, measure(node.client_port, "--keys 100 --slots 4000-9000 --requests 2000 --pipeline 50"))
+            names = [b"key:%012d" % number for number in range(100)]
+            self.assertEqual(sorted(node.call("KEYS", "*")),
+                             [name for name in names if 4000 <= binascii.crc_hqx(name, 0) % 16384 <= 9000])
+            for line in ("--slots 7", "--slots 9-8", "--slots 0-16384", "--slots 0-0 --keys 1", "--slots 0-9 --type set"):
+                self.assertIn("--slots", kvbench(node.client_port, line).stderr)
 
     def ycsb(self, port, line, filled=100):
         """Gives the results by letter. No read may miss, not even of a key that was just inserted."""
