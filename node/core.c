@@ -29,6 +29,9 @@
 #include "node/router/router.h"
 
 #define TICK_MS 50u
+#define IDLE_AFTER_MS 1000u
+#define IDLE_HEARTBEAT_MS 250u
+#define IDLE_TICK_MS 400u
 #define CLOSING_MS 2000u
 #define PARTING_MS 1000u /* after it has led, in which the others may still forward to a node */
 #define FLUSHES_MAX 8u /* offers to the socket of one peer in one turn, so that none holds it up */
@@ -286,10 +289,44 @@ static COLD void turn_repairing(struct core *core, char *message)
     doctor_tick(core);
 }
 
+static uint64_t activity_of(const struct core *core)
+{
+    return core->stats.bytes_in_total + core->stats.forwarded_in_total +
+           store_applied_index(core->shard.store) + core->config->other_index_size;
+}
+
+/* A node may have dozens of idle shards. They tick less often, and mostly when a heartbeat wakes them anyway. */
+static NOINLINE bool is_idle_shard(const struct core *core)
+{
+    if (core->now_ms < core->active_ms + IDLE_AFTER_MS || core->activity != activity_of(core))
+        return false;
+    return core->stage == CORE_RUNNING && replica_leader(core->shard.replica) != 0 &&
+           list_empty(&core->ready) && list_empty(&core->forwarding) &&
+           core->blocking.place_count == 0 && core->output_limits.count == 0;
+}
+
+/* Returns whether a tick is due. The leader of an idle shard also sends fewer heartbeats. */
+static bool pace_shard(struct core *core)
+{
+    const struct config *config = core->config;
+    const bool is_idle = is_idle_shard(core);
+    const uint64_t slow_ms = config->election_timeout_ms / 4 < IDLE_HEARTBEAT_MS
+                                 ? config->election_timeout_ms / 4
+                                 : IDLE_HEARTBEAT_MS;
+    const bool is_slow = is_idle && shard_ready(&core->shard) && slow_ms > config->heartbeat_ms;
+    replica_set_heartbeat(core->shard.replica, is_slow ? slow_ms : config->heartbeat_ms);
+    if (core->activity != activity_of(core)) core->active_ms = core->now_ms;
+    core->activity = activity_of(core);
+    if (!is_idle || core->now_ms >= core->tick_ms + IDLE_TICK_MS) return true;
+    stalls_tick(core); /* It must see every heartbeat. */
+    return false;
+}
+
 /* Looks at timeouts. */
 static NOINLINE void tick(struct core *core, uint64_t now_ms)
 {
     char message[ERR_MESSAGE_SIZE];
+    if (core->shard.id != 0 && !pace_shard(core)) return;
     core->tick_ms = now_ms + TICK_MS;
     core_tick_clients(core);
     control_tick(core);
@@ -462,9 +499,11 @@ FLATTEN uint64_t core_deadline(const struct core *core)
     if (core->member_reconcile.is_busy)
         deadline = earlier(deadline, member_reconcile_deadline(core));
     if (core->pause.until_ms != 0) deadline = earlier(deadline, core->pause.until_ms);
-    const bool ticking = core->session_count > 0 || core->proxy_count > 0 || core->link_count > 0 ||
-                         core->stage != CORE_RUNNING || backups_active(&core->backups) ||
-                         core->stalls->is_open;
+    if (core->shard.id != 0 && is_idle_shard(core))
+        return earlier(deadline, core->tick_ms + 2 * (uint64_t)IDLE_TICK_MS);
+    const bool ticking = core->shard.id != 0 || core->session_count > 0 || core->proxy_count > 0 ||
+                         core->link_count > 0 || core->stage != CORE_RUNNING ||
+                         backups_active(&core->backups) || core->stalls->is_open;
     if (ticking) deadline = earlier(deadline, core->tick_ms);
     if (core->outage.look_ms < deadline) deadline = earlier(deadline, outage_deadline(core));
     return deadline;

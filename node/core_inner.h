@@ -138,7 +138,8 @@ struct core {
     struct core_said non_member_said;      /* That message. */
     struct core_said link_said[PEERS_MAX]; /* Per peer: incoming connections. */
     struct core_said dial_said[PEERS_MAX]; /* Per peer: outgoing connections. */
-    uint64_t tick_ms;                      /* Next timeout check. */
+    uint64_t activity, active_ms; /* A sum of counters, and the last tick that saw it change. */
+    uint64_t tick_ms;             /* Next timeout check. */
 
     struct list links; /* of struct core_link */
     uint32_t link_count;

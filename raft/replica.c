@@ -462,6 +462,16 @@ uint64_t replica_deadline(const struct replica *replica)
     return deadline;
 }
 
+void replica_set_heartbeat(struct replica *replica, uint64_t heartbeat_ms)
+{
+    CHECK(replica->config.election_timeout_ms >= 2 * heartbeat_ms);
+    if (heartbeat_ms == replica->config.heartbeat_ms) return;
+    replica->config.heartbeat_ms = heartbeat_ms;
+    raft_set_heartbeat_timeout(&replica->raft, (unsigned)heartbeat_ms);
+    if (is_leader(replica))
+        replica->timer_ms = earlier(replica->timer_ms, replica->now_ms + heartbeat_ms);
+}
+
 /* ---- numbers ------------------------------------------------------------------------------------- */
 
 struct clock *replica_clock(struct replica *replica)

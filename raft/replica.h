@@ -153,6 +153,7 @@ uint64_t replica_read_confirmed(const struct replica *replica);
 void replica_tell_committed(struct replica *replica, uint64_t id);
 /* As in struct replica_config. */
 void replica_set_ship_rate(struct replica *replica, uint64_t rate);
+void replica_set_heartbeat(struct replica *replica, uint64_t heartbeat_ms);
 
 /* What was lost is here again, see replica_config.has_lost. */
 void replica_end_quarantine(struct replica *replica);

@@ -4,8 +4,9 @@
 
 #define BODY_SIZE 12u
 #define FLAG 1u
-#define STOPPING_MS 2u /* PING interval while the node is stopping */
-#define LOST_MS 10000u /* a PONG is dropped while the peer's own connection is down */
+#define STOPPING_MS 2u       /* PING interval while the node is stopping */
+#define SHARD_PING_MS 30000u /* Shard 0 measures the round trips between the same nodes. */
+#define LOST_MS 10000u       /* a PONG is dropped while the peer's own connection is down */
 
 static uint64_t clock_ns(const struct core *core)
 {
@@ -25,11 +26,12 @@ static void ping_if_due(struct core *core, struct peer *peer, struct ping_row *r
 {
     const bool is_parting = core->stage >= CORE_DRAINING && core->led_ms != 0 &&
                             !row->has_stopped_forwarding;
+    const uint64_t interval_ms = core->shard.id == 0 ? PING_MS : SHARD_PING_MS;
     const uint64_t waited_ms = core->now_ms - row->sent_ms;
     if (!peer->is_connected || row->link_count != peer->link_count) {
         *row = (struct ping_row){.link_count = peer->link_count, .lacks_ms = row->lacks_ms};
     } else if (row->number != 0 ? waited_ms < LOST_MS && is_parting == row->is_parting
-                                : waited_ms < (is_parting ? STOPPING_MS : PING_MS)) {
+                                : waited_ms < (is_parting ? STOPPING_MS : interval_ms)) {
         return;
     }
     if (!peer->is_connected || peer->level < WIRE_LEVEL_TYPES ||
