@@ -53,8 +53,8 @@ configure_and_build() {
         done
     fi
     if [ "$1" != "$preset" ]; then
-        # Only the tests of libkvclient.
-        targets=(test_abi)
+        # Only the tests of libkvclient, and the node for its shard threads.
+        targets=(test_abi kvnode)
         for file in tests/client/test_kv*.c; do
             file=$(basename "$file" .c)
             [[ "$file" = test_kvctl* ]] || targets+=("$file")
