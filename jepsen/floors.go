@@ -17,6 +17,7 @@ const (
 	faultSeconds      = 10 // at least one fault in so many seconds
 	leaderSeconds     = 30 // likewise changes of leader
 	kindOperationsMin = 20 // acknowledged ones of each kind
+	reshardsMin       = 4  // completed operations of KV.SHARD
 	largeMin          = 3  // acknowledged large transactions, each of which takes a second on a busy machine
 )
 
@@ -81,7 +82,12 @@ func (t *trial) tooLittle() []string {
 			want("acknowledged operations of the kind "+kind, count, kindOperationsMin)
 		}
 	}
-	if len(t.faults) > len(t.impossible) {
+	possible := len(t.faults) - len(t.impossible)
+	if t.history.Sharded {
+		possible--
+		want("resharding operations", t.nemesis.Reshards, max(reshardsMin, seconds/leaderSeconds))
+	}
+	if possible > 0 {
 		want("faults", f.happened, seconds/faultSeconds)
 		want("faults that really happened, in percent", 100*f.happened/max(1, f.intended), happenedPercent)
 	}
@@ -105,6 +111,9 @@ func (t *trial) String() string {
 		faults = append(faults, fmt.Sprintf("%s %d", name, count))
 	}
 	sort.Strings(faults)
+	if t.history.Sharded {
+		faults = append(faults, fmt.Sprintf("during %d resharding operations", t.nemesis.Reshards))
+	}
 	return fmt.Sprintf("%d nodes, %v, %d operations (%d unknown), %d faults (%s), %d changes of leader, seed %d",
 		t.nodes, t.length, f.operations, f.unknown, f.happened, strings.Join(faults, ", "), f.leaders, t.seed)
 }

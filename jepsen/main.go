@@ -34,8 +34,8 @@ const (
 
 // A cluster whose members have changed cannot go back to the release before, so these faults exclude each other.
 var (
-	withoutUpgrade = map[string]bool{"upgrade": true}
-	withoutMembers = map[string]bool{"member": true, "replace": true}
+	withoutUpgrade = map[string]bool{"upgrade": true, nemesis.Reshard: true}
+	withoutMembers = map[string]bool{"member": true, "replace": true, nemesis.Reshard: true}
 )
 
 func main() { os.Exit(command()) }
@@ -43,7 +43,7 @@ func main() { os.Exit(command()) }
 func command() int {
 	var t trial
 	loads := flag.String("workload", "all", "`names` of workloads, with commas: "+words(workload.Names()))
-	faults := flag.String("nemesis", "all", "`names` of faults, with commas; none; all; or all-upgrade, which has upgrade instead of member and replace: "+words(nemesis.Names()))
+	faults := flag.String("nemesis", "all", "`names` of faults, with commas; none; all; all-reshard, which adds reshard; or all-upgrade, which has upgrade instead of member and replace: "+words(nemesis.Names()))
 	seconds := flag.Int("seconds", 100, "how long the cluster is attacked")
 	nodes := flag.String("nodes", "3", "how many at the beginning; or `host,host,...`, machines that ssh reaches as root")
 	ssh := flag.String("ssh", "ssh -o BatchMode=yes", "the `command` that reaches them")
@@ -55,12 +55,15 @@ func command() int {
 	t.length = time.Duration(*seconds) * time.Second
 	if *faults == "all-upgrade" {
 		t.faults = choose("all", nemesis.Names(), withoutMembers)
+	} else if *faults == "all-reshard" {
+		t.faults = append(choose("all", nemesis.Names(), withoutUpgrade), nemesis.Reshard)
 	} else {
 		t.faults = choose(*faults, nemesis.Names(), withoutUpgrade)
 	}
 	if !t.leases && strings.HasPrefix(*faults, "all") {
 		t.faults = slices.DeleteFunc(t.faults, func(name string) bool { return name == "lease-restart" })
 	}
+	t.history.Sharded = slices.Contains(t.faults, nemesis.Reshard)
 	omitted := map[string]bool{workload.Large: true}
 	if slices.Contains(t.faults, "upgrade") {
 		omitted = workload.OfCollections
@@ -74,6 +77,9 @@ func command() int {
 	err := errors.Join(known("workload", t.workloads, workload.Names()), known("nemesis", t.faults, nemesis.Names()))
 	if len(t.workloads) == 0 || *seconds < 1 {
 		err = errors.New("a run needs a workload, and at least a second")
+	}
+	if t.history.Sharded && slices.Contains(t.faults, "upgrade") {
+		err = errors.New("older releases have no shards: omit the reshard or the upgrade nemesis")
 	}
 	if t.leases && slices.Contains(t.faults, "upgrade") {
 		err = errors.New("older releases have no leases: omit --leases or the upgrade nemesis")
@@ -163,7 +169,9 @@ func (t *trial) tell() int {
 	if len(t.impossible) > 0 {
 		fmt.Println("SKIPPED faults that cannot be made here:", words(t.impossible))
 	}
-	fmt.Printf("%s: %s\n", lookupsFact, t.history.Facts[lookupsFact])
+	if lookups, exists := t.history.Facts[lookupsFact]; exists {
+		fmt.Printf("%s: %s\n", lookupsFact, lookups)
+	}
 	fmt.Println("report.html, the history and the logs are in", t.directory)
 	code, result := exitGood, "no anomaly"
 	if len(t.anomalies) > 0 {

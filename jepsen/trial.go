@@ -91,7 +91,10 @@ func (t *trial) run(ctx context.Context) error {
 	if t.leases {
 		go t.cluster.CountLeaseReads(watching, &t.leaseReads)
 	}
-	log := t.cluster.ReadLog(watching, t.recorder)
+	var log *cluster.LogReader
+	if !t.history.Sharded { // Shards have no common log.
+		log = t.cluster.ReadLog(watching, t.recorder)
+	}
 
 	loads, err := t.attack(ctx)
 	if err != nil {
@@ -101,8 +104,10 @@ func (t *trial) run(ctx context.Context) error {
 		return ctx.Err()
 	}
 	t.finish(loads)
-	if t.history.Log, err = log.Finish(healLimit); err != nil {
-		t.troubles = append(t.troubles, err.Error())
+	if log != nil {
+		if t.history.Log, err = log.Finish(healLimit); err != nil {
+			t.troubles = append(t.troubles, err.Error())
+		}
 	}
 	stopWatching()
 	for _, err := range t.cluster.Stop() {
@@ -184,9 +189,23 @@ func (t *trial) finish(loads []workload.Workload) {
 			t.accuse("unavailable", err.Error())
 		}
 	}
-	if err := t.cluster.CompareStates(healLimit); err != nil {
-		t.accuse("different states", err.Error())
+	shards := []cluster.Shard{{ID: 0}}
+	if t.history.Sharded {
+		shards = t.cluster.Shards().Shards
 	}
+	for _, shard := range shards {
+		if err := t.cluster.CompareStates(shard.ID, healLimit); err != nil {
+			t.accuse("different states", err.Error())
+		}
+	}
+}
+
+// expects tells whether the faults of this run explain an operation's outcome.
+func (t *trial) expects(op history.Op) bool {
+	if t.history.Sharded && workload.ExpectedOfSharding(op) {
+		return true
+	}
+	return !slices.Equal(t.faults, []string{nemesis.Reshard}) && workload.Expected(op)
 }
 
 func (t *trial) judge() {
@@ -197,7 +216,7 @@ func (t *trial) judge() {
 	}
 	t.recorder.Fill(&t.history)
 	for at, op := range t.history.Ops {
-		if !workload.Expected(op) {
+		if !t.expects(op) {
 			t.anomalies = append(t.anomalies, history.Anomaly{
 				Kind: "unexpected error", Text: fmt.Sprintf("%s was answered %s", op.Kind, op.Error), Ops: []int{at},
 			})
@@ -205,8 +224,10 @@ func (t *trial) judge() {
 	}
 	verdict := check.History(&t.history, searchLimit)
 	t.counts = verdict.Counts
-	t.history.Facts[lookupsFact] = fmt.Sprintf("%d happened, %d did not, %d open", verdict.Lookups.Happened,
-		verdict.Lookups.NotHappened, verdict.Lookups.Open)
+	if !t.history.Sharded {
+		t.history.Facts[lookupsFact] = fmt.Sprintf("%d happened, %d did not, %d open", verdict.Lookups.Happened,
+			verdict.Lookups.NotHappened, verdict.Lookups.Open)
+	}
 	t.anomalies = append(t.anomalies, verdict.Anomalies...)
 	t.troubles = append(t.troubles, verdict.Invalid...)
 	t.troubles = append(t.troubles, t.tooLittle()...)

@@ -59,7 +59,7 @@ var checkers = []struct {
 
 // History judges a whole run. The limit is for each key whose order has to be searched for.
 func History(h *history.History, limit time.Duration) Verdict {
-	j := &judge{ops: slices.Clone(h.Ops), limit: limit}
+	j := &judge{ops: slices.Clone(h.Ops), limit: limit, sharded: h.Sharded}
 	j.verdict.Counts, j.verdict.Judged = map[string]int{}, map[string]int{}
 	places := map[string][]int{}
 	for place := range h.Ops {
@@ -89,6 +89,7 @@ func History(h *history.History, limit time.Duration) Verdict {
 type judge struct {
 	ops     []history.Op
 	limit   time.Duration
+	sharded bool
 	verdict Verdict
 }
 

@@ -10,6 +10,8 @@ import (
 const (
 	// lateMax is how much later than promised a time to live may end while there is a leader.
 	lateMax = 1000 * millisecond
+	// migrationsMax is how much all migrations of a key together may extend its time to live.
+	migrationsMax = 1000 * millisecond
 	// pauseMin: so long without any answer, nobody may have led. Time to live stands still then.
 	pauseMin = 200 * millisecond
 )
@@ -36,6 +38,9 @@ func (j *judge) pauses() []pause {
 		}
 	}
 	slices.Sort(answers)
+	if j.sharded {
+		answers = j.withoutStalls(answers)
+	}
 	var all []pause
 	sum := int64(0)
 	for i := 1; i < len(answers); i++ {
@@ -45,6 +50,20 @@ func (j *judge) pauses() []pause {
 		}
 	}
 	return all
+}
+
+// withoutStalls drops the sorted answers that arrived while a key's read or write stalled: that key's shard may have had no
+// leader although other shards had one.
+func (j *judge) withoutStalls(answers []int64) []int64 {
+	for _, op := range j.ops {
+		checker := records[op.Kind].checker
+		if op.End-op.Begin > pauseMin && (checker == "expiry" || checker == "registers") {
+			first, _ := slices.BinarySearch(answers, op.Begin)
+			end, _ := slices.BinarySearch(answers, op.End)
+			answers = slices.Delete(answers, first, end)
+		}
+	}
+	return answers
 }
 
 // paused is how long at most nobody led between two moments.
@@ -190,6 +209,9 @@ func (j *judge) checkLate(key string, life *life, read int, changes []int, pause
 	}
 	begin := j.ops[read].Begin
 	late := begin - from - ms*millisecond - paused(pauses, from, begin)
+	if j.sharded {
+		late -= migrationsMax
+	}
 	if late > lateMax {
 		j.accuse("expired late", []int{life.place, proof, read}, "key %s is there %d ms after its time", key, late/millisecond)
 	}

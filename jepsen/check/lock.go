@@ -23,7 +23,14 @@ func checkLocks(j *judge, places []int) {
 			grants = append(grants, place)
 		}
 	}
-	j.checkTokens(grants)
+	if j.sharded { // Each shard has its own counter, so only the tokens of one lock are ordered.
+		keys, groups := j.byKey(grants)
+		for _, key := range keys {
+			j.checkTokens(groups[key])
+		}
+	} else {
+		j.checkTokens(grants)
+	}
 	keys, groups := j.byKey(places)
 	for _, key := range keys {
 		j.checkHolders(key, groups[key])

@@ -26,7 +26,7 @@ func checkRegisters(j *judge, places []int) {
 			pieces = append(pieces, piece{place, op, op.Begin, latest(op), known})
 		}
 		if j.checkEmpty(key, pieces) && j.checkReigns(key, pieces) {
-			j.search("register "+key, &puzzle{layRegisters, registerModel, fairRegisters}, pieces)
+			j.search("register "+key, &puzzle{layRegisters, registerModel(j.sharded), fairRegisters}, pieces)
 		}
 	}
 }
@@ -211,14 +211,17 @@ type register struct {
 	newest   int64 // revision that was told
 }
 
-var registerModel = porcupine.Model{
-	Init: func() any { return register{} },
-	Step: func(state, input, output any) (bool, any) {
-		return stepRegister(state.(register), input.(*history.Op), output.(bool))
-	},
+// In a sharded cluster, a migration raises the revision of a key without changing it.
+func registerModel(sharded bool) porcupine.Model {
+	return porcupine.Model{
+		Init: func() any { return register{} },
+		Step: func(state, input, output any) (bool, any) {
+			return stepRegister(state.(register), input.(*history.Op), output.(bool), sharded)
+		},
+	}
 }
 
-func stepRegister(now register, op *history.Op, known bool) (bool, any) {
+func stepRegister(now register, op *history.Op, known, sharded bool) (bool, any) {
 	switch op.Kind {
 	case RegisterWrite:
 		return true, register{value: op.Input.(Write).Value, newest: now.newest}
@@ -239,7 +242,7 @@ func stepRegister(now register, op *history.Op, known bool) (bool, any) {
 		return false, now
 	case answer.Revision == 0 || answer.Value == "":
 		return true, now
-	case now.revision != 0:
+	case now.revision != 0 && (!sharded || answer.Revision <= now.revision):
 		return answer.Revision == now.revision, now
 	case answer.Revision <= now.newest:
 		return false, now

@@ -247,8 +247,8 @@ func firstError(results ...error) error {
 	return nil
 }
 
-// CompareStates lets the nodes compare what they have, and waits until all are found equal.
-func (c *Cluster) CompareStates(limit time.Duration) error {
+// CompareStates lets the replicas of a shard compare what they have, and waits until all are found equal.
+func (c *Cluster) CompareStates(shard int, limit time.Duration) error {
 	nodes := c.Nodes()
 	begun := false
 	last := "nobody could be asked"
@@ -257,7 +257,7 @@ func (c *Cluster) CompareStates(limit time.Duration) error {
 		if !begun {
 			words = append(words, "START")
 		}
-		reply, err := nodes[0].Ask(time.Second, words...)
+		reply, err := nodes[0].AskShard(time.Second, shard, words...)
 		if err != nil {
 			last = err.Error()
 			continue
@@ -268,5 +268,5 @@ func (c *Cluster) CompareStates(limit time.Duration) error {
 		}
 		begun = true
 	}
-	return fmt.Errorf("the nodes' states were not found equal within %v: %s", limit, last)
+	return fmt.Errorf("the states of shard %d were not found equal within %v: %s", shard, limit, last)
 }

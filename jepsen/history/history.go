@@ -57,10 +57,11 @@ type History struct {
 	Nemesis  string            `json:"nemesis"`
 	Seed     int64             `json:"seed"`
 	Nodes    []string          `json:"nodes"`
-	Facts    map[string]string `json:"facts,omitempty"` // versions, options, durations
-	Ops      []Op              `json:"ops"`             // by Begin
-	Events   []Event           `json:"events"`          // by Time
-	Log      []Commit          `json:"log"`             // without a gap, beyond the last operation; nil: it could not be read
+	Sharded  bool              `json:"sharded,omitempty"` // keys moved between shards
+	Facts    map[string]string `json:"facts,omitempty"`   // versions, options, durations
+	Ops      []Op              `json:"ops"`               // by Begin
+	Events   []Event           `json:"events"`            // by Time
+	Log      []Commit          `json:"log"`               // without a gap, beyond the last operation; nil: it could not be read
 }
 
 // Anomaly is what no correct cluster could have answered.

@@ -24,6 +24,13 @@ func (n *Nemesis) transfer() (*trouble, error) {
 	if next == leader {
 		next = nodes[1]
 	}
+	if n.reshards {
+		for _, shard := range n.cluster.Shards().Shards {
+			if shard.ID != 0 && n.Intn(2) == 0 {
+				_, _ = next.AskShard(leaderLimit, shard.ID, "KV.TRANSFER") // It may be refused, as below.
+			}
+		}
+	}
 	// A refusal is no fault of the cluster: the next one may be behind, or be gone.
 	_, err := leader.Ask(serveLimit, "KV.TRANSFER", next.Name)
 	text := "the first hands over to the second"

@@ -115,6 +115,9 @@ func (n *Nemesis) replace() (*trouble, error) {
 		if err == nil {
 			err = n.waitVoter(lost, id)
 		}
+		if err == nil {
+			err = n.waitReplicas(lost)
+		}
 		return err == nil, err
 	}}, nil
 }

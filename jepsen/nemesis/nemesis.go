@@ -3,6 +3,7 @@ package nemesis
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand"
 	"slices"
@@ -45,6 +46,9 @@ type Nemesis struct {
 	turns    map[string]int // how often a fault was made that has several shapes
 	// Intended and Happened count faults by name.
 	Intended, Happened map[string]int
+	// Reshards counts the completed operations of the Reshard nemesis.
+	Reshards int
+	reshards bool
 }
 
 // faults are in the order in which a run tries them: the dangerous and cheap ones come first.
@@ -87,14 +91,14 @@ func Names() []string {
 	for _, fault := range allFaults() {
 		names = append(names, fault.name)
 	}
-	return names
+	return append(names, Reshard)
 }
 
 // New makes a nemesis of the named faults. It also returns those that are impossible here. Other is the folder of the
 // build to which "upgrade" goes and from which it returns.
 func New(c *cluster.Cluster, recorder *history.Recorder, seed int64, names []string, other string) (*Nemesis, []string) {
 	n := &Nemesis{
-		Rand: rand.New(rand.NewSource(seed)), cluster: c, recorder: recorder, other: other,
+		Rand: rand.New(rand.NewSource(seed)), cluster: c, recorder: recorder, other: other, reshards: slices.Contains(names, Reshard),
 		turns: map[string]int{}, Intended: map[string]int{}, Happened: map[string]int{},
 	}
 	var impossible []string
@@ -125,6 +129,15 @@ func (n *Nemesis) between(low, high time.Duration) time.Duration {
 // Run makes each fault alone, then pairs, until the context ends; the last fault takes its time, too. Afterwards all is
 // good again, or an error says what could not be made good.
 func (n *Nemesis) Run(ctx context.Context) error {
+	if !n.reshards {
+		return n.runFaults(ctx)
+	}
+	finish := n.startResharding(ctx)
+	err := n.runFaults(ctx)
+	return errors.Join(err, finish())
+}
+
+func (n *Nemesis) runFaults(ctx context.Context) error {
 	if len(n.faults) == 0 {
 		<-ctx.Done()
 		return nil

@@ -17,7 +17,7 @@ const (
 	transferLimit = 20
 )
 
-func account(number int) string { return fmt.Sprintf("bank:%d", number) }
+func account(number int) string { return fmt.Sprintf("{bank}:%d", number) }
 
 func accounts() []any {
 	var names []any

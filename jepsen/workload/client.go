@@ -5,6 +5,7 @@ import (
 	"math/rand"
 	"time"
 
+	"flashkv/jepsen/check"
 	"flashkv/jepsen/cluster"
 	"flashkv/jepsen/history"
 	"flashkv/jepsen/resp"
@@ -84,6 +85,14 @@ var refusals = map[string]bool{
 func Expected(op history.Op) bool {
 	return op.Outcome != history.Fail || op.Error == "" || op.Error == errAborted.Error() ||
 		refusals[resp.Error(op.Error).Code()] || op.Error == connectionLost || op.Error == stoppingBefore || ranTooLong(op)
+}
+
+// ExpectedOfSharding tells whether an outcome is possible while slots move, even without faults: a migration ends the
+// history of a database, and a split database has no key ranges.
+func ExpectedOfSharding(op history.Op) bool {
+	code := resp.Error(op.Error).Code()
+	isRange := op.Kind == check.FeedOpen || op.Kind == check.FeedRange || op.Kind == check.SetRead
+	return op.Error == "" || op.Error == errAborted.Error() || isRange && (code == "COMPACTED" || code == "CROSSSLOT")
 }
 
 const (

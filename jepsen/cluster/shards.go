@@ -1,0 +1,62 @@
+package cluster
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"flashkv/jepsen/resp"
+)
+
+// ShardList is the reply of KV.SHARD LIST.
+type ShardList struct {
+	Version   int64
+	Shards    []Shard
+	Operation struct {
+		ID                 int64
+		State, Step, Error string
+	}
+}
+
+// Shard is one Raft group.
+type Shard struct {
+	ID       int
+	Replicas []string
+	Slots    []struct{ Database int }
+}
+
+// AskJSON sends a command and decodes its reply into result.
+func (n *Node) AskJSON(limit time.Duration, result any, args ...any) error {
+	reply, err := n.Ask(limit, args...)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal([]byte(fmt.Sprint(reply)), result)
+}
+
+// AskShard sends a command to this node's replica of a shard, or to another replica if it has none.
+func (n *Node) AskShard(limit time.Duration, shard int, args ...any) (any, error) {
+	conn, err := resp.Dial(n.ClientAddress(), limit)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	if shard != 0 {
+		if _, err := conn.Call("KV.ROUTE", shard); err != nil {
+			return nil, err
+		}
+	}
+	return conn.Call(args...)
+}
+
+// Shards returns the newest list that any node reports. It has no shards if no node replies.
+func (c *Cluster) Shards() ShardList {
+	var newest ShardList
+	for _, node := range c.Nodes() {
+		var list ShardList
+		if node.AskJSON(300*time.Millisecond, &list, "KV.SHARD", "LIST") == nil && list.Version >= newest.Version {
+			newest = list
+		}
+	}
+	return newest
+}
