@@ -34,6 +34,7 @@ static int by_index(const void *left, const void *right)
 static bool is_whole(const struct sim *sim)
 {
     const struct sim_bank *bank = &sim->bank;
+    if (sim->options.shards) return !sim_shard_has_gap(sim);
     const uint64_t last = bank->changes[bank->change_count - 1].index;
     for (uint64_t at = bank->changes[0].index; at <= last; at++) {
         if (sim->shards[0].log.entries[at].checksum == 0) return false;

@@ -15,10 +15,9 @@ static bool is_in_range(const struct sim_feed_client *client, const struct effec
 }
 
 /* The next change of the range behind the position; @client->offset is there then. */
-static bool seek(const struct sim *sim, struct sim_feed_client *client,
-                 struct check_past_change *change)
+static bool seek(struct sim_feed_client *client, struct check_past_change *change)
 {
-    while (check_past_change_at(&sim->shards[0].past, client->offset, change)) {
+    while (check_past_change_at(&client->epoch.shard->past, client->offset, change)) {
         if (change->position > client->position && is_in_range(client, &change->effect)) {
             return true;
         }
@@ -28,13 +27,15 @@ static bool seek(const struct sim *sim, struct sim_feed_client *client,
 }
 
 /* What is known of the log ends before: nothing can be said. */
-static bool is_unknown(const struct sim *sim, uint64_t revision)
+static bool is_unknown(const struct sim_feed_client *client, uint64_t revision)
 {
-    return sim->shards[0].past.has_gap && revision_index(revision) > sim->shards[0].past.last;
+    return client->epoch.shard->past.has_gap &&
+           revision_index(revision) > client->epoch.shard->past.last;
 }
 
 /* The hash of what the key held before @change, if there was anything. */
-static bool before(const struct sim *sim, const struct check_past_change *change, uint64_t *value)
+static bool before(const struct sim_feed_client *client, const struct check_past_change *change,
+                   uint64_t *value)
 {
     struct check_past_change other = {.revision = 0};
     uint64_t wanted = change->effect.previous_revision;
@@ -45,7 +46,7 @@ static bool before(const struct sim *sim, const struct check_past_change *change
         }
         index = revision_index(wanted);
         uint64_t offset = 0;
-        while (check_past_change_at(&sim->shards[0].past, offset, &other) &&
+        while (check_past_change_at(&client->epoch.shard->past, offset, &other) &&
                other.revision != wanted)
             offset += other.size;
         if (other.revision != wanted) return false;
@@ -58,19 +59,19 @@ static bool before(const struct sim *sim, const struct check_past_change *change
 }
 
 /* A value before that was told is the one that the log names. None may be told when it is not kept any more. */
-static bool previous_fits(struct sim *sim, const struct resp_node *told,
-                          const struct check_past_change *change)
+static bool previous_fits(struct sim *sim, const struct sim_feed_client *client,
+                          const struct resp_node *told, const struct check_past_change *change)
 {
     uint64_t value = 0;
     if (told->kind == RESP_NULL) return true;
     if (change->effect.kind == EFFECT_FLUSH || change->effect.previous_revision == 0) return false;
     if (prng_below(&sim->feeds.prng, 4) != 0) return true; /* It takes long to look up. */
     sim->feeds.previous++;
-    return before(sim, change, &value) && hash64(told->text.data, told->text.size) == value;
+    return before(client, change, &value) && hash64(told->text.data, told->text.size) == value;
 }
 
 /* [kind, key, value, revision, previous, expiry] */
-static bool fits(const struct sim *sim, const struct resp_node *row,
+static bool fits(const struct sim_feed_client *client, const struct resp_node *row,
                  const struct check_past_change *change)
 {
     const struct effect *effect = &change->effect;
@@ -81,8 +82,8 @@ static bool fits(const struct sim *sim, const struct resp_node *row,
     if (has_key ? !slice_equal(row[2].text, effect->key) : row[2].kind != RESP_NULL) return false;
     if (is_put && hash64(row[3].text.data, row[3].text.size) != change->value) return false;
     if (!is_put && row[3].kind != RESP_NULL) return false;
-    return row[4].integer == (int64_t)change->revision &&
-           check_past_expires(&sim->shards[0].past, effect, change->revision, row[6].integer);
+    return row[4].integer == (int64_t)(change->revision + client->epoch.offset) &&
+           check_past_expires(&client->epoch.shard->past, effect, change->revision, row[6].integer);
 }
 
 static void fail(struct sim *sim, const struct sim_feed_client *client, uint64_t revision,
@@ -101,22 +102,24 @@ void check_feed_events(struct sim *sim, struct sim_feed_client *client, uint64_t
     struct check_past_change change;
     const struct resp_node *row = rows + 1;
     uint64_t position = client->position;
+    if (revision > check_owner_epoch_at(sim, client->epoch.floor + client->epoch.offset).end)
+        fail(sim, client, revision, "the database has left this shard", 0);
     if (revision <= client->position) {
         fail(sim, client, revision, "it was told before", 0);
         return;
     }
-    if (is_unknown(sim, revision)) {
+    if (is_unknown(client, revision)) {
         client->position = revision;
         return;
     }
     for (uint64_t i = 0; i < rows->count; i++) {
-        const bool is_there = seek(sim, client, &change);
-        if (!is_there || !fits(sim, row, &change)) {
+        const bool is_there = seek(client, &change);
+        if (!is_there || !fits(client, row, &change)) {
             fail(sim, client, revision, "another change comes next",
                  is_there ? change.revision : 0);
             return;
         }
-        if (!previous_fits(sim, &row[5], &change)) {
+        if (!previous_fits(sim, client, &row[5], &change)) {
             fail(sim, client, revision, "another value was there before", change.revision);
             return;
         }
@@ -127,7 +130,7 @@ void check_feed_events(struct sim *sim, struct sim_feed_client *client, uint64_t
         struct check_past_change next;
         uint64_t offset = client->offset;
         bool is_more = false;
-        while (check_past_change_at(&sim->shards[0].past, offset, &next) &&
+        while (check_past_change_at(&client->epoch.shard->past, offset, &next) &&
                (next.effect.flags & EFFECT_FLAG_JOINED) != 0 && !is_more) {
             is_more = is_in_range(client, &next.effect);
             offset += next.size;
@@ -151,11 +154,11 @@ void check_feed_mark(struct sim *sim, struct sim_feed_client *client, uint64_t r
         fail(sim, client, revision, "a mark goes back", 0);
         return;
     }
-    if (!is_unknown(sim, revision)) {
-        if (revision_index(revision) > sim->shards[0].past.last) {
+    if (!is_unknown(client, revision)) {
+        if (revision_index(revision) > client->epoch.shard->past.last) {
             fail(sim, client, revision, "a mark is ahead of what is committed", 0);
         }
-        if (seek(sim, client, &change) && change.position <= revision) {
+        if (seek(client, &change) && change.position <= revision) {
             fail(sim, client, revision, "a mark passes a change that was not told",
                  change.revision);
         }

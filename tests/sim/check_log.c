@@ -31,12 +31,16 @@ struct check_log_entry *check_log_entry(struct check_log *log, uint64_t index)
 }
 
 /* For the models that depend on the order in which changes take effect. */
-static void take_effect(struct sim *sim, uint64_t index, const struct effect *effect)
+static void take_effect(struct sim *sim, struct sim_shard *shard, uint64_t index,
+                        const struct effect *effect)
 {
-    sim_large_effect(sim, effect);
+    const uint64_t position = sim->options.shards ? sim_shard_position(sim) : index;
+    check_owner_effect(sim, shard, index, effect);
+    if (check_owner_shows(shard, effect))
+        sim_large_effect(sim, shard->owner.names[space_database(effect->space)], effect);
     if (effect->space != 0) return;
-    sim_bank_effect(sim, index, effect);
-    sim_once_effect(sim, index, effect);
+    if (check_owner_has(shard, sim->bank.tag)) sim_bank_effect(sim, position, effect);
+    if (check_owner_has(shard, sim->once.counter)) sim_once_effect(sim, position, effect);
 }
 
 /* Tells the clients what an entry writes. Its own checksum was verified. */
@@ -56,13 +60,14 @@ static void check_effects(struct sim *sim, struct sim_shard *shard, const struct
             return;
         }
         rest = slice_of(rest.data + size, rest.size - size);
-        if (effect.space == 0) sim_client_effect(sim, &effect);
-        if ((effect.flags & EFFECT_FLAG_ROLLED) == 0) take_effect(sim, record->index, &effect);
+        if (effect.space == 0 && check_owner_shows(shard, &effect)) sim_client_effect(sim, &effect);
+        if ((effect.flags & EFFECT_FLAG_ROLLED) == 0)
+            take_effect(sim, shard, record->index, &effect);
         if (shard->past.has_gap || record->index != shard->past.last + 1) continue;
         check_large_effect(sim, shard, record, &effect);
         if (!prewrite_is_commit(&effect)) continue;
         for (uint64_t offset = 0; check_large_next(&shard->large, &offset, &effect);)
-            take_effect(sim, record->index, &effect);
+            take_effect(sim, shard, record->index, &effect);
     }
 }
 

@@ -187,9 +187,8 @@ const char *check_past_kind_of(const struct effect *effect)
 /* ---- questions ------------------------------------------------------------------------------------------ */
 
 /* A revision that some range was told at, or one of the newest changes, also in the middle of a transaction. */
-static uint64_t pick_revision(struct sim *sim)
+static uint64_t pick_revision(struct sim *sim, const struct check_past *past)
 {
-    const struct check_past *past = &sim->shards[0].past;
     const uint64_t recent = past->last < 300 ? past->last : 300;
     if (past->told_count > 0 && sim_chance(sim, 500)) {
         const uint32_t kept = past->told_count < CHECK_PAST_TOLD_MAX ? past->told_count
@@ -221,16 +220,22 @@ static void ask_range(struct sim *sim, struct check_past_question *question, cha
     if (question->revision == 0) {
         (void)snprintf(words + size, 128 - (size_t)size, " REVISION");
     } else {
-        (void)snprintf(words + size, 128 - (size_t)size, " AT %" PRIu64, question->revision);
+        (void)snprintf(words + size, 128 - (size_t)size, " AT %" PRIu64,
+                       question->revision + question->epoch.offset);
     }
 }
 
 void check_past_ask(struct sim *sim, uint32_t node, const char *key,
                     struct check_past_question *question, char words[128])
 {
-    const uint64_t revision = pick_revision(sim);
+    const struct check_epoch epoch = check_owner_epoch(sim, key);
+    uint64_t revision = epoch.shard != NULL ? pick_revision(sim, &epoch.shard->past) : 0;
+    if (revision < epoch.floor) revision = epoch.floor;
     *question = (struct check_past_question){.limit = UINT64_MAX,
-                                             .floor = sim->shards[0].log.last,
+                                             .epoch = epoch,
+                                             .version = sim->owners.version,
+                                             .floor = epoch.shard != NULL ? epoch.shard->log.last
+                                                                          : 0,
                                              .node = node,
                                              .life = sim->nodes[node].life};
     (void)snprintf(question->key, sizeof question->key, "%s", key);
@@ -240,7 +245,7 @@ void check_past_ask(struct sim *sim, uint32_t node, const char *key,
     } else if (revision != 0 && sim_chance(sim, 500)) {
         question->kind = CHECK_PAST_KEY;
         question->revision = revision;
-        (void)snprintf(words, 128, "KV.GET %s AT %" PRIu64, key, revision);
+        (void)snprintf(words, 128, "KV.GET %s AT %" PRIu64, key, revision + epoch.offset);
     } else {
         question->kind = CHECK_PAST_HISTORY;
         if (sim_chance(sim, 500)) question->limit = 1 + sim_below(sim, 5);
@@ -316,12 +321,20 @@ static bool is_in_range(const struct check_past_question *question, struct slice
     return *question->to == 0 || slice_compare(key, slice_text(question->to)) < 0;
 }
 
+/* The revision that clients see for a key whose last change is at @revision of the log. */
+static uint64_t shown(const struct check_past_question *question, uint64_t revision)
+{
+    return (revision > question->epoch.floor ? revision : question->epoch.floor) +
+           question->epoch.offset;
+}
+
 /* [key, value, revision] against one key of the model. */
-static bool is_same(const struct resp_node *row, const struct keydir_info *info)
+static bool is_same(const struct check_past_question *question, const struct resp_node *row,
+                    const struct keydir_info *info)
 {
     return slice_equal(row[1].text, info->key) &&
            hash64(row[2].text.data, row[2].text.size) == get_u64(info->inline_value.data) &&
-           (uint64_t)row[3].integer == info->revision;
+           (uint64_t)row[3].integer == shown(question, info->revision);
 }
 
 /* Are all elements of @list arrays of @count? */
@@ -352,8 +365,8 @@ static void check_range(struct sim *sim, const struct check_past_question *quest
                         uint64_t revision, const struct resp_node *list)
 {
     struct keydir_cursor cursor;
-    struct keydir *keys = model_at(&sim->shards[0].past, revision);
-    const struct moment now = moment_at(&sim->shards[0].past, revision);
+    struct keydir *keys = model_at(&question->epoch.shard->past, revision);
+    const struct moment now = moment_at(&question->epoch.shard->past, revision);
     const bool is_reverse = question->is_reverse;
     const struct resp_node *row = list + 1;
     uint64_t found = 0;
@@ -364,13 +377,13 @@ static void check_range(struct sim *sim, const struct check_past_question *quest
          entry = is_reverse ? keydir_previous(&cursor) : keydir_next(&cursor)) {
         const struct keydir_info info = keydir_info(entry);
         if (!is_in_range(question, info.key)) continue;
-        if (is_doubtful(&sim->shards[0].past, revision, info.expiry_ms)) {
-            if (found == list->count || !is_same(row, &info)) continue;
+        if (is_doubtful(&question->epoch.shard->past, revision, info.expiry_ms)) {
+            if (found == list->count || !is_same(question, row, &info)) continue;
         } else if (moment_passed(now, info.expiry_ms)) {
             continue;
         }
         const bool is_there = found++ < list->count;
-        if (is_there && is_same(row, &info)) {
+        if (is_there && is_same(question, row, &info)) {
             row += row->span;
             continue;
         }
@@ -391,11 +404,11 @@ static void check_range(struct sim *sim, const struct check_past_question *quest
 static bool take_range(struct sim *sim, const struct check_past_question *question,
                        const struct resp_node *reply)
 {
-    struct check_past *past = &sim->shards[0].past;
+    struct check_past *past = &question->epoch.shard->past;
     uint64_t revision = question->revision;
     if (revision == 0) {
         if (reply->kind != RESP_ARRAY || reply->count != 2) return false;
-        revision = (uint64_t)reply[1].integer;
+        revision = (uint64_t)reply[1].integer - question->epoch.offset;
         reply += 2;
         past->told[past->told_count++ % CHECK_PAST_TOLD_MAX] = revision;
         if (revision_index(revision) < question->floor && !sim->is_taken) {
@@ -425,7 +438,7 @@ static bool concerns(const struct check_past_change *change, const char *key)
 static bool take_key(struct sim *sim, const struct check_past_question *question,
                      const struct resp_node *reply)
 {
-    const struct check_past *past = &sim->shards[0].past;
+    const struct check_past *past = &question->epoch.shard->past;
     const uint64_t revision = question->revision;
     struct check_past_change change;
     struct check_past_change state = {.revision = 0}; /* 0: it does not exist */
@@ -444,7 +457,8 @@ static bool take_key(struct sim *sim, const struct check_past_question *question
         if (kind == EFFECT_PUT) state = change;
     }
     const uint64_t expiry_ms = state.effect.expiry_ms;
-    const bool is_same_value = !is_nil && (uint64_t)reply[2].integer == state.revision &&
+    const bool is_same_value = !is_nil &&
+                               (uint64_t)reply[2].integer == shown(question, state.revision) &&
                                hash64(reply[1].text.data, reply[1].text.size) == state.value;
     struct moment now;
     int64_t left = -1;
@@ -469,6 +483,7 @@ static bool take_key(struct sim *sim, const struct check_past_question *question
 static uint64_t first_kept(const struct sim *sim, const struct check_past_question *question)
 {
     const struct sim_node *node = &sim->nodes[question->node];
+    if (question->version > 0) return 0; /* The router may have used any replica. */
     if (node->core == NULL || core_store(node->core) == NULL) return 0;
     return node->life == question->life ? store_first_index(core_store(node->core)) : 0;
 }
@@ -482,7 +497,7 @@ static bool is_row(const struct check_past *past, const struct resp_node *row,
     const bool has_value = is_present || effect->kind == EFFECT_PUT;
     const bool is_later = is_present && effect->expiry_ms != 0; /* by the offset of its moment */
     const char *kind = is_present ? "put" : check_past_kind_of(effect);
-    if ((uint64_t)row[1].integer != change->revision) return false;
+
     if (!is_later && !check_past_expires(past, effect, change->revision, row[4].integer))
         return false;
     if (!slice_equal(row[2].text, slice_text(kind))) return false;
@@ -507,13 +522,14 @@ static void check_history(struct sim *sim, const struct check_past_question *que
     struct check_past_change change;
     for (uint64_t at = offsets->size; at > 0 && told < question->limit; at -= 16) {
         const uint8_t *item = offsets->data + at - 16;
-        CHECK(check_past_change_at(&sim->shards[0].past, get_u64(item), &change));
+        CHECK(check_past_change_at(&question->epoch.shard->past, get_u64(item), &change));
         const uint64_t index = revision_index(change.revision);
         const bool is_later = revision_index(change.position) > question->floor;
-        if (told < list->count && (uint64_t)row[1].integer == change.revision) {
+        if (told < list->count && (uint64_t)row[1].integer == shown(question, change.revision)) {
             const bool is_gone = list->count == 1 && (first == 0 || index < first);
-            if (!is_row(&sim->shards[0].past, row, &change, get_u64(item + 8), false) &&
-                !(is_gone && is_row(&sim->shards[0].past, row, &change, get_u64(item + 8), true))) {
+            if (!is_row(&question->epoch.shard->past, row, &change, get_u64(item + 8), false) &&
+                !(is_gone &&
+                  is_row(&question->epoch.shard->past, row, &change, get_u64(item + 8), true))) {
                 fail_history(sim, question, change.revision, "is told otherwise than it was");
                 return;
             }
@@ -537,13 +553,15 @@ static void check_history(struct sim *sim, const struct check_past_question *que
 static bool take_history(struct sim *sim, const struct check_past_question *question,
                          const struct resp_node *reply)
 {
-    const struct check_past *past = &sim->shards[0].past;
+    const struct check_past *past = &question->epoch.shard->past;
     struct buf offsets = {0}; /* of each change: u64 offset, u64 hash of the value then */
     struct check_past_change change;
     uint64_t value = 0;
     if (!is_table(reply, 4)) return false;
     if (past->has_gap || sim->is_taken) return true;
-    if (reply->count > 0 && revision_index((uint64_t)reply[2].integer) > past->last) return true;
+    if (reply->count > 0 &&
+        revision_index((uint64_t)reply[2].integer - question->epoch.offset) > past->last)
+        return true;
     for (uint64_t at = 0; check_past_change_at(past, at, &change); at += change.size) {
         if (!concerns(&change, question->key)) continue;
         if (change.effect.kind == EFFECT_PUT) value = change.value;
@@ -556,10 +574,23 @@ static bool take_history(struct sim *sim, const struct check_past_question *ques
     return true;
 }
 
+static bool has_moved(const struct sim *sim, const struct check_past_question *question)
+{
+    return question->epoch.shard == NULL || question->version != sim->owners.version;
+}
+
+bool check_past_is_unavailable(const struct sim *sim, const struct check_past_question *question,
+                               struct slice error)
+{
+    return question->kind == CHECK_PAST_RANGE &&
+           sim_reshard_is_crossing(sim, slice_of(error.data + 1, error.size - 1));
+}
+
 bool check_past_reply(struct sim *sim, const struct check_past_question *question,
                       struct slice reply)
 {
     struct resp_reply read = {0};
+    if (has_moved(sim, question)) return true;
     bool fits = resp_read(&read, reply) == RESP_OK;
     if (fits && question->kind == CHECK_PAST_RANGE) fits = take_range(sim, question, read.nodes);
     if (fits && question->kind == CHECK_PAST_KEY) fits = take_key(sim, question, read.nodes);
@@ -575,7 +606,8 @@ void check_past_gone(struct sim *sim, const struct check_past_question *question
     char line[256];
     (void)snprintf(line, sizeof line, "%.*s", (int)text.size, (const char *)text.data);
     const uint64_t oldest = strtoull(strrchr(line, ' ') + 1, NULL, 10);
-    if (question->revision == 0 || oldest <= question->revision) {
+    if (!has_moved(sim, question) &&
+        (question->revision == 0 || oldest <= question->revision + question->epoch.offset)) {
         sim_fail(sim,
                  "revision %" PRIu64 " is refused, and the oldest one that is kept is %" PRIu64,
                  question->revision, oldest);

@@ -15,6 +15,7 @@
 #include "storage/effect.h"
 #include "storage/offsets.h"
 #include "storage/record.h"
+#include "tests/sim/check_owner.h"
 
 struct keydir;
 struct sim;
@@ -55,7 +56,9 @@ struct check_past_question {
     const char *to;    /* empty: the end */
     bool is_reverse;
     char key[24];
-    uint64_t floor; /* index: this much was committed */
+    struct check_epoch epoch; /* of the key; the revisions here are those of its log */
+    uint64_t version;         /* of check_owners: after a change, the reply is not checked */
+    uint64_t floor;           /* index: this much was committed */
     uint32_t node;
     uint64_t life; /* of the node */
 };
@@ -79,6 +82,9 @@ void check_past_ask(struct sim *sim, uint32_t node, const char *key,
 /* @reply answers it in the protocol's version 2. False: it has another shape. Fails the run when it is not what was. */
 bool check_past_reply(struct sim *sim, const struct check_past_question *question,
                       struct slice reply);
+/* Returns true if resharding explains the @error reply. */
+bool check_past_is_unavailable(const struct sim *sim, const struct check_past_question *question,
+                               struct slice error);
 /* The answer was COMPACTED. */
 void check_past_gone(struct sim *sim, const struct check_past_question *question,
                      struct slice text);

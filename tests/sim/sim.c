@@ -421,7 +421,7 @@ static void turn(struct sim *sim, struct sim_node *node)
     const uint64_t now_ms = sim_node_now_ms(node);
     sim->counts.turns++;
     (void)sim_disk_turn(&node->disk, sim->now);
-    sim_host_deliver(node);
+    sim_host_turn(sim, node);
     core_turn(node->core, now_ms, sim_node_wall_ms(node));
     if (core_failed(node->core) == EXIT_DISK && node->disk.stalled_until > sim->now) {
         sim_crash(sim, node->number, false); /* As it must on a disk that does nothing any more. */
@@ -536,7 +536,7 @@ static void dispatch(struct sim *sim, const struct sim_event *event)
         }
         sim_client_step(sim, event->target, event->argument);
         break;
-    case SIM_EVENT_FAULT: sim_fault_step(sim); break;
+    case SIM_EVENT_FAULT: sim_fault_step(sim, event->argument != 0); break;
     }
 }
 
@@ -640,10 +640,12 @@ struct sim *sim_create(const struct sim_options *options)
     sim->prng = prng_seed(hash64(&options->seed, sizeof options->seed));
     sim->now = SIM_SECOND;
     sim->shard_count = 1;
+    check_owner_init(sim, &sim->shards[0]);
     sim->node_count = options->nodes;
     if (sim->node_count == 0) {
         static const uint8_t counts[] = {3, 3, 3, 3, 3, 3, 3, 5, 5, 1};
         sim->node_count = counts[sim_below(sim, sizeof counts)];
+        if (options->shards && sim->node_count == 3 && sim_chance(sim, 300)) sim->node_count = 4;
     }
     const uint32_t first_count = sim->node_count;
     if (options->members) sim->node_count = SIM_NODES_MAX;

@@ -26,6 +26,9 @@
 #include "tests/sim/sim_member.h"
 #include "tests/sim/sim_net.h"
 #include "tests/sim/sim_once.h"
+#include "tests/sim/sim_pipeline.h"
+#include "tests/sim/sim_reshard.h"
+#include "tests/sim/sim_scan.h"
 #include "tests/sim/sim_session.h"
 #include "tests/sim/sim_shard.h"
 #include "tests/sim/sim_types.h"
@@ -53,8 +56,8 @@ enum sim_event_kind {
     SIM_EVENT_LOST,   /* likewise */
     SIM_EVENT_DIAL,   /* target: from and to, argument: life of from */
     SIM_EVENT_CLIENT, /* target: client, argument: its step */
-    SIM_EVENT_FAULT,
-    SIM_EVENT_HOST, /* target: core, argument: its life */
+    SIM_EVENT_FAULT,  /* argument: 1 for a fault outside the regular sequence */
+    SIM_EVENT_HOST,   /* target: core, argument: its life */
 };
 
 struct sim_event {
@@ -118,6 +121,7 @@ struct sim_options {
     uint64_t time_ms;  /* of the part with faults */
     uint32_t nodes;    /* 0: by seed */
     bool members;      /* They change. */
+    bool shards;       /* Slots and replicas move (sim_reshard.h). */
     bool types;        /* Collections are used; else by seed. */
     bool jobs;         /* Sliced work is checked (sim_jobs.h); else by seed. */
     bool large;        /* Transactions are large (sim_large.h); else by seed. */
@@ -144,7 +148,8 @@ struct sim_counts {
     uint64_t decays, losses, strangers, mended, last_copies, unreadable, fragments;
     uint64_t torn_writes, lost_sectors, turned_away, expired, ahead_turns, ahead_cuts;
     uint64_t lease_turns;
-    uint64_t replicas_deleted;
+    uint64_t replicas_deleted, migrations, migrations_aborted, scans, pipelined;
+    uint64_t reshards[SHARD_OPERATION_REBALANCE + 1];
     uint64_t joins, removals, changes[SIM_DEED_COUNT];
 };
 
@@ -175,6 +180,10 @@ struct sim {
     struct sim_jobs jobs;
     struct sim_large large;
     struct sim_members members;
+    struct sim_reshard reshard;
+    struct sim_scan scan;
+    struct sim_pipeline pipeline;
+    struct check_owners owners;
     uint64_t quiet_until; /* Nobody but these asks for anything. */
     bool has_faults;      /* the storm is on */
     uint64_t calm_until;  /* but has no further fault before */

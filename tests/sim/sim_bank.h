@@ -68,6 +68,7 @@ struct sim_bank_client {
 struct sim_bank {
     struct sim_bank_client clients[SIM_BANK_CLIENTS];
     struct prng prng; /* its own */
+    char tag[8];      /* The hash tag of the accounts; empty without shards. */
     bool is_final;    /* nothing more is begun */
     uint64_t clock;
     struct sim_bank_op *ops; /* by number; transfers have theirs as number of the transaction */

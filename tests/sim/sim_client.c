@@ -40,7 +40,8 @@ static uint32_t key_new(struct sim *sim, uint32_t slot)
     key->kind = kinds[slot];
     key->ops_max = 30 + (uint32_t)sim_below(sim, 50);
     if (clients->has_large && key->kind == SIM_KEY_TEXT) key->ops_max = PIECES_MAX_LARGE;
-    (void)snprintf(key->name, sizeof key->name, "%c%u", letters[key->kind], clients->key_count);
+    (void)snprintf(key->name, sizeof key->name, "%c%u%s", letters[key->kind], clients->key_count,
+                   sim->options.shards && slot < 2 ? "{pair}" : "");
     clients->live[slot] = clients->key_count;
     return clients->key_count++;
 }
@@ -378,6 +379,7 @@ static void take_error(struct sim *sim, const struct sim_client *client,
         check_past_gone(sim, &pending->past, text);
         return;
     }
+    if (pending->shape == 'p' && check_past_is_unavailable(sim, &pending->past, text)) return;
     /* Of a disk that was changed on purpose: nothing happened, and nothing wrong was shown. */
     if (sim_decay_any(sim) && text.size > 40 &&
         (memcmp(text.data + 1, "ERR the value could not be read", 31) == 0 ||

@@ -409,11 +409,29 @@ void sim_fault_start(struct sim *sim)
     sim_schedule(sim, sim->now + (400 + sim_below(sim, 400)) * SIM_MS, SIM_EVENT_FAULT, 0, 0);
 }
 
-void sim_fault_step(struct sim *sim)
+void sim_fault_migration(struct sim *sim)
+{
+    if (sim->has_faults && sim_chance(sim, 80))
+        sim_schedule(sim, sim->now + sim_below(sim, 4 * SIM_MS), SIM_EVENT_FAULT, 0, 1);
+}
+
+/* A migration needs three shards with stable leaders, so none would complete under constant faults. */
+static void relent(struct sim *sim)
+{
+    sim->calm_until = sim->now + (500 + sim_below(sim, 2000)) * SIM_MS;
+    sim->net.drop_share /= 8;
+    sim->net.delay_max = SIM_MS;
+    heal_net(sim);
+}
+
+void sim_fault_step(struct sim *sim, bool is_extra)
 {
     if (!sim->has_faults) return;
-    sim_schedule(sim, sim->now + (5 + sim_below(sim, 235)) * SIM_MS, SIM_EVENT_FAULT, 0, 0);
-    if (sim->now < sim->calm_until) return;
+    if (!is_extra) {
+        sim_schedule(sim, sim->now + (5 + sim_below(sim, 235)) * SIM_MS, SIM_EVENT_FAULT, 0, 0);
+        if (sim->options.shards && sim->now >= sim->calm_until && sim_chance(sim, 150)) relent(sim);
+        if (sim->now < sim->calm_until) return;
+    }
     /* Partitions do not heal by themselves, so that happens more often than any of them. */
     if (sim_chance(sim, 220)) {
         heal_net(sim);

@@ -45,13 +45,27 @@ static void hang_up(struct sim *sim, struct sim_feed_client *client)
 
 /* ---- what comes --------------------------------------------------------------------------------------- */
 
+static uint64_t position_of(const struct sim_feed_client *client)
+{
+    return client->position + client->epoch.offset;
+}
+
+static void set_position(const struct sim *sim, struct sim_feed_client *client, uint64_t revision)
+{
+    const struct check_epoch epoch = check_owner_epoch_at(sim, revision);
+    if (epoch.shard != client->epoch.shard) client->offset = 0;
+    client->epoch = epoch;
+    client->position = revision - epoch.offset;
+}
+
 static void take_gone(struct sim *sim, struct sim_feed_client *client, uint64_t oldest)
 {
-    if (oldest <= client->position) {
+    const bool has_moved = check_owner_epoch_at(sim, position_of(client)).end != UINT64_MAX;
+    if (oldest + has_moved <= position_of(client)) {
         sim_fail(sim, "a feed at %" PRIu64 " was told that only %" PRIu64 " is kept",
-                 client->position, oldest);
+                 position_of(client), oldest);
     }
-    client->position = oldest;
+    set_position(sim, client, oldest);
     sim->feeds.gone++;
     hang_up(sim, client);
     step_in(sim, client, 1);
@@ -64,7 +78,7 @@ static void take_error(struct sim *sim, struct sim_feed_client *client, struct s
     if (strncmp(line, "COMPACTED ", 10) == 0) {
         take_gone(sim, client, strtoull(strrchr(line, ' ') + 1, NULL, 10));
     } else if (strncmp(line, "CLUSTERDOWN ", 12) == 0 || strncmp(line, "LOADING ", 8) == 0 ||
-               strstr(line, "is in the future") != NULL) {
+               strstr(line, "is in the future") != NULL || sim_reshard_is_crossing(sim, text)) {
         /* Ahead: the node has lost what it had, and there was no leader to ask. */
         hang_up(sim, client);
         step_in(sim, client, 20 + below(sim, 100));
@@ -75,12 +89,12 @@ static void take_error(struct sim *sim, struct sim_feed_client *client, struct s
 
 static void take_started(struct sim *sim, struct sim_feed_client *client, uint64_t revision)
 {
-    if (client->has_position && revision != client->position) {
-        sim_fail(sim, "a feed asked for %" PRIu64 " and begins at %" PRIu64, client->position,
+    if (client->has_position && revision != position_of(client)) {
+        sim_fail(sim, "a feed asked for %" PRIu64 " and begins at %" PRIu64, position_of(client),
                  revision);
     }
     client->has_position = true;
-    client->position = revision;
+    set_position(sim, client, revision);
     client->is_watching = true;
     sim->feeds.resumes++;
 }
@@ -89,7 +103,7 @@ static void take_message(struct sim *sim, struct sim_feed_client *client,
                          const struct resp_node *nodes)
 {
     const struct slice name = nodes[1].text;
-    const uint64_t revision = (uint64_t)nodes[3].integer;
+    const uint64_t revision = (uint64_t)nodes[3].integer - client->epoch.offset;
     if (slice_equal(name, slice_text("kv.watch")) && nodes->count == 4) {
         sim->feeds.messages++;
         sim->feeds.changes += nodes[4].count;
@@ -166,7 +180,7 @@ void sim_feed_step(struct sim *sim, uint32_t number, uint64_t step)
     }
     if (client->protocol == 3) buf_text(&out, "HELLO 3\r\n");
     buf_printf(&out, "KV.WATCH %s PROGRESS 200", client->words);
-    if (client->has_position) buf_printf(&out, " FROM %" PRIu64, client->position);
+    if (client->has_position) buf_printf(&out, " FROM %" PRIu64, position_of(client));
     buf_text(&out, "\r\n");
     const uint64_t sent = sim_net_send(sim, client->conn, 0, out.data, out.size);
     CHECK(sent == out.size);
@@ -176,15 +190,17 @@ void sim_feed_step(struct sim *sim, uint32_t number, uint64_t step)
 
 void sim_feed_finish(struct sim *sim)
 {
+    const struct check_epoch epoch = check_owner_epoch_at(sim, UINT64_MAX);
     sim->feeds.is_final = true;
-    sim->feeds.target = sim->shards[0].log.last;
+    if (epoch.end == UINT64_MAX)
+        sim->feeds.target = revision_of(epoch.shard->log.last, 0) + epoch.offset;
 }
 
 bool sim_feed_finished(struct sim *sim)
 {
     for (uint32_t i = 0; i < SIM_FEED_CLIENTS; i++) {
         const struct sim_feed_client *client = &sim->feeds.clients[i];
-        if (client->position < revision_of(sim->feeds.target, 0)) return false;
+        if (position_of(client) < sim->feeds.target) return false;
     }
     return true;
 }

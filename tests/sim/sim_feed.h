@@ -13,6 +13,7 @@
 #include "client/resp/resp.h"
 #include "storage/base/bytes.h"
 #include "storage/base/prng.h"
+#include "tests/sim/check_owner.h"
 
 struct sim;
 struct sim_conn;
@@ -29,8 +30,9 @@ struct sim_feed_client {
     uint64_t step;
     bool is_watching; /* KV.WATCH was answered on this connection */
     bool has_position;
-    uint64_t position; /* everything up to this revision was told */
-    uint64_t offset;   /* in check_past.changes: changes before it are told */
+    struct check_epoch epoch; /* The next two refer to its log. */
+    uint64_t position;        /* everything up to this revision was told */
+    uint64_t offset;          /* in check_past.changes: changes before it are told */
     struct buf in;
 };
 
@@ -38,7 +40,7 @@ struct sim_feeds {
     struct sim_feed_client clients[SIM_FEED_CLIENTS];
     struct prng prng; /* its own */
     bool is_final;    /* nobody goes away any more */
-    uint64_t target;  /* index up to which all must be told in the end */
+    uint64_t target;  /* revision up to which all must be told in the end */
     uint64_t messages, changes, resumes, gone, previous;
 };
 

@@ -95,8 +95,16 @@ void sim_host_step(struct sim *sim, struct sim_node *node)
     }
 }
 
-void sim_host_deliver(struct sim_node *node)
+void sim_host_turn(struct sim *sim, struct sim_node *node)
 {
+    const struct sim_node *first = sibling(node, 0);
+    node->config.other_shard_count = 0;
+    for (uint32_t id = first->id + sim->node_count; id < sim->core_count; id += sim->node_count)
+        node->config.other_shard_count += sim->nodes[id].host.is_running;
+    if (node != first && !node->host.is_stopping && core_drained(first->core)) {
+        node->host.is_stopping = true;
+        core_stop(node->core, sim_node_now_ms(node));
+    }
     if (node->host.inbox.size == 0) return;
     struct buf bytes = node->host.inbox;
     node->host.inbox = (struct buf){0};
@@ -110,7 +118,11 @@ void sim_host_stop(struct sim *sim, uint32_t number)
     for (uint32_t id = number; id < sim->core_count; id += sim->node_count) {
         struct sim_node *node = &sim->nodes[id];
         if (node->core == NULL) continue;
-        core_stop(node->core, sim_node_now_ms(node));
+        if (id == number) {
+            core_stop(node->core, sim_node_now_ms(node));
+        } else {
+            core_hand_over(node->core, sim_node_now_ms(node));
+        }
         sim_wake(sim, id);
     }
 }

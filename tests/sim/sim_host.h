@@ -16,7 +16,7 @@ struct sim_host {
     bool own_has_directory, copy_has_directory; /* The same for sim_node.own_disk and .copy. */
     bool is_running;                            /* Includes starting and being deleted. */
     bool is_deleting;
-    bool is_stopping; /* Only in core 0: the node is shutting down. */
+    bool is_stopping; /* core_stop() was called. */
     uint64_t node_id;
     struct buf setup;
     struct buf inbox; /* From the other cores of the node. */
@@ -26,8 +26,8 @@ struct sim_host {
 void sim_host_bind(struct net *net);
 /* Starts or deletes @node, as core 0 has requested. */
 void sim_host_step(struct sim *sim, struct sim_node *node);
-/* Passes its inbox to @node. */
-void sim_host_deliver(struct sim_node *node);
+/* Call it before each event loop iteration. Passes its inbox to @node, and continues a shutdown. */
+void sim_host_turn(struct sim *sim, struct sim_node *node);
 /* Begins the graceful shutdown of all cores of a node. */
 void sim_host_stop(struct sim *sim, uint32_t number);
 /* Call it when the thread of @node has ended, or will not start. */

@@ -79,11 +79,16 @@ static void hang_up(struct sim *sim, struct sim_jobs_client *client)
 
 static uint64_t epoch_now(struct sim *sim)
 {
-    const uint32_t leader = sim_leader(sim);
-    if (leader == UINT32_MAX) return 0;
-    const struct shard *shard = &sim->nodes[leader].core->shard;
+    const struct sim_node *leader = NULL;
+    for (uint32_t i = 0; i < sim->shard_count; i++) {
+        if (sim->shards[i].owner.states[SIM_JOBS_DATABASE].slot_count > 0)
+            leader = sim_shard_leader(sim, sim->shards[i].id);
+    }
+    if (leader == NULL) return 0;
+    const struct shard *shard = &leader->core->shard;
     if (!shard_ready(shard)) return 0;
-    return hash64_seeded(&shard->expiry.offset_ms, sizeof(int64_t), shard->term);
+    return hash64_seeded(&shard->expiry.offset_ms, sizeof(int64_t),
+                         shard->term + (sim->counts.migrations << 32));
 }
 
 /* ---- requests -------------------------------------------------------------------------------------------- */

@@ -11,7 +11,8 @@
 struct sim_conn;
 
 #define SIM_JOBS_CLIENTS 6u
-#define SIM_JOBS_SLOTS 9u /* four keys, four fields, the user */
+#define SIM_JOBS_DATABASE 5u /* The scripts use it together with the next one. */
+#define SIM_JOBS_SLOTS 9u    /* four keys, four fields, the user */
 
 enum sim_jobs_op {
     SIM_JOBS_SCRIPT,

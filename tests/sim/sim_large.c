@@ -12,7 +12,7 @@
 #define WRITERS 2u
 #define PADDING_SIZE 12000u
 /* The other workloads use neither of these databases in such a run. */
-#define DATABASE 14u
+#define DATABASE SIM_LARGE_DATABASE
 #define SPARE_DATABASE 15u
 #define KEYS "g0 g1 g2 g3 g4 g5"
 
@@ -66,16 +66,14 @@ static void note_write(struct sim *sim, uint64_t write, enum write_flag flag)
 }
 
 /* The first key stands for the group. An expiry adds no state, because a key is gone before it is deleted. */
-void sim_large_effect(struct sim *sim, const struct effect *effect)
+void sim_large_effect(struct sim *sim, uint32_t database, const struct effect *effect)
 {
     struct sim_large *large = &sim->large;
-    struct sim_large_state *state = &large->stored[space_database(effect->space)];
+    struct sim_large_state *state = &large->databases[database];
     const bool is_first = !space_has_elements(effect->space) &&
                           slice_equal(effect->key, slice_text("g0"));
     if (!large->is_on || (effect->flags & EFFECT_FLAG_EXPIRED) != 0) return;
-    if (effect->space == RESERVED_SPACE && slice_equal(effect->key, reserved_databases())) {
-        large->database = effect->kind == EFFECT_PUT ? effect->value.data[DATABASE] : DATABASE;
-    } else if (effect->kind == EFFECT_FLUSH || (is_first && effect->kind == EFFECT_DELETE)) {
+    if (effect->kind == EFFECT_FLUSH || (is_first && effect->kind == EFFECT_DELETE)) {
         *state = (struct sim_large_state){0};
     } else if (is_first && effect->kind == EFFECT_PUT) {
         int64_t write = 0;
@@ -87,7 +85,17 @@ void sim_large_effect(struct sim *sim, const struct effect *effect)
     } else {
         return;
     }
-    buf_append(&large->states, &large->stored[large->database], sizeof *state);
+    buf_append(&large->states, &large->databases[DATABASE], sizeof *state);
+}
+
+void sim_large_swap(struct sim *sim, uint32_t database)
+{
+    struct sim_large *large = &sim->large;
+    const struct sim_large_state spare = large->databases[SPARE_DATABASE];
+    if (!large->is_on || database != DATABASE) return;
+    large->databases[SPARE_DATABASE] = large->databases[DATABASE];
+    large->databases[DATABASE] = spare;
+    buf_append(&large->states, &spare, sizeof spare);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -324,8 +332,7 @@ void sim_large_start(struct sim *sim)
 {
     struct sim_large *large = &sim->large;
     large->prng = prng_seed(hash64_seeded("large", 5, sim->options.seed));
-    large->database = DATABASE;
-    buf_append(&large->states, &large->stored[DATABASE], sizeof *large->stored);
+    buf_append(&large->states, &large->databases[DATABASE], sizeof *large->databases);
     /* A transfer of the bank has two effects. */
     const uint32_t effects_max = below(sim, 3) > 0 ? 1 : 2 + (uint32_t)below(sim, 4);
     for (uint32_t i = 0; i < SIM_NODES_MAX; i++)

@@ -14,6 +14,7 @@ struct sim_conn;
 
 #define SIM_LARGE_CLIENTS 4u
 #define SIM_LARGE_KEYS 6u
+#define SIM_LARGE_DATABASE 14u
 
 enum sim_large_op {
     SIM_LARGE_WRITE,
@@ -48,8 +49,7 @@ struct sim_large {
     struct sim_large_client list[SIM_LARGE_CLIENTS];
     struct prng prng;
     struct buf states;
-    struct sim_large_state stored[SPACE_DATABASES];
-    uint8_t database;  /* The stored number of the group's database. */
+    struct sim_large_state databases[SPACE_DATABASES];
     struct buf writes; /* One byte of flags for each. */
     uint64_t floor;    /* The newest position that any reply has shown. */
     bool has_padded;   /* A write set of several chunks was sent. */
@@ -63,7 +63,9 @@ void sim_large_step(struct sim *sim, uint32_t client, uint64_t step);
 void sim_large_bytes(struct sim *sim, uint32_t client, struct slice bytes);
 void sim_large_lost(struct sim *sim, uint32_t client);
 /* Call for each committed effect, in the order in which they take effect. */
-void sim_large_effect(struct sim *sim, const struct effect *effect);
+void sim_large_effect(struct sim *sim, uint32_t database, const struct effect *effect);
+/* Call it for both databases of a committed SWAPDB. */
+void sim_large_swap(struct sim *sim, uint32_t database);
 /* True if @error refuses a large transaction because the leader has not met all members yet. */
 bool sim_large_is_premature(const struct sim *sim, struct slice error);
 /* In a healthy cluster: every client must get its reply. */

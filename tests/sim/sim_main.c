@@ -1,8 +1,9 @@
 /* sim - random runs of whole clusters in virtual time, one per seed.
  *
  *   sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] [--members] [--types] [--jobs] [--large]
- *       [--twice] [-v]
+ *       [--shards] [--twice] [-v]
  *
+ * With --shards slots and replicas move in each run.
  * With --members nodes join and leave in each run. With --types each run has collections, not only two of seven.
  * With --jobs each run checks sliced work, not only one of seven. With --large each run has large transactions, not
  * only one of five.
@@ -59,6 +60,10 @@ static bool arguments_read(int argc, char **argv, struct arguments *arguments)
         }
         if (strcmp(argv[i], "--members") == 0) {
             arguments->options.members = true;
+            continue;
+        }
+        if (strcmp(argv[i], "--shards") == 0) {
+            arguments->options.shards = true;
             continue;
         }
         if (strcmp(argv[i], "--types") == 0) {
@@ -169,6 +174,7 @@ static bool try_seed(const struct arguments *arguments, uint64_t seed, struct ou
     if (arguments->options.nodes > 0) printf(" --nodes %u", arguments->options.nodes);
     if (arguments->options.clients > 0) printf(" --clients %u", arguments->options.clients);
     if (arguments->options.members) printf(" --members");
+    if (arguments->options.shards) printf(" --shards");
     if (arguments->options.types) printf(" --types");
     if (arguments->options.jobs) printf(" --jobs");
     if (arguments->options.large) printf(" --large");
@@ -261,14 +267,37 @@ static bool members_changed(const struct sim_counts *c)
     return c->joins > 0 && c->removals > 0 && c->ahead_cuts > 0;
 }
 
+static void print_resharding(const struct sim_counts *c)
+{
+    const uint64_t *done = c->reshards;
+    printf("%" PRIu64 " shards added, %" PRIu64 " removed; %" PRIu64 " moves, %" PRIu64
+           " splits, %" PRIu64 " merges, %" PRIu64 " rebalances; %" PRIu64 " migrations, %" PRIu64
+           " aborted; %" PRIu64 " replicas deleted; %" PRIu64 " scans, %" PRIu64
+           " pipelined commands\n",
+           done[SHARD_OPERATION_ADD], done[SHARD_OPERATION_REMOVE], done[SHARD_OPERATION_MOVE],
+           done[SHARD_OPERATION_SPLIT], done[SHARD_OPERATION_MERGE],
+           done[SHARD_OPERATION_REBALANCE], c->migrations, c->migrations_aborted,
+           c->replicas_deleted, c->scans, c->pipelined);
+}
+
+static bool has_resharded(const struct sim_counts *c)
+{
+    for (uint32_t kind = 0; kind <= SHARD_OPERATION_REBALANCE; kind++) {
+        if (c->reshards[kind] == 0) return false;
+    }
+    return c->migrations_aborted > 0 && c->replicas_deleted > 0 && c->scans > 0 &&
+           c->pipelined > 0 && c->transfers > 0 && c->locks > 0;
+}
+
 int main(int argc, char **argv)
 {
     struct arguments arguments;
     struct sim_counts sum = {0};
     uint64_t failed = 0;
     if (!arguments_read(argc, argv, &arguments)) {
-        fprintf(stderr, "usage: sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] "
-                        "[--members] [--types] [--jobs] [--large] [--leases] [--twice] [-v]\n");
+        fprintf(stderr,
+                "usage: sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] "
+                "[--members] [--shards] [--types] [--jobs] [--large] [--leases] [--twice] [-v]\n");
         return 2;
     }
     struct outcome *outcome = mmap(NULL, sizeof *outcome, PROT_READ | PROT_WRITE,
@@ -278,8 +307,10 @@ int main(int argc, char **argv)
         if (!try_seed(&arguments, arguments.seed + i, outcome, &sum)) failed++;
     }
     print_counts(&sum);
-    const bool has_happened = arguments.options.members ? members_changed(&sum)
-                                                        : all_happened(&sum);
+    if (arguments.options.shards) print_resharding(&sum);
+    const bool has_happened = arguments.options.shards    ? has_resharded(&sum)
+                              : arguments.options.members ? members_changed(&sum)
+                                                          : all_happened(&sum);
     const bool is_typical = arguments.options.nodes == 0 && !arguments.options.types &&
                             !arguments.options.jobs && !arguments.options.large &&
                             arguments.seeds >= FIGURES_SEEDS_MIN;

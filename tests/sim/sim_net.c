@@ -260,7 +260,10 @@ static bool is_mute(const struct sim_node *node)
 static uint64_t do_conn_send(void *context, void *connection, const uint8_t *data, uint64_t size)
 {
     struct sim_node *node = context;
+    const struct sim_conn *conn = connection;
     if (is_mute(node)) return size;
+    if (conn->kind == SIM_CONN_CLIENT)
+        sim_reshard_output(node->sim, conn->from, slice_of(data, size));
     return sim_net_send(node->sim, connection, 1, data, size);
 }
 

@@ -63,7 +63,8 @@ static void ask_count(struct sim *sim, struct sim_once_client *client, char *lin
     }
     (void)snprintf(id, sizeof id, sim->once.is_timed ? "timed:c%u.%u" : "c%u", at_of(sim, client),
                    client->begun);
-    (void)snprintf(line, size, "KV.ONCE %s %" PRIu64 " INCR oc\r\n", id, client->sequence);
+    (void)snprintf(line, size, "KV.ONCE %s %" PRIu64 " INCR %s\r\n", id, client->sequence,
+                   sim->once.counter);
 }
 
 static void ask_lock(struct sim *sim, struct sim_once_client *client, char *line, size_t size)
@@ -71,16 +72,17 @@ static void ask_lock(struct sim *sim, struct sim_once_client *client, char *line
     const uint32_t at = at_of(sim, client);
     client->is_open = !client->holds;
     if (!client->holds) {
-        (void)snprintf(line, size, "KV.LOCK ol %" PRIu64 " w%u WAIT %" PRIu64 "\r\n",
-                       50 + below(sim, 500), at, below(sim, 3) * 300);
+        (void)snprintf(line, size, "KV.LOCK %s %" PRIu64 " w%u WAIT %" PRIu64 "\r\n",
+                       sim->once.lock, 50 + below(sim, 500), at, below(sim, 3) * 300);
         return;
     }
     const bool renews = below(sim, 2) == 0;
     client->holds = renews;
     if (renews) {
-        (void)snprintf(line, size, "KV.RENEW ol %" PRIu64 " w%u\r\n", 50 + below(sim, 500), at);
+        (void)snprintf(line, size, "KV.RENEW %s %" PRIu64 " w%u\r\n", sim->once.lock,
+                       50 + below(sim, 500), at);
     } else {
-        (void)snprintf(line, size, "KV.UNLOCK ol w%u\r\n", at);
+        (void)snprintf(line, size, "KV.UNLOCK %s w%u\r\n", sim->once.lock, at);
     }
 }
 
@@ -89,7 +91,7 @@ static void ask(struct sim *sim, struct sim_once_client *client)
     char line[128];
     struct buf out = {0};
     const bool is_count = counts(sim, client);
-    client->asked = sim->shards[0].log.last;
+    client->asked = sim_shard_position(sim);
     if (is_count) {
         ask_count(sim, client, line, sizeof line);
     } else {
@@ -131,7 +133,7 @@ static void add_claim(struct sim *sim, const struct sim_once_client *client, int
         once->claims = mem_resize(once->claims, once->claim_capacity * sizeof *once->claims);
     }
     once->claims[once->claim_count++] = (struct sim_once_claim){.from = client->asked,
-                                                                .to = sim->shards[0].log.last,
+                                                                .to = sim_shard_position(sim),
                                                                 .owner = at_of(sim, client),
                                                                 .token = token};
 }
@@ -281,16 +283,16 @@ void sim_once_effect(struct sim *sim, uint64_t index, const struct effect *effec
     const struct slice key = effect->key;
     if (effect->kind == EFFECT_FLUSH) {
         add_change(sim, index, SIM_ONCE_FLUSH, (struct slice){0});
-    } else if (effect->kind == EFFECT_PUT && slice_equal(key, slice_text("oc"))) {
+    } else if (effect->kind == EFFECT_PUT && slice_equal(key, slice_text(sim->once.counter))) {
         add_change(sim, index, SIM_ONCE_COUNT, effect->value);
     } else if (effect->kind == EFFECT_PUT && reserved_key(key) && key.size == 9 &&
                memcmp(key.data + RESERVED_PREFIX_SIZE, "token", 5) == 0) {
         add_change(sim, index, SIM_ONCE_TOKEN, effect->value);
-    } else if (slice_equal(key, slice_text("ol")) && effect->kind == EFFECT_PUT) {
+    } else if (slice_equal(key, slice_text(sim->once.lock)) && effect->kind == EFFECT_PUT) {
         const struct slice owner = effect->value;
         add_change(sim, index, SIM_ONCE_OWNER,
                    slice_of(owner.data + 1, owner.size > 0 ? owner.size - 1 : 0));
-    } else if (slice_equal(key, slice_text("ol")) && effect->kind == EFFECT_DELETE) {
+    } else if (slice_equal(key, slice_text(sim->once.lock)) && effect->kind == EFFECT_DELETE) {
         add_change(sim, index, SIM_ONCE_FREE, (struct slice){0});
     }
 }
@@ -314,6 +316,7 @@ static int by_number(const void *left, const void *right)
 static bool is_whole(const struct sim *sim)
 {
     const struct sim_once *once = &sim->once;
+    if (sim->options.shards) return !sim_shard_has_gap(sim);
     const uint64_t last = once->changes[once->change_count - 1].index;
     for (uint64_t at = once->changes[0].index; at <= last; at++) {
         if (sim->shards[0].log.entries[at].checksum == 0) return false;
@@ -442,8 +445,12 @@ void sim_once_check(struct sim *sim)
 
 void sim_once_init(struct sim *sim)
 {
+    char tag[8] = "";
     sim->once.prng = prng_seed(hash64_seeded("once", 4, sim->options.seed));
     sim->once.is_timed = below(sim, 2) == 0;
+    if (sim->options.shards) (void)snprintf(tag, sizeof tag, "{%u}", (uint8_t)below(sim, 256));
+    (void)snprintf(sim->once.counter, sizeof sim->once.counter, "oc%s", tag);
+    (void)snprintf(sim->once.lock, sizeof sim->once.lock, "ol%s", tag);
 }
 
 uint64_t sim_once_retention_ms(const struct sim *sim)

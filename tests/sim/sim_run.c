@@ -6,6 +6,7 @@
 #include "storage/base/limits.h"
 #include "storage/store.h"
 #include "tests/sim/check_elements.h"
+#include "tests/sim/check_layout.h"
 #include "tests/sim/check_space.h"
 #include "tests/sim/check_state.h"
 #include "tests/sim/sim_decay.h"
@@ -83,6 +84,7 @@ static void serve(struct sim *sim)
 {
     sim_fault_end(sim);
     sim_member_finish(sim);
+    sim->reshard.is_final = true;
     if (!sim_run_until_true(sim, MEMBERS_MS, sim_member_settled) && !sim->has_failed) {
         sim_member_fail(sim);
     }
@@ -90,12 +92,14 @@ static void serve(struct sim *sim)
         /* Whom nobody can tell that it was removed is ended by people. */
         if (!sim_member_is(sim, i)) sim_machine_stop(sim, i);
     }
+    check_layout(sim);
     const uint64_t ms = sim_decay_any(sim) ? REPAIR_MS : HEAL_MS;
     if (!sim_run_until_true(sim, ms, all_serve) && !sim->has_failed) {
         fail_with_states(sim, "not everybody serves after the heal");
     }
     /* A connection may still be half dead: give it the time to be noticed. */
     sim_run_for(sim, 3000);
+    check_layout(sim);
 }
 
 /* Reading everything finds what is damaged; what is found is repaired, since the others have it. Clients go on
@@ -237,6 +241,7 @@ void sim_run_settle(struct sim *sim)
 static void settle_lost(struct sim *sim)
 {
     sim_fault_end(sim);
+    sim->reshard.is_final = true;
     sim_bank_finish(sim);
     sim_once_finish(sim);
     sim->users.is_final = true;
@@ -295,6 +300,7 @@ static void count(struct sim *sim)
 static void choose_kind(struct sim *sim)
 {
     sim->takes_all = sim->options.seed % 12 == 5 && sim->node_count >= 3 && !sim->members.is_on;
+    sim->reshard.is_calm = sim->options.shards && sim->options.seed % 6 == 0 && !sim->members.is_on;
     sim->take_at = sim->now + sim->options.time_ms * (450 + sim_below(sim, 400));
     sim->jobs.is_on = sim->options.jobs || (!sim->options.types && sim->options.seed % 7 == 3);
     sim->types.is_on = !sim->jobs.is_on && (sim->options.types || sim->options.seed % 7 < 2);
@@ -312,11 +318,12 @@ static void choose_kind(struct sim *sim)
 
 bool sim_run(struct sim *sim)
 {
-    const uint64_t end = sim->now + sim->options.time_ms * SIM_MS;
+
     choose_kind(sim);
     for (uint32_t i = 0; i < sim->node_count; i++) {
         /* Now and then somebody is late for the first start. */
-        sim_restart_later(sim, i, sim_chance(sim, 100) ? 3000 : sim_below(sim, 50));
+        sim_restart_later(sim, i,
+                          sim_chance(sim, 100) && !sim->options.shards ? 3000 : sim_below(sim, 50));
     }
     if (sim->large.is_on) sim_large_start(sim);
     sim_client_start(sim);
@@ -331,8 +338,14 @@ bool sim_run(struct sim *sim)
     sim_once_start(sim);
     sim_users_start(sim);
     sim_lives_start(sim);
+    if (sim->options.shards) {
+        sim_scan_start(sim);
+        sim_pipeline_start(sim);
+        sim_reshard_start(sim);
+    }
+    const uint64_t end = sim->now + sim->options.time_ms * SIM_MS;
     sim_member_start(sim);
-    sim_fault_start(sim);
+    if (!sim->reshard.is_calm) sim_fault_start(sim);
     while (sim->now < end && !sim->has_failed) {
         sim_run_for(sim, 250);
         if (sim->takes_all && !sim->is_taken && sim->now >= sim->take_at) sim_decay_take_all(sim);

@@ -5,6 +5,7 @@
 
 #include "node/setup/identity.h"
 #include "node/util/context.h"
+#include "node/util/sharding.h"
 #include "raft/replica.h"
 #include "storage/base/check.h"
 #include "tests/sim/sim.h"
@@ -20,6 +21,7 @@ void sim_shard_attach(struct sim *sim, struct sim_node *node)
     node->shard = &sim->shards[sim->shard_count++];
     node->shard->id = node->shard_id;
     node->shard->cluster_id = cluster_id;
+    check_owner_init(sim, node->shard);
 }
 
 struct sim_node *sim_shard_leader(struct sim *sim, uint32_t id)
@@ -49,6 +51,22 @@ struct sim_node *sim_shard_any_core(struct sim *sim, uint32_t number)
     return chosen;
 }
 
+const struct shard_map *sim_shard_map(const struct sim *sim)
+{
+    const struct shard_map *newest = NULL;
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        if (sim->nodes[i].core == NULL) continue;
+        const struct shard_map *map = context_sharding(sim->nodes[i].core)->map;
+        if (map != NULL && (newest == NULL || map->version > newest->version)) newest = map;
+    }
+    return newest;
+}
+
+uint64_t sim_shard_position(const struct sim *sim)
+{
+    return sim->options.shards ? sim->counts.entries : sim->shards[0].log.last;
+}
+
 bool sim_shard_has_gap(const struct sim *sim)
 {
     for (uint32_t i = 0; i < sim->shard_count; i++) {
@@ -72,5 +90,7 @@ void sim_shard_close(struct sim *sim)
         check_past_close(&sim->shards[i].past);
         check_member_close(&sim->shards[i].member);
         check_large_close(&sim->shards[i].large);
+        check_owner_close(&sim->shards[i].owner);
     }
+    buf_close(&sim->owners.epochs);
 }

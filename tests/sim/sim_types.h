@@ -40,6 +40,7 @@ struct sim_family {
     uint32_t ops_left;                /* Until it retires. */
     uint32_t open_count, doubt_count; /* Writes without an answer yet; for ever. */
     int32_t timer_count;
+    bool has_tag; /* Its keys share a slot. */
     struct sim_types_op *ops;
     uint32_t op_count;
 };

@@ -43,8 +43,11 @@ static void put_argument(const struct sim_types *types, uint32_t family,
     const uint32_t name = command->key & MODEL_NAME_BIT;
     const uint32_t database = command->key / MODEL_DATABASE_BIT;
     switch (letter) {
-    case 'k': buf_printf(line, "f%u.%u", family, name); break;
-    case 'o': buf_printf(line, "f%u.%u", family, 1 - name); break;
+    case 'k':
+    case 'o':
+        buf_printf(line, types->families[family].has_tag ? "f{%u}.%u" : "f%u.%u", family,
+                   letter == 'k' ? name : 1 - name);
+        break;
     case 'D': buf_printf(line, "%u", types->databases[database]); break;
     case 'd': buf_printf(line, "%u", types->databases[1 - database]); break;
     case 'm': buf_printf(line, "%d", ttl_of(command)); break;
@@ -90,7 +93,9 @@ void sim_types_write_script(const struct sim_types *types, uint32_t family,
         "replies[#replies + 1] = redis.pcall(unpack(ARGV, first, i - 1)) first = i + 1 end end "
         "return replies";
     struct buf line = {0};
-    buf_text(&line, "EVAL ? 0");
+    const bool has_tag = types->families[family].has_tag;
+    buf_text(&line, has_tag ? "EVAL ? 1 " : "EVAL ? 0");
+    if (has_tag) put_argument(types, family, commands, 'k', &line);
     for (uint32_t i = 0; i < count; i++) {
         buf_u8(&line, ' ');
         put_command(types, family, &commands[i], &line);

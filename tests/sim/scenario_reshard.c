@@ -1,0 +1,255 @@
+/* The invariants of sharding, each in a situation that random runs reach rarely or never. tests/mutants_sharding.py
+ * has a bug for each. */
+#include "storage/store.h"
+#include "tests/sim/check_elements.h"
+#include "tests/sim/scenario_shard.h"
+
+#define STEP_US 10u
+#define HOUR_MS 3600000
+#define FILL(count, call) "EVAL \"for i = 1, " #count " do redis.call(" call ") end\" 0"
+#define NIL "$-1\r\n"
+
+/* Database 0 is in shard 1, and shard 2 is empty. */
+static struct sim *begin(uint64_t seed)
+{
+    struct sim *sim = scenario_shard_begin(3, 3, seed);
+    sim->net.delay_rare = 0;
+    scenario_shard_run(sim, "MOVE 0 1");
+    return sim;
+}
+
+static void step(struct sim *sim)
+{
+    sim_run_until(sim, sim->now + STEP_US);
+    scenario_healthy(sim);
+    EXPECT_LE(sim->now, 100 * SIM_SECOND);
+}
+
+/* Pauses shard 1 for @ms before it learns that shard 2 has the complete copy. */
+static uint64_t stall_before_release(struct sim *sim, const char *operation, uint64_t ms)
+{
+    const uint64_t id = scenario_shard_submit(sim, operation);
+    while (sim->shards[2].owner.migration.state != MIGRATION_READY) step(sim);
+    for (uint32_t i = 0; i < sim->node_count; i++) sim_freeze(sim, sim_core(sim, 1, i)->id, ms);
+    return id;
+}
+
+static uint64_t stored_count(struct sim *sim, uint32_t shard, uint16_t space)
+{
+    return keydir_count(store_keydir(core_store(sim_shard_leader(sim, shard)->core), space));
+}
+
+static int64_t call_number(struct sim_session *session, const char *line)
+{
+    (void)scenario_call(session, line); /* The parsed reply is used. */
+    const struct resp_node *last = &session->reply.nodes[session->reply.count - 1];
+    EXPECT_EQ(last->kind, RESP_INT);
+    return last->integer;
+}
+
+static void expect_error(struct sim_session *session, const char *line, const char *code)
+{
+    const char *reply = scenario_call(session, line);
+    if (strncmp(reply + (reply[0] == '-'), code, strlen(code)) != 0) EXPECT_TEXT(reply, code);
+}
+
+TEST(reshard, target_waits_for_a_silent_source)
+{
+    struct sim *sim = begin(1);
+    scenario_set(sim, NOBODY, "key", 1);
+    scenario_shard_wait(sim, stall_before_release(sim, "MOVE 0 2", 20000));
+    EXPECT_EQ(scenario_get(sim, NOBODY, "key"), 1);
+    scenario_end(sim);
+}
+
+TEST(reshard, script_cannot_reach_another_slot)
+{
+    struct sim *sim = begin(2);
+    struct sim_session *client = scenario_connect(sim, 0);
+    scenario_shard_run(sim, "SPLIT 0");
+    expect_error(client, "EVAL \"redis.call('set', KEYS[1], 1) redis.pcall('set', 'b', 1)\" 1 a",
+                 "CROSSSLOT");
+    EXPECT_EQ(call_number(client, "DBSIZE"), 0);
+    scenario_end(sim);
+}
+
+TEST(reshard, pipelined_writes_survive_in_order)
+{
+    struct sim *sim = begin(3);
+    sim_pipeline_start(sim);
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        struct sim_disk *disk = &sim_core(sim, 1, i)->disk;
+        disk->latency_min = disk->latency_max = 8 * SIM_MS;
+    }
+    for (uint32_t i = 0; i < 4; i++) {
+        scenario_shard_run(sim, "MOVE 0 2");
+        scenario_shard_run(sim, "MOVE 0 1");
+    }
+    EXPECT_LE(100, sim->counts.pipelined);
+    EXPECT_EQ(sim->pipeline.generation, 0);
+    scenario_end(sim);
+}
+
+TEST(reshard, flush_spares_a_complete_copy)
+{
+    struct sim *sim = begin(4);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, FILL(20, "'set', 'key' .. i, i")), NIL);
+    scenario_shard_run(sim, "SPLIT 0 SHARDS 1,2");
+    EXPECT_TEXT(scenario_call(client, "KV.ROUTE 2"), "+OK\r\n");
+    const uint64_t id = stall_before_release(sim, "MERGE 0 2", 25);
+    EXPECT_TEXT(scenario_call(client, "FLUSHDB"), "+OK\r\n");
+    scenario_shard_wait(sim, id);
+    scenario_end(sim);
+}
+
+TEST(reshard, target_neither_shows_nor_expires_its_copy)
+{
+    struct sim *sim = begin(5);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, "SET key 1 PX 1000"), "+OK\r\n");
+    EXPECT_EQ(call_number(client, "HSETEX hash PX 1000 FIELDS 1 field 1"), 1);
+    EXPECT_TEXT(scenario_call(client, "KV.ROUTE 2"), "+OK\r\n");
+    const uint64_t id = stall_before_release(sim, "MOVE 0 2", 3000);
+    EXPECT_TEXT(scenario_call(client, "KEYS *"), "*0\r\n");
+    const uint64_t keys = stored_count(sim, 2, space_of_keys(0));
+    const uint64_t subkeys = stored_count(sim, 2, space_of_elements(0));
+    EXPECT_LE(1, subkeys);
+    sim_run_for(sim, 2500);
+    EXPECT_EQ(stored_count(sim, 2, space_of_keys(0)), keys);
+    EXPECT_EQ(stored_count(sim, 2, space_of_elements(0)), subkeys);
+    scenario_shard_wait(sim, id);
+    scenario_end(sim);
+}
+
+TEST(reshard, revisions_increase_in_a_shard_with_a_shorter_log)
+{
+    struct sim *sim = begin(6);
+    struct sim_session *client = scenario_connect(sim, 0);
+    for (int64_t i = 1; i <= 100; i++) EXPECT_EQ(call_number(client, "INCR key"), i);
+    EXPECT_EQ(call_number(client, "KV.GET key"), -1);
+    const int64_t revision = client->reply.nodes[2].integer;
+    scenario_shard_run(sim, "MOVE 0 2");
+    EXPECT_EQ(call_number(client, "KV.GET key"), -1);
+    EXPECT_LE(revision, client->reply.nodes[2].integer);
+    scenario_end(sim);
+}
+
+TEST(reshard, watch_notices_a_change_in_the_previous_shard)
+{
+    struct sim *sim = begin(7);
+    struct sim_session *client = scenario_connect(sim, 0);
+    for (int64_t i = 1; i <= 100; i++) EXPECT_EQ(call_number(client, "INCR other"), i);
+    EXPECT_TEXT(scenario_call(client, "WATCH key"), "+OK\r\n");
+    scenario_set(sim, NOBODY, "key", 1);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "DEL key"), ":1\r\n");
+    scenario_shard_run(sim, "MOVE 0 2");
+    EXPECT_TEXT(scenario_call(client, "MULTI"), "+OK\r\n");
+    EXPECT_TEXT(scenario_call(client, "SET key 2"), "+QUEUED\r\n");
+    EXPECT_TEXT(scenario_call(client, "EXEC"), "*-1\r\n");
+    scenario_end(sim);
+}
+
+/* The TTL was set to an hour just after @since. */
+static void expect_ttl(struct sim_session *client, const char *line, uint64_t since)
+{
+    const int64_t left_ms = call_number(client, line);
+    const int64_t total_ms = left_ms + (int64_t)((client->sim->now - since) / SIM_MS);
+    EXPECT_LE(HOUR_MS - 2, total_ms);
+    EXPECT_LE(total_ms, HOUR_MS + 100);
+}
+
+TEST(reshard, ttls_are_converted_between_log_times)
+{
+    struct sim *sim = scenario_shard_begin(3, 1, 8);
+    struct sim_session *client = scenario_connect(sim, 0);
+    sim->net.delay_rare = 0;
+    for (uint32_t i = 0; i < sim->node_count; i++) sim->nodes[i].wall_offset_ms = HOUR_MS / 2;
+    scenario_shard_run(sim, "ADD"); /* Its log time starts at the wall clock. */
+    const uint64_t since = sim->now;
+    EXPECT_TEXT(scenario_call(client, "SET key 1 EX 3600"), "+OK\r\n");
+    EXPECT_EQ(call_number(client, "HSETEX hash EX 3600 FIELDS 1 field 1"), 1);
+    for (uint32_t i = 0; i < 2; i++) {
+        scenario_shard_run(sim, i == 0 ? "MOVE 0 1" : "MOVE 0 0");
+        expect_ttl(client, "PTTL key", since);
+        expect_ttl(client, "HPTTL hash FIELDS 1 field", since);
+    }
+    scenario_end(sim);
+}
+
+TEST(reshard, clock_jump_during_the_copy_shortens_no_ttl)
+{
+    struct sim *sim = scenario_shard_begin(3, 1, 9);
+    struct sim_session *client = scenario_connect(sim, 0);
+    sim->net.delay_rare = 0;
+    scenario_shard_run(sim, "ADD REPLICAS n1");
+    scenario_shard_run(sim, "ADD REPLICAS n2");
+    scenario_shard_run(sim, "MOVE 0 1");
+    EXPECT_TEXT(scenario_call(client, FILL(3000, "'set', 'key' .. i, i")), NIL);
+    const uint64_t since = sim->now;
+    EXPECT_TEXT(scenario_call(client, "SET key 1 EX 3600"), "+OK\r\n");
+    const uint64_t id = scenario_shard_submit(sim, "MOVE 0 2");
+    while (stored_count(sim, 2, space_of_keys(0)) < 100) step(sim);
+    sim->nodes[1].mono_offset_ms += 150;
+    scenario_shard_wait(sim, id);
+    expect_ttl(client, "PTTL key", since);
+    scenario_end(sim);
+}
+
+TEST(reshard, retries_and_fencing_tokens_carry_over)
+{
+    struct sim *sim = begin(10);
+    struct sim_session *client = scenario_connect(sim, 0);
+    const int64_t token = call_number(client, "KV.LOCK lock 60000 first");
+    EXPECT_EQ(call_number(client, "KV.ONCE client 1 INCR key"), 1);
+    scenario_shard_run(sim, "MOVE 0 2");
+    EXPECT_EQ(call_number(client, "KV.ONCE client 1 INCR key"), 1);
+    EXPECT_EQ(call_number(client, "KV.UNLOCK lock first"), 1);
+    EXPECT_LE(token + 1, call_number(client, "KV.LOCK lock 60000 second"));
+    scenario_end(sim);
+}
+
+TEST(reshard, subkeys_follow_a_renamed_key)
+{
+    struct sim *sim = begin(11);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, FILL(600, "'hset', 'a', 'field' .. i, i")), NIL);
+    EXPECT_TEXT(scenario_call(client, "RENAME a b"), "+OK\r\n");
+    scenario_shard_run(sim, "SPLIT 0 SHARDS 1,2");
+    EXPECT_TRUE(check_owner_epoch(sim, "a").shard != check_owner_epoch(sim, "b").shard);
+    EXPECT_TEXT(scenario_call(client, "HGET b field7"), "$1\r\n7\r\n");
+    check_elements(sim);
+    scenario_end(sim);
+}
+
+TEST(reshard, lost_directory_is_not_bootstrapped_again)
+{
+    struct sim *sim = begin(12);
+    scenario_set(sim, NOBODY, "key", 1);
+    const uint32_t founder = sim_shard_leader(sim, 1)->number;
+    sim_crash(sim, founder, false);
+    sim_host_wipe(sim, founder);
+    EXPECT_TRUE(sim_start(sim, founder));
+    sim_run_converge(sim);
+    scenario_healthy(sim);
+    EXPECT_EQ(sim->shard_count, 3);
+    EXPECT_TEXT(scenario_call(scenario_connect(sim, founder), "GET key"), "$1\r\n1\r\n");
+    sim_destroy(sim);
+}
+
+TEST(reshard, revocation_holds_in_a_slow_shard)
+{
+    struct sim *sim = begin(13);
+    const uint32_t lagging = (sim_leader(sim) + 1) % sim->node_count;
+    struct sim_session *admin = scenario_connect(sim, sim_leader(sim));
+    struct sim_session *user = scenario_connect(sim, lagging);
+    EXPECT_TEXT(scenario_call(admin, "ACL SETUSER app on nopass ~* +@all"), "+OK\r\n");
+    EXPECT_TEXT(scenario_call(user, "AUTH app any"), "+OK\r\n");
+    EXPECT_TEXT(scenario_call(user, "GET key"), NIL);
+    sim->nodes[lagging].disk.stalled_until = sim->now + 500 * SIM_MS;
+    for (uint32_t i = 0; i < sim->node_count; i++)
+        sim_core(sim, 1, i)->disk.stalled_until = sim->now + 200 * SIM_MS;
+    EXPECT_TEXT(scenario_call(admin, "ACL SETUSER app -get"), "+OK\r\n");
+    expect_error(user, "GET key", "NOPERM");
+    scenario_end(sim);
+}

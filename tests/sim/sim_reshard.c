@@ -1,0 +1,183 @@
+#include "tests/sim/sim_reshard.h"
+
+#include <stdio.h>
+
+#include "storage/base/hash.h"
+#include "tests/sim/sim.h"
+
+#define PATIENCE_MS 1500u
+#define POLL_MS 60u
+#define SETUP_MS 20000u
+#define SHARDS_WANTED 3u
+
+static uint32_t below(struct sim *sim, uint64_t bound)
+{
+    return (uint32_t)prng_below(&sim->reshard.prng, bound);
+}
+
+static uint32_t shard_count(const struct shard_map *map)
+{
+    uint32_t count = 1;
+    for (uint32_t id = 1; map != NULL && id < SHARDS_MAX; id++)
+        count += map->shards[id].state == SHARD_ACTIVE;
+    return count;
+}
+
+static uint32_t shard_other_than(struct sim *sim, const struct shard_map *map, uint32_t except)
+{
+    uint32_t chosen = 0;
+    for (uint32_t id = 0, seen = 0; id < SHARDS_MAX; id++) {
+        if (id != except && map->shards[id].state == SHARD_ACTIVE && below(sim, ++seen) == 0)
+            chosen = id;
+    }
+    return chosen;
+}
+
+static void relocate(struct sim *sim, const struct shard_map *map, uint32_t database,
+                     uint32_t target)
+{
+    sim_session_send(sim->reshard.session, "KV.SHARD %s %u %u",
+                     map->is_split[database] ? "MERGE" : "MOVE", database, target);
+}
+
+/* The workloads of jobs and large transactions read whole databases atomically, so theirs are never split. */
+static void migrate(struct sim *sim, const struct shard_map *map)
+{
+    uint32_t database = 0;
+    bool may_split = true;
+    if (sim->large.is_on && below(sim, 3) == 0) {
+        database = SIM_LARGE_DATABASE + (below(sim, 4) == 0);
+        may_split = false;
+    } else if (sim->jobs.is_on && below(sim, 3) == 0) {
+        database = SIM_JOBS_DATABASE;
+        may_split = false;
+    } else if (sim->types.is_on && below(sim, 4) > 0) {
+        database = sim->types.databases[below(sim, 3) == 0];
+    }
+    const uint32_t target = shard_other_than(sim, map,
+                                             map->owners[database][below(sim, SLOT_COUNT)]);
+    if (!may_split || below(sim, 2) == 0) {
+        relocate(sim, map, database, target);
+    } else if (below(sim, 2) == 0) {
+        sim_session_send(sim->reshard.session, "KV.SHARD SPLIT %u", database);
+    } else {
+        sim_session_send(sim->reshard.session, "KV.SHARD SPLIT %u SHARDS %u,%u", database, target,
+                         shard_other_than(sim, map, target));
+    }
+}
+
+/* An uneven placement gives REBALANCE replicas to move. */
+static void add(struct sim *sim)
+{
+    sim_session_send(sim->reshard.session, "KV.SHARD ADD%s",
+                     sim->node_count > 3 && below(sim, 3) > 0 ? " REPLICAS n1,n2,n3" : "");
+}
+
+static void submit(struct sim *sim, const struct shard_map *map)
+{
+    const uint32_t count = shard_count(map);
+    const uint32_t roll = below(sim, 100);
+    if (count == 1 || (count < SHARDS_WANTED && roll < 35) ||
+        (count == SHARDS_WANTED && roll < 3)) {
+        add(sim);
+    } else if (sim->jobs.is_on &&
+               map->owners[SIM_JOBS_DATABASE][0] != map->owners[SIM_JOBS_DATABASE + 1][0]) {
+        relocate(sim, map, SIM_JOBS_DATABASE + 1, map->owners[SIM_JOBS_DATABASE][0]);
+    } else if (roll >= 92) {
+        sim_session_send(sim->reshard.session, "KV.SHARD REMOVE %u", shard_other_than(sim, map, 0));
+    } else if (roll >= 84) {
+        sim_session_send(sim->reshard.session, "KV.SHARD REBALANCE");
+    } else {
+        migrate(sim, map);
+    }
+}
+
+static bool is_explained(const struct sim *sim, const char *error)
+{
+    return (sim->reshard.has_canceled && strstr(error, "cancel") != NULL) ||
+           (sim->counts.disk_full > 0 && strstr(error, "NOSPACE") != NULL) ||
+           (sim->members.is_on && strstr(error, "node was removed") != NULL);
+}
+
+static void note_finished(struct sim *sim, const struct shard_operation *operation)
+{
+    struct sim_reshard *reshard = &sim->reshard;
+    if (operation->is_running || operation->id <= reshard->finished_id) return;
+    reshard->finished_id = operation->id;
+    if (operation->error[0] == 0) {
+        sim->counts.reshards[operation->kind]++;
+    } else if (!is_explained(sim, operation->error)) {
+        sim_fail(sim, "a resharding operation failed: %s", operation->error);
+    }
+}
+
+static void step(struct sim *sim)
+{
+    struct sim_reshard *reshard = &sim->reshard;
+    const struct shard_map *map = sim_shard_map(sim);
+    const bool is_running = map != NULL && map->operation.is_running;
+    if (map != NULL) note_finished(sim, &map->operation);
+    sim_session_disconnect(reshard->session);
+    sim_session_wake_in(reshard->session, 1 + below(sim, POLL_MS));
+    if (reshard->is_final || (is_running && below(sim, 200) > 0)) return;
+    if (!sim_session_connect(reshard->session, below(sim, sim->node_count))) return;
+    sim_session_wake_in(reshard->session, PATIENCE_MS);
+    if (is_running) {
+        reshard->has_canceled = true;
+        sim_session_send(reshard->session, "KV.SHARD CANCEL");
+    } else {
+        submit(sim, map);
+    }
+}
+
+static void wake(struct sim_session *session, bool is_timer)
+{
+    struct sim *sim = session->sim;
+    if (is_timer) {
+        step(sim);
+        return;
+    }
+    const char *reply = sim_session_receive(session, 0);
+    if (reply[0] == 0 && session->conn != NULL) return;
+    sim_note(sim, "resharding: %s", reply);
+    sim_session_wake_in(session, 1 + below(sim, POLL_MS));
+}
+
+static bool is_sharded(struct sim *sim)
+{
+    return shard_count(sim_shard_map(sim)) > 1;
+}
+
+void sim_reshard_start(struct sim *sim)
+{
+    struct sim_reshard *reshard = &sim->reshard;
+    reshard->prng = prng_seed(hash64_seeded("reshard", 7, sim->options.seed));
+    reshard->session = sim_session_create(sim);
+    reshard->session->wake = wake;
+    sim_session_wake_in(reshard->session, 0);
+    if ((reshard->is_calm || below(sim, 4) > 0) && !sim_run_until_true(sim, SETUP_MS, is_sharded))
+        sim_fail(sim, "no shard could be added to a healthy cluster");
+}
+
+void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes)
+{
+    static const char *const errors[] = {"-WRONGSHARD", "-CLUSTERDOWN", "-TRYAGAIN", "-UNCERTAIN",
+                                         "-LOADING"};
+    const struct sim_reshard *reshard = &sim->reshard;
+    if (reshard->session == NULL ||
+        client == SIM_SESSIONS_FIRST + (uint32_t)(reshard->session - sim->sessions))
+        return;
+    for (uint32_t i = 0;
+         i < (reshard->is_calm && sim->shard_count > 1 ? sizeof errors / sizeof errors[0] : 1);
+         i++) {
+        const uint8_t *error = memmem(bytes.data, bytes.size, errors[i], strlen(errors[i]));
+        if (error != NULL)
+            sim_fail(sim, "client %u receives %.*s", client, (int)(bytes.data + bytes.size - error),
+                     (const char *)error);
+    }
+}
+
+bool sim_reshard_is_crossing(const struct sim *sim, struct slice error)
+{
+    return sim->options.shards && error.size > 9 && memcmp(error.data, "CROSSSLOT", 9) == 0;
+}

@@ -1,0 +1,29 @@
+/* sim_reshard.h - an operator who adds and removes shards, and moves, splits, merges and rebalances databases.
+ *
+ * An operation may fail only if it was canceled, a disk was full or the members changed. Clients never see WRONGSHARD.
+ * Some runs have no faults, and then clients see no error that reports unavailability either. */
+#ifndef KV_TESTS_SIM_SIM_RESHARD_H
+#define KV_TESTS_SIM_SIM_RESHARD_H
+
+#include "storage/base/bytes.h"
+#include "storage/base/prng.h"
+
+struct sim;
+
+struct sim_reshard {
+    struct sim_session *session;
+    struct prng prng;
+    bool is_calm;  /* This run has no faults. */
+    bool is_final; /* No further operation starts. */
+    bool has_canceled;
+    uint64_t finished_id; /* Of the last operation that was seen to end. */
+};
+
+/* Call it before the faults start. In most runs it waits until the first shard has been added. */
+void sim_reshard_start(struct sim *sim);
+/* Call it with what a node sends to @client. */
+void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes);
+/* Returns true if @error may reject a command whose keys are in several slots or databases. */
+bool sim_reshard_is_crossing(const struct sim *sim, struct slice error);
+
+#endif
