@@ -209,6 +209,36 @@ TEST(reshard, retries_and_fencing_tokens_carry_over)
     scenario_end(sim);
 }
 
+TEST(reshard, forgotten_command_is_not_executed_again)
+{
+    struct sim *sim = begin(14);
+    struct sim_session *client = scenario_connect(sim, 0);
+    char line[80];
+    for (uint32_t id = 0; id < sim->core_count; id++)
+        sim->nodes[id].config.once_retention_ms = sim->nodes[id].shard_id == 1 ? 1000 : HOUR_MS;
+    (void)snprintf(line, sizeof line, "KV.ONCE timed:client %llu000 INCR key",
+                   (unsigned long long)sim_right_ms(sim));
+    EXPECT_EQ(call_number(client, line), 1);
+    sim_run_for(sim, 3000);
+    scenario_shard_run(sim, "MOVE 0 2");
+    expect_error(client, line, "STALE");
+    scenario_end(sim);
+}
+
+TEST(reshard, command_does_not_overtake_one_for_the_previous_owner)
+{
+    struct sim *sim = begin(15);
+    const uint32_t follower = (sim_shard_leader(sim, 1)->number + 1) % sim->node_count;
+    struct sim_session *client = scenario_connect(sim, follower);
+    sim_freeze(sim, sim_core(sim, 1, follower)->id, 1500);
+    sim_session_send(client, "INCR key");
+    scenario_shard_run(sim, "MOVE 0 2");
+    EXPECT_TEXT(sim_session_receive(client, 0), "");
+    EXPECT_EQ(call_number(client, "INCR key"), 1);
+    EXPECT_TEXT(sim_session_receive(client, SCENARIO_REPLY_MS), ":2\r\n");
+    scenario_end(sim);
+}
+
 TEST(reshard, subkeys_follow_a_renamed_key)
 {
     struct sim *sim = begin(11);

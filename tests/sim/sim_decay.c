@@ -422,11 +422,21 @@ static bool is_pair(const struct sim_node *node)
     return sim_node_is_dynamic(node) ? peers_pair(&node->core->peers) != 0 : sim->node_count <= 2;
 }
 
+/* Quarantine sets the unreadable file aside, and a new file with the same name is readable. */
+static void forget_read_error(struct sim_disk *disk)
+{
+    char hint[SIM_DISK_NAME_MAX + 1];
+    if (is_data(disk->read_error) && sim_disk_exists(disk, disk->read_error) &&
+        !hint_of(disk, disk->read_error, hint))
+        disk->read_error[0] = 0;
+}
+
 void sim_decay_turn(struct sim *sim, struct sim_node *node)
 {
     const struct replica *replica = core_replica(node->core);
     struct store *store = core_store(node->core);
     if (replica == NULL || store == NULL) return;
+    if (core_quarantined(node->core)) forget_read_error(&node->disk);
     const bool is_quiet = core_quarantined(node->core) || node->has_stranger;
     const uint64_t term = store_term(store);
     const uint64_t voted_for = store_voted_for(store);

@@ -411,7 +411,7 @@ void sim_fault_start(struct sim *sim)
 
 void sim_fault_migration(struct sim *sim)
 {
-    if (sim->has_faults && sim_chance(sim, 80))
+    if (sim->has_faults && sim_chance(sim, sim->options.seed % 13 < 5 ? 80 : 300))
         sim_schedule(sim, sim->now + sim_below(sim, 4 * SIM_MS), SIM_EVENT_FAULT, 0, 1);
 }
 
@@ -431,6 +431,11 @@ void sim_fault_step(struct sim *sim, bool is_extra)
         sim_schedule(sim, sim->now + (5 + sim_below(sim, 235)) * SIM_MS, SIM_EVENT_FAULT, 0, 0);
         if (sim->options.shards && sim->now >= sim->calm_until && sim_chance(sim, 150)) relent(sim);
         if (sim->now < sim->calm_until) return;
+    }
+    /* One thread misses a part of the migration. */
+    if (is_extra && sim_chance(sim, 300)) {
+        sim_freeze(sim, sim_shard_any_core(sim, any_node(sim))->id, 5 + sim_below(sim, 400));
+        return;
     }
     /* Partitions do not heal by themselves, so that happens more often than any of them. */
     if (sim_chance(sim, 220)) {

@@ -1,7 +1,7 @@
 /* sim_pipeline.h - a client that keeps sending commands without waiting for replies while their slots move.
  *
- * It writes increasing numbers to a few keys with SET ... GET, and reads them with KV.GET. Each reply must show the last
- * acknowledged write to its key. The revision of a key never
+ * It writes increasing numbers to a few keys with SET ... GET, and reads them with KV.GET. Each reply must show the
+ * last acknowledged write to its key. The revision of a key never
  * decreases, and it increases when the value does. */
 #ifndef KV_TESTS_SIM_SIM_PIPELINE_H
 #define KV_TESTS_SIM_SIM_PIPELINE_H

@@ -1,7 +1,7 @@
 /* sim_scan.h - a client that lists a fixed set of keys with SCAN and KEYS while their slots move.
  *
- * It changes nodes in the middle of a scan. No key may be returned twice, and none may be missed unless a flush has been
- * sent. */
+ * It changes nodes in the middle of a scan. No key may be returned twice, and none may be missed unless a flush has
+ * been sent. */
 #ifndef KV_TESTS_SIM_SIM_SCAN_H
 #define KV_TESTS_SIM_SIM_SCAN_H
 
