@@ -206,6 +206,8 @@ static void ask_pipeline(struct sim *sim, struct sim_types_client *client)
         types->is_final = types->family_count + SIM_TYPES_PIPELINE_MAX > SIM_TYPES_FAMILIES_MAX;
         return;
     }
+    client->patient_until = sim->now +
+                            FINAL_MS * SIM_MS; /* A large family takes seconds to read from disk. */
     const uint32_t number = types->final_read_count--;
     struct model_command read = {.verb = model_verb_read_all(types->families[number].type)};
     for (; read.key < MODEL_KEYS; read.key++) ask(sim, client, number, &read, 1);
