@@ -126,6 +126,9 @@ void check_owner_effect(struct sim *sim, struct sim_shard *shard, uint64_t index
                         const struct effect *effect)
 {
     const struct migration_record *migration = &shard->owner.migration;
+    if (effect->kind == EFFECT_FLUSH)
+        sim_note(sim, "entry %" PRIu64 " flushes stored database %u", index,
+                 space_database(effect->space));
     if (effect->kind == EFFECT_FLUSH && migration->state == MIGRATION_READY &&
         space_database(effect->space) == migration->stored_database)
         sim_fail(sim, "entry %" PRIu64 " flushes the complete copy of a migration", index);

@@ -138,7 +138,13 @@ static void ask(struct sim *sim, struct sim_types_client *client, uint32_t numbe
     family->open_count += is_write(op);
     op->check.client = (uint32_t)(client - sim->types.clients);
     for (uint32_t i = 0; i < client->pending_end && number != SIM_TYPES_ALL; i++) {
-        if (client->pending[i].family == number) op->check.before = client->pending[i].op;
+        if (client->pending[i].family != number) continue;
+        /* With shards, a pipeline takes effect in order only within a slot of a database. */
+        const uint32_t difference = family->ops[client->pending[i].op].parts[0].command.key ^
+                                    commands[0].key;
+        if (!sim->options.shards || difference == 0 ||
+            (difference == MODEL_NAME_BIT && family->has_tag))
+            op->check.before = client->pending[i].op;
     }
     const bool is_script = count > 1 && sim->large.is_on && below(sim, 2) == 0;
     const bool is_multi = count > 1 && !is_script;
