@@ -15,12 +15,15 @@ import shutil
 import subprocess
 import sys
 
+import mutants_sharding
+
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 TREE = os.path.join(ROOT, "build", "mutants")
 CHUNK = 20  # seeds at a time
 
 # Name, file, what is there, what takes its place, the programs of which at least one must fail.
 MUTANTS = [
+    *mutants_sharding.MUTANTS,
     (
         "blocks: a write leaves the entry in its block",
         "node/types/collection_rank.c",
@@ -968,7 +971,7 @@ def found_by(program, seeds):
     """How @program found it; None: it did not."""
     program, *options = program.split()
     if program != "sim":
-        ended = run(program)
+        ended = run(program, *options)
         if ended is not None and ended.returncode == 0:
             return None
         names = [] if ended is None else re.findall(r"^\[  FAILED  \] ([a-z_]+\.\w+)", ended.stdout, re.M)
