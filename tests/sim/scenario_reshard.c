@@ -283,3 +283,17 @@ TEST(reshard, revocation_holds_in_a_slow_shard)
     expect_error(user, "GET key", "NOPERM");
     scenario_end(sim);
 }
+
+TEST(reshard, removal_cancels_a_replacement_that_waits_for_the_drain)
+{
+    struct sim *sim = begin(16);
+    struct sim_session *admin = scenario_connect(sim, 0);
+    sim_crash(sim, 2, false);
+    sim_run_for(sim, 5000);
+    EXPECT_EQ(scenario_call(admin, "KV.MEMBER REPLACE n3")[0], '*');
+    expect_error(admin, "KV.MEMBER ADDRESS n3 n3:2", "REFUSED busy");
+    EXPECT_EQ(scenario_call(admin, "KV.MEMBER REMOVE n3")[0], '*');
+    sim_run_for(sim, 10000);
+    expect_error(admin, "KV.MEMBER REMOVE n3", "REFUSED not_found");
+    sim_destroy(sim);
+}

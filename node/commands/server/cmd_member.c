@@ -456,6 +456,9 @@ static void remove_member(struct request *request)
     }
     if (reject_if_unsupported(request)) return;
     if (may_write(request)) put_leaving(request, &row);
+    const struct member_intent *successor = find_non_member(request, name); /* After REPLACE. */
+    if (successor != NULL && strcmp(successor->name, row.name) == 0 && may_write(request))
+        cancel_join(request, successor);
     reply(request, answer);
 }
 
@@ -580,6 +583,9 @@ static void change_address(struct request *request)
     const struct member_check_node *node = find_member(request, eval->args[2]);
     if (node == NULL) {
         (void)reject_unknown(request, eval->args[2]);
+    } else if (row_of(request, node).state == MEMBER_INTENT_LEAVING) {
+        buf_printf(&request->text, "%s is being removed or replaced: try again later", node->name);
+        (void)reject(request, member_check_code(MEMBER_CHECK_BUSY));
     } else if (read_options(request, 4, false) &&
                read_member(eval, slice_text(node->name), eval->args[3], &member)) {
         member_reconcile_member(&request->next, node->id)->address = member.address;
