@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_util.h"
 
 #define MUCH_BYTES (1u << 20) /* written, from which on a ratio means something */
@@ -91,11 +92,12 @@ static const char *const node_numbers[] = {
     "forced",        "jobs",         "bytes_read", "bytes_written", "bytes_freed",
     "total_written", "user_written", "flush_held"};
 
-static void put_disk_json(const char *name, const struct kv_reply *disk)
+static void put_disk_json(const struct ctl *ctl, const char *name, const struct kv_reply *disk)
 {
     const struct kv_reply *files = ctl_field(disk, "files");
     ctl_json_begin();
     ctl_json_text("node", name);
+    ctl_shard_json_id(ctl);
     for (size_t i = 0; i < sizeof node_numbers / sizeof node_numbers[0]; i++) {
         ctl_json_uint(node_numbers[i], ctl_field_number(disk, node_numbers[i]));
     }
@@ -202,7 +204,7 @@ enum ctl_exit ctl_disk(struct ctl *ctl, const struct ctl_args *args)
         if (kv != NULL) result = ask(ctl, kv, name, "KV.DISK", NULL, &reply);
         if (result == CTL_DONE) {
             if (ctl->json) {
-                put_disk_json(name, reply);
+                put_disk_json(ctl, name, reply);
             } else {
                 if (i > 0) (void)fputc('\n', stdout);
                 put_disk_text(ctl, name, reply);
@@ -305,6 +307,7 @@ static enum ctl_exit compact_node(struct ctl *ctl, const char *name, const char 
     if (ctl->json) {
         ctl_json_begin();
         ctl_json_text("node", name);
+        ctl_shard_json_id(ctl);
         ctl_json_uint("bytes_freed", freed);
         ctl_json_uint("bytes_kept", result.kept);
         ctl_json_bool("flush_grace_ended", ends_grace);
@@ -433,10 +436,11 @@ static enum ctl_exit run_check(struct ctl *ctl, const struct kv_reply **round)
     return exit;
 }
 
-static void put_check_json(const struct kv_reply *round)
+static void put_check_json(const struct ctl *ctl, const struct kv_reply *round)
 {
     const struct kv_reply *nodes = ctl_field(round, "nodes");
     ctl_json_begin();
+    ctl_shard_json_id(ctl);
     ctl_json_text("result", ctl_field_text(round, "result"));
     ctl_json_uint("index", ctl_field_number(round, "index"));
     ctl_json_list_begin("nodes");
@@ -485,7 +489,7 @@ enum ctl_exit ctl_check(struct ctl *ctl, const struct ctl_args *args)
     const enum ctl_exit exit = run_check(ctl, &round);
     if (exit != CTL_DONE) return exit;
     if (ctl->json) {
-        put_check_json(round);
+        put_check_json(ctl, round);
     } else {
         put_check_text(ctl, round);
     }

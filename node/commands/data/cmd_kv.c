@@ -4,6 +4,7 @@
 
 #include "node/clients/advertise.h"
 #include "node/clients/contents.h"
+#include "node/commands/server/cmd_face.h"
 #include "node/core_inner.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/monitoring/overview.h"
@@ -229,11 +230,13 @@ void cmd_kv_leader(struct eval *eval)
         resp_put_null_array(eval->out, eval->protocol);
         return;
     }
-    resp_put_array(eval->out, 2);
+    const bool has_slots = cmd_cluster_wants_leaders(eval);
+    resp_put_array(eval->out, has_slots ? 3 : 2);
     resp_put_text(eval->out, peers_name(&core->peers, leader));
     resp_put_text(eval->out, advertise_client_address(
                                  core, eval->session,
                                  peer != NULL ? &peer->identity : &core->peers.self, address));
+    if (has_slots) cmd_cluster_put_leaders(eval);
 }
 
 static void put_row(struct eval *eval, const struct peer_identity *identity, bool is_voter,
