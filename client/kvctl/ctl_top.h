@@ -12,6 +12,7 @@
 #define CTL_TOP_NAME_SIZE 64u
 #define CTL_TOP_ADDRESS_SIZE 264u
 #define CTL_TOP_MEMBERS_MAX 32u
+#define CTL_TOP_SHARDS_MAX 64u
 #define CTL_TOP_NOTES_MAX 100u
 #define CTL_TOP_POINTS_MAX 720u
 #define CTL_TOP_COMMANDS_MAX 1024u
@@ -49,6 +50,11 @@ struct ctl_top_member {
     uint64_t metrics[CTL_TOP_METRICS];
 };
 
+struct ctl_top_shard {
+    char leader[CTL_TOP_NAME_SIZE];
+    uint64_t id, voters, in_sync, keys, size, reads_s, writes_s;
+};
+
 /* A finding or an event. */
 struct ctl_top_note {
     char kind[16]; /* the severity, for a finding */
@@ -71,6 +77,9 @@ struct ctl_top_view {
     struct ctl_top_member members[CTL_TOP_MEMBERS_MAX];
     struct ctl_top_note findings[CTL_TOP_NOTES_MAX], events[CTL_TOP_NOTES_MAX];
     size_t member_count, finding_count, event_count;
+    struct ctl_top_shard shards[CTL_TOP_SHARDS_MAX];
+    size_t shard_count;
+    char migration[96];
 
     uint64_t step_ms;
     struct ctl_top_points {

@@ -293,6 +293,36 @@ static void draw_members(struct canvas *canvas, const struct ctl_top_view *view)
     }
 }
 
+/* ---- shards ---------------------------------------------------------------------------------- */
+
+static void draw_shards(struct canvas *canvas, const struct ctl_top_view *view, size_t lines)
+{
+    char texts[7][NUMBER_SIZE];
+    end_line(canvas);
+    put(canvas, BOLD, "SHARD IN SYNC  KEYS  SIZE READ/S WRITE/S  LEADER");
+    end_line(canvas);
+    for (size_t i = 0; i < lines; i++) {
+        const struct ctl_top_shard *shard = view->shards + i;
+        if (i == view->shard_count) {
+            put(canvas, CYAN, "%s", view->migration);
+        } else if (i + 1 == lines && lines < view->shard_count) {
+            put(canvas, PLAIN, "and %zu more", view->shard_count - i);
+        } else {
+            const bool has_leader = shard->leader[0] != 0;
+            put(canvas,
+                !has_leader                      ? RED
+                : shard->in_sync < shard->voters ? YELLOW
+                                                 : PLAIN,
+                "%-5s %4s/%-2s %5s %5s %6s %7s  %s", text_of(shard->id, COUNT, texts[0]),
+                text_of(shard->in_sync, COUNT, texts[1]), text_of(shard->voters, COUNT, texts[2]),
+                text_of(shard->keys, COUNT, texts[3]), text_of(shard->size, BYTES, texts[4]),
+                text_of(shard->reads_s, COUNT, texts[5]), text_of(shard->writes_s, COUNT, texts[6]),
+                has_leader ? shard->leader : "NO LEADER");
+        }
+        end_line(canvas);
+    }
+}
+
 /* ---- charts ---------------------------------------------------------------------------------- */
 
 static uint64_t highest(const struct ctl_top_points *points, size_t width)
@@ -424,7 +454,7 @@ static void draw_commands(struct canvas *canvas, const struct ctl_top_view *view
 
 /* ---- layout ---------------------------------------------------------------------------------- */
 
-enum section { FINDINGS, CHARTS, EVENTS, COMMANDS, SECTIONS };
+enum section { FINDINGS, SHARDS, CHARTS, EVENTS, COMMANDS, SECTIONS };
 #define TITLE_ROWS 2u /* including the blank line above the title */
 
 /* Each section gets some lines before any gets many. SIZE_MAX in @lines means that the section is omitted. */
@@ -434,9 +464,9 @@ static void allocate_rows(const size_t wanted[SECTIONS], size_t rows, size_t lin
         enum section section;
         size_t up_to;
     } steps[] = {
-        {FINDINGS, 4}, {CHARTS, 2},  {EVENTS, 3},      {FINDINGS, 12}, {CHARTS, 3},
-        {COMMANDS, 3}, {EVENTS, 6},  {FINDINGS, 1000}, {CHARTS, 6},    {COMMANDS, 8},
-        {EVENTS, 12},  {CHARTS, 10}, {EVENTS, 1000},
+        {FINDINGS, 4}, {SHARDS, 5},   {CHARTS, 2},  {EVENTS, 3},      {FINDINGS, 12},
+        {CHARTS, 3},   {COMMANDS, 3}, {EVENTS, 6},  {FINDINGS, 1000}, {SHARDS, 1000},
+        {CHARTS, 6},   {COMMANDS, 8}, {EVENTS, 12}, {CHARTS, 10},     {EVENTS, 1000},
     };
     for (size_t i = 0; i < SECTIONS; i++) lines[i] = SIZE_MAX;
     for (size_t i = 0; i < sizeof steps / sizeof steps[0]; i++) {
@@ -461,6 +491,7 @@ void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_viewport viewp
     size_t lines[SECTIONS];
     size_t wanted[SECTIONS] = {
         [FINDINGS] = finding_lines(view, viewport),
+        [SHARDS] = view->shard_count + (view->migration[0] != 0),
         [CHARTS] = view->throughput.count == 0 ? 0
                    : is_live                   ? 10
                                                : 3,
@@ -473,6 +504,7 @@ void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_viewport viewp
     if (rows_left(&canvas) > view->member_count + 1) draw_total(&canvas, view->total);
     draw_members(&canvas, view);
     allocate_rows(wanted, rows_left(&canvas), lines);
+    if (lines[SHARDS] != SIZE_MAX) draw_shards(&canvas, view, lines[SHARDS]);
     if (lines[CHARTS] != SIZE_MAX) draw_charts(&canvas, view, lines[CHARTS]);
     if (lines[FINDINGS] != SIZE_MAX) draw_findings(&canvas, view, lines[FINDINGS]);
     if (lines[EVENTS] != SIZE_MAX) draw_events(&canvas, view, lines[EVENTS]);

@@ -62,6 +62,23 @@ static size_t parse_notes(struct ctl_top_note *notes, const struct kv_reply *lis
     return count;
 }
 
+static void parse_shards(struct ctl_top_view *view, const struct kv_reply *list)
+{
+    view->shard_count = ctl_count_of(list, CTL_TOP_SHARDS_MAX);
+    for (size_t i = 0; i < view->shard_count; i++) {
+        const struct kv_reply *item = &list->items[i];
+        view->shards[i] = (struct ctl_top_shard){
+            .id = number_of(ctl_field(item, "id")),
+            .voters = number_of(ctl_field(item, "voters")),
+            .in_sync = number_of(ctl_field(item, "in_sync")),
+            .keys = number_of(ctl_field(item, "keys")),
+            .size = number_of(ctl_field(item, "bytes")),
+            .reads_s = number_of(ctl_field(item, "reads_s")),
+            .writes_s = number_of(ctl_field(item, "writes_s"))};
+        COPY(view->shards[i].leader, item, "leader");
+    }
+}
+
 bool ctl_top_load_overview(struct ctl_top_view *view, const struct kv_reply *reply)
 {
     const struct kv_reply *members = ctl_field(reply, "members");
@@ -72,6 +89,8 @@ bool ctl_top_load_overview(struct ctl_top_view *view, const struct kv_reply *rep
     view->term = number_of(ctl_field(reply, "term"));
     view->time_ms = ctl_field_number(reply, "time_ms");
     parse_metrics(view->total, ctl_field(reply, "total"));
+    parse_shards(view, ctl_field(reply, "shards"));
+    COPY(view->migration, reply, "migration");
     view->member_count = ctl_count_of(members, CTL_TOP_MEMBERS_MAX);
     for (size_t i = 0; i < view->member_count; i++) {
         const struct kv_reply *item = &members->items[i];

@@ -26,6 +26,19 @@ groups:
             cluster is in fact available, check the Targets page in Prometheus for scrape errors. If the quorum is
             permanently lost, follow docs/operating/backup.md.
 
+      - alert: FlashKVShardUnavailable
+        expr: |
+          max by (flashkv_cluster, shard) (flashkv_shard_has_leader) == 0
+          and on (flashkv_cluster) flashkv_ready == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A shard has no leader.
+          description: Commands on the slots of shard {{ $labels.shard }} of {{ $labels.flashkv_cluster }} fail.
+          action: >-
+            Run `kvctl shard list` to see the shard's replicas, and start the nodes that are down with their existing
+            data directories. If the quorum is permanently lost, follow docs/operating/backup.md.
+
       - alert: FlashKVDiskFull
         expr: |
           group by (flashkv_cluster) (flashkv_disk_full == 1 and flashkv_leader == 1)
@@ -60,7 +73,7 @@ groups:
             sum by (flashkv_cluster) (rate(flashkv_refusals_total{reason=~"no_leader|busy"}[2m]))
             + sum by (flashkv_cluster) (rate(flashkv_uncertain_total[2m]))
           ) / sum by (flashkv_cluster) (rate(flashkv_commands_total[2m]) - rate(flashkv_forwarded_total[2m])) > 0.05
-          unless on (flashkv_cluster) ALERTS{alertname="FlashKVUnavailable", alertstate="firing"}
+          unless on (flashkv_cluster) ALERTS{alertname=~"FlashKV(Shard)?Unavailable", alertstate="firing"}
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -197,6 +210,19 @@ groups:
           action: >-
             If the Lag panel of the dashboard is falling, wait for the member to catch up. Otherwise check its disk
             and network. Do not restart another node, because writes would then have to wait for the lagging member.
+
+      - alert: FlashKVShardUnderReplicated
+        expr: |
+          group by (flashkv_cluster, shard) (flashkv_shard_replicas_in_sync < flashkv_shard_replicas)
+          unless on (flashkv_cluster) ALERTS{alertname=~"FlashKV(Node|Member).+", alertstate="firing"}
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A replica of a shard is down or lags, although all nodes are up.
+          description: Shard {{ $labels.shard }} of {{ $labels.flashkv_cluster }} has a replica that is not in sync.
+          action: >-
+            Do not restart another node of this shard. Run `kvctl status --shard ID` to find the replica, and read its
+            node's log.
 
       - alert: FlashKVLeaderFlaps
         # Each node restart may cause one election.

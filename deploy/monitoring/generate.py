@@ -229,6 +229,21 @@ ROWS["Members"] = [
 ]
 
 USED = f" and {rate('flashkv_family_commands_total', 'family')} > 0"
+SHARD = "shard {{shard}}"
+ROWS["Shards"] = [
+    [
+        graph("Keys by shard", "Keys that each shard owns.", "short",
+              {SHARD: "max by (shard) (flashkv_shard_keys{C})"}, stacked=True, empty="one shard"),
+        graph("Writes by shard", "Commands that modified keys. A shard far above the others has a hot key or tag.", "ops",
+              {SHARD: rate("flashkv_shard_writes_total", "shard", "{C}")}, stacked=True, empty="one shard"),
+        graph("Replicas in sync", "A shard needs more than half of its replicas. 0 means that it has no leader.", "short",
+              {SHARD: "max by (shard) (flashkv_shard_replicas_in_sync{C} or flashkv_shard_has_leader{C})"},
+              empty="one shard"),
+        graph("Leaders by node", "Shards that each node leads. `kvctl rebalance` evens them out.", "short",
+              {NODE: "sum by (instance) (flashkv_shard_leader{N})"}, empty="one shard"),
+    ],
+]
+
 ROWS["Command families"] = [
     [
         graph("Commands by family", "A forwarded command counts on the leader.", "ops",

@@ -1,5 +1,6 @@
 #include "node/monitoring/backup_status.h"
 
+#include "node/monitoring/shard_view.h"
 #include "node/setup/identity.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
@@ -58,5 +59,5 @@ bool backup_status_is_missing(const struct core *core)
 {
     const struct shard *shard = context_shard(core);
     return shard->store != NULL && backup_status_age_ms(core) == BACKUP_STATUS_NONE &&
-           spaces_key_count(store_spaces(shard->store), shard->now) > 0;
+           shard_view_key_count(core) > 0;
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "node/core_inner.h"
+#include "node/monitoring/shard_view.h"
 #include "storage/base/mem.h"
 
 #define FLAG_STOPPING 1u
@@ -54,6 +55,11 @@ const struct findings *doctor_unfiltered(const struct core *core)
     return &core->doctor->unsettled;
 }
 
+const struct findings *doctor_own_findings(const struct core *core)
+{
+    return &core->doctor->shared;
+}
+
 /* ---- problems ------------------------------------------------------------------------------------------- */
 
 static bool problem_is_open(const struct doctor_problem *problem)
@@ -96,11 +102,20 @@ static struct doctor_problem *add_problem(struct core *core, enum doctor_kind ki
     return problem;
 }
 
+/* The problems of a single replica or shard. Only core 0 observes those of nodes and of the cluster. */
+static const bool is_per_shard[DOCTOR_KINDS] = {
+    [DOCTOR_ELECTIONS] = true,  [DOCTOR_LAGS] = true,      [DOCTOR_DISK_FULL] = true,
+    [DOCTOR_DISK_HANGS] = true, [DOCTOR_DISK_SLOW] = true, [DOCTOR_QUARANTINED] = true,
+    [DOCTOR_REPAIRING] = true,  [DOCTOR_DAMAGED] = true,   [DOCTOR_WAS_DAMAGED] = true,
+    [DOCTOR_INDEX_FULL] = true, [DOCTOR_STALLS] = true,    [DOCTOR_SCRIPTS] = true,
+    [DOCTOR_BUDGET_FULL] = true};
+
 void doctor_observe(struct core *core, enum doctor_kind kind, enum finding_severity severity,
                     const char *member, uint64_t age_ms, const char *advice, const char *format,
                     ...)
 {
     char what[FINDING_TEXT_SIZE];
+    if (core->shard.id != 0 && !is_per_shard[kind]) return;
     struct doctor_problem *problem = find_problem(core, kind, member);
     if (problem == NULL) problem = add_problem(core, kind, member, age_ms);
     const bool is_duplicate = problem->missed_count == 0; /* already seen in this check */
@@ -111,9 +126,11 @@ void doctor_observe(struct core *core, enum doctor_kind kind, enum finding_sever
     problem->milder_count = 0;
     if (severity > problem->finding.severity) problem->is_logged = false;
     if (!problem_is_open(problem) && !is_duplicate) problem->seen_count++;
+    const int size = core->shard.id != 0 ? snprintf(what, sizeof what, "Shard %u: ", core->shard.id)
+                                         : 0;
     va_list arguments;
     va_start(arguments, format);
-    (void)vsnprintf(what, sizeof what, format, arguments);
+    (void)vsnprintf(what + size, sizeof what - (size_t)size, format, arguments);
     va_end(arguments);
     problem->finding.severity = severity;
     finding_copy(problem->finding.what, FINDING_TEXT_SIZE, slice_text(what));
@@ -270,6 +287,13 @@ static void merge(struct core *core)
         findings_add(&all, &finding);
         if (kinds[doctor->problems[i].kind].is_shared) findings_add(&doctor->shared, &finding);
     }
+    for (uint32_t id = 1; core->shard.is_sharded && id < SHARDS_MAX; id++) {
+        const struct shard_view_entry *replica = shard_view_local(core, id);
+        for (uint32_t i = 0; replica != NULL && i < replica->findings.count; i++) {
+            findings_add(&all, &replica->findings.list[i]);
+            findings_add(&doctor->shared, &replica->findings.list[i]);
+        }
+    }
     for (uint32_t slot = 0; slot < core->peers.count; slot++) {
         const struct findings *received = &doctor->peers[slot].findings;
         if (!doctor_has_report(core, slot)) continue;
@@ -384,6 +408,7 @@ void doctor_tick(struct core *core)
     doctor_check_members(core);
     if (has_state) doctor_check_cluster(core);
     if (has_state) doctor_check_backups(core, doctor);
+    if (has_state) doctor_check_shards(core, doctor);
     close_problems(core);
     merge(core);
     log_problems(core);

@@ -41,6 +41,8 @@ void doctor_tick(struct core *core);
 const struct findings *doctor_findings(const struct core *core);
 /* Like doctor_findings(), but unsorted and including the findings that result from another one. */
 const struct findings *doctor_unfiltered(const struct core *core);
+/* Returns the findings that this core sends to its peers. */
+const struct findings *doctor_own_findings(const struct core *core);
 
 /* Records that a script has run for more than a second, or that a limit aborted it (@is_aborted). */
 void doctor_record_slow_script(struct core *core, const struct stalls_command *script,

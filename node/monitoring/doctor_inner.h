@@ -85,6 +85,10 @@ struct doctor {
     /* doctor_backup.c */
     uint64_t no_backup_ms; /* how long this node has seen keys but no backup */
 
+    /* doctor_shards.c */
+    uint64_t progress; /* a hash of the placement during an operation */
+    uint64_t step_ms;  /* how long it has not changed */
+
     /* doctor_clients.c */
     /* Counter values at the last check. */
     uint64_t commands_total, forwarded_total, busy_us, request_count, request_us;
@@ -122,6 +126,7 @@ void doctor_check_stalls(struct core *core);
 void doctor_check_members(struct core *core); /* tracks reachability; needs no replica */
 void doctor_check_cluster(struct core *core);
 void doctor_check_backups(struct core *core, struct doctor *doctor);
+void doctor_check_shards(struct core *core, struct doctor *doctor);
 void doctor_watch_leader(struct core *core); /* call on every tick */
 
 #endif

@@ -1,11 +1,15 @@
 #include "node/monitoring/overview.h"
 
+#include <stdio.h>
+
+#include "node/bus/topology.h"
 #include "node/clients/advertise.h"
 #include "node/core_inner.h"
 #include "node/monitoring/backup_status.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/history.h"
+#include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
 
 static const char *or_null(const char *text)
@@ -94,7 +98,7 @@ static void put_total(const struct core *core, struct json *json)
     json_number(json, "errors_s", total.errors_s);
     put_percentiles(json, &total.requests);
     json_number(json, "clients", total.clients);
-    json_number(json, "keys", total.keys);
+    json_number(json, "keys", topology_map(core) != NULL ? shard_view_key_count(core) : total.keys);
     json_end(json);
 }
 
@@ -131,11 +135,59 @@ static void put_events(const struct events *events, struct json *json)
     json_end(json);
 }
 
+static void put_shard(const struct core *core, uint32_t id, struct json *json)
+{
+    static const struct {
+        const char *name;
+        enum shard_number number;
+        bool needs_leader;
+    } fields[] = {{"voters", SHARD_VOTERS, false},  {"in_sync", SHARD_VOTERS_IN_SYNC, true},
+                  {"keys", SHARD_KEYS, false},      {"bytes", SHARD_DATA_SIZE, false},
+                  {"reads_s", SHARD_READS_S, true}, {"writes_s", SHARD_WRITES_S, true}};
+    const struct shard_report *report = shard_view_leader(core, id);
+    const char *leader = shard_view_leader_name(core, id);
+    json_map(json, NULL);
+    json_number(json, "id", id);
+    json_text(json, "leader", leader);
+    for (uint32_t i = 0; i < sizeof fields / sizeof fields[0]; i++) {
+        const bool is_known = report != NULL && (leader != NULL || !fields[i].needs_leader);
+        json_number(json, fields[i].name,
+                    is_known ? report->numbers[fields[i].number] : VITALS_UNKNOWN);
+    }
+    json_end(json);
+}
+
+void overview_put_shards(const struct core *core, struct json *json)
+{
+    const struct shard_map *map = topology_map(core);
+    if (map == NULL) return;
+    json_list(json, "shards");
+    for (uint32_t id = 0; id < SHARDS_MAX; id++)
+        if (map->shards[id].state != SHARD_ABSENT) put_shard(core, id, json);
+    json_end(json);
+    const struct shard_migration *migration = &map->migration;
+    char text[96];
+    (void)snprintf(text, sizeof text, "moving slots %u-%u of database %u from shard %u to shard %u",
+                   migration->range.first, migration->range.last, migration->range.database,
+                   migration->source, migration->target);
+    json_text(json, "migration", migration->id != 0 ? text : NULL);
+}
+
+struct quota_usage overview_usage(const struct shard *shard, uint32_t name)
+{
+    struct quota_usage usage = quota_usage(shard, name);
+    const struct shard_usage others = shard_view_usage(shard->core, name, ~(1ull << shard->id));
+    usage.key_count += others.key_count;
+    usage.size += others.size;
+    usage.is_used |= others.size > 0;
+    return usage;
+}
+
 void overview_put_databases(const struct shard *shard, struct json *json)
 {
     json_list(json, "databases");
     for (uint32_t name = 0; shard->store != NULL && name < SPACE_DATABASES; name++) {
-        const struct quota_usage usage = quota_usage(shard, name);
+        const struct quota_usage usage = overview_usage(shard, name);
         if (!usage.is_used) continue;
         json_map(json, NULL);
         json_number(json, "db", name);
@@ -169,6 +221,7 @@ void overview_put(struct core *core, const struct session *session, enum json_fo
     json_end(&json);
     put_total(core, &json);
     overview_put_databases(&core->shard, &json);
+    overview_put_shards(core, &json);
     json_number(&json, "backup_age_ms", backup_status_age_ms(core));
     put_findings(core, &json);
     put_events(core->events, &json);

@@ -3,6 +3,7 @@
 
 #include "node/core_inner.h"
 #include "node/monitoring/history.h"
+#include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals_inner.h"
 
 #define NO_LEADER "no leader is known: "
@@ -46,6 +47,7 @@ void vitals_health(struct core *core, char health[VITALS_HEALTH_SIZE])
                                                 : "max-index-memory reached";
         if (store_nospace(core->shard.store)) text = "nospace";
         (void)snprintf(health, VITALS_HEALTH_SIZE, "%s", text);
+        if (strcmp(text, "ok") == 0) shard_view_health(core, health);
     }
 }
 
@@ -112,6 +114,8 @@ static void sample_rates(struct core *core, const struct net_process *process,
                                   elapsed_ms);
     numbers->writes_s = per_second(vitals_counter_delta(core->shard.write_count, &before->writes),
                                    elapsed_ms);
+    numbers->reads_s += shard_view_local_sum(core, SHARD_READS_S);
+    numbers->writes_s += shard_view_local_sum(core, SHARD_WRITES_S);
     numbers->errors_s = per_second(vitals_counter_delta(core->stats.errors_total, &before->errors),
                                    elapsed_ms);
     numbers->cpu_percent = process->id != 0 && !is_first ? cpu_us / 10 / elapsed_ms
@@ -145,9 +149,10 @@ static void sample_shard(const struct shard *shard, struct vitals_numbers *numbe
     numbers->role = roles[replica_role(shard->replica)];
     numbers->term = replica_term(shard->replica);
     numbers->applied = store_applied_index(shard->store);
-    numbers->keys = spaces_key_count(spaces, shard->now);
-    numbers->disk_size = store_stats(shard->store).disk_size;
-    numbers->index_size = spaces_sum(spaces, keydir_memory);
+    numbers->keys = shard_view_node_key_count(shard->core);
+    numbers->disk_size = store_stats(shard->store).disk_size +
+                         shard_view_local_sum(shard->core, SHARD_DISK_SIZE);
+    numbers->index_size = spaces_sum(spaces, keydir_memory) + shard->config->other_index_size;
 }
 
 static void sample_lags(struct core *core)
@@ -202,7 +207,7 @@ void vitals_sample(struct core *core)
     sample_shard(&core->shard, numbers);
     if (numbers->role == VITALS_LEADER) sample_lags(core);
     numbers->uptime_s = (core->now_ms - core->started_ms) / 1000;
-    numbers->clients = core->session_count;
+    numbers->clients = core->session_count - core->upstream_count;
     numbers->memory_size = process.resident_size != 0 ? process.resident_size : VITALS_UNKNOWN;
     numbers->index_size_max = memory_index_limit(&core->shard);
     numbers->memory_size_max = core->config->memory_size;

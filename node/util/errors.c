@@ -47,15 +47,20 @@ static uint8_t slot_of(struct errors *errors, struct slice text)
     return (uint8_t)at;
 }
 
-static void count(struct core *core, uint8_t slot)
+static void count(struct core *core, uint8_t slot, uint64_t amount)
 {
-    core->stats.errors_total++;
-    if (slot < ERRORS_CODES_MAX) core->errors.codes[slot].count++;
+    core->stats.errors_total += amount;
+    if (slot < ERRORS_CODES_MAX) core->errors.codes[slot].count += amount;
 }
 
 void errors_count(struct core *core, struct slice text)
 {
-    count(core, slot_of(&core->errors, text));
+    errors_add(core, text, 1);
+}
+
+void errors_add(struct core *core, struct slice text, uint64_t amount)
+{
+    count(core, slot_of(&core->errors, text), amount);
 }
 
 void errors_note(struct core *core, const char *text, bool is_own)
@@ -70,5 +75,5 @@ void errors_note(struct core *core, const char *text, bool is_own)
 void errors_count_noted(struct core *core)
 {
     const struct buf *noted = &core->errors.noted;
-    for (uint64_t i = 0; i < noted->size; i++) count(core, noted->data[i]);
+    for (uint64_t i = 0; i < noted->size; i++) count(core, noted->data[i], 1);
 }

@@ -41,5 +41,7 @@ void errors_note(struct core *core, const char *text, bool is_own);
 void errors_count_noted(struct core *core);
 /* Counts an error reply that does not come from a command of this event loop iteration. */
 void errors_count(struct core *core, struct slice text);
+/* Counts @amount such replies. */
+void errors_add(struct core *core, struct slice text, uint64_t amount);
 
 #endif

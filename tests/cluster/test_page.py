@@ -295,6 +295,15 @@ class Shown(Checks):
         self.tab.resize(320, 600, 1)
         self.assertLessEqual(self.tab.run("document.documentElement.scrollWidth"), 320)
 
+    def test_shards(self):
+        self.overview["shards"] = [{"id": 1, "leader": "node2", "voters": 3, "in_sync": 2, "keys": 1500, "bytes": 1 << 29,
+                                    "reads_s": 7, "writes_s": None}]
+        self.overview["migration"] = "moving slots 0-99 of database 0 from shard 0 to shard 1"
+        self.tab.wait_text("#migration", "moving slots 0-99")
+        self.assertRegex(self.tab.run("shards.innerText"), r"1\s+node2\s+2 of 3\s+1,500\s+512 MiB\s+7")
+        self.tab.resize(320, 600, 1)
+        self.assertLessEqual(self.tab.run("document.documentElement.scrollWidth"), 320)
+
     def test_keyboard_pointer_and_screen_reader(self):
         tab = self.tab
         tree = tab.accessible()

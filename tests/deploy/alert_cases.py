@@ -154,7 +154,15 @@ ALONE = {
 }
 
 # Each of these fires its alert, and no other.
+def shard(has_leader, in_sync):
+    values = {"has_leader": has_leader, "replicas": 3, "replicas_in_sync": in_sync}
+    return {f'flashkv_shard_{name}{{shard="1"}}': value for name, value in values.items()}
+
+
 ILL = [
+    Case("shard-down", {"*": {**shard(later(0, 1), later(None, 3)), **refusals("no_leader", 10, 3)}}, "ShardUnavailable",
+         {"shard": "1"}),
+    Case("replica-down", {"*": shard(1, 2)}, "ShardUnderReplicated", {"shard": "1"}),
     Case("majority-lost", {"node1": ALONE, "node2": DOWN, "node3": DOWN}, "Unavailable"),
     Case("all-down", {"*": DOWN}, "Unavailable"),
     Case("targets-gone", {"*": {"up": between(0, 50, 1, None)}}, "Unavailable"),
@@ -203,6 +211,8 @@ ILL = [
 
 # Each of these comes near to its alert, and fires none.
 NEAR = [
+    Case("shard-unseen", {"node1": shard(1, 3), "node2": shard(0, 3)}, "ShardUnavailable"),
+    Case("replica-restarts", {"*": shard(1, between(10, 20, 2, 3))}, "ShardUnderReplicated"),
     Case("election", {"*": {"flashkv_ready": between(10, 11, 0, 1)}}, "Unavailable"),
     Case("handed-over", {"node1": {"flashkv_disk_full": between(10, 11, 1, 0)}}, "DiskFull"),
     Case("followers-index", {"node3": {"flashkv_index_full": 1}}, "IndexFull"),

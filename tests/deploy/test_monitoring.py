@@ -23,6 +23,7 @@ import tools  # noqa: I001 - it finds the others
 
 import alert_cases
 import harness
+from sharding import ShardedCluster
 
 FOLDER = pathlib.Path(harness.TOP, "deploy", "monitoring")
 sys.path.insert(0, str(FOLDER))
@@ -243,7 +244,7 @@ class RealNodes(unittest.TestCase):
 
     def test_panels_and_alerts_while_nodes_are_killed(self):
         tools.program(*PROMETHEUS)
-        with harness.Cluster(max_index_memory="1gb", **harness.SMALL) as cluster, Prometheus(cluster) as prometheus:
+        with ShardedCluster(max_index_memory="1gb", **harness.SMALL) as cluster, Prometheus(cluster) as prometheus:
             prometheus.wait_for("Roles", lambda roles: sorted(roles.values()) == [2, 2, 3])
             prometheus.wait_for("Cluster", lambda shown: shown == {"state": 1})
             prometheus.wait_for("Nodes unavailable", lambda shown: shown == {"out": 0})

@@ -1,4 +1,5 @@
 /* cmd_server.c - INFO, TIME and ROLE: the commands that describe this node to Redis clients. */
+#include "node/bus/topology.h"
 #include "node/clients/advertise.h"
 #include "node/cluster/role.h"
 #include "node/monitoring/metrics/metrics.h"
@@ -10,6 +11,7 @@
 
 static bool info_wanted(const struct eval *eval, const struct metrics_section *section)
 {
+    if (section->needs_shards && topology_map(eval->core) == NULL) return false;
     if (eval->count == 1) return !section->is_extra;
     for (uint32_t i = 1; i < eval->count; i++) {
         if (slice_equal_fold(eval->args[i], section->title)) return true;

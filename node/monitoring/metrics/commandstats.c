@@ -6,6 +6,7 @@
 #include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/shard/ownership.h"
 #include "storage/base/mem.h"
 
 #define LONG_CALL_NS 500000u /* Longer calls may have been descheduled; that time is subtracted. */
@@ -18,6 +19,7 @@
 /* Whether a command may take long although its arguments are few and small. */
 static bool is_slow(const struct command *command)
 {
+    if ((command->flags & CMD_INTERNAL) != 0) return true; /* commandstats_end() skips it. */
     if ((command->flags & CMD_FAST) != 0) return (command->flags & CMD_SUBCOMMANDS) != 0;
     const bool is_plain = command->key_first > 0 &&
                           (command->flags & (CMD_SUBCOMMANDS | CMD_APPLIED | CMD_TASK)) == 0;
@@ -137,6 +139,57 @@ uint32_t commandstats_part_at(const struct commandstats *commandstats, uint32_t 
     return get_u16(commandstats->parts.data + 2ull * at) & ~PART_FAILED;
 }
 
+/* ---- shards ----------------------------------------------------------------------------------------------- */
+
+void commandstats_drain(struct core *core, struct buf *out)
+{
+    for (uint32_t i = 0; i < core->commandstats.row_count; i++) {
+        struct commandstats_row *row = &core->commandstats.rows[i];
+        if (row->calls + row->rejected == 0) continue;
+        uint64_t counts[HISTOGRAM_FINE_BUCKETS] = {0};
+        (void)commandstats_counts(row, counts); /* They stay zero if no call was timed. */
+        buf_u32(out, i);
+        buf_u64(out, row->calls);
+        buf_u64(out, row->failed);
+        buf_u64(out, row->rejected);
+        buf_u64(out, commandstats_sum_ns(row));
+        for (uint32_t at = 0; at < HISTOGRAM_FINE_BUCKETS; at++) buf_u64(out, counts[at]);
+        mem_free(row->counts);
+        *row = (struct commandstats_row){.is_slow = row->is_slow, .left = 1};
+    }
+    buf_u32(out, UINT32_MAX);
+    for (uint32_t i = 0; i < ERRORS_CODES_MAX; i++) {
+        const char *code = core->errors.codes[i].code;
+        if (core->errors.codes[i].count == 0 || strcmp(code, OWNERSHIP_WRONG_SHARD) == 0) continue;
+        buf_sized(out, slice_text(code));
+        buf_u64(out, core->errors.codes[i].count);
+        core->errors.codes[i].count = 0;
+    }
+}
+
+void commandstats_merge(struct core *core, struct reader *reader)
+{
+    for (uint32_t i = reader_u32(reader); i != UINT32_MAX; i = reader_u32(reader)) {
+        CHECK(!reader->bad);
+        CHECK(i < core->commandstats.row_count);
+        struct commandstats_row *row = &core->commandstats.rows[i];
+        const uint64_t calls = reader_u64(reader);
+        row->calls += calls;
+        row->accounted += calls;
+        row->failed += reader_u64(reader);
+        row->rejected += reader_u64(reader);
+        row->sum_ns += reader_u64(reader);
+        if (row->counts == NULL)
+            row->counts = mem_zero(HISTOGRAM_FINE_BUCKETS * sizeof *row->counts);
+        for (uint32_t at = 0; at < HISTOGRAM_FINE_BUCKETS; at++)
+            row->counts[at] += reader_u64(reader);
+    }
+    while (reader->at < reader->end) {
+        const struct slice code = reader_sized(reader);
+        errors_add(core, code, reader_u64(reader));
+    }
+}
+
 /* ---- rates ------------------------------------------------------------------------------------------------ */
 
 void commandstats_tick(struct core *core)
@@ -230,6 +283,7 @@ void commandstats_end(struct core *core, struct session *session,
                           call->size > COMMANDSTATS_QUICK_SIZE;
     /* A nonzero value times the next command, as the threshold of the client's node requires. */
     session->work_ns = session_is_proxy(session) && session->origin_slow_us < COMMANDSTATS_ALL_US;
+    if (command != NULL && (command->flags & CMD_INTERNAL) != 0) return;
     const bool has_failed = count_errors(core, session, call->end);
     if (command == NULL) return;
     struct commandstats_row *row =

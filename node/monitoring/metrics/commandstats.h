@@ -105,6 +105,10 @@ void commandstats_part(struct commandstats *commandstats, const struct command *
 /* Returns the row index of nested command number @at. */
 uint32_t commandstats_part_at(const struct commandstats *commandstats, uint32_t at);
 
+/* These move the statistics of commands and errors from a shard's core to core 0, which reports them. */
+void commandstats_drain(struct core *core, struct buf *out);
+void commandstats_merge(struct core *core, struct reader *reader);
+
 /* Updates struct core_rates. Call periodically. */
 void commandstats_tick(struct core *core);
 

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "node/cluster/repair_records.h"
+#include "node/monitoring/metrics/shard_reports.h"
 #include "node/setup/config.h"
 #include "node/util/context.h"
 
@@ -47,6 +48,14 @@ static void put_in_unit(const struct metric *row, uint64_t value, bool in_second
     }
 }
 
+uint64_t metrics_number(struct metrics *metrics, const struct metric *row)
+{
+    const void *at = metrics_collect(metrics, row);
+    const uint64_t others = shard_reports_sum(metrics->core, row);
+    if (row->value == VALUE_BOOL) return *(const bool *)at || others > 0;
+    return others + (row->value == VALUE_U32 ? *(const uint32_t *)at : *(const uint64_t *)at);
+}
+
 /* Returns false if the value is unknown. */
 static bool put_value(struct metrics *metrics, const struct metric *row, bool in_seconds,
                       struct buf *out)
@@ -57,9 +66,7 @@ static bool put_value(struct metrics *metrics, const struct metric *row, bool in
         if (text != NULL) buf_text(out, text);
         return text != NULL;
     }
-    const uint64_t value = row->value == VALUE_BOOL  ? *(const bool *)at
-                           : row->value == VALUE_U32 ? *(const uint32_t *)at
-                                                     : *(const uint64_t *)at;
+    const uint64_t value = metrics_number(metrics, row);
     if (value == METRIC_UNKNOWN) return false;
     put_in_unit(row, value, in_seconds, out);
     return true;
@@ -71,7 +78,8 @@ void metrics_info(struct metrics *metrics, const struct metrics_section *section
     for (const struct metric *row = section->rows; row < section->rows + section->count; row++) {
         const uint64_t start = out->size;
         if (row->list != NULL) row->list(metrics->core, out);
-        if (row->list != NULL || row->info == NULL) continue;
+        if (row->client_list != NULL) row->client_list(metrics, out);
+        if (row->type == METRIC_LIST || row->info == NULL) continue;
         buf_text(out, row->info);
         buf_u8(out, ':');
         const bool is_known = put_value(metrics, row, false, out);

@@ -13,6 +13,7 @@
 #include "storage/store_space.h"
 
 struct core;
+struct metrics;
 struct session;
 
 enum metric_type {
@@ -59,6 +60,7 @@ enum metric_value { VALUE_U64, VALUE_U32, VALUE_BOOL, VALUE_TEXT, VALUE_LATENCY 
 struct metric_series {
     uint32_t column;  /* input: the column of the metric's row */
     const char *name; /* label value; NULL omits this series */
+    char digits[12];  /* storage for a numeric name */
     uint64_t value;   /* for a histogram, the sample count */
     uint64_t sum_ns;
     uint32_t bucket_count;
@@ -84,6 +86,8 @@ struct metric {
     uint32_t offset;
     const char *text;                                 /* a constant value */
     void (*list)(struct core *core, struct buf *out); /* writes the lines of a METRIC_LIST */
+    void (*client_list)(const struct metrics *metrics,
+                        struct buf *out); /* if they depend on the client */
     /* For a labelled metric, series() fills @series number @at, or returns false if @at is past the end. */
     const char *label;
     uint32_t column; /* selects the value if several rows share series() */
@@ -95,6 +99,7 @@ struct metrics_section {
     const struct metric *rows;
     uint32_t count;
     bool is_extra; /* INFO includes the section only by name or with "all" */
+    bool needs_shards;
 };
 const struct metrics_section *metrics_section(uint32_t at); /* NULL past the end */
 
@@ -104,7 +109,7 @@ struct metrics_node {
     uint64_t port, time_us, time_s, uptime_s, uptime_days, clients_max, io_threads, polled_us;
     bool has_io_threads, is_cpu_starved, is_polling;
     uint64_t commands_s, input_kib_s, output_kib_s; /* the last two in hundredths */
-    uint64_t index_entries;
+    uint64_t index_entries, clients;
     uint64_t memory_limit, index_unevictable;
     uint64_t index_memory, index_memory_max, keys, expiry_lag_ms, output_limit_size, value_ratio;
     uint64_t elements, garbage, jobs, scripts, watch_lag;
@@ -184,6 +189,8 @@ struct metrics {
 void metrics_collect_part(struct metrics *metrics, enum metric_part part);
 /* Returns a pointer to the value of @row, which must not be a constant. */
 const void *metrics_collect(struct metrics *metrics, const struct metric *row);
+/* Returns the value of the numeric @row, including other shards if the metric covers them. */
+uint64_t metrics_number(struct metrics *metrics, const struct metric *row);
 void metrics_histogram(const struct latency *latency, struct metric_series *series);
 /* Appends one INFO section, including its title. */
 void metrics_info(struct metrics *metrics, const struct metrics_section *section, struct buf *out);

@@ -5,6 +5,7 @@
 #include "node/cluster/role.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/monitoring/shard_view.h"
 #include "node/monitoring/stalls.h"
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/vitals.h"
@@ -81,7 +82,7 @@ static void collect_eviction(const struct shard *shard, const struct session *se
 static void collect_keys(const struct shard *shard, struct metrics_node *node)
 {
     struct spaces *spaces = store_spaces(shard->store);
-    node->keys = spaces_key_count(spaces, shard->now);
+    node->keys = shard_view_key_count(shard->core);
     node->index_entries = spaces_sum(spaces, keydir_count);
     node->index_memory_max = memory_index_limit(shard);
     node->index_unevictable = eviction_unevictable_size(shard);
@@ -129,7 +130,8 @@ static void collect_node(struct metrics *metrics)
     const struct shard *shard = &core->shard;
     struct metrics_node *node = &metrics->node;
     uint32_t needed = 0;
-    node->is_serving = leader_serves(core, NULL);
+    char reason[SHARD_VIEW_HEALTH_SIZE];
+    node->is_serving = leader_serves(core, NULL) && shard_view_is_ready(core, reason);
     node->is_repairing = repair_records_active(shard);
     if (shard->store == NULL || shard->replica == NULL) return;
     commandstats_tick(core);
@@ -151,6 +153,7 @@ static void collect_node(struct metrics *metrics)
     node->is_cpu_starved = stalls_is_cpu_starved(core);
     node->has_io_threads = core->config->io_threads > 1;
     node->io_threads = node->has_io_threads ? core->config->io_threads : 1;
+    node->clients = core->session_count - core->upstream_count;
     node->clients_max = sessions_max(core);
     node->commands_s = core->rates.commands_s;
     node->input_kib_s = core->rates.bytes_in_s * 100 / KIB;

@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "node/monitoring/metrics/shard_reports.h"
+
 static const char introduction[] =
     "# Metrics\n\n"
     "A node reports its metrics through the `INFO` command and, in Prometheus format, at "
@@ -10,8 +12,9 @@ static const char introduction[] =
     "the `http` listener. See [Monitoring](../operating/monitoring.md) for setup and "
     "[Alerts](alerts.md)\n"
     "for the alerting rules. `kvnode --figures` generates this page.\n\n"
-    "- Each node reports its own metrics. Every node stores all keys, so do not sum key "
-    "counts.\n"
+    "- Each node reports its own metrics. Key counts cover the whole cluster, so do not sum "
+    "them.\n"
+    "- With several shards, metrics about the log, Raft and the event loop describe shard 0.\n"
     "- A *counter* is a total since the node started. A *gauge* is a current value. `CONFIG "
     "RESETSTAT`\n"
     "  resets most counters under [Stats](#stats).\n"
@@ -60,6 +63,7 @@ static void put_row(struct buf *out, const struct metric *row)
                                  row->metric != NULL && strstr(row->metric, "_seconds") != NULL;
     buf_printf(out, " | %s%s | %s", types[row->type],
                is_seconds_only ? ", seconds" : units[row->unit], row->help);
+    if (shard_reports_is_summed(row)) buf_text(out, " Covers all shards on the node.");
     if (row->act != NULL) buf_printf(out, " *Action:* %s.", row->act);
     buf_text(out, " |\n");
 }

@@ -5,6 +5,7 @@
 #include "node/core_inner.h"
 #include "node/lua/script.h"
 #include "node/monitoring/doctor.h"
+#include "node/monitoring/overview.h"
 #include "node/monitoring/stalls.h"
 #include "node/shard/databases.h"
 #include "storage/base/mem.h"
@@ -142,7 +143,9 @@ static uint64_t peers_size(struct core *core)
 static uint64_t owner_size(struct core *core, uint32_t owner)
 {
     switch (owner) {
-    case OWNER_INDEX: return spaces_sum(store_spaces(core->shard.store), keydir_memory);
+    case OWNER_INDEX:
+        return spaces_sum(store_spaces(core->shard.store), keydir_memory) +
+               core->config->other_index_size;
     case OWNER_LOG_TAIL: return store_tail_size(core->shard.store);
     case OWNER_CLIENTS:
         return sessions_size(&core->sessions) + sessions_size(&core->proxies) + core->txn_size +
@@ -227,7 +230,7 @@ bool metrics_of_build(struct core *core, uint32_t at, struct metric_series *seri
 bool metrics_databases(struct core *core, uint32_t at, struct metric_series *series)
 {
     if (at >= SPACE_DATABASES) return false;
-    const struct quota_usage usage = quota_usage(&core->shard, at);
+    const struct quota_usage usage = overview_usage(&core->shard, at);
     const uint64_t values[] = {[DATABASE_KEYS] = usage.key_count,
                                [DATABASE_SIZE] = usage.size,
                                [DATABASE_SIZE_MAX] = usage.size_max};

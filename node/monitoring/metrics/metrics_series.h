@@ -34,4 +34,10 @@ void metrics_owner_sizes(struct core *core, uint64_t sizes[OWNER_COUNT]);
 enum metrics_database_column { DATABASE_KEYS, DATABASE_SIZE, DATABASE_SIZE_MAX };
 bool metrics_databases(struct core *core, uint32_t at, struct metric_series *series);
 
+/* metrics_shards.c: the column is an enum shard_number of each shard's leader, or of each replica on this node. */
+bool metrics_of_shard(struct core *core, uint32_t at, struct metric_series *series);
+bool metrics_of_replica(struct core *core, uint32_t at, struct metric_series *series);
+void metrics_list_shards(struct core *core, struct buf *out);
+void metrics_list_databases(const struct metrics *metrics, struct buf *out);
+
 #endif

@@ -7,8 +7,7 @@
 #include "node/monitoring/metrics/metrics.h"
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/metrics/status.h"
-#include "node/shard/databases.h"
-#include "node/shard/pins.h"
+#include "node/monitoring/shard_view.h"
 #include "node/version.h"
 
 /* Rows are macro calls so that clang-format packs their fields into few lines. */
@@ -64,20 +63,6 @@ static void put_followers(struct core *core, struct buf *out)
     }
 }
 
-static void put_databases(struct core *core, struct buf *out)
-{
-    const struct spaces *spaces = store_spaces(core->shard.store);
-    for (uint32_t name = 0; name < SPACE_DATABASES; name++) {
-        struct keydir *keys = spaces->keydirs[space_of_keys(databases_stored(&core->shard, name))];
-        if (keys == NULL) continue;
-        const uint64_t due = keydir_due(keys, core->shard.now);
-        if (keydir_visible(keys) == due) continue;
-        const uint64_t pins = keys == store_keys(core->shard.store) ? pins_count(&core->shard) : 0;
-        buf_printf(out, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n", name,
-                   keydir_visible(keys) - due, keydir_expiring(keys) - due - pins);
-    }
-}
-
 /* ---- the table ------------------------------------------------------------------------------------------------ */
 
 static const struct metric server[] = {
@@ -123,7 +108,7 @@ static const struct metric server[] = {
 };
 
 static const struct metric clients[] = {
-    {GAUGE(.info = "connected_clients", .metric = "connections", CORE(session_count),
+    {GAUGE(.info = "connected_clients", .metric = "connections", NODE(clients),
            .help = "Open client connections.",
            .act = "Keep it below `maxclients`; at that limit, new connections are rejected")},
     {GAUGE(.info = "cluster_connections", CORE(link_count),
@@ -746,8 +731,12 @@ static const struct metric cluster[] = {
            .help = "1 on the `cluster-client` listener, otherwise 0.")},
 };
 
+static const struct metric shards[] = {
+#include "node/monitoring/metrics/metrics_shards.def"
+};
+
 static const struct metric keyspace[] = {
-    {LIST(.info = "db0", .list = put_databases,
+    {LIST(.info = "db0", .client_list = metrics_list_databases,
           .help = "One line per non-empty database: the number of keys and how many have an "
                   "expiry.")},
     {GAUGE(.metric = "keys", NODE(keys), .help = "Keys in all databases, excluding expired keys.")},
@@ -772,6 +761,7 @@ static const struct metrics_section sections[] = {
     {"Errorstats", ROWS(errorstats)},
     {"Latencystats", ROWS(latencystats), .is_extra = true},
     {"Cluster", ROWS(cluster)},
+    {"Shards", ROWS(shards), .needs_shards = true},
     {"Keyspace", ROWS(keyspace)},
 };
 

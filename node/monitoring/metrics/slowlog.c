@@ -5,6 +5,7 @@
 
 #include "node/commands/audited.h"
 #include "node/core_inner.h"
+#include "node/monitoring/metrics/shard_reports.h"
 #include "node/monitoring/stalls.h"
 #include "node/session/traceparent.h"
 #include "storage/base/mem.h"
@@ -107,7 +108,7 @@ static void put_call(struct core *core, struct buf *body, const struct session *
     }
 }
 
-static void add(struct core *core, struct slice body, uint64_t node)
+void slowlog_add(struct core *core, struct slice body, uint64_t node)
 {
     struct slowlog *slowlog = &core->commandstats.slowlog;
     struct slowlog_entry *entry = mem_zero(sizeof *entry);
@@ -124,6 +125,7 @@ void slowlog_record_stall(struct core *core, const struct session *session,
                           const struct command *command, uint64_t ms)
 {
     const char *inner = command->kind == COMMAND_ACL_CHANGE ? traits_public_name(command) : "exec";
+    if ((command->flags & CMD_INTERNAL) != 0) inner = command->name + 2;
     const struct stalls_command slow = {.name = command->name[0] == '\r' ? inner : command->name,
                                         .client = slowlog_address(core, session),
                                         .client_name = session->name != NULL ? session->name : "",
@@ -139,7 +141,8 @@ void slowlog_record(struct core *core, const struct session *session,
     const bool is_slow_at_origin = session_is_proxy(session) && us >= session->origin_slow_us;
     if (!is_slow_here && !is_slow_at_origin) return;
     put_call(core, &body, session, call, us);
-    if (is_slow_here) add(core, buf_slice(&body), core->identity.node_id);
+    if (is_slow_here) slowlog_add(core, buf_slice(&body), core->identity.node_id);
+    if (is_slow_here && core->shard.id != 0) shard_reports_send_slow(core, buf_slice(&body));
     struct peer *peer = is_slow_at_origin ? peers_find(&core->peers, session->origin_node) : NULL;
     if (peer != NULL && peer->level >= WIRE_LEVEL_TYPES && peer_queued(peer) < BACKLOG_SIZE) {
         (void)peer_send(&core->peers, peer, WIRE_SLOW,
@@ -165,6 +168,6 @@ enum err slowlog_receive(struct core *core, const struct wire_frame *frame)
 {
     struct slowlog_fields facts;
     if (frame->body.size > BODY_SIZE_MAX || !slowlog_read(frame->body, &facts)) return ERR_CORRUPT;
-    if (facts.us >= core->config->slowlog_us) add(core, frame->body, frame->from);
+    if (facts.us >= core->config->slowlog_us) slowlog_add(core, frame->body, frame->from);
     return OK;
 }

@@ -7,6 +7,7 @@
 #include "node/monitoring/metrics/metrics.h"
 #include "node/monitoring/overview.h"
 #include "node/monitoring/page.h"
+#include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
 #include "node/setup/exposure.h"
 #include "node/shard/cluster_version.h"
@@ -65,8 +66,8 @@ void status_of(struct core *core, struct status *status)
         .committed = replica_committed(replica),
         .applied = store_applied_index(store),
         .last = store_last_index(store),
-        .keys = spaces_key_count(store_spaces(store), core->shard.now),
-        .disk_size = store_stats(store).disk_size,
+        .keys = shard_view_node_key_count(core),
+        .disk_size = store_stats(store).disk_size + shard_view_local_sum(core, SHARD_DISK_SIZE),
         .version = KV_VERSION,
         .client = status_client(&core->peers.self, false),
         .peer = core->peers.self.peer_address,
@@ -107,6 +108,7 @@ static void status_json(const struct core *core, const struct status *status, st
     }
     json_end(&json);
     outage_json(core, &json);
+    overview_put_shards(core, &json);
     json_end(&json);
 }
 
@@ -157,7 +159,7 @@ int status_http(struct core *core, const char *path, struct buf *body, const cha
         return 503;
     }
     if (strcmp(path, "/readyz") == 0) {
-        const bool serving = leader_serves(core, text);
+        const bool serving = leader_serves(core, text) && shard_view_is_ready(core, text);
         buf_printf(body, "%s\n", serving ? "ok" : text);
         return serving ? 200 : 503;
     }

@@ -4,6 +4,7 @@ import { showCharts } from "./charts.js";
 import { showDatabases } from "./databases.js";
 import { byId, copyOf, html, isSelected, setAttribute, setLevel, setList, setProse, setText } from "./dom.js";
 import { webUiUrl, showMembers, sorted } from "./members.js";
+import { showShards } from "./shards.js";
 import { clock, count, duration, isKnown, micros, moment, zone } from "./units.js";
 import { verdictOf, verdictOfFailure } from "./verdict.js";
 
@@ -57,6 +58,7 @@ function showOverview() {
   byId("doctor").hidden = findings.length === 0;
   setList(byId("findings"), findings, keyOfFinding, () => copyOf("finding"), showFinding);
   showMembers(overview);
+  showShards(overview);
   showDatabases(overview);
   byId("no-events").hidden = events.length > 0;
   setList(byId("events"), events, (event) => `${event.time_ms} ${event.member} ${event.text}`, () => copyOf("event"), showEvent);

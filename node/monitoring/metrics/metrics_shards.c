@@ -1,0 +1,87 @@
+/* metrics_shards.c - the values of the Shards and Keyspace sections. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/bus/bus.h"
+#include "node/bus/topology.h"
+#include "node/core.h"
+#include "node/monitoring/metrics/metrics_series.h"
+#include "node/monitoring/shard_view.h"
+#include "node/session/session.h"
+
+static void set_series(struct metric_series *series, uint32_t shard, uint64_t value)
+{
+    (void)snprintf(series->digits, sizeof series->digits, "%u", shard);
+    series->name = series->digits;
+    series->value = value;
+}
+
+bool metrics_of_shard(struct core *core, uint32_t at, struct metric_series *series)
+{
+    const struct shard_map *map = topology_map(core);
+    if (map == NULL || at >= SHARDS_MAX) return false;
+    if (map->shards[at].state != SHARD_ACTIVE) return true;
+    const struct shard_report *report = shard_view_leader(core, at);
+    const bool has_leader = shard_view_leader_name(core, at) != NULL;
+    if (series->column == SHARD_IS_LEADER) {
+        set_series(series, at, has_leader);
+    } else if (report != NULL && (has_leader || series->column != SHARD_VOTERS_IN_SYNC)) {
+        set_series(series, at, report->numbers[series->column]);
+    }
+    return true;
+}
+
+bool metrics_of_replica(struct core *core, uint32_t at, struct metric_series *series)
+{
+    if (topology_map(core) == NULL || at >= SHARDS_MAX) return false;
+    const struct shard_view_entry *entry = shard_view_local(core, at);
+    if (entry != NULL) set_series(series, at, entry->local.numbers[series->column]);
+    return true;
+}
+
+void metrics_list_shards(struct core *core, struct buf *out)
+{
+    const struct shard_map *map = topology_map(core);
+    for (uint32_t id = 0; map != NULL && id < SHARDS_MAX; id++) {
+        if (map->shards[id].state == SHARD_ABSENT) continue;
+        const struct shard_report *report = shard_view_leader(core, id);
+        const struct shard_view_entry *own = shard_view_local(core, id);
+        const char *leader = shard_view_leader_name(core, id);
+        buf_printf(out, "shard%u:leader=%s,role=%s", id, leader != NULL ? leader : "",
+                   own == NULL                                ? "none"
+                   : own->local.numbers[SHARD_IS_LEADER] != 0 ? "leader"
+                                                              : "follower");
+        if (report != NULL)
+            buf_printf(out,
+                       ",replicas=%" PRIu64 ",in_sync=%" PRIu64 ",keys=%" PRIu64 ",bytes=%" PRIu64,
+                       report->numbers[SHARD_VOTERS],
+                       leader != NULL ? report->numbers[SHARD_VOTERS_IN_SYNC] : 0,
+                       report->numbers[SHARD_KEYS], report->numbers[SHARD_DATA_SIZE]);
+        buf_text(out, "\r\n");
+    }
+}
+
+/* Cluster clients add up the masters' numbers, so they see only the shards of this node's master. */
+static uint64_t visible_shards(const struct core *core, const struct session *session)
+{
+    struct topology topology;
+    uint64_t shards = 0;
+    if (topology_map(core) == NULL || session == NULL || session->face != CORE_FACE_CLUSTER)
+        return UINT64_MAX;
+    topology_get(core, &topology);
+    const uint64_t master = topology_master(core, &topology, bus_self(core).node);
+    for (uint32_t id = 0; id < SHARDS_MAX; id++)
+        shards |= (uint64_t)(topology.masters[id] == master) << id;
+    return shards;
+}
+
+void metrics_list_databases(const struct metrics *metrics, struct buf *out)
+{
+    const uint64_t shards = visible_shards(metrics->core, metrics->session);
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        const struct shard_usage usage = shard_view_usage(metrics->core, database, shards);
+        if (usage.key_count == 0) continue;
+        buf_printf(out, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n", database,
+                   usage.key_count, usage.expiring_count);
+    }
+}

@@ -1,0 +1,369 @@
+#include "node/monitoring/metrics/shard_reports.h"
+
+#include <stdio.h>
+
+#include "node/cluster/leader.h"
+#include "node/monitoring/doctor.h"
+#include "node/monitoring/events.h"
+#include "node/monitoring/metrics/commandstats.h"
+#include "node/monitoring/metrics/metrics.h"
+#include "node/monitoring/shard_view.h"
+#include "node/monitoring/vitals.h"
+#include "node/setup/identity.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "node/util/sharding.h"
+#include "storage/base/check.h"
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+
+#define CHANGED_MS 100u /* between reports while entries are applied */
+#define IDLE_MS 1000u
+#define IN_SYNC_LAG_MS 10000u
+
+enum kind { KIND_NUMBERS, KIND_HEALTH, KIND_STATISTICS, KIND_EVENT, KIND_SLOW };
+
+/* The metrics that cover all shards on the node, by their name in INFO, or else in /metrics. */
+#define RESET_COUNT 5u /* CONFIG RESETSTAT resets the first ones. */
+static const char *const summed[] = {"expired_keys",
+                                     "evicted_keys",
+                                     "keyspace_hits",
+                                     "keyspace_misses",
+                                     "lazyfreed_objects",
+                                     "reads",
+                                     "writes",
+                                     "elements",
+                                     "index_entries",
+                                     "lazyfree_pending_objects",
+                                     "used_memory_index",
+                                     "index_refusals",
+                                     "blocked_clients",
+                                     "total_blocking_keys",
+                                     "watches",
+                                     "watches_compacted",
+                                     "disk_bytes",
+                                     "aof_current_size",
+                                     "live_bytes",
+                                     "garbage_bytes",
+                                     "segments",
+                                     "bytes_written",
+                                     "syncs",
+                                     "written_bytes_total",
+                                     "written_bytes_user",
+                                     "compaction_running",
+                                     "compaction_jobs",
+                                     "compaction_given_up",
+                                     "compaction_bytes_read",
+                                     "compaction_bytes_written",
+                                     "compaction_bytes_freed",
+                                     "nospace",
+                                     "disk_full",
+                                     "disk_hangs",
+                                     "disk_hangs_total",
+                                     "quarantined",
+                                     "damaged_ranges",
+                                     "damage_found_total",
+                                     "damage_repaired_total",
+                                     "log_groups_repaired_total"};
+#define SUMMED_COUNT (sizeof summed / sizeof summed[0])
+
+struct shard_reports {
+    const struct metric *rows[SUMMED_COUNT];
+    uint64_t checked_ms, sent_ms;
+    uint64_t applied, event_number; /* As last reported. */
+    uint64_t reads, writes;         /* At sent_ms. */
+    uint64_t reads_s, writes_s;
+    bool is_ready; /* As last reported. */
+    /* Core 0: the sums of the reported increases. Other cores: the values as last reported. */
+    uint64_t counters[SUMMED_COUNT];
+    uint64_t gauges[][SUMMED_COUNT]; /* Core 0: by shard. */
+};
+
+/* ---- metrics of the whole node --------------------------------------------------------------- */
+
+static uint32_t summed_index(const struct metric *row)
+{
+    uint32_t at = 0;
+    while (at < SUMMED_COUNT &&
+           strcmp(summed[at], row->info != NULL ? row->info : row->metric) != 0)
+        at++;
+    return at;
+}
+
+bool shard_reports_is_summed(const struct metric *row)
+{
+    return summed_index(row) < SUMMED_COUNT;
+}
+
+static struct shard_reports *reports_of(struct core *core)
+{
+    struct shard_reports *reports = context_sharding(core)->reports;
+    if (reports != NULL) return reports;
+    const uint64_t shard_count = context_shard(core)->id == 0 ? SHARDS_MAX : 0;
+    reports = mem_zero(sizeof *reports + shard_count * sizeof reports->gauges[0]);
+    const struct metrics_section *section = NULL;
+    for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++)
+        for (const struct metric *row = section->rows; row < section->rows + section->count; row++)
+            if (shard_reports_is_summed(row)) reports->rows[summed_index(row)] = row;
+    for (uint32_t i = 0; i < SUMMED_COUNT; i++) CHECK(reports->rows[i] != NULL);
+    context_sharding(core)->reports = reports;
+    return reports;
+}
+
+uint64_t shard_reports_sum(const struct core *core, const struct metric *row)
+{
+    const struct shard_reports *reports = context_sharding(core)->reports;
+    if (reports == NULL || context_shard(core)->id != 0) return 0;
+    for (uint32_t i = 0; i < SUMMED_COUNT; i++) {
+        if (reports->rows[i] != row) continue;
+        uint64_t sum = reports->counters[i];
+        for (uint32_t id = 1; id < SHARDS_MAX; id++)
+            if (reports->gauges[id][i] != 0 && shard_view_local(core, id) != NULL)
+                sum += reports->gauges[id][i];
+        return sum;
+    }
+    return 0;
+}
+
+void shard_reports_reset(struct core *core)
+{
+    struct shard_reports *reports = context_sharding(core)->reports;
+    for (uint32_t i = 0; reports != NULL && i < RESET_COUNT; i++) reports->counters[i] = 0;
+}
+
+void shard_reports_close(struct core *core)
+{
+    mem_free(context_sharding(core)->reports);
+    context_sharding(core)->reports = NULL;
+    shard_view_close(core);
+}
+
+/* ---- sending --------------------------------------------------------------------------------- */
+
+/* Takes @body. */
+static void send_local(struct core *core, struct buf *body)
+{
+    bus_send(core, (struct bus_address){.node = bus_self(core).node}, BUS_REPORT, buf_slice(body));
+    buf_close(body);
+}
+
+static void sample_members(struct core *core, uint64_t numbers[SHARD_NUMBERS])
+{
+    const struct vitals_member *members[VITALS_MEMBERS_MAX];
+    const uint32_t count = vitals_members(core, members);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct vitals_member *member = members[i];
+        const bool lags = member->lag_ms != VITALS_UNKNOWN && member->lag_ms >= IN_SYNC_LAG_MS;
+        numbers[SHARD_VOTERS] += member->is_voter;
+        numbers[SHARD_VOTERS_IN_SYNC] += member->is_voter && member->state == VITALS_UP && !lags;
+        if (member->id != context_peers(core)->self.node_id) continue;
+        numbers[SHARD_IS_READY] = member->is_voter && member->lag_ms == 0 &&
+                                  leader_serves(core, NULL);
+    }
+}
+
+static void send_numbers(struct core *core, struct shard_reports *reports)
+{
+    const struct shard *shard = context_shard(core);
+    const struct shard_map *map = context_sharding(core)->map;
+    uint64_t numbers[SHARD_NUMBERS] = {[SHARD_GENERATION] = map->shards[shard->id].generation,
+                                       [SHARD_TERM] = replica_term(shard->replica),
+                                       [SHARD_IS_LEADER] = shard_ready(shard),
+                                       [SHARD_APPLIED] = store_applied_index(shard->store),
+                                       [SHARD_DISK_SIZE] = store_stats(shard->store).disk_size,
+                                       [SHARD_READS] = shard->read_count,
+                                       [SHARD_WRITES] = shard->write_count,
+                                       [SHARD_READS_S] = reports->reads_s,
+                                       [SHARD_WRITES_S] = reports->writes_s};
+    sample_members(core, numbers);
+    struct buf body = {0};
+    buf_u8(&body, KIND_NUMBERS);
+    buf_u8(&body, SHARD_NUMBERS);
+    (void)buf_extend(&body, sizeof numbers); /* Filled below. */
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        const struct shard_usage usage = shard_view_usage(core, database, 1ull << shard->id);
+        if (usage.key_count + usage.size == 0) continue;
+        numbers[SHARD_KEYS] += usage.key_count;
+        numbers[SHARD_DATA_SIZE] += usage.size;
+        buf_u8(&body, (uint8_t)database);
+        buf_u64(&body, usage.key_count);
+        buf_u64(&body, usage.expiring_count);
+        buf_u64(&body, usage.size);
+    }
+    for (size_t i = 0; i < SHARD_NUMBERS; i++) put_u64(body.data + 2 + 8 * i, numbers[i]);
+    for (uint32_t i = 0; numbers[SHARD_IS_LEADER] != 0 && i < map->node_count; i++)
+        if (map->nodes[i].id != bus_self(core).node)
+            bus_send(core, (struct bus_address){.node = map->nodes[i].id}, BUS_REPORT,
+                     buf_slice(&body));
+    send_local(core, &body);
+    reports->applied = numbers[SHARD_APPLIED];
+    reports->is_ready = numbers[SHARD_IS_READY] != 0;
+}
+
+static void send_health(struct core *core)
+{
+    char health[VITALS_HEALTH_SIZE];
+    struct buf body = {0};
+    vitals_health(core, health);
+    buf_u8(&body, KIND_HEALTH);
+    buf_sized(&body, slice_text(health));
+    findings_encode(doctor_own_findings(core), &body);
+    send_local(core, &body);
+}
+
+static void send_statistics(struct core *core, struct shard_reports *reports)
+{
+    struct metrics metrics = {.core = core};
+    struct buf body = {0};
+    buf_u8(&body, KIND_STATISTICS);
+    for (uint32_t i = 0; i < SUMMED_COUNT; i++) {
+        const uint64_t value = metrics_number(&metrics, reports->rows[i]);
+        const bool is_counter = reports->rows[i]->type == METRIC_COUNTER;
+        buf_u64(&body, is_counter ? vitals_counter_delta(value, &reports->counters[i]) : value);
+    }
+    commandstats_drain(core, &body);
+    send_local(core, &body);
+}
+
+/* Core 0 has its own events about nodes and their links. */
+static void send_events(struct core *core, struct shard_reports *reports)
+{
+    const struct events *events = events_of(core);
+    for (uint32_t i = 0; reports->event_number < events->own_count && i < events->count; i++) {
+        const struct event *event = &events->list[i];
+        if (event->number <= reports->event_number) continue;
+        if (event->kind == EVENT_LINK || event->kind == EVENT_START || event->kind == EVENT_MEMBER)
+            continue;
+        struct buf body = {0};
+        buf_u8(&body, KIND_EVENT);
+        buf_u8(&body, (uint8_t)event->kind);
+        buf_u64(&body,
+                hash64_seeded(&event->id, sizeof event->id, context_identity(core)->cluster_id));
+        buf_u64(&body, event->state);
+        buf_sized(&body, slice_text(event->member));
+        buf_printf(&body, "(shard %u) %s", context_shard(core)->id, event->text);
+        send_local(core, &body);
+    }
+    reports->event_number = events->own_count;
+}
+
+void shard_reports_send_slow(struct core *core, struct slice entry)
+{
+    struct buf body = {0};
+    buf_u8(&body, KIND_SLOW);
+    buf_append(&body, entry.data, entry.size);
+    send_local(core, &body);
+}
+
+/* The map is current only once this node is in it and has caught up with shard 0. */
+static void update_readiness(struct core *core)
+{
+    const struct shard *shard = context_shard(core);
+    const struct sharding *sharding = context_sharding(core);
+    char reason[SHARD_VIEW_HEALTH_SIZE];
+    if (shard_map_node(sharding->map, sharding->node_id) != NULL && leader_serves(core, NULL) &&
+        store_applied_index(shard->store) >= replica_committed(shard->replica))
+        shard_view_get(core)->is_ready = shard_view_is_ready(core, reason);
+}
+
+uint64_t shard_reports_turn(struct core *core)
+{
+    const struct shard *shard = context_shard(core);
+    if (context_sharding(core)->map == NULL) return UINT64_MAX;
+    struct shard_reports *reports = reports_of(core);
+    const uint64_t now_ms = context_now_ms(core);
+    if (shard->id == 0 && !shard_view_get(core)->is_ready) update_readiness(core);
+    if (now_ms < reports->checked_ms + CHANGED_MS) return UINT64_MAX;
+    reports->checked_ms = now_ms;
+    const bool is_due = now_ms >= reports->sent_ms + IDLE_MS;
+    const bool is_settled = reports->is_ready || shard->id == 0;
+    if (!is_due && is_settled && reports->applied == store_applied_index(shard->store))
+        return UINT64_MAX;
+    if (is_due) {
+        const uint64_t elapsed_ms = now_ms - reports->sent_ms;
+        reports->reads_s = vitals_counter_delta(shard->read_count, &reports->reads) * 1000 /
+                           elapsed_ms;
+        reports->writes_s = vitals_counter_delta(shard->write_count, &reports->writes) * 1000 /
+                            elapsed_ms;
+        reports->sent_ms = now_ms;
+    }
+    send_numbers(core, reports);
+    if (shard->id == 0) return UINT64_MAX;
+    send_health(core);
+    send_events(core, reports);
+    if (is_due) send_statistics(core, reports);
+    return UINT64_MAX;
+}
+
+/* ---- receiving ------------------------------------------------------------------------------- */
+
+static void receive_numbers(struct core *core, struct bus_address from, struct reader *reader)
+{
+    struct shard_view_entry *entry = &shard_view_get(core)->shards[from.shard];
+    struct shard_report report = {.received_ms = context_now_ms(core)};
+    const uint32_t count = reader_u8(reader);
+    for (uint32_t i = 0; i < count; i++) {
+        const uint64_t number = reader_u64(reader);
+        if (i < SHARD_NUMBERS) report.numbers[i] = number;
+    }
+    while (!reader->bad && reader->at < reader->end) {
+        const uint32_t database = reader_u8(reader);
+        if (database >= SPACE_DATABASES) return;
+        report.databases[database].key_count = reader_u64(reader);
+        report.databases[database].expiring_count = reader_u64(reader);
+        report.databases[database].size = reader_u64(reader);
+    }
+    if (reader->bad) return;
+    if (from.node == bus_self(core).node) entry->local = report;
+    /* A deposed leader keeps reporting until it learns of its successor. */
+    const bool is_deposed = report.numbers[SHARD_TERM] < entry->leader.numbers[SHARD_TERM] &&
+                            report.received_ms < entry->leader.received_ms + 2 * IDLE_MS;
+    if (report.numbers[SHARD_IS_LEADER] != 0 && !is_deposed) entry->leader = report;
+}
+
+static void receive_statistics(struct core *core, uint32_t shard, struct reader *reader)
+{
+    struct shard_reports *reports = reports_of(core);
+    for (uint32_t i = 0; i < SUMMED_COUNT; i++) {
+        if (reports->rows[i]->type == METRIC_COUNTER) {
+            reports->counters[i] += reader_u64(reader);
+        } else {
+            reports->gauges[shard][i] = reader_u64(reader);
+        }
+    }
+    commandstats_merge(core, reader);
+}
+
+static struct slice rest_of(const struct reader *reader)
+{
+    return slice_of(reader->at, (uint64_t)(reader->end - reader->at));
+}
+
+static void receive_event(struct core *core, struct reader *reader)
+{
+    struct event event = {.kind = reader_u8(reader)};
+    event.id = reader_u64(reader);
+    event.state = reader_u64(reader);
+    finding_copy(event.member, sizeof event.member, reader_sized(reader));
+    finding_copy(event.text, sizeof event.text, rest_of(reader));
+    events_record(core, &event);
+}
+
+void shard_reports_receive(struct core *core, const struct bus_message *message)
+{
+    struct reader reader = reader_of(message->body);
+    const enum kind kind = reader_u8(&reader);
+    if (context_shard(core)->id != 0) return;
+    if (kind != KIND_NUMBERS && message->from.node != bus_self(core).node) return;
+    struct shard_view_entry *entry = &shard_view_get(core)->shards[message->from.shard];
+    switch (kind) {
+    case KIND_NUMBERS: receive_numbers(core, message->from, &reader); break;
+    case KIND_STATISTICS: receive_statistics(core, message->from.shard, &reader); break;
+    case KIND_EVENT: receive_event(core, &reader); break;
+    case KIND_SLOW: slowlog_add(core, rest_of(&reader), message->from.node); break;
+    case KIND_HEALTH:
+        finding_copy(entry->health, sizeof entry->health, reader_sized(&reader));
+        CHECK(findings_decode(&entry->findings, &reader) == OK);
+        break;
+    }
+}

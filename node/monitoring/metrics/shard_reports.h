@@ -1,0 +1,29 @@
+/* shard_reports.h - sends the metrics and health of each shard to core 0, which serves INFO and the HTTP port.
+ *
+ * A message begins with a u8 kind. Only kind 0 travels between nodes, from each leader to every member:
+ *
+ *   1 u8 count   2 count u64 (enum shard_number)   then for each database in use: u8 database, u64 keys,
+ *   u64 keys with an expiry, u64 bytes */
+#ifndef KV_MONITORING_METRICS_SHARD_REPORTS_H
+#define KV_MONITORING_METRICS_SHARD_REPORTS_H
+
+#include "node/bus/bus.h"
+
+struct metric;
+
+/* Runs in every event loop iteration of a sharded cluster. It relies on the core's ticks and returns no deadline. */
+uint64_t shard_reports_turn(struct core *core);
+void shard_reports_receive(struct core *core, const struct bus_message *message);
+void shard_reports_close(struct core *core);
+
+/* Copies a slow log entry of a command that this core executed to core 0. */
+void shard_reports_send_slow(struct core *core, struct slice entry);
+
+/* Returns true if the metric of @row covers all shards on the node. */
+bool shard_reports_is_summed(const struct metric *row);
+/* Returns what the shards other than shard 0 add to that metric, or 0 for any other. */
+uint64_t shard_reports_sum(const struct core *core, const struct metric *row);
+/* Implements CONFIG RESETSTAT for those sums. */
+void shard_reports_reset(struct core *core);
+
+#endif

@@ -1,0 +1,171 @@
+#include "node/monitoring/shard_view.h"
+
+#include <stdio.h>
+
+#include "node/bus/shard_status.h"
+#include "node/bus/topology.h"
+#include "node/shard/databases.h"
+#include "node/shard/pins.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "node/util/sharding.h"
+#include "storage/base/mem.h"
+
+#define REPORT_TTL_MS 10000u
+
+struct shard_view *shard_view_get(struct core *core)
+{
+    struct sharding *sharding = context_sharding(core);
+    if (sharding->view == NULL) sharding->view = mem_zero(sizeof *sharding->view);
+    return sharding->view;
+}
+
+void shard_view_close(struct core *core)
+{
+    struct shard_view *view = context_sharding(core)->view;
+    for (uint32_t id = 0; view != NULL && id < SHARDS_MAX; id++)
+        findings_close(&view->shards[id].findings);
+    mem_free(view);
+    context_sharding(core)->view = NULL;
+}
+
+/* Returns false for a report of an earlier shard with the same id. */
+static bool is_current(const struct core *core, uint32_t shard, const struct shard_report *report)
+{
+    const struct shard_map *map = topology_map(core);
+    return map != NULL && report->received_ms != 0 && map->shards[shard].state != SHARD_ABSENT &&
+           report->numbers[SHARD_GENERATION] == map->shards[shard].generation;
+}
+
+const struct shard_view_entry *shard_view_local(const struct core *core, uint32_t shard)
+{
+    const struct sharding *sharding = context_sharding(core);
+    if (sharding->view == NULL) return NULL;
+    const struct shard_view_entry *entry = &sharding->view->shards[shard];
+    if (!is_current(core, shard, &entry->local)) return NULL;
+    const struct shard_entry *placed = &sharding->map->shards[shard];
+    if (shard != 0 && shard_map_replica(placed, sharding->node_id) == placed->replica_count)
+        return NULL;
+    return context_now_ms(core) < entry->local.received_ms + REPORT_TTL_MS ? entry : NULL;
+}
+
+const struct shard_report *shard_view_leader(const struct core *core, uint32_t shard)
+{
+    const struct shard_view *view = context_sharding(core)->view;
+    return view != NULL && is_current(core, shard, &view->shards[shard].leader)
+               ? &view->shards[shard].leader
+               : NULL;
+}
+
+const char *shard_view_leader_name(const struct core *core, uint32_t shard)
+{
+    const uint64_t leader = shard_status_leader(core, shard);
+    return leader != 0 ? peers_name(context_peers(core), leader) : NULL;
+}
+
+uint64_t shard_view_local_sum(const struct core *core, enum shard_number number)
+{
+    uint64_t sum = 0;
+    for (uint32_t id = 1; topology_map(core) != NULL && id < SHARDS_MAX; id++) {
+        const struct shard_view_entry *entry = shard_view_local(core, id);
+        if (entry != NULL) sum += entry->local.numbers[number];
+    }
+    return sum;
+}
+
+static struct shard_usage own_usage(struct shard *shard, uint32_t database)
+{
+    if (shard->store == NULL) return (struct shard_usage){0};
+    struct keydir *keys =
+        store_spaces(shard->store)->keydirs[space_of_keys(databases_stored(shard, database))];
+    if (keys == NULL) return (struct shard_usage){0};
+    const struct quota_usage owned = quota_usage(shard, database);
+    const uint64_t due = keydir_due(keys, shard->now);
+    const uint64_t stored = keydir_visible(keys) - due;
+    uint64_t expiring = keydir_expiring(keys) - due;
+    if (keys == store_keys(shard->store)) expiring -= pins_count(shard);
+    if (owned.key_count < stored) /* A migration is running, so this is an estimate. */
+        expiring = (uint64_t)((double)expiring * (double)owned.key_count / (double)stored);
+    return (struct shard_usage){owned.key_count, owned.key_count > 0 ? expiring : 0, owned.size};
+}
+
+struct shard_usage shard_view_usage(const struct core *core, uint32_t database, uint64_t shards)
+{
+    struct shard_usage usage = {0};
+    if ((shards >> context_shard(core)->id & 1) != 0)
+        usage = own_usage(context_shard(core), database);
+    for (uint32_t id = 1; topology_map(core) != NULL && id < SHARDS_MAX; id++) {
+        const struct shard_report *report = (shards >> id & 1) != 0 ? shard_view_leader(core, id)
+                                                                    : NULL;
+        if (report == NULL) continue;
+        usage.key_count += report->databases[database].key_count;
+        usage.expiring_count += report->databases[database].expiring_count;
+        usage.size += report->databases[database].size;
+    }
+    return usage;
+}
+
+static uint64_t key_count(const struct core *core, uint64_t shards)
+{
+    const struct shard *shard = context_shard(core);
+    if (!shard->is_sharded && shard->store != NULL)
+        return spaces_key_count(store_spaces(shard->store), shard->now);
+    uint64_t count = 0;
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++)
+        count += shard_view_usage(core, database, shards).key_count;
+    return count;
+}
+
+uint64_t shard_view_key_count(const struct core *core)
+{
+    return key_count(core, UINT64_MAX);
+}
+
+uint64_t shard_view_node_key_count(const struct core *core)
+{
+    return key_count(core, 1ull << context_shard(core)->id) +
+           shard_view_local_sum(core, SHARD_KEYS);
+}
+
+/* Returns true if the redundancy of @shard depends on @node. It does not while the old replica of a move remains. */
+static bool depends_on(const struct shard_entry *shard, uint64_t node)
+{
+    for (uint32_t i = 0; shard->state == SHARD_ACTIVE && i < shard->replica_count; i++) {
+        const struct shard_replica *replica = &shard->members[i];
+        if (replica->successor == node) return true;
+        if (shard->replicas[i] != node || replica->state == SHARD_REPLICA_LEAVING) continue;
+        if (replica->state == SHARD_REPLICA_VOTER || replica->replaces == 0) return true;
+    }
+    return false;
+}
+
+/* Describes the first replica that is unhealthy, or that lags if @must_be_ready. Returns false if there is none. */
+static bool find_problem(const struct core *core, bool must_be_ready, char *reason)
+{
+    const struct shard_map *map = topology_map(core);
+    for (uint32_t id = 1; map != NULL && id < SHARDS_MAX; id++) {
+        if (!depends_on(&map->shards[id], context_sharding(core)->node_id)) continue;
+        const struct shard_view_entry *entry = shard_view_local(core, id);
+        const char *health = entry != NULL ? entry->health
+                                           : "the replica is loading or not running";
+        const bool is_healthy = strcmp(health, "ok") == 0;
+        if (must_be_ready ? entry != NULL && entry->local.numbers[SHARD_IS_READY] != 0 : is_healthy)
+            continue;
+        (void)snprintf(reason, SHARD_VIEW_HEALTH_SIZE, "shard %u: %.180s", id,
+                       is_healthy ? "the replica is catching up" : health);
+        return true;
+    }
+    return false;
+}
+
+bool shard_view_is_ready(const struct core *core, char *reason)
+{
+    const struct shard_view *view = context_sharding(core)->view;
+    return (view != NULL && view->is_ready) || !find_problem(core, true, reason);
+}
+
+void shard_view_health(const struct core *core, char *health)
+{
+    if (shard_view_is_ready(core, health))
+        (void)find_problem(core, false, health); /* May stay as it is. */
+}

@@ -1,0 +1,78 @@
+/* shard_view.h - the latest reports (metrics/shard_reports.h) of this node's replicas and of every shard's leader.
+ *
+ * Only core 0 has a view. In other cores, and without shards, these functions describe the core's own shard. */
+#ifndef KV_MONITORING_SHARD_VIEW_H
+#define KV_MONITORING_SHARD_VIEW_H
+
+#include "node/monitoring/finding.h"
+#include "node/setup/shard_map.h"
+
+#define SHARD_VIEW_HEALTH_SIZE 200u
+
+struct core;
+
+/* These values are part of the wire format. */
+enum shard_number {
+    SHARD_GENERATION,
+    SHARD_TERM,
+    SHARD_IS_LEADER,
+    SHARD_IS_READY, /* The replica serves, votes and has caught up. */
+    SHARD_APPLIED,
+    SHARD_VOTERS,
+    SHARD_VOTERS_IN_SYNC,
+    SHARD_KEYS,
+    SHARD_DATA_SIZE,
+    SHARD_DISK_SIZE,
+    SHARD_READS,
+    SHARD_WRITES,
+    SHARD_READS_S,
+    SHARD_WRITES_S,
+    SHARD_NUMBERS
+};
+
+struct shard_usage {
+    uint64_t key_count, expiring_count, size;
+};
+
+struct shard_report {
+    uint64_t numbers[SHARD_NUMBERS];
+    struct shard_usage databases[SPACE_DATABASES]; /* Only owned keys count. */
+    uint64_t received_ms;                          /* 0: there has been no report. */
+};
+
+struct shard_view {
+    struct shard_view_entry {
+        struct shard_report leader, local;
+        char health[SHARD_VIEW_HEALTH_SIZE]; /* Of the local replica, like the findings. */
+        struct findings findings;
+    } shards[SHARDS_MAX];
+    bool is_ready; /* See shard_view_is_ready(). */
+};
+
+/* Creates the view on first use. */
+struct shard_view *shard_view_get(struct core *core);
+void shard_view_close(struct core *core);
+
+/* Returns NULL unless this node's replica of @shard has reported recently. */
+const struct shard_view_entry *shard_view_local(const struct core *core, uint32_t shard);
+/* Returns the last report of a leader of @shard, however old, or NULL. */
+const struct shard_report *shard_view_leader(const struct core *core, uint32_t shard);
+/* Returns NULL if the shard has no leader. */
+const char *shard_view_leader_name(const struct core *core, uint32_t shard);
+/* Sums a number over this node's replicas of the shards other than shard 0. */
+uint64_t shard_view_local_sum(const struct core *core, enum shard_number number);
+
+/* Sums the usage of @database over the @shards, a bit for each. The core's own shard is read from its store. */
+struct shard_usage shard_view_usage(const struct core *core, uint32_t database, uint64_t shards);
+/* These count the keys of the whole cluster, and of this node's replicas. */
+uint64_t shard_view_key_count(const struct core *core);
+uint64_t shard_view_node_key_count(const struct core *core);
+
+/* False from the start of the node until all its replicas have caught up, so that a rolling restart keeps every quorum.
+ * It then stays true: a shard that fails must not take its nodes out of a load balancer. If it is false, writes the
+ * cause to @reason, which has SHARD_VIEW_HEALTH_SIZE bytes. */
+bool shard_view_is_ready(const struct core *core, char *reason);
+/* Overwrites @health in the same way if the node is not ready or one of its replicas is unhealthy. */
+void shard_view_health(const struct core *core, char *health);
+
+#endif
