@@ -64,6 +64,18 @@ services:
     ports: ["127.0.0.1:7003:6379", "127.0.0.1:7203:8379", "127.0.0.1:7303:6380"]
     volumes: ["node3:/data", /tmp]
 
+  # Splits database 0 over FLASHKV_SHARDS shards: docker compose run --rm shards
+  shards:
+    <<: *node
+    profiles: [shards]
+    pull_policy: never
+    restart: "no"
+    entrypoint: [flashkv-shards, "${FLASHKV_SHARDS:-3}", "3"]
+    healthcheck: { disable: true }
+    environment:
+      KVCTL_NODES: node1:6379,node2:6379,node3:6379
+    volumes: [/tmp]
+
   # Continuous backup, with --profile backup: to the volume `backup`, or to FLASHKV_ARCHIVE=s3://BUCKET/PREFIX.
   backup:
     <<: *node

@@ -81,6 +81,12 @@ class Templates(unittest.TestCase):
         self.assertNotIn("kind: PersistentVolumeClaim", text)
         self.assertNotIn("--keep", text)
 
+    def test_shards_and_zones(self):
+        self.assertNotRegex(self.render().stdout, "db-shards|KVNODE_ZONE")
+        text = self.render("--set", "shards=4,zoneLabel=topology.kubernetes.io/zone").stdout
+        self.assertIn('command: [bash, /etc/flashkv/shards, "4", "3"]', text)
+        self.assertIn("fieldPath: metadata.labels['topology.kubernetes.io/zone']", text)
+
     def test_lint(self):
         done = helm("lint", "--strict", CHART, *INSECURE)
         self.assertEqual(0, done.returncode, done.stdout + done.stderr)
@@ -453,6 +459,23 @@ class Release(unittest.TestCase):
         self.change("rollback", "db")
         self.wait_rolled_out()
         self.assertEqual(b"old", self.call("db-1", "GET", "k"))
+
+    def test_shards_follow_the_number_of_members(self):
+        def replicas():
+            listing = json.loads(self.call("db-0", "KV.SHARD", "LIST") or "{}")
+            return [sorted(shard["replicas"]) for shard in listing.get("shards", [])[1:] if shard["slots"]]
+
+        if not harness.LONG:
+            self.skipTest("only with --long")
+        self.assertEqual("OK", self.call("db-0", "SET", "k", "sharded"))
+        self.upgrade("shards=2,replicas=4")
+        self.machine.until("the new member has data", lambda: any("db-3" in names for names in replicas()))
+        self.scale(3)
+        self.machine.until("it is drained", lambda: replicas() == [["db-0", "db-1", "db-2"]] * 2)
+        self.assertEqual(b"sharded", self.call("db-1", "GET", "k"))
+        self.uninstall()
+        self.change("install", "db", CHART, *SETTINGS, "--set", SECRETS)
+        self.wait_members(3)
 
     def test_securing_an_open_release(self):
         if not harness.LONG:

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """deploy/up and deploy/down as a new user types them: a cluster in a directory of its own, on ports of its own."""
 
+import json
 import os
 import re
 import shutil
@@ -201,7 +202,7 @@ class Up(unittest.TestCase):
     def test_bad_options_are_refused_in_one_line(self):
         for arguments, word in ((["--nodes", "0"], "--nodes"), (["--nodes", "x"], "--nodes"), (["--nodes", "99"], "--nodes"),
                                 (["--client-port", "65535"], "--client-port"), (["--frobnicate"], "--frobnicate"),
-                                (["--dir"], "--dir"), (["--", "--config", "mine.conf"], "--config")):
+                                (["--shards", "0"], "--shards"), (["--dir"], "--dir"), (["--", "--config", "mine.conf"], "--config")):
             done = self.run_script("up", "--no-install", *arguments)
             self.assertEqual(1, done.returncode, arguments)
             self.assertIn(word, done.stderr.splitlines()[-1])
@@ -217,6 +218,20 @@ class Up(unittest.TestCase):
         # The same name once more.
         self.assertIn("adding node3", self.up("--nodes", "3").stdout)
         self.assertEqual(b"v", self.call(3, "GET", "k"))
+
+    def test_shards(self):
+        def owners():
+            shards = json.loads(self.call(1, "KV.SHARD", "LIST"))["shards"]
+            return {shard["id"]: len(shard["replicas"]) for shard in shards if any(run["database"] == 0 for run in shard["slots"])}
+
+        self.port = free_range(4)
+        ports = [f"--{kind}-port={free_range(4)}" for kind in ("peer", "http", "cluster")]
+        self.up("--shards", "2", f"--client-port={self.port}", *ports)
+        self.assertEqual("OK", self.call(1, "SET", "k", "v"))
+        wait_until("shard 0 holds data on three nodes", lambda: owners() == {0: 3, 1: 3})
+        self.up("--shards", "2", "--nodes", "4")
+        wait_until("shard 0 holds no data on four nodes", lambda: owners() == {1: 3, 2: 3})
+        self.assertEqual(b"v", self.call(4, "GET", "k"))
 
     def memory_limit(self, number):
         return int(re.search(rb"\nmemory_limit:(\d+)", self.call(number, "INFO", "memory"))[1])

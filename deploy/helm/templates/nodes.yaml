@@ -92,6 +92,12 @@
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            {{- with .Values.zoneLabel }}
+            - name: KVNODE_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['{{ . }}']
+            {{- end }}
             # A subdirectory, because the root of a volume may have lost+found.
             - name: KVNODE_DATA
               value: /data/node

@@ -9,6 +9,8 @@ data:
   replicas: {{ .Values.replicas | quote }}
   common: |
     {{- .Files.Get "files/common" | nindent 4 }}
+  shards: |
+    {{- .Files.Get "files/shards" | nindent 4 }}
   start: |
     {{- .Files.Get "files/start" | nindent 4 }}
   stop: |
