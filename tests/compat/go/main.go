@@ -1,6 +1,6 @@
 // go-redis, as clients.py starts it:
 //
-//	driver go-redis check|load standalone|sentinel|cluster PORT,PORT,... [SECONDS]
+//	driver go-redis check|load|counters standalone|sentinel|cluster PORT,PORT,... [SECONDS]
 package main
 
 import (
@@ -151,6 +151,19 @@ func load(client redis.UniversalClient, face string, seconds float64) {
 	fmt.Println(string(text))
 }
 
+// counters runs until it fails, as test_resharding.py describes.
+func counters(client redis.UniversalClient) {
+	for round := int64(1); ; round++ {
+		for key := 0; key < 16; key++ {
+			value, err := client.Incr(ctx, fmt.Sprint("go-redis:", key)).Result()
+			must(err)
+			equal("counter", round, value)
+			time.Sleep(20 * time.Millisecond)
+		}
+		fmt.Println("round", round)
+	}
+}
+
 func main() {
 	mode, face := os.Args[2], os.Args[3]
 	var addresses []string
@@ -176,6 +189,9 @@ func main() {
 		})
 	default:
 		client = redis.NewClient(&redis.Options{Addr: addresses[0], TLSConfig: trust, Username: user, Password: password})
+	}
+	if mode == "counters" {
+		counters(client)
 	}
 	if mode == "check" {
 		check(client, face)

@@ -1,0 +1,90 @@
+#!/usr/bin/env python3
+"""Unmodified Cluster clients through a split, the replacement of a machine and a merge.
+
+Each program increments the keys LIBRARY:0 to LIBRARY:15 in rounds and prints "round N" after each. It exits at the
+first error, and if a counter differs from the round, which means that a write was lost or repeated."""
+
+import contextlib
+import os
+import pathlib
+import re
+import sys
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
+
+import clients  # noqa: E402
+import harness  # noqa: E402
+import rounds  # noqa: E402
+from harness import wait_until  # noqa: E402
+from sharding import ShardedCluster  # noqa: E402
+
+JAVA = [*clients.JAVA[:-1], "Counters"]
+PROGRAMS = {
+    "redis-py": ("python", [rounds.PYTHON, "counters.py"]),
+    "ioredis": ("node", ["node", "counters.js"]),
+    "go-redis": ("go", ["./driver", "go-redis", "counters", "cluster"]),
+    "lettuce": ("spring", JAVA),
+    "redisson": ("redisson", JAVA),
+}
+
+
+class Resharding(unittest.TestCase):
+    def kvctl(self, line):
+        done = self.cluster.kvctl(*line.split(), timeout=120)
+        self.assertEqual(0, done.returncode, f"{line}: {done.stdout}{done.stderr}")
+
+    def round_of(self, library):
+        process, log = self.running[library]
+        self.assertIsNone(process.poll(), f"{library} has exited")
+        return len(re.findall(r"(?m)^round \d+$", log.read_text(errors="replace")))
+
+    def expect_progress(self):
+        """Every client completes a round that begins after this call."""
+        before = {library: self.round_of(library) for library in self.running}
+        wait_until(f"two rounds after {before}", lambda: all(
+            self.round_of(library) >= count + 2 for library, count in before.items()), 90, 0.1)
+
+    def replace_machine(self):
+        """The machine that is replaced leads a shard, and so does its successor."""
+        new = self.cluster.joiner("node4")
+        self.kvctl(f"member add node4 127.0.0.1:{new.peer_port}")
+        new.start()
+        self.cluster.wait_members(90, **{node.name: "voter" for node in self.cluster.nodes})
+        old = self.cluster.shard_leader(1)
+        self.kvctl(f"member remove {old.name}")
+        old.wait_exit(60)
+        self.expect_progress()
+        self.kvctl("rebalance")
+        self.assertIn("node4", [shard["leader"] for shard in self.cluster.shards().values()])
+
+    def reshard(self, *libraries):
+        folders = {library: rounds.prepared(PROGRAMS[library][0]) for library in libraries}
+        # An unplanned election could return UNCERTAIN.
+        with ShardedCluster(3, shards=3, election_timeout=3000, park=10_000) as cluster, contextlib.ExitStack() as stack:
+            self.cluster, self.running = cluster, {}
+            variables = {**os.environ, **rounds.cluster_mode(cluster)}
+            for library, folder in folders.items():
+                log = pathlib.Path(cluster.directory, f"{library}.log")
+                command = [*PROGRAMS[library][1], variables["CLUSTER_PORTS"]]
+                self.running[library] = stack.enter_context(rounds.working(command, folder, variables, log)), log
+            self.expect_progress()
+            self.kvctl("database split 0")
+            self.kvctl("rebalance")
+            self.expect_progress()
+            wait_until("every shard has keys", lambda: all(shard["keys"] for shard in cluster.shards().values()))
+            self.replace_machine()
+            self.expect_progress()
+            self.kvctl("database merge 0 2")
+            self.expect_progress()
+            self.assertEqual(16 * len(libraries), cluster.alive()[0].call("DBSIZE"))
+
+    def test_redis_py_ioredis_and_go_redis(self):
+        self.reshard("redis-py", "ioredis", "go-redis")
+
+    def test_lettuce_and_redisson(self):
+        self.reshard("lettuce", "redisson")
+
+
+if __name__ == "__main__":
+    harness.main()

@@ -1,0 +1,85 @@
+/* scenario_reports.c - what core 0 reports about the other shards. */
+#include "node/core_inner.h"
+#include "node/monitoring/doctor_inner.h"
+#include "node/monitoring/stalls.h"
+#include "tests/sim/scenario_shard.h"
+
+#define NODES 3u
+
+static bool has_finding(struct sim *sim, const char *code, const char *words)
+{
+    const struct findings *findings = doctor_findings(sim_core(sim, 0, 0)->core);
+    for (uint32_t i = 0; i < findings->count; i++)
+        if (strcmp(findings->list[i].code, code) == 0)
+            return strstr(findings->list[i].what, words) != NULL;
+    return false;
+}
+
+/* Sums the number after @field in the replies of all nodes to @line. */
+static uint64_t total(struct sim_session **sessions, const char *line, const char *field)
+{
+    uint64_t sum = 0;
+    for (uint32_t node = 0; node < NODES; node++) {
+        const char *found = strstr(scenario_call(sessions[node], line), field);
+        if (found != NULL) sum += strtoull(found + strlen(field), NULL, 10);
+    }
+    return sum;
+}
+
+TEST(reports, a_routed_command_counts_once)
+{
+    struct sim *sim = scenario_shard_begin(NODES, 2, 1);
+    struct sim_session *sessions[NODES];
+    scenario_shard_run(sim, "MOVE 0 1");
+    for (uint32_t node = 0; node < NODES; node++) {
+        sessions[node] = scenario_connect(sim, node);
+        (void)scenario_call(sessions[node], "APPEND k v");
+        (void)scenario_call(sessions[node], "LPUSH k v");
+        (void)scenario_call(sessions[node], "GET missing");
+    }
+    sim_run_for(sim, 3000);
+    EXPECT_EQ(total(sessions, "INFO commandstats", "cmdstat_append:calls="), NODES);
+    EXPECT_EQ(total(sessions, "INFO commandstats", "cmdstat_exec:calls="), 0);
+    EXPECT_EQ(total(sessions, "INFO errorstats", "errorstat_WRONGTYPE:count="), NODES);
+    EXPECT_EQ(total(sessions, "INFO stats", "keyspace_misses:"), NODES);
+    EXPECT_EQ(total(sessions, "INFO keyspace", "db0:keys="), NODES);
+    for (uint32_t node = 0; node < NODES; node++)
+        (void)scenario_call(sessions[node], "CONFIG RESETSTAT");
+    sim_run_for(sim, 3000);
+    EXPECT_EQ(total(sessions, "INFO stats", "keyspace_misses:"), 0);
+    (void)scenario_call(sessions[0], "FLUSHDB");
+    sim_run_for(sim, 3000);
+    EXPECT_EQ(total(sessions, "KV.DOCTOR", "(shard "), NODES);
+    EXPECT_EQ(total(sessions, "INFO keyspace", "db0:keys="), 0);
+    scenario_end(sim);
+}
+
+TEST(reports, a_finding_of_a_shard_reaches_other_nodes)
+{
+    const struct stalls_command script = {
+        .name = "eval", .client = "", .client_name = "", .trace = ""};
+    struct sim *sim = scenario_shard_begin(NODES, 2, 2);
+    sim_run_for(sim, 8000);
+    EXPECT_FALSE(has_finding(sim, "shard_under_replicated", ""));
+    doctor_record_slow_script(sim_core(sim, 1, 2)->core, &script, true);
+    sim_run_for(sim, 6000);
+    EXPECT_TRUE(has_finding(sim, "slow_scripts", "Shard 1: "));
+    scenario_end(sim);
+}
+
+TEST(reports, an_operation_without_progress_is_found)
+{
+    struct sim *sim = scenario_shard_begin(NODES, 2, 3);
+    (void)scenario_ask(sim, NOBODY, "KV.SHARD FREEZE 30000");
+    const uint64_t id = scenario_shard_submit(sim, "MOVE 0 1");
+    sim_run_for(sim, 3000);
+    sim_shard_leader(sim, 0)->core->doctor->step_ms += 590000;
+    sim_run_for(sim, 4000);
+    EXPECT_FALSE(has_finding(sim, "shard_operation_stuck", ""));
+    sim_run_for(sim, 9000);
+    EXPECT_TRUE(has_finding(sim, "shard_operation_stuck", "for 10 min"));
+    scenario_shard_wait(sim, id);
+    sim_run_for(sim, 4000);
+    EXPECT_FALSE(has_finding(sim, "shard_operation_stuck", ""));
+    scenario_end(sim);
+}
