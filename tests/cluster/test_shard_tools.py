@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """kvctl, the Cluster topology and monitoring in a cluster with several shards."""
 
-import concurrent.futures
 import json
+import pathlib
 import re
 import unittest
 
@@ -88,19 +88,26 @@ class Tools(unittest.TestCase):
             self.assertEqual(whole[0], self.kvctl(cluster, "scan"))
 
     def test_kvctl_waits_through_a_failover(self):
-        with ShardedCluster(3, shards=2) as cluster:
-            fill(cluster)
-            cluster.nodes[0].call("KV.SHARD", "FREEZE", 60_000)
+        with ShardedCluster(3, shards=1) as cluster:
+            # A rebalance cannot proceed while the only replica of a shard is down.
+            host = cluster.nodes[2]
+            cluster.add_shard(host)
+            host.kill()
+            eventually("shard 1 has no leader", lambda: not any(cluster.shards(node)[1]["leader"] for node in cluster.alive()))
             eventually("kvctl stops waiting", lambda: "continues in the cluster" in cluster.kvctl(
-                "--timeout", "500", "database", "move", "0", "1").stderr)
+                "--timeout", "2000", "rebalance").stderr)
             self.kvctl(cluster, "shard cancel")
             self.assertIn("failed: cancelled", self.retried(cluster, "shard list"))
-            with concurrent.futures.ThreadPoolExecutor(1) as pool:
-                moving = pool.submit(self.kvctl, cluster, "database move 0 1")
-                eventually("the move is accepted", lambda: cluster.listing()["operation"]["state"] == "running")
-                cluster.leader().kill()
-                eventually("migrations may start", lambda: cluster.alive()[0].call("KV.SHARD", "FREEZE", 0))
-                self.assertIn("database 0 is whole in shard 1", moving.result())
+            log = pathlib.Path(cluster.directory, "kvctl.log")
+            kvctl = harness.spawn([f"{harness.BIN}/kvctl", "--nodes", f"127.0.0.1:{cluster.nodes[0].client_port}", "rebalance"],
+                                  log, harness.clean_environment())
+            eventually("kvctl has printed the plan", log.read_text)
+            leader = cluster.leader()
+            leader.kill()
+            host.start()
+            leader.start()
+            self.assertEqual(0, kvctl.wait(120 * harness.SLOW), log.read_text())
+            self.assertIn("the cluster is balanced", log.read_text())
 
     def is_topology_consistent(self, cluster, node):
         """All descriptions agree with each other and with the leaders."""
@@ -122,7 +129,7 @@ class Tools(unittest.TestCase):
         return (masters == by_slots == by_nodes == by_shards and sum(len(group[3]) for group in groups) == len(cluster.nodes)
                 and is_master == (cluster_call(node, "ROLE")[0] == b"master")
                 and b"cluster_size:%d\r" % len(groups) in cluster_call(node, "CLUSTER", "INFO")
-                and b"db0:keys=%d," % cluster_call(node, "DBSIZE") in cluster_call(node, "INFO", "keyspace"))
+                and cluster_call(node, "DBSIZE") == sum(map(int, re.findall(rb"db0:keys=(\d+)", cluster_call(node, "INFO")))))
 
     def check_statistics(self, cluster):
         for node in cluster.nodes:

@@ -70,7 +70,8 @@ TEST(reports, a_finding_of_a_shard_reaches_other_nodes)
 TEST(reports, an_operation_without_progress_is_found)
 {
     struct sim *sim = scenario_shard_begin(NODES, 2, 3);
-    (void)scenario_ask(sim, NOBODY, "KV.SHARD FREEZE 30000");
+    for (uint32_t node = 0; node < NODES; node++)
+        sim_freeze(sim, sim_core(sim, 1, node)->id, 20000);
     const uint64_t id = scenario_shard_submit(sim, "MOVE 0 1");
     sim_run_for(sim, 3000);
     sim_shard_leader(sim, 0)->core->doctor->step_ms += 590000;

@@ -2,7 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/bus/bus.h"
+#include "node/bus/shard_status.h"
 #include "node/bus/topology.h"
 #include "node/core.h"
 #include "node/monitoring/metrics/metrics_series.h"
@@ -61,17 +61,15 @@ void metrics_list_shards(struct core *core, struct buf *out)
     }
 }
 
-/* Cluster clients add up the masters' numbers, so they see only the shards of this node's master. */
+/* Cluster clients add up the masters' numbers, so they see only the shards that this node leads, as with DBSIZE. */
 static uint64_t visible_shards(const struct core *core, const struct session *session)
 {
-    struct topology topology;
+    const struct shard_map *map = topology_map(core);
     uint64_t shards = 0;
-    if (topology_map(core) == NULL || session == NULL || session->face != CORE_FACE_CLUSTER)
+    if (map == NULL || !map->is_split[0] || session == NULL || session->face != CORE_FACE_CLUSTER)
         return UINT64_MAX;
-    topology_get(core, &topology);
-    const uint64_t master = topology_master(core, &topology, bus_self(core).node);
     for (uint32_t id = 0; id < SHARDS_MAX; id++)
-        shards |= (uint64_t)(topology.masters[id] == master) << id;
+        shards |= (uint64_t)(shard_status_leader(core, id) == bus_self(core).node) << id;
     return shards;
 }
 
