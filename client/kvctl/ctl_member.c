@@ -363,7 +363,10 @@ static enum ctl_exit await(struct ctl *ctl, struct change *change, struct member
         const int64_t left_ms = change->until_ms - ctl_now_ms();
         const enum kv_err err = fetch_members(
             ctl, left_ms < ctl->timeout_ms ? left_ms : ctl->timeout_ms, members);
-        if (err == KV_OK && is_done(members, change)) break;
+        const bool needs_replicas = streq(change->verb, "REPLACE") && !change->is_removal;
+        if (err == KV_OK && is_done(members, change) &&
+            !(needs_replicas && ctl_shard_is_changing(ctl, change->name)))
+            break;
         const struct member *member = err == KV_OK ? subject(members, change) : NULL;
         /* Moving a member's replicas takes as long as their data requires. */
         if (member != NULL && !ctl->has_timeout && strstr(member->note, "being drained") != NULL)

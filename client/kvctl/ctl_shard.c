@@ -253,12 +253,26 @@ void ctl_shard_json_id(const struct ctl *ctl)
     if (ctl->shard != NULL) ctl_json_uint("shard", strtoull(ctl->shard, NULL, 10));
 }
 
-static bool has_replica(const json_t *shard, const char *name)
+static bool is_listed(const json_t *shard, const char *field, const char *name)
 {
-    const json_t *replicas = json_object_get(shard, "replicas");
+    const json_t *replicas = json_object_get(shard, field);
     for (size_t i = 0; i < json_array_size(replicas); i++)
         if (strcasecmp(text_of(json_array_get(replicas, i)), name) == 0) return true;
     return false;
+}
+
+bool ctl_shard_is_changing(struct ctl *ctl, const char *name)
+{
+    json_t *list = NULL;
+    const enum kv_err err = ctl_shard_fetch(ctl, &list);
+    const json_t *shards = json_object_get(list, "shards");
+    bool is_changing = err != KV_OK && err != KV_ERR_FAILED; /* An old node has no shards. */
+    for (size_t i = 1; i < json_array_size(shards); i++) {
+        const json_t *shard = json_array_get(shards, i);
+        is_changing |= is_listed(shard, "joining", name) || is_listed(shard, "leaving", name);
+    }
+    json_decref(list);
+    return is_changing;
 }
 
 /* Gives the list if the command must be repeated for several shards, otherwise NULL. */
@@ -287,7 +301,8 @@ static enum ctl_exit run_each(struct ctl *ctl, const struct ctl_args *args, json
     enum ctl_exit exit = list == NULL ? run(ctl, args) : CTL_DONE;
     for (size_t i = 0; i < json_array_size(shards); i++) {
         const json_t *shard = json_array_get(shards, i);
-        if (i > 0 && args->count > 0 && !has_replica(shard, args->words[0].data)) continue;
+        if (i > 0 && args->count > 0 && !is_listed(shard, "replicas", args->words[0].data))
+            continue;
         if (!is_active(shard) && json_array_size(json_object_get(shard, "slots")) == 0) continue;
         char id[24];
         (void)snprintf(id, sizeof id, "%" PRIu64, ctl_shard_number(shard, "id"));

@@ -23,6 +23,8 @@ void ctl_shard_put(const struct ctl *ctl, const struct json_t *list);
 struct json_t *ctl_shard_status(const struct ctl *ctl, int64_t until_ms);
 /* Takes @list, which may be NULL, and reports the first shard without a leader. */
 enum ctl_exit ctl_shard_verdict(const struct ctl *ctl, struct json_t *list);
+/* Returns true unless it is known that no replica of the member @name is joining or leaving a shard. */
+bool ctl_shard_is_changing(struct ctl *ctl, const char *name);
 
 /* Executes @run with ctl->shard set and ctl->kv connected to the shard @id. */
 enum ctl_exit ctl_shard_run(struct ctl *ctl, const struct ctl_args *args, struct kv_bytes id,

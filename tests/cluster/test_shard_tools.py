@@ -109,6 +109,17 @@ class Tools(unittest.TestCase):
             self.assertEqual(0, kvctl.wait(120 * harness.SLOW), log.read_text())
             self.assertIn("the cluster is balanced", log.read_text())
 
+    def test_a_replacement_is_complete_when_its_replicas_vote(self):
+        with ShardedCluster(3, shards=3) as cluster:
+            cluster.nodes[2].kill()
+            eventually("all shards have new leaders", lambda: all(
+                shard["leader"] in ("node1", "node2") for node in cluster.alive() for shard in cluster.shards(node).values()))
+            new = cluster.joiner("node3", f"{cluster.directory}/new")
+            new.start()
+            self.kvctl(cluster, f"member replace node3 127.0.0.1:{new.peer_port} --wait")
+            self.assertEqual([["node1", "node2", "node3"]] * 3,
+                             [sorted(shard["replicas"]) for shard in self.listed(cluster).values()])
+
     def is_topology_consistent(self, cluster, node):
         """All descriptions agree with each other and with the leaders."""
         masters = {}

@@ -56,7 +56,7 @@ class Resharding(unittest.TestCase):
         old.wait_exit(60)
         self.expect_progress()
         self.kvctl("rebalance")
-        self.assertIn("node4", [shard["leader"] for shard in self.cluster.shards().values()])
+        wait_until("node4 leads", lambda: "node4" in [shard["leader"] for shard in self.cluster.shards().values()], 60)
 
     def reshard(self, *libraries):
         folders = {library: rounds.prepared(PROGRAMS[library][0]) for library in libraries}

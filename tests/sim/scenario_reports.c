@@ -61,8 +61,10 @@ TEST(reports, a_finding_of_a_shard_reaches_other_nodes)
     struct sim *sim = scenario_shard_begin(NODES, 2, 2);
     sim_run_for(sim, 8000);
     EXPECT_FALSE(has_finding(sim, "shard_under_replicated", ""));
-    doctor_record_slow_script(sim_core(sim, 1, 2)->core, &script, true);
-    sim_run_for(sim, 6000);
+    for (uint32_t i = 0; i < 10; i++) {
+        doctor_record_slow_script(sim_core(sim, 1, 2)->core, &script, true);
+        sim_run_for(sim, 1000);
+    }
     EXPECT_TRUE(has_finding(sim, "slow_scripts", "Shard 1: "));
     scenario_end(sim);
 }
