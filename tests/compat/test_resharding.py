@@ -83,6 +83,8 @@ class Resharding(unittest.TestCase):
         self.reshard("redis-py", "ioredis", "go-redis")
 
     def test_lettuce_and_redisson(self):
+        if not harness.LONG:
+            self.skipTest("runs with --long")
         self.reshard("lettuce", "redisson")
 
 
