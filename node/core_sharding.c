@@ -7,7 +7,7 @@
 #include "node/core.h"
 #include "node/global/global.h"
 #include "node/migration/migration.h"
-#include "node/monitoring/shard_reports.h"
+#include "node/monitoring/metrics/shard_reports.h"
 #include "node/router/router.h"
 #include "node/upstream.h"
 #include "node/util/context.h"

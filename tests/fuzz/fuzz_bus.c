@@ -49,7 +49,8 @@ static void receive_record(struct core *core, uint8_t kind, struct slice payload
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    static const enum bus_type types[] = {BUS_UNREACHABLE, BUS_CHANNEL, BUS_GLOBAL, BUS_PUBSUB};
+    static const enum bus_type types[] = {BUS_UNREACHABLE, BUS_CHANNEL, BUS_GLOBAL, BUS_PUBSUB,
+                                          BUS_REPORT};
     struct fixture fixture;
     struct global_snapshot snapshot;
     struct reader reader = reader_of(slice_of(data, size));
@@ -63,7 +64,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         const uint64_t left = (uint64_t)(reader.end - reader.at);
         const struct slice bytes = reader_bytes(&reader, want < left ? want : left);
         if (what < 9) receive_record(core, what, bytes);
-        if (what >= 9 && what < 15) receive(core, types[what % 4], bytes);
+        if (what >= 9 && what < 15) receive(core, types[what % 5], bytes);
         if (what == 15) (void)bus_receive_peer(core, PEER_ID, bytes); /* Either result is valid. */
         fixture_run(&fixture, 2);
     }

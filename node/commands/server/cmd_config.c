@@ -8,6 +8,7 @@
 #include "node/commands/server/cmd_quota.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/monitoring/metrics/shard_reports.h"
 #include "node/monitoring/stalls.h"
 #include "node/shard/eval.h"
 #include "node/util/glob.h"
@@ -314,6 +315,7 @@ void cmd_config_reset_stats(struct core *core)
     errors_reset(&core->errors);
     stages_reset(&core->stages);
     commandstats_reset(&core->commandstats);
+    shard_reports_reset(core);
     memset(core->stalls->counts, 0, sizeof core->stalls->counts);
 }
 
