@@ -184,3 +184,30 @@ TEST(long_members, removals_work_when_memory_and_its_reserve_are_full)
                   ":1 :2998 -OOM");
     end_with(1);
 }
+
+TEST(long_members, a_scan_page_ends_before_the_reply_limit)
+{
+    char line[64];
+    unsigned long long cursor = 0;
+    uint64_t total = 0;
+    fixture_open(&fixture);
+    for (int i = 0; i < 10; i++) {
+        char add[128];
+        (void)snprintf(add, sizeof add,
+                       "EVAL \"return redis.call('SADD','s',string.rep('%d',50000))\" 0", i);
+        EXPECT_TEXT(fixture_say(&fixture, add), ":1\r\n");
+    }
+    fixture.config.output_limit_size = 300 * KIB;
+    fixture.config.max_value_size = 64 * KIB;
+    EXPECT_BYTES(fixture_say(&fixture, "SMEMBERS s"), "-TOOBIG", 7);
+    do {
+        char *rest = NULL;
+        (void)snprintf(line, sizeof line, "SSCAN s %llu", cursor);
+        const char *reply = fixture_say(&fixture, line);
+        EXPECT_BYTES(reply, "*2\r\n", 4);
+        cursor = strtoull(strchr(reply + 4, '\n') + 1, &rest, 10);
+        total += strtoull(rest + 3, NULL, 10);
+    } while (cursor != 0 && total <= 10);
+    EXPECT_EQ(total, 10);
+    fixture_close(&fixture);
+}

@@ -147,21 +147,28 @@ static bool matches(struct eval *eval, struct slice pattern, struct slice name)
     }
 }
 
-/* Appends the elements of one step to @found, and counts them. */
-static uint64_t scan_step(struct eval *eval, struct collection *collection, struct scan *scan,
-                          struct buf *found)
+/* Replaces @found with the elements of one step, and counts them. Returns false, after lowering scan.count, if more
+ * elements follow the first @size_max bytes. */
+static bool scan_step(struct eval *eval, struct collection *collection, struct scan *scan,
+                      uint64_t size_max, struct buf *found, uint64_t *count)
 {
     struct element element;
-    uint64_t count = 0;
+    uint64_t next = 0;
     struct collection_walk *walk = collection_scan(collection, scan->cursor, (uint64_t)scan->count,
-                                                   walk_flags(scan->show), &scan->cursor);
-    while (collection_next(walk, &element)) {
+                                                   walk_flags(scan->show), &next);
+    found->size = *count = 0;
+    for (int64_t visited = 0; collection_next(walk, &element); visited++) {
+        if (found->size >= size_max) {
+            scan->count = visited;
+            return false;
+        }
         if (scan->pattern == NULL || matches(eval, *scan->pattern, element.name)) {
             put_element(eval, found, &element, scan->show);
-            count++;
+            ++*count;
         }
     }
-    return count;
+    scan->cursor = next;
+    return true;
 }
 
 void cmd_elements_scan(struct eval *eval, enum key_type type)
@@ -172,7 +179,9 @@ void cmd_elements_scan(struct eval *eval, enum key_type type)
     /* As in Redis, the options are not validated if the key is missing. */
     if (collection_count(collection) > 0 && !read_scan_options(eval, type, &scan)) return;
     struct buf *found = task_buf(eval);
-    const uint64_t count = scan_step(eval, collection, &scan, found);
+    uint64_t count = 0;
+    if (!scan_step(eval, collection, &scan, shard_reply_limit(eval->shard) / 4, found, &count))
+        (void)scan_step(eval, collection, &scan, UINT64_MAX, found, &count); /* It has no limit. */
     resp_put_array(eval->out, 2);
     resp_put_decimal(eval->out, scan.cursor);
     put_array(eval, count, scan.show);
