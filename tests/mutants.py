@@ -377,8 +377,8 @@ MUTANTS = [
     (
         "users: the leader believes the check of a follower",
         "node/core_dispatch.c",
-        "    if (!session->is_unrestricted) {\n",
-        "    if (!session->is_unrestricted && !session_is_proxy(session)) {\n",
+        "&& !session->login->has_global_change) {\n",
+        "&& !session_is_proxy(session)) {\n",
         ["sim"],
     ),
     (

@@ -73,10 +73,10 @@ const char *migration_reason_text(enum migration_reason reason)
         [MIGRATION_LEADER_CHANGED] = "the leader of the source or target shard changed",
         [MIGRATION_UNREACHABLE] = "the target shard was unreachable or lost its leader",
         [MIGRATION_FLUSHED] = "the database was flushed or swapped",
-        [MIGRATION_OOM] = "OOM the keys do not fit in the memory of the target shard: add memory "
-                          "or choose another shard",
-        [MIGRATION_ONCE_FULL] = "OOM the target shard has no room for the KV.ONCE records: lower "
-                                "once-retention and retry",
+        [MIGRATION_OOM] = ("OOM the keys do not fit in the memory of the target shard: add memory "
+                           "or choose another shard"),
+        [MIGRATION_ONCE_FULL] = ("OOM the target shard has no room for the KV.ONCE records: lower "
+                                 "once-retention and retry"),
         [MIGRATION_NOSPACE] =
             "NOSPACE the disk of the target shard is full: free disk space or choose another shard",
         [MIGRATION_BACKLOG] = "the target shard fell too far behind the writes",

@@ -112,7 +112,7 @@ TEST(ownership, a_command_on_a_foreign_slot_is_redirected_and_changes_nothing)
         "kv.txn if 1 exists a",
         "multi\r\nincr a\r\nexec",
         "eval \"return 1\" 1 a",
-        "multi\r\neval \"" SPIN "\" 0\r\nincr a\r\nexec",
+        ("multi\r\neval \"" SPIN "\" 0\r\nincr a\r\nexec"),
         "select 1\r\nget b",
         "select 1\r\neval \"return 1\" 0",
         "select 1\r\nkv.range a z",
@@ -176,13 +176,13 @@ TEST(ownership, a_command_across_slots_or_shards_fails_and_changes_nothing)
         "eval \"redis.call('incr', 'b')\" 0",
         "eval \"redis.call('incr', 'b') pcall(redis.pcall, 'incr', 'c') return 1\" 1 b",
         "eval \"redis.call('incr', 'b') redis.call('keys', '*')\" 1 b",
-        "eval \"redis.call('incr', 'b')" SPIN "redis.pcall('incr', 'a')\" 1 b",
-        "eval \"redis.call('incr', 'b')" SPIN "redis.pcall('sort', '{b}l', 'by', '{c}*')\" 1 b",
-        "eval \"" SPIN "redis.call('flushdb')\" 1 b",
-        "multi\r\neval \"for i = 1, 20 do" SPIN
-        "end\" 1 b\r\nincr b\r\nkv.txn if 1 absent c\r\nexec",
-        "select 2\r\neval \"redis.call('incr', 'b') redis.call('select', 1) redis.call('get', "
-        "'b')\" 0",
+        ("eval \"redis.call('incr', 'b')" SPIN "redis.pcall('incr', 'a')\" 1 b"),
+        ("eval \"redis.call('incr', 'b')" SPIN "redis.pcall('sort', '{b}l', 'by', '{c}*')\" 1 b"),
+        ("eval \"" SPIN "redis.call('flushdb')\" 1 b"),
+        ("multi\r\neval \"for i = 1, 20 do" SPIN
+         "end\" 1 b\r\nincr b\r\nkv.txn if 1 absent c\r\nexec"),
+        ("select 2\r\neval \"redis.call('incr', 'b') redis.call('select', 1) redis.call('get', "
+         "'b')\" 0"),
     };
     begin();
     EXPECT_TEXT(ask("set b 1\r\nrpush {b}l 1 2\r\ncopy b b db 2"), "+OK :2 :1 ");

@@ -120,7 +120,7 @@ static enum err open_datasets(struct mirror *mirror, char *message)
     const int64_t database = mirror->import->only_database;
     struct store *first = replay_store(mirror->shards[0]->replay);
     mirror->owners = slot_owners_create();
-    for (uint8_t id = 0; id < mirror->shard_end; id++) {
+    for (uint8_t id = 0; id < (uint8_t)mirror->shard_end; id++) {
         struct mirror_shard *shard = mirror->shards[id];
         if (shard == NULL) continue;
         const enum err err = slot_owners_add(mirror->owners, id, replay_store(shard->replay),
