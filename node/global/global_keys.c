@@ -43,7 +43,7 @@ struct snapshot_key {
 
 static bool has_prefix(struct slice key, struct slice prefix)
 {
-    return key.size >= prefix.size && memcmp(key.data, prefix.data, prefix.size) == 0;
+    return key.size >= prefix.size && slice_equal(slice_of(key.data, prefix.size), prefix);
 }
 
 static bool is_global(struct slice key)

@@ -10,6 +10,7 @@
 #include "node/setup/shard_store.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
+#include "storage/base/check.h"
 
 #define SHARDS_FOLDER "shards"
 #define REPLICAS_MIN 3u
@@ -63,6 +64,7 @@ static bool place_shard(struct restorer *restorer, uint8_t id)
         config->members[config->member_count++] = all->members[i];
         is_local |= strcmp(all->members[i].name, all->name) == 0;
     }
+    CHECK(all->member_count > 0);
     restorer->next_member = (restorer->next_member + count) % all->member_count;
     if (!is_local) memcpy(config->name, config->members[0].name, sizeof config->name);
     return is_local;
