@@ -94,12 +94,18 @@ NOINLINE const struct command *command_find(struct slice name)
     return NULL;
 }
 
+/* A faster compare_fold(), which fails unless @text consists of letters. */
+static bool equals_letters(struct slice name, const char *text)
+{
+    for (uint64_t i = 0; i < name.size; i++) {
+        if ((name.data[i] | 0x20) != text[i] || text[i] < 'a') return false;
+    }
+    return text[name.size] == 0;
+}
+
 const struct command *command_find_again(struct slice name, const struct command *guess)
 {
-    /* Internal commands are matched case-sensitively. */
-    const bool is_visible = guess != NULL && guess->name[0] != '\r';
-    if (is_visible && compare_fold(name, guess->name) == 0) return guess;
-    return command_find(name);
+    return guess != NULL && equals_letters(name, guess->name) ? guess : command_find(name);
 }
 
 bool command_arity_fits(const struct command *command, uint32_t count)

@@ -56,7 +56,10 @@ static void end_head(struct session *session)
     if (head->task.job != NULL || head->fetch != NULL || head->prepare != NULL ||
         head->lock != NULL || head->blocked != NULL || head->task.contended != NULL)
         release_head(head);
-    *head = (struct head){0};
+    /* The compiler clears these two parts inline, but would call memset() for the whole. */
+    STATIC_CHECK(offsetof(struct head, slots) + sizeof head->slots == sizeof *head, "it is last");
+    memset(head, 0, offsetof(struct head, slots));
+    head->slots = (struct head_slots){0};
 }
 
 void session_destroy(struct session *session)
