@@ -12,6 +12,8 @@ import harness
 from harness import Client, Node, ReplyError, wait_until
 
 Json = dict[str, Any]
+# For tests that do not retry: a loaded machine must not cause an election.
+PATIENT = {"election_timeout": 3000, "park": 60000}
 
 
 class ShardedCluster(harness.Cluster):
@@ -39,7 +41,7 @@ class ShardedCluster(harness.Cluster):
 
     def listing(self, node: Node | None = None) -> Json:
         """KV.SHARD LIST, by default of the first running node."""
-        return json.loads((node or self.alive()[0]).call("KV.SHARD", "LIST"))
+        return json.loads((node or self.alive()[0]).call("KV.SHARD", "LIST", timeout=30))
 
     def shards(self, node: Node | None = None) -> dict[int, Json]:
         return {shard["id"]: shard for shard in self.listing(node)["shards"]}
@@ -48,12 +50,12 @@ class ShardedCluster(harness.Cluster):
         """Sends KV.SHARD until the cluster accepts it, and returns the reply without waiting for the operation."""
         def attempt() -> Json:
             try:
-                return json.loads(self.alive()[0].call("KV.SHARD", *words))
+                return json.loads(self.alive()[0].call("KV.SHARD", *words, timeout=30))
             except ReplyError as error:
                 if error.code in (*harness.REFUSED, "UNCERTAIN") or str(error).startswith("REFUSED unreachable"):
                     raise
                 raise AssertionError(f"KV.SHARD {words}: {error}") from error
-        return wait_until(f"KV.SHARD {words} is accepted", attempt, 30)
+        return wait_until(f"KV.SHARD {words} is accepted", attempt, 90)
 
     def wait(self, submitted: Json, seconds: float = 90, state: str = "done") -> Json:
         """Waits until the operation has ended in `state`, and returns its final status."""

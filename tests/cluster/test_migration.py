@@ -14,10 +14,9 @@ import long_names
 import typed
 from harness import Lost, ReplyError, Unsent, wait_until
 from importing import run
-from sharding import ShardedCluster
+from sharding import PATIENT, ShardedCluster
 
 MIB = 1 << 20
-PATIENT = {"election_timeout": 3000, "park": 60000}
 # Adds the number of this step to a key of each type.
 STEP = """local k = KEYS[1] local n = redis.call('INCR', k)
     redis.call('RPUSH', k .. 'list', n) redis.call('SADD', k .. 'set', n) redis.call('ZADD', k .. 'zset', n, n)

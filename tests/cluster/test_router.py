@@ -9,7 +9,7 @@ import unittest
 
 import harness
 from harness import Client, Lost, ReplyError, wait_until
-from sharding import ShardedCluster
+from sharding import PATIENT, ShardedCluster
 
 PATIENCE = 60.0
 WHOLE = 5  # A database that lives whole in shard 1.
@@ -37,7 +37,7 @@ class Base(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(ShardedCluster(4, shards=1, park="30s", election_timeout="2s"))
+        cls.cluster = cls.enterClassContext(ShardedCluster(4, shards=1, **PATIENT))
         cls.nodes = cls.cluster.nodes
         cls.ports = [node.cluster_client_port for node in cls.nodes]
         cls.cluster.add_shard(*cls.nodes[:3])

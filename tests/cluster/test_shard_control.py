@@ -166,7 +166,8 @@ class Failures(unittest.TestCase):
                 other.kill()
             fill(node.start())
             verify(node)
-            self.assertEqual([None, "node1"], [row["leader"] for row in cluster.shards().values()])
+            wait_until("only shard 1 has a leader",
+                       lambda: [row["leader"] for row in cluster.shards().values()] == [None, "node1"], 60)
 
     def test_a_lost_directory_and_a_lost_node_are_replaced(self):
         with ShardedCluster(3, split=[0], **FAST) as cluster:

@@ -8,14 +8,16 @@ import unittest
 
 import harness
 from harness import Client, wait_until
-from sharding import ShardedCluster
+from sharding import PATIENT, ShardedCluster
 
 KEYS = [f"key:{number:03}" for number in range(300)]
 
 
 def fill(cluster):
-    with cluster.nodes[0].client(30) as client:
-        wait_until("the keys are written", lambda: set(client.pipeline([("SET", key, key) for key in KEYS])) == {"OK"}, 60)
+    def attempt():
+        with cluster.nodes[0].client(30) as client:
+            return set(client.pipeline([("SET", key, key) for key in KEYS])) == {"OK"}
+    wait_until("the keys are written", attempt, 60)
 
 
 def info(node, *sections):
@@ -47,16 +49,16 @@ class Tools(unittest.TestCase):
     def listed(self, cluster):
         return {shard["id"]: shard for shard in json.loads(self.retried(cluster, "-o json shard list"))["shards"]}
 
-    def finds(self, cluster, code):
+    def finds(self, cluster, code, text=""):
         def find():
-            findings = json.loads(cluster.kvctl("-o", "json", "doctor").stdout)["findings"]
-            return next((finding["what"] for finding in findings if finding["code"] == code), None)
-        return eventually(code, find)
+            findings = json.loads(cluster.kvctl("-o", "json", "doctor", timeout=120).stdout or "{}").get("findings", [])
+            return any(finding["code"] == code and text in finding["what"] for finding in findings)
+        eventually(f"doctor reports {code} {text}", find)
 
     def test_kvctl_splits_merges_and_removes(self):
-        with ShardedCluster(3, shards=1) as cluster:
+        with ShardedCluster(3, shards=1, **PATIENT) as cluster:
             fill(cluster)
-            cluster.nodes[0].call("SADD", "key:*set", "a", "b")
+            cluster.nodes[0].call("SADD", "key:*set", "a", "b", timeout=60)
             scans = ["scan", "scan --keys --reverse --limit 7", "scan --prefix key:* --elements", "scan --from key:1 --to key:2"]
             whole = [self.kvctl(cluster, line) for line in scans]
             self.assertIn("nothing to do", self.kvctl(cluster, "rebalance"))
@@ -114,6 +116,8 @@ class Tools(unittest.TestCase):
             cluster.nodes[2].kill()
             eventually("all shards have new leaders", lambda: all(
                 shard["leader"] in ("node1", "node2") for node in cluster.alive() for shard in cluster.shards(node).values()))
+            eventually("node3 is known to be down", lambda: all(
+                row["up"] == (row["name"] != "node3") for node in cluster.alive() for row in cluster.listing(node)["nodes"]))
             new = cluster.joiner("node3", f"{cluster.directory}/new")
             new.start()
             self.kvctl(cluster, f"member replace node3 127.0.0.1:{new.peer_port} --wait")
@@ -149,19 +153,19 @@ class Tools(unittest.TestCase):
         node = cluster.nodes[3]
         eventually("metrics", lambda: sum(map(int, re.findall(rb'\nflashkv_shard_keys{.*} (\d+)', node.http("/metrics")[1]))) == 300)
         self.assertEqual(["shard0", "shard1", "shard2"], list(info(node, "shards")))
-        self.assertEqual([0, 1, 2], [shard["id"] for shard in json.loads(node.http("/status")[1])["shards"]])
+        self.assertEqual([0, 1, 2], [shard["id"] for shard in json.loads(node.http("/status", 60)[1])["shards"]])
         eventually("top", lambda: re.search(r"\n2 +3/3 +1\d\d .* node\d\n", cluster.kvctl("top", "--once").stdout))
         eventually("the slow log", lambda: node.call("STRLEN", KEYS[0]) and any(
             entry[3][0] == b"STRLEN" for other in cluster.nodes for entry in other.call("SLOWLOG", "GET", 128)))
 
     def test_zones_rebalance_topology_and_drain(self):
         zones = {f"node{number}": {"zone": zone} for number, zone in enumerate("aabc", 1)}
-        with ShardedCluster(4, shards=1, node_options=zones) as cluster:
+        with ShardedCluster(4, shards=1, node_options=zones, **PATIENT) as cluster:
             fill(cluster)
             self.kvctl(cluster, "shard add --replicas node1,node2,node3")
             self.kvctl(cluster, "database split 0")
-            self.assertIn("Shard 1 has", self.finds(cluster, "shard_zones"))
-            self.assertIn("all 4 nodes", self.finds(cluster, "data_in_shard_0"))
+            self.finds(cluster, "shard_zones", "Shard 1 has")
+            self.finds(cluster, "data_in_shard_0", "all 4 nodes")
             self.kvctl(cluster, "rebalance")
             shards = self.listed(cluster)
             self.assertEqual([["node1", "node3", "node4"], ["node2", "node3", "node4"]],
@@ -182,15 +186,19 @@ class Tools(unittest.TestCase):
             for node in cluster.nodes:
                 eventually("the node is ready", lambda node=node: node.http("/readyz")[0] == 200)
             second.kill()
-            self.assertIn("Shard 1 has no leader", self.finds(cluster, "shard_no_leader"))
-            self.assertIn("shard 1 has no leader", self.kvctl(cluster, "status", 3))
+            self.finds(cluster, "shard_no_leader", "Shard 1 has no leader")
+
+            def status_names_the_shard():
+                done = cluster.kvctl("status", timeout=120)
+                return done.returncode == 3 and "shard 1 has no leader" in done.stdout + done.stderr
+            eventually("kvctl status fails for shard 1", status_names_the_shard)
             eventually("the metric", lambda: b'flashkv_shard_has_leader{shard="1"} 0' in third.http("/metrics")[1])
             # A running node keeps serving the other shards. A restarted one holds up a rolling restart.
             eventually("the node stays ready", lambda: first.http("/readyz")[0] == 200)
             first.kill()
             first.start()
             eventually("the node waits for its replica", lambda: first.http("/readyz")[1].startswith(b"shard 1: no leader"))
-            self.assertEqual(503, first.http("/readyz")[0])
+            self.assertEqual(503, first.http("/readyz", 60)[0])
             second.start()
             for node in cluster.nodes:
                 eventually("the node is ready", lambda node=node: node.http("/readyz")[0] == 200)
