@@ -1,0 +1,81 @@
+#!/usr/bin/env python3
+"""Users, functions, scripts, options, messages and MONITOR reach every shard. One node avoids leader changes."""
+
+import unittest
+
+import harness
+from harness import ReplyError
+from sharding import ShardedCluster
+
+KEYS = (b"a", b"b")  # One in each shard.
+LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return %d end)"
+
+
+class GlobalState(unittest.TestCase):
+    def setUp(self):
+        self.cluster = self.enterContext(ShardedCluster(1, shards=1, park="20s"))
+        self.client = self.connect()
+
+    def connect(self):
+        return self.enterContext(self.cluster.nodes[0].client(60))
+
+    def split(self):
+        self.cluster.add_shard()
+        self.cluster.run("SPLIT", 0)
+
+    def test_functions_and_scripts_from_before_and_after_a_shard_is_added(self):
+        call = self.client.call
+        call("FUNCTION", "LOAD", LIBRARY % 1)
+        cached = call("EVAL", "return redis.sha1hex(ARGV[1])", 0, "return 7")
+        call("EVAL", "return 7", 0)
+        self.split()
+        self.assertEqual([1, 1], [call("FCALL", "f", 1, key) for key in KEYS])
+        call("FUNCTION", "LOAD", "REPLACE", LIBRARY % 2)
+        loaded = call("SCRIPT", "LOAD", "return 8")
+        call("FLUSHALL")
+        for key in KEYS:
+            self.assertEqual(2, call("FCALL", "f", 1, key))
+            self.assertEqual([7, 8], [call("EVALSHA", sha, 1, key) for sha in (cached, loaded)])
+        call("FUNCTION", "DELETE", "lib")
+        call("SCRIPT", "FLUSH")
+        for key in KEYS:
+            self.assertRaisesRegex(ReplyError, "not found", call, "FCALL", "f", 1, key)
+            for sha in (cached, loaded):
+                self.assertRaisesRegex(ReplyError, "NOSCRIPT", call, "EVALSHA", sha, 1, key)
+
+    def test_a_revocation_applies_inside_scripts(self):
+        self.split()
+        self.client.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all")
+        user = self.connect()
+        user.call("AUTH", "app", "secret")
+        script = "return redis.call('incr', KEYS[1])"
+        self.assertEqual([1, 1], [user.call("EVAL", script, 1, key) for key in KEYS])
+        self.assertEqual("OK", user.call("ACL", "SETUSER", "app", "-incr", "-acl"))
+        for key in KEYS:
+            self.assertRaisesRegex(ReplyError, "permissions|can't run", user.call, "EVAL", script, 1, key)
+
+    def test_messages_of_scripts_beyond_the_window_and_keyspace_notifications(self):
+        self.split()
+        self.client.call("CONFIG", "SET", "notify-keyspace-events", "E$")
+        subscriber = self.connect()
+        subscriber.call("PSUBSCRIBE", "*")
+        for key in KEYS * 5:
+            self.client.call("EVAL", "redis.call('publish', 'c', string.rep(KEYS[1], 400000))", 1, key)
+            self.assertEqual([b"c", key * 400000], subscriber.read()[2:])
+            self.client.call("SET", key, 1)
+            self.assertEqual([b"__keyevent@0__:set", key], subscriber.read()[2:])
+
+    def test_monitor_shows_each_command_once_and_options_reach_the_shards(self):
+        self.split()
+        self.client.call("CONFIG", "SET", "slowlog-max-len", 77)
+        with self.cluster.route(1) as shard:
+            self.assertEqual(b"77", shard.call("CONFIG", "GET", "slowlog-max-len")[1])
+        monitor = self.connect()
+        monitor.call("MONITOR")
+        for key in KEYS * 2:
+            self.client.call("GET", key)
+            self.assertRegex(monitor.read(), f'"GET" "{key.decode()}"$')
+
+
+if __name__ == "__main__":
+    harness.main()
