@@ -175,6 +175,7 @@ static bool reconcile(struct core *core, struct control_root *root, uint8_t shar
 uint64_t control_replicas_turn(struct core *core)
 {
     struct control_root *root = control_of(core)->root;
+    if (context_net(core)->shard_state == NULL) return UINT64_MAX; /* The host runs one core. */
     if (context_now_ms(core) < root->replicas_ms) return root->replicas_ms;
     uint64_t unsettled = 0;
     for (uint32_t id = 1; id < SHARDS_MAX; id++)

@@ -61,7 +61,8 @@ TEST(reports, a_finding_of_a_shard_reaches_other_nodes)
     struct sim *sim = scenario_shard_begin(NODES, 2, 2);
     sim_run_for(sim, 8000);
     EXPECT_FALSE(has_finding(sim, "shard_under_replicated", ""));
-    for (uint32_t i = 0; i < 10; i++) {
+    /* No script really runs, so the shard is idle and checks less than once per second. */
+    for (uint32_t i = 0; i < 20; i++) {
         doctor_record_slow_script(sim_core(sim, 1, 2)->core, &script, true);
         sim_run_for(sim, 1000);
     }
@@ -74,7 +75,9 @@ TEST(reports, an_operation_without_progress_is_found)
     struct sim *sim = scenario_shard_begin(NODES, 2, 3);
     for (uint32_t node = 0; node < NODES; node++)
         sim_freeze(sim, sim_core(sim, 1, node)->id, 20000);
-    const uint64_t id = scenario_shard_submit(sim, "MOVE 0 1");
+    /* The reply waits for the frozen shard's size for longer than scenario_shard_submit() would. */
+    const char *reply = scenario_call(scenario_connect(sim, 0), "KV.SHARD MOVE 0 1");
+    const uint64_t id = sim_shard_number(reply, "operation");
     sim_run_for(sim, 3000);
     sim_shard_leader(sim, 0)->core->doctor->step_ms += 590000;
     sim_run_for(sim, 4000);
