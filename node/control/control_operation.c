@@ -123,11 +123,22 @@ static void transfer(struct core *core, struct control_leader *leader,
     leader->retry_ms = context_now_ms(core) + 1000 + 4 * context_config(core)->election_timeout_ms;
 }
 
+/* A migration can be aborted only by its two shards, so one that cannot begin is kept out of the map. */
+static bool awaits_leader(struct core *core, const struct placement_step *step)
+{
+    if (step->kind != PLACEMENT_MOVE_SLOTS && step->kind != PLACEMENT_MOVE_DATABASE) return false;
+    const uint32_t shard = shard_status_leader(core, step->from) == 0 ? step->from : step->to;
+    if (shard_status_leader(core, shard) != 0) return false;
+    control_leader_progress(core, "shard %u has no leader", shard);
+    return true;
+}
+
 static void start_step(struct core *core, struct control_leader *leader,
                        const struct placement_step *step)
 {
     struct shard_map *map = &leader->next;
     struct buf text = {0};
+    if (awaits_leader(core, step)) return;
     control_plan_describe(map, step, &text);
     control_leader_progress(core, "%.*s", (int)text.size, (const char *)text.data);
     logger_write(core, CONFIG_INFO, "shard_step", "operation %" PRIu64 ": %.*s", map->operation.id,

@@ -12,6 +12,7 @@
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 #include "storage/base/mem.h"
+#include "node/core.h"
 
 #define NOT_COPIED_TEXT                                                                            \
     "UNCERTAIN the change is committed, but may not be in force in every shard yet: check kvctl "  \
@@ -73,11 +74,15 @@ static struct change *find_or_start(struct core *core, struct session *session,
 }
 
 /* The upstream session has its own timeouts. */
-static bool has_reply(struct core *core, struct change *change)
+static bool has_reply(struct core *core, const struct session *session, struct change *change)
 {
     struct slice reply;
     if (change->reply.size > 0) return true;
     const enum rpc_result result = rpc_poll(core, &change->rpc, UINT64_MAX, &reply);
+    /* A Cluster client sends FUNCTION DELETE to every master, and only the first finds the library. */
+    if (result == RPC_REPLY && session->face == CORE_FACE_CLUSTER &&
+        slice_equal(reply, slice_text("-ERR Library not found\r\n")))
+        reply = slice_text("+OK\r\n");
     if (result == RPC_REPLY) buf_append(&change->reply, reply.data, reply.size);
     if (result == RPC_FAILED) resp_put_error(&change->reply, forward_answer(SESSION_UNCERTAIN));
     return result != RPC_WAITING;
@@ -103,7 +108,7 @@ bool global_change_run(struct core *core, struct session *session, const struct 
 {
     if (session->forward_count > 0) return false;
     struct change *change = find_or_start(core, session, args, count);
-    if (!has_reply(core, change)) return false;
+    if (!has_reply(core, session, change)) return false;
     const enum readindex_state state = change->reply.data[0] == '-'
                                            ? READINDEX_OK
                                            : copy_state(core, session, change);

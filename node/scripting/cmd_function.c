@@ -62,6 +62,13 @@ static void reply_arity_error(struct eval *eval)
         TEXT(eval->args[1]));
 }
 
+/* Cluster clients send a library to every master, and all masters share one set of libraries. */
+static bool is_repeated(const struct eval *eval, const struct library *old,
+                        const struct library *library)
+{
+    return eval->shard->is_sharded && old != NULL && strcmp(old->sha, library->sha) == 0;
+}
+
 void cmd_function_load(struct eval *eval)
 {
     struct library library;
@@ -73,7 +80,7 @@ void cmd_function_load(struct eval *eval)
     struct libraries libraries = begin_loading(eval);
     if (!load(eval, eval->args[eval->count - 1], task_buf(eval), &library)) return;
     struct library *old = libraries_find(&libraries, library.name);
-    if (old != NULL && eval->count == 3) {
+    if (old != NULL && eval->count == 3 && !is_repeated(eval, old, &library)) {
         eval_errorf(eval, "ERR Library '%.*s' already exists", TEXT(library.name));
         return;
     }
@@ -132,6 +139,7 @@ void cmd_function_restore(struct eval *eval)
     for (rdb_function_begin(&payload, eval->args[2]); rdb_function_next(&payload, &room, &code);) {
         if (!load(eval, task_copy(eval, code), outline, &library)) return;
         struct library *old = libraries_find(&libraries, library.name);
+        if (is_repeated(eval, old, &library)) continue;
         if (old != NULL && (!replaces || old->code.data != NULL)) {
             eval_errorf(eval, "ERR Library %.*s already exists", TEXT(library.name));
             return;

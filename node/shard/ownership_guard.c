@@ -26,7 +26,7 @@ static const char *const errors[] = {
     [VERDICT_DATABASES] = "CROSSSLOT a command may use several databases only if they are in one "
                           "shard and not split: nothing was changed",
     [VERDICT_ALL_KEYS] = "CROSSSLOT the database is split, so its keys cannot all be accessed "
-                         "atomically: use SCAN or FLUSHDB outside transactions and scripts",
+                         "atomically: use single keys, or SCAN outside transactions and scripts",
     [VERDICT_UNDECLARED] = "CROSSSLOT the database is split, so a script must be passed a key of "
                            "the slot that it uses: nothing was changed",
 };

@@ -243,6 +243,14 @@ class Commands(Base):
             self.assertEqual(client.pipeline([("KV.UNWATCH", number) for number in (1, 2, 3)]), ["OK"] * 3)
             self.assertEqual(client.call("GET", keys[0]), b"%d" % protocol)
 
+    def test_function_changes_can_be_sent_to_every_master(self):
+        clients = [self.enterContext(Client(port, PATIENCE)) for port in self.ports[:2]]
+        code = "#!lua name=twice\nredis.register_function('twice', function() return 1 end)"
+        self.assertEqual([b"twice"] * 2, [client.call("FUNCTION", "LOAD", code) for client in clients])
+        self.assertRaisesRegex(harness.ReplyError, "already exists", clients[0].call, "FUNCTION", "LOAD", code + " ")
+        self.assertEqual("OK", clients[1].call("FUNCTION", "RESTORE", clients[0].call("FUNCTION", "DUMP")))
+        self.assertEqual(["OK"] * 2, [client.call("FUNCTION", "DELETE", "twice") for client in clients])
+
     def test_cluster_port(self):
         clients = [self.enterContext(Client(port, PATIENCE)) for port in self.ports]
 

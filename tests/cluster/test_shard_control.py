@@ -115,11 +115,12 @@ class Commands(unittest.TestCase):
             self.assertEqual(split["operation"], cluster.submit("SPLIT", 0)["operation"])
             self.assertRaisesRegex(ReplyError, "REFUSED busy", node.call, "KV.SHARD", "ADD")
             node.call("KV.SHARD", "CANCEL")
+            self.assertEqual("cancelled", cluster.wait(split, state="failed")["error"])
             node.kill()
             self.assertFalse(os.path.exists(folder(node, 1)))
             shutil.move(aside, folder(node, 1))
             node.start()
-            self.assertEqual("cancelled", cluster.wait(split, state="failed")["error"])
+            cluster.shard_leader(1)
             self.assertEqual([key.encode() for key in KEYS], node.call("MGET", *KEYS))
 
     def test_slots_move_in_smaller_ranges_when_memory_is_short(self):
