@@ -10,6 +10,7 @@ Only programs that the harness itself started are ever signalled, and none outli
 import atexit
 import ctypes
 import errno
+import functools
 import os
 import random
 import shutil
@@ -560,6 +561,16 @@ def run_quiet(*arguments):
         return False
 
 
+CLONE_NEWNS = 0x00020000
+
+
+@functools.cache
+def enter_mount_namespace():
+    """Hides this program's later mounts from other tests. A mount namespace that one of those created would copy them,
+    and a file system that was shut down would then outlive its unmount and fail with EIO when it is mounted again."""
+    return ctypes.CDLL(None).unshare(CLONE_NEWNS) == 0 and run_quiet("mount", "--make-rprivate", "/")
+
+
 class Mount:
     """A file system of its own, unmounted at the end. `kind` is tmpfs, ext4 or xfs (on a loop device)."""
 
@@ -574,6 +585,7 @@ class Mount:
         os.makedirs(self.path, exist_ok=True)
         if not is_root():
             raise unittest.SkipTest("needs root to mount a file system")
+        enter_mount_namespace()
         if self.kind == "tmpfs":
             self.mounted = run_quiet("mount", "-t", "tmpfs", "-o", f"size={self.size}", "tmpfs", self.path)
         else:
