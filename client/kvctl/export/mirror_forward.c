@@ -18,7 +18,8 @@ static uint64_t flushed_shards(const struct mirror *mirror, uint32_t database)
 {
     uint64_t shards = 0;
     for (uint32_t id = 0; id < mirror->shard_end; id++) {
-        if ((mirror->owners->shards[database] >> id & 1) == 0) continue;
+        if ((mirror->owners->shards[database] >> id & 1) == 0 || mirror->shards[id] == NULL)
+            continue;
         const struct journal *journal = &mirror->shards[id]->journal;
         shards |= (uint64_t)(journal->flushed >> journal->databases[database] & 1) << id;
     }
