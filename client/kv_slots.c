@@ -7,17 +7,7 @@
 #include "client/resp/slot.h"
 
 #define RETRY_MS 5000
-#define NO_LEADER 0xFFu
 #define WORDS_MAX 9u /* KV.ONCE and its two arguments, then the command up to its first key. */
-
-struct kv_slots {
-    uint8_t owners[SLOT_COUNT]; /* Indexes of leaders, or NO_LEADER. */
-    struct kv_slots_leader {
-        char address[KV_ADDRESS_SIZE]; /* Empty if the entry is unused. */
-        struct kv_conn *conn;
-        int64_t retry_ms; /* No connection is opened before this time. */
-    } leaders[KV_SLOTS_LEADERS_MAX];
-};
 
 /* Returns true if @row is [database, first slot, last slot, address] and concerns @database. */
 static bool is_range_of(const struct kv_reply *row, int database)
@@ -35,7 +25,7 @@ static uint8_t find_leader(const struct kv_slots *slots, const char *address)
 {
     for (uint32_t at = 0; at < KV_SLOTS_LEADERS_MAX; at++)
         if (strcmp(slots->leaders[at].address, address) == 0) return (uint8_t)at;
-    return NO_LEADER;
+    return KV_SLOTS_NO_LEADER;
 }
 
 void kv_slots_learn(struct kv_async *async, const struct kv_reply *reply)
@@ -51,13 +41,13 @@ void kv_slots_learn(struct kv_async *async, const struct kv_reply *reply)
     }
     struct kv_slots *slots = async->slots;
     bool is_used[KV_SLOTS_LEADERS_MAX] = {false};
-    memset(slots->owners, NO_LEADER, sizeof slots->owners);
+    memset(slots->owners, KV_SLOTS_NO_LEADER, sizeof slots->owners);
     for (size_t i = 0; i < rows->count; i++) {
         if (!is_range_of(&rows->items[i], async->options.database)) continue;
         const struct kv_reply *row = rows->items[i].items;
         uint8_t at = find_leader(slots, row[3].data);
-        if (at == NO_LEADER) at = find_leader(slots, "");
-        if (at == NO_LEADER) continue;
+        if (at == KV_SLOTS_NO_LEADER) at = find_leader(slots, "");
+        if (at == KV_SLOTS_NO_LEADER) continue;
         memcpy(slots->leaders[at].address, row[3].data, row[3].size + 1);
         memset(slots->owners + row[1].integer, at, (size_t)(row[2].integer - row[1].integer) + 1);
         is_used[at] = true;
@@ -125,7 +115,7 @@ struct kv_conn *kv_slots_choose(struct kv_async *async, const struct kv_op *op, 
     for (size_t i = op->end; i > op->first; i--)
         if (!first_key(&op->batch, &op->batch.items[i - 1], &key)) return async->main;
     const uint8_t owner = async->slots->owners[slot_of_key(key)];
-    if (owner == NO_LEADER) return async->main;
+    if (owner == KV_SLOTS_NO_LEADER) return async->main;
     struct kv_slots_leader *leader = &async->slots->leaders[owner];
     if (strcmp(leader->address, async->main->address) == 0) return async->main;
     struct kv_conn *conn = leader->conn;

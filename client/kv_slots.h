@@ -6,8 +6,19 @@
 #define KV_CLIENT_KV_SLOTS_H
 
 #include "client/kv_engine.h"
+#include "client/resp/slot.h"
 
 #define KV_SLOTS_LEADERS_MAX 16u
+#define KV_SLOTS_NO_LEADER 0xFFu
+
+struct kv_slots {
+    uint8_t owners[SLOT_COUNT]; /* Indexes of leaders, or KV_SLOTS_NO_LEADER. */
+    struct kv_slots_leader {
+        char address[KV_ADDRESS_SIZE]; /* Empty if the entry is unused. */
+        struct kv_conn *conn;
+        int64_t retry_ms; /* No connection is opened before this time. */
+    } leaders[KV_SLOTS_LEADERS_MAX];
+};
 
 /* Replaces the slot table with the one in @reply, if there is one. */
 void kv_slots_learn(struct kv_async *async, const struct kv_reply *reply);

@@ -193,6 +193,13 @@ static bool is_parting(const struct core *core)
            core->now_ms < core->led_ms + PARTING_MS && !ping_none_forwarding(core);
 }
 
+/* A removed node does not come back, so its Cluster clients must first learn of the other nodes. */
+static bool awaits_clients(struct core *core)
+{
+    return core->is_leaving && !core->peers.self_removed &&
+           core->now_ms < core->stage_ms + ROUTER_GRACE_MS && router_has_stale_clients(core);
+}
+
 /* Hand leadership over, go on forwarding for `drain`, finish what was accepted, close. */
 static COLD void advance_stop(struct core *core)
 {
@@ -217,7 +224,7 @@ static COLD void advance_stop(struct core *core)
     }
     /* Another core is stopped only after core 0 has drained the clients. */
     const bool is_drained = shard->id != 0 && !core->is_leaving;
-    if (core->stage == CORE_DRAINING && !core->is_held &&
+    if (core->stage == CORE_DRAINING && !core->is_held && !awaits_clients(core) &&
         (core->now_ms >= core->stage_ms || core->session_count == 0 || is_drained)) {
         const uint64_t drain_ms = others && !is_drained ? core->config->drain_ms : 0;
         core->stage = CORE_DISMISSING;

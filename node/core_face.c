@@ -55,6 +55,7 @@ bool core_sends_away(const struct core *core, const struct session *session,
     struct config_address address;
     if (session_is_proxy(session) || session->is_upstream) return false;
     if (session->face != CORE_FACE_CLUSTER && !session->redirects) return false;
+    if (!router_may_redirect(core, session, 0, leader->identity.node_id)) return false;
     return router_is_home(core, session->database) && address_for(core, session, leader, &address);
 }
 

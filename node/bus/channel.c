@@ -173,6 +173,11 @@ enum channel_state channel_state(const struct channel *channel)
     return channel->state;
 }
 
+uint64_t channel_peer_node(const struct channel *channel)
+{
+    return channel->mux != NULL ? channel->mux->peer.node : 0;
+}
+
 void channel_write(struct channel *channel, struct slice bytes)
 {
     if (channel->mux == NULL) return;

@@ -62,6 +62,8 @@ struct channel_event {
 /* Returns the next accepted channel that is new, has input, has drained its backlog or has ended. */
 bool channel_next_event(struct core *core, struct channel_event *event);
 void channel_accept(struct channel *channel, struct session *session);
+/* Returns the node at the other end, or 0 once the channel has ended. */
+uint64_t channel_peer_node(const struct channel *channel);
 void channel_refuse(struct channel *channel); /* Frees it. */
 /* Writes as much of @bytes as keeps the backlog small, and returns that size. channel_close() sends the backlog. */
 uint64_t channel_offer(struct channel *channel, struct slice bytes);

@@ -10,8 +10,7 @@ const struct shard_map *topology_map(const struct core *core)
     return context_shard(core)->id == 0 ? context_sharding(core)->map : NULL;
 }
 
-/* All nodes that have the same view choose the same master. */
-static uint64_t master_of_shard(const struct core *core, uint32_t shard)
+uint64_t topology_shard_master(const struct core *core, uint32_t shard)
 {
     const struct shard_map *map = topology_map(core);
     uint64_t node = shard_status_leader(core, shard);
@@ -29,7 +28,7 @@ void topology_get(const struct core *core, struct topology *topology)
         const uint32_t shard = map->owners[0][first];
         last = shard_map_run_end(map, 0, first);
         topology->slot_counts[shard] += last - first + 1;
-        topology->masters[shard] = master_of_shard(core, shard);
+        topology->masters[shard] = topology_shard_master(core, shard);
     }
 }
 

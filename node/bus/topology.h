@@ -19,6 +19,8 @@ struct topology {
 const struct shard_map *topology_map(const struct core *core);
 /* Requires that map. */
 void topology_get(const struct core *core, struct topology *topology);
+/* Returns the leader of @shard, or its stand-in. All nodes that have the same view choose the same one. */
+uint64_t topology_shard_master(const struct core *core, uint32_t shard);
 /* Returns @node if it is a master, otherwise its master. */
 uint64_t topology_master(const struct core *core, const struct topology *topology, uint64_t node);
 

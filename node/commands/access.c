@@ -9,6 +9,7 @@
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/subcommand.h"
 #include "node/core_inner.h"
+#include "node/monitoring/metrics/shard_reports.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
 #include "storage/space.h"
@@ -313,6 +314,13 @@ void access_log_denial(struct core *core, const struct session *session,
                                         name, core->wall_ms);
     cmd_client_describe(core, session, &denial->client);
     denial->client.size--; /* Drops the trailing newline. */
+    if (core->shard.id != 0)
+        shard_reports_send_denial(core, shard_reports_origin(core, session), denial);
+}
+
+void access_receive_denial(struct core *core, struct slice bytes)
+{
+    denials_add_encoded(&core->denials, bytes, core->wall_ms);
 }
 
 const char *access_deny(struct core *core, const struct session *session,

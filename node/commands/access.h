@@ -43,6 +43,8 @@ const char *access_check_part(struct core *core, const struct session *session, 
                               uint64_t *steps, char *text);
 void access_log_denial(struct core *core, const struct session *session,
                        struct access_verdict verdict, const char *context, struct slice name);
+/* Logs a denial that another shard has reported (denials_encode()). */
+void access_receive_denial(struct core *core, struct slice bytes);
 
 /* Makes the head command of @session wait until this node has every acknowledged ACL change. False: call again in a
  * later event loop iteration. Without a leader, the node uses the users that it has. */

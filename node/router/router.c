@@ -220,7 +220,9 @@ static void tick_client(struct router_client *client, uint64_t now_ms)
             (idle_ms >= IDLE_MS && client->tracker_serial == 0))
             router_upstream_close(client, upstream);
     }
-    if (!list_empty(&client->feeds)) sessions_mark_ready(router->core, session);
+    /* See router_upstream_is_superseded(). */
+    const bool awaits_reply = client->route.pending_count > 0 && client->route.wait == ROUTE_RUNS;
+    if (awaits_reply || !list_empty(&client->feeds)) sessions_mark_ready(router->core, session);
     if (!is_broadcast(session)) return;
     ROUTER_EACH(shard, router->shards & ~ROUTER_BIT(0)) {
         struct router_upstream *upstream = router_upstream_get(client, shard);
@@ -236,6 +238,7 @@ uint64_t router_turn(struct core *core)
     if (router->scripts != NULL) router_scripts_turn(router);
     if (now_ms >= router->tick_ms) {
         router->tick_ms = now_ms + TICK_MS;
+        router_stale_note_leaders(router);
         buf_close(&router->scratch);
         LIST_EACH(struct router_client, client, &router->clients, all) tick_client(client, now_ms);
     }

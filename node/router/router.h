@@ -38,6 +38,14 @@ bool router_is_home(const struct core *core, uint32_t database);
 /* True if the large transaction of @session must be uploaded to another shard. */
 bool router_takes_large(struct core *core, const struct session *session);
 
+/* The time that Cluster clients get to poll for a new topology. */
+#define ROUTER_GRACE_MS 8000u
+/* False if the client might fail on a redirection to @leader, the node that leads @shard. */
+bool router_may_redirect(const struct core *core, const struct session *session, uint32_t shard,
+                         uint64_t leader);
+/* True if a connected client may not have polled since the last change. */
+bool router_has_stale_clients(struct core *core);
+
 /* ---- sessions with a route -------------------------------------------------------------------- */
 
 /* Passes replies and push messages on, and resends what is due. Call whenever the session is ready. */

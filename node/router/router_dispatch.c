@@ -43,10 +43,12 @@ static NOINLINE enum router_result redirect(struct router *router, struct sessio
     const uint64_t self = bus_self(core).node;
     const uint64_t leader = shard_status_leader(core, shard);
     if (leader == self || leader == 0 || is_migrating(router, target)) return ROUTER_DIRECT;
+    if (!router_may_redirect(core, session, shard, leader)) return ROUTER_DIRECT;
     const uint32_t flags = call->command->flags;
     const bool is_read = (flags & (CMD_READ | CMD_LEADER | CMD_ALONE)) == CMD_READ;
-    if (((flags & CMD_HERE) != 0 || (is_read && session->is_readonly)) && !txn_is_open(session) &&
-        router_replica(router, shard) == self)
+    /* The topology lists a replica for all slots of its master, also for shards that it does not store. */
+    if (is_read && session->is_readonly && !txn_is_open(session)) return ROUTER_DIRECT;
+    if ((flags & CMD_HERE) != 0 && !txn_is_open(session) && router_replica(router, shard) == self)
         return ROUTER_DIRECT;
     const struct peer *peer = peers_find(context_peers(core), leader);
     if (peer == NULL || !peer->is_connected || session->head.query != NULL ||

@@ -1,6 +1,6 @@
 /* router_gather.c - scatter-gather: sends a command to several shards, in rounds until their replies cover all slots
  * (merge.h). */
-#include "node/bus/shard_status.h"
+#include "node/bus/topology.h"
 #include "node/cluster/forward.h"
 #include "node/core.h"
 #include "node/router/router_inner.h"
@@ -24,8 +24,11 @@ struct router_gather {
 static bool is_partial(const struct router *router, const struct session *session,
                        enum merge_kind kind)
 {
-    return session->face == CORE_FACE_CLUSTER && kind <= MERGE_FLUSHDB && kind != MERGE_RANDOMKEY &&
-           context_sharding(router->core)->map->is_split[session->database];
+    if (session->face != CORE_FACE_CLUSTER || kind > MERGE_FLUSHDB || kind == MERGE_RANDOMKEY)
+        return false;
+    /* For the other commands, covering a slot twice is safer than missing it. */
+    return context_sharding(router->core)->map->is_split[session->database] ||
+           (kind == MERGE_DBSIZE && router_stale_missed_merge(router, session));
 }
 
 uint64_t router_gather_shards(const struct router *router, const struct session *session,
@@ -41,7 +44,7 @@ uint64_t router_gather_shards(const struct router *router, const struct session 
     if (!is_partial(router, session, kind)) return shards;
     const uint64_t self = bus_self(router->core).node;
     ROUTER_EACH(shard, shards) {
-        if (shard_status_leader(router->core, (uint32_t)shard) != self)
+        if (topology_shard_master(router->core, (uint32_t)shard) != self)
             shards &= ~ROUTER_BIT(shard);
     }
     return shards;
@@ -179,10 +182,11 @@ static bool receive(struct router_client *client)
     struct merge *merge = &gather->merge;
     struct slice reply;
     uint64_t size = 0;
+    const bool is_read = merge_has_coverage(merge->kind) && !merge_is_flush(merge->kind);
     ROUTER_EACH(shard, gather->pending) {
         struct router_upstream *upstream = client->upstreams[shard];
         const enum router_input input = router_upstream_read(client, upstream, READ_WHOLE, &reply);
-        if (input == INPUT_NONE) {
+        if (input == INPUT_NONE && !(is_read && router_upstream_is_superseded(client, upstream))) {
             size += upstream->collected.size;
             continue;
         }

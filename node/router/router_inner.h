@@ -6,6 +6,7 @@
 #include "node/router/reply_scan.h"
 #include "node/router/routed.h"
 #include "node/router/router.h"
+#include "node/router/router_stale.h"
 #include "node/router/target.h"
 
 #define ROUTER_DOWN_TEXT                                                                           \
@@ -35,6 +36,7 @@ struct router {
     uint64_t shards;         /* Those that accept commands. */
     uint32_t home_databases; /* A bit for each database that is whole in shard 0. */
     struct router_replica replicas[SHARDS_MAX];
+    struct router_changes changes;
     struct router_scripts *scripts;
     struct buf scratch;
 };
@@ -140,6 +142,9 @@ void router_avoid(struct router *router, struct bus_address address);
  * still has requests pending. */
 struct router_upstream *router_upstream_open(struct router_client *client, uint64_t shard);
 struct router_upstream *router_upstream_get(struct router_client *client, uint64_t shard);
+/* True if it is on another node that no longer leads, and which may therefore be frozen. */
+bool router_upstream_is_superseded(struct router_client *client,
+                                   const struct router_upstream *upstream);
 /* Takes it out of the table. */
 void router_upstream_retire(struct router_client *client, const struct router_upstream *upstream);
 void router_upstream_close(struct router_client *client, struct router_upstream *upstream);

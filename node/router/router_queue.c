@@ -360,6 +360,20 @@ static enum router_read mode_of(const struct router_request *request)
                                                                            : READ_WHOLE;
 }
 
+/* Reads can be repeated at the new leader. A write waits, because only its upstream session can report the outcome. */
+static NOINLINE bool should_abandon(struct router_client *client,
+                                    const struct router_upstream *upstream)
+{
+    if (client->route.is_streaming || client->route.wait != ROUTE_RUNS ||
+        !router_upstream_is_superseded(client, upstream))
+        return false;
+    for (uint32_t i = 0; i < client->count; i++) {
+        const struct router_request *request = router_request_at(client, i);
+        if (request->upstream == upstream && request->is_write) return false;
+    }
+    return !txn_large_is_running(client->session);
+}
+
 /* Returns false if the first request must wait. */
 static bool advance(struct router_client *client)
 {
@@ -375,9 +389,16 @@ static bool advance(struct router_client *client)
     if (router_is_stalled(client, client->session->unread.room)) return false;
     const enum router_input input = router_upstream_read(client, request->upstream,
                                                          mode_of(request), &bytes);
-    if (input == INPUT_NONE) return false;
-    if (input > INPUT_REPLY) {
+    if (input == INPUT_NONE) {
+        if (!should_abandon(client, request->upstream)) return false;
+        router_retry_after(client, INPUT_LOST, bytes);
+    } else if (input > INPUT_REPLY) {
         router_retry_after(client, input, bytes);
+    } else if (request->may_have_run && !client->route.is_streaming &&
+               forward_reply_begins(bytes, "-CLUSTERDOWN")) {
+        /* That error applies only to the last attempt. */
+        router_upstream_consume(request->upstream);
+        request->answer = SESSION_UNCERTAIN;
     } else if (request->kind == REQUEST_POP && bytes.data[0] == RESP_VERBATIM) {
         take_marks(client, request, bytes);
     } else {

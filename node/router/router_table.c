@@ -22,6 +22,7 @@ static void summarize(struct router *router, const struct shard_map *map, uint32
 COLD void router_table_load(struct router *router, const struct shard_map *map)
 {
     router->map_version = map->version;
+    router_stale_note_map(router, map);
     if (memcmp(router->owners, map->owners, sizeof router->owners) != 0) {
         memcpy(router->owners, map->owners, sizeof router->owners);
         router->version++;

@@ -1,4 +1,5 @@
 /* router_upstream.c - the router's end of an upstream session. */
+#include "node/bus/shard_status.h"
 #include "node/clients/tracking.h"
 #include "node/router/router_inner.h"
 #include "storage/base/mem.h"
@@ -66,6 +67,16 @@ struct router_upstream *router_upstream_get(struct router_client *client, uint64
         channel_state(upstream->channel) == CHANNEL_OPEN)
         return upstream;
     return reconnect(client, shard);
+}
+
+bool router_upstream_is_superseded(struct router_client *client,
+                                   const struct router_upstream *upstream)
+{
+    const struct core *core = client->router->core;
+    const struct bus_address to = upstream->to;
+    if (to.node == bus_self(core).node) return false;
+    const uint64_t leader = shard_status_leader(core, to.shard);
+    return leader != 0 && leader != to.node && router_replica(client->router, to.shard) != to.node;
 }
 
 /* ---- connection state ------------------------------------------------------------------------- */

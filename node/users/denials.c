@@ -55,3 +55,29 @@ struct denial *denials_add(struct denials *denials, enum denial_reason reason, c
     denials->list[0] = found;
     return &denials->list[0];
 }
+
+void denials_encode(const struct denial *denial, struct buf *out)
+{
+    buf_u8(out, (uint8_t)denial->reason);
+    buf_sized(out, slice_text(denial->context));
+    buf_sized(out, buf_slice(&denial->object));
+    buf_sized(out, buf_slice(&denial->name));
+    buf_sized(out, buf_slice(&denial->client));
+}
+
+void denials_add_encoded(struct denials *denials, struct slice bytes, uint64_t wall_ms)
+{
+    static const char *const contexts[] = {"toplevel", "multi", "lua"};
+    struct reader reader = reader_of(bytes);
+    const uint8_t reason = reader_u8(&reader);
+    const struct slice context = reader_sized(&reader);
+    const struct slice object = reader_sized(&reader);
+    const struct slice name = reader_sized(&reader);
+    const struct slice client = reader_sized(&reader);
+    if (reader.bad || reason == DENIAL_NONE || reason >= DENIAL_COUNT) return;
+    for (uint32_t i = 0; i < sizeof contexts / sizeof contexts[0]; i++) {
+        if (!slice_equal(context, slice_text(contexts[i]))) continue;
+        struct denial *denial = denials_add(denials, reason, contexts[i], object, name, wall_ms);
+        buf_append(&denial->client, client.data, client.size);
+    }
+}

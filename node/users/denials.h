@@ -34,6 +34,9 @@ struct denials {
 /* Returns the entry, which is now the first. The caller fills in its empty `client` field. */
 struct denial *denials_add(struct denials *denials, enum denial_reason reason, const char *context,
                            struct slice object, struct slice name, uint64_t wall_ms);
+/* u8 reason, then the context, object, name and client, each with its u32 size. Malformed bytes add nothing. */
+void denials_encode(const struct denial *denial, struct buf *out);
+void denials_add_encoded(struct denials *denials, struct slice bytes, uint64_t wall_ms);
 const char *denials_reason_name(enum denial_reason reason);
 void denials_clear(struct denials *denials);
 

@@ -253,6 +253,8 @@ class Commands(Base):
 
     def test_cluster_port(self):
         clients = [self.enterContext(Client(port, PATIENCE)) for port in self.ports]
+        for client in clients:  # Unnamed clients are not redirected right after a change.
+            client.call("CLIENT", "SETINFO", "LIB-NAME", "test")
 
         def is_redirected(shard, key):
             leader = self.nodes.index(self.cluster.shard_leader(shard))

@@ -51,7 +51,10 @@ class Resharding(unittest.TestCase):
         self.kvctl(f"member add node4 127.0.0.1:{new.peer_port}")
         new.start()
         self.cluster.wait_members(90, **{node.name: "voter" for node in self.cluster.nodes})
-        old = self.cluster.shard_leader(1)
+        order = (0, 1, 2) if "redisson" in self.running else (1,)
+        # Lettuce 6 never reloads the topology, so it needs the node that was the master when it connected.
+        old = next(node for node in map(self.cluster.shard_leader, order)
+                   if node is not self.first_master or "lettuce" not in self.running)
         self.kvctl(f"member remove {old.name}")
         old.wait_exit(60)
         self.expect_progress()
@@ -69,6 +72,7 @@ class Resharding(unittest.TestCase):
                 command = [*PROGRAMS[library][1], variables["CLUSTER_PORTS"]]
                 self.running[library] = stack.enter_context(rounds.working(command, folder, variables, log)), log
             self.expect_progress()
+            self.first_master = cluster.shard_leader(0)
             self.kvctl("database split 0")
             self.kvctl("rebalance")
             self.expect_progress()
@@ -86,6 +90,12 @@ class Resharding(unittest.TestCase):
         if not harness.LONG:
             self.skipTest("runs with --long")
         self.reshard("lettuce", "redisson")
+
+    def test_redisson_alone(self):
+        """Here the first master may be replaced too."""
+        if not harness.LONG:
+            self.skipTest("runs with --long")
+        self.reshard("redisson")
 
 
 if __name__ == "__main__":

@@ -80,6 +80,11 @@ static void assign_roles(const struct core *core, struct view *view)
         view->nodes[master].leads = true;
         if (shard_status_leader(core, id) == 0) view->failed_count += topology.slot_counts[id];
     }
+    /* Clients should stop reading from a node before it is removed. */
+    for (struct cmd_node *node = view->nodes; node < view->nodes + view->count; node++) {
+        const struct shard_node *member = shard_map_node(view->map, node->identity->node_id);
+        if (!node->leads && (member == NULL || member->is_draining)) node->is_up = false;
+    }
     view->epoch += view->map->version;
 }
 
@@ -207,8 +212,9 @@ void cmd_cluster_shards(struct eval *eval)
 static void describe_node(const struct view *view, uint32_t at, struct buf *text)
 {
     const struct cmd_node *node = &view->nodes[at];
+    const char *replica = view->map != NULL && !node->is_up ? "slave,fail" : "slave";
     buf_printf(text, "%s %s:%u@%u %s%s %s 0 0 %" PRIu64 " %s", node->id, node->host, node->port,
-               node->port, at == view->self ? "myself," : "", node->leads ? "master" : "slave",
+               node->port, at == view->self ? "myself," : "", node->leads ? "master" : replica,
                node->leads ? "-" : view->nodes[view->node_masters[at]].id, view->epoch,
                node->is_up ? "connected" : "disconnected");
     if (!node->leads) return;

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "node/monitoring/metrics/metrics_series.h"
+#include "node/monitoring/shard_view.h"
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
 #include "node/types/score.h"
@@ -19,7 +20,7 @@ void cmd_memory_stats(struct eval *eval)
 {
     struct metrics metrics;
     const struct metrics_memory *memory = collect(eval, &metrics);
-    const uint64_t keys = spaces_key_count(store_spaces(eval->shard->store), eval->shard->now);
+    const uint64_t keys = shard_view_node_key_count(eval->core);
     const struct {
         const char *name;
         uint64_t value;

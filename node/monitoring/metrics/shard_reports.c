@@ -2,13 +2,17 @@
 
 #include <stdio.h>
 
+#include "node/bus/channel.h"
+#include "node/bus/shard_status.h"
 #include "node/cluster/leader.h"
+#include "node/commands/access.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/metrics/commandstats.h"
 #include "node/monitoring/metrics/metrics.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
+#include "node/session/session.h"
 #include "node/setup/identity.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
@@ -19,9 +23,12 @@
 
 #define CHANGED_MS 100u /* between reports while entries are applied */
 #define IDLE_MS 1000u
+#define REPEAT_MS                                                                                  \
+    2000u /* A change is repeated for this time, in case a node was not connected yet. */
+#define REFRESH_MS 4000u /* between unchanged reports */
 #define IN_SYNC_LAG_MS 10000u
 
-enum kind { KIND_NUMBERS, KIND_HEALTH, KIND_STATISTICS, KIND_EVENT, KIND_SLOW };
+enum kind { KIND_NUMBERS, KIND_HEALTH, KIND_STATISTICS, KIND_EVENT, KIND_SLOW, KIND_DENIAL };
 
 /* The metrics that cover all shards on the node, by their name in INFO, or else in /metrics. */
 #define RESET_COUNT 5u /* CONFIG RESETSTAT resets the first ones. */
@@ -73,6 +80,8 @@ struct shard_reports {
     uint64_t applied, event_number; /* As last reported. */
     uint64_t reads, writes;         /* At sent_ms. */
     uint64_t reads_s, writes_s;
+    uint64_t hashes[KIND_STATISTICS + 1]; /* Of the last report of each kind. */
+    uint64_t changed_ms, refreshed_ms;
     bool is_ready; /* As last reported. */
     /* Core 0: the sums of the reported increases. Other cores: the values as last reported. */
     uint64_t counters[SUMMED_COUNT];
@@ -141,10 +150,32 @@ void shard_reports_close(struct core *core)
 /* ---- sending --------------------------------------------------------------------------------- */
 
 /* Takes @body. */
+static void send_to(struct core *core, uint64_t node, struct buf *body)
+{
+    bus_send(core, (struct bus_address){.node = node}, BUS_REPORT, buf_slice(body));
+    buf_close(body);
+}
+
 static void send_local(struct core *core, struct buf *body)
 {
-    bus_send(core, (struct bus_address){.node = bus_self(core).node}, BUS_REPORT, buf_slice(body));
+    send_to(core, bus_self(core).node, body);
+}
+
+/* Frees @body if it need not be sent. A report wakes core 0, which is most of the cost of an idle shard. */
+static bool skip_unchanged(struct core *core, struct buf *body)
+{
+    struct shard_reports *reports = reports_of(core);
+    const struct sharding *sharding = context_sharding(core);
+    const uint64_t now_ms = context_now_ms(core);
+    /* The map and the status change when a node joins or reconnects. */
+    uint64_t hash = hash64_seeded(body->data, body->size, sharding->map->version);
+    if (sharding->status != NULL)
+        hash = hash64_seeded(sharding->status, sizeof *sharding->status, hash);
+    if (hash != reports->hashes[body->data[0]]) reports->changed_ms = now_ms;
+    reports->hashes[body->data[0]] = hash;
+    if (now_ms < reports->changed_ms + REPEAT_MS || now_ms == reports->refreshed_ms) return false;
     buf_close(body);
+    return true;
 }
 
 static void sample_members(struct core *core, uint64_t numbers[SHARD_NUMBERS])
@@ -191,6 +222,7 @@ static void send_numbers(struct core *core, struct shard_reports *reports)
         buf_u64(&body, usage.size);
     }
     for (size_t i = 0; i < SHARD_NUMBERS; i++) put_u64(body.data + 2 + 8 * i, numbers[i]);
+    if (skip_unchanged(core, &body)) return;
     for (uint32_t i = 0; numbers[SHARD_IS_LEADER] != 0 && i < map->node_count; i++)
         if (map->nodes[i].id != bus_self(core).node)
             bus_send(core, (struct bus_address){.node = map->nodes[i].id}, BUS_REPORT,
@@ -208,21 +240,25 @@ static void send_health(struct core *core)
     buf_u8(&body, KIND_HEALTH);
     buf_sized(&body, slice_text(health));
     findings_encode(doctor_own_findings(core), &body);
-    send_local(core, &body);
+    if (!skip_unchanged(core, &body)) send_local(core, &body);
 }
 
 static void send_statistics(struct core *core, struct shard_reports *reports)
 {
     struct metrics metrics = {.core = core};
     struct buf body = {0};
+    bool has_increases = false;
     buf_u8(&body, KIND_STATISTICS);
     for (uint32_t i = 0; i < SUMMED_COUNT; i++) {
         const uint64_t value = metrics_number(&metrics, reports->rows[i]);
         const bool is_counter = reports->rows[i]->type == METRIC_COUNTER;
+        has_increases |= is_counter && value != reports->counters[i];
         buf_u64(&body, is_counter ? vitals_counter_delta(value, &reports->counters[i]) : value);
     }
+    const uint64_t idle_size = body.size + sizeof(uint32_t); /* The end of the commands. */
     commandstats_drain(core, &body);
-    send_local(core, &body);
+    if (has_increases || body.size > idle_size || !skip_unchanged(core, &body))
+        send_local(core, &body);
 }
 
 /* Core 0 has its own events about nodes and their links. */
@@ -247,12 +283,35 @@ static void send_events(struct core *core, struct shard_reports *reports)
     reports->event_number = events->own_count;
 }
 
-void shard_reports_send_slow(struct core *core, struct slice entry)
+uint64_t shard_reports_origin(const struct core *core, const struct session *session)
+{
+    const struct shard_map *map = context_sharding(core)->map;
+    const struct bus_address self = bus_self(core);
+    if (!session_is_proxy(session)) {
+        const uint64_t node = session->is_upstream ? channel_peer_node(session->connection) : 0;
+        return node != 0 ? node : self.node;
+    }
+    for (uint32_t i = 0; map != NULL && i < map->shards[self.shard].replica_count; i++) {
+        if (map->shards[self.shard].members[i].id == session->origin_node)
+            return map->shards[self.shard].replicas[i];
+    }
+    return self.node;
+}
+
+void shard_reports_send_denial(struct core *core, uint64_t node, const struct denial *denial)
+{
+    struct buf body = {0};
+    buf_u8(&body, KIND_DENIAL);
+    denials_encode(denial, &body);
+    send_to(core, node, &body);
+}
+
+void shard_reports_send_slow(struct core *core, uint64_t node, struct slice entry)
 {
     struct buf body = {0};
     buf_u8(&body, KIND_SLOW);
     buf_append(&body, entry.data, entry.size);
-    send_local(core, &body);
+    send_to(core, node, &body);
 }
 
 /* The map is current only once this node is in it and has caught up with shard 0. */
@@ -286,6 +345,7 @@ uint64_t shard_reports_turn(struct core *core)
         reports->writes_s = vitals_counter_delta(shard->write_count, &reports->writes) * 1000 /
                             elapsed_ms;
         reports->sent_ms = now_ms;
+        if (now_ms >= reports->refreshed_ms + REFRESH_MS) reports->refreshed_ms = now_ms;
     }
     send_numbers(core, reports);
     if (shard->id == 0) return UINT64_MAX;
@@ -317,7 +377,9 @@ static void receive_numbers(struct core *core, struct bus_address from, struct r
     if (from.node == bus_self(core).node) entry->local = report;
     /* A deposed leader keeps reporting until it learns of its successor. */
     const bool is_deposed = report.numbers[SHARD_TERM] < entry->leader.numbers[SHARD_TERM] &&
-                            report.received_ms < entry->leader.received_ms + 2 * IDLE_MS;
+                            report.received_ms < entry->leader.received_ms + 2 * REFRESH_MS &&
+                            report.numbers[SHARD_GENERATION] ==
+                                entry->leader.numbers[SHARD_GENERATION];
     if (report.numbers[SHARD_IS_LEADER] != 0 && !is_deposed) entry->leader = report;
 }
 
@@ -354,13 +416,18 @@ void shard_reports_receive(struct core *core, const struct bus_message *message)
     struct reader reader = reader_of(message->body);
     const enum kind kind = reader_u8(&reader);
     if (context_shard(core)->id != 0) return;
-    if (kind != KIND_NUMBERS && message->from.node != bus_self(core).node) return;
+    const bool is_local_only = kind != KIND_NUMBERS && kind != KIND_SLOW && kind != KIND_DENIAL;
+    if (is_local_only && message->from.node != bus_self(core).node) return;
     struct shard_view_entry *entry = &shard_view_get(core)->shards[message->from.shard];
     switch (kind) {
     case KIND_NUMBERS: receive_numbers(core, message->from, &reader); break;
     case KIND_STATISTICS: receive_statistics(core, message->from.shard, &reader); break;
     case KIND_EVENT: receive_event(core, &reader); break;
-    case KIND_SLOW: slowlog_add(core, rest_of(&reader), message->from.node); break;
+    case KIND_SLOW: /* A malformed entry is dropped. */
+        (void)slowlog_receive(
+            core, &(struct wire_frame){.from = message->from.node, .body = rest_of(&reader)});
+        break;
+    case KIND_DENIAL: access_receive_denial(core, rest_of(&reader)); break;
     case KIND_HEALTH:
         finding_copy(entry->health, sizeof entry->health, reader_sized(&reader));
         CHECK(findings_decode(&entry->findings, &reader) == OK);

@@ -1,6 +1,7 @@
 /* shard_reports.h - sends the metrics and health of each shard to core 0, which serves INFO and the HTTP port.
  *
- * A message begins with a u8 kind. Only kind 0 travels between nodes, from each leader to every member:
+ * A message begins with a u8 kind. Entries of SLOWLOG and ACL LOG go to the node of their client. The only other kind
+ * that travels between nodes is 0, from each leader to every member:
  *
  *   1 u8 count   2 count u64 (enum shard_number)   then for each database in use: u8 database, u64 keys,
  *   u64 keys with an expiry, u64 bytes */
@@ -10,14 +11,19 @@
 #include "node/bus/bus.h"
 
 struct metric;
+struct denial;
+struct session;
 
 /* Runs in every event loop iteration of a sharded cluster. It relies on the core's ticks and returns no deadline. */
 uint64_t shard_reports_turn(struct core *core);
 void shard_reports_receive(struct core *core, const struct bus_message *message);
 void shard_reports_close(struct core *core);
 
-/* Copies a slow log entry of a command that this core executed to core 0. */
-void shard_reports_send_slow(struct core *core, struct slice entry);
+/* Returns the node that sent the commands of @session to this core, by its id in shard 0. */
+uint64_t shard_reports_origin(const struct core *core, const struct session *session);
+/* These copy a log entry of a command that this core executed to core 0 of @node. */
+void shard_reports_send_slow(struct core *core, uint64_t node, struct slice entry);
+void shard_reports_send_denial(struct core *core, uint64_t node, const struct denial *denial);
 
 /* Returns true if the metric of @row covers all shards on the node. */
 bool shard_reports_is_summed(const struct metric *row);

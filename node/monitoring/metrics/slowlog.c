@@ -108,7 +108,7 @@ static void put_call(struct core *core, struct buf *body, const struct session *
     }
 }
 
-void slowlog_add(struct core *core, struct slice body, uint64_t node)
+static void slowlog_add(struct core *core, struct slice body, uint64_t node)
 {
     struct slowlog *slowlog = &core->commandstats.slowlog;
     struct slowlog_entry *entry = mem_zero(sizeof *entry);
@@ -142,7 +142,12 @@ void slowlog_record(struct core *core, const struct session *session,
     if (!is_slow_here && !is_slow_at_origin) return;
     put_call(core, &body, session, call, us);
     if (is_slow_here) slowlog_add(core, buf_slice(&body), core->identity.node_id);
-    if (is_slow_here && core->shard.id != 0) shard_reports_send_slow(core, buf_slice(&body));
+    if (core->shard.id != 0) { /* Each node applies its own threshold. */
+        const uint64_t self = bus_self(core).node;
+        const uint64_t origin = shard_reports_origin(core, session);
+        shard_reports_send_slow(core, self, buf_slice(&body));
+        if (origin != self) shard_reports_send_slow(core, origin, buf_slice(&body));
+    }
     struct peer *peer = is_slow_at_origin ? peers_find(&core->peers, session->origin_node) : NULL;
     if (peer != NULL && peer->level >= WIRE_LEVEL_TYPES && peer_queued(peer) < BACKLOG_SIZE) {
         (void)peer_send(&core->peers, peer, WIRE_SLOW,

@@ -59,8 +59,6 @@ void slowlog_record(struct core *core, const struct session *session,
 /* Reports that @command ran for @ms without a pause. The slices of a job together stall nobody. */
 void slowlog_record_stall(struct core *core, const struct session *session,
                           const struct command *command, uint64_t ms);
-/* Adds the valid @body of a command that @node executed. */
-void slowlog_add(struct core *core, struct slice body, uint64_t node);
 /* Handles a SLOW frame. Returns ERR_CORRUPT if it is malformed. */
 enum err slowlog_receive(struct core *core, const struct wire_frame *frame);
 /* Returns false if @body is malformed. */

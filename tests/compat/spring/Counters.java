@@ -1,9 +1,6 @@
 // Lettuce's Cluster client, as test_resharding.py describes.
 import io.lettuce.core.RedisURI;
-import io.lettuce.core.cluster.ClusterClientOptions;
-import io.lettuce.core.cluster.ClusterTopologyRefreshOptions;
 import io.lettuce.core.cluster.RedisClusterClient;
-import java.time.Duration;
 import java.util.Arrays;
 
 public class Counters {
@@ -11,10 +8,6 @@ public class Counters {
         try {
             var client = RedisClusterClient.create(Arrays.stream(System.getenv("CLUSTER_PORTS").split(","))
                 .map(port -> RedisURI.create("127.0.0.1", Integer.parseInt(port))).toList());
-            // As with Redis, Lettuce 6 needs these options to follow a change of the topology.
-            var refresh = ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(1)).build();
-            client.setOptions(ClusterClientOptions.builder().topologyRefreshOptions(refresh)
-                .validateClusterNodeMembership(false).build());
             var commands = client.connect().sync();
             for (long round = 1; ; round++) {
                 for (int key = 0; key < 16; key++) {

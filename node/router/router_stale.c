@@ -1,0 +1,91 @@
+/* router_stale.c - Cluster clients whose topology may be out of date.
+ *
+ * Most clients reload the topology after MOVED. Two do not, and fail unless they already know the target:
+ *
+ *   Redisson polls every 5 s. Until then, it may follow MOVED through the closed pool of a former replica. It sends no
+ *   library name, so all unnamed clients are served instead of redirected for ROUTER_GRACE_MS after a change.
+ *   Lettuce rejects a node that was not in its last topology, and version 6 by default never loads another. */
+#include "node/router/router_stale.h"
+
+#include "node/bus/shard_status.h"
+#include "node/core.h"
+#include "node/router/router_inner.h"
+#include "node/session/sessions.h"
+#include "node/util/context.h"
+#include "node/util/sharding.h"
+
+static const struct router_member *find_member(const struct router_changes *changes, uint64_t node)
+{
+    for (uint32_t i = 0; i < SHARD_MAP_NODES_MAX; i++)
+        if (changes->members[i].node == node) return &changes->members[i];
+    return NULL;
+}
+
+void router_stale_note_map(struct router *router, const struct shard_map *map)
+{
+    struct router_changes *changes = &router->changes;
+    struct router_member members[SHARD_MAP_NODES_MAX] = {{0}};
+    const uint64_t now_ms = context_now_ms(router->core);
+    const bool is_first = changes->members[0].node == 0;
+    changes->grace_until_ms = now_ms + ROUTER_GRACE_MS;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        const struct router_member *known = find_member(changes, map->nodes[i].id);
+        members[i] = (struct router_member){map->nodes[i].id, is_first ? 0 : now_ms};
+        if (known != NULL) members[i] = *known;
+    }
+    memcpy(changes->members, members, sizeof members);
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        struct router_merged *merged = &changes->merged[database];
+        if (map->is_split[database]) {
+            *merged = (struct router_merged){.at_ms = UINT64_MAX};
+        } else if (merged->at_ms == UINT64_MAX) {
+            merged->at_ms = now_ms;
+            merged->leader = shard_status_leader(router->core, map->owners[database][0]);
+        }
+    }
+}
+
+void router_stale_note_leaders(struct router *router)
+{
+    ROUTER_EACH(shard, router->shards) {
+        const uint64_t leader = shard_status_leader(router->core, (uint32_t)shard);
+        if (router->changes.leaders[shard] == leader) continue;
+        router->changes.leaders[shard] = leader;
+        router->changes.grace_until_ms = context_now_ms(router->core) + ROUTER_GRACE_MS;
+    }
+}
+
+bool router_may_redirect(const struct core *core, const struct session *session, uint32_t shard,
+                         uint64_t leader)
+{
+    const struct router *router = context_sharding(core)->router;
+    if (router == NULL || session->face != CORE_FACE_CLUSTER) return true;
+    const struct router_changes *changes = &router->changes;
+    if (session->library == NULL)
+        return changes->leaders[shard] == leader && context_now_ms(core) >= changes->grace_until_ms;
+    if (strncmp(session->library, "Lettuce", strlen("Lettuce")) != 0) return true;
+    const struct router_member *member = find_member(changes, leader);
+    return member != NULL && member->joined_ms < session->opened_ms;
+}
+
+bool router_has_stale_clients(struct core *core)
+{
+    struct router *router = router_of(core);
+    if (router == NULL) return false;
+    router_stale_note_leaders(router);
+    if (context_now_ms(core) >= router->changes.grace_until_ms) return false;
+    LIST_EACH(const struct session, session, context_sessions(core), all) {
+        if (session->face == CORE_FACE_CLUSTER && !session->is_upstream && session->library == NULL)
+            return true;
+    }
+    return false;
+}
+
+/* After a later leader change, the client may instead take this node for the only master. */
+bool router_stale_missed_merge(const struct router *router, const struct session *session)
+{
+    const struct router_merged *merged = &router->changes.merged[session->database];
+    return session->opened_ms < merged->at_ms && merged->leader != 0 &&
+           merged->leader ==
+               shard_status_leader(router->core, router->owners[session->database][0]);
+}
