@@ -27,6 +27,7 @@ enum ctl_option {
     CTL_WAIT,
     CTL_LEARNER,
     CTL_DRY_RUN,
+    CTL_FORCE,
     CTL_GENERATE,
     CTL_CERT_ONLY,
     CTL_KEEP,

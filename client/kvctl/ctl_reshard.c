@@ -3,11 +3,13 @@
 #include <inttypes.h>
 #include <jansson.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "client/kvctl/ctl_data.h"
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
+#include "storage/base/input.h"
 #include "storage/space.h"
 
 #define POLL_MS 100
@@ -236,13 +238,41 @@ enum ctl_exit ctl_reshard_add(struct ctl *ctl, const struct ctl_args *args)
     return run(ctl, args, &request);
 }
 
+/* Asks only if the cluster would accept @request. */
+static enum ctl_exit confirm_loss(const struct ctl *ctl, struct request request, const char *shard)
+{
+    char phrase[64];
+    char line[128];
+    request.words[request.count++] = kv_text("DRYRUN");
+    request.is_idempotent = true;
+    const enum kv_err err = submit(ctl, &request, NULL);
+    if (err != KV_OK) return ctl_shard_failed(ctl, err);
+    (void)snprintf(phrase, sizeof phrase, "the keys of shard %.20s are lost", shard);
+    (void)fprintf(stderr,
+                  "The shard's slots become empty, and its replicas are deleted if they return.\n"
+                  "Its nodes that are unreachable must be stopped, not merely cut off.\n"
+                  "To continue, type exactly: %s\n> ",
+                  phrase);
+    if (fgets(line, sizeof line, stdin) == NULL) line[0] = 0;
+    if (isatty(STDIN_FILENO) != 1) (void)fputc('\n', stderr);
+    line[strcspn(line, "\r\n")] = 0;
+    if (slice_equal(input_trim(slice_text(line)), slice_text(phrase))) return CTL_DONE;
+    return ctl_complain(ctl, CTL_REFUSED, "failed",
+                        "the confirmation does not match: nothing was changed");
+}
+
 enum ctl_exit ctl_reshard_remove(struct ctl *ctl, const struct ctl_args *args)
 {
     struct request request = request_of("REMOVE", args);
     if (!is_shard(ctl, args->words[0])) return CTL_USAGE;
     (void)snprintf(request.done, sizeof request.done, "shard %.20s is removed",
                    (const char *)args->words[0].data);
-    return run(ctl, args, &request);
+    if (!ctl_is_given(args, CTL_FORCE)) return run(ctl, args, &request);
+    request.words[request.count++] = kv_text("FORCE");
+    const enum ctl_exit exit = ctl_is_given(args, CTL_DRY_RUN)
+                                   ? CTL_DONE
+                                   : confirm_loss(ctl, request, args->words[0].data);
+    return exit == CTL_DONE ? run(ctl, args, &request) : exit;
 }
 
 enum ctl_exit ctl_reshard_rebalance(struct ctl *ctl, const struct ctl_args *args)

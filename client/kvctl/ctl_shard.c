@@ -8,7 +8,7 @@
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
-#include "node/setup/shard_map.h"
+#include "node/setup/shard_loss.h"
 
 #define POLL_MS 100
 
@@ -62,13 +62,13 @@ enum ctl_exit ctl_shard_failed(const struct ctl *ctl, enum kv_err err)
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-static void describe_replicas(const json_t *list, const json_t *shard, struct buf *text)
+static void describe_replicas(const json_t *list, const json_t *replicas, const char *suffix,
+                              struct buf *text)
 {
-    const json_t *replicas = json_object_get(shard, "replicas");
     const json_t *nodes = json_object_get(list, "nodes");
     for (size_t i = 0; i < json_array_size(replicas); i++) {
         const char *name = text_of(json_array_get(replicas, i));
-        buf_printf(text, "%s%s", i > 0 ? "," : "", name);
+        buf_printf(text, "%s%s%s", text->size > 0 ? "," : "", name, suffix);
         for (size_t at = 0; at < json_array_size(nodes); at++) {
             const json_t *node = json_array_get(nodes, at);
             if (streq(ctl_shard_text(node, "name"), name) &&
@@ -76,7 +76,6 @@ static void describe_replicas(const json_t *list, const json_t *shard, struct bu
                 buf_text(text, "(down)");
         }
     }
-    buf_u8(text, 0);
 }
 
 /* Writes "db 0 (5461 slots), db 2-15". */
@@ -112,7 +111,10 @@ static void put_row(struct ctl_table *table, const json_t *list, const json_t *s
     ctl_table_cell(table, 1, CTL_PLAIN, "%s", ctl_shard_text(shard, "state"));
     ctl_table_cell(table, 2, leader[0] != 0 ? CTL_GREEN : CTL_RED, "%s",
                    leader[0] != 0 ? leader : "none");
-    describe_replicas(list, shard, &text);
+    describe_replicas(list, json_object_get(shard, "replicas"), "", &text);
+    describe_replicas(list, json_object_get(shard, "joining"), "(joining)", &text);
+    describe_replicas(list, json_object_get(shard, "leaving"), "(leaving)", &text);
+    buf_u8(&text, 0);
     ctl_table_cell(table, 3, CTL_PLAIN, "%s", (const char *)text.data);
     ctl_table_cell(table, 4, CTL_PLAIN, "%" PRIu64, ctl_shard_number(shard, "keys"));
     ctl_table_cell(table, 5, CTL_PLAIN, "%s",
@@ -217,7 +219,7 @@ enum ctl_exit ctl_shard_verdict(const struct ctl *ctl, json_t *list)
     json_decref(list);
     if (id == 0) return CTL_DONE;
     return ctl_complain(ctl, CTL_NO_ANSWER, "no_leader",
-                        "shard %" PRIu64 " has no leader: start the nodes of its replicas", id);
+                        "shard %" PRIu64 " has no leader: " SHARD_LOSS_ADVICE, id);
 }
 
 /* ---- commands for each shard ----------------------------------------------------------------- */

@@ -174,6 +174,7 @@ static const struct {
     [CTL_WAIT] = {"--wait", true, "member"},
     [CTL_LEARNER] = {"--learner", false, NULL},
     [CTL_DRY_RUN] = {"--dry-run", false, NULL},
+    [CTL_FORCE] = {"--force", false, NULL},
     [CTL_GENERATE] = {"--generate", false, NULL},
     [CTL_CERT_ONLY] = {"--cert-only", false, NULL},
     [CTL_KEEP] = {"--keep", false, "backup"},

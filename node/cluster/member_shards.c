@@ -5,6 +5,7 @@
 #include "node/bus/shard_status.h"
 #include "node/cluster/member_reconcile_view.h"
 #include "node/setup/identity.h"
+#include "node/setup/shard_loss.h"
 #include "node/shard/eval.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
@@ -55,10 +56,8 @@ bool member_shards_may_drain(const struct core *core, uint64_t node, struct buf 
         if (entry->members[at].state != SHARD_REPLICA_VOTER || keeps_quorum(core, map, id, node))
             continue;
         text->size = 0;
-        buf_printf(text,
-                   "shard %u would have no quorum without %s: start its replicas first (`kvctl "
-                   "shard list`)",
-                   id, peers_name(context_peers(core), node));
+        buf_printf(text, "shard %u would have no quorum without %s: " SHARD_LOSS_ADVICE, id,
+                   peers_name(context_peers(core), node));
         return false;
     }
     return true;

@@ -18,7 +18,7 @@ struct request {
     struct eval *eval;
     struct shard_map *map;
     struct shard_operation operation;
-    bool is_dry_run;
+    bool is_dry_run, is_forced;
     struct buf steps, warnings; /* Texts that each end with a zero byte. */
 };
 
@@ -145,6 +145,8 @@ static bool read_options(struct request *request, uint32_t at)
                                   slice_equal_fold(word, "shards"));
         if (slice_equal_fold(word, "dryrun")) {
             request->is_dry_run = true;
+        } else if (kind == SHARD_OPERATION_REMOVE && slice_equal_fold(word, "force")) {
+            request->is_forced = true;
         } else if (starts_list && list == NULL && at + 1 < eval->count) {
             list = &eval->args[++at];
         } else {
@@ -215,9 +217,11 @@ static bool plan_add(struct request *request, const struct placement *placement)
                                 "them, or name its replicas");
     request->operation.shard = (uint8_t)step.shard;
     uint32_t count = nodes[0] == 0 ? step.replica_count : 0;
-    /* Nodes report their zones only once there is a map, so the first shard is placed later. */
-    if (nodes[0] != 0 || map->version == 0) step.replica_count = 0;
+    if (nodes[0] != 0) step.replica_count = 0;
     control_plan_describe(map, &step, &request->steps);
+    /* Nodes report their zones only once there is a map. */
+    if (nodes[0] == 0 && map->version == 0 && count < map->node_count)
+        buf_text(&request->steps, ", or on other nodes if that separates zones");
     for (uint32_t i = 0; i < SHARD_NODES_MAX && nodes[i] != 0; i++, count++) {
         const char *name = shard_map_node(map, nodes[i])->name;
         if (!control_status_is_up(eval->core, nodes[i]))
@@ -253,12 +257,16 @@ static void list_obstacles(struct request *request)
 {
     struct core *core = request->eval->core;
     const struct shard_map *map = request->map;
+    bool has_shards = false;
     for (uint32_t id = 1; id < SHARDS_MAX; id++) {
         if (map->shards[id].state != SHARD_ACTIVE) continue;
+        has_shards = true;
         if (shard_status_leader(core, id) == 0 ||
             control_topology_is_moving(core, &map->shards[id]))
             buf_printf(&request->steps, "wait for the replicas of shard %u%c", id, 0);
     }
+    if (!has_shards)
+        warn(request, "there is only one shard: create another with `kvctl shard add`");
     for (uint32_t i = 0; i < map->node_count; i++)
         if (!map->nodes[i].is_draining && !control_status_is_up(core, map->nodes[i].id))
             buf_printf(&request->warnings, "%s is down: rebalance again when it is back%c",
@@ -287,6 +295,49 @@ static void warn_of_split(struct request *request)
         warn(request, "every node stores the slots of shard 0: `kvctl rebalance` moves them away");
 }
 
+/* Returns a reachable node that may have the data of @shard, or 0. */
+static uint64_t find_survivor(const struct core *core, const struct shard_map *map, uint32_t shard)
+{
+    const struct shard_entry *entry = &map->shards[shard];
+    for (uint32_t i = 0; i < entry->replica_count; i++) {
+        const struct gossip_node *node = control_status_of(core, entry->replicas[i]);
+        if (node == NULL || (node->replicas[shard].flags & GOSSIP_MISSING) != 0) continue;
+        if (entry->members[i].state == SHARD_REPLICA_VOTER || node->replicas[shard].id != 0)
+            return entry->replicas[i];
+    }
+    return 0;
+}
+
+/* Declares the shard lost in the request's map. The removal replaces a running operation, which may wait for it. */
+static bool plan_forced_removal(struct request *request, struct placement *placement)
+{
+    struct eval *eval = request->eval;
+    struct shard_map *map = request->map;
+    const uint32_t shard = request->operation.shard;
+    const uint64_t survivor = find_survivor(eval->core, map, shard);
+    if (shard_status_leader(eval->core, shard) != 0)
+        return eval_errorf(eval,
+                           "REFUSED invalid shard %u has a leader: remove it without --force, "
+                           "which keeps its data",
+                           shard);
+    if (survivor != 0)
+        return eval_errorf(eval,
+                           "REFUSED invalid %s still has a replica of shard %u: stop that node and "
+                           "use `kvnode recover --shard %u`, which keeps the data",
+                           peers_name(context_peers(eval->core), survivor), shard, shard);
+    if (map->operation.is_running)
+        buf_printf(&request->steps, "replace operation %" PRIu64 " (%s)%c", map->operation.id,
+                   control_operation_name(map->operation.kind), 0);
+    for (uint32_t id = 1; id < SHARDS_MAX; id++)
+        if (map->shards[id].state == SHARD_CREATING) map->shards[id] = (struct shard_entry){0};
+    shard_loss_declare(map, shard);
+    control_plan_skip_leaderless(placement);
+    buf_printf(&request->warnings,
+               "all keys of shard %u are lost, and its replicas are deleted if they return%c",
+               shard, 0);
+    return true;
+}
+
 static bool plan(struct request *request, struct placement *placement)
 {
     const struct shard_operation *operation = &request->operation;
@@ -302,6 +353,7 @@ static bool plan(struct request *request, struct placement *placement)
         return eval_errorf(request->eval,
                            "REFUSED invalid database %u is split: use `kvctl database merge`",
                            operation->database);
+    if (request->is_forced && !plan_forced_removal(request, placement)) return false;
     if (kind == SHARD_OPERATION_REBALANCE) list_obstacles(request);
     list_steps(request, placement);
     if (kind == SHARD_OPERATION_REMOVE)
@@ -347,7 +399,10 @@ static bool submit(struct request *request)
 {
     struct shard_map *map = request->map;
     struct placement placement;
-    if (map->operation.is_running || map->migration.id != 0) return attach(request);
+    const bool replaces = request->is_forced &&
+                          (request->is_dry_run ||
+                           map->shards[request->operation.shard].state == SHARD_ACTIVE);
+    if (!replaces && (map->operation.is_running || map->migration.id != 0)) return attach(request);
     control_plan_init(request->eval->core, map, SPACE_DATABASES, &placement);
     const bool is_valid = plan(request, &placement);
     placement_close(&placement);

@@ -11,6 +11,7 @@
 #include "node/control/control.h"
 #include "node/control/gossip.h"
 #include "node/control/placement.h"
+#include "node/setup/shard_loss.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
@@ -77,6 +78,8 @@ struct control_root {
     uint64_t applied_index;  /* When the log was last examined. */
     uint64_t logged_version; /* Of this cluster's applied map; 0: none. */
     bool is_confirmed;       /* The map was at least as new as that of a leader of shard 0. */
+    bool is_trusted;         /* The map may be used for routing. */
+    uint64_t trust_ms;       /* When an unconfirmed map is trusted; 0: not set yet. */
     uint64_t save_ms;        /* The next attempt to write the file; UINT64_MAX: it is up to date. */
     struct control_replica replicas[SHARDS_MAX];
     uint64_t unsettled; /* A bit for each local replica that may differ from the map. */
@@ -153,6 +156,8 @@ void control_plan_init(struct core *core, const struct shard_map *map, uint32_t 
 enum placement_result control_plan_next(const struct placement *placement,
                                         const struct shard_operation *operation,
                                         struct placement_step *step);
+/* Leaves only shards with a leader as targets for the slots of a lost shard. */
+void control_plan_skip_leaderless(struct placement *placement);
 void control_plan_describe(const struct shard_map *map, const struct placement_step *step,
                            struct buf *text);
 
@@ -176,6 +181,9 @@ void control_leader_progress(struct core *core, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 void control_operation_advance(struct core *core, struct control_leader *leader);
 const char *control_operation_name(enum shard_operation_kind kind);
+/* Returns the shard without a leader that the migration @step waits for, or SHARD_NONE. */
+uint32_t control_migration_awaited(const struct core *core, const struct shard_map *map,
+                                   const struct placement_step *step);
 void control_migration_advance(struct core *core, struct control_leader *leader);
 /* Makes @database, which one shard owns, whole again. Call until is_split is cleared. */
 void control_migration_unsplit(struct core *core, struct control_leader *leader, uint32_t database);

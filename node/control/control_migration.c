@@ -18,6 +18,19 @@ static bool receive(struct core *core, struct control_leader *leader, struct res
            leader->rpc_version == leader->next.version && resp_read(reply, bytes) == RESP_OK;
 }
 
+static bool is_forced_removal(const struct shard_map *map)
+{
+    return map->operation.kind == SHARD_OPERATION_REMOVE &&
+           shard_loss_is_declared(map, map->operation.shard);
+}
+
+/* A forced removal aborts the migration of the operation that it has replaced. */
+static bool must_abort(const struct shard_map *map)
+{
+    return map->migration.id != 0 && !shard_loss_is_declared(map, map->migration.source) &&
+           (map->operation.error[0] != 0 || is_forced_removal(map));
+}
+
 static void call(struct core *core, struct control_leader *leader, uint32_t shard, const char *name,
                  const uint64_t *numbers, uint32_t count)
 {
@@ -30,7 +43,7 @@ static void call(struct core *core, struct control_leader *leader, uint32_t shar
         (void)snprintf(texts[i], sizeof texts[i], "%" PRIu64, numbers[i]);
         args[1 + i] = slice_text(texts[i]);
     }
-    if (map->migration.id != 0 && map->operation.error[0] != 0) args[++count] = slice_text("ABORT");
+    if (must_abort(map)) args[++count] = slice_text("ABORT");
     leader->rpc_version = map->version;
     rpc_send(core, &leader->rpc, to, args, 1 + count);
 }
@@ -59,7 +72,7 @@ static void record(struct core *core, struct control_leader *leader, const struc
         if (starts_with(reason, "OOM") && map->migration.is_split && slot_count > SLOTS_MIN) {
             /* A node with both shards holds the range twice, so a smaller one may fit. */
             leader->slots_max = slot_count / 4;
-        } else if (map->operation.is_running &&
+        } else if (map->operation.is_running && !is_forced_removal(map) &&
                    (starts_with(reason, "OOM") || starts_with(reason, "NOSPACE"))) {
             (void)snprintf(map->operation.error, sizeof map->operation.error, "%.*s",
                            (int)reason.size, (const char *)reason.data);
@@ -69,6 +82,16 @@ static void record(struct core *core, struct control_leader *leader, const struc
         leader->retry_ms = context_now_ms(core) + RETRY_MS;
         map->migration = (struct shard_migration){0};
     }
+}
+
+uint32_t control_migration_awaited(const struct core *core, const struct shard_map *map,
+                                   const struct placement_step *step)
+{
+    const uint32_t shards[] = {step->from, step->to};
+    for (uint32_t i = 0; i < 2; i++)
+        if (shard_status_leader(core, shards[i]) == 0 && !shard_loss_is_declared(map, shards[i]))
+            return shards[i];
+    return SHARD_NONE;
 }
 
 static void describe(struct core *core, const struct shard_map *map)
@@ -81,11 +104,11 @@ static void describe(struct core *core, const struct shard_map *map)
                                         .database = migration->range.database,
                                         .first = migration->range.first,
                                         .last = migration->range.last};
-    const uint32_t awaited = shard_status_leader(core, step.from) == 0 ? step.from : step.to;
+    const uint32_t awaited = control_migration_awaited(core, map, &step);
     struct buf text = {0};
     control_plan_describe(map, &step, &text);
-    if (shard_status_leader(core, awaited) == 0)
-        buf_printf(&text, ": shard %u has no leader", awaited);
+    if (awaited != SHARD_NONE)
+        buf_printf(&text, ": shard %u has no leader: " SHARD_LOSS_ADVICE, awaited);
     control_leader_progress(core, "%.*s", (int)text.size, (const char *)text.data);
     buf_close(&text);
 }
@@ -103,7 +126,13 @@ void control_migration_advance(struct core *core, struct control_leader *leader)
     const uint64_t numbers[] = {migration->id,          migration->range.database,
                                 migration->range.first, migration->range.last,
                                 migration->target,      migration->is_split};
-    call(core, leader, migration->source, "\r\nmigrate", numbers, NUMBERS_MAX);
+    if (!shard_loss_is_declared(&leader->next, migration->source)) {
+        call(core, leader, migration->source, "\r\nmigrate", numbers, NUMBERS_MAX);
+    } else if (!shard_loss_is_declared(&leader->next, migration->target)) {
+        call(core, leader, migration->target, "\r\nadopt", numbers, 1);
+    } else {
+        leader->next.migration = (struct shard_migration){0};
+    }
 }
 
 void control_migration_unsplit(struct core *core, struct control_leader *leader, uint32_t database)

@@ -124,12 +124,13 @@ static void transfer(struct core *core, struct control_leader *leader,
 }
 
 /* A migration can be aborted only by its two shards, so one that cannot begin is kept out of the map. */
-static bool awaits_leader(struct core *core, const struct placement_step *step)
+static bool awaits_leader(struct core *core, const struct shard_map *map,
+                          const struct placement_step *step)
 {
     if (step->kind != PLACEMENT_MOVE_SLOTS && step->kind != PLACEMENT_MOVE_DATABASE) return false;
-    const uint32_t shard = shard_status_leader(core, step->from) == 0 ? step->from : step->to;
-    if (shard_status_leader(core, shard) != 0) return false;
-    control_leader_progress(core, "shard %u has no leader", shard);
+    const uint32_t shard = control_migration_awaited(core, map, step);
+    if (shard == SHARD_NONE) return false;
+    control_leader_progress(core, "shard %u has no leader: " SHARD_LOSS_ADVICE, shard);
     return true;
 }
 
@@ -138,7 +139,7 @@ static void start_step(struct core *core, struct control_leader *leader,
 {
     struct shard_map *map = &leader->next;
     struct buf text = {0};
-    if (awaits_leader(core, step)) return;
+    if (awaits_leader(core, map, step)) return;
     control_plan_describe(map, step, &text);
     control_leader_progress(core, "%.*s", (int)text.size, (const char *)text.data);
     logger_write(core, CONFIG_INFO, "shard_step", "operation %" PRIu64 ": %.*s", map->operation.id,
@@ -205,6 +206,26 @@ static bool plan(struct core *core, struct control_leader *leader)
     return result == PLACEMENT_DONE;
 }
 
+/* Only a lost shard still has slots at this point. */
+static void advance_removal(struct core *core, struct control_leader *leader, uint8_t shard)
+{
+    struct shard_map *map = &leader->next;
+    if (memchr(map->owners, shard, sizeof map->owners) == NULL) {
+        control_leader_progress(core, "delete shard %u", shard);
+        if (context_now_ms(core) - control_of(core)->root->map_ms >= REMOVAL_GRACE_MS)
+            map->shards[shard] = (struct shard_entry){0};
+        return;
+    }
+    const struct shard_operation removal = {.kind = SHARD_OPERATION_REMOVE, .shard = shard};
+    struct placement placement;
+    struct placement_step step;
+    control_plan_init(core, map, SPACE_DATABASES, &placement);
+    control_plan_skip_leaderless(&placement);
+    if (control_plan_next(&placement, &removal, &step) == PLACEMENT_STEP)
+        start_step(core, leader, &step);
+    placement_close(&placement);
+}
+
 static void finish(struct core *core, struct control_leader *leader)
 {
     struct shard_map *map = &leader->next;
@@ -245,9 +266,7 @@ void control_operation_advance(struct core *core, struct control_leader *leader)
             return;
         }
         if (map->shards[id].state == SHARD_REMOVING) {
-            control_leader_progress(core, "delete shard %u", id);
-            if (now_ms - control_of(core)->root->map_ms >= REMOVAL_GRACE_MS)
-                map->shards[id] = (struct shard_entry){0};
+            advance_removal(core, leader, (uint8_t)id);
             return;
         }
     }

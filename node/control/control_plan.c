@@ -69,6 +69,12 @@ enum placement_result control_plan_next(const struct placement *placement,
     return placement_next(placement, &goal, step);
 }
 
+void control_plan_skip_leaderless(struct placement *placement)
+{
+    for (uint32_t id = 1; id < SHARDS_MAX; id++)
+        placement->shards[id].exists &= placement->shards[id].leader != PLACEMENT_NONE;
+}
+
 void control_plan_describe(const struct shard_map *map, const struct placement_step *step,
                            struct buf *text)
 {
@@ -103,4 +109,7 @@ void control_plan_describe(const struct shard_map *map, const struct placement_s
                    step->to);
         break;
     }
+    if ((step->kind == PLACEMENT_MOVE_SLOTS || step->kind == PLACEMENT_MOVE_DATABASE) &&
+        shard_loss_is_declared(map, step->from))
+        buf_text(text, ", without the keys");
 }

@@ -103,16 +103,30 @@ void control_status_install(struct core *core, struct slice bytes)
     memcpy(sharding->status, bytes.data, bytes.size);
 }
 
+/* The map that a node saved before it stopped may list a shard that has been declared lost since. It is therefore
+ * used only once shard 0 confirms it, or after a wait in which no peer has reported a newer one. */
+static bool may_trust_map(struct core *core, struct control_root *root)
+{
+    const uint64_t now_ms = context_now_ms(core);
+    if (root->trust_ms == 0)
+        root->trust_ms = now_ms + SILENCE_MS + 2 * context_config(core)->election_timeout_ms;
+    for (uint32_t i = 1; i < SHARD_NODES_MAX; i++)
+        if (root->nodes[i].report.map_version > context_sharding(core)->map->version) return false;
+    return now_ms >= root->trust_ms;
+}
+
 static void summarize(struct core *core, struct control_root *root)
 {
     const struct sharding *sharding = context_sharding(core);
     struct shard_status status = {0};
     for (uint32_t i = 0; i < SHARD_NODES_MAX; i++) status.nodes[i] = root->nodes[i].id;
-    for (uint32_t id = 0; id < SHARDS_MAX; id++)
-        if (sharding->map->shards[id].state != SHARD_ABSENT)
-            summarize_shard(root, sharding->map, id, &status);
+    summarize_shard(root, sharding->map, 0, &status);
     const struct gossip_node *leader = control_status_of(core, status.leaders[0]);
     root->is_confirmed |= leader != NULL && leader->map_version <= sharding->map->version;
+    root->is_trusted = root->is_confirmed || may_trust_map(core, root);
+    for (uint32_t id = 1; root->is_trusted && id < SHARDS_MAX; id++)
+        if (sharding->map->shards[id].state != SHARD_ABSENT)
+            summarize_shard(root, sharding->map, id, &status);
     if (sharding->status != NULL && memcmp(&status, sharding->status, sizeof status) == 0) return;
     control_status_install(core, slice_of(&status, sizeof status));
     control_send_local(core, CONTROL_STATUS, slice_of(&status, sizeof status));
@@ -140,7 +154,8 @@ uint64_t control_status_turn(struct core *core)
     }
     buf_close(&body);
     if (is_due) root->heartbeat_ms = now_ms + HEARTBEAT_MS;
-    if (root->has_change || root->has_own_change) summarize(core, root);
+    if (root->has_change || root->has_own_change || (is_due && !root->is_trusted))
+        summarize(core, root);
     root->has_change = false;
     root->has_own_change = false;
     return root->heartbeat_ms;

@@ -2,7 +2,9 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -16,14 +18,17 @@
 #define WORDS_SIZE (NAME_SIZE_MAX + 96u)
 
 static const char usage[] =
-    "usage: kvnode recover --force --data DIR [--shard ID]\n"
+    "usage: kvnode recover --force --data DIR [--shard ID | --lost-shard ID...]\n"
     "\n"
     "For a stopped node of a cluster that has permanently lost its quorum. The node becomes a\n"
     "single-node cluster with a new id and keeps all its data. Acknowledged writes that did not\n"
     "reach it are lost. The command shows the node's state and asks for confirmation first.\n"
     "\n"
     "With --shard, only that shard has lost its quorum. This node's replica becomes its only one,\n"
-    "and the rest of the cluster keeps running.\n";
+    "and the rest of the cluster keeps running.\n"
+    "\n"
+    "--lost-shard gives up a shard of which no node has a replica: its slots become empty. Repeat\n"
+    "the option for each such shard.\n";
 
 bool host_rescue_wanted(int argc, char **argv)
 {
@@ -35,6 +40,7 @@ bool host_rescue_wanted(int argc, char **argv)
 struct wish {
     const char *data;
     int64_t shard; /* 0: the whole cluster */
+    uint64_t lost; /* A bit for each shard. */
     bool is_forced;
     bool is_help;
 };
@@ -50,21 +56,42 @@ static bool read_shard(const char *text, struct wish *wish)
     return false;
 }
 
+static bool read_lost(const char *text, struct wish *wish)
+{
+    int64_t id = 0;
+    if (!slice_int64(slice_text(text), &id) || id <= 0 || id >= SHARDS_MAX) {
+        fprintf(stderr, "kvnode: recover: --lost-shard takes an id from 1 to %u\n", SHARDS_MAX - 1);
+        return false;
+    }
+    wish->lost |= UINT64_C(1) << id;
+    return true;
+}
+
+/* Matches "NAME VALUE" or "NAME=VALUE" at *@at, which then is the index of the value. */
+static bool read_option(char **argv, int *at, const char *name, const char **value)
+{
+    const size_t size = strlen(name);
+    const char *word = argv[*at];
+    if (strncmp(word, name, size) != 0) return false;
+    if (word[size] != '=' && (word[size] != 0 || argv[*at + 1] == NULL)) return false;
+    *value = word[size] == '=' ? word + size + 1 : argv[++*at];
+    return true;
+}
+
 static bool read_wish(int argc, char **argv, struct wish *wish)
 {
     for (int i = 2; i < argc; i++) {
+        const char *value = NULL;
         if (strcmp(argv[i], "--force") == 0) {
             wish->is_forced = true;
         } else if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
             wish->is_help = true;
-        } else if (strcmp(argv[i], "--data") == 0 && i + 1 < argc) {
-            wish->data = argv[++i];
-        } else if (strncmp(argv[i], "--data=", 7) == 0) {
-            wish->data = argv[i] + 7;
-        } else if (strcmp(argv[i], "--shard") == 0 && i + 1 < argc) {
-            if (!read_shard(argv[++i], wish)) return false;
-        } else if (strncmp(argv[i], "--shard=", 8) == 0) {
-            if (!read_shard(argv[i] + 8, wish)) return false;
+        } else if (read_option(argv, &i, "--data", &value)) {
+            wish->data = value;
+        } else if (read_option(argv, &i, "--shard", &value)) {
+            if (!read_shard(value, wish)) return false;
+        } else if (read_option(argv, &i, "--lost-shard", &value)) {
+            if (!read_lost(value, wish)) return false;
         } else {
             fprintf(stderr, "kvnode: recover: unknown argument %.100s\n%s", argv[i], usage);
             return false;
@@ -73,6 +100,11 @@ static bool read_wish(int argc, char **argv, struct wish *wish)
     if (wish->is_help) return true;
     if (wish->data == NULL || wish->data[0] == 0) {
         fprintf(stderr, "kvnode: recover needs --data DIR\n%s", usage);
+        return false;
+    }
+    if (wish->shard != 0 && wish->lost != 0) {
+        fprintf(stderr, "kvnode: recover: --shard excludes --lost-shard; if shard 0 has a quorum, "
+                        "use kvctl shard remove --force\n");
         return false;
     }
     if (wish->is_forced) return true;
@@ -174,6 +206,7 @@ static int continue_alone(struct host_rescue_shards *shards, uint8_t id)
     for (uint32_t at = id; at < SHARDS_MAX; at++) {
         const struct host_rescue_replica *replica = shards->replicas[at];
         if (replica != NULL) say_facts(&replica->rescue, at != 0 ? replica->path : shards->data);
+        if ((shards->lost >> at & 1) != 0) printf("All keys of shard %u are lost.\n\n", at);
     }
     print_consequences(id != 0);
     if (!is_confirmed(rescue)) {
@@ -194,6 +227,26 @@ static int continue_alone(struct host_rescue_shards *shards, uint8_t id)
     return 0;
 }
 
+/* Returns true, and prints the right command, if @data is DIR/shards/ID of a node. */
+static bool rejects_replica_directory(const char *data)
+{
+    char path[PATH_MAX];
+    char identity[PATH_MAX + 16];
+    char *id = realpath(data, path) != NULL ? strrchr(path, '/') : NULL;
+    if (id == NULL) return false;
+    *id++ = 0;
+    char *parent = strrchr(path, '/');
+    if (parent == NULL || strcmp(parent, "/shards") != 0) return false;
+    *parent = 0;
+    (void)snprintf(identity, sizeof identity, "%s/identity", path);
+    if (access(identity, F_OK) != 0) return false;
+    fprintf(stderr,
+            "kvnode: recover: that is the directory of one replica, so nothing was changed: use "
+            "--data %s --shard %s\n",
+            path, id);
+    return true;
+}
+
 int host_rescue_run(int argc, char **argv)
 {
     struct wish wish = {0};
@@ -208,8 +261,9 @@ int host_rescue_run(int argc, char **argv)
         fprintf(stderr, "kvnode: data: %.400s: %s\n", wish.data, strerror(errno));
         return EXIT_BAD_CONFIG;
     }
+    if (rejects_replica_directory(wish.data)) return EXIT_BAD_CONFIG;
     CHECK(uv_loop_init(&loop) == 0);
-    struct host_rescue_shards shards = {.loop = &loop, .data = wish.data};
+    struct host_rescue_shards shards = {.loop = &loop, .data = wish.data, .lost = wish.lost};
     const int code = continue_alone(&shards, (uint8_t)wish.shard);
     host_rescue_shards_close(&shards);
     (void)uv_loop_close(&loop);

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "node/host/host_process.h"
+#include "node/setup/shard_loss.h"
 #include "node/setup/shard_store.h"
 #include "node/shard/slot_owners.h"
 #include "storage/base/mem.h"
@@ -59,6 +60,68 @@ static enum err add_replica(struct host_rescue_shards *shards, uint8_t id,
         reason);
 }
 
+/* ---- lost shards ----------------------------------------------------------------------------- */
+
+static bool is_lost(const struct host_rescue_shards *shards, uint32_t id)
+{
+    return (shards->lost >> id & 1) != 0;
+}
+
+static enum err check_lost(struct host_rescue_shards *shards, uint8_t id, char *message)
+{
+    if (shard_loss_is_declared(shards->map, id)) shards->lost |= UINT64_C(1) << id;
+    if (!is_lost(shards, id)) return OK;
+    if (shards->map->shards[id].state == SHARD_ABSENT)
+        return err_say(ERR_INVALID, message, "--lost-shard: there is no shard %u", id);
+    if (shards->replicas[id] == NULL) return OK;
+    return err_say(ERR_INVALID, message,
+                   "this node has a replica of shard %u: to give up its data, move shards/%u away",
+                   id, id);
+}
+
+/* Returns the migration between a lost and a surviving shard, if any. The controller completes it. */
+static struct shard_migration interrupted_migration(const struct host_rescue_shards *shards,
+                                                    const struct slot_owners *owners)
+{
+    const struct shard_migration migration = shards->map->migration;
+    const bool is_source_lost = is_lost(shards, migration.source);
+    const uint8_t survivor = is_source_lost ? migration.target : migration.source;
+    const bool is_open = is_source_lost != is_lost(shards, migration.target) &&
+                         shards->replicas[survivor] != NULL &&
+                         owners->migrations[survivor].id <= migration.id;
+    return is_open ? migration : (struct shard_migration){0};
+}
+
+/* Slots that no replica owns keep their owner in the map, if a lost shard explains that. */
+static void add_lost(const struct host_rescue_shards *shards,
+                     const struct shard_migration *migration, struct slot_owners *owners)
+{
+    const struct slot_range range = migration->range;
+    owners->added |= UINT64_C(1) << migration->target;
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        for (uint32_t slot = 0; slot < SLOT_COUNT; slot++) {
+            const uint8_t id = shards->map->owners[database][slot];
+            const bool is_released = migration->id != 0 &&
+                                     owners->migrations[id].id == migration->id &&
+                                     database == range.database && slot >= range.first &&
+                                     slot <= range.last;
+            if (owners->ids[database][slot] != SHARD_NONE || (!is_lost(shards, id) && !is_released))
+                continue;
+            owners->ids[database][slot] = id;
+            owners->is_split[database] |= shards->map->is_split[database];
+        }
+    }
+}
+
+static void begin_removal(struct shard_map *map, uint8_t id)
+{
+    shard_loss_declare(map, id);
+    map->operation = (struct shard_operation){
+        .id = 1, .kind = SHARD_OPERATION_REMOVE, .is_running = true, .shard = id};
+}
+
+/* ---- the recovery ---------------------------------------------------------------------------- */
+
 static enum err check_slots(const struct host_rescue_shards *shards,
                             const struct slot_owners *owners, char *message)
 {
@@ -66,18 +129,19 @@ static enum err check_slots(const struct host_rescue_shards *shards,
     if (slot_owners_check_migrations(owners, problem) != OK)
         return err_say(ERR_NOT_FOUND, message,
                        "%s, so nothing was changed: copy that directory in shards/ from another "
-                       "stopped node, or restore a backup",
+                       "stopped node, restore a backup, or give it up with --lost-shard",
                        problem);
     if (slot_owners_check(owners, UINT32_MAX, problem) == OK) return OK;
     for (uint8_t id = 1; id < SHARDS_MAX; id++) {
-        if (shards->replicas[id] != NULL ||
+        if (shards->replicas[id] != NULL || is_lost(shards, id) ||
             memchr(shards->map->owners, id, sizeof shards->map->owners) == NULL)
             continue;
-        return err_say(ERR_NOT_FOUND, message,
-                       "this node has no replica of shard %u, so nothing was changed: copy the "
-                       "directory shards/%u from "
-                       "another stopped node, or restore a backup",
-                       id, id);
+        return err_say(
+            ERR_NOT_FOUND, message,
+            "this node has no replica of shard %u, so nothing was changed: copy the "
+            "directory shards/%u from "
+            "another stopped node, restore a backup, or give up its data with --lost-shard %u",
+            id, id, id);
     }
     return err_say(ERR_NOT_FOUND, message,
                    "%s, because a replica missed a migration; nothing was changed: use a more "
@@ -90,8 +154,13 @@ enum err host_rescue_shards_plan(struct host_rescue_shards *shards, char *messag
 {
     struct rescue *first = &shards->replicas[0]->rescue;
     enum err err = apply_log(first, message);
-    if (err != OK || (!first->identity.is_sharded && !slot_owners_is_sharded(first->store)))
-        return err;
+    if (err != OK) return err;
+    /* A replica of another shard that was copied elsewhere owns slots, but has no map. */
+    if (!first->identity.is_sharded && !slot_owners_is_sharded(first->store) &&
+        keydir_find(store_keys(first->store), ownership_marker_key()) == NULL)
+        return shards->lost == 0
+                   ? OK
+                   : err_say(ERR_INVALID, message, "--lost-shard: the cluster is not sharded");
     shards->map = mem_zero(sizeof *shards->map);
     err = shard_store_read_file(first->disk, shards->map);
     if (err != OK) err = shard_store_read_keys(store_keys(first->store), shards->map);
@@ -102,11 +171,16 @@ enum err host_rescue_shards_plan(struct host_rescue_shards *shards, char *messag
             err_name(err));
     struct slot_owners *owners = slot_owners_create();
     err = slot_owners_add(owners, 0, first->store, message);
-    for (uint8_t id = 1; id < SHARDS_MAX && err == OK; id++)
+    for (uint8_t id = 1; id < SHARDS_MAX && err == OK; id++) {
         err = add_replica(shards, id, owners, message);
+        if (err == OK) err = check_lost(shards, id, message);
+    }
     slot_owners_finish_handovers(owners);
+    const struct shard_migration migration = interrupted_migration(shards, owners);
+    add_lost(shards, &migration, owners);
     if (err == OK) err = check_slots(shards, owners, message);
     if (err == OK) slot_owners_assign(owners, shards->map);
+    shards->map->migration = migration;
     mem_free(owners);
     return err;
 }
@@ -120,6 +194,7 @@ enum err host_rescue_shards_run(struct host_rescue_shards *shards, char *message
     for (uint8_t id = 1; id < SHARDS_MAX && err == OK; id++) {
         if (shards->replicas[id] == NULL) {
             shards->map->shards[id] = (struct shard_entry){0};
+            if (is_lost(shards, id)) begin_removal(shards->map, id);
             continue;
         }
         struct rescue *rescue = &shards->replicas[id]->rescue;

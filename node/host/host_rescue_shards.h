@@ -15,10 +15,11 @@ struct host_rescue_replica {
     struct rescue rescue;
 };
 
-/* Initialize the first two fields. */
+/* Initialize the first three fields. */
 struct host_rescue_shards {
     uv_loop_t *loop;
     const char *data;
+    uint64_t lost; /* A bit for each shard whose data is given up. */
     struct host_rescue_replica *replicas[SHARDS_MAX]; /* By shard id; NULL: not opened. */
     struct shard_map *map; /* Set by host_rescue_shards_plan() if the cluster is sharded. */
 };

@@ -106,6 +106,12 @@ void cmd_migrate_slots(struct eval *eval)
         wanted.reason = MIGRATION_MISMATCH;
     } else if (record.is_clean) {
         start(migration, &wanted, is_canceled);
+    } else if (is_canceled && record.state == MIGRATION_ABORTING) {
+        /* A full target may never confirm the earlier abort. The new id fences both migrations. */
+        record.id = wanted.id;
+        migration_log(migration, &record);
+        wanted.state = MIGRATION_ABORTED;
+        wanted.reason = MIGRATION_CANCELED;
     } else {
         migration_abort(migration, &record, MIGRATION_CANCELED);
         wanted.state = MIGRATION_NONE; /* It starts after the cleanup. */

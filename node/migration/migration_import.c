@@ -46,6 +46,18 @@ static enum migration_reason check_memory(struct migration_import *import, struc
     return MIGRATION_OOM;
 }
 
+/* Reserved keys have limits of their own, so empty slots can move to a shard that is full. */
+static bool adds_data(const struct migration_request *request, struct slot_range range)
+{
+    struct effect effect;
+    if (request->kind == MIGRATION_PIECE) return true;
+    for (struct slice rest = request->payload;
+         rest.size > 0 && migration_wire_next_effect(&rest, range, &effect);) {
+        if (effect.kind == EFFECT_PUT && !effect_is_internal(&effect)) return true;
+    }
+    return false;
+}
+
 /* ---- reserved keys --------------------------------------------------------------------------- */
 
 static bool merge_token(struct eval *eval, struct slice text)
@@ -194,7 +206,9 @@ enum migration_reason migration_import_payload(struct migration_import *import, 
         return MIGRATION_NO_REASON;
     }
     eval->database = record->stored_database;
-    const enum migration_reason reason = check_memory(import, eval);
+    const enum migration_reason reason = adds_data(request, record->range)
+                                             ? check_memory(import, eval)
+                                             : MIGRATION_NO_REASON;
     if (reason != MIGRATION_NO_REASON) return reason;
     if (request->kind == MIGRATION_PIECE)
         return import_piece(eval, record->range, &import->large, request);

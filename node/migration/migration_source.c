@@ -3,6 +3,7 @@
 
 #include "node/bus/shard_status.h"
 #include "node/migration/migration_inner.h"
+#include "node/setup/shard_loss.h"
 #include "node/util/logger.h"
 #include "node/util/sharding.h"
 
@@ -70,7 +71,7 @@ void migration_source_release(struct migration *migration, struct migration_reco
     migration->drift_count = 0;
 }
 
-/* The target has lost its copy in a forced recovery, and has logged that it will never own the slots. */
+/* The target is lost, or has lost its copy in a forced recovery and logged that it will never own the slots. */
 static void reclaim(struct shard *shard, struct migration_record *record)
 {
     const struct ownership_record ownership = migration_ownership_with(shard, record->range, true);
@@ -86,14 +87,16 @@ static void reclaim(struct shard *shard, struct migration_record *record)
 static bool is_target_removed(const struct shard *shard, const struct migration_record *record)
 {
     const struct shard_map *map = context_sharding(shard->core)->map;
-    return record->reason == MIGRATION_NOSPACE && map != NULL &&
-           map->shards[record->peer].state == SHARD_ABSENT;
+    /* An older map may describe an earlier shard with the same id. */
+    if (map == NULL || map->version < record->id) return false;
+    return shard_loss_is_declared(map, record->peer) ||
+           (record->reason == MIGRATION_NOSPACE && map->shards[record->peer].state == SHARD_ABSENT);
 }
 
 uint64_t migration_source_turn(struct migration *migration, struct migration_record *record)
 {
     struct shard *shard = migration->shard;
-    struct migration_reply reply = {0};
+    struct migration_reply reply = {.status = MIGRATION_REJECTED};
     const uint64_t now_ms = context_now_ms(shard->core);
     const bool is_released = record->state == MIGRATION_RELEASED;
     const struct migration_request request = {.kind = is_released ? MIGRATION_COMMIT

@@ -5,6 +5,7 @@
 
 #include "node/bus/topology.h"
 #include "node/monitoring/shard_view.h"
+#include "node/setup/shard_loss.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "storage/base/hash.h"
@@ -73,17 +74,15 @@ static void check_replicas(struct core *core, const struct shard_map *map)
     for (uint32_t id = 1; id < SHARDS_MAX; id++) {
         if (map->shards[id].state != SHARD_ACTIVE) continue;
         const struct shard_report *report = shard_view_leader(core, id);
-        if (shard_view_leader_name(core, id) == NULL) {
-            leaderless |= 1ull << id;
-        } else if (report != NULL && is_under_replicated(map, report)) {
-            under_replicated |= 1ull << id;
-        }
+        if (shard_view_leader_name(core, id) == NULL) leaderless |= 1ull << id;
+        /* The last leader's report counts too, because a missing leader is reported after a delay. */
+        if (report != NULL && is_under_replicated(map, report)) under_replicated |= 1ull << id;
         if (!map->operation.is_running && shares_zone(map, &map->shards[id])) sharing |= 1ull << id;
     }
     observe(core, DOCTOR_SHARD_NO_LEADER, FINDING_CRITICAL, leaderless,
             "no leader, so commands on those slots fail.",
-            "`kvctl shard list` names the replicas. Start the nodes that are down: a shard needs "
-            "more than half of its replicas. If their data is lost, see docs/operating/backup.md.");
+            "A shard needs more than half of the replicas in `kvctl shard list`: " SHARD_LOSS_ADVICE
+            ".");
     observe(core, DOCTOR_SHARD_REPLICAS, FINDING_WARNING, under_replicated,
             "too few replicas in sync. Another failure may cost the quorum.",
             "`kvctl status --shard ID` shows each replica. Start or replace the nodes that are "

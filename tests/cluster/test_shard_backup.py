@@ -208,6 +208,8 @@ class Archives(ShardTest):
         with chain_writer(cluster):
             self.archive.stream(cluster, "--recipient", KEYS[0][0]).wait_for("archiving cluster").stop()
         self.assertEqual([0, 1, 2], [shard["id"] for shard in self.archive.verify()["clusters"][0]["shards"]])
+        listed = cluster.kvctl("backup", "list", self.archive.url, timeout=PATIENCE).stdout
+        self.assertLessEqual(re.search(r"whole cluster before .*\n +restorable +(\S+)", listed)[1], min(points))
         for at, expected in points.items():
             with restored(self.archive.url, "--identity", self.archive.identity, "--at", at) as new:
                 self.assertEqual(expected, keys_of(new))

@@ -67,6 +67,8 @@ class Commands(unittest.TestCase):
                                 ("MERGE -1 0", "out of range"), ("SPLIT x", "not an integer"),
                                 ("SPLIT 0 SHARDS 0,1", "no shard '1'"), ("CANCEL", "no operation")):
                 self.assertRaisesRegex(ReplyError, error, node.call, "KV.SHARD", *line.split())
+            self.assertEqual(["create shard 1 on node1"], cluster.submit("ADD", "DRYRUN")["steps"])
+            self.assertIn("kvctl shard add", cluster.submit("REBALANCE")["warnings"][0])
             listing = cluster.listing()
             self.assertEqual((0, None, "rack-1"), (listing["version"], listing["operation"], listing["nodes"][0]["zone"]))
             self.assertEqual([("node1", len(KEYS))], [(row["leader"], row["keys"]) for row in listing["shards"]])
@@ -136,6 +138,15 @@ class Commands(unittest.TestCase):
             cluster.run("MERGE", 0, 0)
             self.assertGreater(node.call("DBSIZE", timeout=30), 3600)
 
+    def test_a_shard_without_keys_is_removed_from_a_full_node(self):
+        with ShardedCluster(1, max_index_memory="2mb") as cluster:
+            cluster.run("MOVE", 1, 1)
+            with cluster.nodes[0].client(60) as client, self.assertRaisesRegex(ReplyError, "^OOM"):
+                for first in range(0, 20000, 100):
+                    client.call("MSET", *(word for number in range(first, first + 100) for word in (f"{number:01000}", 1)))
+            cluster.run("REMOVE", 1)
+            self.assertEqual([0], list(cluster.shards()))
+
 
 class Failures(unittest.TestCase):
     def test_the_controller_is_killed_at_each_step(self):
@@ -185,6 +196,7 @@ class Failures(unittest.TestCase):
             shutil.rmtree(third.data)
             change_member(cluster, "REPLACE", "node3")
             wait_until("the replica waits for its node", lambda: cluster.shards()[1]["joining"] == ["node3"], 60)
+            wait_until("kvctl shows it", lambda: "node3(joining)" in cluster.kvctl("shard", "list", timeout=60).stdout, 60)
             third.start({"cluster": None, "join": f"{first.host}:{first.client_port}"})
             cluster.wait_replicas(1, "node1", "node2", "node3")
             cluster.wait_members(60, node1="voter", node2="voter", node3="voter")

@@ -249,6 +249,12 @@ TEST(handover, a_target_that_cannot_even_log_the_abort_fails_the_operation)
     sim_run_for(sim, 3000);
     EXPECT_TRUE(strstr(scenario_ask(sim, NOBODY, "KV.SHARD LIST"), "NOSPACE") != NULL);
     EXPECT_EQ(migration_record_get(leader_of(sim, 0)).state, MIGRATION_ABORTING);
+    /* The next migration waits for that abort, but can be cancelled. */
+    EXPECT_NE(scenario_shard_submit(sim, "MOVE 1 1"), 0);
+    sim_run_for(sim, 1000);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "KV.SHARD CANCEL"), "+OK\r\n");
+    sim_run_for(sim, 2000);
+    EXPECT_TRUE(strstr(scenario_ask(sim, NOBODY, "KV.SHARD LIST"), "\"failed\"") != NULL);
     limit_target(sim, MIGRATION_NO_REASON);
     sim_run_for(sim, 5000);
     scenario_shard_run(sim, "MOVE 0 1");

@@ -148,7 +148,8 @@ static void print_cluster_text(const struct ctl *ctl, const char *id, const stru
     if (cut->count == 0) print_history(ctl, &listing->catalogs[0]);
     if (cut->count > 0) (void)printf("  newest cut  %s\n", timestamp_format(cut->wall_ms, time));
     for (uint32_t i = 0; i < cut->count; i++) {
-        (void)printf(" shard %u\n", cut->shards[i].id);
+        (void)printf(" shard %u%s\n", cut->shards[i].id,
+                     i == 0 ? ", and the whole cluster before its first `shard add`" : "");
         print_history(ctl, &listing->catalogs[i]);
     }
 }

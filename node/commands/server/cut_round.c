@@ -2,6 +2,7 @@
 
 #include "client/resp/resp.h"
 #include "node/bus/shard_status.h"
+#include "node/setup/shard_loss.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 #include "storage/base/hash.h"
@@ -29,8 +30,8 @@ static void list_shards(struct core *core, struct cut *cut)
 
 static enum err unavailable(uint32_t id, char *message)
 {
-    return err_say(ERR_AGAIN, message, "shard %u has no reachable leader: see kvctl shard list",
-                   id);
+    return err_say(ERR_AGAIN, message, "shard %u has no reachable leader: %s", id,
+                   id != 0 ? SHARD_LOSS_ADVICE : "see kvctl status");
 }
 
 static enum err begin_next_phase(struct core *core, struct cut_round *round, char *message)

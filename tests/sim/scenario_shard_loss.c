@@ -1,0 +1,91 @@
+/* Forced removal of a shard at each stage of a migration. */
+#include "tests/sim/scenario_shard.h"
+
+#define STEP_US 10u
+#define KEPT "$1\r\n1\r\n"
+#define NIL "$-1\r\n"
+
+enum { SOURCE = 1, TARGET = 2 }; /* Each has its only replica on the node with that number. */
+
+/* Runs until @shard has committed @state in a migration of database 0. */
+static struct sim *migrate_until(uint32_t nodes, uint32_t shard, enum migration_state state)
+{
+    struct sim *sim = scenario_shard_begin(nodes, 1, state);
+    sim->net.delay_rare = 0;
+    scenario_shard_run(sim, "ADD REPLICAS n2");
+    scenario_shard_run(sim, "ADD REPLICAS n3");
+    scenario_shard_run(sim, "MOVE 0 1");
+    scenario_set(sim, NOBODY, "key", 1);
+    EXPECT_LE(1, scenario_shard_submit(sim, "MOVE 0 2"));
+    while (sim->shards[shard].owner.migration.state != state) {
+        sim_run_until(sim, sim->now + STEP_US);
+        scenario_healthy(sim);
+        EXPECT_LE(sim->now, 100 * SIM_SECOND);
+    }
+    return sim;
+}
+
+/* The checkers forget the slots and revisions of the lost shard. */
+static void lose(struct sim *sim, uint32_t shard)
+{
+    sim_crash(sim, shard, false);
+    sim->shards[shard].owner.states[0].record = (struct ownership_record){0};
+    sim->owners.released_revision = 0;
+}
+
+static void force_removal(struct sim *sim, const char *arguments, const char *value)
+{
+    sim_run_for(sim, 5000);
+    scenario_shard_run(sim, arguments);
+    EXPECT_TEXT(scenario_ask(sim, 0, "GET key"), value);
+    scenario_set(sim, 0, "key", 2);
+    scenario_shard_run(sim, "MOVE 0 0");
+    EXPECT_EQ(scenario_get(sim, 0, "key"), 2);
+    scenario_healthy(sim);
+}
+
+TEST(shard_loss, source_keeps_its_keys_when_the_target_is_lost)
+{
+    for (uint32_t state = MIGRATION_OUTGOING; state <= MIGRATION_RELEASED; state++) {
+        struct sim *sim = migrate_until(3, SOURCE, state);
+        lose(sim, TARGET);
+        force_removal(sim, "REMOVE 2 FORCE", KEPT);
+        sim_destroy(sim);
+    }
+}
+
+TEST(shard_loss, target_keeps_only_a_copy_that_it_owns)
+{
+    for (uint32_t state = MIGRATION_INCOMING; state <= MIGRATION_OWNED; state++) {
+        struct sim *sim = migrate_until(3, TARGET, state);
+        lose(sim, SOURCE);
+        force_removal(sim, "REMOVE 1 FORCE", state == MIGRATION_OWNED ? KEPT : NIL);
+        sim_destroy(sim);
+    }
+}
+
+TEST(shard_loss, both_shards_of_a_migration_are_lost)
+{
+    struct sim *sim = migrate_until(5, TARGET, MIGRATION_INCOMING);
+    lose(sim, SOURCE);
+    lose(sim, TARGET);
+    sim_run_for(sim, 5000);
+    EXPECT_LE(1, scenario_shard_submit(sim, "REMOVE 1 FORCE"));
+    force_removal(sim, "REMOVE 2 FORCE", NIL);
+    EXPECT_EQ(sim_shard_map(sim)->shards[SOURCE].state, SHARD_ABSENT);
+    sim_destroy(sim);
+}
+
+TEST(shard_loss, returning_replica_does_not_serve_before_its_node_has_the_new_map)
+{
+    struct sim *sim = migrate_until(3, TARGET, MIGRATION_INCOMING);
+    lose(sim, SOURCE);
+    force_removal(sim, "REMOVE 1 FORCE", NIL);
+    sim_freeze(sim, 0, 2000);
+    sim_freeze(sim, TARGET, 2000);
+    EXPECT_TRUE(sim_start(sim, SOURCE));
+    EXPECT_EQ(scenario_get(sim, SOURCE, "key"), 2);
+    sim_run_for(sim, 3000);
+    EXPECT_FALSE(sim_core(sim, SOURCE, SOURCE)->host.has_directory);
+    sim_destroy(sim);
+}
