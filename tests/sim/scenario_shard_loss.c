@@ -84,8 +84,11 @@ TEST(shard_loss, returning_replica_does_not_serve_before_its_node_has_the_new_ma
     sim_freeze(sim, 0, 2000);
     sim_freeze(sim, TARGET, 2000);
     EXPECT_TRUE(sim_start(sim, SOURCE));
-    EXPECT_EQ(scenario_get(sim, SOURCE, "key"), 2);
+    sim_run_for(sim, 500);
+    EXPECT_TRUE(sim_shard_leader(sim, SOURCE) != NULL);
+    EXPECT_NE(sim_ask(sim, SOURCE, 1000, "GET key")[0], '$');
     sim_run_for(sim, 3000);
+    EXPECT_TEXT(sim_ask(sim, SOURCE, 1000, "GET key"), "$1\r\n2\r\n");
     EXPECT_FALSE(sim_core(sim, SOURCE, SOURCE)->host.has_directory);
     sim_destroy(sim);
 }
