@@ -302,7 +302,11 @@ static uint64_t find_survivor(const struct core *core, const struct shard_map *m
     for (uint32_t i = 0; i < entry->replica_count; i++) {
         const struct gossip_node *node = control_status_of(core, entry->replicas[i]);
         if (node == NULL || (node->replicas[shard].flags & GOSSIP_MISSING) != 0) continue;
-        if (entry->members[i].state == SHARD_REPLICA_VOTER || node->replicas[shard].id != 0)
+        /* A replica reports nothing while it loads or waits for disk space, so one from an earlier run counts. */
+        const struct shard_replica *member = &entry->members[i];
+        const bool is_from_earlier_run = member->id != 0 && member->run_id != node->run_id;
+        if (member->state == SHARD_REPLICA_VOTER || node->replicas[shard].id != 0 ||
+            is_from_earlier_run)
             return entry->replicas[i];
     }
     return 0;

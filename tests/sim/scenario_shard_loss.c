@@ -1,4 +1,6 @@
 /* Forced removal of a shard at each stage of a migration. */
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "tests/sim/scenario_shard.h"
 
 #define STEP_US 10u
@@ -6,6 +8,13 @@
 #define NIL "$-1\r\n"
 
 enum { SOURCE = 1, TARGET = 2 }; /* Each has its only replica on the node with that number. */
+
+static void step(struct sim *sim)
+{
+    sim_run_until(sim, sim->now + STEP_US);
+    scenario_healthy(sim);
+    EXPECT_LE(sim->now, 100 * SIM_SECOND);
+}
 
 /* Runs until @shard has committed @state in a migration of database 0. */
 static struct sim *migrate_until(uint32_t nodes, uint32_t shard, enum migration_state state)
@@ -17,11 +26,7 @@ static struct sim *migrate_until(uint32_t nodes, uint32_t shard, enum migration_
     scenario_shard_run(sim, "MOVE 0 1");
     scenario_set(sim, NOBODY, "key", 1);
     EXPECT_LE(1, scenario_shard_submit(sim, "MOVE 0 2"));
-    while (sim->shards[shard].owner.migration.state != state) {
-        sim_run_until(sim, sim->now + STEP_US);
-        scenario_healthy(sim);
-        EXPECT_LE(sim->now, 100 * SIM_SECOND);
-    }
+    while (sim->shards[shard].owner.migration.state != state) step(sim);
     return sim;
 }
 
@@ -90,5 +95,40 @@ TEST(shard_loss, returning_replica_does_not_serve_before_its_node_has_the_new_ma
     sim_run_for(sim, 3000);
     EXPECT_TEXT(sim_ask(sim, SOURCE, 1000, "GET key"), "$1\r\n2\r\n");
     EXPECT_FALSE(sim_core(sim, SOURCE, SOURCE)->host.has_directory);
+    sim_destroy(sim);
+}
+
+/* Returns a node other than SOURCE whose replica of that shard has a key, or NOBODY. */
+static uint32_t find_copy(struct sim *sim)
+{
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        const struct core *core = sim_core(sim, SOURCE, i)->core;
+        if (i != SOURCE && core != NULL &&
+            keydir_visible(store_keys(context_shard(core)->store)) > 0)
+            return i;
+    }
+    return NOBODY;
+}
+
+TEST(shard_loss, removal_is_rejected_while_a_joining_replica_is_loading)
+{
+    struct sim *sim = scenario_shard_begin(3, 1, 1);
+    scenario_shard_run(sim, "ADD REPLICAS n2");
+    scenario_shard_run(sim, "MOVE 0 1");
+    scenario_set(sim, NOBODY, "key", 1);
+    EXPECT_LE(1, scenario_shard_submit(sim, "REBALANCE"));
+    while (find_copy(sim) == NOBODY) step(sim);
+    const uint32_t node = find_copy(sim);
+    struct sim_node *replica = sim_core(sim, SOURCE, node);
+    sim_crash(sim, SOURCE, false);
+    sim_crash(sim, node, false);
+    EXPECT_TRUE(sim_start(sim, node));
+    while (!replica->host.is_running) step(sim);
+    replica->life++; /* Cancels the event that would complete the start. */
+    sim_run_for(sim, 5000);
+    EXPECT_TRUE(replica->core == NULL);
+    EXPECT_EQ(sim_shard_map(sim)->shards[SOURCE].members[1].state, SHARD_REPLICA_JOINING);
+    EXPECT_TRUE(
+        strstr(sim_ask(sim, node, 5000, "KV.SHARD REMOVE 1 FORCE"), "still has a replica") != NULL);
     sim_destroy(sim);
 }
