@@ -107,6 +107,24 @@ static struct migration_reply take_over(struct migration *migration,
     return reply_of(MIGRATION_NO_REASON);
 }
 
+/* Replies to the @request of a new migration while the earlier one, in @record, is not clean. */
+static struct migration_reply defer(struct migration *migration, struct migration_record *record,
+                                    const struct migration_request *request)
+{
+    const bool needs_cleanup = record->state == MIGRATION_DONE ||
+                               record->state == MIGRATION_DISCARDED;
+    if (!needs_cleanup || shard_may_delete_elements(migration->shard) ||
+        request->kind == MIGRATION_COMMIT)
+        return retry;
+    /* The cleanup has stopped for lack of disk space, so the source must not wait for it. */
+    if (request->kind == MIGRATION_BEGIN) return reply_of(MIGRATION_NOSPACE);
+    /* The new id fences the aborted migration. The range still describes the keys to delete. */
+    record->id = request->record.id;
+    record->state = MIGRATION_DISCARDED;
+    migration_log(migration, record);
+    return reply_of(MIGRATION_NO_REASON);
+}
+
 /* Executes BEGIN, COMMIT or ABORT. */
 static struct migration_reply change_state(struct migration *migration,
                                            struct migration_record *record,
@@ -115,7 +133,7 @@ static struct migration_reply change_state(struct migration *migration,
     if (request->record.id > record->id) {
         /* The controller has seen the end of the earlier migration, which therefore was not released. */
         migration_abort(migration, record, MIGRATION_CANCELED);
-        if (!record->is_clean) return retry;
+        if (!record->is_clean) return defer(migration, record, request);
         adopt(migration, record, request);
     }
     if (request->kind == MIGRATION_BEGIN) return reply_of(check_import(migration, record, request));

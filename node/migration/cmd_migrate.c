@@ -63,6 +63,12 @@ static bool is_same(const struct migration_record *record, const struct migratio
            record->range.first == wanted->range.first && record->range.last == wanted->range.last;
 }
 
+static bool needs_cleanup(const struct migration_record *record)
+{
+    return !record->is_clean &&
+           (record->state == MIGRATION_DONE || record->state == MIGRATION_DISCARDED);
+}
+
 /* Assumes that the keys are spread evenly over the slots. */
 static uint64_t estimate_keys(struct shard *shard, const struct migration_record *record)
 {
@@ -106,9 +112,11 @@ void cmd_migrate_slots(struct eval *eval)
         wanted.reason = MIGRATION_MISMATCH;
     } else if (record.is_clean) {
         start(migration, &wanted, is_canceled);
-    } else if (is_canceled && record.state == MIGRATION_ABORTING) {
-        /* A full target may never confirm the earlier abort. The new id fences both migrations. */
+    } else if (is_canceled && (record.state == MIGRATION_ABORTING || needs_cleanup(&record))) {
+        /* A full disk may block the earlier abort or cleanup indefinitely. The new id fences both migrations. */
         record.id = wanted.id;
+        /* With the new id, DONE would claim that the canceled migration has succeeded. */
+        if (record.state == MIGRATION_DONE) record.state = MIGRATION_DISCARDED;
         migration_log(migration, &record);
         wanted.state = MIGRATION_ABORTED;
         wanted.reason = MIGRATION_CANCELED;

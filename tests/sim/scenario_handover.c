@@ -226,15 +226,13 @@ TEST(handover, a_full_target_fails_the_operation_and_keeps_nothing)
     }
 }
 
-TEST(handover, a_target_that_cannot_even_log_the_abort_fails_the_operation)
+/* Fills the disks of shard 1 until @has_room is false. */
+static void fill_disk(struct sim *sim, bool (*has_room)(const struct shard *shard))
 {
-    struct sim *sim = begin(7);
     static const uint8_t value[6000] = {0};
-    scenario_set(sim, NOBODY, "k", 1);
     limit_target(sim, MIGRATION_NOSPACE);
     for (uint32_t i = 0;
-         i < 200 && (sim_shard_leader(sim, 1) == NULL || shard_may_delete(leader_of(sim, 1)));
-         i++) {
+         i < 200 && (sim_shard_leader(sim, 1) == NULL || has_room(leader_of(sim, 1))); i++) {
         const struct sim_node *leader = sim_shard_leader(sim, 1);
         uint8_t key[] = RESERVED_PREFIX "filler";
         key[sizeof key - 1] = (uint8_t)i;
@@ -245,6 +243,13 @@ TEST(handover, a_target_that_cannot_even_log_the_abort_fails_the_operation)
         }
         sim_run_for(sim, 10);
     }
+}
+
+TEST(handover, a_target_that_cannot_even_log_the_abort_fails_the_operation)
+{
+    struct sim *sim = begin(7);
+    scenario_set(sim, NOBODY, "k", 1);
+    fill_disk(sim, shard_may_delete);
     EXPECT_NE(scenario_shard_submit(sim, "MOVE 0 1"), 0);
     sim_run_for(sim, 3000);
     EXPECT_TRUE(strstr(scenario_ask(sim, NOBODY, "KV.SHARD LIST"), "NOSPACE") != NULL);
@@ -259,6 +264,66 @@ TEST(handover, a_target_that_cannot_even_log_the_abort_fails_the_operation)
     sim_run_for(sim, 5000);
     scenario_shard_run(sim, "MOVE 0 1");
     end_moved(sim, 1);
+}
+
+/* Leaves shard 1 with the unfinished cleanup of database 1, and with room for a record but not for deletes. */
+static void stall_cleanup(struct sim *sim, enum migration_state state)
+{
+    struct buf value = {0};
+    scenario_shard_run(sim, "MOVE 1 1");
+    scenario_shard_run(sim, "MOVE 1 0");
+    run_until(sim, is_clean);
+    fill_disk(sim, shard_may_delete_elements);
+    struct migration_record record = migration_record_get(leader_of(sim, 1));
+    record.state = state;
+    record.is_clean = false;
+    migration_record_encode(&record, &value);
+    shard_put_own(leader_of(sim, 1), migration_record_key(), buf_slice(&value));
+    buf_close(&value);
+    sim_wake(sim, sim_shard_leader(sim, 1)->id);
+    sim_run_for(sim, 100);
+    EXPECT_TRUE(shard_may_delete(leader_of(sim, 1)));
+    EXPECT_FALSE(shard_may_delete_elements(leader_of(sim, 1)));
+}
+
+static bool is_listed(struct sim *sim, const char *text)
+{
+    return strstr(scenario_ask(sim, NOBODY, "KV.SHARD LIST"), text) != NULL;
+}
+
+TEST(handover, a_target_with_a_stalled_cleanup_fails_the_operation)
+{
+    struct sim *sim = begin(8);
+    scenario_set(sim, NOBODY, "k", 1);
+    stall_cleanup(sim, MIGRATION_DISCARDED);
+    EXPECT_NE(scenario_shard_submit(sim, "MOVE 0 1"), 0);
+    sim_run_for(sim, 3000);
+    EXPECT_TRUE(is_listed(sim, "\"failed\""));
+    EXPECT_TRUE(is_listed(sim, "NOSPACE"));
+    /* The source is free to migrate to another shard. */
+    EXPECT_EQ(migration_record_get(leader_of(sim, 0)).state, MIGRATION_ABORTED);
+    limit_target(sim, MIGRATION_NO_REASON);
+    sim_run_for(sim, 5000);
+    scenario_shard_run(sim, "MOVE 0 1");
+    end_moved(sim, 1);
+}
+
+TEST(handover, a_migration_that_waits_for_the_cleanup_of_its_source_can_be_cancelled)
+{
+    struct sim *sim = begin(9);
+    scenario_set(sim, NOBODY, "k", 1);
+    scenario_shard_run(sim, "MOVE 0 1");
+    stall_cleanup(sim, MIGRATION_DONE);
+    EXPECT_NE(scenario_shard_submit(sim, "MOVE 0 0"), 0);
+    sim_run_for(sim, 2000);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "KV.SHARD CANCEL"), "+OK\r\n");
+    sim_run_for(sim, 2000);
+    EXPECT_TRUE(is_listed(sim, "\"failed\""));
+    limit_target(sim, MIGRATION_NO_REASON);
+    sim_run_for(sim, 5000);
+    scenario_shard_run(sim, "MOVE 0 0");
+    EXPECT_EQ(scenario_get(sim, NOBODY, "k"), 1);
+    scenario_end(sim);
 }
 
 TEST(handover, ten_moves_extend_a_ttl_by_a_few_milliseconds_each)
