@@ -60,6 +60,9 @@ struct control_leader {
     uint64_t retry_ms; /* No step starts before. */
     struct rpc rpc;
     uint64_t rpc_version; /* The map's version when the pending call was sent. */
+    /* Why the called shard cannot proceed, and the version of the map to which that applies. */
+    char obstacle[SHARD_TEXT_SIZE];
+    uint64_t obstacle_version;
     uint64_t usage_round, usage_until_ms;
     uint32_t slots_max;      /* Of a migration, after one ran out of memory; 0: no limit. */
     uint64_t transfer_node;  /* The target of the last leadership transfer, */

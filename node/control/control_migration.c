@@ -10,12 +10,31 @@
 #define SLOTS_MIN 256u /* Every migration scans the whole database. */
 #define NUMBERS_MAX 6u
 
+/* Keeps @text, which may be empty, as the reason why the called shard cannot proceed. */
+static void set_obstacle(struct control_leader *leader, struct slice text)
+{
+    leader->obstacle[0] = 0;
+    leader->obstacle_version = leader->next.version;
+    if (text.size == 0) return;
+    (void)snprintf(leader->obstacle, sizeof leader->obstacle, ": shard %u reports: %.*s",
+                   leader->rpc.to.shard, (int)text.size, (const char *)text.data);
+}
+
+/* Returns a suffix for the description of the step. */
+static const char *obstacle_of(const struct control_leader *leader)
+{
+    return leader->obstacle_version == leader->next.version ? leader->obstacle : "";
+}
+
 /* Returns true if there is a @reply to a call that was made for this version of the map. */
 static bool receive(struct core *core, struct control_leader *leader, struct resp_reply *reply)
 {
     struct slice bytes;
-    return rpc_poll(core, &leader->rpc, CONTROL_RPC_TIMEOUT_MS, &bytes) == RPC_REPLY &&
-           leader->rpc_version == leader->next.version && resp_read(reply, bytes) == RESP_OK;
+    if (rpc_poll(core, &leader->rpc, CONTROL_RPC_TIMEOUT_MS, &bytes) != RPC_REPLY ||
+        leader->rpc_version != leader->next.version || resp_read(reply, bytes) != RESP_OK)
+        return false;
+    if (reply->nodes[0].kind == RESP_ERROR) set_obstacle(leader, reply->nodes[0].text);
+    return true;
 }
 
 static bool is_forced_removal(const struct shard_map *map)
@@ -81,6 +100,8 @@ static void record(struct core *core, struct control_leader *leader, const struc
                                 (const char *)reason.data);
         leader->retry_ms = context_now_ms(core) + RETRY_MS;
         map->migration = (struct shard_migration){0};
+    } else {
+        set_obstacle(leader, reason);
     }
 }
 
@@ -94,8 +115,9 @@ uint32_t control_migration_awaited(const struct core *core, const struct shard_m
     return SHARD_NONE;
 }
 
-static void describe(struct core *core, const struct shard_map *map)
+static void describe(struct core *core, const struct control_leader *leader)
 {
+    const struct shard_map *map = &leader->next;
     const struct shard_migration *migration = &map->migration;
     const struct placement_step step = {.kind = migration->is_split ? PLACEMENT_MOVE_SLOTS
                                                                     : PLACEMENT_MOVE_DATABASE,
@@ -107,8 +129,11 @@ static void describe(struct core *core, const struct shard_map *map)
     const uint32_t awaited = control_migration_awaited(core, map, &step);
     struct buf text = {0};
     control_plan_describe(map, &step, &text);
-    if (awaited != SHARD_NONE)
+    if (awaited != SHARD_NONE) {
         buf_printf(&text, ": shard %u has no leader: " SHARD_LOSS_ADVICE, awaited);
+    } else {
+        buf_text(&text, obstacle_of(leader));
+    }
     control_leader_progress(core, "%.*s", (int)text.size, (const char *)text.data);
     buf_close(&text);
 }
@@ -117,7 +142,7 @@ void control_migration_advance(struct core *core, struct control_leader *leader)
 {
     const struct shard_migration *migration = &leader->next.migration;
     struct resp_reply reply = {0};
-    describe(core, &leader->next);
+    describe(core, leader);
     if (receive(core, leader, &reply) && reply.count == 5 && reply.nodes[1].kind == RESP_BULK &&
         reply.nodes[4].kind == RESP_BULK)
         record(core, leader, reply.nodes + 1);
@@ -140,7 +165,8 @@ void control_migration_unsplit(struct core *core, struct control_leader *leader,
     struct resp_reply reply = {0};
     const uint64_t number = database;
     const uint32_t shard = leader->next.owners[database][0];
-    control_leader_progress(core, "make database %u whole on shard %u", database, shard);
+    control_leader_progress(core, "make database %u whole on shard %u%s", database, shard,
+                            obstacle_of(leader));
     if (receive(core, leader, &reply) && reply.nodes[0].kind == RESP_SIMPLE) {
         leader->next.is_split[database] = false;
     } else {

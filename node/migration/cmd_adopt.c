@@ -29,8 +29,8 @@ static void own_slots(struct migration *migration, const struct shard_migration 
     migration_log(migration, &record);
 }
 
-/* Returns the state of migration @id. */
-static const char *advance(struct migration *migration, uint64_t id)
+/* Returns the state of migration @id. Sets @reason if it cannot proceed. */
+static const char *advance(struct migration *migration, uint64_t id, const char **reason)
 {
     const struct shard *shard = migration->shard;
     const struct shard_map *map = context_sharding(shard->core)->map;
@@ -41,7 +41,12 @@ static const char *advance(struct migration *migration, uint64_t id)
         !shard_loss_is_declared(map, map->migration.source))
         return "running"; /* This node's map is behind, or the request is. */
     migration_abort(migration, &record, MIGRATION_CANCELED);
-    if (!record.is_clean) return "running";
+    if (!record.is_clean) {
+        if (!shard_may_delete_elements(shard))
+            *reason = "NOSPACE the disk is too full to complete an earlier migration: free disk "
+                      "space";
+        return "running";
+    }
     own_slots(migration, &map->migration);
     return "done";
 }
@@ -51,11 +56,12 @@ void cmd_migrate_adopt(struct eval *eval)
     struct migration *migration = migration_of(eval->shard);
     uint64_t id = 0;
     if (!eval_uint(eval, 1, &id) || !migration_await_settled(migration, eval)) return;
-    const char *state = advance(migration, id);
+    const char *reason = "";
+    const char *state = advance(migration, id, &reason);
     migration_end_command(migration, eval);
     resp_put_array(eval->out, 4);
     resp_put_text(eval->out, state);
     resp_put_int(eval->out, 0);
     resp_put_int(eval->out, 0);
-    resp_put_text(eval->out, "");
+    resp_put_text(eval->out, reason);
 }

@@ -1,7 +1,9 @@
 /* cmd_migrate.c - the internal commands with which the controller drives the source of a migration.
  *
  *   "\r\nmigrate" id database first last target is_split [ABORT]   -> state, keys copied, keys in total, reason
- *   "\r\nunsplit" database */
+ *   "\r\nunsplit" database
+ *
+ * The reason, or an error reply, appears in the operation's progress. The controller polls again after an error. */
 #include "node/migration/migration_inner.h"
 #include "node/shard/databases.h"
 
@@ -120,6 +122,16 @@ void cmd_migrate_slots(struct eval *eval)
         migration_log(migration, &record);
         wanted.state = MIGRATION_ABORTED;
         wanted.reason = MIGRATION_CANCELED;
+    } else if (needs_cleanup(&record) && !shard_may_delete_elements(eval->shard)) {
+        eval_error(eval, "NOSPACE the disk is too full to delete the keys of an earlier migration: "
+                         "free disk space");
+        return;
+    } else if (record.state == MIGRATION_ABORTING && record.reason == MIGRATION_NOSPACE) {
+        eval_errorf(eval,
+                    "TRYAGAIN shard %u must confirm the abort of an earlier migration: free disk "
+                    "space on its nodes",
+                    record.peer);
+        return;
     } else {
         migration_abort(migration, &record, MIGRATION_CANCELED);
         wanted.state = MIGRATION_NONE; /* It starts after the cleanup. */

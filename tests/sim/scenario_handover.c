@@ -257,6 +257,7 @@ TEST(handover, a_target_that_cannot_even_log_the_abort_fails_the_operation)
     /* The next migration waits for that abort, but can be cancelled. */
     EXPECT_NE(scenario_shard_submit(sim, "MOVE 1 1"), 0);
     sim_run_for(sim, 1000);
+    EXPECT_TRUE(strstr(scenario_ask(sim, NOBODY, "KV.SHARD LIST"), "shard 1 must confirm") != NULL);
     EXPECT_TEXT(scenario_ask(sim, NOBODY, "KV.SHARD CANCEL"), "+OK\r\n");
     sim_run_for(sim, 2000);
     EXPECT_TRUE(strstr(scenario_ask(sim, NOBODY, "KV.SHARD LIST"), "\"failed\"") != NULL);
@@ -324,6 +325,42 @@ TEST(handover, a_migration_that_waits_for_the_cleanup_of_its_source_can_be_cance
     scenario_shard_run(sim, "MOVE 0 0");
     EXPECT_EQ(scenario_get(sim, NOBODY, "k"), 1);
     scenario_end(sim);
+}
+
+TEST(handover, the_progress_names_the_full_disk_of_the_source)
+{
+    struct sim *sim = begin(10);
+    scenario_shard_run(sim, "MOVE 0 1");
+    fill_disk(sim, shard_may_delete);
+    const uint64_t id = scenario_shard_submit(sim, "MOVE 0 0");
+    sim_run_for(sim, 2000);
+    EXPECT_TRUE(is_listed(sim, "shard 1 reports: NOSPACE"));
+    limit_target(sim, MIGRATION_NO_REASON);
+    scenario_shard_wait(sim, id);
+    scenario_end(sim);
+}
+
+TEST(handover, the_progress_names_a_stalled_cleanup_in_the_source_or_an_adopting_shard)
+{
+    struct sim *sim = begin(11);
+    scenario_shard_run(sim, "MOVE 0 1");
+    stall_cleanup(sim, MIGRATION_DONE);
+    EXPECT_NE(scenario_shard_submit(sim, "MOVE 0 0"), 0);
+    sim_run_for(sim, 2000);
+    EXPECT_TRUE(is_listed(sim, "shard 1 reports: NOSPACE"));
+    sim_destroy(sim);
+
+    sim = scenario_shard_begin(5, 1, 12); /* With more than three nodes, shard 0 takes no slots. */
+    scenario_shard_run(sim, "ADD REPLICAS n1,n2,n3");
+    scenario_shard_run(sim, "ADD REPLICAS n5");
+    scenario_shard_run(sim, "SPLIT 0 SHARDS 1,2");
+    sim_crash(sim, 4, false);
+    sim_run_for(sim, 5000);
+    stall_cleanup(sim, MIGRATION_DONE);
+    EXPECT_NE(scenario_shard_submit(sim, "REMOVE 2 FORCE"), 0);
+    sim_run_for(sim, 3000);
+    EXPECT_TRUE(is_listed(sim, "shard 1 reports: NOSPACE"));
+    sim_destroy(sim);
 }
 
 TEST(handover, ten_moves_extend_a_ttl_by_a_few_milliseconds_each)
