@@ -81,7 +81,7 @@ struct control_root {
     uint64_t applied_index;  /* When the log was last examined. */
     uint64_t logged_version; /* Of this cluster's applied map; 0: none. */
     bool is_confirmed;       /* The map was at least as new as that of a leader of shard 0. */
-    bool is_trusted;         /* The map may be used for routing. */
+    bool is_trusted;         /* The map is confirmed, or the wait for that has expired. */
     uint64_t trust_ms;       /* When an unconfirmed map is trusted; 0: not set yet. */
     uint64_t save_ms;        /* The next attempt to write the file; UINT64_MAX: it is up to date. */
     struct control_replica replicas[SHARDS_MAX];

@@ -31,6 +31,8 @@ static void distribute(struct core *core)
     shard_map_encode(map, &root->encoded);
     control_send_local(core, CONTROL_MAP, buf_slice(&root->encoded));
     root->nodes[0].report.map_version = map->version;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++)
+        root->nodes[0].report.cluster_ids[id] = map->shards[id].cluster_id;
     root->has_own_change = true;
     root->map_ms = context_now_ms(core);
     root->unsettled = UINT64_MAX;

@@ -104,15 +104,23 @@ void control_status_install(struct core *core, struct slice bytes)
 }
 
 /* The map that a node saved before it stopped may list a shard that has been declared lost since. It is therefore
- * used only once shard 0 confirms it, or after a wait in which no peer has reported a newer one. */
+ * used only once shard 0 confirms it, or after a wait in which the peers have reported their maps. */
 static bool may_trust_map(struct core *core, struct control_root *root)
 {
     const uint64_t now_ms = context_now_ms(core);
     if (root->trust_ms == 0)
         root->trust_ms = now_ms + SILENCE_MS + 2 * context_config(core)->election_timeout_ms;
-    for (uint32_t i = 1; i < SHARD_NODES_MAX; i++)
-        if (root->nodes[i].report.map_version > context_sharding(core)->map->version) return false;
     return now_ms >= root->trust_ms;
+}
+
+/* Includes the last reports of nodes that are down. Prefers this node's report. */
+static const struct gossip_node *report_with_newest_map(const struct control_root *root)
+{
+    const struct gossip_node *newest = &root->nodes[0].report;
+    for (uint32_t i = 1; i < SHARD_NODES_MAX; i++)
+        if (root->nodes[i].report.map_version > newest->map_version)
+            newest = &root->nodes[i].report;
+    return newest;
 }
 
 static void summarize(struct core *core, struct control_root *root)
@@ -124,9 +132,14 @@ static void summarize(struct core *core, struct control_root *root)
     const struct gossip_node *leader = control_status_of(core, status.leaders[0]);
     root->is_confirmed |= leader != NULL && leader->map_version <= sharding->map->version;
     root->is_trusted = root->is_confirmed || may_trust_map(core, root);
-    for (uint32_t id = 1; root->is_trusted && id < SHARDS_MAX; id++)
-        if (sharding->map->shards[id].state != SHARD_ABSENT)
+    /* Without a quorum of shard 0, a node cannot get a newer map. It serves the shards that are still in that map. */
+    const struct gossip_node *newest = report_with_newest_map(root);
+    for (uint32_t id = 1; root->is_trusted && id < SHARDS_MAX; id++) {
+        const struct shard_entry *entry = &sharding->map->shards[id];
+        if (entry->state != SHARD_ABSENT &&
+            (root->is_confirmed || newest->cluster_ids[id] == entry->cluster_id))
             summarize_shard(root, sharding->map, id, &status);
+    }
     if (sharding->status != NULL && memcmp(&status, sharding->status, sizeof status) == 0) return;
     control_status_install(core, slice_of(&status, sizeof status));
     control_send_local(core, CONTROL_STATUS, slice_of(&status, sizeof status));

@@ -32,6 +32,18 @@ struct gossip_replica gossip_decode_replica(struct reader *reader)
     return replica;
 }
 
+static void encode_cluster_ids(const struct gossip_node *node, struct buf *out)
+{
+    const uint64_t count_offset = out->size;
+    buf_u8(out, 0);
+    for (uint32_t shard = 0; shard < SHARDS_MAX; shard++) {
+        if (node->cluster_ids[shard] == 0) continue;
+        out->data[count_offset]++;
+        buf_u8(out, (uint8_t)shard);
+        buf_u64(out, node->cluster_ids[shard]);
+    }
+}
+
 void gossip_encode_node(const struct gossip_node *node, struct buf *out)
 {
     buf_u64(out, node->run_id);
@@ -48,6 +60,7 @@ void gossip_encode_node(const struct gossip_node *node, struct buf *out)
         buf_u8(out, (uint8_t)shard);
         gossip_encode_replica(&node->replicas[shard], out);
     }
+    encode_cluster_ids(node, out);
 }
 
 bool gossip_decode_node(struct reader *reader, struct gossip_node *node)
@@ -63,6 +76,11 @@ bool gossip_decode_node(struct reader *reader, struct gossip_node *node)
         if (shard >= SHARDS_MAX) return false;
         node->replicas[shard] = gossip_decode_replica(reader);
         if (node->replicas[shard].id == 0) return false;
+    }
+    for (uint32_t left = reader_u8(reader); left > 0; left--) {
+        const uint8_t shard = reader_u8(reader);
+        if (shard >= SHARDS_MAX) return false;
+        node->cluster_ids[shard] = reader_u64(reader);
     }
     return !reader->bad;
 }

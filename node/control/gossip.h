@@ -5,7 +5,8 @@
  *
  *   replica   u8 flags, u64 id, u64 cluster id, u64 term; a leader adds u64 promoted id, u64 removed id
  *   node      u64 run id, u64 map version, sized zone, sized step, u64 keys copied, u64 keys total,
- *             u8 count of replicas, each {u8 shard, replica}
+ *             u8 count of replicas, each {u8 shard, replica},
+ *             u8 count of the shards in its map, each {u8 shard, u64 cluster id}
  *
  * Later versions may append fields to a node's report. */
 #ifndef KV_CONTROL_GOSSIP_H
@@ -39,6 +40,7 @@ struct gossip_node {
     char zone[NAME_SIZE_MAX + 1];
     struct gossip_progress progress; /* Only the leader of shard 0 reports any. */
     struct gossip_replica replicas[SHARDS_MAX];
+    uint64_t cluster_ids[SHARDS_MAX]; /* Of the shards in its map; 0: absent or lost. */
 };
 
 bool gossip_replica_equal(const struct gossip_replica *a, const struct gossip_replica *b);

@@ -1,6 +1,8 @@
 /* Forced removal of a shard at each stage of a migration. */
+#include "node/bus/shard_status.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
+#include "node/util/sharding.h"
 #include "tests/sim/scenario_shard.h"
 
 #define STEP_US 10u
@@ -131,4 +133,45 @@ TEST(shard_loss, removal_is_rejected_while_a_joining_replica_is_loading)
     EXPECT_TRUE(
         strstr(sim_ask(sim, node, 5000, "KV.SHARD REMOVE 1 FORCE"), "still has a replica") != NULL);
     sim_destroy(sim);
+}
+
+/* Leaves two of five nodes, which is no quorum of shard 0. SOURCE starts with an old map. */
+static void return_without_quorum(struct sim *sim)
+{
+    sim_run_for(sim, 1000);
+    for (uint32_t i = TARGET; i < 5; i++) sim_crash(sim, i, false);
+    sim_run_for(sim, 5000);
+    EXPECT_TRUE(sim_start(sim, SOURCE));
+    sim_run_for(sim, 10000);
+    EXPECT_TRUE(sim_shard_leader(sim, SOURCE) != NULL);
+    EXPECT_TRUE(context_sharding(sim->nodes[SOURCE].core)->map->version <
+                sim_shard_map(sim)->version);
+}
+
+TEST(shard_loss, node_with_an_old_map_serves_a_shard_that_the_newest_map_lists)
+{
+    struct sim *sim = scenario_shard_begin(5, 1, 1);
+    scenario_shard_run(sim, "ADD REPLICAS n2");
+    scenario_shard_run(sim, "MOVE 0 1");
+    scenario_set(sim, NOBODY, "key", 1);
+    sim_run_for(sim, 1000);
+    sim_crash(sim, SOURCE, false);
+    scenario_shard_run(sim, "ADD REPLICAS n1");
+    return_without_quorum(sim);
+    EXPECT_TEXT(sim_ask(sim, SOURCE, 1000, "GET key"), KEPT);
+    sim_destroy(sim);
+}
+
+TEST(shard_loss, node_with_an_old_map_does_not_serve_a_lost_shard_even_if_its_id_is_reused)
+{
+    for (uint32_t is_reused = 0; is_reused < 2; is_reused++) {
+        struct sim *sim = migrate_until(5, TARGET, MIGRATION_INCOMING);
+        lose(sim, SOURCE);
+        force_removal(sim, "REMOVE 1 FORCE", NIL);
+        if (is_reused) scenario_shard_run(sim, "ADD REPLICAS n1");
+        return_without_quorum(sim);
+        EXPECT_NE(sim_ask(sim, SOURCE, 1000, "GET key")[0], '$');
+        EXPECT_EQ(shard_status_leader(sim->nodes[SOURCE].core, SOURCE), 0);
+        sim_destroy(sim);
+    }
 }
