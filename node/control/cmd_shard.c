@@ -312,6 +312,18 @@ static uint64_t find_survivor(const struct core *core, const struct shard_map *m
     return 0;
 }
 
+/* A split or merge that is replaced neither completes nor makes its database whole again. */
+static void warn_of_replacement(struct request *request)
+{
+    const struct shard_operation *running = &request->map->operation;
+    if (running->is_running && request->map->is_split[running->database] &&
+        (running->kind == SHARD_OPERATION_SPLIT || running->kind == SHARD_OPERATION_MERGE))
+        buf_printf(&request->warnings,
+                   "database %u stays split, so commands on keys of different hash slots fail with "
+                   "CROSSSLOT: `kvctl database merge %u SHARD` makes it whole%c",
+                   running->database, running->database, 0);
+}
+
 /* Declares the shard lost in the request's map. The removal replaces a running operation, which may wait for it. */
 static bool plan_forced_removal(struct request *request, struct placement *placement)
 {
@@ -339,6 +351,7 @@ static bool plan_forced_removal(struct request *request, struct placement *place
     buf_printf(&request->warnings,
                "all keys of shard %u are lost, and its replicas are deleted if they return%c",
                shard, 0);
+    warn_of_replacement(request);
     return true;
 }
 

@@ -175,3 +175,20 @@ TEST(shard_loss, node_with_an_old_map_does_not_serve_a_lost_shard_even_if_its_id
         sim_destroy(sim);
     }
 }
+
+TEST(shard_loss, removal_warns_that_the_database_of_a_replaced_split_stays_split)
+{
+    struct sim *sim = scenario_shard_begin(3, 1, 1);
+    scenario_shard_run(sim, "ADD REPLICAS n2");
+    EXPECT_LE(1, scenario_shard_submit(sim, "SPLIT 3"));
+    while (!sim_shard_map(sim)->is_split[3]) step(sim);
+    lose(sim, SOURCE);
+    sim_run_for(sim, 5000);
+    const char *reply = scenario_ask(sim, NOBODY, "KV.SHARD REMOVE 1 FORCE");
+    EXPECT_TRUE(strstr(reply, "`kvctl database merge 3 SHARD`") != NULL);
+    scenario_shard_wait(sim, sim_shard_number(reply, "operation"));
+    EXPECT_TRUE(sim_shard_map(sim)->is_split[3]);
+    scenario_shard_run(sim, "MERGE 3 0");
+    EXPECT_FALSE(sim_shard_map(sim)->is_split[3]);
+    sim_destroy(sim);
+}
