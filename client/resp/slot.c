@@ -1,18 +1,13 @@
 #include "client/resp/slot.h"
 
-/* The checksum of a byte that holds only these four bits: two look-ups a byte instead of a table of 256. */
-static const uint16_t crc_of_nibble[16] = {
-    0x0000, 0x1021, 0x2042, 0x3063, 0x4084, 0x50a5, 0x60c6, 0x70e7,
-    0x8108, 0x9129, 0xa14a, 0xb16b, 0xc18c, 0xd1ad, 0xe1ce, 0xf1ef,
-};
-
+/* CRC-16/XMODEM. Its polynomial, x^16 + x^12 + x^5 + 1, is so sparse that shifts reduce a byte faster than a table. */
 static uint16_t crc16(struct slice bytes)
 {
     uint32_t crc = 0;
     for (uint64_t i = 0; i < bytes.size; i++) {
-        const uint32_t byte = bytes.data[i];
-        crc = (crc << 4 & 0xffff) ^ crc_of_nibble[(crc >> 12) ^ (byte >> 4)];
-        crc = (crc << 4 & 0xffff) ^ crc_of_nibble[(crc >> 12) ^ (byte & 15)];
+        uint32_t quotient = crc >> 8 ^ bytes.data[i];
+        quotient ^= quotient >> 4;
+        crc = (crc << 8 ^ quotient << 12 ^ quotient << 5 ^ quotient) & 0xffff;
     }
     return (uint16_t)crc;
 }

@@ -52,3 +52,14 @@ TEST(slot, every_slot_is_in_range)
         EXPECT_LT(slot_of_key(slice_of(key, 2)), SLOT_COUNT);
     }
 }
+
+TEST(slot, the_checksum_equals_polynomial_division_bit_by_bit)
+{
+    for (uint32_t i = 0; i < 65536; i++) {
+        const uint8_t key[2] = {(uint8_t)(i >> 8), (uint8_t)i};
+        uint32_t crc = i;
+        for (uint32_t bit = 0; bit < 16; bit++)
+            crc = (crc & 0x8000) != 0 ? (crc << 1) ^ 0x11021 : crc << 1;
+        EXPECT_EQ(slot_of_key(slice_of(key, 2)), crc % SLOT_COUNT);
+    }
+}
