@@ -9,8 +9,11 @@
 #include "storage/base/mem.h"
 
 #define HEADER_SIZE 19u
-#define QUOTED_SIZE 32u       /* Of a message that is returned to its sender. */
-#define KEPT_SIZE (64u * KIB) /* Of an empty queue. */
+#define QUOTED_SIZE 32u /* Of a message that is returned to its sender. */
+/* An empty queue keeps a large buffer until the next trim, so that it need not grow again in every iteration. */
+#define BUSY_KEPT_SIZE (512u * KIB)
+#define KEPT_SIZE (64u * KIB)
+#define TRIM_MS 1000u
 #define PEER_SHARE_SIZE                                                                            \
     (PEER_QUEUE_SIZE_MAX / 2u) /* The rest of a peer's queue is left to shard 0. */
 
@@ -22,6 +25,7 @@ struct bus {
     struct buf taken;              /* The result of bus_take(). */
     uint64_t queued;               /* Other cores whose queue is not empty. */
     uint64_t known;                /* Local cores that have exchanged messages with this one. */
+    uint64_t trim_ms;
 };
 
 static struct bus *bus_of(struct core *core)
@@ -155,13 +159,22 @@ void bus_peer_lost(struct core *core, uint64_t node)
     }
 }
 
+static NOINLINE void trim(struct bus *bus, uint64_t now_ms)
+{
+    bus->trim_ms = now_ms + TRIM_MS;
+    bus->taken.size = 0;
+    buf_trim(&bus->taken, KEPT_SIZE);
+    for (uint32_t i = 0; i < SHARDS_MAX; i++) buf_trim(&bus->queues[i], KEPT_SIZE);
+}
+
 struct reader bus_take(struct core *core)
 {
     struct bus *bus = bus_of(core);
+    if (context_now_ms(core) >= bus->trim_ms) trim(bus, context_now_ms(core));
     struct buf *inbox = &bus->queues[context_shard(core)->id];
     struct buf spare = bus->taken;
     spare.size = 0;
-    buf_trim(&spare, KEPT_SIZE);
+    buf_trim(&spare, BUSY_KEPT_SIZE);
     bus->taken = *inbox;
     *inbox = spare;
     return reader_of(bus->taken.size > 0 ? buf_slice(&bus->taken) : slice_text(""));
@@ -193,7 +206,7 @@ void bus_flush(struct core *core)
         }
         bus->known |= 1ull << id;
         queue->size = 0;
-        buf_trim(queue, KEPT_SIZE);
+        buf_trim(queue, BUSY_KEPT_SIZE);
     }
 }
 

@@ -15,7 +15,9 @@
 #define OPTIONS_SIZE 4u
 #define DATA_SIZE_MAX (64u * KIB) /* Channels take turns in pieces of this size. */
 #define CREDIT_SIZE (CHANNEL_WINDOW_SIZE / 4u)
-#define KEPT_SIZE (2u * KIB) /* Of an empty buffer. */
+/* An empty buffer keeps room for a pipeline until channel_trim(). */
+#define BUSY_KEPT_SIZE (16u * KIB)
+#define KEPT_SIZE (2u * KIB)
 
 static struct channel *create(struct core *core, struct channel_mux *mux, uint64_t id)
 {
@@ -84,11 +86,17 @@ static void advance(struct buf *buf, uint64_t *start, uint64_t size)
     if (*start == buf->size) {
         buf->size = 0;
         *start = 0;
-        buf_trim(buf, KEPT_SIZE);
+        buf_trim(buf, BUSY_KEPT_SIZE);
     } else if (*start >= DATA_SIZE_MAX && *start >= buf->size / 2) {
         buf_shift(buf, *start);
         *start = 0;
     }
+}
+
+void channel_trim(struct channel *channel)
+{
+    if (channel->in.size == 0) buf_trim(&channel->in, KEPT_SIZE);
+    if (channel->out.size == 0) buf_trim(&channel->out, KEPT_SIZE);
 }
 
 struct channel *channel_open(struct core *core, struct bus_address to, struct session *client)

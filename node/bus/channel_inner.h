@@ -80,5 +80,7 @@ bool channel_decode(struct core *core, struct channel_mux *mux, struct reader *r
 void channel_end(struct channel *channel, enum channel_state state);
 /* Sends the client's user again if its rules have changed. */
 void channel_refresh_login(struct channel *channel);
+/* Frees the large buffers that are empty. */
+void channel_trim(struct channel *channel);
 
 #endif

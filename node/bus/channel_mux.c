@@ -174,8 +174,11 @@ static void tick(struct core *core, struct channel_mux *mux)
         reset(core, mux, UINT64_MAX);
         return;
     }
-    /* A blocked command must not keep permissions that its user has lost. */
-    LIST_EACH(struct channel, channel, &mux->channels, all) channel_refresh_login(channel);
+    LIST_EACH(struct channel, channel, &mux->channels, all) {
+        /* A blocked command must not keep permissions that its user has lost. */
+        channel_refresh_login(channel);
+        channel_trim(channel);
+    }
     if (silent_ms >= TICK_MS) send_message(core, mux, begin_message(core, mux, FLAG_PING));
 }
 

@@ -1,4 +1,5 @@
 /* Channels between cores: delivery, flow control, permissions, and what each kind of failure reports. */
+#include "node/bus/channel_inner.h"
 #include "node/bus/rpc.h"
 #include "node/global/global_keys.h"
 #include "tests/node/trio.h"
@@ -64,6 +65,23 @@ TEST(channel, an_unread_channel_holds_one_window_and_does_not_delay_another)
     channel_close(other);
     trio_run(&trio, 10);
     EXPECT_EQ(core_at(&trio, TO)->upstream_count, 0);
+    trio_close(&trio);
+}
+
+TEST(channel, an_idle_channel_frees_the_buffer_of_a_pipeline)
+{
+    struct trio trio;
+    trio_open(&trio);
+    struct channel *channel = open_channel(&trio, NULL);
+    for (int i = 0; i < 1000; i++) channel_write(channel, slice_text("PING\r\n"));
+    trio_run(&trio, 50);
+    EXPECT_EQ(channel_input(channel).size, 1000 * strlen("+PONG\r\n"));
+    channel_consume(channel, channel_input(channel).size);
+    EXPECT_LT(0, channel->in.capacity);
+    trio_run(&trio, 1100);
+    EXPECT_EQ(channel->in.capacity, 0);
+    EXPECT_EQ(channel->out.capacity, 0);
+    channel_close(channel);
     trio_close(&trio);
 }
 
