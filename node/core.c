@@ -30,7 +30,7 @@
 
 #define TICK_MS 50u
 #define IDLE_AFTER_MS 1000u
-#define IDLE_HEARTBEAT_MS 250u
+#define IDLE_HEARTBEAT_MS 333u
 #define IDLE_TICK_MS 400u
 #define CLOSING_MS 2000u
 #define PARTING_MS 1000u /* after it has led, in which the others may still forward to a node */
@@ -317,8 +317,8 @@ static bool pace_shard(struct core *core)
 {
     const struct config *config = core->config;
     const bool is_idle = is_idle_shard(core);
-    const uint64_t slow_ms = config->election_timeout_ms / 4 < IDLE_HEARTBEAT_MS
-                                 ? config->election_timeout_ms / 4
+    const uint64_t slow_ms = config->election_timeout_ms / 3 < IDLE_HEARTBEAT_MS
+                                 ? config->election_timeout_ms / 3
                                  : IDLE_HEARTBEAT_MS;
     const bool is_slow = is_idle && shard_ready(&core->shard) && slow_ms > config->heartbeat_ms;
     replica_set_heartbeat(core->shard.replica, is_slow ? slow_ms : config->heartbeat_ms);
