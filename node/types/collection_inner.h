@@ -54,6 +54,7 @@ struct collection {
     struct blocks *blocks; /* blocks.h; NULL: it has none. */
     struct collection_buffer got;
     struct buf *record;         /* For encoding long names; NULL: not needed yet. */
+    uint64_t next_tie_rank;     /* A hint: the stored rank after the last member with a tie. */
     struct hashtable_node link; /* Link in the table of open collections. */
     struct list listed;         /* Link in the list of collections to write when the task ends. */
 };

@@ -19,6 +19,9 @@ __extension__ typedef unsigned __int128 number_t;
 #define SEQUENCE_SHIFT 18
 #define SPACING_MIN                                                                                \
     ((number_t)1 << 16) /* After relabelling; grows with the square of the window. */
+/* One seek caches this many subkeys on each side, because an insertion examines its neighbours several times. */
+#define CACHE_RADIUS 6u
+#define SEEK_UNITS 8
 
 /* The stored ranks of the members that tie with a name. */
 struct ties {
@@ -28,15 +31,43 @@ struct ties {
     uint64_t first, end;
     uint64_t low, high; /* The name's rank lies in [low, high]. */
     uint64_t by_name;   /* The rank of a subkey with the name in full. */
+    /* These are valid until the next effect or pause. */
+    bool has_range;
+    struct order_range range;
+    uint64_t cached_first, cached_end;
+    const struct keydir_entry *cached[2 * CACHE_RADIUS];
 };
 
-/* Borrowed until the next effect or pause. */
-static struct slice key_at(const struct ties *ties, uint64_t rank)
+static void invalidate(struct ties *ties)
 {
-    const struct keydir_entry *entry = NULL;
-    const struct order_range range = collection_subkeys_range(ties->zset, ELEMENT_SCORE);
-    order_list(&range, rank, 1, &entry);
-    return keydir_entry_key(entry);
+    ties->has_range = false;
+    ties->cached_end = 0;
+}
+
+static void charge_work(struct ties *ties, uint32_t units)
+{
+    if (ties->zset->eval->task->units < (int64_t)units) invalidate(ties); /* It may pause. */
+    task_work(ties->zset->eval, units);
+}
+
+static const struct order_range *range_of(struct ties *ties)
+{
+    if (!ties->has_range) ties->range = collection_subkeys_range(ties->zset, ELEMENT_SCORE);
+    ties->has_range = true;
+    return &ties->range;
+}
+
+/* Borrowed until the next effect or pause. */
+static struct slice key_at(struct ties *ties, uint64_t rank)
+{
+    if (rank < ties->cached_first || rank >= ties->cached_end) {
+        ties->cached_first = rank - ties->first > CACHE_RADIUS ? rank - CACHE_RADIUS : ties->first;
+        ties->cached_end = ties->end - rank > CACHE_RADIUS ? rank + CACHE_RADIUS : ties->end;
+        ties->zset->eval->task->units -= SEEK_UNITS;
+        order_list(range_of(ties), ties->cached_first,
+                   (uint32_t)(ties->cached_end - ties->cached_first), ties->cached);
+    }
+    return keydir_entry_key(ties->cached[rank - ties->cached_first]);
 }
 
 static struct item item_of(const struct ties *ties, struct slice key)
@@ -46,17 +77,20 @@ static struct item item_of(const struct ties *ties, struct slice key)
 }
 
 /* The result is borrowed from the store. *@is_long may be NULL. */
-static struct slice name_at(const struct ties *ties, uint64_t rank, bool *is_long)
+static struct slice name_at(struct ties *ties, uint64_t rank, bool *is_long)
 {
     struct eval *eval = ties->zset->eval;
     struct element member;
     struct slice value;
     task_release_values(eval);
-    task_work(eval, BUDGET_UNITS_PER_COLD_VALUE);
+    charge_work(ties, BUDGET_UNITS_PER_COLD_VALUE);
     for (;; task_await(eval)) {
         const struct slice key = key_at(ties, rank);
         struct item item = item_of(ties, key);
-        if (!eval_any_value(eval, &item, &value)) continue;
+        if (!eval_any_value(eval, &item, &value)) {
+            invalidate(ties);
+            continue;
+        }
         if (!element_decode(KEY_ZSET, key, value, &member))
             task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
         eval->task->units -= (int64_t)(value.size / KIB);
@@ -65,7 +99,7 @@ static struct slice name_at(const struct ties *ties, uint64_t rank, bool *is_lon
     }
 }
 
-static number_t number_at(const struct ties *ties, uint64_t rank)
+static number_t number_at(struct ties *ties, uint64_t rank)
 {
     const struct slice key = key_at(ties, rank);
     number_t number = 0;
@@ -75,12 +109,12 @@ static number_t number_at(const struct ties *ties, uint64_t rank)
 }
 
 /* The exclusive bounds of the numbers that are free before @rank. */
-static number_t number_below(const struct ties *ties, uint64_t rank)
+static number_t number_below(struct ties *ties, uint64_t rank)
 {
     return rank == ties->first ? 0 : number_at(ties, rank - 1);
 }
 
-static number_t number_above(const struct ties *ties, uint64_t rank)
+static number_t number_above(struct ties *ties, uint64_t rank)
 {
     return rank == ties->end ? NUMBER_END : number_at(ties, rank);
 }
@@ -108,21 +142,26 @@ static struct ties search(struct collection *zset, double score, struct slice na
 {
     struct ties ties = {.zset = zset, .score = score, .name = name};
     struct buf *key = &zset->eval->shard->element_key;
-    const struct order_range range = collection_subkeys_range(zset, ELEMENT_SCORE);
+    const struct order_range *range = range_of(&ties);
     CHECK(name.size > LONG_NAME_PREFIX_SIZE);
     /* A member that equals the prefix sorts before all labels, and is not a tie. */
     (void)collection_score_key(zset, score, slice_of(name.data, LONG_NAME_PREFIX_SIZE));
     buf_u8(key, 0);
-    ties.first = ties.low = ties.by_name = order_rank(&range, buf_slice(key));
+    ties.first = ties.low = ties.by_name = order_rank(range, buf_slice(key));
     for (key->size--; ++key->data[key->size - 1] == 0;) key->size--;
-    ties.end = ties.high = order_rank(&range, buf_slice(key));
+    ties.end = ties.high = order_rank(range, buf_slice(key));
     if (ties.first == ties.end) return ties;
 
     /* The purge would change the stored ranks while the job pauses. */
     if (zset->metadata.has_tombstones && zset->eval->job != NULL) collection_tombstones_await(zset);
     if (name.size > ELEMENT_NAME_SIZE_MAX) name.size = ELEMENT_NAME_SIZE_MAX + 1;
-    ties.by_name = order_rank(&range, collection_score_key(zset, score, name));
-    /* The likely places: after all ties, or among members that are stored by name. */
+    ties.by_name = order_rank(range, collection_score_key(zset, score, name));
+    /* The likely places: just after the command's previous member, after all ties, or among members that are stored
+     * by name. */
+    const uint64_t hint = zset->next_tie_rank;
+    probe(&ties, hint - 1);
+    for (uint64_t step = 1; hint > ties.first && step < CACHE_RADIUS; step *= 2)
+        probe(&ties, hint - 1 + step);
     probe(&ties, ties.end - 1);
     probe(&ties, ties.by_name);
     probe(&ties, ties.by_name - 1);
@@ -137,7 +176,7 @@ uint64_t collection_label_rank(struct collection *zset, double score, struct sli
 
 /* ---- relabelling ----------------------------------------------------------------------------- */
 
-static void relabel(const struct ties *ties, uint64_t rank, number_t number,
+static void relabel(struct ties *ties, uint64_t rank, number_t number,
                     struct collection_buffer *room)
 {
     struct collection *zset = ties->zset;
@@ -151,6 +190,7 @@ static void relabel(const struct ties *ties, uint64_t rank, number_t number,
         .score = ties->score};
     const struct slice reference = collection_long_reference(eval, member.name, bytes);
     struct element old = member;
+    invalidate(ties); /* The digest may have paused. */
     if (is_long) {
         old.name = collection_buffer_copy(
             eval, room,
@@ -161,27 +201,28 @@ static void relabel(const struct ties *ties, uint64_t rank, number_t number,
     }
     encode_label(member.name, number, label);
     collection_long_put_member(zset, &member, reference, label, &old);
+    invalidate(ties);
 }
 
 /* Spreads the ranks [@first, @end) evenly. No member passes another, because those that move down are relabelled in
  * ascending order, and those that move up in descending order. */
-static void spread(const struct ties *ties, uint64_t first, uint64_t end, number_t spacing)
+static void spread(struct ties *ties, uint64_t first, uint64_t end, number_t spacing)
 {
     struct collection_buffer room = {0};
     const number_t base = number_below(ties, first) + spacing;
     for (uint64_t rank = first; rank < end; rank++) {
         const number_t number = base + (rank - first) * spacing;
-        task_work(ties->zset->eval, 1);
+        charge_work(ties, 1);
         if (number < number_at(ties, rank)) relabel(ties, rank, number, &room);
     }
     for (uint64_t rank = end; rank-- > first;) {
         const number_t number = base + (rank - first) * spacing;
-        task_work(ties->zset->eval, 1);
+        charge_work(ties, 1);
         if (number > number_at(ties, rank)) relabel(ties, rank, number, &room);
     }
 }
 
-static void free_numbers(const struct ties *ties)
+static void free_numbers(struct ties *ties)
 {
     /* A member must not move across the bound of a tombstone. */
     if (ties->zset->metadata.has_tombstones) collection_tombstones_await(ties->zset);
@@ -200,7 +241,7 @@ static void free_numbers(const struct ties *ties)
 /* ---- assigning ------------------------------------------------------------------------------- */
 
 /* Greater for a member that was written later. */
-static uint64_t recency_at(const struct ties *ties, uint64_t rank)
+static uint64_t recency_at(struct ties *ties, uint64_t rank)
 {
     const struct item item = item_of(ties, key_at(ties, rank));
     if (item.flight == 0) return item.revision;
@@ -208,7 +249,7 @@ static uint64_t recency_at(const struct ties *ties, uint64_t rank)
 }
 
 /* True if the new member continues an ascending or descending sequence of insertions. */
-static bool is_sequence(const struct ties *ties, bool is_ascending)
+static bool is_sequence(struct ties *ties, bool is_ascending)
 {
     const uint64_t rank = ties->low;
     if (rank == (is_ascending ? ties->end : ties->first)) return ties->first < ties->end;
@@ -241,7 +282,8 @@ bool collection_label_assign(struct collection *zset, const struct element *memb
         encode_label(member->name, NUMBER_END / 2, label);
         return need != LABEL_IF_NEEDED;
     }
-    const struct ties ties = search(zset, member->score, member->name);
+    struct ties ties = search(zset, member->score, member->name);
+    zset->next_tie_rank = ties.low + 1;
     if (need == LABEL_IF_NEEDED && sorts_by_name(&ties)) return false;
     number_t low = number_below(&ties, ties.low);
     number_t gap = number_above(&ties, ties.low) - low;

@@ -10,6 +10,11 @@
 #define DIGEST_STEP_SIZE (256u * KIB)
 #define REMOVAL_BATCH_SIZE_MAX (4u * MIB) /* A larger batch or write set gets no removal records. */
 
+bool collection_is_long_name(const struct collection *collection, struct slice name)
+{
+    return collection_long_is_wanted(collection, name);
+}
+
 bool collection_long_is_supported(const struct collection *collection, struct slice name)
 {
     struct eval *eval = collection->eval;

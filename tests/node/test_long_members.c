@@ -3,6 +3,7 @@
 #include "tests/node/turn_fixture.h"
 
 #define TIES 600u
+#define BULK_COUNT 10000u
 #define LONG_WIDTH 80
 
 static uint64_t subkey_count(void)
@@ -79,6 +80,42 @@ TEST(long_members, the_worst_order_relabels_a_few_members_each_even_if_uncached)
 {
     assert_in_range(insert_ties(CONVERGING, 0), 1, 10 * TIES);
     assert_in_range(insert_ties(CONVERGING, 100), 1, 10 * TIES);
+}
+
+/* Adds every second number from @first in one ZADD, in scattered order. Returns the event loop iterations. */
+static uint64_t add_scattered(uint32_t first, bool are_tied)
+{
+    struct buf request = {0};
+    char name[LONG_WIDTH + 1];
+    resp_put_array(&request, 2 + 2 * BULK_COUNT);
+    resp_put_text(&request, "zadd");
+    resp_put_text(&request, "z");
+    for (uint32_t i = 0; i < BULK_COUNT; i++) {
+        const uint32_t number = first + 2 * (i * 3733 % BULK_COUNT);
+        (void)snprintf(name, sizeof name, "%0*u", LONG_WIDTH, number);
+        resp_put_decimal(&request, are_tied ? 0 : number);
+        resp_put_text(&request, name);
+    }
+    const uint64_t first_turn = fixture.now_ms;
+    core_client_bytes(fixture.core, fixture_client(&fixture, 0)->session, request.data,
+                      request.size);
+    EXPECT_TEXT(answer(0), ":10000 ");
+    buf_close(&request);
+    return fixture.now_ms - first_turn;
+}
+
+/* Sidekiq's push_bulk gives all jobs one score, and its client times out after 5 s. */
+TEST(long_members, a_bulk_insertion_of_ties_costs_little_more_than_distinct_scores)
+{
+    uint64_t turns[2];
+    for (uint32_t are_tied = 0; are_tied < 2; are_tied++) {
+        begin();
+        turns[are_tied] = add_scattered(0, are_tied);
+        turns[are_tied] += add_scattered(1, are_tied);
+        for (uint32_t i = 0; i < 2 * BULK_COUNT; i += 7) expect_rank(LONG_WIDTH, i, i);
+        end_with(2 * BULK_COUNT);
+    }
+    assert_in_range(turns[1], 1, 3 * turns[0]);
 }
 
 TEST(long_members, a_new_score_among_similar_short_members_does_not_rewrite_them)

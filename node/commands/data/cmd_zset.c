@@ -9,6 +9,8 @@
 #include "node/commands/data/cmd_elements.h"
 #include "node/types/score.h"
 
+#define SORTED_TIES_MIN 256u
+
 double cmd_zset_number(struct eval *eval, uint32_t at, const char *error)
 {
     double number = 0;
@@ -95,11 +97,33 @@ static void increment(struct eval *eval, uint32_t flags, struct zset_member memb
     score_reply(eval->out, member.score, eval->protocol);
 }
 
-void cmd_zset_add(struct eval *eval, uint32_t flags, const struct zset_member *members,
-                  uint32_t count)
+static int compare_names(const void *a, const void *b, void *context)
+{
+    const struct slice left = ((const struct zset_member *)a)->name;
+    const struct slice right = ((const struct zset_member *)b)->name;
+    task_work(context, (left.size < right.size ? left.size : right.size) / (4 * KIB));
+    return slice_compare(left, right);
+}
+
+/* Sorts each long run of equal scores by name, which changes no result. A long member is then found next to the
+ * previous one, without a binary search that reads names from disk (node/types/collection_label.c). */
+static NOINLINE void sort_ties(struct eval *eval, const struct collection *zset,
+                               struct zset_member *members, uint32_t count)
+{
+    for (uint32_t first = 0, end = 1; end <= count; end++) {
+        if (end % 64 == 0) task_work(eval, 1);
+        if (end < count && members[end].score == members[first].score) continue;
+        if (end - first >= SORTED_TIES_MIN && collection_is_long_name(zset, members[first].name))
+            task_sort(eval, members + first, end - first, sizeof *members, compare_names, eval);
+        first = end;
+    }
+}
+
+void cmd_zset_add(struct eval *eval, uint32_t flags, struct zset_member *members, uint32_t count)
 {
     struct collection *zset = collection_open(eval, eval->args[1], KEY_ZSET);
     collection_event(zset, EVENT_ZADD);
+    if (count >= SORTED_TIES_MIN) sort_ties(eval, zset, members, count);
     const uint64_t count_before = collection_count(zset);
     uint64_t changed_count = 0;
     for (uint32_t i = 0; i < count; i++) {

@@ -17,8 +17,8 @@ enum zadd_flag { ZADD_NX = 1, ZADD_XX = 2, ZADD_CH = 4, ZADD_GT = 8, ZADD_LT = 1
 double cmd_zset_number(struct eval *eval, uint32_t at, const char *error);
 /* Parses the @allowed flags that follow the key. Sets *@next to the first argument after them. */
 uint32_t cmd_zset_flags(struct eval *eval, uint32_t allowed, uint32_t *next);
-/* Executes ZADD on the command's key and writes the reply. */
-void cmd_zset_add(struct eval *eval, uint32_t flags, const struct zset_member *members,
+/* Executes ZADD on the command's key and writes the reply. May reorder @members. */
+void cmd_zset_add(struct eval *eval, uint32_t flags, struct zset_member *members,
                   uint32_t count);
 
 /* Returns an empty sorted set that replaces @key, for a command that stores its result. */
