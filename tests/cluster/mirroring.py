@@ -64,9 +64,12 @@ class Background:
 
     def wait(self, what, condition):
         def check():
-            self.test.assertIsNone(self.process.poll(), self.log())
+            self.test.assertIsNone(self.process.poll(), "kvctl has exited")
             return condition()
-        wait_until(what, check, 60, 0.005)
+        try:
+            wait_until(what, check, 60, 0.005)
+        except AssertionError as error:
+            raise AssertionError(f"{error}\n{self.log()}") from error
 
     def wait_for(self, text, times=1):
         self.wait(f"kvctl reports '{text}'", lambda: self.log().count(text) >= times)

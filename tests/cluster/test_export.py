@@ -255,6 +255,9 @@ class Following(ExportTest):
             self.follower.wait_for("all keys are copied", copies)
             self.connect_target().call("SAVE")
             self.ours.call("DEL", "list")
+            # If the snapshot lacks only a transaction whose reply is lost in the restart, kvctl resends that and needs
+            # no new copy. So the snapshot must lack two.
+            self.sync()
             self.sync()
         self.finish(copies=3)
 
