@@ -6,6 +6,11 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 jobs=$(nproc)
 PATH=/usr/lib/go-1.21/bin:$PATH # where deploy/deps puts the Go of jepsen/ on Debian 12
 
+# Compiling takes a third of the suites' CPU time. With these settings, all checkouts on a machine share one cache.
+if command -v ccache >/dev/null; then
+    export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
+fi
+
 # Released versions, whose nodes run in one cluster with those of today while it is upgraded.
 declare -A releases=([release-before]=8a11aaf [release-0.2]=1928528)
 
@@ -51,6 +56,13 @@ configure_and_build() {
             file=$(basename "$file" .c)
             case "$file" in fuzz_main | fuzz_exit) ;; *) targets+=("$file") ;; esac
         done
+    fi
+    if [ "$1" = clang ] && [ -z "${KV_CLANG_TYPE:-}" ]; then
+        # Nobody runs its test programs, so they are compiled but not linked.
+        cmake "${options[@]}" || return 1
+        mapfile -t targets < <(ninja -C build/clang -t targets all | sed -n 's/: C_COMPILER.*//p')
+        [ ${#targets[@]} -gt 0 ] || { echo 'ninja lists no object files' && return 1; }
+        targets+=(kvnode kvctl kvclient_shared)
     fi
     if [ "$1" != "$preset" ]; then
         # Only the tests of libkvclient, and the node for its shard threads.

@@ -79,7 +79,9 @@ function(kv_test folder)
   endforeach()
 endfunction()
 # Where the directories lie that programs of the past wrote; and what makes those of today's formats, run by hand.
-add_compile_definitions(KV_GOLDEN_DIR="${PROJECT_SOURCE_DIR}/tests/storage/golden")
+# A source that is compiled with an absolute path cannot share ccache entries with other checkouts.
+set_property(SOURCE tests/storage/test_golden.c tests/node/test_roster.c APPEND PROPERTY COMPILE_DEFINITIONS
+  KV_GOLDEN_DIR="${PROJECT_SOURCE_DIR}/tests/storage/golden")
 kv_test(storage ${test_libraries})
 add_executable(golden_make tests/storage/golden/golden_make.c)
 target_link_libraries(golden_make PRIVATE kv_test_storage)
@@ -110,7 +112,9 @@ if(TARGET kvclient_static)
   kv_test(client kv_ctl ${test_libraries} kvclient_static)
   if(TARGET kvctl)
     # Tests of the programs find them here.
-    add_compile_definitions(KV_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
+    file(GLOB client_sources CONFIGURE_DEPENDS tests/client/*.c)
+    set_property(SOURCE ${client_sources} APPEND PROPERTY COMPILE_DEFINITIONS
+      KV_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
   endif()
 endif()
 
