@@ -2,6 +2,7 @@
 #include "node/migration/migration_changes.h"
 #include "node/migration/migration_clock.h"
 #include "node/migration/migration_inner.h"
+#include "node/migration/migration_pacer.h"
 #include "node/migration/migration_throttle.h"
 #include "node/shard/databases.h"
 #include "storage/base/mem.h"
@@ -16,9 +17,6 @@
 /* In the unit of migration_chunk_cost(). */
 #define PAUSE_COST_MAX 65536u /* The backlog at which the pause may start. */
 #define SKIP_COST 4u          /* Of examining a key. */
-#define PACE_PER_MS                                                                                \
-    14000u /* While clients are active: about 170,000 small keys or 100 MiB per second. */
-#define PACE_BURST_MS 4u
 
 enum phase {
     PHASE_PREPARE,
@@ -43,8 +41,7 @@ struct migration_copy {
     /* The scan leaves keys that changed after start_index to the dirty set. */
     struct migration_scan scan;
     uint64_t start_index, key_count, scanned_ms;
-    uint64_t pace;       /* When the scan may continue, in units of 1 / PACE_PER_MS milliseconds. */
-    uint64_t latency_ms; /* The shortest time that the target has taken for data; 0: unknown. */
+    struct migration_pacer pacer;
     bool is_target_busy, was_scan_last;
     struct migration_changes changes;
     struct migration_clock clock;
@@ -108,7 +105,7 @@ static bool send_chunk(struct migration_copy *copy)
         return false;
     }
     uint64_t cost = migration_chunk_consume(&migration->chunk, &request);
-    if (copy->was_scan_last) copy->pace += cost;
+    if (copy->was_scan_last) migration_pacer_charge(&copy->pacer, cost);
     /* The last piece makes the target log the whole value. */
     if (migration->chunk.count == 0) cost += migration_chunk_cost(0, request.number);
     copy->window[copy->sent_count++ % WINDOW] = (struct pending){migration->shard->now.log_ms,
@@ -135,8 +132,7 @@ static void receive(struct migration_copy *copy)
         }
         const struct pending *pending = &copy->window[copy->reply_count++ % WINDOW];
         const uint64_t latency_ms = shard->now.log_ms - pending->log_ms + 1;
-        if (pending->cost > 0 && (copy->latency_ms == 0 || latency_ms < copy->latency_ms))
-            copy->latency_ms = latency_ms;
+        if (pending->cost > 0) migration_pacer_sample(&copy->pacer, latency_ms, copy->now_ms);
         fail(copy, reply.reason);
         copy->unacked_cost -= pending->cost;
         copy->is_target_busy = reply.is_busy;
@@ -203,8 +199,9 @@ static bool copy_entry(void *context, uint16_t space, const struct keydir_entry 
 static void scan(struct migration_copy *copy)
 {
     struct store *store = copy->migration->shard->store;
-    copy->pace += (uint64_t)SKIP_COST * migration_keys_scan(&copy->scan, store, &copy->record,
-                                                            SCAN_KEYS, copy_entry, copy);
+    const uint64_t count = migration_keys_scan(&copy->scan, store, &copy->record, SCAN_KEYS,
+                                               copy_entry, copy);
+    migration_pacer_charge(&copy->pacer, SKIP_COST * count);
     if (copy->scan.stage != MIGRATION_SCAN_END) return;
     copy->changes.scanned_index = store_applied_index(store);
     copy->scanned_ms = copy->now_ms;
@@ -214,13 +211,11 @@ static void scan(struct migration_copy *copy)
 
 static bool is_paced(struct migration_copy *copy)
 {
-    const uint64_t earliest = copy->now_ms * PACE_PER_MS;
     const bool is_busy = migration_is_busy(copy->migration) || copy->is_target_busy;
-    if (!is_busy || copy->pace < earliest) copy->pace = earliest;
-    /* Much more than the bandwidth-delay product would only queue up ahead of clients. */
-    if (is_busy && copy->was_scan_last && copy->unacked_cost > 2 * copy->latency_ms * PACE_PER_MS)
+    if (is_busy && copy->was_scan_last &&
+        migration_pacer_is_window_full(&copy->pacer, copy->unacked_cost))
         return true;
-    if (copy->pace <= earliest + PACE_BURST_MS * PACE_PER_MS) return false;
+    if (migration_pacer_may_send(&copy->pacer, is_busy, copy->now_ms)) return false;
     wake_in(copy, 1);
     return true;
 }
