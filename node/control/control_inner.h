@@ -97,6 +97,7 @@ struct control {
     struct gossip_replica reported; /* By this core. */
     uint64_t promoted_id, removed_id;
     uint64_t members_ms; /* The next comparison of the Raft group with the map. */
+    bool are_members_changing;
 };
 
 static inline uint64_t control_earlier(uint64_t a_ms, uint64_t b_ms)

@@ -69,13 +69,19 @@ static void reconcile_all(struct core *core, const struct shard_map *map,
     }
 }
 
+/* The periodic check of settled members needs no wakeup of its own: a shard ticks at least once per second. */
+static uint64_t deadline_of(const struct control *control)
+{
+    return control->are_members_changing ? control->members_ms : UINT64_MAX;
+}
+
 uint64_t control_members_turn(struct core *core)
 {
     struct control *control = control_of(core);
     const struct shard *shard = context_shard(core);
     const struct shard_map *map = context_sharding(core)->map;
     if (map == NULL) return UINT64_MAX;
-    if (context_now_ms(core) < control->members_ms) return control->members_ms;
+    if (context_now_ms(core) < control->members_ms) return deadline_of(control);
     const struct shard_entry *entry = &map->shards[shard->id];
     bool is_busy = false;
     for (uint32_t i = 0; i < entry->replica_count; i++) {
@@ -90,5 +96,6 @@ uint64_t control_members_turn(struct core *core)
     if (shard_ready(shard) && entry->cluster_id == shard->peers->cluster_id)
         reconcile_all(core, map, entry);
     control->members_ms = context_now_ms(core) + (is_busy ? CONTROL_POLL_MS : IDLE_MS);
-    return control->members_ms;
+    control->are_members_changing = is_busy;
+    return deadline_of(control);
 }

@@ -105,13 +105,13 @@ static uint64_t excess_size(void)
 }
 
 /* A container can be resized, and memory-limit changed, while the node runs. */
-static void follow_limit(struct config *config, const char *root)
+static void follow_limit(struct config *config, const char *root, uint64_t allowed)
 {
+    const uint64_t option = config->memory_limit;
+    const uint64_t limit = config_share_is_size(option) ? option : allowed;
+    if (limit == config->memory_size) return;
     /* Without a free file descriptor, the cgroup would seem to have no limit. */
-    if (host_maps_resident() == 0) return;
-    const uint64_t limit = host_memory_limit(root, config->memory_limit);
-    if (limit == config->memory_size || limit != host_memory_limit(root, config->memory_limit))
-        return;
+    if (host_maps_resident() == 0 || limit != host_memory_limit(root, option)) return;
     config_refit_memory(config, limit);
     host_memory_start(config);
     host_memory_log(config);
@@ -119,11 +119,10 @@ static void follow_limit(struct config *config, const char *root)
 
 /* The sockets may belong to other processes in the cgroup, so they count only if the cgroup has no room for them
  * besides this node's limit. */
-static uint64_t socket_size(uint64_t option, const char *root)
+static uint64_t socket_size(uint64_t option, const char *root, uint64_t allowed)
 {
-    const uint64_t whole = allowed_size(option, host_process_memory_limit(root));
     const uint64_t rest = allowed_size(option, host_process_memory_less_sockets(root));
-    return whole > rest ? whole - rest : 0;
+    return allowed > rest ? allowed - rest : 0;
 }
 
 void host_memory_check(struct host_memory *memory, struct config *config, const char *root,
@@ -131,8 +130,10 @@ void host_memory_check(struct host_memory *memory, struct config *config, const 
 {
     if (now_ms >= memory->limit_ms) {
         memory->limit_ms = now_ms + LIMIT_MS;
-        follow_limit(config, root);
-        memory->socket_size = socket_size(config->memory_limit, root);
+        const uint64_t allowed = allowed_size(config->memory_limit,
+                                              host_process_memory_limit(root));
+        follow_limit(config, root, allowed);
+        memory->socket_size = socket_size(config->memory_limit, root, allowed);
     }
     const uint64_t limit = config_heap_limit(config->memory_size);
     memory->check_ms = now_ms + CHECK_MS;

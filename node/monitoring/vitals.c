@@ -7,7 +7,10 @@
 #include "storage/base/mem.h"
 
 #define HISTORY_RETRY_MS 5000u
-#define STEPS_TOLERANCE 2u /* histories that started together differ by fewer steps */
+/* An idle shard other than shard 0 postpones each report by this much, because it wakes every replica. */
+#define IDLE_DELAY_MS 1500u
+#define IDLE_AFTER_MS 2500u /* The last reported rates are zero by then. */
+#define STEPS_TOLERANCE 2u  /* histories that started together differ by fewer steps */
 
 void vitals_open(struct core *core)
 {
@@ -223,7 +226,9 @@ static bool sample_other_shards(struct core *core, bool is_due)
 void vitals_tick(struct core *core)
 {
     struct vitals *vitals = core->vitals;
-    const bool is_due = core->now_ms >= vitals->sample_ms;
+    const bool is_idle = core->shard.id != 0 &&
+                         vitals->sample_ms >= core->active_ms + IDLE_AFTER_MS;
+    const bool is_due = core->now_ms >= vitals->sample_ms + (is_idle ? IDLE_DELAY_MS : 0);
     history_advance(core->history, core->now_ms);
     vitals_watch(core);
     find_least_memory(core);

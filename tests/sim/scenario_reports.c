@@ -1,7 +1,9 @@
 /* scenario_reports.c - what core 0 reports about the other shards. */
 #include "node/core_inner.h"
 #include "node/monitoring/doctor_inner.h"
+#include "node/monitoring/events.h"
 #include "node/monitoring/stalls.h"
+#include "node/monitoring/vitals_inner.h"
 #include "tests/sim/scenario_shard.h"
 
 #define NODES 3u
@@ -87,5 +89,35 @@ TEST(reports, an_operation_without_progress_is_found)
     scenario_shard_wait(sim, id);
     sim_run_for(sim, 4000);
     EXPECT_FALSE(has_finding(sim, "shard_operation_stuck", ""));
+    scenario_end(sim);
+}
+
+/* Counts the vitals of a replica of shard 1 over 30 s, while a client repeats @line, which may be NULL. */
+static uint32_t count_vitals(struct sim *sim, const char *line)
+{
+    const struct vitals *vitals = sim_core(sim, 1, 0)->core->vitals;
+    uint32_t count = 0;
+    for (const uint64_t end = sim->now + 30000 * SIM_MS; sim->now < end && !sim->has_failed;) {
+        const uint64_t sample_ms = vitals->sample_ms;
+        if (line != NULL) (void)scenario_ask(sim, NOBODY, line);
+        sim_run_for(sim, 250);
+        count += vitals->sample_ms != sample_ms;
+    }
+    return count;
+}
+
+TEST(reports, an_idle_shard_reports_less_often_and_stays_reachable)
+{
+    struct sim *sim = scenario_shard_begin(NODES, 2, 3);
+    scenario_shard_run(sim, "MOVE 0 1");
+    for (uint32_t node = 0; node < NODES; node++)
+        for (uint32_t shard = 0; shard < 2; shard++)
+            sim_core(sim, shard, node)->config.check_interval_ms = 0; /* Checks write entries. */
+    sim_run_for(sim, 10000);
+    const struct events *events = sim_core(sim, 1, 0)->core->events;
+    const uint64_t event_count = events->own_count;
+    assert_in_range(count_vitals(sim, NULL), 9, 13);
+    assert_in_range(count_vitals(sim, "INCR n"), 27, 31);
+    EXPECT_EQ(events->own_count, event_count);
     scenario_end(sim);
 }
