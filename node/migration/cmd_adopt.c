@@ -42,6 +42,8 @@ static const char *advance(struct migration *migration, uint64_t id, const char 
         return "running"; /* This node's map is behind, or the request is. */
     migration_abort(migration, &record, MIGRATION_CANCELED);
     if (!record.is_clean) {
+        if (migration_record_is_abort_stalled(&record))
+            *reason = migration_reason_text(MIGRATION_TARGET_BLOCKED);
         if (!shard_may_delete_elements(shard))
             *reason = "NOSPACE the disk is too full to complete an earlier migration: free disk "
                       "space";

@@ -113,14 +113,15 @@ static struct migration_reply defer(struct migration *migration, struct migratio
 {
     const bool needs_cleanup = record->state == MIGRATION_DONE ||
                                record->state == MIGRATION_DISCARDED;
-    if (!needs_cleanup || shard_may_delete_elements(migration->shard) ||
-        request->kind == MIGRATION_COMMIT)
-        return retry;
-    /* The cleanup has stopped for lack of disk space, so the source must not wait for it. */
-    if (request->kind == MIGRATION_BEGIN) return reply_of(MIGRATION_NOSPACE);
-    /* The new id fences the aborted migration. The range still describes the keys to delete. */
+    const bool is_stalled = needs_cleanup ? !shard_may_delete_elements(migration->shard)
+                                          : migration_record_is_abort_stalled(record);
+    if (!is_stalled || request->kind == MIGRATION_COMMIT) return retry;
+    /* The cleanup or abort has stopped for lack of disk space, so the source must not wait for it. */
+    if (request->kind == MIGRATION_BEGIN)
+        return reply_of(needs_cleanup ? MIGRATION_NOSPACE : MIGRATION_TARGET_BLOCKED);
+    /* The new id fences the aborted migration. The range and the peer still describe the unfinished work. */
     record->id = request->record.id;
-    record->state = MIGRATION_DISCARDED;
+    if (needs_cleanup) record->state = MIGRATION_DISCARDED;
     migration_log(migration, record);
     return reply_of(MIGRATION_NO_REASON);
 }

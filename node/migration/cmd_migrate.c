@@ -126,7 +126,7 @@ void cmd_migrate_slots(struct eval *eval)
         eval_error(eval, "NOSPACE the disk is too full to delete the keys of an earlier migration: "
                          "free disk space");
         return;
-    } else if (record.state == MIGRATION_ABORTING && record.reason == MIGRATION_NOSPACE) {
+    } else if (migration_record_is_abort_stalled(&record)) {
         eval_errorf(eval,
                     "TRYAGAIN shard %u must confirm the abort of an earlier migration: free disk "
                     "space on its nodes",

@@ -83,6 +83,8 @@ const char *migration_reason_text(enum migration_reason reason)
         [MIGRATION_UNREADABLE] = "a value could not be read from the disk of the source shard",
         [MIGRATION_CLOCK_DRIFT] = "the clocks of the two shards drifted apart",
         [MIGRATION_MISMATCH] = "the migration does not match the state of the shards",
+        [MIGRATION_TARGET_BLOCKED] = ("NOSPACE the target shard waits for a full shard to confirm "
+                                      "an earlier abort: free disk space (see kvctl disk)"),
     };
     return texts[reason];
 }

@@ -47,6 +47,7 @@ enum migration_reason {
     MIGRATION_UNREADABLE,
     MIGRATION_CLOCK_DRIFT,
     MIGRATION_MISMATCH,
+    MIGRATION_TARGET_BLOCKED,
     MIGRATION_REASONS,
 };
 
@@ -66,6 +67,12 @@ struct migration_record {
 static inline struct slice migration_record_key(void)
 {
     return slice_of(MIGRATION_RECORD_KEY, sizeof MIGRATION_RECORD_KEY - 1);
+}
+
+/* True in a source whose target may be too full to confirm the abort. The controller does not wait for that. */
+static inline bool migration_record_is_abort_stalled(const struct migration_record *record)
+{
+    return record->state == MIGRATION_ABORTING && record->reason == MIGRATION_NOSPACE;
 }
 
 void migration_record_encode(const struct migration_record *record, struct buf *out);

@@ -169,6 +169,27 @@ TEST(handover, uncached_values_are_copied_while_they_change)
     end_moved(sim, 1008);
 }
 
+TEST(handover, the_writer_of_a_large_collection_does_not_wait_for_its_copy)
+{
+    struct writer writer;
+    struct sim *sim = begin(13);
+    for (uint32_t i = 0; i < 200; i++)
+        EXPECT_TEXT(scenario_ask(sim, NOBODY,
+                                 "EVAL \"local n = redis.call('HLEN', 'h') for i = 1, 150 do "
+                                 "redis.call('HSET', 'h', n + i, i) end return 1\" 0"),
+                    ":1\r\n");
+    start_writer(sim, &writer, "redis.call('HSET', 'h', -n, n)");
+    const uint64_t id = scenario_shard_submit(sim, "MOVE 0 1");
+    const uint64_t begun = sim->now;
+    run_until(sim, is_ready);
+    EXPECT_TRUE(sim->now - begun > PAUSE_MS_MAX * SIM_MS);
+    scenario_shard_wait(sim, id);
+    stop_writer(sim, &writer);
+    assert_in_range(writer.longest_ms, 1, PAUSE_MS_MAX / 2);
+    EXPECT_EQ(strtoull(scenario_ask(sim, NOBODY, "HLEN h") + 1, NULL, 10), 30000 + writer.count);
+    end_moved(sim, 2);
+}
+
 TEST(handover, a_flush_or_swap_during_the_copy_leaves_no_old_key)
 {
     static const char *const commands[] = {"FLUSHALL", "SWAPDB 0 1"};
@@ -290,6 +311,29 @@ static void stall_cleanup(struct sim *sim, enum migration_state state)
 static bool is_listed(struct sim *sim, const char *text)
 {
     return strstr(scenario_ask(sim, NOBODY, "KV.SHARD LIST"), text) != NULL;
+}
+
+TEST(handover, a_target_that_waits_for_a_full_third_shard_fails_the_operation)
+{
+    struct sim *sim = begin(7);
+    scenario_set(sim, NOBODY, "k", 1);
+    scenario_shard_run(sim, "ADD");
+    scenario_shard_run(sim, "MOVE 2 2");
+    fill_disk(sim, shard_may_delete);
+    EXPECT_NE(scenario_shard_submit(sim, "MOVE 0 1"), 0);
+    sim_run_for(sim, 3000);
+    EXPECT_NE(scenario_shard_submit(sim, "MOVE 2 0"), 0);
+    sim_run_for(sim, 3000);
+    EXPECT_TRUE(is_listed(sim, "\"failed\""));
+    EXPECT_TRUE(is_listed(sim, "waits for a full shard"));
+    EXPECT_TRUE(is_listed(sim, "(see kvctl disk)"));
+    EXPECT_EQ(migration_record_get(leader_of(sim, 0)).state, MIGRATION_ABORTING);
+    EXPECT_EQ(migration_record_get(leader_of(sim, 2)).state, MIGRATION_ABORTED);
+    limit_target(sim, MIGRATION_NO_REASON);
+    sim_run_for(sim, 5000);
+    scenario_shard_run(sim, "MOVE 2 0");
+    scenario_shard_run(sim, "MOVE 0 1");
+    end_moved(sim, 1);
 }
 
 TEST(handover, a_target_with_a_stalled_cleanup_fails_the_operation)
