@@ -530,17 +530,21 @@ static void lose(struct core *core, struct session *session)
         return;
     }
     bool is_before_write = false;
+    bool is_before_uncertain = false;
+    bool has_failed = false;
     for (uint32_t i = sent; i > 0; i--) {
         struct session_forward *forward = session_forward_at(session, i - 1);
         if (forward->answer != SESSION_ASK) continue;
-        if (forward->is_write && (!forward->is_again || is_before_write)) {
+        if (forward->is_write && (!forward->is_again || is_before_uncertain)) {
             forward->answer = SESSION_UNCERTAIN;
-            is_before_write = true;
-        } else if (is_before_write) {
+            is_before_uncertain = true;
+        } else if (!forward->is_write && is_before_write) {
             forward->answer = SESSION_TRY_AGAIN;
         }
+        is_before_write |= forward->is_write;
+        has_failed |= forward->answer != SESSION_ASK;
     }
-    if (is_before_write && workers_include(&core->relay.workers, session)) {
+    if (has_failed && workers_include(&core->relay.workers, session)) {
         core->stats.uncertain_total++;
         disconnect_worker(core, session);
         return;

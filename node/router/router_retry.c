@@ -129,18 +129,20 @@ static void take_back(struct router_client *client, const struct router_upstream
                       bool is_lost)
 {
     bool is_before_write = false;
+    bool is_before_uncertain = false;
     for (uint32_t i = client->count; i > 0; i--) {
         struct router_request *request = router_request_at(client, i - 1);
         if (request->upstream != upstream) continue;
         request->upstream = NULL;
         if (!is_lost) continue;
         request->may_have_run = request->is_write;
-        if (request->is_write && (!request->is_retryable || is_before_write)) {
+        if (request->is_write && (!request->is_retryable || is_before_uncertain)) {
             request->answer = SESSION_UNCERTAIN;
-            is_before_write = true;
-        } else if (is_before_write) {
+            is_before_uncertain = true;
+        } else if (!request->is_write && is_before_write) {
             request->answer = SESSION_TRY_AGAIN;
         }
+        is_before_write |= request->is_write;
     }
 }
 

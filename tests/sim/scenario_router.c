@@ -88,6 +88,28 @@ TEST(router, a_lost_replica_retries_reads_and_makes_writes_uncertain)
     scenario_end(sim);
 }
 
+/* A retried EXISTS would see the lock that follows it. Shard 0 is reached by forwarding, and shard 1 by routing. */
+TEST(router, a_lost_read_is_not_retried_before_a_retried_write)
+{
+    for (uint32_t shard = 0; shard < 2; shard++) {
+        uint32_t node = 0;
+        struct sim *sim = shard == 0 ? scenario_shard_begin(3, 1, 2) : begin_remote(2, &node);
+        const uint32_t leader = sim_shard_leader(sim, shard)->number;
+        if (shard == 0) node = (leader + 1) % 3;
+        struct sim_session *client = scenario_connect(sim, node);
+        EXPECT_TEXT(scenario_call(client, "EXISTS lock"), ":0\r\n");
+        scenario_isolate(sim, node, true, true);
+        sim_session_send(client, "EXISTS lock\r\nKV.LOCK lock 60000 owner\r\nEXISTS lock");
+        sim_run_for(sim, 20);
+        sim_crash(sim, leader, false);
+        sim_net_heal(sim);
+        EXPECT_BEGINS(receive(client), "-TRYAGAIN");
+        EXPECT_BEGINS(receive(client), ":");
+        EXPECT_TEXT(receive(client), ":1\r\n");
+        scenario_end(sim);
+    }
+}
+
 TEST(router, commands_wait_for_a_shard_until_park_ends)
 {
     uint32_t node = 0;
