@@ -7,6 +7,7 @@ import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from types import SimpleNamespace
 
 import blocks
 import harness
@@ -14,6 +15,7 @@ import long_names
 import typed
 from harness import Lost, ReplyError, Unsent, wait_until
 from importing import run
+from mirroring import Background
 from sharding import PATIENT, ShardedCluster
 
 MIB = 1 << 20
@@ -115,6 +117,24 @@ class Migration(unittest.TestCase):
                 for words in (("MOVE", 0, 1), ("SPLIT", 0), ("MERGE", 0, 0), ("SPLIT", 0)):
                     cluster.run(*words)
             self.assertEqual(len(cluster.nodes[0].call("KEYS", "*", timeout=60)), 5000 + STEP_KEYS * len(TAGS))
+
+    def test_an_operation_outlives_kvctl(self):
+        with ShardedCluster(3, shards=1, **PATIENT) as cluster:
+            leader, target = cluster.leader(), cluster.followers()[0]
+            shard = cluster.add_shard(target)
+            fill(leader, 5000)
+            added = cluster.listing(leader)["operation"]["id"]
+            target.pause()  # The move cannot finish before the kill.
+            try:
+                kvctl = Background(self, SimpleNamespace(nodes=[leader]), "database", "move", 0, shard)
+                kvctl.wait("the move has begun", lambda: cluster.listing(leader)["operation"]["id"] > added)
+                kvctl.kill()
+                operation = cluster.listing(leader)["operation"]
+                self.assertEqual("running", operation["state"])
+            finally:
+                target.resume()
+            cluster.wait({"operation": operation["id"]})
+            wait_until("the keys are in the target", lambda: cluster.shards()[shard]["keys"] == 5000)
 
     def test_kills_of_either_leader_lose_no_write(self):
         count = 30000

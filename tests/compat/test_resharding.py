@@ -25,6 +25,7 @@ PROGRAMS = {
     "ioredis": ("node", ["node", "counters.js"]),
     "go-redis": ("go", ["./driver", "go-redis", "counters", "cluster"]),
     "lettuce": ("spring", JAVA),
+    "lettuce-refresh": ("spring", [*JAVA, "refresh"]),
     "redisson": ("redisson", JAVA),
 }
 
@@ -51,7 +52,7 @@ class Resharding(unittest.TestCase):
         self.kvctl(f"member add node4 127.0.0.1:{new.peer_port}")
         new.start()
         self.cluster.wait_members(90, **{node.name: "voter" for node in self.cluster.nodes})
-        order = (0, 1, 2) if "redisson" in self.running else (1,)
+        order = (0, 1, 2) if self.running.keys() & {"redisson", "lettuce-refresh"} else (1,)
         # Lettuce 6 never reloads the topology, so it needs the node that was the master when it connected.
         old = next(node for node in map(self.cluster.shard_leader, order)
                    if node is not self.first_master or "lettuce" not in self.running)
@@ -90,6 +91,12 @@ class Resharding(unittest.TestCase):
         if not harness.LONG:
             self.skipTest("runs with --long")
         self.reshard("lettuce", "redisson")
+
+    def test_lettuce_with_topology_refresh(self):
+        """Here the first master is replaced."""
+        if not harness.LONG:
+            self.skipTest("runs with --long")
+        self.reshard("lettuce-refresh")
 
     def test_redisson_alone(self):
         """Here the first master may be replaced too."""

@@ -46,7 +46,7 @@ class Containers(unittest.TestCase):
         cls.ports = {
             (name, port): harness.free_port() for name in NODES for port in (6379, 6380)
         }
-        lines = ["services:", "  backup:", f"    image: {IMAGE}"]
+        lines = ["services:", "  backup:", f"    image: {IMAGE}", "  shards:", f"    image: {IMAGE}"]
         for name in NODES:
             client, cluster = (cls.ports[name, port] for port in (6379, 6380))
             lines += [
@@ -255,6 +255,18 @@ class Containers(unittest.TestCase):
         self.compose("stop", "backup")
         self.engine.run("docker", "cp", f"{IMAGE}-backup-1:/data/archive", self.folder)
         self.assertEqual(b"archived", archived.read_key(os.path.join(self.folder, "archive"), "k", identity))
+
+    def test_the_shards_service(self):
+        self.up()
+        self.addCleanup(self.compose, "down", "--volumes")  # The other tests expect one shard.
+        keys = [f"sharded:{number}" for number in range(30)]
+        with self.client("node1") as client:
+            harness.wait_until("the keys are written", lambda: all(client.call("SET", key, key) for key in keys))
+        self.compose("run", "--rm", "-T", "shards")
+        with self.client("node2") as client:
+            shards = json.loads(client.call("KV.SHARD", "LIST"))["shards"]
+            self.assertEqual(3, sum(any(row["database"] == 0 for row in shard["slots"]) for shard in shards))
+            self.assertEqual(keys, harness.wait_until("the keys are read", lambda: [client.call("GET", key).decode() for key in keys]))
 
     def test_the_commands_of_the_page(self):
         for command in pages.commands("Containers"):

@@ -1,8 +1,10 @@
-/* fuzz_bus.c - feeds a node the bus messages of a peer: channel records, logins, keyspace events and snapshots of
- * global keys. Nothing may crash, and no upstream session may remain once the peer is gone. */
+/* fuzz_bus.c - feeds a node the bus messages of a peer: channel records, logins, router and control messages,
+ * keyspace events and snapshots of global keys. Nothing may crash, and no upstream session may remain once the peer
+ * is gone. */
 #include "node/bus/channel_inner.h"
 #include "node/core_inner.h"
 #include "node/global/global_keys.h"
+#include "node/router/routed.h"
 #include "tests/node/core_fixture.h"
 
 #define STEPS_MAX 16
@@ -47,6 +49,16 @@ static void receive_record(struct core *core, uint8_t kind, struct slice payload
     buf_close(&body);
 }
 
+/* Wraps a message of the router, and follows it with a command that uses the session's state. */
+static void receive_routed(struct core *core, struct slice message)
+{
+    struct buf request = {0};
+    routed_put_message(message, &request);
+    buf_text(&request, "GET k\r\n");
+    receive_record(core, CHANNEL_RECORD_DATA, buf_slice(&request));
+    buf_close(&request);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static const enum bus_type types[] = {BUS_UNREACHABLE, BUS_CHANNEL, BUS_GLOBAL, BUS_PUBSUB,
@@ -63,8 +75,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         const uint64_t want = reader_u8(&reader) % 128;
         const uint64_t left = (uint64_t)(reader.end - reader.at);
         const struct slice bytes = reader_bytes(&reader, want < left ? want : left);
-        if (what < 9) receive_record(core, what, bytes);
-        if (what >= 9 && what < 15) receive(core, types[what % 5], bytes);
+        if (what == 0) receive_routed(core, bytes);
+        if (what > 0 && what < 9) receive_record(core, what, bytes);
+        if (what == 14) receive(core, BUS_CONTROL, bytes);
+        if (what >= 9 && what < 14) receive(core, types[what % 5], bytes);
         if (what == 15) (void)bus_receive_peer(core, PEER_ID, bytes); /* Either result is valid. */
         fixture_run(&fixture, 2);
     }

@@ -1,6 +1,9 @@
 // Lettuce's Cluster client, as test_resharding.py describes.
 import io.lettuce.core.RedisURI;
+import io.lettuce.core.cluster.ClusterClientOptions;
+import io.lettuce.core.cluster.ClusterTopologyRefreshOptions;
 import io.lettuce.core.cluster.RedisClusterClient;
+import java.time.Duration;
 import java.util.Arrays;
 
 public class Counters {
@@ -8,6 +11,10 @@ public class Counters {
         try {
             var client = RedisClusterClient.create(Arrays.stream(System.getenv("CLUSTER_PORTS").split(","))
                 .map(port -> RedisURI.create("127.0.0.1", Integer.parseInt(port))).toList());
+            if (arguments[0].equals("refresh")) {
+                client.setOptions(ClusterClientOptions.builder().topologyRefreshOptions(
+                    ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(5)).build()).build());
+            }
             var commands = client.connect().sync();
             for (long round = 1; ; round++) {
                 for (int key = 0; key < 16; key++) {
