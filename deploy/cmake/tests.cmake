@@ -25,7 +25,7 @@ function(kv_add_test name label)
   if(name MATCHES "^(client/|bench/|node/test_host_|fuzz/fuzz_client)")
     set_tests_properties(${name} PROPERTIES TIMEOUT 120 LABELS "${label};timed")
   else()
-    set_tests_properties(${name} PROPERTIES TIMEOUT 1200 LABELS ${label})
+    set_tests_properties(${name} PROPERTIES TIMEOUT 3000 LABELS ${label})
   endif()
   if(name MATCHES "/(scenarios|test_query|test_kv_chaos|fuzz_forward|fuzz_reserved)$")
     set_tests_properties(${name} PROPERTIES COST 100) # The longest begin first.

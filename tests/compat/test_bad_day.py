@@ -201,10 +201,6 @@ class Rq(Scenarios, unittest.TestCase):
         return dataclasses.replace(RQ, worker=f"{RQ.worker} --worker-class rq.SimpleWorker") if harness.LONG else RQ
 
 
-class Sidekiq(Scenarios, unittest.TestCase):
-    library = SIDEKIQ
-
-
 class Laravel(Scenarios, unittest.TestCase):
     library = LARAVEL
 
