@@ -18,6 +18,7 @@
 #include "node/monitoring/stalls.h"
 #include "node/monitoring/vitals.h"
 #include "node/output_stall.h"
+#include "node/setup/config_shards.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
@@ -30,7 +31,6 @@
 
 #define TICK_MS 50u
 #define IDLE_AFTER_MS 1000u
-#define IDLE_HEARTBEAT_MS 333u
 #define IDLE_TICK_MS 400u
 #define CLOSING_MS 2000u
 #define PARTING_MS 1000u /* after it has led, in which the others may still forward to a node */
@@ -317,16 +317,12 @@ static bool pace_shard(struct core *core)
 {
     const struct config *config = core->config;
     const bool is_idle = is_idle_shard(core);
-    const uint64_t slow_ms = config->election_timeout_ms / 3 < IDLE_HEARTBEAT_MS
-                                 ? config->election_timeout_ms / 3
-                                 : IDLE_HEARTBEAT_MS;
-    const bool is_slow = is_idle && shard_ready(&core->shard) && slow_ms > config->heartbeat_ms;
-    replica_set_heartbeat(core->shard.replica, is_slow ? slow_ms : config->heartbeat_ms);
+    const bool is_slow = is_idle && shard_ready(&core->shard);
+    replica_set_heartbeat(core->shard.replica,
+                          is_slow ? config_shard_idle_heartbeat_ms(config) : config->heartbeat_ms);
     if (core->activity != activity_of(core)) core->active_ms = core->now_ms;
     core->activity = activity_of(core);
-    if (!is_idle || core->now_ms >= core->tick_ms + IDLE_TICK_MS) return true;
-    stalls_tick(core); /* It must see every heartbeat. */
-    return false;
+    return !is_idle || core->now_ms >= core->tick_ms + IDLE_TICK_MS;
 }
 
 /* Looks at timeouts. */
@@ -482,6 +478,8 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     if (is_leaving && core->stage == CORE_RUNNING) leave(core);
     if (core->stage != CORE_RUNNING) advance_stop(core);
     if (!shard->is_sharded) return;
+    /* An idle shard ticks too rarely to see every heartbeat, and a missed one would look like a stall. */
+    if (shard->id != 0 && is_idle_shard(core)) stalls_tick(core);
     core_sharding_flush(core);
     flush_peers(core);
 }

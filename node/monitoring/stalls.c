@@ -5,10 +5,18 @@
 
 #include "node/core_inner.h"
 #include "node/monitoring/events.h"
+#include "node/setup/config_shards.h"
 #include "storage/base/mem.h"
 
 #define PENDING_MS 200u /* a wait this long may become a symptom, so the log line is deferred */
 #define TIME_SIZE 32u
+
+/* A follower does not know whether its leader considers the shard idle. */
+static uint64_t heartbeat_ms_max(const struct core *core)
+{
+    return core->shard.id == 0 ? core->config->heartbeat_ms
+                               : config_shard_idle_heartbeat_ms(core->config);
+}
 
 struct stalls *stalls_create(void)
 {
@@ -135,6 +143,16 @@ static void watch_quorum(struct core *core)
 }
 
 /* A hung leader stays the leader until an election, so measure the time since its last message. */
+/* peer.heard_ms is the time of the iteration before the frame arrived. In an idle shard, that can be a whole heartbeat
+ * interval earlier. */
+static uint64_t last_contact_ms(struct core *core, const struct peer *leader)
+{
+    struct stalls *stalls = core->stalls;
+    const bool is_new = leader->received_count != stalls->contact_frames;
+    stalls->contact_frames = leader->received_count;
+    return core->shard.id != 0 && is_new ? core->now_ms : leader->heard_ms;
+}
+
 static void watch_leader(struct core *core)
 {
     struct stalls *stalls = core->stalls;
@@ -142,12 +160,12 @@ static void watch_leader(struct core *core)
     const bool was_leading = stalls->is_leading;
     stalls->is_leading = shard_ready(&core->shard);
     const uint64_t contact_ms = stalls->is_leading ? core->now_ms
-                                : leader != NULL   ? leader->heard_ms
+                                : leader != NULL   ? last_contact_ms(core, leader)
                                                    : 0;
     if (contact_ms <= stalls->contact_ms) return;
     const uint64_t gap_ms = contact_ms - stalls->contact_ms;
     const bool is_gap = stalls->contact_ms != 0 && !(was_leading && stalls->is_leading);
-    if (is_gap && gap_ms >= core->config->stall_threshold_ms + core->config->heartbeat_ms)
+    if (is_gap && gap_ms >= core->config->stall_threshold_ms + heartbeat_ms_max(core))
         stalls_record(core, STALL_NO_LEADER, gap_ms);
     stalls->contact_ms = contact_ms;
 }
@@ -256,7 +274,7 @@ static bool is_wait_pending(const struct core *core)
     return replica_stalled_ms(core->shard.replica) >= PENDING_MS ||
            (stalls->wait_ms != 0 && now_ms >= stalls->wait_ms + PENDING_MS) ||
            (stalls->contact_ms != 0 &&
-            now_ms >= stalls->contact_ms + core->config->heartbeat_ms + PENDING_MS);
+            now_ms >= stalls->contact_ms + heartbeat_ms_max(core) + PENDING_MS);
 }
 
 void stalls_tick(struct core *core)

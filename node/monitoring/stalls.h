@@ -51,8 +51,9 @@ struct stalls {
     /* The entry, read round or both for which this node, as leader, awaits a quorum. */
     uint64_t wait_ms; /* start of the wait; 0: not waiting */
     uint64_t wait_term, wait_index, wait_read;
-    uint32_t wait_peers; /* a bit per peer that had not responded at the last tick */
-    uint64_t contact_ms; /* last contact with a leader; 0: never */
+    uint32_t wait_peers;     /* a bit per peer that had not responded at the last tick */
+    uint64_t contact_ms;     /* last contact with a leader; 0: never */
+    uint64_t contact_frames; /* frames received from that leader until then */
     bool is_leading;
     /* CPU starvation, which includes waits below stall-threshold. */
     uint64_t cpu_second_ms; /* start of the current second */

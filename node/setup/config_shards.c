@@ -3,6 +3,7 @@
 #include "node/setup/config_memory.h"
 
 #define SHARD_MEMORY_SIZE (3ull * MIB) /* A core, its threads and its smallest buffers. */
+#define IDLE_HEARTBEAT_MS_MAX 333u
 
 uint64_t config_shard_segment_size(const struct config *config)
 {
@@ -13,4 +14,11 @@ uint64_t config_shard_segment_size(const struct config *config)
 uint64_t config_shards_memory(const struct config *config)
 {
     return config->other_shard_count * (SHARD_MEMORY_SIZE + 2 * config_shard_segment_size(config));
+}
+
+uint64_t config_shard_idle_heartbeat_ms(const struct config *config)
+{
+    uint64_t ms = config->election_timeout_ms / 3;
+    if (ms > IDLE_HEARTBEAT_MS_MAX) ms = IDLE_HEARTBEAT_MS_MAX;
+    return ms > config->heartbeat_ms ? ms : config->heartbeat_ms;
 }

@@ -9,5 +9,7 @@
 uint64_t config_shard_segment_size(const struct config *config);
 /* The memory that the node sets aside for all of those shards. Every core gets the same result. */
 uint64_t config_shards_memory(const struct config *config);
+/* The heartbeat interval of such a shard while it is idle. It is at least the option heartbeat. */
+uint64_t config_shard_idle_heartbeat_ms(const struct config *config);
 
 #endif

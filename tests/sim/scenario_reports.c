@@ -92,6 +92,17 @@ TEST(reports, an_operation_without_progress_is_found)
     scenario_end(sim);
 }
 
+static struct sim *begin_idle(void)
+{
+    struct sim *sim = scenario_shard_begin(NODES, 2, 3);
+    scenario_shard_run(sim, "MOVE 0 1");
+    for (uint32_t node = 0; node < NODES; node++)
+        for (uint32_t shard = 0; shard < 2; shard++)
+            sim_core(sim, shard, node)->config.check_interval_ms = 0; /* Checks write entries. */
+    sim_run_for(sim, 10000);
+    return sim;
+}
+
 /* Counts the vitals of a replica of shard 1 over 30 s, while a client repeats @line, which may be NULL. */
 static uint32_t count_vitals(struct sim *sim, const char *line)
 {
@@ -108,16 +119,30 @@ static uint32_t count_vitals(struct sim *sim, const char *line)
 
 TEST(reports, an_idle_shard_reports_less_often_and_stays_reachable)
 {
-    struct sim *sim = scenario_shard_begin(NODES, 2, 3);
-    scenario_shard_run(sim, "MOVE 0 1");
-    for (uint32_t node = 0; node < NODES; node++)
-        for (uint32_t shard = 0; shard < 2; shard++)
-            sim_core(sim, shard, node)->config.check_interval_ms = 0; /* Checks write entries. */
-    sim_run_for(sim, 10000);
+    struct sim *sim = begin_idle();
     const struct events *events = sim_core(sim, 1, 0)->core->events;
     const uint64_t event_count = events->own_count;
     assert_in_range(count_vitals(sim, NULL), 9, 13);
     assert_in_range(count_vitals(sim, "INCR n"), 27, 31);
     EXPECT_EQ(events->own_count, event_count);
+    scenario_end(sim);
+}
+
+TEST(reports, the_slow_heartbeats_of_an_idle_shard_are_not_stalls)
+{
+    struct sim *sim = begin_idle();
+    struct sim_node *follower = sim_core(sim, 1, (sim_shard_leader(sim, 1)->number + 1) % NODES);
+    const uint64_t *stall_count = &follower->core->stalls->counts[STALL_NO_LEADER];
+    const uint64_t before = *stall_count;
+    follower->config.stall_threshold_ms = 30;
+    /* Other wakeups make some ticks fall just before a heartbeat. */
+    for (uint32_t i = 0; i < 300; i++) {
+        sim_wake(sim, follower->id);
+        sim_run_for(sim, 173);
+    }
+    EXPECT_EQ(*stall_count, before);
+    sim_crash(sim, sim_shard_leader(sim, 1)->number, false);
+    sim_run_for(sim, 10000);
+    EXPECT_TRUE(*stall_count > before);
     scenario_end(sim);
 }
