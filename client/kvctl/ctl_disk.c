@@ -45,6 +45,10 @@ static enum ctl_exit find_nodes(struct ctl *ctl, const struct ctl_args *args, st
         nodes->count++;
     }
     if (nodes->count > 0) return CTL_DONE;
+    if (ctl->shard != NULL && strcmp(ctl->shard, "0") != 0)
+        return ctl_complain(
+            ctl, CTL_REFUSED, "not_found",
+            "shard %s has no replica on a node of this name: see `kvctl shard list`", ctl->shard);
     return ctl_complain(ctl, CTL_REFUSED, "not_found", "no member has this name");
 }
 

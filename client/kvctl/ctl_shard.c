@@ -78,8 +78,8 @@ static void describe_replicas(const json_t *list, const json_t *replicas, const 
     }
 }
 
-/* Writes "db 0 (5461 slots), db 2-15". */
-static void describe_data(const json_t *shard, struct buf *text)
+/* Writes "db 0 (5461 slots), db 2-15". A split database has a slot count even if one shard has all its slots. */
+static void describe_data(const json_t *list, const json_t *shard, struct buf *text)
 {
     const json_t *ranges = json_object_get(shard, "slots");
     uint64_t counts[SPACE_DATABASES + 1] = {0};
@@ -90,12 +90,21 @@ static void describe_data(const json_t *shard, struct buf *text)
             counts[database] += ctl_shard_number(range, "last") - ctl_shard_number(range, "first") +
                                 1;
     }
+    const json_t *split = json_object_get(list, "split");
+    bool is_whole[SPACE_DATABASES + 1] = {false};
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) is_whole[i] = counts[i] == SLOT_COUNT;
+    for (size_t i = 0; i < json_array_size(split); i++) {
+        const uint64_t database = (uint64_t)json_integer_value(json_array_get(split, i));
+        if (database < SPACE_DATABASES) is_whole[database] = false;
+    }
     for (uint32_t first = 0, last = 0; first < SPACE_DATABASES; first = ++last) {
         if (counts[first] == 0) continue;
-        while (counts[last] == SLOT_COUNT && counts[last + 1] == SLOT_COUNT) last++;
+        while (is_whole[last] && is_whole[last + 1]) last++;
         buf_printf(text, "%sdb %u", text->size > 0 ? ", " : "", first);
         if (last > first) buf_printf(text, "-%u", last);
-        if (counts[first] != SLOT_COUNT) buf_printf(text, " (%" PRIu64 " slots)", counts[first]);
+        if (!is_whole[first])
+            buf_printf(text, " (%s%" PRIu64 " slots)",
+                       counts[first] == SLOT_COUNT ? "split, all " : "", counts[first]);
     }
     if (text->size == 0) buf_text(text, "none");
     buf_u8(text, 0);
@@ -120,7 +129,7 @@ static void put_row(struct ctl_table *table, const json_t *list, const json_t *s
     ctl_table_cell(table, 5, CTL_PLAIN, "%s",
                    ctl_size_text(ctl_shard_number(shard, "bytes"), size));
     text.size = 0;
-    describe_data(shard, &text);
+    describe_data(list, shard, &text);
     ctl_table_cell(table, 6, CTL_PLAIN, "%s", (const char *)text.data);
     buf_close(&text);
 }

@@ -95,6 +95,8 @@ static bool read_targets(struct request *request, struct slice list)
     do {
         uint8_t shard = 0;
         if (!read_shard(request, input_trim(input_item(&list)), &shard)) return false;
+        if ((request->operation.targets >> shard & 1) != 0)
+            return eval_errorf(request->eval, "REFUSED invalid shard %u is listed twice", shard);
         request->operation.targets |= 1ull << shard;
     } while (list.size > 0);
     return true;

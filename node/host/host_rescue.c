@@ -217,7 +217,7 @@ static int continue_alone(struct host_rescue_shards *shards, uint8_t id)
     if (err == OK) err = rescue_run(rescue, host_process_random(), message);
     if (err != OK) return complain(err, message);
     if (id != 0) {
-        printf("done: %s has the only replica of shard %u; start it, remove the lost members, and "
+        printf("done: %s has the only replica of shard %u; start it, remove any lost members, and "
                "run kvctl rebalance\n",
                rescue->identity.name, id);
     } else {

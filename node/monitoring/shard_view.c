@@ -147,7 +147,8 @@ static bool find_problem(const struct core *core, bool must_be_ready, char *reas
         if (!depends_on(&map->shards[id], context_sharding(core)->node_id)) continue;
         const struct shard_view_entry *entry = shard_view_local(core, id);
         const char *health = entry != NULL ? entry->health
-                                           : "the replica is loading or not running";
+                                           : "the replica is loading, or is missing and needs a "
+                                             "quorum to be rebuilt: see the log";
         const bool is_healthy = strcmp(health, "ok") == 0;
         if (must_be_ready ? entry != NULL && entry->local.numbers[SHARD_IS_READY] != 0 : is_healthy)
             continue;

@@ -8,8 +8,8 @@
 
 /* For messages about a shard without a quorum. */
 #define SHARD_LOSS_ADVICE                                                                          \
-    "start its nodes. If they are lost, use `kvnode recover --shard` on a surviving replica, or "  \
-    "else `kvctl shard remove --force`"
+    "start its nodes. If their data is lost, use `kvnode recover --shard` on a surviving "         \
+    "replica, or else `kvctl shard remove --force`"
 
 static inline void shard_loss_declare(struct shard_map *map, uint32_t shard)
 {

@@ -67,8 +67,10 @@ class Tools(unittest.TestCase):
             self.assertIn("shard 1 is ready", self.kvctl(cluster, "shard add"))
             for line, code in (("database move 16 1", 2), ("database split 0 --shards x", 2), ("shard remove one", 2),
                                ("database move 0 7", 1), ("shard remove 0", 1), ("shard add --replicas nobody", 1),
-                               ("status --shard 7", 1), ("leader 7", 1)):
+                               ("status --shard 7", 1), ("leader 7", 1), ("database split 0 --shards 1,1", 1)):
                 self.kvctl(cluster, line, code)
+            for line in ("leader transfer node9 --shard 1", "disk node9 --shard 1"):
+                self.assertIn("has no replica on a node of this name", self.kvctl(cluster, line, 1))
             self.assertIn("database 0 is split", self.kvctl(cluster, "database split 0"))
             self.assertEqual(whole, [self.kvctl(cluster, line) for line in scans])
             self.assertIn("split", self.kvctl(cluster, "scan --rev 5", 1))
@@ -85,8 +87,10 @@ class Tools(unittest.TestCase):
             self.assertEqual("0\n1\n", eventually("ids", lambda: cluster.kvctl("complete", "--", "check", "--shard", "").stdout))
             self.assertTrue(json.loads(self.kvctl(cluster, "-o json database merge 0 1"))["ok"])
             self.assertEqual([{"database": 0, "first": 0, "last": 16383}], self.listed(cluster)[1]["slots"])
+            self.kvctl(cluster, "database split 3")
             self.kvctl(cluster, "shard remove 1")
             self.assertEqual([0], list(self.listed(cluster)))
+            self.assertIn("db 0-2, db 3 (split, all 16384 slots), db 4-15", self.retried(cluster, "shard list"))
             self.assertEqual(whole[0], self.kvctl(cluster, "scan"))
 
     def test_kvctl_waits_through_a_failover(self):

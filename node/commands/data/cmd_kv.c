@@ -311,7 +311,9 @@ void cmd_kv_transfer(struct eval *eval)
             return;
         }
         if (target == 0) {
-            eval_error(eval, "ERR no member has this name");
+            eval_error(eval, eval->shard->id == 0 ? "ERR no member has this name"
+                                                  : "ERR the shard has no replica on a node of "
+                                                    "this name: see `kvctl shard list`");
             return;
         }
         if ((peers_find(&core->peers, target)->votes & PEER_VOTES_NEWEST) == 0) {
