@@ -84,7 +84,9 @@ const char *core_peer_announced(struct core *core, uint64_t node_id)
 void core_peer_up(struct core *core, uint64_t node_id)
 {
     struct peer *peer = peers_find(&core->peers, node_id);
-    outage_note(core, node_id, "it accepts connections, but does not respond");
+    outage_note(core, node_id,
+                core->shard.id == 0 ? "it accepts connections, but does not respond"
+                                    : "its replica is silent");
     peering_prepare_handshake(core);
     if (peer != NULL) peer_up(&core->peers, peer);
 }

@@ -142,7 +142,6 @@ static void watch_quorum(struct core *core)
     if (stalls->wait_ms != 0) stalls->wait_peers = late_peers(core);
 }
 
-/* A hung leader stays the leader until an election, so measure the time since its last message. */
 /* peer.heard_ms is the time of the iteration before the frame arrived. In an idle shard, that can be a whole heartbeat
  * interval earlier. */
 static uint64_t last_contact_ms(struct core *core, const struct peer *leader)
@@ -153,6 +152,7 @@ static uint64_t last_contact_ms(struct core *core, const struct peer *leader)
     return core->shard.id != 0 && is_new ? core->now_ms : leader->heard_ms;
 }
 
+/* A hung leader stays the leader until an election, so measure the time since its last message. */
 static void watch_leader(struct core *core)
 {
     struct stalls *stalls = core->stalls;
