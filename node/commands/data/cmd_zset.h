@@ -18,8 +18,7 @@ double cmd_zset_number(struct eval *eval, uint32_t at, const char *error);
 /* Parses the @allowed flags that follow the key. Sets *@next to the first argument after them. */
 uint32_t cmd_zset_flags(struct eval *eval, uint32_t allowed, uint32_t *next);
 /* Executes ZADD on the command's key and writes the reply. May reorder @members. */
-void cmd_zset_add(struct eval *eval, uint32_t flags, struct zset_member *members,
-                  uint32_t count);
+void cmd_zset_add(struct eval *eval, uint32_t flags, struct zset_member *members, uint32_t count);
 
 /* Returns an empty sorted set that replaces @key, for a command that stores its result. */
 struct collection *cmd_zset_destination(struct eval *eval, struct slice key,
