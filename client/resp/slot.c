@@ -1,15 +1,25 @@
 #include "client/resp/slot.h"
 
-/* CRC-16/XMODEM. Its polynomial, x^16 + x^12 + x^5 + 1, is so sparse that shifts reduce a byte faster than a table. */
+/* Returns @word * x^16 modulo x^16 + x^12 + x^5 + 1. The polynomial is so sparse that shifts beat a table:
+ * with a = x^-4 + x^-11 + x^-16, the quotient is word / (1 + a) = word (1 + a)(1 + a^2)(1 + a^4)(1 + a^8). */
+static uint16_t reduce(uint64_t word)
+{
+    word ^= word >> 4 ^ word >> 11 ^ word >> 16;
+    word ^= word >> 8 ^ word >> 22 ^ word >> 32;
+    word ^= word >> 16 ^ word >> 44;
+    word ^= word >> 32;
+    return (uint16_t)(word << 12 ^ word << 5 ^ word);
+}
+
+/* CRC-16/XMODEM, eight bytes at a time. Leading zeros do not change it, so the partial word comes first. */
 static uint16_t crc16(struct slice bytes)
 {
-    uint32_t crc = 0;
-    for (uint64_t i = 0; i < bytes.size; i++) {
-        uint32_t quotient = crc >> 8 ^ bytes.data[i];
-        quotient ^= quotient >> 4;
-        crc = (crc << 8 ^ quotient << 12 ^ quotient << 5 ^ quotient) & 0xffff;
-    }
-    return (uint16_t)crc;
+    uint64_t word = 0;
+    uint64_t at = 0;
+    for (; at < bytes.size % sizeof word; at++) word = word << 8 | bytes.data[at];
+    for (; at < bytes.size; at += sizeof word)
+        word = (uint64_t)reduce(word) << 48 ^ __builtin_bswap64(get_u64(bytes.data + at));
+    return reduce(word);
 }
 
 /* What is hashed of @key: the tag between the first '{' and the next '}', when it is not empty. */

@@ -63,3 +63,17 @@ TEST(slot, the_checksum_equals_polynomial_division_bit_by_bit)
         EXPECT_EQ(slot_of_key(slice_of(key, 2)), crc % SLOT_COUNT);
     }
 }
+
+TEST(slot, keys_of_any_length_have_that_checksum)
+{
+    uint8_t key[200];
+    uint32_t crc = 0;
+    for (uint32_t i = 0; i < sizeof key; i++) {
+        key[i] = (uint8_t)(crc * 31 + i + 1);
+        if (key[i] == '{') key[i]++;
+        crc ^= (uint32_t)key[i] << 8;
+        for (uint32_t bit = 0; bit < 8; bit++)
+            crc = (crc & 0x8000) != 0 ? (crc << 1) ^ 0x11021 : crc << 1;
+        EXPECT_EQ(slot_of_key(slice_of(key, i + 1)), crc % SLOT_COUNT);
+    }
+}
