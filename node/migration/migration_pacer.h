@@ -1,7 +1,7 @@
 /* migration_pacer.h - congestion control for the bulk copy while either shard serves clients.
  *
  * Clients share the CPUs, logs and disks with the copy, so a chunk's queueing delay is theirs too. The pacer limits the
- * rate and the data in flight, and backs off when that delay rises. Costs are those of migration_chunk_cost(). */
+ * rate and the data in flight, and backs off when that delay persists. Costs are those of migration_chunk_cost(). */
 #ifndef KV_MIGRATION_MIGRATION_PACER_H
 #define KV_MIGRATION_MIGRATION_PACER_H
 
@@ -16,6 +16,8 @@
 struct migration_pacer {
     uint64_t paid_until;     /* When all cost is paid off, in 1 / MIGRATION_PACER_COST_PER_MS ms. */
     uint64_t latency_ms_min; /* The shortest round trip of a chunk; 0: unknown. */
+    uint64_t late_ms;        /* Since when all chunks have been late; 0: the last one was not. */
+    uint64_t congested_until_ms; /* 0: not congested. */
 };
 
 void migration_pacer_charge(struct migration_pacer *pacer, uint64_t cost);

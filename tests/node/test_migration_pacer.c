@@ -46,6 +46,28 @@ TEST(migration_pacer, without_clients_the_target_sets_the_rate)
         assert_in_range(copy(import_ms, 1, false) * import_ms, RUN_MS * 98 / 100, RUN_MS + 25);
 }
 
+TEST(migration_pacer, jitter_and_short_bursts_cause_no_backoff)
+{
+    static const uint64_t latencies_ms[] = {2, 7, 5, 30, 28, 26, 9, 6, 14};
+    struct migration_pacer pacer = {0};
+    for (uint64_t i = 0; i < 900; i++) {
+        migration_pacer_sample(&pacer, latencies_ms[i % 9], 100 + i * CHUNK_MS);
+        EXPECT_TRUE(migration_pacer_may_send(&pacer, true, 100 + i * CHUNK_MS));
+        EXPECT_FALSE(migration_pacer_is_window_full(&pacer, 4 * CHUNK_COST));
+    }
+}
+
+TEST(migration_pacer, the_window_shrinks_during_congestion_and_then_recovers)
+{
+    struct migration_pacer pacer = {0};
+    uint64_t now_ms = 100;
+    migration_pacer_sample(&pacer, 2, now_ms);
+    for (; now_ms < 300; now_ms += 10) migration_pacer_sample(&pacer, 30, now_ms);
+    EXPECT_TRUE(migration_pacer_is_window_full(&pacer, 4 * CHUNK_COST));
+    for (; now_ms < 1400; now_ms += 10) migration_pacer_sample(&pacer, 7, now_ms);
+    EXPECT_FALSE(migration_pacer_is_window_full(&pacer, 4 * CHUNK_COST));
+}
+
 TEST(migration_pacer, a_long_stall_causes_a_short_backoff)
 {
     struct migration_pacer pacer = {0};
