@@ -21,8 +21,8 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
-#define CHANGED_MS 100u /* between reports while entries are applied */
-#define IDLE_MS 1000u
+#define CHANGED_MS 100u /* between checks for applied entries */
+#define PERIOD_MS 1000u
 #define REPEAT_MS                                                                                  \
     2000u /* A change is repeated for this time, in case a node was not connected yet. */
 #define REFRESH_MS 4000u /* between unchanged reports */
@@ -77,6 +77,8 @@ static const char *const summed[] = {"expired_keys",
 struct shard_reports {
     const struct metric *rows[SUMMED_COUNT];
     uint64_t checked_ms, sent_ms;
+    uint64_t checked_index;         /* The applied index at checked_ms. */
+    bool was_writing;               /* It had changed since the check before. */
     uint64_t applied, event_number; /* As last reported. */
     uint64_t reads, writes;         /* At sent_ms. */
     uint64_t reads_s, writes_s;
@@ -325,6 +327,16 @@ static void update_readiness(struct core *core)
         shard_view_get(core)->is_ready = shard_view_is_ready(core, reason);
 }
 
+/* A report wakes every node, and samples the keys during a migration. So only the beginning and the end of continuous
+ * writes are reported promptly. */
+static bool check_for_writes(struct shard_reports *reports, uint64_t applied)
+{
+    const bool was_writing = reports->was_writing;
+    reports->was_writing = applied != reports->checked_index;
+    reports->checked_index = applied;
+    return applied != reports->applied && !(was_writing && reports->was_writing);
+}
+
 uint64_t shard_reports_turn(struct core *core)
 {
     const struct shard *shard = context_shard(core);
@@ -334,10 +346,10 @@ uint64_t shard_reports_turn(struct core *core)
     if (shard->id == 0 && !shard_view_get(core)->is_ready) update_readiness(core);
     if (now_ms < reports->checked_ms + CHANGED_MS) return UINT64_MAX;
     reports->checked_ms = now_ms;
-    const bool is_due = now_ms >= reports->sent_ms + IDLE_MS;
+    const bool is_due = now_ms >= reports->sent_ms + PERIOD_MS;
     const bool is_settled = reports->is_ready || shard->id == 0;
-    if (!is_due && is_settled && reports->applied == store_applied_index(shard->store))
-        return UINT64_MAX;
+    const bool has_changed = check_for_writes(reports, store_applied_index(shard->store));
+    if (!is_due && is_settled && !has_changed) return UINT64_MAX;
     if (is_due) {
         const uint64_t elapsed_ms = now_ms - reports->sent_ms;
         reports->reads_s = vitals_counter_delta(shard->read_count, &reports->reads) * 1000 /
