@@ -111,7 +111,7 @@ if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/kvbench.c)
   # Without libnghttp2 it measures Redis servers only.
   pkg_check_modules(NGHTTP2 QUIET IMPORTED_TARGET libnghttp2)
   file(GLOB bench_sources CONFIGURE_DEPENDS tests/bench/bench_*.c)
-  add_library(kv_bench STATIC ${bench_sources} client/resp/slot.c)
+  add_library(kv_bench STATIC ${bench_sources} client/resp/resp_read.c client/resp/slot.c)
   target_link_libraries(kv_bench PUBLIC kv_flags PkgConfig::SSL Threads::Threads m)
   if(NGHTTP2_FOUND)
     target_compile_definitions(kv_bench PRIVATE KV_NGHTTP2)

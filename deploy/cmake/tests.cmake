@@ -145,5 +145,6 @@ foreach(source ${fuzz_sources})
   endif()
   target_link_libraries(${name} PRIVATE kv_ctl ${test_libraries})
 endforeach()
+target_link_libraries(fuzz_cluster_slots PRIVATE kv_bench)
 # The archive hides the internal functions that this target calls.
 target_sources(fuzz_slot_table PRIVATE $<TARGET_OBJECTS:kvclient_objects>)

@@ -17,6 +17,7 @@
 #include <stddef.h>
 #include <sys/types.h>
 
+#include "client/resp/slot.h"
 #include "tests/bench/bench_keys.h"
 #include "tests/bench/bench_options.h"
 #include "tests/bench/bench_schedule.h"
@@ -132,6 +133,7 @@ struct bench_run {
     struct bench *threads;
     struct bench_conn *conns;
     uint32_t conn_count;
+    uint8_t masters[SLOT_COUNT]; /* --cluster: the target of each slot */
     struct ssl_ctx_st *tls;
     uint8_t *pool; /* BENCH_POOL_SIZE + value_size bytes to take values from */
     uint64_t begin_ns, end_ns;
@@ -163,6 +165,7 @@ void bench_pick(struct bench *bench, struct bench_request *request);
 enum bench_kind bench_pick_kind(struct bench *bench);
 /* A value of options.value_size bytes, borrowed. */
 const uint8_t *bench_value(struct bench *bench);
+uint32_t bench_slot(uint32_t key);
 void bench_digits(uint8_t *digits, uint32_t key); /* BENCH_DIGITS of them */
 /* Keeps @text if it is the first error: also a warm-up that fails says what the rest of the run will be. */
 void bench_note_error(struct bench *bench, const void *text, size_t size);
@@ -179,6 +182,7 @@ bool bench_secure_ask(struct bench_conn *conn, const char *request, char *reply,
 /* As send() and recv(), with TLS or without. */
 ssize_t bench_secure_send(struct bench_conn *conn, const void *data, size_t size);
 ssize_t bench_secure_receive(struct bench_conn *conn, uint8_t *room, size_t size);
+void bench_secure_close_conn(struct bench_conn *conn);
 void bench_secure_close(struct bench_run *run);
 
 /* ---- the protocols: the same three calls ------------------------------------------------------------------ */
@@ -188,6 +192,8 @@ enum bench_scan bench_resp_find_scan(struct bench_conn *conn);
 void bench_resp_open(struct bench *bench);
 void bench_resp_open_conn(struct bench *bench, struct bench_conn *conn);
 void bench_resp_issue(struct bench *bench, struct bench_conn *conn, uint64_t sent_ns);
+/* --cluster: uses the one of a client's @conns that serves the request's key, and returns it. */
+struct bench_conn *bench_resp_route(struct bench *bench, struct bench_conn *conns);
 /* Takes the replies of @data and returns the bytes used; the rest is given again with what follows it. */
 size_t bench_resp_take(struct bench *bench, struct bench_conn *conn, const uint8_t *data,
                        size_t size);

@@ -348,10 +348,28 @@ static void set_timer(struct bench *bench)
     }
 }
 
+/* A Cluster client has adjacent connections, one to each master. It sends its next pipeline when all have replied. */
+static void refill_cluster(struct bench *bench, struct bench_conn *conn)
+{
+    const uint32_t count = bench->options.target_count;
+    struct bench_conn *conns = conn - (conn - bench->conns) % count;
+    for (uint32_t i = 0; i < count; i++) {
+        if (conns[i].inflight > 0) return;
+    }
+    for (uint32_t i = 0; i < bench->options.pipeline && may_issue(bench); i++) {
+        bench_resp_route(bench, conns)->inflight++;
+        bench->inflight++;
+        bench->issued++;
+    }
+    for (uint32_t i = 0; i < count; i++) flush(bench, &conns[i]);
+}
+
 static inline void refill(struct bench *bench, struct bench_conn *conn)
 {
     if (bench->options.rate > 0) {
         make_ready(bench, conn);
+    } else if (bench->options.is_cluster) {
+        refill_cluster(bench, conn);
     } else if (conn->inflight == 0 || bench->options.window || conn->etcd != NULL) {
         while (conn->inflight < conn->inflight_max && may_issue(bench)) {
             issue_one(bench, conn, bench->now_ns);

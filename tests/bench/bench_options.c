@@ -23,6 +23,8 @@ static const char *const usage[] = {
     "  --protocol resp|etcd       Redis protocol (default), or etcd's v3 API\n"
     "  --address HOST:PORT[,...]  servers, assigned to connections round-robin\n"
     "                             (default 127.0.0.1:6379)\n"
+    "  --cluster                  route by hash slot: each of --connections connects to all\n"
+    "                             masters that the first address lists in CLUSTER SLOTS\n"
     "  --allow-remote             allow addresses other than loopback\n"
     "TLS and authentication (Redis protocol only)\n"
     "  --tls                      use TLS; implied by each of the next four options\n"
@@ -259,6 +261,7 @@ static bool is_loopback(const char *host)
 enum flag {
     PROTOCOL,
     ADDRESS,
+    CLUSTER,
     ALLOW_REMOTE,
     OPERATION,
     READ_PERCENT,
@@ -306,20 +309,49 @@ static const struct flag_row {
     const char *name;
     bool has_value;
 } flag_rows[] = {
-    {"protocol", true},     {"address", true},      {"allow-remote", false},
-    {"operation", true},    {"read-percent", true}, {"connections", true},
-    {"pipeline", true},     {"window", false},      {"rate", true},
-    {"channels", true},     {"value-size", true},   {"random-percent", true},
-    {"keys", true},         {"first-key", true},    {"slots", true},
-    {"distribution", true}, {"type", true},         {"elements", true},
-    {"scan", true},         {"ttl", true},          {"threads", true},
-    {"burst", true},        {"drop", false},        {"seed", true},
-    {"requests", true},     {"seconds", true},      {"warmup", true},
-    {"timeout", true},      {"interval", true},     {"format", true},
-    {"no-header", false},   {"label", true},        {"help", false},
-    {"version", false},     {"tls", false},         {"cacert", true},
-    {"cert", true},         {"key", true},          {"sni", true},
-    {"user", true},         {"pass", true},         {"pass-file", true},
+    {"protocol", true},
+    {"address", true},
+    {"cluster", false},
+    {"allow-remote", false},
+    {"operation", true},
+    {"read-percent", true},
+    {"connections", true},
+    {"pipeline", true},
+    {"window", false},
+    {"rate", true},
+    {"channels", true},
+    {"value-size", true},
+    {"random-percent", true},
+    {"keys", true},
+    {"first-key", true},
+    {"slots", true},
+    {"distribution", true},
+    {"type", true},
+    {"elements", true},
+    {"scan", true},
+    {"ttl", true},
+    {"threads", true},
+    {"burst", true},
+    {"drop", false},
+    {"seed", true},
+    {"requests", true},
+    {"seconds", true},
+    {"warmup", true},
+    {"timeout", true},
+    {"interval", true},
+    {"format", true},
+    {"no-header", false},
+    {"label", true},
+    {"help", false},
+    {"version", false},
+    {"tls", false},
+    {"cacert", true},
+    {"cert", true},
+    {"key", true},
+    {"sni", true},
+    {"user", true},
+    {"pass", true},
+    {"pass-file", true},
 };
 #define FLAG_COUNT (sizeof flag_rows / sizeof flag_rows[0])
 _Static_assert(FLAG_COUNT == PASS_FILE + 1, "a row for each flag");
@@ -332,6 +364,7 @@ static void set_load(struct bench_options *options, enum flag flag, const char *
         options->protocol = (enum bench_protocol)choice(name, value, bench_protocol_names);
         break;
     case ADDRESS: parse_targets(options, value); break;
+    case CLUSTER: options->is_cluster = true; break;
     case ALLOW_REMOTE: options->allow_remote = true; break;
     case OPERATION:
         options->operation = (enum bench_operation)choice(name, value, bench_operation_names);
@@ -446,6 +479,26 @@ static void finish_work(struct bench_options *options, const bool *given)
     }
 }
 
+static void finish_cluster(const struct bench_options *options)
+{
+    if (options->protocol != BENCH_RESP || options->operation > BENCH_FILL ||
+        options->type != BENCH_STRINGS)
+        bench_die("--cluster requires --protocol resp, --type string, and --operation set, get, "
+                  "mix or fill");
+    if (options->rate > 0 || options->window)
+        bench_die("--cluster cannot be combined with --rate or --window: use --slots instead");
+}
+
+void bench_options_check_targets(const struct bench_options *options)
+{
+    for (uint32_t i = 0; i < options->target_count; i++) {
+        if (!options->allow_remote && !is_loopback(options->targets[i].host)) {
+            bench_die("%s is not a loopback address: use --allow-remote to permit it",
+                      options->targets[i].host);
+        }
+    }
+}
+
 static void finish(struct bench_options *options, const bool *given)
 {
     const bool fill = options->operation == BENCH_FILL;
@@ -472,12 +525,7 @@ static void finish(struct bench_options *options, const bool *given)
     if (options->requests == 0 && options->seconds <= 0) options->requests = 100000;
     if (options->warmup_s >= options->timeout_s)
         bench_die("--warmup must be shorter than --timeout");
-    for (uint32_t i = 0; i < options->target_count; i++) {
-        if (!options->allow_remote && !is_loopback(options->targets[i].host)) {
-            bench_die("%s is not a loopback address: use --allow-remote to permit it",
-                      options->targets[i].host);
-        }
-    }
+    bench_options_check_targets(options);
     const uint64_t inflight = (uint64_t)options->connections * options->pipeline *
                               (options->value_size + 64);
     const bool inserts = options->operation == BENCH_YCSB_D || options->operation == BENCH_YCSB_E;
@@ -536,5 +584,6 @@ void bench_options_parse(struct bench_options *options, int argc, char **argv)
     }
     if (optind < argc) bench_die("unexpected '%s'; kvbench --help lists the options", argv[optind]);
     finish_work(options, given);
+    if (options->is_cluster) finish_cluster(options);
     finish(options, given);
 }

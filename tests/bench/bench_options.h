@@ -84,8 +84,9 @@ struct bench_options {
     double interval_s; /* 0: no timeline */
     uint32_t read_percent;
     uint64_t seed;
-    bool window; /* refill the pipeline after each reply instead of when all of them came */
-    bool drop;   /* with a rate: a request that finds its pipeline full does not wait */
+    bool window;     /* refill the pipeline after each reply instead of when all of them came */
+    bool drop;       /* with a rate: a request that finds its pipeline full does not wait */
+    bool is_cluster; /* Each of `connections` is a client with a connection to each target. */
     bool allow_remote;
     bool header; /* CSV: names of the columns first */
     const char *label;
@@ -99,6 +100,8 @@ struct bench_options {
 _Noreturn void bench_die(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Reads the command line; ends the process on --help, --version and mistakes. */
 void bench_options_parse(struct bench_options *options, int argc, char **argv);
+/* Exits if a target is remote without --allow-remote. */
+void bench_options_check_targets(const struct bench_options *options);
 /* TCP connections: the clients of etcd share theirs. */
 uint32_t bench_options_sockets(const struct bench_options *options);
 /* Are there requests that read a range of strings? */

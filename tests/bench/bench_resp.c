@@ -258,6 +258,16 @@ void bench_resp_issue(struct bench *bench, struct bench_conn *conn, uint64_t sen
                 request->kind == BENCH_MODIFY ? BENCH_READ : request->kind);
 }
 
+struct bench_conn *bench_resp_route(struct bench *bench, struct bench_conn *conns)
+{
+    struct bench_request request = {.sent_ns = bench->now_ns};
+    bench_pick(bench, &request);
+    struct bench_conn *conn = &conns[bench->run->masters[bench_slot(request.key)]];
+    put_request(bench, &conn->out, &request, request.kind);
+    conn->queue[(conn->queue_head + conn->inflight) & (conn->queue_size - 1)] = request;
+    return conn;
+}
+
 /* ---- replies -------------------------------------------------------------------------------------------------- */
 
 /* The read of the oldest request is answered: its write goes behind all that are outstanding. */

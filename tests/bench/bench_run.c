@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "tests/bench/bench.h"
+#include "tests/bench/bench_cluster.h"
 
 #define CONNECT_SECONDS 5
 
@@ -101,12 +102,20 @@ static void adopt(struct bench *bench, uint32_t at)
     bench_etcd_open_conn(bench, conn);
 }
 
+/* All connections of a Cluster client belong to one thread. */
+static uint32_t conns_before(const struct bench_run *run, uint32_t thread)
+{
+    const struct bench_options *options = &run->options;
+    if (!options->is_cluster) return run->conn_count * thread / options->threads;
+    return options->connections * thread / options->threads * options->target_count;
+}
+
 /* Threads are to end together: with a rate they are equally fast, else as fast as they have connections. */
 static uint64_t requests_before(const struct bench_run *run, uint32_t thread)
 {
     const struct bench_options *options = &run->options;
     if (options->rate > 0) return options->requests * thread / options->threads;
-    const uint32_t conn_count = run->conn_count * thread / options->threads;
+    const uint32_t conn_count = conns_before(run, thread);
     return conn_count == 0 ? 0 : options->requests * conn_count / run->conn_count;
 }
 
@@ -114,8 +123,8 @@ static void open_thread(struct bench_run *run, uint32_t thread, uint64_t random)
 {
     const struct bench_options *options = &run->options;
     struct bench *bench = &run->threads[thread];
-    const uint32_t first = run->conn_count * thread / options->threads;
-    const uint32_t end = run->conn_count * (thread + 1) / options->threads;
+    const uint32_t first = conns_before(run, thread);
+    const uint32_t end = conns_before(run, thread + 1);
     bench->options = *options;
     bench->run = run;
     bench->thread = thread;
@@ -142,7 +151,16 @@ void bench_run_open(struct bench_run *run)
 {
     struct bench_options *options = &run->options;
     signal(SIGPIPE, SIG_IGN);
+    bench_secure_open(run);
     run->conn_count = bench_options_sockets(options);
+    if (options->is_cluster) {
+        struct bench_conn seed = {.fd = connect_to(&options->targets[0])};
+        bench_secure_open_conn(run, &seed, &options->targets[0]);
+        bench_cluster_discover(run, &seed);
+        bench_secure_close_conn(&seed);
+        close(seed.fd);
+        run->conn_count *= options->target_count;
+    }
     allow_files(run);
     run->conns = calloc(run->conn_count, sizeof *run->conns);
     run->threads = calloc(options->threads, sizeof *run->threads);
@@ -153,7 +171,6 @@ void bench_run_open(struct bench_run *run)
     bench_inserts_init(&run->inserts, options->keys);
     bench_tally_init(&run->tally, options->threads);
 
-    bench_secure_open(run);
     for (uint32_t i = 0; i < run->conn_count; i++) {
         const struct bench_target *target = &options->targets[i % options->target_count];
         run->conns[i].fd = connect_to(target);

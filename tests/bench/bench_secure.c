@@ -176,11 +176,15 @@ ssize_t bench_secure_receive(struct bench_conn *conn, uint8_t *room, size_t size
     return errno == EAGAIN ? -1 : 0;
 }
 
+void bench_secure_close_conn(struct bench_conn *conn)
+{
+    if (conn->tls == NULL) return;
+    SSL_shutdown(conn->tls);
+    SSL_free(conn->tls);
+}
+
 void bench_secure_close(struct bench_run *run)
 {
-    for (uint32_t i = 0; run->tls != NULL && i < run->conn_count; i++) {
-        SSL_shutdown(run->conns[i].tls);
-        SSL_free(run->conns[i].tls);
-    }
+    for (uint32_t i = 0; i < run->conn_count; i++) bench_secure_close_conn(&run->conns[i]);
     SSL_CTX_free(run->tls);
 }

@@ -2,7 +2,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/resp/slot.h"
 #include "tests/bench/bench.h"
 
 #define SLOT_DRAWS_MAX 1000000u
@@ -51,15 +50,19 @@ static uint32_t skewed_key(struct bench *bench)
     return is_latest ? (uint32_t)(count - 1 - rank) : bench_scramble(rank, bench->options.keys);
 }
 
+uint32_t bench_slot(uint32_t key)
+{
+    uint8_t name[BENCH_KEY_SIZE] = "key:";
+    bench_digits(name + 4, key);
+    return slot_of_key(slice_of(name, sizeof name));
+}
+
 /* Returns @key if it is in the range of --slots, and otherwise draws keys until one is. */
 static uint32_t key_in_slots(struct bench *bench, uint32_t key)
 {
     const struct bench_options *options = &bench->options;
-    uint8_t name[4 + BENCH_DIGITS] = "key:";
     for (uint32_t i = 0; i < SLOT_DRAWS_MAX; i++) {
-        bench_digits(name + 4, key);
-        if (slot_of_key(slice_of(name, sizeof name)) - options->slot_first < options->slot_count)
-            return key;
+        if (bench_slot(key) - options->slot_first < options->slot_count) return key;
         key = options->first_key + (options->distribution == BENCH_UNIFORM
                                         ? below(bench_random(&bench->random), options->keys)
                                         : skewed_key(bench));

@@ -17,6 +17,7 @@ import unittest
 
 import harness
 from harness import Client, Cluster, wait_until
+from sharding import PATIENT, ShardedCluster
 
 STALL_MS = 500
 FIRST_COLUMNS = ("label,protocol,operation,connections,pipeline,value_size,keys,seconds,requests,successes,misses,errors,"
@@ -80,6 +81,20 @@ class Workloads(unittest.TestCase):
                              [name for name in names if 4000 <= binascii.crc_hqx(name, 0) % 16384 <= 9000])
             for line in ("--slots 7", "--slots 9-8", "--slots 0-16384", "--slots 0-0 --keys 1", "--slots 0-9 --type set"):
                 self.assertIn("--slots", kvbench(node.client_port, line).stderr)
+
+    def test_cluster_sends_each_key_to_its_master(self):
+        with ShardedCluster(3, shards=2, split=[0], **PATIENT) as cluster:
+            node = cluster.nodes[0]
+            line = "--cluster --keys 2000 --pipeline 7 --threads 3"
+            self.expect_all(2000, measure(node.cluster_client_port, f"{line} --operation fill"))
+            self.expect_all(3000, measure(node.cluster_client_port, f"{line} --operation get --requests 3000"))
+            self.assertEqual(2000, node.call("DBSIZE"))
+            for leader in (cluster.shard_leader(0), cluster.shard_leader(1)):
+                wait_until("each master has counted its half", lambda leader=leader: int(
+                    leader.call("INFO", "stats").split(b"total_commands_processed:")[1].split()[0]) > 2200)
+            self.assertIn("use a Cluster port", kvbench(node.client_port, "--cluster").stderr)
+            for option in ("--rate 5", "--window", "--type set", "--operation scan"):
+                self.assertIn("--cluster", kvbench(node.cluster_client_port, f"--cluster {option}").stderr)
 
     def ycsb(self, port, line, filled=100):
         """Gives the results by letter. No read may miss, not even of a key that was just inserted."""
