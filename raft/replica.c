@@ -646,6 +646,24 @@ uint64_t replica_read_request(struct replica *replica)
     return is_leader(replica) ? readgate_request(&replica->gate) : 0;
 }
 
+NOINLINE bool replica_read_has_quorum(const struct replica *replica, uint64_t follower,
+                                      uint64_t term)
+{
+    const struct raft *raft = &replica->raft;
+    uint32_t voter_count = 0;
+    uint32_t agreed_count = 0;
+    if (term != raft->current_term || !may_probe(replica)) return false;
+    if (raft->configuration_uncommitted_index != 0) return false;
+    if (store_applied_index(replica->store) < replica->committed) return false;
+    for (uint32_t i = 0; i < raft->configuration.n; i++) {
+        const struct raft_server *server = &raft->configuration.servers[i];
+        if (server->role != RAFT_VOTER) continue;
+        voter_count++;
+        agreed_count += server->id == replica->config.id || server->id == follower;
+    }
+    return agreed_count > voter_count / 2;
+}
+
 uint64_t replica_read_confirmed(const struct replica *replica)
 {
     return replica->gate.confirmed;

@@ -149,6 +149,9 @@ uint64_t replica_match(const struct replica *replica,
  * change of leadership or term voids all waiting numbers: compare the term. */
 uint64_t replica_read_request(struct replica *replica);
 uint64_t replica_read_confirmed(const struct replica *replica);
+/* True if a read needs no quorum check because @follower was in @term after the read began, and forms a quorum with
+ * this leader. */
+bool replica_read_has_quorum(const struct replica *replica, uint64_t follower, uint64_t term);
 /* Leader: @id is told now how far the log is committed, if it was not told yet. */
 void replica_tell_committed(struct replica *replica, uint64_t id);
 /* As in struct replica_config. */

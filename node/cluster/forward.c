@@ -60,6 +60,26 @@ bool forward_reply_begins(struct slice reply, const char *prefix)
     return reply.size >= strlen(prefix) && memcmp(reply.data, prefix, strlen(prefix)) == 0;
 }
 
+enum session_retry forward_retry_of(const struct command *command)
+{
+    if (command->kind == COMMAND_SCRIPT && (command->flags & CMD_WRITE) == 0)
+        return SESSION_RETRY_SCRIPTS;
+    if ((command->flags & CMD_RETRYABLE) == 0) return SESSION_RETRY_READS;
+    return command->key_first != 0 ? SESSION_RETRY_KEYED : SESSION_RETRY_SCRIPTS;
+}
+
+enum session_answer forward_resolve_lost(struct forward_loss *later, bool is_write,
+                                         enum session_retry retry)
+{
+    const bool sees_later = retry == SESSION_RETRY_SCRIPTS ? later->has_write
+                                                           : later->has_key_write;
+    if (!is_write) return sees_later ? SESSION_TRY_AGAIN : SESSION_ASK;
+    later->has_write = true;
+    later->has_key_write |= retry != SESSION_RETRY_SCRIPTS;
+    later->has_uncertain |= retry == SESSION_RETRY_READS;
+    return later->has_uncertain ? SESSION_UNCERTAIN : SESSION_ASK;
+}
+
 /* ---- origin: sending ----------------------------------------------------------------------------------- */
 
 /* Is a big request of @session, the last that was sent, just leaving for its leader? */
@@ -165,7 +185,7 @@ bool forward_send(struct core *core, struct session *session, uint64_t node, str
     forward->is_write = is_write;
     forward->is_exec = command->kind == COMMAND_TRANSACTION;
     forward->is_patient = (command->flags & CMD_BLOCKS) != 0 && !blocking_is_pop(command);
-    forward->is_again = (command->flags & CMD_RETRYABLE) != 0;
+    forward->retry = (uint8_t)forward_retry_of(command);
     return true;
 }
 
@@ -200,12 +220,15 @@ static void write_forward(const struct core *core, const struct session *session
 {
     const bool wants_index = core->tracking.client_count > 0 && peer->level >= WIRE_LEVEL_LARGE &&
                              has_write(session);
+    const bool has_term = peer->level >= WIRE_LEVEL_LARGE;
     buf_u64(out, session->id);
     buf_u32(out, session->forward_epoch);
     buf_u64(out, session->forward_number);
     buf_u32(out, count);
     buf_u8(out, (uint8_t)(session->protocol | (wants_index ? FORWARD_WANTS_INDEX : 0) |
+                          (has_term ? FORWARD_HAS_TERM : 0) |
                           (uint32_t)session->database << FORWARD_DATABASE_SHIFT));
+    if (has_term) buf_u64(out, replica_term(core->shard.replica));
 }
 
 /* A request that is too big for a whole frame. Its bytes are fetched when they leave; until it is answered they stay
@@ -519,8 +542,7 @@ enum err forward_receive(struct core *core, const struct wire_frame *frame)
     return OK;
 }
 
-/* What was sent and not answered: nobody knows of the writes. A read is asked again, unless a write was sent behind
- * it: that write may have happened, and commands of one connection take effect in their order. */
+/* Fails or retries the requests that were sent and not answered. */
 static void lose(struct core *core, struct session *session)
 {
     if (recall(core, session)) session->forward_unsent++; /* The last that began to leave. */
@@ -529,19 +551,12 @@ static void lose(struct core *core, struct session *session)
         abandon(core, session, sent == 0);
         return;
     }
-    bool is_before_write = false;
-    bool is_before_uncertain = false;
+    struct forward_loss later = {0};
     bool has_failed = false;
     for (uint32_t i = sent; i > 0; i--) {
         struct session_forward *forward = session_forward_at(session, i - 1);
         if (forward->answer != SESSION_ASK) continue;
-        if (forward->is_write && (!forward->is_again || is_before_uncertain)) {
-            forward->answer = SESSION_UNCERTAIN;
-            is_before_uncertain = true;
-        } else if (!forward->is_write && is_before_write) {
-            forward->answer = SESSION_TRY_AGAIN;
-        }
-        is_before_write |= forward->is_write;
+        forward->answer = (uint8_t)forward_resolve_lost(&later, forward->is_write, forward->retry);
         has_failed |= forward->answer != SESSION_ASK;
     }
     if (has_failed && workers_include(&core->relay.workers, session)) {
@@ -581,7 +596,8 @@ static void give_up(struct core *core, struct session *session)
     while (session->forward_count > 0) {
         /* It may have happened when it was asked before. */
         struct session_forward *first = session_first_forward(session);
-        if (first->is_again && first->answer == SESSION_ASK) first->answer = SESSION_UNCERTAIN;
+        if (first->is_write && first->retry != SESSION_RETRY_READS && first->answer == SESSION_ASK)
+            first->answer = SESSION_UNCERTAIN;
         answer_own(core, session);
         if (session->forward_count == 0) break;
         if (!session_first_forward(session)->is_mute) {

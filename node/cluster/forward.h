@@ -37,6 +37,10 @@ static inline bool forward_knows_database(const struct peer *leader, const struc
 #define FORWARD_WANTS_INDEX 8u
 #define FORWARD_HAS_INDEX 0x80000000u
 
+/* From WIRE_LEVEL_LARGE on, the origin sets FORWARD_HAS_TERM in the byte of the protocol, and puts its u64 Raft term
+ * before the requests. That counts as its response to a quorum check for them (replica_read_has_quorum()). */
+#define FORWARD_HAS_TERM 4u
+
 /* If the shard does not own the request's slot, the reply of FORWARD_MOVED is one byte, the probable owner. The origin
  * then dispatches the request again. */
 enum forward_status { FORWARD_DONE = 0, FORWARD_MOVED = 1 };
@@ -55,6 +59,16 @@ bool forward_reply_begins(struct slice reply, const char *prefix);
 const char *forward_known_answer(struct slice name);
 /* The error text of an answer that is not asked of the leader. */
 const char *forward_answer(enum session_answer answer);
+
+enum session_retry forward_retry_of(const struct command *command);
+/* The lost requests after the current one. Zero-initialized. */
+struct forward_loss {
+    bool has_write, has_key_write, has_uncertain;
+};
+/* Returns the answer to a request whose reply is lost; SESSION_ASK: retry it. Call from the last request to the first.
+ * Commands take effect in order, so none is retried if it could observe a later write. */
+enum session_answer forward_resolve_lost(struct forward_loss *later, bool is_write,
+                                         enum session_retry retry);
 
 /* Sends @request of @session, which is @command and may change something or not, to the leader @node (queued until
  * forward_flush). False: not now. */

@@ -118,7 +118,8 @@ static enum err receive_requests(struct core *core, const struct wire_frame *fra
     const uint64_t number = reader_u64(&reader);
     const uint32_t count = reader_u32(&reader);
     const uint8_t mode = reader_u8(&reader);
-    const uint8_t protocol = mode % FORWARD_WANTS_INDEX;
+    const uint8_t protocol = mode % FORWARD_HAS_TERM;
+    const uint64_t term = (mode & FORWARD_HAS_TERM) != 0 ? reader_u64(&reader) : 0;
     if (reader.bad || (protocol != 2 && protocol != 3) || count == 0) return ERR_CORRUPT;
     /* A connection may break between a login and its requests. Those requests must not run as the user default. */
     const bool sends_logins = frame->flags >> WIRE_LEVEL_SHIFT >= WIRE_LEVEL_USERS &&
@@ -129,6 +130,7 @@ static enum err receive_requests(struct core *core, const struct wire_frame *fra
     if (number != proxy->forward_number) return ERR_CORRUPT;
     proxy->forward_number += count;
     proxy->protocol = protocol;
+    proxy->client.origin_term = term;
     proxy->client.wants_index = (mode & FORWARD_WANTS_INDEX) != 0;
     proxy->database = mode >> FORWARD_DATABASE_SHIFT;
     proxy->active_ms = core->now_ms;

@@ -6,6 +6,8 @@
 #include "node/router/reply_scan.h"
 #include "node/router/routed.h"
 #include "node/router/router.h"
+#include "node/router/router_handoff.h"
+#include "node/router/router_scripts.h"
 #include "node/router/router_stale.h"
 #include "node/router/target.h"
 
@@ -36,6 +38,7 @@ struct router {
     uint64_t shards;         /* Those that accept commands. */
     uint32_t home_databases; /* A bit for each database that is whole in shard 0. */
     struct router_replica replicas[SHARDS_MAX];
+    uint64_t handoff_shards; /* Those that may have sockets, and have not been recalled. */
     struct router_changes changes;
     struct router_scripts *scripts;
     struct buf scratch;
@@ -61,9 +64,9 @@ struct router_request {
     uint32_t size;                    /* Of its bytes in router_client.bytes. */
     uint16_t slot;
     uint8_t database;
-    uint8_t kind;   /* enum router_request_kind */
-    uint8_t answer; /* enum session_answer */
-    bool is_write, is_retryable, is_mute, is_postponed;
+    uint8_t kind;          /* enum router_request_kind */
+    uint8_t answer, retry; /* enum session_answer, enum session_retry */
+    bool is_write, is_mute, is_postponed;
     bool has_caching;  /* CLIENT CACHING applies to it. */
     bool may_have_run; /* A retryable write was lost. */
 };
@@ -104,6 +107,7 @@ struct router_client {
     struct router_upstream *upstreams[SHARDS_MAX];
     uint64_t connected, written; /* Shards in the table, and shards that have been sent a write. */
     struct router_upstream *pipe;
+    struct router_handoff handoff;
     struct list feeds;
     uint64_t feed_rules_hash; /* The permissions with which the pending KV.WATCH was sent. */
     /* The connection state for upstream sessions, and what it was made from. */
@@ -210,11 +214,5 @@ void router_feeds_close(struct router_client *client);
 
 /* router_pipe.c */
 void router_pipe_serve(struct router_client *client);
-
-/* router_scripts.c. Returns false while the text of an EVAL is being stored in the shards. */
-bool router_scripts_share(struct router_client *client, const struct call *call);
-void router_scripts_forget(struct router *router);
-void router_scripts_turn(struct router *router);
-void router_scripts_close(struct router *router);
 
 #endif

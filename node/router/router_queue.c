@@ -223,7 +223,7 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
     request->database = target.database;
     request->kind = (uint8_t)kind;
     request->is_write = cmd_kv_txn_may_write(call->command, call->args, call->count);
-    request->is_retryable = (call->command->flags & CMD_RETRYABLE) != 0;
+    request->retry = (uint8_t)forward_retry_of(call->command);
     request->has_caching = has_caching(session, kind);
     if (kind == REQUEST_EXEC && txn_large_is_uploading(session)) {
         request->kind = REQUEST_PLAIN;

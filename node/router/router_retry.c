@@ -124,25 +124,17 @@ NOINLINE void router_retry_succeeded(struct router_client *client, struct slice 
 
 /* ---- resending -------------------------------------------------------------------------------- */
 
-/* A lost read is not retried if a later write may have happened, which it could observe. */
 static void take_back(struct router_client *client, const struct router_upstream *upstream,
                       bool is_lost)
 {
-    bool is_before_write = false;
-    bool is_before_uncertain = false;
+    struct forward_loss later = {0};
     for (uint32_t i = client->count; i > 0; i--) {
         struct router_request *request = router_request_at(client, i - 1);
         if (request->upstream != upstream) continue;
         request->upstream = NULL;
         if (!is_lost) continue;
         request->may_have_run = request->is_write;
-        if (request->is_write && (!request->is_retryable || is_before_uncertain)) {
-            request->answer = SESSION_UNCERTAIN;
-            is_before_uncertain = true;
-        } else if (!request->is_write && is_before_write) {
-            request->answer = SESSION_TRY_AGAIN;
-        }
-        is_before_write |= request->is_write;
+        request->answer = (uint8_t)forward_resolve_lost(&later, request->is_write, request->retry);
     }
 }
 

@@ -219,6 +219,7 @@ void eval_note_count(struct eval *eval)
 struct moment eval_now(const struct eval *eval)
 {
     if (eval->shard->jobs.running != NULL) job_fix_time(eval->shard->jobs.running);
+    eval->shard->has_read_clock = true;
     return eval->now;
 }
 

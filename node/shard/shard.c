@@ -540,6 +540,21 @@ static NOINLINE bool waits_for_acl(struct shard *shard, const struct command *co
     return is_in_flight || turn < shard->acl_turn;
 }
 
+/* The origin's term proves leadership only for the time at which it sent the read. That is not enough for commands
+ * that wait, or that compare keys with the current time without logging it, such as TTL and DBSIZE. */
+static bool is_confirmed_by_origin(const struct eval *eval)
+{
+    const struct session *session = eval->session;
+    const struct command *command = eval->command;
+    if (session->client.origin_term == 0 || session->head.task.is_long ||
+        eval->shard->has_read_clock)
+        return false;
+    if ((command->flags & (CMD_READ | CMD_WRITE | CMD_BLOCKS)) != CMD_READ) return false;
+    return command->kind == COMMAND_ORDINARY && command->key_first != 0 &&
+           replica_read_has_quorum(eval->shard->replica, session->origin_node,
+                                   session->client.origin_term);
+}
+
 bool shard_evaluate(struct shard *shard, struct session *session, const struct command *command,
                     const struct slice *args, uint32_t count)
 {
@@ -565,6 +580,7 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     if (shard->swap_number > batches->retired_number) databases_select(&eval, eval.selected);
     const uint64_t begin = session->out.size;
     shard->budget.value_left = shard_value_size_max(shard);
+    shard->has_read_clock = false;
     if (!run(&eval, shard_admits(&eval), begin)) return false;
     /* The reply to a write is at most one value, which always fits in a frame. */
     if (session_is_proxy(session) && session->out.size - begin > MIB && !eval.wrote &&
@@ -575,7 +591,8 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     struct session_wait wait = {.wrote = eval.wrote};
     if (eval.batch > batches->retired_number) wait.batch = eval.batch;
     /* An entry that is proposed after the command came proves that we still lead; anything else needs a round. */
-    const bool needs_round = eval.batch != batches->open->number && !eval.promises_nothing;
+    const bool needs_round = eval.batch != batches->open->number && !eval.promises_nothing &&
+                             !is_confirmed_by_origin(&eval);
     if (needs_round) wait.read = shard->read_awaited = replica_read_request(shard->replica);
     if (shard->outbox.sealed < shard->outbox.bytes.size)
         outbox_seal(&shard->outbox, wait.batch, wait.read);

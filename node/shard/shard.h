@@ -76,6 +76,7 @@ struct shard {
     struct buf packed;   /* The value that was packed last, */
     struct buf unpacked; /* and the one that was unpacked last. */
     struct budget budget;
+    bool has_read_clock;  /* The current command has called eval_now(). */
     bool measures_growth; /* A limit is near in this iteration. */
     struct growth growth; /* Of the current command, unless it has a write set. */
     struct memory memory;

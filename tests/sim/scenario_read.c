@@ -76,6 +76,47 @@ TEST(read, a_leader_of_before_gives_no_index)
     }
 }
 
+static uint64_t rounds_of(struct sim *sim, uint32_t node, const char *line)
+{
+    const struct replica *leader = core_replica(sim->nodes[sim_leader(sim)].core);
+    const uint64_t before = replica_stats(leader).read_rounds;
+    EXPECT_EQ(sim_ask(sim, node, 1000, line)[0], ':');
+    return replica_stats(leader).read_rounds - before;
+}
+
+TEST(read, a_forwarded_read_needs_no_probe_if_its_origin_completes_the_quorum)
+{
+    for (uint32_t nodes = 3; nodes <= 5; nodes++) {
+        struct sim *sim = scenario_begin(nodes, nodes, 1);
+        EXPECT_TEXT(scenario_ask(sim, NOBODY, "SET k 1 EX 1000"), "+OK\r\n");
+        sim_run_for(sim, 1000);
+        EXPECT_EQ(rounds_of(sim, follower_of(sim, 0), "TTL k"), 1);
+        EXPECT_EQ(rounds_of(sim, follower_of(sim, 0), "EXISTS k"), nodes == 3 ? 0 : 1);
+        EXPECT_EQ(rounds_of(sim, follower_of(sim, 0), "DBSIZE"), 1);
+        EXPECT_EQ(rounds_of(sim, sim_leader(sim), "EXISTS k"), 1);
+        scenario_end(sim);
+    }
+}
+
+TEST(read, only_a_voter_in_the_term_of_the_leader_completes_the_quorum)
+{
+    struct sim *sim = scenario_begin(3, 3, 1);
+    scenario_set(sim, NOBODY, "k", 1);
+    sim_run_for(sim, 1000);
+    struct core *leader = sim->nodes[sim_leader(sim)].core;
+    const struct replica *replica = core_replica(leader);
+    const uint64_t term = replica_term(replica);
+    const char *address = NULL;
+    uint64_t voter = 0;
+    core_peer_get(leader, 0, &voter, &address);
+    EXPECT_TRUE(replica_read_has_quorum(replica, voter, term));
+    EXPECT_FALSE(replica_read_has_quorum(replica, voter, term + 1));
+    EXPECT_FALSE(replica_read_has_quorum(replica, ~voter, term));
+    EXPECT_FALSE(replica_read_has_quorum(core_replica(sim->nodes[follower_of(sim, 0)].core),
+                                         replica_leader(replica), term));
+    scenario_end(sim);
+}
+
 /* Time: what the leader's clock says is gone is gone on every node that is asked afterwards. */
 TEST(read, a_key_that_expired_is_gone_everywhere_at_once)
 {

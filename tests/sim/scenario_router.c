@@ -98,7 +98,8 @@ TEST(router, a_lost_read_is_not_retried_before_a_retried_write)
         if (shard == 0) node = (leader + 1) % 3;
         struct sim_session *client = scenario_connect(sim, node);
         EXPECT_TEXT(scenario_call(client, "EXISTS lock"), ":0\r\n");
-        scenario_isolate(sim, node, true, true);
+        sim->net.is_blocked[node][leader] =
+            true; /* Unlike a partition, this resets no connection. */
         sim_session_send(client, "EXISTS lock\r\nKV.LOCK lock 60000 owner\r\nEXISTS lock");
         sim_run_for(sim, 20);
         sim_crash(sim, leader, false);
@@ -108,6 +109,29 @@ TEST(router, a_lost_read_is_not_retried_before_a_retried_write)
         EXPECT_TEXT(receive(client), ":1\r\n");
         scenario_end(sim);
     }
+}
+
+TEST(router, a_lost_read_is_retried_before_script_load)
+{
+    struct sim *sim = scenario_shard_begin(3, 1, 2);
+    const uint32_t leader = sim_leader(sim);
+    const uint32_t node = (leader + 1) % 3;
+    struct sim_session *client = scenario_connect(sim, node);
+    struct sim_session *worker = scenario_connect(sim, node);
+    EXPECT_TEXT(scenario_call(client, "SET k 1"), "+OK\r\n");
+    EXPECT_TEXT(scenario_call(worker, "BLPOP q 0.01"), "*-1\r\n");
+    sim->net.is_blocked[node][leader] = true;
+    sim_session_send(client, "EXISTS k\r\nEVALSHA_RO 0 0\r\nSCRIPT LOAD return");
+    sim_session_send(worker, "EXISTS lock\r\nKV.LOCK lock 60000 owner");
+    sim_run_for(sim, 20);
+    sim_crash(sim, leader, false);
+    sim_net_heal(sim);
+    EXPECT_TEXT(receive(client), ":1\r\n");
+    EXPECT_BEGINS(receive(client), "-TRYAGAIN");
+    EXPECT_BEGINS(receive(client), "$40");
+    EXPECT_TEXT(receive(worker), ""); /* In place of TRYAGAIN. */
+    EXPECT_TRUE(worker->conn == NULL);
+    scenario_end(sim);
 }
 
 TEST(router, commands_wait_for_a_shard_until_park_ends)

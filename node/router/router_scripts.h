@@ -1,0 +1,16 @@
+/* router_scripts.h - stores the text of an EVAL in all shards, so that EVALSHA works for any key. */
+#ifndef KV_ROUTER_ROUTER_SCRIPTS_H
+#define KV_ROUTER_ROUTER_SCRIPTS_H
+
+#include "node/commands/call.h"
+
+struct router;
+struct router_client;
+
+/* Returns false while the text of an EVAL is being stored in the shards. */
+bool router_scripts_share(struct router_client *client, const struct call *call);
+void router_scripts_forget(struct router *router);
+void router_scripts_turn(struct router *router);
+void router_scripts_close(struct router *router);
+
+#endif
