@@ -27,6 +27,7 @@
 #include "node/control/control.h"
 #include "node/core_sharding.h"
 #include "node/util/sharding.h"
+#include "node/router/handoff.h"
 #include "node/router/router.h"
 
 #define TICK_MS 50u
@@ -183,7 +184,8 @@ static bool all_answered(const struct core *core)
     /* A worker takes a large reply in pieces, also of a client that reads at once. */
     if (core->config->io_threads > 1 && core->output_limits.count > 0) return false;
     if (core->shard.id == 0 && core->config->other_shard_count > 0) return false;
-    if (core->tracking.holds.table.count > 0 || !router_is_idle(core)) return false;
+    if (core->tracking.holds.table.count > 0 || !router_is_idle(core) || !handoff_is_idle(core))
+        return false;
     return list_empty(&core->waiting) && list_empty(&core->forwarding) && list_empty(&core->dirty);
 }
 

@@ -39,6 +39,12 @@ enum err core_start_shard(struct core *core, const struct net_shard *shard, uint
 void core_destroy(struct core *core);
 /* Receives what another core of this node passed to net.shard_send(), or the concatenation of several such calls. */
 void core_bus_bytes(struct core *core, const uint8_t *data, uint64_t size);
+/* Receives what core 0 passed to net.client_lend(). @connection is NULL if the host failed to create it. If the result
+ * is NULL, the host frees the connection without using the socket. */
+struct session *core_client_adopt(struct core *core, void *connection, uint64_t ticket,
+                                  struct slice input);
+/* False while core 0 must see all commands, or cannot lend sockets. */
+bool core_may_hand_off(const struct core *core);
 
 /* Begins the graceful stop: hand leadership over, go on forwarding and sending away for `drain`, finish
  * what was accepted. Clients that connect meanwhile are served too: one that was refused might not look elsewhere. */

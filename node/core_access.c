@@ -3,6 +3,7 @@
 #include "node/commands/access.h"
 #include "node/commands/server/cmd_face.h"
 #include "node/core_inner.h"
+#include "node/router/router.h"
 #include "node/setup/exposure.h"
 
 #define UNAUTHENTICATED_SHARE 4u /* Unauthenticated clients may use 1/4 of all connections. */
@@ -47,6 +48,7 @@ static void resolve_all(struct core *core)
             access_disconnect(core, session);
         if (session->login->rules_hash != rules_hash) apply_user_change(core, session);
     }
+    router_recall(core);
     core->more = true;
 }
 

@@ -3,11 +3,13 @@
 #include "node/backlog.h"
 #include "node/clients/push.h"
 #include "node/cluster/proxy.h"
+#include "node/commands/access.h"
 #include "node/commands/command.h"
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/output_stall.h"
+#include "node/router/handoff.h"
 #include "node/session/buffers.h"
 #include "node/shard/uploads.h"
 #include "node/shard/warm.h"
@@ -232,6 +234,33 @@ static COLD void break_off(struct core *core, struct session *session)
     sessions_mark_dirty(core, session);
 }
 
+/* The first command exceeded a size limit. It was read and discarded, so the connection stays in sync. */
+static COLD void refuse_big(struct core *core, struct session *session)
+{
+    static const enum session_answer answers[] = {[RESP_FITS] = SESSION_ASK,
+                                                  [RESP_LONG_ARG] = SESSION_LONG_ARG,
+                                                  [RESP_MANY_ARGS] = SESSION_MANY_ARGS,
+                                                  [RESP_LONG_REQUEST] = SESSION_LONG_REQUEST};
+    const enum session_answer answer = answers[session->parser.too_big];
+    const uint64_t end = session_end(session);
+    const uint32_t waits = session->wait_count;
+    const uint32_t forwards = session->forward_count;
+    txn_break(session);
+    if (session->forward_count > 0) {
+        (void)session_add_forward(session, (struct slice){0}, false, answer);
+    } else if (session_is_routing(session)) {
+        router_refuse(session, answer);
+    } else if (session->user == NULL) {
+        core_reply_error(session,
+                         users_are_unknown(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT);
+    } else {
+        core_reply_error(session, forward_answer(answer));
+        errors_count(core, slice_text(forward_answer(answer)));
+    }
+    if (session->mute != SESSION_REPLIES) core_drop_replies(session, end, waits, forwards);
+    if (session->mute == SESSION_SKIPS_NEXT) session->mute = SESSION_REPLIES;
+}
+
 /* Runs or refuses a request that is not within the usual limits. */
 static COLD enum core_result run_unusual(struct core *core, struct session *session,
                                          struct slice request)
@@ -245,7 +274,7 @@ static COLD enum core_result run_unusual(struct core *core, struct session *sess
             return core_run(core, session, parser->args, parser->arg_count, request);
         parser->too_big = RESP_MANY_ARGS;
     }
-    core_refuse_big(core, session);
+    refuse_big(core, session);
     return CORE_DONE;
 }
 
@@ -281,6 +310,7 @@ static bool run_session(struct core *core, struct session *session, const struct
         const struct slice input = session_input_bytes(session);
         const enum resp_status status = parse(
             core, session, is_unauthenticated(session) ? &unauthenticated_limits : &limits, input);
+        if (session->client.handoff != NULL && !handoff_admits(core, session, status)) return false;
         if (status == RESP_MORE) {
             if (session->begun_ms == 0) session->begun_ms = core->now_ms;
             return false;
@@ -403,6 +433,8 @@ static NOINLINE void apply_backpressure(struct core *core, struct session *sessi
     if (pause) core->stats.paused_total++;
     if (!session->is_upstream) {
         core->net->client_pause(core->net->context, session->connection, pause);
+    } else if (session->client.handoff != NULL) {
+        handoff_pause(core, session, pause);
     } else if (!pause) {
         channel_notify(session->connection);
     }
@@ -629,6 +661,9 @@ void core_tick_clients(struct core *core)
     LIST_EACH(struct session, session, &core->sessions, all) {
         if (trimmed < IDLE_TICK_MAX && trim_idle(core, session)) trimmed++;
         regulate(core, session);
+        /* A client whose commands bypass this core may have become a worker. */
+        if (session_is_routing(session) && session->route->is_pipe)
+            (void)workers_include(&core->relay.workers, session);
         /* What a connection waited for the last leader does not count when the next one is lost. */
         if (is_led) session->parked_ms = 0;
         if (is_overdue(core, session) || is_forsaken(session)) {

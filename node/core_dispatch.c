@@ -17,6 +17,7 @@
 #include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/router/handoff.h"
 #include "node/scripting/cmd_script.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
@@ -531,6 +532,10 @@ static COLD enum core_result deny(struct core *core, struct session *session,
     char text[ACCESS_TEXT_SIZE];
     const bool is_behind = users_are_unknown(&core->users);
     const bool is_partly_sent = query_has_begun(session);
+    if (session->client.handoff != NULL) { /* Core 0 keeps the ACL log. */
+        handoff_end(core, session);
+        return CORE_LATER;
+    }
     query_drop(session);
     if (is_partly_sent) {
         access_disconnect(core, session);
@@ -712,6 +717,11 @@ static FLATTEN NOINLINE enum core_result run_with_stats(struct core *core, struc
         row->calls++;
         return result;
     }
+    /* A forwarded or routed command is counted where it executes. */
+    if (!is_timed && commandstats->seen == 0 && result == CORE_DONE && command != NULL &&
+        (command->flags & CMD_AUDITED) == 0 && session_end(session) == end &&
+        !session_is_proxy(session))
+        return result;
     const struct commandstats_call stats = {.command = call.command,
                                             .args = args,
                                             .count = count,
@@ -725,8 +735,7 @@ static FLATTEN NOINLINE enum core_result run_with_stats(struct core *core, struc
     return result;
 }
 
-/* Discards the replies added since the given positions, for CLIENT REPLY. */
-static void drop_replies(struct session *session, uint64_t end, uint32_t waits, uint32_t forwards)
+void core_drop_replies(struct session *session, uint64_t end, uint32_t waits, uint32_t forwards)
 {
     session_drop_replies(session, end, waits);
     if (session->forward_count > forwards) session_last_forward(session)->is_mute = true;
@@ -749,7 +758,7 @@ static NOINLINE enum core_result run_muted(struct core *core, struct session *se
     if (skips) session->mute = SESSION_SKIPS_THIS;
     const enum core_result result = run_with_stats(core, session, args, count, request);
     if (session->mute == SESSION_REPLIES) return result; /* CLIENT REPLY ON gets its reply. */
-    if (!has_flag(args[0], CMD_MESSAGES)) drop_replies(session, end, waits, forwards);
+    if (!has_flag(args[0], CMD_MESSAGES)) core_drop_replies(session, end, waits, forwards);
     if (skips && session->mute == SESSION_SKIPS_THIS) {
         session->mute = result == CORE_DONE ? SESSION_REPLIES : SESSION_SKIPS_NEXT;
     }
@@ -763,30 +772,4 @@ enum core_result core_run(struct core *core, struct session *session, const stru
         push_settle(core, session);
     if (session->mute != SESSION_REPLIES) return run_muted(core, session, args, count, request);
     return run_with_stats(core, session, args, count, request);
-}
-
-COLD void core_refuse_big(struct core *core, struct session *session)
-{
-    static const enum session_answer answers[] = {[RESP_FITS] = SESSION_ASK,
-                                                  [RESP_LONG_ARG] = SESSION_LONG_ARG,
-                                                  [RESP_MANY_ARGS] = SESSION_MANY_ARGS,
-                                                  [RESP_LONG_REQUEST] = SESSION_LONG_REQUEST};
-    const enum session_answer answer = answers[session->parser.too_big];
-    const uint64_t end = session_end(session);
-    const uint32_t waits = session->wait_count;
-    const uint32_t forwards = session->forward_count;
-    txn_break(session);
-    if (session->forward_count > 0) {
-        (void)session_add_forward(session, (struct slice){0}, false, answer);
-    } else if (session_is_routing(session)) {
-        router_refuse(session, answer);
-    } else if (session->user == NULL) {
-        core_reply_error(session,
-                         users_are_unknown(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT);
-    } else {
-        core_reply_error(session, forward_answer(answer));
-        errors_count(core, slice_text(forward_answer(answer)));
-    }
-    if (session->mute != SESSION_REPLIES) drop_replies(session, end, waits, forwards);
-    if (session->mute == SESSION_SKIPS_NEXT) session->mute = SESSION_REPLIES;
 }

@@ -202,8 +202,8 @@ enum core_result {
 /* Executes or rejects the first command of @session, whose bytes are @request. */
 enum core_result core_run(struct core *core, struct session *session, const struct slice *args,
                           uint32_t count, struct slice request);
-/* The first command exceeded a size limit. It was read and discarded, so the connection stays in sync. */
-void core_refuse_big(struct core *core, struct session *session);
+/* Discards the replies added since the given positions, for CLIENT REPLY. */
+void core_drop_replies(struct session *session, uint64_t end, uint32_t waits, uint32_t forwards);
 /* core.c: writes the send queue and the lanes of @peer until the socket buffer is full. */
 void core_flush_peer(struct core *core, struct peer *peer);
 /* core_peer.c */

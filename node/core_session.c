@@ -8,6 +8,7 @@
 #include "node/commands/server/cmd_face.h"
 #include "node/core_inner.h"
 #include "node/drain.h"
+#include "node/router/handoff.h"
 #include "node/session/buffers.h"
 #include "storage/base/mem.h"
 #include "node/bus/channel.h"
@@ -15,6 +16,7 @@
 #include "node/session/session_route.h"
 
 #define TURN_SENT_SIZE (2u * MIB) /* bytes of replies given to sockets in one turn, and one reply */
+#define HANDOFF_SHARE 4u /* A lent socket takes a second file descriptor, so most must be free. */
 
 static struct session *refuse(struct core *core, void *connection, const char *text)
 {
@@ -68,6 +70,15 @@ struct session *core_client_open(struct core *core, void *connection, enum core_
     return session;
 }
 
+bool core_may_hand_off(const struct core *core)
+{
+    /* I/O threads already take the sockets off the threads that execute commands. */
+    if (core->net->client_lend == NULL || core->config->io_threads > 1) return false;
+    return core->config->handoff_count != 0 && core->stage == CORE_RUNNING &&
+           core->monitors == NULL && core->pause.until_ms == 0 &&
+           core->session_count - core->upstream_count <= sessions_max(core) / HANDOFF_SHARE;
+}
+
 void core_client_secure(struct core *core, struct session *session, const char *user)
 {
     session->is_tls = true;
@@ -84,6 +95,7 @@ void core_client_commands(struct core *core, struct session *session, struct sli
     const uint64_t size = bytes.size;
     core->stats.bytes_in_total += size;
     session->active_ms = core->now_ms;
+    if (session->client.handoff != NULL) session->client.handoff->received_size += size;
     if (session->closing) return; /* Nothing after QUIT or a protocol error is read. */
     if (preparse.size > 0 || session->preparse.left > 0)
         preparse_add(&session->preparse, session_input(session), size, preparse);
@@ -109,6 +121,10 @@ void core_client_writable(struct core *core, struct session *session)
 
 void core_client_eof(struct core *core, struct session *session)
 {
+    if (session->client.handoff != NULL) {
+        handoff_end(core, session); /* Core 0 reads the EOF again. */
+        return;
+    }
     session->is_eof = true;
     sessions_mark_ready(core, session);
     sessions_mark_dirty(core, session);
@@ -116,10 +132,24 @@ void core_client_eof(struct core *core, struct session *session)
 
 void core_client_closed(struct core *core, struct session *session)
 {
-    cmd_client_gone(core, session);
+    if (session->client.handoff == NULL) {
+        cmd_client_gone(core, session);
+        return;
+    }
+    session->client.handoff->connection = NULL;
+    cmd_client_close(core, session);
 }
 
 /* ---- output ------------------------------------------------------------------------------------------- */
+
+static uint64_t send_output(struct core *core, struct session *session, struct slice bytes)
+{
+    if (!session->is_upstream)
+        return core->net->client_send(core->net->context, session->connection, bytes.data,
+                                      bytes.size);
+    return session->client.handoff != NULL ? handoff_send(core, session, bytes)
+                                           : channel_offer(session->connection, bytes);
+}
 
 static FLATTEN NOINLINE void flush_session(struct core *core, struct session *session)
 {
@@ -128,10 +158,7 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
                               : session->released - session->sent;
     if (size > 0 && !session->clogged) {
         const uint8_t *data = session->out.data + (session->sent - session->out_base);
-        const uint64_t sent = session->is_upstream
-                                  ? channel_offer(session->connection, slice_of(data, size))
-                                  : core->net->client_send(core->net->context, session->connection,
-                                                           data, size);
+        const uint64_t sent = send_output(core, session, slice_of(data, size));
         core->stats.bytes_out_total += sent;
         session->active_ms = core->now_ms;
         session->clogged = sent < size;

@@ -8,6 +8,7 @@
 #include "node/global/global.h"
 #include "node/migration/migration.h"
 #include "node/monitoring/metrics/shard_reports.h"
+#include "node/router/handoff.h"
 #include "node/router/router.h"
 #include "node/upstream.h"
 #include "node/util/context.h"
@@ -18,6 +19,12 @@ void core_bus_bytes(struct core *core, const uint8_t *data, uint64_t size)
     bus_receive_local(core, slice_of(data, size));
 }
 
+struct session *core_client_adopt(struct core *core, void *connection, uint64_t ticket,
+                                  struct slice input)
+{
+    return handoff_begin(core, connection, ticket, input);
+}
+
 static void dispatch(struct core *core, const struct bus_message *message)
 {
     switch (message->type) {
@@ -26,6 +33,7 @@ static void dispatch(struct core *core, const struct bus_message *message)
     case BUS_CONTROL: control_receive(core, message); break;
     case BUS_GLOBAL: global_receive(core, message); break;
     case BUS_PUBSUB: pubsub_shards_receive(core, message); break;
+    case BUS_RECALL: handoff_end_all(core); break;
     case BUS_REPORT: shard_reports_receive(core, message); break;
     }
 }
@@ -62,7 +70,11 @@ void core_sharding_relay(struct core *core)
 
 NOINLINE void core_sharding_flush(struct core *core)
 {
-    wake_at(context_sharding(core), channel_flush(core));
+    struct sharding *sharding = context_sharding(core);
+    sharding->may_hand_off = sharding->router != NULL && core_may_hand_off(core);
+    if (!sharding->may_hand_off) router_recall(core);
+    handoff_flush(core);
+    wake_at(sharding, channel_flush(core));
     if (core_stopped(core)) channel_reset_all(core);
     bus_flush(core);
 }
@@ -75,6 +87,7 @@ void core_sharding_close(struct core *core)
     global_close(core);
     migration_close(core);
     control_close(core);
+    handoff_close(core);
     channel_close_all(core);
     bus_close(core);
 }

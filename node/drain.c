@@ -4,6 +4,7 @@
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/router/handoff.h"
 #include "node/router/router.h"
 #include "node/router/routed.h"
 
@@ -46,6 +47,10 @@ bool drain_expects_requests(const struct core *core)
 static void return_commands(struct core *core, struct session *session)
 {
     const struct blocked *blocked = session->head.blocked;
+    if (session->client.handoff != NULL) {
+        handoff_end(core, session);
+        return;
+    }
     if (session->closing) return;
     /* The router retries a lock that is awaited at the leader, and WAIT. */
     const bool is_waiting = blocked == NULL && blocking_is_blocked(session) &&

@@ -33,6 +33,7 @@ struct net_line {
     const struct net_field *fields; /* up to one without a name; NULL: none */
 };
 
+struct buf;
 struct password_work; /* node/users/password.h */
 
 /* A replica of a shard other than shard 0. It runs in a core of its own. */
@@ -62,6 +63,14 @@ struct net {
     /* client_close follows the next bytes: they are to leave in one segment with the FIN. May be NULL. */
     void (*client_cork)(void *context, void *connection);
     int (*client_file)(void *context, void *connection); /* Its handle, to be shown; may be NULL. */
+    /* Connection handoff (node/router/handoff.h); may be NULL. Stops reading, and passes the socket, @ticket and a copy
+     * of @input to core_client_adopt() of the local core of shard @id, before any later shard_send(). False: nothing
+     * has changed. Until client_reclaim(), nothing may be sent, and client_close() is immediate. */
+    bool (*client_lend)(void *context, void *connection, uint8_t id, uint64_t ticket,
+                        const uint8_t *input, uint64_t size);
+    void (*client_reclaim)(void *context, void *connection);
+    /* Frees an adopted connection, whose socket stays open. Appends the output that was accepted but not sent. */
+    void (*client_release)(void *context, void *connection, struct buf *unsent);
     /* Our outgoing connection to the member with this id; the host dials it again and again. */
     uint64_t (*peer_send)(void *context, uint64_t node_id, const uint8_t *data, uint64_t size);
     void (*peer_close)(void *context, uint64_t node_id); /* the host dials again after a pause */

@@ -134,6 +134,27 @@ MUTANTS = [
         ["scenarios reshard.revocation"],
     ),
     (
+        "handoff: a recall is ignored",
+        "node/core_sharding.c",
+        "case BUS_RECALL: handoff_end_all(core); break;",
+        "case BUS_RECALL: break;",
+        ["scenarios handoff.pause"],
+    ),
+    (
+        "handoff: the shard executes any request",
+        "node/router/handoff.c",
+        "return command != NULL && handoff_is_simple(command);",
+        "return command == NULL || handoff_is_simple(command);",
+        ["scenarios handoff.a_client_cannot"],
+    ),
+    (
+        "handoff: the router keeps the input that the shard executes",
+        "node/router/router_handoff.c",
+        "session_discard_input(session);",
+        "",
+        ["scenarios handoff.a_mixed"],
+    ),
+    (
         "ownership: a looked-up key is not checked",
         "node/shard/ownership_guard.c",
         "is_checked(eval, key) ||",

@@ -96,6 +96,8 @@ func (n *Node) StartWith(options ...string) error {
 	// One node serves its clients by workers. Programs of the release before do not know the option.
 	if n.Name == "node2" && n.Programs == n.cluster.config.Programs {
 		arguments = append(arguments, "--io-threads", "3")
+	} else if n.Programs == n.cluster.config.Programs {
+		arguments = append(arguments, "--handoff-after", "2") // The workloads' runs on one shard are short.
 	}
 	arguments = append(append(arguments, n.options...), options...)
 	if n.machine.remote != "" {

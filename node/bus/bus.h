@@ -23,7 +23,15 @@ struct bus_address {
 
 /* The module that receives the message. BUS_UNREACHABLE appears to come from the unreachable core. Its body is the
  * start of a BUS_CHANNEL message that was not delivered, or empty if a connection with that node broke. */
-enum bus_type { BUS_UNREACHABLE = 1, BUS_CHANNEL, BUS_CONTROL, BUS_GLOBAL, BUS_REPORT, BUS_PUBSUB };
+enum bus_type {
+    BUS_UNREACHABLE = 1,
+    BUS_CHANNEL,
+    BUS_CONTROL,
+    BUS_GLOBAL,
+    BUS_REPORT,
+    BUS_PUBSUB,
+    BUS_RECALL
+};
 
 struct bus_message {
     enum bus_type type;

@@ -195,6 +195,7 @@ void channel_write(struct channel *channel, struct slice bytes)
 
 uint64_t channel_offer(struct channel *channel, struct slice bytes)
 {
+    if (channel_backlog(channel) >= CHANNEL_WINDOW_SIZE) return 0;
     const uint64_t room = CHANNEL_WINDOW_SIZE - channel_backlog(channel);
     if (bytes.size > room) bytes.size = room;
     channel_write(channel, bytes);
@@ -307,6 +308,22 @@ static struct channel *find(const struct channel_mux *mux, uint64_t id)
 {
     HASHTABLE_EACH(struct channel, channel, &mux->table, id, link) return channel;
     return NULL;
+}
+
+bool channel_ticket(struct channel *channel, uint64_t *ticket)
+{
+    if (channel->mux == NULL) return false;
+    channel_refresh_login(channel);
+    *ticket = channel->mux->id + channel->id; /* Mux ids are random. */
+    return channel->login.size + channel_backlog(channel) + channel_input(channel).size == 0;
+}
+
+struct session *channel_session_of(struct core *core, uint64_t ticket)
+{
+    const struct bus_address first = {.node = bus_self(core).node};
+    const struct channel_mux *mux = channel_mux_find(core, first, false);
+    const struct channel *channel = mux != NULL ? find(mux, ticket - mux->id) : NULL;
+    return channel != NULL ? channel->session : NULL;
 }
 
 static bool decode_open(struct core *core, struct channel_mux *mux, uint64_t id,

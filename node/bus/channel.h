@@ -37,6 +37,10 @@ void channel_shutdown(struct channel *channel);
 /* Sends the client's current user again. No request may be outstanding. */
 void channel_update_login(struct channel *channel);
 
+/* Names a channel from core 0 to a local core, for channel_session_of(). False unless it is open and idle, and has sent
+ * the client's current user. */
+bool channel_ticket(struct channel *channel, uint64_t *ticket);
+
 /* The received bytes, valid until channel_consume() or the end of the iteration, in any state. The far end stops
  * sending when CHANNEL_WINDOW_SIZE bytes are unconsumed, so a larger reply must be consumed in pieces. */
 #define CHANNEL_WINDOW_SIZE (256u * KIB)
@@ -62,6 +66,8 @@ struct channel_event {
 /* Returns the next accepted channel that is new, has input, has drained its backlog or has ended. */
 bool channel_next_event(struct core *core, struct channel_event *event);
 void channel_accept(struct channel *channel, struct session *session);
+/* Returns NULL if that channel has ended. */
+struct session *channel_session_of(struct core *core, uint64_t ticket);
 /* Returns the node at the other end, or 0 once the channel has ended. */
 uint64_t channel_peer_node(const struct channel *channel);
 void channel_refuse(struct channel *channel); /* Frees it. */

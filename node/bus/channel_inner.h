@@ -70,6 +70,8 @@ struct channels {
 
 /* channel_mux.c: returns the mux for channels to @to, which is created if needed. */
 struct channel_mux *channel_mux_dial(struct core *core, struct bus_address to);
+/* There is at most one mux in each direction. Returns NULL if there is none. */
+struct channel_mux *channel_mux_find(struct core *core, struct bus_address peer, bool is_dialer);
 
 /* channel.c */
 /* Appends the next records of @channel to @out. May free it. */

@@ -26,8 +26,7 @@ static struct channels *channels_of(struct core *core)
     return sharding->channels;
 }
 
-/* There is at most one mux in each direction. */
-static struct channel_mux *find(struct core *core, struct bus_address peer, bool is_dialer)
+struct channel_mux *channel_mux_find(struct core *core, struct bus_address peer, bool is_dialer)
 {
     const struct channels *channels = channels_of(core);
     LIST_EACH(struct channel_mux, mux, &channels->muxes, all) {
@@ -52,7 +51,7 @@ static struct channel_mux *create(struct core *core, struct bus_address peer, bo
 
 struct channel_mux *channel_mux_dial(struct core *core, struct bus_address to)
 {
-    struct channel_mux *mux = find(core, to, true);
+    struct channel_mux *mux = channel_mux_find(core, to, true);
     return mux != NULL ? mux : create(core, to, true, shard_random(context_shard(core)));
 }
 
@@ -121,7 +120,7 @@ void channel_receive(struct core *core, const struct bus_message *message)
     const uint64_t acknowledged_size = reader_u64(&reader);
     if (reader.bad) return;
     const bool is_dialer = ((flags & FLAG_FROM_DIALER) != 0) == is_returned;
-    struct channel_mux *mux = find(core, message->from, is_dialer);
+    struct channel_mux *mux = channel_mux_find(core, message->from, is_dialer);
     if (is_returned || (flags & FLAG_RESET) != 0) {
         if (mux == NULL || mux->id != id) return;
         if (is_returned) {

@@ -56,6 +56,10 @@ void host_connection_drop(struct host_connection *connection)
     if (connection->is_dropped) return;
     flush_batched(connection);
     connection->is_dropped = true;
+    net->borrowed_count -= connection->is_borrowed;
+    /* The other descriptor would keep the connection open. */
+    if (connection->is_lent || (connection->is_borrowed && connection->socket.is_broken))
+        (void)shutdown(host_socket_handle(&connection->socket), SHUT_RDWR);
     if (connection->linger_ms != 0) net->closing_count--;
     host_tls_accept_remove(&connection->caller);
     list_remove(&connection->all);
@@ -140,7 +144,9 @@ static void close_gracefully(struct host_connection *connection)
     struct host_net *net = connection->net;
     connection->session = NULL;
     flush_batched(connection);
-    if (connection->socket.is_broken || net->closing_count >= net->closing_max) {
+    /* Discarding the input of a lent socket would leave gaps in the requests that the shard reads. */
+    if (connection->socket.is_broken || connection->is_lent ||
+        net->closing_count >= net->closing_max) {
         host_connection_drop(connection);
         return;
     }
@@ -298,6 +304,12 @@ static void check_tls_state(struct host_connection *connection)
     }
 }
 
+/* libuv cannot close a handle without its descriptor, so another thread gets a duplicate. Negative on failure. */
+static int duplicate(const struct host_connection *connection)
+{
+    return host_tsan_fresh(fcntl(host_socket_handle(&connection->socket), F_DUPFD_CLOEXEC, 0));
+}
+
 /* Returns false if the connection belongs to shard 0. Until that is known, the limits and timeouts of shard 0 apply. */
 static COLD bool route_to_shard(struct host_connection *connection, struct slice bytes)
 {
@@ -306,10 +318,7 @@ static COLD bool route_to_shard(struct host_connection *connection, struct slice
     connection->expects_preamble = err == ERR_MORE;
     if (err == ERR_NOT_FOUND || err == ERR_MORE) return err == ERR_MORE;
     const bool is_valid = err == OK && shard < SHARDS_MAX && connection->linger_ms == 0;
-    /* libuv cannot close a handle without its descriptor, so the shard gets a duplicate. */
-    const int file = is_valid ? host_tsan_fresh(fcntl(host_socket_handle(&connection->socket),
-                                                      F_DUPFD_CLOEXEC, 0))
-                              : -1;
+    const int file = is_valid ? duplicate(connection) : -1;
     host_connection_abort(connection);
     if (file < 0) return true;
     const struct host_io_message mail = {
@@ -397,6 +406,7 @@ void host_connection_read_batch(struct host_net *net)
 
 static void start_reading(struct host_connection *connection)
 {
+    if (connection->is_lent) return;
     (void)uv_read_start((uv_stream_t *)&connection->socket.tcp, on_alloc, on_read);
 }
 
@@ -495,6 +505,44 @@ static void net_close(void *context, void *pointer)
     close_gracefully(pointer);
 }
 
+static bool net_lend(void *context, void *pointer, uint8_t id, uint64_t ticket,
+                     const uint8_t *input, uint64_t size)
+{
+    struct host_net *net = context;
+    struct host_connection *connection = pointer;
+    struct host_socket *socket = &connection->socket;
+    if (net->io_threads != NULL || socket->tls != NULL) return false;
+    flush_batched(connection);
+    const int file = socket->is_broken || host_socket_is_writing(socket) ? -1
+                                                                         : duplicate(connection);
+    const struct host_io_message mail = {.kind = HOST_MAIL_CLIENT,
+                                         .number = (uint64_t)file,
+                                         .bytes = slice_of(input, size),
+                                         .note = slice_of(&ticket, sizeof ticket)};
+    if (file < 0 || !host_mailbox_send(&net->mailboxes[id], mail)) return false;
+    connection->is_lent = true;
+    (void)uv_read_stop((uv_stream_t *)&socket->tcp);
+    return true;
+}
+
+static void net_reclaim(void *context, void *pointer)
+{
+    struct host_connection *connection = pointer;
+    (void)context;
+    connection->is_lent = false;
+    if (!connection->is_paused) start_reading(connection);
+}
+
+static void net_release(void *context, void *pointer, struct buf *unsent)
+{
+    struct host_connection *connection = pointer;
+    (void)context;
+    connection->session = NULL;
+    flush_batched(connection);
+    host_socket_unsent(&connection->socket, unsent);
+    host_connection_drop(connection);
+}
+
 static void on_written(struct host_socket *socket)
 {
     struct host_connection *connection = connection_of(socket);
@@ -521,6 +569,9 @@ void host_connection_bind(struct net *net)
     net->client_pause = net_pause;
     net->client_cork = net_cork;
     net->client_file = net_file;
+    net->client_lend = net_lend;
+    net->client_reclaim = net_reclaim;
+    net->client_release = net_release;
 }
 
 /* ---- accepting ------------------------------------------------------------------------------------------ */
@@ -572,15 +623,39 @@ void host_connection_accept(struct host_net *net, enum host_face face, enum conf
     begin(connection, kind, tls_accept);
 }
 
+/* Takes @file. Returns NULL if libuv fails. */
+static struct host_connection *create_from(struct host_net *net, enum host_face face, int file)
+{
+    struct host_connection *connection = create(net, face);
+    if (connection != NULL && uv_tcp_open(&connection->socket.tcp, file) == 0) return connection;
+    (void)close(file);
+    if (connection != NULL) host_connection_drop(connection);
+    return NULL;
+}
+
 void host_connection_adopt(struct host_net *net, int file, struct slice input,
                            struct host_tls_accept *tls_accept)
 {
-    struct host_connection *connection = create(net, HOST_FACE_LINK);
-    if (connection == NULL || uv_tcp_open(&connection->socket.tcp, file) != 0) {
-        (void)close(file);
-        if (connection != NULL) host_connection_drop(connection);
-        return;
-    }
+    struct host_connection *connection = create_from(net, HOST_FACE_LINK, file);
+    if (connection == NULL) return;
     begin(connection, CONFIG_PEER, tls_accept);
     if (input.size > 0) receive(connection, input);
+}
+
+void host_connection_borrow(struct host_net *net, int file, uint64_t ticket, struct slice input)
+{
+    struct host_connection *connection = create_from(net, HOST_FACE_CLIENT, file);
+    struct session *session = core_client_adopt(net->core, connection, ticket, input);
+    if (connection == NULL) return;
+    if (session == NULL) {
+        host_connection_drop(connection);
+        return;
+    }
+    connection->session = session;
+    connection->is_borrowed = true;
+    net->borrowed_count++;
+    if (net->wants_batch) host_batch_open(&net->batch);
+    net->wants_batch = false;
+    list_append(&net->open, &connection->all);
+    start_reading(connection);
 }

@@ -40,6 +40,8 @@ struct host_connection {
     uint8_t read_count;    /* wraps around */
     bool expects_preamble; /* a peer connection whose shard is not known yet */
     struct preamble preamble;
+    /* During a handoff (node/router/handoff.h), two threads each have a descriptor of the socket. */
+    bool is_lent, is_borrowed;
     bool is_dropped;
     uint8_t ref_count; /* references: the libuv handle and an I/O thread */
 };
@@ -52,6 +54,8 @@ void host_connection_accept(struct host_net *net, enum host_face face, enum conf
 /* Implements host_net_adopt_link(). */
 void host_connection_adopt(struct host_net *net, int file, struct slice input,
                            struct host_tls_accept *tls_accept);
+/* Takes @file, and passes it to core_client_adopt(). */
+void host_connection_borrow(struct host_net *net, int file, uint64_t ticket, struct slice input);
 /* Both functions run and empty net->batch. The read passes the input to the core; the write never calls the core. */
 void host_connection_read_batch(struct host_net *net);
 void host_connection_write_batch(struct host_net *net);

@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "node/host/host_auth.h"
+#include "node/host/host_connection.h"
 #include "node/host/host_io_threads.h"
 #include "node/host/host_process.h"
 #include "node/shard/shard.h"
@@ -48,7 +49,7 @@ static void report_usage(struct host_core *host)
         usage.index_size = memory_index_size(shard) - memory_other_size(shard);
     /* The main thread accounts for the descriptors of core 0. */
     if (host->net.shard != 0)
-        usage.file_count = host->disk.files.open_count + LOOP_FILES +
+        usage.file_count = host->disk.files.open_count + LOOP_FILES + host->net.borrowed_count +
                            2 * (uint64_t)host->net.peers.member_count;
     host_shared_report(host->shared, &host->usage, usage);
 }
@@ -77,6 +78,10 @@ static void handle_mail(struct host_core *host, const struct host_io_message *ma
     switch ((enum host_mail)mail->kind) {
     case HOST_MAIL_BUS: core_bus_bytes(host->core, mail->bytes.data, mail->bytes.size); break;
     case HOST_MAIL_SOCKET: host_net_adopt_link(&host->net, (int)mail->number, mail->bytes); break;
+    case HOST_MAIL_CLIENT:
+        host_connection_borrow(&host->net, (int)mail->number, get_u64(mail->note.data),
+                               mail->bytes);
+        break;
     case HOST_MAIL_TRUST: host_certs_adopt(&host->certs, mail->about); break;
     case HOST_MAIL_HAND_OVER: core_hand_over(host->core, uv_now(&host->loop)); break;
     case HOST_MAIL_STOP: core_stop(host->core, uv_now(&host->loop)); break;

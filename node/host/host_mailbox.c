@@ -67,7 +67,8 @@ bool host_mailbox_read(struct host_mailbox *mailbox, struct host_io_message *mes
 
 void host_mailbox_drop(const struct host_io_message *message)
 {
-    if (message->kind == HOST_MAIL_SOCKET) (void)close((int)message->number);
+    if (message->kind == HOST_MAIL_SOCKET || message->kind == HOST_MAIL_CLIENT)
+        (void)close((int)message->number);
     if (message->kind != HOST_MAIL_TRUST) return;
     host_trust_close(message->about);
     mem_free(message->about);

@@ -1,7 +1,7 @@
 /* host_mailbox.h - the inbox of one core's thread, to which the other cores of the process send.
  *
  * A mailbox exists for the life of the process, and is open while its core exists. A send takes one copy, and one
- * system call if the receiver sleeps. The bus applies backpressure; only queued sockets are limited here. */
+ * system call if the receiver sleeps. The bus applies backpressure; only peer sockets are limited here. */
 #ifndef KV_HOST_HOST_MAILBOX_H
 #define KV_HOST_HOST_MAILBOX_H
 
@@ -14,6 +14,7 @@
 enum host_mail {
     HOST_MAIL_BUS,       /* bytes: for core_bus_bytes() */
     HOST_MAIL_SOCKET,    /* number: the descriptor of a peer connection; bytes: its input so far */
+    HOST_MAIL_CLIENT,    /* likewise for a lent client connection; note: its u64 ticket */
     HOST_MAIL_TRUST,     /* about: an allocated struct host_trust with the new peer certificates */
     HOST_MAIL_HAND_OVER, /* call core_hand_over() */
     HOST_MAIL_STOP,      /* call core_stop() */

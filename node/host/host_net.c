@@ -91,6 +91,7 @@ static void judge_open(struct host_net *net)
         const struct host_tls *tls = connection->socket.tls;
         const bool is_plain = tls == NULL && !connection->remote.is_tls;
         if (connection->session == NULL || !list_empty(&connection->broken)) continue;
+        if (connection->is_borrowed) continue; /* Core 0 decides. */
         if (is_plain && !config_takes_plain(config, connection->caller.listener)) {
             plain_count++;
         } else if (host_tls_is_revoked(tls) ||

@@ -53,6 +53,8 @@ struct host_net {
     struct list open;
     struct list closing;
     struct list broken;
+    uint32_t borrowed_count; /* client sockets that core 0 has lent */
+    bool wants_batch;        /* the first of those opens the batch */
     uint32_t closing_count;
     uint32_t closing_max; /* beyond it connections are closed at once */
     uv_timer_t linger_timer;

@@ -42,8 +42,10 @@ static void probe_setup(void)
 
 struct io_uring *host_ring_create(uint32_t entries)
 {
+    static _Atomic bool is_allowed; /* The probe forks, which would stall a node that has data. */
     struct io_uring *ring = mem_zero(sizeof *ring);
-    const int code = host_seccomp_survives(probe_setup) ? set_up(ring, entries) : EPERM;
+    if (!is_allowed) is_allowed = host_seccomp_survives(probe_setup);
+    const int code = is_allowed ? set_up(ring, entries) : EPERM;
     if (code == 0) return ring;
     mem_free(ring);
     errno = code;

@@ -59,6 +59,7 @@ struct host_shard *host_shard_create(const struct host_core *first, const struct
     host_shard_require(id, host_core_init(host, id, &shard->config, first->shared));
     host_shard_require(id, host_core_open_mailbox(host));
     host->after_turn = after_turn;
+    host->net.wants_batch = first->net.batch.ring != NULL;
     /* Only core 0 has the users of the options, and sets the log level. */
     host->net.net.load_users = NULL;
     host->net.net.log_level = NULL;

@@ -83,12 +83,19 @@ static uv_buf_t buffer_of(const uint8_t *data, uint64_t size)
 static void send_copy(struct host_socket *socket, const uint8_t *data, uint64_t size)
 {
     socket->copy = mem_copy(data, (size_t)size);
+    socket->copy_size = size;
     socket->write.data = socket;
     const uv_buf_t buffer = buffer_of(socket->copy, size);
     if (uv_write(&socket->write, (uv_stream_t *)&socket->tcp, &buffer, 1, on_write) == 0) return;
     mem_free(socket->copy);
     socket->copy = NULL;
     socket->is_broken = true;
+}
+
+void host_socket_unsent(const struct host_socket *socket, struct buf *out)
+{
+    const uint64_t size = uv_stream_get_write_queue_size((const uv_stream_t *)&socket->tcp);
+    if (size > 0) buf_append(out, socket->copy + socket->copy_size - size, size);
 }
 
 uint64_t host_socket_sent(struct host_socket *socket, struct slice bytes, int64_t result,

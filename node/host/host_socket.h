@@ -23,8 +23,9 @@ struct host_socket {
         struct sockaddr any;
         struct sockaddr_in v4;
         struct sockaddr_in6 v6;
-    } remote;             /* remote address of an accepted socket */
-    uint8_t *copy;        /* pending output; NULL: none */
+    } remote;      /* remote address of an accepted socket */
+    uint8_t *copy; /* pending output; NULL: none */
+    uint64_t copy_size;
     struct host_tls *tls; /* NULL: plaintext. Set by the owner, then owned by the socket. */
     struct buf deferred;  /* TLS protocol output queued after the copy */
     bool is_finishing;    /* send a FIN after the copy */
@@ -39,6 +40,8 @@ int host_socket_init(struct host_socket *socket, uv_loop_t *loop,
                      void (*written)(struct host_socket *socket));
 /* Call after the libuv handle is closed. */
 void host_socket_close(struct host_socket *socket);
+/* Appends the pending output that the kernel has not taken. */
+void host_socket_unsent(const struct host_socket *socket, struct buf *out);
 /* Call before a thread that has used sockets exits. */
 void host_socket_leave_thread(void);
 /* Replaces the received *@bytes with their plaintext, which is valid until this thread's next call. The state of a

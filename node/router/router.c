@@ -75,6 +75,7 @@ static void close_all(struct router_client *client)
     close_upstreams(client);
     if (client->pipe != NULL) router_upstream_close(client, client->pipe);
     client->pipe = NULL;
+    client->handoff.state = HANDOFF_NONE;
     client->route.pending_count = 0;
 }
 
@@ -142,6 +143,7 @@ NOINLINE FLATTEN void router_serve(struct session *session)
     struct router_client *client = client_of(session);
     const bool was_pending = client->route.pending_count > 0;
     client->route.is_stalled = false;
+    if (client->handoff.state != HANDOFF_NONE) router_handoff_serve(client);
     if (client->pipe != NULL) router_pipe_serve(client);
     if (client->gather != NULL) router_gather_serve(client);
     if (client->gather == NULL && client->count > 0) router_queue_serve(client);
@@ -211,6 +213,10 @@ static void tick_client(struct router_client *client, uint64_t now_ms)
     struct router *router = client->router;
     struct session *session = client->session;
     const uint64_t idle_ms = now_ms - session->active_ms;
+    if (client->handoff.state != HANDOFF_NONE) {
+        router_handoff_tick(client);
+        return;
+    }
     if (session->closing) return;
     if (client->route.pending_count == 0 && idle_ms >= TRIM_MS) router_queue_clear(client);
     ROUTER_EACH(shard, client->connected) {

@@ -18,6 +18,8 @@
 uint64_t router_turn(struct core *core);
 /* True if no client waits for a routed command. */
 bool router_is_idle(const struct core *core);
+/* Ends all connection handoffs (handoff.h). No command that arrives after the next bus_flush() bypasses core 0. */
+void router_recall(struct core *core);
 void router_close(struct core *core);
 
 enum router_result {

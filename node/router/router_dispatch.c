@@ -32,6 +32,12 @@ static bool is_migrating(const struct router *router, struct target target)
            range.first <= target.slot && target.slot <= range.last;
 }
 
+static bool is_led_here(const struct router *router, struct target target)
+{
+    const uint8_t shard = router->owners[target.database][target.slot];
+    return shard_status_leader(router->core, shard) == context_sharding(router->core)->node_id;
+}
+
 /* Returns ROUTER_DIRECT if this node serves the command. */
 static NOINLINE enum router_result redirect(struct router *router, struct session *session,
                                             const struct call *call, struct target target)
@@ -42,7 +48,7 @@ static NOINLINE enum router_result redirect(struct router *router, struct sessio
     const uint8_t shard = router->owners[target.database][target.slot];
     const uint64_t self = bus_self(core).node;
     const uint64_t leader = shard_status_leader(core, shard);
-    if (leader == self || leader == 0 || is_migrating(router, target)) return ROUTER_DIRECT;
+    if (leader == 0 || is_migrating(router, target)) return ROUTER_DIRECT;
     if (!router_may_redirect(core, session, shard, leader)) return ROUTER_DIRECT;
     const uint32_t flags = call->command->flags;
     const bool is_read = (flags & (CMD_READ | CMD_LEADER | CMD_ALONE)) == CMD_READ;
@@ -122,12 +128,13 @@ static NOINLINE enum router_result to_shards(struct router *router, struct sessi
 static enum router_result to_owner(struct router *router, struct session *session,
                                    const struct call *call, struct target target)
 {
-    if (router->owners[target.database][target.slot] == 0 && !session->head.is_wrong_shard &&
-        prefers_direct(router, session, call))
+    const uint8_t shard = router->owners[target.database][target.slot];
+    if (shard == 0 && !session->head.is_wrong_shard && prefers_direct(router, session, call))
         return direct(session);
     if (session->forward_count > 0 || session->wait_count > 0) return ROUTER_LATER;
-    return router_queue_add(router_client_of(router, session), call, target) ? ROUTER_DONE
-                                                                             : ROUTER_LATER;
+    struct router_client *client = router_client_of(router, session);
+    if (router_handoff_takes(client, call, shard)) return ROUTER_LATER;
+    return router_queue_add(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
 }
 
 NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct session *session,
@@ -150,7 +157,8 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
         router_note_local(core, session, call, session_end(session));
     const struct target target = target_of(session, call);
     if (!head->is_wrong_shard) {
-        if (session->face == CORE_FACE_CLUSTER && target.kind == TARGET_KEY && !is_home) {
+        if (session->face == CORE_FACE_CLUSTER && target.kind == TARGET_KEY && !is_home &&
+            !is_led_here(router, target)) {
             const enum router_result result = redirect(router, session, call, target);
             if (result != ROUTER_DIRECT) return result;
         }

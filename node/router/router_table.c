@@ -26,6 +26,7 @@ COLD void router_table_load(struct router *router, const struct shard_map *map)
     if (memcmp(router->owners, map->owners, sizeof router->owners) != 0) {
         memcpy(router->owners, map->owners, sizeof router->owners);
         router->version++;
+        router_recall(router->core); /* A shard without slots may be deleted next. */
     }
     router->shards = ROUTER_BIT(0);
     for (uint32_t shard = 1; shard < SHARDS_MAX; shard++) {

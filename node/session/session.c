@@ -289,6 +289,14 @@ void session_consume(struct session *session, uint64_t size)
     }
 }
 
+void session_discard_input(struct session *session)
+{
+    session_consume(session, session_input(session));
+    resp_parser_close(&session->parser);
+    preparse_forget(&session->preparse);
+    session->begun_ms = session->work_ns = 0;
+}
+
 /* Each EXEC comes here, so a copy of all the input would make a long pipeline of transactions quadratic. */
 static void prepend_in_place(struct session *session, struct slice requests)
 {

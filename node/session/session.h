@@ -210,6 +210,7 @@ struct session_forward *session_last_forward(struct session *session); /* there 
 void session_drop_forward(struct session *session);                    /* the first */
 /* Consumes @size bytes of input: the head command, whose values are not needed any more. */
 void session_consume(struct session *session, uint64_t size);
+void session_discard_input(struct session *session); /* Also resets the parser. */
 /* Puts @requests (taken, empty afterwards) in front of the input. */
 void session_unread(struct session *session, struct buf *requests);
 /* The host took @size more bytes of what is released. */

@@ -14,7 +14,7 @@ struct route {
     uint64_t size;     /* Bytes of the pending requests. */
     bool is_streaming; /* The output ends within a reply, so push messages must be held. */
     bool is_stalled;   /* The router waits for the client to read its output. */
-    bool is_pipe;      /* After KV.ROUTE, the input is passed on without being parsed. */
+    bool is_pipe;      /* After KV.ROUTE and during a handoff, this core parses no input. */
 };
 
 static inline bool session_is_routing(const struct session *session)

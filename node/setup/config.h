@@ -125,6 +125,7 @@ struct config {
     bool prewrite;
     bool batch_sockets;
     uint64_t busy_poll_us;
+    uint64_t handoff_count;
     uint64_t map_size;   /* of data files that are read through memory; 0: none */
     uint64_t io_threads; /* 0: derived from the CPU count; 1: main thread only, as in Redis */
     enum config_log_format log_format;

@@ -169,7 +169,7 @@ static bool access_keyspace(const struct eval *eval)
     return strcmp(command->name, "flushall") != 0 || access_all_databases(eval);
 }
 
-static bool access_declared(const struct eval *eval)
+static NOINLINE bool access_declared(const struct eval *eval)
 {
     const struct command *command = eval->command;
     const uint32_t count_at = command->kind == COMMAND_SCRIPT ? 2 : command->key_count_arg;
@@ -188,7 +188,7 @@ static void forget_accesses(struct head_slots *slots)
     slots->is_split = slots->is_sampled = slots->has_sample = slots->is_crossing = false;
 }
 
-bool ownership_begin(struct eval *eval)
+FLATTEN bool ownership_begin(struct eval *eval)
 {
     struct head *head = &eval->session->head;
     if (head->task.job != NULL) {
@@ -197,6 +197,9 @@ bool ownership_begin(struct eval *eval)
     }
     forget_accesses(&head->slots);
     head->slots.is_sampled = ++eval->shard->ownership->command_count % SAMPLE_INTERVAL == 0;
+    if (eval->command->key_first == 1 && eval->command->key_last == 1 &&
+        eval->command->key_count_arg == 0)
+        return access_key(eval, eval->args[1]);
     return access_declared(eval);
 }
 

@@ -2,6 +2,7 @@
 #ifndef KV_UTIL_SHARDING_H
 #define KV_UTIL_SHARDING_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /* Each module creates its state on first use and frees it in its close function. */
@@ -12,6 +13,7 @@ struct sharding {
     struct channels *channels;
     struct control *control;
     struct router *router;
+    struct handoffs *handoffs;
     struct global *global;
     struct pubsub_shards *pubsub;
     struct shard_reports *reports;
@@ -20,6 +22,7 @@ struct sharding {
     uint64_t node_id;       /* This node's id in shard 0. */
     uint64_t hold_until_ms; /* No entry is proposed before, while a consistent cut is taken. */
     uint64_t deadline_ms;
+    bool may_hand_off; /* core_may_hand_off() at the end of the last iteration. */
 };
 
 #endif

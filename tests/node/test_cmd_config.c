@@ -49,6 +49,7 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
                                             {"park", "500"},
                                             {"drain", "0"},
                                             {"busy-poll", "50"},
+                                            {"handoff-after", "9"},
                                             {"max-connections", "77"},
                                             {"compress-above", "4kb"},
                                             {"memory-limit", "30%"},

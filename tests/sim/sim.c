@@ -193,6 +193,7 @@ static void configure(struct sim *sim, struct sim_node *node)
     config->park_ms = 800;
     config->once_retention_ms = sim_once_retention_ms(sim);
     config->drain_ms = 200;
+    config->handoff_count = sim->options.seed % 4 != 0; /* Off, or as often as possible. */
     config->max_value_size = 16 * 1024;
     config->compress_above_size = 100;
     config->segment_size = 64 * 1024;
@@ -623,7 +624,7 @@ static struct sim_node *add_core(struct sim *sim)
     node->disk.latency_min = 50;
     node->disk.latency_max = 1500;
     node->disk.cold_percent = 30;
-    sim_host_bind(&node->net);
+    sim_host_bind(node, &node->net);
     return node;
 }
 

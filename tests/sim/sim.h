@@ -148,7 +148,7 @@ struct sim_counts {
     uint64_t decays, losses, strangers, mended, last_copies, unreadable, fragments;
     uint64_t torn_writes, lost_sectors, turned_away, expired, ahead_turns, ahead_cuts;
     uint64_t lease_turns;
-    uint64_t replicas_deleted, migrations, migrations_aborted, scans, pipelined;
+    uint64_t replicas_deleted, migrations, migrations_aborted, scans, pipelined, handoffs;
     uint64_t reshards[SHARD_OPERATION_REBALANCE + 1];
     uint64_t joins, removals, changes[SIM_DEED_COUNT];
 };

@@ -2,6 +2,7 @@
 
 #include "storage/base/check.h"
 #include "tests/sim/sim.h"
+#include "tests/sim/sim_handoff.h"
 
 #define THREAD_DELAY_MAX (20u * SIM_MS)
 
@@ -60,8 +61,9 @@ static enum net_shard_state shard_state(void *context, uint8_t id)
     return node->host.has_directory ? NET_SHARD_STOPPED : NET_SHARD_ABSENT;
 }
 
-void sim_host_bind(struct net *net)
+void sim_host_bind(const struct sim_node *node, struct net *net)
 {
+    sim_handoff_bind(node, net);
     net->shard_send = shard_send;
     net->shard_start = shard_start;
     net->shard_delete = shard_delete;
@@ -105,6 +107,7 @@ void sim_host_turn(struct sim *sim, struct sim_node *node)
         node->host.is_stopping = true;
         core_stop(node->core, sim_node_now_ms(node));
     }
+    sim_handoff_turn(node);
     if (node->host.inbox.size == 0) return;
     struct buf bytes = node->host.inbox;
     node->host.inbox = (struct buf){0};
@@ -134,6 +137,7 @@ void sim_host_ended(struct sim *sim, struct sim_node *node)
     if (host->is_running) node->life++; /* Cancels a scheduled start. */
     host->is_running = host->is_deleting = host->is_stopping = false;
     host->inbox.size = 0;
+    sim_handoff_close_all(&host->handoffs);
 }
 
 void sim_host_wipe(struct sim *sim, uint32_t number)
@@ -144,6 +148,7 @@ void sim_host_wipe(struct sim *sim, uint32_t number)
 
 void sim_host_close(struct sim_host *host)
 {
+    sim_handoff_close_all(&host->handoffs);
     buf_close(&host->setup);
     buf_close(&host->inbox);
 }

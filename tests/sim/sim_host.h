@@ -18,12 +18,13 @@ struct sim_host {
     bool is_deleting;
     bool is_stopping; /* core_stop() was called. */
     uint64_t node_id;
+    struct sim_handoff *handoffs;
     struct buf setup;
     struct buf inbox; /* From the other cores of the node. */
 };
 
 /* Sets the functions of @net that concern shards. */
-void sim_host_bind(struct net *net);
+void sim_host_bind(const struct sim_node *node, struct net *net);
 /* Starts or deletes @node, as core 0 has requested. */
 void sim_host_step(struct sim *sim, struct sim_node *node);
 /* Call it before each event loop iteration. Passes its inbox to @node, and continues a shutdown. */

@@ -273,11 +273,11 @@ static void print_resharding(const struct sim_counts *c)
     printf("%" PRIu64 " shards added, %" PRIu64 " removed; %" PRIu64 " moves, %" PRIu64
            " splits, %" PRIu64 " merges, %" PRIu64 " rebalances; %" PRIu64 " migrations, %" PRIu64
            " aborted; %" PRIu64 " replicas deleted; %" PRIu64 " scans, %" PRIu64
-           " pipelined commands\n",
+           " pipelined commands, %" PRIu64 " handoffs\n",
            done[SHARD_OPERATION_ADD], done[SHARD_OPERATION_REMOVE], done[SHARD_OPERATION_MOVE],
            done[SHARD_OPERATION_SPLIT], done[SHARD_OPERATION_MERGE],
            done[SHARD_OPERATION_REBALANCE], c->migrations, c->migrations_aborted,
-           c->replicas_deleted, c->scans, c->pipelined);
+           c->replicas_deleted, c->scans, c->pipelined, c->handoffs);
 }
 
 static bool has_resharded(const struct sim_counts *c)
@@ -286,7 +286,7 @@ static bool has_resharded(const struct sim_counts *c)
         if (c->reshards[kind] == 0) return false;
     }
     return c->migrations_aborted > 0 && c->replicas_deleted > 0 && c->scans > 0 &&
-           c->pipelined > 0 && c->transfers > 0 && c->locks > 0;
+           c->pipelined > 0 && c->handoffs > 0 && c->transfers > 0 && c->locks > 0;
 }
 
 int main(int argc, char **argv)

@@ -10,6 +10,7 @@
 #include "storage/base/mem.h"
 #include "tests/sim/check_member.h"
 #include "tests/sim/sim.h"
+#include "tests/sim/sim_handoff.h"
 #include "tests/sim/sim_hash.h"
 
 #define REDIAL_MIN (20u * SIM_MS)
@@ -66,6 +67,8 @@ static struct sim_conn *conn_new(struct sim *sim, enum sim_conn_kind kind, uint3
         conn->is_paused = false;
         conn->is_reset = false;
         conn->is_broken = false;
+        conn->is_lent = false;
+        conn->handoff = NULL;
         conn->handle = NULL;
         for (uint32_t end = 0; end < 2; end++) {
             struct sim_pipe *pipe = &conn->pipes[end];
@@ -257,14 +260,23 @@ static bool is_mute(const struct sim_node *node)
     return node->is_dying || sim_disk_stopped(&node->disk);
 }
 
+uint64_t sim_net_reply(struct sim_node *node, struct sim_conn *conn, struct slice bytes)
+{
+    if (is_mute(node)) return bytes.size;
+    if (conn->kind == SIM_CONN_CLIENT) sim_reshard_output(node->sim, conn->from, bytes);
+    return sim_net_send(node->sim, conn, 1, bytes.data, bytes.size);
+}
+
 static uint64_t do_conn_send(void *context, void *connection, const uint8_t *data, uint64_t size)
 {
-    struct sim_node *node = context;
-    const struct sim_conn *conn = connection;
-    if (is_mute(node)) return size;
-    if (conn->kind == SIM_CONN_CLIENT)
-        sim_reshard_output(node->sim, conn->from, slice_of(data, size));
-    return sim_net_send(node->sim, connection, 1, data, size);
+    struct sim_conn *conn = connection;
+    CHECK(!conn->is_lent);
+    return sim_net_reply(context, conn, slice_of(data, size));
+}
+
+void sim_net_resume(struct sim *sim, struct sim_conn *conn)
+{
+    pipe_schedule(sim, conn, 0);
 }
 
 static void do_pause(void *context, void *connection, bool paused)
@@ -366,6 +378,10 @@ static void give_bytes(struct sim *sim, struct sim_conn *conn, uint32_t end, str
         sim_client_bytes(sim, conn->from, bytes);
         return;
     }
+    if (conn->is_lent) {
+        sim_handoff_receive(conn, bytes);
+        return;
+    }
     struct sim_node *node = end_node(sim, conn, end);
     if (conn->kind == SIM_CONN_CLIENT && sim->options.is_preparsed) {
         give_commands(node->core, conn->handle, bytes);
@@ -437,12 +453,16 @@ void sim_net_arrive(struct sim *sim, struct sim_conn *conn, uint32_t end)
         const uint32_t reader_node = end == 0 ? conn->to : conn->from;
         if (sim->net.is_blocked[writer_node][reader_node]) return;
     }
-    if (end_is_node(conn, reader) && sim_node_frozen(end_node(sim, conn, reader))) return;
+    const bool is_lent = reader == 1 && conn->is_lent;
+    if (is_lent ? !sim_handoff_is_reading(conn)
+                : end_is_node(conn, reader) && sim_node_frozen(end_node(sim, conn, reader)))
+        return;
     if (pipe->chunk_first == pipe->chunk_count) {
-        if (pipe->is_ending) sim_net_lost(sim, conn, reader);
+        if (pipe->is_ending && is_lent) sim_handoff_receive(conn, slice_text(""));
+        if (pipe->is_ending && !is_lent) sim_net_lost(sim, conn, reader);
         return;
     }
-    if (reader == 1 && conn->is_paused) return;
+    if (reader == 1 && !is_lent && conn->is_paused) return;
     const uint64_t size = pipe->chunks[pipe->chunk_first++].size;
     uint8_t *bytes = mem_copy(pipe->data.data + pipe->start, size);
     pipe->start += size;

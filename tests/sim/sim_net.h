@@ -51,18 +51,20 @@ enum sim_conn_kind { SIM_CONN_FREE, SIM_CONN_PEER, SIM_CONN_CLIENT };
 
 struct sim_conn {
     enum sim_conn_kind kind;
-    uint32_t number;     /* its place in the table */
-    uint32_t generation; /* grows with each use of the place */
-    uint32_t from;       /* node or client that dialled */
-    uint32_t to;         /* node */
-    uint32_t shard;      /* of the cores at its ends */
-    uint64_t peer_id;    /* between peers: whom the dialler takes the other end for, */
-    char address[32];    /* and where it knows it */
-    bool is_open[2];     /* this end has not closed and has not been told of the end */
-    bool is_paused;      /* end 1 does not read */
-    bool is_reset;       /* whatever is written is lost */
-    bool is_broken;      /* the core at end 0 has given it up */
-    void *handle;        /* the core's session or link */
+    uint32_t number;             /* its place in the table */
+    uint32_t generation;         /* grows with each use of the place */
+    uint32_t from;               /* node or client that dialled */
+    uint32_t to;                 /* node */
+    uint32_t shard;              /* of the cores at its ends */
+    uint64_t peer_id;            /* between peers: whom the dialler takes the other end for, */
+    char address[32];            /* and where it knows it */
+    bool is_open[2];             /* this end has not closed and has not been told of the end */
+    bool is_paused;              /* end 1 does not read */
+    bool is_reset;               /* whatever is written is lost */
+    bool is_broken;              /* the core at end 0 has given it up */
+    void *handle;                /* the core's session or link */
+    bool is_lent;                /* core 0 neither reads nor writes (sim_handoff.h) */
+    struct sim_handoff *handoff; /* NULL: no other core has it */
     struct sim_pipe pipes[2];
 };
 
@@ -80,6 +82,7 @@ struct sim_net {
     uint32_t drop_share;   /* of frames */
     uint32_t repeat_share; /* of frames */
     uint32_t swap_share;   /* of frames */
+    uint32_t handoff_failure_share;
     uint64_t bytes_delivered;
     uint64_t frames_changed;
     uint64_t resets;
@@ -100,6 +103,10 @@ void sim_net_dial_peers(struct sim *sim, uint32_t node);
 /* Bytes accepted, less than @size when the pipe is full. */
 uint64_t sim_net_send(struct sim *sim, struct sim_conn *conn, uint32_t end, const uint8_t *data,
                       uint64_t size);
+/* The same for the core of @node at end 1. */
+uint64_t sim_net_reply(struct sim_node *node, struct sim_conn *conn, struct slice bytes);
+/* End 1 may read again. */
+void sim_net_resume(struct sim *sim, struct sim_conn *conn);
 /* @end closes: the other sees the end after the bytes that are under way. */
 void sim_net_end(struct sim *sim, struct sim_conn *conn, uint32_t end);
 

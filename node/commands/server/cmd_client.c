@@ -6,6 +6,7 @@
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/router/handoff.h"
 #include "node/session/traceparent.h"
 #include "node/shard/eval.h"
 #include "storage/base/mem.h"
@@ -113,6 +114,7 @@ void cmd_client_gone(struct core *core, struct session *session)
 void cmd_client_close(struct core *core, struct session *session)
 {
     if (session->is_upstream) {
+        if (session->client.handoff != NULL) handoff_drop(core, session);
         channel_close(session->connection);
     } else {
         core->net->client_close(core->net->context, session->connection);

@@ -1,9 +1,11 @@
 /* cmd_tracking.c - CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. */
 #include "node/commands/server/cmd_tracking.h"
 
+#include "node/clients/push.h"
 #include "node/clients/tracking.h"
 #include "node/commands/txn.h"
 #include "node/commands/within.h"
+#include "node/router/router.h"
 #include "node/session/sessions.h"
 #include "node/shard/shard.h"
 
@@ -233,6 +235,11 @@ static void enable_tracking(struct eval *eval, const struct options *options)
     tracker->flags = options->flags;
     tracker->redirect = options->redirect;
     tracker->is_broken = false;
+    struct session *listener = sessions_find(eval->core, options->redirect);
+    if (listener != NULL && eval->shard->is_sharded) {
+        (void)push_of(listener); /* Prevents a handoff, during which messages would wait. */
+        router_recall(eval->core);
+    }
     for (uint32_t i = 0; i < options->prefix_count; i++) {
         tracking_add_prefix(eval->core, tracker, options->prefixes[i]);
     }

@@ -439,6 +439,10 @@ static const struct metric stats[] = {
              .help = "Connections closed because of a protocol error.")},
     {COUNTER(.info = "io_threaded_commands_parsed", CORE(stats.preparsed_total),
              .help = "Commands that an I/O thread parsed for the main thread.")},
+    {COUNTER(.info = "connection_handoffs", CORE(stats.handoffs_total),
+             .help = "Times that a shard's thread took over a connection (`handoff-after`).")},
+    {COUNTER(.info = "handoff_commands", CORE(stats.handoff_commands_total),
+             .help = "Commands that a shard's thread read directly from a client.")},
     {COUNTER(.info = "reads_paused", .metric = "paused_total", CORE(stats.paused_total),
              .help =
                  "Times the node paused reading from a client that sent too fast (backpressure).")},

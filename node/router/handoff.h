@@ -1,0 +1,65 @@
+/* handoff.h - connection handoff: a shard's thread serves a client's socket directly, bypassing the router.
+ *
+ * The router (router_handoff.h) lends the socket to the client's idle upstream session on the local leader. Core 0
+ * keeps the client's session, but neither reads nor writes. The upstream session executes only simple commands on
+ * its own slots. For anything else it waits for its pending replies, and returns the socket with the unread input and
+ * the unsent output. It never waits for the client, and no command is executed twice.
+ *
+ * Meanwhile the channel carries only reports to the router. The first one confirms the handoff. */
+#ifndef KV_ROUTER_HANDOFF_H
+#define KV_ROUTER_HANDOFF_H
+
+#include "node/session/session.h"
+#include "node/shard/traits.h"
+
+#define HANDOFF_MARK 'H' /* No reply starts with it. */
+
+/* Never leaves the process. */
+struct handoff_report {
+    uint8_t mark;
+    bool is_last;
+    uint16_t command;                  /* The latest one, for command_at(). */
+    uint32_t command_count;            /* Since the previous report. */
+    uint64_t received_size, sent_size; /* Likewise. */
+    uint64_t input_size, output_size;  /* The bytes that follow the last report. */
+};
+
+struct handoff {
+    struct list all;
+    struct session *session;
+    void *connection; /* The host's; NULL if it broke. */
+    bool is_ending;
+    uint64_t received_size;       /* Not reported yet. */
+    uint64_t command_count, sent; /* Of the session, as last reported. */
+    uint64_t reported_ms;
+};
+
+/* True if @command needs nothing from the router but its shard, and leaves the connection's state unchanged. */
+static inline bool handoff_is_simple(const struct command *command)
+{
+    const uint32_t special = CMD_LOCAL | CMD_HERE | CMD_BLOCKS | CMD_ALONE | CMD_SUBCOMMANDS |
+                             CMD_AUDITED | CMD_INTERNAL;
+    return command->kind == COMMAND_ORDINARY && command->key_first != 0 &&
+           command->query == QUERY_NONE && (command->flags & special) == 0;
+}
+
+/* Implements core_client_adopt(). */
+struct session *handoff_begin(struct core *core, void *connection, uint64_t ticket,
+                              struct slice input);
+/* Call with each result of the parser. If it returns false, the request is left to the router. */
+bool handoff_admits(struct core *core, struct session *session, enum resp_status status);
+/* Stops executing commands. handoff_flush() returns the socket once no reply waits. */
+void handoff_end(struct core *core, struct session *session);
+void handoff_end_all(struct core *core);
+bool handoff_is_idle(const struct core *core); /* True if all sockets are returned. */
+/* Like net.client_send() and net.client_pause(). */
+uint64_t handoff_send(struct core *core, struct session *session, struct slice bytes);
+void handoff_pause(struct core *core, struct session *session, bool is_paused);
+/* Call before the channels are flushed. */
+void handoff_flush(struct core *core);
+/* Call when the session is closed. The router then disconnects the client. */
+void handoff_drop(struct core *core, struct session *session);
+/* Frees all state without calling the host. */
+void handoff_close(struct core *core);
+
+#endif

@@ -1,0 +1,164 @@
+/* scenario_handoff.c - client connections that a shard's core serves directly (node/router/handoff.h). */
+#include "tests/sim/scenario_shard.h"
+
+#define RUN 8u /* More than the option handoff-after. */
+
+struct world {
+    struct sim *sim;
+    struct sim_session *client, *admin;
+    uint32_t node;  /* It leads shard 1, which has database 0. */
+    uint32_t count; /* The value of the key n. */
+};
+
+static void expect_next(struct world *world)
+{
+    char reply[32];
+    (void)snprintf(reply, sizeof reply, ":%u\r\n", ++world->count);
+    EXPECT_TEXT(sim_session_receive(world->client, SCENARIO_REPLY_MS), reply);
+}
+
+static void increment(struct world *world, uint32_t times)
+{
+    for (uint32_t i = 0; i < times; i++) {
+        sim_session_send(world->client, "INCR n");
+        expect_next(world);
+    }
+}
+
+static struct world begin(uint64_t seed)
+{
+    struct world world = {.sim = scenario_shard_begin(3, 2, seed)};
+    scenario_shard_run(world.sim, "MOVE 0 1");
+    sim_run_for(world.sim, 1000);
+    world.node = sim_shard_leader(world.sim, 1)->number;
+    world.client = scenario_connect(world.sim, world.node);
+    world.admin = scenario_connect(world.sim, world.node);
+    EXPECT_TEXT(scenario_call(world.admin, "CONFIG SET handoff-after 2"), "+OK\r\n");
+    increment(&world, 2 * RUN);
+    EXPECT_TRUE(world.client->conn->is_lent);
+    return world;
+}
+
+TEST(handoff, a_mixed_pipeline_keeps_its_order)
+{
+    struct world world = begin(1);
+    world.sim->net.cut_share = 1000;
+    for (uint32_t i = 0; i < 20 * 25; i++)
+        sim_session_send(world.client, "%s", i % 25 == 24 ? "CLIENT SETNAME a" : "INCR n");
+    for (uint32_t i = 0; i < 20; i++) {
+        for (uint32_t j = 0; j < 24; j++) expect_next(&world);
+        EXPECT_TEXT(sim_session_receive(world.client, SCENARIO_REPLY_MS), "+OK\r\n");
+    }
+    EXPECT_EQ(world.sim->counts.handoffs, 20);
+    EXPECT_TEXT(scenario_call(world.client, "CLIENT GETNAME"), "$1\r\na\r\n");
+    scenario_end(world.sim);
+}
+
+TEST(handoff, short_runs_stop_being_handed_off)
+{
+    struct world world = begin(2);
+    for (uint32_t i = 0; i < 30; i++) {
+        EXPECT_TEXT(scenario_call(world.client, "PING"), "+PONG\r\n");
+        increment(&world, 6);
+    }
+    EXPECT_EQ(world.sim->counts.handoffs, 3);
+    scenario_end(world.sim);
+}
+
+TEST(handoff, a_client_cannot_send_the_messages_of_the_router)
+{
+    struct world world = begin(3);
+    const char *reply = scenario_call(world.client, "*2\r\n$8\r\n\r\nROUTER\r\n$1\r\n\4");
+    EXPECT_TRUE(strstr(reply, "unknown command") != NULL);
+    scenario_end(world.sim);
+}
+
+TEST(handoff, pause_and_monitor_apply_to_the_next_command)
+{
+    struct world world = begin(4);
+    EXPECT_TEXT(scenario_call(world.admin, "CLIENT PAUSE 500 WRITE"), "+OK\r\n");
+    sim_session_send(world.client, "INCR n");
+    EXPECT_TEXT(sim_session_receive(world.client, 400), "");
+    expect_next(&world);
+    increment(&world, RUN);
+    EXPECT_TRUE(world.client->conn->is_lent);
+    EXPECT_TEXT(scenario_call(world.admin, "MONITOR"), "+OK\r\n");
+    for (uint32_t i = 0; i < RUN; i++) {
+        increment(&world, 1);
+        EXPECT_TRUE(strstr(sim_session_receive(world.admin, 1000), "\"INCR\"") != NULL);
+    }
+    scenario_end(world.sim);
+}
+
+TEST(handoff, the_next_handoff_has_the_new_state_of_the_connection)
+{
+    struct world world = begin(9);
+    scenario_shard_run(world.sim, "MOVE 1 1");
+    EXPECT_TEXT(scenario_call(world.admin, "CONFIG SET handoff-after 1"), "+OK\r\n");
+    increment(&world, 2 * RUN);
+    EXPECT_TEXT(scenario_call(world.client, "SELECT 1"), "+OK\r\n");
+    world.count = 0;
+    increment(&world, RUN);
+    EXPECT_TRUE(world.client->conn->is_lent);
+    EXPECT_EQ(scenario_call(world.client, "HELLO 3")[0], '%');
+    EXPECT_TEXT(scenario_call(world.client, "GET missing"), "_\r\n");
+    scenario_end(world.sim);
+}
+
+TEST(handoff, the_target_of_invalidations_stays_in_core_0)
+{
+    struct world world = begin(10);
+    const uint64_t id = strtoull(scenario_call(world.client, "CLIENT ID") + 1, NULL, 10);
+    increment(&world, 2 * RUN);
+    EXPECT_TRUE(world.client->conn->is_lent);
+    sim_session_send(world.admin, "CLIENT TRACKING on REDIRECT %llu", (unsigned long long)id);
+    EXPECT_TEXT(sim_session_receive(world.admin, 1000), "+OK\r\n");
+    increment(&world, RUN);
+    EXPECT_FALSE(world.client->conn->is_lent);
+    scenario_end(world.sim);
+}
+
+TEST(handoff, a_moved_slot_returns_the_connection)
+{
+    struct world world = begin(5);
+    const uint64_t id = scenario_shard_submit(world.sim, "MOVE 0 0");
+    for (uint32_t i = 0; i < 3000 && world.client->conn->is_lent; i++) increment(&world, 1);
+    EXPECT_FALSE(world.client->conn->is_lent);
+    scenario_shard_wait(world.sim, id);
+    increment(&world, RUN);
+    scenario_end(world.sim);
+}
+
+TEST(handoff, f20_a_deposed_leader_fails_the_write_and_keeps_the_connection)
+{
+    struct world world = begin(6);
+    scenario_isolate(world.sim, world.node, true, true);
+    EXPECT_TRUE(strstr(scenario_call(world.client, "SET other 1"), "-UNCERTAIN") != NULL);
+    sim_run_for(world.sim, 50);
+    EXPECT_FALSE(world.client->conn->is_lent);
+    sim_net_heal(world.sim);
+    sim_run_for(world.sim, 3000);
+    increment(&world, RUN);
+    scenario_end(world.sim);
+}
+
+TEST(handoff, an_idle_connection_returns_and_a_failed_handoff_loses_nothing)
+{
+    struct world world = begin(7);
+    sim_run_for(world.sim, 2500);
+    EXPECT_FALSE(world.client->conn->is_lent);
+    world.sim->net.handoff_failure_share = 1000;
+    increment(&world, 4 * RUN);
+    EXPECT_EQ(world.sim->counts.handoffs, 1);
+    scenario_end(world.sim);
+}
+
+TEST(handoff, a_killed_client_leaves_no_socket_in_the_shard)
+{
+    struct world world = begin(8);
+    EXPECT_EQ(scenario_call(world.admin, "CLIENT KILL TYPE normal")[0], ':');
+    sim_run_for(world.sim, 100);
+    EXPECT_TRUE(world.client->conn == NULL);
+    EXPECT_TRUE(sim_core(world.sim, 1, world.node)->host.handoffs == NULL);
+    scenario_end(world.sim);
+}
