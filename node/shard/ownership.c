@@ -76,8 +76,10 @@ static COLD void create(struct shard *shard)
 
 NOINLINE void ownership_refresh(struct shard *shard)
 {
-    const struct keydir_entry *marker = keydir_find(store_keys(shard->store),
-                                                    ownership_marker_key());
+    const struct keydir *keys = store_keys(shard->store);
+    const struct keydir_entry *marker = keydir_reserved(keys).count > 0
+                                            ? keydir_find(keys, ownership_marker_key())
+                                            : NULL;
     const uint64_t revision = marker != NULL ? marker->revision : 0;
     shard->ownership_index = store_applied_index(shard->store);
     if (marker != NULL || shard->id != 0) shard->is_sharded = true;
