@@ -45,7 +45,8 @@ const char *bench_cluster_parse(const struct resp_reply *reply, struct bench_opt
 {
     const struct bench_target seed = options->targets[0];
     if (reply->nodes[0].kind != RESP_ARRAY)
-        return "CLUSTER SLOTS failed: use a Cluster port, and a password if the server needs one";
+        return "CLUSTER SLOTS failed: use a Cluster port (option cluster-client), and a password "
+               "if the server needs one";
     options->target_count = 0;
     memset(masters, NO_MASTER, SLOT_COUNT);
     for (uint32_t i = 1; i < reply->count; i += reply->nodes[i].span) {
@@ -69,6 +70,7 @@ const char *bench_cluster_parse(const struct resp_reply *reply, struct bench_opt
 void bench_cluster_discover(struct bench_run *run, struct bench_conn *seed)
 {
     static const char request[] = "*2\r\n$7\r\nCLUSTER\r\n$5\r\nSLOTS\r\n";
+    const struct bench_target target = run->options.targets[0];
     struct bench_bytes input = {0};
     struct resp_reply reply = {0};
     enum resp_status status = RESP_MORE;
@@ -84,6 +86,6 @@ void bench_cluster_discover(struct bench_run *run, struct bench_conn *seed)
                             : "no valid reply to CLUSTER SLOTS: check --address and --tls";
     resp_reply_close(&reply);
     free(input.data);
-    if (error != NULL) bench_die("--cluster: %s", error);
+    if (error != NULL) bench_die("--cluster: %s:%s: %s", target.host, target.port, error);
     bench_options_check_targets(&run->options);
 }
