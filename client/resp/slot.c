@@ -2,7 +2,7 @@
 
 /* Returns @word * x^16 modulo x^16 + x^12 + x^5 + 1. The polynomial is so sparse that shifts beat a table:
  * with a = x^-4 + x^-11 + x^-16, the quotient is word / (1 + a) = word (1 + a)(1 + a^2)(1 + a^4)(1 + a^8). */
-static uint16_t reduce(uint64_t word)
+static inline uint16_t reduce(uint64_t word)
 {
     word ^= word >> 4 ^ word >> 11 ^ word >> 16;
     word ^= word >> 8 ^ word >> 22 ^ word >> 32;
@@ -22,10 +22,24 @@ static uint16_t crc16(struct slice bytes)
     return reduce(word);
 }
 
+/* For a typical key, this is several times faster than a call of memchr(). */
+static bool has_brace(struct slice key)
+{
+    const uint64_t ones = UINT64_MAX / 0xff;
+    uint64_t found = 0;
+    uint64_t at = 0;
+    for (; at < key.size % sizeof ones; at++) found |= key.data[at] == '{';
+    for (; at < key.size; at += sizeof ones) {
+        const uint64_t word = get_u64(key.data + at) ^ ones * '{';
+        found |= (word - ones) & ~word & ones << 7; /* Nonzero if a byte of the word is zero. */
+    }
+    return found != 0;
+}
+
 /* What is hashed of @key: the tag between the first '{' and the next '}', when it is not empty. */
 static struct slice hashed_part(struct slice key)
 {
-    const uint8_t *open = key.size > 0 ? memchr(key.data, '{', key.size) : NULL;
+    const uint8_t *open = has_brace(key) ? memchr(key.data, '{', key.size) : NULL;
     if (open == NULL) return key;
     const uint8_t *tag = open + 1;
     const uint64_t rest = key.size - (uint64_t)(tag - key.data);
