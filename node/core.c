@@ -304,14 +304,20 @@ static uint64_t activity_of(const struct core *core)
            store_applied_index(core->shard.store) + core->config->other_index_size;
 }
 
+/* True if no command waits for a timeout or a retry. */
+static NOINLINE bool may_tick_late(const struct core *core)
+{
+    return core->stage == CORE_RUNNING && replica_leader(core->shard.replica) != 0 &&
+           list_empty(&core->ready) && list_empty(&core->forwarding) &&
+           core->blocking.place_count == 0 && core->output_limits.count == 0;
+}
+
 /* A node may have dozens of idle shards. They tick less often, and mostly when a heartbeat wakes them anyway. */
 static NOINLINE bool is_idle_shard(const struct core *core)
 {
     if (core->now_ms < core->active_ms + IDLE_AFTER_MS || core->activity != activity_of(core))
         return false;
-    return core->stage == CORE_RUNNING && replica_leader(core->shard.replica) != 0 &&
-           list_empty(&core->ready) && list_empty(&core->forwarding) &&
-           core->blocking.place_count == 0 && core->output_limits.count == 0;
+    return may_tick_late(core);
 }
 
 /* Returns whether a tick is due. The leader of an idle shard also sends fewer heartbeats. */
@@ -511,7 +517,10 @@ FLATTEN uint64_t core_deadline(const struct core *core)
     const bool ticking = core->shard.id != 0 || core->session_count > 0 || core->proxy_count > 0 ||
                          core->link_count > 0 || core->stage != CORE_RUNNING ||
                          backups_active(&core->backups) || core->stalls->is_open;
-    if (ticking) deadline = earlier(deadline, core->tick_ms);
+    /* With shards, reports and heartbeats wake core 0 so often that it rarely needs a timer for its tick. */
+    const bool has_slack = core->shard.is_sharded && core->shard.id == 0 &&
+                           core->tick_ms > core->now_ms && may_tick_late(core);
+    if (ticking) deadline = earlier(deadline, core->tick_ms + (has_slack ? TICK_MS : 0));
     if (core->outage.look_ms < deadline) deadline = earlier(deadline, outage_deadline(core));
     return deadline;
 }
