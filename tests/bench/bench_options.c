@@ -486,8 +486,9 @@ static void finish_cluster(const struct bench_options *options)
         bench_die("--cluster requires --protocol resp, --type string, and --operation set, get, "
                   "mix or fill");
     if (options->rate > 0 || options->window)
-        bench_die("--cluster cannot be combined with --rate or --window: omit it, and load each "
-                  "shard with the --address of its leader and --slots");
+        bench_die(
+            "--cluster cannot be combined with --rate or --window: omit --cluster, and load each "
+            "shard with the --address of its leader and --slots");
 }
 
 void bench_options_check_targets(const struct bench_options *options)
