@@ -652,6 +652,7 @@ NOINLINE bool replica_read_has_quorum(const struct replica *replica, uint64_t fo
     const struct raft *raft = &replica->raft;
     uint32_t voter_count = 0;
     uint32_t agreed_count = 0;
+    if (replica->lease.is_enabled) return false; /* admit_by_lease() confirms and counts it. */
     if (term != raft->current_term || !may_probe(replica)) return false;
     if (raft->configuration_uncommitted_index != 0) return false;
     if (store_applied_index(replica->store) < replica->committed) return false;
