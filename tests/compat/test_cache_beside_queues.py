@@ -68,8 +68,9 @@ class CacheBesideQueues(unittest.TestCase):
 
             for kill in range(KILLS):
                 wait_pages(PAGES)
-                for queue in queues:
-                    queue.wait_runs(kill * JOBS + 1)
+                # Earlier jobs whose delivery was lost in a kill cannot run while held jobs occupy all threads.
+                wait_until("each worker holds a job", lambda first=kill * JOBS: all(
+                    max(queue.runs(), default=-1) >= first for queue in queues), 180)
                 leader = other_leader(cluster, node)
                 for hold in holds[kill]:
                     hold.unlink()
