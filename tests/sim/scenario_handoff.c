@@ -153,6 +153,22 @@ TEST(handoff, an_idle_connection_returns_and_a_failed_handoff_loses_nothing)
     scenario_end(world.sim);
 }
 
+TEST(handoff, a_replica_that_stops_as_the_leader_returns_the_connection)
+{
+    struct world world = {.sim = scenario_shard_begin(1, 2, 1)};
+    scenario_shard_run(world.sim, "MOVE 0 1");
+    sim_run_for(world.sim, 1000);
+    world.client = scenario_connect(world.sim, 0);
+    increment(&world, RUN);
+    EXPECT_TRUE(world.client->conn->is_lent);
+    struct sim_node *replica = sim_core(world.sim, 1, 0);
+    core_stop(replica->core, sim_node_now_ms(replica));
+    sim_wake(world.sim, replica->id);
+    sim_run_for(world.sim, 100);
+    EXPECT_TEXT(scenario_call(world.client, "PING"), "+PONG\r\n");
+    sim_destroy(world.sim);
+}
+
 TEST(handoff, a_killed_client_leaves_no_socket_in_the_shard)
 {
     struct world world = begin(8);
