@@ -14,7 +14,7 @@
  * A member of a sorted set is deleted if an odd number of bounds are at or before its SCORE subkey. Long names have
  * another form (long_name.h).
  *
- * Streams (stream.h), blocks (block.h) and large transactions (prewrite.h) have their own sections.
+ * Streams (stream.h), blocks (block.h), large transactions (prewrite.h) and intents (intent.h) have their own sections.
  *
  * A delta has its own id. It holds changes to another collection, under the keys that they will have there. Each
  * value is prefixed with one byte: the effect kind.
@@ -53,6 +53,8 @@ enum element_section {
     ELEMENT_BLOCK,
     ELEMENT_MASK,
     ELEMENT_BOUND,
+    ELEMENT_INTENT,
+    ELEMENT_WIDE_LOCK,
 };
 enum element_gc_task { ELEMENT_MERGE = 0xF0, ELEMENT_GARBAGE, ELEMENT_TIMER, ELEMENT_PURGE };
 

@@ -48,7 +48,7 @@ MUTANTS = [
     (
         "blocks: the writer ignores the locks of jobs",
         "node/shard/block_writer.c",
-        "if (jobs_is_locked(&shard->jobs, NULL, database, key)) return true;",
+        "if (jobs_is_locked(shard, NULL, database, key)) return true;",
         "",
         ["test_blocks"],
     ),

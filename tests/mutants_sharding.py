@@ -178,7 +178,7 @@ MUTANTS = [
     (
         "ownership: a split ignores a job's lock",
         "node/shard/ownership_split.c",
-        "jobs_is_locked(&shard->jobs, NULL, split->stored, key) ||",
+        "jobs_is_locked(shard, NULL, split->stored, key) ||",
         "",
         ["test_ownership_split"],
     ),

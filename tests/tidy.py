@@ -32,7 +32,7 @@ ROOMS = ("storage", "raft", "node/setup", "node/lua", "node/util", "node/shard",
 # Folders that are in one layer with another, since they call each other.
 SAME_LAYER = {"node/session": "node/shard", "node/scripting": "node/commands", "node/monitoring/metrics": "node/commands",
               "node/bus": "node/cluster",
-              **{f"node/{name}": "node/commands" for name in ("control", "global", "migration", "router")}}
+              **{f"node/{name}": "node/commands" for name in ("control", "global", "migration", "router", "twopc")}}
 # Who else may include whom; a folder always sees itself.
 MAY_INCLUDE = {
     **{room: ROOMS[:at + 1] for at, room in enumerate(ROOMS)},

@@ -183,6 +183,10 @@ static enum query_result choose_revision(struct query *query, struct eval *eval)
         !(query->kind == QUERY_RANGE ? ownership_require_database(eval)
                                      : ownership_require_key(eval, key)))
         return eval->waits ? QUERY_MORE : QUERY_DONE;
+    const struct slice range[] = {key, buf_slice(&query->to)};
+    if (!query->options.has_at &&
+        !ownership_await_intents(eval, query->kind != QUERY_KEYS ? range : NULL))
+        return eval->waits ? QUERY_MORE : QUERY_DONE;
     query->ownership_version = ownership_version(eval->shard, eval->selected);
     query->revisions = ownership_revisions(eval->shard, eval->selected, eval->database, key);
     const uint64_t newest = store_newest_revision(eval->shard->store) + query->revisions.offset;

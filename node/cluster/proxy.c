@@ -324,7 +324,8 @@ void proxy_tick(struct core *core)
     bool is_sent[PEERS_MAX] = {false};
     const bool works_long = shard_works_long(&core->shard) || ownership_is_paused(&core->shard);
     LIST_EACH(struct session, session, &core->ready, ready) {
-        if (works_long || session->head.slots.cursor != 0) send_keepalive(core, session, is_sent);
+        if (works_long || session->head.slots.cursor != 0 || session->head.task.restart != NULL)
+            send_keepalive(core, session, is_sent);
     }
     if (!works_long || !core->shard.roll_forward.holds_reply) return;
     LIST_EACH(struct session, session, &core->waiting, waiting)

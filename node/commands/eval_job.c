@@ -197,7 +197,7 @@ static void run_job(struct eval *job)
     write_set_open(&state->write_set, job);
     job_set_cleanup(job->job, close_job, state);
     if (job->command->kind == COMMAND_SCRIPT) eval_script_open_job(state);
-    if (!write_set_execute(&state->write_set)) return;
+    if (!write_set_execute(&state->write_set, job->command->function)) return;
     while (!write_set_may_commit(&state->write_set) ||
            (state->messages.size > 0 && outbox_size(outbox) >= output_limit_max(job->core)))
         job_pause(job->job, true);

@@ -51,19 +51,19 @@ struct head_task {
     bool pauses_expiry;      /* The next job pauses expiry, after a conflict (job.h). */
     uint16_t held_databases; /* Bit mask of the databases that the next job locks from the start. */
     uint8_t fetches, restarts;
-    uint64_t kill_count; /* jobs.kill_count when the script was found to be long. */
-    /* Keys that earlier jobs found locked: u8 database, sized key. NULL: none. */
-    struct buf *contended;
+    uint64_t kill_count;          /* jobs.kill_count when the script was found to be long. */
+    struct head_restart *restart; /* node/shard/distributed.h; may be NULL. */
 };
 
 /* What the command has accessed, in a cluster with several shards (node/shard/ownership_guard.h). */
 struct head_slots {
     uint16_t databases; /* A bit for each. */
     uint16_t slot;
-    bool is_split;          /* The one database is split, and the command is confined to `slot`. */
+    bool is_split;          /* The one database is split, and only `slot` was accessed. */
     uint8_t verdict;        /* Why the command may not run; 0: it may. */
     uint8_t database, hint; /* Of a redirect. */
     bool is_sampled, has_sample, is_crossing; /* For the count of cross-slot commands. */
+    bool is_partial;                          /* A flush applies only to the slots of this shard. */
     uint64_t until_ms; /* End of the wait for a slot that is about to arrive. */
     /* Progress of a scan for the owned keys, and the ownership version at which it began. */
     uint64_t cursor, count, version;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "node/shard/blocking.h"
+#include "node/shard/distributed.h"
 #include "node/shard/fetch.h"
 #include "node/shard/job.h"
 #include "node/shard/locks.h"
@@ -40,8 +41,8 @@ struct session *session_create(uint64_t id, void *connection, uint64_t now_ms)
 static NOINLINE void release_head(struct head *head)
 {
     if (head->task.job != NULL) job_drop(head->task.job);
-    if (head->task.contended != NULL) buf_close(head->task.contended);
-    mem_free(head->task.contended);
+    if (head->task.restart != NULL) buf_close(&head->task.restart->contended);
+    mem_free(head->task.restart);
     fetch_end(head->fetch);
     prepare_end(head->prepare);
     if (head->lock != NULL) locks_leave(head->lock);
@@ -54,7 +55,7 @@ static void end_head(struct session *session)
     struct head *head = &session->head;
     CHECK(head->query == NULL);
     if (head->task.job != NULL || head->fetch != NULL || head->prepare != NULL ||
-        head->lock != NULL || head->blocked != NULL || head->task.contended != NULL)
+        head->lock != NULL || head->blocked != NULL || head->task.restart != NULL)
         release_head(head);
     /* The compiler clears these two parts inline, but would call memset() for the whole. */
     STATIC_CHECK(offsetof(struct head, slots) + sizeof head->slots == sizeof *head, "it is last");

@@ -90,7 +90,7 @@ struct shard_migration {
 struct shard_map {
     uint64_t version;
     struct shard_entry shards[SHARDS_MAX];
-    bool is_split[SPACE_DATABASES]; /* The keys of a command must share a slot. */
+    bool is_split[SPACE_DATABASES]; /* Its slots may have different owners. */
     uint8_t owners[SPACE_DATABASES][SLOT_COUNT];
     struct shard_migration migration;
     struct shard_operation operation; /* The running or the last one. */

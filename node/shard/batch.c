@@ -9,6 +9,7 @@
 #include "storage/moment.h"
 
 #define BUCKET_COUNT_MIN 1024u
+#define PRIVATE_BUCKET_COUNT_MIN 32u
 /* The table of a write set grows from the first size to the second in one step, and no further: rehashing a million
  * nodes would stall the event loop. */
 #define BUCKET_COUNT_DOUBLED_MAX 32768u
@@ -80,13 +81,19 @@ static void batch_free(struct batches *batches, struct batch *batch)
     mem_free(batch);
 }
 
+void batches_init_private(struct batches *batches, struct arena *arena, uint64_t *touched)
+{
+    const uint64_t count = arena != NULL ? PRIVATE_BUCKET_COUNT_MIN : BUCKET_COUNT_MIN;
+    *batches = (struct batches){.arena = arena};
+    list_init(&batches->flying);
+    batches->view = hashtable_of(mem_zero(count * sizeof(void *)), count);
+    batches->touched = touched;
+    batches->open = batch_create(batches, 1);
+}
+
 void batches_init(struct batches *batches)
 {
-    *batches = (struct batches){0};
-    list_init(&batches->flying);
-    batches->view = hashtable_of(mem_zero(BUCKET_COUNT_MIN * sizeof(void *)), BUCKET_COUNT_MIN);
-    batches->touched = mem_zero(BATCH_TOUCHED_COUNT * sizeof(uint64_t));
-    batches->open = batch_create(batches, 1);
+    batches_init_private(batches, NULL, mem_zero(BATCH_TOUCHED_COUNT * sizeof(uint64_t)));
 }
 
 static struct batch_node *node_of(struct hashtable_node *link)
@@ -137,7 +144,7 @@ void batches_close(struct batches *batches)
         batches->pools = next;
     }
     mem_free(batches->view.buckets);
-    mem_free(batches->touched);
+    if (batches->arena == NULL) mem_free(batches->touched);
     buf_close(&batches->flush_undos);
     *batches = (struct batches){0};
 }

@@ -99,6 +99,8 @@ struct batches_mark {
 };
 
 void batches_init(struct batches *batches);
+/* The same for a write set. It borrows @arena and the array @touched. */
+void batches_init_private(struct batches *batches, struct arena *arena, uint64_t *touched);
 void batches_close(struct batches *batches);
 
 /* The batch of the newest FLUSH in flight that empties @space; 0: none. */

@@ -2,6 +2,7 @@
 
 #include "node/core_inner.h"
 #include "node/shard/databases.h"
+#include "node/shard/ownership_filter.h"
 #include "node/shard/ownership_record.h"
 #include "node/shard/task_run.h"
 #include "storage/base/check.h"
@@ -99,9 +100,15 @@ static void begin_pass(struct blocking *blocking, struct blocking_queue *queue)
 void blocking_signal(struct shard *shard, uint32_t database, struct slice key)
 {
     struct core *core = shard->core;
-    if (core->blocking.place_count == 0) return;
+    if (core->blocking.place_count == 0 && shard->distributed.waiters == NULL) return;
     uint32_t name = database;
     while (stored_of(shard, name) != database) name = stored_of(shard, name); /* A permutation. */
+    if (shard->distributed.waiters != NULL) distributed_signal(shard, name, key);
+    blocking_signal_named(core, name, key);
+}
+
+void blocking_signal_named(struct core *core, uint32_t name, struct slice key)
+{
     struct blocking_queue *queue = find(core, name, key);
     if (queue != NULL) begin_pass(&core->blocking, queue);
 }
@@ -306,6 +313,8 @@ void blocking_wait(struct eval *eval, const struct blocking_request *request)
     }
     blocked->has_waited = true;
     blocked->is_asleep = true;
+    blocked->is_distributed = distributed_is_promoted(&eval->session->head);
+    if (eval->session->head.task.restart != NULL) distributed_forget(eval->session);
     if (blocking_is_cancelled(blocked)) wake(blocked);
     budget_charge(&eval->shard->budget, request->key_count);
     eval->waits = true;
@@ -371,6 +380,11 @@ static enum key_type type_of(struct shard *shard, const struct blocking_queue *q
 {
     if (queue->database == ONCE_DATABASE) return KEY_STRING;
     const uint16_t space = space_of_keys(stored_of(shard, queue->database));
+    /* Only a waiter can find out what another shard has. */
+    if (ownership_is_foreign(shard, space_database(space), key_of(queue))) {
+        if (!list_empty(&queue->due)) return KEY_STREAM;
+        return list_empty(&queue->for_list) ? KEY_ZSET : KEY_LIST;
+    }
     const struct batch_hit hit = batches_find(&shard->batches, space, key_of(queue));
     if (hit.is_hidden || (hit.is_flying && !hit.exists)) return KEY_STRING;
     if (hit.is_flying && !hit.is_expiry_only) return hit.type;
@@ -452,7 +466,12 @@ void blocking_wake_foreign(struct core *core, uint32_t database,
 
 void blocking_tick(struct core *core)
 {
+    /* The signals of other shards are lost when a leader or a connection is. */
+    const bool polls = core->now_ms >= core->blocking.poll_ms;
+    if (polls) core->blocking.poll_ms = core->now_ms + DISTRIBUTED_POLL_MS;
     LIST_EACH(struct blocked, blocked, &core->blocking.queued, queued) {
         if (blocked->is_asleep && is_timed_out(blocked)) wake(blocked);
+        for (uint32_t i = 0; polls && blocked->is_distributed && i < blocked->place_count; i++)
+            begin_pass(&core->blocking, blocked->places[i].queue);
     }
 }

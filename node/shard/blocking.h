@@ -33,6 +33,7 @@ struct blocking {
     uint64_t place_count;
     /* Number of key queues, and of those in which a consumer group waits. */
     uint64_t key_count, grouped_count;
+    uint64_t poll_ms; /* When the keys of other shards are checked next. */
 };
 
 /* Why a wait ends before its timeout: CLIENT UNBLOCK, or too much input (node/backlog.h). */
@@ -96,6 +97,7 @@ struct blocked {
     struct blocking_marks marks;
     /* State while the command is in this node's wait queues. */
     bool is_asleep;
+    bool is_distributed; /* It may wait for keys of other shards. */
     struct list queued;
     struct blocking_waiter *places;
     uint32_t place_count;
@@ -144,6 +146,8 @@ bool blocking_is_queued(const struct eval *eval);
 struct slice blocking_marks(const struct eval *eval);
 /* Signals that @key in the stored @database may have new elements or, for a stream, any change. */
 void blocking_signal(struct shard *shard, uint32_t database, struct slice key);
+/* The same for the database that clients call @name, in any shard. */
+void blocking_signal_named(struct core *core, uint32_t name, struct slice key);
 /* Signals all keys. */
 void blocking_signal_all(struct shard *shard);
 /* False if @session is not blocked on a key. */

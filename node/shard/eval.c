@@ -205,7 +205,7 @@ bool eval_expire_fields(struct eval *eval, struct slice key)
     struct shard *shard = eval->shard;
     if (eval->is_local || eval->is_applied || !has_capacity_to_expire(&shard->batches))
         return false;
-    if (jobs_is_locked(&shard->jobs, shard->jobs.running, eval->database, key)) return false;
+    if (jobs_is_locked(shard, shard->jobs.running, eval->database, key)) return false;
     gc_fields(shard, eval->database, key, eval->gone, joined(eval));
     return true;
 }
@@ -495,7 +495,8 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     if (eval->overflows) return; /* It will be undone. */
     if (eval->shard->measures_growth || eval->write_set != NULL) growth_add(eval, &effect);
     if (jobs->count > 0 && !space_has_elements(effect.space) && eval->write_set == NULL) {
-        jobs->is_hit |= jobs_is_locked(jobs, eval->job, space_database(effect.space), effect.key);
+        jobs->is_hit |= jobs_is_locked(eval->shard, eval->job, space_database(effect.space),
+                                       effect.key);
     }
     if (replaces) {
         gc_replace(eval->shard, &effect);

@@ -102,6 +102,7 @@ static void delete_applied(struct shard *shard, const struct expired *expired)
         return;
     if (roll_forward_locks(shard->jobs.roll_forward, space_database(expired->space), info.key))
         return;
+    if (intents_lock_key(shard, space_database(expired->space), info.key)) return;
     delete_expired(shard, expired->space, info.key, info.expiry_ms, info.revision);
 }
 
@@ -193,7 +194,8 @@ NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
         const uint64_t before = shard->expired_count;
         delete_applied(shard, &expired);
         /* The job's keys stay at the front, and must not use up every slice. */
-        const bool is_skipped = (shard->jobs.paused_ms != 0 || shard->jobs.roll_forward != NULL) &&
+        const bool is_skipped = (shard->jobs.paused_ms != 0 || shard->jobs.roll_forward != NULL ||
+                                 shard->intents.databases != 0) &&
                                 shard->expired_count == before;
         skips += is_skipped;
         count += !is_skipped;
@@ -243,6 +245,7 @@ static COLD bool delete_wall_expired(struct shard *shard)
         const struct batch_hit hit = batches_find(&shard->batches, space, key);
         if (!hit.is_flying || !hit.exists || !moment_passed(now, hit.expiry_ms)) continue;
         if (ownership_is_foreign(shard, space_database(space), key)) continue;
+        if (intents_lock_key(shard, space_database(space), key)) continue;
         delete_expired(shard, space, key, hit.expiry_ms, batch_hit_revision(&hit));
     }
     const bool is_done = reader.at == reader.end;

@@ -416,7 +416,7 @@ static uint64_t fire_timers_from(struct gc_slice *work, uint64_t from)
         work->has_gc_tasks = true;
         if (!has_budget(work)) return from;
         if (is_pending(work, keydir_info(timer.entry).key) &&
-            !jobs_is_locked(&shard->jobs, NULL, database, timer.key))
+            !jobs_is_locked(shard, NULL, database, timer.key))
             gc_fields(shard, database, timer.key, shard->now, 0);
     }
     return 0;

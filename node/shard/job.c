@@ -1,6 +1,7 @@
 #include "node/shard/job.h"
 
 #include "node/shard/job_inner.h"
+#include "node/shard/ownership_guard.h"
 #include "node/shard/uploads.h"
 #include "node/shard/view.h"
 #include "node/util/context.h"
@@ -16,6 +17,8 @@
 #define FREE_STEPS 10u       /* About a millisecond of keydir_bury(). */
 #define COPY_SIZE (2u * MIB) /* Arguments copied in one iteration. */
 #define COPY_OVERHEAD_SIZE 64u
+#define ROOM_SIZE (12u * KIB) /* A small job allocates no other task memory. */
+#define SLICE_UNITS_MIN 64
 #define RESTARTS_MAX 8u /* Not counting restarts that exclude their cause. */
 
 static void job_function(struct eval *eval)
@@ -31,17 +34,50 @@ static void job_main(void *argument)
     (void)task_attempt(&job->eval);
 }
 
+static void swap_places(struct jobs *jobs, struct job *job, uint32_t at)
+{
+    struct job *other = jobs->list[at];
+    jobs->list[other->at = job->at] = other;
+    jobs->list[job->at = at] = job;
+}
+
+void job_make_scanned(struct job *job)
+{
+    struct jobs *jobs = &job->eval.shard->jobs;
+    if (job->at >= jobs->scanned_count) swap_places(jobs, job, jobs->scanned_count++);
+}
+
+static void add_to_list(struct jobs *jobs, struct job *job)
+{
+    const struct head *head = &job->eval.session->head;
+    if (jobs->list == NULL)
+        jobs->list = mem_alloc((JOBS_MAX + JOBS_DISTRIBUTED_MAX) * sizeof(void *));
+    jobs->list[job->at = jobs->count++] = job;
+    if (!distributed_is_promoted(head)) {
+        job_make_scanned(job);
+        return;
+    }
+    job->priority = head->task.restart->priority;
+    job->is_shared = head->task.restart->is_shared;
+    job->uses_table = true;
+    jobs->distributed_count++;
+}
+
 static struct job *job_create(const struct eval *eval, void (*function)(struct eval *eval))
 {
     struct shard *shard = eval->shard;
-    struct job *job = mem_alloc(sizeof *job);
+    struct job *job = mem_alloc(sizeof *job + ROOM_SIZE);
     *job = (struct job){
         .eval = *eval,
-        .task = {.function = job_function, .uses_delta = eval->session->head.task.is_large},
-        .fiber = fiber_create(job_main, job),
+        .task = {.function = job_function,
+                 .arena = {.room = (uint8_t *)(job + 1), .room_size = ROOM_SIZE},
+                 .uses_delta = eval->session->head.task.is_large},
+        .fiber = fiber_reuse(distributed_take_spare(&shard->distributed.spare_fibers), job_main,
+                             job),
         .function = function,
         .begun_ms = context_now_ms(eval->core),
         .ran_ms = context_now_ms(eval->core)};
+    add_to_list(&shard->jobs, job);
     job_isolation_open(job);
     job->eval.waits = false;
     job->eval.is_applied = false; /* Effects in flight get applied while the job pauses. */
@@ -51,7 +87,6 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
     job->shadows = arena_buf(&job->task.arena);
     job->args = arena_alloc(&job->task.arena, eval->count * sizeof *job->args);
     job->eval.args = job->args;
-    shard->jobs.list[shard->jobs.count++] = job;
     return job;
 }
 
@@ -79,12 +114,16 @@ void job_drop(struct job *job)
     if (job == NULL) return;
     struct shard *shard = job->eval.shard;
     struct jobs *jobs = &shard->jobs;
-    uint32_t at = 0;
-    while (jobs->list[at] != job) at++;
-    jobs->list[at] = jobs->list[--jobs->count];
-    job->eval.session->head.task.job = NULL;
+    struct head_task *head = &job->eval.session->head.task;
+    if (job->at < jobs->scanned_count) swap_places(jobs, job, --jobs->scanned_count);
+    swap_places(jobs, job, --jobs->count);
+    head->job = NULL;
     jobs->dropped_count++;
-    if (job->task.end != TASK_LOCKED) {
+    if (job_is_distributed(job)) {
+        jobs->distributed_count--;
+        jobs->ended_count++;
+        if (!job->is_complete) head->restart->is_distributed = head->is_long = false;
+    } else if (job->task.end != TASK_LOCKED) {
         jobs->ended_count++;
         jobs->open_turn = context_stats(shard->core)->turns_total + 2;
     }
@@ -94,17 +133,35 @@ void job_drop(struct job *job)
     if (job->close != NULL) job->close(job->context);
     job_isolation_close(job);
     arena_close(&job->task.arena, &jobs->to_free);
-    fiber_destroy(job->fiber);
+    if (job_is_distributed(job)) {
+        buf_append(&shard->distributed.spare_fibers, &job->fiber, sizeof(void *));
+    } else {
+        fiber_destroy(job->fiber);
+    }
     mem_free(job);
 }
 
 static bool may_begin(const struct eval *eval)
 {
     const struct jobs *jobs = &eval->shard->jobs;
-    if (jobs->count == JOBS_MAX || jobs->ended_count < eval->session->head.task.ended_count)
+    if (distributed_is_promoted(&eval->session->head)) return true; /* The caller has checked. */
+    if (jobs->count - jobs->distributed_count == JOBS_MAX ||
+        jobs->ended_count < eval->session->head.task.ended_count)
         return false;
     context_wake(eval->core);
     return context_stats(eval->core)->turns_total >= jobs->open_turn;
+}
+
+bool job_is_idle(struct job *job)
+{
+    const uint64_t now_ms = context_now_ms(job->eval.core);
+    const bool awaits_lock = now_ms < job->poll_ms &&
+                             job->dropped_count == job->eval.shard->jobs.dropped_count;
+    if (job_is_aborted(job) || (!job->is_asleep && !awaits_lock)) return false;
+    if (awaits_lock) job->eval.shard->intents.has_waiters = true;
+    if (awaits_lock || job->is_timer_stopped) job->begun_ms += now_ms - job->ran_ms;
+    job->ran_ms = now_ms;
+    return true;
 }
 
 /* True if the job has ended; task.end gives the outcome. */
@@ -113,9 +170,11 @@ static bool run_slice(struct job *job)
     struct shard *shard = job->eval.shard;
     const struct batches *batches = &shard->batches;
     const uint64_t now_ms = context_now_ms(shard->core);
-    if (job->wanted_all != job->held_all || job->is_timer_stopped)
+    if (job_is_idle(job)) return false;
+    if (job->wanted_all != job->held_all || job->poll_ms != 0 || job->is_timer_stopped)
         job->begun_ms += now_ms - job->ran_ms;
     job->ran_ms = now_ms;
+    job->poll_ms = 0;
     job_validate(job);
     if (!job_is_aborted(job)) {
         if (job->eval.batch > batches->retired_number &&
@@ -124,6 +183,7 @@ static bool run_slice(struct job *job)
             return false;
         job->task.mark = eval_here(&job->eval);
         job->task.units = BUDGET_SLICE_UNITS / shard->jobs.count;
+        if (job->task.units < SLICE_UNITS_MIN) job->task.units = SLICE_UNITS_MIN;
         shard->jobs.running = job;
         const bool has_ended = fiber_resume(job->fiber);
         shard->jobs.running = NULL;
@@ -161,7 +221,9 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     if (head->job == NULL || !copy_arguments(head->job, eval) || !run_slice(head->job)) return;
 
     const enum task_end end = head->job->task.end;
-    if (end == TASK_DONE || end == TASK_FAILED) move_result(head->job, eval);
+    const bool is_ordinary = !job_is_distributed(head->job);
+    head->job->is_complete = end == TASK_DONE || end == TASK_FAILED;
+    if (head->job->is_complete) move_result(head->job, eval);
     if (end == TASK_WAITS)
         /* An inline attempt finds out more cheaply whether a job is still needed. */
         head->is_long = false;
@@ -170,12 +232,24 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     if (end == TASK_LOCKED) head->ended_count = eval->shard->jobs.ended_count + 1;
     job_drop(head->job);
     if (end == TASK_DONE) roll_forward_refresh(eval->shard);
+    if (end == TASK_LOCKED && is_ordinary && eval->shard->jobs.distributed_count > 0)
+        ownership_note_locked(eval);
     const bool is_cause_excluded = head->pauses_expiry != before.pauses_expiry ||
                                    head->held_databases != before.held_databases;
     if (end != TASK_CONFLICT || is_cause_excluded || ++head->restarts < RESTARTS_MAX) return;
     eval->waits = false;
     eval_error(eval, "TRYAGAIN the command was restarted 8 times by SWAPDB, ACL changes or jumps "
                      "of the wall clock: nothing was changed");
+}
+
+bool job_is_distributed(const struct job *job)
+{
+    return job->priority != 0;
+}
+
+bool job_is_complete(const struct job *job)
+{
+    return job->is_complete;
 }
 
 const struct eval *job_eval(const struct job *job)
@@ -200,6 +274,17 @@ void job_pause(struct job *job, bool is_idle)
     fiber_pause(job->fiber);
 }
 
+void job_sleep(struct job *job)
+{
+    job->is_asleep = true;
+    job_pause(job, true);
+}
+
+void job_wake(struct job *job)
+{
+    job->is_asleep = false;
+}
+
 void job_await_applied(struct job *job)
 {
     const struct shard *shard = job->eval.shard;
@@ -220,7 +305,7 @@ void job_add_shadow(struct job *job, const struct element_id *id)
 
 bool jobs_shadow(const struct jobs *jobs, const struct element_id *id)
 {
-    for (uint32_t i = 0; i < jobs->count; i++) {
+    for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         const struct buf *shadows = jobs->list[i]->shadows;
         for (uint64_t at = 0; at < shadows->size; at += sizeof *id) {
             if (memcmp(shadows->data + at, id, sizeof *id) == 0) return true;
@@ -266,9 +351,12 @@ static void free_some(struct jobs *jobs)
 void jobs_turn(struct shard *shard)
 {
     struct jobs *jobs = &shard->jobs;
+    const bool is_ready = shard_ready(shard);
+    const uint64_t now_ms = context_now_ms(shard->core);
     for (uint32_t i = jobs->count; i-- > 0;) {
-        if (!shard_ready(shard) || context_now_ms(shard->core) - jobs->list[i]->ran_ms > STALLED_MS)
-            job_drop(jobs->list[i]);
+        struct job *job = jobs->list[i];
+        const bool is_wounded = job_is_aborted(job) && job_is_distributed(job);
+        if (!is_ready || is_wounded || now_ms - job->ran_ms > STALLED_MS) job_drop(job);
     }
     free_some(jobs);
 }
@@ -280,6 +368,10 @@ void jobs_close(struct jobs *jobs)
     while (jobs_have_memory_to_free(jobs)) free_some(jobs);
     buf_close(&jobs->keydirs_to_free);
     buf_close(&jobs->reads);
+    mem_free(jobs->list);
+    mem_free(jobs->untouched);
+    jobs->list = NULL;
+    jobs->untouched = NULL;
 }
 
 void jobs_check(const struct shard *shard)

@@ -16,7 +16,10 @@
  * Otherwise the job has a conflict, and is dropped and restarted. The restart excludes the cause. After an expiry,
  * the job pauses expiry: its locked keys do not expire, and commands that would see one expired wait. After a
  * changed key or a flush, it locks that whole database from the start. docs/internals/decisions/0018 gives the
- * reasons. */
+ * reasons.
+ *
+ * A distributed job is one shard's part of a transaction across shards (distributed.h). It waits for locks, shares
+ * them with other readers if it only reads, and may access keys that changed after its time was fixed. */
 #ifndef KV_SHARD_JOB_H
 #define KV_SHARD_JOB_H
 
@@ -24,7 +27,8 @@
 #include "storage/element.h"
 #include "storage/moment.h"
 
-#define JOBS_MAX 8u
+#define JOBS_MAX 8u /* Not counting distributed ones. */
+#define JOBS_DISTRIBUTED_MAX 1024u
 
 struct eval;
 struct item;
@@ -34,9 +38,10 @@ struct shard;
 
 /* Zero-initialized. */
 struct jobs {
-    struct job *list[JOBS_MAX];
-    uint32_t count;
-    struct job *running; /* The job whose slice is executing; NULL: none. */
+    struct job **list;
+    uint32_t count, distributed_count;
+    uint32_t scanned_count; /* The jobs after these have all their locks in one table. */
+    struct job *running;    /* The job whose slice is executing; NULL: none. */
     uint64_t ended_count;
     uint64_t dropped_count; /* Jobs that ended, plus jobs that yielded to another job. */
     /* No job starts before this iteration, so commands that waited for the last job run first. */
@@ -59,6 +64,7 @@ struct jobs {
     bool has_called_time;
     /* Keys read by scripts of the current command: u8 database, sized key. An empty key means all keys. */
     struct buf reads;
+    uint64_t *untouched; /* Stands in for batches.touched in write sets, where nobody reads it. */
 };
 
 /* ---- job.c: life cycle ----------------------------------------------------------------------- */
@@ -68,6 +74,9 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval));
 /* Call when the command is complete or abandoned. NULL is allowed. */
 void job_drop(struct job *job);
 
+bool job_is_distributed(const struct job *job);
+/* For a cleanup function: true if the job has produced its command's reply. */
+bool job_is_complete(const struct job *job);
 /* The job's copy of the command, and its running time, excluding waits for other jobs. */
 const struct eval *job_eval(const struct job *job);
 uint64_t job_age_ms(const struct job *job);
@@ -76,6 +85,11 @@ void job_stop_timer(struct job *job);
 
 /* Call from within the job. @is_idle: the job waits for a value, and need not be scheduled until it arrives. */
 void job_pause(struct job *job, bool is_idle);
+/* Pauses until job_wake(), which does not schedule an iteration. */
+void job_sleep(struct job *job);
+void job_wake(struct job *job);
+/* True if job_run() would do nothing in this iteration. */
+bool job_is_idle(struct job *job);
 /* Pauses until all effects that are in flight now are applied. */
 void job_await_applied(struct job *job);
 /* Registers @close, which is called with @context when the job is dropped, before the task's memory is freed. */
@@ -107,6 +121,8 @@ bool job_lock_key(struct job *job, uint32_t database, struct slice key);
 void job_declare(struct job *job, uint32_t database, struct slice key);
 /* The keys that the job has locked one by one; NULL: none. */
 const struct keydir *job_locked_keys(const struct job *job, uint32_t database);
+uint32_t job_locked_databases(const struct job *job); /* Those that it has locked as a whole. */
+bool job_holds(const struct job *job, uint32_t database, struct slice key);
 /* The job has seen @item, and depends on its expiry and that of its fields. */
 void job_observe(struct job *job, const struct item *item);
 /* Locks all keys of @database. False if the job is aborted, or must retry after a pause because other jobs have
@@ -122,10 +138,21 @@ void job_abort(struct job *job); /* Its command runs again, inline at first. */
 bool job_is_aborted(const struct job *job);
 void job_exit_if_aborted(struct job *job);
 
+/* ---- job_queue.c: for distributed jobs -------------------------------------------------------- */
+
+/* Queues for @key. True: call job_lock_key() now. False: pause, and then call again. */
+bool job_request_key(struct job *job, uint32_t database, struct slice key);
+/* Appends the locked keys as u8 database, sized key. False if they are in job_locked_keys() instead. */
+bool job_list_locks(const struct job *job, struct buf *out);
+void job_spill_locks(struct job *job); /* Moves them there. */
+
 /* ---- job_isolation.c: what other commands may do ---------------------------------------------------------- */
 
-/* True if a roll forward, or a job other than @own, which may be NULL, has locked @key. */
-bool jobs_is_locked(const struct jobs *jobs, const struct job *own, uint32_t database,
+/* True if a job other than @own, which may be NULL, has locked @key. */
+bool jobs_hold_key(const struct shard *shard, const struct job *own, uint32_t database,
+                   struct slice key);
+/* Also true if a roll forward or an intent has. */
+bool jobs_is_locked(struct shard *shard, const struct job *own, uint32_t database,
                     struct slice key);
 /* Rolls back the current command, which may be a job, and makes it wait until a job ends. */
 void jobs_make_wait(struct jobs *jobs);

@@ -1,7 +1,8 @@
 /* job_inner.h - internals shared by the source files of job.h.
  *
  *   job.c             creating a job, running its slices, restarting it
- *   job_isolation.c   a job's locked keys, time and conflicts */
+ *   job_isolation.c   a job's locked keys, time and conflicts
+ *   job_queue.c       the locks of distributed jobs */
 #ifndef KV_SHARD_JOB_INNER_H
 #define KV_SHARD_JOB_INNER_H
 
@@ -25,7 +26,7 @@ struct job {
     enum task_end abort;
     /* Locked keys; NULL: none. A declared key carries the expiry that it had when declared. */
     struct keydir *held[SPACE_DATABASES];
-    uint32_t wanted_all, held_all; /* A bit for each database. */
+    uint32_t wanted_all, held_all, held_some; /* A bit for each database. */
     /* Earliest expiry that the job depends on, by log time and by wall clock; 0: none. */
     uint64_t expiries[2];
     /* batches.change_count when the job started, and when its time last advanced. */
@@ -34,7 +35,37 @@ struct job {
     bool is_time_fixed;
     bool has_called_time;
     bool pauses_expiry;
+
+    uint32_t at; /* Its index in jobs.list. */
+    bool is_asleep, is_complete;
+    /* The remaining fields are for distributed jobs. */
+    uint64_t priority; /* 0: an ordinary job. */
+    bool is_shared, uses_table, has_read_clock;
+    struct job_lock *locks;
+    uint64_t locks_size;
+    /* It waits for a lock until jobs.dropped_count differs from this, or until poll_ms. */
+    uint64_t dropped_count, poll_ms;
+    uint64_t in_doubt_ms;
 };
+
+/* True if a lock of @holder excludes @job, which is NULL for any other command. */
+static inline bool job_conflicts(const struct job *holder, const struct job *job)
+{
+    return holder != job && !(holder->is_shared && job != NULL && job->is_shared);
+}
+/* Makes the job one of the first jobs.scanned_count. */
+void job_make_scanned(struct job *job);
+/* Adds @key to job.held. */
+void job_hold(struct job *job, uint32_t database, struct slice key);
+/* Aborts @holder if it is younger than @job. */
+void job_wound(const struct job *job, struct job *holder);
+
+bool job_queue_holds(const struct job *job, uint32_t database, struct slice key);
+bool job_queue_is_locked(const struct shard *shard, const struct job *own, uint32_t database,
+                         struct slice key);
+void job_queue_grant(struct job *job, uint32_t database, struct slice key);
+bool job_queue_lock_database(struct job *job, uint32_t database);
+void job_queue_release(struct job *job);
 
 void job_isolation_open(struct job *job);
 /* The job has left jobs.list. */

@@ -4,9 +4,8 @@
 #include "node/shard/recent_keys.h"
 #include "node/shard/view.h"
 #include "storage/base/hash.h"
-#include "storage/base/mem.h"
 
-#define CONTENDED_SIZE_MAX (4u * KIB) /* No key is added to a longer head_task.contended. */
+#define CONTENDED_SIZE_MAX (4u * KIB) /* No key is added to a longer head_restart.contended. */
 #define EARLY_RESTART_MS 1000u        /* See restart_before_expiry(). */
 
 static bool has_bit(uint32_t databases, uint32_t database)
@@ -16,12 +15,13 @@ static bool has_bit(uint32_t databases, uint32_t database)
 
 static bool holds_some(const struct job *job, uint32_t database)
 {
-    return job->held[database] != NULL || has_bit(job->held_all, database);
+    return has_bit(job->held_some, database);
 }
 
-static bool holds(const struct job *job, uint32_t database, struct slice key)
+bool job_holds(const struct job *job, uint32_t database, struct slice key)
 {
     if (has_bit(job->held_all, database) && !reserved_key(key)) return true;
+    if (job->uses_table) return job_queue_holds(job, database, key);
     return job->held[database] != NULL && keydir_find(job->held[database], key) != NULL;
 }
 
@@ -105,7 +105,7 @@ void job_validate(struct job *job)
         if (holds_some(job, i) && batches->flushes[i].change > job->change_count)
             database_conflict(job, i);
     }
-    if (job->is_time_fixed) return;
+    if (job->is_time_fixed || job->has_read_clock) return;
     job->eval.now = job->eval.gone = shard->now;
     job->time_change_count = batches->change_count;
 }
@@ -114,7 +114,8 @@ void jobs_abort_timed(struct jobs *jobs)
 {
     for (uint32_t i = 0; i < jobs->count; i++) {
         struct job *job = jobs->list[i];
-        if (job->is_time_fixed || job->expiries[1] != 0) abort_as(job, TASK_CONFLICT);
+        if (job->is_time_fixed || job->has_read_clock || job->expiries[1] != 0)
+            abort_as(job, TASK_CONFLICT);
         job->pauses_expiry = false;
     }
 }
@@ -133,10 +134,11 @@ static void declare_contended(struct job *job, const struct buf *keys)
 
 void job_isolation_open(struct job *job)
 {
-    const struct buf *contended = job->eval.session->head.task.contended;
+    const struct head_restart *restart = job->eval.session->head.task.restart;
     job->change_count = job->eval.shard->batches.change_count;
     job->rules_hash = rules_hash_of(job->eval.session);
-    if (contended != NULL) declare_contended(job, contended);
+    if (restart != NULL && restart->contended.size > 0 && !job_is_distributed(job))
+        declare_contended(job, &restart->contended);
 }
 
 void job_prepare(struct job *job)
@@ -152,6 +154,7 @@ void job_prepare(struct job *job)
     if (job->held_all != 0) job_await_applied(job);
     if (head->pauses_expiry) {
         job->pauses_expiry = job->is_time_fixed = true;
+        job_make_scanned(job);
         if (jobs->paused_ms == 0) jobs->paused_ms = job->eval.now.log_ms;
     }
 }
@@ -162,8 +165,9 @@ void job_isolation_close(struct job *job)
     struct batches *batches = &job->eval.shard->batches;
     bool is_any_fixed = false;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) jobs_discard_keydir(jobs, job->held[i]);
+    job_queue_release(job);
     jobs->paused_ms = 0;
-    for (uint32_t i = 0; i < jobs->count; i++) {
+    for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         const struct job *other = jobs->list[i];
         const uint64_t time_ms = other->eval.now.log_ms;
         is_any_fixed |= other->is_time_fixed;
@@ -181,18 +185,27 @@ void job_isolation_close(struct job *job)
 
 /* ---- keys ------------------------------------------------------------------------------------------------ */
 
-bool jobs_is_locked(const struct jobs *jobs, const struct job *own, uint32_t database,
-                    struct slice key)
+bool jobs_hold_key(const struct shard *shard, const struct job *own, uint32_t database,
+                   struct slice key)
 {
-    for (uint32_t i = 0; i < jobs->count; i++) {
+    const struct jobs *jobs = &shard->jobs;
+    for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         const struct job *job = jobs->list[i];
-        if (job == own) continue;
-        if (has_bit(job->wanted_all, database) && own != NULL && !holds_some(own, database) &&
-            !reserved_key(key))
+        if (!job_conflicts(job, own)) continue;
+        if (has_bit(job->wanted_all, database) && own != NULL && !job_is_distributed(own) &&
+            !holds_some(own, database) && !reserved_key(key))
             return true;
-        if (holds(job, database, key)) return true;
+        if (job_holds(job, database, key)) return true;
     }
-    return roll_forward_locks(jobs->roll_forward, database, key);
+    return jobs->distributed_count > 0 && job_queue_is_locked(shard, own, database, key);
+}
+
+NOINLINE bool jobs_is_locked(struct shard *shard, const struct job *own, uint32_t database,
+                             struct slice key)
+{
+    return jobs_hold_key(shard, own, database, key) ||
+           roll_forward_locks(shard->jobs.roll_forward, database, key) ||
+           (shard->intents.databases != 0 && intents_lock_key(shard, database, key));
 }
 
 void jobs_make_wait(struct jobs *jobs)
@@ -214,7 +227,7 @@ static void check_unchanged(struct job *job, uint32_t database, struct slice key
 {
     const struct recent_keys *recent = job->eval.shard->batches.recent;
     /* The only reserved keys that jobs read are scripts and libraries, which do not depend on time. */
-    if (!job->is_time_fixed || reserved_key(key)) return;
+    if (!job->is_time_fixed || reserved_key(key) || job_is_distributed(job)) return;
     if (!has_bit(job->held_all, database)) {
         if (recent_keys_has(recent, database, key, job->time_change_count) ||
             is_flushed_after_job_time(job, database))
@@ -227,33 +240,43 @@ static void check_unchanged(struct job *job, uint32_t database, struct slice key
 
 static COLD void lock_conflict(struct job *job, uint32_t database, struct slice key)
 {
-    struct head_task *head = &job->eval.session->head.task;
+    struct buf *contended = &distributed_restart_of(job->eval.session)->contended;
     if (job_is_aborted(job)) return;
     abort_as(job, TASK_LOCKED);
-    if (head->contended == NULL) head->contended = mem_zero(sizeof *head->contended);
-    if (head->contended->size > CONTENDED_SIZE_MAX) return;
-    for (struct reader reader = reader_of(buf_slice(head->contended)); reader.at != reader.end;) {
+    (void)buf_reserve(contended, 1);
+    if (contended->size > CONTENDED_SIZE_MAX) return;
+    for (struct reader reader = reader_of(buf_slice(contended)); reader.at != reader.end;) {
         const uint32_t known = reader_u8(&reader);
         if (slice_equal(reader_sized(&reader), key) && known == database) return;
     }
-    buf_u8(head->contended, (uint8_t)database);
-    buf_sized(head->contended, key);
+    buf_u8(contended, (uint8_t)database);
+    buf_sized(contended, key);
+}
+
+void job_hold(struct job *job, uint32_t database, struct slice key)
+{
+    if (job->held[database] == NULL)
+        job->held[database] = keydir_create(job->eval.shard->storage_id);
+    keydir_put(job->held[database], key, (struct slice){0}, 0, 0, 0, (struct place){0}, NULL);
+    job->held_some |= 1u << database;
 }
 
 bool job_lock_key(struct job *job, uint32_t database, struct slice key)
 {
-    const struct shard *shard = job->eval.shard;
+    struct shard *shard = job->eval.shard;
+    const struct keydir *held = job->held[database];
     if (key.size == 0 || key.size > KEY_SIZE_MAX) return true;
-    if (jobs_is_locked(&shard->jobs, job, database, key)) lock_conflict(job, database, key);
+    if (jobs_is_locked(shard, job, database, key)) lock_conflict(job, database, key);
     if (job_is_aborted(job)) return false;
     job->task.units -= 2;
-    if (job->held[database] == NULL) job->held[database] = keydir_create(shard->storage_id);
-    const struct keydir_entry *entry = keydir_find(job->held[database], key);
-    if (entry != NULL) {
+    const struct keydir_entry *entry = held != NULL ? keydir_find(held, key) : NULL;
+    if (job->uses_table) {
+        job_queue_grant(job, database, key);
+    } else if (entry != NULL) {
         /* A declared key may have been deleted, although it is alive at the job's time. */
         depend_on(job, keydir_info(entry).expiry_ms);
     } else {
-        keydir_put(job->held[database], key, (struct slice){0}, 0, 0, 0, (struct place){0}, NULL);
+        job_hold(job, database, key);
         check_unchanged(job, database, key);
     }
     return !job_is_aborted(job);
@@ -273,20 +296,29 @@ const struct keydir *job_locked_keys(const struct job *job, uint32_t database)
     return job->held[database];
 }
 
-/* Only this function waits for other jobs while it holds keys. One job at a time may, so there is no deadlock. */
+uint32_t job_locked_databases(const struct job *job)
+{
+    return job->held_all;
+}
+
+/* Only here does an ordinary job wait while it holds keys. One at a time may, and it wounds distributed jobs, so there
+ * is no deadlock. */
 bool job_lock_database(struct job *job, uint32_t database)
 {
     const struct jobs *jobs = &job->eval.shard->jobs;
     bool is_shared = false;
     bool is_other_waiting = false;
+    if (job_is_distributed(job)) return job_queue_lock_database(job, database);
     for (uint32_t i = 0; i < jobs->count; i++) {
-        const struct job *other = jobs->list[i];
-        if (other == job) continue;
+        struct job *other = jobs->list[i];
+        if (other == job || (has_bit(job->held_all, database) && job_is_distributed(other)))
+            continue;
+        if (holds_some(other, database)) job_wound(job, other);
         if (has_bit(other->wanted_all, database)) abort_as(job, TASK_LOCKED);
         is_shared |= holds_some(other, database);
         is_other_waiting |= other->wanted_all != other->held_all;
     }
-    if ((is_shared && is_other_waiting) ||
+    if ((is_shared ? is_other_waiting : intents_lock_any(job->eval.shard, 1u << database)) ||
         has_bit(roll_forward_databases(jobs->roll_forward), database))
         abort_as(job, TASK_LOCKED);
     if (job_is_aborted(job)) return false;
@@ -297,6 +329,7 @@ bool job_lock_database(struct job *job, uint32_t database)
          is_flushed_after_job_time(job, database)))
         database_conflict(job, database);
     job->held_all |= 1u << database;
+    job->held_some |= 1u << database;
     return !job_is_aborted(job);
 }
 
@@ -333,10 +366,10 @@ void job_observe_all(struct job *job, uint32_t database)
 bool jobs_pause_expiry(const struct jobs *jobs, uint32_t database, struct slice key,
                        uint64_t expiry_ms)
 {
-    for (uint32_t i = 0; jobs->paused_ms != 0 && i < jobs->count; i++) {
+    for (uint32_t i = 0; jobs->paused_ms != 0 && i < jobs->scanned_count; i++) {
         const struct job *job = jobs->list[i];
         if (job != jobs->running && job->pauses_expiry &&
-            !moment_passed(job->eval.gone, expiry_ms) && holds(job, database, key))
+            !moment_passed(job->eval.gone, expiry_ms) && job_holds(job, database, key))
             return true;
     }
     return false;
@@ -344,7 +377,7 @@ bool jobs_pause_expiry(const struct jobs *jobs, uint32_t database, struct slice 
 
 bool jobs_pause_expiry_in(const struct jobs *jobs, uint32_t database)
 {
-    for (uint32_t i = 0; jobs->paused_ms != 0 && i < jobs->count; i++) {
+    for (uint32_t i = 0; jobs->paused_ms != 0 && i < jobs->scanned_count; i++) {
         const struct job *job = jobs->list[i];
         if (job != jobs->running && job->pauses_expiry && holds_some(job, database)) return true;
     }
@@ -355,7 +388,7 @@ bool jobs_pause_expiry_in(const struct jobs *jobs, uint32_t database)
 
 void job_fix_time(struct job *job)
 {
-    job->is_time_fixed = true;
+    *(job_is_distributed(job) ? &job->has_read_clock : &job->is_time_fixed) = true;
 }
 
 void job_track_changes(struct job *job)
@@ -389,9 +422,9 @@ void jobs_note_time(struct jobs *jobs)
 
 static bool is_needed_by_earlier_job(const struct jobs *jobs, uint32_t database, struct slice key)
 {
-    for (uint32_t i = 0; i < jobs->count; i++) {
+    for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         const struct job *job = jobs->list[i];
-        if (job->is_time_fixed && (key.size == 0 || holds(job, database, key))) return true;
+        if (job->is_time_fixed && (key.size == 0 || job_holds(job, database, key))) return true;
     }
     return false;
 }

@@ -1,5 +1,6 @@
 #include "node/shard/keys_in_flight.h"
 
+#include "node/shard/ownership_filter.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 #include "node/shard/write_set.h"
@@ -55,7 +56,7 @@ static void visit_key(void *context, struct slice key)
 {
     struct walk *walk = context;
     const struct eval *eval = walk->eval;
-    if (reserved_key(key)) return;
+    if (reserved_key(key) || ownership_is_foreign(eval->shard, eval->database, key)) return;
     const struct keydir_entry *entry = is_flushed(eval) ? NULL : keydir_find(eval_keys(eval), key);
     const struct item item = view_find(eval->shard, space_of_keys(eval->database), key, false);
     const bool exists = item.exists && !moment_passed(eval->gone, item.expiry_ms);

@@ -96,20 +96,23 @@ static void clear_overlay(struct order *order, uint32_t at)
 
 void order_close(struct order *order)
 {
-    for (uint32_t at = 0; at < ORDER_OVERLAYS; at++) {
+    for (uint32_t at = 0; order->overlays != NULL && at < ORDER_OVERLAYS; at++) {
         clear_overlay(order, at);
         buf_close(&order->overlays[at].journal);
     }
+    mem_free(order->overlays);
+    order->overlays = NULL;
 }
 
 void order_discard(struct shard *shard)
 {
-    for (uint32_t at = 0; at < ORDER_OVERLAYS; at++) {
+    for (uint32_t at = 0; shard->order.overlays != NULL && at < ORDER_OVERLAYS; at++) {
         struct order_overlay *overlay = &shard->order.overlays[at];
         jobs_discard_keydir(&shard->jobs, overlay->added);
         jobs_discard_keydir(&shard->jobs, overlay->removed);
         if (overlay->journal.data != NULL) *arena_buf(shard->batches.arena) = overlay->journal;
     }
+    mem_free(shard->order.overlays);
     shard->order = (struct order){0};
 }
 
@@ -155,7 +158,7 @@ bool order_may_tie(struct shard *shard, uint16_t space, struct slice prefix)
                                                   &cursor);
     if (shard->ties.since > retired || (next != NULL && is_tie(keydir_entry_key(next), prefix)))
         return true;
-    return *tie_slot(shard, prefix) > retired &&
+    return *tie_slot(shard, prefix) > retired && shard->order.overlays != NULL &&
            journal_may_tie(&shard->order.overlays[overlay_of(space, prefix.data)], prefix);
 }
 
@@ -163,6 +166,8 @@ void order_note(struct shard *shard, const struct effect *effect)
 {
     const struct batch *open = shard->batches.open;
     const uint32_t at = overlay_of(effect->space, effect->key.data);
+    if (shard->order.overlays == NULL)
+        shard->order.overlays = mem_zero(ORDER_OVERLAYS * sizeof *shard->order.overlays);
     struct order_overlay *overlay = &shard->order.overlays[at];
     const struct journal_record record = {.batch = open->number,
                                           .key_size = effect->key.size & 0xFFFFFF,
@@ -248,9 +253,10 @@ struct order_range order_range(struct shard *shard, uint16_t space, const struct
     uint8_t prefix[ELEMENT_PREFIX_SIZE];
     memcpy(prefix, id->bytes, ELEMENT_ID_SIZE);
     prefix[ELEMENT_ID_SIZE] = section;
-    struct order_overlay *overlay = &shard->order.overlays[overlay_of(space, prefix)];
     struct order_range range = {.applied = part_of(store_keydir(shard->store, space), prefix)};
-    if (is_applied || overlay->journal.size == 0) return range;
+    const uint32_t at = overlay_of(space, prefix);
+    if (is_applied || (shard->order.used >> at & 1) == 0) return range;
+    struct order_overlay *overlay = &shard->order.overlays[at];
     merge(shard, overlay, 0);
     range.added = part_of(overlay->added, prefix);
     range.removed = part_of(overlay->removed, prefix);

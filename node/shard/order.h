@@ -24,8 +24,8 @@ struct order_overlay {
 
 /* Zero-initialized. */
 struct order {
-    struct order_overlay overlays[ORDER_OVERLAYS];
-    uint64_t used; /* Bit mask of the overlays whose journal is not empty. */
+    struct order_overlay *overlays; /* ORDER_OVERLAYS of them; NULL: never needed */
+    uint64_t used;                  /* Bit mask of the overlays whose journal is not empty. */
 };
 
 /* For each hash of a score and name prefix (storage/long_name.h), the last batch that changed such a member. */

@@ -12,6 +12,7 @@
 
 /* Raft may append entries of its own before the open batch. */
 #define CEILING_MARGIN 1024u
+#define CHEAP_RESTART_MS 100u
 
 /* ---- the applied records --------------------------------------------------------------------- */
 
@@ -31,9 +32,18 @@ static void wake_background(struct shard *shard)
     context_wake(shard->core);
 }
 
+/* A distributed job relies on all of the shard's slots staying as they are. */
+static void drop_distributed_jobs(struct shard *shard)
+{
+    for (uint32_t i = shard->jobs.count; i-- > 0;) {
+        if (job_is_distributed(shard->jobs.list[i])) job_drop(shard->jobs.list[i]);
+    }
+}
+
 /* Restarts the jobs that @state would not admit, and wakes the clients that wait for keys of other shards. */
 static void evict_commands(struct shard *shard, const struct ownership_state *state)
 {
+    drop_distributed_jobs(shard);
     if (ownership_state_is_whole(state)) return;
     for (uint32_t i = shard->jobs.count; i-- > 0;) {
         const struct head_slots *slots = slots_of(shard->jobs.list[i]);
@@ -84,7 +94,9 @@ NOINLINE void ownership_refresh(struct shard *shard)
     shard->ownership_index = store_applied_index(shard->store);
     if (marker != NULL || shard->id != 0) shard->is_sharded = true;
     if (shard->ownership == NULL && shard->is_sharded) create(shard);
-    if (shard->ownership == NULL || shard->ownership->marker_revision == revision) return;
+    if (shard->ownership == NULL) return;
+    intents_refresh(shard);
+    if (shard->ownership->marker_revision == revision) return;
     shard->ownership->marker_revision = revision;
     load(shard);
 }
@@ -271,9 +283,11 @@ void ownership_pause(struct shard *shard, struct slot_range range)
     struct ownership *ownership = ownership_of(shard);
     ownership->hold = OWNERSHIP_PAUSED;
     ownership->held = range;
-    /* A transaction that commits later has other slots. */
+    ownership->awaits_intents = intents_lock_slots(shard, range);
+    /* Any other transaction that commits later has other slots. */
     ownership->awaited = is_rolling_forward(shard, range.database) ? shard->roll_forward.record.id
                                                                    : (struct element_id){0};
+    drop_distributed_jobs(shard);
     for (uint32_t i = shard->jobs.count; i-- > 0;) {
         if (ownership_has_accessed(slots_of(shard->jobs.list[i]), range))
             job_drop(shard->jobs.list[i]);
@@ -283,15 +297,32 @@ void ownership_pause(struct shard *shard, struct slot_range range)
 bool ownership_pause_is_cheap(struct shard *shard, struct slot_range range)
 {
     for (uint32_t i = 0; i < shard->jobs.count; i++) {
-        if (ownership_has_accessed(slots_of(shard->jobs.list[i]), range)) return false;
+        const struct job *job = shard->jobs.list[i];
+        if (job_is_distributed(job) ? job_age_ms(job) > CHEAP_RESTART_MS
+                                    : ownership_has_accessed(slots_of(job), range))
+            return false;
     }
     return !is_rolling_forward(shard, range.database);
 }
 
+/* A shard without slots can be removed, so no participant may still need one of its decisions. */
+static bool keeps_last_slots(const struct shard *shard, struct slot_range range)
+{
+    struct intent_walk decisions = intent_walk_decisions(shard->store);
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) count += shard->ownership->states[i].slot_count;
+    return count <= 1u + range.last - range.first &&
+           (shard->batches.reserved_count > 0 || intent_next(&decisions));
+}
+
 bool ownership_is_quiescent(struct shard *shard)
 {
-    const struct ownership *ownership = ownership_of(shard);
+    struct ownership *ownership = ownership_of(shard);
     if (ownership->hold != OWNERSHIP_PAUSED) return false;
+    if (intents_lock_slots(shard, ownership->held) || keeps_last_slots(shard, ownership->held))
+        return false;
+    if (ownership->awaits_intents && is_rolling_forward(shard, ownership->held.database))
+        return false;
     return shard->jobs.roll_forward == NULL ||
            !element_id_equal(&shard->roll_forward.record.id, &ownership->awaited);
 }

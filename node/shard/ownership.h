@@ -43,7 +43,7 @@ struct ownership_redirect {
 /* Call when the head command of @session has been deferred. True, once, if it belongs to another shard. */
 bool ownership_take_redirect(struct session *session, struct ownership_redirect *redirect);
 
-/* An estimate of the commands of the last 10 to 20 minutes that would have failed if @database were split. Only this
+/* An estimate of the commands of the last 10 to 20 minutes with keys in several slots of the whole @database. Only this
  * replica's commands count, from the time that the cluster has had several shards. */
 uint64_t ownership_cross_slot_count(struct shard *shard, uint32_t database);
 

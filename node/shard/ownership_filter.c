@@ -94,6 +94,18 @@ static bool is_owned_subkey(const struct shard *shard, uint32_t stored, struct s
            ownership_has_slot(&ownership_of_stored(shard, stored)->record, slot);
 }
 
+bool ownership_is_foreign_effect(const struct shard *shard, const struct effect *effect)
+{
+    const uint32_t stored = space_database(effect->space);
+    struct reader key = reader_of(effect->key);
+    if (!space_has_elements(effect->space)) return ownership_is_foreign(shard, stored, effect->key);
+    const uint8_t gc_task = effect->key.data[0] >= ELEMENT_MERGE ? reader_u8(&key) : 0;
+    if (gc_task == ELEMENT_TIMER) (void)reader_u64(&key);
+    const struct slice rest = slice_of(key.at, (uint64_t)(key.end - key.at));
+    return gc_task == ELEMENT_TIMER ? ownership_is_foreign(shard, stored, rest)
+                                    : !is_owned_subkey(shard, stored, rest);
+}
+
 static void sample_space(const struct shard *shard, uint16_t space, struct tally *tally)
 {
     struct keydir_cursor cursor;

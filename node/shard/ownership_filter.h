@@ -12,6 +12,8 @@ struct eval;
 struct shard;
 
 bool ownership_is_foreign(const struct shard *shard, uint32_t stored, struct slice key);
+/* The same for a key, subkey or GC task. */
+bool ownership_is_foreign_effect(const struct shard *shard, const struct effect *effect);
 bool ownership_has_foreign_keys(const struct shard *shard, uint32_t stored);
 uint32_t ownership_slot_count(const struct shard *shard, uint32_t stored);
 /* True if the slot of @effect, which is in the applied entry @index, was foreign at that point of the log. */

@@ -1,10 +1,12 @@
 #include "node/shard/ownership_guard.h"
 
 #include "node/shard/blocking.h"
+#include "node/shard/databases.h"
 #include "node/shard/migration_record.h"
 #include "node/shard/ownership_inner.h"
 #include "node/shard/task_run.h"
 #include "node/shard/uploads.h"
+#include "node/shard/write_set.h"
 #include "node/util/context.h"
 
 #define SAMPLE_INTERVAL 61u /* A prime, so that it does not follow a client's pattern. */
@@ -15,20 +17,10 @@ enum verdict {
     VERDICT_NONE,
     VERDICT_WAIT,
     VERDICT_REDIRECT,
-    VERDICT_SLOTS,
-    VERDICT_DATABASES,
+    VERDICT_DISTRIBUTED, /* It needs keys of other shards too. */
+    VERDICT_LOCKED,      /* By a running transaction. */
+    VERDICT_IN_DOUBT,    /* By an intent whose coordinator may be unavailable. */
     VERDICT_ALL_KEYS,
-    VERDICT_UNDECLARED,
-};
-
-static const char *const errors[] = {
-    [VERDICT_SLOTS] = "CROSSSLOT Keys in request don't hash to the same slot",
-    [VERDICT_DATABASES] = "CROSSSLOT a command may use several databases only if they are in one "
-                          "shard and not split: nothing was changed",
-    [VERDICT_ALL_KEYS] = "CROSSSLOT the database is split, so its keys cannot all be accessed "
-                         "atomically: use single keys, or SCAN outside transactions and scripts",
-    [VERDICT_UNDECLARED] = "CROSSSLOT the database is split, so a script must be passed a key of "
-                           "the slot that it uses: nothing was changed",
 };
 
 /* ---- accesses -------------------------------------------------------------------------------- */
@@ -46,7 +38,7 @@ static COLD bool refuse_foreign(const struct eval *eval, uint32_t database, uint
 {
     struct head_slots *slots = &eval->session->head.slots;
     if (slots->verdict != VERDICT_NONE || slots->databases != 0 || eval->is_scripted)
-        return refuse(eval, VERDICT_DATABASES);
+        return refuse(eval, VERDICT_DISTRIBUTED);
     slots->database = (uint8_t)database;
     slots->slot = (uint16_t)slot;
     return refuse(eval, VERDICT_REDIRECT);
@@ -67,31 +59,57 @@ static bool is_held(const struct eval *eval)
 static bool access_whole(const struct eval *eval, uint32_t database)
 {
     struct head_slots *slots = &eval->session->head.slots;
-    if (slots->is_split && slots->databases != 1u << database)
-        return refuse(eval, VERDICT_DATABASES);
-    slots->is_split = false; /* The database may have been merged during a job. */
+    slots->is_split = false;
     slots->databases |= (uint16_t)(1u << database);
     return !is_held(eval) || refuse(eval, VERDICT_WAIT);
 }
 
+/* A command on several slots counts as one on all slots of its databases. */
 static bool access_slot(const struct eval *eval, const struct ownership_state *state, uint32_t slot)
 {
     struct head_slots *slots = &eval->session->head.slots;
-    if (slots->databases != 0) {
-        if (slots->databases != 1u << state->database) return refuse(eval, VERDICT_DATABASES);
-        if (slots->slot != slot) return refuse(eval, VERDICT_SLOTS);
-    } else if (eval->is_scripted && state->slot_count > 0) {
-        return refuse(eval, VERDICT_UNDECLARED);
-    } else if (!ownership_has_slot(&state->record, slot)) {
+    if (!ownership_has_slot(&state->record, slot))
         return refuse_foreign(eval, state->database, slot);
-    }
+    if (slots->databases != 0 &&
+        (!slots->is_split || slots->databases != 1u << state->database || slots->slot != slot))
+        return access_whole(eval, state->database);
     slots->databases = (uint16_t)(1u << state->database);
     slots->slot = (uint16_t)slot;
     slots->is_split = true;
     return !is_held(eval) || refuse(eval, VERDICT_WAIT);
 }
 
-static bool access_key(const struct eval *eval, struct slice key)
+/* Jobs find intents when they lock keys. */
+static NOINLINE bool access_unlocked(struct eval *eval, struct slice key)
+{
+    const uint32_t stored = space_database(eval_space(eval, key));
+    if (eval->shard->jobs.running != NULL || !intents_block(eval, key)) return true;
+    if (distributed_restart_of(eval->session)->locked_ms == 0)
+        distributed_note_conflict(eval->shard, stored, key);
+    return refuse(eval, jobs_hold_key(eval->shard, NULL, stored, key) ? VERDICT_LOCKED
+                                                                      : VERDICT_IN_DOUBT);
+}
+
+/* The same for all keys of the @stored databases. */
+static bool access_all_unlocked(const struct eval *eval, uint32_t stored)
+{
+    const struct jobs *jobs = &eval->shard->jobs;
+    if (jobs->running != NULL || !intents_lock_any(eval->shard, stored)) return true;
+    return refuse(eval, jobs->distributed_count > 0 ? VERDICT_LOCKED : VERDICT_IN_DOUBT);
+}
+
+/* A scan must see the transactions that were acknowledged before it began, but need not wait for later ones. */
+static bool access_earlier_intents(const struct eval *eval)
+{
+    const struct shard *shard = eval->shard;
+    if (shard->intents.databases == 0) return true;
+    struct head_restart *restart = distributed_restart_of(eval->session);
+    if (restart->scan_revision == 0) restart->scan_revision = store_newest_revision(shard->store);
+    return !intents_precede(shard, eval->database, restart->scan_revision) ||
+           refuse(eval, VERDICT_IN_DOUBT);
+}
+
+static bool access_owned(const struct eval *eval, struct slice key)
 {
     struct head_slots *slots = &eval->session->head.slots;
     const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
@@ -105,30 +123,49 @@ static bool access_key(const struct eval *eval, struct slice key)
     return access_whole(eval, state->database);
 }
 
-/* A shard without slots may still have is_split after the database was merged elsewhere. */
-static bool access_database(const struct eval *eval, const struct ownership_state *state,
-                            enum verdict if_split)
+static bool access_key(struct eval *eval, struct slice key)
+{
+    return access_owned(eval, key) &&
+           (eval->shard->intents.databases == 0 || access_unlocked(eval, key));
+}
+
+/* Any shard that owns slots can coordinate. One without may be removed along with its decisions. */
+static COLD bool refuse_partial(const struct eval *eval, uint32_t database)
+{
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        if (eval->shard->ownership->states[i].slot_count > 0)
+            return refuse(eval, VERDICT_DISTRIBUTED);
+    }
+    return refuse_foreign(eval, database, 0);
+}
+
+static bool access_database(const struct eval *eval, const struct ownership_state *state)
 {
     eval->session->head.slots.is_crossing = true;
-    if (state->slot_count == 0) return refuse_foreign(eval, state->database, 0);
-    return ownership_state_is_whole(state) ? access_whole(eval, state->database)
-                                           : refuse(eval, if_split);
+    if (!ownership_state_is_whole(state)) return refuse_partial(eval, state->database);
+    return access_whole(eval, state->database) &&
+           access_all_unlocked(eval, 1u << databases_stored(eval->shard, state->database));
 }
 
 /* ---- checks before a command runs ------------------------------------------------------------ */
 
-static bool access_arguments(const struct eval *eval, int64_t first, int64_t last, int64_t step)
+static bool access_arguments(struct eval *eval, int64_t first, int64_t last, int64_t step)
 {
-    const bool is_whole = ownership_state_is_whole(
-        ownership_of_stored(eval->shard, eval->database));
+    /* Tasks and scripts stop at the first key that they cannot use, and may not need all of theirs. */
+    const bool is_lazy = (eval->command->flags & CMD_TASK) != 0 ||
+                         eval->command->kind == COMMAND_SCRIPT ||
+                         (eval->shard->intents.databases == 0 &&
+                          ownership_state_is_whole(
+                              ownership_of_stored(eval->shard, eval->database)));
     for (int64_t at = first; at <= last && at < eval->count; at += step) {
         if (!access_key(eval, eval->args[at])) return false;
-        if (is_whole && !eval->session->head.slots.is_sampled) break;
+        const struct head_slots *slots = &eval->session->head.slots;
+        if (is_lazy && !slots->has_sample) break;
     }
     return true;
 }
 
-static bool access_counted(const struct eval *eval, uint32_t at)
+static bool access_counted(struct eval *eval, uint32_t at)
 {
     int64_t count = 0;
     const bool is_script = eval->command->kind == COMMAND_SCRIPT;
@@ -139,6 +176,10 @@ static bool access_counted(const struct eval *eval, uint32_t at)
         return true;
     if (count > 0 || !is_script) return access_arguments(eval, at + 1, at + count * step, step);
     const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
+    /* KV.ONCE must find its record in the same shard each time. */
+    if (eval->whole != NULL && eval->whole->command->kind == COMMAND_KV_ONCE)
+        return access_slot(eval, state, 0);
+    if (state->slot_count == 0 && eval->whole != NULL) return refuse_partial(eval, state->database);
     if (state->slot_count == 0) return refuse_foreign(eval, state->database, 0);
     return !ownership_state_is_whole(state) || access_whole(eval, state->database);
 }
@@ -146,30 +187,32 @@ static bool access_counted(const struct eval *eval, uint32_t at)
 static bool access_all_databases(const struct eval *eval)
 {
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
-        if (!ownership_state_is_whole(&eval->shard->ownership->states[i]))
-            return refuse(eval, VERDICT_DATABASES);
-        if (!access_whole(eval, i)) return false;
+        if (!access_database(eval, &eval->shard->ownership->states[i])) return false;
     }
     return true;
 }
 
-/* The router combines the outermost scans and flushes of several shards. It cannot do that for nested ones. */
+/* The router combines the outermost scans of several shards. */
 static bool access_keyspace(const struct eval *eval)
 {
     const struct command *command = eval->command;
     const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
     const bool is_scan = (command->flags & CMD_SCANS) != 0;
-    if (eval->whole == NULL && command->query != QUERY_RANGE) {
+    if (is_scan && eval->whole == NULL && command->query != QUERY_RANGE) {
         /* A scan deletes the expired keys that it meets. */
-        return !is_scan || !ownership_is_paused_in(eval->shard->ownership, state->database) ||
-               refuse(eval, VERDICT_WAIT);
+        return ownership_is_paused_in(eval->shard->ownership, state->database)
+                   ? refuse(eval, VERDICT_WAIT)
+                   : access_earlier_intents(eval);
     }
-    if (is_scan || strcmp(command->name, "flushdb") == 0)
-        return access_database(eval, state, VERDICT_ALL_KEYS);
-    return strcmp(command->name, "flushall") != 0 || access_all_databases(eval);
+    if (command->kind != COMMAND_ORDINARY) return true;
+    const bool is_all = strcmp(command->name, "flushall") == 0;
+    if (!is_scan && !is_all && strcmp(command->name, "flushdb") != 0) return true;
+    if (eval->session->head.slots.is_partial)
+        return access_all_unlocked(eval, is_all ? UINT32_MAX : 1u << eval->database);
+    return is_all ? access_all_databases(eval) : access_database(eval, state);
 }
 
-static NOINLINE bool access_declared(const struct eval *eval)
+static NOINLINE bool access_declared(struct eval *eval)
 {
     const struct command *command = eval->command;
     const uint32_t count_at = command->kind == COMMAND_SCRIPT ? 2 : command->key_count_arg;
@@ -191,9 +234,9 @@ static void forget_accesses(struct head_slots *slots)
 FLATTEN bool ownership_begin(struct eval *eval)
 {
     struct head *head = &eval->session->head;
-    if (head->task.job != NULL) {
+    if (head->task.job != NULL || distributed_is_promoted(head)) {
         head->slots.verdict = VERDICT_NONE;
-        return !is_held(eval) || refuse(eval, VERDICT_WAIT);
+        return distributed_is_promoted(head) || !is_held(eval) || refuse(eval, VERDICT_WAIT);
     }
     forget_accesses(&head->slots);
     head->slots.is_sampled = ++eval->shard->ownership->command_count % SAMPLE_INTERVAL == 0;
@@ -219,9 +262,32 @@ static bool is_checked(const struct eval *eval, struct slice key)
            key.data == eval->args[1].data && key.size == eval->args[1].size;
 }
 
+/* A distributed job sees the keys of this shard, and those that it has imported. */
+static NOINLINE bool is_present(struct eval *eval, struct slice key)
+{
+    struct shard *shard = eval->shard;
+    const struct write_set *write_set = eval->write_set;
+    if (!ownership_is_foreign(shard, eval->database, key)) return true;
+    if (key.size == 0 || key.size > KEY_SIZE_MAX) return false; /* No shard has it. */
+    if (write_set == NULL || write_set->missing == NULL) {
+        distributed_back_off(shard, eval->session, shard->id);
+        job_abort(shard->jobs.running);
+        return false;
+    }
+    const struct batch_hit hit = batches_find(&shard->batches, eval_space(eval, key), key);
+    if (hit.is_flying && hit.ordinal >= write_set->import_ordinal) return true;
+    buf_u8(write_set->missing, ownership_of_stored(shard, eval->database)->database);
+    buf_sized(write_set->missing, key);
+    return false;
+}
+
 NOINLINE bool ownership_admits_key(struct eval *eval, struct slice key)
 {
-    if (reserved_key(key) || is_checked(eval, key) || access_key(eval, key)) return true;
+    if (is_checked(eval, key)) return true;
+    if (distributed_is_promoted(&eval->session->head)) return is_present(eval, key);
+    if (reserved_key(key) ? eval->shard->intents.databases == 0 || access_unlocked(eval, key)
+                          : access_key(eval, key))
+        return true;
     if (eval->task == NULL) return false;
     eval->waits = true;
     task_exit(eval, TASK_WAITS);
@@ -231,9 +297,8 @@ bool ownership_admits_swap(struct eval *eval, uint32_t first, uint32_t second)
 {
     const struct ownership_state *states = eval->shard->ownership->states;
     /* A record in flight may split one of the databases. */
-    eval->waits = !access_database(eval, &states[first], VERDICT_DATABASES) ||
-                  !access_database(eval, &states[second], VERDICT_DATABASES) ||
-                  !ownership_is_applied(eval->shard);
+    eval->waits = !access_database(eval, &states[first]) ||
+                  !access_database(eval, &states[second]) || !ownership_is_applied(eval->shard);
     return !eval->waits;
 }
 
@@ -301,13 +366,16 @@ static COLD void deliver_verdict(struct eval *eval)
     struct head *head = &eval->session->head;
     struct head_slots *slots = &head->slots;
     if (slots->verdict == VERDICT_REDIRECT && awaits_arrival(eval)) slots->verdict = VERDICT_WAIT;
-    eval->waits = errors[slots->verdict] == NULL;
-    if (slots->verdict == VERDICT_WAIT) return;
+    eval->waits = slots->verdict != VERDICT_ALL_KEYS;
+    if (slots->verdict == VERDICT_DISTRIBUTED) distributed_promote(eval);
+    if (slots->verdict == VERDICT_LOCKED || slots->verdict == VERDICT_IN_DOUBT)
+        distributed_wait(eval, slots->verdict == VERDICT_IN_DOUBT);
+    if (slots->verdict == VERDICT_ALL_KEYS)
+        eval_error(eval,
+                   "CROSSSLOT the database is split, and this shard has only some of its keys");
+    if (eval->waits && slots->verdict != VERDICT_REDIRECT) return;
     if (eval->shard->jobs.uploads != NULL) uploads_drop(&eval->shard->jobs, eval->session->id);
-    if (slots->verdict != VERDICT_REDIRECT) {
-        eval_error(eval, errors[slots->verdict]);
-        return;
-    }
+    if (slots->verdict != VERDICT_REDIRECT) return;
     slots->hint = ownership_hint(eval->shard, slots->database, slots->slot);
     if (head->blocked != NULL) blocking_dequeue(head->blocked);
 }
@@ -334,14 +402,43 @@ bool ownership_take_redirect(struct session *session, struct ownership_redirect 
     return true;
 }
 
+void ownership_note_locked(const struct eval *eval)
+{
+    (void)refuse(eval, VERDICT_LOCKED);
+}
+
+void ownership_distribute(struct eval *eval)
+{
+    eval->waits = !refuse_partial(eval, eval->selected);
+}
+
+bool ownership_await_intents(struct eval *eval, const struct slice *range)
+{
+    const struct shard *shard = eval->shard;
+    if (shard->intents.databases == 0) return true;
+    forget_accesses(&eval->session->head.slots);
+    if (range == NULL ? access_earlier_intents(eval)
+                      : !intents_lock_range(shard, eval->database, range[0], range[1]))
+        return true;
+    distributed_wait(eval, true);
+    return false;
+}
+
+/* A shard without slots may still have is_split after the database was merged elsewhere. */
+static bool access_unsplit(const struct eval *eval, const struct ownership_state *state)
+{
+    if (state->slot_count == 0) return refuse_foreign(eval, state->database, 0);
+    return ownership_state_is_whole(state) ? access_whole(eval, state->database)
+                                           : refuse(eval, VERDICT_ALL_KEYS);
+}
+
 /* @key is NULL for all keys. */
 static bool require(struct eval *eval, const struct slice *key)
 {
     if (eval->shard->ownership == NULL) return true;
     const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
     forget_accesses(&eval->session->head.slots);
-    if (key != NULL ? access_key(eval, *key) : access_database(eval, state, VERDICT_ALL_KEYS))
-        return true;
+    if (key != NULL ? access_key(eval, *key) : access_unsplit(eval, state)) return true;
     deliver_verdict(eval);
     return false;
 }

@@ -1,11 +1,11 @@
 /* ownership_guard.h - keeps commands within the slots that the shard owns (ownership.h).
  *
- * A command may access one slot of a split database, or any keys of whole databases. Keys at known positions are
- * checked before it runs, and every key again when it is looked up. The first access decides whether the command
- * belongs to another shard; a later violation is a CROSSSLOT error. In either case, and while the slot is paused, the
- * outermost command is rolled back. Scripts cannot catch that.
+ * Keys at known positions are checked before a command runs, and every key again when it is looked up. If the first
+ * key is not owned, the command belongs to another shard. If a later one is not, it becomes a distributed transaction
+ * (distributed.h). In either case, and while a slot is paused or a key has an intent (intents.h), the outermost command
+ * is rolled back. Scripts cannot catch that.
  *
- * Except for the last two, the functions require shard.ownership. */
+ * Except for the last three, the functions require shard.ownership. */
 #ifndef KV_SHARD_OWNERSHIP_GUARD_H
 #define KV_SHARD_OWNERSHIP_GUARD_H
 
@@ -23,10 +23,16 @@ bool ownership_admits_key(struct eval *eval, struct slice key);
 /* The command returns if one of these is false. The second removes the stored @databases of other shards. */
 bool ownership_admits_swap(struct eval *eval, uint32_t first, uint32_t second);
 bool ownership_admits_flush(struct eval *eval, uint32_t *databases);
+/* The command has hit a lock while distributed jobs are running. */
+void ownership_note_locked(const struct eval *eval);
+/* The command needs a distributed transaction, whatever its keys are. It must return. */
+void ownership_distribute(struct eval *eval);
 
 /* For queries and feeds, which read this replica's state without being evaluated. False: the command belongs to another
  * shard (eval.waits), or an error was replied. */
 bool ownership_require_key(struct eval *eval, struct slice key);
 bool ownership_require_database(struct eval *eval);
+/* Likewise, false while the keys from @range[0] to @range[1] have an intent. NULL: while older intents are left. */
+bool ownership_await_intents(struct eval *eval, const struct slice *range);
 
 #endif

@@ -25,6 +25,7 @@ struct ownership {
     enum ownership_hold hold;
     struct slot_range held;
     struct element_id awaited; /* The large transaction that was incomplete when the pause began. */
+    bool awaits_intents;       /* One of those may become a large transaction. */
     struct ownership_split *split; /* NULL: ownership_prepare_split() is not running. */
 
     /* By stored database. */

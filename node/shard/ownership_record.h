@@ -23,7 +23,7 @@ struct store;
 
 struct ownership_record {
     uint64_t slots[SLOT_COUNT / 64]; /* A bit for each owned slot. */
-    bool is_split;                   /* The keys of a command must share a slot. */
+    bool is_split;                   /* Other shards may own slots of the database. */
     bool has_foreign_keys;           /* Keys of slots that are not owned may be present. */
     uint8_t released_to; /* The target of the last migration from here, or SHARD_NONE. */
     /* Added to the revisions of the slots that arrive with this record. It never decreases. */

@@ -245,7 +245,7 @@ static bool advance_copy(struct shard *shard, struct ownership_split *split, boo
             split->batch = shard->batches.open->number;
         }
         if (!copy_stale(shard, split) || copy->next.size > 0) return false;
-        if (jobs_is_locked(&shard->jobs, NULL, split->stored, key) ||
+        if (jobs_is_locked(shard, NULL, split->stored, key) ||
             gc_is_merging(shard, split->stored, &metadata, false))
             return false;
         switch_metadata(shard, split, type, metadata);

@@ -1,7 +1,7 @@
 /* ownership_split.h - the background work of ownership_prepare_split().
  *
- * Subkeys migrate with the slot in their collection's id, and RENAME keeps that id. Once a database is split, no key
- * can be renamed to another slot. The leader then scans the keys, and copies each misplaced collection to a new id.
+ * Subkeys migrate with the slot in their collection's id, and RENAME keeps that id. Once a database is split, a
+ * rename to another slot makes a copy. The leader scans the keys, and copies each misplaced collection to a new id.
  *
  * Clients keep using the collection. The copy is a shadow (job.h), and every subkey that changes meanwhile is copied
  * again. When none is left, one entry switches the metadata to the copy and makes the original garbage.

@@ -104,6 +104,8 @@ static COLD void forget_leading(struct shard *shard)
 {
     if (shard->ownership != NULL) ownership_step_down(shard);
     jobs_close(&shard->jobs);
+    distributed_close(&shard->distributed);
+    buf_close(&shard->intents.key);
     roll_forward_close(&shard->roll_forward);
     outbox_close(&shard->outbox);
     gc_close(&shard->gc);
@@ -457,6 +459,7 @@ static NOINLINE void run_beside_jobs(struct eval *eval)
     budget_charge(&eval->shard->budget, eval->count / BUDGET_ARGS_PER_COMMAND);
     eval_rollback(eval, &mark);
     eval->waits = true;
+    if (jobs->distributed_count > 0) ownership_note_locked(eval);
 }
 
 static void call(struct eval *eval)
@@ -486,7 +489,11 @@ static NOINLINE void call_guarded(struct eval *eval, bool is_admitted, uint64_t 
 {
     const struct eval_mark mark = eval_here(eval);
     const bool may_run = ownership_begin(eval) && is_admitted;
-    if (may_run && eval->shard->measures_growth) {
+    const enum command_kind kind = eval->command->kind;
+    if (may_run && distributed_is_promoted(&eval->session->head) &&
+        (kind == COMMAND_ORDINARY || kind == COMMAND_WATCH)) {
+        CHECK(eval->shard->distributed.run(eval));
+    } else if (may_run && eval->shard->measures_growth) {
         call_measured(eval, begin);
     } else if (may_run) {
         call(eval);
@@ -612,6 +619,7 @@ NOINLINE bool shard_evaluate_local(struct shard *shard, struct session *session,
 {
     struct eval eval = eval_begin(shard, session, command, args, count);
     eval.is_local = true;
+    if (session->head.task.restart != NULL) session->head.task.restart->is_distributed = false;
     if (is_indexed) eval.gone = store_moment(shard->store);
     shard->budget.value_left = shard_value_size_max(shard);
     const uint64_t begin = session->out.size;

@@ -14,10 +14,12 @@
 #include "node/shard/block_cache.h"
 #include "node/shard/block_writer.h"
 #include "node/shard/budget.h"
+#include "node/shard/distributed.h"
 #include "node/shard/eviction.h"
 #include "node/shard/expiry.h"
 #include "node/shard/fetch.h"
 #include "node/shard/gc.h"
+#include "node/shard/intents.h"
 #include "node/shard/job.h"
 #include "node/shard/order.h"
 #include "node/shard/outbox.h"
@@ -120,6 +122,8 @@ struct shard {
         packed_count;   /* Of values put by this node as leader. */
     uint64_t oom_count; /* commands refused because the index is full */
     uint64_t expired_count, write_count, read_count, uncertain_count, batch_count, effect_count;
+    struct intents intents;
+    struct distributed distributed;
 };
 
 /* Any number. */
@@ -154,7 +158,7 @@ static inline bool shard_works_long(const struct shard *shard)
 {
     return shard->jobs.count > 0 || shard->gc.has_gc_tasks || shard->rest_ms != 0 ||
            shard->jobs.roll_forward != NULL || shard->eviction.has_waiters ||
-           shard->block_writer.stalls_pushes;
+           shard->block_writer.stalls_pushes || shard->intents.databases != 0;
 }
 /* There is space for deletes, also on a full disk. */
 bool shard_may_delete(const struct shard *shard);

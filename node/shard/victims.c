@@ -190,7 +190,7 @@ static bool examine(struct shard *shard, uint32_t database, struct victim *victi
         return false;
     }
     cursor->miss_count = 0;
-    if (!item.exists || jobs_is_locked(&shard->jobs, NULL, database, key)) return false;
+    if (!item.exists || jobs_is_locked(shard, NULL, database, key)) return false;
     if (!ownership_is_active(shard, database, key)) return false;
     *victim = (struct victim){
         .entry = entry, .database = database, .score = score_of(shard, database, key, &item)};

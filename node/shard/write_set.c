@@ -6,6 +6,7 @@
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 #include "node/util/logger.h"
+#include "storage/base/mem.h"
 
 /* Memory per effect beyond its bytes: its node in the view, its rank (order.h) and the lock of its key. */
 #define EFFECT_OVERHEAD_SIZE 256u
@@ -34,9 +35,13 @@ void write_set_open(struct write_set *write_set, struct eval *job)
     /* Numbers given to write sets that never committed can be reused. */
     if (shard->jobs.write_set_count++ == 0 && batches_open_empty(&shard->batches))
         shard->jobs.write_set_id = 0;
+    shard->distributed.write_set_count += job_is_distributed(job->job);
+    if (shard->jobs.untouched == NULL)
+        shard->jobs.untouched = mem_zero(BATCH_TOUCHED_COUNT * sizeof(uint64_t));
+    write_set->arena = (struct arena){.room = (uint8_t *)write_set->room,
+                                      .room_size = sizeof write_set->room};
     swap_batches(write_set);
-    batches_init(&shard->batches);
-    shard->batches.arena = &write_set->arena;
+    batches_init_private(&shard->batches, &write_set->arena, shard->jobs.untouched);
     swap_batches(write_set);
 }
 
@@ -52,6 +57,7 @@ void write_set_close(struct write_set *write_set)
     arena_close(&write_set->arena, &shard->jobs.to_free);
     shard->jobs.write_set_size -= write_set->memory_size;
     shard->jobs.write_set_count--;
+    shard->distributed.write_set_count -= job_is_distributed(write_set->job->job);
 }
 
 /* ---- a part ---------------------------------------------------------------------------------------------- */
@@ -97,9 +103,11 @@ static bool attempt(struct eval *part, void (*function)(struct eval *part))
     write_set_enter(write_set);
     const struct eval_mark mark = eval_here(part);
     const struct growth growth = write_set->growth;
+    if (write_set->missing != NULL) write_set->missing->size = 0;
     function(part);
     const bool is_done = part->overflows || (is_valid(write_set) && !part->waits);
-    if (!is_done) eval_rollback(part, &mark);
+    if (!is_done || (write_set->missing != NULL && write_set->missing->size > 0))
+        eval_rollback(part, &mark);
     if (!part->wrote) write_set->growth = growth;
     if (is_done) batches_prune(&shard->batches, &mark.batches);
     write_set_leave(write_set);
@@ -222,7 +230,11 @@ static void lock_key(const struct eval *part, uint32_t database, struct slice ke
 {
     struct write_set *write_set = part->write_set;
     struct job *job = write_set->job->job;
-    const bool is_new = !jobs_is_locked(&part->shard->jobs, NULL, database, key);
+    const bool is_new = !job_holds(job, database, key);
+    if (is_new && job_is_distributed(job) && !job_request_key(job, database, key)) {
+        write_set->is_stale = true;
+        return;
+    }
     if (!job_lock_key(job, database, key)) return;
     struct eval look = shared_eval(part);
     const struct item item = eval_peek(&look, key);

@@ -22,7 +22,7 @@
 #include "node/shard/order.h"
 #include "node/util/arena.h"
 #include "storage/index/keydir.h"
-#include "storage/prewrite.h"
+#include "storage/intent.h"
 #include "node/shard/growth.h"
 
 struct shard;
@@ -54,6 +54,17 @@ struct write_set {
     char failure[CONFIG_MESSAGE_SIZE]; /* Replaces shard.failure, which others overwrite. */
     struct prewrite prewrite;
     struct growth growth;
+
+    /* A distributed job may import keys of other shards: it puts temporary copies into the write set, which are never
+     * committed. A part that needs a key which is neither owned nor imported is rolled back. */
+    bool has_imports;
+    uint32_t import_ordinal; /* The copies before this effect are out of date. */
+    struct buf *missing;     /* Gets those keys: u8 database as clients name it, sized key. */
+    uint16_t flushed;        /* The stored databases that its intent flushes. */
+    struct slice effects;    /* What is committed; set by write_set_prepare(). */
+    uint32_t effect_count;
+    bool is_large;
+    uint64_t room[128]; /* The first memory of the arena. */
 };
 
 void write_set_open(struct write_set *write_set, struct eval *job);
@@ -82,8 +93,10 @@ void write_set_promote(struct eval *eval);
 /* True if @eval was promoted, and must call write_set_run_job(), which is like job_run(). */
 bool write_set_is_promoted(const struct eval *eval);
 void write_set_run_job(struct eval *eval, void (*function)(struct eval *job));
-/* Calls the function of the job's command, and then write_set_prepare(). False after an error reply. */
-bool write_set_execute(struct write_set *write_set);
+/* Sets write_set.whole, once earlier changes of whole databases are applied. */
+void write_set_begin(struct write_set *write_set);
+/* Calls that, @function for the job's command, and then write_set_prepare(). False after an error reply. */
+bool write_set_execute(struct write_set *write_set, void (*function)(struct eval *whole));
 /* Runs the CMD_TASK command @eval as the only part of a write set. Like job_run(). */
 void write_set_run_task(struct eval *eval);
 /* For a command with too many keys for one iteration. True: it continues, and eval_find() may pause. False: it
@@ -98,6 +111,12 @@ void write_set_prepare(struct write_set *write_set);
 bool write_set_may_commit(const struct write_set *write_set);
 /* Adds the effects or the commit record to the open batch. The job does not pause afterwards. */
 void write_set_commit(struct write_set *write_set);
+/* A participant calls this instead of all three. It adds an intent to the open batch and copies that to @record, unless
+ * the job has no locks. The job must pause next. */
+void write_set_put_intent(struct write_set *write_set, const struct intent_id *id,
+                          struct buf *record);
+/* Adds the encoded @effects of a write set to the open batch. */
+void write_set_apply(struct shard *shard, struct slice effects);
 
 /* ---- from within a part ------------------------------------------------------------------------------ */
 

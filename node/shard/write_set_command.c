@@ -29,10 +29,16 @@ bool write_set_is_promoted(const struct eval *eval)
            !eval->is_local;
 }
 
+static bool may_begin(struct eval *eval)
+{
+    const struct shard *shard = eval->shard;
+    if (distributed_is_promoted(&eval->session->head)) return distributed_may_begin(eval);
+    return shard->jobs.write_set_count - shard->distributed.write_set_count < WRITE_SETS_MAX;
+}
+
 void write_set_run_job(struct eval *eval, void (*function)(struct eval *job))
 {
-    if (eval->session->head.task.job == NULL &&
-        eval->shard->jobs.write_set_count >= WRITE_SETS_MAX) {
+    if (eval->session->head.task.job == NULL && !may_begin(eval)) {
         eval->waits = true;
     } else {
         job_run(eval, function);
@@ -50,21 +56,35 @@ static void run_as_part(struct eval *whole)
     whole->wrote = part.wrote;
 }
 
-bool write_set_execute(struct write_set *write_set)
+static bool changes_databases(const struct shard *shard)
+{
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        if (batches_flushed(&shard->batches, space_of_keys(i)) != 0) return true;
+    }
+    return shard->swap_number > shard->batches.retired_number;
+}
+
+void write_set_begin(struct write_set *write_set)
 {
     struct eval *job = write_set->job;
     struct eval *whole = &write_set->whole;
     /* A flush or SWAPDB in flight may affect keys that the command has not named yet. */
-    job_await_applied(job->job);
+    if (!job_is_distributed(job->job) || changes_databases(job->shard)) job_await_applied(job->job);
     *whole = *job;
     whole->task = NULL;
     whole->job = NULL;
     whole->write_set = write_set;
     whole->root = &write_set->root;
     write_set->root.batches = batches_mark(&write_set->batches);
+}
+
+bool write_set_execute(struct write_set *write_set, void (*function)(struct eval *whole))
+{
+    struct eval *job = write_set->job;
+    struct eval *whole = &write_set->whole;
+    write_set_begin(write_set);
     write_set_enter(write_set);
-    write_set_call(whole, job->session->head.task.needs_write_set ? run_as_part
-                                                                  : whole->command->function);
+    write_set_call(whole, function);
     write_set_leave(write_set);
     job_exit_if_aborted(job->job);
     job->hits = whole->hits;
@@ -88,7 +108,8 @@ static void run_keys_job(struct eval *job)
     struct write_set *write_set = task_alloc(job, sizeof *write_set);
     write_set_open(write_set, job);
     job_set_cleanup(job->job, close_job, write_set);
-    if (!write_set_execute(write_set)) return;
+    const bool is_task = job->session->head.task.needs_write_set;
+    if (!write_set_execute(write_set, is_task ? run_as_part : job->command->function)) return;
     while (!write_set_may_commit(write_set)) job_pause(job->job, true);
     write_set_commit(write_set);
 }

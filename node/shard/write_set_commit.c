@@ -1,27 +1,53 @@
 /* write_set_commit.c - commits a write set: within one entry if it fits, and otherwise as a large transaction
- * (storage/prewrite.h). */
+ * (storage/prewrite.h). A participant of a two-phase commit logs it as an intent (storage/intent.h). */
 #include "node/shard/blocking.h"
+#include "node/shard/ownership_filter.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 #include "node/shard/write_set.h"
 #include "storage/store_disk.h"
 
 #define EFFECTS_OFFSET (RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE)
+#define INTENT_SIZE_MAX (512u * KIB) /* A larger write set is prewritten. */
 #define LOCK_UNITS 4u
 #define LOCK_DISK_SIZE 256u /* An estimate for a lock, its deletion and their hints. */
 #define NOSPACE_TEXT "NOSPACE not enough disk space for this transaction: nothing was changed"
 
-static struct slice effects_of(const struct write_set *write_set)
+static struct effect effect_at(struct slice effects, uint64_t at, uint64_t *size)
 {
-    const struct buf *record = &write_set->batches.open->record;
-    return slice_of(record->data + EFFECTS_OFFSET, record->size - EFFECTS_OFFSET);
+    struct effect effect;
+    CHECK(effect_decode_trusted(slice_of(effects.data + at, effects.size - at), &effect, size) ==
+          OK);
+    CHECK(effect.kind != EFFECT_FLUSH);
+    return effect;
 }
 
-static bool is_large(const struct write_set *write_set)
+/* Sets write_set.effects, which excludes those on imported keys. */
+static void select_effects(struct write_set *write_set)
 {
-    return write_set->batches.open->effect_count >
-               write_set->job->shard->config->entry_effects_max ||
-           effects_of(write_set).size > COMMAND_SIZE_MAX;
+    const struct batch *batch = write_set->batches.open;
+    const struct slice all = slice_of(batch->record.data + EFFECTS_OFFSET,
+                                      batch->record.size - EFFECTS_OFFSET);
+    write_set->effects = all;
+    write_set->effect_count = batch->effect_count;
+    if (!write_set->has_imports) return;
+    struct buf *owned = task_buf(write_set->job);
+    for (uint64_t at = 0, size = 0; at < all.size; at += size) {
+        const struct effect effect = effect_at(all, at, &size);
+        task_work(write_set->job, 1 + size / KIB);
+        if (ownership_is_foreign_effect(write_set->job->shard, &effect)) {
+            write_set->effect_count--;
+        } else {
+            buf_append(owned, all.data + at, size);
+        }
+    }
+    write_set->effects = buf_slice(owned);
+}
+
+static bool exceeds(const struct write_set *write_set, uint64_t size_max)
+{
+    return write_set->effect_count > write_set->job->shard->config->entry_effects_max ||
+           write_set->effects.size > size_max;
 }
 
 static void check_growth(struct eval *job, const struct growth *growth)
@@ -58,7 +84,7 @@ static void put_subkey(struct write_set *write_set, struct effect effect)
 static void put_chunks(struct write_set *write_set)
 {
     struct eval *job = write_set->job;
-    const struct slice effects = effects_of(write_set);
+    const struct slice effects = write_set->effects;
     for (uint64_t at = 0; at < effects.size; at += PREWRITE_CHUNK_SIZE) {
         const uint64_t left = effects.size - at;
         const uint64_t size = left < PREWRITE_CHUNK_SIZE ? left : PREWRITE_CHUNK_SIZE;
@@ -80,7 +106,8 @@ static bool may_be_changed(const struct write_set *write_set, uint32_t database,
            view_find(write_set->job->shard, space, key, true).type == KEY_STREAM;
 }
 
-static void put_locks(struct write_set *write_set, uint32_t database, const struct keydir *keys)
+static void put_locks(struct write_set *write_set, uint32_t database, const struct keydir *keys,
+                      bool locks_reads)
 {
     struct eval *job = write_set->job;
     struct prewrite *prewrite = &write_set->prewrite;
@@ -89,7 +116,7 @@ static void put_locks(struct write_set *write_set, uint32_t database, const stru
          entry != NULL; entry = keydir_next(&cursor)) {
         const struct slice key = keydir_info(entry).key;
         await_batch(job, LOCK_UNITS + key.size / BUDGET_BYTES_PER_UNIT);
-        if (!may_be_changed(write_set, database, key)) continue;
+        if (!locks_reads && !may_be_changed(write_set, database, key)) continue;
         const struct slice lock = prewrite_lock_key(&job->shard->element_key, &prewrite->id,
                                                     database, key);
         struct effect effect = {.key = lock};
@@ -103,13 +130,12 @@ static void put_locks(struct write_set *write_set, uint32_t database, const stru
     }
 }
 
-void write_set_prepare(struct write_set *write_set)
+static void put_prewrite(struct write_set *write_set, bool locks_reads)
 {
     struct eval *job = write_set->job;
     struct prewrite *prewrite = &write_set->prewrite;
     uint64_t key_count = 0;
-    if (!is_large(write_set)) return;
-    check_growth(job, &write_set->growth);
+    job_spill_locks(job->job);
     job_stop_timer(job->job);
     /* The subkeys go to a database in which the job has locked keys, because a flush of it then aborts the job. */
     for (uint8_t database = 0; database < SPACE_DATABASES; database++) {
@@ -119,7 +145,7 @@ void write_set_prepare(struct write_set *write_set)
         key_count += keydir_count(keys);
     }
     CHECK(key_count > 0);
-    prewrite->size = effects_of(write_set).size;
+    prewrite->size = write_set->effects.size;
     /* The roll forward must not run out of space after the commit, and it writes everything a second time. */
     if (!store_fits(job->shard->store, 2 * prewrite->size + key_count * LOCK_DISK_SIZE))
         task_fail(job, NOSPACE_TEXT);
@@ -129,9 +155,18 @@ void write_set_prepare(struct write_set *write_set)
     put_chunks(write_set);
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         const struct keydir *keys = job_locked_keys(job->job, database);
-        if (keys != NULL) put_locks(write_set, database, keys);
+        if (keys != NULL) put_locks(write_set, database, keys, locks_reads);
     }
     job_await_applied(job->job); /* Nodes look for locks among the applied keys only. */
+}
+
+void write_set_prepare(struct write_set *write_set)
+{
+    select_effects(write_set);
+    write_set->is_large = exceeds(write_set, COMMAND_SIZE_MAX);
+    if (!write_set->is_large) return;
+    check_growth(write_set->job, &write_set->growth);
+    put_prewrite(write_set, false);
 }
 
 /* ---- commit ---------------------------------------------------------------------------------- */
@@ -139,7 +174,7 @@ void write_set_prepare(struct write_set *write_set)
 bool write_set_may_commit(const struct write_set *write_set)
 {
     const struct shard *shard = write_set->job->shard;
-    return !shard_is_full(shard) && (!is_large(write_set) || shard->jobs.roll_forward == NULL);
+    return !shard_is_full(shard) && (!write_set->is_large || shard->jobs.roll_forward == NULL);
 }
 
 static void put_commit_record(const struct write_set *write_set)
@@ -147,48 +182,79 @@ static void put_commit_record(const struct write_set *write_set)
     struct eval *job = write_set->job;
     const struct prewrite *prewrite = &write_set->prewrite;
     uint8_t bytes[PREWRITE_RECORD_SIZE];
-    CHECK(prewrite->size == effects_of(write_set).size);
+    CHECK(prewrite->size == write_set->effects.size);
     if (replica_nospace(job->shard->replica)) task_fail(job, NOSPACE_TEXT);
     shard_put_own(job->shard, prewrite_key(), prewrite_encode(prewrite, bytes));
     gc_change_task(job->shard, prewrite->database, EFFECT_DELETE, ELEMENT_GARBAGE, &prewrite->id,
                    (struct slice){0});
 }
 
-static void copy_effects(const struct write_set *write_set)
+void write_set_apply(struct shard *shard, struct slice effects)
 {
-    struct eval *job = write_set->job;
-    struct shard *shard = job->shard;
-    const struct slice effects = effects_of(write_set);
-    const uint32_t base = shard->batches.open->effect_count;
-    if (!eval_fits_disk(job, effects.size)) task_abort(job);
+    const uint32_t first = shard->batches.open->effect_count;
     for (uint64_t at = 0, size = 0; at < effects.size; at += size) {
-        struct effect effect;
-        CHECK(effect_decode_trusted(slice_of(effects.data + at, effects.size - at), &effect,
-                                    &size) == OK);
-        CHECK(effect.kind != EFFECT_FLUSH);
-        if (at > 0) effect.flags |= EFFECT_FLAG_JOINED;
-        /* The revision is an ordinal in the same entry. */
-        if (effect.previous_revision != 0 && revision_index(effect.previous_revision) == 0)
-            effect.previous_revision += base;
-        view_add(shard, &effect);
-        if (!space_has_elements(effect.space))
-            blocking_signal(shard, space_database(effect.space), effect.key);
+        struct effect effect = effect_at(effects, at, &size);
+        const bool is_key = !space_has_elements(effect.space);
+        const struct item before = view_find(shard, effect.space, effect.key, false);
+        /* As in a roll forward, only a reserved key can have disappeared. */
+        if (is_key && !before.exists && effect.kind != EFFECT_PUT) continue;
+        effect.previous_revision = before.previous;
+        effect.flags &= (uint8_t)~EFFECT_FLAG_JOINED;
+        if (shard->batches.open->effect_count > first) effect.flags |= EFFECT_FLAG_JOINED;
+        /* The delete of a missing subkey only reports an entry of a block to change feeds. */
+        if (before.exists || effect.kind == EFFECT_PUT) {
+            view_add(shard, &effect);
+        } else {
+            batches_add(&shard->batches, &effect);
+        }
+        if (is_key) blocking_signal(shard, space_database(effect.space), effect.key);
     }
     budget_charge(&shard->budget,
-                  write_set->batches.open->effect_count / BUDGET_EFFECTS_PER_COMMAND);
+                  (shard->batches.open->effect_count - first) / BUDGET_EFFECTS_PER_COMMAND);
 }
 
 void write_set_commit(struct write_set *write_set)
 {
     write_set->job->task->is_committed = true;
-    if (write_set->batches.open->effect_count == 0) return;
+    if (write_set->effect_count == 0) return;
     CHECK(write_set_may_commit(write_set));
     check_growth(write_set->job, &write_set->growth);
-    if (is_large(write_set)) {
+    if (write_set->is_large) {
         put_commit_record(write_set);
     } else {
-        copy_effects(write_set);
+        if (!eval_fits_disk(write_set->job, write_set->effects.size)) task_abort(write_set->job);
+        write_set_apply(write_set->job->shard, write_set->effects);
     }
     write_set->job->batch = write_set->job->shard->batches.open->number;
     write_set->job->wrote = write_set->whole.wrote;
+}
+
+/* ---- intent ---------------------------------------------------------------------------------- */
+
+void write_set_put_intent(struct write_set *write_set, const struct intent_id *id,
+                          struct buf *record)
+{
+    struct eval *job = write_set->job;
+    struct buf *locks = task_buf(job);
+    const uint32_t whole_databases = job_locked_databases(job->job);
+    struct intent intent = {.flushed_databases = write_set->flushed};
+    select_effects(write_set);
+    if (write_set->effect_count > 0) check_growth(job, &write_set->growth);
+    if (!exceeds(write_set, INTENT_SIZE_MAX) && job_list_locks(job->job, locks)) {
+        intent.locks = buf_slice(locks);
+        intent.effects = write_set->effects;
+    } else {
+        put_prewrite(write_set, true);
+        intent.prewrite = write_set->prewrite;
+    }
+    intent.wide_databases = (uint16_t)(whole_databases | intent.prewrite.databases);
+    if (intent.wide_databases == 0 && locks->size == 0) return;
+    while (shard_is_full(job->shard)) job_pause(job->job, true);
+    if (!shard_may_delete(job->shard) ||
+        !store_fits(job->shard->store, 2 * (intent.effects.size + locks->size)))
+        task_fail(job, NOSPACE_TEXT);
+    job_exit_if_aborted(job->job);
+    intent_encode(&intent, record);
+    intents_put(job->shard, id, buf_slice(record), whole_databases);
+    job->shard->distributed.stats.prepare_count++;
 }

@@ -126,7 +126,8 @@ static void finish(struct eval *eval)
         if (!is_metadata_kept(collection)) {
             write_metadata(collection);
         } else if (eval->write_set == NULL) { /* Otherwise this task's job holds the key. */
-            jobs->is_hit |= jobs_is_locked(jobs, eval->job, collection->database, collection->key);
+            jobs->is_hit |= jobs_is_locked(eval->shard, eval->job, collection->database,
+                                           collection->key);
             jobs_note_use(eval->shard, collection->database, collection->key);
         }
     }

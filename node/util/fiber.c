@@ -76,7 +76,7 @@ __attribute__((noinline)) static void make_context(struct fiber *fiber)
                 (uint32_t)address);
 }
 
-struct fiber *fiber_create(void (*function)(void *argument), void *argument)
+static struct fiber *allocate(void)
 {
     struct fiber *fiber = mem_zero(sizeof *fiber);
     fiber->memory = mmap(NULL, GUARD_SIZE + STACK_SIZE, PROT_READ | PROT_WRITE,
@@ -86,8 +86,25 @@ struct fiber *fiber_create(void (*function)(void *argument), void *argument)
     }
     fiber->own.stack = fiber->memory + GUARD_SIZE;
     fiber->own.stack_size = STACK_SIZE;
+    return fiber;
+}
+
+static void unpoison(const struct fiber *fiber)
+{
+    if (__asan_unpoison_memory_region != NULL)
+        __asan_unpoison_memory_region(fiber->memory + GUARD_SIZE, STACK_SIZE);
+}
+
+struct fiber *fiber_reuse(struct fiber *fiber, void (*function)(void *argument), void *argument)
+{
+    if (fiber == NULL) {
+        fiber = allocate();
+    } else {
+        unpoison(fiber);
+    }
     fiber->function = function;
     fiber->argument = argument;
+    fiber->has_returned = false;
     make_context(fiber);
     return fiber;
 }
@@ -106,8 +123,7 @@ void fiber_pause(struct fiber *fiber)
 
 void fiber_destroy(struct fiber *fiber)
 {
-    if (__asan_unpoison_memory_region != NULL)
-        __asan_unpoison_memory_region(fiber->memory + GUARD_SIZE, STACK_SIZE);
+    unpoison(fiber);
     CHECK(munmap(fiber->memory, GUARD_SIZE + STACK_SIZE) == 0);
     mem_free(fiber);
 }

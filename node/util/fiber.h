@@ -6,7 +6,8 @@
 
 struct fiber;
 
-struct fiber *fiber_create(void (*function)(void *argument), void *argument);
+/* Prepares @fiber, whose earlier function is abandoned, to call @function. NULL creates one. */
+struct fiber *fiber_reuse(struct fiber *fiber, void (*function)(void *argument), void *argument);
 /* Runs the fiber until it pauses (false) or returns (true). */
 bool fiber_resume(struct fiber *fiber);
 void fiber_pause(struct fiber *fiber); /* Call from within the fiber. */

@@ -1,0 +1,226 @@
+#include "node/shard/intents.h"
+
+#include "node/shard/databases.h"
+#include "node/shard/view.h"
+#include "node/shard/write_set.h"
+#include "node/util/context.h"
+#include "storage/store_disk.h"
+
+#define WIDE_LOCK_SIZE (ELEMENT_ID_SIZE + 1u)
+
+static bool has_bit(uint32_t databases, uint32_t database)
+{
+    return (databases >> database & 1) != 0;
+}
+
+static bool has_applied(const struct shard *shard, uint32_t database, uint8_t section)
+{
+    struct intent_walk walk = intent_walk(shard->store, database, section);
+    return intent_next(&walk);
+}
+
+static bool is_in_flight(const struct shard *shard, uint32_t database)
+{
+    return shard->intents.put_batches[database] > shard->batches.retired_number;
+}
+
+static void wake_waiters(struct shard *shard)
+{
+    shard->jobs.ended_count++;
+    shard->jobs.dropped_count++;
+    if (shard->intents.has_waiters) context_wake(shard->core);
+}
+
+NOINLINE void intents_refresh(struct shard *shard)
+{
+    struct intents *intents = &shard->intents;
+    const uint32_t spaces = store_spaces(shard->store)->made & ~SPACES_OF_KEYS;
+    uint32_t candidates = intents->databases;
+    if (candidates != 0) wake_waiters(shard);
+    /* A leader has logged all newer intents itself. */
+    if (!shard->was_ready || replica_term(shard->replica) != shard->term) {
+        SPACES_EACH(space, spaces) candidates |= 1u << space_database(space);
+    }
+    intents->databases = intents->wide_databases = 0;
+    for (; candidates != 0; candidates &= candidates - 1) {
+        const uint32_t database = (uint32_t)__builtin_ctz(candidates);
+        if (!is_in_flight(shard, database) && !has_applied(shard, database, 0)) continue;
+        intents->databases |= 1u << database;
+        if (has_applied(shard, database, ELEMENT_WIDE_LOCK))
+            intents->wide_databases |= 1u << database;
+    }
+}
+
+/* ---- locks ----------------------------------------------------------------------------------- */
+
+static struct slice lock_key(struct shard *shard, uint32_t database, struct slice key)
+{
+    const struct prewrite locks = intent_key_locks(database);
+    return prewrite_lock_key(&shard->intents.key, &locks.id, database, key);
+}
+
+static bool has_wide_lock(const struct shard *shard, uint32_t database, struct slice key)
+{
+    if (!has_bit(shard->intents.wide_databases, database)) return false;
+    struct intent_walk walk = intent_walk(shard->store, database, ELEMENT_WIDE_LOCK);
+    while (intent_next(&walk)) {
+        const struct slice value = keydir_info(walk.entry).inline_value;
+        if (value.size != WIDE_LOCK_SIZE) {
+            if (reserved_key(key)) continue;
+            return true;
+        }
+        const struct prewrite prewrite = {.id = element_id_at(value.data),
+                                          .database = value.data[ELEMENT_ID_SIZE] % SPACE_DATABASES,
+                                          .databases = UINT16_MAX};
+        if (prewrite_locks(shard->store, &prewrite, database, key)) return true;
+    }
+    return false;
+}
+
+static struct item find_lock(struct shard *shard, uint32_t database, struct slice key,
+                             bool is_applied)
+{
+    if (!has_bit(shard->intents.databases, database)) return (struct item){0};
+    if (has_wide_lock(shard, database, key)) return (struct item){.exists = true};
+    return view_find(shard, space_of_elements(database), lock_key(shard, database, key),
+                     is_applied);
+}
+
+NOINLINE bool intents_lock_key(struct shard *shard, uint32_t database, struct slice key)
+{
+    return find_lock(shard, database, key, false).exists;
+}
+
+NOINLINE bool intents_block(struct eval *eval, struct slice key)
+{
+    const struct item lock = find_lock(eval->shard, space_database(eval_space(eval, key)), key,
+                                       eval->is_local || eval->is_applied);
+    if (lock.flight > eval->batch) eval->batch = lock.flight;
+    return lock.exists;
+}
+
+bool intents_lock_any(const struct shard *shard, uint32_t databases)
+{
+    for (uint32_t left = databases & shard->intents.databases; left != 0; left &= left - 1) {
+        const uint32_t database = (uint32_t)__builtin_ctz(left);
+        if (is_in_flight(shard, database) || has_applied(shard, database, 0)) return true;
+    }
+    return false;
+}
+
+bool intents_lock_slots(const struct shard *shard, struct slot_range range)
+{
+    const uint32_t database = databases_stored(shard, range.database);
+    struct intent_walk walk = intent_walk(shard->store, database, ELEMENT_LOCK);
+    while (intent_next(&walk)) {
+        const uint32_t slot = slot_of_key(walk.name);
+        if (slot >= range.first && slot <= range.last) return true;
+    }
+    return is_in_flight(shard, database) || has_bit(shard->intents.wide_databases, database);
+}
+
+bool intents_precede(const struct shard *shard, uint32_t database, uint64_t revision)
+{
+    struct intent_walk walk = intent_walk(shard->store, database, 0);
+    while (intent_next(&walk)) {
+        if (keydir_info(walk.entry).revision <= revision) return true;
+    }
+    return false;
+}
+
+bool intents_lock_range(const struct shard *shard, uint32_t database, struct slice from,
+                        struct slice to)
+{
+    const struct prewrite locks = intent_key_locks(database);
+    return has_bit(shard->intents.wide_databases, database) ||
+           prewrite_locks_range(shard->store, &locks, database, from, to);
+}
+
+/* ---- the leader ------------------------------------------------------------------------------ */
+
+static void change(struct shard *shard, uint8_t kind, uint32_t database, struct slice key,
+                   struct slice value)
+{
+    const uint16_t space = space_of_elements(database);
+    const struct item before = view_find(shard, space, key, false);
+    if (kind == EFFECT_PUT) {
+        shard->intents.put_batches[database] = shard->batches.open->number;
+        shard->intents.databases |= 1u << database;
+    } else if (!before.exists) {
+        return; /* The transaction has flushed it. */
+    }
+    batches_add(&shard->batches, &(struct effect){.kind = kind,
+                                                  .space = space,
+                                                  .previous_revision = before.previous,
+                                                  .key = key,
+                                                  .value = value});
+}
+
+/* The record goes to the highest locked database: a lock in database 0 may be for a reserved key only, and does not
+ * show that the shard owns slots there. */
+static void change_all(struct shard *shard, uint8_t kind, const struct intent_id *id,
+                       const struct intent *intent, struct slice record, uint32_t whole_databases)
+{
+    struct buf *key = &shard->intents.key;
+    uint8_t wide[WIDE_LOCK_SIZE];
+    uint32_t databases = intent->wide_databases;
+    memcpy(wide, intent->prewrite.id.bytes, ELEMENT_ID_SIZE);
+    wide[ELEMENT_ID_SIZE] = intent->prewrite.database;
+    for (uint32_t left = databases; left != 0; left &= left - 1) {
+        const uint32_t database = (uint32_t)__builtin_ctz(left);
+        const bool has_value = kind == EFFECT_PUT && !has_bit(whole_databases, database);
+        change(shard, kind, database, intent_key(key, ELEMENT_WIDE_LOCK, id),
+               slice_of(wide, has_value ? sizeof wide : 0));
+    }
+    for (struct reader locks = reader_of(intent->locks); locks.at != locks.end;) {
+        const uint32_t database = reader_u8(&locks);
+        change(shard, kind, database, lock_key(shard, database, reader_sized(&locks)),
+               (struct slice){0});
+        databases |= 1u << database;
+    }
+    change(shard, kind, 31 - (uint32_t)__builtin_clz(databases | 1),
+           intent_key(key, ELEMENT_INTENT, id), record);
+}
+
+static void mark_garbage(struct shard *shard, uint8_t kind, const struct prewrite *prewrite)
+{
+    if (element_id_is_none(&prewrite->id)) return;
+    gc_change_task(shard, prewrite->database, kind, ELEMENT_GARBAGE, &prewrite->id,
+                   (struct slice){0});
+}
+
+void intents_put(struct shard *shard, const struct intent_id *id, struct slice record,
+                 uint32_t whole_databases)
+{
+    struct intent intent;
+    CHECK(intent_decode(record, &intent));
+    change_all(shard, EFFECT_PUT, id, &intent, record, whole_databases);
+    mark_garbage(shard, EFFECT_DELETE, &intent.prewrite);
+}
+
+bool intents_may_resolve(const struct shard *shard, const struct intent *intent, bool commits)
+{
+    if (shard_is_full(shard) || !shard_may_delete(shard)) return false;
+    if (!commits) return true;
+    /* A flush would remove another transaction's lock of a reserved key. */
+    if (has_bit(intent->flushed_databases, 0) &&
+        (is_in_flight(shard, 0) || has_applied(shard, 0, ELEMENT_LOCK)))
+        return false;
+    return (intent->prewrite.size == 0 || shard->jobs.roll_forward == NULL) &&
+           store_fits(shard->store, batches_open_size(&shard->batches) + intent->effects.size);
+}
+
+void intents_resolve(struct shard *shard, const struct intent_id *id, const struct intent *intent,
+                     bool commits)
+{
+    uint8_t bytes[PREWRITE_RECORD_SIZE];
+    change_all(shard, EFFECT_DELETE, id, intent, (struct slice){0}, 0);
+    if (commits && intent->prewrite.size > 0) {
+        shard_put_own(shard, prewrite_key(), prewrite_encode(&intent->prewrite, bytes));
+        roll_forward_refresh(shard);
+    } else {
+        mark_garbage(shard, EFFECT_PUT, &intent->prewrite);
+        if (commits) write_set_apply(shard, intent->effects);
+    }
+    wake_waiters(shard);
+}
