@@ -20,6 +20,7 @@ import permissions  # noqa: E402
 import random_types  # noqa: E402
 from harness import Cluster  # noqa: E402
 from reference import Raw, Redis  # noqa: E402
+from sharding import PATIENT, ShardedCluster  # noqa: E402
 
 # Of each connection: pipelines, and the commands in one.
 PIPELINES, DEPTH_MAX = 25, 16
@@ -340,11 +341,13 @@ class Both:
 
 @unittest.skipUnless(shutil.which("redis-server"), "redis-server is not installed")
 class LikeRedis(unittest.TestCase):
-    def compare(self, redis, rounds, families, same=likeness.same, **options):
+    def compare(self, redis, rounds, families, same=likeness.same, is_split=False, **options):
         """The same seed every time, so that a green commit is green for everybody; the long run takes a new one."""
         seed = int(os.environ.get("SEED", time.time() if harness.LONG else 1))
         answered = collections.Counter()
-        with redis, Cluster(**options) as cluster:
+        cluster = ShardedCluster(3, 3, map(int, random_types.DATABASES), **PATIENT, **options) if is_split else Cluster(**options)
+        rejected = {b"SWAPDB"} if is_split else set()
+        with redis, cluster:
             nodes = [cluster.leader(), *cluster.followers()]
             for number in range(rounds * (20 if harness.LONG else 1)):
                 for family in families:
@@ -354,13 +357,14 @@ class LikeRedis(unittest.TestCase):
                         both.exchange([[b"FLUSHALL"], [b"SELECT", rng.choice(random_types.DATABASES)]])
                         both.exchange(family.begin(rng, number))
                         for _ in range(PIPELINES):
-                            both.exchange(pipeline(rng, family.make))
+                            both.exchange([one for one in pipeline(rng, family.make) if one[0].upper() not in rejected])
                         both.compare_states(rng)
                     answered += both.answered
             for counter in (b"blocks_written", b"blocks_read") if "block_entries" in options else ():
                 self.assertRegex(b"".join(node.call("INFO", "everything") for node in nodes), counter + b":[1-9]")
         print(f"{answered.total()} replies to {len(answered)} commands were no errors")
-        self.assertEqual(set(), {name for family in families for name in family.names} - set(answered), "never succeeded")
+        self.assertEqual(set(), {name for family in families for name in family.names} - set(answered) - rejected,
+                         "never succeeded")
 
     def test_strings_and_keys(self):
         self.compare(Redis(), 60, [random_types.Strings()])
@@ -370,6 +374,15 @@ class LikeRedis(unittest.TestCase):
 
     def test_newer_commands_beside_redis_8(self):
         self.compare(Redis("8.8"), 10, random_types.OF_8)
+
+    def test_split_databases(self):
+        """The most frequent keys, a, b and c, are in three different shards."""
+        self.compare(Redis("7.4"), 4, [random_types.Strings(), *random_types.OF_7_4], is_split=True)
+
+    def test_split_databases_beside_redis_8(self):
+        if not harness.LONG:
+            self.skipTest("runs with --long")
+        self.compare(Redis("8.8"), 2, random_types.OF_8, is_split=True)
 
     def test_lists_and_streams_in_blocks(self):
         for release, families in (("7.4", random_types.OF_7_4), ("8.8", random_types.OF_8)):
