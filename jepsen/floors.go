@@ -8,6 +8,7 @@ import (
 
 	"flashkv/jepsen/check"
 	"flashkv/jepsen/history"
+	"flashkv/jepsen/workload"
 )
 
 // A run in which too little happened proves nothing, so it is invalid, not good.
@@ -85,6 +86,9 @@ func (t *trial) tooLittle() []string {
 	possible := len(t.faults) - len(t.impossible)
 	if t.history.Sharded {
 		possible--
+		if slices.ContainsFunc(t.workloads, workload.CrossesShards) {
+			want("cross-shard prepares", int(t.prepares.Load()), kindOperationsMin)
+		}
 		want("resharding operations", t.nemesis.Reshards, max(reshardsMin, seconds/leaderSeconds))
 	}
 	if possible > 0 {
@@ -112,7 +116,8 @@ func (t *trial) String() string {
 	}
 	sort.Strings(faults)
 	if t.history.Sharded {
-		faults = append(faults, fmt.Sprintf("during %d resharding operations", t.nemesis.Reshards))
+		faults = append(faults, fmt.Sprintf("during %d resharding operations and %d cross-shard prepares",
+			t.nemesis.Reshards, t.prepares.Load()))
 	}
 	return fmt.Sprintf("%d nodes, %v, %d operations (%d unknown), %d faults (%s), %d changes of leader, seed %d",
 		t.nodes, t.length, f.operations, f.unknown, f.happened, strings.Join(faults, ", "), f.leaders, t.seed)

@@ -31,6 +31,7 @@ func TestARunBelowAFloorIsInvalid(t *testing.T) {
 		"changes of leader: 0":         func(run *trial) { run.history.Events = run.history.Events[:1] },
 		"in percent: 50":               func(run *trial) { run.nemesis.Intended["kill"]++ },
 		"of the kind corrupt: 0":       func(run *trial) { run.nemesis.Intended["corrupt"]++ },
+		"cross-shard prepares: 0":      func(run *trial) { run.history.Sharded, run.workloads = true, []string{"bank"} },
 	} {
 		run := justEnough()
 		spoil(run)

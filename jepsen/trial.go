@@ -45,6 +45,7 @@ type trial struct {
 	counts     map[string]int // of the checkers' anomalies, by kind: only some of them are shown
 	history    history.History
 	leaseReads atomic.Int64
+	prepares   atomic.Int64 // by the participants of cross-shard writes
 }
 
 const (
@@ -89,7 +90,10 @@ func (t *trial) run(ctx context.Context) error {
 	defer stopWatching()
 	go t.cluster.WatchLeaders(watching, t.recorder)
 	if t.leases {
-		go t.cluster.CountLeaseReads(watching, &t.leaseReads)
+		go t.cluster.Count(watching, "raft_lease_reads", &t.leaseReads)
+	}
+	if t.history.Sharded {
+		go t.cluster.Count(watching, "cross_shard_prepares", &t.prepares)
 	}
 	var log *cluster.LogReader
 	if !t.history.Sharded { // Shards have no common log.
@@ -128,7 +132,7 @@ func (t *trial) attack(ctx context.Context) ([]workload.Workload, error) {
 	var loads []workload.Workload
 	var clients sync.WaitGroup
 	for _, name := range t.workloads {
-		load := workload.New(name)
+		load := workload.New(name, t.history.Sharded)
 		loads = append(loads, load)
 		first := workload.NewClient(t.cluster, t.recorder, t.seed, nil)
 		err := load.Prepare(first)

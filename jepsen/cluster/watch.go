@@ -38,8 +38,9 @@ func (c *Cluster) WatchLeaders(ctx context.Context, recorder *history.Recorder) 
 	}
 }
 
-// CountLeaseReads adds the nodes' lease reads to total until the context ends. It misses those just before a crash.
-func (c *Cluster) CountLeaseReads(ctx context.Context, total *atomic.Int64) {
+// Count adds the increases of a counter in the nodes' INFO to total until the context ends. It misses those just before
+// a crash.
+func (c *Cluster) Count(ctx context.Context, field string, total *atomic.Int64) {
 	last := map[*Node]int64{}
 	for ; ctx.Err() == nil; time.Sleep(5 * lookInterval) {
 		for _, node := range c.Nodes() {
@@ -48,7 +49,7 @@ func (c *Cluster) CountLeaseReads(ctx context.Context, total *atomic.Int64) {
 				continue
 			}
 			var count int64
-			_, rest, _ := strings.Cut(fmt.Sprintf("%s", reply), "raft_lease_reads:")
+			_, rest, _ := strings.Cut(fmt.Sprintf("%s", reply), "\n"+field+":")
 			if _, err := fmt.Sscan(rest, &count); err == nil {
 				total.Add(max(0, count-last[node]))
 				last[node] = count

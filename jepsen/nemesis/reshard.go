@@ -21,6 +21,7 @@ const (
 	// reshardLimit is the time to finish the current cycle after the last other fault.
 	reshardLimit    = 90 * time.Second
 	reshardPauseMax = 800 * time.Millisecond
+	splitMax        = 15 * time.Second // without a migration
 	reshardPoll     = 100 * time.Millisecond
 )
 
@@ -42,9 +43,9 @@ func (n *Nemesis) startResharding(attacking context.Context) (finish func() erro
 	ctx, cancel := context.WithCancel(context.Background())
 	result := make(chan error)
 	go func() {
-		err := r.cycle(ctx)
+		err := r.cycle(ctx, attacking)
 		for err == nil && attacking.Err() == nil {
-			err = r.cycle(ctx)
+			err = r.cycle(ctx, attacking)
 		}
 		result <- err
 	}()
@@ -61,12 +62,17 @@ func (n *Nemesis) startResharding(attacking context.Context) (finish func() erro
 	}
 }
 
-// cycle ends with whole databases, which the final reads of key ranges need.
-func (r *resharder) cycle(ctx context.Context) error {
+// cycle splits the database early and leaves it split for a while, so that most faults hit cross-shard transactions.
+func (r *resharder) cycle(ctx, attacking context.Context) error {
 	always := func(words ...any) plan { return func(cluster.ShardList) []any { return words } }
+	stay := func(cluster.ShardList) []any {
+		end, _ := attacking.Deadline()
+		wait(attacking, min(splitMax, time.Until(end)/4))
+		return nil
+	}
 	for _, next := range []plan{
-		addShard, addShard, r.relocate("MOVE", 0), always("SPLIT", 0), r.relocate("MOVE", 1), r.removeShard,
-		addShard, always("REBALANCE"), r.relocate("MERGE", 0),
+		addShard, addShard, always("SPLIT", 0), stay, r.relocate("MOVE", 1), r.removeShard,
+		addShard, always("REBALANCE"), r.relocate("MERGE", 0), r.relocate("MOVE", 0),
 	} {
 		if err := r.complete(ctx, next); err != nil {
 			return fmt.Errorf("%s: %w", Reshard, err)

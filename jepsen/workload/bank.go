@@ -17,7 +17,7 @@ const (
 	transferLimit = 20
 )
 
-func account(number int) string { return fmt.Sprintf("{bank}:%d", number) }
+func account(number int) string { return fmt.Sprintf("bank:%d", number) }
 
 func accounts() []any {
 	var names []any
@@ -42,8 +42,12 @@ func (w *bank) Prepare(c *Client) error {
 
 func (w *bank) Client(c *Client, _ int) func() {
 	return func() {
-		if c.Intn(3) == 0 {
+		switch c.Intn(9) {
+		case 0, 1:
 			w.read(c)
+			return
+		case 2:
+			w.readRange(c)
 			return
 		}
 		from := c.Intn(accountCount)
@@ -72,6 +76,24 @@ func (w *bank) read(c *Client) bool {
 		return balances
 	}, append([]any{"MGET"}, accounts()...)...)
 	return known
+}
+
+// readRange depends on a consistent snapshot, also of several shards.
+func (w *bank) readRange(c *Client) {
+	c.do(history.Op{Kind: check.BankRead}, func(conn *resp.Conn) (any, error) {
+		reply, err := conn.Call("KV.RANGE", account(0), account(accountCount))
+		if err != nil {
+			return nil, err
+		}
+		entries, _ := reply.([]any)
+		balances := check.Balances{Of: map[string]int64{}}
+		for _, entry := range entries {
+			if fields, _ := entry.([]any); len(fields) >= 2 {
+				balances.Of[text(fields[0])] = count(fields[1]).(check.Count).Value
+			}
+		}
+		return balances, firstError(entries)
+	})
 }
 
 // move writes balances that it computed, so it is only right while nobody else changes them.

@@ -22,6 +22,7 @@ type Client struct {
 	recorder *history.Recorder
 	pinned   *cluster.Node // if it stays with one
 	number   int
+	database int // that its next connection selects
 	node     *cluster.Node
 	conn     *resp.Conn
 }
@@ -57,7 +58,18 @@ func (c *Client) connect() bool {
 		return false
 	}
 	c.conn = conn
-	return true
+	if c.database != 0 {
+		if _, err := conn.Call("SELECT", c.database); err != nil {
+			c.Close()
+		}
+	}
+	return c.conn != nil
+}
+
+// use switches to a database, on a new connection.
+func (c *Client) use(database int) {
+	c.Close()
+	c.database = database
 }
 
 // nothing is why an operation certainly did not happen.
@@ -88,11 +100,11 @@ func Expected(op history.Op) bool {
 }
 
 // ExpectedOfSharding tells whether an outcome is possible while slots move, even without faults: a migration ends the
-// history of a database, and a split database has no key ranges.
+// history of a database.
 func ExpectedOfSharding(op history.Op) bool {
 	code := resp.Error(op.Error).Code()
-	isRange := op.Kind == check.FeedOpen || op.Kind == check.FeedRange || op.Kind == check.SetRead
-	return op.Error == "" || op.Error == errAborted.Error() || isRange && (code == "COMPACTED" || code == "CROSSSLOT")
+	isRange := op.Kind == check.FeedOpen || op.Kind == check.FeedRange || op.Kind == check.SetRead || op.Kind == check.BankRead
+	return op.Error == "" || op.Error == errAborted.Error() || isRange && code == "COMPACTED"
 }
 
 const (

@@ -30,9 +30,9 @@ func (w *queues) Client(c *Client, _ int) func() {
 		case chance < 53:
 			takeJob(c, queue, "LPOP", queue)
 		case chance < 63:
-			takeJob(c, queue, "BLMOVE", queue, "{"+queue+"}/taken", "LEFT", "RIGHT", waitSeconds)
+			takeJob(c, queue, "BLMOVE", queue, queue+"/taken", "LEFT", "RIGHT", waitSeconds)
 		default:
-			takeJob(c, queue, "BLPOP", "{"+queue+"}/none", queue, waitSeconds)
+			takeJob(c, queue, "BLPOP", fmt.Sprint(queue, "/none", c.Intn(4)), queue, waitSeconds)
 		}
 	}
 }

@@ -21,27 +21,29 @@ type Workload interface {
 	Finish(c *Client) error
 }
 
-// Keys that commands use together have a hash tag, so that the database can be split.
 var workloads = map[string]func() Workload{
 	"register": func() Workload { return &registers{keys: newKeys("register", 4, 200)} },
 	"cas":      func() Workload { return &registers{keys: newKeys("cas", 3, 200), swaps: true} },
 	"counter":  func() Workload { return &counters{keys: newKeys("counter", 2, 400)} },
 	"set":      func() Workload { return &sets{keys: newKeys("set", 2, 300)} },
-	"append":   func() Workload { return &lists{keys: newKeys("{list}", 8, 80)} },
+	"append":   func() Workload { return &lists{keys: newKeys("list", 8, 80)} },
 	"bank":     func() Workload { return &bank{} },
 	"lock":     func() Workload { return &locks{keys: newKeys("lock", 2, 500)} },
-	"feed":     func() Workload { return &feeds{prefix: "{feed}/"} },
-	"past":     func() Workload { return &past{feeds{prefix: "{past}/"}} },
+	"feed":     func() Workload { return &feeds{prefix: "feed/"} },
+	"past":     func() Workload { return &past{feeds{prefix: "past/"}} },
 	"once":     func() Workload { return &once{keys: newKeys("once", 2, 400)} },
 	"expiry":   func() Workload { return &expiry{keys: newKeys("expiry", 6, 30)} },
 	"queue":    func() Workload { return &queues{keys: newKeys("queue", 1, 400)} },
 	"sadd":     func() Workload { return &sets{keys: newKeys("sadd", 2, 300), native: true} },
 	Large:      func() Workload { return &large{keys: newKeys("large", 1, 1000)} },
-	"rpush":    func() Workload { return &lists{keys: newKeys("{rpush}", 8, 80), native: true} },
+	"rpush":    func() Workload { return &lists{keys: newKeys("rpush", 8, 80), native: true} },
 }
 
 // OfCollections are the workloads that the release before cannot run.
 var OfCollections = map[string]bool{"queue": true, "sadd": true, "rpush": true, Large: true}
+
+// CrossesShards tells whether a workload's transactions span the shards of a split database.
+func CrossesShards(name string) bool { return name == "bank" || name == "append" || name == "rpush" }
 
 // Names lists the workloads.
 func Names() []string {
@@ -54,7 +56,28 @@ func Names() []string {
 }
 
 // New makes the workload of one of Names.
-func New(name string) Workload { return workloads[name]() }
+func New(name string, sharded bool) Workload {
+	if sharded && (name == "feed" || name == "past") {
+		return unsplit{workloads[name]()}
+	}
+	return workloads[name]()
+}
+
+// unsplit runs a workload in a database that moves but stays whole, for checkers that need totally ordered revisions.
+type unsplit struct{ Workload }
+
+const unsplitDatabase = 1
+
+func (w unsplit) Client(c *Client, number int) func() {
+	c.use(unsplitDatabase)
+	return w.Workload.Client(c, number)
+}
+
+func (w unsplit) Finish(c *Client) error {
+	c.use(unsplitDatabase)
+	defer c.use(0)
+	return w.Workload.Finish(c)
+}
 
 // keys are those that clients share. Each is used for so many operations, then another one takes its place: that bounds
 // what a checker has to try.
