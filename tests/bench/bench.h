@@ -166,6 +166,7 @@ enum bench_kind bench_pick_kind(struct bench *bench);
 /* A value of options.value_size bytes, borrowed. */
 const uint8_t *bench_value(struct bench *bench);
 uint32_t bench_slot(uint32_t key);
+uint32_t bench_pick_in_slots(struct bench *bench, struct bench_slots slots); /* a random key */
 void bench_digits(uint8_t *digits, uint32_t key); /* BENCH_DIGITS of them */
 /* Keeps @text if it is the first error: also a warm-up that fails says what the rest of the run will be. */
 void bench_note_error(struct bench *bench, const void *text, size_t size);

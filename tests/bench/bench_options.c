@@ -48,6 +48,7 @@ static const char *const usage[] = {
     "  --keys N                   number of keys, named like key:000000000000 (default 100000)\n"
     "  --first-key N              number of the first key (default 0)\n"
     "  --slots FIRST-LAST         use only the keys in these hash slots, to load one shard\n"
+    "  --pair-slots FIRST-LAST    send MSET and MGET, with a second key in these hash slots\n"
     "  --distribution NAME        of keys: uniform (default); zipfian: a few keys are hot\n"
     "                             (default for ycsb); latest: the highest keys are hot (ycsb-d)\n"
     "  --value-size BYTES         value size to write and expect (default 256, at most 8 MiB)\n"
@@ -239,16 +240,15 @@ static void parse_targets(struct bench_options *options, const char *text)
     }
 }
 
-static void parse_slots(struct bench_options *options, const char *text)
+static struct bench_slots parse_slots(const char *name, const char *text)
 {
     char first[16];
     const size_t size = strcspn(text, "-");
-    if (text[size] == '\0' || size >= sizeof first) bad("slots", text, "a range such as 0-8191");
+    if (text[size] == '\0' || size >= sizeof first) bad(name, text, "a range such as 0-8191");
     snprintf(first, sizeof first, "%.*s", (int)size, text);
-    options->slot_first = whole_of("slots", first, no_units, 0, SLOT_COUNT - 1);
-    const uint32_t last = whole_of("slots", text + size + 1, no_units, options->slot_first,
-                                   SLOT_COUNT - 1);
-    options->slot_count = last - options->slot_first + 1;
+    const uint32_t from = whole_of(name, first, no_units, 0, SLOT_COUNT - 1);
+    const uint32_t last = whole_of(name, text + size + 1, no_units, from, SLOT_COUNT - 1);
+    return (struct bench_slots){.first = from, .count = last - from + 1};
 }
 
 static bool is_loopback(const char *host)
@@ -275,6 +275,7 @@ enum flag {
     KEYS,
     FIRST_KEY,
     SLOTS,
+    PAIR_SLOTS,
     DISTRIBUTION,
     TYPE,
     ELEMENTS,
@@ -325,6 +326,7 @@ static const struct flag_row {
     {"keys", true},
     {"first-key", true},
     {"slots", true},
+    {"pair-slots", true},
     {"distribution", true},
     {"type", true},
     {"elements", true},
@@ -381,7 +383,8 @@ static void set_load(struct bench_options *options, enum flag flag, const char *
         break;
     case KEYS: options->keys = whole(name, value, 1, BENCH_KEYS_MAX); break;
     case FIRST_KEY: options->first_key = whole(name, value, 0, BENCH_KEYS_MAX); break;
-    case SLOTS: parse_slots(options, value); break;
+    case SLOTS: options->slots = parse_slots(name, value); break;
+    case PAIR_SLOTS: options->pair_slots = parse_slots(name, value); break;
     case DISTRIBUTION:
         options->distribution = (enum bench_distribution)choice(name, value,
                                                                 bench_distribution_names);
@@ -473,6 +476,8 @@ static void finish_work(struct bench_options *options, const bool *given)
     }
     if (given[SLOTS] && (options->operation > BENCH_MIX || options->type != BENCH_STRINGS))
         bench_die("--slots requires --operation set, get or mix, with --type string");
+    if (given[PAIR_SLOTS] && (!given[SLOTS] || is_etcd || options->ttl_ms > 0))
+        bench_die("--pair-slots requires --slots and --protocol resp, and excludes --ttl");
     if (options->type == BENCH_STRINGS) options->elements = 1;
     if (is_ycsb && !given[DISTRIBUTION]) {
         options->distribution = options->operation == BENCH_YCSB_D ? BENCH_LATEST : BENCH_ZIPFIAN;

@@ -55,6 +55,10 @@ struct bench_target {
     char port[6];
 };
 
+struct bench_slots {
+    uint32_t first, count; /* A count of 0: the option is not given. */
+};
+
 struct bench_options {
     enum bench_protocol protocol;
     enum bench_operation operation;
@@ -74,11 +78,11 @@ struct bench_options {
     uint32_t random_percent; /* of the bytes of a value; the others repeat */
     uint32_t first_key;
     uint32_t keys;
-    uint32_t slot_first, slot_count; /* of --slots; a count of 0: all keys */
-    uint32_t elements;               /* of a collection; 1 for strings */
-    uint64_t ttl_ms;                 /* 0: none */
-    uint64_t requests;               /* 0: as many as `seconds` allows */
-    double seconds;                  /* 0: until `requests` are done */
+    struct bench_slots slots, pair_slots;
+    uint32_t elements; /* of a collection; 1 for strings */
+    uint64_t ttl_ms;   /* 0: none */
+    uint64_t requests; /* 0: as many as `seconds` allows */
+    double seconds;    /* 0: until `requests` are done */
     double warmup_s;
     double timeout_s;  /* bounds the whole run, whatever else is asked */
     double interval_s; /* 0: no timeline */

@@ -206,6 +206,19 @@ static void put_scan(const struct bench *bench, struct bench_bytes *out,
     for (uint32_t i = 0; i < request->extent; i++) put_name(out, "key", request->key + i);
 }
 
+static void put_pair(struct bench *bench, struct bench_bytes *out, struct bench_request *request)
+{
+    const uint32_t keys[] = {request->key, bench_pick_in_slots(bench, bench->options.pair_slots)};
+    const bool is_write = request->kind == BENCH_WRITE;
+    request->expected = is_write ? EXPECT_OK : EXPECT_VALUES;
+    put_line(out, '*', is_write ? 5 : 3);
+    put_word(out, is_write ? "MSET" : "MGET", 4);
+    for (uint32_t i = 0; i < 2; i++) {
+        put_name(out, "key", keys[i]);
+        if (is_write) put_word(out, bench_value(bench), bench->options.value_size);
+    }
+}
+
 /* Templates are copied whole, which needs no call; what is too much is overwritten or lies behind the end. */
 static inline uint8_t *put_head(struct bench_bytes *out, const struct bench_template *head,
                                 uint32_t key, size_t more)
@@ -231,6 +244,8 @@ static inline void put_request(struct bench *bench, struct bench_bytes *out,
         bench_bytes_put(out, ping, sizeof ping - 1);
     } else if (bench->options.type != BENCH_STRINGS) {
         put_collection(bench, out, request, step);
+    } else if (bench->options.pair_slots.count > 0) {
+        put_pair(bench, out, request);
     } else if (step == BENCH_READ) {
         request->expected = EXPECT_VALUE;
         put_head(out, &bench->get_head, request->key, 0);

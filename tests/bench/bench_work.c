@@ -57,17 +57,22 @@ uint32_t bench_slot(uint32_t key)
     return slot_of_key(slice_of(name, sizeof name));
 }
 
-/* Returns @key if it is in the range of --slots, and otherwise draws keys until one is. */
-static uint32_t key_in_slots(struct bench *bench, uint32_t key)
+static bool is_in_slots(uint32_t key, struct bench_slots slots)
+{
+    return slots.count == 0 || bench_slot(key) - slots.first < slots.count;
+}
+
+uint32_t bench_pick_in_slots(struct bench *bench, struct bench_slots slots)
 {
     const struct bench_options *options = &bench->options;
     for (uint32_t i = 0; i < SLOT_DRAWS_MAX; i++) {
-        if (bench_slot(key) - options->slot_first < options->slot_count) return key;
-        key = options->first_key + (options->distribution == BENCH_UNIFORM
-                                        ? below(bench_random(&bench->random), options->keys)
-                                        : skewed_key(bench));
+        const uint32_t key = options->first_key +
+                             (options->distribution == BENCH_UNIFORM
+                                  ? below(bench_random(&bench->random), options->keys)
+                                  : skewed_key(bench));
+        if (is_in_slots(key, slots)) return key;
     }
-    bench_die("--slots: no key is in these slots: raise --keys");
+    bench_die("no key is in the range of --slots or --pair-slots: raise --keys");
 }
 
 static enum bench_kind kind_of(const struct bench_options *options, uint64_t random)
@@ -102,7 +107,8 @@ void bench_pick(struct bench *bench, struct bench_request *request)
     } else {
         request->key += skewed_key(bench);
     }
-    if (options->slot_count > 0) request->key = key_in_slots(bench, request->key);
+    if (!is_in_slots(request->key, options->slots))
+        request->key = bench_pick_in_slots(bench, options->slots);
     if (request->kind == BENCH_RANGE) {
         request->extent = 1 + below(bench_random(&bench->random), BENCH_SCAN_MAX);
     } else if (options->type != BENCH_STRINGS) {

@@ -79,7 +79,12 @@ class Workloads(unittest.TestCase):
             names = [b"key:%012d" % number for number in range(100)]
             self.assertEqual(sorted(node.call("KEYS", "*")),
                              [name for name in names if 4000 <= binascii.crc_hqx(name, 0) % 16384 <= 9000])
-            for line in ("--slots 7", "--slots 9-8", "--slots 0-16384", "--slots 0-0 --keys 1", "--slots 0-9 --type set"):
+            for operation in ("set", "get"):
+                self.expect_all(2000, measure(node.client_port, "--keys 100 --slots 4000-9000 --pair-slots 0-3999 "
+                                                                f"--requests 2000 --pipeline 50 --operation {operation}"))
+            self.assertEqual(sorted(node.call("KEYS", "*")), [name for name in names if binascii.crc_hqx(name, 0) % 16384 <= 9000])
+            for line in ("--slots 7", "--pair-slots 0-9",
+                         "--slots 9-8", "--slots 0-16384", "--slots 0-0 --keys 1", "--slots 0-9 --type set"):
                 self.assertIn("--slots", kvbench(node.client_port, line).stderr)
 
     def test_cluster_sends_each_key_to_its_master(self):
