@@ -3,6 +3,7 @@
 #include "node/clients/push.h"
 #include "node/clients/tracking_inner.h"
 #include "node/core_inner.h"
+#include "node/shard/ownership.h"
 #include "storage/base/mem.h"
 
 /* One work unit is the cost of examining one effect. */
@@ -104,14 +105,6 @@ static uint64_t answered_number(const struct session *session)
     const uint64_t forwarded = session->head.blocked != NULL ? 0 : session->forward_count;
     const uint64_t open = 1 + forwarded + session->wait_count;
     return tracking_number(session) > open ? tracking_number(session) - open : 0;
-}
-
-void tracking_read(struct core *core, struct tracker *tracker, struct slice key)
-{
-    if (key.size == 0 || key.size > KEY_SIZE_MAX) return; /* Such a key cannot exist. */
-    tracking_table_add(core, tracker, key, tracking_number(tracker->session));
-    /* In broadcast mode a read matters only until it is answered. */
-    if ((tracker->flags & TRACKING_BCAST) != 0) mark_busy(&core->tracking, tracker);
 }
 
 /* ---- writes through this node -------------------------------------------------------------------------------- */
@@ -237,6 +230,53 @@ static void send_deferred(struct core *core, struct tracker *tracker, uint64_t a
         }
     }
     buf_close(&due);
+}
+
+/* ---- accesses ------------------------------------------------------------------------------------------------ */
+
+static bool may_cache(struct tracking *tracking, const struct tracker *tracker, struct slice key)
+{
+    if ((tracker->flags & TRACKING_BCAST) == 0) return true;
+    for (struct span *span = spans_first(&tracking->prefixes, key); span != NULL;
+         span = spans_next(span, key)) {
+        if (LIST_ITEM(span, struct tracking_prefix, span)->tracker == tracker) return true;
+    }
+    return false;
+}
+
+/* A follower's ownership may be outdated, but it invalidates all keys when it applies the release of a slot. */
+static bool is_foreign(struct shard *shard, uint32_t databases, struct slice key)
+{
+    if (shard->ownership == NULL) return false;
+    const uint32_t slot = slot_of_key(key);
+    for (; databases != 0; databases &= databases - 1) {
+        if (!ownership_owns(shard, (uint32_t)__builtin_ctz(databases), slot)) return true;
+    }
+    return false;
+}
+
+void tracking_read(struct core *core, struct tracker *tracker, uint32_t databases, struct slice key)
+{
+    const uint64_t number = tracking_number(tracker->session);
+    if (key.size == 0 || key.size > KEY_SIZE_MAX) return; /* Such a key cannot exist. */
+    if (is_foreign(&core->shard, databases, key)) {
+        /* Also in broadcast mode, where the owner's invalidation could overtake the reply. */
+        if (may_cache(&core->tracking, tracker, key)) defer(&core->tracking, tracker, number, key);
+        return;
+    }
+    tracking_table_add(core, tracker, key, number);
+    /* In broadcast mode a read matters only until it is answered. */
+    if ((tracker->flags & TRACKING_BCAST) != 0) mark_busy(&core->tracking, tracker);
+}
+
+/* The key's owner applies the write, and invalidates the key, only after the coordinator has replied. */
+void tracking_write(struct core *core, struct tracker *tracker, uint32_t databases,
+                    struct slice key)
+{
+    const uint64_t number = tracking_number(tracker->session);
+    if ((tracker->flags & TRACKING_NOLOOP) == 0 && is_foreign(&core->shard, databases, key) &&
+        may_cache(&core->tracking, tracker, key))
+        defer(&core->tracking, tracker, number > 1 ? number - 1 : number, key);
 }
 
 /* ---- changes ------------------------------------------------------------------------------------------------- */

@@ -11,7 +11,9 @@
  *     it has seen everything the leader has committed.
  *   - A client never reads a cached value that it has overwritten through this node, on any connection. While the node
  *     has tracking clients, it holds the reply to a write until it has processed the write's entry (tracking_hold.c).
- *     A follower learns how far to go from the leader's reply (node/cluster/forward.h), or else from a read index. */
+ *     A follower learns how far to go from the leader's reply (node/cluster/forward.h), or else from a read index.
+ *   - A shard does not see the changes of other shards' keys. If it coordinates a command on such keys, it invalidates
+ *     them right after the reply to a read, and before the reply to a write. */
 #ifndef KV_CLIENTS_TRACKING_H
 #define KV_CLIENTS_TRACKING_H
 
@@ -120,8 +122,12 @@ void tracking_match_all_keys(struct core *core, struct tracker *tracker);
 
 /* Returns the number of the head command. A command that another node sends back keeps its number. */
 uint64_t tracking_number(const struct session *session);
-/* Records that the head command of the tracker's session is about to read @key. */
-void tracking_read(struct core *core, struct tracker *tracker, struct slice key);
+/* These record that the head command of the tracker's session will read or write @key in one of the @databases, a
+ * bit for each. */
+void tracking_read(struct core *core, struct tracker *tracker, uint32_t databases,
+                   struct slice key);
+void tracking_write(struct core *core, struct tracker *tracker, uint32_t databases,
+                    struct slice key);
 /* Leader only. Records that a command of @session has just added effects to the open batch: those after the first
  * @effect_count if the open batch is still @batch, otherwise all of them. */
 void tracking_wrote(struct core *core, const struct session *session, uint64_t batch,

@@ -28,6 +28,7 @@ static void open_transaction(struct within *within, const struct getkeys_part *w
     if (!cmd_parts_of_exec(&eval, &within->packed, &within->parser, &parts)) return;
     for (uint32_t at = parts.first; at < parts.end && cmd_parts_next(&eval, &parts, &at, &part);) {
         const struct getkeys_part found = {.args = part.args, .count = part.count};
+        within->has_select |= part.selects;
         if (part.count > 0) buf_append(&within->parts, &found, sizeof found);
     }
 }

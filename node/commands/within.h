@@ -12,6 +12,7 @@ struct within {
     struct buf parts; /* The nested commands found so far (struct getkeys_part). */
     uint64_t given;   /* Bytes of `parts` already returned. */
     struct buf keys;  /* The keys of KV.TXN conditions found so far (struct getkeys_key). */
+    bool has_select;  /* The transaction changes the database. */
     struct buf packed;
     struct resp_parser parser;
 };

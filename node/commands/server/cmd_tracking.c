@@ -8,8 +8,10 @@
 #include "node/router/router.h"
 #include "node/session/sessions.h"
 #include "node/shard/shard.h"
+#include "node/util/context.h"
 
 #define SHOWN_SIZE 64u /* The most bytes of a prefix quoted in an error. */
+#define ANY_DATABASE ((1u << SPACE_DATABASES) - 1)
 
 /* ---- reads --------------------------------------------------------------------------------------------------- */
 
@@ -36,13 +38,13 @@ static void advance_caching(struct tracker *tracker, const struct command *comma
 }
 
 static void note_keys(struct core *core, struct tracker *tracker, const struct command *command,
-                      const struct getkeys_part *part)
+                      const struct getkeys_part *part, uint32_t databases, bool is_write)
 {
     const struct getkeys_run runs[] = {getkeys_fixed(command, part->count),
                                        getkeys_movable(command, part->args, part->count)};
     for (uint32_t i = 0; i < sizeof runs / sizeof runs[0]; i++) {
         for (uint32_t at = runs[i].first; at < runs[i].end; at += runs[i].step) {
-            tracking_read(core, tracker, part->args[at]);
+            (is_write ? tracking_write : tracking_read)(core, tracker, databases, part->args[at]);
         }
     }
 }
@@ -50,6 +52,11 @@ static void note_keys(struct core *core, struct tracker *tracker, const struct c
 static bool is_read(const struct command *command)
 {
     return (command->flags & CMD_READ) != 0 && command->kind == COMMAND_ORDINARY;
+}
+
+static bool is_sharded_write(const struct core *core, const struct command *command)
+{
+    return (command->flags & CMD_WRITE) != 0 && context_shard(core)->ownership != NULL;
 }
 
 /* Returns whether a write may cause an invalidation on its own connection. */
@@ -84,11 +91,18 @@ bool cmd_tracking_note(struct core *core, struct session *session, const struct 
         tracker->write_number = tracking_number(session);
     tracker->noted = noted;
     advance_caching(tracker, command);
-    if (txn_is_open(session) || !should_track(tracker)) return true;
+    const bool is_tracked = should_track(tracker);
+    if (txn_is_open(session) || (!is_tracked && !is_sharded_write(core, command))) return true;
     within_init(&within, command, args, count);
     while ((command = within_next(&within, &part)) != NULL) {
-        if (is_read(command) || (is_forwarded && command->kind == COMMAND_SCRIPT))
-            note_keys(core, tracker, command, &part);
+        const bool is_script = command->kind == COMMAND_SCRIPT;
+        const uint32_t databases = within.has_select ? ANY_DATABASE : 1u << session->database;
+        if (is_script && !is_forwarded) continue;
+        if (is_sharded_write(core, command))
+            note_keys(core, tracker, command, &part, databases, true);
+        /* A script may select any database. */
+        if (is_tracked && (is_script || is_read(command)))
+            note_keys(core, tracker, command, &part, is_script ? ANY_DATABASE : databases, false);
     }
     within_close(&within);
     return true;
@@ -97,10 +111,16 @@ bool cmd_tracking_note(struct core *core, struct session *session, const struct 
 void cmd_tracking_note_call(const struct eval *part)
 {
     struct tracker *tracker = tracking_of(part->session);
+    if (tracker == NULL) return;
     const struct getkeys_part call = {.args = part->args, .count = part->count};
     const bool reads = is_read(part->command) || part->command->kind == COMMAND_SCRIPT;
-    if (tracker != NULL && reads && should_track(tracker))
-        note_keys(part->core, tracker, part->command, &call);
+    /* The commands of a large transaction come here before any SELECT among them has run. */
+    const uint32_t databases = txn_large_is_running(part->session) ? ANY_DATABASE
+                                                                   : 1u << part->selected;
+    if (is_sharded_write(part->core, part->command))
+        note_keys(part->core, tracker, part->command, &call, databases, true);
+    if (reads && should_track(tracker))
+        note_keys(part->core, tracker, part->command, &call, databases, false);
 }
 
 /* ---- TRACKING ------------------------------------------------------------------------------------------------ */
