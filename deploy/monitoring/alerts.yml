@@ -39,6 +39,19 @@ groups:
             Run `kvctl shard list` to see the shard's replicas, and start the nodes that are down with their existing
             data directories. If the quorum is permanently lost, follow docs/operating/backup.md.
 
+      - alert: FlashKVTransactionUnresolved
+        expr: |
+          min by (flashkv_cluster, shard) (flashkv_shard_unresolved_seconds) > 10
+          unless on (flashkv_cluster) ALERTS{alertname=~"FlashKV(Unavailable|ShardUnavailable|DiskFull)", alertstate="firing"}
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: A cross-shard transaction stays unresolved.
+          description: Commands on some keys in shard {{ $labels.shard }} of {{ $labels.flashkv_cluster }} fail.
+          action: >-
+            Run `kvctl doctor` to find the coordinating shard. Both shards need a quorum and free disk space, and their
+            leaders must reach each other.
+
       - alert: FlashKVDiskFull
         expr: |
           group by (flashkv_cluster) (flashkv_disk_full == 1 and flashkv_leader == 1)

@@ -242,6 +242,15 @@ ROWS["Shards"] = [
         graph("Leaders by node", "Shards that each node leads. `kvctl rebalance` evens them out.", "short",
               {NODE: "sum by (instance) (flashkv_shard_leader{N})"}, empty="one shard"),
     ],
+    [
+        graph("Cross-shard commands", "Slower than commands within a shard. Hash tags or a whole database avoid them.", "ops",
+              {name: rate(f"flashkv_cross_shard_{name}_total", among="{C}") for name in ("reads", "writes")}),
+        graph("Cross-shard conflicts", "`INFO contention` names the keys. Failures mean that a shard is unavailable.", "ops",
+              {name.replace("_", " "): rate(f"flashkv_cross_shard_{name}_total", among="{C}")
+               for name in ("lock_waits", "restarts", "failures")}),
+        graph("Unresolved transactions", "Age of the oldest prepared transaction, whose keys are locked.", "s",
+              {SHARD: "min by (shard) (flashkv_shard_unresolved_seconds{C})"}, empty="one shard"),
+    ],
 ]
 
 ROWS["Command families"] = [

@@ -287,10 +287,12 @@ static void warn_of_split(struct request *request)
     }
     const struct control_usage *usage =
         &control_of(request->eval->core)->root->usage[map->owners[database][0]];
-    buf_text(&request->warnings,
-             "commands on keys of different hash slots will fail with CROSSSLOT in this database");
+    buf_text(
+        &request->warnings,
+        "commands on keys of several shards stay atomic but are slower, which hash tags avoid");
     if (usage->cross_slot_counts[database] > 0)
-        buf_printf(&request->warnings, "; about %" PRIu64 " recent commands would have failed",
+        buf_printf(&request->warnings,
+                   "; about %" PRIu64 " recent commands used several hash slots",
                    usage->cross_slot_counts[database]);
     buf_u8(&request->warnings, 0);
     if ((request->operation.targets & 1) != 0 && map->node_count > PLACEMENT_REPLICAS)
@@ -321,8 +323,8 @@ static void warn_of_replacement(struct request *request)
     if (running->is_running && request->map->is_split[running->database] &&
         (running->kind == SHARD_OPERATION_SPLIT || running->kind == SHARD_OPERATION_MERGE))
         buf_printf(&request->warnings,
-                   "database %u stays split, so commands on keys of different hash slots fail with "
-                   "CROSSSLOT: `kvctl database merge %u SHARD` makes it whole%c",
+                   "database %u stays split, so commands on keys of several shards are slower: "
+                   "`kvctl database merge %u SHARD` makes it whole%c",
                    running->database, running->database, 0);
 }
 

@@ -60,6 +60,11 @@ const struct findings *doctor_own_findings(const struct core *core)
     return &core->doctor->shared;
 }
 
+uint64_t doctor_intent_age_ms(const struct core *core)
+{
+    return core->doctor->intent_age_ms;
+}
+
 /* ---- problems ------------------------------------------------------------------------------------------- */
 
 static bool problem_is_open(const struct doctor_problem *problem)
@@ -104,11 +109,12 @@ static struct doctor_problem *add_problem(struct core *core, enum doctor_kind ki
 
 /* The problems of a single replica or shard. Only core 0 observes those of nodes and of the cluster. */
 static const bool is_per_shard[DOCTOR_KINDS] = {
-    [DOCTOR_ELECTIONS] = true,  [DOCTOR_LAGS] = true,      [DOCTOR_DISK_FULL] = true,
-    [DOCTOR_DISK_HANGS] = true, [DOCTOR_DISK_SLOW] = true, [DOCTOR_QUARANTINED] = true,
-    [DOCTOR_REPAIRING] = true,  [DOCTOR_DAMAGED] = true,   [DOCTOR_WAS_DAMAGED] = true,
-    [DOCTOR_INDEX_FULL] = true, [DOCTOR_STALLS] = true,    [DOCTOR_SCRIPTS] = true,
-    [DOCTOR_BUDGET_FULL] = true};
+    [DOCTOR_ELECTIONS] = true,   [DOCTOR_LAGS] = true,        [DOCTOR_DISK_FULL] = true,
+    [DOCTOR_DISK_HANGS] = true,  [DOCTOR_DISK_SLOW] = true,   [DOCTOR_QUARANTINED] = true,
+    [DOCTOR_REPAIRING] = true,   [DOCTOR_DAMAGED] = true,     [DOCTOR_WAS_DAMAGED] = true,
+    [DOCTOR_INDEX_FULL] = true,  [DOCTOR_STALLS] = true,      [DOCTOR_SCRIPTS] = true,
+    [DOCTOR_BUDGET_FULL] = true, [DOCTOR_CROSS_SHARD] = true, [DOCTOR_CONTENDED] = true,
+    [DOCTOR_UNRESOLVED] = true};
 
 void doctor_observe(struct core *core, enum doctor_kind kind, enum finding_severity severity,
                     const char *member, uint64_t age_ms, const char *advice, const char *format,
@@ -409,6 +415,7 @@ void doctor_tick(struct core *core)
     if (has_state) doctor_check_cluster(core);
     if (has_state) doctor_check_backups(core, doctor);
     if (has_state) doctor_check_shards(core, doctor);
+    if (has_state) doctor_check_transactions(core, doctor);
     close_problems(core);
     merge(core);
     log_problems(core);

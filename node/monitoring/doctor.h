@@ -43,6 +43,8 @@ const struct findings *doctor_findings(const struct core *core);
 const struct findings *doctor_unfiltered(const struct core *core);
 /* Returns the findings that this core sends to its peers. */
 const struct findings *doctor_own_findings(const struct core *core);
+/* Returns a lower bound of the age of this replica's oldest intent (storage/intent.h), or 0. */
+uint64_t doctor_intent_age_ms(const struct core *core);
 
 /* Records that a script has run for more than a second, or that a limit aborted it (@is_aborted). */
 void doctor_record_slow_script(struct core *core, const struct stalls_command *script,

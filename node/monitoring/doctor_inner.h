@@ -89,6 +89,11 @@ struct doctor {
     uint64_t progress; /* a hash of the placement during an operation */
     uint64_t step_ms;  /* how long it has not changed */
 
+    /* doctor_transactions.c */
+    uint64_t executed_count, cross_shard_count, lock_wait_count; /* at the last check */
+    uint64_t intent_revision; /* the newest revision, intent_age_ms ago */
+    uint64_t intent_age_ms;
+
     /* doctor_clients.c */
     /* Counter values at the last check. */
     uint64_t commands_total, forwarded_total, busy_us, request_count, request_us;
@@ -127,6 +132,7 @@ void doctor_check_members(struct core *core); /* tracks reachability; needs no r
 void doctor_check_cluster(struct core *core);
 void doctor_check_backups(struct core *core, struct doctor *doctor);
 void doctor_check_shards(struct core *core, struct doctor *doctor);
+void doctor_check_transactions(struct core *core, struct doctor *doctor);
 void doctor_watch_leader(struct core *core); /* call on every tick */
 
 #endif

@@ -51,6 +51,10 @@ void finding_copy(char *to, uint64_t size, struct slice text);
 const char *finding_size_text(uint64_t size, char text[FINDING_SIZE_TEXT]);
 const char *finding_time_text(uint64_t ms, char text[FINDING_SIZE_TEXT]);
 
+#define FINDING_ADVICE_COLOCATE                                                                    \
+    "Give keys that are used together the same hash tag, as in {user:1}:name, or keep their "      \
+    "database whole: `kvctl database merge DB SHARD`."
+
 /* Texts shared by the node and kvctl. */
 extern const char finding_advice_connection_limit[], finding_advice_disk_full[],
     finding_advice_lost[];

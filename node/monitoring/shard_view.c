@@ -12,6 +12,7 @@
 #include "storage/base/mem.h"
 
 #define REPORT_TTL_MS 10000u
+#define HOT_KEY_TTL_MS 60000u
 
 struct shard_view *shard_view_get(struct core *core)
 {
@@ -55,6 +56,25 @@ const struct shard_report *shard_view_leader(const struct core *core, uint32_t s
     return view != NULL && is_current(core, shard, &view->shards[shard].leader)
                ? &view->shards[shard].leader
                : NULL;
+}
+
+void shard_view_hot_keys(const struct core *core, uint32_t shard,
+                         struct distributed_hot_key keys[DISTRIBUTED_HOT_KEYS])
+{
+    const struct shard *own = context_shard(core);
+    memset(keys, 0, DISTRIBUTED_HOT_KEYS * sizeof *keys);
+    if (shard != own->id) {
+        const struct shard_view_entry *entry = shard_view_local(core, shard);
+        if (entry != NULL) memcpy(keys, entry->hot_keys, sizeof entry->hot_keys);
+        return;
+    }
+    for (uint32_t i = 0; i < DISTRIBUTED_HOT_KEYS; i++) {
+        const struct distributed_hot_key *hot = &own->distributed.stats.hot_keys[i];
+        if (hot->count == 0 || context_now_ms(core) - hot->last_ms > HOT_KEY_TTL_MS) continue;
+        keys[i] = *hot;
+        for (uint32_t name = 0; name < SPACE_DATABASES; name++)
+            if (databases_stored(own, name) == hot->database) keys[i].database = (uint8_t)name;
+    }
 }
 
 const char *shard_view_leader_name(const struct core *core, uint32_t shard)

@@ -6,6 +6,7 @@
 
 #include "node/monitoring/finding.h"
 #include "node/setup/shard_map.h"
+#include "node/shard/distributed.h"
 
 #define SHARD_VIEW_HEALTH_SIZE 200u
 
@@ -27,6 +28,7 @@ enum shard_number {
     SHARD_WRITES,
     SHARD_READS_S,
     SHARD_WRITES_S,
+    SHARD_INTENT_AGE_MS,
     SHARD_NUMBERS
 };
 
@@ -45,6 +47,7 @@ struct shard_view {
         struct shard_report leader, local;
         char health[SHARD_VIEW_HEALTH_SIZE]; /* Of the local replica, like the findings. */
         struct findings findings;
+        struct distributed_hot_key hot_keys[DISTRIBUTED_HOT_KEYS]; /* See shard_view_hot_keys(). */
     } shards[SHARDS_MAX];
     bool is_ready; /* See shard_view_is_ready(). */
 };
@@ -61,6 +64,10 @@ const struct shard_report *shard_view_leader(const struct core *core, uint32_t s
 const char *shard_view_leader_name(const struct core *core, uint32_t shard);
 /* Sums a number over this node's replicas of the shards other than shard 0. */
 uint64_t shard_view_local_sum(const struct core *core, enum shard_number number);
+/* Copies the recently contended keys of this node's replica of @shard, with their databases as clients name them.
+ * Unused entries are zero. */
+void shard_view_hot_keys(const struct core *core, uint32_t shard,
+                         struct distributed_hot_key keys[DISTRIBUTED_HOT_KEYS]);
 
 /* Sums the usage of @database over the @shards, a bit for each. The core's own shard is read from its store. */
 struct shard_usage shard_view_usage(const struct core *core, uint32_t database, uint64_t shards);

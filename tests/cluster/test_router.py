@@ -3,6 +3,7 @@
 import binascii
 import hashlib
 import itertools
+import re
 import socket
 import threading
 import unittest
@@ -214,6 +215,69 @@ class Commands(Base):
         client.socket.shutdown(socket.SHUT_WR)
         self.assertRaisesRegex(Lost, "closed", client.read)
         self.assertEqual(other.pipeline([("RPUSH", key, "b"), ("LLEN", key)]), [1, 1])
+
+    def test_tracking_across_shards(self):
+        def until_reply(client, *words):
+            """Returns the keys that are invalidated before the reply. None stands for all."""
+            client.send(*words)
+            pushes = itertools.takewhile(lambda message: isinstance(message, tuple), (client.read() for _ in range(100)))
+            return {key for push in pushes for key in push[1] or [None]}
+        script = "return {redis.call('get', KEYS[1]), redis.call('get', KEYS[2])}"
+        # The nodes include the coordinator's leader, its followers, and one without a replica.
+        for node, shard in itertools.product(range(4), (0, 1)):
+            own, other = self.key(shard), self.key(2)
+            for mode, commands in (((), [("MGET", own, other)]), (("BCAST", "PREFIX", other), [("MGET", own, other)]),
+                                   ((), [("EVAL_RO", script, 2, own, other)]),
+                                   ((), [("MULTI",), ("GET", own), ("GET", other), ("EXEC",)])):
+                client = self.connect(node, protocol=3)
+                for command in [("CLIENT", "TRACKING", "ON", *mode), *commands]:
+                    until_reply(client, *command)
+                self.assertTrue(any(client.read()[1] in ([other.encode()], None) for _ in range(9)), commands)
+            until_reply(client, "GET", other)
+            self.assertTrue(until_reply(client, "MSET", own, 1, other, 1) & {other.encode(), None})
+
+    def test_notifications_across_shards(self):
+        first, second = self.key(1), self.key(2)
+        writer, listener = self.connect(), self.connect()
+        writer.call("CONFIG", "SET", "notify-keyspace-events", "KA")
+        self.addCleanup(writer.call, "CONFIG", "SET", "notify-keyspace-events", "")
+        listener.call("PSUBSCRIBE", f"__keyspace@0__:{self._testMethodName}*")
+        for command in (("MSET", first, 1, second, 2), ("DEL", second, first), ("RPUSH", first, 1, 2),
+                        ("LMOVE", first, second, "LEFT", "LEFT"), ("RENAME", first, second), ("MSET", first, 1, second, 2)):
+            writer.call(*command)
+        events = {first: [], second: []}
+        while any(seen.count("set") < 2 for seen in events.values()):
+            _, _, channel, event = listener.read()
+            events[channel.decode().split(":")[1]].append(event.decode())
+        self.assertEqual(events, {first: ["set", "del", "rpush", "lpop", "rename_from", "set"],
+                                  second: ["set", "del", "lpush", "rename_to", "set"]})
+
+    def test_monitoring_across_shards(self):
+        hot, other = self.key(1, "a,b=\r\n"), self.key(2)
+        clients = [self.connect(node) for node in range(4)]
+        clients[0].call("ACL", "SETUSER", "observer", "on", "nopass", "+info", "~b*")
+        self.addCleanup(clients[0].call, "ACL", "DELUSER", "observer")
+
+        def find_contention():
+            for client in clients:
+                client.send("MSET", hot, 1, other, 1)
+            self.assertEqual([client.read() for client in clients], ["OK"] * 4)
+            line = rb"\ncontended_key\d+:shard=1,db=0,waits=\d+,key=a\\x2cb\\x3d\\x0d\\x0atest\w+\r"
+            return next((node for node in self.nodes if re.search(line, node.call("INFO", "contention"))), None)
+        node = wait_until("INFO names the key", find_contention, PATIENCE)
+        for name in (b"writes", b"lock_waits"):
+            wait_until("the metric counts", lambda name=name: re.search(
+                rb"\nflashkv_cross_shard_%s_total [1-9]" % name, node.http("/metrics")[1]), PATIENCE)
+        with node.client() as observer:
+            observer.call("AUTH", "observer", "any")
+            self.assertNotIn(b"x2cb", observer.call("INFO", "contention"))
+        node.call("CONFIG", "SET", "slowlog-log-slower-than", 0)
+        self.addCleanup(node.call, "CONFIG", "SET", "slowlog-log-slower-than", 10000)
+        node.call("EXISTS", hot, other)
+        entry, = wait_until("the slow log has the command", lambda: [
+            entry for entry in node.call("KV.SLOWLOG", -1) if entry[7][:2] == [b"EXISTS", hot.encode()]])
+        self.assertEqual(entry[16:18], [b"shards", [1, 2]])
+        self.assertEqual({len(entry) for entry in node.call("SLOWLOG", "GET", -1)}, {6})
 
     def test_tracking(self):
         def invalidates_only(key):

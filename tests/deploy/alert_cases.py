@@ -162,6 +162,7 @@ def shard(has_leader, in_sync):
 ILL = [
     Case("shard-down", {"*": {**shard(later(0, 1), later(None, 3)), **refusals("no_leader", 10, 3)}}, "ShardUnavailable",
          {"shard": "1"}),
+    Case("unresolved", {"*": {'flashkv_shard_unresolved_seconds{shard="1"}': 60}}, "TransactionUnresolved", {"shard": "1"}),
     Case("replica-down", {"*": shard(1, 2)}, "ShardUnderReplicated", {"shard": "1"}),
     Case("majority-lost", {"node1": ALONE, "node2": DOWN, "node3": DOWN}, "Unavailable"),
     Case("all-down", {"*": DOWN}, "Unavailable"),
@@ -212,6 +213,8 @@ ILL = [
 # Each of these comes near to its alert, and fires none.
 NEAR = [
     Case("shard-unseen", {"node1": shard(1, 3), "node2": shard(0, 3)}, "ShardUnavailable"),
+    Case("resolved-elsewhere", {node: {'flashkv_shard_unresolved_seconds{shard="1"}': age}
+                                for node, age in (("node1", 0), ("node2", 60))}, "TransactionUnresolved"),
     Case("replica-restarts", {"*": shard(1, between(10, 20, 2, 3))}, "ShardUnderReplicated"),
     Case("election", {"*": {"flashkv_ready": between(10, 11, 0, 1)}}, "Unavailable"),
     Case("handed-over", {"node1": {"flashkv_disk_full": between(10, 11, 1, 0)}}, "DiskFull"),

@@ -676,3 +676,58 @@ TEST(doctor, stopped_archiver_is_reported_until_it_is_retired)
     EXPECT_FOUND(fixture.core, "");
     fixture_close(&fixture);
 }
+
+/* Eleven seconds with these counts in each. */
+static void pass_crossing(struct fixture *fixture, uint64_t all, uint64_t crossing, uint64_t waits)
+{
+    struct shard *shard = &fixture->core->shard;
+    for (int i = 0; i < 11; i++) {
+        shard->write_count += all;
+        shard->distributed.stats.write_count += crossing;
+        for (uint64_t j = 0; j < waits; j++) distributed_note_conflict(shard, 0, slice_text("k"));
+        pass(fixture, 1);
+    }
+}
+
+TEST(doctor, frequent_or_contended_cross_shard_commands_are_noted)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    pass_crossing(&fixture, 1000, 100, 5);
+    EXPECT_FOUND(fixture.core, "");
+    pass_crossing(&fixture, 200, 100, 5);
+    EXPECT_FOUND(fixture.core, "cross_shard_commands:alone");
+    EXPECT_SAYS(fixture.core, "50 %");
+    EXPECT_ADVISES(fixture.core, "hash tag");
+    pass_crossing(&fixture, 10, 10, 40);
+    EXPECT_FOUND(fixture.core, "contended_keys:alone");
+    pass_crossing(&fixture, 0, 0, 0);
+    EXPECT_FOUND(fixture.core, "");
+    fixture_close(&fixture);
+}
+
+TEST(doctor, only_an_intent_that_stays_is_reported)
+{
+    struct fixture fixture;
+    const struct intent intent = {0};
+    struct intent_id id = {{0}};
+    struct buf record = {0};
+    fixture_open(&fixture);
+    struct shard *shard = &fixture.core->shard;
+    intent_encode(&intent, &record);
+    for (uint64_t number = 0; number < 8; number++) {
+        if (number > 0) intents_resolve(shard, &id, &intent, false);
+        id = intent_id_make(3, 1, 1, number);
+        intents_put(shard, &id, buf_slice(&record), 0);
+        pass(&fixture, 3);
+        EXPECT_FOUND(fixture.core, "");
+    }
+    pass(&fixture, 10);
+    EXPECT_FOUND(fixture.core, "transaction_unresolved:alone");
+    EXPECT_SAYS(fixture.core, "shard 3 coordinates");
+    intents_resolve(shard, &id, &intent, false);
+    pass(&fixture, 3);
+    EXPECT_FOUND(fixture.core, "");
+    buf_close(&record);
+    fixture_close(&fixture);
+}

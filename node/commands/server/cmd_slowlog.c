@@ -1,5 +1,6 @@
 /* cmd_slowlog.c - SLOWLOG and KV.SLOWLOG: slow commands that ran on this node or came from its clients. */
 #include "node/core_inner.h"
+#include "node/monitoring/finding.h"
 #include "node/shard/eval.h"
 #include "storage/base/check.h"
 
@@ -10,13 +11,26 @@ static void put_field(struct eval *eval, const char *name, bool is_named)
     if (is_named) resp_put_text(eval->out, name);
 }
 
+static void put_shards(struct eval *eval, const struct slowlog_fields *facts)
+{
+    resp_put_text(eval->out, "shards");
+    resp_put_array(eval->out, (uint64_t)__builtin_popcountll(facts->shards));
+    for (uint64_t left = facts->shards; left != 0; left &= left - 1)
+        resp_put_int(eval->out, __builtin_ctzll(left));
+    resp_put_text(eval->out, "attempts");
+    resp_put_int(eval->out, facts->attempt_count);
+    resp_put_text(eval->out, "waited_for_lock");
+    resp_put_int(eval->out, facts->has_waited);
+    eval_field(eval, "advice", FINDING_ADVICE_COLOCATE);
+}
+
 /* Clients rely on Redis' six fields, so the extra fields appear only in the map form. */
 static void put_entry(struct eval *eval, const struct slowlog_entry *entry, bool is_named)
 {
     struct slowlog_fields facts;
     CHECK(slowlog_read(buf_slice(&entry->body), &facts));
     if (is_named) {
-        resp_put_map(eval->out, 8, eval->protocol);
+        resp_put_map(eval->out, facts.shards != 0 ? 12 : 8, eval->protocol);
     } else {
         resp_put_array(eval->out, 6);
     }
@@ -40,6 +54,7 @@ static void put_entry(struct eval *eval, const struct slowlog_entry *entry, bool
     } else {
         resp_put_null(eval->out, eval->protocol);
     }
+    if (facts.shards != 0) put_shards(eval, &facts);
 }
 
 /* Writes the newest entries. The optional argument @place limits their number. */

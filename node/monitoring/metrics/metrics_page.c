@@ -34,9 +34,9 @@ static const char introduction[] =
     "entry per\n"
     "  element. A *change feed* is a `KV.WATCH` subscription. See also the "
     "[glossary](glossary.md).\n\n"
-    "`INFO` without arguments omits `commandstats` and `latencystats`. `INFO all` returns "
-    "every section,\n"
-    "and `INFO stats raft` returns only the named sections.\n\n";
+    "`INFO` without arguments omits `commandstats`, `latencystats` and `contention`. "
+    "`INFO all` returns\n"
+    "every section, and `INFO stats raft` returns only the named sections.\n\n";
 
 static void put_name(struct buf *out, const char *before, const char *name)
 {

@@ -38,6 +38,7 @@ bool metrics_databases(struct core *core, uint32_t at, struct metric_series *ser
 bool metrics_of_shard(struct core *core, uint32_t at, struct metric_series *series);
 bool metrics_of_replica(struct core *core, uint32_t at, struct metric_series *series);
 void metrics_list_shards(struct core *core, struct buf *out);
+void metrics_list_contended_keys(const struct metrics *metrics, struct buf *out);
 void metrics_list_databases(const struct metrics *metrics, struct buf *out);
 
 #endif

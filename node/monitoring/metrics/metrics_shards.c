@@ -1,4 +1,4 @@
-/* metrics_shards.c - the values of the Shards and Keyspace sections. */
+/* metrics_shards.c - the values of the Shards, Contention and Keyspace sections. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -8,6 +8,7 @@
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/shard_view.h"
 #include "node/session/session.h"
+#include "node/users/user.h"
 
 static void set_series(struct metric_series *series, uint32_t shard, uint64_t value)
 {
@@ -58,6 +59,41 @@ void metrics_list_shards(struct core *core, struct buf *out)
                        leader != NULL ? report->numbers[SHARD_VOTERS_IN_SYNC] : 0,
                        report->numbers[SHARD_KEYS], report->numbers[SHARD_DATA_SIZE]);
         buf_text(out, "\r\n");
+    }
+}
+
+/* Escapes everything that clients treat as a separator in INFO. */
+static void put_key_name(struct buf *out, struct slice name)
+{
+    for (uint64_t i = 0; i < name.size; i++) {
+        const uint8_t byte = name.data[i];
+        const bool is_plain = byte > ' ' && byte <= '~' && strchr(",=\\", byte) == NULL;
+        buf_printf(out, is_plain ? "%c" : "\\x%02x", byte);
+    }
+}
+
+void metrics_list_contended_keys(const struct metrics *metrics, struct buf *out)
+{
+    const struct session *session = metrics->session;
+    struct distributed_hot_key keys[DISTRIBUTED_HOT_KEYS];
+    uint32_t count = 0;
+    uint64_t steps = 0;
+    for (uint32_t id = 0; session != NULL && id < SHARDS_MAX; id++) {
+        shard_view_hot_keys(metrics->core, id, keys);
+        for (const struct distributed_hot_key *hot = keys; hot < keys + DISTRIBUTED_HOT_KEYS;
+             hot++) {
+            if (hot->count == 0) continue;
+            const struct slice name = slice_of(hot->name, hot->size);
+            /* The ACL rules cannot be checked against a part of a name. */
+            const bool is_truncated = hot->size == sizeof hot->name;
+            if (!session->is_unrestricted &&
+                (is_truncated || !user_sees_key(session->user, hot->database, name, &steps)))
+                continue;
+            buf_printf(out, "contended_key%u:shard=%u,db=%u,waits=%" PRIu64 ",key=", count++, id,
+                       hot->database, hot->count);
+            put_key_name(out, name);
+            buf_text(out, is_truncated ? "...\r\n" : "\r\n");
+        }
     }
 }
 

@@ -364,6 +364,7 @@ static const struct metric stats[] = {
     {COUNTER(.info = "large_transactions", CORE(shard.roll_forward.count),
              .help = "Transactions spanning several log entries that this node completed as "
                      "leader.")},
+#include "node/monitoring/metrics/metrics_transactions.def"
     {GAUGE(.info = "expired_lag_ms", .metric = "expired_lag_seconds",
            .old_metric = "expired_lag_ms", MS, NODE(expiry_lag_ms),
            .help = "How long the oldest expired key has been waiting for deletion.",
@@ -739,6 +740,13 @@ static const struct metric shards[] = {
 #include "node/monitoring/metrics/metrics_shards.def"
 };
 
+static const struct metric contention[] = {
+    {LIST(.info = "contended_key*", .client_list = metrics_list_contended_keys,
+          .help = "One line per key for which commands on this node have waited in the last minute "
+                  "because of a cross-shard transaction. Only a cluster with several shards has "
+                  "this section.")},
+};
+
 static const struct metric keyspace[] = {
     {LIST(.info = "db0", .client_list = metrics_list_databases,
           .help = "One line per non-empty database: the number of keys and how many have an "
@@ -766,6 +774,7 @@ static const struct metrics_section sections[] = {
     {"Latencystats", ROWS(latencystats), .is_extra = true},
     {"Cluster", ROWS(cluster)},
     {"Shards", ROWS(shards), .needs_shards = true},
+    {"Contention", ROWS(contention), .is_extra = true, .needs_shards = true},
     {"Keyspace", ROWS(keyspace)},
 };
 

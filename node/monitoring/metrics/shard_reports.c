@@ -39,6 +39,12 @@ static const char *const summed[] = {"expired_keys",
                                      "lazyfreed_objects",
                                      "reads",
                                      "writes",
+                                     "cross_shard_reads",
+                                     "cross_shard_writes",
+                                     "cross_shard_prepares",
+                                     "cross_shard_restarts",
+                                     "cross_shard_lock_waits",
+                                     "cross_shard_failures",
                                      "elements",
                                      "index_entries",
                                      "lazyfree_pending_objects",
@@ -207,7 +213,8 @@ static void send_numbers(struct core *core, struct shard_reports *reports)
                                        [SHARD_READS] = shard->read_count,
                                        [SHARD_WRITES] = shard->write_count,
                                        [SHARD_READS_S] = reports->reads_s,
-                                       [SHARD_WRITES_S] = reports->writes_s};
+                                       [SHARD_WRITES_S] = reports->writes_s,
+                                       [SHARD_INTENT_AGE_MS] = doctor_intent_age_ms(core)};
     sample_members(core, numbers);
     struct buf body = {0};
     buf_u8(&body, KIND_NUMBERS);
@@ -250,7 +257,10 @@ static void send_statistics(struct core *core, struct shard_reports *reports)
     struct metrics metrics = {.core = core};
     struct buf body = {0};
     bool has_increases = false;
+    struct distributed_hot_key hot_keys[DISTRIBUTED_HOT_KEYS];
+    shard_view_hot_keys(core, context_shard(core)->id, hot_keys);
     buf_u8(&body, KIND_STATISTICS);
+    buf_sized(&body, slice_of(hot_keys, sizeof hot_keys)); /* The report stays in this process. */
     for (uint32_t i = 0; i < SUMMED_COUNT; i++) {
         const uint64_t value = metrics_number(&metrics, reports->rows[i]);
         const bool is_counter = reports->rows[i]->type == METRIC_COUNTER;
@@ -398,6 +408,10 @@ static void receive_numbers(struct core *core, struct bus_address from, struct r
 static void receive_statistics(struct core *core, uint32_t shard, struct reader *reader)
 {
     struct shard_reports *reports = reports_of(core);
+    struct shard_view_entry *entry = &shard_view_get(core)->shards[shard];
+    const struct slice hot_keys = reader_sized(reader);
+    if (hot_keys.size != sizeof entry->hot_keys) return;
+    memcpy(entry->hot_keys, hot_keys.data, hot_keys.size);
     for (uint32_t i = 0; i < SUMMED_COUNT; i++) {
         if (reports->rows[i]->type == METRIC_COUNTER) {
             reports->counters[i] += reader_u64(reader);

@@ -133,14 +133,34 @@ void slowlog_record_stall(struct core *core, const struct session *session,
     stalls_command(core, ms, &slow);
 }
 
+uint64_t slowlog_cross_shard_ms(const struct session *session)
+{
+    const struct head_restart *restart = session->head.task.restart;
+    if (restart == NULL) return 0;
+    if (restart->locked_ms != 0 && restart->locked_ms < restart->promoted_ms)
+        return restart->locked_ms;
+    return restart->promoted_ms != 0 ? restart->promoted_ms : restart->locked_ms;
+}
+
+static void put_shards(struct buf *body, uint32_t own, const struct head_restart *restart)
+{
+    buf_u64(body, restart->shards | UINT64_C(1) << own);
+    buf_u32(body, restart->attempt_count > 0 ? restart->attempt_count : 1);
+    buf_u8(body, restart->locked_ms != 0);
+}
+
 void slowlog_record(struct core *core, const struct session *session,
                     const struct commandstats_call *call, uint64_t us)
 {
     struct buf body = {0};
+    const uint64_t since_ms = slowlog_cross_shard_ms(session);
+    if (since_ms != 0 && (core->now_ms - since_ms) * 1000 > us)
+        us = (core->now_ms - since_ms) * 1000;
     const bool is_slow_here = us >= core->config->slowlog_us;
     const bool is_slow_at_origin = session_is_proxy(session) && us >= session->origin_slow_us;
     if (!is_slow_here && !is_slow_at_origin) return;
     put_call(core, &body, session, call, us);
+    if (since_ms != 0) put_shards(&body, core->shard.id, session->head.task.restart);
     if (is_slow_here) slowlog_add(core, buf_slice(&body), core->identity.node_id);
     if (core->shard.id != 0) { /* Each node applies its own threshold. */
         const uint64_t self = bus_self(core).node;
@@ -166,6 +186,10 @@ bool slowlog_read(struct slice body, struct slowlog_fields *facts)
     facts->trace = reader_sized(&reader);
     if (facts->count == 0 || facts->count > SLOWLOG_ARGS_MAX || facts->us > INT64_MAX) return false;
     for (uint32_t i = 0; i < facts->count; i++) facts->args[i] = reader_sized(&reader);
+    const bool has_shards = reader.at != reader.end;
+    facts->shards = has_shards ? reader_u64(&reader) : 0;
+    facts->attempt_count = has_shards ? reader_u32(&reader) : 0;
+    facts->has_waited = has_shards && reader_u8(&reader) != 0;
     return !reader.bad && reader.at == reader.end;
 }
 

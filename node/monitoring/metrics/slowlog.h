@@ -7,7 +7,8 @@
  *
  *   FORWARD_LOGIN  ...  u64 slowlog-log-slower-than   u32 size, the client's name   u32 size, its traceparent
  *                       u8 1: the traceparent applies only to transactions
- *   SLOW           u64 microseconds   u32 count   {u32 size, bytes}: address, name, traceparent, count arguments */
+ *   SLOW           u64 microseconds   u32 count   {u32 size, bytes}: address, name, traceparent, count arguments
+ *                  only with shards, optionally: u64 mask of shards   u32 attempts   u8 1: it waited for a lock */
 #ifndef KV_MONITORING_METRICS_SLOWLOG_H
 #define KV_MONITORING_METRICS_SLOWLOG_H
 
@@ -42,6 +43,10 @@ struct slowlog_fields {
     struct slice address, name, trace;
     uint32_t count;
     struct slice args[SLOWLOG_ARGS_MAX];
+    /* Zero unless the command was a cross-shard transaction or waited for one. */
+    uint64_t shards; /* a bit for each, including the coordinator */
+    uint32_t attempt_count;
+    bool has_waited;
 };
 
 struct slowlog {
@@ -53,7 +58,9 @@ struct slowlog {
 void slowlog_init(struct slowlog *slowlog);
 /* Removes all but the newest @count entries. */
 void slowlog_trim(struct slowlog *slowlog, uint64_t count);
-/* Records a command that this node executed in @us microseconds. */
+/* Returns when the head command first needed another shard or a key that one has locked; 0: it has not. */
+uint64_t slowlog_cross_shard_ms(const struct session *session);
+/* Records a command that this node executed in @us microseconds. The time since slowlog_cross_shard_ms() counts too. */
 void slowlog_record(struct core *core, const struct session *session,
                     const struct commandstats_call *call, uint64_t us);
 /* Reports that @command ran for @ms without a pause. The slices of a job together stall nobody. */
