@@ -1,5 +1,6 @@
 #include "storage/intent.h"
 
+#include "storage/intent_parse.h"
 #include "storage/store.h"
 
 #define FORMAT 1u
@@ -88,6 +89,27 @@ struct slice intent_decision_key(struct buf *out, const struct intent_id *id)
     buf_append(out, INTENT_DECISION_PREFIX, sizeof INTENT_DECISION_PREFIX - 1);
     buf_append(out, id->bytes, INTENT_ID_SIZE);
     return buf_slice(out);
+}
+
+static bool read_id(struct slice key, const void *prefix, uint64_t size, struct intent_id *id)
+{
+    if (key.size != size + INTENT_ID_SIZE || memcmp(key.data, prefix, size) != 0) return false;
+    memcpy(id->bytes, key.data + size, INTENT_ID_SIZE);
+    return true;
+}
+
+bool intent_is_record(uint16_t space, struct slice key, struct intent_id *id)
+{
+    const struct element_id fixed = element_id_make(LOCAL_SLOT, FIXED_NUMBER);
+    uint8_t prefix[ELEMENT_PREFIX_SIZE] = {[ELEMENT_ID_SIZE] = ELEMENT_INTENT};
+    memcpy(prefix, fixed.bytes, ELEMENT_ID_SIZE);
+    return space_has_elements(space) && read_id(key, prefix, sizeof prefix, id);
+}
+
+bool intent_is_decision(uint16_t space, struct slice key, struct intent_id *id)
+{
+    return space == RESERVED_SPACE &&
+           read_id(key, INTENT_DECISION_PREFIX, sizeof INTENT_DECISION_PREFIX - 1, id);
 }
 
 struct intent_walk intent_walk(struct store *store, uint32_t database, uint8_t section)

@@ -67,6 +67,9 @@ void ctl_dump_expiry(struct ctl_dump *dump, const char *name, uint64_t expiry_ms
 /* Prints a key, but not the rules and password hashes in the key of a user. */
 void ctl_dump_key(struct ctl_dump *dump, struct slice key);
 /* ctl_dump_collection.c */
+/* Prints the fields of an intent or a decision (storage/intent.h). False if @key is neither. */
+bool ctl_dump_two_phase(struct ctl_dump *dump, uint16_t space, struct slice key,
+                        struct slice value);
 /* Prints the fields of a commit record (storage/prewrite.h), or nothing if @value is malformed. */
 void ctl_dump_commit_record(struct ctl_dump *dump, struct slice value);
 bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key); /* false: it is none */

@@ -7,7 +7,7 @@
 #include "node/types/score.h"
 #include "storage/block.h"
 #include "storage/metadata.h"
-#include "storage/prewrite.h"
+#include "storage/intent_parse.h"
 #include "storage/long_name.h"
 
 #define HEX_SHOWN 32u
@@ -133,6 +133,42 @@ void ctl_dump_commit_record(struct ctl_dump *dump, struct slice value)
     ctl_dump_number(dump, "rolled_bytes", prewrite.offset);
 }
 
+static void put_transaction(struct ctl_dump *dump, struct slice id, const char *section)
+{
+    put_hex(dump, "transaction", id);
+    ctl_dump_text(dump, "section", section);
+    ctl_dump_number(dump, "coordinator", id.data[0]);
+}
+
+/* The sections of storage/intent.h. */
+static bool put_intent_key(struct ctl_dump *dump, struct slice key)
+{
+    if (key.size != ELEMENT_PREFIX_SIZE + INTENT_ID_SIZE) return false;
+    put_transaction(dump, skip_bytes(key, ELEMENT_PREFIX_SIZE),
+                    key.data[ELEMENT_ID_SIZE] == ELEMENT_INTENT ? "intent" : "wide_lock");
+    return true;
+}
+
+bool ctl_dump_two_phase(struct ctl_dump *dump, uint16_t space, struct slice key, struct slice value)
+{
+    struct intent_id id;
+    struct intent intent;
+    if (intent_is_decision(space, key, &id)) {
+        put_transaction(dump, slice_of(&id, sizeof id), "decision");
+        if (value.size == sizeof(uint64_t))
+            ctl_dump_number(dump, "participants", get_u64(value.data));
+        return true;
+    }
+    if (!intent_is_record(space, key, &id)) return false;
+    if (value.size == 0 || !intent_decode(value, &intent)) return true;
+    ctl_dump_number(dump, "write_set_bytes", intent.effects.size + intent.prewrite.size);
+    if (intent.flushed_databases != 0)
+        ctl_dump_number(dump, "flushed_databases", intent.flushed_databases);
+    if (!element_id_is_none(&intent.prewrite.id))
+        put_hex(dump, "prewrite", slice_of(intent.prewrite.id.bytes, ELEMENT_ID_SIZE));
+    return true;
+}
+
 bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
 {
     static const char *const names[] = {NULL,       "name", "score",
@@ -143,6 +179,7 @@ bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
     const uint64_t name_offset = ELEMENT_PREFIX_SIZE + (section == ELEMENT_NAME ? 4 : 8);
     if (section == ELEMENT_CHUNK || section == ELEMENT_LOCK) return put_prewrite_key(dump, key);
     if (section == ELEMENT_BLOCK || section == ELEMENT_MASK) return put_block_key(dump, key);
+    if (section == ELEMENT_INTENT || section == ELEMENT_WIDE_LOCK) return put_intent_key(dump, key);
     if (section > ELEMENT_DUE && section != ELEMENT_BOUND) return put_stream_key(dump, key);
     if (section == 0 || key.size < name_offset) return false;
     put_hex(dump, "collection", slice_of(key.data, ELEMENT_ID_SIZE));

@@ -112,7 +112,9 @@ void ctl_dump_change(struct ctl_dump *dump, const struct ctl_dump_change *change
         ctl_dump_metadata(dump, change->offset, type, change->value);
         return;
     }
-    if (has_value) put_value(dump, change);
+    const struct slice value = has_value ? change->value : (struct slice){0};
+    if (!ctl_dump_two_phase(dump, change->space, change->key, value) && has_value)
+        put_value(dump, change);
     ctl_dump_end(dump);
 }
 

@@ -13,6 +13,7 @@
 #include "client/kvctl/backup/timestamp.h"
 #include "client/kvctl/export/dataset.h"
 #include "storage/base/mem.h"
+#include "storage/intent.h"
 
 static enum ctl_exit source_failed(const struct ctl *ctl, enum err err, const char *message)
 {
@@ -63,47 +64,86 @@ static void tell(const struct ctl *ctl, const char *path, const struct source_se
     ctl_json_end_line();
 }
 
+struct census {
+    struct slot_owners *owners;
+    struct keydir *decisions;
+    uint64_t key_counts[SHARDS_MAX];
+    struct buf undecided[SHARDS_MAX]; /* The ids of the intents that were counted as aborted. */
+};
+
 /* During a migration, a shard also has keys that it does not own. */
-static uint64_t count_owned_keys(struct store *store, uint8_t shard,
-                                 const struct slot_owners *owners)
+static enum err count_owned_keys(struct census *census, struct store *store, uint8_t shard,
+                                 char *message)
 {
     struct dataset dataset;
     uint64_t count = 0;
+    dataset_list_decisions(store, census->decisions);
     dataset_init(&dataset, store, 0);
+    dataset_resolve(&dataset, census->decisions);
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         struct dataset_cursor cursor = dataset_keys(&dataset, store_databases(store)[database],
                                                     slice_text(""));
         for (struct dataset_item item; dataset_next(&cursor, &item);)
-            count += owners->ids[database][slot_of_key(item.key)] == shard;
+            count += census->owners->ids[database][slot_of_key(item.key)] == shard;
+        struct intent_walk walk = intent_walk(store, database, ELEMENT_INTENT);
+        for (struct intent_id id; intent_next_id(&walk, &id);) {
+            if (keydir_find(census->decisions, walk.name) == NULL)
+                buf_append(&census->undecided[shard], &id, sizeof id);
+        }
     }
+    census->key_counts[shard] = count;
+    const char *error = dataset.error;
     dataset_close(&dataset);
-    return count;
+    return error == NULL ? OK : err_say(ERR_CORRUPT, message, "shard %u: %s", shard, error);
+}
+
+static enum err verify_shard(struct source_set *set, uint32_t at, struct census *census,
+                             char *message)
+{
+    const uint8_t id = set->cut.shards[at].id;
+    struct replay *replay = NULL;
+    source_set_release(set, at);
+    enum err err = source_set_acquire(set, at, message);
+    if (err == OK)
+        err = replay_open(set->ctl, set->sources[at], source_set_point(set, at), &replay, message);
+    if (err == OK && (census->owners->added >> id & 1) == 0)
+        err = slot_owners_add(census->owners, id, replay_store(replay), message);
+    if (err == OK) err = count_owned_keys(census, replay_store(replay), id, message);
+    replay_close(replay);
+    return err;
+}
+
+/* True if a later shard has the decision for an intent of @shard. */
+static bool is_miscounted(const struct census *census, uint8_t shard)
+{
+    const struct buf *ids = &census->undecided[shard];
+    for (uint64_t at = 0; at < ids->size; at += INTENT_ID_SIZE) {
+        if (keydir_find(census->decisions, slice_of(ids->data + at, INTENT_ID_SIZE)) != NULL)
+            return true;
+    }
+    return false;
 }
 
 /* Restores one shard at a time into a temporary store. */
 static enum err verify_shards(struct source_set *set, struct backup_facts *facts, char *message)
 {
-    struct slot_owners *owners = slot_owners_create();
+    struct census census = {.owners = slot_owners_create(), .decisions = keydir_create(0)};
     enum err err = OK;
     *facts = (struct backup_facts){.index = set->cut.shards[0].index,
                                    .revision = source_set_point(set, 0).revision,
                                    .stamp_ms = facts->stamp_ms};
+    for (uint32_t at = 0; at < set->cut.count && err == OK; at++)
+        err = verify_shard(set, at, &census, message);
     for (uint32_t at = 0; at < set->cut.count && err == OK; at++) {
         const uint8_t id = set->cut.shards[at].id;
-        struct replay *replay = NULL;
-        err = source_set_acquire(set, at, message);
-        if (err == OK)
-            err = replay_open(set->ctl, set->sources[at], source_set_point(set, at), &replay,
-                              message);
-        if (err == OK) err = slot_owners_add(owners, id, replay_store(replay), message);
-        if (err == OK) {
-            facts->keys += count_owned_keys(replay_store(replay), id, owners);
-            facts->files += set->sources[at]->manifest.file_count;
-        }
-        replay_close(replay);
+        facts->files += set->sources[at]->manifest.file_count;
+        if (is_miscounted(&census, id)) err = verify_shard(set, at, &census, message);
+        facts->keys += census.key_counts[id];
     }
-    if (err == OK && slot_owners_check(owners, UINT32_MAX, message) != OK) err = ERR_CORRUPT;
-    mem_free(owners);
+    if (err == OK && slot_owners_check(census.owners, UINT32_MAX, message) != OK) err = ERR_CORRUPT;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) buf_close(&census.undecided[id]);
+    keydir_destroy(census.decisions);
+    mem_free(census.owners);
     return err;
 }
 

@@ -208,6 +208,9 @@ static int continue_alone(struct host_rescue_shards *shards, uint8_t id)
         if (replica != NULL) say_facts(&replica->rescue, at != 0 ? replica->path : shards->data);
         if ((shards->lost >> at & 1) != 0) printf("All keys of shard %u are lost.\n\n", at);
     }
+    if (id != 0 || shards->map != NULL)
+        printf(
+            "May be incomplete: recent transactions across shards. Those in a backup are whole.\n");
     print_consequences(id != 0);
     if (!is_confirmed(rescue)) {
         fprintf(stderr, "kvnode: the confirmation does not match: nothing was changed\n");

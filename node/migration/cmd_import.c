@@ -71,7 +71,8 @@ static enum migration_reason receive(struct migration *migration, struct eval *e
     if (request->sequence != migration->import.sequence + 1) return MIGRATION_MISMATCH;
     reason = migration_import_payload(&migration->import, eval, record, request);
     eval->out->size = reply_offset; /* The reason replaces an error reply. */
-    eval->waits |= eval->shard->jobs.is_hit;
+    /* A job or an intent may have locked a reserved key. */
+    eval->waits |= eval->shard->jobs.is_hit || eval->session->head.slots.verdict != 0;
     if (reason != MIGRATION_NO_REASON || eval->waits) {
         eval_rollback(eval, &mark);
         return reason;
@@ -126,6 +127,17 @@ static struct migration_reply defer(struct migration *migration, struct migratio
     return reply_of(MIGRATION_NO_REASON);
 }
 
+/* A transaction that has locked all keys may commit a flush, which would remove or miss the incoming ones. */
+static bool is_locked_whole(const struct shard *shard, uint32_t database)
+{
+    uint32_t locked = shard->intents.wide_databases;
+    for (uint32_t i = 0; i < shard->jobs.count; i++) {
+        const struct job *job = shard->jobs.list[i];
+        if (job_is_distributed(job)) locked |= job_locked_databases(job);
+    }
+    return (locked >> databases_stored(shard, database) & 1) != 0;
+}
+
 /* Executes BEGIN, COMMIT or ABORT. */
 static struct migration_reply change_state(struct migration *migration,
                                            struct migration_record *record,
@@ -135,6 +147,9 @@ static struct migration_reply change_state(struct migration *migration,
         /* The controller has seen the end of the earlier migration, which therefore was not released. */
         migration_abort(migration, record, MIGRATION_CANCELED);
         if (!record->is_clean) return defer(migration, record, request);
+        if (request->kind == MIGRATION_BEGIN &&
+            is_locked_whole(migration->shard, request->record.range.database))
+            return retry;
         adopt(migration, record, request);
     }
     if (request->kind == MIGRATION_BEGIN) return reply_of(check_import(migration, record, request));

@@ -54,6 +54,15 @@ static inline void fixture_apply(struct fixture *fixture, struct effect effect)
     buf_close(&bytes);
 }
 
+/* Resolves the intents by the decisions in the same store. */
+static inline void fixture_resolve(struct fixture *fixture)
+{
+    struct keydir *decisions = keydir_create(0);
+    dataset_list_decisions(fixture->store, decisions);
+    dataset_resolve(&fixture->dataset, decisions);
+    keydir_destroy(decisions);
+}
+
 static inline void fixture_close(struct fixture *fixture)
 {
     journal_close(&fixture->journal);

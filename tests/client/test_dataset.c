@@ -1,6 +1,6 @@
 /* The logical view of a store in states that a running cluster leaves too quickly to test, and its journal. */
 #include "client/kvctl/export/encoder.h"
-#include "storage/prewrite.h"
+#include "storage/intent.h"
 #include "tests/client/dataset_fixture.h"
 #include "tests/test.h"
 
@@ -82,6 +82,7 @@ static const char *describe(uint64_t shift_ms)
     struct rdb_entry entry;
     dataset_close(&fixture.dataset);
     dataset_init(&fixture.dataset, fixture.store, FIXTURE_NOW_MS);
+    fixture_resolve(&fixture);
     fixture.dataset.shift_ms = shift_ms;
     text.size = 0;
     struct dataset_cursor cursor = dataset_keys(&fixture.dataset, 0, slice_text(""));
@@ -228,5 +229,143 @@ TEST(journal, keeps_the_first_state_and_ignores_subkeys_without_a_key)
     cursor = journal_keys(&fixture.journal, 0);
     EXPECT_FALSE(journal_next_key(&cursor, &name, &before));
     EXPECT_EQ(fixture.journal.flushed, 1);
+    finish();
+}
+
+/* ---- intents --------------------------------------------------------------------------------- */
+
+/* Stores intent @number, and empties @effects. */
+static void prepare(uint64_t number, struct intent intent, struct buf *effects)
+{
+    const struct intent_id id = intent_id_make(1, 1, 1, number);
+    intent.effects = buf_slice(effects);
+    value.size = 0;
+    intent_encode(&intent, &value);
+    put_raw(1, intent_key(&key, ELEMENT_INTENT, &id), buf_slice(&value));
+    buf_close(effects);
+}
+
+static void decide(uint64_t number)
+{
+    const struct intent_id id = intent_id_make(1, 1, 1, number);
+    put_raw(RESERVED_SPACE, intent_decision_key(&key, &id), slice_text("12345678"));
+}
+
+TEST(dataset, an_intent_counts_from_its_decision)
+{
+    const struct intent_id malformed = intent_id_make(1, 1, 1, 3);
+    struct buf set = {0};
+    begin();
+    add(&set, field(HASH, "a", NULL, 0));
+    add(&set, hash(1, 0));
+    prepare(1, (struct intent){0}, &set);
+    add(&set, string("large", "3", 0));
+    const struct prewrite large = {.id = element_id_make(0, TRANSACTION), .size = set.size};
+    put_raw(1, prewrite_chunk_key(&key, &large.id, 0), buf_slice(&set));
+    set.size = 0;
+    prepare(2, (struct intent){.prewrite = large}, &set);
+    put_raw(1, intent_key(&key, ELEMENT_INTENT, &malformed), slice_text("?"));
+    EXPECT_TEXT(describe(0), "h a1 b2;");
+    decide(1);
+    EXPECT_TEXT(describe(0), "h b2;");
+    decide(2);
+    EXPECT_TEXT(describe(0), "h b2;large 3;");
+    decide(3);
+    EXPECT_TEXT(describe(0), "a prepared transaction is malformed");
+    finish();
+}
+
+TEST(dataset, a_committed_flush_hides_the_keys_but_not_the_libraries)
+{
+    static const char library[] = RESERVED_PREFIX "code:lib";
+    begin();
+    put_raw(RESERVED_SPACE, slice_of(library, sizeof library - 1), slice_text("code"));
+    prepare(1, (struct intent){.flushed_databases = 1}, &(struct buf){0});
+    prepare(2, (struct intent){.flushed_databases = 2}, &(struct buf){0});
+    decide(2);
+    EXPECT_TEXT(describe(0), "h a1 b2;");
+    decide(1);
+    EXPECT_TEXT(describe(0), "");
+    EXPECT_EQ(dataset_libraries(&fixture.dataset, &value), 1);
+    finish();
+}
+
+/* Ends a journal's step at @intents. Returns each changed field with whether it existed, and exists. */
+static const char *step_to(const struct dataset_intents *intents)
+{
+    const struct dataset_collection collection = {.metadata.id = element_id_make(0, HASH)};
+    journal_record_intents(&fixture.journal, intents);
+    struct journal_cursor cursor = journal_subkeys(&fixture.journal, &collection, ELEMENT_NAME,
+                                                   NULL);
+    text.size = 0;
+    for (struct journal_subkey change; journal_next_subkey(&cursor, &change);)
+        buf_printf(&text, "%c%d%d;", change.suffix.data[4], change.existed, change.exists);
+    buf_u8(&text, 0);
+    journal_reset(&fixture.journal);
+    return (const char *)text.data;
+}
+
+TEST(journal, reports_an_intent_once_and_its_resolution_never)
+{
+    struct dataset_intents intents = {0};
+    begin();
+    dataset_init(&fixture.dataset, fixture.store, FIXTURE_NOW_MS);
+    journal_init(&fixture.journal, &fixture.dataset);
+    add(&intents.effects, field(HASH, "a", NULL, 0));
+    add(&intents.effects, field(HASH, "c", "3", 0));
+    EXPECT_TEXT(step_to(&intents), "a10;c01;");
+    EXPECT_TEXT(step_to(&intents), "");
+    fixture_apply(&fixture, field(HASH, "a", NULL, 0));
+    fixture_apply(&fixture, field(HASH, "c", "3", 0));
+    fixture_apply(&fixture, field(HASH, "a", "4", 0));
+    buf_close(&intents.effects);
+    EXPECT_TEXT(step_to(&intents), "a01;");
+    finish();
+}
+
+static struct slice position(uint64_t number)
+{
+    const struct element_id id = element_id_make(0, HASH);
+    return element_key(&key, &id, ELEMENT_POSITION, number, (struct slice){0});
+}
+
+/* Block @serial has ten entries. */
+static struct slice block_subkey(uint8_t section, uint8_t serial)
+{
+    const struct element_id id = element_id_make(0, HASH);
+    struct block_key block = {.name_size = 8, .count = 10, .serial = serial, .base = 10u * serial};
+    block.first[7] = (uint8_t)block.base;
+    block.last[7] = (uint8_t)(block.base + 9);
+    return block_key_encode(&key, &id, section, &block);
+}
+
+TEST(dataset, list_ranks_include_intents)
+{
+    const struct block_mask two = {{3}};
+    const struct block_mask three = {{7}};
+    struct entries_ranker ranker = {.dataset = &fixture.dataset, .space = 1};
+    struct dataset_intents intents = {0};
+    struct buf *set = &intents.effects;
+    fixture_open(&fixture);
+    put_raw(1, block_subkey(ELEMENT_BLOCK, 0), slice_text(""));
+    put_raw(1, block_subkey(ELEMENT_MASK, 0), slice_of(&two, sizeof two));
+    put_raw(1, block_subkey(ELEMENT_BLOCK, 1), slice_text(""));
+    put_raw(1, position(20), slice_text(""));
+    add(set,
+        (struct effect){.kind = EFFECT_DELETE, .space = 1, .key = block_subkey(ELEMENT_BLOCK, 0)});
+    add(set,
+        (struct effect){.kind = EFFECT_DELETE, .space = 1, .key = block_subkey(ELEMENT_MASK, 0)});
+    add(set, (struct effect){.kind = EFFECT_PUT,
+                             .space = 1,
+                             .key = block_subkey(ELEMENT_MASK, 1),
+                             .value = slice_of(&three, sizeof three)});
+    add(set, (struct effect){.kind = EFFECT_PUT, .space = 1, .key = position(20)});
+    add(set, (struct effect){.kind = EFFECT_PUT, .space = 1, .key = position(21)});
+    dataset_init(&fixture.dataset, fixture.store, FIXTURE_NOW_MS);
+    dataset_set_intents(&fixture.dataset, &intents);
+    EXPECT_EQ(entries_rank(&ranker, position(5)), 0);
+    EXPECT_EQ(entries_rank(&ranker, position(20)), 7);
+    EXPECT_EQ(entries_rank(&ranker, position(22)), 9);
+    buf_close(set);
     finish();
 }

@@ -93,6 +93,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (fixture.journal.dataset != NULL) patch_all(&fixture);
     dataset_close(&fixture.dataset);
     dataset_init(&fixture.dataset, fixture.store, FIXTURE_NOW_MS);
+    fixture_resolve(&fixture);
     encode_all(&fixture.dataset);
     fixture_close(&fixture);
     return 0;

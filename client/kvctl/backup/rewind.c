@@ -142,6 +142,7 @@ static enum err try_range(struct plan *plan, struct manifest_range range, struct
             ? index >= 2 && index >= first.index && index <= last.index
             : point.wall_ms >= first.time.wall_ms && point.wall_ms <= last.time.wall_ms) {
         make_snapshot(plan->manifest, &first, &source->manifest);
+        source->snapshot_ms = first.time.wall_ms;
         source->last_index = last.index;
         return OK;
     }

@@ -35,8 +35,9 @@ struct source {
     /* The newest entry that the source is known to have. A cluster's covers all writes that were acknowledged before
      * the source was opened or refreshed. */
     uint64_t last_index;
-    uint64_t state_hash; /* The cluster's, after the last record from read_log(); 0: unknown. */
-    uint64_t saved_ms;   /* When a backup file was saved; 0 for other sources and earlier points. */
+    uint64_t state_hash;  /* The cluster's, after the last record from read_log(); 0: unknown. */
+    uint64_t snapshot_ms; /* The wall clock time of the manifest; 0: unknown. */
+    uint64_t saved_ms; /* When a backup file was saved; 0 for other sources and earlier points. */
 
     /* Reads from a file of the manifest. Sequential reads are fastest. */
     enum err (*read_file)(struct source *source, uint64_t file_id, uint64_t offset, void *data,

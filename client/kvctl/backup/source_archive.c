@@ -417,6 +417,7 @@ enum err source_archive_open(struct ctl *ctl, const struct source_options *optio
                  "give --rev for another point");
     }
     self->source.cluster_id = self->archive.cluster_id;
+    self->source.snapshot_ms = self->snapshot.wall_ms;
     *source = &self->source;
     return OK;
 }

@@ -74,6 +74,8 @@ enum err source_set_open(struct ctl *ctl, const struct source_options *options,
     opened->options = *options;
     enum err err = find_cut(opened, message);
     if (err == OK) err = resolve_point(opened, message);
+    if (err == OK && !opened->is_consistent && opened->cut.count > 1)
+        err = source_set_align(opened, message);
     if (err == OK) err = source_set_acquire(opened, 0, message);
     if (err != OK) source_set_close(opened);
     *set = err == OK ? opened : NULL;
@@ -92,19 +94,24 @@ struct source_point source_set_point(const struct source_set *set, uint32_t at)
     return (struct source_point){.revision = revision_of(shard->index, UINT16_MAX)};
 }
 
-enum err source_set_acquire(struct source_set *set, uint32_t at, char *message)
+enum err source_set_open_at(struct source_set *set, uint32_t at, struct source_point point,
+                            struct source **source, char *message)
 {
     const struct cut_shard *shard = set->is_sharded ? &set->cut.shards[at] : NULL;
-    struct source **source = &set->sources[at];
     struct source_options options = set->options;
-    if (*source != NULL) return OK;
-    options.point = source_set_point(set, at);
+    options.point = point;
     if (options.location == NULL) return source_cluster_open(set->ctl, shard, source, message);
     if (set->input != NULL)
         return source_file_open(set->input, shard, options.point, source, message);
     options.parent_id = at > 0 ? set->archive.cluster_id : 0;
     options.history_id = at > 0 ? set->cut.shards[at].cluster_id : set->archive.cluster_id;
     return source_archive_open(set->ctl, &options, source, message);
+}
+
+enum err source_set_acquire(struct source_set *set, uint32_t at, char *message)
+{
+    if (set->sources[at] != NULL) return OK;
+    return source_set_open_at(set, at, source_set_point(set, at), &set->sources[at], message);
 }
 
 void source_set_release(struct source_set *set, uint32_t at)

@@ -28,6 +28,11 @@ enum err source_set_open(struct ctl *ctl, const struct source_options *options,
                          struct source_set **set, char *message);
 /* Opens sources[@at] unless it is open. A source is read once; to read it again, release it first. */
 enum err source_set_acquire(struct source_set *set, uint32_t at, char *message);
+/* Gives another source of shard @at. */
+enum err source_set_open_at(struct source_set *set, uint32_t at, struct source_point point,
+                            struct source **source, char *message);
+/* Part of source_set_open(): lowers options.shard_revisions until no distributed transaction is torn. */
+enum err source_set_align(struct source_set *set, char *message);
 void source_set_release(struct source_set *set, uint32_t at);
 struct source_point source_set_point(const struct source_set *set, uint32_t at);
 /* Call with the result of opening and replaying shard @at. Returns OK if the shard may not have existed at the point;

@@ -4,7 +4,7 @@
 
 #include "node/types/rdb_function.h"
 #include "storage/compress.h"
-#include "storage/prewrite.h"
+#include "storage/intent.h"
 #include "storage/long_name.h"
 
 #define LIBRARY_PREFIX RESERVED_PREFIX "code:" /* See node/scripting/libraries.h. */
@@ -18,7 +18,7 @@ bool dataset_require(struct dataset *dataset, bool is_valid, const char *error)
     return dataset->error == NULL;
 }
 
-/* ---- the large transaction ------------------------------------------------------------------- */
+/* ---- committed transactions ------------------------------------------------------------------ */
 
 static struct effect effect_of(const struct dataset *dataset, const struct keydir_entry *entry)
 {
@@ -33,27 +33,13 @@ static struct effect effect_of(const struct dataset *dataset, const struct keydi
     return effect;
 }
 
-static void read_write_set(struct dataset *dataset, const struct prewrite *record)
+/* Puts the effects from offset @at of dataset.write_set on into the overlay. */
+static void extend_overlay(struct dataset *dataset, uint64_t at)
 {
-    struct buf key = {0};
-    struct dataset_item item = {0};
-    for (uint64_t number = 0; dataset->write_set.size < record->size; number++) {
-        const bool is_found = dataset_find(dataset, space_of_elements(record->database),
-                                           prewrite_chunk_key(&key, &record->id, number), &item);
-        if (!dataset_require(dataset, is_found, BAD_TRANSACTION)) break;
-        const struct slice chunk = dataset_value(dataset, &item);
-        buf_append(&dataset->write_set, chunk.data, chunk.size);
-    }
-    buf_close(&key);
-}
-
-static void build_overlay(struct dataset *dataset, const struct prewrite *record)
-{
+    const struct buf *bytes = &dataset->write_set;
     struct effect effect = {0};
-    read_write_set(dataset, record);
-    for (uint64_t at = record->offset, size = 0; dataset->error == NULL && at < record->size;
-         at += size) {
-        const struct slice rest = slice_of(dataset->write_set.data + at, record->size - at);
+    for (uint64_t size = 0; dataset->error == NULL && at < bytes->size; at += size) {
+        const struct slice rest = slice_of(bytes->data + at, bytes->size - at);
         const bool is_valid = effect_decode_trusted(rest, &effect, &size) == OK &&
                               effect.kind <= EFFECT_EXPIRE_AT;
         if (!dataset_require(dataset, is_valid, BAD_TRANSACTION)) return;
@@ -67,28 +53,112 @@ static void build_overlay(struct dataset *dataset, const struct prewrite *record
     }
 }
 
-void dataset_init(struct dataset *dataset, struct store *store, uint64_t now_ms)
+static void read_write_set(struct dataset *dataset, const struct prewrite *record, struct buf *out)
+{
+    const uint64_t begin = out->size;
+    struct buf key = {0};
+    struct dataset_item item = {0};
+    for (uint64_t number = 0; out->size - begin < record->size; number++) {
+        const bool is_found = dataset_find(dataset, space_of_elements(record->database),
+                                           prewrite_chunk_key(&key, &record->id, number), &item);
+        if (!dataset_require(dataset, is_found, BAD_TRANSACTION)) break;
+        const struct slice chunk = dataset_value(dataset, &item);
+        buf_append(out, chunk.data, chunk.size);
+    }
+    (void)dataset_require(dataset, out->size - begin == record->size, BAD_TRANSACTION);
+    buf_close(&key);
+}
+
+static void drop_overlay(struct dataset *dataset)
+{
+    for (uint32_t space = 0; space < SPACE_COUNT; space++) {
+        if (dataset->overlay[space] != NULL) keydir_destroy(dataset->overlay[space]);
+        dataset->overlay[space] = NULL;
+    }
+    buf_close(&dataset->write_set);
+    dataset->flushed = 0;
+    dataset->block_entry = NULL;
+}
+
+void dataset_set_intents(struct dataset *dataset, const struct dataset_intents *intents)
 {
     struct dataset_item item;
     struct prewrite record = {0};
-    *dataset = (struct dataset){
-        .store = store, .now_ms = now_ms, .offset_ms = store_offset(store, UINT64_MAX)};
+    drop_overlay(dataset);
     if (dataset_find(dataset, RESERVED_SPACE, prewrite_key(), &item) &&
         dataset_require(dataset, prewrite_decode(dataset_value(dataset, &item), &record),
                         BAD_TRANSACTION))
-        build_overlay(dataset, &record);
+        read_write_set(dataset, &record, &dataset->write_set);
+    /* The transactions hold locks, so their order does not matter. */
+    buf_append(&dataset->write_set, intents->effects.data, intents->effects.size);
+    extend_overlay(dataset, record.offset);
+    dataset->flushed = intents->flushed;
+}
+
+void dataset_init(struct dataset *dataset, struct store *store, uint64_t now_ms)
+{
+    *dataset = (struct dataset){
+        .store = store, .now_ms = now_ms, .offset_ms = store_offset(store, UINT64_MAX)};
+    dataset_set_intents(dataset, &(struct dataset_intents){0});
 }
 
 void dataset_close(struct dataset *dataset)
 {
-    for (uint32_t space = 0; space < SPACE_COUNT; space++) {
-        if (dataset->overlay[space] != NULL) keydir_destroy(dataset->overlay[space]);
-    }
-    buf_close(&dataset->write_set);
+    drop_overlay(dataset);
     buf_close(&dataset->unpacked);
     buf_close(&dataset->key);
     block_close(&dataset->block);
     *dataset = (struct dataset){0};
+}
+
+void dataset_list_decisions(struct store *store, struct keydir *decisions)
+{
+    struct intent_walk walk = intent_walk_decisions(store);
+    for (struct intent_id id; intent_next_id(&walk, &id);)
+        keydir_put(decisions, walk.name, slice_text(""), 0, 1, 0, (struct place){0}, NULL);
+}
+
+/* True if @effects, which are valid, add a delta, a range tombstone or a block. */
+static bool has_bulk_change(struct slice effects)
+{
+    for (uint64_t at = 0; at < effects.size; at += effect_size_in(effects.data + at)) {
+        const struct effect effect = effect_head(slice_of(effects.data + at, effects.size - at));
+        const uint8_t *key = effect.key.data;
+        if (effect.kind != EFFECT_PUT || !space_has_elements(effect.space)) continue;
+        if (key[0] == ELEMENT_MERGE || key[0] == ELEMENT_PURGE) return true;
+        if (key[0] < ELEMENT_MERGE && effect.key.size > ELEMENT_ID_SIZE &&
+            key[ELEMENT_ID_SIZE] == ELEMENT_BLOCK)
+            return true;
+    }
+    return false;
+}
+
+struct dataset_intents dataset_read_intents(struct dataset *dataset, const struct keydir *decisions)
+{
+    struct dataset_intents intents = {0};
+    struct intent intent;
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        struct intent_walk walk = intent_walk(dataset->store, database, ELEMENT_INTENT);
+        for (struct intent_id id; intent_next_id(&walk, &id);) {
+            if (keydir_find(decisions, walk.name) == NULL) continue;
+            const struct dataset_item item = {.entry = walk.entry};
+            const bool is_valid = intent_decode(dataset_value(dataset, &item), &intent);
+            if (!dataset_require(dataset, is_valid, "a prepared transaction is malformed")) break;
+            intents.flushed |= intent.flushed_databases;
+            intents.is_bulk |= intent.flushed_databases != 0 || intent.prewrite.size > 0 ||
+                               has_bulk_change(intent.effects);
+            buf_append(&intents.effects, intent.effects.data, intent.effects.size);
+            read_write_set(dataset, &intent.prewrite, &intents.effects);
+        }
+    }
+    return intents;
+}
+
+void dataset_resolve(struct dataset *dataset, const struct keydir *decisions)
+{
+    struct dataset_intents intents = dataset_read_intents(dataset, decisions);
+    if (intents.effects.size > 0 || intents.flushed != 0) dataset_set_intents(dataset, &intents);
+    buf_close(&intents.effects);
 }
 
 static bool has_gc_task(const struct keydir *subkeys, uint8_t kind)
@@ -152,12 +222,22 @@ static bool resolve(const struct dataset *dataset, const struct keydir_entry *st
     return true;
 }
 
+/* The applied keys of @space that start with @prefix are in the result. NULL: there are none. */
+static const struct keydir *stored_keys(const struct dataset *dataset, uint16_t space,
+                                        struct slice prefix)
+{
+    if ((dataset->flushed >> space_database(space) & 1) != 0 && !reserved_in(space, prefix))
+        return NULL;
+    return store_spaces(dataset->store)->keydirs[space];
+}
+
 bool dataset_find(struct dataset *dataset, uint16_t space, struct slice key,
                   struct dataset_item *item)
 {
+    const struct keydir *stored = stored_keys(dataset, space, key);
     const struct keydir *overlay = dataset->overlay[space];
     return dataset->error == NULL &&
-           resolve(dataset, spaces_find(store_spaces(dataset->store), space, key),
+           resolve(dataset, stored != NULL ? keydir_find(stored, key) : NULL,
                    overlay != NULL ? keydir_find(overlay, key) : NULL, item);
 }
 
@@ -224,7 +304,7 @@ static void seek(struct dataset_cursor *cursor, uint16_t space, uint32_t layer_c
 {
     const struct dataset *dataset = cursor->dataset;
     for (uint32_t i = 0; i < layer_count; i++) {
-        const struct keydir *keys = i % 2 == 0 ? store_spaces(dataset->store)->keydirs[space]
+        const struct keydir *keys = i % 2 == 0 ? stored_keys(dataset, space, prefix_of(cursor, i))
                                                : dataset->overlay[space];
         if (keys != NULL)
             set_entry(cursor, i, keydir_seek(keys, prefix_of(cursor, i), &cursor->cursors[i]));

@@ -1,6 +1,7 @@
 /* dataset.h - reads a store as clients see it (docs/internals/data-file.md).
  *
  * The view includes deltas that are not merged yet, and a committed large transaction that is not rolled forward yet.
+ * It includes committed intents (storage/intent.h) once the caller supplies the decisions of all shards.
  * The store's contents are not trusted. The first error is sticky: after it, nothing more is found.
  *
  * Database numbers are stored numbers. Items and cursors are valid until the store changes. */
@@ -17,14 +18,22 @@ struct dataset {
     uint64_t now_ms;   /* Unix time. Keys and fields that expire by then are omitted. */
     int64_t offset_ms; /* From log time to Unix time. */
     uint64_t shift_ms; /* Added to relative TTLs. */
-    /* The effects of a large transaction that are not rolled forward, and the offset of each key's last one. */
+    /* The effects that are committed but not applied, and the offset of each key's last one. */
     struct buf write_set;
     struct keydir *overlay[SPACE_COUNT];
+    uint32_t flushed; /* A bit for each database that a committed intent flushes. */
     struct buf unpacked, key;
     /* The block that entries.h decoded last. A keydir may reuse the address of its entry. */
     struct block block;
     const struct keydir_entry *block_entry;
     uint64_t block_revision;
+};
+
+/* The committed intents of one store. */
+struct dataset_intents {
+    struct buf effects;
+    uint32_t flushed;
+    bool is_bulk; /* A journal cannot describe them. */
 };
 
 /* A key or subkey. */
@@ -63,6 +72,14 @@ struct dataset_elements {
 /* Keeps @store, which may change afterwards only if it has no commit record now. */
 void dataset_init(struct dataset *dataset, struct store *store, uint64_t now_ms);
 void dataset_close(struct dataset *dataset);
+/* Adds the ids of the transactions that @store's shard has committed to @decisions. */
+void dataset_list_decisions(struct store *store, struct keydir *decisions);
+/* Makes the view include the intents that @decisions commit. */
+void dataset_resolve(struct dataset *dataset, const struct keydir *decisions);
+/* Its two steps. The caller closes the effects. Earlier intents leave the view. */
+struct dataset_intents dataset_read_intents(struct dataset *dataset,
+                                            const struct keydir *decisions);
+void dataset_set_intents(struct dataset *dataset, const struct dataset_intents *intents);
 /* Records @error unless @is_valid. Returns whether there has been no error. */
 bool dataset_require(struct dataset *dataset, bool is_valid, const char *error);
 /* Whether no large transaction awaits its roll forward, no delta its merge, and no range tombstone its purge. */

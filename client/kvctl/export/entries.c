@@ -252,6 +252,36 @@ static void pass_masks(struct entries_ranker *ranker, const struct keydir *keys,
     }
 }
 
+/* What a loose entry, a block or a mask adds to the ranks after it. */
+static int64_t weight_of(struct dataset *dataset, const struct dataset_item *item)
+{
+    const uint8_t section = item->key.data[ELEMENT_ID_SIZE];
+    struct block_mask mask = {0};
+    struct block_key block;
+    if (section == ELEMENT_BLOCK) return read_key(dataset, item->key, &block) ? block.count : 0;
+    if (section != ELEMENT_MASK) return 1;
+    const bool is_marker = item->key.size == ELEMENT_PREFIX_SIZE;
+    return !is_marker && read_mask(dataset, item, &mask) ? -(int64_t)block_mask_count(&mask) : 0;
+}
+
+/* Accounts for the overlay's subkeys before @end, in its section. @count of them are already passed. */
+static void pass_overlay(struct entries_ranker *ranker, struct slice end, uint64_t *count)
+{
+    struct dataset *dataset = ranker->dataset;
+    const struct keydir *keys = dataset->overlay[ranker->space];
+    struct keydir_cursor cursor;
+    if (keys == NULL) return;
+    const uint64_t first = keydir_rank(keys, slice_of(end.data, ELEMENT_PREFIX_SIZE));
+    for (const uint64_t last = keydir_rank(keys, end); first + *count < last; ++*count) {
+        const struct slice key = keydir_entry_key(keydir_at(keys, first + *count, &cursor));
+        struct dataset_item item = {
+            .key = key, .entry = spaces_find(store_spaces(dataset->store), ranker->space, key)};
+        if (item.entry != NULL) ranker->live_count -= (uint64_t)weight_of(dataset, &item);
+        if (dataset_find(dataset, ranker->space, key, &item))
+            ranker->live_count += (uint64_t)weight_of(dataset, &item);
+    }
+}
+
 uint64_t entries_rank(struct entries_ranker *ranker, struct slice subkey)
 {
     struct dataset *dataset = ranker->dataset;
@@ -262,8 +292,13 @@ uint64_t entries_rank(struct entries_ranker *ranker, struct slice subkey)
     uint64_t rank = keydir_rank(keys, subkey) -
                     keydir_rank(keys, slice_of(subkey.data, ELEMENT_PREFIX_SIZE));
     pass_blocks(ranker, keys, probe);
-    if (ranker->block_count > 0)
-        pass_masks(ranker, keys, element_key_in(&dataset->key, probe, ELEMENT_MASK));
+    pass_overlay(ranker, subkey, &ranker->overlay_counts[0]);
+    if (ranker->block_count > 0) {
+        pass_overlay(ranker, probe, &ranker->overlay_counts[1]);
+        const struct slice mask = element_key_in(&dataset->key, probe, ELEMENT_MASK);
+        pass_masks(ranker, keys, mask);
+        pass_overlay(ranker, mask, &ranker->overlay_counts[2]);
+    }
     if (entries_block_of(dataset, ranker->space, subkey, &block))
         rank += count_before(dataset, &block, subkey, &last);
     return rank + ranker->live_count;

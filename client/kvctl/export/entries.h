@@ -28,6 +28,7 @@ struct entries_ranker {
     uint16_t space;
     uint64_t block_count, mask_count; /* Passed so far. */
     uint64_t live_count;              /* In those blocks. */
+    uint64_t overlay_counts[3];       /* Its loose entries, blocks and masks that were passed. */
 };
 
 static inline struct slice entries_name(struct slice subkey)
@@ -43,7 +44,7 @@ const struct block *entries_load(struct dataset *dataset, const struct entries_b
 struct entries_cursor entries_all(const struct dataset_collection *collection);
 bool entries_next(struct entries_cursor *cursor, struct element *entry);
 
-/* ---- these ignore deltas, and require a dataset without a large transaction ------------------- */
+/* ---- these ignore deltas, and require an overlay that does not add a block -------------------- */
 
 /* Finds the block that is stored at @subkey. */
 bool entries_block_at(struct dataset *dataset, uint16_t space, struct slice subkey,
@@ -52,7 +53,7 @@ bool entries_block_at(struct dataset *dataset, uint16_t space, struct slice subk
 bool entries_block_of(struct dataset *dataset, uint16_t space, struct slice subkey,
                       struct entries_block *block);
 bool entries_exists(struct dataset *dataset, uint16_t space, struct slice subkey);
-/* The value of the entry @subkey, or of its predecessor. It is an error if there is none. */
+/* The value of the entry @subkey, or of its predecessor, which ignores the overlay. It is an error if there is none. */
 struct slice entries_value(struct dataset *dataset, uint16_t space, struct slice subkey);
 struct slice entries_value_before(struct dataset *dataset, uint16_t space, struct slice subkey);
 /* The number of entries before @subkey. Reads at most one block. */

@@ -1,5 +1,6 @@
 #include "client/kvctl/export/journal.h"
 
+#include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/effect.h"
 #include "storage/long_name.h"
@@ -58,6 +59,46 @@ static struct journal_key state_of(struct dataset *dataset, uint32_t database, s
                                 .id = collection.metadata.id};
 }
 
+/* ---- intents --------------------------------------------------------------------------------- */
+
+static bool next_effect(struct slice *rest, struct effect *effect)
+{
+    uint64_t size = 0;
+    if (rest->size == 0 || effect_decode_trusted(*rest, effect, &size) != OK) return false;
+    *rest = slice_of(rest->data + size, rest->size - size);
+    return true;
+}
+
+/* Adds @change to the number of times that @effect is expected. False if that would be negative. */
+static bool count_expected(struct journal *journal, const struct effect *effect, int64_t change)
+{
+    const uint64_t digest[] = {effect->kind, effect->space,
+                               hash64(effect->key.data, effect->key.size),
+                               hash64(effect->value.data, effect->value.size)};
+    const struct slice key = slice_of(digest, sizeof digest);
+    const struct keydir_entry *entry = find(journal->expected, key);
+    struct reader old = reader_of(entry != NULL ? keydir_info(entry).inline_value : slice_text(""));
+    const int64_t count = (int64_t)reader_u64(&old) + change;
+    if (count >= 0) put(journal, &journal->expected, key, slice_of(&count, sizeof count));
+    return count >= 0;
+}
+
+/* True if the view already has @effect. Its key was locked, so the resolution is the first to change it. */
+static bool take_expected(struct journal *journal, const struct effect *effect)
+{
+    return effect->kind != EFFECT_FLUSH &&
+           find(journal->dataset->overlay[effect->space], effect->key) != NULL &&
+           count_expected(journal, effect, -1);
+}
+
+static void expect_overlay(struct journal *journal)
+{
+    struct effect effect;
+    drop(&journal->expected);
+    for (struct slice rest = buf_slice(&journal->dataset->write_set); next_effect(&rest, &effect);)
+        CHECK(count_expected(journal, &effect, 1));
+}
+
 /* ---- owners ---------------------------------------------------------------------------------- */
 
 static struct slice owner_key(struct journal *journal, const struct element_id *id,
@@ -103,6 +144,7 @@ void journal_init(struct journal *journal, struct dataset *dataset)
                 update_owner(journal, database, item.key, &(struct element_id){0});
         }
     }
+    expect_overlay(journal);
     journal_reset(journal);
 }
 
@@ -128,6 +170,8 @@ void journal_close(struct journal *journal)
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) drop(&journal->owners[i]);
     buf_close(&journal->names);
     buf_close(&journal->scratch);
+    buf_close(&journal->resolved);
+    drop(&journal->expected);
 }
 
 /* ---- list and stream entries ----------------------------------------------------------------- */
@@ -313,29 +357,63 @@ static bool is_expiry(const struct effect *effect)
     return metadata_decode(effect->value, &metadata) && metadata.events[0] == EVENT_HEXPIRED;
 }
 
+static void record_effect(struct journal *journal, const struct effect *effect)
+{
+    const uint32_t database = space_database(effect->space);
+    if (effect->kind == EFFECT_FLUSH) {
+        journal->flushed |= 1u << database;
+        drop(&journal->changes[space_of_keys(database)]);
+        drop(&journal->changes[space_of_elements(database)]);
+        drop(&journal->owners[database]);
+    } else if (space_has_elements(effect->space)) {
+        record_subkey(journal, effect);
+    } else if (reserved_key(effect->key)) {
+        journal->has_library_change |= dataset_is_library(effect->space, effect->key);
+    } else {
+        record_key(journal, database, effect->key, effect->kind != EFFECT_EXPIRE_AT,
+                   !is_expiry(effect));
+    }
+}
+
+/* Call when the store has applied all recorded entries. */
+static void retire_resolved(struct journal *journal)
+{
+    if (journal->resolved.size == 0) return;
+    for (struct reader keys = reader_of(buf_slice(&journal->resolved)); keys.at != keys.end;) {
+        struct keydir *overlay = journal->dataset->overlay[reader_u16(&keys)];
+        (void)keydir_remove(overlay, reader_sized(&keys), NULL); /* It may be listed twice. */
+    }
+    journal->resolved.size = 0;
+}
+
 void journal_record(struct journal *journal, const struct record *record)
 {
     struct effect_walk walk;
     journal->size += record_size(record->payload.size);
     if (record->type != RECORD_COMMAND) return;
+    retire_resolved(journal);
     effect_walk_open(&walk, record->payload);
     for (struct effect effect; effect_walk_next(&walk, &effect) == OK; journal->effect_count++) {
-        const uint32_t database = space_database(effect.space);
         if (!effect_is_change(effect.kind)) continue;
-        if (effect.kind == EFFECT_FLUSH) {
-            journal->flushed |= 1u << database;
-            drop(&journal->changes[space_of_keys(database)]);
-            drop(&journal->changes[space_of_elements(database)]);
-            drop(&journal->owners[database]);
-        } else if (space_has_elements(effect.space)) {
-            record_subkey(journal, &effect);
-        } else if (reserved_key(effect.key)) {
-            journal->has_library_change |= dataset_is_library(effect.space, effect.key);
+        if (take_expected(journal, &effect)) {
+            buf_u16(&journal->resolved, effect.space);
+            buf_sized(&journal->resolved, effect.key);
         } else {
-            record_key(journal, database, effect.key, effect.kind != EFFECT_EXPIRE_AT,
-                       !is_expiry(&effect));
+            record_effect(journal, &effect);
         }
     }
+}
+
+void journal_record_intents(struct journal *journal, const struct dataset_intents *intents)
+{
+    struct effect effect;
+    CHECK(!intents->is_bulk);
+    retire_resolved(journal);
+    for (struct slice rest = buf_slice(&intents->effects); next_effect(&rest, &effect);) {
+        if (!take_expected(journal, &effect)) record_effect(journal, &effect);
+    }
+    dataset_set_intents(journal->dataset, intents);
+    expect_overlay(journal);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */

@@ -46,6 +46,8 @@ struct journal {
     uint64_t expanded_count;     /* Deleted blocks that were recorded as entries. */
     struct buf names;            /* The long names of changed subkeys, each with its size. */
     struct buf scratch;
+    struct keydir *expected; /* Counts the effects of the intents in the view, by their digest. */
+    struct buf resolved;     /* Their keys in the last entry: u16 space, sized key. */
 };
 
 struct journal_cursor {
@@ -62,6 +64,8 @@ void journal_init(struct journal *journal, struct dataset *dataset);
 void journal_close(struct journal *journal);
 /* Call before @record is applied. */
 void journal_record(struct journal *journal, const struct record *record);
+/* Records the store's committed @intents, and adds them to the view. Their resolution is then no change. */
+void journal_record_intents(struct journal *journal, const struct dataset_intents *intents);
 /* Begins again at the store's current state. */
 void journal_reset(struct journal *journal);
 

@@ -17,6 +17,7 @@ struct mirror_shard {
     struct replay *replay;
     struct dataset dataset;
     struct journal journal;
+    uint64_t outcome_index; /* The last followed entry with commit_steps_has_outcome(). */
 };
 
 struct mirror {
@@ -46,6 +47,9 @@ void mirror_unload(struct mirror *mirror);
 struct mirror_shard *mirror_owner(const struct mirror *mirror, uint32_t database, struct slice key);
 /* Returns false if shard @id no longer has the slots that it had when it was loaded. */
 bool mirror_has_same_slots(const struct mirror *mirror, uint32_t id);
+/* Adds the committed intents to the datasets and their journals. With mirror.follows, it returns false and changes
+ * nothing if the state at the current cut cannot be forwarded. */
+bool mirror_resolve(struct mirror *mirror);
 /* Identifies the current state. */
 struct target_checkpoint mirror_checkpoint(const struct mirror *mirror);
 
@@ -107,7 +111,7 @@ void mirror_verify(struct mirror *mirror);
 /* Sends the journals' changes as one transaction, and resets them. */
 void mirror_forward(struct mirror *mirror);
 /* These return false if the source must be loaded again: it lacks the next entry, or slots have moved. */
-bool mirror_settle(struct mirror_shard *shard); /* Applies entries until the store is settled. */
+bool mirror_settle(struct mirror *mirror); /* Applies entries until mirror_resolve() succeeds. */
 /* Forwards changes until kvctl is signalled and has caught up, or the target diverges. */
 bool mirror_follow(struct mirror *mirror);
 

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "client/kvctl/backup/commit_steps.h"
 #include "client/kvctl/backup/fetch_node.h"
 #include "client/kvctl/backup/source_archive.h"
 #include "client/kvctl/ctl_util.h"
@@ -63,21 +64,6 @@ static bool wait_for_source(struct follower *follower, enum err err)
                         import->revision);
     }
     ctl_sleep_ms(mirror->options.location != NULL ? POLL_ARCHIVE_MS : POLL_CLUSTER_MS);
-    return true;
-}
-
-bool mirror_settle(struct mirror_shard *shard)
-{
-    struct mirror *mirror = shard->mirror;
-    struct follower follower = {.mirror = mirror};
-    struct record record;
-    while (ctl_import_is_running(mirror->import) &&
-           !dataset_is_settled(replay_store(shard->replay))) {
-        enum err err = replay_peek(shard->replay, &record, follower.message);
-        if (err == OK) err = replay_apply(shard->replay, follower.message);
-        if (err != OK && !wait_for_source(&follower, err)) return false;
-        ctl_progress_say(&mirror->import->progress, "waiting for the rest of a large change");
-    }
     return true;
 }
 
@@ -177,7 +163,14 @@ static bool read_shard(struct follower *follower, const struct cut_shard *goal, 
             return request_reload(mirror, "too much has changed between two cuts");
         enum err err = replay_peek(shard->replay, &record, follower->message);
         if (err == OK) {
-            journal_record(&shard->journal, &record);
+            if (shard->journal.dataset != NULL) {
+                journal_record(&shard->journal, &record);
+            } else {
+                ctl_progress_say(&mirror->import->progress,
+                                 "waiting for the rest of a large change");
+            }
+            if (record.index > goal->index && commit_steps_has_outcome(&record))
+                shard->outcome_index = record.index;
             err = replay_apply(shard->replay, follower->message);
             follower->patient_ms = ctl_now_ms();
         }
@@ -202,6 +195,32 @@ static bool read_to_cut(struct follower *follower, const struct cut *cut)
     return true;
 }
 
+/* Reads to @cut, and then to later cuts until one can be forwarded. */
+static bool advance(struct follower *follower, struct cut cut)
+{
+    struct mirror *mirror = follower->mirror;
+    while (read_to_cut(follower, &cut)) {
+        if (mirror_resolve(mirror)) return true;
+        for (enum err err = ERR_MORE; err != OK;) {
+            if (!ctl_import_is_running(mirror->import) || !wait_for_source(follower, err))
+                return false;
+            err = source_set_poll(mirror->set, false, &cut, follower->message);
+            if (err == OK && !cut_follows(&cut, &mirror->set->cut)) err = ERR_MORE;
+        }
+    }
+    return false;
+}
+
+bool mirror_settle(struct mirror *mirror)
+{
+    /* The archive may lack the cut at which a standby has stopped. */
+    if (mirror->set->is_sharded && !mirror->set->is_consistent) return false;
+    struct cut cut = mirror->set->cut;
+    if (!mirror->set->is_sharded)
+        cut.shards[0].index = store_applied_index(mirror->shards[0]->dataset.store);
+    return advance(&(struct follower){.mirror = mirror}, cut);
+}
+
 static bool follow_cuts(struct mirror *mirror)
 {
     struct follower follower = {.mirror = mirror};
@@ -218,7 +237,7 @@ static bool follow_cuts(struct mirror *mirror)
             final = cut;
         } else {
             const bool is_behind = cut_follows(&cut, &set->cut);
-            if (!cut_follows(&set->cut, &cut) && !read_to_cut(&follower, &cut)) return false;
+            if (!cut_follows(&set->cut, &cut) && !advance(&follower, cut)) return false;
             mirror_forward(mirror);
             follower.patient_ms = ctl_now_ms();
             show_status(&follower, is_behind ? OK : ERR_MORE);

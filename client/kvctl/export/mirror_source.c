@@ -103,16 +103,48 @@ static enum err catch_up(struct mirror *mirror, uint32_t count, char *message)
     return err;
 }
 
-static void open_dataset(struct mirror_shard *shard)
+bool mirror_resolve(struct mirror *mirror)
+{
+    const struct cut *cut = &mirror->set->cut;
+    const uint32_t end = mirror->shard_end;
+    struct keydir *decisions = keydir_create(0);
+    struct dataset_intents intents[SHARDS_MAX] = {0};
+    bool is_usable = true;
+    for (const struct cut_shard *goal = cut->shards; goal < cut->shards + cut->count; goal++) {
+        const struct mirror_shard *shard = mirror->shards[goal->id];
+        if (shard == NULL) continue;
+        dataset_list_decisions(shard->dataset.store, decisions);
+        /* A shard that has passed the cut to settle may depend on entries that the others lack. */
+        is_usable &= cut->count == 1 || shard->outcome_index <= goal->index;
+    }
+    for (uint32_t id = 0; id < end && is_usable; id++) {
+        if (mirror->shards[id] == NULL) continue;
+        intents[id] = dataset_read_intents(&mirror->shards[id]->dataset, decisions);
+        is_usable = !mirror->follows || !intents[id].is_bulk;
+    }
+    for (uint32_t id = 0; id < end; id++) {
+        struct mirror_shard *shard = mirror->shards[id];
+        if (shard != NULL && is_usable && shard->journal.dataset != NULL) {
+            journal_record_intents(&shard->journal, &intents[id]);
+        } else if (shard != NULL && is_usable) {
+            dataset_set_intents(&shard->dataset, &intents[id]);
+        }
+        buf_close(&intents[id].effects);
+    }
+    keydir_destroy(decisions);
+    return is_usable;
+}
+
+static void set_clock(struct mirror_shard *shard)
 {
     const struct mirror *mirror = shard->mirror;
-    struct store *store = replay_store(shard->replay);
-    const uint64_t then_ms = store_moment(store).wall_ms;
+    struct dataset *dataset = &shard->dataset;
+    const uint64_t then_ms = store_moment(dataset->store).wall_ms;
     /* The cluster's clock decides what has expired. A wrong local clock must not drop keys. */
-    const uint64_t now_ms = mirror->target.is_cluster ? target_now_ms(&mirror->target) : then_ms;
-    dataset_init(&shard->dataset, store, now_ms);
-    if (mirror->resumes_ttls && now_ms > then_ms) shard->dataset.shift_ms = now_ms - then_ms;
-    if (mirror->follows) journal_init(&shard->journal, &shard->dataset);
+    dataset->now_ms = mirror->target.is_cluster ? target_now_ms(&mirror->target) : then_ms;
+    dataset->offset_ms = store_offset(dataset->store, UINT64_MAX);
+    if (mirror->resumes_ttls && dataset->now_ms > then_ms)
+        dataset->shift_ms = dataset->now_ms - then_ms;
 }
 
 static enum err open_datasets(struct mirror *mirror, char *message)
@@ -123,12 +155,16 @@ static enum err open_datasets(struct mirror *mirror, char *message)
     for (uint8_t id = 0; id < (uint8_t)mirror->shard_end; id++) {
         struct mirror_shard *shard = mirror->shards[id];
         if (shard == NULL) continue;
-        const enum err err = slot_owners_add(mirror->owners, id, replay_store(shard->replay),
-                                             message);
+        shard->dataset.store = replay_store(shard->replay); /* mirror_resolve() adds the overlay. */
+        const enum err err = slot_owners_add(mirror->owners, id, shard->dataset.store, message);
         if (err != OK) return err;
-        if (mirror->follows && (!mirror_settle(shard) || !mirror_has_same_slots(mirror, id)))
-            return ERR_MORE;
-        open_dataset(shard);
+    }
+    if (!(mirror->follows ? mirror_settle(mirror) : mirror_resolve(mirror))) return ERR_MORE;
+    for (uint32_t id = 0; id < mirror->shard_end; id++) {
+        struct mirror_shard *shard = mirror->shards[id];
+        if (shard == NULL) continue;
+        set_clock(shard);
+        if (mirror->follows) journal_init(&shard->journal, &shard->dataset);
     }
     if (mirror->follows && !mirror->set->is_sharded && mirror->set->options.point.revision == 0 &&
         slot_owners_is_sharded(first))

@@ -153,12 +153,21 @@ static void patch_middle(const struct list_walk *walk)
     }
 }
 
+static bool is_in_overlay(const struct patch *patch)
+{
+    const struct dataset_collection *list = &patch->collection;
+    const struct keydir *keys = list->dataset->overlay[space_of_keys(list->database)];
+    return keys != NULL && keydir_find(keys, patch->key) != NULL;
+}
+
 static bool patch_list(const struct patch *patch)
 {
     const struct list_walk start = walk_list(patch);
     int64_t old_counts[PART_COUNT] = {0};
     uint64_t search_count = 0;
     for (struct list_walk walk = start; next_change(&walk);) {
+        /* An insertion needs entries_value_before(). */
+        if (walk.part == PART_MIDDLE && !walk.change.existed && is_in_overlay(patch)) return false;
         old_counts[walk.part] += walk.change.existed;
         search_count += walk.part == PART_MIDDLE && walk.change.existed != walk.change.exists;
     }
