@@ -18,7 +18,7 @@ const Reshard = "reshard"
 
 const (
 	shardsWanted = 3
-	// reshardLimit is the time to finish the current cycle after the last other fault.
+	// reshardLimit is the time to finish resharding after the last other fault.
 	reshardLimit    = 90 * time.Second
 	reshardPauseMax = 800 * time.Millisecond
 	splitMax        = 15 * time.Second // without a migration
@@ -36,16 +36,16 @@ type resharder struct {
 // A plan returns the arguments of KV.SHARD for the current layout, or nil if there is nothing to do.
 type plan func(cluster.ShardList) []any
 
-// startResharding returns a function that waits for the end of the current cycle.
+// startResharding returns a function that waits for the end of the first cycle and of the current operation.
 func (n *Nemesis) startResharding(attacking context.Context) (finish func() error) {
 	r := &resharder{Rand: rand.New(rand.NewSource(n.Int63())), cluster: n.cluster, recorder: n.recorder}
 	attacking, stop := context.WithCancel(attacking)
 	ctx, cancel := context.WithCancel(context.Background())
 	result := make(chan error)
 	go func() {
-		err := r.cycle(ctx, attacking)
+		err := r.cycle(ctx, attacking, true)
 		for err == nil && attacking.Err() == nil {
-			err = r.cycle(ctx, attacking)
+			err = r.cycle(ctx, attacking, false)
 		}
 		result <- err
 	}()
@@ -63,7 +63,7 @@ func (n *Nemesis) startResharding(attacking context.Context) (finish func() erro
 }
 
 // cycle splits the database early and leaves it split for a while, so that most faults hit cross-shard transactions.
-func (r *resharder) cycle(ctx, attacking context.Context) error {
+func (r *resharder) cycle(ctx, attacking context.Context, isFirst bool) error {
 	always := func(words ...any) plan { return func(cluster.ShardList) []any { return words } }
 	stay := func(cluster.ShardList) []any {
 		end, _ := attacking.Deadline()
@@ -74,6 +74,9 @@ func (r *resharder) cycle(ctx, attacking context.Context) error {
 		addShard, addShard, always("SPLIT", 0), stay, r.relocate("MOVE", 1), r.removeShard,
 		addShard, always("REBALANCE"), r.relocate("MERGE", 0), r.relocate("MOVE", 0),
 	} {
+		if !isFirst && attacking.Err() != nil {
+			break
+		}
 		if err := r.complete(ctx, next); err != nil {
 			return fmt.Errorf("%s: %w", Reshard, err)
 		}
