@@ -252,13 +252,13 @@ struct kv_scan_options {
     int reverse;            /* not 0: from the greatest key down */
     int keys_only;          /* not 0: without values */
     uint64_t revision;      /* what the keys were then; 0: now; read only with struct_size */
+    const char *token;      /* if not NULL, replaces revision; needs struct_size */
 };
 
 struct kv_entry {
     const char *key;
     size_t key_size;
-    struct kv_value
-        value; /* data NULL with keys_only, and ttl_ms always -1: a scan does not ask for it */
+    struct kv_value value; /* data is NULL with keys_only; ttl_ms is always -1 */
 };
 
 /* Begins a scan in the byte order of keys; @options NULL: everything. Keys come in pages, all of one moment: that of

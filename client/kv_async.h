@@ -135,12 +135,15 @@ KV_API enum kv_err kv_async_scan_open(struct kv_async *async, const struct kv_sc
 KV_API enum kv_err kv_async_scan_next(struct kv_async_scan *scan, const struct kv_callback *then);
 /* Also while a page is under way: its callback comes with KV_ERR_CANCELLED. It ends with its client at the latest. */
 KV_API void kv_async_scan_close(struct kv_async_scan *scan);
+/* Like kv_scan_token(). */
+KV_API const char *kv_async_scan_token(const struct kv_async_scan *scan);
 
 /* ---- change feed ----------------------------------------------------------------------------- */
 
 /* A feed tells every change of the keys it watches, in order, none twice, none left out, a whole transaction at a
  * time. When its node fails it goes on at another one, behind the last change that was told. It has a connection of
- * its own. Each call of kv_heard() is one transaction, or tells how far the feed is. */
+ * its own. Each call of kv_heard() is one transaction, or tells how far the feed is. In a split database, the order
+ * holds for each key, and a transaction takes one call for each shard. */
 struct kv_feed;
 
 struct kv_feed_options {
@@ -156,6 +159,10 @@ struct kv_feed_options {
         progress_ms; /* how often a quiet feed tells how far it is; 0: 2000. Three times that is silence */
     int64_t silence_ms; /* ends with KV_ERR_TIMEOUT when no node was heard for so long; 0: never */
     int with_time;      /* not 0: requests kv_feed_news.time_ms; needs struct_size */
+    const char *from_token; /* if not NULL, replaces from_revision; needs struct_size */
+    /* Not 0: the program applies a flush with kv_event_flushes(); needs struct_size. Otherwise the flush of a split
+     * database ends the feed with KV_ERR_COMPACTED. */
+    int partial_flushes;
 };
 
 enum kv_event_kind {
@@ -178,6 +185,10 @@ struct kv_event {
         previous; /* with options.previous: the value before; data NULL: none, or not asked */
 };
 
+/* Returns 1 if @event is a flush that deletes @key, otherwise 0. In a split database, each shard reports the flush of
+ * its own hash slots, which the event's value lists. */
+KV_API int kv_event_flushes(const struct kv_event *event, struct kv_bytes key);
+
 enum kv_feed_state {
     KV_FEED_STARTED, /* a node serves it (the first one, or the next after a fault), from revision on */
     KV_FEED_EVENTS,
@@ -198,6 +209,7 @@ struct kv_feed_news {
     const struct kv_collection *collections; /* one for each of the events */
     /* With options.with_time: the Unix time of the events. 0: unknown, as with nodes before version 0.3. */
     int64_t time_ms;
+    const char *token; /* if revision is KV_REVISION_SPLIT: for from_token; otherwise NULL */
 };
 
 typedef void kv_heard(void *context, const struct kv_feed_news *news);

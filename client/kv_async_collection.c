@@ -22,6 +22,12 @@ enum kv_err kv_async_read(struct kv_async *async, struct kv_bytes key, uint64_t 
     return submit(async, then, revision > 0 ? KV_DO_READ_AT : KV_DO_READ, key, (int64_t)revision);
 }
 
+enum kv_err kv_async_read_at(struct kv_async *async, struct kv_bytes key, const char *token,
+                             const struct kv_callback *then)
+{
+    return submit(async, then, KV_DO_READ_TOKEN, key, kv_text(token != NULL ? token : ""));
+}
+
 enum kv_err kv_async_pexpire(struct kv_async *async, struct kv_bytes key, int64_t ttl_ms,
                              const struct kv_callback *then)
 {

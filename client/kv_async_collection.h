@@ -20,6 +20,8 @@ extern "C" {
 /* Keys of any type. A read sets the result's value and one entry of its collections. */
 KV_API enum kv_err kv_async_read(struct kv_async *async, struct kv_bytes key, uint64_t revision,
                                  const struct kv_callback *then);
+KV_API enum kv_err kv_async_read_at(struct kv_async *async, struct kv_bytes key, const char *token,
+                                    const struct kv_callback *then);
 KV_API enum kv_err kv_async_pexpire(struct kv_async *async, struct kv_bytes key, int64_t ttl_ms,
                                     const struct kv_callback *then);
 

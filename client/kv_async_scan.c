@@ -79,6 +79,7 @@ enum kv_err kv_scan_page(struct kv_op *op, struct kv_result *result)
     struct kv_cursor *cursor = &op->scan->cursor;
     const struct kv_reply *page = kv_cursor_page(cursor, result->reply);
     void *entries = async->entries;
+    if (page == NULL) return fail(op, KV_ERR_NOMEM, "no memory for a page of the scan");
     if (page->type == KV_ERROR) {
         (void)snprintf(op->message, sizeof op->message, "%.*s", (int)page->size, page->data);
         return KV_ERR_COMPACTED;
@@ -103,6 +104,11 @@ enum kv_err kv_scan_page(struct kv_op *op, struct kv_result *result)
     result->revision = cursor->revision;
     result->count = page->count;
     return KV_OK;
+}
+
+const char *kv_async_scan_token(const struct kv_async_scan *scan)
+{
+    return (const char *)scan->cursor.token.data;
 }
 
 void kv_scan_told(struct kv_async_scan *scan)

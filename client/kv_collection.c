@@ -35,15 +35,27 @@ static enum kv_err return_elements(struct kv_result result, struct kv_elements *
     return result.err;
 }
 
-enum kv_err kv_read(struct kv *kv, struct kv_bytes key, uint64_t revision, struct kv_value *value,
-                    struct kv_collection *collection)
+static enum kv_err give_key(struct kv_result result, struct kv_value *value,
+                            struct kv_collection *collection)
 {
     const struct kv_collection none = {.count = 0};
-    const struct kv_result result = run(kv, revision > 0 ? KV_DO_READ_AT : KV_DO_READ, key,
-                                        (int64_t)revision);
     if (value != NULL) *value = result.value;
     if (collection != NULL) *collection = result.collections != NULL ? *result.collections : none;
     return result.err;
+}
+
+enum kv_err kv_read(struct kv *kv, struct kv_bytes key, uint64_t revision, struct kv_value *value,
+                    struct kv_collection *collection)
+{
+    return give_key(run(kv, revision > 0 ? KV_DO_READ_AT : KV_DO_READ, key, (int64_t)revision),
+                    value, collection);
+}
+
+enum kv_err kv_read_at(struct kv *kv, struct kv_bytes key, const char *token,
+                       struct kv_value *value, struct kv_collection *collection)
+{
+    return give_key(run(kv, KV_DO_READ_TOKEN, key, kv_text(token != NULL ? token : "")), value,
+                    collection);
 }
 
 enum kv_err kv_history_collection(struct kv *kv, const struct kv_reply *row,

@@ -75,10 +75,18 @@ KV_API const char *kv_key_type_name(enum kv_key_type type);
 /* Like kv_get(), but reads a key of any type with all its elements, as of @revision (0: now). */
 KV_API enum kv_err kv_read(struct kv *kv, struct kv_bytes key, uint64_t revision,
                            struct kv_value *value, struct kv_collection *collection);
+/* The same as of a revision @token. */
+KV_API enum kv_err kv_read_at(struct kv *kv, struct kv_bytes key, const char *token,
+                              struct kv_value *value, struct kv_collection *collection);
 /* Returns the type and count of the key that kv_scan_next() returned last; all zero with keys_only. */
 KV_API const struct kv_collection *kv_scan_collection(const struct kv_scan *scan);
+/* A split database has no revision for all keys. Its scans and feeds report this number, which nodes reject, and an
+ * opaque text to use instead: a revision token. */
+#define KV_REVISION_SPLIT ((uint64_t)INT64_MAX)
 /* Returns the revision at which the scan reads. Valid once the scan has returned a key. */
 KV_API uint64_t kv_scan_revision(const struct kv_scan *scan);
+/* Returns its revision token, which lives as long as the scan, or NULL in a whole database. */
+KV_API const char *kv_scan_token(const struct kv_scan *scan);
 /* Decodes a @row of the reply to KV.HISTORY. The reply stays valid. */
 KV_API enum kv_err kv_history_collection(struct kv *kv, const struct kv_reply *row,
                                          struct kv_collection *collection);

@@ -54,6 +54,13 @@ static bool set_bounds(struct kv_cursor *cursor, const struct kv_scan_options *o
     return true;
 }
 
+static bool set_token(struct kv_cursor *cursor, const char *token)
+{
+    if (!set_bytes(cursor, &cursor->token, token, strlen(token) + 1)) return false;
+    cursor->revision = KV_REVISION_SPLIT;
+    return true;
+}
+
 bool kv_cursor_init(struct kv_cursor *cursor, const struct kv_allocator *allocator,
                     const struct kv_scan_options *options)
 {
@@ -67,6 +74,9 @@ bool kv_cursor_init(struct kv_cursor *cursor, const struct kv_allocator *allocat
     if (options->struct_size >= offsetof(struct kv_scan_options, revision) + sizeof(uint64_t)) {
         cursor->revision = options->revision;
     }
+    if (options->struct_size > offsetof(struct kv_scan_options, token) && options->token != NULL &&
+        !set_token(cursor, options->token))
+        return false;
     if (!set_bounds(cursor, options)) return false;
     const struct kv_bytes from = kv_bytes_of(cursor->from.data, cursor->from.size);
     const struct kv_bytes to = kv_bytes_of(cursor->to.data, cursor->to.size);
@@ -78,6 +88,7 @@ void kv_cursor_close(struct kv_cursor *cursor)
 {
     kv_buffer_close(cursor->allocator, &cursor->from);
     kv_buffer_close(cursor->allocator, &cursor->to);
+    kv_buffer_close(cursor->allocator, &cursor->token);
 }
 
 enum kv_err kv_cursor_ask(struct kv_cursor *cursor, struct kv_batch *batch)
@@ -98,7 +109,8 @@ enum kv_err kv_cursor_ask(struct kv_cursor *cursor, struct kv_batch *batch)
     } else {
         (void)snprintf(revision, sizeof revision, "%llu", (unsigned long long)cursor->revision);
         args[size++] = KV_TEXT("AT");
-        args[size++] = kv_text(revision);
+        args[size++] = kv_text(cursor->token.size > 0 ? (const char *)cursor->token.data
+                                                      : revision);
     }
     return kv_batch_add(batch, true, args, size);
 }
@@ -106,9 +118,14 @@ enum kv_err kv_cursor_ask(struct kv_cursor *cursor, struct kv_batch *batch)
 const struct kv_reply *kv_cursor_page(struct kv_cursor *cursor, const struct kv_reply *reply)
 {
     const bool is_told = cursor->revision == 0 && reply->type == KV_ARRAY && reply->count == 2 &&
-                         reply->items[0].type == KV_INTEGER;
+                         (reply->items[0].type == KV_INTEGER ||
+                          (reply->items[0].type == KV_STRING && reply->items[1].type == KV_ARRAY));
     if (!is_told) return kv_reply_unbroken(reply);
-    cursor->revision = (uint64_t)reply->items[0].integer;
+    if (reply->items[0].type == KV_INTEGER) {
+        cursor->revision = (uint64_t)reply->items[0].integer;
+    } else if (!set_token(cursor, reply->items[0].data)) {
+        return NULL;
+    }
     return kv_reply_unbroken(&reply->items[1]);
 }
 

@@ -82,6 +82,8 @@ bool kv_feed_is_paused(const struct kv_feed *feed);
 void kv_feeds_tell(struct kv_async *async);
 void kv_feeds_end(struct kv_async *async);
 struct kv_feed *kv_feed_next(const struct kv_feed *feed);
+struct kv_buffer
+kv_feed_take_token(struct kv_feed *feed); /* Gives that of a feed that has ended. */
 
 /* kv_async_scan.c */
 enum kv_err kv_scan_page(struct kv_op *op, struct kv_result *result);

@@ -3,6 +3,9 @@
 #include "client/kv_engine_inner.h"
 
 #include <stdio.h>
+#include <stdlib.h>
+
+#include "client/resp/slot.h"
 
 #define PROGRESS_DEFAULT_MS 2000
 #define SILENCE_ROUNDS 3 /* so many missing progress marks: the node is gone */
@@ -30,7 +33,9 @@ struct kv_feed {
     bool with_time;
     bool is_time_rejected; /* The node of this connection does not support WITHTIME. */
     bool has_position;
-    uint64_t position; /* everything up to it was told */
+    uint64_t position;      /* everything up to it was told */
+    struct kv_buffer token; /* replaces the position if it is not empty; includes a zero byte */
+    bool partial_flushes;
     struct kv_conn *conn;
     struct kv_op watch;
     struct kv_batch message; /* the one at hand */
@@ -59,6 +64,20 @@ static bool keep(struct kv_feed *feed, struct kv_buffer *buffer, struct kv_bytes
     return true;
 }
 
+/* Keeps the previous token if there is no memory. */
+static bool set_token(struct kv_feed *feed, const char *token)
+{
+    if (!keep(feed, &feed->token, kv_bytes_of(token, strlen(token) + 1))) return false;
+    feed->position = KV_REVISION_SPLIT;
+    feed->has_position = true;
+    return true;
+}
+
+static const char *token_of(const struct kv_feed *feed)
+{
+    return (const char *)feed->token.data;
+}
+
 /* One of prefix, key and range; false: more than one. */
 static bool choose(struct kv_feed *feed, const struct kv_feed_options *options, bool *memory)
 {
@@ -77,6 +96,7 @@ static void feed_free(struct kv_feed *feed)
     const struct kv_allocator *allocator = &feed->async->allocator;
     kv_buffer_close(allocator, &feed->first);
     kv_buffer_close(allocator, &feed->last);
+    kv_buffer_close(allocator, &feed->token);
     kv_op_clear(&feed->watch);
     kv_batch_close(&feed->message);
     kv_told_close(&feed->told);
@@ -115,6 +135,10 @@ enum kv_err kv_feed_open(struct kv_async *async, const struct kv_feed_options *o
     kv_op_init_ours(&made->watch, async, KV_OP_WATCH);
     kv_batch_init(&made->message, allocator);
     const bool valid = choose(made, options, &memory);
+    if (options->struct_size > offsetof(struct kv_feed_options, partial_flushes)) {
+        made->partial_flushes = options->partial_flushes != 0;
+        if (options->from_token != NULL && !set_token(made, options->from_token)) memory = false;
+    }
     if (!valid || !memory) {
         feed_free(made);
         return valid ? KV_ERR_NOMEM : KV_ERR_INVALID;
@@ -129,6 +153,13 @@ enum kv_err kv_feed_open(struct kv_async *async, const struct kv_feed_options *o
 struct kv_feed *kv_feed_next(const struct kv_feed *feed)
 {
     return feed->next;
+}
+
+struct kv_buffer kv_feed_take_token(struct kv_feed *feed)
+{
+    const struct kv_buffer token = feed->token;
+    feed->token = (struct kv_buffer){0};
+    return token;
 }
 
 static void drop_connection(struct kv_feed *feed)
@@ -214,7 +245,7 @@ static bool add_watch(struct kv_feed *feed)
     if (feed->has_position) {
         (void)snprintf(from, sizeof from, "%llu", (unsigned long long)feed->position);
         args[count++] = KV_TEXT("FROM");
-        args[count++] = kv_text(from);
+        args[count++] = kv_text(token_of(feed) != NULL ? token_of(feed) : from);
     }
     if (feed->previous) args[count++] = KV_TEXT("PREV");
     (void)snprintf(progress, sizeof progress, "%lld", (long long)feed->progress_ms);
@@ -237,9 +268,22 @@ void kv_feed_greeted(struct kv_feed *feed)
     if (!add_watch(feed)) end(feed, KV_ERR_NOMEM, "no memory for the feed");
 }
 
-static void tell(struct kv_feed *feed, const struct kv_feed_news *news)
+static bool is_token(const struct kv_reply *position)
 {
-    feed->heard(feed->context, news);
+    return position->type == KV_STRING && position->data[0] == 't';
+}
+
+/* Reports @news, after which the feed is at @position. */
+static void tell(struct kv_feed *feed, const struct kv_reply *position, struct kv_feed_news news)
+{
+    if (is_token(position) && !set_token(feed, position->data)) {
+        end(feed, KV_ERR_NOMEM, "no memory for the revision token");
+        return;
+    }
+    news.revision = feed->position;
+    news.token = token_of(feed);
+    news.message = "";
+    feed->heard(feed->context, &news);
 }
 
 /* The last number in the words of a server: "… the oldest is 42". */
@@ -300,7 +344,7 @@ void kv_feed_watched(struct kv_feed *feed, struct kv_op *op)
         return;
     }
     if (reply == NULL || reply->type != KV_ARRAY || reply->count < 2 ||
-        !kv_reply_uint(&reply->items[1], &revision)) {
+        !(is_token(&reply->items[1]) || kv_reply_uint(&reply->items[1], &revision))) {
         end(feed, KV_ERR_FAILED, "malformed reply to KV.WATCH");
         return;
     }
@@ -308,9 +352,7 @@ void kv_feed_watched(struct kv_feed *feed, struct kv_op *op)
     feed->has_position = true;
     feed->state = FEED_SERVED;
     feed->heard_ms = kv_now_ms();
-    const struct kv_feed_news news = {
-        .state = KV_FEED_STARTED, .revision = feed->position, .message = ""};
-    tell(feed, &news);
+    tell(feed, &reply->items[1], (struct kv_feed_news){.state = KV_FEED_STARTED});
 }
 
 void kv_feed_lost(struct kv_feed *feed, enum kv_socket_status status)
@@ -388,13 +430,27 @@ static bool read_event(const struct kv_reply *row, struct kv_event *event)
     return kv_reply_uint(&row->items[3], &event->value.revision);
 }
 
+int kv_event_flushes(const struct kv_event *event, struct kv_bytes key)
+{
+    if (event->kind != KV_EVENT_FLUSHED) return 0;
+    if (event->value.data == NULL) return 1;
+    const uint32_t slot = slot_of_key(slice_of(key.data, key.size));
+    char *rest = NULL;
+    for (const char *range = event->value.data;; range = rest + 1) {
+        const unsigned long first = strtoul(range, &rest, 10);
+        if (*rest != '-') return 0;
+        if (slot <= strtoul(rest + 1, &rest, 10) && slot >= first) return 1;
+        if (*rest != ',') return 0;
+    }
+}
+
 /* ["kv.watch", id, revision, [event …], optional time] */
 static bool take_events(struct kv_feed *feed, const struct kv_reply *message, uint64_t revision)
 {
     void *events = feed->events;
     const struct kv_reply *rows = message->count > 3 ? &message->items[3] : message;
     if (message->count < 4 || rows->type != KV_ARRAY) return false;
-    if (revision <= feed->position) return true; /* It was told. */
+    if (token_of(feed) == NULL && revision <= feed->position) return true; /* It was told. */
     const bool done = kv_list_reserve(&feed->async->allocator, &events, &feed->event_capacity,
                                       rows->count + 1, sizeof *feed->events);
     feed->events = events;
@@ -406,27 +462,29 @@ static bool take_events(struct kv_feed *feed, const struct kv_reply *message, ui
     }
     for (size_t i = 0; i < rows->count; i++) {
         if (!read_event(&rows->items[i], &feed->events[i])) return false;
+        if (feed->events[i].kind == KV_EVENT_FLUSHED && token_of(feed) != NULL &&
+            !feed->partial_flushes) {
+            end(feed, KV_ERR_COMPACTED,
+                "COMPACTED the split database was flushed: read the keys again");
+            return true;
+        }
     }
     feed->position = revision;
     const bool has_time = message->count > 4 && message->items[4].type == KV_INTEGER &&
                           message->items[4].integer > 0;
     const struct kv_feed_news news = {.state = KV_FEED_EVENTS,
                                       .time_ms = has_time ? message->items[4].integer : 0,
-                                      .revision = revision,
                                       .events = feed->events,
                                       .collections = feed->told.collections,
-                                      .count = rows->count,
-                                      .message = ""};
-    tell(feed, &news);
+                                      .count = rows->count};
+    tell(feed, &message->items[2], news);
     return true;
 }
 
-static bool take_progress(struct kv_feed *feed, uint64_t revision)
+static bool take_progress(struct kv_feed *feed, const struct kv_reply *message, uint64_t revision)
 {
     if (revision > feed->position) feed->position = revision;
-    const struct kv_feed_news news = {
-        .state = KV_FEED_PROGRESS, .revision = feed->position, .message = ""};
-    tell(feed, &news);
+    tell(feed, &message->items[2], (struct kv_feed_news){.state = KV_FEED_PROGRESS});
     return true;
 }
 
@@ -457,7 +515,7 @@ static bool take_closed(struct kv_feed *feed, const struct kv_reply *message)
 
 static bool take_message(struct kv_feed *feed, const struct kv_reply *message)
 {
-    uint64_t revision = 0;
+    uint64_t revision = KV_REVISION_SPLIT;
     if (message->type != KV_ARRAY || message->count == 0) return false;
     const struct kv_reply *name = &message->items[0];
     const bool is_closed = is_text(name, "kv.closed");
@@ -466,8 +524,11 @@ static bool take_message(struct kv_feed *feed, const struct kv_reply *message)
     /* A push of another kind is not about us. */
     if (!is_closed && !is_watch && !is_text(name, "kv.progress")) return true;
     if (is_closed) return take_closed(feed, message);
-    if (message->count < 3 || !kv_reply_uint(&message->items[2], &revision)) return false;
-    return is_watch ? take_events(feed, message, revision) : take_progress(feed, revision);
+    if (message->count < 3) return false;
+    if (token_of(feed) != NULL ? !is_token(&message->items[2])
+                               : !kv_reply_uint(&message->items[2], &revision))
+        return false;
+    return is_watch ? take_events(feed, message, revision) : take_progress(feed, message, revision);
 }
 
 void kv_feed_message(struct kv_feed *feed, struct slice bytes)
@@ -537,6 +598,7 @@ void kv_feeds_tell(struct kv_async *async)
         }
         const struct kv_feed_news news = {.state = KV_FEED_ENDED,
                                           .revision = feed->position,
+                                          .token = token_of(feed),
                                           .err = feed->err,
                                           .message = feed->why,
                                           .oldest_revision = feed->oldest};

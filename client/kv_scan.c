@@ -50,10 +50,10 @@ static enum kv_err next_page(struct kv_scan *scan)
     enum kv_err err = ask(scan);
     if (err != KV_OK) return err;
     const struct kv_reply *page = kv_batch_reply(&scan->batch, 0);
+    if (page != NULL) page = kv_cursor_page(&scan->cursor, page);
     if (page == NULL) {
         return kv_say(scan->kv, KV_ERR_NOMEM, "no memory for a page of the scan");
     }
-    page = kv_cursor_page(&scan->cursor, page);
     if (page->type == KV_ERROR) {
         return kv_say(scan->kv, KV_ERR_COMPACTED, "%.*s", (int)page->size, page->data);
     }
@@ -91,6 +91,11 @@ const struct kv_collection *kv_scan_collection(const struct kv_scan *scan)
 {
     static const struct kv_collection none = {.count = 0};
     return scan->page != NULL ? &scan->told.collections[scan->at - 1] : &none;
+}
+
+const char *kv_scan_token(const struct kv_scan *scan)
+{
+    return (const char *)scan->cursor.token.data;
 }
 
 uint64_t kv_scan_revision(const struct kv_scan *scan)

@@ -19,6 +19,7 @@ static const struct {
     const char *parts; /* for kv_told_elements() */
 } verbs[] = {
     [KV_DO_READ] = {"KV.GET %b", KV_READ, REPLY_KEY, NULL},
+    [KV_DO_READ_TOKEN] = {"KV.GET %b AT %b", KV_READ, REPLY_KEY, NULL},
     [KV_DO_READ_AT] = {"KV.GET %b AT %i", KV_READ, REPLY_KEY, NULL},
     [KV_DO_PEXPIRE] = {"PEXPIRE %b %i", KV_WRITE, REPLY_FOUND, NULL},
     [KV_DO_HSET] = {"HSET %b %F", KV_WRITE, REPLY_NUMBER, NULL},

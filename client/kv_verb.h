@@ -36,6 +36,7 @@ enum kv_err kv_told_key(struct kv_told *told, struct kv_result *result);
 enum kv_verb {
     KV_DO_READ,
     KV_DO_READ_AT,
+    KV_DO_READ_TOKEN,
     KV_DO_PEXPIRE,
     KV_DO_HSET,
     KV_DO_HGET,

@@ -17,6 +17,7 @@ struct kv_watch {
     struct kv_feed_news news;
     bool has_news;
     enum kv_err end;
+    struct kv_buffer token; /* of the end, which outlives the feed */
     char message[KV_MESSAGE_SIZE];
 };
 
@@ -30,6 +31,7 @@ static void heard(void *context, const struct kv_feed_news *news)
         kv_feed_pause(watch->feed);
         return;
     }
+    watch->token = kv_feed_take_token(watch->feed);
     watch->feed = NULL;
     watch->end = news->err;
     (void)snprintf(watch->message, sizeof watch->message, "%s", news->message);
@@ -118,5 +120,6 @@ void kv_watch_close(struct kv_watch *watch)
     async->waker = -1;
     const struct kv_allocator allocator = async->allocator;
     kv_engine_end(async);
+    kv_buffer_close(&allocator, &watch->token);
     (void)allocator.resize(allocator.context, watch, 0);
 }

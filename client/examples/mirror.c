@@ -52,10 +52,12 @@ static void clear_all(void)
     while (copies != NULL) store(copies->key, 0, NULL, 0);
 }
 
-static enum kv_err load(struct kv *kv, struct kv_bytes prefix, uint64_t revision)
+static enum kv_err load(struct kv *kv, struct kv_bytes prefix, const struct kv_feed_news *start)
 {
-    const struct kv_scan_options options = {
-        .struct_size = sizeof options, .prefix = prefix, .revision = revision};
+    const struct kv_scan_options options = {.struct_size = sizeof options,
+                                            .prefix = prefix,
+                                            .revision = start->revision,
+                                            .token = start->token};
     struct kv_scan *scan = NULL;
     struct kv_entry entry;
     enum kv_err err = kv_scan_open(kv, &options, &scan);
@@ -90,7 +92,7 @@ static enum kv_err mirror(struct kv *kv, struct kv_bytes prefix, size_t left, ui
         *revision = news->revision;
         /* After a failure the feed resumes after the last change that it delivered. */
         if (news->state == KV_FEED_STARTED && !is_loaded) {
-            err = load(kv, prefix, news->revision);
+            err = load(kv, prefix, news);
             is_loaded = 1;
         }
         for (size_t i = 0; i < news->count; i++) apply_event(&news->events[i]);

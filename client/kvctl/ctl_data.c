@@ -7,10 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/kvctl/ctl_keys.h"
 #include "storage/base/limits.h"
 
-#define SORT_SIZE_MAX (128u * MIB) /* for the keys of a split database */
+#define TOKEN_SIZE_MIN 10u
 
 enum ctl_exit ctl_put_outcome(struct ctl *ctl, enum kv_err err)
 {
@@ -25,11 +24,17 @@ enum ctl_exit ctl_put_outcome(struct ctl *ctl, enum kv_err err)
     return CTL_DONE;
 }
 
+const char *ctl_token(struct kv_bytes option)
+{
+    const char *text = option.data;
+    return option.size >= TOKEN_SIZE_MIN && text[0] == 't' ? text : NULL;
+}
+
 /* The option --rev. False: it is no revision. */
 static bool revision_of(const struct ctl_args *args, uint64_t *revision)
 {
     int64_t number = 0;
-    if (!ctl_is_given(args, CTL_REV)) return true;
+    if (!ctl_is_given(args, CTL_REV) || ctl_token(args->options[CTL_REV]) != NULL) return true;
     if (!ctl_number(args->options[CTL_REV], 1, INT64_MAX, &number)) return false;
     *revision = (uint64_t)number;
     return true;
@@ -43,8 +48,11 @@ enum ctl_exit ctl_get(struct ctl *ctl, const struct ctl_args *args)
     if (!revision_of(args, &revision)) {
         return ctl_complain(ctl, CTL_USAGE, "usage", "--rev takes a revision, 1 or more");
     }
-    const enum kv_err err = kv_read(ctl->kv, args->words[0], revision, &value, &collection);
-    if (err == KV_ERR_NOT_FOUND && revision != 0) {
+    const char *token = ctl_token(args->options[CTL_REV]);
+    const enum kv_err err = token != NULL
+                                ? kv_read_at(ctl->kv, args->words[0], token, &value, &collection)
+                                : kv_read(ctl->kv, args->words[0], revision, &value, &collection);
+    if (err == KV_ERR_NOT_FOUND && ctl_is_given(args, CTL_REV)) {
         return ctl_complain(ctl, CTL_REFUSED, "not_found",
                             "the key did not exist at that revision");
     }
@@ -253,33 +261,13 @@ static enum kv_err put_next(struct ctl *ctl, struct kv_scan *scan, bool has_elem
     if (err != KV_OK) return err;
     struct kv_collection collection = *kv_scan_collection(scan);
     if (has_elements && collection.type != KV_KEY_STRING) {
-        err = kv_read(ctl->kv, kv_bytes_of(entry.key, entry.key_size), kv_scan_revision(scan), NULL,
-                      &collection);
+        const struct kv_bytes key = kv_bytes_of(entry.key, entry.key_size);
+        const char *token = kv_scan_token(scan);
+        err = token != NULL ? kv_read_at(ctl->kv, key, token, NULL, &collection)
+                            : kv_read(ctl->kv, key, kv_scan_revision(scan), NULL, &collection);
     }
     if (err == KV_OK) put_entry(ctl, &entry, &collection);
     return err == KV_ERR_NOT_FOUND ? KV_OK : err; /* It has expired since. */
-}
-
-/* The shards of a split database have no common revision, so each key is read when it is printed. */
-static enum kv_err scan_split(struct ctl *ctl, const struct kv_scan_options *options,
-                              bool has_elements)
-{
-    struct ctl_keys keys = {.options = *options, .size_max = SORT_SIZE_MAX};
-    struct kv_bytes key;
-    enum kv_err err = KV_OK;
-    while (!ferror(stdout) && (err = ctl_keys_next(ctl->kv, &keys, &key)) == KV_OK) {
-        struct kv_entry entry = {.key = key.data, .key_size = key.size};
-        struct kv_collection collection = {.count = 0};
-        if (!options->keys_only) err = kv_read(ctl->kv, key, 0, &entry.value, &collection);
-        if (err == KV_ERR_NOT_FOUND) continue;
-        if (err != KV_OK) break;
-        if (collection.type != KV_KEY_STRING) entry.value.data = "";
-        if (!has_elements)
-            collection = (struct kv_collection){.type = collection.type, .count = collection.count};
-        put_entry(ctl, &entry, &collection);
-    }
-    ctl_keys_close(&keys);
-    return err;
 }
 
 enum ctl_exit ctl_scan(struct ctl *ctl, const struct ctl_args *args)
@@ -288,6 +276,7 @@ enum ctl_exit ctl_scan(struct ctl *ctl, const struct ctl_args *args)
                                       .prefix = args->options[CTL_PREFIX],
                                       .from = args->options[CTL_FROM],
                                       .to = args->options[CTL_TO],
+                                      .token = ctl_token(args->options[CTL_REV]),
                                       .reverse = ctl_is_given(args, CTL_REVERSE),
                                       .keys_only = ctl_is_given(args, CTL_KEYS)};
     struct kv_scan *scan = NULL;
@@ -309,9 +298,6 @@ enum ctl_exit ctl_scan(struct ctl *ctl, const struct ctl_args *args)
         err = put_next(ctl, scan, ctl_is_given(args, CTL_ELEMENTS));
         if (ferror(stdout)) break; /* Nobody reads any more. */
     }
-    if (err == KV_ERR_FAILED && kv_scan_revision(scan) == 0 &&
-        strstr(kv_message(ctl->kv), "split") != NULL)
-        err = scan_split(ctl, &options, ctl_is_given(args, CTL_ELEMENTS));
     kv_scan_close(scan);
     /* A scan that finds nothing is done: there was nothing to be found. */
     return err == KV_OK || err == KV_ERR_NOT_FOUND ? CTL_DONE : ctl_failed(ctl, err);

@@ -38,4 +38,7 @@ void ctl_put_elements(const struct kv_collection *collection); /* one per line *
 void ctl_json_time(int64_t time_ms);
 void ctl_put_time(int64_t time_ms, size_t column_count, size_t reserved_count);
 
+/* Returns the value of an @option if it looks like a revision token, otherwise NULL. */
+const char *ctl_token(struct kv_bytes option);
+
 #endif

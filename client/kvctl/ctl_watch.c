@@ -45,7 +45,11 @@ static void put_json(const struct watch *watch, const struct kv_event *event,
 {
     ctl_json_begin();
     ctl_json_uint("revision", event->value.revision);
-    ctl_json_uint("transaction", news->revision);
+    if (news->token != NULL) {
+        ctl_json_text("transaction", news->token);
+    } else {
+        ctl_json_uint("transaction", news->revision);
+    }
     ctl_json_text("event", name_of(event->kind));
     if (event->key != NULL) ctl_json_bytes("key", kv_bytes_of(event->key, event->key_size));
     if (event->value.data != NULL) {
@@ -58,6 +62,15 @@ static void put_json(const struct watch *watch, const struct kv_event *event,
     ctl_json_end_line();
 }
 
+static void put_position(FILE *file, const struct kv_feed_news *news, uint64_t revision)
+{
+    if (news->token != NULL) {
+        (void)fputs(news->token, file);
+    } else {
+        (void)fprintf(file, "%" PRIu64, revision);
+    }
+}
+
 static void put_text(const struct watch *watch, const struct kv_event *event,
                      const struct kv_collection *collection, const struct kv_feed_news *news)
 {
@@ -65,7 +78,8 @@ static void put_text(const struct watch *watch, const struct kv_event *event,
     const uint64_t revision = event->value.revision < news->revision ? event->value.revision
                                                                      : news->revision;
     size_t column_count = 2;
-    (void)printf("%" PRIu64 "\t%s", revision, name_of(event->kind));
+    put_position(stdout, news, revision);
+    (void)printf("\t%s", name_of(event->kind));
     if (event->key != NULL) {
         (void)fputc('\t', stdout);
         ctl_put_text(kv_bytes_of(event->key, event->key_size), true);
@@ -131,7 +145,9 @@ static enum ctl_exit run(struct watch *watch, struct kv_watch *feed, uint64_t *o
                                 news->message);
         }
         if (news->state == KV_FEED_STARTED && !watch->ctl->json) {
-            (void)fprintf(stderr, "watching: changes after revision %" PRIu64 "\n", news->revision);
+            (void)fputs("watching: changes after revision ", stderr);
+            put_position(stderr, news, news->revision);
+            (void)fputc('\n', stderr);
         }
         if (news->state == KV_FEED_EVENTS) show(watch, news);
     }
@@ -145,10 +161,13 @@ enum ctl_exit ctl_watch(struct ctl *ctl, const struct ctl_args *args)
     struct watch watch = {.ctl = ctl};
     struct kv_feed_options range = {.struct_size = sizeof range,
                                     .with_time = 1,
+                                    .from_token = ctl_token(args->options[CTL_FROM]),
+                                    .partial_flushes = 1,
                                     .silence_ms = SILENCE_FACTOR * ctl->timeout_ms};
     const struct kv_bytes from_text = args->options[CTL_FROM];
     const struct kv_bytes limit_text = args->options[CTL_LIMIT];
-    if (from_text.data != NULL && !ctl_number(from_text, 0, INT64_MAX, &from)) {
+    const bool has_number = from_text.data != NULL && range.from_token == NULL;
+    if (has_number && !ctl_number(from_text, 0, INT64_MAX, &from)) {
         return ctl_complain(ctl, CTL_USAGE, "usage",
                             "--from takes a revision, or 0 for the oldest retained change");
     }
@@ -156,7 +175,7 @@ enum ctl_exit ctl_watch(struct ctl *ctl, const struct ctl_args *args)
         return ctl_complain(ctl, CTL_USAGE, "usage", "--limit takes a number, 1 or more");
     }
     if (args->count > 0) range.prefix = args->words[0];
-    watch.from_oldest = from_text.data != NULL && from == 0;
+    watch.from_oldest = has_number && from == 0;
     /* 0 means "from now on" to the library; no change has the revision 1. */
     range.from_revision = watch.from_oldest ? 1 : (uint64_t)from;
     watch.with_previous = args->options[CTL_PREV].data != NULL;

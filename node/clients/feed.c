@@ -69,7 +69,11 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
     feed->database = want->database;
     feed->selected = push->session->database;
     feed->is_key = want->is_key;
-    feed->revisions = ownership_revisions(&core->shard, feed->selected, want->database, want->from);
+    feed->part = want->part;
+    feed->sought_id = want->sought_id;
+    if (feed->part == NULL)
+        feed->revisions = ownership_revisions(&core->shard, feed->selected, want->database,
+                                              want->from);
     struct spans *spans = &feeds->spans[want->database];
     if (want->is_key) {
         spans_add_key(spans, &feed->span, want->from);
@@ -108,6 +112,7 @@ static void feed_free(struct core *core, struct feed *feed)
     spans_remove(&core->feeds.spans[feed->database], &feed->span);
     core->feeds.count--;
     feed->push->watch_count--;
+    mem_free(feed->part);
     mem_free(feed);
 }
 
@@ -209,6 +214,12 @@ static uint32_t match_effect(struct core *core, const struct effect *effect, uin
     if (effect_is_internal(effect) && slice_equal(effect->key, ownership_marker_key())) {
         LIST_EACH(struct feed, feed, &feeds->all, all) {
             if (feed_has_migrated(core, feed)) match_feed(feeds, feed, revision);
+        }
+        return feeds->count;
+    }
+    if (feed_is_migration(effect)) {
+        LIST_EACH(struct feed, feed, &feeds->all, all) {
+            if (feed->part != NULL) match_feed(feeds, feed, revision);
         }
         return feeds->count;
     }

@@ -16,7 +16,11 @@
  * The message of a large transaction (storage/prewrite.h) has the revision of its commit record. Its rows have the
  * greater revisions of the rolled effects (feed_gather.c).
  *
- * A feed watches one database. A SWAPDB of that database ends the feed with COMPACTED. */
+ * A feed watches one database. A SWAPDB of that database ends the feed with COMPACTED.
+ *
+ * A subfeed is this shard's part of a feed with a revision token (node/router/router_fanin.c). It covers the slots in
+ * the token, and its messages have revisions of the log. A migration record that changes those slots is sent as a
+ * message whose only row is a string. */
 #ifndef KV_CLIENTS_FEED_H
 #define KV_CLIENTS_FEED_H
 
@@ -41,8 +45,12 @@
 #define FEED_PROGRESS_MIN_MS 10u
 #define FEED_PROGRESS_MAX_MS 86400000u
 #define FEED_MARKS 27u /* bits of that */
+/* KV.WATCH option of a subfeed: the id of the migration to search for, or 0, and a slot whose latest arrival is where
+ * the search begins, or SLOT_COUNT. The reply is the revision of the shard's latest migration record. */
+#define FEED_ARRIVAL_OPTION "\r\nARRIVAL"
 
 struct feed;
+struct migration_record;
 struct feeds {
     struct list all;                     /* every feed, by all, */
     struct spans spans[SPACE_DATABASES]; /* and by its database and keys */
@@ -77,8 +85,10 @@ struct feed_want {
     struct slice to;   /* of a range; empty: the end */
     bool has_previous;
     bool has_time;
-    uint64_t progress_ms; /* 0: no marks */
-    uint64_t revision;    /* changes with a greater one are told */
+    uint64_t progress_ms;    /* 0: no marks */
+    uint64_t revision;       /* changes with a greater one are told */
+    struct token_part *part; /* Of a subfeed, otherwise NULL. feed_open() takes it. */
+    uint64_t sought_id;      /* See FEED_ARRIVAL_OPTION. */
 };
 
 void feeds_init(struct feeds *feeds);
@@ -92,6 +102,8 @@ bool feed_all_pass(const struct push *push, bool (*may)(const struct user *user,
                                                         struct slice from, struct slice to));
 /* The smallest revision that a feed can begin from: all behind it is kept. */
 uint64_t feed_oldest(const struct core *core, uint32_t database);
+/* True if the migration @id is over in a target that has logged @record. */
+bool feed_ends_search(const struct migration_record *record, uint64_t id);
 /* Once a turn. */
 void feeds_turn(struct core *core);
 /* Now and then: progress marks. */

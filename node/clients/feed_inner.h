@@ -5,6 +5,8 @@
 
 #include "node/clients/change.h"
 #include "node/clients/feed.h"
+#include "node/clients/token.h"
+#include "node/shard/migration_record.h"
 #include "node/shard/ownership_filter.h"
 #include "storage/effect.h"
 
@@ -44,6 +46,9 @@ struct feed {
     uint8_t selected; /* The same database as the client names it. */
     bool is_key;
     struct ownership_revisions revisions; /* The other fields have revisions of the log. */
+    struct token_part *part;              /* These two are as in feed_want. */
+    uint64_t sought_id;
+    uint64_t rewrite_index; /* The last entry in which a flush has rewritten the reserved keys. */
     bool has_previous;
     bool has_time;
     uint64_t progress_ms;
@@ -101,6 +106,12 @@ static inline bool feed_is_public(const struct effect *effect)
 {
     return effect_is_change(effect->kind) && !space_has_elements(effect->space) &&
            !effect_is_internal(effect);
+}
+
+static inline bool feed_is_migration(const struct effect *effect)
+{
+    return effect->kind == EFFECT_PUT && effect_is_internal(effect) &&
+           slice_equal(effect->key, migration_record_key());
 }
 
 /* Returns the index of the entry with the first change after @revision. Log indexes start at 1. */

@@ -141,7 +141,7 @@ bool feed_has_migrated(struct core *core, const struct feed *feed)
 {
     struct shard *shard = &core->shard;
     const struct slice key = buf_slice(&feed->span.from);
-    if (shard->ownership == NULL) return false;
+    if (shard->ownership == NULL || feed->part != NULL) return false;
     if (feed->is_key ? ownership_is_foreign(shard, feed->database, key)
                      : !ownership_is_whole(shard, feed->selected))
         return true;
@@ -193,8 +193,60 @@ static bool is_wanted(const struct feed *feed, const struct effect *effect)
 {
     const bool is_rolled = (effect->flags & EFFECT_FLAG_ROLLED) != 0;
     if (is_rolled ? feed->gather.commit == 0 : feed->gather.reread != 0) return false;
-    return effect->space == space_of_keys(feed->database) && feed_is_public(effect) &&
-           (effect->kind == EFFECT_FLUSH || span_has(&feed->span, effect->key));
+    if (effect->space != space_of_keys(feed->database) || !feed_is_public(effect)) return false;
+    if (effect->kind == EFFECT_FLUSH) return feed->sought_id == 0;
+    return span_has(&feed->span, effect->key) &&
+           (feed->part == NULL || token_part_has(feed->part, slot_of_key(effect->key)));
+}
+
+bool feed_ends_search(const struct migration_record *record, uint64_t id)
+{
+    return record->id > id || (record->id == id && record->state >= MIGRATION_OWNED);
+}
+
+/* True if @effect changes the slots of a subfeed, or ends its search. */
+static bool is_handover(const struct feed *feed, const struct effect *effect)
+{
+    struct migration_record record;
+    if (!feed_is_migration(effect) || !migration_record_decode(effect->value, &record))
+        return false;
+    if (feed->sought_id != 0) return feed_ends_search(&record, feed->sought_id);
+    const bool is_owned = token_part_has(feed->part, record.range.first);
+    return record.range.database == feed->selected &&
+           record.state == (is_owned ? MIGRATION_RELEASED : MIGRATION_OWNED);
+}
+
+/* Sends @effect as a message of its own if it is a handover, and returns true in that case. */
+static bool pass_handover(struct core *core, struct feed *feed, const struct effect *effect,
+                          uint64_t revision)
+{
+    if (effect->kind == EFFECT_FLUSH && effect->space == RESERVED_SPACE)
+        feed->rewrite_index = revision_index(revision);
+    if (!is_handover(feed, effect)) return false;
+    if (feed->row_count > 0) tell_rows(core, feed);
+    if (feed->gather.reread != 0) return false;
+    /* A search that finds a copy of the record has missed the original. */
+    const bool is_copy = feed->sought_id != 0 && feed->rewrite_index == revision_index(revision);
+    resp_put_bulk(&feed->rows, is_copy ? slice_text("") : effect->value);
+    feed->row_count = 1;
+    feed->row_revision = revision;
+    feed->is_rolled = false;
+    tell_rows(core, feed);
+    return true;
+}
+
+static void put_slots(struct feed *feed)
+{
+    struct buf text = {0};
+    token_part_format(feed->part, &text);
+    resp_put_bulk(&feed->rows, buf_slice(&text));
+    buf_close(&text);
+}
+
+static uint64_t offset_of(const struct core *core, const struct feed *feed, struct slice key)
+{
+    if (feed->part == NULL || key.size == 0) return feed->revisions.offset;
+    return ownership_revisions(&core->shard, feed->selected, feed->database, key).offset;
 }
 
 /* The value of the only key of feed.past. ERR_NOT_FOUND: it was not there, or no string. */
@@ -342,10 +394,12 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
     } else if (effect->kind == EFFECT_PUT) {
         err = unpacking_value(core, &feed->value, effect, revision, &value, budget);
         if (err == OK) resp_put_bulk(rows, value);
+    } else if (effect->kind == EFFECT_FLUSH && feed->part != NULL) {
+        put_slots(feed);
     } else {
         resp_put_null(rows, protocol);
     }
-    resp_put_int(rows, (int64_t)(revision + feed->revisions.offset));
+    resp_put_int(rows, (int64_t)(revision + offset_of(core, feed, effect->key)));
     if (err == OK && feed->has_previous) {
         err = previous_of(core, feed, payload, effect, revision, &value, budget);
         if (err == OK) resp_put_bulk(rows, value);
@@ -435,6 +489,7 @@ static enum err tell_entry(struct core *core, struct feed *feed, const struct re
         if (revision <= feed->told) continue;
         if (prewrite_is_commit(&effect) || prewrite_is_end(&effect))
             return pass_boundary(core, feed, &effect, revision);
+        if (feed->part != NULL && pass_handover(core, feed, &effect, revision)) return ERR_MORE;
         if (!is_wanted(feed, &effect)) continue;
         if (!change_has_more(&feed->change))
             err = put_row(core, feed, record->payload, &effect, revision, budget);

@@ -33,6 +33,7 @@ enum query_result query_error(struct eval *eval, const char *text)
 
 enum query_result query_compacted(struct query *query, struct eval *eval)
 {
+    if (query->part != NULL) return query_error(eval, "COMPACTED " TOKEN_COMPACTED_TEXT);
     uint64_t oldest = store_oldest_revision(eval->shard->store, query->database);
     /* The elements may have to be read at the revision before that entry. */
     if (query->has_subkeys) oldest = revision_of(revision_index(oldest), BATCH_EFFECTS_MAX);
@@ -73,111 +74,34 @@ static void query_free(struct query *query)
     buf_close(&query->to);
     buf_close(&query->pattern);
     buf_close(&query->gathered);
+    mem_free(query->part);
     mem_free(query);
-}
-
-/* ---- parsing ------------------------------------------------------------------------------------------- */
-
-bool query_read_options(struct eval *eval, bool is_part, struct query_options *options)
-{
-    for (uint32_t i = 3; i < eval->count; i++) {
-        const struct slice arg = eval->args[i];
-        const bool has_more = i + 1 < eval->count;
-        const bool is_at = slice_equal_fold(arg, "at");
-        const bool is_count = slice_equal_fold(arg, "count");
-        const bool is_revision = slice_equal_fold(arg, "revision");
-        if (is_part && (is_at || is_count || is_revision)) {
-            return eval_error(eval, "ERR AT, COUNT and REVISION are not possible in a transaction");
-        }
-        if (slice_equal_fold(arg, "limit") && has_more) {
-            if (!eval_uint(eval, ++i, &options->limit)) return false;
-            if (options->limit == 0) options->limit = UINT64_MAX;
-        } else if (is_at && has_more) {
-            if (!eval_uint(eval, ++i, &options->at)) return false;
-            options->has_at = true;
-        } else if (slice_equal_fold(arg, "reverse")) {
-            options->is_reverse = true;
-        } else if (slice_equal_fold(arg, "keys")) {
-            options->keys_only = true;
-        } else if (is_count) {
-            options->count_only = true;
-        } else if (is_revision) {
-            options->tells_revision = true;
-        } else {
-            return eval_syntax_error(eval);
-        }
-    }
-    return options->count_only && options->keys_only ? eval_syntax_error(eval) : true;
-}
-
-static bool parse_key(struct query *query, struct eval *eval)
-{
-    const struct slice key = eval->args[1];
-    if (!eval_key_fits(eval, key)) return false;
-    buf_append(&query->from, key.data, key.size);
-    buf_append(&query->to, key.data, key.size);
-    buf_u8(&query->to, 0); /* The key's successor. */
-    const bool is_history = query->kind == QUERY_HISTORY;
-    query->options.has_time = is_history && eval->count > 2 &&
-                              slice_equal_fold(eval->args[eval->count - 1], "withtime");
-    const uint32_t count = eval->count - query->options.has_time;
-    if (count == 2) return true;
-    if (count != 4 || !slice_equal_fold(eval->args[2], is_history ? "count" : "at")) {
-        return eval_syntax_error(eval);
-    }
-    if (!eval_uint(eval, 3, is_history ? &query->options.limit : &query->options.at)) return false;
-    if (query->options.limit == 0) query->options.limit = UINT64_MAX;
-    query->options.has_at = !is_history;
-    return true;
-}
-
-/* CLUSTER COUNTKEYSINSLOT slot | GETKEYSINSLOT slot count */
-static bool parse_slot(struct query *query, struct eval *eval)
-{
-    int64_t slot = 0;
-    int64_t limit = 0;
-    const bool has_limit = eval->count > 3;
-    query->kind = QUERY_KEYS;
-    query->options.keys_only = true;
-    query->is_every = true;
-    query->has_slot = true;
-    query->options.count_only = !has_limit;
-    if (!slice_int64(eval->args[2], &slot) || (has_limit && !slice_int64(eval->args[3], &limit))) {
-        return eval_error(eval, "ERR value is not an integer or out of range");
-    }
-    if (slot < 0 || slot >= SLOT_COUNT || limit < 0) {
-        return eval_error(eval,
-                          has_limit ? "ERR Invalid slot or number of keys" : "ERR Invalid slot");
-    }
-    query->slot = (uint32_t)slot;
-    if (has_limit) query->options.limit = (uint64_t)limit;
-    return true;
-}
-
-static bool parse(struct query *query, struct eval *eval)
-{
-    const struct slice first = eval->args[1];
-    query->kind = eval->command->query;
-    if (query->kind == QUERY_SLOT) return parse_slot(query, eval);
-    if (query->kind == QUERY_RANGE) {
-        buf_append(&query->from, first.data, first.size);
-        buf_append(&query->to, eval->args[2].data, eval->args[2].size);
-        return query_read_options(eval, false, &query->options);
-    }
-    if (query->kind == QUERY_KEYS) {
-        if (!eval_pattern_fits(eval, first)) return false;
-        query->options.keys_only = true;
-        query->is_every = glob_is_every(first);
-        buf_append(&query->pattern, first.data, first.size);
-        return true;
-    }
-    return parse_key(query, eval);
 }
 
 /* ---- waiting -------------------------------------------------------------------------------------------- */
 
+/* The token names the slots to read, which may have migrated since. */
+static enum query_result use_token(struct query *query, struct eval *eval)
+{
+    if (query->kind == QUERY_POINT &&
+        !token_part_has(query->part, slot_of_key(buf_slice(&query->from)))) {
+        eval->session->head.is_wrong_shard = eval->waits = true;
+        eval->session->head.shard_hint = SHARD_NONE;
+        return QUERY_MORE;
+    }
+    if (query->part->revision > store_newest_revision(eval->shard->store))
+        return query_error(eval, TOKEN_INVALID_TEXT);
+    query->database = eval->database;
+    query->has_subkeys = false;
+    query->revision = query->part->revision;
+    query->stage = QUERY_OPEN;
+    query->since_ms = eval->core->now_ms;
+    return QUERY_AGAIN;
+}
+
 static enum query_result choose_revision(struct query *query, struct eval *eval)
 {
+    if (query->part != NULL) return use_token(query, eval);
     const struct slice key = buf_slice(&query->from);
     if (query->kind != QUERY_KEYS &&
         !(query->kind == QUERY_RANGE ? ownership_require_database(eval)
@@ -209,9 +133,11 @@ static enum query_result wait_for_state(struct query *query, struct eval *eval)
     struct core *core = eval->core;
     struct session *session = eval->session;
     if (session->forward_count > 0 || session->wait_count > 0) return QUERY_MORE;
-    const enum readindex_state state = readindex_is_spared(core)
-                                           ? READINDEX_OK
-                                           : readindex_ready(core, &session->head.read);
+    const bool is_recent = query->part != NULL
+                               ? query->part->revision <= store_newest_revision(core->shard.store)
+                               : readindex_is_spared(core);
+    const enum readindex_state state = is_recent ? READINDEX_OK
+                                                 : readindex_ready(core, &session->head.read);
     if (state == READINDEX_WAITS) return QUERY_MORE;
     if (state == READINDEX_FAILED) return query_error(eval, READINDEX_FAILED_TEXT);
     return choose_revision(query, eval);
@@ -289,7 +215,8 @@ static bool keep_page(struct query *query)
                          !query->options.count_only && query->options.limit != UINT64_MAX &&
                          query->count == query->options.limit && query->done == query->count;
     if (!is_page || (!query->options.has_at && !query->options.tells_revision)) return false;
-    if (query->past->state != STORE_PAST_READY) return false;
+    /* The next page of a split database begins after a key of any shard. */
+    if (query->past->state != STORE_PAST_READY || query->part != NULL) return false;
     for (uint32_t i = 0; i < QUERY_PAGES_MAX && core->pages[at] != NULL; i++) {
         if (core->pages[i] == NULL || core->pages[i]->kept_ms < core->pages[at]->kept_ms) {
             at = i;
@@ -434,6 +361,10 @@ void query_put_header(struct query *query, struct eval *eval)
         contents_put_head(&query->subkeys.to,
                           ownership_show(query->revisions, query->subkeys.key_revision),
                           query->subkeys.ttl_ms);
+    if (query->part != NULL && query->kind == QUERY_RANGE) {
+        resp_put_int(eval->out, (int64_t)query->count); /* See node/router/router_range.c. */
+        return;
+    }
     if (query->options.tells_revision) {
         resp_put_array(eval->out, 2);
         resp_put_int(eval->out, (int64_t)(query->revision + query->revisions.offset));
@@ -480,6 +411,15 @@ static enum err put_collection(struct query *query, struct eval *eval,
     return OK;
 }
 
+/* The slots of a split database have different offsets. That of an earlier stay in this shard is unknown, and a
+ * revision without it cannot be mistaken for the key's current one. */
+static void load_revisions(struct query *query, const struct eval *eval, struct slice key)
+{
+    query->revisions = ownership_revisions(eval->shard, eval->selected, query->database, key);
+    if (query->revision < query->revisions.floor)
+        query->revisions = (struct ownership_revisions){0};
+}
+
 /* Writes one element. ERR_AGAIN: its value is still being read. */
 static enum err put_element(struct query *query, struct eval *eval,
                             const struct keydir_entry *entry, int64_t *budget)
@@ -508,6 +448,7 @@ static enum err put_element(struct query *query, struct eval *eval,
     const enum err err = eval_entry_try(eval, entry, &value);
     if (err != OK) return err;
     *budget -= (int64_t)(value.size / KIB) + (info.is_inline ? 0 : QUERY_FAR_UNITS);
+    if (query->part != NULL) load_revisions(query, eval, info.key);
     if (info.type != KEY_STRING) return put_collection(query, eval, &info, value);
     if (query->kind == QUERY_RANGE) query_put_header(query, eval);
     resp_put_array(eval->out, 3);
@@ -582,7 +523,8 @@ static enum query_result walk_window(struct query *query, struct eval *eval, int
             return QUERY_AGAIN;
         }
         const struct slice key = keydir_info(entry).key;
-        if (reserved_key(key)) {
+        if (reserved_key(key) ||
+            (query->part != NULL && !token_part_has(query->part, slot_of_key(key)))) {
             past_pass(past, key);
             continue;
         }
@@ -680,7 +622,7 @@ static struct query *query_begin(struct eval *eval)
     query->core = eval->core;
     query->options.limit = UINT64_MAX;
     eval->core->query_count++;
-    if (parse(query, eval)) return query;
+    if (query_parse(query, eval)) return query;
     query_free(query);
     return NULL;
 }

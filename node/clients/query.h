@@ -38,9 +38,10 @@ struct query;
 
 /* What KV.RANGE is asked for beside its range. */
 struct query_options {
-    uint64_t limit; /* UINT64_MAX: none */
-    uint64_t at;    /* The revision that is shown, */
-    bool has_at;    /* if there is one. */
+    uint64_t limit;     /* UINT64_MAX: none */
+    uint64_t at;        /* The revision that is shown, */
+    bool has_at;        /* if there is one. */
+    uint32_t token_arg; /* The argument with a revision token (token.h) instead; 0: none. */
     bool is_reverse;
     bool keys_only;
     bool count_only;

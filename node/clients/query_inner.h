@@ -4,6 +4,7 @@
 
 #include "node/clients/change.h"
 #include "node/clients/query.h"
+#include "node/clients/token.h"
 #include "node/shard/eval.h"
 #include "node/shard/ownership_filter.h"
 #include "storage/block.h"
@@ -55,10 +56,11 @@ struct query {
     bool has_slot; /* Only keys in `slot` match. */
     uint32_t slot;
     struct query_options options;
-    uint8_t database;      /* The stored database number. */
-    uint64_t revision;     /* The revision being read. */
-    uint64_t since_ms;     /* When the query began to wait for a slot or for a leader. */
-    uint64_t epoch_locked; /* The store's epoch when QUERY_LOCKED began, as in struct fetches. */
+    struct token_part *part; /* With a revision token, otherwise NULL. */
+    uint8_t database;        /* The stored database number. */
+    uint64_t revision;       /* The revision being read. */
+    uint64_t since_ms;       /* When the query began to wait for a slot or for a leader. */
+    uint64_t epoch_locked;   /* The store's epoch when QUERY_LOCKED began, as in struct fetches. */
     uint32_t restarts;
     struct ownership_revisions revisions; /* Translates `revision` for the client. */
     uint64_t ownership_version;           /* When `revision` was chosen. */
@@ -95,6 +97,8 @@ enum query_result {
     QUERY_AGAIN, /* Continue immediately with another stage. */
 };
 
+/* Reads the request. False: an error was replied. */
+bool query_parse(struct query *query, struct eval *eval);
 /* Runs the QUERY_LOG stage. */
 enum query_result query_history(struct query *query, struct eval *eval, int64_t *budget);
 /* True if a large transaction locks a key in the query's range. */

@@ -107,6 +107,16 @@ bool routed_is_message(const struct session *session, const struct call *call)
            call->count == 2 && slice_equal(call->args[0], slice_text(MESSAGE_NAME));
 }
 
+static void reply_slots(struct shard *shard, struct session *session)
+{
+    struct buf reply = {0};
+    buf_u64(&reply, ownership_version(shard, session->database));
+    coverage_encode(ownership_get(shard, session->database)->slots, session->database, &reply);
+    resp_put_bulk(&session->out, buf_slice(&reply));
+    session_add_wait(session, (struct session_wait){0});
+    buf_close(&reply);
+}
+
 void routed_receive(struct core *core, struct session *session, struct slice message)
 {
     struct reader reader = reader_of(message);
@@ -128,6 +138,7 @@ void routed_receive(struct core *core, struct session *session, struct slice mes
         resp_put_simple(&session->out, "OK");
         session_add_wait(session, (struct session_wait){0});
         break;
+    case ROUTED_SLOTS: reply_slots(context_shard(core), session); break;
     default: reader.bad = true; break;
     }
     if (!reader.bad) return;

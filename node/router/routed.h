@@ -2,7 +2,7 @@
  *
  * Besides its client's commands, the router sends:
  *
- *   "\r\nROUTER" message             u8 enum routed_op, then its fields. Only ROUTED_SYNC has a reply.
+ *   "\r\nROUTER" message             u8 enum routed_op, then its fields. Most have no reply.
  *   "\r\nRELAY" order command...     a blocking command that has waited elsewhere (node/cluster/relay.h)
  *   "\r\nGATHER" slots command...    a command on all keys. Unless it fails, the reply is [owned slots, reply], or
  *                                    an empty array if the shard owns none of `slots` (coverage.h). With empty
@@ -27,6 +27,7 @@ enum routed_op {
     ROUTED_CACHING,    /* CLIENT CACHING applies to the next command. */
     ROUTED_INVALIDATE, /* Invalidates all keys, because changes were missed until now. */
     ROUTED_SYNC,       /* Replies OK. */
+    ROUTED_SLOTS,      /* Replies with a string: u64 ownership version, owned slots (coverage.h). */
 };
 
 enum routed_reason { ROUTED_WRONG_SHARD, ROUTED_STOPPING, ROUTED_CANCELLED };

@@ -2,7 +2,7 @@
 #include "node/router/router.h"
 
 #include "node/clients/tracking.h"
-#include "node/router/router_inner.h"
+#include "node/router/router_split.h"
 #include "node/session/sessions.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
@@ -70,6 +70,7 @@ static void close_all(struct router_client *client)
 {
     client->tracker_serial = 0; /* The client needs no further invalidation. */
     if (client->gather != NULL) router_gather_end(client);
+    if (client->split != NULL) router_split_end(client);
     router_queue_clear(client);
     router_feeds_close(client);
     close_upstreams(client);
@@ -138,15 +139,24 @@ static NOINLINE void serve_invalidations(struct router_client *client)
     }
 }
 
+/* Returns false while the queue must wait. */
+static NOINLINE bool serve_unqueued(struct router_client *client)
+{
+    if (client->pipe != NULL) router_pipe_serve(client);
+    if (client->gather != NULL) router_gather_serve(client);
+    if (client->split != NULL) router_split_serve(client);
+    return client->gather == NULL && client->split == NULL;
+}
+
 NOINLINE FLATTEN void router_serve(struct session *session)
 {
     struct router_client *client = client_of(session);
     const bool was_pending = client->route.pending_count > 0;
     client->route.is_stalled = false;
     if (client->handoff.state != HANDOFF_NONE) router_handoff_serve(client);
-    if (client->pipe != NULL) router_pipe_serve(client);
-    if (client->gather != NULL) router_gather_serve(client);
-    if (client->gather == NULL && client->count > 0) router_queue_serve(client);
+    if ((client->route.pending_count == client->count || serve_unqueued(client)) &&
+        client->count > 0)
+        router_queue_serve(client);
     if (client->tracker_serial != 0) serve_invalidations(client);
     if (!list_empty(&client->feeds)) router_feeds_serve(client);
     if (was_pending && session->closing) sessions_mark_dirty(client->router->core, session);

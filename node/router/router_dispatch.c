@@ -8,7 +8,7 @@
 #include "node/clients/tracking.h"
 #include "node/commands/txn.h"
 #include "node/core.h"
-#include "node/router/router_inner.h"
+#include "node/router/router_split.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 
@@ -167,8 +167,12 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
             return direct(session);
         if (target.kind == TARGET_NODE) return to_node(router, session, call);
     }
-    return target.kind == TARGET_SHARDS ? to_shards(router, session, call, target.merge)
-                                        : to_owner(router, session, call, target);
+    if (target.kind >= TARGET_SHARDS) {
+        if (target.kind == TARGET_SHARDS) return to_shards(router, session, call, target.merge);
+        const enum router_result result = router_split_dispatch(router, session, call);
+        if (result != ROUTER_DIRECT) return result;
+    }
+    return to_owner(router, session, call, target);
 }
 
 bool router_takes_large(struct core *core, const struct session *session)

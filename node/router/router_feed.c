@@ -4,7 +4,7 @@
  * feed resumes on another one from the revision of its last message. Progress messages keep that revision recent. */
 #include "node/clients/feed.h"
 #include "node/cluster/forward.h"
-#include "node/router/router_inner.h"
+#include "node/router/router_split.h"
 #include "node/users/login.h"
 #include "storage/base/mem.h"
 
@@ -12,7 +12,9 @@
 
 struct router_feed {
     struct list all;
-    uint64_t id, revision;
+    uint64_t id;
+    struct fanin *fanin; /* If set, it replaces the other fields. */
+    uint64_t revision;
     uint8_t database;
     uint16_t slot;
     struct buf request;
@@ -26,6 +28,15 @@ struct router_feed {
 static uint32_t first_option(const struct call *call)
 {
     return slice_equal_fold(call->args[1], "range") ? 4 : 3;
+}
+
+struct slice router_feed_option(const struct call *call, const char *name)
+{
+    struct slice value = {0};
+    for (uint32_t i = first_option(call); i + 1 < call->count; i++) {
+        if (slice_equal_fold(call->args[i], name)) value = call->args[++i];
+    }
+    return value;
 }
 
 /* Of a repeated option, the last one counts. @from may be NULL. */
@@ -80,10 +91,19 @@ void router_feed_adopt(struct router_client *client, struct router_request *requ
     feed->rules_hash = client->feed_rules_hash;
     buf_append(&feed->request, bytes.data, bytes.size);
     const struct call call = router_parse(&parser, bytes);
-    for (uint32_t i = first_option(&call); i < call.count; i++)
-        feed->wants_progress |= slice_equal_fold(call.args[i], "progress");
+    feed->wants_progress = router_feed_option(&call, "progress").data != NULL;
     resp_parser_close(&parser);
     request->upstream = NULL;
+    push->watch_count++;
+    list_append(&client->feeds, &feed->all);
+}
+
+void router_feed_adopt_fanin(struct router_client *client, struct fanin *fanin, uint64_t id)
+{
+    struct push *push = push_of(client->session);
+    struct router_feed *feed = mem_zero(sizeof *feed);
+    feed->id = push->last_watch = id;
+    feed->fanin = fanin;
     push->watch_count++;
     list_append(&client->feeds, &feed->all);
 }
@@ -99,6 +119,7 @@ static void destroy(struct router_client *client, struct router_feed *feed)
     struct push *push = client->session->push;
     if (push != NULL && push->watch_count > 0) push->watch_count--;
     suspend(client, feed);
+    if (feed->fanin != NULL) router_fanin_destroy(feed->fanin);
     list_remove(&feed->all);
     buf_close(&feed->request);
     mem_free(feed);
@@ -125,23 +146,21 @@ bool router_feed_unwatch(struct router_client *client, struct slice id)
 
 /* ---- messages --------------------------------------------------------------------------------- */
 
-enum step { CONTINUES, WAITS, ENDS, FAILS };
-
-static enum step take_message(struct router_client *client, struct router_feed *feed,
-                              struct slice message)
+static enum split_step take_message(struct router_client *client, struct router_feed *feed,
+                                    struct slice message)
 {
     struct push *push = client->session->push;
     struct reader reader = reader_of(message);
     (void)reply_read_number(&reader, message.data[0]); /* An array or a push. */
     const struct slice name = reply_read_string(&reader, RESP_BULK);
     const bool is_last = slice_equal(name, slice_text("kv.closed"));
-    if (reply_read_number(&reader, RESP_INT) != feed->id) return FAILS;
+    if (reply_read_number(&reader, RESP_INT) != feed->id) return SPLIT_FAILS;
     if (!is_last) feed->revision = reply_read_number(&reader, RESP_INT);
     if (feed->wants_progress || !slice_equal(name, slice_text("kv.progress"))) {
         buf_append(push_begin(push), message.data, message.size);
         push_end(client->router->core, push);
     }
-    return is_last ? ENDS : CONTINUES;
+    return is_last ? SPLIT_DONE : SPLIT_CONTINUES;
 }
 
 /* The error ends with the oldest revision that is retained. */
@@ -162,47 +181,49 @@ static void send_compacted(struct router_client *client, const struct router_fee
     push_end(client->router->core, client->session->push);
 }
 
-static enum step take_reply(struct router_client *client, struct router_feed *feed,
-                            struct slice reply)
+static enum split_step take_reply(struct router_client *client, struct router_feed *feed,
+                                  struct slice reply)
 {
     feed->is_resuming = false;
     feed->backoff = (struct router_backoff){0};
-    if (reply.data[0] == RESP_ARRAY) return CONTINUES;
-    if (!forward_reply_begins(reply, "-COMPACTED ")) return FAILS;
+    if (reply.data[0] == RESP_ARRAY) return SPLIT_CONTINUES;
+    if (!forward_reply_begins(reply, "-COMPACTED ")) return SPLIT_FAILS;
     send_compacted(client, feed, reply);
-    return ENDS;
+    return SPLIT_DONE;
 }
 
-static enum step resume(struct router_client *client, struct router_feed *feed)
+static enum split_step resume(struct router_client *client, struct router_feed *feed)
 {
-    if (!router_backoff_is_over(client, &feed->backoff)) return WAITS;
+    if (!router_backoff_is_over(client, &feed->backoff)) return SPLIT_WAITS;
     feed->upstream = router_upstream_open(client,
                                           client->router->owners[feed->database][feed->slot]);
-    if (feed->upstream == NULL) return router_backoff(client, &feed->backoff) ? CONTINUES : FAILS;
+    if (feed->upstream == NULL)
+        return router_backoff(client, &feed->backoff) ? SPLIT_CONTINUES : SPLIT_FAILS;
     feed->is_resuming = true;
     feed->rules_hash = client->session->login->rules_hash;
     start(client, feed->upstream, feed->database, feed->id, buf_slice(&feed->request),
           &feed->revision);
-    return CONTINUES;
+    return SPLIT_CONTINUES;
 }
 
-static enum step advance(struct router_client *client, struct router_feed *feed)
+static enum split_step advance(struct router_client *client, struct router_feed *feed)
 {
     const struct session *session = client->session;
     struct slice bytes;
+    if (feed->fanin != NULL) return router_fanin_serve(feed->fanin);
     if (feed->rules_hash != session->login->rules_hash) suspend(client, feed);
     if (feed->upstream == NULL) return resume(client, feed);
     if (router_is_stalled(client, push_held_size(session->push) > 0 ? 0 : FEED_PAUSE_SIZE))
-        return WAITS;
+        return SPLIT_WAITS;
     const enum router_input input = router_upstream_read(client, feed->upstream, READ_WHOLE,
                                                          &bytes);
-    if (input == INPUT_NONE) return WAITS;
+    if (input == INPUT_NONE) return SPLIT_WAITS;
     if (input != INPUT_REPLY) {
         suspend(client, feed);
-        return router_backoff(client, &feed->backoff) ? CONTINUES : FAILS;
+        return router_backoff(client, &feed->backoff) ? SPLIT_CONTINUES : SPLIT_FAILS;
     }
-    const enum step step = feed->is_resuming ? take_reply(client, feed, bytes)
-                                             : take_message(client, feed, bytes);
+    const enum split_step step = feed->is_resuming ? take_reply(client, feed, bytes)
+                                                   : take_message(client, feed, bytes);
     router_upstream_consume(feed->upstream);
     return step;
 }
@@ -214,10 +235,10 @@ NOINLINE void router_feeds_serve(struct router_client *client)
     list_remove(first);
     list_append(&client->feeds, first);
     LIST_EACH(struct router_feed, feed, &client->feeds, all) {
-        enum step step = CONTINUES;
-        while (step == CONTINUES) step = advance(client, feed);
-        if (step == ENDS) destroy(client, feed);
-        if (step != FAILS) continue;
+        enum split_step step = SPLIT_CONTINUES;
+        while (step == SPLIT_CONTINUES) step = advance(client, feed);
+        if (step == SPLIT_DONE) destroy(client, feed);
+        if (step != SPLIT_FAILS) continue;
         router_disconnect(client); /* The client resumes as after the loss of its node. */
         return;
     }

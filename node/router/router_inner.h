@@ -95,8 +95,9 @@ struct router_client {
     uint32_t capacity, first, count;
     struct buf bytes; /* Its last route.size bytes are the requests. */
     struct router_gather *gather;
-    uint64_t version;  /* The routing table by which they were sent. */
-    bool is_exclusive; /* No command may join them. */
+    struct router_split *split; /* Likewise (router_split.h). */
+    uint64_t version;           /* The routing table by which they were sent. */
+    bool is_exclusive;          /* No command may join them. */
     bool is_stopping, is_recalled;
     enum blocking_cancel cancel;
     struct buf marks; /* Of the pending pop (node/shard/blocking.h). */

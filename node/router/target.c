@@ -1,6 +1,7 @@
 #include "node/router/target.h"
 
 #include "node/clients/query.h"
+#include "node/clients/token.h"
 #include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
@@ -133,7 +134,7 @@ static struct target of_local(const struct session *session, const struct call *
     struct target target = {.kind = TARGET_NODE, .database = session->database};
     int64_t slot = 0;
     if (is_named(call, "kv.watch")) {
-        target.kind = TARGET_SLOT;
+        target.kind = TARGET_REVISION;
         target.is_feed = true;
         if (slice_equal_fold(call->args[1], "key"))
             target.slot = (uint16_t)slot_of_key(call->args[2]);
@@ -162,19 +163,24 @@ static NOINLINE struct target of_other(const struct session *session, const stru
     struct slice key;
     if ((command->flags & CMD_LOCAL) != 0) return of_local(session, call);
     if (command->kind == COMMAND_TRANSACTION) return of_transaction(session, call);
+    if (command->query == QUERY_POINT && call->count == 4 && token_is_text(call->args[3]))
+        return of_key(TARGET_REVISION, database, call->args[1]);
     if (target_first_key(call, &key)) return of_key(TARGET_KEY, database, key);
     const enum merge_kind merge = merge_of(call);
     if (merge != MERGE_NONE)
         return (struct target){
             .kind = TARGET_SHARDS, .merge = (uint8_t)merge, .database = database};
-    if (getkeys_moves(command) || command->query == QUERY_RANGE || is_named(call, "swapdb"))
-        return of_database(call, database);
+    if (command->query == QUERY_RANGE)
+        return (struct target){.kind = TARGET_REVISION, .database = database};
+    if (getkeys_moves(command) || is_named(call, "swapdb")) return of_database(call, database);
     return (struct target){.kind = TARGET_NODE, .database = database};
 }
 
 struct target target_of(const struct session *session, const struct call *call)
 {
-    if (call->command->key_first == 1 && (call->command->flags & CMD_LOCAL) == 0)
+    const struct command *command = call->command;
+    if (command->key_first == 1 && ((command->flags & (CMD_LOCAL | CMD_HERE)) == 0 ||
+                                    (command->query == QUERY_POINT && call->count == 2)))
         return of_key(TARGET_KEY, session->database, call->args[1]);
     return of_other(session, call);
 }

@@ -13,6 +13,7 @@ enum target_kind {
     TARGET_SLOT,     /* The same, but Cluster clients are not redirected. */
     TARGET_DATABASE, /* The shard of a whole database; in a split one, the owner of slot 0. */
     TARGET_SHARDS,   /* Several shards. */
+    TARGET_REVISION, /* Like TARGET_SLOT, unless a revision token is involved (router_split.h). */
 };
 
 struct target {

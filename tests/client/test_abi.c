@@ -71,6 +71,9 @@ TEST(abi, options_grow_at_their_end_only)
     AT(struct kv_feed_news, oldest_revision, 48);
     AT(struct kv_feed_news, collections, 56);
     AT(struct kv_feed_news, time_ms, 64);
+    AT(struct kv_feed_news, token, 72);
+    AT(struct kv_feed_options, partial_flushes, 120);
+    AT(struct kv_scan_options, token, 80);
 }
 
 TEST(abi, options_are_the_same_with_and_without_a_call)

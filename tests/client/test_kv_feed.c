@@ -32,7 +32,9 @@ static void heard(void *context, const struct kv_feed_news *news)
     struct story *story = context;
     EXPECT_FALSE(world_now->calling);
     EXPECT_EQ(story->ended, 0);
-    append(story, "%s %d", states[news->state], (int)news->revision);
+    EXPECT_EQ(news->token != NULL, news->revision == KV_REVISION_SPLIT);
+    append(story, "%s %s", states[news->state], news->token != NULL ? news->token : "");
+    if (news->token == NULL) append(story, "%d", (int)news->revision);
     if (news->time_ms != 0) append(story, " at %d", (int)news->time_ms);
     for (size_t i = 0; i < news->count; i++) {
         const struct kv_event *event = &news->events[i];
@@ -419,4 +421,47 @@ TEST(kv_watch, ends_with_its_reason_and_stays_ended)
     kv_watch_close(watch);
     kv_close(kv);
     fake_stop(&fake);
+}
+
+TEST(kv_feed, tokens_resume_a_feed_and_partial_flushes_need_the_option)
+{
+    for (int is_partial = 0; is_partial < 2; is_partial++) {
+        const struct kv_feed_options options = {.struct_size = sizeof options,
+                                                .prefix = kv_text("a"),
+                                                .from_token = "tA",
+                                                .partial_flushes = is_partial};
+        struct fake fake = {0};
+        struct world world;
+        struct story story;
+        fake_start(&fake);
+        fake_step(&fake, FAKE_REPLY,
+                  "*2\r\n:1\r\n+tA\r\n>3\r\n+kv.progress\r\n:1\r\n+tB\r\n"
+                  ">5\r\n+kv.closed\r\n:1\r\n+ERR\r\n+corrupt\r\n+tB\r\n");
+        fake_step(&fake, FAKE_REPLY,
+                  "*2\r\n:1\r\n+tB\r\n"
+                  ">4\r\n+kv.watch\r\n:1\r\n+tC\r\n*1\r\n*4\r\n+flush\r\n_\r\n+0-9\r\n:7\r\n");
+        world_open(&world, fake.address, 1000);
+        open_feed(&world, &options, &story);
+        world_run(&world, &story.count, 4);
+        EXPECT_TEXT(story.text,
+                    is_partial
+                        ? "started tA\nprogress tB\nstarted tB\nevents tC [flushed - 0-9 7 -]\n"
+                        : "started tA\nprogress tB\nstarted tB\nended tB\n");
+        expect_log(&fake, "KV.WATCH PREFIX a FROM tA PROGRESS 2000\n"
+                          "KV.WATCH PREFIX a FROM tB PROGRESS 2000\n");
+        world_close(&world);
+        EXPECT_EQ(story.err, is_partial ? KV_ERR_CANCELLED : KV_ERR_COMPACTED);
+        fake_stop(&fake);
+    }
+}
+
+TEST(kv_feed, a_partial_flush_deletes_the_keys_of_its_slots)
+{
+    struct kv_event event = {.kind = KV_EVENT_FLUSHED};
+    EXPECT_TRUE(kv_event_flushes(&event, kv_text("b")));
+    event.value.data = "0-3299,3301-4000,15495-15495";
+    EXPECT_TRUE(kv_event_flushes(&event, kv_text("a")));
+    EXPECT_FALSE(kv_event_flushes(&event, kv_text("b"))); /* Slot 3300. */
+    event.kind = KV_EVENT_PUT;
+    EXPECT_FALSE(kv_event_flushes(&event, kv_text("a")));
 }

@@ -30,9 +30,10 @@ kv_pipeline_destroy kv_pipeline_execute kv_pipeline_result kv_pool_create kv_poo
 kv_result_at kv_scan_close kv_scan_next kv_scan_open kv_set kv_set_timeout kv_status kv_stay kv_ttl kv_txn kv_unlock kv_version
 kv_version_number kv_watch_close kv_watch_next kv_watch_open kv_watch_wake kv_options_check kv_options_from_args
 kv_status_warning kv_key_type_name kv_scan_collection kv_scan_revision kv_history_collection
+kv_scan_token kv_async_scan_token kv_event_flushes
 """.split()
 OF_BOTH_CLIENTS = """
-read pexpire hset hget hgetall hdel hincrby hlen lpush rpush lpop rpop blpop brpop lmove blmove lrange ltrim lrem llen
+read read_at pexpire hset hget hgetall hdel hincrby hlen lpush rpush lpop rpop blpop brpop lmove blmove lrange ltrim lrem llen
 sadd srem sismember smembers scard zadd zrem zscore zincrby zrank zrange zrevrange zrangebyscore zpopmin bzpopmin zcard
 """.split()
 EXPORTED += [prefix + name for prefix in ("kv_", "kv_async_") for name in OF_BOTH_CLIENTS]

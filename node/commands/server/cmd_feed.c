@@ -2,15 +2,21 @@
 #include <inttypes.h>
 
 #include "node/clients/feed.h"
+#include "node/clients/token.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/shard/migration_record.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/ownership_guard.h"
+#include "node/shard/ownership_record.h"
+#include "storage/base/mem.h"
 
 struct request {
     struct feed_want want;
     bool has_from;
     struct ownership_revisions revisions;
+    struct slice token;   /* Of a subfeed, otherwise empty. */
+    uint64_t sought_slot; /* See FEED_ARRIVAL_OPTION. */
 };
 
 static bool parse_progress(struct eval *eval, uint32_t at, uint64_t *progress_ms)
@@ -51,8 +57,15 @@ static bool parse(struct eval *eval, struct request *request)
         const struct slice word = eval->args[at];
         const bool has_more = at + 1 < eval->count;
         if (slice_equal_fold(word, "from") && has_more) {
-            if (!eval_uint(eval, ++at, &want->revision)) return false;
+            const bool is_token = token_is_text(eval->args[++at]) &&
+                                  eval->session->client.is_routed;
+            if (!is_token && !eval_uint(eval, at, &want->revision)) return false;
+            request->token = is_token ? eval->args[at] : (struct slice){0};
             request->has_from = true;
+        } else if (request->token.size > 0 && at + 3 == eval->count &&
+                   slice_equal(word, slice_text(FEED_ARRIVAL_OPTION))) {
+            return eval_uint(eval, at + 1, &want->sought_id) &&
+                   eval_uint(eval, at + 2, &request->sought_slot);
         } else if (slice_equal_fold(word, "prev")) {
             want->has_previous = true;
         } else if (slice_equal_fold(word, "withtime")) {
@@ -64,6 +77,13 @@ static bool parse(struct eval *eval, struct request *request)
         }
     }
     return true;
+}
+
+static bool catch_up(struct eval *eval)
+{
+    const enum readindex_state state = readindex_ready(eval->core, &eval->session->head.read);
+    eval->is_later = state == READINDEX_WAITS;
+    return state == READINDEX_FAILED ? eval_error(eval, READINDEX_FAILED_TEXT) : !eval->is_later;
 }
 
 /* Where it begins. False: not now, or never (an error was replied). */
@@ -82,14 +102,7 @@ static bool settle(struct eval *eval, struct request *request)
     const uint64_t offset = request->revisions.offset;
     const uint64_t newest = store_newest_revision(store) + offset;
     /* Whoever names a revision that this node knows needs no leader. */
-    if (!request->has_from || want->revision > newest) {
-        const enum readindex_state state = readindex_ready(core, &eval->session->head.read);
-        eval->is_later = state == READINDEX_WAITS;
-        if (eval->is_later) return false;
-        if (state == READINDEX_FAILED) {
-            return eval_error(eval, READINDEX_FAILED_TEXT);
-        }
-    }
+    if ((!request->has_from || want->revision > newest) && !catch_up(eval)) return false;
     if (!request->has_from) want->revision = newest;
     if (want->revision > newest) {
         return eval_errorf(eval,
@@ -106,6 +119,48 @@ static bool settle(struct eval *eval, struct request *request)
     }
     want->revision -= offset;
     return true;
+}
+
+/* Returns a revision before the latest arrival of @slot, or 0. */
+static uint64_t before_arrival(const struct eval *eval, uint64_t slot)
+{
+    struct ownership_state state;
+    const struct slice key = ownership_find_key(eval->shard->store, eval->selected);
+    const bool is_known = ownership_state_decode(key, eval->shard->id, eval->selected, &state) &&
+                          slot < SLOT_COUNT;
+    const uint64_t index = is_known ? ownership_state_segment(&state, (uint32_t)slot)->arrival_index
+                                    : 0;
+    ownership_state_close(&state);
+    return index > 0 ? revision_of(index, 0) - 1 : 0;
+}
+
+static void open_subfeed(struct eval *eval, struct request *request)
+{
+    struct feed_want *want = &request->want;
+    struct store *store = eval->shard->store;
+    struct migration_record record;
+    if (!catch_up(eval)) return;
+    want->part = token_part_create(eval, request->token);
+    if (want->part == NULL) return;
+    const struct keydir_entry *entry = keydir_find(store_keys(store), migration_record_key());
+    const struct keydir_info info = entry != NULL ? keydir_info(entry) : (struct keydir_info){0};
+    const uint64_t oldest = feed_oldest(eval->core, want->database);
+    const uint64_t newest = store_newest_revision(store);
+    want->revision = want->sought_id != 0 ? newest : want->part->revision;
+    if (want->sought_id != 0 && entry != NULL &&
+        migration_record_decode(info.inline_value, &record) &&
+        feed_ends_search(&record, want->sought_id)) {
+        want->revision = before_arrival(eval, request->sought_slot);
+        if (want->revision < oldest && oldest < info.revision) want->revision = oldest;
+    }
+    if (want->revision < oldest || want->revision > newest) {
+        eval_error(eval, want->revision < oldest ? "COMPACTED " TOKEN_COMPACTED_TEXT
+                                                 : TOKEN_INVALID_TEXT);
+        mem_free(want->part);
+        return;
+    }
+    (void)feed_open(eval->core, push_of(eval->session), want); /* The router has chosen the id. */
+    resp_put_int(eval->out, (int64_t)info.revision);
 }
 
 void cmd_kv_watch(struct eval *eval)
@@ -128,6 +183,10 @@ void cmd_kv_watch(struct eval *eval)
     }
     if (core->feeds.count >= FEED_MAX) {
         eval_error(eval, "TRYAGAIN this node has reached its limit of 10000 watches");
+        return;
+    }
+    if (request.token.size > 0) {
+        open_subfeed(eval, &request);
         return;
     }
     if (!settle(eval, &request)) return;
