@@ -289,6 +289,28 @@ class Lease(FlashKV):
         super().start(lambda name: ("--reads", "lease"))
 
 
+class Split(FlashKV):
+    """Databases 0 and 1 are split over three shards on the same three nodes."""
+
+    name = "FlashKV-split"
+
+    def start(self) -> None:
+        super().start()
+        wait_for(lambda: sum(node["up"] for node in self.shard("LIST").get("nodes", ())) == 3, 30, "a node is down")
+        for words in ("ADD", "ADD", "SPLIT 0", "SPLIT 1"):
+            number = wait_for(lambda words=words: self.shard(words), 30, f"KV.SHARD {words} is rejected")["operation"]
+            wait_for(lambda number=number: self.is_done(number), 60, f"KV.SHARD {words} is not done")
+
+    def shard(self, words):
+        """The reply to KV.SHARD, or an empty one after an error."""
+        lines = ask_redis(self.ports[0], "KV.SHARD", *words.split())
+        return json.loads(lines[1]) if lines and len(lines) == 2 else {}
+
+    def is_done(self, number):
+        operation = self.shard("LIST").get("operation")
+        return operation and operation["id"] >= number and operation["state"] == "done"
+
+
 class Before(FlashKV):
     """Another build of FlashKV, or the same one with other options."""
 
