@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What clients see of slot ownership: revisions, watches and feeds across migrations, CROSSSLOT, and follower reads."""
+"""What clients see of slot ownership: revisions, watches and feeds across migrations, commands across shards, and follower reads."""
 
 import os
 import unittest
@@ -48,19 +48,25 @@ class Ownership(unittest.TestCase):
                 self.assertIsNone(ask(node, "SET", "a", "x", "IFREV", before))
                 self.assertEqual("OK", ask(node, "SET", "a", "x", "IFREV", after))
 
-    def test_a_split_keeps_renamed_collections_and_rejects_commands_across_slots(self) -> None:
+    def test_a_split_keeps_renamed_collections_and_commands_across_slots(self) -> None:
         with ShardedCluster(1) as cluster:
             node = cluster.nodes[0]
             for key, other in (KEYS, KEYS[::-1]):
                 ask(node, "SADD", f"{{{other}}}old", *range(3000))
                 ask(node, "RENAME", f"{{{other}}}old", key)
             cluster.run("SPLIT", 0)
-            script = "redis.call('del', KEYS[1]) redis.pcall('del', ARGV[1])"
+            script = "return {redis.call(ARGV[2], KEYS[1], 0), redis.pcall(ARGV[2], ARGV[1], 0)}"
             for key, other in (KEYS, KEYS[::-1]):
-                for command in (("EVAL", script, 1, key, other), ("SORT", key, "BY", "w*"), ("MOVE", key, 1)):
-                    self.assertEqual("CROSSSLOT", ask(node, *command), command)
+                for command in ("SREM", "SADD"):
+                    self.assertEqual([1, 1], ask(node, "EVAL", script, 1, key, other, command))
+                ask(node, "MSET", "w7", -2, "w5", -1)
+                self.assertEqual([b"7", b"5"], ask(node, "SORT", key, "BY", "w*", "LIMIT", 0, 2))
+                self.assertEqual(2, ask(node, "DEL", "w7", "w5"))
+                with node.client(60) as client:
+                    self.assertEqual([1, 0, "OK", 1], client.pipeline([
+                        ("MOVE", key, 1), ("EXISTS", key), ("SELECT", 1), ("MOVE", key, 0)]))
                 self.assertEqual(list(range(3000)), sorted(map(int, ask(node, "SMEMBERS", key))))
-            self.assertEqual("CROSSSLOT", ask(node, "KV.RANGE", "a", "z"))
+            self.assertEqual([b"a", b"b"], ask(node, "KV.RANGE", "a", "z", "KEYS"))
             cluster.run("MERGE", 0, 1)
             self.assertEqual(3000, ask(node, "SINTERCARD", 2, *KEYS))
             self.assertEqual([b"a", b"b"], ask(node, "KV.RANGE", "a", "z", "KEYS"))

@@ -128,13 +128,19 @@ class Commands(Base):
         self.connect(database=9).call("FLUSHALL")
         self.assertEqual(whole.call("DBSIZE"), 0)
 
-    def test_commands_across_shards_are_rejected(self):
-        client, whole = self.connect(), self.connect(database=WHOLE)
-        whole.call("SET", "here", 1)
-        replies = client.pipeline([("MSET", self.key(1), 1, self.key(2), 2), ("KV.RANGE", "a", "z"),
-                                   ("KV.WATCH", "PREFIX", "a"), ("SWAPDB", WHOLE, 9), ("SWAPDB", 9, 0)])
-        replies += whole.pipeline([("MOVE", "here", 9), ("COPY", "here", "there", "DB", 9)])
-        self.assertEqual([getattr(reply, "code", reply) for reply in replies], ["CROSSSLOT"] * 7)
+    def test_commands_across_shards(self):
+        for node, shards in zip(itertools.cycle(range(4)), itertools.permutations(range(3))):
+            a, b, c = map(self.key, shards)
+            self.assertEqual(self.connect(node).pipeline([
+                ("SET", b, 0), ("MSET", a, 1, b, 2), ("INCR", b), ("RENAME", b, c), ("INCR", c), ("MGET", a, b, c),
+                ("DEL", a, b, c), ("GET", c),
+            ]), ["OK", "OK", 3, "OK", 4, [b"1", None, b"4"], 2, None])
+        whole = self.connect(database=WHOLE)
+        self.assertEqual(whole.pipeline([
+            ("MSET", "here", 1, "moved", 2), ("MOVE", "moved", 9), ("COPY", "here", "there", "DB", 9), ("GET", "moved"),
+        ]), ["OK", 1, 1, None])
+        self.assertEqual(self.connect(database=9).call("MGET", "there", "moved"), [b"1", b"2"])
+        self.assertEqual([reply.code for reply in whole.pipeline([("SWAPDB", WHOLE, 9), ("SWAPDB", 9, 0)])], ["ERR"] * 2)
         self.assertEqual(whole.call("KV.RANGE", "here", "herf", "KEYS"), [b"here"])
 
     def test_keys_in_any_position(self):
