@@ -5,6 +5,7 @@
 """
 
 import json
+import re
 from collections.abc import Iterable
 from typing import Any
 
@@ -93,6 +94,11 @@ class ShardedCluster(harness.Cluster):
             row = self.shards()[shard]
             return sorted(row["replicas"]) == sorted(names) and not row["joining"] and not row["leaving"]
         wait_until(f"shard {shard} is on {names}", is_settled, 90, 0.1)
+
+    def cross_shard_writes(self) -> int:
+        """The writes across shards that the running nodes have coordinated."""
+        return sum(int(count) for node in self.alive()
+                   for count in re.findall(rb"cross_shard_writes:(\d+)", node.call("INFO", "everything", timeout=30)))
 
     def route(self, shard: int, node: Node | None = None) -> Client:
         """A connection to one replica of the shard, by default the leader."""

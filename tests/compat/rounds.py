@@ -109,6 +109,10 @@ class Application(unittest.TestCase):
         if not harness.LONG:
             self.skipTest("runs with --long")
 
+    def cluster(self, databases):
+        """The cluster for a program that uses these databases."""
+        return Cluster()
+
     def rounds(self, cluster, followers, databases, play, timed_scripts=False):
         """Calls play(number) for each round. Afterwards exactly these databases have keys."""
         third = next(node for node in cluster.nodes if node not in followers)
@@ -130,7 +134,7 @@ class Application(unittest.TestCase):
     def check(self, name, databases, program, worker=None, timed_scripts=False):
         """Runs a program, and its worker, in the folder that clients.py makes for that name."""
         folder = prepared(name)
-        with Cluster() as cluster, contextlib.ExitStack() as stack:
+        with self.cluster(databases) as cluster, contextlib.ExitStack() as stack:
             one, other = cluster.followers()
             if worker:
                 log = os.path.join(cluster.directory, "worker.log")

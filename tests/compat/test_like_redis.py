@@ -360,6 +360,8 @@ class LikeRedis(unittest.TestCase):
                             both.exchange([one for one in pipeline(rng, family.make) if one[0].upper() not in rejected])
                         both.compare_states(rng)
                     answered += both.answered
+            if is_split:
+                self.assertGreater(cluster.cross_shard_writes(), 2 * rounds * len(families), "more than the flushes")
             for counter in (b"blocks_written", b"blocks_read") if "block_entries" in options else ():
                 self.assertRegex(b"".join(node.call("INFO", "everything") for node in nodes), counter + b":[1-9]")
         print(f"{answered.total()} replies to {len(answered)} commands were no errors")

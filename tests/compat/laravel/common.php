@@ -1,9 +1,9 @@
 <?php
-// Laravel's components, from Debian, in database 13. The connections are `default` and `other`.
+// Laravel's components, from Debian, in $DATABASE (default 13). The connections are `default` and `other`.
 require 'Illuminate/autoload.php';
 
 $app = new Illuminate\Foundation\Application(__DIR__);
-$server = fn ($port) => ['host' => '127.0.0.1', 'port' => (int) getenv($port), 'database' => 13];
+$server = fn ($port) => ['host' => '127.0.0.1', 'port' => (int) getenv($port), 'database' => (int) (getenv()['DATABASE'] ?? 13)];
 $redis = new Illuminate\Redis\RedisManager($app, 'phpredis', ['default' => $server('PORT'), 'other' => $server('OTHER_PORT')]);
 $round = (int) getenv('ROUND');
 

@@ -1,4 +1,4 @@
-"""The steps of test_bad_day.py for Celery, in database 1."""
+"""The steps of test_bad_day.py for Celery, in $DATABASE (default 1)."""
 
 import base64
 import json
@@ -8,7 +8,7 @@ import bad_day
 from celery import Celery
 from redis import Redis
 
-URL = f"redis://127.0.0.1:{os.environ['PORT']}/1"
+URL = f"redis://127.0.0.1:{os.environ['PORT']}/{os.environ.get('DATABASE', 1)}"
 app = Celery("bad_day_celery", broker=URL, backend=URL)
 
 
