@@ -19,6 +19,7 @@
 #include "node/monitoring/vitals.h"
 #include "node/output_stall.h"
 #include "node/setup/config_shards.h"
+#include "node/twopc/twopc.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
@@ -459,7 +460,8 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     readindex_turn(core);
     if (shard->is_sharded) core_sharding_turn(core);
     wake_waiting(core);
-    const bool has_served = core_serve_clients(core);
+    bool has_served = core_serve_clients(core);
+    if (shard->is_sharded) has_served |= twopc_serve(core);
     pass_on(core);
     err = advance_again(core, has_served, message);
     if (err != OK) {

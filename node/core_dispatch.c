@@ -197,7 +197,7 @@ static NOINLINE enum core_result forward_or_redirect(struct core *core, struct s
             return relay(core, session, call, leader, true);
     }
     struct buf encoded = {0};
-    if (session->is_upstream && merge_kind_of(call->command) != MERGE_NONE &&
+    if (routed_is_pipe(session) && merge_kind_of(call->command) != MERGE_NONE &&
         !routed_is_gather(session)) {
         routed_put_gather(slice_text(""), call, &encoded); /* KV.ROUTE wants this shard's keys. */
         request = buf_slice(&encoded);
@@ -616,7 +616,7 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
     const enum core_result result = head->is_wrong_shard
                                         ? CORE_LATER
                                         : run_direct(core, session, call, subcommand);
-    if (step == ROUTED_PROVES) routed_prove(core, session, command, end);
+    if (step == ROUTED_PROVES) routed_prove(core, session, end);
     if (result != CORE_LATER) {
         if (is_client && (command->flags & CMD_LOCAL) != 0)
             router_note_local(core, session, call, end);

@@ -10,6 +10,7 @@
 #include "node/monitoring/metrics/shard_reports.h"
 #include "node/router/handoff.h"
 #include "node/router/router.h"
+#include "node/twopc/twopc.h"
 #include "node/upstream.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
@@ -29,6 +30,10 @@ static void dispatch(struct core *core, const struct bus_message *message)
 {
     switch (message->type) {
     case BUS_UNREACHABLE:
+        channel_receive(core, message);
+        twopc_receive(core, message);
+        break;
+    case BUS_TWOPC: twopc_receive(core, message); break;
     case BUS_CHANNEL: channel_receive(core, message); break;
     case BUS_CONTROL: control_receive(core, message); break;
     case BUS_GLOBAL: global_receive(core, message); break;
@@ -51,6 +56,7 @@ NOINLINE void core_sharding_turn(struct core *core)
     sharding->deadline_ms = UINT64_MAX;
     while (bus_next(&messages, &message)) dispatch(core, &message);
     upstream_turn(core);
+    twopc_turn(core);
     wake_at(sharding, control_turn(core));
     wake_at(sharding, migration_turn(core));
     wake_at(sharding, global_turn(core));
@@ -74,6 +80,7 @@ NOINLINE void core_sharding_flush(struct core *core)
     sharding->may_hand_off = sharding->router != NULL && core_may_hand_off(core);
     if (!sharding->may_hand_off) router_recall(core);
     handoff_flush(core);
+    wake_at(sharding, twopc_flush(core));
     wake_at(sharding, channel_flush(core));
     if (core_stopped(core)) channel_reset_all(core);
     bus_flush(core);
@@ -81,6 +88,7 @@ NOINLINE void core_sharding_flush(struct core *core)
 
 void core_sharding_close(struct core *core)
 {
+    twopc_close(core);
     shard_backup_close(core);
     shard_reports_close(core);
     pubsub_shards_close(core);

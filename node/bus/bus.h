@@ -30,7 +30,8 @@ enum bus_type {
     BUS_GLOBAL,
     BUS_REPORT,
     BUS_PUBSUB,
-    BUS_RECALL
+    BUS_RECALL,
+    BUS_TWOPC
 };
 
 struct bus_message {

@@ -14,6 +14,7 @@
 #include "node/commands/subcommand.h"
 #include "node/shard/eval.h"
 #include "node/shard/ownership_filter.h"
+#include "node/twopc/planner.h"
 #include "storage/base/check.h"
 
 #define ARGS_PER_PART 4u /* An estimate, from 3 SET key value. */
@@ -184,6 +185,12 @@ static bool condition_holds(struct eval *eval, uint32_t at, bool *ok)
     struct slice value;
     int64_t number = 0;
     const enum target target = target_of(eval->args[at]);
+    if (planner_is_active(eval) &&
+        ownership_is_foreign(eval->shard, eval->database, eval->args[at + 1])) {
+        bool holds = false;
+        *ok = planner_check_condition(eval, eval->args + at, targets[target].arg_count, &holds);
+        return holds;
+    }
     struct item item = eval_find(eval, eval->args[at + 1]);
     if (target == TARGET_EXISTS) return item.exists;
     if (target == TARGET_ABSENT) return !item.exists;

@@ -13,6 +13,7 @@
 #include "node/shard/databases.h"
 #include "node/shard/task.h"
 #include "node/shard/uploads.h"
+#include "node/twopc/planner.h"
 #include "node/types/number.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
@@ -237,6 +238,11 @@ void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t be
         is_long = eval->out->size - begin > reply_max(eval);
         if (eval->write_set != NULL && eval_is_split(eval)) break;
     }
+    if (planner_is_active(eval) && eval->command->kind == COMMAND_TRANSACTION && !eval->overflows &&
+        !is_long) {
+        planner_complete_exec(eval);
+        is_long = eval->out->size - begin > reply_max(eval);
+    }
     const bool is_split = eval_is_split(eval);
     if (!eval->waits && !eval->overflows && !is_long && !is_split) return;
     eval_rollback(eval, &mark);
@@ -381,6 +387,7 @@ static bool watches_hold(struct eval *eval, const struct slice *watched, uint32_
     struct write_set *write_set = eval->write_set;
     if (count == 0) return true;
     if (write_set == NULL) return are_unchanged(eval, watched, count);
+    if (planner_is_active(eval)) return planner_check_watches(eval, watched, count);
     write_set_leave(write_set);
     const bool holds = are_unchanged(write_set->job, watched, count);
     job_await_applied(write_set->job->job);

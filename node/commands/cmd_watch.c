@@ -47,23 +47,15 @@ static uint64_t watched_revision(struct eval *eval, struct slice key)
     return item.exists ? item.revision : store_newest_revision(shard->store) | REVISION_ABSENT;
 }
 
-/* For a client: notes what the keys are. For another node: the term and the count of changes, then their revisions. */
-void cmd_watch(struct eval *eval)
+uint64_t cmd_watch_revision(struct eval *eval, struct slice key)
 {
-    struct buf revisions = {0};
-    struct txn_token token = {.term = eval->is_local ? 0 : eval->shard->term,
-                              .database = eval->selected};
+    return shown(eval, key, watched_revision(eval, key));
+}
+
+void cmd_watch_reply(struct eval *eval, struct txn_token token, struct slice revisions)
+{
     const uint32_t count = eval->count - 1;
     const bool is_remote = session_is_proxy(eval->session) || eval->session->client.is_routed;
-    for (uint32_t i = 0; i < count; i++)
-        buf_u64(&revisions,
-                shown(eval, eval->args[i + 1], watched_revision(eval, eval->args[i + 1])));
-    if (eval->shard->jobs.is_hit) { /* It is retried after a job, and would keep this token. */
-        buf_close(&revisions);
-        return;
-    }
-    /* A key that was found expired counts as changed before. */
-    token.count = eval->shard->batches.change_count;
     if (is_remote) {
         resp_put_array(eval->out, count + 2);
         resp_put_int(eval->out, (int64_t)token.term);
@@ -78,6 +70,19 @@ void cmd_watch(struct eval *eval)
         }
     }
     if (!is_remote) eval_ok(eval);
+}
+
+void cmd_watch(struct eval *eval)
+{
+    struct buf revisions = {0};
+    for (uint32_t i = 1; i < eval->count; i++)
+        buf_u64(&revisions, cmd_watch_revision(eval, eval->args[i]));
+    /* A key that was found expired counts as changed before. */
+    const struct txn_token token = {.term = eval->is_local ? 0 : eval->shard->term,
+                                    .count = eval->shard->batches.change_count,
+                                    .database = eval->selected};
+    /* If it is retried after a job, it would keep this token. */
+    if (!eval->shard->jobs.is_hit) cmd_watch_reply(eval, token, buf_slice(&revisions));
     buf_close(&revisions);
 }
 

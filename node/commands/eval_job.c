@@ -6,9 +6,11 @@
 #include "node/scripting/eval_script.h"
 #include "node/shard/blocking.h"
 #include "node/shard/keys_in_flight.h"
+#include "node/shard/ownership_filter.h"
 #include "node/shard/ownership_guard.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
+#include "node/twopc/planner.h"
 
 #define PART_UNITS 4u
 #define FLUSH_STEP 64u
@@ -36,17 +38,6 @@ void eval_job_buf_close(const struct eval *eval, struct buf *buf)
 
 /* ---- flushes --------------------------------------------------------------------------------- */
 
-static void list_key(void *context, struct slice key, enum key_type type)
-{
-    (void)type;
-    if (!reserved_key(key)) buf_sized(context, key);
-}
-
-static void list_entry(void *context, const struct keydir_entry *entry)
-{
-    list_key(context, keydir_entry_key(entry), KEY_STRING);
-}
-
 /* Deletes the listed @keys, and empties the list. */
 static void delete_keys(struct eval *eval, struct buf *keys)
 {
@@ -66,15 +57,15 @@ static void flush_by_key(struct eval *eval)
     const uint8_t first = is_all ? 0 : eval->database;
     const uint8_t last = is_all ? SPACE_DATABASES - 1 : eval->database;
     struct buf *keys = task_buf(eval);
-    for (eval->database = first; eval->database <= last; eval->database++)
-        write_set_lock_database(eval);
+    for (eval->database = first; eval->database <= last; eval->database++) {
+        if (ownership_slot_count(eval->shard, eval->database) > 0) write_set_lock_database(eval);
+    }
     if (eval->write_set->is_stale) task_exit(eval, TASK_WAITS);
     for (eval->database = first; eval->database <= last; eval->database++) {
         uint64_t cursor = 0;
-        keys_in_flight_new_keys(eval, list_key, keys);
         do {
             task_work(eval, PART_UNITS);
-            cursor = keydir_scan(eval_keys(eval), cursor, FLUSH_STEP, list_entry, keys);
+            cursor = keys_in_flight_list(eval, cursor, FLUSH_STEP, keys);
             delete_keys(eval, keys);
         } while (cursor != 0);
     }
@@ -120,7 +111,7 @@ static void run_unsliceable(struct eval *part)
 {
     struct head_task *head = &part->session->head.task;
     struct eval *job = part->write_set->job;
-    if (!head->is_oversized) {
+    if (!head->is_oversized && !job_is_distributed(job->job)) {
         head->is_unsliced = true;
         task_exit(job, TASK_WAITS);
     }
@@ -128,6 +119,9 @@ static void run_unsliceable(struct eval *part)
         run_and_note_flush(part);
         return;
     }
+    if (job_is_distributed(job->job))
+        task_fail(job, "ERR a transaction across shards cannot change functions or flush scripts: "
+                       "nothing was changed, send that command separately");
     eval_errorf(
         job,
         "TOOBIG a transaction or script with '%s' may make at most %u changes totalling %u bytes, "
@@ -151,11 +145,10 @@ static void run_outer(struct eval *part, void (*function)(struct eval *part))
     write_set_leave(part->write_set);
 }
 
-void eval_job_run_part(struct eval *part)
+void eval_job_run_local(struct eval *part)
 {
     const struct command *command = part->command;
     const struct eval *job = part->write_set->job;
-    if (part->shard->ownership != NULL && !ownership_admits(part)) job_exit_if_aborted(job->job);
     if (command->kind != COMMAND_ORDINARY) {
         run_outer(part, eval_part_run);
     } else if (is_any(part, "script") && slice_equal_fold(part->args[1], "load")) {
@@ -163,7 +156,7 @@ void eval_job_run_part(struct eval *part)
     } else if (needs_shared_batch(part)) {
         run_unsliceable(part);
     } else if ((command->flags & CMD_SCANS) == 0 || part->is_scripted ||
-               (job->command->flags & CMD_APPLIED) == 0) {
+               ((job->command->flags & CMD_APPLIED) == 0 && !part->is_applied)) {
         write_set_run(part, eval_part_run);
     } else {
         /* These scans have a sliced form for scripts. */
@@ -173,13 +166,26 @@ void eval_job_run_part(struct eval *part)
     }
 }
 
+void eval_job_run_part(struct eval *part)
+{
+    if (eval_job_of(part)->planner != NULL) {
+        if (planner_run_part(part)) return;
+    } else if (part->shard->ownership != NULL && !ownership_admits(part)) {
+        job_exit_if_aborted(part->write_set->job->job);
+    }
+    eval_job_run_local(part);
+}
+
 /* ---- the job --------------------------------------------------------------------------------- */
 
 static void close_job(void *context)
 {
     struct eval_job *state = context;
     struct eval *job = state->write_set.job;
-    const bool is_final = job->task->end == TASK_DONE || job->task->end == TASK_FAILED;
+    const bool is_final = job_is_distributed(job->job)
+                              ? job_is_complete(job->job)
+                              : job->task->end == TASK_DONE || job->task->end == TASK_FAILED;
+    if (state->planner != NULL) planner_close(state->planner);
     eval_script_close_job(state, is_final);
     if (is_final) cmd_parts_show(job->core, &state->lines);
     write_set_close(&state->write_set);
@@ -188,22 +194,35 @@ static void close_job(void *context)
     buf_close(&state->messages);
 }
 
-static void run_job(struct eval *job)
+struct eval_job *eval_job_open(struct eval *job)
 {
-    struct outbox *outbox = &job->shard->outbox;
     struct eval_job *state = task_alloc(job, sizeof *state);
     *state = (struct eval_job){0};
     resp_parser_init(&state->parser);
     write_set_open(&state->write_set, job);
     job_set_cleanup(job->job, close_job, state);
-    if (job->command->kind == COMMAND_SCRIPT) eval_script_open_job(state);
-    if (!write_set_execute(&state->write_set, job->command->function)) return;
+    return state;
+}
+
+static void run_job(struct eval *job)
+{
+    const enum command_kind kind = job->command->kind;
+    const bool has_parts = kind != COMMAND_ORDINARY && kind != COMMAND_WATCH;
+    struct outbox *outbox = &job->shard->outbox;
+    struct eval_job *state = eval_job_open(job);
+    if (job_is_distributed(job->job)) state->planner = planner_open(&state->write_set);
+    if (kind == COMMAND_SCRIPT) eval_script_open_job(state);
+    if (!write_set_execute(&state->write_set,
+                           has_parts ? job->command->function : planner_run_command))
+        return;
+    if (state->planner != NULL) planner_prepare(state->planner);
     while (!write_set_may_commit(&state->write_set) ||
            (state->messages.size > 0 && outbox_size(outbox) >= output_limit_max(job->core)))
         job_pause(job->job, true);
     if (eval_script_is_replaced(state)) task_exit(job, TASK_WAITS);
     const uint32_t ordinal = job->shard->batches.open->effect_count;
     write_set_commit(&state->write_set);
+    if (state->planner != NULL) planner_commit(state->planner);
     flushes_confirm_job(job, state->flushes, ordinal);
     buf_append(&outbox->bytes, state->messages.data, state->messages.size);
     eval_script_store_all(state);

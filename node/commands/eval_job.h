@@ -6,7 +6,7 @@
  *
  * A write set cannot hold a flush, a SWAPDB or a change of the function libraries. A job that meets one is restarted
  * inline, unsliced and with a larger budget. If the command exceeds that too, it is oversized: it runs as a job again,
- * where a flush deletes each key, and the others fail the whole command. */
+ * where a flush deletes each key, and the others fail the whole command. A distributed job counts as oversized. */
 #ifndef KV_COMMANDS_EVAL_JOB_H
 #define KV_COMMANDS_EVAL_JOB_H
 
@@ -20,7 +20,8 @@ struct eval_job {
     struct monitors_lines lines;     /* What monitors get at the commit. */
     struct resp_parser parser;       /* For the commands of an EXEC. */
     struct eval_script_job *scripts; /* NULL: no script has run. */
-    struct buf *bufs[8];             /* See eval_job_buf(). */
+    struct planner *planner;         /* NULL unless it coordinates a transaction across shards. */
+    struct buf *bufs[10];            /* See eval_job_buf(). */
     uint32_t buf_count;
     struct flushes_by_key flushes; /* Reported after the commit. */
 };
@@ -35,6 +36,10 @@ static inline struct eval_job *eval_job_of(const struct eval *eval)
 bool eval_job_resume(struct eval *eval);
 /* Evaluates @part of a job. The write set is not entered. */
 void eval_job_run_part(struct eval *part);
+/* The same in this shard, whatever its keys are. */
+void eval_job_run_local(struct eval *part);
+/* For a job with another function. The result lasts until the job is dropped. */
+struct eval_job *eval_job_open(struct eval *job);
 
 /* Returns an empty buffer: @local, unless @eval runs in a job. Close buffers in reverse order. */
 struct buf *eval_job_buf(const struct eval *eval, struct buf *local);

@@ -180,19 +180,9 @@ bool routed_is_gather(const struct session *session)
            slice_equal(session->parser.args[0], slice_text(GATHER_NAME));
 }
 
-static bool uses_database(const struct session *session, enum merge_kind kind, uint32_t database)
+bool routed_is_pipe(const struct session *session)
 {
-    return kind == MERGE_FLUSHALL || database == session->database;
-}
-
-static void require_all_keys(struct shard *shard, struct session *session, enum merge_kind kind)
-{
-    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
-        if (!uses_database(session, kind, database) || ownership_is_whole(shard, database))
-            continue;
-        session->head.is_wrong_shard = true;
-        session->head.shard_hint = SHARD_NONE;
-    }
+    return session->is_upstream && !session->client.is_routed;
 }
 
 enum routed_step routed_admit(struct core *core, struct session *session,
@@ -200,10 +190,14 @@ enum routed_step routed_admit(struct core *core, struct session *session,
 {
     struct shard *shard = context_shard(core);
     struct slot_range range;
+    session->head.slots.is_partial = routed_is_gather(session) || routed_is_pipe(session);
     if (session->forward_count > 0 || query_has_begun(session)) return ROUTED_RUNS;
     if (!routed_is_gather(session)) {
-        if (shard->id == 0 && !session->is_upstream)
-            require_all_keys(shard, session, merge_kind_of(command));
+        if (shard->id == 0 && !session->is_upstream && !merge_is_flush(merge_kind_of(command)) &&
+            !ownership_is_whole(shard, session->database)) {
+            session->head.is_wrong_shard = true;
+            session->head.shard_hint = SHARD_NONE;
+        }
         return ROUTED_RUNS;
     }
     const struct slice slots = session->parser.args[1];
@@ -218,19 +212,15 @@ enum routed_step routed_admit(struct core *core, struct session *session,
     return ROUTED_ANSWERED;
 }
 
-void routed_prove(struct core *core, struct session *session, const struct command *command,
-                  uint64_t begin)
+void routed_prove(struct core *core, struct session *session, uint64_t begin)
 {
     const uint64_t size = session_end(session) - begin;
     const uint64_t offset = begin - session->out_base;
-    const enum merge_kind kind = merge_kind_of(command);
     struct buf slots = {0};
     struct buf proof = {0};
     if (size == 0 || session->moved || session->out.data[offset] == RESP_ERROR) return;
-    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
-        if (uses_database(session, kind, database))
-            coverage_encode(ownership_get(context_shard(core), database)->slots, database, &slots);
-    }
+    coverage_encode(ownership_get(context_shard(core), session->database)->slots, session->database,
+                    &slots);
     resp_put_array(&proof, 2);
     resp_put_bulk(&proof, buf_slice(&slots));
     uint8_t *reply = buf_extend(&session->out, proof.size) - size;

@@ -49,6 +49,8 @@ void routed_return(struct session *session, enum routed_reason reason);
 
 /* True if the request at the head of the input is a GATHER. */
 bool routed_is_gather(const struct session *session);
+/* True if @session has addressed this shard itself, as after KV.ROUTE. */
+bool routed_is_pipe(const struct session *session);
 
 enum routed_step { ROUTED_RUNS, ROUTED_PROVES, ROUTED_ANSWERED };
 /* Call before each attempt to execute a command on all keys. Sets head.is_wrong_shard if its sender wrongly assumes
@@ -56,7 +58,6 @@ enum routed_step { ROUTED_RUNS, ROUTED_PROVES, ROUTED_ANSWERED };
 enum routed_step routed_admit(struct core *core, struct session *session,
                               const struct command *command);
 /* After ROUTED_PROVES and the attempt: inserts the owned slots if a reply has begun at output position @begin. */
-void routed_prove(struct core *core, struct session *session, const struct command *command,
-                  uint64_t begin);
+void routed_prove(struct core *core, struct session *session, uint64_t begin);
 
 #endif

@@ -39,8 +39,6 @@ uint64_t router_gather_shards(const struct router *router, const struct session 
     if (kind == MERGE_KILL) return router->shards;
     if (kind == MERGE_SYNC) return router->shards & ~ROUTER_BIT(0);
     if (!merge_has_coverage(kind) && client != NULL) shards |= client->written & router->shards;
-    for (uint32_t database = 0; kind == MERGE_FLUSHALL && database < SPACE_DATABASES; database++)
-        shards |= router->shards_of[database];
     if (!is_partial(router, session, kind)) return shards;
     const uint64_t self = bus_self(router->core).node;
     ROUTER_EACH(shard, shards) {
@@ -80,11 +78,8 @@ static void plan(struct router_client *client)
     gather->is_begun = reachable(router, shards) == gather->unsent;
     if (is_partial(router, client->session, merge->kind)) {
         want_slots_of(merge, router->owners[merge->database], shards);
-        return;
-    }
-    for (uint8_t name = 0; merge_has_coverage(merge->kind) && name < SPACE_DATABASES; name++) {
-        if (merge->kind == MERGE_FLUSHALL || name == merge->database)
-            merge_want(merge, (struct slot_range){.database = name, .last = SLOT_COUNT - 1});
+    } else if (merge_has_coverage(merge->kind)) {
+        merge_want(merge, (struct slot_range){.database = merge->database, .last = SLOT_COUNT - 1});
     }
 }
 
@@ -97,10 +92,7 @@ static void put_request(const struct router_gather *gather, struct buf *out)
         buf_append(out, gather->request.data, gather->request.size);
         return;
     }
-    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
-        if (merge->kind == MERGE_FLUSHALL || database == merge->database)
-            coverage_encode(merge->missing[database], database, &slots);
-    }
+    coverage_encode(merge->missing[merge->database], merge->database, &slots);
     const struct call call = router_parse(&parser, buf_slice(&gather->request));
     routed_put_gather(buf_slice(&slots), &call, out);
     resp_parser_close(&parser);

@@ -215,6 +215,11 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
     if (kind != REQUEST_FEED && !session->head.is_wrong_shard)
         upstream = router_upstream_get(client, router->owners[target.database][target.slot]);
     if (upstream == NULL && !is_first) return false;
+    const uint8_t *owners = router->owners[target.database];
+    const bool may_span = (!is_first && client->may_span) ||
+                          target_may_span(call, owners, owners[target.slot]);
+    if (may_span && !is_first && upstream->pending_count != client->count) return false;
+    client->may_span = may_span;
 
     struct router_request *request = push(client);
     request->upstream = upstream;
@@ -224,6 +229,7 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
     request->kind = (uint8_t)kind;
     request->is_write = cmd_kv_txn_may_write(call->command, call->args, call->count);
     request->retry = (uint8_t)forward_retry_of(call->command);
+    request->is_multi_key = may_span || call->command->key_last != 1;
     request->has_caching = has_caching(session, kind);
     if (kind == REQUEST_EXEC && txn_large_is_uploading(session)) {
         request->kind = REQUEST_PLAIN;

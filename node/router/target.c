@@ -5,8 +5,10 @@
 #include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
+#include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
+#include "node/core.h"
 #include "node/shard/eval.h"
 
 #define ONCE_COMMAND_AT 3u
@@ -167,6 +169,9 @@ static NOINLINE struct target of_other(const struct session *session, const stru
         return of_key(TARGET_REVISION, database, call->args[1]);
     if (target_first_key(call, &key)) return of_key(TARGET_KEY, database, key);
     const enum merge_kind merge = merge_of(call);
+    /* A flush is a transaction, except that Cluster clients send FLUSHDB to each master. */
+    if (merge == MERGE_FLUSHALL || (merge == MERGE_FLUSHDB && session->face != CORE_FACE_CLUSTER))
+        return of_database(call, database);
     if (merge != MERGE_NONE)
         return (struct target){
             .kind = TARGET_SHARDS, .merge = (uint8_t)merge, .database = database};
@@ -183,4 +188,26 @@ struct target target_of(const struct session *session, const struct call *call)
                                     (command->query == QUERY_POINT && call->count == 2)))
         return of_key(TARGET_KEY, session->database, call->args[1]);
     return of_other(session, call);
+}
+
+static NOINLINE bool has_other_owner(const struct call *call, const uint8_t *owners, uint8_t shard)
+{
+    const struct command *command = call->command;
+    const struct getkeys_run keys = getkeys_fixed(command, call->count);
+    if (keys.first == 0 || command->key_count_arg != 0 ||
+        ((command->flags & CMD_TASK) != 0 &&
+         manual_lists("copy move sort sort_ro georadius georadiusbymember",
+                      slice_text(command->name))))
+        return true;
+    for (uint32_t at = keys.first + keys.step; at < keys.end; at += keys.step) {
+        if (owners[slot_of_key(call->args[at])] != shard) return true;
+    }
+    return false;
+}
+
+bool target_may_span(const struct call *call, const uint8_t *owners, uint8_t shard)
+{
+    const uint32_t flags = call->command->flags;
+    const bool is_simple = (flags & CMD_TASK) == 0 || (flags & (CMD_FAST | CMD_MOVES)) == CMD_FAST;
+    return !(call->command->key_last == 1 && is_simple) && has_other_owner(call, owners, shard);
 }

@@ -30,5 +30,7 @@ struct target target_of(const struct session *session, const struct call *call);
 struct target target_of_large(const struct session *session);
 /* Returns false if the command has no key. Looks into KV.TXN and KV.ONCE. */
 bool target_first_key(const struct call *call, struct slice *key);
+/* False if the command uses only @shard, according to the @owners of the slots of its database. */
+bool target_may_span(const struct call *call, const uint8_t *owners, uint8_t shard);
 
 #endif

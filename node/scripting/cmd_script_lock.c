@@ -5,6 +5,7 @@
 #include "node/commands/server/cmd_tracking.h"
 #include "node/scripting/cmd_script.h"
 #include "node/shard/shard.h"
+#include "node/twopc/planner.h"
 
 /* What the scripts do; "own" is a key whose value is the first argument. */
 enum op {
@@ -471,6 +472,10 @@ static void run_script(struct eval *eval, enum op op, const struct script_call *
     if (!arguments_fit(eval, &run) || !is_allowed(eval, &run)) return;
     if ((eval->command->flags & CMD_WRITE) == 0 && !ops[run.op].is_read) {
         eval_error(eval, "ERR Write commands are not allowed from read-only scripts.");
+        return;
+    }
+    if (planner_is_active(eval)) {
+        planner_run_lock_script(eval, call->sha);
         return;
     }
     const uint32_t flags = CMD_WRITE | (ops[run.op].adds ? 0 : CMD_FREES | CMD_EXPIRY);

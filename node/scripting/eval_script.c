@@ -22,7 +22,8 @@
 #define WARN_AFTER_MS 1000u
 #define PENDING_COUNT_MAX 256u /* Scripts that one job stores. */
 #define PENDING_SIZE_MAX (4u * MIB)
-#define FETCHES_MAX 4u /* Each fetch restarts the script. */
+#define SPARE_SIZE_MAX (2u * MIB) /* Of a machine that is kept for the next distributed job. */
+#define FETCHES_MAX 4u            /* Each fetch restarts the script. */
 
 static bool is_library(const struct eval_script *script)
 {
@@ -321,11 +322,13 @@ static struct eval_script_job *scripts_of(struct eval_job *state)
     if (state->scripts != NULL) return state->scripts;
     /* task_alloc() could end the job, which must not happen while its write set is entered. */
     struct eval_script_job *scripts = arena_alloc(&job->task->arena, sizeof *scripts);
-    *scripts = (struct eval_script_job){.machine = script_create(),
+    struct script_machine *spare = distributed_take_spare(&job->shard->distributed.spare_machines);
+    *scripts = (struct eval_script_job){.machine = spare != NULL ? spare : script_create(),
                                         .used = task_buf(job),
                                         .text = task_buf(job),
                                         .outline = task_buf(job)};
     job->shard->jobs.script_count++;
+    job->shard->distributed.script_count += state->planner != NULL;
     state->scripts = scripts;
     return scripts;
 }
@@ -335,9 +338,16 @@ void eval_script_close_job(struct eval_job *state, bool is_final)
     struct eval_script_job *scripts = state->scripts;
     if (scripts == NULL) return;
     struct jobs *jobs = &state->write_set.job->shard->jobs;
-    for (void *memory; (memory = script_detach(scripts->machine)) != NULL;)
-        arena_free_later(memory, &jobs->to_free);
-    script_destroy(scripts->machine);
+    struct distributed *distributed = &state->write_set.job->shard->distributed;
+    if (state->planner != NULL && scripts->run.whole == NULL &&
+        script_size(scripts->machine) <= SPARE_SIZE_MAX) {
+        buf_append(&distributed->spare_machines, &scripts->machine, sizeof(void *));
+    } else {
+        for (void *memory; (memory = script_detach(scripts->machine)) != NULL;)
+            arena_free_later(memory, &jobs->to_free);
+        script_destroy(scripts->machine);
+    }
+    distributed->script_count -= state->planner != NULL;
     if (scripts->run.whole != NULL) eval_script_close(&scripts->run, is_final);
     jobs->script_count--;
 }
@@ -347,7 +357,7 @@ void eval_script_open_job(struct eval_job *state)
     struct eval *job = state->write_set.job;
     int64_t key_count = 0;
     (void)scripts_of(state); /* SCRIPT KILL applies from now on. */
-    CHECK(slice_int64(job->args[2], &key_count));
+    if (state->planner == NULL) CHECK(slice_int64(job->args[2], &key_count));
     /* Locking the declared keys from the start spares most scripts a conflict. */
     for (int64_t i = 0; i < key_count; i++) {
         job_declare(job->job, job->database, job->args[3 + i]);
@@ -518,6 +528,14 @@ static void run_slice(struct eval *eval)
     report_to_doctor(eval, false);
 }
 
+static bool may_begin_job(const struct eval *eval)
+{
+    const uint32_t distributed_count = eval->shard->distributed.script_count;
+    if (distributed_is_promoted(&eval->session->head))
+        return distributed_count < DISTRIBUTED_SCRIPTS_MAX;
+    return eval->shard->jobs.script_count - distributed_count < EVAL_SCRIPT_JOBS_MAX;
+}
+
 bool eval_script_resume_job(struct eval *eval)
 {
     const struct head_task *head = &eval->session->head.task;
@@ -534,7 +552,7 @@ bool eval_script_resume_job(struct eval *eval)
                     "TOOBIG the script ran for more than %" PRIu64
                     " ms (script-time-limit): nothing was changed",
                     limit_ms);
-    } else if (head->job == NULL && shard->jobs.script_count >= EVAL_SCRIPT_JOBS_MAX) {
+    } else if (head->job == NULL && !may_begin_job(eval)) {
         eval->waits = true;
     } else {
         run_slice(eval);

@@ -75,6 +75,21 @@ bool databases_read_target(struct eval *eval, uint32_t at, const char *what, uin
     return *stored == 0 || databases_have_level(eval);
 }
 
+bool databases_read_swapped(struct eval *eval, uint8_t names[2])
+{
+    bool is_in_range = true;
+    if (eval->session->face == CORE_FACE_CLUSTER)
+        return eval_error(eval, "ERR SWAPDB is not allowed in cluster mode");
+    for (uint32_t i = 0; i < 2; i++) {
+        int64_t number = 0;
+        if (!slice_int64(eval->args[1 + i], &number) || number < INT32_MIN || number > INT32_MAX)
+            return eval_errorf(eval, "ERR invalid %s DB index", i == 0 ? "first" : "second");
+        is_in_range &= (uint64_t)number < eval->shard->config->databases;
+        names[i] = (uint8_t)number;
+    }
+    return is_in_range || eval_error(eval, DATABASES_RANGE_TEXT);
+}
+
 void databases_swap(struct eval *eval, uint32_t first, uint32_t second)
 {
     struct batches *batches = &eval->shard->batches;

@@ -30,6 +30,8 @@ bool databases_read_name(struct eval *eval, uint32_t at, const char *what, uint8
 /* Like databases_read_name(), for a database that will be written to. */
 bool databases_read_target(struct eval *eval, uint32_t at, const char *what, uint8_t *stored);
 
+/* Parses the arguments of SWAPDB. False after an error reply. */
+bool databases_read_swapped(struct eval *eval, uint8_t names[2]);
 /* Leader: exchanges two names. */
 void databases_swap(struct eval *eval, uint32_t first, uint32_t second);
 /* Leader: returns a bit mask of the stored databases that have keys or elements, or may have some in flight. */

@@ -94,6 +94,9 @@ COLD void distributed_wait(struct eval *eval, bool is_in_doubt)
     const uint64_t now_ms = context_now_ms(eval->core);
     shard->intents.has_waiters = eval->waits = true;
     if (restart->locked_ms == 0) restart->locked_ms = now_ms;
+    /* A follower may never see a busy key between two intents, so the read goes to the leader. */
+    if (eval->is_local && (eval->command->flags & (CMD_HERE | CMD_LOCAL)) == 0)
+        write_set_promote(eval);
     if (!is_in_doubt || restart->in_doubt_ms == 0) restart->in_doubt_ms = is_in_doubt ? now_ms : 0;
     if (is_in_doubt && now_ms - restart->in_doubt_ms >= timeout_ms(eval)) {
         shard->distributed.stats.failure_count++;

@@ -494,10 +494,9 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     if (eval->root != NULL && !eval->overflows) eval->overflows = !has_capacity_for(eval, &effect);
     if (eval->overflows) return; /* It will be undone. */
     if (eval->shard->measures_growth || eval->write_set != NULL) growth_add(eval, &effect);
-    if (jobs->count > 0 && !space_has_elements(effect.space) && eval->write_set == NULL) {
+    if (jobs->count > 0 && !space_has_elements(effect.space) && eval->write_set == NULL)
         jobs->is_hit |= jobs_is_locked(eval->shard, eval->job, space_database(effect.space),
                                        effect.key);
-    }
     if (replaces) {
         gc_replace(eval->shard, &effect);
     } else if (built != NULL && batches_open_empty(batches) && !jobs->is_hit) {

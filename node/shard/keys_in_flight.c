@@ -5,6 +5,8 @@
 #include "node/shard/view.h"
 #include "node/shard/write_set.h"
 
+#define COUNT_STEP 64u
+
 static bool sees_in_flight(const struct eval *eval)
 {
     return !eval->is_local && !eval->is_applied;
@@ -84,6 +86,49 @@ void keys_in_flight_new_keys(struct eval *eval,
     walk_in_flight(&(struct walk){.eval = eval, .visit = visit, .context = context});
 }
 
+static bool is_owned(const struct eval *eval, struct slice key)
+{
+    return !reserved_key(key) && !ownership_is_foreign(eval->shard, eval->database, key);
+}
+
+static void list_key(void *keys, struct slice key, enum key_type type)
+{
+    (void)type;
+    buf_sized(keys, key);
+}
+
+static void list_entry(void *context, const struct keydir_entry *entry)
+{
+    const struct walk *walk = context;
+    if (is_owned(walk->eval, keydir_entry_key(entry)))
+        buf_sized(walk->context, keydir_entry_key(entry));
+}
+
+uint64_t keys_in_flight_list(struct eval *eval, uint64_t cursor, uint64_t count, struct buf *keys)
+{
+    struct walk walk = {.eval = eval, .visit = list_key, .context = keys};
+    if (cursor == 0) walk_in_flight(&walk);
+    return keydir_scan(eval_keys(eval), cursor, count, list_entry, &walk);
+}
+
+static void count_entry(void *context, const struct keydir_entry *entry)
+{
+    struct walk *walk = context;
+    const struct keydir_info info = keydir_info(entry);
+    walk->count_delta += is_owned(walk->eval, info.key) &&
+                         !moment_passed(walk->eval->gone, info.expiry_ms);
+}
+
+static uint64_t count_among_foreign(struct walk *walk)
+{
+    uint64_t cursor = 0;
+    do {
+        task_work(walk->eval, COUNT_STEP);
+        cursor = keydir_scan(eval_keys(walk->eval), cursor, COUNT_STEP, count_entry, walk);
+    } while (cursor != 0);
+    return (uint64_t)walk->count_delta;
+}
+
 uint64_t keys_in_flight_count(struct eval *eval)
 {
     struct keydir *keys = eval_keys(eval);
@@ -91,5 +136,6 @@ uint64_t keys_in_flight_count(struct eval *eval)
     keys_in_flight_begin(eval);
     walk_in_flight(&walk);
     if (is_flushed(eval)) return (uint64_t)walk.count_delta;
+    if (ownership_has_foreign_keys(eval->shard, eval->database)) return count_among_foreign(&walk);
     return keydir_visible(keys) - keydir_due(keys, eval->gone) + (uint64_t)walk.count_delta;
 }

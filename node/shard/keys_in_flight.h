@@ -16,7 +16,10 @@ bool keys_in_flight_has(struct eval *eval, const struct keydir_info *info, enum 
 void keys_in_flight_new_keys(struct eval *eval,
                              void (*visit)(void *context, struct slice key, enum key_type type),
                              void *context);
-/* Returns the number of keys. Calls keys_in_flight_begin() itself. */
+/* Appends about @count owned keys from @cursor on to @keys, each with its u32 size, and returns the next cursor. Some
+ * of them may no longer exist. */
+uint64_t keys_in_flight_list(struct eval *eval, uint64_t cursor, uint64_t count, struct buf *keys);
+/* Returns the number of keys, in a task. Calls keys_in_flight_begin() itself. */
 uint64_t keys_in_flight_count(struct eval *eval);
 
 #endif

@@ -52,7 +52,10 @@ static bool decode_floor(struct slice value, struct floor *floor)
 static bool read_floor(struct eval *eval, struct floor *floor)
 {
     struct slice value = {0};
-    *floor = (struct floor){.item = eval_find(eval, FLOOR_KEY)};
+    /* A lock would serialize all transactions across shards. Their client's record is locked, and cannot be evicted. */
+    const bool locks = !distributed_is_promoted(&eval->session->head);
+    *floor = (struct floor){.item = locks ? eval_find(eval, FLOOR_KEY)
+                                          : eval_reserved_find(eval, FLOOR_KEY)};
     if (!floor->item.exists) return true;
     if (!eval_value(eval, &floor->item, &value)) return false;
     if (decode_floor(value, floor)) return true;
@@ -94,6 +97,8 @@ static bool update_floor(struct eval *eval, struct floor *floor)
     const int64_t moved_ms = offset_ms - floor->offset_ms;
     const bool is_moved = moved_ms > OFFSET_STEP_MS || moved_ms < -OFFSET_STEP_MS;
     if (floor->retention_ms == retention_ms && !is_moved) return true;
+    (void)eval_find(eval, FLOOR_KEY); /* A job locks the floor, which may change until then. */
+    if (!read_floor(eval, floor)) return false;
     if (floor->item.exists && (floor->retention_ms < retention_ms || (is_moved && moved_ms < 0))) {
         floor->sequence = larger(floor->sequence, highest_now(eval, floor));
     }

@@ -8,6 +8,7 @@
 #include "node/shard/uploads.h"
 #include "node/shard/write_set.h"
 #include "node/util/context.h"
+#include "storage/store_past.h"
 
 #define SAMPLE_INTERVAL 61u /* A prime, so that it does not follow a client's pattern. */
 #define SAMPLE_PERIOD_MS 600000u
@@ -372,7 +373,7 @@ static COLD void deliver_verdict(struct eval *eval)
         distributed_wait(eval, slots->verdict == VERDICT_IN_DOUBT);
     if (slots->verdict == VERDICT_ALL_KEYS)
         eval_error(eval,
-                   "CROSSSLOT the database is split, and this shard has only some of its keys");
+                   "TRYAGAIN the database is split, and this shard has only some of its keys");
     if (eval->waits && slots->verdict != VERDICT_REDIRECT) return;
     if (eval->shard->jobs.uploads != NULL) uploads_drop(&eval->shard->jobs, eval->session->id);
     if (slots->verdict != VERDICT_REDIRECT) return;

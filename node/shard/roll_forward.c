@@ -70,6 +70,7 @@ void roll_forward_hold_reply(struct shard *shard, struct session *session)
         batches_find(batches, RESERVED_SPACE, prewrite_key()).number != batches->open->number)
         return;
     struct session_wait *wait = session_wait_at(session, session->wait_count - 1);
+    if (!wait->wrote) return; /* The record is that of a resolved intent. */
     CHECK(wait->read == 0);
     wait->read = HELD_ROUND;
     shard->roll_forward.holds_reply = true;

@@ -19,6 +19,7 @@ struct sharding {
     struct shard_reports *reports;
     struct shard_view *view;
     struct shard_backup *backup;
+    struct twopc *twopc;
     uint64_t node_id;       /* This node's id in shard 0. */
     uint64_t hold_until_ms; /* No entry is proposed before, while a consistent cut is taken. */
     uint64_t deadline_ms;

@@ -3,6 +3,9 @@
 #include "node/commands/data/cmd_string.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
+#include "node/shard/ownership.h"
+#include "node/shard/ownership_filter.h"
+#include "node/shard/shard.h"
 #include "node/types/collection.h"
 #include "node/types/type.h"
 
@@ -99,17 +102,29 @@ static void transfer_string(struct eval *eval, struct item *from, const struct i
     if (target->from_event != EVENT_NONE) eval_delete(eval, eval->args[1], from);
 }
 
-/* Elements belong to their database: only within it can the metadata move alone. */
+/* Subkeys belong to their database, and in a split one to their slot. A database may be split while an intent waits for
+ * its outcome. */
+static bool keeps_subkeys(const struct eval *eval, const struct target *target)
+{
+    if (target->database != eval->database) return false;
+    if (eval->shard->ownership == NULL || slot_of_key(target->key) == slot_of_key(eval->args[1]))
+        return true;
+    return ownership_is_whole(eval->shard, eval->selected) &&
+           !distributed_is_promoted(&eval->session->head);
+}
+
 static void transfer_collection(struct eval *eval, struct collection *from,
                                 const struct target *target)
 {
     const bool leaves = target->from_event != EVENT_NONE;
     collection_event(from, target->from_event);
-    if (leaves && target->database == eval->database) {
+    if (leaves && keeps_subkeys(eval, target)) {
         collection_event(collection_rename(from, target->key), target->to_event);
         return;
     }
-    collection_event(collection_copy(from, target->database, target->key), target->to_event);
+    /* The owner of a foreign target has made the copy (node/twopc/planner_import.c). */
+    if (!ownership_is_foreign(eval->shard, target->database, target->key))
+        collection_event(collection_copy(from, target->database, target->key), target->to_event);
     if (leaves) collection_delete(from);
 }
 

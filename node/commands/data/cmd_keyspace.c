@@ -1,7 +1,6 @@
 /* cmd_keyspace.c - commands that look at all keys: evaluated on the applied state alone (CMD_APPLIED), but for those
  * that a script calls (node/shard/keys_in_flight.h). */
 #include "node/commands/flushes.h"
-#include "node/core.h"
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
@@ -199,33 +198,16 @@ void cmd_flushall(struct eval *eval)
     flush(eval, 1u << eval->database | databases_in_use(eval->shard));
 }
 
-static bool read_swapped(struct eval *eval, int64_t names[2])
-{
-    const uint64_t count = eval->shard->config->databases;
-    if (eval->session->face == CORE_FACE_CLUSTER) {
-        return eval_error(eval, "ERR SWAPDB is not allowed in cluster mode");
-    }
-    for (uint32_t i = 0; i < 2; i++) {
-        if (!slice_int64(eval->args[1 + i], &names[i]) || names[i] < INT32_MIN ||
-            names[i] > INT32_MAX) {
-            return eval_errorf(eval, "ERR invalid %s DB index", i == 0 ? "first" : "second");
-        }
-    }
-    if ((uint64_t)names[0] < count && (uint64_t)names[1] < count) return true;
-    return eval_error(eval, DATABASES_RANGE_TEXT);
-}
-
 void cmd_swapdb(struct eval *eval)
 {
-    int64_t names[2] = {0};
-    if (!read_swapped(eval, names)) return;
+    uint8_t names[2] = {0};
+    if (!databases_read_swapped(eval, names)) return;
     if (names[0] != names[1]) {
-        if (eval->shard->ownership != NULL &&
-            !ownership_admits_swap(eval, (uint32_t)names[0], (uint32_t)names[1]))
+        if (eval->shard->ownership != NULL && !ownership_admits_swap(eval, names[0], names[1]))
             return;
         if (!databases_have_level(eval)) return;
         const uint32_t ordinal = eval->shard->batches.open->effect_count;
-        databases_swap(eval, (uint32_t)names[0], (uint32_t)names[1]);
+        databases_swap(eval, names[0], names[1]);
         flushes_note(eval, ordinal);
         blocking_signal_all(eval->shard);
     }

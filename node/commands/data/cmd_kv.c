@@ -113,6 +113,9 @@ static bool range_add(struct range *range, const struct keydir_entry *entry)
 {
     struct keydir_info info = keydir_info(entry);
     struct slice value;
+    if (reserved_key(info.key) ||
+        ownership_is_foreign(range->eval->shard, range->eval->database, info.key))
+        return true;
     if (eval_is_gone(range->eval, info.key, info.expiry_ms)) {
         eval_note_expired(range->eval, &info);
         return true;

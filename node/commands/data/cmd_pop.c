@@ -27,18 +27,19 @@ static enum pop_end read_end(struct eval *eval, uint32_t at, enum key_type type)
     task_fail(eval, SYNTAX_TEXT);
 }
 
-/* Converts seconds to milliseconds, rounding up because 0 means no timeout. */
-static uint64_t read_timeout(struct eval *eval, uint32_t at)
+/* Rounds up, because 0 means no timeout. */
+bool cmd_pop_read_timeout(struct eval *eval, uint32_t at, uint64_t *timeout_ms)
 {
     double seconds = 0;
-    if (!score_parse(eval->args[at], &seconds)) {
-        task_fail(eval, "ERR timeout is not a float or out of range");
-    }
+    if (!score_parse(eval->args[at], &seconds))
+        return eval_error(eval, "ERR timeout is not a float or out of range");
     const double ms = seconds * 1000;
-    if (ms <= -1) task_fail(eval, "ERR timeout is negative");
-    if (ms + (double)eval->now.wall_ms >= 0x1p63) task_fail(eval, "ERR timeout is out of range");
+    if (ms <= -1) return eval_error(eval, "ERR timeout is negative");
+    if (ms + (double)eval->now.wall_ms >= 0x1p63)
+        return eval_error(eval, "ERR timeout is out of range");
     const uint64_t whole = (uint64_t)ms;
-    return (double)whole < ms ? whole + 1 : whole;
+    *timeout_ms = (double)whole < ms ? whole + 1 : whole;
+    return true;
 }
 
 /* numkeys key [key ...] end [COUNT count] */
@@ -121,7 +122,8 @@ static struct collection *open_first(struct eval *eval, struct pop *pop)
 /* Like open_first(), but if no key exists, ends the task and blocks with the timeout in argument @at. */
 static struct collection *open_first_or_block(struct eval *eval, struct pop *pop, uint32_t at)
 {
-    const uint64_t timeout_ms = read_timeout(eval, at);
+    uint64_t timeout_ms = 0;
+    if (!cmd_pop_read_timeout(eval, at, &timeout_ms)) task_abort(eval);
     if (pop->key_count > BLOCKING_KEYS_MAX) {
         eval_errorf(eval, "TOOBIG a command waits for at most %u keys", BLOCKING_KEYS_MAX);
         task_abort(eval);

@@ -52,5 +52,7 @@ void cmd_stream_put_range(const struct entries *stream, struct stream_id low, st
 /* Corrects the length of the array or map at output offset @begin to @count, which must not exceed the declared
  * length. */
 void cmd_stream_recount(struct eval *eval, uint64_t begin, uint64_t count);
+/* Checks an XREAD or XREADGROUP, and replies with the binary id after which it would read its first stream. */
+void cmd_stream_reply_start(struct eval *eval);
 
 #endif

@@ -268,6 +268,18 @@ static void block_client(const struct read *read)
     if (collection_settle(read->eval)) blocking_wait(read->eval, &request);
 }
 
+void cmd_stream_reply_start(struct eval *eval)
+{
+    struct source source;
+    struct read read = {
+        .eval = eval, .is_grouped = (eval->command->flags & CMD_WRITE) != 0, .sources = &source};
+    uint8_t id[STREAM_ID_SIZE];
+    read_arguments(&read);
+    open_source(&read, 0);
+    stream_id_put(id, source.after);
+    resp_put_bulk(eval->out, slice_of(id, sizeof id));
+}
+
 /* Also XREADGROUP. */
 void cmd_xread(struct eval *eval)
 {

@@ -1,0 +1,288 @@
+#include "node/twopc/coordinator.h"
+
+#include "node/core.h"
+#include "node/shard/blocking.h"
+#include "node/shard/databases.h"
+#include "node/shard/ownership.h"
+#include "node/shard/ownership_filter.h"
+#include "node/shard/task_run.h"
+#include "node/twopc/decisions.h"
+#include "node/util/context.h"
+#include "node/util/sharding.h"
+#include "storage/base/check.h"
+
+#define ERROR_SIZE_MAX 256u
+
+static struct head_task *head_of(const struct coordinator *coordinator)
+{
+    return &coordinator->job->session->head.task;
+}
+
+static const struct shard_map *map_of(const struct coordinator *coordinator)
+{
+    const struct shard_map *map = context_sharding(coordinator->job->core)->map;
+    if (map == NULL) operation_give_up(coordinator->job, 0);
+    return map;
+}
+
+void coordinator_init(struct coordinator *coordinator, struct write_set *write_set)
+{
+    struct eval *job = write_set->job;
+    struct shard *shard = job->shard;
+    struct twopc *twopc = twopc_of(job->core);
+    const struct shard_map *map = context_sharding(job->core)->map;
+    const struct intent_id id = intent_id_make(shard->id, map != NULL ? map->version : 0,
+                                               twopc->term, ++twopc->last_number);
+    *coordinator = (struct coordinator){
+        .twopc = twopc, .write_set = write_set, .job = job, .local = shard->id};
+    twopc_insert(&twopc->coordinators, &coordinator->entry, &id);
+    twopc->is_active = true;
+    shard->distributed.coordinator_count++;
+    shard->distributed.stats.restart_count += head_of(coordinator)->restart->attempt_count++ > 0;
+    head_of(coordinator)->restart->shards = 0;
+}
+
+void coordinator_close(struct coordinator *coordinator)
+{
+    struct twopc *twopc = coordinator->twopc;
+    const uint64_t locking = coordinator->prepared |
+                             (coordinator->participants & ~coordinator->voted);
+    TWOPC_EACH(shard, coordinator->participants | TWOPC_BIT(twopc->shard->id)) {
+        struct twopc_link *link = coordinator->links[shard];
+        if (link == NULL) continue;
+        if (!coordinator->is_decided && (locking & TWOPC_BIT(shard)) != 0 && link->sent > 0)
+            twopc_link_notify(twopc->core, link->peer, TWOPC_ABORT, link->id);
+        twopc_link_close(link);
+    }
+    buf_close(&coordinator->error);
+    twopc_remove(&twopc->coordinators, &coordinator->entry);
+    twopc->shard->distributed.coordinator_count--;
+}
+
+/* ---- owners ---------------------------------------------------------------------------------- */
+
+uint64_t coordinator_owner(struct coordinator *coordinator, uint32_t database, struct slice key)
+{
+    struct shard *shard = coordinator->job->shard;
+    const uint32_t slot = slot_of_key(key);
+    if (ownership_owns(shard, database, slot)) return shard->id;
+    const struct shard_migration *migration = &map_of(coordinator)->migration;
+    if (migration->id != 0 && migration->id == coordinator->twopc->completed_migration_id &&
+        migration->range.database == database && migration->range.first <= slot &&
+        slot <= migration->range.last && migration->target != shard->id)
+        return migration->target;
+    const uint8_t owner = ownership_hint(shard, database, slot);
+    if (owner >= SHARDS_MAX || owner == shard->id) operation_give_up(coordinator->job, shard->id);
+    return owner;
+}
+
+uint64_t coordinator_owners(struct coordinator *coordinator, uint32_t databases)
+{
+    const struct shard *shard = coordinator->job->shard;
+    uint64_t shards = 0;
+    TWOPC_EACH(database, databases) {
+        const uint32_t count = ownership_slot_count(shard,
+                                                    databases_stored(shard, (uint32_t)database));
+        if (count > 0) shards |= TWOPC_BIT(shard->id);
+        if (count == SLOT_COUNT) continue;
+        const struct shard_map *map = map_of(coordinator);
+        for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
+            shards |= TWOPC_BIT(map->owners[database][slot]);
+        if (map->migration.id != 0 && map->migration.range.database == database)
+            shards |= TWOPC_BIT(map->migration.target);
+    }
+    return shards;
+}
+
+/* The map names the source of a migration until some time after the handover. So the two shards are tried in turn. */
+static void note_unavailable(const struct coordinator *coordinator, uint64_t shard)
+{
+    struct twopc *twopc = coordinator->twopc;
+    const struct shard_map *map = context_sharding(twopc->core)->map;
+    if (map == NULL) return;
+    if (shard == map->migration.source) twopc->completed_migration_id = map->migration.id;
+    if (shard == map->migration.target) twopc->completed_migration_id = 0;
+}
+
+/* ---- operations ------------------------------------------------------------------------------ */
+
+static void open_link(struct coordinator *coordinator, uint64_t shard)
+{
+    struct eval *job = coordinator->job;
+    const struct head_task *head = head_of(coordinator);
+    const struct bus_address leader = twopc_leader(coordinator->twopc, shard);
+    /* By the map version in the id, a shard that is missing from a later map has been removed. */
+    if (shard != coordinator->local &&
+        (leader.node == 0 || map_of(coordinator)->shards[shard].state == SHARD_ABSENT)) {
+        note_unavailable(coordinator, shard);
+        operation_give_up(job, shard);
+    }
+    struct twopc_link *link = task_alloc(job, sizeof *link);
+    twopc_link_init(link, job->core, &coordinator->entry.id, leader, TWOPC_REQUEST);
+    coordinator->links[shard] = link;
+    if (shard == coordinator->local) return;
+    coordinator->participants |= TWOPC_BIT(shard);
+    head->restart->shards = coordinator->participants & ~TWOPC_BIT(job->shard->id);
+    if (map_of(coordinator)->version != intent_id_map_version(link->id)) task_exit(job, TASK_WAITS);
+    const int flags = (head->restart->is_shared ? OPERATION_SHARED : 0) |
+                      (head->pauses_expiry ? OPERATION_PAUSES_EXPIRY : 0) |
+                      (job->session->no_touch ? OPERATION_NO_TOUCH : 0) |
+                      (job->session->face == CORE_FACE_CLUSTER ? OPERATION_CLUSTER_MODE : 0);
+    operation_encode(&(struct operation){.kind = OPERATION_BEGIN,
+                                         .flags = (uint8_t)flags,
+                                         .number = head->restart->priority},
+                     &link->out);
+}
+
+void coordinator_send(struct coordinator *coordinator, uint64_t shard,
+                      const struct operation *operation)
+{
+    CHECK((coordinator->asked & TWOPC_BIT(shard)) == 0);
+    if (coordinator->links[shard] == NULL) open_link(coordinator, shard);
+    struct twopc_link *link = coordinator->links[shard];
+    if (shard == coordinator->local) {
+        operation_run(coordinator->write_set, operation, &link->in);
+    } else {
+        link->is_corked = true;
+        operation_encode(operation, &link->out);
+    }
+}
+
+static void await_message(struct coordinator *coordinator)
+{
+    if (coordinator->error.size > 0) {
+        growth_reject(coordinator->job, (const char *)coordinator->error.data);
+        task_abort(coordinator->job);
+    }
+    TWOPC_EACH(shard, coordinator->participants & ~coordinator->voted) {
+        coordinator->links[shard]->is_corked = false;
+        twopc_link_flush(coordinator->links[shard]);
+    }
+    job_sleep(coordinator->job->job);
+}
+
+struct operation_result coordinator_receive(struct coordinator *coordinator, uint64_t shard)
+{
+    struct operation_result result;
+    struct slice frame;
+    while (!twopc_link_read(coordinator->links[shard], &frame)) {
+        CHECK(shard != coordinator->local);
+        if ((coordinator->voted & TWOPC_BIT(shard)) != 0)
+            operation_give_up(coordinator->job, shard);
+        await_message(coordinator);
+    }
+    if (!operation_decode_result(frame, &result)) operation_give_up(coordinator->job, shard);
+    coordinator->removes |= (result.flags & OPERATION_REMOVES) != 0;
+    task_work(coordinator->job, 1 + frame.size / KIB);
+    return result;
+}
+
+/* ---- commit ---------------------------------------------------------------------------------- */
+
+static void ask_for_votes(struct coordinator *coordinator, enum operation_kind kind)
+{
+    const bool removes = coordinator->removes || coordinator->write_set->growth.removes;
+    TWOPC_EACH(shard, coordinator->participants & ~coordinator->asked)
+        coordinator_send(
+            coordinator, shard,
+            &(struct operation){.kind = kind, .flags = removes ? OPERATION_REMOVES : 0});
+    coordinator->asked = coordinator->participants;
+}
+
+void coordinator_finish_early(struct coordinator *coordinator)
+{
+    if (!head_of(coordinator)->restart->is_shared) {
+        ask_for_votes(coordinator, OPERATION_PREPARE);
+    } else if (__builtin_popcountll(coordinator->participants) == 1) {
+        /* Of several, one could release its locks before another has acquired its own. */
+        ask_for_votes(coordinator, OPERATION_VALIDATE);
+    }
+}
+
+void coordinator_prepare(struct coordinator *coordinator)
+{
+    struct write_set *write_set = coordinator->write_set;
+    job_stop_timer(coordinator->job->job);
+    ask_for_votes(coordinator, write_set->whole.wrote ? OPERATION_PREPARE : OPERATION_VALIDATE);
+    while (coordinator->voted != coordinator->participants) await_message(coordinator);
+    write_set->growth.removes |= coordinator->removes;
+    write_set->growth.drains_full |= coordinator->removes;
+    if (write_set->whole.wrote && !shard_may_delete(coordinator->job->shard))
+        task_fail(coordinator->job, "NOSPACE the disk is full: nothing was changed");
+}
+
+void coordinator_commit(struct coordinator *coordinator)
+{
+    struct eval *job = coordinator->job;
+    struct distributed_stats *stats = &job->shard->distributed.stats;
+    const bool wrote = coordinator->write_set->whole.wrote;
+    if (head_of(coordinator)->restart->shards != 0)
+        ++*(wrote ? &stats->write_count : &stats->read_count);
+    if (!wrote || coordinator->prepared == 0) return;
+    decisions_add(coordinator->twopc, &coordinator->entry.id, coordinator->prepared);
+    coordinator->is_decided = job->wrote = true;
+    job->batch = job->shard->batches.open->number;
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+/* Frees @coordinator. */
+static void restart(struct coordinator *coordinator, uint64_t shard, enum twopc_failure failure)
+{
+    const struct eval *job = coordinator->job;
+    if (failure == TWOPC_EXPIRED) {
+        head_of(coordinator)->pauses_expiry = true;
+    } else if (failure != TWOPC_CONFLICT) {
+        note_unavailable(coordinator, shard);
+        distributed_back_off(job->shard, job->session, (uint8_t)shard);
+    }
+    job_drop(job->job);
+}
+
+void coordinator_deliver(struct twopc *twopc, const struct twopc_message *message)
+{
+    struct coordinator *coordinator = twopc_find(&twopc->coordinators, &message->id);
+    const uint64_t shard = message->peer.shard;
+    const uint64_t bit = TWOPC_BIT(shard);
+    if (coordinator == NULL || (coordinator->participants & ~coordinator->voted & bit) == 0 ||
+        coordinator->error.size > 0)
+        return;
+    job_wake(coordinator->job->job);
+    if (message->type == TWOPC_FAILED && message->code == TWOPC_REJECTED) {
+        buf_append(&coordinator->error, message->data.data,
+                   message->data.size < ERROR_SIZE_MAX ? message->data.size : ERROR_SIZE_MAX);
+        buf_u8(&coordinator->error, 0);
+    } else if (message->type == TWOPC_FAILED) {
+        restart(coordinator, shard, (enum twopc_failure)message->code);
+    } else if (!twopc_link_accept(coordinator->links[shard], message)) {
+        restart(coordinator, shard, TWOPC_UNAVAILABLE);
+    } else if (message->type != TWOPC_RESULTS) {
+        coordinator->voted |= bit & coordinator->asked;
+        if (message->type == TWOPC_PREPARED) coordinator->prepared |= bit;
+    }
+}
+
+void coordinator_cancel(struct twopc *twopc, const struct intent_id *id)
+{
+    struct coordinator *coordinator = twopc_find(&twopc->coordinators, id);
+    if (coordinator != NULL) job_drop(coordinator->job->job);
+}
+
+static void tick(struct coordinator *coordinator, uint64_t lost_node)
+{
+    const uint64_t running = coordinator->participants & ~coordinator->voted;
+    TWOPC_EACH(shard, running | coordinator->prepared) {
+        if ((running & TWOPC_BIT(shard)) != 0 &&
+            twopc_link_is_lost(coordinator->links[shard], lost_node)) {
+            restart(coordinator, shard, TWOPC_UNAVAILABLE);
+            return;
+        }
+        twopc_link_flush(coordinator->links[shard]);
+    }
+}
+
+void coordinator_tick_all(struct twopc *twopc, uint64_t lost_node)
+{
+    LIST_EACH(struct coordinator, coordinator, &twopc->coordinators.all, entry.all)
+        tick(coordinator, lost_node);
+}

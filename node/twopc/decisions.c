@@ -1,0 +1,122 @@
+#include "node/twopc/decisions.h"
+
+#include "node/shard/view.h"
+#include "node/util/context.h"
+#include "storage/base/mem.h"
+
+#define DELETE_DELAY_MS 10u /* The delete waits this long for an entry that it can share. */
+
+struct decision {
+    struct twopc_entry entry;
+    uint64_t waiting; /* The participants that have not acknowledged it. */
+    uint64_t batch;   /* The one that has it; 0: it is applied. */
+    bool is_checked;  /* Its command was not rolled back. */
+    uint64_t due_ms;
+};
+
+static struct decision *create(struct twopc *twopc, const struct intent_id *id,
+                               uint64_t participants)
+{
+    struct decision *decision = mem_zero(sizeof *decision);
+    decision->waiting = participants;
+    twopc_insert(&twopc->decisions, &decision->entry, id);
+    return decision;
+}
+
+static void destroy(struct twopc *twopc, struct decision *decision)
+{
+    twopc_remove(&twopc->decisions, &decision->entry);
+    mem_free(decision);
+}
+
+static struct slice key_of(struct twopc *twopc, const struct decision *decision)
+{
+    return intent_decision_key(&twopc->shard->intents.key, &decision->entry.id);
+}
+
+void decisions_recover(struct twopc *twopc)
+{
+    struct intent_walk walk = intent_walk_decisions(twopc->shard->store);
+    struct intent_id id;
+    while (intent_next_id(&walk, &id)) {
+        const struct slice value = keydir_info(walk.entry).inline_value;
+        create(twopc, &id, value.size == sizeof(uint64_t) ? get_u64(value.data) : UINT64_MAX)
+            ->is_checked = true;
+    }
+}
+
+void decisions_close(struct twopc *twopc)
+{
+    LIST_EACH(struct decision, decision, &twopc->decisions.all, entry.all) destroy(twopc, decision);
+}
+
+void decisions_add(struct twopc *twopc, const struct intent_id *id, uint64_t participants)
+{
+    struct decision *decision = create(twopc, id, participants);
+    uint8_t value[sizeof participants];
+    put_u64(value, participants);
+    batches_add(&twopc->shard->batches, &(struct effect){.kind = EFFECT_PUT,
+                                                         .key = key_of(twopc, decision),
+                                                         .value = slice_of(value, sizeof value)});
+    decision->batch = twopc->shard->batches.open->number;
+}
+
+void decisions_answer(struct twopc *twopc, const struct twopc_message *query)
+{
+    const struct decision *decision = twopc_find(&twopc->decisions, &query->id);
+    if (decision == NULL) {
+        twopc_answer(twopc, query, TWOPC_ABORT);
+    } else if (decision->batch == 0) {
+        twopc_link_notify(twopc->core, query->peer, TWOPC_COMMIT, &query->id);
+    }
+}
+
+void decisions_acknowledge(struct twopc *twopc, const struct twopc_message *committed)
+{
+    struct decision *decision = twopc_find(&twopc->decisions, &committed->id);
+    if (decision == NULL || decision->batch != 0) return;
+    decision->waiting &= ~TWOPC_BIT(committed->peer.shard);
+    if (decision->waiting == 0) decision->due_ms = context_now_ms(twopc->core) + DELETE_DELAY_MS;
+}
+
+static void announce(struct twopc *twopc, struct decision *decision, enum twopc_type outcome)
+{
+    const struct intent_id *id = &decision->entry.id;
+    TWOPC_EACH(shard, decision->waiting) {
+        if (twopc_is_removed(twopc, shard, id)) decision->waiting &= ~TWOPC_BIT(shard);
+        twopc_link_notify(twopc->core, twopc_leader(twopc, shard), outcome, id);
+    }
+}
+
+/* False if @decision is no longer needed. */
+static bool advance(struct twopc *twopc, struct decision *decision)
+{
+    struct shard *shard = twopc->shard;
+    if (!decision->is_checked &&
+        !view_find(shard, RESERVED_SPACE, key_of(twopc, decision), false).exists) {
+        announce(twopc, decision, TWOPC_ABORT);
+        return false;
+    }
+    decision->is_checked = true;
+    if (decision->batch > shard->batches.retired_number) return true;
+    decision->batch = 0;
+    const bool is_due = twopc_is_due(twopc, decision->due_ms);
+    if (decision->waiting == 0 && (is_due || !batches_open_empty(&shard->batches)) &&
+        shard_ready(shard) && !shard_is_full(shard) && shard_may_delete(shard)) {
+        view_change(shard, (struct effect){.kind = EFFECT_DELETE, .key = key_of(twopc, decision)});
+        return false;
+    }
+    if (is_due) {
+        announce(twopc, decision, TWOPC_COMMIT);
+        decision->due_ms = context_now_ms(twopc->core) + TWOPC_RETRY_MS;
+        (void)twopc_is_due(twopc, decision->due_ms); /* Only schedules it. */
+    }
+    return true;
+}
+
+void decisions_turn(struct twopc *twopc)
+{
+    LIST_EACH(struct decision, decision, &twopc->decisions.all, entry.all) {
+        if (!advance(twopc, decision)) destroy(twopc, decision);
+    }
+}

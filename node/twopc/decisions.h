@@ -1,0 +1,21 @@
+/* decisions.h - the commit decisions of a coordinator's shard (storage/intent.h).
+ *
+ * A decision is sent to the participants once it is applied, and deleted when all have applied their resolution. An
+ * abort is not logged (presumed abort). */
+#ifndef KV_TWOPC_DECISIONS_H
+#define KV_TWOPC_DECISIONS_H
+
+#include "node/twopc/twopc_state.h"
+
+/* At the start and at the end of a term. */
+void decisions_recover(struct twopc *twopc);
+void decisions_close(struct twopc *twopc);
+
+/* Adds the decision to the open batch. @participants has a bit for each shard with an intent. */
+void decisions_add(struct twopc *twopc, const struct intent_id *id, uint64_t participants);
+/* The transaction of @query must not be running. */
+void decisions_answer(struct twopc *twopc, const struct twopc_message *query);
+void decisions_acknowledge(struct twopc *twopc, const struct twopc_message *committed);
+void decisions_turn(struct twopc *twopc);
+
+#endif

@@ -1,0 +1,81 @@
+/* operation.h - what a coordinator has a shard do, which may be its own. Databases are numbered as clients name them.
+ *
+ *   operation   u8 kind   u8 flags   u8 database   u64 number   sized data   sized arguments...
+ *   result      u8 flags   u8 enum eval_failure   u32 hits   u32 misses   sized missing keys   one RESP reply
+ *   import      u8 database   sized key   sized reply to its EXPORT, or nothing for an absent key */
+#ifndef KV_TWOPC_OPERATION_H
+#define KV_TWOPC_OPERATION_H
+
+#include "node/shard/write_set.h"
+
+enum operation_kind {
+    /* These have a result. */
+    OPERATION_CALL,      /* The arguments are a command. */
+    OPERATION_CALL_WITH, /* The same, with the imports in the data. */
+    OPERATION_STREAM_START, /* Checks an XREAD or XREADGROUP of one stream, and returns its start id. */
+    OPERATION_EXPORT,       /* Returns the value and the expiry of the key in the data. */
+    OPERATION_RESTORE,      /* Creates that key. The argument is the reply to an EXPORT. */
+    OPERATION_WATCH,        /* Returns the revision for a token of that key. */
+    OPERATION_UNCHANGED, /* Compares that key with the token in the argument. */
+    OPERATION_LIST,      /* Returns the keys of a locked database, and possibly deleted ones. */
+    OPERATION_CONFIRM,   /* Waits for a read round. */
+    /* Locks the databases in the mask `number`. Returns the owned slots, the revision and the ownership version. */
+    OPERATION_LOCK,
+    OPERATION_FLUSH, /* The same, and the intent will flush them. */
+    /* These begin and end the stream of a participant. */
+    OPERATION_BEGIN, /* The number is the priority. */
+    OPERATION_PREPARE,
+    OPERATION_VALIDATE,
+};
+
+enum operation_flag {
+    OPERATION_RESP3 = 1,
+    OPERATION_SCRIPTED = 2,
+    OPERATION_WAITS = 4,      /* The client may block on the first key of the call. */
+    OPERATION_RESTRICTED = 8, /* Its user may not read all keys. */
+    OPERATION_WROTE = 16,     /* Of a result. */
+    OPERATION_REMOVES = 32,   /* Of a result and of PREPARE: as growth.removes. */
+};
+
+enum operation_begin_flag {
+    OPERATION_SHARED = 1,
+    OPERATION_PAUSES_EXPIRY = 2,
+    OPERATION_NO_TOUCH = 4,
+    OPERATION_CLUSTER_MODE = 8,
+};
+
+struct operation {
+    enum operation_kind kind;
+    uint8_t flags, database;
+    uint64_t number;
+    struct slice data;
+    const struct slice *args;
+    uint32_t count;
+};
+
+struct operation_result {
+    uint8_t flags, failure;
+    uint32_t hits, misses;
+    struct slice missing; /* As write_set.missing. If there are any, the call was rolled back. */
+    struct slice reply;
+};
+
+/* These append a frame (twopc_link.h). */
+void operation_encode(const struct operation *operation, struct buf *out);
+void operation_encode_result(const struct operation_result *result, struct buf *out);
+/* These return false if @frame is malformed. The outputs borrow from it, and from @args. */
+bool operation_decode(struct slice frame, struct buf *args, struct operation *operation);
+bool operation_decode_result(struct slice frame, struct operation_result *result);
+
+/* ---- operation_run.c ------------------------------------------------------------------------- */
+
+/* Stands for the client's command, of which each operation is a part. */
+extern const struct command operation_command;
+
+/* Executes @operation in a distributed job whose write set is not entered, and appends the result to @out. The job may
+ * pause or end. */
+void operation_run(struct write_set *write_set, const struct operation *operation, struct buf *out);
+/* Ends the distributed @job, which is retried after a delay because @shard cannot serve it now. */
+_Noreturn void operation_give_up(struct eval *job, uint64_t shard);
+
+#endif
