@@ -1,0 +1,172 @@
+"""test_cross_shard.py - commands across shards that the random comparison with Redis does not cover."""
+
+import binascii
+import itertools
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+import harness
+from harness import Client, ReplyError, wait_until
+from sharding import PATIENT, ShardedCluster
+
+PATIENCE = 60.0
+ACQUIRE = "96da70f7716f27d278a5218544df37fd8b0a5e4c"  # The scripts of node-redlock 5.
+RELEASE = "e4612211c9f8f51c257e26e056b0a654b3187242"
+
+
+def spread(prefix):
+    """A key in each third of the slots, away from the boundaries."""
+    def third(number):
+        names = (b"%s%d" % (prefix.encode(), i) for i in range(10000))
+        return next(name for name in names if abs(binascii.crc_hqx(name, 0) % 16384 - 2730 - 5461 * number) < 2000)
+    return [third(number) for number in range(3)]
+
+
+A, B, C = spread("k")
+
+
+class CrossShard(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(ShardedCluster(3, shards=3, split=[0], **PATIENT))
+        cls.pool = cls.enterClassContext(ThreadPoolExecutor(6))
+        cls.nodes = itertools.cycle(cls.cluster.nodes)
+
+    def setUp(self):
+        self.client = self.connect()
+        self.call = self.client.call
+        self.call("FLUSHALL")
+        writes = self.cluster.cross_shard_writes()
+        self.addCleanup(wait_until, "the test has written across shards",
+                        lambda: self.cluster.cross_shard_writes() > writes)
+
+    def connect(self):
+        return self.enterContext(next(self.nodes).client(PATIENCE))
+
+    def execute(self, *commands):
+        return self.client.pipeline([("MULTI",), *commands, ("EXEC",)])[-1]
+
+    def block(self, *command):
+        reply = self.pool.submit(self.connect().call, *command)
+        self.assertRaises(TimeoutError, reply.result, 0.1)
+        return reply
+
+    def test_a_push_wakes_a_client_that_waits_in_another_shard(self):
+        for key in A, B, C:
+            popped = self.block("BLPOP", A, B, C, 0)
+            self.call("RPUSH", key, "x")
+            self.assertEqual([key, b"x"], popped.result())
+        moved, popped = self.block("BLMOVE", A, B, "LEFT", "LEFT", 0), self.block("KV.ONCE", "p", 1, "BRPOP", C, B, 0)
+        self.call("RPUSH", A, "y")
+        self.assertEqual((b"y", [B, b"y"]), (moved.result(), popped.result()))
+        self.assertEqual([B, b"y"], self.call("KV.ONCE", "p", 1, "BRPOP", C, B, 0))
+        self.assertIsNone(self.call("BZMPOP", "0.05", 3, A, B, C, "MIN"))
+        self.assertEqual(0, self.call("EXISTS", A, B, C))
+
+    def test_stream_readers_block_on_all_their_shards(self):
+        for key in A, B:
+            self.call("XADD", key, "1-1", "f", "old")
+            self.call("XGROUP", "CREATE", key, "g", "$")
+        member = self.block("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", A, B, ">", ">")
+        wait_until("the consumer exists", lambda: all(self.call("XINFO", "CONSUMERS", key, "g") for key in (A, B)))
+        self.call("XADD", B, "2-1", "f", "new")
+        self.assertEqual([[B, [[b"2-1", [b"f", b"new"]]]]], member.result())
+        reader = self.block("XREAD", "BLOCK", 0, "STREAMS", A, B, "$", "$")
+        wait_until("the reader wakes", lambda: self.call("XADD", B, "*", "f", "newer") and reader.done())
+        self.assertEqual([(B, [b"f", b"newer"])], [(key, entries[0][1]) for key, entries in reader.result()])
+
+    def test_watch_sees_a_change_in_any_shard(self):
+        other = self.connect()
+        for changed in A, B, C, None:
+            self.call("WATCH", A, B)
+            self.call("WATCH", C)
+            if changed:
+                other.pipeline([("SET", changed, 1), ("DEL", changed)])
+            self.assertEqual(None if changed else [1, 1], self.execute(("INCR", C), ("INCR", A)))
+
+    def test_conditions_and_retries(self):
+        self.call("MSET", A, 1, B, 2)
+        command = ("KV.TXN", "IF", 3, "VALUE", A, "=", 1, "REVISION", B, "=", self.call("KV.GET", B)[1], "ABSENT", C,
+                   "THEN", 2, 2, "INCR", B, 2, "INCR", C, "ELSE", 1, 3, "MGET", B, C)
+        for client in self.client, self.connect():
+            self.assertEqual([1, [3, 1]], client.call("KV.ONCE", "t", 1, *command))
+        self.assertEqual([0, [[b"3", b"1"]]], self.call(*command))
+
+    def test_a_lock_script_takes_all_keys_or_none(self):
+        self.call("SET", C, "other")
+        self.assertEqual(0, self.call("EVALSHA", ACQUIRE, 3, A, B, C, "me", 60000))
+        self.assertEqual(2, self.call("EVALSHA", ACQUIRE, 2, A, B, "me", 60000))
+        self.assertEqual([b"me", b"me", b"other"], self.call("MGET", A, B, C))
+        self.assertEqual(2, self.call("EVALSHA", RELEASE, 3, C, B, A, "me"))
+        self.assertEqual([None, None, b"other"], self.call("MGET", A, B, C))
+
+    def test_permissions_hold_in_other_shards(self):
+        mine = spread("mine")
+        self.call("MSET", A, 1, B, 2, C, 3)
+        self.call("RPUSH", mine[0], A[1:], B[1:], C[1:])
+        self.assertEqual([b"3", b"2", b"1"], self.call("SORT", mine[0], "BY", "k*", "GET", "k*", "DESC"))
+        self.client.pipeline([("ACL", "SETUSER", "u", "on", ">p", "+@all", "~mine*"), ("AUTH", "u", "p")])
+        self.assertRaisesRegex(ReplyError, "ACL", self.call, "SORT", mine[0], "GET", "k*", "STORE", mine[1])
+        script = "redis.call('SET', ARGV[1], 1) redis.call('SET', ARGV[2], 1) return redis.call('GET', ARGV[3])"
+        self.assertRaisesRegex(ReplyError, "ACL", self.call, "EVAL", script, 0, *mine[1:], C)
+        self.assertCountEqual(mine, self.call("EVAL", "return redis.call('KEYS', '*')", 0))
+
+    def test_commands_on_all_keys_inside_transactions(self):
+        keys = [b"%03d" % i for i in range(200)]
+        self.call("MSET", *(word for key in keys for word in (key, 1)))
+        self.assertEqual([200, keys[:-6:-1]],
+                         self.execute(("DBSIZE",), ("KV.RANGE", "", "", "KEYS", "REVERSE", "LIMIT", 5)))
+        self.assertCountEqual(keys, self.call("EVAL", """
+            local all, cursor = {}, '0'
+            repeat
+                local page = redis.call('SCAN', cursor)
+                for _, key in ipairs(page[2]) do all[#all + 1] = key end
+                cursor = page[1]
+            until cursor == '0'
+            return all""", 0))
+        self.execute(("SET", A, 1), ("FLUSHDB",), ("SET", B, 1))
+        self.assertEqual([B], self.call("KEYS", "*"))
+
+    def test_swapdb_exchanges_keys_and_expiries(self):
+        self.client.pipeline([("SET", A, 1, "EX", 1000), ("RPUSH", B, *range(500)), ("SELECT", 1),
+                              ("SET", B, 2, "PXAT", 2**42), ("HSET", C, "f", "v")])
+        self.call("SWAPDB", 0, 1)
+        self.assertTrue(900 < self.call("TTL", A) <= 1000)
+        self.assertEqual([500, 2], self.client.pipeline([("LLEN", B), ("DBSIZE",)]))
+        self.call("SELECT", 0)
+        self.assertEqual([2**42, b"v", 2], self.client.pipeline([("PEXPIRETIME", B), ("HGET", C, "f"), ("DBSIZE",)]))
+
+    def test_large_transactions(self):
+        self.call("ZADD", A, *(word for i in range(20000) for word in (i, f"member{i}")))
+        self.call("RENAME", A, B)
+        self.assertEqual([0, 19999], self.client.pipeline([("EXISTS", A), ("ZRANK", B, "member19999")]))
+        values = [bytes([i]) * 2_000_000 for i in range(2)]
+        self.call("MSET", A, values[0], C, values[1])
+        self.assertTrue(values == self.call("MGET", A, C))
+        self.assertEqual(list(range(10000)), self.execute(*(("INCRBY", f"n{i}", i) for i in range(10000))))
+        self.assertEqual(10003, self.call("DBSIZE"))
+
+    def test_a_rejection_in_one_shard_changes_none(self):
+        self.call("MSET", A, 1, B, 1)
+        self.assertEqual("EXECABORT", self.execute(("INCR", A), ("INCR", B), ("SETRANGE", C, 2**28, "x")).code)
+        self.assertEqual([b"1", b"1", None], self.call("MGET", A, B, C))
+
+    def test_opposite_lock_orders_all_complete(self):
+        def run(client, keys):
+            for _ in range(15):
+                counts = client.pipeline([("MULTI",), *(("INCR", key) for key in keys), ("EXEC",)])[-1]
+                self.assertEqual([1, 1], [len(set(counts)), len(set(client.call("MGET", *keys)))])
+        list(self.pool.map(run, [self.connect() for _ in range(6)], itertools.permutations((A, B, C))))
+        self.assertEqual([b"90"] * 3, self.call("MGET", A, B, C))
+
+    def test_the_cluster_port_accepts_several_slots(self):
+        def attempt():
+            with Client(next(self.nodes).cluster_client_port, PATIENCE) as client:
+                replies = client.pipeline([("MSET", A, 1, B, 1), ("MULTI",), ("INCR", A), ("INCR", B), ("INCR", C),
+                                           ("EXEC",)])
+                return replies[-1] == [2, 2, 1]
+        wait_until("the leader of the first key executes it", attempt)
+
+
+if __name__ == "__main__":
+    harness.main()
