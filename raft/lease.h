@@ -34,6 +34,7 @@ struct lease {
     uint64_t renew_ms;                    /* when the next request is due */
     uint64_t transfer_index;              /* the last index when this term's last transfer began */
     struct lease_grant grants[PEERS_MAX]; /* indexed like struct peers */
+    uint64_t bypass_until; /* the lease confirms no read until a quorum has confirmed this one */
     /* Follower. */
     uint64_t promised_ms; /* the end of this node's last promise; 0: none is stored */
 };
@@ -47,6 +48,8 @@ void lease_tick(struct replica *replica, bool is_enabled);
 enum err lease_receive(struct replica *replica, const struct wire_frame *frame);
 /* Returns true if this node leads and no later leader can have been elected before this call. */
 bool lease_is_held(const struct replica *replica);
+/* Like replica_read_request(), for a check that must not depend on clocks. */
+uint64_t lease_bypass(struct replica *replica);
 /* Returns true if this node must not vote or campaign, except in a leadership transfer. */
 bool lease_is_promised(const struct replica *replica);
 

@@ -299,7 +299,8 @@ static bool may_probe(const struct replica *replica)
 static NOINLINE bool admit_by_lease(struct replica *replica)
 {
     if (store_applied_index(replica->store) < replica->committed) return false;
-    if (!lease_is_held(replica)) return false;
+    if (replica->gate.confirmed < replica->lease.bypass_until || !lease_is_held(replica))
+        return false;
     replica->stats.lease_reads += readgate_confirm_all(&replica->gate);
     return true;
 }

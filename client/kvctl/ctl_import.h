@@ -103,7 +103,7 @@ ctl_import_state_database(const struct ctl_import *import); /* the database of t
 void ctl_import_begin(struct ctl_import *import, uint64_t identity);
 /* Writes the bookmark after all queued commands. */
 void ctl_import_save(struct ctl_import *import);
-/* Sets import.partial to a name in @slot, because a split database renames only within a slot. SLOT_COUNT: any. */
+/* Sets import.partial to a name in @slot, because a rename to another slot may copy the data. SLOT_COUNT: any. */
 void ctl_import_name_partial(struct ctl_import *import, uint64_t number, uint32_t slot);
 bool ctl_import_is_save_due(const struct ctl_import *import);
 void ctl_import_end(struct ctl_import *import); /* removes the import's own keys */

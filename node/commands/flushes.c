@@ -126,6 +126,16 @@ void flushes_confirm_job(const struct eval *job, struct flushes_by_key flushes, 
     confirm_each(job, "FLUSHDB", flushes.flushdb, ordinal);
 }
 
+void flushes_confirm_intent(struct core *core, const struct audit_log_flush *line, uint32_t ordinal)
+{
+    struct flush *flush = mem_alloc(sizeof *flush);
+    *flush = (struct flush){.term = core->shard.term,
+                            .batch = core->shard.batches.open->number,
+                            .ordinal = ordinal,
+                            .line = *line};
+    list_append(&core->commandstats.flushes.confirmed, &flush->all);
+}
+
 static void write_log_line(struct core *core, const struct audit_log_flush *line)
 {
     char outcome[80] = "may have taken effect: this node lost leadership";
@@ -160,7 +170,8 @@ static void record_event(struct core *core, const struct audit_log_flush *line)
 
 static void report(struct core *core, struct flush *flush, bool is_certain)
 {
-    flush->line.revision_before = revision_of(flush->index, flush->first_ordinal) - 1;
+    if (flush->line.revision_before == 0)
+        flush->line.revision_before = revision_of(flush->index, flush->first_ordinal) - 1;
     if (is_certain) flush->line.revision = revision_of(flush->index, flush->ordinal);
     write_log_line(core, &flush->line);
     audit_log_flush(core, &flush->line);

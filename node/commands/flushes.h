@@ -11,6 +11,7 @@
 
 #include "storage/base/list.h"
 
+struct audit_log_flush;
 struct core;
 struct eval;
 struct session;
@@ -34,6 +35,9 @@ void flushes_note(const struct eval *eval, uint32_t ordinal);
 void flushes_confirm(struct core *core, const struct session *session, bool is_done);
 /* Call after @job has committed its write set to the open batch, starting at @ordinal. */
 void flushes_confirm_job(const struct eval *job, struct flushes_by_key flushes, uint32_t ordinal);
+/* The same for the flush of an intent (node/twopc/participant.h). @line lacks only the revision. */
+void flushes_confirm_intent(struct core *core, const struct audit_log_flush *line,
+                            uint32_t ordinal);
 /* Call before the batches in flight are dropped. */
 void flushes_lose_leadership(struct core *core);
 /* Call after entries are applied and before their batches retire. */

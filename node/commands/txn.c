@@ -78,6 +78,12 @@ uint32_t txn_watches(const struct session *session)
     return session->txn != NULL ? session->txn->watch_count : 0;
 }
 
+bool txn_has_key(const struct session *session)
+{
+    return session->txn != NULL &&
+           (session->txn->watch_count > 0 || session->txn->slot_key.size > 0);
+}
+
 static struct txn *txn_of(struct session *session)
 {
     if (session->txn == NULL) session->txn = mem_zero(sizeof *session->txn);

@@ -82,6 +82,7 @@ bool txn_is_broken(const struct session *session);
 uint32_t txn_count(const struct session *session); /* commands queued */
 uint64_t txn_size(const struct session *session);  /* their bytes */
 uint32_t txn_watches(const struct session *session);
+bool txn_has_key(const struct session *session); /* watched, or of a queued command */
 void txn_open(struct session *session);
 /* A command was refused: EXEC will be, too. Nothing happens outside of a transaction. */
 void txn_break(struct session *session);

@@ -49,6 +49,9 @@ static NOINLINE enum router_result redirect(struct router *router, struct sessio
     const uint64_t self = bus_self(core).node;
     const uint64_t leader = shard_status_leader(core, shard);
     if (leader == 0 || is_migrating(router, target)) return ROUTER_DIRECT;
+    /* The first key of a transaction has chosen its node. */
+    if (txn_has_key(session) && (txn_is_open(session) || call->command->kind == COMMAND_WATCH))
+        return ROUTER_DIRECT;
     if (!router_may_redirect(core, session, shard, leader)) return ROUTER_DIRECT;
     const uint32_t flags = call->command->flags;
     const bool is_read = (flags & (CMD_READ | CMD_LEADER | CMD_ALONE)) == CMD_READ;

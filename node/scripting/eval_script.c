@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "client/resp/slot.h"
 #include "node/commands/command.h"
 #include "node/commands/eval_job.h"
 #include "node/core_inner.h"
@@ -183,9 +182,6 @@ static bool admit(struct eval *eval, struct eval_script_run *run, const struct e
     const bool is_cluster = eval->session->face == CORE_FACE_CLUSTER;
     run->is_read_only = !may_write || (flags & SCRIPT_NO_WRITES) != 0;
     if ((flags & SCRIPT_UNDECLARED) != 0) return true;
-    run->has_one_slot = is_cluster && (flags & SCRIPT_CROSS_SLOT) == 0;
-    run->slot = is_cluster && script->call.key_count > 0 ? slot_of_key(script->call.keys[0])
-                                                         : EVAL_SCRIPT_NO_SLOT;
     if (is_cluster && (flags & SCRIPT_NO_CLUSTER) != 0)
         return eval_error(eval, "ERR Can not run script on cluster, 'no-cluster' flag is set.");
     if ((flags & SCRIPT_NO_WRITES) != 0) return true;

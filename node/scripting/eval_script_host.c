@@ -1,10 +1,8 @@
 /* eval_script_host.c - redis.call() and the other callbacks of a script. See eval_script.h. */
-#include "client/resp/slot.h"
 #include "node/commands/access.h"
 #include "node/commands/command.h"
 #include "node/commands/eval_job.h"
 #include "node/commands/eval_nested.h"
-#include "node/commands/getkeys.h"
 #include "node/commands/manual.h"
 #include "node/commands/server/cmd_monitor.h"
 #include "node/commands/server/cmd_push.h"
@@ -128,20 +126,6 @@ static bool is_scriptable(const struct eval *part)
     return (flags & (CMD_ALONE | CMD_FORWARDED)) == 0 && command->kind == COMMAND_ORDINARY;
 }
 
-static bool has_one_slot(struct eval_script_run *run, const struct eval *part)
-{
-    const struct getkeys_run runs[] = {getkeys_fixed(part->command, part->count),
-                                       getkeys_movable(part->command, part->args, part->count)};
-    for (uint32_t i = 0; i < 2; i++) {
-        for (uint32_t at = runs[i].first; at < runs[i].end; at += runs[i].step) {
-            const uint32_t slot = slot_of_key(part->args[at]);
-            if (run->slot == EVAL_SCRIPT_NO_SLOT) run->slot = slot;
-            if (run->slot != slot) return false;
-        }
-    }
-    return true;
-}
-
 /* False after an error reply. */
 static bool may_call(struct eval_script_run *run, struct eval *part, uint64_t *steps)
 {
@@ -160,9 +144,7 @@ static bool may_call(struct eval_script_run *run, struct eval *part, uint64_t *s
     if (run->is_read_only &&
         ((command->flags & CMD_WRITE) != 0 || command->kind == COMMAND_PUBLISH))
         return eval_error(part, "ERR Write commands are not allowed from read-only scripts.");
-    if (!run->has_one_slot || has_one_slot(run, part)) return true;
-    return eval_error(part,
-                      "ERR Script attempted to access keys that do not hash to the same slot");
+    return true;
 }
 
 /* ---- calls ----------------------------------------------------------------------------------------------- */

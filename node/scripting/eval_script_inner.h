@@ -9,17 +9,14 @@
 #include "node/scripting/eval_script.h"
 
 #define EVAL_SCRIPT_KILLED_TEXT "ERR Script killed by user with SCRIPT KILL: nothing was changed"
-#define EVAL_SCRIPT_NO_SLOT UINT32_MAX
 
 struct eval_script_run {
     struct eval *whole;          /* The command that the script's calls are parts of. */
     struct write_set *write_set; /* NULL: the script runs inline. */
     bool is_unsliced;            /* The script has the work budget of a transaction. */
     bool is_read_only;
-    bool has_one_slot; /* All keys must hash to the same slot. */
-    uint32_t slot;     /* The common slot, once it is known. */
-    uint64_t units;    /* Work so far, excluding that of tasks. */
-    uint64_t steps;    /* Steps spent matching published messages against patterns. */
+    uint64_t units; /* Work so far, excluding that of tasks. */
+    uint64_t steps; /* Steps spent matching published messages against patterns. */
     /* State when the clock was last compared with the units; 0: not in this event loop iteration. */
     uint64_t timed_turn, timed_ns, timed_busy_ns, timed_units;
     struct buf reply; /* Reply of the last call. */

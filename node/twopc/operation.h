@@ -21,7 +21,7 @@ enum operation_kind {
     OPERATION_CONFIRM,   /* Waits for a read round. */
     /* Locks the databases in the mask `number`. Returns the owned slots, the revision and the ownership version. */
     OPERATION_LOCK,
-    OPERATION_FLUSH, /* The same, and the intent will flush them. */
+    OPERATION_FLUSH, /* The same, and the intent flushes them. Arguments: command, user, address. */
     /* These begin and end the stream of a participant. */
     OPERATION_BEGIN, /* The number is the priority. */
     OPERATION_PREPARE,

@@ -4,10 +4,13 @@
 #include "node/commands/eval_job.h"
 #include "node/commands/getkeys.h"
 #include "node/core.h"
+#include "node/monitoring/finding.h"
+#include "node/shard/databases.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 #include "node/twopc/operation.h"
+#include "node/users/audit_log.h"
 #include "node/users/user.h"
 #include "node/util/context.h"
 #include "storage/base/mem.h"
@@ -38,6 +41,7 @@ struct participant {
     uint64_t due_ms;               /* The next step of its stage. */
     uint64_t due_batch, due_round; /* What its vote or its acknowledgment waits for. */
     bool is_voting;
+    struct audit_log_flush flush; /* Who flushes. A new leader does not know. */
 };
 
 /* The coordinator checks the client's permissions. */
@@ -243,6 +247,15 @@ static void add_waiter(const struct participant *participant, const struct opera
                            participant->link.peer.shard);
 }
 
+static void note_flush(struct audit_log_flush *flush, const struct operation *operation)
+{
+    if (operation->count != 3) return;
+    finding_copy(flush->command, sizeof flush->command, operation->args[0]);
+    finding_copy(flush->user, sizeof flush->user, operation->args[1]);
+    finding_copy(flush->address, sizeof flush->address, operation->args[2]);
+    flush->database = operation->database;
+}
+
 /* Locks exist only in the leader's memory. Either an intent makes them durable, or a read round shows that no other
  * leader can have changed the keys. */
 static void vote(struct participant *participant, struct eval *job)
@@ -270,6 +283,7 @@ static void run_job(struct eval *job)
         operation_run(write_set, &operation, &participant->link.out);
         if (operation.kind == OPERATION_CALL && (operation.flags & OPERATION_WAITS) != 0)
             add_waiter(participant, &operation);
+        if (operation.kind == OPERATION_FLUSH) note_flush(&participant->flush, &operation);
     }
     if (operation.kind == OPERATION_PREPARE && !session->head.task.restart->is_shared) {
         write_set->growth.removes |= (operation.flags & OPERATION_REMOVES) != 0;
@@ -350,8 +364,29 @@ static bool load_intent(struct participant *participant, struct intent *intent)
     return record->size > 0 && intent_decode(buf_slice(record), intent);
 }
 
+/* A restore that includes the intent would complete the flush, so the revision before it is reported. */
+static void report_flush(struct participant *participant, const struct intent *intent,
+                         uint32_t ordinal)
+{
+    struct shard *shard = participant->twopc->shard;
+    struct audit_log_flush *line = &participant->flush;
+    const uint32_t first = (uint32_t)__builtin_ctz(intent->wide_databases |
+                                                   intent->flushed_databases);
+    const struct keydir_entry *lock = view_entry(
+        shard, space_of_elements(first),
+        intent_key(&shard->intents.key, ELEMENT_WIDE_LOCK, &participant->entry.id));
+    if (line->command[0] == 0) {
+        *line = (struct audit_log_flush){.command = "FLUSHDB", .user = "?", .address = "?"};
+        if (intent->wide_databases != 1u << first)
+            memcpy(line->command, "FLUSHALL", sizeof "FLUSHALL");
+        while (databases_stored(shard, line->database) != first) line->database++;
+    }
+    if (lock != NULL) line->revision_before = keydir_info(lock).revision - 1;
+    flushes_confirm_intent(shard->core, line, ordinal);
+}
+
 /* False if the flush must be tried again later. */
-static bool flush(struct participant *participant, uint32_t databases)
+static bool flush(struct participant *participant, const struct intent *intent)
 {
     struct session *session = participant->session;
     struct eval eval = eval_of(participant);
@@ -360,9 +395,11 @@ static bool flush(struct participant *participant, uint32_t databases)
     if (shard->jobs.roll_forward != NULL || fetch_waits(session->head.fetch)) return false;
     shard->budget.value_left = shard_value_size_max(shard);
     session->head.slots = (struct head_slots){0};
-    const bool ok = eval_flush(&eval, databases) && session->head.slots.verdict == 0;
+    const bool ok = eval_flush(&eval, intent->flushed_databases) &&
+                    session->head.slots.verdict == 0;
     shard->jobs.is_hit = false; /* The flush restarts the jobs that hold reserved keys. */
     session->out.size = 0;
+    if (ok) report_flush(participant, intent, mark.batches.effect_count);
     if (!ok) eval_rollback(&eval, &mark);
     return ok;
 }
@@ -378,8 +415,7 @@ static void resolve(struct participant *participant)
         !intents_may_resolve(shard, &intent, participant->commits))
         return;
     job_drop(job_of(participant));
-    if (participant->commits && intent.flushed_databases != 0 &&
-        !flush(participant, intent.flushed_databases))
+    if (participant->commits && intent.flushed_databases != 0 && !flush(participant, &intent))
         return;
     intents_resolve(shard, &participant->entry.id, &intent, participant->commits);
     participant->due_batch = view_newest_batch(shard);

@@ -1,9 +1,11 @@
 /* planner_keyspace.c - commands on all keys of a database, which lock it in every shard. See planner.h. */
 #include "node/clients/query.h"
 #include "node/commands/manual.h"
+#include "node/monitoring/metrics/slowlog.h"
 #include "node/shard/databases.h"
 #include "node/shard/ownership_guard.h"
 #include "node/twopc/planner_inner.h"
+#include "node/users/login.h"
 #include "node/users/user.h"
 #include "storage/base/hash.h"
 #include "storage/index/hashdir.h"
@@ -23,10 +25,16 @@ static void lock_databases(struct planner *planner, uint32_t databases, enum ope
         planner_send(planner, shard, (struct operation){.kind = OPERATION_CONFIRM});
     TWOPC_EACH(shard, unconfirmed) (void)planner_receive(planner, shard); /* It is always OK. */
     planner->confirmed |= shards;
-    TWOPC_EACH(shard, shards)
+    TWOPC_EACH(shard, shards) {
+        if (kind == OPERATION_FLUSH) {
+            planner_add_text(planner, databases == ALL_DATABASES ? "FLUSHALL" : "FLUSHDB");
+            planner_add_text(planner, login_name(planner->job->session));
+            planner_add_text(planner, slowlog_address(planner->job->core, planner->job->session));
+        }
         planner_send(planner, shard,
                      (struct operation){
                          .kind = kind, .database = planner->part->selected, .number = databases});
+    }
     planner->shards = planner->items.size = 0;
     TWOPC_EACH(shard, shards) {
         struct reader reply = reader_of(planner_receive(planner, shard).reply);
@@ -233,8 +241,8 @@ void planner_flush(struct planner *planner)
         part->wrote = true;
     } else {
         broadcast(planner, databases);
+        *(is_all ? &flushes->flushall : &flushes->flushdb) |= 1u << part->selected;
     }
-    *(is_all ? &flushes->flushall : &flushes->flushdb) |= 1u << part->selected;
     eval_ok(part);
 }
 

@@ -9,6 +9,7 @@
 #include "node/twopc/participant.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
+#include "raft/lease.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
@@ -114,7 +115,7 @@ bool twopc_is_removed(const struct twopc *twopc, uint64_t shard, const struct in
 
 void twopc_answer(struct twopc *twopc, const struct twopc_message *question, enum twopc_type type)
 {
-    const struct answer answer = {.round = replica_read_request(twopc->shard->replica),
+    const struct answer answer = {.round = lease_bypass(twopc->shard->replica),
                                   .to = question->peer,
                                   .id = question->id,
                                   .type = type};

@@ -162,9 +162,11 @@ class CrossShard(unittest.TestCase):
     def test_the_cluster_port_accepts_several_slots(self):
         def attempt():
             with Client(next(self.nodes).cluster_client_port, PATIENCE) as client:
-                replies = client.pipeline([("MSET", A, 1, B, 1), ("MULTI",), ("INCR", A), ("INCR", B), ("INCR", C),
-                                           ("EXEC",)])
-                return replies[-1] == [2, 2, 1]
+                client.call("CLIENT", "SETINFO", "LIB-NAME", "test")
+                replies = client.pipeline([("MSET", A, 1, B, 1, C, 0), ("WATCH", A), ("WATCH", C), ("MULTI",),
+                                           ("INCR", A), ("INCR", B), ("INCR", C), ("EXEC",)])
+                return replies[-1] == [2, 2, 1] and not any(isinstance(reply, ReplyError) for reply in replies)
+        self.cluster.run("REBALANCE")  # Spreads the leaders.
         wait_until("the leader of the first key executes it", attempt)
 
 
