@@ -175,8 +175,7 @@ bool eval_script_load(struct eval *eval, const char *sha, struct slice text, str
 }
 
 /* Enforces the script's flags. False after an error reply. */
-static bool admit(struct eval *eval, struct eval_script_run *run, const struct eval_script *script,
-                  uint32_t flags)
+static bool admit(struct eval *eval, struct eval_script_run *run, uint32_t flags)
 {
     const bool may_write = (eval->command->flags & CMD_WRITE) != 0;
     const bool is_cluster = eval->session->face == CORE_FACE_CLUSTER;
@@ -199,7 +198,7 @@ static enum script_end execute(struct script_machine *machine, struct eval *eval
     uint32_t flags = 0;
     const uint64_t begin = eval->out->size;
     CHECK(script_is_compiled(machine, script->call.sha, is_library(script), &flags));
-    if (!admit(eval, run, script, is_library(script) ? script->flags : flags)) return SCRIPT_DONE;
+    if (!admit(eval, run, is_library(script) ? script->flags : flags)) return SCRIPT_DONE;
     struct script_host host = eval_script_host(run);
     host.keeps_heap = run->write_set != NULL;
     const enum script_end end = script_run(machine, &host, &script->call, eval->out);

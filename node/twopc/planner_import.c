@@ -1,5 +1,5 @@
-/* planner_import.c - commands that run on one shard, with copies of the keys of others (write_set.has_imports). Changes of
- * a copy are discarded, so that shard is the owner of the key which the command writes. See planner.h. */
+/* planner_import.c - commands that run on one shard, with copies of the keys of others (write_set.has_imports).
+ * Changes of a copy are discarded, so that shard is the owner of the key which the command writes. See planner.h. */
 #include "node/commands/access.h"
 #include "node/commands/getkeys.h"
 #include "node/twopc/planner_inner.h"

@@ -101,8 +101,8 @@ void planner_flush(struct planner *planner);
 void planner_swapdb(struct planner *planner);
 void planner_snapshot(struct planner *planner);
 
-/* planner_import.c: appends an import (operation.h) of each of the @keys, as in write_set.missing, to planner.data. False
- * after an error reply. */
+/* planner_import.c: appends an import (operation.h) of each of the @keys, as in write_set.missing, to planner.data.
+ * False after an error reply. */
 bool planner_export(struct planner *planner, struct slice keys);
 
 #endif

@@ -161,8 +161,8 @@ static void add_stream(struct planner *planner, uint32_t i, struct slice id)
     planner_add_args(planner, &id, 1);
 }
 
-/* Finds any error before a group is changed, and puts the start ids into planner.data. Ids that the command keeps while it
- * blocks must not come from a deposed leader. False after an error reply. */
+/* Finds any error before a group is changed, and puts the start ids into planner.data. Ids that the command keeps
+ * while it blocks must not come from a deposed leader. False after an error reply. */
 static bool check_streams(struct planner *planner, bool keeps_ids)
 {
     const uint64_t confirming = keeps_ids ? planner->shards & ~TWOPC_BIT(planner->job->shard->id)
