@@ -63,6 +63,35 @@ static struct follower follower_from_now(struct sim *sim)
     return follower;
 }
 
+static struct sim *begin_with_empty_shard(void)
+{
+    struct sim *sim = scenario_shard_begin(NODES, 3, 1);
+    for (uint32_t i = 0; i < NODES; i++)
+        EXPECT_TEXT(sim_ask(sim, i, 1000, "CONFIG SET retention 64mb"), "+OK\r\n");
+    scenario_shard_run(sim, "SPLIT 0 SHARDS 0,1");
+    return sim;
+}
+
+/* Both shards give slots to the third. The replay of one is slow, because it has many other changes to skip. */
+TEST(split_feed, a_replay_enters_a_new_shard_at_its_first_migration)
+{
+    for (int key = 'a'; key <= 'b'; key++) {
+        struct sim *sim = begin_with_empty_shard();
+        struct sim_session *writer = scenario_connect(sim, 1);
+        struct follower late = follower_from_now(sim);
+        for (uint32_t i = 0; i < 20; i++) {
+            sim_session_send(writer, "EVAL \"for i=1,1500 do redis.call('INCR',KEYS[1]) end\" 1 %c",
+                             key);
+            EXPECT_TEXT(sim_session_receive(writer, SCENARIO_REPLY_MS), "$-1\r\n");
+        }
+        scenario_shard_run(sim, "SPLIT 0 SHARDS 0,1,2");
+        increment_all(writer);
+        resume(&late, 2);
+        expect_changes(&late, KEYS);
+        scenario_end(sim);
+    }
+}
+
 /* Slots leave and return, and shards lose all of their slots and get others from several sources. */
 TEST(split_feed, each_key_stays_in_order_through_any_migrations)
 {
@@ -70,10 +99,7 @@ TEST(split_feed, each_key_stays_in_order_through_any_migrations)
         "SPLIT 0 SHARDS 0,1,2", "SPLIT 0 SHARDS 0,1", "SPLIT 0 SHARDS 1,2", "MERGE 0 0", "MOVE 0 2",
         "SPLIT 0 SHARDS 0,1,2"};
     const uint32_t count = sizeof steps / sizeof steps[0];
-    struct sim *sim = scenario_shard_begin(NODES, 3, 1);
-    for (uint32_t i = 0; i < NODES; i++)
-        EXPECT_TEXT(sim_ask(sim, i, 1000, "CONFIG SET retention 64mb"), "+OK\r\n");
-    scenario_shard_run(sim, "SPLIT 0 SHARDS 0,1");
+    struct sim *sim = begin_with_empty_shard();
     struct sim_session *writer = scenario_connect(sim, 1);
     struct follower live = follower_from_now(sim);
     struct follower late = follower_from_now(sim);
