@@ -157,6 +157,9 @@ func (t *trial) attack(ctx context.Context) ([]workload.Workload, error) {
 			}()
 		}
 	}
+	if err := t.nemesis.Prepare(ctx); err != nil {
+		t.troubles = append(t.troubles, err.Error())
+	}
 	attacking, stop := context.WithTimeout(ctx, t.length)
 	defer stop()
 	if err := t.nemesis.Run(attacking); err != nil {

@@ -36,16 +36,30 @@ type resharder struct {
 // A plan returns the arguments of KV.SHARD for the current layout, or nil if there is nothing to do.
 type plan func(cluster.ShardList) []any
 
+func (n *Nemesis) newResharder() *resharder {
+	return &resharder{Rand: rand.New(rand.NewSource(n.Int63())), cluster: n.cluster, recorder: n.recorder}
+}
+
+// Prepare splits the database if the run reshards. Faults could otherwise delay that until they are over.
+func (n *Nemesis) Prepare(ctx context.Context) error {
+	if !n.reshards {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, reshardLimit)
+	defer cancel()
+	return n.newResharder().run(ctx, ctx, addShard, addShard, always("SPLIT", 0))
+}
+
 // startResharding returns a function that waits for the end of the first cycle and of the current operation.
 func (n *Nemesis) startResharding(attacking context.Context) (finish func() error) {
-	r := &resharder{Rand: rand.New(rand.NewSource(n.Int63())), cluster: n.cluster, recorder: n.recorder}
+	r := n.newResharder()
 	attacking, stop := context.WithCancel(attacking)
 	ctx, cancel := context.WithCancel(context.Background())
 	result := make(chan error)
 	go func() {
-		err := r.cycle(ctx, attacking, true)
+		err := r.cycle(ctx, ctx, attacking)
 		for err == nil && attacking.Err() == nil {
-			err = r.cycle(ctx, attacking, false)
+			err = r.cycle(ctx, attacking, attacking)
 		}
 		result <- err
 	}()
@@ -62,28 +76,30 @@ func (n *Nemesis) startResharding(attacking context.Context) (finish func() erro
 	}
 }
 
-// cycle splits the database early and leaves it split for a while, so that most faults hit cross-shard transactions.
-func (r *resharder) cycle(ctx, attacking context.Context, isFirst bool) error {
-	always := func(words ...any) plan { return func(cluster.ShardList) []any { return words } }
-	stay := func(cluster.ShardList) []any {
-		end, _ := attacking.Deadline()
-		wait(attacking, min(splitMax, time.Until(end)/4))
-		return nil
+// cycle begins with a split database and leaves it so for a while, so that most faults hit cross-shard transactions.
+// It stops between two operations once the context called until ends.
+func (r *resharder) cycle(ctx, until, attacking context.Context) error {
+	end, _ := attacking.Deadline()
+	wait(attacking, min(splitMax, time.Until(end)/5))
+	err := r.run(ctx, until, r.removeShard, r.relocate("MOVE", 1), addShard, always("REBALANCE"), r.relocate("MERGE", 0),
+		r.relocate("MOVE", 0))
+	if err != nil {
+		return err
 	}
-	for _, next := range []plan{
-		addShard, addShard, always("SPLIT", 0), stay, r.relocate("MOVE", 1), r.removeShard,
-		addShard, always("REBALANCE"), r.relocate("MERGE", 0), r.relocate("MOVE", 0),
-	} {
-		if !isFirst && attacking.Err() != nil {
-			break
-		}
-		if err := r.complete(ctx, next); err != nil {
+	return r.run(ctx, attacking, always("SPLIT", 0))
+}
+
+func (r *resharder) run(ctx, until context.Context, plans ...plan) error {
+	for at := 0; at < len(plans) && until.Err() == nil; at++ {
+		if err := r.complete(ctx, plans[at]); err != nil {
 			return fmt.Errorf("%s: %w", Reshard, err)
 		}
 		wait(ctx, time.Duration(r.Int63n(int64(reshardPauseMax))))
 	}
 	return nil
 }
+
+func always(words ...any) plan { return func(cluster.ShardList) []any { return words } }
 
 func addShard(list cluster.ShardList) []any {
 	if len(list.Shards) >= shardsWanted {
