@@ -19,8 +19,6 @@ static void put_shards(struct eval *eval, const struct slowlog_fields *facts)
         resp_put_int(eval->out, __builtin_ctzll(left));
     resp_put_text(eval->out, "attempts");
     resp_put_int(eval->out, facts->attempt_count);
-    resp_put_text(eval->out, "waited_for_lock");
-    resp_put_int(eval->out, facts->has_waited);
     eval_field(eval, "advice", FINDING_ADVICE_COLOCATE);
 }
 
@@ -30,7 +28,7 @@ static void put_entry(struct eval *eval, const struct slowlog_entry *entry, bool
     struct slowlog_fields facts;
     CHECK(slowlog_read(buf_slice(&entry->body), &facts));
     if (is_named) {
-        resp_put_map(eval->out, facts.shards != 0 ? 12 : 8, eval->protocol);
+        resp_put_map(eval->out, facts.shards != 0 ? 11 : 8, eval->protocol);
     } else {
         resp_put_array(eval->out, 6);
     }

@@ -146,7 +146,6 @@ static void put_shards(struct buf *body, uint32_t own, const struct head_restart
 {
     buf_u64(body, restart->shards | UINT64_C(1) << own);
     buf_u32(body, restart->attempt_count > 0 ? restart->attempt_count : 1);
-    buf_u8(body, restart->locked_ms != 0);
 }
 
 void slowlog_record(struct core *core, const struct session *session,
@@ -189,7 +188,6 @@ bool slowlog_read(struct slice body, struct slowlog_fields *facts)
     const bool has_shards = reader.at != reader.end;
     facts->shards = has_shards ? reader_u64(&reader) : 0;
     facts->attempt_count = has_shards ? reader_u32(&reader) : 0;
-    facts->has_waited = has_shards && reader_u8(&reader) != 0;
     return !reader.bad && reader.at == reader.end;
 }
 

@@ -8,7 +8,7 @@
  *   FORWARD_LOGIN  ...  u64 slowlog-log-slower-than   u32 size, the client's name   u32 size, its traceparent
  *                       u8 1: the traceparent applies only to transactions
  *   SLOW           u64 microseconds   u32 count   {u32 size, bytes}: address, name, traceparent, count arguments
- *                  only with shards, optionally: u64 mask of shards   u32 attempts   u8 1: it waited for a lock */
+ *                  only with shards, optionally: u64 mask of shards   u32 attempts */
 #ifndef KV_MONITORING_METRICS_SLOWLOG_H
 #define KV_MONITORING_METRICS_SLOWLOG_H
 
@@ -46,7 +46,6 @@ struct slowlog_fields {
     /* Zero unless the command was a cross-shard transaction or waited for one. */
     uint64_t shards; /* a bit for each, including the coordinator */
     uint32_t attempt_count;
-    bool has_waited;
 };
 
 struct slowlog {
