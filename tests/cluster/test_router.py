@@ -140,7 +140,8 @@ class Commands(Base):
             ("MSET", "here", 1, "moved", 2), ("MOVE", "moved", 9), ("COPY", "here", "there", "DB", 9), ("GET", "moved"),
         ]), ["OK", 1, 1, None])
         self.assertEqual(self.connect(database=9).call("MGET", "there", "moved"), [b"1", b"2"])
-        self.assertEqual([reply.code for reply in whole.pipeline([("SWAPDB", WHOLE, 9), ("SWAPDB", 9, 0)])], ["ERR"] * 2)
+        self.assertEqual(whole.pipeline([("SWAPDB", WHOLE, 9), ("MGET", "here", "moved")] * 2),
+                         ["OK", [None, b"2"], "OK", [b"1", None]])
         self.assertEqual(whole.call("KV.RANGE", "here", "herf", "KEYS"), [b"here"])
 
     def test_keys_in_any_position(self):

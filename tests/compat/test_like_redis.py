@@ -346,7 +346,6 @@ class LikeRedis(unittest.TestCase):
         seed = int(os.environ.get("SEED", time.time() if harness.LONG else 1))
         answered = collections.Counter()
         cluster = ShardedCluster(3, 3, map(int, random_types.DATABASES), **PATIENT, **options) if is_split else Cluster(**options)
-        rejected = {b"SWAPDB"} if is_split else set()
         with redis, cluster:
             nodes = [cluster.leader(), *cluster.followers()]
             for number in range(rounds * (20 if harness.LONG else 1)):
@@ -357,7 +356,7 @@ class LikeRedis(unittest.TestCase):
                         both.exchange([[b"FLUSHALL"], [b"SELECT", rng.choice(random_types.DATABASES)]])
                         both.exchange(family.begin(rng, number))
                         for _ in range(PIPELINES):
-                            both.exchange([one for one in pipeline(rng, family.make) if one[0].upper() not in rejected])
+                            both.exchange(pipeline(rng, family.make))
                         both.compare_states(rng)
                     answered += both.answered
             if is_split:
@@ -365,8 +364,7 @@ class LikeRedis(unittest.TestCase):
             for counter in (b"blocks_written", b"blocks_read") if "block_entries" in options else ():
                 self.assertRegex(b"".join(node.call("INFO", "everything") for node in nodes), counter + b":[1-9]")
         print(f"{answered.total()} replies to {len(answered)} commands were no errors")
-        self.assertEqual(set(), {name for family in families for name in family.names} - set(answered) - rejected,
-                         "never succeeded")
+        self.assertEqual(set(), {name for family in families for name in family.names} - set(answered), "never succeeded")
 
     def test_strings_and_keys(self):
         self.compare(Redis(), 60, [random_types.Strings()])
