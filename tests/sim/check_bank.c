@@ -54,9 +54,11 @@ static bool take_transfer(struct history *history, uint64_t at, const struct sta
     struct sim *sim = history->sim;
     const struct sim_bank_change *from = &history->bank->changes[at];
     const struct sim_bank_change *to = from + 1;
-    const uint64_t txn = to->value.txn;
+    const uint64_t txn = to->value.txn != 0 ? to->value.txn : from->value.txn;
     const struct sim_bank_op *op = txn > 0 ? &history->bank->ops[txn - 1] : NULL;
-    if (op == NULL || from->index != to->index ||
+    /* The write sets of different shards have no order. */
+    if (sim->options.shards && op != NULL && from->account == op->accounts[1]) to = from++;
+    if (op == NULL || from->index != to->index || to->value.txn != txn ||
         (from->value.txn != 0 && from->value.txn != txn) || op->kind == SIM_BANK_READ ||
         from->account != op->accounts[0] || to->account != op->accounts[1]) {
         sim_fail(sim, "entry %llu holds a piece of a transfer", (unsigned long long)to->index);

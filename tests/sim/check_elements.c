@@ -238,7 +238,7 @@ static bool is_swept(struct sim *sim)
             check_elements_gc_tasks(sim, leader->id, ELEMENT_PURGE) > 0)
             return false;
     }
-    return sim_leader(sim) != UINT32_MAX;
+    return sim_leader(sim) != UINT32_MAX && check_twopc_is_idle(sim);
 }
 
 void check_elements(struct sim *sim)

@@ -39,7 +39,9 @@ bool check_large_next(const struct check_large *model, uint64_t *offset, struct 
 
 static bool is_chunk_or_lock(uint16_t space, struct slice key)
 {
+    const struct prewrite intents = intent_key_locks(0);
     return space_has_elements(space) && key.size > ELEMENT_PREFIX_SIZE &&
+           memcmp(key.data, intents.id.bytes, ELEMENT_ID_SIZE) != 0 &&
            key.data[0] < ELEMENT_MERGE &&
            (key.data[ELEMENT_ID_SIZE] == ELEMENT_CHUNK ||
             key.data[ELEMENT_ID_SIZE] == ELEMENT_LOCK);
@@ -61,6 +63,13 @@ static struct uncommitted *find(const struct check_large *model, const struct el
         if (element_id_equal(&uncommitted_at(model, i)->id, id)) return uncommitted_at(model, i);
     }
     return NULL;
+}
+
+struct slice check_large_prewrite(const struct check_large *model, const struct element_id *id)
+{
+    const struct uncommitted *prewrite = find(model, id);
+    if (prewrite == NULL || prewrite->is_reclaimed) return (struct slice){0};
+    return buf_slice(&prewrite->chunks);
 }
 
 static void take_subkey(struct sim *sim, struct check_large *model, const struct record *record,

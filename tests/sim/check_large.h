@@ -25,6 +25,8 @@ void check_large_effect(struct sim *sim, struct sim_shard *shard, const struct r
                         const struct effect *effect);
 /* Reads the effect at *@offset of the newest write set, and advances the offset. False at the end. */
 bool check_large_next(const struct check_large *model, uint64_t *offset, struct effect *effect);
+/* Returns the write set of the prewrite @id, which has no commit record yet. Empty if a part was reclaimed. */
+struct slice check_large_prewrite(const struct check_large *model, const struct element_id *id);
 /* In a healthy cluster without new transactions: the roll forward must end, and no chunk or lock may remain. */
 void check_large_finish(struct sim *sim);
 void check_large_close(struct check_large *model);

@@ -30,17 +30,23 @@ struct check_log_entry *check_log_entry(struct check_log *log, uint64_t index)
     return &log->entries[index];
 }
 
+void check_log_logical(struct sim *sim, const struct sim_shard *shard, uint64_t position,
+                       const struct effect *effect)
+{
+    if (!check_owner_shows(shard, effect)) return;
+    sim_large_effect(sim, shard->owner.names[space_database(effect->space)], effect);
+    if (effect->space == 0) sim_bank_effect(sim, position, effect);
+}
+
 /* For the models that depend on the order in which changes take effect. */
 static void take_effect(struct sim *sim, struct sim_shard *shard, uint64_t index,
-                        const struct effect *effect)
+                        const struct effect *effect, bool is_resolution)
 {
     const uint64_t position = sim->options.shards ? sim_shard_position(sim) : index;
     check_owner_effect(sim, shard, index, effect);
-    if (check_owner_shows(shard, effect))
-        sim_large_effect(sim, shard->owner.names[space_database(effect->space)], effect);
-    if (effect->space != 0) return;
-    if (check_owner_has(shard, sim->bank.tag)) sim_bank_effect(sim, position, effect);
-    if (check_owner_has(shard, sim->once.counter)) sim_once_effect(sim, position, effect);
+    if (!is_resolution) check_log_logical(sim, shard, position, effect);
+    if (effect->space == 0 && check_owner_has(shard, sim->once.counter))
+        sim_once_effect(sim, position, effect);
 }
 
 /* Tells the clients what an entry writes. Its own checksum was verified. */
@@ -48,6 +54,7 @@ static void check_effects(struct sim *sim, struct sim_shard *shard, const struct
 {
     if (record->type == RECORD_CHANGE) check_member_entry(sim, shard, record);
     if (record->type != RECORD_COMMAND) return;
+    if (record->index != shard->past.last + 1) shard->past.has_gap = true;
     struct slice rest = record->payload;
     const uint32_t count = rest.size >= EFFECT_BODY_HEADER_SIZE ? get_u32(rest.data) : 0;
     if (count == 0) sim_fail(sim, "entry %llu has no effects", (unsigned long long)record->index);
@@ -61,14 +68,16 @@ static void check_effects(struct sim *sim, struct sim_shard *shard, const struct
         }
         rest = slice_of(rest.data + size, rest.size - size);
         if (effect.space == 0 && check_owner_shows(shard, &effect)) sim_client_effect(sim, &effect);
-        if ((effect.flags & EFFECT_FLAG_ROLLED) == 0)
-            take_effect(sim, shard, record->index, &effect);
-        if (shard->past.has_gap || record->index != shard->past.last + 1) continue;
+        const bool is_rolled = (effect.flags & EFFECT_FLAG_ROLLED) != 0;
+        const bool is_resolution = !is_rolled && check_twopc_effect(sim, shard, &effect);
+        if (!is_rolled) take_effect(sim, shard, record->index, &effect, is_resolution);
+        if (shard->past.has_gap) continue;
         check_large_effect(sim, shard, record, &effect);
         if (!prewrite_is_commit(&effect)) continue;
         for (uint64_t offset = 0; check_large_next(&shard->large, &offset, &effect);)
-            take_effect(sim, shard, record->index, &effect);
+            take_effect(sim, shard, record->index, &effect, is_resolution);
     }
+    check_twopc_entry(sim, shard);
 }
 
 static void check_record(struct sim *sim, const struct sim_node *node, const struct record *record,

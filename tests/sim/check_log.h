@@ -10,8 +10,10 @@
 #include "storage/base/bytes.h"
 #include "tests/sim/sim_net.h"
 
+struct effect;
 struct sim;
 struct sim_node;
+struct sim_shard;
 
 struct check_log_entry {
     uint64_t checksum; /* of the whole record; 0: not seen, because everybody had it in a base */
@@ -34,6 +36,9 @@ struct check_log {
 void check_log_close(struct check_log *log);
 /* Made when it is not there; valid until the next call. */
 struct check_log_entry *check_log_entry(struct check_log *log, uint64_t index);
+/* Adds @effect to the logical log (check_owner.h) at @position, if @shard owns its key. */
+void check_log_logical(struct sim *sim, const struct sim_shard *shard, uint64_t position,
+                       const struct effect *effect);
 /* After each turn of @node: its role, its committed entries. Fails the run on a contradiction. */
 void check_log_turn(struct sim *sim, struct sim_node *node);
 /* At the start of a life: what the node has applied or in its base must fit what was committed. */

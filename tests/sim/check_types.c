@@ -84,24 +84,6 @@ static uint32_t suspect_of(const struct judge *judge)
     return suspect;
 }
 
-/* Replaces each flush with one operation for each of its keys. */
-static void split_flushes(struct judge *judge)
-{
-    for (uint32_t i = 0, count = judge->count; i < count; i++) {
-        struct sim_types_op op = judge->ops[i];
-        const struct model_command flush = op.parts[0].command;
-        if (flush.verb != &model_flushall && flush.verb != &model_flushdb) continue;
-        op.parts[0] = (struct sim_types_part){
-            .command = {.verb = &model_flush_key, .key = flush.key}};
-        judge->ops[i] = op;
-        for (uint32_t bits = 1;
-             bits < (flush.verb == &model_flushall ? MODEL_KEYS : MODEL_DATABASE_BIT); bits++) {
-            op.parts[0].command.key = flush.key ^ bits;
-            add_ops(judge, &op, 1);
-        }
-    }
-}
-
 static void check_family(struct sim *sim, uint32_t number)
 {
     const struct sim_family *family = &sim->types.families[number];
@@ -112,7 +94,6 @@ static void check_family(struct sim *sim, uint32_t number)
     add_ops(judge, family->ops, family->op_count);
     add_ops(judge, all->ops, all->op_count);
     add_flushes(judge, &sim->clients);
-    if (sim->options.shards) split_flushes(judge);
     const enum check_verdict verdict = check_linear_model(judge->checks, judge->count, step, judge);
     if (verdict != CHECK_LINEAR) {
         const uint32_t suspect = suspect_of(judge);

@@ -77,11 +77,6 @@ static void flushdb(const struct model_call *call)
     say(call, MODEL_OK);
 }
 
-static void flush_key(const struct model_call *call)
-{
-    clear(call->key);
-}
-
 static void flushall(const struct model_call *call)
 {
     for (uint32_t i = 0; i < MODEL_KEYS; i++) clear(&call->model->keys[i]);
@@ -430,7 +425,6 @@ static void zrangestore(const struct model_call *call)
 
 const struct model_verb model_fire = {"(a timer fires)", fire, 0, WRITES};
 const struct model_verb model_fire_all = {"(all timers fire)", fire, 0, WRITES};
-const struct model_verb model_flush_key = {"(a flush reaches $k)", flush_key, 0, WRITES};
 const struct model_verb model_flushall = {"FLUSHALL", flushall, 0, WRITES};
 const struct model_verb model_flushdb = {"FLUSHDB", flushdb, 0, WRITES};
 const struct model_verb model_swapdb = {"SWAPDB $D $d", swapdb, 0, WRITES};

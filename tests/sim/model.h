@@ -52,8 +52,6 @@ struct model_command {
 
 /* Nobody sends these: the timer of the command fires; all of them do; another client has sent FLUSHALL. */
 extern const struct model_verb model_fire, model_fire_all, model_flushall;
-/* The effect of a flush on one key: a flush of several shards is not atomic. */
-extern const struct model_verb model_flush_key;
 extern const struct model_verb model_flushdb, model_swapdb;
 const struct model_verb *model_verb_any(enum key_type type, struct prng *prng);
 const struct model_verb *model_verb_read_all(enum key_type type);

@@ -62,14 +62,17 @@ TEST(reshard, target_waits_for_a_silent_source)
     scenario_end(sim);
 }
 
-TEST(reshard, script_cannot_reach_another_slot)
+TEST(reshard, script_writes_an_undeclared_key_in_its_shard)
 {
     struct sim *sim = begin(2);
     struct sim_session *client = scenario_connect(sim, 0);
     scenario_shard_run(sim, "SPLIT 0");
-    expect_error(client, "EVAL \"redis.call('set', KEYS[1], 1) redis.pcall('set', 'b', 1)\" 1 a",
-                 "CROSSSLOT");
-    EXPECT_EQ(call_number(client, "DBSIZE"), 0);
+    EXPECT_TEXT(
+        scenario_call(client,
+                      "EVAL \"redis.call('set', KEYS[1], 1) redis.pcall('set', 'b', 2)\" 1 a"),
+        NIL);
+    EXPECT_EQ(scenario_get(sim, NOBODY, "b"), 2);
+    EXPECT_EQ(call_number(client, "DBSIZE"), 2);
     scenario_end(sim);
 }
 

@@ -14,6 +14,7 @@
 #include "node/core.h"
 #include "storage/base/prng.h"
 #include "tests/sim/check_durable.h"
+#include "tests/sim/check_twopc.h"
 #include "tests/sim/sim_bank.h"
 #include "tests/sim/sim_client.h"
 #include "tests/sim/sim_disk.h"
@@ -149,6 +150,7 @@ struct sim_counts {
     uint64_t torn_writes, lost_sectors, turned_away, expired, ahead_turns, ahead_cuts;
     uint64_t lease_turns;
     uint64_t replicas_deleted, migrations, migrations_aborted, scans, pipelined, handoffs;
+    uint64_t decisions, intents_aborted, intents_large;
     uint64_t reshards[SHARD_OPERATION_REBALANCE + 1];
     uint64_t joins, removals, changes[SIM_DEED_COUNT];
 };
@@ -184,6 +186,7 @@ struct sim {
     struct sim_scan scan;
     struct sim_pipeline pipeline;
     struct check_owners owners;
+    struct check_twopc twopc;
     uint64_t quiet_until; /* Nobody but these asks for anything. */
     bool has_faults;      /* the storm is on */
     uint64_t calm_until;  /* but has no further fault before */

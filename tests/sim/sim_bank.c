@@ -41,9 +41,8 @@ static void step_in(struct sim *sim, struct sim_bank_client *client, uint64_t ms
 /* Scripts have no spaces. ARGV[1] says how often one is to call what counts as much work and is none: often enough, and
  * it is a job that pauses between its reads and between its writes. */
 #define SPIN "local\tfunction\tspin()for\t_=1,ARGV[1]do\tredis.call('pubsub','numpat')end\tend\t"
-#define READ_SCRIPT(tag)                                                                           \
-    SPIN "local\tall={}for\ti=1,5\tdo\tall[i]=redis.call('get','m'..i-1" tag                       \
-         ")spin()end\treturn\tall"
+#define READ_SCRIPT                                                                                \
+    SPIN "local\tall={}for\ti=1,5\tdo\tall[i]=redis.call('get','m'..i-1)spin()end\treturn\tall"
 #define TRANSFER_SCRIPT                                                                            \
     SPIN "for\ti=1,2\tdo\tif(redis.call('get',KEYS[i])or'-')~=ARGV[1+i]then\treturn{0,0}end\t"     \
          "spin()end\tfor\ti=1,2\tdo\tif\tARGV[3+i]=='-'then\tredis.call('del',KEYS[i])else\t"      \
@@ -56,30 +55,24 @@ static uint32_t spins(struct sim *sim)
 
 /* ---- asking ------------------------------------------------------------------------------------------- */
 
-/* Words between spaces. The name of an account gets the hash tag. */
-static void put_line(const struct sim *sim, struct buf *out, const char *line)
+/* Words between spaces. */
+static void put_line(struct buf *out, const char *line)
 {
-    char keys[64][16];
     struct slice args[64];
     uint32_t count = 0;
     while (*line != 0) {
         const uint64_t size = strcspn(line, " ");
         CHECK(count < 64);
-        args[count] = slice_of(line, size);
-        if (size == 2 && line[0] == 'm') {
-            (void)snprintf(keys[count], sizeof keys[count], "%.2s%s", line, sim->bank.tag);
-            args[count] = slice_text(keys[count]);
-        }
-        count++;
+        args[count++] = slice_of(line, size);
         line += size;
         line += *line == ' ';
     }
     resp_put_command(out, args, count);
 }
 
-static void put_format(const struct sim *sim, struct buf *out, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-static void put_format(const struct sim *sim, struct buf *out, const char *format, ...)
+static void put_format(struct buf *out, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+static void put_format(struct buf *out, const char *format, ...)
 {
     char line[512];
     va_list list;
@@ -87,7 +80,7 @@ static void put_format(const struct sim *sim, struct buf *out, const char *forma
     const int size = vsnprintf(line, sizeof line, format, list);
     va_end(list);
     CHECK(size > 0 && (size_t)size < sizeof line);
-    put_line(sim, out, line);
+    put_line(out, line);
 }
 
 static void send_all(struct sim *sim, struct sim_bank_client *client, struct buf *out,
@@ -108,20 +101,13 @@ static void ask_read(struct sim *sim, struct sim_bank_client *client)
     client->op.kind = SIM_BANK_READ;
     client->op.asked = ++sim->bank.clock;
     switch (below(sim, 4)) {
-    case 3:
-        put_format(sim, &out, "EVAL_RO %s %u",
-                   sim->options.shards ? READ_SCRIPT("\t..KEYS[1]:sub(3)") " 1 m0"
-                                       : READ_SCRIPT("") " 0",
-                   spins(sim));
-        break;
-    case 0: put_line(sim, &out, "MGET m0 m1 m2 m3 m4"); break;
-    case 1:
-        put_line(sim, &out, "KV.TXN THEN 5 2 GET m0 2 GET m1 2 GET m2 2 GET m3 2 GET m4");
-        break;
+    case 3: put_format(&out, "EVAL_RO %s 0 %u", READ_SCRIPT, spins(sim)); break;
+    case 0: put_line(&out, "MGET m0 m1 m2 m3 m4"); break;
+    case 1: put_line(&out, "KV.TXN THEN 5 2 GET m0 2 GET m1 2 GET m2 2 GET m3 2 GET m4"); break;
     default:
-        put_line(sim, &out, "MULTI");
-        for (uint32_t i = 0; i < SIM_BANK_ACCOUNTS; i++) put_format(sim, &out, "GET m%u", i);
-        put_line(sim, &out, "EXEC");
+        put_line(&out, "MULTI");
+        for (uint32_t i = 0; i < SIM_BANK_ACCOUNTS; i++) put_format(&out, "GET m%u", i);
+        put_line(&out, "EXEC");
         replies = SIM_BANK_ACCOUNTS + 2;
         break;
     }
@@ -137,9 +123,9 @@ static void ask_transfer(struct sim *sim, struct sim_bank_client *client)
     op->accounts[1] = (op->accounts[0] + 1 + (uint32_t)below(sim, SIM_BANK_ACCOUNTS - 1)) %
                       SIM_BANK_ACCOUNTS;
     if (op->kind == SIM_BANK_WATCH) {
-        put_format(sim, &out, "WATCH m%u m%u", op->accounts[0], op->accounts[1]);
+        put_format(&out, "WATCH m%u m%u", op->accounts[0], op->accounts[1]);
     }
-    put_format(sim, &out, "MGET m%u m%u", op->accounts[0], op->accounts[1]);
+    put_format(&out, "MGET m%u m%u", op->accounts[0], op->accounts[1]);
     send_all(sim, client, &out, 1, op->kind == SIM_BANK_WATCH ? 2 : 1);
 }
 
@@ -169,8 +155,8 @@ static void put_script(struct sim *sim, const struct sim_bank_client *client, in
     const struct sim_bank_value *from = &op->values[0];
     const struct sim_bank_value *to = &op->values[1];
     put_format(
-        sim, out, "EVAL %s 2 m%u m%u %u %s %s %s %s", TRANSFER_SCRIPT, op->accounts[0],
-        op->accounts[1], spins(sim), script_value(texts[0], from->txn, from->balance),
+        out, "EVAL %s 2 m%u m%u %u %s %s %s %s", TRANSFER_SCRIPT, op->accounts[0], op->accounts[1],
+        spins(sim), script_value(texts[0], from->txn, from->balance),
         script_value(texts[1], to->txn, to->balance),
         script_value(texts[2], from->balance == amount ? 0 : client->txn, from->balance - amount),
         script_value(texts[3], client->txn, to->balance + amount));
@@ -207,10 +193,10 @@ static void ask_change(struct sim *sim, struct sim_bank_client *client)
     (void)snprintf(second, sizeof second, "SET m%u m%" PRIu64 ":%" PRId64, op->accounts[1],
                    client->txn, to->balance + amount);
     if (op->kind == SIM_BANK_WATCH) {
-        put_line(sim, &out, "MULTI");
-        put_line(sim, &out, first);
-        put_line(sim, &out, second);
-        put_line(sim, &out, "EXEC");
+        put_line(&out, "MULTI");
+        put_line(&out, first);
+        put_line(&out, second);
+        put_line(&out, "EXEC");
         send_all(sim, client, &out, 2, 4);
         return;
     }
@@ -219,7 +205,7 @@ static void ask_change(struct sim *sim, struct sim_bank_client *client)
     if (below(sim, 2) == 0) {
         put_script(sim, client, amount, &out);
     } else {
-        put_format(sim, &out, "KV.TXN IF 2 %s %s THEN 2 %u %s 3 %s", conditions[0], conditions[1],
+        put_format(&out, "KV.TXN IF 2 %s %s THEN 2 %u %s 3 %s", conditions[0], conditions[1],
                    first[0] == 'D' ? 2u : 3u, first, second);
     }
     send_all(sim, client, &out, 2, 1);
@@ -415,8 +401,6 @@ void sim_bank_step(struct sim *sim, uint32_t number, uint64_t step)
 void sim_bank_init(struct sim *sim)
 {
     sim->bank.prng = prng_seed(hash64_seeded("bank", 4, sim->options.seed));
-    if (sim->options.shards)
-        (void)snprintf(sim->bank.tag, sizeof sim->bank.tag, "{%u}", (uint8_t)below(sim, 256));
 }
 
 void sim_bank_close(struct sim *sim)
@@ -451,7 +435,7 @@ bool sim_bank_finished(const struct sim *sim)
 void sim_bank_effect(struct sim *sim, uint64_t index, const struct effect *effect)
 {
     struct sim_bank *bank = &sim->bank;
-    const bool is_account = effect->key.size == 2 + strlen(bank->tag) && effect->key.data[0] == 'm';
+    const bool is_account = effect->key.size == 2 && effect->key.data[0] == 'm';
     const bool is_flush = effect->kind == EFFECT_FLUSH;
     if (!is_flush && !(is_account && effect->kind <= EFFECT_DELETE)) return;
     if (bank->change_count == bank->change_capacity) {

@@ -6,7 +6,7 @@
  * KV.TXN or a script.
  *
  * In the end the committed log is held against all that:
- *   - the two changes of a transfer are one behind the other in one entry, once;
+ *   - the two changes of a transfer are one behind the other in one entry of the logical log, once;
  *   - a transfer that was answered done is there, one that was answered not done is not;
  *   - what it changed was what it had read, and after a WATCH nobody who began later changed it in between;
  *   - every read shows the accounts as they were between two transfers, and no operation is older than what was
@@ -68,7 +68,6 @@ struct sim_bank_client {
 struct sim_bank {
     struct sim_bank_client clients[SIM_BANK_CLIENTS];
     struct prng prng; /* its own */
-    char tag[8];      /* The hash tag of the accounts; empty without shards. */
     bool is_final;    /* nothing more is begun */
     uint64_t clock;
     struct sim_bank_op *ops; /* by number; transfers have theirs as number of the transaction */

@@ -40,8 +40,7 @@ static uint32_t key_new(struct sim *sim, uint32_t slot)
     key->kind = kinds[slot];
     key->ops_max = 30 + (uint32_t)sim_below(sim, 50);
     if (clients->has_large && key->kind == SIM_KEY_TEXT) key->ops_max = PIECES_MAX_LARGE;
-    (void)snprintf(key->name, sizeof key->name, "%c%u%s", letters[key->kind], clients->key_count,
-                   sim->options.shards && slot < 2 ? "{pair}" : "");
+    (void)snprintf(key->name, sizeof key->name, "%c%u", letters[key->kind], clients->key_count);
     clients->live[slot] = clients->key_count;
     return clients->key_count++;
 }

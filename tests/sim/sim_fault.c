@@ -415,6 +415,12 @@ void sim_fault_migration(struct sim *sim)
         sim_schedule(sim, sim->now + sim_below(sim, 4 * SIM_MS), SIM_EVENT_FAULT, 0, 1);
 }
 
+void sim_fault_transaction(struct sim *sim)
+{
+    if (sim->has_faults && sim_chance(sim, sim->now < sim->calm_until ? 5 : 40))
+        sim_schedule(sim, sim->now + sim_below(sim, 2 * SIM_MS), SIM_EVENT_FAULT, 0, 1);
+}
+
 /* A migration needs three shards with stable leaders, so none would complete under constant faults. */
 static void relent(struct sim *sim)
 {
@@ -432,7 +438,7 @@ void sim_fault_step(struct sim *sim, bool is_extra)
         if (sim->options.shards && sim->now >= sim->calm_until && sim_chance(sim, 150)) relent(sim);
         if (sim->now < sim->calm_until) return;
     }
-    /* One thread misses a part of the migration. */
+    /* One thread misses a part of the migration or transaction. */
     if (is_extra && sim_chance(sim, 300)) {
         sim_freeze(sim, sim_shard_any_core(sim, any_node(sim))->id, 5 + sim_below(sim, 400));
         return;

@@ -16,6 +16,8 @@ void sim_fault_start(struct sim *sim);
 void sim_fault_step(struct sim *sim, bool is_extra);
 /* A migration has committed its next state, which is sometimes followed by a fault. */
 void sim_fault_migration(struct sim *sim);
+/* Likewise for an intent or a decision. */
+void sim_fault_transaction(struct sim *sim);
 /* Ends all of them: everybody runs, reaches everybody, has room and time. */
 void sim_fault_end(struct sim *sim);
 /* After each turn: in some runs whoever leads has the slowest disk, and loses its power during the storm. */

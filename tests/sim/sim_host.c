@@ -108,7 +108,7 @@ void sim_host_turn(struct sim *sim, struct sim_node *node)
         core_stop(node->core, sim_node_now_ms(node));
     }
     sim_handoff_turn(node);
-    if (node->host.inbox.size == 0) return;
+    if (node->host.inbox.size == 0 || node->host.is_bus_paused) return;
     struct buf bytes = node->host.inbox;
     node->host.inbox = (struct buf){0};
     core_bus_bytes(node->core, bytes.data, bytes.size);

@@ -81,7 +81,9 @@ static uint64_t epoch_now(struct sim *sim)
 {
     const struct sim_node *leader = NULL;
     for (uint32_t i = 0; i < sim->shard_count; i++) {
-        if (sim->shards[i].owner.states[SIM_JOBS_DATABASE].slot_count > 0)
+        /* TIME is ordered only among the scripts that stay within one shard. */
+        const struct ownership_state *states = &sim->shards[i].owner.states[SIM_JOBS_DATABASE];
+        if (states[0].slot_count > 0 && states[1].slot_count > 0)
             leader = sim_shard_leader(sim, sim->shards[i].id);
     }
     if (leader == NULL) return 0;

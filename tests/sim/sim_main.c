@@ -278,6 +278,9 @@ static void print_resharding(const struct sim_counts *c)
            done[SHARD_OPERATION_SPLIT], done[SHARD_OPERATION_MERGE],
            done[SHARD_OPERATION_REBALANCE], c->migrations, c->migrations_aborted,
            c->replicas_deleted, c->scans, c->pipelined, c->handoffs);
+    printf("%" PRIu64 " two-phase commits, with %" PRIu64 " large intents; %" PRIu64
+           " intents rolled back\n",
+           c->decisions, c->intents_large, c->intents_aborted);
 }
 
 static bool has_resharded(const struct sim_counts *c)
@@ -286,7 +289,8 @@ static bool has_resharded(const struct sim_counts *c)
         if (c->reshards[kind] == 0) return false;
     }
     return c->migrations_aborted > 0 && c->replicas_deleted > 0 && c->scans > 0 &&
-           c->pipelined > 0 && c->handoffs > 0 && c->transfers > 0 && c->locks > 0;
+           c->pipelined > 0 && c->handoffs > 0 && c->transfers > 0 && c->locks > 0 &&
+           c->decisions > 0 && c->intents_large > 0 && c->intents_aborted > 0;
 }
 
 int main(int argc, char **argv)

@@ -15,6 +15,10 @@
 
 #define FIRST_NUMBER (SIM_CLIENT_LIMIT + SIM_BANK_CLIENTS + SIM_FEED_CLIENTS + 1)
 #define PATIENCE_MS 1500u
+#define MIRROR "om"
+#define COUNT_SCRIPT                                                                               \
+    "local n = redis.call('incr', KEYS[1]) "                                                       \
+    "return n == redis.call('incr', KEYS[2]) and n or 'the counters differ'"
 
 static uint64_t below(struct sim *sim, uint64_t bound)
 {
@@ -63,8 +67,16 @@ static void ask_count(struct sim *sim, struct sim_once_client *client, char *lin
     }
     (void)snprintf(id, sizeof id, sim->once.is_timed ? "timed:c%u.%u" : "c%u", at_of(sim, client),
                    client->begun);
-    (void)snprintf(line, size, "KV.ONCE %s %" PRIu64 " INCR %s\r\n", id, client->sequence,
-                   sim->once.counter);
+    const char *counter = sim->once.counter;
+    const bool is_first = at_of(sim, client) == 0;
+    if (sim->once.has_mirror) {
+        (void)snprintf(line, size, "KV.ONCE %s %" PRIu64 " EVAL \"" COUNT_SCRIPT "\" 2 %s %s\r\n",
+                       id, client->sequence, is_first ? counter : MIRROR,
+                       is_first ? MIRROR : counter);
+    } else {
+        (void)snprintf(line, size, "KV.ONCE %s %" PRIu64 " INCR %s\r\n", id, client->sequence,
+                       counter);
+    }
 }
 
 static void ask_lock(struct sim *sim, struct sim_once_client *client, char *line, size_t size)
@@ -88,7 +100,7 @@ static void ask_lock(struct sim *sim, struct sim_once_client *client, char *line
 
 static void ask(struct sim *sim, struct sim_once_client *client)
 {
-    char line[128];
+    char line[256];
     struct buf out = {0};
     const bool is_count = counts(sim, client);
     client->asked = sim_shard_position(sim);
@@ -192,6 +204,7 @@ static void take_reply(struct sim *sim, struct sim_once_client *client,
         return;
     }
     if (sim_large_is_premature(sim, node->text)) return;
+    if (sim->once.has_mirror && begins(node, "TOOBIG the script ran for")) return;
     client->doubt = client->doubt || begins(node, "UNCERTAIN");
     for (uint32_t i = 0; i < sizeof expected / sizeof expected[0]; i++) {
         if (begins(node, expected[i])) return;
@@ -449,6 +462,7 @@ void sim_once_init(struct sim *sim)
     sim->once.prng = prng_seed(hash64_seeded("once", 4, sim->options.seed));
     sim->once.is_timed = below(sim, 2) == 0;
     if (sim->options.shards) (void)snprintf(tag, sizeof tag, "{%u}", (uint8_t)below(sim, 256));
+    sim->once.has_mirror = sim->options.shards && below(sim, 3) > 0;
     (void)snprintf(sim->once.counter, sizeof sim->once.counter, "oc%s", tag);
     (void)snprintf(sim->once.lock, sizeof sim->once.lock, "ol%s", tag);
 }

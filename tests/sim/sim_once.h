@@ -67,6 +67,7 @@ struct sim_once {
     struct sim_once_client clients[SIM_ONCE_CLIENTS];
     struct prng prng;           /* its own */
     char counter[16], lock[16]; /* The keys, which share a slot if there are shards. */
+    bool has_mirror;            /* A script also increments a counter in another slot. */
     bool is_final;
     int64_t *answers; /* what the sequences were answered */
     uint64_t answer_count;

@@ -40,7 +40,7 @@ static void relocate(struct sim *sim, const struct shard_map *map, uint32_t data
                      map->is_split[database] ? "MERGE" : "MOVE", database, target);
 }
 
-/* The workloads of jobs and large transactions read whole databases atomically, so theirs are never split. */
+/* The workloads of jobs and large transactions need one clock for expiry, so their databases are never split. */
 static void migrate(struct sim *sim, const struct shard_map *map)
 {
     uint32_t database = 0;
@@ -73,6 +73,12 @@ static void add(struct sim *sim)
                      sim->node_count > 3 && below(sim, 3) > 0 ? " REPLICAS n1,n2,n3" : "");
 }
 
+/* In half of the runs, the main workload crosses shards before the first fault. */
+static bool has_first_split(const struct sim *sim)
+{
+    return !sim->reshard.splits_first || sim->counts.reshards[SHARD_OPERATION_SPLIT] > 0;
+}
+
 static void submit(struct sim *sim, const struct shard_map *map)
 {
     const uint32_t count = shard_count(map);
@@ -80,7 +86,9 @@ static void submit(struct sim *sim, const struct shard_map *map)
     if (count == 1 || (count < SHARDS_WANTED && roll < 35) ||
         (count == SHARDS_WANTED && roll < 3)) {
         add(sim);
-    } else if (sim->jobs.is_on &&
+    } else if (!has_first_split(sim)) {
+        sim_session_send(sim->reshard.session, "KV.SHARD SPLIT %u", sim->types.databases[0]);
+    } else if (sim->jobs.is_on && roll < 50 &&
                map->owners[SIM_JOBS_DATABASE][0] != map->owners[SIM_JOBS_DATABASE + 1][0]) {
         relocate(sim, map, SIM_JOBS_DATABASE + 1, map->owners[SIM_JOBS_DATABASE][0]);
     } else if (roll >= 92) {
@@ -145,18 +153,20 @@ static void wake(struct sim_session *session, bool is_timer)
 
 static bool is_sharded(struct sim *sim)
 {
-    return shard_count(sim_shard_map(sim)) > 1;
+    return shard_count(sim_shard_map(sim)) > 1 && has_first_split(sim);
 }
 
 void sim_reshard_start(struct sim *sim)
 {
     struct sim_reshard *reshard = &sim->reshard;
     reshard->prng = prng_seed(hash64_seeded("reshard", 7, sim->options.seed));
+    reshard->splits_first = below(sim, 2) == 0;
     reshard->session = sim_session_create(sim);
     reshard->session->wake = wake;
     sim_session_wake_in(reshard->session, 0);
-    if ((reshard->is_calm || below(sim, 4) > 0) && !sim_run_until_true(sim, SETUP_MS, is_sharded))
-        sim_fail(sim, "no shard could be added to a healthy cluster");
+    if ((reshard->is_calm || reshard->splits_first || below(sim, 4) > 0) &&
+        !sim_run_until_true(sim, SETUP_MS, is_sharded))
+        sim_fail(sim, "a healthy cluster could not be sharded");
 }
 
 void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes)

@@ -15,6 +15,7 @@ struct sim_reshard {
     struct prng prng;
     bool is_calm;  /* This run has no faults. */
     bool is_final; /* No further operation starts. */
+    bool splits_first;
     bool has_canceled;
     uint64_t finished_id; /* Of the last operation that was seen to end. */
 };

@@ -151,6 +151,7 @@ static void agree(struct sim *sim)
 void sim_run_converge(struct sim *sim)
 {
     serve(sim);
+    check_twopc_finish(sim);
     agree(sim);
 }
 
@@ -213,6 +214,7 @@ void sim_run_settle(struct sim *sim)
     if (is_broken_off || sim->clients.failed_count != failed) {
         fail_with_states(sim, "commands are refused in a healthy cluster");
     }
+    check_twopc_finish(sim);
     if (sim->large.is_on) check_large_finish(sim);
     if (sim->types.is_on) {
         sim_types_read_all(sim);

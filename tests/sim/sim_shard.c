@@ -93,4 +93,5 @@ void sim_shard_close(struct sim *sim)
         check_owner_close(&sim->shards[i].owner);
     }
     buf_close(&sim->owners.epochs);
+    check_twopc_close(&sim->twopc);
 }

@@ -50,7 +50,7 @@ static uint32_t family_new(struct sim *sim)
         *family = (struct sim_family){.size = LARGE_SIZE, .ops_left = 40};
         types->large_left--;
     }
-    family->has_tag = sim->options.shards && below(sim, 2) == 0;
+    family->has_tag = sim->options.shards && below(sim, 4) == 0;
     /* No one command fills a stream. */
     family->type = (enum key_type)between(sim, KEY_LIST,
                                           family->size == LARGE_SIZE ? KEY_HASH : KEY_STREAM);
@@ -236,8 +236,7 @@ static enum outcome outcome_of(struct sim *sim, const struct resp_node *reply)
     for (uint32_t i = 0; i < sizeof refusals / sizeof refusals[0]; i++) {
         if (begins(reply->text, refusals[i])) return REFUSED;
     }
-    if (sim_large_is_premature(sim, reply->text) || sim_reshard_is_crossing(sim, reply->text))
-        return REFUSED;
+    if (sim_large_is_premature(sim, reply->text)) return REFUSED;
     if (sim->large.is_on && begins(reply->text, "TOOBIG the script ran for")) return REFUSED;
     if (sim_decay_any(sim) && begins(reply->text, "ERR the value could not be read"))
         return REFUSED;
@@ -292,26 +291,12 @@ static void note_reply(struct sim *sim, const struct sim_types_pending *pending,
     buf_close(&line);
 }
 
-static bool may_cross(const struct sim *sim, const struct sim_types_pending *pending)
-{
-    const struct sim_family *family = &sim->types.families[pending->family];
-    const struct sim_types_op *op = &family->ops[pending->op];
-    for (uint32_t i = 0; i < op->part_count; i++) {
-        const char *form = op->parts[i].command.verb->form;
-        if (strstr(form, "$d") != NULL ||
-            (!family->has_tag && (i > 0 || strstr(form, "$o") != NULL)))
-            return true;
-    }
-    return false;
-}
-
 /* False: it cannot be the reply to what was asked. */
 static bool take(struct sim *sim, struct sim_types_client *client, const struct resp_node *reply)
 {
     if (client->pending_first == client->pending_end) return false;
     struct sim_types_pending *pending = &client->pending[client->pending_first];
     const enum outcome outcome = outcome_of(sim, reply);
-    if (sim_reshard_is_crossing(sim, reply->text) && !may_cross(sim, pending)) return false;
     if (pending->selects) {
         pending->selects = false;
         if (outcome == REFUSED)

@@ -1,0 +1,143 @@
+/* Cross-shard transactions under contention, and their cost. */
+#include "tests/sim/scenario_twopc.h"
+
+#define COUNT(items) (sizeof(items) / sizeof((items)[0]))
+#define INCR_ALL "EVAL \"for _, key in ipairs(KEYS) do redis.call('incr', key) end\" 3 "
+#define STARVED_MS 500u
+#define ELEMENT_COUNT 120u
+
+TEST(twopc, reads_log_nothing)
+{
+    struct sim *sim = begin(21);
+    struct sim_session *client = scenario_connect(sim, 0);
+    const uint64_t entry_count = sim->counts.entries;
+    const uint64_t prepare_count = leader_of(sim, PARTICIPANT)->distributed.stats.prepare_count;
+    for (uint32_t i = 0; i < 10; i++) {
+        EXPECT_TEXT(scenario_call(client, "MGET c p"), TWO(0, 0));
+        EXPECT_TEXT(scenario_call(client, "SUNION {c}s {p}s"), "*0\r\n");
+        EXPECT_TEXT(scenario_call(client, "EVAL_RO \"return redis.call('get', 'p')\" 1 c"), ONE(0));
+        EXPECT_TEXT(scenario_call(client, "KV.TXN THEN 2 2 GET c 2 GET p"),
+                    "*2\r\n:1\r\n" TWO(0, 0));
+        sim_session_send(client, "MULTI\r\nGET c\r\nGET p\r\nEXEC");
+        for (uint32_t k = 0; k < 3; k++) EXPECT_EQ(receive(client)[0], '+');
+        EXPECT_TEXT(receive(client), TWO(0, 0));
+    }
+    EXPECT_EQ(leader_of(sim, PARTICIPANT)->distributed.stats.prepare_count, prepare_count);
+    EXPECT_LT(sim->counts.entries - entry_count, 10); /* Leaders log periodic state checks. */
+    scenario_end(sim);
+}
+
+TEST(twopc, opposite_lock_orders_neither_deadlock_nor_starve)
+{
+    static const char *const commands[] = {INCR_ALL "b c p",
+                                           INCR_ALL "b p c",
+                                           INCR_ALL "c b p",
+                                           INCR_ALL "c p b",
+                                           INCR_ALL "p b c",
+                                           INCR_ALL "p c b",
+                                           "MGET p c b",
+                                           "MGET b c p",
+                                           "MGET c p b",
+                                           "INCRBY p 0",
+                                           "GET c",
+                                           "KV.GET p",
+                                           "MSETNX {p}2 0 p 0",
+                                           "EVAL \"return redis.call('dbsize')\" 1 c"};
+    struct sim *sim = begin(22);
+    struct sim_session *clients[COUNT(commands)];
+    uint64_t sent_at[COUNT(commands)];
+    uint64_t increment_count = 0;
+    for (uint32_t i = 0; i < COUNT(commands); i++) {
+        clients[i] = scenario_connect(sim, i % sim->node_count);
+        sim_session_send(clients[i], "%s", commands[i]);
+        sent_at[i] = sim->now;
+    }
+    for (uint32_t ms = 0; ms < 4 * STARVED_MS; ms++) {
+        sim_run_for(sim, 1);
+        scenario_healthy(sim);
+        for (uint32_t i = 0; i < COUNT(commands); i++) {
+            const char *reply = sim_session_receive(clients[i], 0);
+            const struct resp_node *nodes = clients[i]->reply.nodes;
+            if (sim->now > sent_at[i] + STARVED_MS * SIM_MS) fail_msg("%s starves", commands[i]);
+            if (reply[0] == '-') fail_msg("%s: %s", commands[i], reply);
+            if (reply[0] == 0) continue;
+            if (starts_with(commands[i], "MGET"))
+                EXPECT_TRUE(slice_equal(nodes[1].text, nodes[2].text) &&
+                            slice_equal(nodes[1].text, nodes[3].text));
+            increment_count += starts_with(commands[i], INCR_ALL);
+            sim_session_send(clients[i], "%s", commands[i]);
+            sent_at[i] = sim->now;
+        }
+    }
+    for (uint32_t i = 0; starts_with(commands[i], INCR_ALL); i++, increment_count++)
+        EXPECT_TEXT(receive(clients[i]), NIL);
+    EXPECT_EQ(scenario_get(sim, NOBODY, "p"), increment_count);
+    scenario_end(sim);
+}
+
+TEST(twopc, push_in_another_shard_wakes_a_blocked_client_at_once)
+{
+    struct sim *sim = begin(23);
+    struct sim_session *client = scenario_connect(sim, 0);
+    for (uint32_t i = 0; i < 4; i++) {
+        sim_session_send(client, "BLPOP {c}l {p}l 0");
+        EXPECT_TEXT(sim_session_receive(client, 100 + 850 * i), "");
+        EXPECT_TEXT(scenario_ask(sim, NOBODY, "RPUSH {p}l 1"), ":1\r\n");
+        EXPECT_TEXT(sim_session_receive(client, 50), "*2\r\n$4\r\n{p}l\r\n" ONE(1));
+    }
+    EXPECT_TEXT(scenario_call(client, "BLPOP {c}l {p}l 0.1"), "*-1\r\n");
+    scenario_end(sim);
+}
+
+struct consumer {
+    const char *command;
+    uint8_t *pop_counts; /* By element. NULL: the command only moves elements. */
+};
+
+static void consume(struct sim_session *session, bool is_timer)
+{
+    const struct consumer *consumer = session->context;
+    const char *reply = sim_session_receive(session, 0);
+    int64_t element = 0;
+    if (reply[0] == 0 && !is_timer) return;
+    if (reply[0] == '-') sim_fail(session->sim, "%s: %s", consumer->command, reply);
+    if (!is_timer && consumer->pop_counts != NULL && session->reply.count > 1) {
+        EXPECT_TRUE(slice_int64(session->reply.nodes[session->reply.count - 1].text, &element));
+        EXPECT_LT((uint64_t)element, ELEMENT_COUNT);
+        consumer->pop_counts[element]++;
+    }
+    sim_session_send(session, "%s", consumer->command);
+}
+
+TEST(twopc, blocking_pops_deliver_each_element_once_while_leaders_and_slots_move)
+{
+    uint8_t pop_counts[ELEMENT_COUNT] = {0};
+    struct consumer consumers[] = {{"BLPOP {c}l {p}l 0", pop_counts},
+                                   {"BRPOP {p}l {c}l 0.01", pop_counts},
+                                   {"BLMPOP 0 2 {b}none {p}l LEFT", pop_counts},
+                                   {"BLMOVE {b}l {p}l LEFT RIGHT 0", NULL},
+                                   {"BRPOPLPUSH {b}l {c}l 0.01", NULL}};
+    struct sim_session *sessions[COUNT(consumers)];
+    struct sim *sim = begin(24);
+    struct sim_session *producer = scenario_connect(sim, 0);
+    uint64_t operation = 0;
+    for (uint32_t i = 0; i < COUNT(consumers); i++) {
+        sessions[i] = scenario_connect(sim, i % sim->node_count);
+        sessions[i]->wake = consume;
+        sessions[i]->context = &consumers[i];
+        sim_session_wake_in(sessions[i], 0);
+    }
+    for (uint32_t i = 0; i < ELEMENT_COUNT; i++) {
+        sim_session_send(producer, "RPUSH {%c}l %u", "bcp"[sim_below(sim, 3)], i);
+        EXPECT_EQ(receive(producer)[0], ':');
+        if (i % 10 == 5) transfer(sim, i % SHARD_COUNT, (uint32_t)sim_below(sim, sim->node_count));
+        if (i == ELEMENT_COUNT / 2) operation = scenario_shard_submit(sim, "SPLIT 0 SHARDS 0,2");
+        sim_run_for(sim, sim_below(sim, 25));
+    }
+    scenario_shard_wait(sim, operation);
+    sim_run_for(sim, 2 * DISTRIBUTED_POLL_MS);
+    scenario_healthy(sim);
+    for (uint32_t i = 0; i < ELEMENT_COUNT; i++) EXPECT_EQ(pop_counts[i], 1);
+    for (uint32_t i = 0; i < COUNT(consumers); i++) sim_session_close(sessions[i]);
+    scenario_end(sim);
+}

@@ -1,0 +1,110 @@
+/* scenario_twopc.h - helpers for scenarios with cross-shard transactions.
+ *
+ * Database 0 is split over three shards, and node N leads shard N. The keys or hash tags "b", "c" and "p" are in the
+ * bystander, the coordinator and the participant. Clients use node 0, which has no faults. */
+#ifndef KV_TESTS_SIM_SCENARIO_TWOPC_H
+#define KV_TESTS_SIM_SCENARIO_TWOPC_H
+
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "storage/store.h"
+#include "tests/sim/scenario_shard.h"
+
+#define STEP_US 10u
+#define OK_REPLY "+OK\r\n"
+#define NIL "$-1\r\n"
+#define ONE(a) "$1\r\n" #a "\r\n"
+#define TWO(a, b) "*2\r\n" ONE(a) ONE(b)
+
+/* Advances in steps that are shorter than any message takes. */
+#define RUN_UNTIL(sim, condition)                                                                  \
+    for (const uint64_t limit = (sim)->now + 10 * SIM_SECOND; !(condition);) {                     \
+        sim_run_until(sim, (sim)->now + STEP_US);                                                  \
+        scenario_healthy(sim);                                                                     \
+        EXPECT_LE((sim)->now, limit);                                                              \
+    }
+
+enum { BYSTANDER, COORDINATOR, PARTICIPANT, SHARD_COUNT };
+
+/* A phase that ends in -ING has its entry in the leader's log, but not committed. */
+enum phase { LOCKED, PREPARING, PREPARED, DECIDING, DECIDED, RESOLVING, RESOLVED, PHASE_COUNT };
+
+static inline struct shard *leader_of(struct sim *sim, uint32_t shard)
+{
+    const struct sim_node *leader = sim_shard_leader(sim, shard);
+    assert_non_null(leader);
+    return context_shard(leader->core);
+}
+
+static inline uint64_t last_index(struct sim *sim, uint32_t shard)
+{
+    return store_last_index(leader_of(sim, shard)->store);
+}
+
+static inline bool starts_with(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+static inline const char *receive(struct sim_session *client)
+{
+    const char *reply = sim_session_receive(client, SCENARIO_REPLY_MS);
+    scenario_healthy(client->sim);
+    return reply;
+}
+
+static inline void transfer(struct sim *sim, uint32_t shard, uint32_t node)
+{
+    struct sim_session *admin = scenario_connect(sim, node);
+    sim_session_send(admin, "KV.ROUTE %u", shard);
+    EXPECT_TEXT(receive(admin), OK_REPLY);
+    for (uint32_t i = 0; sim_shard_leader(sim, shard) != sim_core(sim, shard, node); i++) {
+        EXPECT_LT(i, 100);
+        sim_session_send(admin, "KV.TRANSFER n%u", node + 1);
+        if (receive(admin)[0] == '-') sim_run_for(sim, 50);
+    }
+    sim_session_close(admin);
+}
+
+/* Restores the leaders, and sets the three keys to 0. */
+static inline void reset(struct sim *sim)
+{
+    for (uint32_t shard = 0; shard < SHARD_COUNT; shard++) transfer(sim, shard, shard);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "MSET c 0 p 0 b 0"), OK_REPLY);
+    check_twopc_finish(sim);
+    scenario_healthy(sim);
+}
+
+static inline struct sim *begin(uint64_t seed)
+{
+    struct sim *sim = scenario_shard_begin(3, SHARD_COUNT, seed);
+    sim->net.delay_rare = 0;
+    scenario_shard_run(sim, "SPLIT 0");
+    EXPECT_TRUE(check_owner_has(&sim->shards[BYSTANDER], "b"));
+    EXPECT_TRUE(check_owner_has(&sim->shards[COORDINATOR], "c"));
+    EXPECT_TRUE(check_owner_has(&sim->shards[PARTICIPANT], "p"));
+    reset(sim);
+    return sim;
+}
+
+/* Sends the write @line to an idle cluster, and runs until its transaction reaches @phase. */
+static inline void send_until(struct sim_session *client, const char *line, enum phase phase)
+{
+    struct sim *sim = client->sim;
+    const struct shard *participant = leader_of(sim, PARTICIPANT);
+    const uint64_t prepare_count = participant->distributed.stats.prepare_count;
+    const uint64_t decision_count = sim->counts.decisions;
+    sim_session_send(client, "%s", line);
+    RUN_UNTIL(sim, participant->jobs.distributed_count > 0)
+    RUN_UNTIL(sim,
+              phase < PREPARING || participant->distributed.stats.prepare_count > prepare_count)
+    RUN_UNTIL(sim, phase < PREPARED || sim->twopc.intents != NULL)
+    uint64_t index = last_index(sim, COORDINATOR);
+    RUN_UNTIL(sim, phase != DECIDING || last_index(sim, COORDINATOR) > index)
+    RUN_UNTIL(sim, phase < DECIDED || sim->counts.decisions > decision_count)
+    index = last_index(sim, PARTICIPANT);
+    RUN_UNTIL(sim, phase != RESOLVING || last_index(sim, PARTICIPANT) > index)
+    RUN_UNTIL(sim, phase < RESOLVED || sim->twopc.intents == NULL)
+}
+
+#endif

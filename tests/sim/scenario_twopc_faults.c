@@ -1,0 +1,215 @@
+/* Cross-shard transactions under faults. tests/mutants_sharding.py has bugs that these scenarios must find. */
+#include "tests/sim/check_elements.h"
+#include "tests/sim/scenario_twopc.h"
+
+#define WRITE "EVAL \"redis.call('incr', 'c') return redis.call('incr', 'p')\" 1 c"
+#define LARGE_WRITE                                                                                \
+    "EVAL \"redis.call('incr', 'c') for i = 1, 12 do redis.call('set', '{p}' .. i, i) end "        \
+    "return redis.call('incr', 'p')\" 1 c"
+#define RESOLUTION_MS 1000u
+#define PROMPT_MS 50u
+
+/* ---- the loss of a leader -------------------------------------------------------------------- */
+
+struct trial {
+    const char *write, *reply;
+    const char *written; /* The reply to "MGET p c" afterwards. */
+    uint32_t victim;
+    bool is_partition;
+};
+
+/* Both shards keep their quorum, so the time limit starts with the fault. */
+static void lose_leader(struct sim *sim, const struct trial *trial, enum phase phase)
+{
+    struct sim_session *writer = scenario_connect(sim, 0);
+    const uint64_t decision_count = sim->counts.decisions;
+    sim_note(sim, "trial: node %u fails in phase %u", trial->victim, phase);
+    send_until(writer, trial->write, phase);
+    if (trial->is_partition) {
+        scenario_isolate(sim, trial->victim, true, true);
+    } else {
+        sim_crash(sim, trial->victim, true);
+    }
+    sim_run_for(sim, sim->nodes[0].config.election_timeout_ms + RESOLUTION_MS);
+    scenario_healthy(sim);
+    assert_null(sim->twopc.intents);
+    const bool is_committed = sim->counts.decisions > decision_count;
+    const char *state = is_committed ? trial->written : TWO(0, 0);
+    EXPECT_TEXT(sim_ask(sim, 0, PROMPT_MS, "MGET p c"), state);
+    /* A coordinator that survives knows the outcome, and retries by itself. */
+    const char *reply = receive(writer);
+    if (trial->victim != COORDINATOR || !starts_with(reply, "-UNCERTAIN")) {
+        EXPECT_TEXT(reply, trial->reply);
+        EXPECT_TRUE(is_committed);
+    }
+    sim_net_heal(sim);
+    if (!trial->is_partition) EXPECT_TRUE(sim_start(sim, trial->victim));
+    sim_run_for(sim, 500);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "MGET p c"), state);
+    sim_session_close(writer);
+    reset(sim);
+}
+
+static void lose_leader_in_each_phase(struct sim *sim, struct trial trial)
+{
+    for (enum phase phase = LOCKED; phase < PHASE_COUNT; phase++) lose_leader(sim, &trial, phase);
+}
+
+TEST(twopc, crash_of_a_leader_is_settled_in_time)
+{
+    struct sim *sim = begin(1);
+    for (uint32_t victim = COORDINATOR; victim <= PARTICIPANT; victim++)
+        lose_leader_in_each_phase(sim, (struct trial){WRITE, ":1\r\n", TWO(1, 1), victim, false});
+    EXPECT_LE(1, sim->counts.intents_aborted);
+    scenario_end(sim);
+}
+
+TEST(twopc, partition_of_a_leader_is_settled_in_time)
+{
+    struct sim *sim = begin(2);
+    for (uint32_t victim = COORDINATOR; victim <= PARTICIPANT; victim++)
+        lose_leader_in_each_phase(sim, (struct trial){WRITE, ":1\r\n", TWO(1, 1), victim, true});
+    EXPECT_LE(1, sim->counts.intents_aborted);
+    scenario_end(sim);
+}
+
+TEST(twopc, large_write_set_is_atomic_across_a_crash)
+{
+    struct sim *sim = begin(3);
+    for (uint32_t id = 0; id < sim->core_count; id++) sim->nodes[id].config.entry_effects_max = 4;
+    for (uint32_t victim = COORDINATOR; victim <= PARTICIPANT; victim++)
+        lose_leader_in_each_phase(sim,
+                                  (struct trial){LARGE_WRITE, ":1\r\n", TWO(1, 1), victim, false});
+    check_large_finish(sim);
+    EXPECT_LE(PHASE_COUNT, sim->counts.intents_large);
+    EXPECT_LE(1, sim->counts.large_aborted);
+    scenario_end(sim);
+}
+
+TEST(twopc, flush_is_atomic_across_a_crash)
+{
+    struct sim *sim = begin(4);
+    for (uint32_t i = 0; i < 2 * SHARD_COUNT; i++) {
+        struct sim_session *client = scenario_connect(sim, 0);
+        const uint64_t decision_count = sim->counts.decisions;
+        send_until(client, i % 2 == 0 ? "FLUSHDB" : "FLUSHALL",
+                   i < SHARD_COUNT ? PREPARED : DECIDED);
+        sim_crash(sim, i % SHARD_COUNT, true);
+        sim_run_for(sim, sim->nodes[0].config.election_timeout_ms + RESOLUTION_MS);
+        const bool is_committed = sim->counts.decisions > decision_count;
+        EXPECT_TEXT(sim_ask(sim, (i + 1) % SHARD_COUNT, PROMPT_MS, "EXISTS b c p"),
+                    is_committed ? ":0\r\n" : ":3\r\n");
+        EXPECT_TRUE(sim_start(sim, i % SHARD_COUNT));
+        sim_run_for(sim, 500);
+        sim_session_close(client);
+        reset(sim);
+    }
+    scenario_end(sim);
+}
+
+/* ---- intents in doubt ------------------------------------------------------------------------ */
+
+static void freeze_shard(struct sim *sim, uint32_t shard, uint64_t ms)
+{
+    for (uint32_t i = 0; i < sim->node_count; i++) sim_freeze(sim, sim_core(sim, shard, i)->id, ms);
+}
+
+/* The write @line is acknowledged, but its COMMIT is lost, and the coordinator is unavailable for @ms. */
+static void leave_in_doubt(struct sim_session *client, const char *line, uint64_t ms)
+{
+    struct sim *sim = client->sim;
+    struct sim_host *host = &sim_shard_leader(sim, PARTICIPANT)->host;
+    send_until(client, line, DECIDED);
+    host->is_bus_paused = true;
+    EXPECT_TRUE(starts_with(receive(client), ":"));
+    freeze_shard(sim, COORDINATOR, ms);
+    sim_run_for(sim, 10);
+    host->inbox.size = 0;
+    host->is_bus_paused = false;
+    assert_non_null(sim->twopc.intents);
+}
+
+TEST(twopc, intent_outlasts_an_outage_and_blocks_only_its_keys)
+{
+    struct sim *sim = begin(5);
+    leave_in_doubt(scenario_connect(sim, 0), WRITE, 20000);
+    struct sim_session *client = scenario_connect(sim, 0);
+    sim_session_send(client, "MSET b 7 p 7");
+    sim_run_for(sim, 1000);
+    EXPECT_TEXT(sim_ask(sim, 0, PROMPT_MS, "MSET {p}2 2 {b}2 2"), OK_REPLY);
+    EXPECT_TEXT(sim_ask(sim, 0, PROMPT_MS, "MGET {b}2 {p}2"), TWO(2, 2));
+    EXPECT_TEXT(sim_ask(sim, 0, 4 * PROMPT_MS, "INCR b"), ":1\r\n");
+    EXPECT_TRUE(starts_with(receive(client), "-CLUSTERDOWN"));
+    EXPECT_TRUE(starts_with(scenario_call(client, "SET p 7"), "-CLUSTERDOWN"));
+    sim_run_for(sim, 20000);
+    EXPECT_TEXT(scenario_call(client, "MGET b c p"), "*3\r\n" ONE(1) ONE(1) ONE(1));
+    scenario_end(sim);
+}
+
+TEST(twopc, unavailable_participant_means_not_executed)
+{
+    struct sim *sim = begin(6);
+    struct sim_session *client = scenario_connect(sim, 0);
+    freeze_shard(sim, PARTICIPANT, 6000);
+    sim_session_send(client, "MSET c 1 b 1 p 1");
+    sim_run_for(sim, 100);
+    EXPECT_TEXT(sim_ask(sim, 0, PROMPT_MS, "MSET {c}2 2 {b}2 2"), OK_REPLY);
+    EXPECT_TRUE(starts_with(receive(client), "-CLUSTERDOWN"));
+    EXPECT_TEXT(sim_ask(sim, 0, PROMPT_MS, "MGET b c"), TWO(0, 0));
+    sim_run_for(sim, 6000);
+    EXPECT_TEXT(scenario_call(client, "MGET p c"), TWO(0, 0));
+    scenario_end(sim);
+}
+
+TEST(twopc, no_replica_reads_past_an_intent)
+{
+    static const char *const reads[][2] = {
+        {"GET p", ONE(1)},
+        {"KV.GET p", "*3\r\n" ONE(1)},
+        {"MGET b p", TWO(0, 1)},
+        {"EVAL_RO \"return redis.call('get', 'p')\" 1 {p}2", ONE(1)}};
+    struct sim *sim = begin(7);
+    struct sim_session *readers[4 * SHARD_COUNT];
+    leave_in_doubt(scenario_connect(sim, 0), WRITE, 200);
+    for (uint32_t i = 0; i < 4 * SHARD_COUNT; i++) {
+        readers[i] = scenario_connect(sim, i / 4);
+        sim_session_send(readers[i], "%s", reads[i % 4][0]);
+    }
+    for (uint32_t i = 0; i < 4 * SHARD_COUNT; i++) {
+        const char *reply = receive(readers[i]);
+        if (!starts_with(reply, reads[i % 4][1])) fail_msg("%s: %s", reads[i % 4][0], reply);
+    }
+    scenario_end(sim);
+}
+
+TEST(twopc, migration_waits_for_an_intent)
+{
+    struct sim *sim = begin(8);
+    struct sim_session *client = scenario_connect(sim, 0);
+    scenario_shard_run(sim, "MOVE 1 2");
+    leave_in_doubt(client, "MOVE c 1", 3000);
+    scenario_shard_run(sim, "MOVE 1 0");
+    EXPECT_TEXT(scenario_call(client, "GET c"), NIL);
+    EXPECT_TEXT(scenario_call(client, "SELECT 1"), OK_REPLY);
+    EXPECT_TEXT(scenario_call(client, "GET c"), ONE(0));
+    scenario_end(sim);
+}
+
+TEST(twopc, key_with_an_intent_expires_only_after_its_resolution)
+{
+    struct sim *sim = begin(9);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, "SET p 5 PX 1500"), OK_REPLY);
+    EXPECT_TEXT(scenario_call(client, "SET {p}2 5 PX 1500"), OK_REPLY);
+    EXPECT_TEXT(scenario_call(client, "HSETEX {p}h PX 1500 FIELDS 2 kept 5 lost 5"), ":1\r\n");
+    leave_in_doubt(client,
+                   "EVAL \"redis.call('incr', 'c') redis.call('persist', 'p') "
+                   "redis.call('hpersist', '{p}h', 'fields', 1, 'kept') "
+                   "return redis.call('incr', '{p}2')\" 1 c",
+                   3000);
+    sim_run_for(sim, 4000);
+    EXPECT_TEXT(scenario_call(client, "MGET p {p}2"), "*2\r\n" ONE(5) NIL);
+    EXPECT_TEXT(scenario_call(client, "HMGET {p}h kept lost"), "*2\r\n" ONE(5) NIL);
+    check_elements(sim);
+    scenario_end(sim);
+}
