@@ -265,14 +265,14 @@ MUTANTS = [
     (
         "jobs: its time advances after it has read the clock",
         "node/shard/job_isolation.c",
-        "    if (job->is_time_fixed) return;\n",
+        "    if (job->is_time_fixed || job->has_read_clock) return;\n",
         "",
         ["sim --jobs"],
     ),
     (
         "jobs: it sees keys that were changed after its time",
         "node/shard/job_isolation.c",
-        "    if (!job->is_time_fixed || reserved_key(key)) return;\n",
+        "    if (!job->is_time_fixed || reserved_key(key) || job_is_distributed(job)) return;\n",
         "    if (key.size > 0) return;\n",
         ["sim --jobs"],
     ),
@@ -300,8 +300,8 @@ MUTANTS = [
     (
         "jobs: two of them wait for each other",
         "node/shard/job_isolation.c",
-        "(is_shared && is_other_waiting)",
-        "(is_shared && is_other_waiting && false)",
+        "is_shared ? is_other_waiting :",
+        "is_shared ? is_other_waiting && false :",
         ["sim --jobs"],
     ),
     (
@@ -363,8 +363,8 @@ MUTANTS = [
     (
         "scripts: effects keep the places that they had in the scratch",
         "node/shard/write_set_commit.c",
-        "effect.previous_revision += base;",
-        "effect.previous_revision += base * 0;",
+        "effect.previous_revision = before.previous;",
+        "",
         ["test_eval"],
     ),
     (

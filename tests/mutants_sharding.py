@@ -17,8 +17,8 @@ MUTANTS = [
     (
         "shards, single owner: a script's undeclared key is not checked",
         "node/shard/ownership_guard.c",
-        "if (slots->slot != slot) return",
-        "if (slots->slot != slot && !eval->is_scripted) return",
+        "if (!ownership_has_slot(&state->record, slot))",
+        "if (!ownership_has_slot(&state->record, slot) && !eval->is_scripted)",
         ["scenarios reshard.script"],
     ),
     (
@@ -157,8 +157,8 @@ MUTANTS = [
     (
         "ownership: a looked-up key is not checked",
         "node/shard/ownership_guard.c",
-        "is_checked(eval, key) ||",
-        "is_checked(eval, key) || key.size > 0 ||",
+        "if (is_checked(eval, key))",
+        "if (is_checked(eval, key) || key.size > 0)",
         ["test_ownership"],
     ),
     (
