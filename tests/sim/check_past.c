@@ -408,6 +408,8 @@ static bool take_range(struct sim *sim, const struct check_past_question *questi
     uint64_t revision = question->revision;
     if (revision == 0) {
         if (reply->kind != RESP_ARRAY || reply->count != 2) return false;
+        /* The bank checks the snapshots of split databases. */
+        if (reply[1].kind == RESP_BULK) return sim->owners.was_split;
         revision = (uint64_t)reply[1].integer - question->epoch.offset;
         reply += 2;
         past->told[past->told_count++ % CHECK_PAST_TOLD_MAX] = revision;
@@ -579,13 +581,6 @@ static bool has_moved(const struct sim *sim, const struct check_past_question *q
     return question->epoch.shard == NULL || question->version != sim->owners.version;
 }
 
-bool check_past_is_unavailable(const struct sim *sim, const struct check_past_question *question,
-                               struct slice error)
-{
-    return question->kind == CHECK_PAST_RANGE &&
-           sim_reshard_is_crossing(sim, slice_of(error.data + 1, error.size - 1));
-}
-
 bool check_past_reply(struct sim *sim, const struct check_past_question *question,
                       struct slice reply)
 {
@@ -604,6 +599,9 @@ bool check_past_reply(struct sim *sim, const struct check_past_question *questio
 void check_past_gone(struct sim *sim, const struct check_past_question *question, struct slice text)
 {
     char line[256];
+    if (question->kind == CHECK_PAST_RANGE && question->revision != 0 &&
+        sim_reshard_needs_token(sim, text))
+        return;
     (void)snprintf(line, sizeof line, "%.*s", (int)text.size, (const char *)text.data);
     const uint64_t oldest = strtoull(strrchr(line, ' ') + 1, NULL, 10);
     if (!has_moved(sim, question) &&

@@ -82,9 +82,6 @@ void check_past_ask(struct sim *sim, uint32_t node, const char *key,
 /* @reply answers it in the protocol's version 2. False: it has another shape. Fails the run when it is not what was. */
 bool check_past_reply(struct sim *sim, const struct check_past_question *question,
                       struct slice reply);
-/* Returns true if resharding explains the @error reply. */
-bool check_past_is_unavailable(const struct sim *sim, const struct check_past_question *question,
-                               struct slice error);
 /* The answer was COMPACTED. */
 void check_past_gone(struct sim *sim, const struct check_past_question *question,
                      struct slice text);

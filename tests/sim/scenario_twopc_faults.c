@@ -1,4 +1,5 @@
 /* Cross-shard transactions under faults. tests/mutants_sharding.py has bugs that these scenarios must find. */
+#include "node/twopc/twopc_link.h"
 #include "tests/sim/check_elements.h"
 #include "tests/sim/scenario_twopc.h"
 
@@ -120,12 +121,11 @@ static void leave_in_doubt(struct sim_session *client, const char *line, uint64_
     struct sim *sim = client->sim;
     struct sim_host *host = &sim_shard_leader(sim, PARTICIPANT)->host;
     send_until(client, line, DECIDED);
-    host->is_bus_paused = true;
+    host->lost_types |= 1u << BUS_TWOPC;
     EXPECT_TRUE(starts_with(receive(client), ":"));
     freeze_shard(sim, COORDINATOR, ms);
     sim_run_for(sim, 10);
-    host->inbox.size = 0;
-    host->is_bus_paused = false;
+    host->lost_types &= ~(1u << BUS_TWOPC);
     assert_non_null(sim->twopc.intents);
 }
 
@@ -211,5 +211,90 @@ TEST(twopc, key_with_an_intent_expires_only_after_its_resolution)
     EXPECT_TEXT(scenario_call(client, "MGET p {p}2"), "*2\r\n" ONE(5) NIL);
     EXPECT_TEXT(scenario_call(client, "HMGET {p}h kept lost"), "*2\r\n" ONE(5) NIL);
     check_elements(sim);
+    scenario_end(sim);
+}
+
+TEST(twopc, late_flush_spares_keys_that_migrate_to_its_shard)
+{
+    struct sim *sim = begin(10);
+    struct sim_session *client = scenario_connect(sim, 0);
+    struct sim_host *host = &sim_shard_leader(sim, PARTICIPANT)->host;
+    send_until(client, "FLUSHDB", DECIDED);
+    host->lost_types |= 1u << BUS_TWOPC;
+    EXPECT_TEXT(receive(client), OK_REPLY);
+    EXPECT_TEXT(scenario_call(client, "MSET b 1 c 1"), OK_REPLY);
+    const uint64_t operation = scenario_shard_submit(sim, "MERGE 0 2");
+    sim_run_for(sim, 2000);
+    assert_non_null(sim->twopc.intents);
+    host->lost_types &= ~(1u << BUS_TWOPC);
+    scenario_shard_wait(sim, operation);
+    EXPECT_TEXT(scenario_call(client, "MGET b c p"), "*3\r\n" ONE(1) ONE(1) NIL);
+    scenario_end(sim);
+}
+
+/* ---- deposed leaders ------------------------------------------------------------------------- */
+
+/* Pauses the thread of the leader of @shard, which node 0 then replaces. */
+static struct sim_node *depose(struct sim *sim, uint32_t shard)
+{
+    struct sim_node *deposed = sim_shard_leader(sim, shard);
+    sim_freeze(sim, deposed->id, 60000);
+    RUN_UNTIL(sim, sim_shard_leader(sim, shard) != deposed)
+    transfer(sim, shard, 0);
+    sim_run_for(sim, PROMPT_MS);
+    return deposed;
+}
+
+static bool has_message(const struct sim_node *node, enum twopc_type type)
+{
+    struct bus_message raw;
+    struct twopc_message message;
+    if (node->host.inbox.size == 0) return false;
+    for (struct reader inbox = reader_of(buf_slice(&node->host.inbox)); bus_next(&inbox, &raw);) {
+        if (raw.type == BUS_TWOPC && twopc_link_decode(&raw, &message) && message.type == type)
+            return true;
+    }
+    return false;
+}
+
+/* @deposed handles a message of @type before it learns of its successor. */
+static void resume_with(struct sim *sim, struct sim_node *deposed, enum twopc_type type)
+{
+    RUN_UNTIL(sim, has_message(deposed, type))
+    scenario_isolate(sim, deposed->number, false, true);
+    deposed->frozen_until = sim->now;
+    sim_schedule(sim, sim->now, SIM_EVENT_THAW, deposed->id, 0);
+    sim_run_for(sim, PROMPT_MS);
+    scenario_healthy(sim);
+    EXPECT_TRUE(shard_ready(context_shard(deposed->core)));
+    sim_net_heal(sim);
+}
+
+TEST(twopc, deposed_coordinator_does_not_presume_an_abort)
+{
+    struct sim *sim = begin(11);
+    struct sim_host *participant = &sim_shard_leader(sim, PARTICIPANT)->host;
+    participant->lost_types = 1u << BUS_CONTROL; /* It will query the old leader. */
+    struct sim_node *deposed = depose(sim, COORDINATOR);
+    leave_in_doubt(scenario_connect(sim, 0), WRITE, 2000);
+    resume_with(sim, deposed, TWOPC_QUERY);
+    participant->lost_types = 0;
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "MGET c p"), TWO(1, 1));
+    scenario_end(sim);
+}
+
+TEST(twopc, deposed_participant_does_not_validate_a_read)
+{
+    struct sim *sim = begin(12);
+    struct sim_session *client = scenario_connect(sim, 0);
+    struct sim_host *coordinator = &sim_shard_leader(sim, COORDINATOR)->host;
+    coordinator->lost_types = 1u << BUS_CONTROL; /* It will lock the key on the old leader. */
+    struct sim_node *deposed = depose(sim, PARTICIPANT);
+    EXPECT_TEXT(scenario_call(client, "MSET p 1 b 1"), OK_REPLY);
+    sim_session_send(client, "MGET c p");
+    resume_with(sim, deposed, TWOPC_REQUEST);
+    coordinator->lost_types = 0;
+    transfer(sim, COORDINATOR, 0);
+    EXPECT_TEXT(receive(client), TWO(0, 1));
     scenario_end(sim);
 }

@@ -100,7 +100,11 @@ static void ask_read(struct sim *sim, struct sim_bank_client *client)
     uint32_t replies = 1;
     client->op.kind = SIM_BANK_READ;
     client->op.asked = ++sim->bank.clock;
-    switch (below(sim, 4)) {
+    switch (below(sim, sim->options.shards ? 5 : 4)) {
+    case 4:
+        client->op.is_range = true;
+        put_line(&out, "KV.RANGE m0 m5");
+        break;
     case 3: put_format(&out, "EVAL_RO %s 0 %u", READ_SCRIPT, spins(sim)); break;
     case 0: put_line(&out, "MGET m0 m1 m2 m3 m4"); break;
     case 1: put_line(&out, "KV.TXN THEN 5 2 GET m0 2 GET m1 2 GET m2 2 GET m3 2 GET m4"); break;
@@ -269,6 +273,17 @@ static bool take_values(struct sim *sim, const struct resp_reply *reply, uint32_
     return true;
 }
 
+/* False if an error has cut the range short. */
+static bool take_rows(struct sim *sim, const struct resp_node *list, struct sim_bank_value *values)
+{
+    for (const struct resp_node *row = list + 1; row < list + list->span; row += row->span) {
+        if (row->kind == RESP_ERROR) return false;
+        if (row->count != 3 || !read_value(sim, row[2].text, &values[row[1].text.data[1] - '0']))
+            sim_fail(sim, "bank client: a row of a range is no account");
+    }
+    return true;
+}
+
 /* An error: what it says of the transaction. */
 static void take_error(struct sim *sim, struct sim_bank_client *client, struct slice text)
 {
@@ -303,7 +318,9 @@ static void take_last(struct sim *sim, struct sim_bank_client *client,
         client->stage = 3;
         return;
     }
-    if (op->kind == SIM_BANK_READ) {
+    if (op->is_range) {
+        op_end(sim, client, take_rows(sim, first, op->values) ? SIM_BANK_DONE : SIM_BANK_NOT_DONE);
+    } else if (op->kind == SIM_BANK_READ) {
         /* Nothing, when a WATCH of before is still in force; KV.TXN: [1, [values]]. */
         if (first->kind == RESP_NULL) {
             op_end(sim, client, SIM_BANK_NOT_DONE);

@@ -3,7 +3,7 @@
  * An account's value is "m<number of the transaction>:<balance>"; a missing account has a zero balance. A transfer uses
  * WATCH, a read and MULTI .. EXEC, or a KV.TXN or script that is conditional on the values read. Some transfers empty
  * the first account and delete it. Other operations read all accounts atomically, with MGET or with GETs in MULTI,
- * KV.TXN or a script.
+ * KV.TXN or a script. With shards, they also use KV.RANGE.
  *
  * In the end the committed log is held against all that:
  *   - the two changes of a transfer are one behind the other in one entry of the logical log, once;
@@ -42,6 +42,7 @@ struct sim_bank_op {
     uint64_t asked;    /* the transaction itself, or the read */
     uint64_t answered; /* UINT64_MAX: never */
     uint64_t watched;  /* when the answer of the read behind WATCH was here */
+    bool is_range;
     uint32_t accounts[2];
     struct sim_bank_value values[SIM_BANK_ACCOUNTS]; /* read: all; else those of the two accounts */
 };

@@ -378,7 +378,6 @@ static void take_error(struct sim *sim, const struct sim_client *client,
         check_past_gone(sim, &pending->past, text);
         return;
     }
-    if (pending->shape == 'p' && check_past_is_unavailable(sim, &pending->past, text)) return;
     /* Of a disk that was changed on purpose: nothing happened, and nothing wrong was shown. */
     if (sim_decay_any(sim) && text.size > 40 &&
         (memcmp(text.data + 1, "ERR the value could not be read", 31) == 0 ||

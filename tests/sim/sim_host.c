@@ -24,7 +24,10 @@ static bool shard_send(void *context, uint8_t id, const uint8_t *data, uint64_t 
     const struct sim_node *from = context;
     struct sim_node *to = sibling(from, id);
     if (to == NULL || from->is_dying || (to->core == NULL && !to->host.is_running)) return false;
-    buf_append(&to->host.inbox, data, size);
+    for (struct reader messages = reader_of(slice_of(data, size)); messages.at != messages.end;) {
+        const struct slice message = reader_sized(&messages);
+        if ((to->host.lost_types >> message.data[0] & 1) == 0) buf_sized(&to->host.inbox, message);
+    }
     if (to->core != NULL) sim_wake(to->sim, to->id);
     return true;
 }
@@ -108,7 +111,7 @@ void sim_host_turn(struct sim *sim, struct sim_node *node)
         core_stop(node->core, sim_node_now_ms(node));
     }
     sim_handoff_turn(node);
-    if (node->host.inbox.size == 0 || node->host.is_bus_paused) return;
+    if (node->host.inbox.size == 0) return;
     struct buf bytes = node->host.inbox;
     node->host.inbox = (struct buf){0};
     core_bus_bytes(node->core, bytes.data, bytes.size);

@@ -16,8 +16,8 @@ struct sim_host {
     bool own_has_directory, copy_has_directory; /* The same for sim_node.own_disk and .copy. */
     bool is_running;                            /* Includes starting and being deleted. */
     bool is_deleting;
-    bool is_stopping;   /* core_stop() was called. */
-    bool is_bus_paused; /* Set by scenarios: messages stay in the inbox. */
+    bool is_stopping;    /* core_stop() was called. */
+    uint32_t lost_types; /* For scenarios: a bit for each enum bus_type that does not arrive. */
     uint64_t node_id;
     struct sim_handoff *handoffs;
     struct buf setup;

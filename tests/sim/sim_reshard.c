@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/clients/token.h"
 #include "storage/base/hash.h"
 #include "tests/sim/sim.h"
 
@@ -171,14 +172,14 @@ void sim_reshard_start(struct sim *sim)
 
 void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes)
 {
-    static const char *const errors[] = {"-WRONGSHARD", "-CLUSTERDOWN", "-TRYAGAIN", "-UNCERTAIN",
-                                         "-LOADING"};
+    static const char *const errors[] = {"-WRONGSHARD", "-CROSSSLOT", "-CLUSTERDOWN",
+                                         "-TRYAGAIN",   "-UNCERTAIN", "-LOADING"};
     const struct sim_reshard *reshard = &sim->reshard;
     if (reshard->session == NULL ||
         client == SIM_SESSIONS_FIRST + (uint32_t)(reshard->session - sim->sessions))
         return;
     for (uint32_t i = 0;
-         i < (reshard->is_calm && sim->shard_count > 1 ? sizeof errors / sizeof errors[0] : 1);
+         i < (reshard->is_calm && sim->shard_count > 1 ? sizeof errors / sizeof errors[0] : 2);
          i++) {
         const uint8_t *error = memmem(bytes.data, bytes.size, errors[i], strlen(errors[i]));
         if (error != NULL)
@@ -187,7 +188,8 @@ void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes)
     }
 }
 
-bool sim_reshard_is_crossing(const struct sim *sim, struct slice error)
+bool sim_reshard_needs_token(const struct sim *sim, struct slice error)
 {
-    return sim->options.shards && error.size > 9 && memcmp(error.data, "CROSSSLOT", 9) == 0;
+    return sim->owners.was_split && memmem(error.data, error.size, TOKEN_COMPACTED_TEXT,
+                                           strlen(TOKEN_COMPACTED_TEXT)) != NULL;
 }

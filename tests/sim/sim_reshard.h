@@ -1,7 +1,7 @@
 /* sim_reshard.h - an operator who adds and removes shards, and moves, splits, merges and rebalances databases.
  *
- * An operation may fail only if it was canceled, a disk was full or the members changed. Clients never see WRONGSHARD.
- * Some runs have no faults, and then clients see no error that reports unavailability either. */
+ * An operation may fail only if it was canceled, a disk was full or the members changed. Clients never see WRONGSHARD
+ * or CROSSSLOT. Some runs have no faults, and then clients see no error that reports unavailability either. */
 #ifndef KV_TESTS_SIM_SIM_RESHARD_H
 #define KV_TESTS_SIM_SIM_RESHARD_H
 
@@ -24,7 +24,7 @@ struct sim_reshard {
 void sim_reshard_start(struct sim *sim);
 /* Call it with what a node sends to @client. */
 void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes);
-/* Returns true if @error may reject a command whose keys are in several slots or databases. */
-bool sim_reshard_is_crossing(const struct sim *sim, struct slice error);
+/* Returns true if @error rejects an integer revision because database 0 is split. A router may lag behind a merge. */
+bool sim_reshard_needs_token(const struct sim *sim, struct slice error);
 
 #endif
