@@ -61,6 +61,7 @@ static inline bool attempt(int at, const char *line)
         line += args[count++].size;
     } while (*line++ != 0);
     const struct command *command = command_find(args[0]);
+    session->head.slots.is_partial = true; /* As after KV.ROUTE, a flush stays in this shard. */
     if (!(query_takes(session, command, args, count)
               ? query_run(shard(), session, command, args, count)
               : shard_evaluate(shard(), session, command, args, count)))

@@ -117,8 +117,6 @@ TEST(ownership, a_command_on_a_foreign_slot_is_redirected_and_changes_nothing)
         "select 1\r\neval \"return 1\" 0",
         "select 1\r\nkv.range a z",
         "select 1\r\nkv.watch prefix b",
-        "select 1\r\nmulti\r\ndbsize\r\nexec",
-        "swapdb 1 2",
         "multi\r\nselect 1\r\nset b 1\r\nexec",
     };
     begin();
@@ -138,53 +136,51 @@ TEST(ownership, a_command_on_a_foreign_slot_is_redirected_and_changes_nothing)
     end();
 }
 
-TEST(ownership, a_command_across_slots_or_shards_fails_and_changes_nothing)
+TEST(ownership, a_command_that_needs_an_unreachable_shard_changes_nothing)
 {
     static const char *const commands[] = {
-        "mset b 2 c 2",
+        "mset b 2 a 2",
         "mget b a",
-        "del b c",
-        "rename b c",
-        "copy b c",
-        "watch b c",
-        "blpop {b}l {c}l 0",
-        "lmpop 2 {b}l {c}l left",
-        "msetex 2 b 1 c 1",
-        "zunionstore {b}z 1 {c}z",
-        "xread block 0 streams {b}x {c}x 0 0",
-        "sort {b}l store c",
-        "sort {b}l by {c}*",
+        "del b a",
+        "rename b a",
+        "copy b a",
+        "watch b a",
+        "blpop {b}none {a}l 0",
+        "lmpop 2 {b}none {a}l left",
+        "msetex 2 b 1 a 1",
+        "zunionstore {b}z 1 {a}z",
+        "xread block 0 streams {b}x {a}x 0 0",
+        "sort {b}l store a",
+        "sort {b}l by {a}*",
         "sort {b}l get {a}*",
-        "move b 2",
-        "copy b b db 2",
+        "move b 1",
+        "copy b b db 1",
         "swapdb 0 2",
-        "swapdb 2 1",
-        "kv.range a z",
-        "kv.watch prefix b",
-        "kv.once me 1 mset b 2 c 2",
-        "kv.txn if 1 absent c then 1 3 set b 5",
-        "kv.txn if 2 exists b absent c then 1 3 set b 5",
-        "multi\r\nincr b\r\nincr c\r\nexec",
-        "watch c\r\nmulti\r\nincr b\r\nexec",
+        "swapdb 1 2",
+        "select 1\r\nmulti\r\ndbsize\r\nexec",
+        "eval \"redis.call('incr', 'a')\" 0",
+        "swapdb 1 1",
+        "kv.once me 1 mset b 2 a 2",
+        "kv.txn if 2 absent c absent a then 1 3 set b 5",
+        "kv.txn if 2 exists b absent a then 1 3 set b 5",
+        "multi\r\nincr b\r\nincr a\r\nexec",
         "multi\r\nincr b\r\nselect 2\r\nincr b\r\nexec",
         "multi\r\ndbsize\r\nexec",
         "multi\r\nincr b\r\nflushdb\r\nexec",
         "select 2\r\nmulti\r\nflushall\r\nexec",
-        "select 2\r\nmove b 0",
         "select 2\r\nmove b 1",
-        "eval \"return 1\" 2 b c",
-        "eval \"redis.call('incr', 'b')\" 0",
-        "eval \"redis.call('incr', 'b') pcall(redis.pcall, 'incr', 'c') return 1\" 1 b",
+        "eval \"redis.call('incr', 'b') pcall(redis.pcall, 'incr', 'a') return 1\" 1 b",
         "eval \"redis.call('incr', 'b') redis.call('keys', '*')\" 1 b",
         ("eval \"redis.call('incr', 'b')" SPIN "redis.pcall('incr', 'a')\" 1 b"),
-        ("eval \"redis.call('incr', 'b')" SPIN "redis.pcall('sort', '{b}l', 'by', '{c}*')\" 1 b"),
+        ("eval \"redis.call('incr', 'b')" SPIN "redis.pcall('sort', '{b}l', 'by', '{a}*')\" 1 b"),
         ("eval \"" SPIN "redis.call('flushdb')\" 1 b"),
         ("multi\r\neval \"for i = 1, 20 do" SPIN
-         "end\" 1 b\r\nincr b\r\nkv.txn if 1 absent c\r\nexec"),
+         "end\" 1 b\r\nincr b\r\nkv.txn if 1 absent a\r\nexec"),
         ("select 2\r\neval \"redis.call('incr', 'b') redis.call('select', 1) redis.call('get', "
          "'b')\" 0"),
     };
     begin();
+    fixture.config.park_ms = 10;
     EXPECT_TEXT(ask("set b 1\r\nrpush {b}l 1 2\r\ncopy b b db 2"), "+OK :2 :1 ");
     split();
     release(UPPER);
@@ -195,7 +191,7 @@ TEST(ownership, a_command_across_slots_or_shards_fails_and_changes_nothing)
         UNTIL(is_redirected(1) || is_answered(1))
         const char *reply = fixture_got_flat(&fixture, 1);
         while (*reply == '+') reply = strchr(reply, ' ') + 1;
-        if (strncmp(reply, "-CROSSSLOT ", 11) != 0) fail_msg("%s: %s", commands[i], reply);
+        if (strncmp(reply, "-CLUSTERDOWN ", 13) != 0) fail_msg("%s: %s", commands[i], reply);
         disconnect(1);
     }
     pass(20);
@@ -203,7 +199,7 @@ TEST(ownership, a_command_across_slots_or_shards_fails_and_changes_nothing)
     end();
 }
 
-TEST(ownership, commands_within_a_slot_or_whole_databases_work)
+TEST(ownership, commands_within_one_shard_work)
 {
     begin();
     fixture.config.entry_effects_max = 64;
@@ -214,6 +210,7 @@ TEST(ownership, commands_within_a_slot_or_whole_databases_work)
     EXPECT_TEXT(ask("watch b\r\nmulti\r\nrename b {b}3\r\nexec"), "+OK +OK +QUEUED *1 +OK ");
     EXPECT_TEXT(ask("kv.once me 1 incr c\r\nkv.once me 1 incr c"), ":1 :1 ");
     EXPECT_TEXT(run("return 5"), ":5 ");
+    EXPECT_TEXT(ask("mset x 1 y 2\r\nrename x z\r\nmove z 3"), "+OK +OK :1 ");
     repeat("c", 300, "r('set', '{c}' .. i, i)");
     EXPECT_EQ(shard()->roll_forward.count, 1);
     UNTIL(stored_count(1) == 0) /* The prewrite is collected, although slot 0 is foreign. */
@@ -222,15 +219,32 @@ TEST(ownership, commands_within_a_slot_or_whole_databases_work)
     end();
 }
 
-TEST(ownership, a_job_that_crosses_slots_does_not_commit_after_a_split)
+TEST(ownership, a_job_that_crosses_slots_does_not_commit_after_one_has_left)
+{
+    begin();
+    split();
+    post(1, "eval \"redis.call('mset', 'b', 1, 'a', 1) for i = 1, 99 do" SPIN "end\" 1 b");
+    UNTIL(shard()->jobs.count == 1)
+    release(UPPER);
+    EXPECT_BEGINS(answer(1), "-CLUSTERDOWN");
+    EXPECT_EQ(stored_count(0), 0);
+    end();
+}
+
+TEST(ownership, subkeys_follow_a_key_that_is_renamed_during_or_after_a_split)
 {
     begin();
     release(WHOLE(1));
-    post(1, "eval \"redis.call('mset', 'b', 1, 'c', 1) for i = 1, 99 do" SPIN "end\" 1 b");
+    repeat("a", 600, "r('hset', k, 'field' .. i, i)");
+    post(1, "eval \"redis.call('rename', 'a', 'b') for i = 1, 99 do" SPIN "end\" 1 a");
     UNTIL(shard()->jobs.count == 1)
     split();
-    EXPECT_BEGINS(answer(1), "-CROSSSLOT");
-    EXPECT_EQ(stored_count(0), 0);
+    EXPECT_TEXT(answer(1), "$-1 ");
+    struct element_id id = id_of("b");
+    EXPECT_EQ(id.bytes[0] << 8 | id.bytes[1], slot_of_key(slice_text("b")));
+    EXPECT_TEXT(ask("rename b c"), "+OK ");
+    id = id_of("c");
+    EXPECT_EQ(id.bytes[0] << 8 | id.bytes[1], slot_of_key(slice_text("c")));
     end();
 }
 
@@ -357,8 +371,8 @@ TEST(ownership, a_paused_database_is_no_target_of_move_or_swapdb)
     post(2, "swapdb 0 1");
     pass(50);
     release(WHOLE(1));
-    EXPECT_BEGINS(answer(1), "-CROSSSLOT");
-    EXPECT_BEGINS(answer(2), "-CROSSSLOT");
+    EXPECT_BEGINS(answer(1), "-CLUSTERDOWN");
+    EXPECT_BEGINS(answer(2), "-CLUSTERDOWN");
     EXPECT_TEXT(ask("get b"), "$1 1 ");
     end();
 }

@@ -75,7 +75,6 @@ static void take_ownership(struct sim *sim, struct sim_shard *shard, uint64_t in
     check_exclusive(sim, shard, database);
     if (database != 0) return;
     sim->owners.version++;
-    sim->owners.was_split |= state->record.is_split;
     if (was_whole) last_epoch(sim)->end = revision_of(index, UINT16_MAX);
     if (ownership_state_is_whole(state)) begin_epoch(sim, shard);
 }

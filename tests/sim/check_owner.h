@@ -32,7 +32,6 @@ struct check_epoch {
 struct check_owners {
     struct buf epochs;          /* Those in which database 0 was whole. */
     uint64_t version;           /* Counts the changes of database 0's ownership. */
-    bool was_split;             /* Database 0, at any time. */
     uint64_t released_revision; /* As clients would see the newest release. */
 };
 

@@ -409,7 +409,7 @@ static bool take_range(struct sim *sim, const struct check_past_question *questi
     if (revision == 0) {
         if (reply->kind != RESP_ARRAY || reply->count != 2) return false;
         /* The bank checks the snapshots of split databases. */
-        if (reply[1].kind == RESP_BULK) return sim->owners.was_split;
+        if (reply[1].kind == RESP_BULK) return sim->options.shards;
         revision = (uint64_t)reply[1].integer - question->epoch.offset;
         reply += 2;
         past->told[past->told_count++ % CHECK_PAST_TOLD_MAX] = revision;

@@ -55,7 +55,7 @@ static inline const char *receive(struct sim_session *client)
 
 static inline void transfer(struct sim *sim, uint32_t shard, uint32_t node)
 {
-    struct sim_session *admin = scenario_connect(sim, node);
+    struct sim_session *admin = scenario_connect(sim, 0);
     sim_session_send(admin, "KV.ROUTE %u", shard);
     EXPECT_TEXT(receive(admin), OK_REPLY);
     for (uint32_t i = 0; sim_shard_leader(sim, shard) != sim_core(sim, shard, node); i++) {
@@ -66,9 +66,24 @@ static inline void transfer(struct sim *sim, uint32_t shard, uint32_t node)
     sim_session_close(admin);
 }
 
+static inline bool is_connected(struct sim *sim)
+{
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        if (node->core == NULL || !core_serving(node->core, NULL)) return false;
+        for (uint32_t to = 0; to < sim->node_count; to++) {
+            const struct sim_conn *conn = sim->net.dialled[node->id][to];
+            if (to != node->number && (conn == NULL || conn->is_reset || !conn->is_open[1]))
+                return false;
+        }
+    }
+    return true;
+}
+
 /* Restores the leaders, and sets the three keys to 0. */
 static inline void reset(struct sim *sim)
 {
+    EXPECT_TRUE(sim_run_until_true(sim, SCENARIO_REPLY_MS, is_connected));
+    sim_run_for(sim, 200); /* The replicas catch up and report. */
     for (uint32_t shard = 0; shard < SHARD_COUNT; shard++) transfer(sim, shard, shard);
     EXPECT_TEXT(scenario_ask(sim, NOBODY, "MSET c 0 p 0 b 0"), OK_REPLY);
     check_twopc_finish(sim);

@@ -45,7 +45,7 @@ static void lose_leader(struct sim *sim, const struct trial *trial, enum phase p
     }
     sim_net_heal(sim);
     if (!trial->is_partition) EXPECT_TRUE(sim_start(sim, trial->victim));
-    sim_run_for(sim, 500);
+    EXPECT_TRUE(sim_run_until_true(sim, SCENARIO_REPLY_MS, is_connected));
     EXPECT_TEXT(scenario_ask(sim, NOBODY, "MGET p c"), state);
     sim_session_close(writer);
     reset(sim);
@@ -101,7 +101,6 @@ TEST(twopc, flush_is_atomic_across_a_crash)
         EXPECT_TEXT(sim_ask(sim, (i + 1) % SHARD_COUNT, PROMPT_MS, "EXISTS b c p"),
                     is_committed ? ":0\r\n" : ":3\r\n");
         EXPECT_TRUE(sim_start(sim, i % SHARD_COUNT));
-        sim_run_for(sim, 500);
         sim_session_close(client);
         reset(sim);
     }

@@ -76,7 +76,7 @@ static void take_error(struct sim *sim, struct sim_feed_client *client, struct s
     char line[256];
     (void)snprintf(line, sizeof line, "%.*s", (int)text.size, (const char *)text.data);
     const bool is_split = sim_reshard_needs_token(sim, text) ||
-                          (sim->owners.was_split && strncmp(line, "TRYAGAIN ", 9) == 0);
+                          (sim->options.shards && strncmp(line, "TRYAGAIN ", 9) == 0);
     if (!is_split && strncmp(line, "COMPACTED ", 10) == 0) {
         take_gone(sim, client, strtoull(strrchr(line, ' ') + 1, NULL, 10));
     } else if (strncmp(line, "CLUSTERDOWN ", 12) == 0 || strncmp(line, "LOADING ", 8) == 0 ||
@@ -140,7 +140,7 @@ void sim_feed_bytes(struct sim *sim, uint32_t number, struct slice bytes)
         if (nodes->kind == RESP_ERROR) {
             take_error(sim, client, nodes->text);
         } else if (is_list && nodes->count == 2 && nodes[2].kind == RESP_BULK &&
-                   sim->owners.was_split) {
+                   sim->options.shards) {
             hang_up(sim, client); /* scenario_split_feed.c checks feeds with tokens. */
             step_in(sim, client, 500);
         } else if (is_list && nodes->count == 2 && nodes[1].kind == RESP_INT) {

@@ -16,7 +16,7 @@
 #define SPARE_DATABASE 15u
 #define KEYS "g0 g1 g2 g3 g4 g5"
 
-enum write_flag { WRITE_LOGGED = 1, WRITE_REFUSED = 2 };
+enum write_flag { WRITE_LOGGED = 1, WRITE_REFUSED = 2, WRITE_IN_SPARE = 4 };
 
 /* ARGV: the number of the write; a TTL or 0; padding, with which the write set needs several chunks. */
 #define WRITE_SCRIPT                                                                               \
@@ -65,6 +65,16 @@ static void note_write(struct sim *sim, uint64_t write, enum write_flag flag)
     *flags |= (uint8_t)flag;
 }
 
+/* True if @write was in the other database before. A SWAPDB across shards logs the keys again. */
+static bool note_location(struct sim_large *large, uint64_t write, uint32_t database)
+{
+    if (write == 0) return false;
+    uint8_t *flags = &large->writes.data[write - 1];
+    const bool has_moved = ((*flags & WRITE_IN_SPARE) != 0) != (database == SPARE_DATABASE);
+    if (has_moved) *flags ^= WRITE_IN_SPARE;
+    return has_moved;
+}
+
 /* The first key stands for the group. An expiry adds no state, because a key is gone before it is deleted. */
 void sim_large_effect(struct sim *sim, uint32_t database, const struct effect *effect)
 {
@@ -78,7 +88,8 @@ void sim_large_effect(struct sim *sim, uint32_t database, const struct effect *e
     } else if (is_first && effect->kind == EFFECT_PUT) {
         int64_t write = 0;
         CHECK(slice_int64(effect->value, &write));
-        note_write(sim, (uint64_t)write, WRITE_LOGGED);
+        if (!note_location(&sim->large, (uint64_t)write, database))
+            note_write(sim, (uint64_t)write, WRITE_LOGGED);
         *state = (struct sim_large_state){(uint64_t)write, effect->expiry_ms != 0};
     } else if (is_first) {
         state->expires = true;
@@ -95,6 +106,8 @@ void sim_large_swap(struct sim *sim, uint32_t database)
     if (!large->is_on || database != DATABASE) return;
     large->databases[SPARE_DATABASE] = large->databases[DATABASE];
     large->databases[DATABASE] = spare;
+    for (uint32_t i = DATABASE; i <= SPARE_DATABASE; i++)
+        (void)note_location(large, large->databases[i].write, i); /* Both have moved. */
     buf_append(&large->states, &spare, sizeof spare);
 }
 

@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 
-#include "node/clients/token.h"
 #include "storage/base/hash.h"
 #include "tests/sim/sim.h"
 
@@ -190,6 +189,5 @@ void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes)
 
 bool sim_reshard_needs_token(const struct sim *sim, struct slice error)
 {
-    return sim->owners.was_split && memmem(error.data, error.size, TOKEN_COMPACTED_TEXT,
-                                           strlen(TOKEN_COMPACTED_TEXT)) != NULL;
+    return sim->options.shards && memmem(error.data, error.size, "token", strlen("token")) != NULL;
 }

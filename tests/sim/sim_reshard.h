@@ -24,7 +24,7 @@ struct sim_reshard {
 void sim_reshard_start(struct sim *sim);
 /* Call it with what a node sends to @client. */
 void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes);
-/* Returns true if @error rejects an integer revision because database 0 is split. A router may lag behind a merge. */
+/* Returns true if @error rejects an integer revision because database 0 is split, or about to be. */
 bool sim_reshard_needs_token(const struct sim *sim, struct slice error);
 
 #endif
