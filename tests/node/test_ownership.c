@@ -159,7 +159,7 @@ TEST(ownership, a_command_that_needs_an_unreachable_shard_changes_nothing)
         "swapdb 1 2",
         "select 1\r\nmulti\r\ndbsize\r\nexec",
         "eval \"redis.call('incr', 'a')\" 0",
-        "swapdb 1 1",
+        "swapdb 2 1",
         "kv.once me 1 mset b 2 a 2",
         "kv.txn if 2 absent c absent a then 1 3 set b 5",
         "kv.txn if 2 exists b absent a then 1 3 set b 5",
