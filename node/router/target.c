@@ -192,6 +192,11 @@ struct target target_of(const struct session *session, const struct call *call)
 
 static NOINLINE bool has_other_owner(const struct call *call, const uint8_t *owners, uint8_t shard)
 {
+    struct call inner = *call;
+    if (call->command->kind == COMMAND_KV_ONCE &&
+        !enter(&inner, ONCE_COMMAND_AT, call->count - ONCE_COMMAND_AT))
+        return true;
+    call = &inner;
     const struct command *command = call->command;
     const struct getkeys_run keys = getkeys_fixed(command, call->count);
     if (keys.first == 0 || command->key_count_arg != 0 ||

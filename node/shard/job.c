@@ -122,6 +122,8 @@ void job_drop(struct job *job)
     if (job_is_distributed(job)) {
         jobs->distributed_count--;
         jobs->ended_count++;
+        if (job->is_shared && job->has_waiter)
+            jobs->open_turn = context_stats(shard->core)->turns_total + 2;
         if (!job->is_complete) head->restart->is_distributed = head->is_long = false;
     } else if (job->task.end != TASK_LOCKED) {
         jobs->ended_count++;

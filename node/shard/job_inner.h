@@ -41,6 +41,7 @@ struct job {
     /* The remaining fields are for distributed jobs. */
     uint64_t priority; /* 0: an ordinary job. */
     bool is_shared, uses_table, has_read_clock;
+    bool has_waiter; /* A command that does not queue waits for one of its locks. */
     struct job_lock *locks;
     uint64_t locks_size;
     /* It waits for a lock until jobs.dropped_count differs from this, or until poll_ms. */

@@ -189,15 +189,16 @@ bool jobs_hold_key(const struct shard *shard, const struct job *own, uint32_t da
                    struct slice key)
 {
     const struct jobs *jobs = &shard->jobs;
+    bool is_held = jobs->distributed_count > 0 && job_queue_is_locked(shard, own, database, key);
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
-        const struct job *job = jobs->list[i];
+        struct job *job = jobs->list[i];
         if (!job_conflicts(job, own)) continue;
         if (has_bit(job->wanted_all, database) && own != NULL && !job_is_distributed(own) &&
             !holds_some(own, database) && !reserved_key(key))
             return true;
-        if (job_holds(job, database, key)) return true;
+        if (job_holds(job, database, key)) is_held = job->has_waiter = true;
     }
-    return jobs->distributed_count > 0 && job_queue_is_locked(shard, own, database, key);
+    return is_held;
 }
 
 NOINLINE bool jobs_is_locked(struct shard *shard, const struct job *own, uint32_t database,

@@ -73,11 +73,12 @@ bool job_queue_is_locked(const struct shard *shard, const struct job *own, uint3
                          struct slice key)
 {
     const uint64_t hash = hash_of(shard, database, key);
+    bool is_held = false;
     HASHTABLE_EACH(struct job_lock, lock, &shard->distributed.locks, hash, link) {
         if (lock->is_granted && job_conflicts(lock->job, own) && is_for(lock, database, key))
-            return true;
+            is_held = lock->job->has_waiter = true;
     }
-    return false;
+    return is_held;
 }
 
 void job_queue_release(struct job *job)
@@ -142,6 +143,22 @@ static bool wait_for_release(struct job *job, bool is_in_doubt)
     return false;
 }
 
+/* Overlapping readers would starve a write that does not queue. So no reader joins one for which such a write waits,
+ * and readers yield for an iteration after that one has ended. */
+static bool excludes(const struct job *holder, const struct job *job)
+{
+    return job_conflicts(holder, job) || (holder != job && holder->has_waiter);
+}
+
+static bool yields(const struct job *job)
+{
+    const struct shard *shard = job->eval.shard;
+    if (!job->is_shared || context_stats(shard->core)->turns_total >= shard->jobs.open_turn)
+        return false;
+    context_wake(shard->core);
+    return true;
+}
+
 static bool wants_first(const struct job *other, const struct job *job, uint32_t database)
 {
     return (other->wanted_all >> database & 1) != 0 && other->priority < job->priority;
@@ -155,13 +172,13 @@ static bool is_taken(const struct job *job, uint32_t database, struct slice key)
     bool result = roll_forward_locks(shard->jobs.roll_forward, database, key);
     for (uint32_t i = 0; i < shard->jobs.scanned_count; i++) {
         struct job *other = shard->jobs.list[i];
-        if (!job_conflicts(other, job)) continue;
+        if (!excludes(other, job)) continue;
         const bool is_held = job_holds(other, database, key);
         if (is_held) job_wound(job, other);
         result |= is_held || (wants_first(other, job, database) && !reserved_key(key));
     }
     HASHTABLE_EACH(struct job_lock, lock, &shard->distributed.locks, hash, link) {
-        if (!job_conflicts(lock->job, job) || !is_for(lock, database, key)) continue;
+        if (!excludes(lock->job, job) || !is_for(lock, database, key)) continue;
         if (lock->is_granted) job_wound(job, lock->job);
         result |= lock->is_granted || lock->job->priority < job->priority;
     }
@@ -184,6 +201,7 @@ bool job_request_key(struct job *job, uint32_t database, struct slice key)
         lock->free_turn = 0;
         return wait_for_release(job, !is_held);
     }
+    if (yields(job)) return false;
     if (lock == NULL) return true;
     /* The key stays free for one iteration, in which the commands that do not queue can run. */
     if (lock->free_turn == 0) lock->free_turn = turn;
@@ -205,11 +223,12 @@ bool job_queue_lock_database(struct job *job, uint32_t database)
     job->wanted_all |= bit;
     for (uint32_t i = 0; i < shard->jobs.count; i++) {
         struct job *other = shard->jobs.list[i];
-        if (!job_conflicts(other, job)) continue;
+        if (!excludes(other, job)) continue;
         if ((other->held_some & bit) != 0) job_wound(job, other);
         is_held |= (other->held_some & bit) != 0 || wants_first(other, job, database);
     }
     if (is_held || intents_lock_any(shard, bit)) return wait_for_release(job, !is_held);
+    if (yields(job)) return false;
     job->in_doubt_ms = 0;
     job->held_all |= bit;
     job->held_some |= bit;

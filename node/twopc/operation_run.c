@@ -244,8 +244,10 @@ static void lock_databases(const struct run *run)
         slot_count += ownership_slot_count(shard, stored);
         locked |= 1u << stored;
     }
-    /* A reader of this revision goes by the time in the log. The next line waits for the batch. */
-    if (!shard_is_full(shard)) (void)expiry_log(shard, EXPIRED_KEYS_MAX);
+    /* A reader of this revision goes by the time in the log. The next line waits for the batch. A job's pause of
+     * expiry does not protect its keys from the job itself. */
+    if (!shard_is_full(shard) && !run->job->session->head.task.pauses_expiry)
+        (void)expiry_log(shard, EXPIRED_KEYS_MAX);
     job_await_applied(job);
     if (run->operation->kind == OPERATION_FLUSH) {
         if (migration_record_blocks_flush(shard, locked)) operation_give_up(run->job, shard->id);
