@@ -156,12 +156,12 @@ static NOINLINE void look_for_script(struct eval *eval, struct slice key)
 }
 
 /* True if a roll forward has locked @key. The key's state may be inconsistent, so a task ends here, and any other
- * command sees no key and is rolled back. */
+ * command sees no key and is rolled back. A distributed job is queued for the key, and repeats only its stale part. */
 static COLD bool waits_for_roll_forward(struct eval *eval, uint16_t space, struct slice key)
 {
     struct jobs *jobs = &eval->shard->jobs;
     if (!roll_forward_locks(jobs->roll_forward, space_database(space), key)) return false;
-    jobs_make_wait(jobs);
+    if (eval->write_set == NULL || !eval->write_set->is_stale) jobs_make_wait(jobs);
     if (eval->job != NULL) job_exit_if_aborted(eval->job);
     if (eval->task == NULL) return true;
     eval->waits = true;

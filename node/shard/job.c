@@ -232,6 +232,8 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     if (end == TASK_LARGE) head->is_large = true;
     /* The job releases its own locks while it waits, so there is no deadlock. */
     if (end == TASK_LOCKED) head->ended_count = eval->shard->jobs.ended_count + 1;
+    if (end == TASK_LOCKED && !is_ordinary)
+        head->restart->retry_ms = context_now_ms(eval->core) + 1;
     job_drop(head->job);
     if (end == TASK_DONE) roll_forward_refresh(eval->shard);
     if (end == TASK_LOCKED && is_ordinary && eval->shard->jobs.distributed_count > 0)
