@@ -149,8 +149,6 @@ const struct kv_reply *ctl_import_call(struct ctl_import *import, unsigned flags
 const char *ctl_import_key_error(uint64_t target, struct slice key);
 /* Writes the key, which must not point into import.room. Returns why it cannot be imported, or NULL. */
 const char *ctl_import_put(struct ctl_import *import, const struct rdb_entry *entry);
-/* Replaces the key of @entry with import.partial. */
-void ctl_import_publish(struct ctl_import *import, const struct rdb_entry *entry);
 struct kv_bytes ctl_digits(uint64_t number, char text[RDB_DIGITS_SIZE]);
 /* Like rdb_stream_read(), and reports the work to the reader's struct rdb_scratch. */
 bool ctl_import_next_item(struct rdb_stream *stream, struct rdb_stream_item *item);

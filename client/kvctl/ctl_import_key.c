@@ -173,7 +173,7 @@ static void send_expiring(struct ctl_import *import, const struct element *field
 }
 
 /* Sets the name and the expiry atomically. There is nothing to rename if all fields have expired. */
-void ctl_import_publish(struct ctl_import *import, const struct rdb_entry *entry)
+static void publish(struct ctl_import *import, const struct rdb_entry *entry)
 {
     char expiry[RDB_DIGITS_SIZE];
     const struct kv_bytes key = ctl_bytes(entry->key);
@@ -247,7 +247,7 @@ static void put_staged(struct ctl_import *import, const struct rdb_entry *entry,
         target_publish(import->target, entry, summary->type);
     } else {
         ctl_import_save(import); /* A run that took over has deleted the pieces so far. */
-        ctl_import_publish(import, entry);
+        publish(import, entry);
     }
 }
 

@@ -34,8 +34,7 @@ static void forward_flushes(struct mirror *mirror)
         const uint64_t shards = flushed_shards(mirror, database);
         if (shards == 0 || !mirror_selects(mirror, database) || number >= target->database_count)
             continue;
-        if (mirror->import->prefix.size > 0 || shards != mirror->owners->shards[database] ||
-            target->is_pipelined)
+        if (mirror->import->prefix.size > 0 || shards != mirror->owners->shards[database])
             target_diverge(target, "the source has flushed database %u", database);
         target_begin_flush(target);
         if (target_use(target, number))
@@ -54,8 +53,7 @@ static void forward_swaps(struct mirror *mirror, const struct mirror_shard *shar
         if (table[database] == wanted[database] || !mirror_selects(mirror, database)) continue;
         uint8_t *other = memchr(table, wanted[database], sizeof table);
         mirror->write_count++;
-        if (other == NULL || !mirror_selects_all(mirror) || mirror->set->is_sharded ||
-            target->is_pipelined) {
+        if (other == NULL || !mirror_selects_all(mirror) || mirror->set->is_sharded) {
             target_diverge(target, "the source has swapped database %u", database);
             return;
         }

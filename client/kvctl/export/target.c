@@ -144,11 +144,6 @@ static bool send_batch(struct target *target, const struct target_batch *batch)
         if (reply->kind == RESP_ERROR && !target_is_unavailable(target, reply))
             reject(target, batch, i, reply->text);
     }
-    if (target->is_cluster && !target->is_pipelined &&
-        strstr(target->diverged, ": CROSS") != NULL) {
-        target->is_pipelined = true; /* A database was moved or split meanwhile. */
-        return false;
-    }
     /* Nothing was executed. A new copy has smaller transactions, but would not help against other errors. */
     if (target->diverged[0] != 0 && strstr(target->diverged, "TOOBIG") == NULL)
         ctl_import_fail(target->import, CTL_REFUSED, "target",
@@ -161,8 +156,8 @@ static bool send_batch(struct target *target, const struct target_batch *batch)
     return true;
 }
 
-static void transact(struct target *target, struct target_batch *batch,
-                     const struct target_checkpoint *checkpoint)
+static void execute(struct target *target, struct target_batch *batch,
+                    const struct target_checkpoint *checkpoint)
 {
     const struct ctl_import *import = target->import;
     char next[CTL_IMPORT_TEXT_SIZE] = "";
@@ -186,20 +181,6 @@ static void transact(struct target *target, struct target_batch *batch,
     }
     memcpy(target->marker, next, sizeof next);
     clear(batch);
-}
-
-static void execute(struct target *target, struct target_batch *batch,
-                    const struct target_checkpoint *checkpoint)
-{
-    if (target->is_pipelined && batch->count > 0) {
-        struct target_batch empty = {0};
-        transact(target, &empty, &no_checkpoint);
-        buf_close(&empty.commands);
-        target_send_pipelined(target, buf_slice(&batch->commands));
-        clear(batch);
-        if (checkpoint == &no_checkpoint) return;
-    }
-    transact(target, batch, checkpoint);
 }
 
 void target_commit(struct target *target, const struct target_checkpoint *checkpoint)
@@ -294,11 +275,12 @@ void target_begin_flush(struct target *target)
     target_add(target, TARGET_ARGS(slice_text("DEL"), slice_text(target->import->name)));
 }
 
+/* In a split database, RENAME would copy the value to another slot. */
 void target_stage(struct target *target, struct slice key)
 {
     struct ctl_import *import = target->import;
     ctl_import_name_partial(import, target->staged_count++,
-                            target->is_pipelined ? slot_of_key(key) : SLOT_COUNT);
+                            target->is_cluster ? slot_of_key(key) : SLOT_COUNT);
     target->is_staging = !target->has_flush;
     target_add(target, TARGET_ARGS(slice_text("DEL"), slice_text(import->partial)));
 }
@@ -309,12 +291,6 @@ void target_publish(struct target *target, const struct rdb_entry *entry, enum k
     const struct slice partial = slice_text(target->import->partial);
     const struct slice field = slice_text(target->sentinel);
     target->is_staging = false;
-    if (target->is_pipelined) {
-        target_commit(target, &no_checkpoint);
-        if (target_is_ok(target) && ctl_import_use(target->import, target->database))
-            ctl_import_publish(target->import, entry);
-        return;
-    }
     if (type == KEY_HASH)
         target_add(target, TARGET_ARGS(slice_text("HSET"), partial, field, slice_text("")));
     target_add(target, TARGET_ARGS(slice_text("RENAME"), partial, entry->key));

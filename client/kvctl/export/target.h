@@ -32,7 +32,6 @@ struct target_batch {
 struct target {
     struct ctl_import *import; /* Holds the sticky failure. */
     bool is_cluster;
-    bool is_pipelined; /* The cluster rejects transactions across slots. */
     struct ctl_redis_url url;
     struct ctl_redis redis;
     uint16_t version; /* RDB version */
@@ -78,13 +77,6 @@ uint64_t target_now_ms(const struct target *target);
 #define TARGET_ARGS(...)                                                                           \
     (const struct slice[]){__VA_ARGS__},                                                           \
         (uint32_t)(sizeof((const struct slice[]){__VA_ARGS__}) / sizeof(struct slice))
-
-/* ---- target_pipeline.c ----------------------------------------------------------------------- */
-
-/* Sets target.is_pipelined. */
-void target_probe_shards(struct target *target);
-/* Executes the @commands of a batch one by one, each exactly once. */
-void target_send_pipelined(struct target *target, struct slice commands);
 
 /* ---- target.c -------------------------------------------------------------------------------- */
 

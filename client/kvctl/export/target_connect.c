@@ -156,7 +156,6 @@ static void reconnect(struct target *target)
     ctl_redis_open(&target->redis, &target->url);
     if (!target->is_cluster) inspect_redis(target);
     count_databases(target);
-    if (target->is_cluster && target->import->target == NULL) target_probe_shards(target);
     measure_skew(target);
 }
 
