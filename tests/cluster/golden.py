@@ -2,19 +2,24 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
-    python3 tests/cluster/golden.py BIN tests/cluster/golden/{eviction,lease,shards}.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/{eviction,intents,lease,shards}.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
 
+import collections
 import io
 import os
+import pathlib
+import re
 import sys
 import tarfile
 import time
 
 import harness
+import triplets
 import typed
+from archiving import kvctl
 from harness import Cluster
 from sharding import ShardedCluster
 
@@ -118,6 +123,32 @@ def write_shards(path):
         pack(node.data, path)
 
 
+def pending_intents(cluster, data):
+    """The ids of the committed and of the undecided intents in a data directory that was never compacted."""
+    counts = {"intent": collections.Counter(), "decision": collections.Counter()}
+    text = cluster.kvctl("dump", *map(str, pathlib.Path(data).rglob("*.log"))).stdout
+    for kind, name, section in re.findall(r" (put|delete) .*transaction=(\w+) section=(intent|decision)", text):
+        counts[section][name] += 1 if kind == "put" else -1
+    intents, decisions = (set(+counter) for counter in counts.values())
+    return intents & decisions, intents - decisions
+
+
+def write_intents(path):
+    """A backup with a committed and an undecided intent, and the directory that it restores to."""
+    for _ in range(30):
+        with ShardedCluster(1, shards=3, split=[0], zone="golden", **{**OPTIONS, "retention": "64mb"}) as cluster:
+            folder = pathlib.Path(harness.work_directory("-golden"))
+            with cluster.nodes[0].client() as client:
+                triplets.fill(client, 3)
+            with triplets.writers(cluster.nodes[0]):
+                kvctl("backup", "save", folder / "backup", cluster=cluster)
+            kvctl("backup", "restore", folder / "backup", "--data", folder / "data", "--name", "node1", "--cluster", OPTIONS["cluster"])
+            if all(pending_intents(cluster, folder / "data")):
+                pack(folder, path)
+                return
+    sys.exit("no backup had both kinds of intents")
+
+
 def vote_format(node):
     with open(os.path.join(node.data, "shard-0000", "vote"), "rb") as vote:
         return int.from_bytes(vote.read(12)[8:], "little")
@@ -140,7 +171,8 @@ def main():
         print(__doc__, file=sys.stderr)
         sys.exit(2)
     harness.BIN = os.path.abspath(sys.argv[1])
-    writer = {"lease.tar.gz": write_lease, "shards.tar.gz": write_shards}.get(os.path.basename(sys.argv[2]))
+    writers = {"intents.tar.gz": write_intents, "lease.tar.gz": write_lease, "shards.tar.gz": write_shards}
+    writer = writers.get(os.path.basename(sys.argv[2]))
     if writer:
         writer(sys.argv[2])
         return

@@ -9,6 +9,7 @@ import unittest
 
 import golden
 import harness
+import triplets
 import typed
 from harness import Cluster
 from sharding import ShardedCluster
@@ -108,6 +109,19 @@ class Golden(unittest.TestCase):
                     self.assertEqual(value, client.call("GET", key))
             cluster.run("MERGE", 0, 1)
             self.expect_content(node, {})
+
+    def test_pending_intents_of_release_0_3(self):
+        folder = harness.work_directory("-intents")
+        unpack(os.path.join(FOLDER, "intents.tar.gz"), folder)
+        with ShardedCluster(1, shards=1, start=False, data_root=[folder], park=30_000, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            self.assertTrue(all(golden.pending_intents(cluster, node.data)))
+            cluster.start()
+            count = triplets.check(node, 3)
+            node.call("FLUSHALL")
+            done = cluster.kvctl("import", os.path.join(folder, "backup"))
+            self.assertEqual(0, done.returncode, done.stderr)
+            self.assertEqual(count, triplets.check(node, 3))
 
     def test_a_lease_promise_of_release_0_3(self):
         with Cluster(2, start=False, **golden.LEASE_OPTIONS) as cluster:

@@ -11,6 +11,7 @@ import tarfile
 import threading
 
 import harness
+import triplets
 from archiving import KEYS, PATIENCE, Archive, kvctl
 from harness import Client, Lost, ReplyError, Unsent, wait_until
 from importing import Redis, content, every_encoding, run
@@ -18,6 +19,7 @@ from mirroring import ELECTION_MS, LIBRARY, MARKER, Background, MirrorTest
 from sharding import ShardedCluster
 from test_archive import rfc3339
 from test_backup import WORDS, recover
+from test_disk_full import fill_more, refused
 from test_upgrade import RELEASE_0_2
 
 OPTIONS = {**harness.SMALL, "retention": "256mb", "election_timeout": ELECTION_MS, "park": 30000}
@@ -234,6 +236,57 @@ class Archives(ShardTest):
         archiver.stop()
         self.assertTrue(follower.stop()["resumed"])
         self.assert_same(ours, theirs, ignored=MARKER)
+
+
+class Transactions(ShardTest):
+    def test_no_copy_has_a_part_of_a_transaction(self):
+        primary, standby = self.start("ADD", "ADD", "SPLIT 0"), self.start(cluster_token="standby")
+        ours, theirs = (self.enterContext(cluster.nodes[0].client(PATIENCE)) for cluster in (primary, standby))
+        triplets.fill(ours)
+        archiver = self.archive.stream(primary).wait_for("with 3 shards")
+        exported, times, counts = self.archive.directory / "exported.rdb", [], set()
+        with triplets.writers(primary.nodes[0]):
+            follower = Background(self, standby, "import", self.archive.url, "--follow").wait_for("following changes")
+            for _ in range(10 if harness.LONG else 1):
+                times.append((triplets.check(primary.nodes[0]), moment(primary)))
+            kvctl("backup", "save", self.file, cluster=primary)
+            kvctl("export", exported, cluster=primary)
+            wait_until("the standby advances", lambda: counts.add(triplets.check(standby.nodes[0])) or len(counts) > 1 + len(times), PATIENCE, 0.2)
+        archiver.stop()
+        follower.finish()
+        self.assert_same(ours, theirs, ignored=MARKER)
+
+        def check_import(*source):
+            theirs.call("FLUSHALL")
+            kvctl("import", *source, cluster=standby)
+            self.assertEqual(3 * len(triplets.GROUPS), theirs.call("DBSIZE"))
+            return triplets.check(standby.nodes[0])
+        check_import(exported)
+        # The other shards have transactions that shard 0 lacks at this revision.
+        early = ("--rev", f"0:{kvctl('backup', 'verify', self.file)['revision'] - (3 << 16)}")
+        for source in ((self.archive.url, *early), (self.file,))[:2 if harness.LONG else 1]:
+            with restored(*source) as new:
+                self.assertEqual(check_import(*source), triplets.check(new.nodes[0]))
+        for count, at in times:
+            self.assertLessEqual(count, check_import(self.archive.url, "--at", at))
+            self.assertLessEqual(count, check_import(self.file, "--at", at))
+
+    def test_f11_a_full_participant_or_coordinator_changes_no_shard(self):
+        mount = self.enterContext(harness.Mount(harness.work_directory("-mount"), "tmpfs", 64 << 20))
+        cluster = self.start("ADD REPLICAS node3", "MOVE 0 1", count=3, data_root=[*map(harness.work_directory, ("-1", "-2")), mount.path])
+        client = self.enterContext(cluster.nodes[0].client(PATIENCE))
+
+        def increment(*databases):
+            parts = [command for database in databases for command in (("SELECT", database), ("INCR", "n"))]
+            return client.pipeline([("MULTI",), *parts, ("EXEC",)])[-1]
+        self.assertEqual(["OK", 1, "OK", 1], increment(0, 1))
+        wait_until("shard 1 is full", lambda: fill_more(cluster.nodes[2], mount) or refused(cluster.nodes[2]), PATIENCE)
+        for databases in ((0, 1), (1, 0)):
+            self.assertIn("NOSPACE", str(increment(*databases)))
+        self.assertEqual(["OK", 2], increment(1))
+        mount.burst()
+        wait_until("the shard has space", lambda: cluster.nodes[0].call("SET", "probe", 1), PATIENCE)
+        self.assertEqual(["OK", 2, "OK", 3], increment(0, 1))
 
 
 class WithRedis(ShardTest):
