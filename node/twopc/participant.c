@@ -191,7 +191,7 @@ void participant_receive(struct twopc *twopc, const struct twopc_message *reques
     if (participant->stage > STAGE_RUNNING) return;
     if (!twopc_link_accept(&participant->link, request) || (is_new && !begin(participant))) {
         fail(participant, TWOPC_UNAVAILABLE);
-    } else if (job_of(participant) != NULL && participant->link.last_type != TWOPC_PREPARED) {
+    } else if (job_of(participant) != NULL && !participant->is_voting) {
         job_wake(job_of(participant));
     }
 }
@@ -264,11 +264,8 @@ static void vote(struct participant *participant, struct eval *job)
     participant->due_batch = has_intent ? job->shard->batches.open->number : job->batch;
     if (!has_intent) participant->due_round = replica_read_request(job->shard->replica);
     participant->is_voting = true;
-    while (!has_log_caught_up(participant)) job_sleep(job->job);
-    participant->is_voting = false;
-    twopc_link_finish(&participant->link, has_intent ? TWOPC_PREPARED : TWOPC_VALIDATED);
-    /* A prepared job stays, so that an older transaction can wound it. */
-    while (has_intent || participant->link.out.size > 0) job_sleep(job->job);
+    /* run() sends the vote. A prepared job stays, so that an older transaction can wound it. */
+    for (;;) job_sleep(job->job);
 }
 
 static void run_job(struct eval *job)
@@ -321,7 +318,14 @@ static void run(struct participant *participant)
     struct shard *shard = participant->twopc->shard;
     struct job *job = job_of(participant);
     const bool starts = participant->stage == STAGE_QUEUED;
-    if (job != NULL && participant->is_voting && has_log_caught_up(participant)) job_wake(job);
+    struct twopc_link *link = &participant->link;
+    if (job != NULL && participant->is_voting && link->last_type == TWOPC_RESULTS &&
+        has_log_caught_up(participant) && !job_is_aborted(job))
+        twopc_link_finish(link, participant->record.size > 0 ? TWOPC_PREPARED : TWOPC_VALIDATED);
+    if (link->last_type == TWOPC_VALIDATED && link->out.size == 0) {
+        destroy(participant);
+        return;
+    }
     if (starts ? !may_start(shard) : job != NULL && job_is_idle(job)) return;
     if (starts || (job != NULL && shard_ready(shard))) {
         struct eval eval = eval_of(participant);
@@ -331,11 +335,7 @@ static void run(struct participant *participant)
         shard->jobs.is_hit = false;
         if (job_of(participant) != NULL) return;
     }
-    if (participant->link.last_type == TWOPC_VALIDATED && participant->link.out.size == 0) {
-        destroy(participant);
-    } else {
-        fail(participant, failure_of(participant));
-    }
+    fail(participant, failure_of(participant));
 }
 
 void participant_run_all(struct twopc *twopc)

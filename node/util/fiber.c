@@ -39,19 +39,21 @@ static void finish_switch(struct side *here, struct side *from)
     __sanitizer_finish_switch_fiber(here->frames, &from->stack, &from->stack_size);
 }
 
-/* Avoids swapcontext(), which makes AddressSanitizer clear the stack's shadow memory. */
+/* swapcontext() saves a system call, but makes AddressSanitizer clear the stack's shadow memory. */
 static void switch_context(struct side *here, struct side *there)
 {
     volatile bool is_back = false;
+    if (__sanitizer_start_switch_fiber == NULL) {
+        CHECK(swapcontext(&here->context, &there->context) == 0);
+        return;
+    }
     CHECK(getcontext(&here->context) == 0);
     if (is_back) {
         finish_switch(here, there);
         return;
     }
     is_back = true;
-    if (__sanitizer_start_switch_fiber != NULL) {
-        __sanitizer_start_switch_fiber(&here->frames, there->stack, there->stack_size);
-    }
+    __sanitizer_start_switch_fiber(&here->frames, there->stack, there->stack_size);
     CHECK(setcontext(&there->context) == 0);
 }
 
@@ -68,7 +70,7 @@ static void enter(uint32_t high, uint32_t low)
 
 __attribute__((noinline)) static void make_context(struct fiber *fiber)
 {
-    CHECK(getcontext(&fiber->own.context) == 0);
+    if (fiber->own.context.uc_stack.ss_sp == NULL) CHECK(getcontext(&fiber->own.context) == 0);
     const uint64_t address = (uintptr_t)fiber;
     fiber->own.context.uc_stack = (stack_t){.ss_sp = fiber->memory + GUARD_SIZE,
                                             .ss_size = STACK_SIZE};
