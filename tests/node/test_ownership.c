@@ -164,7 +164,7 @@ TEST(ownership, a_command_that_needs_an_unreachable_shard_changes_nothing)
         "kv.txn if 2 absent c absent a then 1 3 set b 5",
         "kv.txn if 2 exists b absent a then 1 3 set b 5",
         "multi\r\nincr b\r\nincr a\r\nexec",
-        "multi\r\nincr b\r\nselect 2\r\nincr b\r\nexec",
+        "multi\r\nincr b\r\nselect 1\r\nincr b\r\nexec",
         "multi\r\ndbsize\r\nexec",
         "multi\r\nincr b\r\nflushdb\r\nexec",
         "select 2\r\nmulti\r\nflushall\r\nexec",

@@ -1,4 +1,4 @@
-/* Cross-shard transactions under contention, and their cost. */
+/* Cross-shard transactions under contention and expiry, and their cost. */
 #include "tests/sim/scenario_twopc.h"
 
 #define COUNT(items) (sizeof(items) / sizeof((items)[0]))
@@ -139,5 +139,64 @@ TEST(twopc, blocking_pops_deliver_each_element_once_while_leaders_and_slots_move
     scenario_healthy(sim);
     for (uint32_t i = 0; i < ELEMENT_COUNT; i++) EXPECT_EQ(pop_counts[i], 1);
     for (uint32_t i = 0; i < COUNT(consumers); i++) sim_session_close(sessions[i]);
+    scenario_end(sim);
+}
+
+static int64_t call_number(struct sim_session *client, const char *line)
+{
+    EXPECT_NE(scenario_call(client, line)[0], '-');
+    return client->reply.nodes[client->reply.count - 1].integer;
+}
+
+TEST(twopc, renamed_key_keeps_its_relative_and_absolute_ttls)
+{
+    struct sim *sim = begin(25);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_EQ(call_number(client, "HSETEX {c}h EX 600 FIELDS 1 relative 1"), 1);
+    EXPECT_EQ(call_number(client, "HSETEX {c}h EXAT 1800000000 FIELDS 1 absolute 1"), 1);
+    EXPECT_EQ(call_number(client, "EXPIRE {c}h 900"), 1);
+    EXPECT_TEXT(scenario_call(client, "RENAME {c}h {p}h"), OK_REPLY);
+    for (uint32_t i = 0; i < sim->node_count; i++) sim->nodes[i].wall_offset_ms = 3600000;
+    sim_run_for(sim, 3000);
+    assert_in_range(call_number(client, "HTTL {p}h FIELDS 1 relative"), 596, 598);
+    assert_in_range(call_number(client, "TTL {p}h"), 896, 898);
+    EXPECT_EQ(call_number(client, "HEXPIRETIME {p}h FIELDS 1 absolute"), 1800000000);
+    scenario_end(sim);
+}
+
+/* A key expires during the first attempt, and the second one pauses expiry. */
+TEST(twopc, long_script_counts_the_same_keys_throughout)
+{
+    struct sim *sim = begin(26);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(
+        scenario_call(
+            client,
+            "EVAL \"for i = 1, 50 do redis.call('set', '{p}' .. i, i, 'px', 10 * i) end\" 1 p"),
+        NIL);
+    EXPECT_EQ(
+        call_number(
+            client,
+            "EVAL \"local n = redis.call('dbsize') for _ = 1, 40 do redis.call('get', 'b') end "
+            "return n - redis.call('dbsize')\" 1 c"),
+        0);
+    EXPECT_LE(1, leader_of(sim, COORDINATOR)->distributed.stats.restart_count);
+    scenario_end(sim);
+}
+
+TEST(twopc, transaction_queues_behind_a_roll_forward)
+{
+    struct sim *sim = begin(27);
+    struct sim_session *writer = scenario_connect(sim, 0);
+    const struct shard *coordinator = leader_of(sim, COORDINATOR);
+    sim_shard_leader(sim, COORDINATOR)->config.entry_effects_max = 2;
+    sim_session_send(writer, "EVAL \"for _ = 1, 3 do redis.call('incr', 'c') end "
+                             "for i = 1, 99 do redis.call('set', '{c}' .. i, i) end\" 1 c");
+    RUN_UNTIL(sim, coordinator->jobs.roll_forward != NULL)
+    for (uint32_t i = 0; i < sim->node_count; i++)
+        sim_core(sim, COORDINATOR, i)->disk.stalled_until = sim->now + 50 * SIM_MS;
+    const uint64_t restart_count = coordinator->distributed.stats.restart_count;
+    EXPECT_TEXT(scenario_call(scenario_connect(sim, 0), "MGET c p"), TWO(3, 0));
+    EXPECT_EQ(coordinator->distributed.stats.restart_count, restart_count);
     scenario_end(sim);
 }
