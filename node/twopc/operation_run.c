@@ -73,6 +73,13 @@ static bool has_failed(const struct run *run)
 
 /* ---- copies of keys -------------------------------------------------------------------------- */
 
+static void call_copying(struct eval *part)
+{
+    part->write_set->is_copying = true;
+    task_call(part);
+    part->write_set->is_copying = false;
+}
+
 /* Each shard has its own log time, so a TTL travels as the time that is left. */
 static void reply_export(struct eval *part)
 {
@@ -83,7 +90,7 @@ static void reply_export(struct eval *part)
     resp_put_int(part->out, is_absolute);
     resp_put_int(part->out, is_absolute ? (int64_t)(expiry_ms & ~EXPIRY_WALL) : left_ms);
     const uint64_t begin = part->out->size;
-    task_call(part);
+    call_copying(part);
     if (part->out->size > begin && part->out->data[begin] == RESP_ERROR)
         buf_shift(part->out, begin);
 }
@@ -102,7 +109,7 @@ static void restore(struct run *run, struct slice key, struct slice exported)
     if (is_absolute && ttl <= eval_now(run->job).wall_ms) ttl = run->job->now.wall_ms + 1;
     const struct slice args[] = {slice_text("restore"), key, number_int_text((int64_t)ttl, text),
                                  payload, slice_text("absttl")};
-    write_set_run(begin_part(run, args, is_absolute ? 5 : 4), task_call);
+    write_set_run(begin_part(run, args, is_absolute ? 5 : 4), call_copying);
     run->part.args = NULL;
     if (!has_failed(run)) run->reply->size = 0;
 }

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "node/shard/write_set.h"
 #include "node/types/collection.h"
 #include "node/types/type.h"
 
@@ -13,6 +14,32 @@ static void charge_work(void *eval, uint64_t size)
     task_work(eval, 1 + size / BUDGET_RDB_BYTES_PER_UNIT);
 }
 
+/* In a payload, the expiry of a field is a Unix time. A copy between shards must keep a relative TTL independent of
+ * the wall clocks, so it has twice the time that is left, or twice the Unix time plus 1. */
+static bool is_copy(const struct eval *eval)
+{
+    return eval->write_set != NULL && eval->write_set->is_copying;
+}
+
+static uint64_t encode_expiry(const struct eval *eval, struct moment now, uint64_t expiry)
+{
+    if (expiry == 0) return 0;
+    const uint64_t left_ms = (uint64_t)moment_left(now, expiry);
+    const uint64_t unix_ms = now.wall_ms + left_ms;
+    if (!is_copy(eval)) return unix_ms;
+    if ((expiry & EXPIRY_WALL) == 0) return (int64_t)left_ms > 0 ? 2 * left_ms : 2;
+    return unix_ms < INT64_MAX / 2 ? 2 * unix_ms + 1 : INT64_MAX;
+}
+
+static uint64_t decode_expiry(struct eval *eval, uint64_t number)
+{
+    if (!is_copy(eval)) return eval_expiry_at(eval, number);
+    const struct moment now = eval_now(eval);
+    if (number % 2 == 0) return now.log_ms + number / 2;
+    /* The field is alive by the clock of its owner, which may be behind. */
+    return eval_expiry_at(eval, number / 2 > now.wall_ms ? number / 2 : now.wall_ms + 1);
+}
+
 /* ---- DUMP ----------------------------------------------------------------------------------------------- */
 
 void cmd_dump_check_size(struct eval *eval, uint64_t size)
@@ -21,18 +48,13 @@ void cmd_dump_check_size(struct eval *eval, uint64_t size)
         task_fail(eval, "TOOBIG a DUMP must not exceed 65 MiB: read this key in parts");
 }
 
-static uint64_t unix_of(struct moment now, uint64_t expiry)
-{
-    return expiry != 0 ? now.wall_ms + (uint64_t)moment_left(now, expiry) : 0;
-}
-
-static uint64_t earliest_expiry(struct collection *hash, struct moment now)
+static uint64_t earliest_expiry(const struct eval *eval, struct collection *hash, struct moment now)
 {
     struct collection_walk *walk = collection_walk(hash, 0, collection_count(hash), WALK_NAMES);
     struct element field;
     uint64_t due_ms = 0;
     while (collection_next(walk, &field)) {
-        const uint64_t at_ms = unix_of(now, field.expiry_ms);
+        const uint64_t at_ms = encode_expiry(eval, now, field.expiry_ms);
         if (at_ms != 0 && (due_ms == 0 || at_ms < due_ms)) due_ms = at_ms;
     }
     return due_ms;
@@ -46,12 +68,13 @@ static bool dump_collection(struct eval *eval, struct rdb_writer *writer)
     const struct moment now = eval->now;
     struct element element;
     if (count == 0) return false;
-    if (type_table[writer->type].has_expiry) writer->due_ms = earliest_expiry(collection, now);
+    if (type_table[writer->type].has_expiry)
+        writer->due_ms = earliest_expiry(eval, collection, now);
     rdb_write_begin(writer, count);
     struct collection_walk *walk = collection_walk(collection, 0, count, 0);
     while (collection_next(walk, &element)) {
         cmd_dump_check_size(eval, writer->out->size + element.value.size);
-        element.expiry_ms = unix_of(now, element.expiry_ms);
+        element.expiry_ms = encode_expiry(eval, now, element.expiry_ms);
         rdb_write(writer, &element);
     }
     return true;
@@ -184,7 +207,7 @@ static void restore_collection(struct eval *eval, struct rdb_reader *reader, uin
     struct element element;
     collection_event(collection, EVENT_RESTORE);
     while (next(eval, reader, &element)) {
-        if (element.expiry_ms != 0) element.expiry_ms = eval_expiry_at(eval, element.expiry_ms);
+        if (element.expiry_ms != 0) element.expiry_ms = decode_expiry(eval, element.expiry_ms);
         if (eval_is_past(eval, element.expiry_ms)) continue;
         if (!type_table[reader->type].has_name) {
             collection_insert(collection, collection_count(collection), element.value);
