@@ -365,7 +365,7 @@ MUTANTS = [
         "node/shard/write_set_commit.c",
         "effect.previous_revision = before.previous;",
         "",
-        ["test_eval"],
+        ["sim --jobs"],
     ),
     (
         "scripts: messages do not wait for the entry",
@@ -587,8 +587,8 @@ MUTANTS = [
     (
         "flush: feeds are not told",
         "node/clients/feed_tell.c",
-        "           (effect->kind == EFFECT_FLUSH || span_has(&feed->span, effect->key));\n",
-        "           (effect->kind != EFFECT_FLUSH && span_has(&feed->span, effect->key));\n",
+        "EFFECT_FLUSH) return feed->sought_id == 0;",
+        "EFFECT_FLUSH) return false;",
         ["sim", "test_feed"],
     ),
     (

@@ -181,13 +181,30 @@ TEST(twopc, no_replica_reads_past_an_intent)
     scenario_end(sim);
 }
 
+/* The participant learns late that @write is committed. Meanwhile, @command runs and @operation starts. */
+static void migrate_in_doubt(struct sim_session *client, const char *write, const char *command,
+                             const char *operation)
+{
+    struct sim *sim = client->sim;
+    struct sim_host *host = &sim_shard_leader(sim, PARTICIPANT)->host;
+    send_until(client, write, DECIDED);
+    host->lost_types = 1u << BUS_TWOPC;
+    EXPECT_NE(receive(client)[0], '-');
+    EXPECT_EQ(scenario_call(client, command)[0], '+');
+    const uint64_t id = scenario_shard_submit(sim, operation);
+    sim_run_for(sim, 2000);
+    scenario_healthy(sim);
+    assert_non_null(sim->twopc.intents);
+    host->lost_types = 0;
+    scenario_shard_wait(sim, id);
+}
+
 TEST(twopc, migration_waits_for_an_intent)
 {
     struct sim *sim = begin(8);
     struct sim_session *client = scenario_connect(sim, 0);
     scenario_shard_run(sim, "MOVE 1 2");
-    leave_in_doubt(client, "MOVE c 1", 3000);
-    scenario_shard_run(sim, "MOVE 1 0");
+    migrate_in_doubt(client, "MOVE c 1", "PING", "MOVE 1 0");
     EXPECT_TEXT(scenario_call(client, "GET c"), NIL);
     EXPECT_TEXT(scenario_call(client, "SELECT 1"), OK_REPLY);
     EXPECT_TEXT(scenario_call(client, "GET c"), ONE(0));
@@ -217,16 +234,7 @@ TEST(twopc, late_flush_spares_keys_that_migrate_to_its_shard)
 {
     struct sim *sim = begin(10);
     struct sim_session *client = scenario_connect(sim, 0);
-    struct sim_host *host = &sim_shard_leader(sim, PARTICIPANT)->host;
-    send_until(client, "FLUSHDB", DECIDED);
-    host->lost_types |= 1u << BUS_TWOPC;
-    EXPECT_TEXT(receive(client), OK_REPLY);
-    EXPECT_TEXT(scenario_call(client, "MSET b 1 c 1"), OK_REPLY);
-    const uint64_t operation = scenario_shard_submit(sim, "MERGE 0 2");
-    sim_run_for(sim, 2000);
-    assert_non_null(sim->twopc.intents);
-    host->lost_types &= ~(1u << BUS_TWOPC);
-    scenario_shard_wait(sim, operation);
+    migrate_in_doubt(client, "FLUSHDB", "MSET b 1 c 1", "MERGE 0 2");
     EXPECT_TEXT(scenario_call(client, "MGET b c p"), "*3\r\n" ONE(1) ONE(1) NIL);
     scenario_end(sim);
 }
@@ -260,7 +268,9 @@ static bool has_message(const struct sim_node *node, enum twopc_type type)
 static void resume_with(struct sim *sim, struct sim_node *deposed, enum twopc_type type)
 {
     RUN_UNTIL(sim, has_message(deposed, type))
-    scenario_isolate(sim, deposed->number, false, true);
+    /* scenario_isolate() might reset the connection that carries its answer. */
+    for (uint32_t from = 0; from < sim->node_count; from++)
+        sim->net.is_blocked[from][deposed->number] = from != deposed->number;
     deposed->frozen_until = sim->now;
     sim_schedule(sim, sim->now, SIM_EVENT_THAW, deposed->id, 0);
     sim_run_for(sim, PROMPT_MS);
