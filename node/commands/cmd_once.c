@@ -295,8 +295,11 @@ static void run(struct eval *eval, struct slice key, struct once *once, uint64_t
 /* Only the records of the shard that owns the command's slot are complete. */
 static NOINLINE bool is_owned(struct eval *eval, const struct slice *inner)
 {
-    const struct slice key = getkeys_first(command_find(inner[0]), inner, eval->count - 3);
-    return key.size == 0 || ownership_admits_key(eval, key);
+    const struct command *command = command_find(inner[0]);
+    const struct slice key = getkeys_first(command, inner, eval->count - 3);
+    /* An ordinary command without a key, such as FLUSHDB, has the slot of the empty key. */
+    if (key.size == 0 && (command->kind != COMMAND_ORDINARY || eval->whole != NULL)) return true;
+    return ownership_admits_key(eval, key);
 }
 
 void cmd_kv_once(struct eval *eval)

@@ -527,7 +527,8 @@ static bool may_begin_job(const struct eval *eval)
 {
     const uint32_t distributed_count = eval->shard->distributed.script_count;
     if (distributed_is_promoted(&eval->session->head))
-        return distributed_count < DISTRIBUTED_SCRIPTS_MAX;
+        return distributed_count <
+               DISTRIBUTED_SCRIPTS_MAX / (eval->session->head.task.restart->is_starved ? 4 : 1);
     return eval->shard->jobs.script_count - distributed_count < EVAL_SCRIPT_JOBS_MAX;
 }
 

@@ -10,6 +10,8 @@
 #include "storage/base/mem.h"
 
 #define STARVED_MS 20u
+#define COPY_STARVED_MS                                                                            \
+    1000u /* For RENAME and SWAPDB, which a distributed job executes by copying. */
 #define DELAY_MS_MAX 50u
 #define RESOLUTION_MS 1000u /* After an election, for finding the leader and resolving intents. */
 #define WORKER_FACTOR 15u   /* As for a leader: see node/cluster/workers.h. */
@@ -69,6 +71,7 @@ COLD void distributed_promote(struct eval *eval)
     write_set_promote(eval);
     if (eval->is_local) return; /* The command now goes to the leader. */
     restart->is_distributed = true;
+    restart->is_starved = false;
     restart->is_shared = (eval->command->flags & CMD_WRITE) == 0;
     restart->ownership_revision = shard->ownership->marker_revision;
     if (restart->priority != 0) return;
@@ -87,6 +90,13 @@ static bool may_starve(const struct eval *eval)
            command->key_count_arg != 0 || eval->session->head.task.is_long;
 }
 
+static uint64_t patience_ms(const struct command *command)
+{
+    const bool copies = strncmp(command->name, "rename", strlen("rename")) == 0 ||
+                        strcmp(command->name, "swapdb") == 0;
+    return copies ? COPY_STARVED_MS : STARVED_MS;
+}
+
 COLD void distributed_wait(struct eval *eval, bool is_in_doubt)
 {
     struct shard *shard = eval->shard;
@@ -103,10 +113,11 @@ COLD void distributed_wait(struct eval *eval, bool is_in_doubt)
         eval->waits = false;
         eval_error(eval, "CLUSTERDOWN a key is locked by a transaction whose coordinator shard is "
                          "not available: the command was not executed, try again later");
-    } else if (!is_in_doubt && now_ms - restart->locked_ms >= STARVED_MS && may_starve(eval) &&
-               !restart->is_distributed &&
+    } else if (!is_in_doubt && now_ms - restart->locked_ms >= patience_ms(eval->command) &&
+               may_starve(eval) && !restart->cannot_queue && !restart->is_distributed &&
                shard->distributed.coordinator_count < DISTRIBUTED_COORDINATORS_MAX / 2) {
         distributed_promote(eval);
+        restart->is_starved = true;
     }
 }
 

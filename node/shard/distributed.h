@@ -13,7 +13,7 @@
 
 #define DISTRIBUTED_COORDINATORS_MAX 256u
 #define DISTRIBUTED_PARTICIPANTS_MAX 768u
-#define DISTRIBUTED_SCRIPTS_MAX 32u
+#define DISTRIBUTED_SCRIPTS_MAX 128u
 #define DISTRIBUTED_HOT_KEYS 8u
 #define DISTRIBUTED_POLL_MS 500u /* A blocked command checks the keys of other shards this often. */
 
@@ -26,6 +26,8 @@ struct head_restart {
     struct buf contended; /* Keys that its jobs found locked: u8 database, sized key. */
     bool is_distributed;
     bool is_shared;              /* Its distributed job only reads. */
+    bool is_starved;             /* It was promoted only to queue for a lock. */
+    bool cannot_queue;           /* It has a part that no distributed job can execute. */
     uint8_t failed_shard;        /* The one that was unavailable last. */
     uint64_t priority;           /* The lower one wins a lock conflict; 0: none yet. */
     uint64_t ownership_revision; /* Of the shard's slots, at the promotion. */

@@ -43,9 +43,7 @@ static bool is_removal(const struct command *command)
     return (command->flags & (CMD_FREES | CMD_MOVES)) != 0 && command->kind == COMMAND_ORDINARY;
 }
 
-/* True if @eval belongs to a script or transaction of a consumer, which reports the progress of its jobs that way. A
- * rejection would fail each job that the consumer takes. */
-static bool uses_job_credit(const struct eval *eval, int64_t size)
+bool growth_uses_job_credit(const struct eval *eval, int64_t size)
 {
     const struct command *command = eval->command;
     uint32_t *credit = &eval->session->client.job_credit;
@@ -77,7 +75,7 @@ NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
         after.value_size = before.value_size;
     const int64_t size = size_of(effect->key, &after, true) - size_of(effect->key, &before, true);
     const uint8_t database = (uint8_t)space_database(effect->space);
-    const bool drains = uses_job_credit(eval, size) || is_removal(eval->command);
+    const bool drains = growth_uses_job_credit(eval, size) || is_removal(eval->command);
     growth->removes |= drains;
     if (eviction_is_full(shard, database)) {
         growth->full_size += size;

@@ -42,5 +42,8 @@ const char *growth_rejection(struct shard *shard, const struct growth *growth);
 const char *growth_settle(struct shard *shard);
 /* Replies to the outermost command @eval with such an error. */
 void growth_reject(struct eval *eval, const char *rejection);
+/* True if @eval belongs to a script or transaction of a consumer, which reports the progress of its jobs that way. A
+ * rejection would fail each job that the consumer takes. */
+bool growth_uses_job_credit(const struct eval *eval, int64_t size);
 
 #endif

@@ -236,8 +236,11 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
         head->restart->retry_ms = context_now_ms(eval->core) + 1;
     job_drop(head->job);
     if (end == TASK_DONE) roll_forward_refresh(eval->shard);
-    if (end == TASK_LOCKED && is_ordinary && eval->shard->jobs.distributed_count > 0)
+    if (end == TASK_LOCKED && is_ordinary && eval->shard->jobs.distributed_count > 0) {
         ownership_note_locked(eval);
+    } else if (end == TASK_LOCKED && is_ordinary && eval->shard->intents.databases != 0) {
+        ownership_distribute(eval); /* Only such a job's wait for an intent times out. */
+    }
     const bool is_cause_excluded = head->pauses_expiry != before.pauses_expiry ||
                                    head->held_databases != before.held_databases;
     if (end != TASK_CONFLICT || is_cause_excluded || ++head->restarts < RESTARTS_MAX) return;

@@ -12,6 +12,9 @@
 #include "storage/base/check.h"
 
 #define ERROR_SIZE_MAX 256u
+#define UNREAD_SIZE_MAX (1024u * MIB)
+#define UNREAD_TEXT                                                                                \
+    "OOM the replies of the shards exceed transaction-memory-limit or 1 GiB: nothing was changed"
 
 static struct head_task *head_of(const struct coordinator *coordinator)
 {
@@ -65,6 +68,7 @@ uint64_t coordinator_owner(struct coordinator *coordinator, uint32_t database, s
 {
     struct shard *shard = coordinator->job->shard;
     const uint32_t slot = slot_of_key(key);
+    coordinator->databases |= 1u << database;
     if (ownership_owns(shard, database, slot)) return shard->id;
     const struct shard_migration *migration = &map_of(coordinator)->migration;
     if (migration->id != 0 && migration->id == coordinator->twopc->completed_migration_id &&
@@ -134,6 +138,14 @@ static void open_link(struct coordinator *coordinator, uint64_t shard)
                      &link->out);
 }
 
+/* Results pile up while the job sends more operations, or waits for another shard. */
+static bool is_overfull(const struct shard *shard, const struct twopc_link *link)
+{
+    const uint64_t size = link->in.size - link->in_start;
+    return size > shard_reply_limit(shard) &&
+           (size > UNREAD_SIZE_MAX || !write_set_has_memory(shard, size));
+}
+
 void coordinator_send(struct coordinator *coordinator, uint64_t shard,
                       const struct operation *operation)
 {
@@ -142,6 +154,7 @@ void coordinator_send(struct coordinator *coordinator, uint64_t shard,
     struct twopc_link *link = coordinator->links[shard];
     if (shard == coordinator->local) {
         operation_run(coordinator->write_set, operation, &link->in);
+        if (is_overfull(coordinator->job->shard, link)) task_fail(coordinator->job, UNREAD_TEXT);
     } else {
         link->is_corked = true;
         operation_encode(operation, &link->out);
@@ -179,13 +192,19 @@ struct operation_result coordinator_receive(struct coordinator *coordinator, uin
 
 /* ---- commit ---------------------------------------------------------------------------------- */
 
+/* A removal lets the other shards exceed their limits too, but not the budget of another database. */
+static uint8_t growth_flags(const struct coordinator *coordinator)
+{
+    if (!coordinator->removes && !coordinator->write_set->growth.removes) return 0;
+    return __builtin_popcount(coordinator->databases) == 1 ? OPERATION_REMOVES | OPERATION_DRAINS
+                                                           : OPERATION_REMOVES;
+}
+
 static void ask_for_votes(struct coordinator *coordinator, enum operation_kind kind)
 {
-    const bool removes = coordinator->removes || coordinator->write_set->growth.removes;
+    const struct operation operation = {.kind = kind, .flags = growth_flags(coordinator)};
     TWOPC_EACH(shard, coordinator->participants & ~coordinator->asked)
-        coordinator_send(
-            coordinator, shard,
-            &(struct operation){.kind = kind, .flags = removes ? OPERATION_REMOVES : 0});
+        coordinator_send(coordinator, shard, &operation);
     coordinator->asked = coordinator->participants;
 }
 
@@ -206,7 +225,7 @@ void coordinator_prepare(struct coordinator *coordinator)
     ask_for_votes(coordinator, write_set->whole.wrote ? OPERATION_PREPARE : OPERATION_VALIDATE);
     while (coordinator->voted != coordinator->participants) await_message(coordinator);
     write_set->growth.removes |= coordinator->removes;
-    write_set->growth.drains_full |= coordinator->removes;
+    write_set->growth.drains_full |= (growth_flags(coordinator) & OPERATION_DRAINS) != 0;
     if (write_set->whole.wrote && !shard_may_delete(coordinator->job->shard))
         task_fail(coordinator->job, "NOSPACE the disk is full: nothing was changed");
 }
@@ -256,6 +275,8 @@ void coordinator_deliver(struct twopc *twopc, const struct twopc_message *messag
         restart(coordinator, shard, (enum twopc_failure)message->code);
     } else if (!twopc_link_accept(coordinator->links[shard], message)) {
         restart(coordinator, shard, TWOPC_UNAVAILABLE);
+    } else if (is_overfull(twopc->shard, coordinator->links[shard])) {
+        buf_append(&coordinator->error, UNREAD_TEXT, sizeof UNREAD_TEXT);
     } else if (message->type != TWOPC_RESULTS) {
         coordinator->voted |= bit & coordinator->asked;
         if (message->type == TWOPC_PREPARED) coordinator->prepared |= bit;

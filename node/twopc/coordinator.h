@@ -20,7 +20,8 @@ struct coordinator {
     struct twopc_link *links[SHARDS_MAX];
     /* Sets of shards: all participants, those asked for their vote, those that voted, and those with an intent. */
     uint64_t participants, asked, voted, prepared;
-    bool removes; /* As growth.removes, in any shard. */
+    uint32_t databases; /* Those of its keys. */
+    bool removes;       /* As growth.removes, in any shard. */
     bool is_decided;
     struct buf error; /* Of a participant, with a terminator. */
 };

@@ -35,6 +35,7 @@ enum operation_flag {
     OPERATION_RESTRICTED = 8, /* Its user may not read all keys. */
     OPERATION_WROTE = 16,     /* Of a result. */
     OPERATION_REMOVES = 32,   /* Of a result and of PREPARE: as growth.removes. */
+    OPERATION_DRAINS = 64,    /* Of PREPARE: as growth.drains_full. */
 };
 
 enum operation_begin_flag {

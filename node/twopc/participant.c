@@ -284,7 +284,7 @@ static void run_job(struct eval *job)
     }
     if (operation.kind == OPERATION_PREPARE && !session->head.task.restart->is_shared) {
         write_set->growth.removes |= (operation.flags & OPERATION_REMOVES) != 0;
-        write_set->growth.drains_full |= (operation.flags & OPERATION_REMOVES) != 0;
+        write_set->growth.drains_full |= (operation.flags & OPERATION_DRAINS) != 0;
         write_set_put_intent(write_set, &participant->entry.id, &participant->record);
     }
     vote(participant, job);

@@ -302,15 +302,27 @@ static bool keys_fit(const struct planner *planner)
     return true;
 }
 
+/* Participants have no session of the client, so the size of the arguments stands for their growth. */
+static void charge_job_credit(struct planner *planner)
+{
+    const struct eval *part = planner->part;
+    const bool is_deferred = part->out->size == planner->begin;
+    uint64_t size = 0;
+    if (planner_is_outermost(planner) ||
+        (is_deferred ? (part->command->flags & CMD_WRITE) == 0 : !part->wrote))
+        return;
+    for (uint32_t i = 0; i < part->count; i++) size += GROWTH_KEY_SIZE + part->args[i].size;
+    planner->coordinator.removes |= growth_uses_job_credit(part, (int64_t)size);
+}
+
 bool planner_run_part(struct eval *part)
 {
     if (part->command->kind != COMMAND_ORDINARY && part->command->kind != COMMAND_WATCH)
         return false;
     struct planner *planner = planner_begin(part);
     const struct rule rule = rule_of(part->command);
-    planner->coordinator.removes |= (part->command->flags & CMD_MOVES) != 0;
     if (needs_plan(planner, rule.need)) {
-        if (keys_fit(planner)) rule.function(planner);
+        if (rule.function == planner_pop || keys_fit(planner)) rule.function(planner);
     } else if ((planner->shards & ~TWOPC_BIT(part->shard->id)) == 0) {
         return false;
     } else if (part->whole->command->kind == COMMAND_TRANSACTION) {
@@ -319,6 +331,7 @@ bool planner_run_part(struct eval *part)
         planner_forward(planner, planner->keys[0].shard);
     }
     planner_end(planner);
+    charge_job_credit(planner);
     return true;
 }
 

@@ -138,6 +138,7 @@ void planner_smove(struct planner *planner)
     if (!planner_take_number(planner, source.shard, &count) ||
         !planner_take_number(planner, source.shard, &is_member))
         return;
+    planner->coordinator.removes |= is_member != 0;
     /* The type of the target matters whenever the source exists. */
     if (count > 0) call_set(planner, is_member != 0 ? "sadd" : "scard", target, is_member != 0);
     if (is_member != 0 && source.shard == planner->coordinator.local) planner_finish_early(planner);

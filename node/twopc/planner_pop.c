@@ -34,6 +34,19 @@ static void block(const struct planner *planner, const struct blocking_request *
     blocking_wait(&waiter, request);
 }
 
+/* Like planner_take(). But a client that is already blocked stays so if a key gets another type. */
+static bool take_or_keep_waiting(struct planner *planner, uint64_t shard, struct slice *reply)
+{
+    struct eval *part = planner->part;
+    if (planner_take(planner, shard, reply)) return true;
+    if (!blocking_is_queued(part) || (part->command->flags & CMD_DELIVERS) != 0 ||
+        !slice_equal(*reply, slice_text("-" EVAL_WRONGTYPE_TEXT "\r\n")))
+        return false;
+    part->out->size = planner->begin;
+    *reply = slice_text(part->protocol == 3 ? "_\r\n" : "*-1\r\n");
+    return true;
+}
+
 /* True if the command fails before it looks at a key. It has been run then. */
 static bool is_malformed(struct planner *planner, bool blocks)
 {
@@ -59,7 +72,7 @@ void planner_pop(struct planner *planner)
         planner_add_args(planner, part->args + first + i, 1);
         planner_add_args(planner, part->args + end, part->count - end);
         call_and_note_waiter(planner, planner->keys[i].shard, may_block(planner));
-        if (!planner_take(planner, planner->keys[i].shard, &reply)) return;
+        if (!take_or_keep_waiting(planner, planner->keys[i].shard, &reply)) return;
         if (planner_is_null(reply)) continue;
         planner_reply(planner, reply);
         return;
@@ -81,6 +94,7 @@ static void move_element(struct planner *planner, struct slice bulk, bool from_l
     const struct slice push[] = {slice_text(to_left ? "lpush" : "rpush"), part->args[2],
                                  reply_read_string(&reader, RESP_BULK)};
     struct slice reply;
+    planner->coordinator.removes = true;
     planner_add_args(planner, push, sizeof push / sizeof push[0]);
     planner_call(planner, planner->keys[1].shard);
     if (planner->keys[0].shard == planner->coordinator.local) planner_finish_early(planner);
@@ -204,7 +218,7 @@ static bool read_streams(struct planner *planner, struct slice marks, bool waits
         call_and_note_waiter(planner, planner->keys[i].shard, waits);
     }
     for (uint32_t i = 0; i < planner->key_count; i++) {
-        if (!planner_take(planner, planner->keys[i].shard, &reply)) return true;
+        if (!take_or_keep_waiting(planner, planner->keys[i].shard, &reply)) return true;
         struct reader reader = reader_of(reply);
         if (reply_read_number(&reader, part->protocol == 3 ? RESP_MAP : RESP_ARRAY) != 1) continue;
         planner_check_reply_size(planner, planner->items.size + reply.size);

@@ -63,6 +63,21 @@ class CrossShard(unittest.TestCase):
         self.assertIsNone(self.call("BZMPOP", "0.05", 3, A, B, C, "MIN"))
         self.assertEqual(0, self.call("EXISTS", A, B, C))
 
+    def test_a_key_of_another_type_does_not_end_a_wait(self):
+        def queue_count():
+            return sum(int(node.call("INFO", "clients").split(b"total_blocking_keys:")[1].split()[0])
+                       for node in self.cluster.nodes)
+        popped = self.block("BLPOP", A, B, C, 0)
+        wait_until("the client is queued", queue_count)
+        self.call("MSET", A, 1, B, 1)
+        self.call("RPUSH", C, "x")
+        self.assertEqual([C, b"x"], popped.result())
+
+    def test_only_one_shard_executes_a_keyless_once(self):
+        replies = [self.enterContext(self.cluster.route(shard)).pipeline([("KV.ONCE", "s", 1, "SWAPDB", 0, 1)])[0]
+                   for shard in range(3)]
+        self.assertEqual(2, sum(isinstance(reply, ReplyError) for reply in replies), replies)
+
     def test_stream_readers_block_on_all_their_shards(self):
         for key in A, B:
             self.call("XADD", key, "1-1", "f", "old")

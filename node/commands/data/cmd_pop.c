@@ -107,7 +107,11 @@ void cmd_pop_push(struct collection *list, enum pop_end end, const struct slice 
 /* Opens the first existing key, narrows @pop to it and caps the count at its size. Returns NULL if no key exists. */
 static struct collection *open_first(struct eval *eval, struct pop *pop)
 {
+    /* A client that polls other shards stays blocked if a key gets another type. */
+    const struct blocked *blocked = eval->session->head.blocked;
+    const bool polls = blocked != NULL && blocked->is_distributed;
     for (uint32_t i = 0; i < pop->key_count; i++) {
+        if (polls && eval_peek(eval, pop->keys[i]).type != pop->type) continue;
         struct collection *collection = collection_open(eval, pop->keys[i], pop->type);
         const uint64_t count = collection_count(collection);
         if (count == 0) continue;
