@@ -113,7 +113,7 @@ class Features(rounds.Application):
         play(1)
         with resharding(cluster, databases):
             play(2)
-        self.assertGreater(cluster.cross_shard_writes(), 0)
+        wait_until("several shards have keys", lambda: sum(shard["keys"] > 0 for shard in cluster.shards().values()) > 1)
         for shard in (0, 1):
             lead(cluster, shard, third)
         third.kill()
