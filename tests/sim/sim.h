@@ -32,6 +32,7 @@
 #include "tests/sim/sim_scan.h"
 #include "tests/sim/sim_session.h"
 #include "tests/sim/sim_shard.h"
+#include "tests/sim/sim_token_feed.h"
 #include "tests/sim/sim_types.h"
 #include "tests/sim/sim_users.h"
 
@@ -150,7 +151,7 @@ struct sim_counts {
     uint64_t torn_writes, lost_sectors, turned_away, expired, ahead_turns, ahead_cuts;
     uint64_t lease_turns;
     uint64_t replicas_deleted, migrations, migrations_aborted, scans, pipelined, handoffs;
-    uint64_t decisions, intents_aborted, intents_large;
+    uint64_t decisions, intents_aborted, intents_large, token_changes;
     uint64_t reshards[SHARD_OPERATION_REBALANCE + 1];
     uint64_t joins, removals, changes[SIM_DEED_COUNT];
 };
@@ -184,6 +185,7 @@ struct sim {
     struct sim_members members;
     struct sim_reshard reshard;
     struct sim_scan scan;
+    struct sim_token_feed token_feed;
     struct sim_pipeline pipeline;
     struct check_owners owners;
     struct check_twopc twopc;

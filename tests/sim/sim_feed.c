@@ -141,7 +141,7 @@ void sim_feed_bytes(struct sim *sim, uint32_t number, struct slice bytes)
             take_error(sim, client, nodes->text);
         } else if (is_list && nodes->count == 2 && nodes[2].kind == RESP_BULK &&
                    sim->options.shards) {
-            hang_up(sim, client); /* scenario_split_feed.c checks feeds with tokens. */
+            hang_up(sim, client); /* sim_token_feed.c checks feeds with tokens. */
             step_in(sim, client, 500);
         } else if (is_list && nodes->count == 2 && nodes[1].kind == RESP_INT) {
             take_started(sim, client, (uint64_t)nodes[2].integer);
@@ -208,7 +208,7 @@ bool sim_feed_finished(struct sim *sim)
         const struct sim_feed_client *client = &sim->feeds.clients[i];
         if (position_of(client) < sim->feeds.target) return false;
     }
-    return true;
+    return sim_token_feed_finished(sim);
 }
 
 void sim_feed_init(struct sim *sim)

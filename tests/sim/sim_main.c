@@ -279,8 +279,8 @@ static void print_resharding(const struct sim_counts *c)
            done[SHARD_OPERATION_REBALANCE], c->migrations, c->migrations_aborted,
            c->replicas_deleted, c->scans, c->pipelined, c->handoffs);
     printf("%" PRIu64 " two-phase commits, with %" PRIu64 " large intents; %" PRIu64
-           " intents rolled back\n",
-           c->decisions, c->intents_large, c->intents_aborted);
+           " intents rolled back; %" PRIu64 " changes in feeds with tokens\n",
+           c->decisions, c->intents_large, c->intents_aborted, c->token_changes);
 }
 
 static bool has_resharded(const struct sim_counts *c)
@@ -290,7 +290,8 @@ static bool has_resharded(const struct sim_counts *c)
     }
     return c->migrations_aborted > 0 && c->replicas_deleted > 0 && c->scans > 0 &&
            c->pipelined > 0 && c->handoffs > 0 && c->transfers > 0 && c->locks > 0 &&
-           c->decisions > 0 && c->intents_large > 0 && c->intents_aborted > 0;
+           c->decisions > 0 && c->intents_large > 0 && c->intents_aborted > 0 &&
+           c->token_changes > 0;
 }
 
 int main(int argc, char **argv)

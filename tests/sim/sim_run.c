@@ -335,6 +335,7 @@ bool sim_run(struct sim *sim)
         sim_jobs_start(sim);
     } else {
         sim_bank_start(sim);
+        if (sim->options.shards) sim_token_feed_start(sim);
     }
     sim_feed_start(sim);
     sim_once_start(sim);
