@@ -113,7 +113,9 @@ class Features(rounds.Application):
         play(1)
         with resharding(cluster, databases):
             play(2)
-        wait_until("several shards have keys", lambda: sum(shard["keys"] > 0 for shard in cluster.shards().values()) > 1)
+        # Laravel's queue leaves only one key, and its cache happens to need no write across shards.
+        wait_until("several shards are used", lambda: cluster.cross_shard_writes() or
+                   sum(shard["keys"] > 0 for shard in cluster.shards().values()) > 1)
         for shard in (0, 1):
             lead(cluster, shard, third)
         third.kill()
