@@ -10,7 +10,7 @@
 struct sim_token_feed {
     struct prng prng;
     char token[1024]; /* Empty: the next feed starts from the present. */
-    /* By account, as positions in sim_bank.changes: no put before the first may arrive, and all from the second must. */
+    /* Positions in sim_bank.changes, by account: no put before the first may arrive, and all from the second must. */
     uint64_t allowed[SIM_BANK_ACCOUNTS], required[SIM_BANK_ACCOUNTS];
 };
 
