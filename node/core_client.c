@@ -18,6 +18,7 @@
 #include "node/bus/channel.h"
 #include "node/router/router.h"
 
+#define YOUNG_JOB_MS 100u
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */
 #define TURN_COMMANDS_MIN 16u  /* and as few when many have very many */
 #define INPUT_PAUSE_SIZE                                                                           \
@@ -285,6 +286,15 @@ static bool gives_way(const struct core *core)
            !list_empty(&core->blocking.signalled);
 }
 
+/* Hundreds of jobs may be waiting for other shards. Older ones are dispatched anyway, so that they can be cancelled. */
+static bool is_waiting(const struct core *core, const struct head *head)
+{
+    struct job *job = head->task.job;
+    return fetch_waits(head->fetch) ||
+           (job != NULL && head->task.restart != NULL &&
+            core->now_ms < head->task.restart->promoted_ms + YOUNG_JOB_MS && job_is_idle(job));
+}
+
 /* Runs what the session's input holds, at most @commands_max; @work has those whose turn is next. True: it has more
  * that could run at once. */
 static bool run_session(struct core *core, struct session *session, const struct list *work,
@@ -294,7 +304,7 @@ static bool run_session(struct core *core, struct session *session, const struct
     struct resp_parser *parser = &session->parser;
     if (session->head.is_paused || (session->head.lock != NULL && locks_sleeps(session)))
         return false;
-    if (fetch_waits(session->head.fetch)) {
+    if (is_waiting(core, &session->head)) {
         sessions_mark_ready(core, session);
         return false;
     }

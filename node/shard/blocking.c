@@ -412,6 +412,15 @@ static struct blocked *next_reader(struct core *core, struct blocking_queue *que
     return NULL;
 }
 
+/* What type_of() takes for a list in another shard may be a sorted set. */
+static void wake_for_foreign_zset(struct shard *shard, const struct blocking_queue *queue)
+{
+    struct blocked *first = first_of(&queue->for_zset);
+    if (first != NULL && first->is_asleep &&
+        ownership_is_foreign(shard, stored_of(shard, queue->database), key_of(queue)))
+        wake(first);
+}
+
 struct session *blocking_next(struct core *core)
 {
     struct blocking *blocking = &core->blocking;
@@ -421,6 +430,7 @@ struct session *blocking_next(struct core *core)
         budget_charge(&core->shard.budget, 1);
         if (is_spent) break;
         const enum key_type type = type_of(&core->shard, queue);
+        if (type == KEY_LIST) wake_for_foreign_zset(&core->shard, queue);
         struct blocked *first = next_reader(core, queue, type);
         if (first == NULL && type == KEY_LIST) first = first_of(&queue->for_list);
         if (first == NULL && type == KEY_ZSET) first = first_of(&queue->for_zset);
@@ -431,6 +441,11 @@ struct session *blocking_next(struct core *core)
         set_signal(blocking, queue, false); /* An awake waiter signals the queue when it leaves. */
     }
     return NULL;
+}
+
+bool blocking_has_waiters(const struct core *core)
+{
+    return core->blocking.place_count > 0;
 }
 
 bool blocking_is_due(const struct core *core)

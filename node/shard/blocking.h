@@ -165,6 +165,7 @@ bool blocking_is_cancelled(const struct blocked *blocked);
 enum blocking_step blocking_resume(struct blocked *blocked);
 /* True if running the session is pointless until it is marked ready. */
 bool blocking_sleeps(const struct session *session);
+bool blocking_has_waiters(const struct core *core);
 /* True if queues are signalled and writes are accepted. */
 bool blocking_is_due(const struct core *core);
 /* Wakes the first client that has an element available; the caller must run it now. NULL if there is none in this

@@ -171,6 +171,7 @@ static void await_message(struct coordinator *coordinator)
         coordinator->links[shard]->is_corked = false;
         twopc_link_flush(coordinator->links[shard]);
     }
+    coordinator->twopc->contacted |= coordinator->participants;
     job_sleep(coordinator->job->job);
 }
 

@@ -4,6 +4,10 @@
 #include "node/util/context.h"
 #include "storage/base/mem.h"
 
+/* The client's reply does not depend on COMMIT, which therefore waits this long for a message that it can travel with.
+ * It does not wait for some time after a participant has reported contention. */
+#define COMMIT_DELAY_MS 2u
+#define CONTENDED_MS 100u
 #define DELETE_DELAY_MS 10u /* The delete waits this long for an entry that it can share. */
 
 struct decision {
@@ -11,6 +15,7 @@ struct decision {
     uint64_t waiting; /* The participants that have not acknowledged it. */
     uint64_t batch;   /* The one that has it; 0: it is applied. */
     bool is_checked;  /* Its command was not rolled back. */
+    bool is_delayed;
     uint64_t due_ms;
 };
 
@@ -92,6 +97,7 @@ static void announce(struct twopc *twopc, struct decision *decision, enum twopc_
 static bool advance(struct twopc *twopc, struct decision *decision)
 {
     struct shard *shard = twopc->shard;
+    const uint64_t now_ms = context_now_ms(twopc->core);
     if (!decision->is_checked &&
         !view_find(shard, RESERVED_SPACE, key_of(twopc, decision), false).exists) {
         announce(twopc, decision, TWOPC_ABORT);
@@ -99,8 +105,14 @@ static bool advance(struct twopc *twopc, struct decision *decision)
     }
     decision->is_checked = true;
     if (decision->batch > shard->batches.retired_number) return true;
-    decision->batch = 0;
-    const bool is_due = twopc_is_due(twopc, decision->due_ms);
+    if (decision->batch != 0) {
+        decision->batch = 0;
+        decision->is_delayed = true;
+        decision->due_ms = now_ms + COMMIT_DELAY_MS;
+    }
+    const bool goes_now = (decision->waiting & twopc->contacted) != 0 ||
+                          now_ms < twopc->contended_ms + CONTENDED_MS;
+    const bool is_due = (decision->is_delayed && goes_now) || twopc_is_due(twopc, decision->due_ms);
     if (decision->waiting == 0 && (is_due || !batches_open_empty(&shard->batches)) &&
         shard_ready(shard) && !shard_is_full(shard) && shard_may_delete(shard)) {
         view_change(shard, (struct effect){.kind = EFFECT_DELETE, .key = key_of(twopc, decision)});
@@ -108,7 +120,8 @@ static bool advance(struct twopc *twopc, struct decision *decision)
     }
     if (is_due) {
         announce(twopc, decision, TWOPC_COMMIT);
-        decision->due_ms = context_now_ms(twopc->core) + TWOPC_RETRY_MS;
+        decision->is_delayed = false;
+        decision->due_ms = now_ms + TWOPC_RETRY_MS;
         (void)twopc_is_due(twopc, decision->due_ms); /* Only schedules it. */
     }
     return true;

@@ -5,6 +5,7 @@
 #include "node/commands/getkeys.h"
 #include "node/core.h"
 #include "node/monitoring/finding.h"
+#include "node/shard/blocking.h"
 #include "node/shard/databases.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/task_run.h"
@@ -19,7 +20,7 @@
 /* A participant that cannot start fails after this time, since its transaction holds locks elsewhere. */
 #define ADMISSION_MS 100u
 /* Unless a command waits, a resolution waits this long for an entry that it can share. */
-#define RESOLUTION_DELAY_MS 2u
+#define RESOLUTION_DELAY_MS 1u
 
 enum stage {
     STAGE_QUEUED,
@@ -40,7 +41,7 @@ struct participant {
     struct buf args;
     uint64_t due_ms;               /* The next step of its stage. */
     uint64_t due_batch, due_round; /* What its vote or its acknowledgment waits for. */
-    bool is_voting;
+    bool is_voting, has_reported_contention;
     struct audit_log_flush flush; /* Who flushes. A new leader does not know. */
 };
 
@@ -313,6 +314,14 @@ static enum twopc_failure failure_of(const struct participant *participant)
     return head->pauses_expiry ? TWOPC_EXPIRED : TWOPC_CONFLICT;
 }
 
+/* A blocked client may be waiting for what the transaction pushes. */
+static bool is_awaited(const struct participant *participant)
+{
+    const struct twopc *twopc = participant->twopc;
+    return twopc->shard->intents.has_waiters || twopc->had_waiters ||
+           blocking_has_waiters(twopc->core);
+}
+
 static void run(struct participant *participant)
 {
     struct shard *shard = participant->twopc->shard;
@@ -322,6 +331,11 @@ static void run(struct participant *participant)
     if (job != NULL && participant->is_voting && link->last_type == TWOPC_RESULTS &&
         has_log_caught_up(participant) && !job_is_aborted(job))
         twopc_link_finish(link, participant->record.size > 0 ? TWOPC_PREPARED : TWOPC_VALIDATED);
+    if (link->last_type == TWOPC_PREPARED && !participant->has_reported_contention &&
+        is_awaited(participant)) {
+        participant->has_reported_contention = true;
+        notify(participant, TWOPC_CONTENDED);
+    }
     if (link->last_type == TWOPC_VALIDATED && link->out.size == 0) {
         destroy(participant);
         return;
@@ -409,7 +423,7 @@ static void resolve(struct participant *participant)
     struct twopc *twopc = participant->twopc;
     struct shard *shard = twopc->shard;
     struct intent intent;
-    const bool is_urgent = shard->intents.has_waiters || !batches_open_empty(&shard->batches);
+    const bool is_urgent = is_awaited(participant) || !batches_open_empty(&shard->batches);
     if (!shard_ready(shard) || (!is_urgent && !twopc_is_due(twopc, participant->due_ms))) return;
     if (!load_intent(participant, &intent) ||
         !intents_may_resolve(shard, &intent, participant->commits))

@@ -168,6 +168,7 @@ static void receive_as_leader(struct twopc *twopc, const struct twopc_message *m
         decisions_answer(twopc, message);
         break;
     case TWOPC_COMMITTED: decisions_acknowledge(twopc, message); break;
+    case TWOPC_CONTENDED: twopc->contended_ms = context_now_ms(twopc->core); break;
     case TWOPC_WAKE:
         if (message->code < SPACE_DATABASES)
             blocking_signal_named(twopc->core, message->code, message->data);
@@ -205,7 +206,8 @@ bool twopc_is_due(struct twopc *twopc, uint64_t time_ms)
 void twopc_turn(struct core *core)
 {
     struct twopc *twopc = twopc_of(core);
-    if (twopc->is_active && twopc->shard->intents.has_waiters) participant_resolve_all(twopc);
+    twopc->had_waiters = twopc->shard->intents.has_waiters;
+    if (twopc->is_active && twopc->had_waiters) participant_resolve_all(twopc);
     twopc->shard->intents.has_waiters = false;
 }
 
@@ -229,6 +231,7 @@ static NOINLINE void serve(struct twopc *twopc)
     participant_run_all(twopc);
     participant_resolve_all(twopc);
     decisions_turn(twopc);
+    twopc->contacted = 0;
     send_answers(twopc);
     if (twopc->coordinators.by_id.used + twopc->participants.by_id.used > 0) {
         twopc->busy_ms = now_ms;
@@ -253,7 +256,8 @@ uint64_t twopc_flush(struct core *core)
     if (twopc == NULL || !twopc->is_active) return UINT64_MAX;
     const struct shard *shard = twopc->shard;
     if (shard->distributed.wakeups.size > 0) send_wakeups(twopc);
-    if (awaits_log(twopc) && (twopc->retired != shard->batches.retired_number ||
+    const bool has_new_waiters = shard->intents.has_waiters && !twopc->had_waiters;
+    if (awaits_log(twopc) && (has_new_waiters || twopc->retired != shard->batches.retired_number ||
                               twopc->confirmed != shard->confirmed_seen))
         context_wake(core);
     return twopc->deadline_ms;

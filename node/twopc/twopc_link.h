@@ -19,8 +19,9 @@ enum twopc_type {
     TWOPC_COMMIT,
     TWOPC_ABORT,
     TWOPC_COMMITTED,
-    TWOPC_QUERY, /* Requests the outcome, and aborts a transaction that has none yet. */
-    TWOPC_WAKE,  /* For blocked clients. The code is a database, and the data a key. */
+    TWOPC_QUERY,     /* Requests the outcome, and aborts a transaction that has none yet. */
+    TWOPC_WAKE,      /* For blocked clients. The code is a database, and the data a key. */
+    TWOPC_CONTENDED, /* Commands wait for locks of the participant, so COMMIT must not be delayed. */
 };
 
 enum twopc_failure {

@@ -32,11 +32,14 @@ struct twopc {
     struct shard *shard;
     uint64_t term;        /* 0: this replica does not lead. */
     bool is_active;       /* Something may be left to do. */
+    bool had_waiters;     /* intents.has_waiters in the last iteration. */
     uint64_t last_number; /* Of a transaction id. */
     struct twopc_table coordinators, participants, decisions;
     struct buf answers;              /* Those of twopc_answer() that wait for their read round. */
     uint64_t retired, confirmed;     /* The batch and the read round that twopc_serve() saw. */
     uint64_t tick_ms, deadline_ms;   /* For heartbeats; for the next resolution or retry. */
+    uint64_t contacted;              /* The shards that get operations in this iteration. */
+    uint64_t contended_ms;           /* When TWOPC_CONTENDED last arrived. */
     uint64_t busy_ms;                /* When a distributed job last existed. */
     uint64_t completed_migration_id; /* Its target probably owns the slots, though the map lags. */
 };

@@ -73,6 +73,23 @@ class CrossShard(unittest.TestCase):
         self.call("RPUSH", C, "x")
         self.assertEqual([C, b"x"], popped.result())
 
+    def test_clients_wait_for_different_types_of_the_same_keys(self):
+        def blocking_keys():
+            return sum(int(node.call("INFO", "everything").split(b"total_blocking_keys:")[1].split()[0])
+                       for node in self.cluster.nodes)
+        wait_until("nobody waits", lambda: blocking_keys() == 0)
+        reader = self.block("XREAD", "BLOCK", 0, "STREAMS", A, B, 0, 0)
+        wait_until("the reader waits", lambda: blocking_keys() == 2)
+        for_list = self.block("BLPOP", A, B, C, 0)
+        wait_until("the pop waits", lambda: blocking_keys() == 3)
+        for_zset = self.block("BZPOPMIN", A, B, 0)
+        self.call("ZADD", B, 1, "z")
+        self.assertEqual([B, b"z", b"1"], for_zset.result())
+        self.call("RPUSH", A, "x", "y")
+        self.assertEqual([A, b"x"], for_list.result())
+        self.call("XADD", B, "1-1", "f", "v")
+        self.assertEqual([[B, [[b"1-1", [b"f", b"v"]]]]], reader.result())
+
     def test_only_one_shard_executes_a_keyless_once(self):
         replies = [self.enterContext(self.cluster.route(shard)).pipeline([("KV.ONCE", "s", 1, "SWAPDB", 0, 1)])[0]
                    for shard in range(3)]

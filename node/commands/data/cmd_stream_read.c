@@ -1,6 +1,7 @@
 /* cmd_stream_read.c - XREAD and XREADGROUP: blocking and non-blocking reads of new stream entries. */
 #include "node/commands/data/cmd_stream.h"
 #include "node/shard/blocking.h"
+#include "node/shard/ownership_guard.h"
 #include "node/shard/shard.h"
 
 #define SYNTAX_TEXT "ERR syntax error"
@@ -101,6 +102,13 @@ static void open_source(const struct read *read, uint32_t i)
     struct eval *eval = read->eval;
     struct source *source = &read->sources[i];
     const uint32_t at = eval->count - read->key_count + i;
+    /* A client that polls other shards stays blocked if a key gets another type, which only the planner allows. */
+    const struct head *head = &eval->session->head;
+    if (blocking_is_queued(eval) && head->blocked->is_distributed && !read->is_grouped &&
+        !distributed_is_promoted(head) && eval_peek(eval, read->keys[i]).type != KEY_STREAM) {
+        ownership_distribute(eval);
+        task_abort(eval);
+    }
     source->stream = stream_entries_open(eval, read->keys[i]);
     if (read->is_grouped && !stream_groups_find(&source->stream, read->group, &source->group)) {
         eval_errorf(eval,
