@@ -144,6 +144,13 @@ class Commands(Base):
                          ["OK", [None, b"2"], "OK", [b"1", None]])
         self.assertEqual(whole.call("KV.RANGE", "here", "herf", "KEYS"), [b"here"])
 
+    def test_a_blocked_client_counts_only_on_its_own_node(self):
+        client, key, leader = self.connect(), self.key(1), self.cluster.shard_leader(1)
+        self.block(client, "BLPOP", key, 0)
+        wait_until("the shard has the key, but not the client", lambda: {
+            b"total_blocking_keys:1", b"blocked_clients:0"} <= set(leader.call("INFO", "clients").split()))
+        self.assertIn(b"blocked_clients:1", self.nodes[3].call("INFO", "clients").split())
+
     def test_keys_in_any_position(self):
         client = self.connect()
         for shard in range(3):
