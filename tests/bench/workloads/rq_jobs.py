@@ -5,7 +5,7 @@ import multiprocessing
 import sys
 import time
 
-from redis import Redis
+from redis import Redis  # type: ignore[import]
 from rq import Queue, SimpleWorker
 
 CONCURRENCY = 4
