@@ -1,10 +1,10 @@
 #include "node/shard/distributed.h"
 
 #include "node/lua/script.h"
+#include "node/shard/job_inner.h"
 #include "node/shard/ownership_inner.h"
 #include "node/shard/write_set.h"
 #include "node/util/context.h"
-#include "node/util/fiber.h"
 #include "node/util/sharding.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
@@ -227,11 +227,11 @@ void *distributed_take_spare(struct buf *spares)
 
 void distributed_free_spares(struct distributed *distributed)
 {
-    while (distributed->spare_fibers.size > 0)
-        fiber_destroy(distributed_take_spare(&distributed->spare_fibers));
+    while (distributed->spare_jobs.size > 0)
+        job_free(distributed_take_spare(&distributed->spare_jobs));
     while (distributed->spare_machines.size > 0)
         script_destroy(distributed_take_spare(&distributed->spare_machines));
-    buf_close(&distributed->spare_fibers);
+    buf_close(&distributed->spare_jobs);
     buf_close(&distributed->spare_machines);
 }
 

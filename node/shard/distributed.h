@@ -59,10 +59,10 @@ struct distributed {
     bool (*run)(struct eval *eval);
     uint32_t coordinator_count, write_set_count, script_count;
     uint64_t last_priority;
-    struct hashtable locks;                  /* job_queue.c */
-    struct buf spare_fibers, spare_machines; /* Pointers, kept for the next jobs. */
-    struct distributed_waiters *waiters;     /* NULL: no other shard waits for elements. */
-    struct buf wakeups;                      /* For those: u64 shards, u8 database, sized key. */
+    struct hashtable locks;                /* job_queue.c */
+    struct buf spare_jobs, spare_machines; /* Pointers, kept for the next jobs. */
+    struct distributed_waiters *waiters;   /* NULL: no other shard waits for elements. */
+    struct buf wakeups;                    /* For those: u64 shards, u8 database, sized key. */
     struct distributed_stats stats;
 };
 

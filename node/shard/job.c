@@ -66,17 +66,17 @@ static void add_to_list(struct jobs *jobs, struct job *job)
 static struct job *job_create(const struct eval *eval, void (*function)(struct eval *eval))
 {
     struct shard *shard = eval->shard;
-    struct job *job = mem_alloc(sizeof *job + ROOM_SIZE);
-    *job = (struct job){
-        .eval = *eval,
-        .task = {.function = job_function,
-                 .arena = {.room = (uint8_t *)(job + 1), .room_size = ROOM_SIZE},
-                 .uses_delta = eval->session->head.task.is_large},
-        .fiber = fiber_reuse(distributed_take_spare(&shard->distributed.spare_fibers), job_main,
-                             job),
-        .function = function,
-        .begun_ms = context_now_ms(eval->core),
-        .ran_ms = context_now_ms(eval->core)};
+    struct job *job = distributed_take_spare(&shard->distributed.spare_jobs);
+    struct fiber *fiber = job != NULL ? job->fiber : NULL;
+    if (job == NULL) job = mem_alloc(sizeof *job + ROOM_SIZE);
+    *job = (struct job){.eval = *eval,
+                        .task = {.function = job_function,
+                                 .arena = {.room = (uint8_t *)(job + 1), .room_size = ROOM_SIZE},
+                                 .uses_delta = eval->session->head.task.is_large},
+                        .fiber = fiber_reuse(fiber, job_main, job),
+                        .function = function,
+                        .begun_ms = context_now_ms(eval->core),
+                        .ran_ms = context_now_ms(eval->core)};
     add_to_list(&shard->jobs, job);
     job_isolation_open(job);
     job->eval.waits = false;
@@ -136,10 +136,15 @@ void job_drop(struct job *job)
     job_isolation_close(job);
     arena_close(&job->task.arena, &jobs->to_free);
     if (job_is_distributed(job)) {
-        buf_append(&shard->distributed.spare_fibers, &job->fiber, sizeof(void *));
+        buf_append(&shard->distributed.spare_jobs, &job, sizeof(void *));
     } else {
-        fiber_destroy(job->fiber);
+        job_free(job);
     }
+}
+
+void job_free(struct job *job)
+{
+    fiber_destroy(job->fiber);
     mem_free(job);
 }
 

@@ -54,6 +54,7 @@ static inline bool job_conflicts(const struct job *holder, const struct job *job
 {
     return holder != job && !(holder->is_shared && job != NULL && job->is_shared);
 }
+void job_free(struct job *job); /* It has been dropped. */
 /* Makes the job one of the first jobs.scanned_count. */
 void job_make_scanned(struct job *job);
 /* Adds @key to job.held. */

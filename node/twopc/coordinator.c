@@ -12,6 +12,8 @@
 #include "storage/base/check.h"
 
 #define ERROR_SIZE_MAX 256u
+/* An iteration starts only a few transactions, so that participants work while this shard starts the next ones. */
+#define START_COMMANDS (BUDGET_COMMANDS / 16)
 #define UNREAD_SIZE_MAX (1024u * MIB)
 #define UNREAD_TEXT                                                                                \
     "OOM the replies of the shards exceed transaction-memory-limit or 1 GiB: nothing was changed"
@@ -40,6 +42,7 @@ void coordinator_init(struct coordinator *coordinator, struct write_set *write_s
         .twopc = twopc, .write_set = write_set, .job = job, .local = shard->id};
     twopc_insert(&twopc->coordinators, &coordinator->entry, &id);
     twopc->is_active = true;
+    budget_charge(&shard->budget, START_COMMANDS);
     shard->distributed.coordinator_count++;
     shard->distributed.stats.restart_count += head_of(coordinator)->restart->attempt_count++ > 0;
     head_of(coordinator)->restart->shards = 0;

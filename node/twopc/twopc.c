@@ -15,7 +15,7 @@
 #include "storage/base/mem.h"
 
 #define TICK_MS 10u
-#define SPARES_MS 5000u /* Unused fibers and Lua machines are kept this long. */
+#define SPARES_MS 5000u /* Unused jobs and Lua machines are kept this long. */
 #define ANSWERS_MAX 4096u
 #define NUMBER_TIME_SHIFT 20u
 

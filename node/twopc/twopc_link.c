@@ -28,17 +28,19 @@ bool twopc_link_decode(const struct bus_message *raw, struct twopc_message *mess
 
 void twopc_link_send(struct core *core, const struct twopc_message *message)
 {
-    struct buf body = {0};
+    uint8_t small[KIB];
+    struct buf large = {0};
+    const uint64_t size = HEADER_SIZE + message->data.size;
     if (message->peer.node == 0) return;
-    uint8_t *at = buf_extend(&body, HEADER_SIZE + message->data.size);
+    uint8_t *at = size <= sizeof small ? small : buf_extend(&large, size);
     at[0] = (uint8_t)message->type;
     at[1] = message->code;
     memcpy(at + 2, message->id.bytes, INTENT_ID_SIZE);
     put_u64(at + 27, message->offset);
     put_u64(at + 35, message->received);
     if (message->data.size > 0) memcpy(at + HEADER_SIZE, message->data.data, message->data.size);
-    bus_send(core, message->peer, BUS_TWOPC, buf_slice(&body));
-    buf_close(&body);
+    bus_send(core, message->peer, BUS_TWOPC, slice_of(at, size));
+    buf_close(&large);
 }
 
 void twopc_link_notify(struct core *core, struct bus_address to, enum twopc_type type,

@@ -1,5 +1,8 @@
+/* The fortified longjmp() rejects a jump to another stack. */
+#undef _FORTIFY_SOURCE
 #include "node/util/fiber.h"
 
+#include <setjmp.h>
 #include <sys/mman.h>
 #include <ucontext.h>
 
@@ -16,9 +19,11 @@
 __attribute__((weak)) void __sanitizer_start_switch_fiber(void **, const void *, size_t);
 __attribute__((weak)) void __sanitizer_finish_switch_fiber(void *, const void **, size_t *);
 __attribute__((weak)) void __asan_unpoison_memory_region(const volatile void *, size_t);
+__attribute__((weak)) void __tsan_init(void);
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
 struct side {
+    jmp_buf jump;
     ucontext_t context;
     const void *stack;
     size_t stack_size;
@@ -27,6 +32,8 @@ struct side {
 
 struct fiber {
     struct side own, caller;
+    jmp_buf start; /* The beginning of enter(), whose frame outlives each function. */
+    bool has_entered, is_restarted;
     uint8_t *memory;
     void (*function)(void *argument);
     void *argument;
@@ -39,21 +46,29 @@ static void finish_switch(struct side *here, struct side *from)
     __sanitizer_finish_switch_fiber(here->frames, &from->stack, &from->stack_size);
 }
 
-/* swapcontext() saves a system call, but makes AddressSanitizer clear the stack's shadow memory. */
+static bool is_sanitized(void)
+{
+    return __sanitizer_start_switch_fiber != NULL || __tsan_init != NULL;
+}
+
+/* setcontext() makes a system call, but the sanitizers cannot follow a longjmp() between stacks. */
+static bool may_jump(const struct fiber *fiber)
+{
+    return fiber->has_entered && !is_sanitized();
+}
+
+/* Avoids swapcontext(), which makes AddressSanitizer clear the stack's shadow memory. */
 static void switch_context(struct side *here, struct side *there)
 {
     volatile bool is_back = false;
-    if (__sanitizer_start_switch_fiber == NULL) {
-        CHECK(swapcontext(&here->context, &there->context) == 0);
-        return;
-    }
     CHECK(getcontext(&here->context) == 0);
     if (is_back) {
         finish_switch(here, there);
         return;
     }
     is_back = true;
-    __sanitizer_start_switch_fiber(&here->frames, there->stack, there->stack_size);
+    if (__sanitizer_start_switch_fiber != NULL)
+        __sanitizer_start_switch_fiber(&here->frames, there->stack, there->stack_size);
     CHECK(setcontext(&there->context) == 0);
 }
 
@@ -61,8 +76,11 @@ static void switch_context(struct side *here, struct side *there)
 static void enter(uint32_t high, uint32_t low)
 {
     /* NOLINTNEXTLINE(performance-no-int-to-ptr) */
-    struct fiber *fiber = (struct fiber *)(uintptr_t)((uint64_t)high << 32 | low);
+    struct fiber *volatile fiber = (struct fiber *)(uintptr_t)((uint64_t)high << 32 | low);
     finish_switch(&fiber->own, &fiber->caller);
+    fiber->has_entered = true;
+    if (may_jump(fiber)) (void)_setjmp(fiber->start); /* Both returns continue alike. */
+    fiber->is_restarted = false;
     fiber->function(fiber->argument);
     fiber->has_returned = true;
     fiber_pause(fiber);
@@ -70,7 +88,7 @@ static void enter(uint32_t high, uint32_t low)
 
 __attribute__((noinline)) static void make_context(struct fiber *fiber)
 {
-    if (fiber->own.context.uc_stack.ss_sp == NULL) CHECK(getcontext(&fiber->own.context) == 0);
+    CHECK(getcontext(&fiber->own.context) == 0);
     const uint64_t address = (uintptr_t)fiber;
     fiber->own.context.uc_stack = (stack_t){.ss_sp = fiber->memory + GUARD_SIZE,
                                             .ss_size = STACK_SIZE};
@@ -107,20 +125,29 @@ struct fiber *fiber_reuse(struct fiber *fiber, void (*function)(void *argument),
     fiber->function = function;
     fiber->argument = argument;
     fiber->has_returned = false;
-    make_context(fiber);
+    fiber->is_restarted = true;
+    if (!may_jump(fiber)) make_context(fiber);
     return fiber;
 }
 
 bool fiber_resume(struct fiber *fiber)
 {
     CHECK(!fiber->has_returned);
+    if (!is_sanitized()) {
+        if (_setjmp(fiber->caller.jump) != 0) return fiber->has_returned;
+    }
+    if (may_jump(fiber)) _longjmp(fiber->is_restarted ? fiber->start : fiber->own.jump, 1);
     switch_context(&fiber->caller, &fiber->own);
     return fiber->has_returned;
 }
 
 void fiber_pause(struct fiber *fiber)
 {
-    switch_context(&fiber->own, &fiber->caller);
+    if (!may_jump(fiber)) {
+        switch_context(&fiber->own, &fiber->caller);
+    } else if (_setjmp(fiber->own.jump) == 0) {
+        _longjmp(fiber->caller.jump, 1);
+    }
 }
 
 void fiber_destroy(struct fiber *fiber)
