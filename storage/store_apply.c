@@ -4,6 +4,7 @@
 #include "storage/prewrite.h"
 #include "storage/store_disk.h"
 #include "storage/store_inner.h"
+#include "storage/store_space.h"
 
 /* ---- growing hints -------------------------------------------------------------------------------- */
 
@@ -93,6 +94,9 @@ NOINLINE void store_note_reserved(struct store *store, const struct hint_entry *
     offsets_note(&store->offsets, entry->key, entry->value, entry->revision);
     if (slice_equal(entry->key, reserved_databases()))
         note_databases(store, entry->value, entry->revision);
+    if (entry->value.size != sizeof(uint16_t) || !slice_equal(entry->key, STORE_GRACE_KEY)) return;
+    for (uint32_t left = get_u16(entry->value.data); left != 0; left &= left - 1)
+        store_grace_flush(store, (uint32_t)__builtin_ctz(left), revision_index(entry->revision));
 }
 
 bool store_has_commit_record(const struct store *store)

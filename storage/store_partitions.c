@@ -3,6 +3,7 @@
 #include "storage/base/check.h"
 #include "storage/hint_build.h"
 #include "storage/store_memory.h"
+#include "storage/store_space.h"
 
 #define SORT_SIZE 20u /* Bytes per key for sorting (keysort.h), which later hold the trees. */
 #define EFFECT_SIZE_TYPICAL 256u /* Used to estimate the number of effects. */
@@ -71,22 +72,27 @@ static bool is_too_big(const struct store_partition *partition)
            startup->size_max;
 }
 
+static bool is_own(const struct store_partition *partition, const struct hint_entry *entry)
+{
+    const struct keydir *any = partition->spaces->keydirs[0]; /* All keydirs share a seed. */
+    if (partition->modulus == 1 || entry->kind == EFFECT_FLUSH) return true;
+    /* Only the first partition may start a grace period. That key is deleted again at once. */
+    if (reserved_in(entry->space, entry->key) && slice_equal(entry->key, STORE_GRACE_KEY))
+        return partition->number == 0;
+    return keydir_partition(any, entry->key, partition->modulus) == partition->number;
+}
+
 static void apply_partition(void *context)
 {
     struct store_partition *partition = context;
     struct hint_entry entries[KEYDIR_WARM_MAX * STORE_PARTITIONS_MAX];
-    const struct keydir *any = partition->spaces->keydirs[0]; /* All keydirs share a seed. */
     struct shelf_file *file = shelf_find(partition->shelf, partition->file);
     uint32_t count = 0;
     while ((partition->err = hint_reader_some(&partition->reader, entries,
                                               KEYDIR_WARM_MAX * partition->count, &count)) == OK) {
         uint32_t own = 0;
         for (uint32_t i = 0; i < count; i++) {
-            const struct hint_entry *entry = &entries[i];
-            const bool is_own = partition->modulus == 1 || entry->kind == EFFECT_FLUSH ||
-                                keydir_partition(any, entry->key, partition->modulus) ==
-                                    partition->number;
-            if (is_own) entries[own++] = *entry;
+            if (is_own(partition, &entries[i])) entries[own++] = entries[i];
         }
         for (uint32_t i = 0; i < own; i++) {
             const uint32_t left = own - i;

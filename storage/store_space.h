@@ -78,6 +78,10 @@ struct store_rates {
     uint64_t retention_size, compaction_rate, scrub_rate; /* as in struct store_config */
 };
 void store_set_rates(struct store *store, const struct store_rates *rates);
+/* A transaction that flushes by deleting each key first puts and deletes this key, which starts the grace period. The
+ * value is a u16 mask of the stored databases. */
+#define STORE_GRACE_KEY                                                                            \
+    slice_of(RESERVED_PREFIX "flush-grace", sizeof RESERVED_PREFIX "flush-grace" - 1)
 /* Sets how long files are held after a flush (store_grace.h). Initially 0. */
 void store_set_flush_grace(struct store *store, uint64_t period_ms);
 

@@ -168,8 +168,9 @@ enum ctl_exit ctl_watch(struct ctl *ctl, const struct ctl_args *args)
     const struct kv_bytes limit_text = args->options[CTL_LIMIT];
     const bool has_number = from_text.data != NULL && range.from_token == NULL;
     if (has_number && !ctl_number(from_text, 0, INT64_MAX, &from)) {
-        return ctl_complain(ctl, CTL_USAGE, "usage",
-                            "--from takes a revision, or 0 for the oldest retained change");
+        return ctl_complain(
+            ctl, CTL_USAGE, "usage",
+            "--from takes a revision, a token, or 0 for the oldest retained change");
     }
     if (limit_text.data != NULL && !ctl_number(limit_text, 1, INT64_MAX, &limit)) {
         return ctl_complain(ctl, CTL_USAGE, "usage", "--limit takes a number, 1 or more");

@@ -10,7 +10,7 @@ replicas: 3
 # Number of initial members. It must equal replicas at installation; never change it afterwards.
 firstMembers: 3
 # Above 1, a Job splits database 0 over this many shards of three replicas, and rebalances after each upgrade. It never
-# removes a shard. Use at least a third of `replicas`. The keys of a command must then share a hash slot.
+# removes a shard. Use at least a third of `replicas`.
 shards: 1
 # The pod label that holds the zone, such as topology.kubernetes.io/zone if your Kubernetes copies that label from nodes
 # to pods. Also set topologySpreadConstraints.

@@ -90,6 +90,8 @@ static void run_and_note_flush(struct eval *part)
     write_set_run(part, run_flush);
     if (part->out->size == begin || part->out->data[begin] == '-') return;
     *(is_all ? &flushes->flushall : &flushes->flushdb) |= 1u << part->selected;
+    if (part->wrote)
+        flushes->stored |= (uint16_t)(is_all ? part->write_set->walked : 1u << part->database);
 }
 
 /* ---- parts ----------------------------------------------------------------------------------- */
@@ -224,6 +226,7 @@ static void run_job(struct eval *job)
            (state->messages.size > 0 && outbox_size(outbox) >= output_limit_max(job->core)))
         job_pause(job->job, true);
     if (eval_script_is_replaced(state)) task_exit(job, TASK_WAITS);
+    flushes_begin_grace(job, state->flushes);
     const uint32_t ordinal = job->shard->batches.open->effect_count;
     write_set_commit(&state->write_set);
     if (state->planner != NULL) planner_commit(state->planner);

@@ -9,6 +9,7 @@
 #include "node/shard/eval.h"
 #include "node/users/audit_log.h"
 #include "storage/base/mem.h"
+#include "storage/store_space.h"
 
 struct flush {
     struct list all;
@@ -119,11 +120,21 @@ static void confirm_each(const struct eval *job, const char *command, uint32_t d
     }
 }
 
+void flushes_begin_grace(const struct eval *job, struct flushes_by_key flushes)
+{
+    uint8_t value[sizeof flushes.stored];
+    if (flushes.stored == 0 || !shard_may_delete(job->shard)) return;
+    put_u16(value, flushes.stored);
+    shard_put_own(job->shard, STORE_GRACE_KEY, slice_of(value, sizeof value));
+    shard_drop_own(job->shard, STORE_GRACE_KEY);
+}
+
 void flushes_confirm_job(const struct eval *job, struct flushes_by_key flushes, uint32_t ordinal)
 {
     if (job->shard->batches.open->effect_count == ordinal) return; /* The job changed nothing. */
     confirm_each(job, "FLUSHALL", flushes.flushall, ordinal);
     confirm_each(job, "FLUSHDB", flushes.flushdb, ordinal);
+    if (flushes.swap[0] != 0) confirm_each(job, flushes.swap, 1u << job->selected, ordinal);
 }
 
 void flushes_confirm_intent(struct core *core, const struct audit_log_flush *line, uint32_t ordinal)
@@ -159,6 +170,8 @@ static void record_event(struct core *core, const struct audit_log_flush *line)
 {
     struct event event = {.kind = EVENT_FLUSH, .state = line->revision_before};
     struct buf text = {0};
+    /* The events of other shards get their label when they are reported to core 0. */
+    if (core->shard.is_sharded && core->shard.id == 0) buf_text(&text, "(shard 0) ");
     buf_printf(&text, "%s %s (revision before: %" PRIu64 ") in database %u for user %s at %s",
                line->revision != 0 ? "executed" : "may have executed", line->command,
                line->revision_before, line->database, line->user, line->address);

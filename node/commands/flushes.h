@@ -24,6 +24,8 @@ struct flushes {
 /* The flushes of a job, which deletes each key instead (eval_job.h). A bit per selected database. */
 struct flushes_by_key {
     uint32_t flushall, flushdb;
+    uint16_t stored; /* The stored databases that they empty in this shard. */
+    char swap[16];   /* Its last SWAPDB across shards; empty: none. */
 };
 
 void flushes_init(struct flushes *flushes);
@@ -33,6 +35,8 @@ void flushes_close(struct flushes *flushes);
 void flushes_note(const struct eval *eval, uint32_t ordinal);
 /* Call when the command of @session that noted flushes has finished (@is_done), or will be evaluated again. */
 void flushes_confirm(struct core *core, const struct session *session, bool is_done);
+/* Call before @job logs its deletes, so that they can be undone like a flush. */
+void flushes_begin_grace(const struct eval *job, struct flushes_by_key flushes);
 /* Call after @job has committed its write set to the open batch, starting at @ordinal. */
 void flushes_confirm_job(const struct eval *job, struct flushes_by_key flushes, uint32_t ordinal);
 /* The same for the flush of an intent (node/twopc/participant.h). @line lacks only the revision. */

@@ -29,7 +29,7 @@ static const struct {
     {"transactions", "Transactions",
      "The node that the client is connected to queues the commands, and `EXEC` executes them "
      "atomically.\n"
-     "The keys need not share a hash slot, unless the database is split.\n"
+     "The keys need not share a hash slot.\n"
      "[`KV.TXN`](#kvtxn) is an alternative that needs "
      "only one round\n"
      "trip and can compare revisions."},

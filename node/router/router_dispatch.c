@@ -105,6 +105,12 @@ static NOINLINE enum router_result to_node(struct router *router, struct session
 {
     const char *name = call->command->name;
     if (session_is_routing(session)) return ROUTER_LATER;
+    if (strcmp(name, "swapdb") == 0) { /* See target.c. */
+        if (session_awaits_replies(session)) return ROUTER_LATER;
+        resp_put_error(&session->out, "ERR SWAPDB is not allowed in cluster mode");
+        session_add_wait(session, (struct session_wait){0});
+        return ROUTER_DONE;
+    }
     if (strcmp(name, "script") == 0 && slice_equal_fold(call->args[1], "flush"))
         router_scripts_forget(router);
     /* See router_note_local(). */

@@ -177,6 +177,9 @@ static NOINLINE struct target of_other(const struct session *session, const stru
             .kind = TARGET_SHARDS, .merge = (uint8_t)merge, .database = database};
     if (command->query == QUERY_RANGE)
         return (struct target){.kind = TARGET_REVISION, .database = database};
+    /* The router rejects this, because a leader on another node does not know the client mode. */
+    if (is_named(call, "swapdb") && session->face == CORE_FACE_CLUSTER)
+        return (struct target){.kind = TARGET_NODE, .database = database};
     if (getkeys_moves(command) || is_named(call, "swapdb")) return of_database(call, database);
     return (struct target){.kind = TARGET_NODE, .database = database};
 }

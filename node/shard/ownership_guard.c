@@ -103,7 +103,8 @@ static bool access_all_unlocked(const struct eval *eval, uint32_t stored)
 static bool access_earlier_intents(const struct eval *eval)
 {
     const struct shard *shard = eval->shard;
-    if (shard->intents.databases == 0) return true;
+    /* KV.INDEX reads no key. */
+    if (shard->intents.databases == 0 || (eval->command->flags & CMD_LEADER) != 0) return true;
     struct head_restart *restart = distributed_restart_of(eval->session);
     if (restart->scan_revision == 0) restart->scan_revision = store_newest_revision(shard->store);
     return !intents_precede(shard, eval->database, restart->scan_revision) ||

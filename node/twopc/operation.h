@@ -19,9 +19,10 @@ enum operation_kind {
     OPERATION_UNCHANGED, /* Compares that key with the token in the argument. */
     OPERATION_LIST,      /* Returns the keys of a locked database, and possibly deleted ones. */
     OPERATION_CONFIRM,   /* Waits for a read round. */
-    /* Locks the databases in the mask `number`. Returns the owned slots, the revision and the ownership version. */
+    /* Locks the databases in the mask `number`. Returns the owned slots, the revision and the ownership version.
+     * For a flush or a SWAPDB, the arguments are the command, the user and the address to report. */
     OPERATION_LOCK,
-    OPERATION_FLUSH, /* The same, and the intent flushes them. Arguments: command, user, address. */
+    OPERATION_FLUSH, /* The same, and the intent flushes them. */
     /* These begin and end the stream of a participant. */
     OPERATION_BEGIN, /* The number is the priority. */
     OPERATION_PREPARE,

@@ -281,12 +281,14 @@ static void run_job(struct eval *job)
         operation_run(write_set, &operation, &participant->link.out);
         if (operation.kind == OPERATION_CALL && (operation.flags & OPERATION_WAITS) != 0)
             add_waiter(participant, &operation);
-        if (operation.kind == OPERATION_FLUSH) note_flush(&participant->flush, &operation);
+        if (operation.kind == OPERATION_LOCK || operation.kind == OPERATION_FLUSH)
+            note_flush(&participant->flush, &operation);
     }
     if (operation.kind == OPERATION_PREPARE && !session->head.task.restart->is_shared) {
         write_set->growth.removes |= (operation.flags & OPERATION_REMOVES) != 0;
         write_set->growth.drains_full |= (operation.flags & OPERATION_DRAINS) != 0;
         write_set_put_intent(write_set, &participant->entry.id, &participant->record);
+        flushes_begin_grace(job, eval_job_of(&write_set->whole)->flushes);
     }
     vote(participant, job);
 }
@@ -431,6 +433,9 @@ static void resolve(struct participant *participant)
     job_drop(job_of(participant));
     if (participant->commits && intent.flushed_databases != 0 && !flush(participant, &intent))
         return;
+    if (participant->commits && intent.flushed_databases == 0 &&
+        participant->flush.command[0] != 0 && intent.wide_databases != 0)
+        report_flush(participant, &intent, shard->batches.open->effect_count);
     intents_resolve(shard, &participant->entry.id, &intent, participant->commits);
     participant->due_batch = view_newest_batch(shard);
     participant->stage = STAGE_RESOLVED;

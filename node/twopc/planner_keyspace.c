@@ -1,4 +1,6 @@
 /* planner_keyspace.c - commands on all keys of a database, which lock it in every shard. See planner.h. */
+#include <stdio.h>
+
 #include "node/clients/query.h"
 #include "node/commands/manual.h"
 #include "node/monitoring/metrics/slowlog.h"
@@ -13,6 +15,14 @@
 #define ALL_DATABASES ((1u << SPACE_DATABASES) - 1)
 #define RESTORES_AT_ONCE 256u
 
+/* Every shard reports a flush or a SWAPDB with its own revision (node/commands/flushes.h). */
+static const char *reported_name(const struct planner *planner)
+{
+    const char *name = planner->part->command->name;
+    if (strcmp(name, "swapdb") == 0) return eval_job_of(planner->part)->flushes.swap;
+    return strcmp(name, "flushall") == 0 ? "FLUSHALL" : "FLUSHDB";
+}
+
 /* Locks the @databases, and sets planner.shards to those that own their slots. planner.items gets the reply to
  * TWOPC_SNAPSHOT_COMMAND, without its header. */
 static void lock_databases(struct planner *planner, uint32_t databases, enum operation_kind kind)
@@ -26,8 +36,8 @@ static void lock_databases(struct planner *planner, uint32_t databases, enum ope
     TWOPC_EACH(shard, unconfirmed) (void)planner_receive(planner, shard); /* It is always OK. */
     planner->confirmed |= shards;
     TWOPC_EACH(shard, shards) {
-        if (kind == OPERATION_FLUSH) {
-            planner_add_text(planner, databases == ALL_DATABASES ? "FLUSHALL" : "FLUSHDB");
+        if ((planner->part->command->flags & CMD_WRITE) != 0) {
+            planner_add_text(planner, reported_name(planner));
             planner_add_text(planner, login_name(planner->job->session));
             planner_add_text(planner, slowlog_address(planner->job->core, planner->job->session));
         }
@@ -277,14 +287,16 @@ static bool take_out(struct planner *planner, uint8_t database)
 void planner_swapdb(struct planner *planner)
 {
     struct eval *part = planner->part;
-    const struct flushes_by_key flushes = eval_job_of(part)->flushes;
+    struct flushes_by_key *flushes = &eval_job_of(part)->flushes;
+    const uint32_t flushed = flushes->flushdb;
     uint8_t names[2];
     struct slice reply;
     if (!databases_read_swapped(part, names)) return;
     eval_ok(part);
-    if (names[0] == names[1] || !take_out(planner, names[0]) || !take_out(planner, names[1]))
-        return;
-    eval_job_of(part)->flushes = flushes;
+    if (names[0] == names[1]) return;
+    (void)snprintf(flushes->swap, sizeof flushes->swap, "SWAPDB %u %u", names[0], names[1]);
+    if (!take_out(planner, names[0]) || !take_out(planner, names[1])) return;
+    flushes->flushdb = flushed;
     if (planner->data.size == 0) return;
     for (struct reader imports = reader_of(buf_slice(&planner->data)); imports.at != imports.end;) {
         const uint8_t database = names[reader_u8(&imports) == names[0]];

@@ -91,7 +91,7 @@ class CrossShard(unittest.TestCase):
         self.assertEqual([[B, [[b"1-1", [b"f", b"v"]]]]], reader.result())
 
     def test_only_one_shard_executes_a_keyless_once(self):
-        replies = [self.enterContext(self.cluster.route(shard)).pipeline([("KV.ONCE", "s", 1, "SWAPDB", 0, 1)])[0]
+        replies = [self.enterContext(self.cluster.route(shard)).pipeline([("KV.ONCE", "s", 1, "SWAPDB", 0, 2)])[0]
                    for shard in range(3)]
         self.assertEqual(2, sum(isinstance(reply, ReplyError) for reply in replies), replies)
 
@@ -163,6 +163,8 @@ class CrossShard(unittest.TestCase):
         self.client.pipeline([("SET", A, 1, "EX", 1000), ("RPUSH", B, *range(500)), ("SELECT", 1),
                               ("SET", B, 2, "PXAT", 2**42), ("HSET", C, "f", "v")])
         self.call("SWAPDB", 0, 1)
+        wait_until("each shard reports it",
+                   lambda: sum(node.log_tail(10000).count("SWAPDB 0 1 by user") for node in self.cluster.nodes) >= 3)
         self.assertTrue(900 < self.call("TTL", A) <= 1000)
         self.assertEqual([500, 2], self.client.pipeline([("LLEN", B), ("DBSIZE",)]))
         self.call("SELECT", 0)
@@ -200,6 +202,9 @@ class CrossShard(unittest.TestCase):
                 return replies[-1] == [2, 2, 1] and not any(isinstance(reply, ReplyError) for reply in replies)
         self.cluster.run("REBALANCE")  # Spreads the leaders.
         wait_until("the leader of the first key executes it", attempt)
+        for node in self.cluster.nodes:
+            with Client(node.cluster_client_port, PATIENCE) as client:
+                self.assertRaisesRegex(ReplyError, "cluster mode", client.call, "SWAPDB", 0, 1)
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import harness
 from harness import SMALL, TOP, Cluster, spawn, wait_until
+from sharding import ShardedCluster
 
 PAGE = Path(TOP, "docs/operating/undoing-a-mistake.md")
 
@@ -94,6 +95,26 @@ class Undo(unittest.TestCase):
                 self.assertEqual(store.exists(), number == signal.SIGKILL)
             self.assertEqual(start_import(cluster).wait(60 * harness.SLOW), 0)
             self.assertEqual(list(temporary.iterdir()), [])
+
+    def test_a_flush_in_a_transaction_across_shards_has_a_grace_period(self):
+        keys = [f"key{i}" for i in range(20)]
+        with ShardedCluster(1, shards=2, split=[0], park=60000, **SMALL) as cluster:
+            node = cluster.nodes[0]
+            with node.client(60) as client:
+                client.pipeline([*(("SET", key, 1) for key in keys), ("MULTI",), ("FLUSHALL",), ("EXEC",), ("DBSIZE",)])
+
+            def reports():
+                found = re.findall(r"(?:shard (\d): )?FLUSHALL by .*revision before: (\d+)", node.log_tail(1000))
+                return len(found) == 2 and ",".join(f"{shard or 0}:{revision}" for shard, revision in found)
+            revisions = wait_until("both shards report the flush", reports)
+            with node.client(60) as client:
+                for i in range(500):
+                    client.call("SET", "ab"[i % 2], os.urandom(50000))
+            backup = os.path.join(cluster.directory, "backup")
+            for command in ("backup", "save", backup), ("import", backup, "--rev", revisions):
+                done = cluster.kvctl(*command, timeout=60)
+                self.assertEqual(done.returncode, 0, done)
+            self.assertEqual(node.call("EXISTS", *keys), len(keys))
 
 
 if __name__ == "__main__":
