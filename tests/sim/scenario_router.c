@@ -149,6 +149,7 @@ TEST(router, commands_wait_for_a_shard_until_park_ends)
     EXPECT_BEGINS(sim_session_receive(client, 100), "-CLUSTERDOWN");
     EXPECT_BEGINS(receive(client), "-CLUSTERDOWN");
     EXPECT_TEXT(receive(client), "+PONG\r\n");
+    sim_run_for(sim, 1000); /* A command that follows the errors at once would not wait again. */
     for (uint32_t i = 0; i < NODES; i++) {
         if (i != node) EXPECT_TRUE(sim_start(sim, i));
     }
