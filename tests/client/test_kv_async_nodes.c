@@ -376,6 +376,36 @@ TEST(kv_async, a_scan_goes_page_by_page)
     fake_stop(&fake);
 }
 
+TEST(kv_async, later_pages_and_reads_use_the_token_of_the_first_page)
+{
+    struct fake fake = {0};
+    struct world world;
+    struct seen seen;
+    struct pages pages = {0};
+    const struct kv_scan_options options = {
+        .from = kv_text("a"), .to = kv_text("z"), .limit = 2, .reverse = 1, .keys_only = 1};
+    const struct kv_callback on_page = {.done = page_done, .context = &pages};
+    fake_start(&fake);
+    fake_step(&fake, FAKE_REPLY, "*2\r\n$2\r\ntA\r\n*1\r\n$1\r\nk\r\n");
+    fake_step(&fake, FAKE_REPLY, "*0\r\n");
+    fake_step(&fake, FAKE_REPLY, "_\r\n");
+    world_open(&world, fake.address, 1000);
+    EXPECT_EQ(kv_async_scan_open(world.async, &options, &pages.scan), KV_OK);
+    EXPECT_TRUE(kv_async_scan_token(pages.scan) == NULL);
+    CALL(kv_async_scan_next(pages.scan, &on_page));
+    world_run(&world, &pages.done, 1);
+    const struct kv_callback on_read = into(&seen);
+    CALL(kv_async_read_at(world.async, kv_text("m"), kv_async_scan_token(pages.scan), &on_read));
+    world_wait(&world, &seen);
+    EXPECT_EQ(seen.err, KV_ERR_NOT_FOUND);
+    expect_log(&fake, "KV.RANGE a z LIMIT 2 REVERSE KEYS REVISION\n"
+                      "KV.RANGE a k LIMIT 1 REVERSE KEYS AT tA\n"
+                      "KV.GET m AT tA\n");
+    kv_async_scan_close(pages.scan);
+    world_close(&world);
+    fake_stop(&fake);
+}
+
 TEST(kv_async, a_scan_may_be_closed_at_any_time)
 {
     struct fake fake = {0};
