@@ -119,7 +119,9 @@ static uint32_t smallest_pair(const struct compact_file *files, uint32_t count,
                               const struct compact_limits *limits)
 {
     uint64_t used = 0;
-    for (uint32_t i = 0; i < count; i++) used += files[i].used;
+    /* Without their overhead, or each small file would raise the limit on their number. */
+    for (uint32_t i = 0; i < count; i++)
+        used += files[i].used > FILE_OVERHEAD ? files[i].used - FILE_OVERHEAD : 0;
     if (count < 16 + 4 * (used / limits->target_size)) return count;
     uint32_t best = count;
     for (uint32_t i = 0; i + 1 < count; i++) {

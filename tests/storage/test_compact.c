@@ -216,6 +216,18 @@ TEST(compact, many_small_files_are_joined)
     EXPECT_EQ(run.count, COMPACT_RUN_MAX);
 }
 
+TEST(compact, overhead_does_not_raise_the_limit_on_small_files)
+{
+    const struct compact_limits limits = {.target_size = 65536};
+    struct compact_file files[100];
+    struct compact_run run;
+    for (uint32_t i = 0; i < 100; i++) {
+        files[i] = (struct compact_file){.used = 16384, .hint_size = 100, .live = 8192};
+    }
+    EXPECT_FALSE(compact_choose(files, 20, &limits, &run));
+    EXPECT_TRUE(compact_choose(files, 100, &limits, &run));
+}
+
 TEST(compact, the_files_of_a_queue_are_compacted_oldest_first)
 {
     struct compact_file files[20];
