@@ -61,8 +61,9 @@ void cmd_watch_reply(struct eval *eval, struct txn_token token, struct slice rev
         resp_put_int(eval->out, (int64_t)token.term);
         resp_put_int(eval->out, (int64_t)token.count);
     }
+    struct reader reader = reader_of(revisions);
     for (uint32_t i = 0; i < count; i++) {
-        token.revision = get_u64(revisions.data + 8 * i);
+        token.revision = reader_u64(&reader);
         if (is_remote) {
             resp_put_int(eval->out, (int64_t)token.revision);
         } else {
