@@ -18,11 +18,18 @@ static const struct subcommand table[] = {
 /* The uppercase command name that starts the syntax, as arguments for %.*s. */
 #define NAME_IN_CAPITALS(command) (int)strlen((command)->name), (command)->syntax
 
+static bool belongs_to(uint32_t at, const struct command *command)
+{
+    /* The first character rules out most rows without a call. */
+    return at < ROWS && table[at].container[0] == command->name[0] &&
+           strcmp(table[at].container, command->name) == 0;
+}
+
 static uint32_t first_of(const struct command *command)
 {
     uint32_t at = 0;
     if ((command->flags & CMD_SUBCOMMANDS) == 0) return ROWS; /* Fast path for most commands. */
-    while (at < ROWS && strcmp(table[at].container, command->name) != 0) at++;
+    while (at < ROWS && !belongs_to(at, command)) at++;
     return at;
 }
 
@@ -39,15 +46,14 @@ bool subcommand_has(const struct command *command)
 const struct subcommand *subcommand_at(const struct command *command, uint32_t at)
 {
     const uint32_t first = first_of(command);
-    if (at >= ROWS - first || strcmp(table[first + at].container, command->name) != 0) return NULL;
+    if (at >= ROWS - first || !belongs_to(first + at, command)) return NULL;
     return &table[first + at];
 }
 
 const struct subcommand *subcommand_find(const struct command *command, struct slice name)
 {
-    const struct subcommand *row = NULL;
-    for (uint32_t at = 0; (row = subcommand_at(command, at)) != NULL; at++) {
-        if (slice_equal_fold(name, row->name)) return row;
+    for (uint32_t at = first_of(command); belongs_to(at, command); at++) {
+        if (slice_equal_fold(name, table[at].name)) return &table[at];
     }
     return NULL;
 }
