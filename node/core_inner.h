@@ -130,6 +130,8 @@ struct core {
     uint64_t proxy_unread[PEERS_MAX];            /* In flight or unread, for slow clients. */
     bool replies_wait;                     /* Proxy replies wait for a large one to be sent. */
     uint64_t forward_heard_ms;             /* Last reply of a leader to a forwarded command. */
+    uint64_t forward_entry_ms;             /* When the latest large entry began to arrive. */
+    uint64_t forward_grace_ms;             /* No forwarded command times out before this. */
     uint64_t forward_losses;               /* Peer connections lost. */
     struct warm_guesses guesses;           /* Keys of the next commands, for prefetching. */
     uint32_t guessed_count;                /* How many of those commands have executed. */

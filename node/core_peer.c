@@ -311,6 +311,7 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
         const enum fragment_class class = fragment_class(frame->part);
         if (class == FRAGMENT_REPLY) core->forward_heard_ms = core->now_ms;
         if (class != FRAGMENT_RAFT) return OK;
+        forward_extend_timeout(core, frame);
         return replica_receive(core->shard.replica, frame, core->now_ms);
     }
     if (frame->type == WIRE_CHECK_ASK || frame->type == WIRE_CHECK_TELL) {

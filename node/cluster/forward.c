@@ -613,6 +613,16 @@ static void give_up(struct core *core, struct session *session)
     if (session->forward_count == 0) list_remove(&session->waiting);
 }
 
+/* The extension is as long as the transfer so far, so that large entries on a fast link do not hide a one-way partition. */
+void forward_extend_timeout(struct core *core, const struct wire_frame *fragment)
+{
+    const uint64_t limit_ms = (uint64_t)PATIENCE_ELECTIONS * core->config->election_timeout_ms;
+    if (fragment->body.size <= FRAGMENT_SIZE) core->forward_entry_ms = core->now_ms;
+    const uint64_t elapsed_ms = core->now_ms - core->forward_entry_ms;
+    const uint64_t until_ms = core->now_ms + (elapsed_ms < limit_ms ? elapsed_ms : limit_ms);
+    if (until_ms > core->forward_grace_ms) core->forward_grace_ms = until_ms;
+}
+
 /* The leader speaks to us and yet does not answer: what we send does not reach it, although the connection looks whole
  * (a proxy or a firewall between us may do that). A client that does not read its replies holds up only itself. */
 static bool is_unheard(const struct core *core, struct session *session)
@@ -623,6 +633,7 @@ static bool is_unheard(const struct core *core, struct session *session)
     if (session->forward_count == session->forward_unsent) return false;
     if (session_first_forward(session)->is_patient) return false;
     if (session_end(session) != session->sent) return false;
+    if (core->now_ms < core->forward_grace_ms) return false;
     /* One that answers others of our clients hears us: it has much to do. */
     return core->now_ms - session->forward_moved_ms >= patience_ms &&
            core->now_ms - core->forward_heard_ms >= patience_ms;

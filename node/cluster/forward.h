@@ -91,6 +91,8 @@ void forward_lost(struct core *core, uint64_t node);
 void forward_give(struct core *core, struct peer *peer, const struct fragment_piece *piece);
 /* Looks at forwards whose node does not lead any more. */
 void forward_tick(struct core *core);
+/* Call for each fragment of a log entry: forwarded writes cannot commit before that entry has been replicated. */
+void forward_extend_timeout(struct core *core, const struct wire_frame *fragment);
 /* The client went away. */
 void forward_forget(struct core *core, struct session *session);
 /* Bytes of unanswered forwarded commands, of the connections that have much input and are not blocked. */

@@ -86,6 +86,23 @@ TEST(forward, a_leader_that_does_not_hear_us_is_dialled_again)
     trio_close(&trio);
 }
 
+TEST(forward, large_entries_do_not_hide_a_one_way_partition)
+{
+    struct trio trio;
+    trio_open(&trio);
+    for (int at = 0; at < NODES; at++) {
+        trio.members[at].config.max_value_size = MIB;
+        trio.members[at].config.compress_above_size = 0;
+    }
+    trio.members[1].to[0].is_swallowed = true;
+    say(&trio, 1, "INCR n\r\n");
+    for (int i = 0; i < 12 && trio.closes == 0; i++)
+        EXPECT_TEXT(trio_ask(&trio, 0, "SETRANGE big 999999 x\r\n", 1000), ":1000000\r\n");
+    EXPECT_EQ(trio.closes, 1);
+    EXPECT_TRUE(strncmp(heard(&trio, 1), "-UNCERTAIN ", 11) == 0);
+    trio_close(&trio);
+}
+
 TEST(forward, what_waits_for_a_leader_does_not_overtake_what_was_sent)
 {
     struct trio trio;

@@ -69,6 +69,19 @@ TEST(large, slow_links_carry_values_and_depose_nobody)
     end(sim);
 }
 
+TEST(large, a_forwarded_write_waits_behind_the_large_entry_of_another_client)
+{
+    struct sim *sim = scenario_begin(3, 3, 63);
+    allow_large(sim);
+    slow_down(sim);
+    const uint32_t leader = sim_leader(sim);
+    (void)sim_ask(sim, leader, 200, "SETRANGE big 8000000 x");
+    const uint64_t begin = sim->now;
+    EXPECT_TEXT(sim_ask(sim, (leader + 1) % 3, 20000, "INCR small"), ":1\r\n");
+    EXPECT_TRUE((sim->now - begin) / SIM_MS > 5u * sim->nodes[leader].config.election_timeout_ms);
+    end(sim);
+}
+
 TEST(large, nodes_that_fall_in_the_middle_of_a_value_lose_nothing_and_keep_half_of_none)
 {
     uint32_t interrupted = 0;
