@@ -16,6 +16,7 @@ static const char *check_keys(struct store *store, uint16_t space,
                               const struct ownership_record *owned)
 {
     struct keydir_cursor cursor;
+    if (store_spaces(store)->keydirs[space] == NULL) return NULL;
     const struct keydir_entry *entry = keydir_seek(store_keydir(store, space), (struct slice){0},
                                                    &cursor);
     for (; entry != NULL; entry = keydir_next(&cursor)) {

@@ -28,7 +28,7 @@ static struct figures figures_of(const struct sim_node *node)
     struct store *store = core_store(node->core);
     struct keydir_cursor cursor;
     store_files(store, add, &figures);
-    for (uint16_t space = 0; space < SPACE_COUNT; space++) {
+    SPACES_EACH(space, store_spaces(store)->made) {
         const struct keydir *keys = store_keydir(store, space);
         const struct keydir_entry *entry = keydir_seek(keys, (struct slice){0}, &cursor);
         for (; entry != NULL; entry = keydir_next(&cursor)) {

@@ -35,7 +35,7 @@ static bool hash_space(struct sim *sim, struct sim_node *node, uint16_t space, u
 uint64_t check_state_hash(struct sim *sim, struct sim_node *node)
 {
     uint64_t hash = 0;
-    for (uint16_t space = 0; space < SPACE_COUNT; space++) {
+    SPACES_EACH(space, store_spaces(core_store(node->core))->made) {
         if (!hash_space(sim, node, space, &hash)) return 0;
     }
     return hash;

@@ -368,11 +368,7 @@ uint32_t sim_leader(struct sim *sim)
 /* A check looks at every key, and collections have many. */
 static uint64_t check_interval(struct store *store)
 {
-    uint64_t interval = 5 * SIM_MS;
-    for (uint16_t space = 0; space < SPACE_COUNT; space++) {
-        interval += keydir_count(store_keydir(store, space)) * SIM_MS / 10;
-    }
-    return interval;
+    return 5 * SIM_MS + spaces_sum(store_spaces(store), keydir_count) * SIM_MS / 10;
 }
 
 /* What is cheap after each turn, everything once in a while. */
