@@ -4,10 +4,14 @@ if(NOT KV_TESTS)
 endif()
 enable_testing()
 
-# Some 200 programs are linked from here on, which gold does in half the time.
-check_linker_flag(C -fuse-ld=gold has_gold)
-if(has_gold AND NOT KV_FUZZ)
-  add_link_options(-fuse-ld=gold)
+# Some 300 programs are linked from here on. These linkers take half the time of the default one, or less.
+set(linker gold)
+if(KV_FUZZ)
+  set(linker lld)
+endif()
+check_linker_flag(C -fuse-ld=${linker} has_${linker})
+if(has_${linker})
+  add_link_options(-fuse-ld=${linker})
 endif()
 
 # Test cases compile four times as fast like this. What they test and what they share is optimized as ever.
@@ -49,6 +53,21 @@ if(sim_sources)
   add_library(kv_sim STATIC ${sim_sources})
   target_link_libraries(kv_sim PUBLIC ${test_libraries})
   list(PREPEND test_libraries kv_sim)
+endif()
+
+# Unit tests load the same objects from one shared library, which saves minutes of linking and gigabytes of disk space.
+# libFuzzer programs stay static, because they scan the coverage counters of all loaded code after each input.
+set(unit_libraries ${test_libraries})
+if(NOT KV_FUZZ)
+  add_library(kv_test_shared SHARED)
+  foreach(library kv_sim kv_core kv_protocol kv_raft kv_storage)
+    # Lua's archive cannot be part of a shared library, so it stays in each program with the code that uses its internals.
+    target_sources(kv_test_shared PRIVATE $<FILTER:$<TARGET_OBJECTS:${library}>,EXCLUDE,/node/lua/[^/]+$>)
+  endforeach()
+  target_link_libraries(kv_test_shared INTERFACE ${test_libraries}
+    PRIVATE kv_flags PkgConfig::RAFT PkgConfig::SODIUM PkgConfig::LZ4 PkgConfig::XXHASH Threads::Threads m)
+  target_link_options(kv_test_shared PRIVATE -fno-lto LINKER:-Bsymbolic-functions)
+  set(unit_libraries kv_test_shared)
 endif()
 
 # What every test program has, and what those of one folder share, is compiled once.
@@ -94,11 +113,11 @@ target_link_libraries(differ PRIVATE kv_storage)
 # Calls the object store for tests/cluster/test_s3.py.
 add_executable(object_tool tests/cluster/object_tool.c)
 target_link_libraries(object_tool PRIVATE kv_ctl)
-kv_test(raft ${test_libraries})
-kv_test(node kv_test_storage ${test_libraries})
+kv_test(raft ${unit_libraries})
+kv_test(node kv_test_storage ${unit_libraries})
 add_executable(roster_make tests/node/golden/roster_make.c)
 target_link_libraries(roster_make PRIVATE kv_test_storage PkgConfig::CMOCKA)
-kv_test(sim ${test_libraries})
+kv_test(sim ${unit_libraries})
 if(TARGET kv_bench)
   kv_test(bench kv_bench)
 endif()
@@ -109,7 +128,7 @@ if(CALLGRIND_FOLDER AND NOT KV_SANITIZE)
   target_link_libraries(countbench PRIVATE ${test_libraries} PkgConfig::CMOCKA)
 endif()
 if(TARGET kvclient_static)
-  kv_test(client kv_ctl ${test_libraries} kvclient_static)
+  kv_test(client kv_ctl ${unit_libraries} kvclient_static)
   if(TARGET kvctl)
     # Tests of the programs find them here.
     file(GLOB client_sources CONFIGURE_DEPENDS tests/client/*.c)
@@ -143,7 +162,7 @@ foreach(source ${fuzz_sources})
     string(REPLACE "fuzz_" "" corpus ${name})
     kv_add_test(fuzz/${name} fuzz ${name} ${PROJECT_SOURCE_DIR}/tests/fuzz/corpus/${corpus})
   endif()
-  target_link_libraries(${name} PRIVATE kv_ctl ${test_libraries})
+  target_link_libraries(${name} PRIVATE kv_ctl ${unit_libraries})
 endforeach()
 target_link_libraries(fuzz_cluster_slots PRIVATE kv_bench)
 # The archive hides the internal functions that this target calls.
