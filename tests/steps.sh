@@ -26,10 +26,11 @@ build_release_before() {
         return 0
     fi
     [ "$(cat "$folder/built" 2>/dev/null)" != "$commit" ] || return 0
-    # 0.2 builds in half the time without link-time optimisation; 0.1 ignores the option.
+    # 0.2 builds in half the time without link-time optimisation; 0.1 ignores the option. -gtoggle omits debug info.
     rm -rf "$folder" && mkdir -p "$folder/source" &&
         git archive "$commit" | tar -x -C "$folder/source" &&
-        cmake -S "$folder/source" --preset release -B "$folder" -DKV_TESTS=OFF -DKV_LTO=OFF &&
+        cmake -S "$folder/source" --preset release -B "$folder" -DKV_TESTS=OFF -DKV_LTO=OFF \
+            -DCMAKE_C_COMPILER=gcc -DCMAKE_C_FLAGS=-gtoggle &&
         cmake --build "$folder" --parallel "$jobs" --target kvnode kvctl &&
         echo "$commit" >"$folder/built"
 }
