@@ -96,7 +96,8 @@ void store_repair_failed(struct store *store)
     store->unblock_ms = store->compact.now_ms + UNBLOCK_MS;
 }
 
-/* A damaged file in the log's window is repaired when the base has moved on, see retention_apply(). */
+/* A damaged file in the log's window is repaired when the base has moved on, see retention_apply(). So is the
+ * last file of the base, which is never compacted, even if recovery has dropped its entries from the log. */
 static COLD void roll_for_damage(struct store *store)
 {
     const struct manifest *manifest = &store->manifest;
@@ -106,7 +107,7 @@ static COLD void roll_for_damage(struct store *store)
         return;
     for (uint32_t i = 0; i < manifest->file_count; i++) {
         const struct log_file *file = &manifest->files[i];
-        if (file->last_index < store->log.first_index) continue;
+        if (file->last_index < store->log.first_index && i + 1 < manifest->file_count) continue;
         if (!damage_has(&store->damage, file->number)) continue;
         log_roll(&store->log);
         if (store->log.active != active) store->rolled_base = manifest->base_index;

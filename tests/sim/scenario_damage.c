@@ -388,6 +388,23 @@ TEST(damage, f07_a_rotten_sealed_file_is_repaired_from_the_others)
     }
 }
 
+TEST(damage, f07_the_newest_sealed_file_is_repaired_in_an_idle_cluster)
+{
+    struct sim *sim = scenario_begin(3, 3, 127);
+    fill_for_long(sim, 60);
+    sim_run_for(sim, 500);
+    patient = (sim_leader(sim) + 1) % 3;
+    struct sim_node *node = &sim->nodes[patient];
+    sim_crash(sim, patient, false);
+    uint32_t newest = 0;
+    while (sealed_file(&node->disk, newest + 1, ".log")[0] != 0) newest++;
+    sim_disk_flip(&node->disk, sealed_file(&node->disk, newest, ".log"), 333);
+    EXPECT_TRUE(sim_start(sim, patient));
+    EXPECT_FALSE(nobody_is_damaged(sim));
+    EXPECT_TRUE(sim_run_until_true(sim, 5000, nobody_is_damaged));
+    scenario_end(sim);
+}
+
 /* Every node has another damaged place, and there is no leader when they are found. */
 TEST(damage, f07_damage_in_another_place_of_every_node_is_repaired)
 {
