@@ -444,6 +444,14 @@ bool guard_w21_asks_first(const struct guard_view *view, bool is_due)
     return guard_on(view, 21) && view->is_candidate && is_due && !view->is_sole_voter;
 }
 
+/* W22: a follower that sends nothing between two timeouts of the leader falls back from pipeline to probe mode, even
+ * if it was sent nothing. Only an acknowledged entry ends that mode, and the entry waits for the next heartbeat. By W6,
+ * timeouts are at least half a heartbeat interval apart. */
+bool guard_w22_probes(const struct guard_view *view, uint64_t idle_ms, uint64_t heartbeat_ms)
+{
+    return 2 * idle_ms >= heartbeat_ms && guard_on(view, 22);
+}
+
 /* W14: a leader that removes or demotes itself leaves servers that are no voters by their
  * newest, still uncommitted configuration; none of them campaigns. It hands leadership
  * over first. */

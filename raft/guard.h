@@ -1,5 +1,5 @@
 /* guard.h - every check of incoming messages, and every workaround for the library's known
- * faults. docs/internals/libraft.md lists them, W1 to W21, and the rules A to D.
+ * faults. docs/internals/libraft.md lists them, W1 to W22, and the rules A to D.
  *
  * libraft 0.22.1 as packaged has its own assertions compiled out and believes what it is told.
  * Nothing from a peer reaches raft_step() before the functions below have seen it; each names
@@ -23,13 +23,13 @@
 #define GUARD_TERM_JUMP_MAX (UINT64_C(1) << 24)
 #define GUARD_INDEX_MAX (UINT64_C(1) << 47)
 
-/* Bits beyond W21. */
+/* Bits beyond W22. */
 enum guard_bit {
-    GUARD_SELF_SYNC = 22, /* Rule B: a sole voter shows nobody an entry before its own sync. */
-    GUARD_ENVELOPE = 23,  /* Rule D: numbers that no honest peer sends. */
-    GUARD_HELD = 24,      /* A follower whose base was overtaken is heard. */
-    GUARD_LOSS = 25,      /* Who has lost what it may have acknowledged elects nobody. */
-    GUARD_REFUSED = 26,   /* Nor does who runs on an older copy of its data directory. */
+    GUARD_SELF_SYNC = 23, /* Rule B: a sole voter shows nobody an entry before its own sync. */
+    GUARD_ENVELOPE = 24,  /* Rule D: numbers that no honest peer sends. */
+    GUARD_HELD = 25,      /* A follower whose base was overtaken is heard. */
+    GUARD_LOSS = 26,      /* Who has lost what it may have acknowledged elects nobody. */
+    GUARD_REFUSED = 27,   /* Nor does who runs on an older copy of its data directory. */
 };
 
 /* ---- configurations ------------------------------------------------------------------------------ */
@@ -159,6 +159,8 @@ bool guard_w11_snapshot(const struct guard_view *view, uint64_t index, uint64_t 
 bool guard_w12_new_term(const struct guard_view *view, bool is_due, uint64_t last_stored);
 /* W21: must a candidate whose timer fires ask for a pre-vote again? */
 bool guard_w21_asks_first(const struct guard_view *view, bool is_due);
+/* W22: must an entry that follows @idle_ms without one go to followers in probe mode at once? */
+bool guard_w22_probes(const struct guard_view *view, uint64_t idle_ms, uint64_t heartbeat_ms);
 /* W14: may a leader propose @next? */
 bool guard_w14_may_propose(const struct guard_view *view, const struct guard_configuration *next);
 

@@ -108,6 +108,7 @@ struct replica {
     uint64_t
         leader_term; /* whose term this was: the library forgets no leader when a term passes */
     uint64_t fired_ms;
+    uint64_t proposed_ms;
     uint64_t timer_ms;
     bool is_installing;
     bool is_sole_voter;  /* by the newest configuration */

@@ -226,6 +226,13 @@ static void refresh_sole_voter(struct replica *replica)
     replica->is_sole_voter = guard_sole_voter(&members, replica->config.id);
 }
 
+static void set_timer(struct replica *replica)
+{
+    const struct guard_view view = replica_view(replica);
+    replica->timer_ms = guard_w06_timer(&view, raft_timeout(&replica->raft), replica->fired_ms,
+                                        replica->config.heartbeat_ms);
+}
+
 /* The one place where the library runs. */
 static int step_library(struct replica *replica, struct raft_event *event,
                         struct raft_update *update, bool votes_anyway)
@@ -276,13 +283,35 @@ FLATTEN NOINLINE int replica_step(struct replica *replica, struct raft_event *ev
     }
     change_state(replica, before);
     if (update.flags & (RAFT_UPDATE_COMMIT_INDEX)) advance_commit(replica);
-    const struct guard_view view = replica_view(replica);
-    replica->timer_ms = guard_w06_timer(&view, raft_timeout(raft), replica->fired_ms,
-                                        replica->config.heartbeat_ms);
+    set_timer(replica);
     return 0;
 }
 
 /* ---- what follows from a step -------------------------------------------------------------------- */
+
+/* Each probe of such a follower repeats its backlog, so more probes could saturate a slow link. */
+static COLD bool has_lagging_follower(struct replica *replica)
+{
+    for (uint32_t i = 0; i < replica->peers->count; i++) {
+        const struct peer *peer = &replica->peers->list[i];
+        if (peer->is_connected &&
+            replica->now_ms < peer->heard_ms + replica->config.election_timeout_ms &&
+            replica_match(replica, peer->identity.node_id) < replica->committed)
+            return true;
+    }
+    return false;
+}
+
+/* Steps as if a heartbeat were due for every follower. */
+static COLD int step_with_heartbeat(struct replica *replica, struct raft_event *event,
+                                    const struct replica_source *source)
+{
+    raft_set_heartbeat_timeout(&replica->raft, 0);
+    const int rv = replica_step(replica, event, source);
+    raft_set_heartbeat_timeout(&replica->raft, (unsigned)replica->config.heartbeat_ms);
+    set_timer(replica);
+    return rv;
+}
 
 COLD void replica_configure(struct replica *replica, uint64_t index)
 {
@@ -377,6 +406,12 @@ NOINLINE int replica_propose(struct replica *replica, uint8_t type, struct slice
     event.submit.entries = &entry;
     event.submit.n = 1;
     const struct replica_source source = {.entries = &entry, .parts = &part};
+    const struct guard_view view = replica_view(replica);
+    const uint64_t idle_ms = replica->now_ms - replica->proposed_ms;
+    replica->proposed_ms = replica->now_ms;
+    if (guard_w22_probes(&view, idle_ms, replica->config.heartbeat_ms) &&
+        !has_lagging_follower(replica))
+        return step_with_heartbeat(replica, &event, &source);
     return replica_step(replica, &event, &source);
 }
 

@@ -32,7 +32,7 @@ static const enum guard_role all_voters[] = {GUARD_VOTER, GUARD_VOTER, GUARD_VOT
 static const enum guard_role with_fourth[] = {GUARD_VOTER, GUARD_VOTER, GUARD_VOTER, GUARD_VOTER};
 static const enum guard_role only_self[] = {GUARD_VOTER, GUARD_STANDBY, GUARD_STANDBY};
 
-/* ---- W1 .. W21 ------------------------------------------------------------------------------------- */
+/* ---- W1 .. W22 ------------------------------------------------------------------------------------- */
 
 static uint64_t w01_index_of_change(uint64_t bits_off)
 {
@@ -583,6 +583,32 @@ TEST(guard, w21_a_candidate_that_nobody_answers_enters_no_new_terms)
 {
     EXPECT_LE(8, w21_terms(false)); /* one with each timeout */
     EXPECT_EQ(w21_terms(true), 0);
+}
+
+/* The longest commit latency of occasional writes, after each follower has missed some heartbeats. */
+static uint64_t w22_latency(bool is_on)
+{
+    struct cluster *cluster = cluster_start(3, 3, 22);
+    const uint32_t leader = cluster_elect(cluster);
+    uint64_t longest = 0;
+    cluster->delay_min = cluster->delay_max = 1;
+    if (!is_on) cluster->nodes[leader].replica->config.guards &= (uint32_t)~BIT(22);
+    for (uint32_t i = 0; i < 8; i++) {
+        cluster_isolate(cluster, (leader + 1 + i % 2) % 3, i < 2);
+        cluster_run(cluster, 3 * CLUSTER_HEARTBEAT_MS + 7 * i);
+        cluster_isolate(cluster, (leader + 1 + i % 2) % 3, false);
+        const uint64_t begin = cluster->now;
+        cluster_write(cluster, leader, 1, 10);
+        if (cluster->now - begin > longest) longest = cluster->now - begin;
+    }
+    cluster_end(cluster);
+    return longest;
+}
+
+TEST(guard, w22_an_entry_in_an_idle_cluster_does_not_wait_for_a_heartbeat)
+{
+    EXPECT_LE(CLUSTER_HEARTBEAT_MS / 2, w22_latency(false));
+    EXPECT_LE(w22_latency(true), CLUSTER_HEARTBEAT_MS / 5);
 }
 
 /* ---- rules B and D, overtaken bases ---------------------------------------------------------------- */

@@ -128,6 +128,30 @@ TEST(reports, an_idle_shard_reports_less_often_and_stays_reachable)
     scenario_end(sim);
 }
 
+static void expect_prompt_writes(struct sim *sim)
+{
+    for (uint32_t i = 0; i < 6; i++) {
+        sim_run_for(sim, 1700 + 137 * i);
+        EXPECT_TEXT(sim_ask(sim, 0, 12, "SET k v"), "+OK\r\n");
+    }
+}
+
+TEST(reports, a_write_to_an_idle_shard_does_not_wait_for_a_heartbeat)
+{
+    struct sim *sim = begin_idle();
+    sim->net.delay_rare = 0;
+    expect_prompt_writes(sim);
+    for (uint32_t i = 0; i < 4; i++) {
+        const uint32_t follower = (sim_shard_leader(sim, 1)->number + 1 + i % 2) % NODES;
+        sim_crash(sim, follower, false);
+        EXPECT_TEXT(scenario_ask(sim, follower, "SET k v"), "+OK\r\n");
+        EXPECT_TRUE(sim_start(sim, follower));
+        sim_run_for(sim, 2000);
+        expect_prompt_writes(sim);
+    }
+    scenario_end(sim);
+}
+
 TEST(reports, the_slow_heartbeats_of_an_idle_shard_are_not_stalls)
 {
     struct sim *sim = begin_idle();
