@@ -42,7 +42,7 @@ if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
   # Left to itself gcc clears and copies structs of 100 bytes with `rep`, which takes 35 cycles to begin. The code still
   # runs on any processor.
   file(GLOB tuned_sources node/commands/eval_*.c node/commands/data/*.c node/lua/*.c node/scripting/*.c node/types/*.c
-    storage/index/*.c)
+    node/shard/intents*.c node/shard/job*.c node/shard/write_set*.c node/twopc/*.c storage/index/*.c)
   set_property(SOURCE ${hot_sources} ${tuned_sources} APPEND PROPERTY COMPILE_OPTIONS -mtune=skylake -mstringop-strategy=libcall)
 endif()
 

@@ -13,6 +13,7 @@
 /* An empty queue keeps a large buffer until the next trim, so that it need not grow again in every iteration. */
 #define BUSY_KEPT_SIZE (512u * KIB)
 #define KEPT_SIZE (64u * KIB)
+#define CONGESTED_SIZE (256u * KIB) /* Of the queue for a replica. */
 #define TRIM_MS 1000u
 #define PEER_SHARE_SIZE                                                                            \
     (PEER_QUEUE_SIZE_MAX / 2u) /* The rest of a peer's queue is left to shard 0. */
@@ -66,11 +67,27 @@ static bool decode(struct slice bytes, struct bus_message *message)
     return true;
 }
 
-static bool send_to_peer(struct core *core, const struct bus_message *message)
+/* The replica of this core's shard on @node, or NULL. Outside shard 0, only voters count. */
+static struct peer *peer_on(struct core *core, uint64_t node)
+{
+    const struct shard_map *map = context_sharding(core)->map;
+    const uint8_t shard = context_shard(core)->id;
+    uint64_t id = node;
+    if (shard != 0) {
+        if (map == NULL) return NULL;
+        const struct shard_entry *entry = &map->shards[shard];
+        const uint32_t at = shard_map_replica(entry, node);
+        if (at == entry->replica_count || entry->members[at].state != SHARD_REPLICA_VOTER)
+            return NULL;
+        id = entry->members[at].id;
+    }
+    return id != 0 ? peers_find(context_peers(core), id) : NULL;
+}
+
+static bool send_to_peer(struct core *core, struct peer *peer, const struct bus_message *message)
 {
     uint64_t start = 0;
     struct peers *peers = context_peers(core);
-    struct peer *peer = message->to.node != 0 ? peers_find(peers, message->to.node) : NULL;
     if (peer == NULL || peer->level < WIRE_LEVEL_LARGE || peer_queued(peer) > PEER_SHARE_SIZE)
         return false;
     struct buf *out = peer_frame_begin(peers, peer, WIRE_BUS, &start);
@@ -85,7 +102,8 @@ static bool route(struct core *core, const struct bus_message *message)
     struct bus *bus = bus_of(core);
     const struct bus_address self = bus_self(core);
     const bool is_local = message->to.node == self.node;
-    if (!is_local && self.shard == 0) return send_to_peer(core, message);
+    if (!is_local && self.shard == 0)
+        return send_to_peer(core, peer_on(core, message->to.node), message);
     const uint8_t hop = is_local ? message->to.shard : 0;
     buf_u32(&bus->queues[hop], (uint32_t)(HEADER_SIZE + message->body.size));
     encode(message, &bus->queues[hop]);
@@ -120,6 +138,23 @@ void bus_send(struct core *core, struct bus_address to, enum bus_type type, stru
     deliver(core, &message);
 }
 
+bool bus_has_direct_route(struct core *core, uint64_t node)
+{
+    const struct peer *peer = peer_on(core, node);
+    return peer != NULL && peer->is_connected && peer_queued(peer) < CONGESTED_SIZE &&
+           !peer_lanes_busy(peer) &&
+           context_now_ms(core) < peer->heard_ms + context_config(core)->election_timeout_ms / 2;
+}
+
+bool bus_send_direct(struct core *core, struct bus_address to, struct slice body)
+{
+    const struct bus_message message = {
+        .type = BUS_TWOPC, .from = bus_self(core), .to = to, .body = body};
+    CHECK(to.shard < SHARDS_MAX);
+    CHECK(body.size <= BUS_BODY_SIZE_MAX);
+    return send_to_peer(core, peer_on(core, to.node), &message);
+}
+
 bool bus_next(struct reader *messages, struct bus_message *message)
 {
     if (messages->at == messages->end) return false;
@@ -141,8 +176,11 @@ bool bus_receive_peer(struct core *core, uint64_t node, struct slice bytes)
 {
     struct bus_message message;
     const struct bus_address self = bus_self(core);
-    if (!decode(bytes, &message) || self.shard != 0) return false;
-    if (message.from.node != node || message.to.node != self.node) return false;
+    if (!decode(bytes, &message) || message.to.node != self.node) return false;
+    /* In other shards, @node is a Raft id, which this core's map may not have yet. */
+    if (self.shard == 0 ? message.from.node != node
+                        : message.from.shard != self.shard || message.type != BUS_TWOPC)
+        return false;
     deliver(core, &message);
     return true;
 }

@@ -13,7 +13,7 @@
 
 #define ERROR_SIZE_MAX 256u
 /* An iteration starts only a few transactions, so that participants work while this shard starts the next ones. */
-#define START_COMMANDS (BUDGET_COMMANDS / 16)
+#define START_COMMANDS (BUDGET_COMMANDS / 32)
 #define UNREAD_SIZE_MAX (1024u * MIB)
 #define UNREAD_TEXT                                                                                \
     "OOM the replies of the shards exceed transaction-memory-limit or 1 GiB: nothing was changed"
@@ -57,7 +57,7 @@ void coordinator_close(struct coordinator *coordinator)
         struct twopc_link *link = coordinator->links[shard];
         if (link == NULL) continue;
         if (!coordinator->is_decided && (locking & TWOPC_BIT(shard)) != 0 && link->sent > 0)
-            twopc_link_notify(twopc->core, link->peer, TWOPC_ABORT, link->id);
+            twopc_link_abort(link);
         twopc_link_close(link);
     }
     buf_close(&coordinator->error);

@@ -26,12 +26,13 @@ bool twopc_link_decode(const struct bus_message *raw, struct twopc_message *mess
     return true;
 }
 
-void twopc_link_send(struct core *core, const struct twopc_message *message)
+/* True if @message took the direct route. */
+static bool transmit(struct core *core, const struct twopc_message *message, bool is_direct)
 {
     uint8_t small[KIB];
     struct buf large = {0};
     const uint64_t size = HEADER_SIZE + message->data.size;
-    if (message->peer.node == 0) return;
+    if (message->peer.node == 0) return false;
     uint8_t *at = size <= sizeof small ? small : buf_extend(&large, size);
     at[0] = (uint8_t)message->type;
     at[1] = message->code;
@@ -39,8 +40,15 @@ void twopc_link_send(struct core *core, const struct twopc_message *message)
     put_u64(at + 27, message->offset);
     put_u64(at + 35, message->received);
     if (message->data.size > 0) memcpy(at + HEADER_SIZE, message->data.data, message->data.size);
-    bus_send(core, message->peer, BUS_TWOPC, slice_of(at, size));
+    is_direct = is_direct && bus_send_direct(core, message->peer, slice_of(at, size));
+    if (!is_direct) bus_send(core, message->peer, BUS_TWOPC, slice_of(at, size));
     buf_close(&large);
+    return is_direct;
+}
+
+void twopc_link_send(struct core *core, const struct twopc_message *message)
+{
+    (void)transmit(core, message, bus_has_direct_route(core, message->peer.node));
 }
 
 void twopc_link_notify(struct core *core, struct bus_address to, enum twopc_type type,
@@ -60,6 +68,7 @@ void twopc_link_init(struct twopc_link *link, struct core *core, const struct in
                                 .leader = shard_status_leader(core, peer.shard),
                                 .type = type,
                                 .last_type = type,
+                                .is_direct = bus_has_direct_route(core, peer.node),
                                 .heard_ms = context_now_ms(core),
                                 .sent_ms = context_now_ms(core)};
 }
@@ -85,7 +94,7 @@ static void send_chunk(struct twopc_link *link, uint64_t size)
                                     .offset = link->sent,
                                     .received = link->received};
     if (size > 0) message.data = slice_of(link->out.data + link->out_start, size);
-    twopc_link_send(link->core, &message);
+    link->is_direct = transmit(link->core, &message, link->is_direct);
     link->sent_ms = context_now_ms(link->core);
     if (is_unused(link)) link->heard_ms = link->sent_ms;
     link->reported = link->received;
@@ -112,6 +121,12 @@ void twopc_link_finish(struct twopc_link *link, enum twopc_type type)
     link->is_corked = false;
     if (link->out.size == 0) send_chunk(link, 0);
     twopc_link_flush(link);
+}
+
+void twopc_link_abort(const struct twopc_link *link)
+{
+    const struct twopc_message message = {.peer = link->peer, .type = TWOPC_ABORT, .id = *link->id};
+    (void)transmit(link->core, &message, link->is_direct);
 }
 
 bool twopc_link_accept(struct twopc_link *link, const struct twopc_message *message)

@@ -55,6 +55,7 @@ struct twopc_link {
     uint64_t leader; /* Of the peer's shard, as known when the link was opened. */
     /* The second is for the messages that leave nothing unsent. */
     enum twopc_type type, last_type;
+    bool is_direct; /* A stream keeps its route (bus.h) until that fails. */
     bool is_corked; /* Small output is held back. */
     struct buf in, out;
     uint64_t in_start, out_start;
@@ -71,6 +72,8 @@ void twopc_link_close(struct twopc_link *link);
 void twopc_link_flush(struct twopc_link *link);
 /* Ends the output with a message of @type. */
 void twopc_link_finish(struct twopc_link *link, enum twopc_type type);
+/* Sends ABORT behind what the stream has sent. */
+void twopc_link_abort(const struct twopc_link *link);
 /* False if an earlier message was lost. */
 bool twopc_link_accept(struct twopc_link *link, const struct twopc_message *message);
 /* False if the next frame is incomplete. @frame is valid until the next one is read. */

@@ -107,6 +107,43 @@ TEST(twopc, flush_is_atomic_across_a_crash)
     scenario_end(sim);
 }
 
+/* ---- routes ---------------------------------------------------------------------------------- */
+
+TEST(twopc, messages_bypass_core_0)
+{
+    struct sim *sim = begin(41);
+    for (uint32_t i = 0; i < sim->node_count; i++) sim->nodes[i].host.lost_types = 1u << BUS_TWOPC;
+    EXPECT_TEXT(sim_ask(sim, 0, PROMPT_MS, WRITE), ":1\r\n");
+    EXPECT_TEXT(sim_ask(sim, 0, PROMPT_MS, "MGET p c"), TWO(1, 1));
+    for (uint32_t i = 0; i < sim->node_count; i++) sim->nodes[i].host.lost_types = 0;
+    scenario_end(sim);
+}
+
+/* When the follower resumes, it delivers the stale messages. */
+static void stall_relay(struct sim *sim, uint32_t shard, enum phase phase)
+{
+    const uint32_t node = shard == COORDINATOR ? PARTICIPANT : COORDINATOR;
+    const uint64_t limit_ms = sim->nodes[0].config.election_timeout_ms + RESOLUTION_MS;
+    struct sim_session *writer = scenario_connect(sim, 0);
+    send_until(writer, WRITE, phase);
+    sim_freeze(sim, sim_core(sim, shard, node)->id, limit_ms + 2 * PROMPT_MS);
+    sim_run_for(sim, limit_ms);
+    EXPECT_TEXT(sim_session_receive(writer, 0), ":1\r\n");
+    EXPECT_TEXT(sim_ask(sim, 0, PROMPT_MS, WRITE), ":2\r\n");
+    sim_run_for(sim, 4 * PROMPT_MS);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "MGET p c"), TWO(2, 2));
+    sim_session_close(writer);
+    reset(sim);
+}
+
+TEST(twopc, stalled_follower_is_bypassed_in_time)
+{
+    struct sim *sim = begin(42);
+    for (uint32_t shard = COORDINATOR; shard <= PARTICIPANT; shard++)
+        for (enum phase phase = LOCKED; phase < RESOLVED; phase++) stall_relay(sim, shard, phase);
+    scenario_end(sim);
+}
+
 /* ---- intents in doubt ------------------------------------------------------------------------ */
 
 static void freeze_shard(struct sim *sim, uint32_t shard, uint64_t ms)
