@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/bus/bus.h"
 #include "node/clients/push.h"
 #include "node/cluster/follow.h"
 #include "node/cluster/forward.h"
@@ -446,6 +447,7 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
         turn_repairing(core, message);
         return;
     }
+    if (shard->id != 0) bus_flush(core); /* Relayed messages do not wait for this iteration. */
     enum err err = advance(core, message);
     if (err != OK) {
         fail(core, err, message);

@@ -595,6 +595,18 @@ static enum router_result route(struct core *core, struct session *session, cons
     return router_dispatch(core, session, call);
 }
 
+/* A command that has just found a key of another shard starts its job without waiting for the next iteration. */
+static NOINLINE enum core_result start_distributed(struct core *core, struct session *session,
+                                                   const struct call *call,
+                                                   const struct subcommand *subcommand)
+{
+    const struct head *head = &session->head;
+    if (head->is_wrong_shard || !distributed_is_promoted(head) ||
+        head->task.restart->attempt_count > 0)
+        return CORE_LATER;
+    return run_direct(core, session, call, subcommand);
+}
+
 /* A command that turns out to belong to another shard comes here again, with head.is_wrong_shard. */
 static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct session *session,
                                                      const struct call *call,
@@ -613,9 +625,9 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
         step = routed_admit(core, session, command);
     if (step == ROUTED_ANSWERED) return CORE_DONE;
     const uint64_t end = session_end(session);
-    const enum core_result result = head->is_wrong_shard
-                                        ? CORE_LATER
-                                        : run_direct(core, session, call, subcommand);
+    enum core_result result = head->is_wrong_shard ? CORE_LATER
+                                                   : run_direct(core, session, call, subcommand);
+    if (result == CORE_LATER) result = start_distributed(core, session, call, subcommand);
     if (step == ROUTED_PROVES) routed_prove(core, session, end);
     if (result != CORE_LATER) {
         if (is_client && (command->flags & CMD_LOCAL) != 0)

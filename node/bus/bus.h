@@ -47,7 +47,7 @@ void bus_send(struct core *core, struct bus_address to, enum bus_type type, stru
 /* BUS_TWOPC messages may bypass core 0 on both nodes: the replica of the sender's shard on the other node relays them.
  * True if @node has such a replica, and its connection is live and not congested. */
 bool bus_has_direct_route(struct core *core, uint64_t node);
-/* Returns false if nothing was queued. These messages are in order among themselves, but not with those of bus_send(). */
+/* Returns false if nothing was queued. These messages stay in order, but may overtake those of bus_send(). */
 bool bus_send_direct(struct core *core, struct bus_address to, struct slice body);
 
 /* ---- for the event loop ---- */

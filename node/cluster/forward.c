@@ -613,7 +613,7 @@ static void give_up(struct core *core, struct session *session)
     if (session->forward_count == 0) list_remove(&session->waiting);
 }
 
-/* The extension is as long as the transfer so far, so that large entries on a fast link do not hide a one-way partition. */
+/* The extension equals the transfer time, so that large entries on a fast link do not hide a one-way partition. */
 void forward_extend_timeout(struct core *core, const struct wire_frame *fragment)
 {
     const uint64_t limit_ms = (uint64_t)PATIENCE_ELECTIONS * core->config->election_timeout_ms;
