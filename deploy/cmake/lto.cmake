@@ -21,6 +21,8 @@ list(APPEND hot_sources node/shard/order.c node/util/arena.c storage/element.c s
 foreach(name collection collection_embedded collection_name collection_rank collection_raw collection_subkeys collection_walk)
   list(APPEND hot_sources node/types/${name}.c)
 endforeach()
+# Each iteration in a sharded cluster passes through these.
+list(APPEND hot_sources node/bus/bus.c node/core_sharding.c node/twopc/twopc.c)
 # A command for another shard also passes through these.
 list(APPEND hot_sources node/bus/channel.c node/bus/shard_status.c node/shard/ownership_guard.c)
 foreach(name handoff reply_scan router router_dispatch router_handoff router_queue router_table router_upstream target)

@@ -242,10 +242,18 @@ static NOINLINE void serve(struct twopc *twopc)
     }
 }
 
+/* True if nothing is left but to free the spares later. */
+static bool is_idle(const struct twopc *twopc)
+{
+    return twopc->coordinators.by_id.used == 0 && !awaits_log(twopc) &&
+           twopc->deadline_ms == twopc->busy_ms + SPARES_MS &&
+           context_now_ms(twopc->core) < twopc->deadline_ms;
+}
+
 bool twopc_serve(struct core *core)
 {
     struct twopc *twopc = context_sharding(core)->twopc;
-    if (twopc == NULL || !twopc->is_active) return false;
+    if (twopc == NULL || !twopc->is_active || is_idle(twopc)) return false;
     serve(twopc);
     return true;
 }
