@@ -189,7 +189,7 @@ void task_work(struct eval *eval, uint64_t units)
     if (task->units >= 0) return;
     check_limits(eval);
     if (eval->write_set != NULL) {
-        write_set_pause(eval);
+        write_set_pause(eval, false);
         return;
     }
     if (eval->whole != NULL) {
@@ -212,7 +212,7 @@ void task_await(struct eval *eval)
         /* Restarting for every uncached value would make a script's long read quadratic. */
         eval->waits = false;
         check_limits(eval);
-        write_set_pause(eval);
+        write_set_pause(eval, true);
         return;
     }
     if (!eval->waits || eval->whole != NULL) task_abort(eval);

@@ -179,14 +179,14 @@ void write_set_work(struct eval *eval, uint64_t units)
     write_set_set_time(write_set, eval);
 }
 
-void write_set_pause(struct eval *part)
+void write_set_pause(struct eval *part, bool is_idle)
 {
     struct write_set *write_set = part->write_set;
     /* The data that the part read may change. */
     if (!is_valid(write_set)) task_exit(part, TASK_WAITS);
     write_set->part = part->task;
     swap_batches(write_set);
-    job_pause(write_set->job->job, false);
+    job_pause(write_set->job->job, is_idle);
     swap_batches(write_set);
     write_set->part = NULL;
     part->shard->budget.value_left = shard_value_size_max(part->shard);
