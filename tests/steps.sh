@@ -216,7 +216,7 @@ check_lint_changed() {
     [ -n "$files" ] || { echo 'no source has changed' && return 0; }
     # Without the flags of deploy/cmake/lto.cmake that clang refuses.
     mkdir -p build/release/lint
-    sed 's/ -ffat-lto-objects//; s/ -mstringop-strategy=libcall//' build/release/compile_commands.json \
+    sed 's/ -ffat-lto-objects//; s/ -mstringop-strategy=libcall//g' build/release/compile_commands.json \
         >build/release/lint/compile_commands.json
     lint build/release/lint "$files"
 }
