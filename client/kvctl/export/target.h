@@ -4,9 +4,6 @@
  * connection or a leader change, the marker shows whether the batch was executed. It also reveals another kvctl, and a
  * target that has lost data. Its value is six decimal numbers: run id, batch number, and struct target_checkpoint.
  *
- * A sharded cluster may reject transactions across slots. A batch then goes through the import's queue, whose writes
- * carry ids, while the marker has no checkpoint.
- *
  * The connection is a struct ctl_redis, because libkvclient has no transactions across databases. */
 #ifndef KV_KVCTL_EXPORT_TARGET_H
 #define KV_KVCTL_EXPORT_TARGET_H
