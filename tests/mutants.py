@@ -1,27 +1,26 @@
 #!/usr/bin/env python3
-"""mutants - plants known bugs in a copy of the sources, one at a time, and expects the tests to find each.
+"""mutants - plants known bugs, one at a time, and expects the tests to find each.
 
-    tests/mutants.py [--seeds N] [PART-OF-A-NAME...]
+    tests/mutants.py [--seeds N] [--first] [PART-OF-A-NAME...]   all mutants, or those selected by name
+    tests/mutants.py --ci                               a few cheap ones, and a self-test of the verdicts
     tests/mutants.py --kvnode FOLDER PART-OF-A-NAME     only puts a kvnode with that bug there, for jepsen/run
 
-A mutant is a text that is replaced in one file. It counts as found when the program that is named beside it fails; the
-simulator may try N seeds for that. The copy and its build are under build/mutants/ and are kept for the next time.
+A mutant replaces a text in one file. It counts as found if a test that it names fails with it and passes without it
+(mutants_judge.py). Mutants are linked from the objects of build/release, which is updated first. With --ci it is only
+read, and must be current. The sources never change. tests/tidy.py checks that each mutant applies and that its tests exist.
 """
 import argparse
-import contextlib
 import os
-import re
 import shutil
-import subprocess
 import sys
+import tempfile
 
+import mutants_build
+import mutants_judge
 import mutants_sharding
 
-ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-TREE = os.path.join(ROOT, "build", "mutants")
-CHUNK = 20  # seeds at a time
-
-# Name, file, what is there, what takes its place, the programs of which at least one must fail.
+# Name, file, old text, new text, and the tests of which at least one must fail. A test is a program with its arguments:
+# parts of test names, or options of the simulator, where `--seed FIRST --seeds COUNT` overrides the default seeds.
 MUTANTS = [
     *mutants_sharding.MUTANTS,
     (
@@ -134,14 +133,14 @@ MUTANTS = [
         "node/shard/eval.c",
         "    saw(eval, item.flight);\n    if (!item.exists)",
         "    if (item.exists) saw(eval, item.flight);\n    eval->promises_nothing = !item.exists && item.flight != 0;\n    if (!item.exists)",
-        ["scenarios"],
+        ["scenarios eviction."],
     ),
     (
         "eviction: locks are evicted",
         "node/shard/victims.c",
         "&& pins_has(",
         "&& false && pins_has(",
-        ["scenarios"],
+        ["scenarios eviction."],
     ),
     (
         "eviction: garbage counts as live data",
@@ -462,14 +461,14 @@ MUTANTS = [
         "        if (match > replica->committed && replica_ready(replica) && replica->raft.configuration.n == 3)\n"
         "            replica->committed = match;\n"
         "    }\n    hasten_election(replica);\n    if (",
-        ["sim", "scenarios"],
+        ["sim", "scenarios ahead."],
     ),
     (
         "ahead: replies leave for what has a place, committed or not",
         "node/shard/shard.c",
         "batches_retire(&shard->batches, store_applied_index(shard->store))",
         "batches_retire(&shard->batches, store_placeable_index(shard->store))",
-        ["sim", "scenarios"],
+        ["sim", "scenarios ahead."],
     ),
     (
         "ahead: a group outgrows the segment in which it was placed",
@@ -483,7 +482,7 @@ MUTANTS = [
         "raft/replica_send.c",
         "    if (replica->raft.state == RAFT_LEADER && replica_is_stalled(replica)) return;\n    switch",
         "    switch",
-        ["sim", "scenarios"],
+        ["sim", "scenarios disk.f13"],
     ),
     (
         "compaction drops a delete that still hides an older value",
@@ -505,7 +504,7 @@ MUTANTS = [
         "raft/guard.c",
         "    return !guard_on(view, GUARD_LOSS) || !view->has_lost;\n",
         "    return view != NULL;\n",
-        ["sim", "scenarios"],
+        ["sim", "scenarios damage.f06 repair.f06"],
     ),
     (
         "a rebuilt group of the log is not held against what stood there",
@@ -689,21 +688,21 @@ MUTANTS = [
         "raft/lease.c",
         "now_ms < granted->expiry_ms",
         "now_ms > 0",
-        ["test_lease", "scenarios", "sim --leases"],
+        ["test_lease", "scenarios lease.", "sim --leases"],
     ),
     (
         "lease: a restart forgets the promise",
         "raft/lease.c",
         "if (stored_ms > 0)",
         "if (stored_ms == UINT32_MAX)",
-        ["test_lease", "scenarios"],
+        ["test_lease", "scenarios lease."],
     ),
     (
         "lease: the leader checks the cached time",
         "raft/lease.c",
         "now_ms = read_clock(replica);",
         "now_ms = replica->now_ms;",
-        ["test_lease", "scenarios", "sim --leases"],
+        ["test_lease", "scenarios lease.", "sim --leases"],
     ),
     (
         "lease: a promise counts from the cached time",
@@ -724,14 +723,14 @@ MUTANTS = [
         "raft/lease.c",
         "USABLE_PERCENT 80u",
         "USABLE_PERCENT 100u",
-        ["test_lease", "scenarios"],
+        ["test_lease", "scenarios lease."],
     ),
     (
         "lease: it outlasts a transfer",
         "raft/lease.c",
         "    if (replica->committed <= lease->transfer_index) return false;\n",
         "",
-        ["test_lease", "scenarios", "sim --leases"],
+        ["test_lease", "scenarios lease.", "sim --leases"],
     ),
     (
         "lease: it resumes when a transfer times out",
@@ -787,7 +786,7 @@ MUTANTS = [
         "raft/guard.c",
         "    return !guard_on(view, 7) || committed_term == view->term;\n",
         "    return view != NULL || committed_term > 0;\n",
-        ["scenarios"],
+        ["scenarios member.a_new_leader_changes"],
     ),
     (
         "members: the only voter starts again in the term that it led",
@@ -810,14 +809,14 @@ MUTANTS = [
         "    err = disk->replace(disk->context, REMOVAL_FILE, buf_slice(&note));\n",
         "    err = set_aside(disk, aside);\n"
         "    if (err == OK) err = disk->replace(disk->context, REMOVAL_FILE, buf_slice(&note));\n",
-        ["scenarios"],
+        ["scenarios member.a_removed_node_that_dies"],
     ),
     (
         "members: nobody asks whether the next voters can answer",
         "node/cluster/member_check.c",
         "    if (healthy > voters_of(proposal->to) / 2) return MEMBER_CHECK_OK;\n",
         "    if (healthy + 1 > voters_of(proposal->to) / 2) return MEMBER_CHECK_OK;\n",
-        ["test_gate"],
+        ["test_member_check"],
     ),
     (
         "members: a learner is an heir",
@@ -926,131 +925,76 @@ MUTANTS = [
     ),
 ]
 
-
-def copy_tree():
-    """Brings the copy up to date; files that did not change keep their times, so that little is built again."""
-    names = subprocess.run(["git", "ls-files", "-co", "--exclude-standard"], cwd=ROOT, capture_output=True,
-                           text=True, check=True).stdout.split("\n")
-    for name in filter(None, names):
-        source = os.path.join(ROOT, name)
-        target = os.path.join(TREE, name)
-        if not os.path.isfile(source):
-            continue
-        with open(source, "rb") as file:
-            wanted = file.read()
-        if os.path.isfile(target):
-            with open(target, "rb") as file:
-                if file.read() == wanted:
-                    continue
-        os.makedirs(os.path.dirname(target), exist_ok=True)
-        shutil.copy(source, target)
+# The names of the mutants that --ci runs. The first is also the subject of the self-test.
+CI = [
+    "wire: the checksum of a frame is not compared",
+    "lease: a grant never expires",
+    "members: nobody asks whether the next voters can answer",
+    "shards, order: a pipeline switches to the new owner at once",
+    "shards, two-phase commit: an intent is dropped after a timeout",
+    "large: a follower ignores locks",
+    "lock: a token is given twice",
+]
 
 
-def build(targets):
-    if not os.path.isfile(os.path.join(TREE, "build", "build.ninja")):
-        subprocess.run(["cmake", "-G", "Ninja", "-S", TREE, "-B", os.path.join(TREE, "build"),
-                        "-DCMAKE_BUILD_TYPE=RelWithDebInfo", "-DKV_TESTS=ON", "-DCMAKE_C_FLAGS=-Wno-error"],
-                       check=True, capture_output=True)
-    made = subprocess.run(["cmake", "--build", os.path.join(TREE, "build"), "--target", *targets],
-                          capture_output=True, text=True, check=False)
-    if made.returncode != 0:
-        print(made.stdout[-2000:], made.stderr[-2000:])
-    return made.returncode == 0
-
-
-def run(program, *arguments):
-    path = os.path.join(TREE, "build", "bin", program)
-    try:
-        return subprocess.run([path, *arguments], cwd=TREE, capture_output=True, text=True, errors="replace",
-                              timeout=300, check=False)
-    except subprocess.TimeoutExpired:
-        return None
-
-
-def found_by(program, seeds):
-    """How @program found it; None: it did not."""
-    program, *options = program.split()
-    if program != "sim":
-        ended = run(program, *options)
-        if ended is not None and ended.returncode == 0:
-            return None
-        names = [] if ended is None else re.findall(r"^\[  FAILED  \] ([a-z_]+\.\w+)", ended.stdout, re.M)
-        return f"{program}: {names[0] if names else 'ends'}"
-    for first in range(1, seeds + 1, CHUNK):
-        ended = run("sim", *options, "--seed", str(first), "--seeds", str(min(CHUNK, seeds + 1 - first)))
-        if ended is None:
-            return f"sim: no end, seeds {first} ..."
-        match = re.search(r"^seed (\d+) failed at \d+ ms: (.*)", ended.stdout, re.M)
-        if match:
-            return f"sim: seed {match[1]}, {match[2][:100]}"
-    return None
-
-
-@contextlib.contextmanager
-def planted(mutant, programs):
-    """Within it these programs have the bug; false when they could not be built."""
-    name, path, old, new, _ = mutant
-    target = os.path.join(TREE, path)
-    with open(target, encoding="utf-8") as file:
-        text = file.read()
-    if text.count(old) != 1:
-        print(f"FAILED  {name}: {path} does not hold the text once")
-        yield False
-        return
-    with open(target, "w", encoding="utf-8") as file:
-        file.write(text.replace(old, new))
-    try:
-        is_built = build(sorted({program.split()[0] for program in programs}))
-        if not is_built:
-            print(f"FAILED  {name}: it does not build")
-        yield is_built
-    finally:
-        with open(target, "w", encoding="utf-8") as file:
-            file.write(text)
-
-
-def try_mutant(mutant, seeds):
-    name, *_, programs = mutant
-    found = []
-    with planted(mutant, programs) as is_built:
-        if not is_built:
-            return False
-        for program in programs:
-            how = found_by(program, seeds)
-            if how:
-                found.append(how)
-    print(f"{'found ' if found else 'MISSED'}  {name}: {'; '.join(found)}", flush=True)
-    return bool(found)
-
-
-def make_kvnode(folder, chosen):
+def make_kvnode(folder, chosen, directory):
     """A kvnode with the one bug that was chosen."""
     if len(chosen) != 1:
-        print("choose one mutant:", *(mutant[0] for mutant in chosen or MUTANTS), sep="\n    ", file=sys.stderr)
+        print("choose one mutant:", *(mutant[0] for mutant in chosen), sep="\n    ", file=sys.stderr)
         return 2
-    with planted(chosen[0], ["kvnode"]) as is_built:
-        if not is_built:
-            return 1
-        os.makedirs(folder, exist_ok=True)
-        shutil.copy(os.path.join(TREE, "build", "bin", "kvnode"), os.path.join(folder, "new"))
-        os.replace(os.path.join(folder, "new"), os.path.join(folder, "kvnode"))  # another one may still run
+    mutants_build.update_release(["kvnode"])
+    program = mutants_build.build("kvnode", directory, chosen[0][1], mutants_judge.mutated_text(chosen[0]))
+    os.makedirs(folder, exist_ok=True)
+    shutil.copy(program, os.path.join(folder, "new"))
+    os.replace(os.path.join(folder, "new"), os.path.join(folder, "kvnode"))  # another one may still run
     print(f"planted: {chosen[0][0]}")
     return 0
 
 
+def run(arguments, chosen, directory):
+    results = []
+    if arguments.ci:
+        for name, is_right, details in mutants_judge.self_test(directory, chosen[0]):
+            print(f"ok      {name}" if is_right else f"FAILED  {name}: {details}", flush=True)
+            results.append(is_right)
+    else:
+        mutants_build.update_release(sorted({test.split()[0] for mutant in chosen for test in mutant[4]}))
+    judge = mutants_judge.Judge(directory, arguments.seeds)
+    for mutant in chosen:
+        before = sum(os.times()[:4])
+        verdict, details = judge.verdict(mutant, arguments.first or arguments.ci)
+        print(f"{verdict:6}  {mutant[0]} ({sum(os.times()[:4]) - before:.1f} s of CPU): {details}", flush=True)
+        results.append(verdict == "found")
+    print(f"{sum(results)} passed, {results.count(False)} failed")
+    return 0 if all(results) else 1
+
+
 def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--seeds", type=int, default=200)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--seeds", type=int, default=200, help="seeds that the simulator may try (default: 200)")
+    parser.add_argument("--first", action="store_true", help="skip a mutant's other tests once one has found it")
+    parser.add_argument("--ci", action="store_true")
     parser.add_argument("--kvnode", metavar="FOLDER")
-    parser.add_argument("names", nargs="*")
+    parser.add_argument("names", nargs="*", metavar="PART-OF-A-NAME")
     arguments = parser.parse_args()
-    copy_tree()
-    chosen = [m for m in MUTANTS if not arguments.names or any(n in m[0] for n in arguments.names)]
-    if arguments.kvnode:
-        return make_kvnode(arguments.kvnode, chosen)
-    good = sum(try_mutant(mutant, arguments.seeds) for mutant in chosen)
-    print(f"{good} passed, {len(chosen) - good} failed")
-    return 0 if chosen and good == len(chosen) else 1
+    if arguments.ci and (arguments.names or arguments.kvnode):
+        parser.error("--ci excludes names and --kvnode")
+    by_name = {mutant[0]: mutant for mutant in MUTANTS}
+    for part in arguments.names:
+        if not any(part in name for name in by_name):
+            parser.error(f"no mutant has '{part}' in its name")
+    names = CI if arguments.ci else [name for name in by_name if any(part in name for part in arguments.names or [""])]
+    chosen = [by_name[name] for name in names]
+    scratch = os.path.join(mutants_build.ROOT, "build")
+    os.makedirs(scratch, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix="mutants-", dir=scratch) as directory:
+        try:
+            if arguments.kvnode:
+                return make_kvnode(arguments.kvnode, chosen, directory)
+            return run(arguments, chosen, directory)
+        except mutants_build.BuildError as error:
+            print(f"mutants: the build failed: {error}", file=sys.stderr)
+            return 1
 
 
 if __name__ == "__main__":

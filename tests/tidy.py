@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 
+import tidy_mutants
 from tidy_documents import TEST_DATA, Documents
 
 SOURCE_LINES_MAX = 800
@@ -175,6 +176,7 @@ class Tidy:
         self.check_cycles()
         self.check_calls()
         self.documents.check(paths)
+        tidy_mutants.check(self.root, self.documents.texts, self.problem)
         return self.problems
 
     # ---- every text file --------------------------------------------------------------------------
@@ -347,6 +349,13 @@ class Tidy:
 
 LAYOUT_TABLE = ("# Rules\n\n## Layout\n\n| `storage/base/` | bytes |\n| `storage/` | files |\n"
                 "| `node/host/` | libuv |\n| `tests/` | tests |\n")
+
+
+def mutant_table(old="a + 1", new="a", path="storage/log.c", tests=("test_log log.adds", "scenarios disk.", "sim --seeds 2"),
+                 copies=1, ci="sum"):
+    return f"MUTANTS = {[('sum', path, old, new, list(tests))] * copies}\nCI = [{ci!r}]\n"
+
+
 CLEAN = {
     "storage/base/bytes.h": "#ifndef KV_BASE_BYTES_H\n#define KV_BASE_BYTES_H\n#endif\n",
     "storage/log.h": '#ifndef KV_STORAGE_LOG_H\n#define KV_STORAGE_LOG_H\n#include "storage/base/bytes.h"\n#endif\n',
@@ -358,7 +367,10 @@ CLEAN = {
     "README.md": "Words.\n",
     "docs/internals/conventions.md": LAYOUT_TABLE,
     "docs/images/page-dark.png": "\udcff",
-    "tests/storage/test_log.c": "int x;\n",
+    "tests/storage/test_log.c": "TEST(log, adds_one)\n",
+    "tests/sim/scenario_disk.c": "TEST(disk,\n     fills_up)\n",
+    "tests/sim/sim_main.c": 'const char *option = "--seeds";\n',
+    "tests/mutants.py": mutant_table(),
     # The wording rule ignores code, link targets, longer words, benchmark output and test data.
     "docs/processors.md": "The cause `processor`, a [preprocessor](processors.md) that carries output.\n\n"
                           "    anew\n\n```\nanew\n```\n\n<!-- scale keys -->\n2 processors\n<!-- end of scale keys -->\n",
@@ -427,6 +439,11 @@ PLANTED = [
     ("wording", "README.md", "```\ncode\n```\nIt fails for want of space.\n```\ncode\n```\n"),
     ("wording", "docs/reference/commands.md", "`GET` and its like.\n"),
     ("prose", "README.md", "word " * 21 + "end\n"),
+    *(("mutant", "tests/mutants.py", mutant_table(**change)) for change in (
+        {"old": "a + 2"}, {"old": "return"}, {"new": "a + 1"}, {"path": "storage/lost.c"}, {"tests": []},
+        {"tests": ["test_gate"]}, {"tests": ["test_log log.adds log.subtracts"]}, {"tests": ["scenarios log.adds"]},
+        {"tests": ["sim --lost"]}, {"copies": 2}, {"ci": "difference"})),
+    ("mutant", "jepsen/mutants", "rows='sum|register|kill\ndifference|register|kill'\n"),
 ]
 
 
