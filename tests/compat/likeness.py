@@ -47,16 +47,28 @@ def by_chance(theirs, ours):
     return each(lambda one, two: one.raw[:1] == two.raw[:1] and b"$-1\r\n" not in (one.raw, two.raw), theirs, ours)
 
 
-def scanned(name, items):
-    if name == b"ZSCAN":  # Redis prints the scores of a large one with other digits than ZSCORE does.
-        return {(member, float(score)) for member, score in pairs(items)}
-    return set(pairs(items) if name == b"HSCAN" else items)
+def is_scan(command):
+    return command[0] in (b"HSCAN", b"SSCAN", b"ZSCAN") and len(command) >= 3
 
 
-def scans(name):
-    """Only those that came to their end can be compared."""
-    return lambda theirs, ours: ((theirs.value[0], ours.value[0]) != (b"0", b"0") or
-                                 scanned(name, theirs.value[1]) == scanned(name, ours.value[1]))
+def for_redis(command):
+    """Pages differ between servers. With this count, Redis returns the complete iteration, even inside a transaction."""
+    return [*command, b"COUNT", b"100000000"] if is_scan(command) else command
+
+
+def scanned(command, items):
+    if command[0] == b"ZSCAN":  # Redis prints the scores of a large one with other digits than ZSCORE does.
+        return {(member, float(score)) for member, score in zip(items[::2], items[1::2], strict=True)}
+    if command[0] == b"HSCAN" and b"NOVALUES" not in command[3:]:
+        return set(zip(items[::2], items[1::2], strict=True))
+    return set(items)
+
+
+def same_scan(command, theirs, ours):
+    """Our first page is a part of their complete iteration, and all of it if our cursor is 0. The caller checks the
+    rest of an iteration that continues."""
+    (their_cursor, whole), (our_cursor, page) = ((reply.value[0], scanned(command, reply.value[1])) for reply in (theirs, ours))
+    return their_cursor == b"0" and (page == whole if our_cursor == b"0" else page <= whole)
 
 
 def encodings(theirs, ours):
@@ -104,7 +116,6 @@ RULES = {name: rule for names, rule in (
     (b"OBJECT|ENCODING", encodings),
     (b"XPENDING", timed(lambda path: len(path) == 2 and path[1] == -2)),
     (b"XINFO", timed(lambda path: path[-1] in STREAM_TIMES or (path[-3:-2], path[-1]) == ((b"pending",), -2))),
-    *((name, scans(name)) for name in (b"HSCAN", b"SSCAN", b"ZSCAN")),
 ) for name in names.split()}
 
 
@@ -119,6 +130,8 @@ def same(command, theirs, ours):
     name = b"|".join(command[:2 if command[0] == b"OBJECT" else 1]).upper()
     if name.startswith((b"Z", b"BZ")) and each(same_zero, theirs, ours):
         return True
+    if is_scan(command) and theirs.parts and ours.parts:
+        return same_scan(command, theirs, ours)
     if name == b"XINFO":
         theirs = without_newer_fields(theirs)
     if name == b"SETRANGE":  # Limits: max-value here.

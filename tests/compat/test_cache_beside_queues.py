@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Django's cache writes ten times its budget into database 1, while BullMQ and Sidekiq work in database 0 and leaders
-are killed. No job is lost, no cache write is rejected, and neither library warns about the eviction policy."""
+are killed. No job is lost or runs twice without cause, no cache write is rejected, and neither library warns about the
+eviction policy."""
 
 import contextlib
 import json
@@ -8,6 +9,7 @@ import os
 import pathlib
 import sys
 import unittest
+from collections import Counter
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
 
@@ -21,6 +23,7 @@ KILLS = 2
 PAGES = 10 * BUDGET // 4096 // KILLS  # per kill
 JOBS = 200  # per kill and library
 THREADS = 10  # at least the concurrency of either worker
+BULLMQ_CONCURRENCY = 8  # as in bull/bad_day.js
 
 
 def usage(node):
@@ -37,7 +40,21 @@ def other_leader(cluster, node):
     return wait_until("another node leads", find, 90)
 
 
+def stalls(node):
+    """How often BullMQ has requeued each job because its lock expired."""
+    events = [dict(zip(fields[::2], fields[1::2])) for _, fields in node.call("XRANGE", "bull:jobs:events", "-", "+")]
+    return Counter(int(event[b"jobId"][1:]) for event in events if event[b"event"] == b"stalled")
+
+
 class CacheBesideQueues(unittest.TestCase):
+    def check_runs(self, queue, node):
+        """Sidekiq never delivers a job again. BullMQ does if the job's lock expires, which a failover can cause for the
+        jobs that are active at that moment."""
+        repeats = Counter(queue.runs()) - Counter(range(KILLS * JOBS))
+        allowed = stalls(node) if queue.library is BULLMQ else Counter()
+        self.assertEqual({}, dict(repeats - allowed), f"{queue.library.name} ran these jobs again without a stall")
+        self.assertLessEqual(repeats.total(), KILLS * BULLMQ_CONCURRENCY, f"more repeats than the kills explain: {repeats}")
+
     def test_leaders_are_killed(self):
         web, *_ = [rounds.prepared(name) for name in ("web", BULLMQ.folder, SIDEKIQ.folder)]
         with Cluster(park="60s") as cluster, contextlib.ExitStack() as stack:
@@ -82,6 +99,9 @@ class CacheBesideQueues(unittest.TestCase):
             for queue in queues:
                 wait_until(f"{queue.library.name} has run every job",
                            lambda queue=queue: set(queue.runs()) == set(range(KILLS * JOBS)), 180)
+                # A job that is still queued would run again.
+                wait_until(f"{queue.library.name} has no job left", lambda queue=queue: not queue.queued(), 60, 0.3)
+                self.check_runs(queue, node)
                 self.assertNotRegex(pathlib.Path(f"{queue.record}-0.log").read_text(), "(?i)eviction|will evict|maxmemory|OOM ")
             self.assertEqual([b"pong", b""], listener.call("PING"), "a key of database 0 was evicted")
             wait_until("the cache is full but within its budget", lambda: BUDGET / 2 < usage(node)[1]["bytes"] <= BUDGET, 60)

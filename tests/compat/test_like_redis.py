@@ -24,6 +24,7 @@ from sharding import PATIENT, ShardedCluster  # noqa: E402
 
 # Of each connection: pipelines, and the commands in one.
 PIPELINES, DEPTH_MAX = 25, 16
+SCAN_PAGES_MAX = 1000
 
 
 @unittest.skipUnless(shutil.which("redis-server"), "redis-server is not installed")
@@ -281,31 +282,44 @@ class Both:
                                  f"here: {ours.raw[at:]!r:.400}\nafter:\n{before}")
 
     def exchange(self, commands):
-        self.theirs.send(commands)
+        self.theirs.send(map(likeness.for_redis, commands))
         self.ours.send(commands)
-        queued = []
+        queued, checked = [], []
         for command in commands:
             self.history.append(command)
             theirs, ours = self.theirs.read(), self.ours.read()
             if theirs.raw == b"+QUEUED\r\n":
                 queued.append(command)
             if command[0] == b"EXEC" and theirs.parts and ours.parts:
-                for part in zip(queued, theirs.parts, ours.parts, strict=True):
-                    self.check(*part)
+                replies = list(zip(queued, theirs.parts, ours.parts, strict=True))
             else:
-                self.check(command, theirs, ours)
+                replies = [(command, theirs, ours)]
+            for reply in replies:
+                self.check(*reply)
+            checked += replies
+        # The rest of the pipeline may have changed the key, so an unfinished scan starts again.
+        for command, _, ours in checked:
+            if likeness.is_scan(command) and ours.parts and ours.value[0] != b"0":
+                self.scan(command[0], command[1], *command[3:])
 
-    def scan(self, name, key):
+    def scan(self, name, key, *options):
         """Cursors differ, but what a whole scan finds does not."""
-        found = []
-        for server in (self.theirs, self.ours):
-            cursor, items = server.ask([name, key, b"0"]).value
-            while cursor != b"0":
-                assert len(items) < 100_000, f"{name} {key} does not end"
-                cursor, more = server.ask([name, key, cursor, b"COUNT", b"%d" % (50 + len(items))]).value
-                items += more
-            found.append(likeness.scanned(name, items))
-        assert found[0] == found[1], f"{name} {key}: {found[0] ^ found[1]!r:.400}"
+        command = [name, key, b"0", *options]
+        theirs, ours = self.theirs.ask(likeness.for_redis(command)), self.ours.ask(command)
+        self.check(command, theirs, ours)
+        if likeness.is_error(ours):
+            return
+        cursor, items = ours.value
+        for page in range(SCAN_PAGES_MAX):
+            if cursor == b"0":
+                break
+            # The first pages keep the count of the command. Then it grows, to save round trips.
+            count = [b"COUNT", b"%d" % (10 * page + len(items))] if page >= 3 else []
+            cursor, more = self.ours.ask([name, key, cursor, *options, *count]).value
+            items += more
+        assert cursor == b"0", f"{command} does not end"
+        difference = likeness.scanned(command, theirs.value[1]) ^ likeness.scanned(command, items)
+        assert not difference, f"{command} ({self.title}): only one complete iteration has {difference!r:.400}"
 
     def pop(self, key, count):
         """Redis is told to remove what chance took here."""
