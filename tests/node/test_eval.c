@@ -365,9 +365,11 @@ TEST(write_set, kill_also_ends_those_that_wait_for_their_turn)
     end();
 }
 
-TEST(write_set, it_sees_a_change_that_is_in_flight_when_it_first_comes_to_the_key)
+static void expect_no_lost_increment(bool is_disk_slow)
 {
     begin();
+    /* With the fast disk, each increment may be applied before the next slice of a script. */
+    if (is_disk_slow) fixture.disk.latency_min = fixture.disk.latency_max = 10;
     post_script(1, SPIN SPIN SPIN "return redis.call('incrby', 'n', 1000)");
     post_script(2, SPIN "redis.call('incrby', 'm', 1)" SPIN "redis.call('incrby', 'n', 1000)");
     post_script(3, SPIN "redis.call('incrby', 'n', 1000)" SPIN "redis.call('incrby', 'm', 1)");
@@ -381,6 +383,12 @@ TEST(write_set, it_sees_a_change_that_is_in_flight_when_it_first_comes_to_the_ke
     EXPECT_EQ(strtol(ask("incrby n 0") + 1, NULL, 10), 3000 + count);
     EXPECT_TEXT(ask("get m"), "$1 2 ");
     end();
+}
+
+TEST(write_set, it_sees_a_change_that_is_in_flight_when_it_first_comes_to_the_key)
+{
+    expect_no_lost_increment(false);
+    expect_no_lost_increment(true);
 }
 
 TEST(write_set, it_begins_anew_when_a_key_goes_that_it_saw_but_its_own_do_not_expire)
