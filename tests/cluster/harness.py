@@ -711,11 +711,12 @@ def main():
     sys.stdout.reconfigure(line_buffering=True)
     result = unittest.TextTestRunner(stream=sys.stdout, verbosity=2, resultclass=_Result).run(suite)
     # A test of many parts fails once.
-    failed = len({getattr(test, "test_case", test).id() for test, _ in result.failures + result.errors})
-    # A class that is skipped as a whole ran no test.
-    skipped = sum(isinstance(test, unittest.TestCase) for test, _ in result.skipped)
-    passed = result.testsRun - failed - skipped
-    if result.testsRun == 0 and not result.skipped:
+    problems = {getattr(test, "test_case", test).id(): test for test, _ in result.failures + result.errors}
+    failed = len(problems)
+    # A class that is skipped or fails as a whole ran no test.
+    others = [*problems.values(), *(test for test, _ in result.skipped)]
+    passed = result.testsRun - sum(isinstance(test, unittest.TestCase) for test in others)
+    if result.testsRun == 0 and not others:
         print("no test has such a name")
         failed = 1
     print(f"{passed} passed, {failed} failed")

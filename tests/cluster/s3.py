@@ -95,7 +95,7 @@ def serve(respond, tls=None):
 
 
 class S3:
-    """Use as a context manager, from the main thread. Skips the test if MinIO cannot be installed."""
+    """Use as a context manager, from the main thread. Skips the test if there is no micromamba to install MinIO."""
 
     def __enter__(self):
         tools.fetch(*MINIO)

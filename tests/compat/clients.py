@@ -2,8 +2,8 @@
 
 Each is driven by a small program in its language (driver.*), which knows two things: `check` uses all that is promised
 to work, `load` writes every 20 ms and counts what failed and how long the longest write took. What a program needs is
-fetched from the language's own registry, once, into build/compat; a language that is not installed here, or a registry
-that cannot be reached, skips its tests with the reason.
+fetched from the language's own registry, once, into build/compat; a language that is not installed here skips its tests. A
+failed download or build fails them.
 
 With DRIVER_CA, DRIVER_USER and DRIVER_PASSWORD in its environment a program speaks TLS and logs in.
 
@@ -21,6 +21,7 @@ import sys
 import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -29,13 +30,17 @@ sys.path.insert(0, os.path.join(HERE, "..", "cluster"))
 import harness  # noqa: E402
 
 BUILD = os.path.join(harness.TOP, "build", "compat")
-FETCH_SECONDS = 240
+FETCH_SECONDS = 900
 INSTALL = ["--quiet", "--disable-pip-version-check", "install", "--require-hashes", "--no-deps", "-r"]
 JAVA = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", ".:jars/*", "Driver"]
 
 
 class Missing(Exception):
-    """What the client needs is not here."""
+    """The client's language or library is not installed."""
+
+
+class BuildError(Exception):
+    """A download or a build failed. This is never a reason to skip a test."""
 
 
 def need(*programs):
@@ -49,9 +54,9 @@ def run(*command, folder, **environment):
         done = subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True,
                               timeout=FETCH_SECONDS, check=False, env={**os.environ, **environment})
     except subprocess.TimeoutExpired:
-        raise Missing(f"{command[0]} took longer than {FETCH_SECONDS} s") from None
+        raise BuildError(f"{command[0]} took longer than {FETCH_SECONDS} s") from None
     if done.returncode != 0:
-        raise Missing(f"{command[0]} failed: " + (done.stderr + done.stdout).strip()[-600:])
+        raise BuildError(f"{command[0]} failed: " + (done.stderr + done.stdout).strip()[-600:])
     return done.stdout
 
 
@@ -148,7 +153,7 @@ def wanted(name):
 
 
 def prepare(name):
-    """Makes build/compat/NAME unless it is as wanted; Missing when that cannot be."""
+    """Makes build/compat/NAME unless it is as wanted; raises Missing or BuildError when that cannot be."""
     os.makedirs(BUILD, exist_ok=True)
     with open(os.path.join(BUILD, name + ".lock"), "w", encoding="ascii") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # Several test programs run side by side.
@@ -271,12 +276,11 @@ def main():
             prepare(name)
             print(f"{name}: ready after {time.monotonic() - begin:.0f} s", flush=True)
         except Missing as missing:
-            print(f"{name}: {missing}", flush=True)
-    threads = [threading.Thread(target=one, args=(name,)) for name in PREPARE]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+            print(f"SKIPPED {name}: {missing}", flush=True)
+    with ThreadPoolExecutor(len(PREPARE)) as pool:
+        errors = {name: future.exception() for name, future in [(name, pool.submit(one, name)) for name in PREPARE]}
+    if any(errors.values()):
+        sys.exit("\n".join(f"ERROR: {name}: {error}" for name, error in errors.items() if error))
 
 
 if __name__ == "__main__":

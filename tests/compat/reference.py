@@ -20,7 +20,7 @@ Reply = collections.namedtuple("Reply", "raw value parts")
 
 
 def fetch(release):
-    """The path of its program. The test is skipped when it cannot be had."""
+    """The path of its program. See tools.program() for what happens when it cannot be had."""
     name = RELEASES[release].split("=")[0]
     tools.fetch(name, RELEASES[release], exact=True)
     return tools.program(name, RELEASES[release], exact=True)

@@ -110,20 +110,24 @@ def fetch_library(requirement):
 
 
 def library(requirement, module):
-    """Imports from what fetch_library() was asked for. Without it the test is skipped."""
+    """Imports from what fetch_library() was asked for. Without it the test fails."""
     folder = os.path.join(FOLDER, requirement)
     if not os.path.exists(folder):
-        raise unittest.SkipTest(f"{requirement} could not be fetched")
+        raise AssertionError(f"{requirement} could not be fetched")
     if folder not in sys.path:
         sys.path.insert(0, folder)
     return importlib.import_module(module)
 
 
 def program(name, package, exact=False):
-    """The path of a program that fetch() was asked for. Without it the test is skipped."""
+    """The path of a program that fetch() was asked for. Without micromamba the test is skipped; after a failed download
+    it fails."""
     path = _path(name, package, exact)
     if not os.path.exists(path):
-        raise unittest.SkipTest(f"{package if exact else name} is not installed, and could not be fetched")
+        missing = f"{package if exact else name} is not installed"
+        if not shutil.which("micromamba"):
+            raise unittest.SkipTest(f"{missing}, and there is no micromamba to fetch it")
+        raise AssertionError(f"{missing}, and could not be fetched: see the output above")
     return path
 
 
