@@ -12,7 +12,7 @@ if command -v ccache >/dev/null; then
 fi
 
 # Released versions, whose nodes run in one cluster with those of today while it is upgraded.
-declare -A releases=([release-before]=8a11aaf [release-0.2]=1928528)
+declare -A releases=([release-before]=8a11aaf [release-0.2]=1928528 [release-0.3]=97b0f5a2)
 
 # build_release_before [NAME]: the programs of that release, in build/NAME/bin/. They are built from the history of this
 # repository; where that is missing, as in a shallow clone or an archive of the sources, there are none afterwards, and
@@ -27,14 +27,24 @@ build_release_before() {
     fi
     [ "$(cat "$folder/built" 2>/dev/null)" != "$commit" ] || return 0
     # 0.2 builds in half the time without link-time optimisation; 0.1 ignores the option. -gtoggle omits debug info.
+    local options=(-DKV_TESTS=OFF -DKV_LTO=OFF -DCMAKE_C_COMPILER=gcc -DCMAKE_C_FLAGS=-gtoggle)
+    # The tests with 0.3 move little data, so its compile time matters more than its speed. -w omits the warnings of an
+    # optimization level that the release was never built with.
+    [ "$name" != release-0.3 ] || options+=(-DKV_OPTIMISE=g '-DCMAKE_C_FLAGS=-gtoggle -w')
     rm -rf "$folder" && mkdir -p "$folder/source" &&
         git archive "$commit" | tar -x -C "$folder/source" &&
-        cmake -S "$folder/source" --preset release -B "$folder" -DKV_TESTS=OFF -DKV_LTO=OFF \
-            -DCMAKE_C_COMPILER=gcc -DCMAKE_C_FLAGS=-gtoggle &&
+        cmake -S "$folder/source" --preset release -B "$folder" "${options[@]}" &&
         cmake --build "$folder" --parallel "$jobs" --target kvnode kvctl &&
         echo "$commit" >"$folder/built"
 }
 
+# The fuzz targets, and the programs, so that clang links them too. The unit tests of this preset are those of asan.
+fuzz_build_targets() {
+    basename -s .c tests/fuzz/fuzz_*.c | grep -vxE 'fuzz_(main|exit)'
+    printf '%s\n' kvnode kvctl
+}
+
+# configure_and_build NAME: a preset of CMakePresets.json, `tsan-client`, `clang`, or one of $releases.
 configure_and_build() {
     if [ -n "${releases[$1]:-}" ]; then
         build_release_before "$1"
@@ -50,20 +60,11 @@ configure_and_build() {
     *) options+=(--preset "$preset") ;;
     esac
     local targets=(all) file
-    if [ "$1" = fuzz ]; then
-        # Only what is fuzzed: the unit tests of this preset are those of asan.
-        targets=()
-        for file in tests/fuzz/fuzz_*.c; do
-            file=$(basename "$file" .c)
-            case "$file" in fuzz_main | fuzz_exit) ;; *) targets+=("$file") ;; esac
-        done
-    fi
+    if [ "$1" = fuzz ]; then mapfile -t targets < <(fuzz_build_targets); fi
     if [ "$1" = clang ] && [ -z "${KV_CLANG_TYPE:-}" ]; then
-        # Nobody runs its test programs, so they are compiled but not linked.
-        cmake "${options[@]}" || return 1
-        mapfile -t targets < <(ninja -C build/clang -t targets all | sed -n 's/: C_COMPILER.*//p')
-        [ ${#targets[@]} -gt 0 ] || { echo 'ninja lists no object files' && return 1; }
-        targets+=(kvnode kvctl kvclient_shared)
+        # Only --long runs its programs. The lint and check_clang_warnings need just the compile commands.
+        cmake "${options[@]}"
+        return
     fi
     if [ "$1" != "$preset" ]; then
         # Only the tests of libkvclient, and the node for its shard threads.
@@ -76,20 +77,38 @@ configure_and_build() {
     cmake "${options[@]}" && cmake --build "build/$preset" --parallel "$jobs" --target "${targets[@]}"
 }
 
+# Reports clang's warnings, as errors, for the sources that the fuzz build has not compiled.
+check_clang_warnings() {
+    local compiled commands
+    compiled=$(fuzz_build_targets | xargs ninja -C build/fuzz -t commands | grep -oE ' -o [^ ]+\.o -c ') || return 1
+    commands=$(ninja -C build/clang -t commands all | grep -E ' -o [^ ]+\.o -c ' | grep -vF -- "$compiled" |
+        sed -E 's/^[^ ]*ccache //; s/ -MD .* -c / -fsyntax-only /' | sort -u) || return 1
+    echo "checking $(wc -l <<<"$commands") sources"
+    cd build/clang && xargs -d '\n' -n 1 -P "$jobs" sh -c <<<"$commands"
+}
+
 # count_ctest BUILD [OPTION...]: ctest's closing words as a count.
 count_ctest() {
-    local output status=0 total bad
-    output=$(ctest --no-tests=error --output-on-failure --parallel "$jobs" --test-dir "$@" 2>&1) || status=$?
+    local output status=0 total bad report
+    report=$(mktemp) || return 1
+    output=$(ctest --no-tests=error --output-on-failure --parallel "$jobs" --output-junit "$report" \
+        --test-output-size-passed 1000000000 --test-dir "$@" 2>&1) || status=$?
     printf '%s\n' "$output"
+    # ctest hides the output of a program that passes, and the runner must see its skips.
+    grep -aoE '(\[  SKIPPED \]|^SKIPPED\b).*' "$report"
+    [ -s "$report" ] || { echo 'ctest wrote no report' && status=1; }
+    rm -f "$report"
     read -r bad total < <(sed -nE 's/^[0-9]+% tests passed, ([0-9]+) tests? failed out of ([0-9]+).*/\1 \2/p' <<<"$output")
     [ -n "${total:-}" ] || { echo "ctest did not say how many tests ran" && return 1; }
     printf '%d passed, %d failed\n' $((total - bad)) "$bad"
     return "$status"
 }
 
-has_jepsen() {
-    (cd jepsen && go list ./... >/dev/null 2>&1) && return 0
-    echo 'SKIPPED jepsen/: it needs Go 1.21 or newer, and its modules'
+# Only a missing compiler is a reason to skip. Any error in the sources or their modules fails the step later.
+has_go() {
+    [[ "$(cd / && go env GOVERSION 2>/dev/null)" =~ go([0-9]+)\.([0-9]+) ]] &&
+        ((BASH_REMATCH[1] > 1 || BASH_REMATCH[2] >= 21)) && return 0
+    echo 'SKIPPED jepsen/: Go 1.21 or newer is not installed'
     echo '0 passed, 0 failed'
     return 1
 }
@@ -98,17 +117,17 @@ has_jepsen() {
 run_jepsen() {
     local programs=$1
     shift
-    has_jepsen || return 0
+    has_go || return 0
     jepsen/run --programs "$programs" "$@"
 }
 
 # The packages of jepsen/ by themselves, without a cluster.
 jepsen_unit() {
     local output status=0 unformatted
-    has_jepsen || return 0
+    has_go || return 0
     unformatted=$(gofmt -l jepsen)
     [ -z "$unformatted" ] || { printf 'gofmt -w %s\n' "$unformatted" && status=1; }
-    output=$(cd jepsen && go vet ./... && go test -v ./... 2>&1) || status=1
+    output=$(cd jepsen && go vet ./... 2>&1 && go test -v ./... 2>&1) || status=1
     grep -v '^ *=== ' <<<"$output"
     printf '%d passed, %d failed\n' "$(grep -c '^--- PASS' <<<"$output")" "$(grep -c '^--- FAIL' <<<"$output")"
     return $status
@@ -178,6 +197,7 @@ check_python() {
     # Everything outside of the tests has types, but for the two that make manual pages.
     scripts '^#!.*python' '*.py' | sed -E '\,^(tests/|client/reference.py|deploy/manual.py),d' |
         xargs --no-run-if-empty -n 1 mypy --strict --cache-dir build/mypy || status=1
+    mypy --strict --cache-dir build/mypy tests/runner/*.py || status=1
     # These benchmarks have types, but call test modules and libraries that do not.
     MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
         --ignore-missing-imports tests/bench/queues tests/bench/workloads/*.py || status=1
@@ -187,11 +207,11 @@ check_python() {
 
 product=('storage/*.c' 'raft/*.c' 'node/*.c' 'client/*.c')
 
-# check_lint [deep]: runs clang-tidy, including the static analyzer, on every product source. The analyzer follows each
-# function for 50,000 steps; `deep` uses clang's own limit, which takes four times as long.
+# check_lint [deep]: runs clang-tidy, including the static analyzer, on the product's sources. The analyzer follows each
+# function for 50,000 steps. `deep` uses clang's own limit, which takes four times as long, and checks unchanged sources too.
 check_lint() {
     [ "${1:-}" = deep ] || depth=50000
-    lint build/clang "$(git ls-files --cached --others --exclude-standard -- "${product[@]}")"
+    lint_since_clean lint "${1:-}" "$(git ls-files --cached --others --exclude-standard -- "${product[@]}")"
 }
 
 # Tests that the first release did not have. The analyser is left out, since it takes cmocka's assertions for calls that
@@ -203,7 +223,21 @@ check_lint_tests() {
         echo '0 passed, 0 failed'
         return 0
     fi
-    lint build/clang "$files" '--checks=-clang-analyzer-*'
+    lint_since_clean lint-tests "${1:-}" "$files" '--checks=-clang-analyzer-*'
+}
+
+# lint_since_clean STEP MODE FILES [OPTION...]: lints those of FILES that may have changed since the step last passed
+# (tests/runner/linted.txt), or all of them if MODE is `deep`. Logs the commit for `tests/run --record` if they pass.
+lint_since_clean() {
+    local files=$3 settings commit='' head
+    [ -n "$files" ] || { echo 'no sources found' && return 1; }
+    settings=$(clang-tidy --version | grep -m 1 -oE '[0-9]+(\.[0-9]+)+')/${depth:-}
+    head=$([ -n "$(git status --porcelain)" ] || git rev-parse --short=12 HEAD)
+    [ "$2" = deep ] || commit=$(awk -v step="$1" -v with="$settings" '$1 == step && $3 == with { print $2 }' tests/runner/linted.txt)
+    if [ -n "$commit" ]; then files=$(python3 tests/runner/changed.py "$commit" <<<"$files") || return 1; fi
+    echo "checking $(wc -w <<<"$files") of $(wc -w <<<"$3") sources${commit:+; the others passed at $commit}"
+    [ -z "$files" ] || lint build/clang "$files" "${@:4}" || return 1
+    if [ -n "$head" ] && [ "$2" != deep ] && [ -d build/test-logs ]; then echo "$1 $head $settings" >>build/test-logs/linted.txt; fi
 }
 
 # Sources that are not committed, or only here.

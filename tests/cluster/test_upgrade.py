@@ -35,12 +35,16 @@ def run(*command, timeout):
     return subprocess.run(command, capture_output=True, text=True, timeout=timeout, env=environment, check=False)
 
 
+def build_release(name):
+    done = run(os.path.join(TOP, "tests/steps.sh"), "build_release_before", name, timeout=900)
+    assert done.returncode == 0, f"{name} cannot be built:\n{done.stdout[-4000:]}{done.stderr}"
+    if done.stdout.startswith("SKIPPED "):
+        raise unittest.SkipTest(done.stdout.splitlines()[0].removeprefix("SKIPPED "))
+
+
 def setUpModule():
-    for name in ("release-before", "release-0.2"):
-        done = run(os.path.join(TOP, "tests/steps.sh"), "build_release_before", name, timeout=900)
-        assert done.returncode == 0, f"{name} cannot be built:\n{done.stdout[-4000:]}{done.stderr}"
-        if done.stdout.startswith("SKIPPED "):
-            raise unittest.SkipTest(done.stdout.splitlines()[0].removeprefix("SKIPPED "))
+    build_release("release-before")
+    build_release("release-0.2")
 
 
 def cluster_of(*programs, **options):
@@ -73,7 +77,7 @@ def addresses(nodes):
     return ",".join(f"127.0.0.1:{node.client_port}" for node in nodes)
 
 
-class InUse(unittest.TestCase):
+class RollingUpgrade(unittest.TestCase):
     """Clients of every kind notice at most that their connection ends when its node stops."""
 
     def expect_served(self, load, applications):
@@ -88,6 +92,22 @@ class InUse(unittest.TestCase):
         self.assertEqual([], troubled[:5])
         load.check(cluster.nodes)
 
+    def upgrade_in_use(self, release):
+        with cluster_of(release, release, release) as cluster:
+            cluster.start()
+            with Load(cluster.nodes) as load, Applications(cluster.nodes) as applications:
+                self.expect_served(load, applications)
+                for node in cluster.nodes[:2]:
+                    replace(node, TODAY)
+                    for leader in cluster.nodes:
+                        make_leader(cluster, leader)
+                        self.expect_served(load, applications)
+                replace(cluster.nodes[2], TODAY)
+                self.expect_served(load, applications)
+                self.expect_all_was_well(cluster, load, applications)
+
+
+class InUse(RollingUpgrade):
     def test_every_node_leads_while_one_after_the_other_is_upgraded(self):
         self.upgrade_in_use(BEFORE)
 
@@ -154,20 +174,6 @@ class InUse(unittest.TestCase):
             self.assertIn("vote: written by a newer version", follower.log())
             follower.bin = TODAY
             follower.start().wait_serving(60)
-
-    def upgrade_in_use(self, release):
-        with cluster_of(release, release, release) as cluster:
-            cluster.start()
-            with Load(cluster.nodes) as load, Applications(cluster.nodes) as applications:
-                self.expect_served(load, applications)
-                for node in cluster.nodes[:2]:
-                    replace(node, TODAY)
-                    for leader in cluster.nodes:
-                        make_leader(cluster, leader)
-                        self.expect_served(load, applications)
-                replace(cluster.nodes[2], TODAY)
-                self.expect_served(load, applications)
-                self.expect_all_was_well(cluster, load, applications)
 
     def test_top_names_who_is_of_the_release_before_and_says_why_it_cannot_ask_those(self):
         with cluster_of(BEFORE, TODAY) as cluster:
