@@ -1,0 +1,103 @@
+#!/usr/bin/env python3
+"""Nodes of release 0.3 run in one cluster with today's, with and without shards, whichever of them leads."""
+
+import itertools
+import os
+import unittest
+
+import harness
+import typed
+from harness import wait_until
+from history import Load
+from sharding import ShardedCluster
+from test_cross_shard import spread
+from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, kvctl, replace
+
+RELEASE_0_3 = os.path.join(harness.TOP, "build/release-0.3/bin")
+KEYS = spread("k")  # The first and the last belong to different shards.
+INCREMENT_ALL = "for _, key in ipairs(KEYS) do redis.call('incr', key) end return redis.call('get', KEYS[1])"
+
+
+def setUpModule():
+    build_release("release-0.3")
+
+
+class Unsharded(RollingUpgrade):
+    def test_every_node_leads_while_one_after_the_other_is_upgraded(self):
+        self.upgrade_in_use(RELEASE_0_3)
+
+
+class Sharded(unittest.TestCase):
+    """Database 0 is split over two shards."""
+
+    def start(self, *programs):
+        self.cluster = self.enterContext(ShardedCluster(3, shards=2, split=[0], start=False, park=20000))
+        for node, program in zip(self.cluster.nodes, programs):
+            node.bin = program
+        self.sequences = itertools.count(1)
+        return self.cluster.start().nodes
+
+    def lead(self, *nodes):
+        """Makes the first node the leader of shard 0, and the second that of shard 1."""
+        for shard, node in enumerate(nodes):
+            def leads(shard=shard, node=node):
+                with self.cluster.route(shard, node) as client:
+                    status = client.call("KV.STATUS")
+                if status[status.index(b"role") + 1] == b"leader":
+                    return True
+                with self.cluster.route(shard) as client:
+                    client.call("KV.TRANSFER", node.name)
+                return False
+            wait_until(f"{node.name} leads shard {shard}", leads, 60, 0.1)
+
+    def expect_transactions(self):
+        """Through each node, a script writes to both shards exactly once, and every node reads the result."""
+        for node in self.cluster.nodes:
+            sequence = next(self.sequences)
+            command = ("KV.ONCE", "upgrade", sequence, "EVAL", INCREMENT_ALL, len(KEYS), *KEYS)
+            count = b"%d" % sequence
+            self.assertEqual(count, wait_until("the script commits", lambda: node.call(*command, timeout=30), 60))
+            for reader in self.cluster.nodes:
+                self.assertEqual([count] * len(KEYS), reader.call("MGET", *KEYS, timeout=30))
+
+    def test_transactions_cross_both_releases_during_an_upgrade_and_a_rollback(self):
+        first, second, last = nodes = self.start(RELEASE_0_3, RELEASE_0_3, RELEASE_0_3)
+        with Load(nodes) as load:
+            self.expect_transactions()
+            for node, program in ((first, TODAY), (second, TODAY), (second, RELEASE_0_3)):
+                replace(node, program)
+                for leaders in ((first, last), (last, first)):
+                    self.lead(*leaders)
+                    writes = self.cluster.cross_shard_writes()
+                    self.expect_transactions()
+                    self.assertGreater(self.cluster.cross_shard_writes(), writes)
+                    load.wait_ok(50)
+            for node in (second, last):
+                replace(node, TODAY)
+            self.expect_transactions()
+            load.check(nodes)
+
+    def test_databases_users_and_scripts_pass_between_the_releases(self):
+        old, new, _ = nodes = self.start(RELEASE_0_3, TODAY, TODAY)
+        for database, leaders in enumerate(((old, new), (new, old)), 1):
+            self.lead(*leaders)
+            typed.fill(leaders[0], database, "moved")
+            for shard in (1, 0):
+                self.cluster.run("MOVE", database, shard)
+                for node in (old, new):
+                    typed.verify(node, database, "moved")
+            user = f"user{database}"
+            self.assertEqual("OK", leaders[1].call("ACL", "SETUSER", user, "on", ">secret", "~k*", "+@all", timeout=30))
+            sha = leaders[1].call("SCRIPT", "LOAD", f"return {database}", timeout=30)
+            for node in nodes:
+                with node.client(30) as client:
+                    self.assertEqual("OK", client.call("AUTH", user, "secret"))
+                    self.assertEqual([database] * len(KEYS), [client.call("EVALSHA", sha, 1, key) for key in KEYS])
+                    self.assertRaisesRegex(harness.ReplyError, "NOPERM", client.call, "GET", "other")
+            for program in (RELEASE_0_3, TODAY):
+                for command in (("status",), ("shard", "list"), ("check",)):
+                    kvctl(program, "--nodes", addresses(nodes), *command)
+
+
+if __name__ == "__main__":
+    harness.main()
