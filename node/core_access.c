@@ -1,5 +1,5 @@
 /* core_access.c - ACL work in the event loop: applies user changes to sessions and limits unauthenticated clients. */
-#include "node/cluster/forward.h"
+#include "node/bus/channel.h"
 #include "node/commands/access.h"
 #include "node/commands/server/cmd_face.h"
 #include "node/core_inner.h"
@@ -27,16 +27,6 @@ void core_access_close(struct core *core)
 
 /* ---- changes ---------------------------------------------------------------------------------------------- */
 
-/* Call when the rules of the session's user have changed. Waiting commands are checked again when they resume. */
-static void apply_user_change(struct core *core, struct session *session)
-{
-    tracking_follow_user(core, session);
-    /* KEYS has collected names under the old rules. */
-    if (!query_has_begun(session)) query_drop(session);
-    /* The leader holds only a copy of a user from this node's options, and a command may block there for hours. */
-    if (session->forward_count > 0) forward_update_login(core, session);
-}
-
 static void resolve_all(struct core *core)
 {
     LIST_EACH(struct session, proxy, &core->proxies, all) {
@@ -44,10 +34,10 @@ static void resolve_all(struct core *core)
     }
     LIST_EACH(struct session, session, &core->sessions, all) {
         const uint64_t rules_hash = session->login->rules_hash;
-        if (!login_resolve(core, session) || !access_may_listen(session))
-            access_disconnect(core, session);
-        if (session->login->rules_hash != rules_hash) apply_user_change(core, session);
+        if (!login_resolve(core, session)) access_disconnect(core, session);
+        access_follow_user(core, session, rules_hash);
     }
+    channel_refresh_logins(core);
     router_recall(core);
     core->more = true;
 }

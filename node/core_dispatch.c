@@ -607,6 +607,13 @@ static NOINLINE enum core_result start_distributed(struct core *core, struct ses
     return run_direct(core, session, call, subcommand);
 }
 
+static COLD enum core_result reject_routed(struct session *session, const char *text, bool closes)
+{
+    const enum core_result result = fail_txn(session, text);
+    if (closes && result == CORE_DONE) session->closing = true;
+    return result;
+}
+
 /* A command that turns out to belong to another shard comes here again, with head.is_wrong_shard. */
 static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct session *session,
                                                      const struct call *call,
@@ -619,6 +626,11 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
     struct ownership_redirect redirect;
     enum routed_step step = ROUTED_RUNS;
     if (routing != ROUTER_DIRECT) return done_if(routing == ROUTER_DONE);
+    if (!is_client && command->key_first == 0) {
+        bool closes = false;
+        const char *refusal = routed_refusal(core, session, call, &closes);
+        if (refusal != NULL) return reject_routed(session, refusal, closes);
+    }
     if (head->is_wrong_shard)
         return is_client ? park(core, session, call) : return_to_origin(session);
     if (merge_kind_of(command) != MERGE_NONE && !txn_is_open(session))

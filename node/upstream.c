@@ -1,9 +1,10 @@
 #include "node/upstream.h"
 
 #include "node/bus/channel.h"
-#include "node/cluster/forward.h"
+#include "node/commands/access.h"
 #include "node/commands/server/cmd_face.h"
 #include "node/core.h"
+#include "node/session/session.h"
 #include "node/users/login.h"
 
 static struct session *open_session(struct core *core, const struct channel_event *event)
@@ -24,9 +25,10 @@ static struct session *open_session(struct core *core, const struct channel_even
 
 static bool update_login(struct core *core, struct session *session, struct slice login)
 {
+    const uint64_t rules_hash = session->login->rules_hash;
     if (login.size == 0) return true;
     if (!login_decode_upstream(core, session, login)) return false;
-    if (session->forward_count > 0) forward_update_login(core, session);
+    access_follow_user(core, session, rules_hash);
     return true;
 }
 

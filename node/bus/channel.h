@@ -80,6 +80,9 @@ void channel_notify(struct channel *channel);
 
 /* Handles BUS_CHANNEL and BUS_UNREACHABLE. */
 void channel_receive(struct core *core, const struct bus_message *message);
+/* Call after users have changed. Sends the users that differ from what the far ends have, so that a blocked command
+ * does not keep permissions that a local user has lost. */
+void channel_refresh_logins(struct core *core);
 /* Passes what can be sent to the bus, and handles timeouts. Returns the next deadline. */
 uint64_t channel_flush(struct core *core);
 /* Resets all muxes when the core has stopped. */

@@ -173,12 +173,17 @@ static void tick(struct core *core, struct channel_mux *mux)
         reset(core, mux, UINT64_MAX);
         return;
     }
-    LIST_EACH(struct channel, channel, &mux->channels, all) {
-        /* A blocked command must not keep permissions that its user has lost. */
-        channel_refresh_login(channel);
-        channel_trim(channel);
-    }
+    LIST_EACH(struct channel, channel, &mux->channels, all) channel_trim(channel);
     if (silent_ms >= TICK_MS) send_message(core, mux, begin_message(core, mux, FLAG_PING));
+}
+
+void channel_refresh_logins(struct core *core)
+{
+    const struct channels *channels = context_sharding(core)->channels;
+    if (channels == NULL) return;
+    LIST_EACH(struct channel_mux, mux, &channels->muxes, all) {
+        LIST_EACH(struct channel, channel, &mux->channels, all) channel_refresh_login(channel);
+    }
 }
 
 uint64_t channel_flush(struct core *core)

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/cluster/forward.h"
 #include "node/commands/barrier.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
@@ -435,4 +436,15 @@ void access_disconnect(struct core *core, struct session *session)
     barrier_release(session); /* The session may have deleted its own user. */
     session->closing = true;
     sessions_mark_dirty(core, session);
+}
+
+void access_follow_user(struct core *core, struct session *session, uint64_t rules_hash)
+{
+    if (!access_may_listen(session)) access_disconnect(core, session);
+    if (session->login->rules_hash == rules_hash) return;
+    tracking_follow_user(core, session);
+    /* KEYS has collected names under the old rules. */
+    if (!query_has_begun(session)) query_drop(session);
+    /* The leader holds only a copy of a user from this node's options, and a command may block there for hours. */
+    if (session->forward_count > 0) forward_update_login(core, session);
 }

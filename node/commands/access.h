@@ -54,5 +54,8 @@ bool access_catch_up(struct core *core, struct session *session);
 bool access_may_listen(const struct session *session);
 /* Stops all pushes to @session, and closes it once its finished replies have been sent. */
 void access_disconnect(struct core *core, struct session *session);
+/* Call after the session's user may have changed, with the previous login.rules_hash. Waiting commands are checked
+ * again when they resume. */
+void access_follow_user(struct core *core, struct session *session, uint64_t rules_hash);
 
 #endif

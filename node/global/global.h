@@ -14,6 +14,10 @@ struct session;
 /* Leader of shard 0: returns true once @shard has a copy of the replicated state. */
 bool global_is_synced(struct core *core, uint32_t shard);
 
+/* True if the command changes the replicated state. The second also looks into transactions, KV.TXN and KV.ONCE. */
+bool global_is_change(const struct command *command, const struct slice *args, uint32_t count);
+bool global_contains_change(const struct command *command, const struct slice *args,
+                            uint32_t count);
 /* Returns true if this is a client's command that changes the replicated state of a sharded cluster. */
 bool global_change_matches(const struct core *core, const struct session *session,
                            const struct command *command, const struct slice *args, uint32_t count);

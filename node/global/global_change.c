@@ -5,6 +5,7 @@
 #include "node/cluster/forward.h"
 #include "node/cluster/readindex.h"
 #include "node/commands/manual.h"
+#include "node/commands/within.h"
 #include "node/global/global_inner.h"
 #include "node/session/sessions.h"
 #include "node/shard/shard.h"
@@ -28,15 +29,31 @@ struct change {
     uint64_t until_ms;
 };
 
-bool global_change_matches(const struct core *core, const struct session *session,
-                           const struct command *command, const struct slice *args, uint32_t count)
+bool global_is_change(const struct command *command, const struct slice *args, uint32_t count)
 {
     if (command->key_first != 0 || (command->flags & CMD_WRITE) == 0) return false;
-    if (session->is_upstream || session_is_proxy(session) || context_sharding(core)->map == NULL)
-        return false;
     if (command->kind == COMMAND_ACL_CHANGE || strcmp(command->name, "kv.budget") == 0) return true;
     return count > 1 && manual_lists("function script", args[0]) &&
            manual_lists("delete flush load restore", args[1]);
+}
+
+bool global_contains_change(const struct command *command, const struct slice *args, uint32_t count)
+{
+    struct within within;
+    struct getkeys_part part;
+    bool found = false;
+    within_init(&within, command, args, count);
+    while (!found && (command = within_next(&within, &part)) != NULL)
+        found = global_is_change(command, part.args, part.count);
+    within_close(&within);
+    return found;
+}
+
+bool global_change_matches(const struct core *core, const struct session *session,
+                           const struct command *command, const struct slice *args, uint32_t count)
+{
+    return global_is_change(command, args, count) && !session->is_upstream &&
+           !session_is_proxy(session) && context_sharding(core)->map != NULL;
 }
 
 static void destroy(struct change *change)

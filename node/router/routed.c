@@ -2,7 +2,9 @@
 
 #include "node/clients/push.h"
 #include "node/clients/tracking.h"
+#include "node/commands/manual.h"
 #include "node/commands/server/cmd_face.h"
+#include "node/global/global.h"
 #include "node/router/merge.h"
 #include "node/session/sessions.h"
 #include "node/session/traceparent.h"
@@ -102,7 +104,7 @@ static void read_state(struct core *core, struct session *session, struct reader
 
 bool routed_is_message(const struct session *session, const struct call *call)
 {
-    /* After its first request, a pipe (KV.ROUTE) carries a client's bytes. */
+    /* After its first request, a pipe may carry a client's bytes. */
     return session->is_upstream && (session->client.is_routed || session->command_count == 0) &&
            call->count == 2 && slice_equal(call->args[0], slice_text(MESSAGE_NAME));
 }
@@ -161,6 +163,44 @@ void routed_return(struct session *session, enum routed_reason reason)
     }
     session->moved = true;
     session_add_wait(session, (struct session_wait){.moved = session_is_proxy(session)});
+}
+
+/* ---- commands that belong to the client's node ------------------------------------------------ */
+
+static bool changes_user(const struct call *call)
+{
+    const struct slice name = slice_text(call->command->name);
+    for (uint32_t at = 2; at < call->count && slice_equal_fold(name, "hello"); at++) {
+        if (slice_equal_fold(call->args[at], "auth")) return true;
+    }
+    return manual_lists("auth reset", name);
+}
+
+/* Only core 0 of the client's node has its local users, its options and its other connections. */
+static bool needs_node(const struct call *call)
+{
+    const char *name = call->command->name;
+    if (strcmp(name, "acl") == 0) return !manual_lists("cat genpass help whoami", call->args[1]);
+    if (strcmp(name, "config") == 0) return manual_lists("resetstat set", call->args[1]);
+    return strcmp(name, "client") == 0 && manual_lists("kill pause unpause", call->args[1]);
+}
+
+NOINLINE const char *routed_refusal(struct core *core, const struct session *session,
+                                    const struct call *call, bool *closes)
+{
+    const struct command *command = call->command;
+    bool is_refused = false;
+    if ((command->flags & CMD_LOCAL) != 0) {
+        *closes = changes_user(call);
+        is_refused = *closes || needs_node(call);
+    } else if (context_shard(core)->id != 0) {
+        is_refused = routed_is_pipe(session)
+                         ? global_contains_change(command, call->args, call->count)
+                         : global_is_change(command, call->args, call->count);
+    }
+    return is_refused ? "ERR this command is not available after KV.ROUTE on a node of release "
+                        "0.3: send it before KV.ROUTE, or on another connection"
+                      : NULL;
 }
 
 /* ---- commands on all keys --------------------------------------------------------------------- */

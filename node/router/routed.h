@@ -10,7 +10,10 @@
  *
  * The session replies to WATCH, and returns the marks of XREAD, as a proxy does. Invalidations are RESP3 pushes in both
  * protocols. A session that cannot execute a command returns it, along with all later ones, and closes. It does so
- * with a bulk error, which no script can produce: u8 enum routed_reason, u8 probable owner. */
+ * with a bulk error, which no script can produce: u8 enum routed_reason, u8 probable owner.
+ *
+ * A session that has been sent no state is a pipe. It serves an RPC (node/bus/rpc.h), or the unparsed bytes of a client
+ * that has sent KV.ROUTE to a node of release 0.3. */
 #ifndef KV_ROUTER_ROUTED_H
 #define KV_ROUTER_ROUTED_H
 
@@ -49,8 +52,12 @@ void routed_return(struct session *session, enum routed_reason reason);
 
 /* True if the request at the head of the input is a GATHER. */
 bool routed_is_gather(const struct session *session);
-/* True if @session has addressed this shard itself, as after KV.ROUTE. */
+/* True if @session has addressed this shard itself. */
 bool routed_is_pipe(const struct session *session);
+/* Returns the error if only the client's own session may execute @call, and not the upstream or proxy session @session.
+ * Sets *@closes if the command would have changed the user, because later commands must not run as the previous one. */
+const char *routed_refusal(struct core *core, const struct session *session,
+                           const struct call *call, bool *closes);
 
 enum routed_step { ROUTED_RUNS, ROUTED_PROVES, ROUTED_ANSWERED };
 /* Call before each attempt to execute a command on all keys. Sets head.is_wrong_shard if its sender wrongly assumes

@@ -74,8 +74,6 @@ static void close_all(struct router_client *client)
     router_queue_clear(client);
     router_feeds_close(client);
     close_upstreams(client);
-    if (client->pipe != NULL) router_upstream_close(client, client->pipe);
-    client->pipe = NULL;
     client->handoff.state = HANDOFF_NONE;
     client->route.pending_count = 0;
 }
@@ -142,7 +140,6 @@ static NOINLINE void serve_invalidations(struct router_client *client)
 /* Returns false while the queue must wait. */
 static NOINLINE bool serve_unqueued(struct router_client *client)
 {
-    if (client->pipe != NULL) router_pipe_serve(client);
     if (client->gather != NULL) router_gather_serve(client);
     if (client->split != NULL) router_split_serve(client);
     return client->gather == NULL && client->split == NULL;
@@ -157,6 +154,7 @@ NOINLINE FLATTEN void router_serve(struct session *session)
     if ((client->route.pending_count == client->count || serve_unqueued(client)) &&
         client->count > 0)
         router_queue_serve(client);
+    if (client->pin.node != 0) router_pin_watch(client);
     if (client->tracker_serial != 0) serve_invalidations(client);
     if (!list_empty(&client->feeds)) router_feeds_serve(client);
     if (was_pending && session->closing) sessions_mark_dirty(client->router->core, session);
@@ -231,7 +229,9 @@ static void tick_client(struct router_client *client, uint64_t now_ms)
     if (client->route.pending_count == 0 && idle_ms >= TRIM_MS) router_queue_clear(client);
     ROUTER_EACH(shard, client->connected) {
         struct router_upstream *upstream = client->upstreams[shard];
-        if (upstream->pending_count > 0) continue;
+        /* A pinned session may hold a backup, and its end tells that the replica has stopped. */
+        if (upstream->pending_count > 0 || (client->pin.node != 0 && client->pin.shard == shard))
+            continue;
         if (upstream->to.node != router_replica(router, shard) ||
             (idle_ms >= IDLE_MS && client->tracker_serial == 0))
             router_upstream_close(client, upstream);

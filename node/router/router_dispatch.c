@@ -19,6 +19,16 @@ static enum router_result direct(const struct session *session)
     return session_is_routing(session) ? ROUTER_LATER : ROUTER_DIRECT;
 }
 
+/* Replies with an error, and aborts an open transaction. */
+static COLD enum router_result reject(struct session *session, const char *text)
+{
+    if (session_awaits_replies(session)) return ROUTER_LATER;
+    txn_break(session);
+    resp_put_error(&session->out, text);
+    session_add_wait(session, (struct session_wait){0});
+    return ROUTER_DONE;
+}
+
 /* ---- Cluster clients -------------------------------------------------------------------------- */
 
 /* Nodes learn of a handover at different times, and would redirect a client to each other. */
@@ -63,12 +73,8 @@ static NOINLINE enum router_result redirect(struct router *router, struct sessio
     if (peer == NULL || !peer->is_connected || session->head.query != NULL ||
         !advertise_find(core, advertise_of(session, true), &peer->identity, &address))
         return ROUTER_DIRECT;
-    if (session_awaits_replies(session)) return ROUTER_LATER;
     (void)snprintf(text, sizeof text, "MOVED %u %s:%u", target.slot, address.host, address.port);
-    txn_break(session);
-    resp_put_error(&session->out, text);
-    session_add_wait(session, (struct session_wait){0});
-    return ROUTER_DONE;
+    return reject(session, text);
 }
 
 /* ---- all clients ------------------------------------------------------------------------------ */
@@ -105,12 +111,8 @@ static NOINLINE enum router_result to_node(struct router *router, struct session
 {
     const char *name = call->command->name;
     if (session_is_routing(session)) return ROUTER_LATER;
-    if (strcmp(name, "swapdb") == 0) { /* See target.c. */
-        if (session_awaits_replies(session)) return ROUTER_LATER;
-        resp_put_error(&session->out, "ERR SWAPDB is not allowed in cluster mode");
-        session_add_wait(session, (struct session_wait){0});
-        return ROUTER_DONE;
-    }
+    if (strcmp(name, "swapdb") == 0) /* See target.c. */
+        return reject(session, "ERR SWAPDB is not allowed in cluster mode");
     if (strcmp(name, "script") == 0 && slice_equal_fold(call->args[1], "flush"))
         router_scripts_forget(router);
     /* See router_note_local(). */
@@ -146,6 +148,24 @@ static enum router_result to_owner(struct router *router, struct session *sessio
     return router_queue_add(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
 }
 
+static NOINLINE enum router_result to_pin(struct router *router, struct session *session,
+                                          const struct call *call)
+{
+    struct router_client *client = router_client_of(router, session);
+    const struct command *command = call->command;
+    const struct target target = {.database = session->database,
+                                  .is_feed = strcmp(command->name, "kv.watch") == 0};
+    const char *refusal = router_pin_refusal(client, call);
+    if (refusal != NULL) return reject(session, refusal);
+    if (command->kind == COMMAND_SCRIPT && !router_scripts_share(client, call)) return ROUTER_LATER;
+    if (command->kind == COMMAND_TRANSACTION) /* As in router_dispatch(). */
+        router_note_local(router->core, session, call, session_end(session));
+    if (stays(router->core, session, call, target)) return direct(session);
+    if (!router_pin_takes(call)) return to_node(router, session, call);
+    if (session->forward_count > 0 || session->wait_count > 0) return ROUTER_LATER;
+    return router_pin_send(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
+}
+
 NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct session *session,
                                                     const struct call *call)
 {
@@ -153,6 +173,7 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
     const struct command *command = call->command;
     const struct head *head = &session->head;
     if (router == NULL) return ROUTER_DIRECT;
+    if (router_pin_is_set(session)) return to_pin(router, session, call);
     const bool is_home = router_is_home(core, session->database);
     /* Shard 0 completes or returns a command that it has begun. */
     if (!head->is_wrong_shard &&
@@ -188,6 +209,7 @@ bool router_takes_large(struct core *core, const struct session *session)
 {
     const struct router *router = session->is_upstream ? NULL : router_of(core);
     if (router == NULL) return false;
+    if (router_pin_is_set(session)) return true;
     const struct target target = target_of_large(session);
     return router->owners[target.database][target.slot] != 0;
 }

@@ -196,7 +196,7 @@ static enum split_step resume(struct router_client *client, struct router_feed *
 {
     if (!router_backoff_is_over(client, &feed->backoff)) return SPLIT_WAITS;
     feed->upstream = router_upstream_open(client,
-                                          client->router->owners[feed->database][feed->slot]);
+                                          router_pin_shard(client, feed->database, feed->slot));
     if (feed->upstream == NULL)
         return router_backoff(client, &feed->backoff) ? SPLIT_CONTINUES : SPLIT_FAILS;
     feed->is_resuming = true;

@@ -7,6 +7,7 @@
 #include "node/router/routed.h"
 #include "node/router/router.h"
 #include "node/router/router_handoff.h"
+#include "node/router/router_pin.h"
 #include "node/router/router_scripts.h"
 #include "node/router/router_stale.h"
 #include "node/router/target.h"
@@ -66,7 +67,7 @@ struct router_request {
     uint8_t database;
     uint8_t kind;          /* enum router_request_kind */
     uint8_t answer, retry; /* enum session_answer, enum session_retry */
-    bool is_write, is_mute, is_postponed, is_multi_key;
+    bool is_write, is_mute, is_postponed, is_multi_key, is_pin;
     bool has_caching;  /* CLIENT CACHING applies to it. */
     bool may_have_run; /* A retryable write was lost. */
 };
@@ -108,7 +109,7 @@ struct router_client {
     /* An upstream session that is not in this table is closed when it has nothing pending. */
     struct router_upstream *upstreams[SHARDS_MAX];
     uint64_t connected, written; /* Shards in the table, and shards that have been sent a write. */
-    struct router_upstream *pipe;
+    struct bus_address pin;      /* The replica that KV.ROUTE chose; node 0: none. */
     struct router_handoff handoff;
     struct list feeds;
     uint64_t feed_rules_hash; /* The permissions with which the pending KV.WATCH was sent. */
@@ -178,7 +179,8 @@ void router_upstream_consume(struct router_upstream *upstream);
 bool router_queue_add(struct router_client *client, const struct call *call, struct target target);
 void router_queue_send(struct router_client *client, struct router_request *request,
                        struct slice bytes);
-/* Replies to the first request with an error, or disconnects a worker. */
+/* These reply to the first request with an error. The second disconnects a worker instead. */
+void router_queue_reject(struct router_client *client, const char *error);
 void router_queue_fail(struct router_client *client, const char *error);
 void router_queue_serve(struct router_client *client);
 void router_queue_clear(struct router_client *client);
@@ -213,8 +215,5 @@ void router_feed_adopt(struct router_client *client, struct router_request *requ
 bool router_feed_unwatch(struct router_client *client, struct slice id);
 void router_feeds_serve(struct router_client *client);
 void router_feeds_close(struct router_client *client);
-
-/* router_pipe.c */
-void router_pipe_serve(struct router_client *client);
 
 #endif

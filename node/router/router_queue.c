@@ -5,6 +5,7 @@
 #include "node/cluster/relay.h"
 #include "node/commands/cmd_txn.h"
 #include "node/commands/getkeys.h"
+#include "node/commands/manual.h"
 #include "node/commands/txn.h"
 #include "node/router/router_inner.h"
 #include "node/session/sessions.h"
@@ -108,7 +109,7 @@ static NOINLINE void send_blocking(struct router_client *client, struct channel 
                                    struct slice bytes)
 {
     const uint64_t waited_ms = context_now_ms(client->router->core) - client->route.since_ms;
-    if (waited_ms == 0 && client->marks.size == 0) {
+    if ((waited_ms == 0 && client->marks.size == 0) || client->route.wait == ROUTE_REPLICATES) {
         channel_write(channel, bytes);
         return;
     }
@@ -154,6 +155,8 @@ static enum route_wait wait_of(const struct call *call)
     const bool blocks = (call->command->flags & CMD_BLOCKS) != 0;
     if (!blocks && call->command->kind != COMMAND_KV_ONCE) return ROUTE_RUNS;
     if (call_is_blocking_pop(call)) return ROUTE_POPS;
+    /* Without a pin, these are gathered from several shards. */
+    if (manual_lists("wait waitaof", slice_text(call->command->name))) return ROUTE_REPLICATES;
     return strcmp(call->command->name, "kv.lock") == 0 &&
                    getkeys_may_block(call->command, call->args, call->count)
                ? ROUTE_LOCKS
@@ -213,7 +216,8 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
     if (!is_first && (is_exclusive || !can_join(client, call->request.size))) return false;
     struct router_upstream *upstream = NULL;
     if (kind != REQUEST_FEED && !session->head.is_wrong_shard)
-        upstream = router_upstream_get(client, router->owners[target.database][target.slot]);
+        upstream = router_upstream_get(client,
+                                       router_pin_shard(client, target.database, target.slot));
     if (upstream == NULL && !is_first) return false;
     const uint8_t *owners = router->owners[target.database];
     const bool may_span = (!is_first && client->may_span) ||
@@ -257,6 +261,15 @@ void router_refuse(struct session *session, enum session_answer answer)
 
 /* ---- replies ---------------------------------------------------------------------------------- */
 
+COLD void router_queue_reject(struct router_client *client, const char *error)
+{
+    struct session *session = client->session;
+    if (!router_request_at(client, 0)->is_mute) resp_put_error(&session->out, error);
+    session_add_wait(session, (struct session_wait){0});
+    errors_count(client->router->core, slice_text(error));
+    pop(client);
+}
+
 COLD void router_queue_fail(struct router_client *client, const char *error)
 {
     struct session *session = client->session;
@@ -267,10 +280,7 @@ COLD void router_queue_fail(struct router_client *client, const char *error)
         router_disconnect(client);
         return;
     }
-    if (!request->is_mute) resp_put_error(&session->out, error);
-    session_add_wait(session, (struct session_wait){0});
-    errors_count(core, slice_text(error));
-    pop(client);
+    router_queue_reject(client, error);
 }
 
 static bool is_cancelled(const struct router_client *client)

@@ -44,7 +44,7 @@ bool router_backoff_is_over(struct router_client *client, const struct router_ba
 
 static uint8_t owner_of(const struct router_client *client, const struct router_request *request)
 {
-    return client->router->owners[request->database][request->slot];
+    return router_pin_shard(client, request->database, request->slot);
 }
 
 /* Delays the first request, or fails it. As without shards, the commands of a connection wait for an outage once. */
@@ -152,6 +152,14 @@ COLD void router_retry_after(struct router_client *client, enum router_input inp
     take_back(client, upstream, input == INPUT_LOST);
     router_upstream_close(client, upstream);
     client->is_exclusive = true;
+    if (client->pin.node != 0 && input == INPUT_WRONG_SHARD) {
+        router_pin_reject(client, hint);
+        return;
+    }
+    if (client->pin.node != 0 && (input == INPUT_LOST || !client->is_recalled)) {
+        router_pin_lose(client);
+        return;
+    }
     if (first->answer != SESSION_ASK || client->is_recalled) return;
     if (input == INPUT_WRONG_SHARD || client->detour.is_active) {
         router_retry_elsewhere(client, shard, hint);
@@ -184,7 +192,7 @@ NOINLINE bool router_retry_send(struct router_client *client)
     bool is_mixed = false;
     if (!router_backoff_is_over(client, &client->backoff)) return false;
     const uint8_t first_shard = shard_of(client, router_request_at(client, 0));
-    if (router_replica(client->router, first_shard) == 0) {
+    if (router_pin_replica(client, first_shard) == 0) {
         if (client->detour.is_active) {
             router_retry_elsewhere(client, first_shard, SHARD_NONE);
         } else {

@@ -252,8 +252,7 @@ NOINLINE void router_split_serve(struct router_client *client)
     router_split_end(client);
 }
 
-/* The value of AT or FROM. Its data is NULL if there is none. */
-static struct slice revision_argument(const struct call *call)
+struct slice router_split_revision(const struct call *call)
 {
     struct slice value = {0};
     if (call->command->query == QUERY_NONE) return router_feed_option(call, "from");
@@ -284,7 +283,7 @@ NOINLINE enum router_result router_split_dispatch(struct router *router, struct 
                                                   const struct call *call)
 {
     const enum command_query kind = call->command->query;
-    const struct slice revision = revision_argument(call);
+    const struct slice revision = router_split_revision(call);
     const bool is_key = kind == QUERY_POINT ||
                         (kind == QUERY_NONE && slice_equal_fold(call->args[1], "key"));
     if (!token_is_text(revision) && (is_key || !map_of(router)->is_split[session->database]))

@@ -57,6 +57,8 @@ enum router_result router_split_dispatch(struct router *router, struct session *
                                          const struct call *call);
 void router_split_serve(struct router_client *client);
 void router_split_end(struct router_client *client);
+/* The value of AT or FROM. Its data is NULL if there is none. */
+struct slice router_split_revision(const struct call *call);
 /* Opens a session whose next KV.WATCH gets @feed_id. NULL: no replica is up. */
 struct router_upstream *router_split_open(struct router_client *client, uint64_t shard,
                                           uint8_t database, uint64_t feed_id);

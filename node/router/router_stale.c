@@ -59,6 +59,7 @@ bool router_may_redirect(const struct core *core, const struct session *session,
                          uint64_t leader)
 {
     const struct router *router = context_sharding(core)->router;
+    if (router_pin_is_set(session)) return false;
     if (router == NULL || session->face != CORE_FACE_CLUSTER) return true;
     const struct router_changes *changes = &router->changes;
     if (session->library == NULL)

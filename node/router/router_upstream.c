@@ -9,7 +9,7 @@
 
 NOINLINE struct router_upstream *router_upstream_open(struct router_client *client, uint64_t shard)
 {
-    const struct bus_address to = {.node = router_replica(client->router, shard),
+    const struct bus_address to = {.node = router_pin_replica(client, shard),
                                    .shard = (uint8_t)shard};
     if (to.node == 0) return NULL;
     struct router_upstream *upstream = mem_zero(sizeof *upstream);
@@ -63,7 +63,7 @@ static NOINLINE struct router_upstream *reconnect(struct router_client *client, 
 struct router_upstream *router_upstream_get(struct router_client *client, uint64_t shard)
 {
     struct router_upstream *upstream = client->upstreams[shard];
-    if (upstream != NULL && upstream->to.node == router_replica(client->router, shard) &&
+    if (upstream != NULL && upstream->to.node == router_pin_replica(client, shard) &&
         channel_state(upstream->channel) == CHANNEL_OPEN)
         return upstream;
     return reconnect(client, shard);
@@ -76,7 +76,7 @@ bool router_upstream_is_superseded(struct router_client *client,
     const struct bus_address to = upstream->to;
     if (to.node == bus_self(core).node) return false;
     const uint64_t leader = shard_status_leader(core, to.shard);
-    return leader != 0 && leader != to.node && router_replica(client->router, to.shard) != to.node;
+    return leader != 0 && leader != to.node && router_pin_replica(client, to.shard) != to.node;
 }
 
 /* ---- connection state ------------------------------------------------------------------------- */

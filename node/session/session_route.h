@@ -8,13 +8,13 @@
 enum route_wait { ROUTE_RUNS, ROUTE_POPS, ROUTE_LOCKS, ROUTE_REPLICATES };
 
 struct route {
-    uint32_t pending_count; /* Routed commands without a complete reply. A pipe counts as one. */
+    uint32_t pending_count; /* Routed commands without a complete reply. A handoff counts as one. */
     enum route_wait wait;
     uint64_t since_ms; /* When that wait began. */
     uint64_t size;     /* Bytes of the pending requests. */
     bool is_streaming; /* The output ends within a reply, so push messages must be held. */
     bool is_stalled;   /* The router waits for the client to read its output. */
-    bool is_pipe;      /* After KV.ROUTE and during a handoff, this core parses no input. */
+    bool is_pipe;      /* During a handoff, this core parses no input. */
 };
 
 static inline bool session_is_routing(const struct session *session)

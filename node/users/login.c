@@ -4,6 +4,7 @@
 
 #include "node/core_inner.h"
 #include "node/users/audit_log.h"
+#include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
@@ -79,6 +80,8 @@ static void set_user(struct login *login, const struct user *user, enum login_me
 void login_set(struct core *core, struct session *session, const struct user *user,
                enum login_method way)
 {
+    /* Its core lacks the local users, and login_is_open() trusts it. See routed_refusal(). */
+    CHECK(!session->is_upstream);
     set_user(session->login, user, way);
     (void)login_resolve(core, session); /* The user exists. */
 }
@@ -125,6 +128,14 @@ static void verify_claim(struct login *login, const struct user *user)
     }
 }
 
+/* Two users may have the same rules, and lose them at different times. */
+static uint64_t hash_of(const struct login *login, const struct user *user)
+{
+    const uint64_t fields[] = {user->rules_hash, user->created_version, user->is_configured,
+                               login->way};
+    return hash64_seeded(user->name, strlen(user->name), hash64(fields, sizeof fields));
+}
+
 bool login_resolve(struct core *core, struct session *session)
 {
     struct login *login = session->login;
@@ -145,7 +156,7 @@ bool login_resolve(struct core *core, struct session *session)
                                   (login->way == LOGIN_AUTHENTICATED ||
                                    login_is_open(core, session, user));
     session->user = is_authenticated ? user : NULL;
-    login->rules_hash = is_authenticated ? user->rules_hash : 0;
+    login->rules_hash = is_authenticated ? hash_of(login, user) : 0;
     session->is_unrestricted = is_authenticated && user->is_unrestricted;
     login->is_told = false;
     set_unauthenticated(core, login, !is_authenticated && !is_proxy);

@@ -37,7 +37,7 @@ struct login {
     /* For an upstream session: the replicated user as its router knew it, at this ACL version. */
     struct user *copy;
     uint64_t copy_version;
-    uint64_t rules_hash; /* Copied from session.user, which is freed when it changes; 0: none. */
+    uint64_t rules_hash; /* Changes with the identity or the rules of session.user; 0: none. */
     uint64_t host;       /* Hash of the client's address without the port. */
     struct list unauthenticated; /* Link in logins.unauthenticated. */
     uint64_t unauthenticated_ms; /* When the session was added to that list. */
@@ -59,7 +59,8 @@ struct logins {
 /* The session's address must be set. */
 void login_open(struct core *core, struct session *session);
 void login_close(struct core *core, struct session *session);
-/* Authenticates the session as @user. NULL restores the initial state. */
+/* Authenticates the session as @user. NULL restores the initial state. An upstream session gets its login only from
+ * its router. */
 void login_set(struct core *core, struct session *session, const struct user *user,
                enum login_method way);
 /* Records that the session knows @password and is about to set it on its own user. Once that change is applied, the

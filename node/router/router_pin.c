@@ -1,0 +1,176 @@
+#include "node/router/router_pin.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/cluster/readindex.h"
+#include "node/commands/manual.h"
+#include "node/commands/server/cmd_quota.h"
+#include "node/commands/txn.h"
+#include "node/global/global.h"
+#include "node/router/router_split.h"
+#include "node/shard/eval.h"
+#include "node/shard/ownership.h"
+#include "node/util/context.h"
+#include "node/util/sharding.h"
+
+#define DOWN_TEXT "CLUSTERDOWN no replica of the shard is available: try again later"
+/* The local commands that inspect or maintain one replica. Core 0 executes all other local commands. */
+#define REPLICA_COMMANDS                                                                           \
+    "bgrewriteaof bgsave cluster info kv.backup kv.compact kv.disk kv.doctor kv.leader "           \
+    "kv.members kv.overview kv.slowlog kv.status kv.watch lastsave latency role save sentinel "    \
+    "slowlog"
+
+static bool is_named(const struct call *call, const char *name)
+{
+    return strcmp(call->command->name, name) == 0;
+}
+
+bool router_pin_is_set(const struct session *session)
+{
+    return session->route != NULL && ((const struct router_client *)session->route)->pin.node != 0;
+}
+
+uint8_t router_pin_shard(const struct router_client *client, uint8_t database, uint16_t slot)
+{
+    return client->pin.node != 0 ? client->pin.shard : client->router->owners[database][slot];
+}
+
+uint64_t router_pin_replica(const struct router_client *client, uint64_t shard)
+{
+    return client->pin.node != 0 && client->pin.shard == shard
+               ? client->pin.node
+               : router_replica(client->router, shard);
+}
+
+/* ---- KV.ROUTE --------------------------------------------------------------------------------- */
+
+/* The replica sends the OK, which proves that it is reachable. */
+static void begin(struct router_client *client, const struct eval *eval, struct bus_address to)
+{
+    struct buf request = {0};
+    routed_put_message(slice_of(&(uint8_t){ROUTED_SYNC}, 1), &request);
+    const struct call call = {.command = eval->command,
+                              .args = eval->args,
+                              .count = eval->count,
+                              .request = buf_slice(&request)};
+    client->pin = to;
+    CHECK(router_queue_add(client, &call, (struct target){0})); /* Nothing is pending. */
+    router_request_at(client, 0)->is_pin = true;
+    buf_close(&request);
+}
+
+void router_pin_command(struct eval *eval)
+{
+    struct session *session = eval->session;
+    struct router *router = router_of(eval->core);
+    int64_t shard = 0;
+    if (!eval_int(eval, 1, &shard)) return;
+    if (router_pin_is_set(session) || session->is_upstream || session_is_proxy(session) ||
+        session->push != NULL || session->mute != SESSION_REPLIES) {
+        eval_error(eval, "ERR KV.ROUTE requires a connection that is not routed yet, and uses "
+                         "neither push messages nor CLIENT REPLY");
+    } else if (router == NULL && shard == 0) {
+        eval_ok(eval);
+    } else if (router == NULL || (uint64_t)shard >= SHARDS_MAX ||
+               context_sharding(eval->core)->map->shards[shard].state == SHARD_ABSENT) {
+        /* This node may not have applied the shard's creation yet. */
+        eval->is_later = readindex_ready(eval->core, &session->head.read) == READINDEX_WAITS;
+        if (eval->is_later) return;
+        eval_errorf(eval, "ERR there is no shard %" PRId64 ": see KV.SHARD LIST", shard);
+    } else if (session->wait_count > 0) {
+        eval->is_later = true;
+    } else {
+        const struct bus_address to = {.node = router_replica(router, (uint64_t)shard),
+                                       .shard = (uint8_t)shard};
+        if (to.node == 0) {
+            eval_error(eval, DOWN_TEXT);
+            return;
+        }
+        begin(router_client_of(router, session), eval, to);
+    }
+}
+
+/* ---- later commands --------------------------------------------------------------------------- */
+
+static bool is_for_replica(const struct call *call)
+{
+    return manual_lists(REPLICA_COMMANDS, slice_text(call->command->name));
+}
+
+/* Like KV.SHARD and KV.MEMBER, these are rejected: a client that has named one shard may not mean all of them. */
+static bool changes_users_or_budgets(const struct call *call)
+{
+    if (is_named(call, "acl")) return manual_lists("deluser setuser", call->args[1]);
+    if (is_named(call, "config") && slice_equal_fold(call->args[1], "set")) {
+        for (uint32_t at = 2; at < call->count; at += 2) {
+            const struct slice name = call->args[at];
+            if (cmd_quota_is_option(name) || slice_equal_fold(name, "requirepass")) return true;
+        }
+    }
+    return call->command->kind == COMMAND_ACL_CHANGE || is_named(call, "kv.budget");
+}
+
+const char *router_pin_refusal(const struct router_client *client, const struct call *call)
+{
+    const bool is_queued = txn_is_open(client->session);
+    if ((call->command->query == QUERY_RANGE || is_named(call, "kv.watch")) &&
+        token_is_text(router_split_revision(call)))
+        return "ERR a revision token cannot be used after KV.ROUTE";
+    if (client->pin.shard == 0) return NULL;
+    if (changes_users_or_budgets(call))
+        return "ERR users and budgets apply to all shards: change them on a connection without "
+               "KV.ROUTE";
+    /* Core 0 executes the local commands of a transaction, and the replica all others. */
+    if (is_queued && is_for_replica(call))
+        return "ERR after KV.ROUTE, this command is not allowed inside a transaction: send it "
+               "outside MULTI";
+    if ((is_queued || !global_is_change(call->command, call->args, call->count)) &&
+        global_contains_change(call->command, call->args, call->count))
+        return "ERR after KV.ROUTE, a change that applies to all shards is not allowed inside "
+               "MULTI, KV.TXN or KV.ONCE: send it as a command of its own";
+    return NULL;
+}
+
+bool router_pin_takes(const struct call *call)
+{
+    if (is_named(call, "config")) return slice_equal_fold(call->args[1], "get");
+    if ((call->command->flags & CMD_LOCAL) != 0) return is_for_replica(call);
+    if (is_named(call, "script") && slice_equal_fold(call->args[1], "debug")) return false;
+    return !global_is_change(call->command, call->args, call->count);
+}
+
+bool router_pin_send(struct router_client *client, const struct call *call, struct target target)
+{
+    if (merge_kind_of(call->command) == MERGE_NONE) return router_queue_add(client, call, target);
+    /* The command covers the keys of this shard, whichever slots it owns. */
+    struct buf request = {0};
+    struct call wrapped = *call;
+    routed_put_gather(slice_text(""), call, &request);
+    wrapped.request = buf_slice(&request);
+    const bool is_sent = router_queue_add(client, &wrapped, target);
+    buf_close(&request);
+    return is_sent;
+}
+
+void router_pin_reject(struct router_client *client, uint8_t hint)
+{
+    char text[sizeof OWNERSHIP_WRONG_SHARD " 255"];
+    (void)snprintf(text, sizeof text, OWNERSHIP_WRONG_SHARD " %u", hint);
+    router_queue_reject(client, text);
+}
+
+void router_pin_lose(struct router_client *client)
+{
+    if (client->count > 0 && router_request_at(client, 0)->is_pin)
+        router_queue_reject(client, DOWN_TEXT);
+    router_disconnect(client);
+}
+
+void router_pin_watch(struct router_client *client)
+{
+    const struct router_upstream *upstream = client->upstreams[client->pin.shard];
+    if (upstream != NULL && upstream->pending_count == 0 &&
+        channel_state(upstream->channel) != CHANNEL_OPEN)
+        router_pin_lose(client);
+}
