@@ -256,10 +256,10 @@ MUTANTS = [
     ),
     (
         "jobs: stamps pass a job that pauses expiry",
-        "node/shard/job.h",
-        "return jobs->paused_ms != 0 ? jobs->paused_ms : now.log_ms;",
-        "return jobs->paused_ms * 0 + now.log_ms;",
-        ["sim --jobs"],
+        "node/shard/shard.c",
+        "jobs_stamp_ms(&shard->jobs, shard->now), now_ms, &index);",
+        "shard->now.log_ms, now_ms, &index);",
+        ["test_isolation stamps_stand_still", "sim --jobs"],
     ),
     (
         "jobs: its time advances after it has read the clock",
@@ -518,7 +518,7 @@ MUTANTS = [
         "node/commands/cmd_watch.c",
         "    if (is_same_term && !batches_touched",
         "    if (!batches_touched",
-        ["sim", "test_txn"],
+        ["sim", "test_watch"],
     ),
     (
         "a watched key that does not exist again counts as unchanged",
