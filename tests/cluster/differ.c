@@ -1,20 +1,24 @@
 /* differ.c - makes one node's keys differ from those of the others, as a bug of ours would: nothing on its disk is
  * damaged.
  *
- *   differ FILE KEY
+ *   differ FILE KEY [OFFSET]
  *
  * FILE is a segment of a stopped node that is not sealed yet. In every group the last bit of each value of KEY is
  * turned over, and whatever vouches for it is made anew: the effect's checksum, the record's, the group's, and the
- * chain of all groups behind it. Prints how many values it changed; exit code 1 if none. */
+ * chain of all groups behind it. Prints how many values it changed; exit code 1 if none. With OFFSET, the bit is
+ * in that byte of the value instead of the last. */
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "storage/base/bytes.h"
 #include "storage/effect.h"
 #include "storage/record.h"
 #include "storage/segment.h"
+
+static uint64_t value_offset = UINT64_MAX;
 
 static bool read_file(const char *path, struct buf *bytes)
 {
@@ -52,7 +56,8 @@ static uint32_t change_record(uint8_t *at, const struct record *record, struct s
             continue;
         }
         uint8_t *place = at + RECORD_HEADER_SIZE + walk.offset;
-        place[EFFECT_HEADER_SIZE + key.size + effect.value.size - 1] ^= 1;
+        const uint64_t last = effect.value.size - 1;
+        place[EFFECT_HEADER_SIZE + key.size + (value_offset < last ? value_offset : last)] ^= 1;
         effect_finish(&effect, place);
         changed++;
     }
@@ -98,10 +103,11 @@ static uint32_t change_groups(struct buf *file, struct slice key)
 int main(int count, char **arguments)
 {
     struct buf file = {0};
-    if (count != 3 || !read_file(arguments[1], &file)) {
-        fprintf(stderr, "usage: differ FILE KEY\n");
+    if (count < 3 || count > 4 || !read_file(arguments[1], &file)) {
+        fprintf(stderr, "usage: differ FILE KEY [OFFSET]\n");
         return 2;
     }
+    if (count == 4) value_offset = strtoull(arguments[3], NULL, 10);
     const struct slice key = slice_of((const uint8_t *)arguments[2], strlen(arguments[2]));
     const uint32_t changed = change_groups(&file, key);
     const bool is_written = changed > 0 && write_file(arguments[1], &file);
