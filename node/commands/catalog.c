@@ -13,7 +13,8 @@
 /* Operator commands are in no category that an application is granted, whatever they read or write. */
 #define OPERATOR_COMMANDS                                                                          \
     "bgrewriteaof bgsave failover kv.backup kv.check kv.compact kv.disk kv.doctor kv.join "        \
-    "kv.backupdone kv.budget kv.databases kv.member kv.route kv.shard kv.transfer lastsave save"
+    "kv.backupdone kv.budget kv.databases kv.member kv.repair kv.route kv.shard kv.transfer "      \
+    "lastsave save"
 /* Rules may name these commands and categories of Redis 8 and Valkey 9, which have no effect here. Other unknown
  * names are rejected: with a misspelled -flushall, a user would keep that command. */
 #define FOREIGN_NAMES                                                                              \

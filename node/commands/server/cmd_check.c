@@ -4,6 +4,7 @@
 
 #include "node/cluster/audit.h"
 #include "node/cluster/integrity.h"
+#include "node/commands/server/cmd_check_collections.h"
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
@@ -48,8 +49,12 @@ void cmd_kv_check(struct eval *eval)
 {
     struct shard *shard = eval->shard;
     const struct audit_round *round = &shard->integrity->audit.round;
+    if (eval->count == 3 && slice_equal_fold(eval->args[1], "collections")) {
+        cmd_check_collections(eval);
+        return;
+    }
     if (eval->count > 2 || (eval->count == 2 && !slice_equal_fold(eval->args[1], "start"))) {
-        eval_error(eval, "ERR syntax error: KV.CHECK [START]");
+        eval_error(eval, "ERR syntax error: KV.CHECK [START | COLLECTIONS cursor]");
         return;
     }
     if (eval->count == 2) (void)audit_begin(shard, true, context_now_ms(eval->core));

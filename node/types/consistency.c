@@ -1,0 +1,150 @@
+#include "node/types/consistency.h"
+
+#include "storage/block.h"
+
+#define DESCENT_STEPS 4u /* One search in the index costs as much as this many masks. */
+#define STEPS_PER_UNIT 2u
+
+struct counter {
+    const struct keydir *subkeys;
+    const struct element_id *id;
+    struct buf *key;
+    struct consistency_counts *counts;
+    uint64_t steps;
+};
+
+/* The number of subkeys before @section. */
+static uint64_t rank_of(struct counter *counter, uint32_t section)
+{
+    counter->steps += DESCENT_STEPS;
+    return keydir_rank(counter->subkeys,
+                       element_prefix(counter->key, counter->id, (uint8_t)section));
+}
+
+static struct slice key_at(struct counter *counter, uint64_t rank)
+{
+    struct keydir_cursor cursor;
+    counter->steps += DESCENT_STEPS;
+    return keydir_entry_key(keydir_at(counter->subkeys, rank, &cursor));
+}
+
+static void add_live(struct counter *counter, int64_t least, int64_t most)
+{
+    counter->counts->live_min += least;
+    counter->counts->live_max += most;
+}
+
+static void count_sections(struct counter *counter, uint32_t first, uint32_t last)
+{
+    uint64_t rank = rank_of(counter, first);
+    for (uint32_t section = first; section <= last; section++) {
+        const uint64_t end = rank_of(counter, section + 1);
+        counter->counts->sections[section] = end - rank;
+        rank = end;
+    }
+}
+
+/* A sorted set has at most about a hundred bounds (collection_tombstones.c). */
+static void subtract_tombstones(struct counter *counter)
+{
+    const uint64_t end = rank_of(counter, ELEMENT_BOUND + 1);
+    for (uint64_t at = rank_of(counter, ELEMENT_BOUND); at + 2 <= end; at += 2) {
+        int64_t ranks[2];
+        for (uint32_t i = 0; i < 2; i++) {
+            const struct slice bound = key_at(counter, at + i);
+            ranks[i] = (int64_t)keydir_rank(counter->subkeys,
+                                            element_key_in(counter->key, bound, ELEMENT_SCORE));
+        }
+        add_live(counter, ranks[0] - ranks[1], ranks[0] - ranks[1]);
+    }
+}
+
+/* Two keys give the entries of a whole run of blocks with consecutive serials (storage/block.h). */
+static void add_blocks(struct counter *counter)
+{
+    const uint64_t end = rank_of(counter, ELEMENT_BLOCK + 1);
+    uint64_t at = rank_of(counter, ELEMENT_BLOCK);
+    for (uint64_t run = end - at; at < end && counter->steps < CONSISTENCY_STEPS_MAX;) {
+        struct block_key low;
+        struct block_key high;
+        if (run > end - at) run = end - at;
+        if (!block_key_decode(key_at(counter, at), &low) ||
+            !block_key_decode(key_at(counter, at + run - 1), &high))
+            return; /* No command can read these entries. */
+        if (high.serial - low.serial != run - 1) {
+            run /= 2;
+            continue;
+        }
+        const uint64_t count = high.base - low.base + high.count;
+        if (count > run * BLOCK_COUNT_MAX) return;
+        add_live(counter, (int64_t)count, (int64_t)count);
+        at += run;
+        run *= 2;
+    }
+    add_live(counter, (int64_t)(end - at), (int64_t)((end - at) * BLOCK_COUNT_MAX));
+}
+
+/* The marker is the first subkey of the section, and is skipped. */
+static void subtract_masks(struct counter *counter)
+{
+    struct keydir_cursor cursor;
+    const uint64_t first = rank_of(counter, ELEMENT_MASK);
+    const uint64_t count = rank_of(counter, ELEMENT_MASK + 1) - first - 1;
+    const uint64_t read_count = count < CONSISTENCY_STEPS_MAX ? count : CONSISTENCY_STEPS_MAX;
+    (void)keydir_at(counter->subkeys, first, &cursor);
+    for (uint64_t i = 0; i < read_count; i++) {
+        struct block_mask mask;
+        if (!block_mask_decode(keydir_info(keydir_next(&cursor)).inline_value, &mask)) continue;
+        const int64_t removed = block_mask_count(&mask);
+        add_live(counter, -removed, -removed);
+    }
+    const int64_t rest = (int64_t)(count - read_count);
+    add_live(counter, -rest * (BLOCK_COUNT_MAX - 1), -rest);
+    counter->steps += read_count;
+}
+
+uint64_t consistency_count(const struct keydir *subkeys, enum key_type type,
+                           const struct metadata *metadata, struct buf *key,
+                           struct consistency_counts *counts)
+{
+    struct counter counter = {
+        .subkeys = subkeys, .id = &metadata->id, .key = key, .counts = counts};
+    const uint8_t section = element_section_of(type);
+    const struct slice mark = element_key_gc_task(key, ELEMENT_GARBAGE, &metadata->id);
+    *counts = (struct consistency_counts){.is_garbage = keydir_find(subkeys, mark) != NULL};
+    count_sections(&counter, type == KEY_ZSET ? ELEMENT_NAME : section,
+                   type == KEY_STREAM ? ELEMENT_OWNED : section);
+    counts->live_min = counts->live_max = (int64_t)counts->sections[section];
+    if (metadata->has_tombstones) subtract_tombstones(&counter);
+    /* Commands see blocks only if the marker exists. */
+    if ((type == KEY_LIST || type == KEY_STREAM) &&
+        keydir_find(subkeys, element_prefix(key, &metadata->id, ELEMENT_MASK)) != NULL) {
+        add_blocks(&counter);
+        subtract_masks(&counter);
+    }
+    return counter.steps / STEPS_PER_UNIT;
+}
+
+/* Each pending entry and each consumer has two subkeys, and each needs the next level. */
+static bool has_whole_groups(const struct metadata *metadata, const uint64_t *sections)
+{
+    const bool needs_notes = sections[ELEMENT_GROUP] > 0 || (metadata->flags & METADATA_HOLES) != 0;
+    return sections[ELEMENT_PENDING] == sections[ELEMENT_OWNED] &&
+           sections[ELEMENT_CONSUMER] == sections[ELEMENT_ALIAS] &&
+           (sections[ELEMENT_PENDING] == 0 || sections[ELEMENT_CONSUMER] > 0) &&
+           (sections[ELEMENT_CONSUMER] == 0 || sections[ELEMENT_GROUP] > 0) &&
+           (!needs_notes || sections[ELEMENT_NOTES] > 0);
+}
+
+const char *consistency_error(enum key_type type, const struct metadata *metadata,
+                              const struct consistency_counts *counts)
+{
+    const uint64_t *sections = counts->sections;
+    if ((int64_t)metadata->count < counts->live_min || (int64_t)metadata->count > counts->live_max)
+        return "its size differs from the number of its elements";
+    if (type == KEY_ZSET && sections[ELEMENT_NAME] != sections[ELEMENT_SCORE])
+        return "its members differ from its score index";
+    if (type == KEY_STREAM && !has_whole_groups(metadata, sections))
+        return "its consumer groups or its record of deleted entries are incomplete";
+    return counts->is_garbage ? "its elements are being deleted as garbage" : NULL;
+}
