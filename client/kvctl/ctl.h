@@ -178,6 +178,7 @@ void ctl_json_int(const char *name, int64_t number);
 void ctl_json_decimal(const char *name, const char *text);
 void ctl_json_double(const char *name, double number); /* or the text "inf" or "-inf" */
 void ctl_json_bool(const char *name, bool value);
+void ctl_json_object_begin(const char *name);
 void ctl_json_list_begin(const char *name); /* objects or texts may follow */
 
 #endif

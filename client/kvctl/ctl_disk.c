@@ -5,6 +5,8 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_check_collections.h"
+#include "client/kvctl/ctl_data.h"
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_util.h"
 
@@ -404,9 +406,8 @@ static enum ctl_exit complain_superseded(struct ctl *ctl, const char *leader, co
 }
 
 /* Begins a comparison and waits for its end. */
-static enum ctl_exit run_check(struct ctl *ctl, const struct kv_reply **round)
+static enum ctl_exit run_check(struct ctl *ctl, int64_t wait_ms, const struct kv_reply **round)
 {
-    const int64_t wait_ms = ctl->has_timeout ? ctl->timeout_ms : CHECK_MS;
     const int64_t end_ms = ctl_now_ms() + wait_ms;
     char leader[NAME_SIZE];
     char missing[NAMES_SIZE] = "";
@@ -440,6 +441,7 @@ static enum ctl_exit run_check(struct ctl *ctl, const struct kv_reply **round)
     return exit;
 }
 
+/* Leaves the object open. */
 static void put_check_json(const struct ctl *ctl, const struct kv_reply *round)
 {
     const struct kv_reply *nodes = ctl_field(round, "nodes");
@@ -458,7 +460,6 @@ static void put_check_json(const struct ctl *ctl, const struct kv_reply *round)
         ctl_json_end();
     }
     ctl_json_end();
-    ctl_json_end_line();
 }
 
 static void put_check_text(const struct ctl *ctl, const struct kv_reply *round)
@@ -486,17 +487,8 @@ static void put_check_text(const struct ctl *ctl, const struct kv_reply *round)
     ctl_table_print(&table, ctl->colour);
 }
 
-enum ctl_exit ctl_check(struct ctl *ctl, const struct ctl_args *args)
+static enum ctl_exit judge_round(const struct ctl *ctl, const struct kv_reply *round)
 {
-    const struct kv_reply *round = NULL;
-    (void)args;
-    const enum ctl_exit exit = run_check(ctl, &round);
-    if (exit != CTL_DONE) return exit;
-    if (ctl->json) {
-        put_check_json(ctl, round);
-    } else {
-        put_check_text(ctl, round);
-    }
     if (strcmp(ctl_field_text(round, "result"), "equal") == 0) {
         if (is_recounted(round)) return CTL_DONE;
         return ctl_complain(ctl, CTL_NO_ANSWER, "incomplete",
@@ -509,4 +501,26 @@ enum ctl_exit ctl_check(struct ctl *ctl, const struct ctl_args *args)
     return ctl_complain(ctl, CTL_NO_ANSWER, "incomplete",
                         "not every node was compared%s%s; see `kvctl status`, then run check again",
                         missing[0] != 0 ? ": " : "", missing);
+}
+
+enum ctl_exit ctl_check(struct ctl *ctl, const struct ctl_args *args)
+{
+    const struct kv_reply *round = NULL;
+    const int64_t wait_ms = ctl->has_timeout ? ctl->timeout_ms : CHECK_MS;
+    enum ctl_exit exit = run_check(ctl, wait_ms, &round);
+    if (exit != CTL_DONE) return exit;
+    if (ctl->json) {
+        put_check_json(ctl, round);
+    } else {
+        put_check_text(ctl, round);
+    }
+    exit = judge_round(ctl, round);
+    /* Only the leader's collections are checked, and it may be the replica that differs. */
+    if (exit != CTL_REFUSED) {
+        const enum ctl_exit found = ctl_check_collections(ctl, ctl_is_given(args, CTL_REPAIR),
+                                                          wait_ms);
+        if (found != CTL_DONE) exit = found;
+    }
+    if (ctl->json) ctl_json_end_line();
+    return exit;
 }

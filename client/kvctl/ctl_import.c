@@ -237,7 +237,7 @@ void ctl_import_end(struct ctl_import *import)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static enum ctl_exit report(const struct ctl_import *import)
+static void report(const struct ctl_import *import)
 {
     char size[CTL_SIZE_TEXT];
     const struct {
@@ -276,8 +276,6 @@ static enum ctl_exit report(const struct ctl_import *import)
         if (import->revision != 0) (void)printf("\nsource revision: %" PRIu64, import->revision);
     }
     (void)fputc('\n', stdout);
-    return import->bookmark.skipped_count + import->skipped_library_count > 0 ? CTL_REFUSED
-                                                                              : CTL_DONE;
 }
 
 static bool parse_selection(struct ctl_import *import, const struct ctl_args *args)
@@ -316,5 +314,8 @@ enum ctl_exit ctl_import_run(struct ctl *ctl, const struct ctl_args *args,
         buf_close(&import.bufs[i]);
     buf_close(&import.queued_keys);
     buf_close(&import.reported_libraries);
-    return import.exit != CTL_DONE || import.is_quiet ? import.exit : report(&import);
+    if (import.exit != CTL_DONE) return import.exit;
+    if (!import.is_quiet) report(&import);
+    return import.bookmark.skipped_count + import.skipped_library_count > 0 ? CTL_REFUSED
+                                                                            : CTL_DONE;
 }

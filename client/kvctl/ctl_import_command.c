@@ -31,7 +31,8 @@ bool ctl_import_accepts(struct ctl_import *import, const struct ctl_args *args,
         [CTL_AT] = CTL_IMPORT_BACKUP,          [CTL_REV] = CTL_IMPORT_BACKUP,
         [CTL_PREFIX] = CTL_IMPORT_BACKUP,      [CTL_PRUNE] = CTL_IMPORT_BACKUP,
         [CTL_RESUME_TTLS] = CTL_IMPORT_BACKUP, [CTL_IDENTITY] = CTL_IMPORT_BACKUP,
-        [CTL_ENDPOINT] = CTL_IMPORT_BACKUP,    [CTL_SOURCE_CLUSTER] = CTL_IMPORT_BACKUP};
+        [CTL_ENDPOINT] = CTL_IMPORT_BACKUP,    [CTL_SOURCE_CLUSTER] = CTL_IMPORT_BACKUP,
+        [CTL_SKIP_CORRUPT] = CTL_IMPORT_BACKUP};
     for (enum ctl_option option = 0; option < CTL_OPTION_COUNT; option++) {
         if (!ctl_is_given(args, option) || owners[option] == source || option == CTL_SOURCE_DB ||
             (option == CTL_FOLLOW && source == CTL_IMPORT_BACKUP))

@@ -59,6 +59,8 @@ enum ctl_option {
     CTL_SHARD,
     CTL_SHARDS,
     CTL_REPLICAS,
+    CTL_REPAIR,
+    CTL_SKIP_CORRUPT,
     CTL_OPTION_COUNT,
 };
 

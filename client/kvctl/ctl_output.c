@@ -261,10 +261,15 @@ static void put_base64(struct kv_bytes bytes)
     }
 }
 
+void ctl_json_object_begin(const char *name)
+{
+    json_map(&writer, name);
+    print_pending();
+}
+
 void ctl_json_begin(void)
 {
-    json_map(&writer, NULL);
-    print_pending();
+    ctl_json_object_begin(NULL);
 }
 
 void ctl_json_end(void)

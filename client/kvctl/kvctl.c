@@ -122,9 +122,10 @@ static const struct ctl_command commands[] = {
      "allkeys-lru, or default to follow maxmemory-policy",
      1, 1, BIT(CTL_MAX_BYTES) | BIT(CTL_POLICY), ctl_database_set, false},
 #include "client/kvctl/commands_shard.def"
-    {"check", NULL, "[--shard ID]",
-     "recount all keys and compare the replicas; exit code 1 if they differ", 0, 0, BIT(CTL_SHARD),
-     ctl_shard_check, false},
+    {"check", NULL, "[--repair] [--shard ID]",
+     "recount all keys, compare the replicas, and look for corrupt collections; exit code 1 if "
+     "they differ or one is corrupt; --repair: rebuild those from the elements that are left",
+     0, 0, BIT(CTL_REPAIR) | BIT(CTL_SHARD), ctl_shard_check, false},
     {"disk", NULL, "[NAME] [--shard ID]", "show live and reclaimable bytes per file on each node",
      0, 1, BIT(CTL_SHARD), ctl_shard_disk, false},
     {"compact", NULL, "[NAME] [--shard ID]",
@@ -206,6 +207,8 @@ static const struct {
     [CTL_SHARD] = {"--shard", true, NULL},
     [CTL_SHARDS] = {"--shards", true, NULL},
     [CTL_REPLICAS] = {"--replicas", true, NULL},
+    [CTL_REPAIR] = {"--repair", false, NULL},
+    [CTL_SKIP_CORRUPT] = {"--skip-corrupt", false, NULL},
 };
 
 const struct ctl_command *ctl_command_at(size_t at)
@@ -563,7 +566,7 @@ static bool makes_change(const struct ctl_command *command, const struct ctl_arg
     for (size_t i = 0; i < sizeof changing / sizeof changing[0]; i++) {
         if (changing[i] == command->run) return args->options[CTL_DRY_RUN].data == NULL;
     }
-    return false;
+    return ctl_is_given(args, CTL_REPAIR);
 }
 
 static enum ctl_exit execute(struct ctl *ctl, const struct ctl_command *command,

@@ -496,6 +496,13 @@ TEST(kvctl, compact_waits_and_says_what_came_back)
 #define CHECK_ROUND(round, result, nodes)                                                          \
     "%4\r\n+round\r\n:" round "\r\n+index\r\n:70\r\n+result\r\n+" result                           \
     "\r\n+nodes\r\n*2\r\n" nodes
+#define CHECK_PAGE(cursor, done, blocked, rows)                                                    \
+    "%5\r\n+cursor\r\n:" cursor "\r\n+done\r\n:" done "\r\n+blocked\r\n:" blocked                  \
+    "\r\n+checked\r\n:2\r\n+corrupt\r\n" rows
+#define CHECK_EQUAL                                                                                \
+    CHECK_ROUND("5", "equal",                                                                      \
+                CHECK_NODE("node1", "equal", "aa", "right")                                        \
+                    CHECK_NODE("node2", "equal", "aa", "right"))
 
 TEST(kvctl, check_waits_and_fails_when_nodes_differ)
 {
@@ -506,17 +513,17 @@ TEST(kvctl, check_waits_and_fails_when_nodes_differ)
                                           CHECK_NODE("node2", "running", "", "none"));
     fake_step(&fake, FAKE_REPLY, running);
     fake_step(&fake, FAKE_REPLY, running);
-    fake_step(&fake, FAKE_REPLY,
-              CHECK_ROUND("5", "equal",
-                          CHECK_NODE("node1", "equal", "aa", "right")
-                              CHECK_NODE("node2", "equal", "aa", "right")));
+    fake_step(&fake, FAKE_REPLY, CHECK_EQUAL);
+    fake_step(&fake, FAKE_REPLY, CHECK_PAGE("9", "0", "1", "*0\r\n"));
+    fake_step(&fake, FAKE_REPLY, CHECK_PAGE("0", "1", "0", "*0\r\n"));
     struct result result = RUN(&fake, "check");
     expect(
         &result, 0,
         "equal at index 70\nNAME   RESULT  STATE HASH  RECOUNT\nnode1  equal   aa          right\n"
-        "node2  equal   aa          right\n",
+        "node2  equal   aa          right\nlarge collections: 4 checked, 0 corrupt\n",
         "");
-    expect_log(&fake, "KV.CHECK START\nKV.CHECK\nKV.CHECK\n");
+    expect_log(&fake, "KV.CHECK START\nKV.CHECK\nKV.CHECK\nKV.CHECK COLLECTIONS 0\n"
+                      "KV.CHECK COLLECTIONS 9\n");
     /* One that counted nothing anew was under way already: another one is begun. */
     fake_step(&fake, FAKE_REPLY,
               CHECK_ROUND("6", "equal",
@@ -547,9 +554,34 @@ TEST(kvctl, check_waits_and_fails_when_nodes_differ)
                               CHECK_NODE("node1", "equal", "aa", "right")
                                   CHECK_NODE("node2", "equal", "aa", "none")));
     }
+    fake_step(&fake, FAKE_REPLY, CHECK_PAGE("0", "1", "0", "*0\r\n"));
     result = RUN(&fake, "check");
     EXPECT_EQ(result.code, 3);
     EXPECT_TRUE(strstr(result.err, "not every node recounted") != NULL);
+    fake_stop(&fake);
+}
+
+TEST(kvctl, check_reports_collections_that_it_could_not_check)
+{
+    static const char old[] = "-ERR syntax error: KV.CHECK [START]\r\n";
+    static const struct {
+        const char *reply, *option, *result, *error;
+        int code;
+    } cases[] = {{old, "--timeout=9s", "\"unsupported\"", "version 0.3 or older", 0},
+                 {old, "--repair", "\"unsupported\"", "version 0.3 or older", 1},
+                 {"+OK\r\n", "--timeout=9s", "\"incomplete\"", "malformed", 3},
+                 {CHECK_PAGE("0", "1", "0", "*1\r\n*4\r\n:16\r\n+k\r\n+set\r\n+why\r\n"),
+                  "--repair", "\"incomplete\"", "malformed", 3}};
+    struct fake fake = {0};
+    fake_start(&fake);
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        fake_step(&fake, FAKE_REPLY, CHECK_EQUAL);
+        fake_step(&fake, FAKE_REPLY, cases[i].reply);
+        const struct result result = RUN(&fake, "-o", "json", "check", cases[i].option);
+        EXPECT_EQ(result.code, cases[i].code);
+        EXPECT_TRUE(strstr(result.out, cases[i].result) != NULL);
+        EXPECT_TRUE(strstr(result.err, cases[i].error) != NULL);
+    }
     fake_stop(&fake);
 }
 

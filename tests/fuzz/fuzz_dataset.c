@@ -4,6 +4,7 @@
  * journal, and the effects after it are also translated into commands. */
 #include "client/kvctl/export/encoder.h"
 #include "client/kvctl/export/patch.h"
+#include "node/types/consistency.h"
 #include "tests/client/dataset_fixture.h"
 
 #define EFFECT_COUNT_MAX 48u
@@ -75,6 +76,34 @@ static void encode_all(struct dataset *dataset)
     encoder_close(&encoder);
 }
 
+/* A node and an export agree on a hash or set that has no pending change. */
+static void check_all(struct store *store)
+{
+    struct dataset dataset;
+    struct buf key = {0};
+    dataset_init(&dataset, store, FIXTURE_NOW_MS);
+    struct dataset_cursor cursor = dataset_keys(&dataset, 0, slice_text(""));
+    for (struct dataset_item item; dataset_next(&cursor, &item);) {
+        struct consistency_counts counts;
+        struct metadata metadata;
+        const char *error = dataset_corruption(&dataset, 0, &item);
+        if (item.type == KEY_STRING || item.is_in_overlay ||
+            !metadata_decode(keydir_info(item.entry).inline_value, &metadata) ||
+            (metadata.flags & METADATA_SUBKEYS) == 0)
+            continue;
+        (void)consistency_count(store_keydir(store, space_of_elements(0)), item.type, &metadata,
+                                &key, &counts);
+        CHECK(counts.live_min <= counts.live_max);
+        counts.is_garbage = false;
+        if ((item.type == KEY_HASH || item.type == KEY_SET) && dataset.error == NULL &&
+            dataset.write_set.size == 0 && element_id_is_none(&metadata.delta) &&
+            !metadata.has_tombstones && item.expiry_ms == 0)
+            CHECK(consistency_error(item.type, &metadata, &counts) == error);
+    }
+    buf_close(&key);
+    dataset_close(&dataset);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static struct fixture fixture;
@@ -95,6 +124,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     dataset_init(&fixture.dataset, fixture.store, FIXTURE_NOW_MS);
     fixture_resolve(&fixture);
     encode_all(&fixture.dataset);
+    check_all(fixture.store);
     fixture_close(&fixture);
     return 0;
 }

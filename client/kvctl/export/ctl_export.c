@@ -91,7 +91,7 @@ static bool write_rdb(struct mirror *mirror, FILE *file, const struct format *fo
     struct ctl_import *import = mirror->import;
     struct encoder *encoder = &mirror->encoder;
     struct buf libraries = {0};
-    if (!mirror_load(mirror)) return false;
+    if (!mirror_load(mirror) || !mirror_find_corrupt(mirror)) return false;
     if (mirror_selects_all(mirror))
         import->library_count = dataset_libraries(&mirror->shards[0]->dataset, &libraries);
     encoder->file = file;

@@ -124,6 +124,9 @@ bool dataset_element(const struct dataset_collection *collection, const struct d
                      struct element *element);
 /* Counts them. @due_ms receives the earliest expiry, or 0. */
 uint64_t dataset_element_count(const struct dataset_collection *collection, uint64_t *due_ms);
+/* Returns why the key is a corrupt collection, or NULL. Unlike the functions above, this makes that no error. */
+const char *dataset_corruption(struct dataset *dataset, uint32_t database,
+                               const struct dataset_item *item);
 /* The highest id that XDEL deleted from a stream. */
 struct stream_id dataset_deleted_id(const struct dataset_collection *stream);
 

@@ -264,6 +264,18 @@ static int64_t weight_of(struct dataset *dataset, const struct dataset_item *ite
     return !is_marker && read_mask(dataset, item, &mask) ? -(int64_t)block_mask_count(&mask) : 0;
 }
 
+int64_t entries_count(const struct dataset_collection *collection)
+{
+    const uint8_t sections[] = {element_section_of(collection->type), ELEMENT_BLOCK, ELEMENT_MASK};
+    int64_t count = 0;
+    for (uint32_t i = 0; i < sizeof sections; i++) {
+        struct dataset_cursor cursor = dataset_subkeys(collection, sections[i], NULL);
+        for (struct dataset_item item; dataset_next(&cursor, &item);)
+            count += weight_of(collection->dataset, &item);
+    }
+    return count;
+}
+
 /* Accounts for the overlay's subkeys before @end, in its section. @count of them are already passed. */
 static void pass_overlay(struct entries_ranker *ranker, struct slice end, uint64_t *count)
 {

@@ -43,6 +43,8 @@ const struct block *entries_load(struct dataset *dataset, const struct entries_b
 /* All entries in order. It is an error if their number differs from the metadata. */
 struct entries_cursor entries_all(const struct dataset_collection *collection);
 bool entries_next(struct entries_cursor *cursor, struct element *entry);
+/* Counts the entries that are stored, whatever the metadata says. Reads no block. */
+int64_t entries_count(const struct dataset_collection *collection);
 
 /* ---- these ignore deltas, and require an overlay that does not add a block -------------------- */
 

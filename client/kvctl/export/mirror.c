@@ -15,10 +15,15 @@ void mirror_init(struct mirror *mirror, struct ctl_import *import, const struct 
                               .follows = ctl_is_given(args, CTL_FOLLOW),
                               .prunes = ctl_is_given(args, CTL_PRUNE),
                               .resumes_ttls = ctl_is_given(args, CTL_RESUME_TTLS),
+                              .skips_corrupt = ctl_is_given(args, CTL_SKIP_CORRUPT),
                               .target.import = import};
     import->is_from_flashkv = true;
     if (import->only_database >= (int64_t)SPACE_DATABASES)
         ctl_import_fail(import, CTL_USAGE, "usage", "--source-db takes a number from 0 to 15");
+    /* Later changes to a skipped key would have nothing to apply to. */
+    if (mirror->follows && mirror->skips_corrupt)
+        ctl_import_fail(import, CTL_USAGE, "usage",
+                        "--follow cannot skip keys; run `kvctl check --repair` on the source");
 }
 
 bool mirror_is_ok(struct mirror *mirror)
@@ -53,6 +58,7 @@ void mirror_commit(struct mirror *mirror)
 
 void mirror_close(struct mirror *mirror)
 {
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) keydir_destroy(mirror->corrupt[i]);
     encoder_close(&mirror->encoder);
     target_close(&mirror->target);
     mirror_unload(mirror);
@@ -157,7 +163,7 @@ static void synchronize(struct mirror *mirror, bool is_first)
     /* A follower may wait for its first key. */
     if (mirror_load(mirror) && (!mirror->follows || (mirror->prunes && !has_marker && is_first)))
         require_selected_key(mirror);
-    if (mirror_is_ok(mirror)) mirror_copy(mirror, prunes);
+    if (mirror_find_corrupt(mirror)) mirror_copy(mirror, prunes);
 }
 
 /* Returns true if all keys must be copied again. */

@@ -23,13 +23,14 @@ struct mirror_shard {
 struct mirror {
     struct ctl_import *import; /* The selection of keys, the totals and the sticky failure. */
     struct source_options options;
-    bool follows, prunes, resumes_ttls;
+    bool follows, prunes, resumes_ttls, skips_corrupt;
 
     struct source_set *set;
     char cluster[17]; /* The source's id. An archive may later contain other clusters too. */
     struct mirror_shard *shards[SHARDS_MAX]; /* By id; NULL: absent, or not loaded. */
     uint32_t shard_end;                      /* Above the highest id. */
     struct slot_owners *owners;
+    struct keydir *corrupt[SPACE_DATABASES]; /* The keys that walks omit; NULL: none. */
     struct encoder encoder;
     struct target target;
     uint64_t libraries_hash; /* Of the function libraries last sent; 0: none were sent. */
@@ -97,6 +98,15 @@ bool mirror_put(struct mirror *mirror, uint32_t database, const struct dataset_i
 /* With @prunes, these delete what the source lacks. */
 void mirror_copy_libraries(struct mirror *mirror, bool prunes);
 void mirror_copy(struct mirror *mirror, bool prunes);
+
+/* ---- mirror_corrupt.c: corrupt collections (node/types/consistency.h) ------------------------ */
+
+/* Reports all selected keys that are corrupt, before anything is copied. With mirror.skips_corrupt, walks omit them
+ * from then on; otherwise the import fails. Then like mirror_is_ok(). */
+bool mirror_find_corrupt(struct mirror *mirror);
+/* Fails the import and returns false if a changed key of the source's @database has become corrupt. */
+bool mirror_require_intact(struct mirror *mirror, uint32_t database,
+                           const struct dataset_item *item);
 
 /* ---- mirror_compare.c: reading the target ---------------------------------------------------- */
 

@@ -38,7 +38,9 @@ bool mirror_next(struct mirror_walk *walk)
             dataset_next(&walk->cursor, &walk->item)) {
             if (++walk->count % 64 == 0 || walk->item.type != KEY_STRING) show_progress(walk);
             mirror->encoder.dataset = &walk->shard->dataset;
+            const struct keydir *corrupt = mirror->corrupt[walk->database];
             if (ctl_import_includes(mirror->import, walk->database, walk->item.key) &&
+                (corrupt == NULL || keydir_find(corrupt, walk->item.key) == NULL) &&
                 mirror_owner(mirror, walk->database, walk->item.key) == walk->shard)
                 return true;
         } else if (walk->next_part == SPACE_DATABASES * SHARDS_MAX) {

@@ -110,7 +110,8 @@ static uint64_t forward_keys(struct mirror *mirror, struct mirror_shard *shard, 
             if (exists && !may_be_gone && try_patch(mirror, shard, stored, &item, &before)) {
                 if (before.expiry_ms != 0 && before.expiry_ms < deadline_ms)
                     deadline_ms = before.expiry_ms;
-            } else if (!exists || !mirror_put(mirror, database, &item)) {
+            } else if (!exists || (mirror_require_intact(mirror, database, &item) &&
+                                   !mirror_put(mirror, database, &item))) {
                 ctl_import_delete(import, ctl_bytes(key));
                 import->deleted_count++;
             }
