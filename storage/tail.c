@@ -23,6 +23,7 @@ static void evict_oldest(struct tail *tail)
     buf_close(&image->bytes);
     tail->start = (tail->start + 1) & (tail->capacity - 1);
     tail->count--;
+    if (tail->count > 0) tail->oldest_place = image_at(tail, 0)->place;
     if (tail->evicted == tail->large_number) tail->raised_size_max = 0;
     tail->evicted++;
 }

@@ -47,6 +47,19 @@ TEST(tail, grows_for_a_large_image_until_that_is_evicted)
     tail_close(&tail);
 }
 
+TEST(tail, shrinking_evicts_the_oldest)
+{
+    struct tail tail;
+    tail_init(&tail, MIB);
+    add(&tail, 1, 0, 8192, 'a');
+    add(&tail, 1, 8192, 8192, 'b');
+    tail_resize(&tail, 1);
+    tail_check(&tail);
+    EXPECT_TRUE(tail_find(&tail, 1, 0, 1).data == NULL);
+    EXPECT_EQ(tail_find(&tail, 1, 8192, 1).data[0], 'b');
+    tail_close(&tail);
+}
+
 TEST(tail, evicts_the_oldest_and_always_keeps_the_newest)
 {
     struct tail tail;
