@@ -124,6 +124,8 @@ TEST(cmd_key, insight_speaks_of_values_as_redis_does)
     SAYS("OBJECT FOO a", "-ERR unknown subcommand 'FOO'. Try OBJECT HELP.\r\n");
     SAYS("MEMORY USAGE none", "$-1\r\n");
     EXPECT_TRUE(strtol(fixture_say(&fixture, "MEMORY USAGE a") + 1, NULL, 10) > 60);
+    SAYS("EVAL \"return redis.call('hset', 'h', 'f', ('x'):rep(20000))\" 0", ":1\r\n");
+    EXPECT_TRUE(strtol(fixture_say(&fixture, "MEMORY USAGE h") + 1, NULL, 10) > 20000);
     SAYS("MEMORY USAGE a SAMPLES -1", "-ERR syntax error\r\n");
     fixture_close(&fixture);
 }

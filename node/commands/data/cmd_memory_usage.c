@@ -40,6 +40,8 @@ static bool element_value_size(struct estimate *estimate, struct item *item, uin
         *size = stored * estimate->raw_size / estimate->stored_size;
         return true;
     }
+    item->type =
+        KEY_STRING; /* An element has the type of its collection, but is read like a string. */
     if (!eval_value_size(estimate->eval, item, size)) return false;
     estimate->read_count++;
     estimate->stored_size += stored;
