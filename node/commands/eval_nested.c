@@ -16,7 +16,7 @@
 #include "storage/base/limits.h"
 
 #define DEPTH_MAX 2u /* KV.ONCE of KV.TXN of commands */
-#define INLINE_UNITS (16 * BUDGET_SLICE_UNITS)
+#define INLINE_SLICES 16u
 #define PART_UNITS 4u
 
 void eval_mark_transaction(struct eval *eval, struct eval_mark *mark)
@@ -24,8 +24,9 @@ void eval_mark_transaction(struct eval *eval, struct eval_mark *mark)
     const bool is_outermost = eval->root == NULL;
     eval_mark(eval, mark);
     if (!is_outermost || !write_set_may_promote(eval)) return;
-    eval->shard->budget.work_left = INLINE_UNITS;
-    eval->shard->budget.digest_left = (uint64_t)INLINE_UNITS * BUDGET_DIGEST_BYTES_PER_UNIT;
+    const uint32_t units = INLINE_SLICES * eval->shard->config->slice_units;
+    eval->shard->budget.work_left = units;
+    eval->shard->budget.digest_left = (uint64_t)units * BUDGET_DIGEST_BYTES_PER_UNIT;
 }
 
 static uint32_t depth_of(const struct eval *eval)

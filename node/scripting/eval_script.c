@@ -16,7 +16,7 @@
 #include "node/shard/task_run.h"
 #include "node/shard/write_set.h"
 
-#define INLINE_UNITS (2 * BUDGET_SLICE_UNITS)
+#define INLINE_SLICES 2u
 #define INLINE_ARGS_MAX 131072u /* With more, creating KEYS and ARGV alone exceeds that budget. */
 #define WARN_AFTER_MS 1000u
 #define PENDING_COUNT_MAX 256u /* Scripts that one job stores. */
@@ -267,7 +267,8 @@ static void run_inline(struct eval *eval, const struct eval_script *script)
     eval_mark(eval, &mark);
     enum script_end end = SCRIPT_DONE;
     if (ensure_compiled(eval, script)) {
-        if (is_top_level && !run.is_unsliced) shard->budget.work_left = INLINE_UNITS;
+        if (is_top_level && !run.is_unsliced)
+            shard->budget.work_left = INLINE_SLICES * shard->config->slice_units;
         end = execute(shard->machine, eval, &run, script);
         budget_charge(&eval->shard->budget, run.units / BUDGET_UNITS_PER_COMMAND);
         if (end <= SCRIPT_FAILED && run.messages.size > 0 && outbox_is_full(shard)) {

@@ -379,7 +379,9 @@ void config_defaults(struct config *config, const char *host_name)
     char message[CONFIG_MESSAGE_SIZE];
     *config = (struct config){.memory_size = CONFIG_MEMORY_UNKNOWN,
                               .heap_size_max = UINT64_MAX,
-                              .entry_effects_max = COMMAND_EFFECTS_MAX};
+                              .entry_effects_max = COMMAND_EFFECTS_MAX,
+                              .slice_units = CONFIG_SLICE_UNITS,
+                              .task_effects_max = CONFIG_TASK_EFFECTS_MAX};
     for (uint32_t i = 0; i < config_row_count; i++) {
         const struct row *row = &config_rows[i];
         if (row->kind == KIND_ADVERTISE || row->kind == KIND_CLUSTER || row->kind == KIND_JOIN ||

@@ -19,6 +19,9 @@
 #define CONFIG_HIDDEN "(hidden)"             /* what is shown of a secret */
 #define CONFIG_OPTIONS_MAX 96u               /* in the table, at the most */
 #define CONFIG_MESSAGE_SIZE ERR_MESSAGE_SIZE /* size of every @message below */
+/* The values of two fields that only the simulator changes. */
+#define CONFIG_SLICE_UNITS 4096 /* For one task, or for all jobs together (node/shard/budget.h). */
+#define CONFIG_TASK_EFFECTS_MAX 4096u
 
 struct config_address {
     char host[ADDRESS_SIZE_MAX + 1]; /* empty: the listener is off */
@@ -98,6 +101,8 @@ struct config {
     uint64_t other_index_size;  /* Of this node's other shards; the host keeps it current. */
     uint32_t other_shard_count; /* Likewise: how many other shards this node runs. */
     uint32_t entry_effects_max; /* Not an option: more effects make a large transaction. */
+    uint32_t slice_units;       /* Not an option: a task that does more work becomes a job. */
+    uint32_t task_effects_max;  /* Not an option: more effects need a shadow collection. */
     uint64_t index_name_size;
     uint64_t range_tombstone_count;
     uint64_t retention_size;

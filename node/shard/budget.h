@@ -23,10 +23,9 @@
 
 #include "storage/base/limits.h"
 
-/* Limits of an iteration. */
+/* Limits of an iteration. That of tasks and jobs is config.slice_units. */
 #define BUDGET_COMMANDS 2048u     /* One or two milliseconds. */
 #define BUDGET_PUBSUB_UNITS 4096u /* Beyond it, each session runs one command and messages wait. */
-#define BUDGET_SLICE_UNITS 4096   /* For one task, or for all jobs together. */
 #define BUDGET_QUERY_UNITS 3000   /* Keys, effects or KiB that all queries examine or send. */
 #define BUDGET_PACK_SIZE (4u * MIB)    /* Values compressed as they are written. */
 #define BUDGET_PREPARE_SIZE (2u * MIB) /* Large values compressed in advance (prepare.h). */

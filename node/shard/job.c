@@ -189,7 +189,7 @@ static bool run_slice(struct job *job)
              batches->flying_size > IN_FLIGHT_SIZE_MAX))
             return false;
         job->task.mark = eval_here(&job->eval);
-        job->task.units = BUDGET_SLICE_UNITS / shard->jobs.count;
+        job->task.units = shard->config->slice_units / shard->jobs.count;
         if (job->task.units < SLICE_UNITS_MIN) job->task.units = SLICE_UNITS_MIN;
         shard->jobs.running = job;
         const bool has_ended = fiber_resume(job->fiber);

@@ -118,7 +118,8 @@ static enum task_end run_inline(struct eval *eval, void (*function)(struct eval 
 {
     struct shard *shard = eval->shard;
     uint64_t room[STACK_ARENA_SIZE / sizeof(uint64_t)];
-    const int64_t units = eval->whole != NULL ? shard->budget.work_left : BUDGET_SLICE_UNITS;
+    const int64_t units = eval->whole != NULL ? shard->budget.work_left
+                                              : shard->config->slice_units;
     struct task task = {.function = function,
                         .arena = {.room = (uint8_t *)room, .room_size = sizeof room},
                         .mark = eval_here(eval),
@@ -234,6 +235,11 @@ void task_release_values(struct eval *eval)
     eval->session->head.fetch = NULL;
 }
 
+uint32_t task_effects_max(const struct eval *eval)
+{
+    return eval->shard->config->task_effects_max;
+}
+
 void task_add(struct eval *eval, struct effect effect, bool is_shadow)
 {
     struct task *task = eval->task;
@@ -253,7 +259,7 @@ void task_add(struct eval *eval, struct effect effect, bool is_shadow)
         return;
     }
     if (eval->whole == NULL &&
-        (open->effect_count - task->mark.batches.effect_count >= TASK_EFFECTS_MAX ||
+        (open->effect_count - task->mark.batches.effect_count >= task_effects_max(eval) ||
          open->record.size - task->mark.batches.size + size > COMMAND_SIZE_MAX)) {
         CHECK(!task->uses_delta); /* Long work precedes the first visible effect. */
         task_exit(eval, TASK_LARGE);

@@ -7,8 +7,6 @@
 #include "node/shard/task.h"
 #include "node/util/arena.h"
 
-#define TASK_EFFECTS_MAX 4096u /* A larger change uses a shadow collection. */
-
 enum task_end {
     TASK_DONE,
     TASK_FAILED, /* The reply is an error. */
@@ -42,6 +40,8 @@ static inline void task_call(struct eval *eval)
         eval->command->function(eval);
     }
 }
+/* A larger change uses a shadow collection. */
+uint32_t task_effects_max(const struct eval *eval);
 /* Makes one attempt with eval.task. Unless it returns TASK_DONE, the effects since the mark are rolled back. */
 enum task_end task_attempt(struct eval *eval);
 _Noreturn void task_exit(struct eval *eval, enum task_end end);

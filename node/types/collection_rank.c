@@ -125,7 +125,7 @@ void collection_keep_range(struct collection *collection, uint64_t rank, uint64_
 {
     const uint64_t total = collection->metadata.count;
     if (count == 0) rank = 0;
-    if (total - count > TASK_EFFECTS_MAX / 2 && !collection->is_changed &&
+    if (total - count > task_effects_max(collection->eval) / 2 && !collection->is_changed &&
         count < (blocks_exist(collection) ? blocks_key_count(collection) : total) / 2) {
         rebuild(collection, rank, count);
         return;

@@ -384,7 +384,7 @@ void collection_raw_copy(struct collection *to, struct collection *from, uint64_
 static bool should_rebuild(struct collection *collection, uint64_t count)
 {
     uint64_t rest = collection->metadata.count - count;
-    if (count <= TASK_EFFECTS_MAX / 2 || collection->is_changed) return false;
+    if (count <= task_effects_max(collection->eval) / 2 || collection->is_changed) return false;
     for (uint8_t section = ELEMENT_NOTES; section <= (uint8_t)ELEMENT_OWNED; section++) {
         const uint8_t bounds[] = {section, (uint8_t)(section + 1)};
         rest += collection_raw_count(collection, span_of(bounds));

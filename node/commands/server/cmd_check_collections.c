@@ -107,7 +107,7 @@ void cmd_check_collections(struct eval *eval)
     }
     uint64_t cursor = (uint64_t)number;
     scan.has_roll_forward = prewrite_applied(eval->shard->store, &scan.roll_forward);
-    while (cursor != CURSOR_END && !scan.is_blocked && scan.units < BUDGET_SLICE_UNITS &&
+    while (cursor != CURSOR_END && !scan.is_blocked && scan.units < CONFIG_SLICE_UNITS &&
            scan.corrupt.size < REPLY_SIZE_SOFT)
         cursor = step(&scan, cursor);
     budget_charge(&eval->shard->budget, scan.units / BUDGET_UNITS_PER_COMMAND);
