@@ -84,10 +84,23 @@ static void check_intents(struct core *core, struct doctor *doctor, const struct
                    coordinator, finding_time_text(doctor->intent_age_ms, text));
 }
 
+static void check_violations(struct core *core, const struct shard *shard)
+{
+    const uint64_t count = shard->distributed.stats.violation_count;
+    if (count == 0) return;
+    doctor_observe(core, DOCTOR_LOCKED_KEY_CHANGED, FINDING_CRITICAL, NULL, 0,
+                   "Run `kvctl check`, and search this member's log for `locked_key_changed`. "
+                   "Restarting the member clears this finding.",
+                   "%" PRIu64 " changes of committed transactions found their key modified or "
+                   "deleted, and may be lost.",
+                   count);
+}
+
 void doctor_check_transactions(struct core *core, struct doctor *doctor)
 {
     const struct shard *shard = context_shard(core);
     check_share(core, doctor, shard);
     check_contention(core, doctor, shard);
     check_intents(core, doctor, shard);
+    check_violations(core, shard);
 }

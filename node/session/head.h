@@ -72,6 +72,7 @@ struct head_slots {
 /* All zero before the command is examined and after it completes. */
 struct head {
     uint64_t applied_batch;  /* Batch that must be applied first (CMD_APPLIED); 0: none. */
+    uint64_t applied_ms;     /* The log time at which that batch was the newest. */
     struct fetch *fetch;     /* Values that the command needs (fetch.h); NULL: none. */
     struct prepare *prepare; /* The command's values, being compressed (prepare.h); NULL: none. */
     bool is_paused;          /* Waiting for the end of CLIENT PAUSE. */

@@ -50,6 +50,7 @@ struct distributed_hot_key {
 struct distributed_stats {
     uint64_t read_count, write_count; /* Completed as the coordinator. */
     uint64_t restart_count, failure_count, lock_wait_count, prepare_count;
+    uint64_t violation_count; /* Keys that changed although a transaction had locked them. */
     struct distributed_hot_key hot_keys[DISTRIBUTED_HOT_KEYS];
 };
 

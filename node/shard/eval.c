@@ -5,6 +5,7 @@
 
 #include "node/shard/blocking.h"
 #include "node/shard/cluster_version.h"
+#include "node/shard/eval_inner.h"
 #include "node/shard/eval_reserved.h"
 #include "node/shard/ownership_guard.h"
 #include "node/shard/shard.h"
@@ -25,7 +26,6 @@
 #define NAMES_SIZE_MAX (16u * KIB)
 #define FLUSH_WALK_KEYS 500u /* A flush counts as a look at so many keys. */
 #define REDIS_STRING_SIZE_MAX (512u * MIB)
-#define EXPIRED_EFFECTS_MAX 24576u /* Expired keys that reads may still delete in one batch. */
 
 struct eval eval_begin(struct shard *shard, struct session *session, const struct command *command,
                        const struct slice *args, uint32_t count)
@@ -51,13 +51,7 @@ struct keydir *eval_keys(const struct eval *eval)
     return store_keydir(eval->shard->store, space_of_keys(eval->database));
 }
 
-static void saw(struct eval *eval, uint64_t batch)
-{
-    if (batch > eval->batch) eval->batch = batch;
-}
-
-/* Change feeds tell what a command did in one piece: its effects after the first are marked. */
-static uint8_t joined(const struct eval *eval)
+uint8_t eval_joined(const struct eval *eval)
 {
     for (const struct eval *at = eval; at != NULL; at = at->whole) {
         if (at->wrote) return EFFECT_FLAG_JOINED;
@@ -65,85 +59,6 @@ static uint8_t joined(const struct eval *eval)
             break; /* A write set keeps its commands apart until it commits. */
     }
     return 0;
-}
-
-static bool has_capacity_to_expire(const struct batches *batches)
-{
-    return batches->open->effect_count < EXPIRED_EFFECTS_MAX &&
-           batches_open_size(batches) < BATCH_SIZE_SOFT + MIB;
-}
-
-/* A job pauses expiry, so the stamp of the next entry does not say that the key is gone. True: the command waits. */
-static COLD bool waits_to_expire(struct eval *eval, struct slice key, uint64_t expiry_ms)
-{
-    struct shard *shard = eval->shard;
-    struct jobs *jobs = &shard->jobs;
-    const bool is_stamped = moment_passed(moment_of(jobs->paused_ms, shard->expiry.offset_ms),
-                                          expiry_ms);
-    if (!jobs_pause_expiry(jobs, space_database(eval_space(eval, key)), key, expiry_ms) &&
-        (is_stamped || has_capacity_to_expire(&shard->batches)))
-        return false;
-    jobs_make_wait(jobs);
-    return true;
-}
-
-/* The clock says that the key is gone. The delete goes into the log, so that no later leader, whose clock may be
- * behind, can show the key again: the reply waits for it. Any entry would do, its stamp is what counts. */
-static void expire_now(struct eval *eval, struct slice key, uint64_t revision, uint64_t expiry_ms)
-{
-    struct batches *batches = &eval->shard->batches;
-    if (eval->is_local) return;
-    if (eval->shard->jobs.paused_ms != 0 && waits_to_expire(eval, key, expiry_ms)) return;
-    if (has_capacity_to_expire(batches)) {
-        gc_replace(eval->shard,
-                   &(struct effect){.kind = EFFECT_DELETE,
-                                    .flags = (uint8_t)(EFFECT_FLAG_EXPIRED | joined(eval)),
-                                    .space = eval_space(eval, key),
-                                    .expiry_ms = expiry_ms,
-                                    .previous_revision = revision,
-                                    .key = key});
-        eval->shard->expired_count++;
-    }
-    saw(eval, batches->open->number);
-}
-
-void eval_note_expired(struct eval *eval, const struct keydir_info *info)
-{
-    if (eval->is_local) return;
-    const struct batch_hit hit = batches_find(&eval->shard->batches, eval_space(eval, info->key),
-                                              info->key);
-    if (hit.is_flying || hit.is_hidden) {
-        saw(eval, hit.number); /* Whatever is in flight carries a stamp that is late enough. */
-    } else if (eval->write_set != NULL) {
-        write_set_note_expired(eval, info);
-    } else {
-        expire_now(eval, info->key, info->revision, info->expiry_ms);
-    }
-}
-
-bool eval_is_gone(const struct eval *eval, struct slice key, uint64_t expiry_ms)
-{
-    if (!moment_passed(eval->gone, expiry_ms)) return false;
-    if (!eval->is_applied || eval->is_local) return true;
-    if (moment_passed(store_moment(eval->shard->store), expiry_ms)) return true;
-    /* A write in flight may have found the key alive, so that it is never gone. The read comes before that write. */
-    const struct batch_hit hit = batches_find(&eval->shard->batches, eval_space(eval, key), key);
-    return !hit.is_flying || !hit.exists;
-}
-
-/* The clock is past the expiry of @key. False: it is still there for this command. */
-static NOINLINE bool expire_found(struct eval *eval, struct slice key,
-                                  const struct keydir_entry *entry, uint64_t previous,
-                                  uint64_t expiry_ms)
-{
-    if (!eval_is_gone(eval, key, expiry_ms)) return false;
-    if (eval->is_applied) {
-        const struct keydir_info info = keydir_info(entry);
-        eval_note_expired(eval, &info);
-    } else {
-        expire_now(eval, key, previous, expiry_ms);
-    }
-    return true;
 }
 
 static NOINLINE void look_for_script(struct eval *eval, struct slice key)
@@ -179,11 +94,12 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
     if (eval->job != NULL && !job_lock_key(eval->job, space_database(space), key))
         job_exit_if_aborted(eval->job);
     struct item item = view_find(eval->shard, space, key, eval->is_local || eval->is_applied);
-    saw(eval, item.flight);
+    eval_saw(eval, item.flight);
     if (!item.exists) item.flight = 0;
-    if (moment_passed(eval->gone, item.expiry_ms) &&
-        expire_found(eval, key, item.entry, item.previous, item.expiry_ms))
+    if (moment_passed(eval->gone, item.expiry_ms)) {
+        eval_expire_found(eval, key, item.entry, item.previous, item.expiry_ms);
         item = (struct item){.is_left_over = item.type != KEY_STRING};
+    }
     if (eval->job != NULL) job_observe(eval->job, &item);
     if (item.exists && touches_is_sampled(&eval->shard->touches)) touches_record(eval, key);
     if (is_counted) eval_note_read(eval, item.exists);
@@ -198,22 +114,6 @@ FLATTEN struct item eval_peek(struct eval *eval, struct slice key)
 FLATTEN struct item eval_find(struct eval *eval, struct slice key)
 {
     return find(eval, key, (eval->command->flags & (CMD_WRITE | CMD_ALONE)) == 0);
-}
-
-bool eval_expire_fields(struct eval *eval, struct slice key)
-{
-    struct shard *shard = eval->shard;
-    if (eval->is_local || eval->is_applied || !has_capacity_to_expire(&shard->batches))
-        return false;
-    if (jobs_is_locked(shard, shard->jobs.running, eval->database, key)) return false;
-    gc_fields(shard, eval->database, key, eval->gone, joined(eval));
-    return true;
-}
-
-void eval_note_count(struct eval *eval)
-{
-    struct jobs *jobs = &eval->shard->jobs;
-    if (!eval->is_local && jobs_pause_expiry_in(jobs, eval->database)) jobs_make_wait(jobs);
 }
 
 struct moment eval_now(const struct eval *eval)
@@ -487,7 +387,7 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
 {
     struct jobs *jobs = &eval->shard->jobs;
     struct batches *batches = &eval->shard->batches;
-    effect.flags |= joined(eval);
+    effect.flags |= eval_joined(eval);
     CHECK(!eval->is_local);
     CHECK((eval->command->flags & CMD_WRITE) != 0);
     CHECK(!eval->waits);
@@ -504,7 +404,7 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     } else {
         view_add(eval->shard, &effect);
     }
-    saw(eval, batches->open->number);
+    eval_saw(eval, batches->open->number);
     eval->wrote = true;
 }
 

@@ -117,8 +117,6 @@ static inline bool eval_is_past(const struct eval *eval, uint64_t expiry_ms)
 {
     return expiry_ms != 0 && moment_passed(eval_now(eval), expiry_ms);
 }
-/* Has @key expired for this command? */
-bool eval_is_gone(const struct eval *eval, struct slice key, uint64_t expiry_ms);
 /* The item's value. False: the disk gives damaged bytes (an error was replied), or it is not here yet (eval.waits; more
  * values may be asked for, so that all of them are fetched together, but nothing may be replied or changed). Borrowed
  * until the next eval_*. A collection is answered with WRONGTYPE. */

@@ -82,13 +82,13 @@ static struct expired expired_first(const struct shard *shard, struct moment now
 static void delete_expired(struct shard *shard, uint16_t space, struct slice key,
                            uint64_t expiry_ms, uint64_t revision)
 {
-    gc_replace(shard, &(struct effect){.kind = EFFECT_DELETE,
-                                       .flags = EFFECT_FLAG_EXPIRED,
-                                       .space = space,
-                                       .expiry_ms = expiry_ms,
-                                       .previous_revision = revision,
-                                       .key = key});
-    shard->expired_count++;
+    const struct effect effect = {.kind = EFFECT_DELETE,
+                                  .flags = EFFECT_FLAG_EXPIRED,
+                                  .space = space,
+                                  .expiry_ms = expiry_ms,
+                                  .previous_revision = revision,
+                                  .key = key};
+    shard->expired_count += gc_remove(shard, &effect);
 }
 
 /* Deletes an expired applied key, unless a newer effect is in flight or the key is locked against expiry. */
@@ -100,9 +100,6 @@ static void delete_applied(struct shard *shard, const struct expired *expired)
     if (!ownership_is_active(shard, space_database(expired->space), info.key)) return;
     if (jobs_pause_expiry(&shard->jobs, space_database(expired->space), info.key, info.expiry_ms))
         return;
-    if (roll_forward_locks(shard->jobs.roll_forward, space_database(expired->space), info.key))
-        return;
-    if (intents_lock_key(shard, space_database(expired->space), info.key)) return;
     delete_expired(shard, expired->space, info.key, info.expiry_ms, info.revision);
 }
 
@@ -245,7 +242,6 @@ static COLD bool delete_wall_expired(struct shard *shard)
         const struct batch_hit hit = batches_find(&shard->batches, space, key);
         if (!hit.is_flying || !hit.exists || !moment_passed(now, hit.expiry_ms)) continue;
         if (ownership_is_foreign(shard, space_database(space), key)) continue;
-        if (intents_lock_key(shard, space_database(space), key)) continue;
         delete_expired(shard, space, key, hit.expiry_ms, batch_hit_revision(&hit));
     }
     const bool is_done = reader.at == reader.end;

@@ -76,7 +76,7 @@ void gc_retime(struct shard *shard, uint32_t database, struct slice key, const u
     }
 }
 
-NOINLINE void gc_replace(struct shard *shard, const struct effect *effect)
+static void replace(struct shard *shard, const struct effect *effect)
 {
     struct metadata metadata;
     const uint32_t database = space_database(effect->space);
@@ -87,6 +87,27 @@ NOINLINE void gc_replace(struct shard *shard, const struct effect *effect)
     if (type == KEY_HASH) gc_retime(shard, database, effect->key, metadata.dues, NULL);
     if (type == KEY_STREAM)
         blocking_signal(shard, database, effect->key); /* The consumer groups are deleted too. */
+}
+
+NOINLINE void gc_replace(struct shard *shard, const struct effect *effect)
+{
+    /* A delete with an expiry or an event is that of an expired or evicted key: see gc_remove(). */
+    if (effect->kind == EFFECT_DELETE && effect_type(effect) == KEY_STRING)
+        CHECK(effect->expiry_ms == 0);
+    replace(shard, effect);
+}
+
+bool gc_is_protected(struct shard *shard, uint32_t database, struct slice key)
+{
+    return roll_forward_locks(shard->jobs.roll_forward, database, key) ||
+           (shard->intents.databases != 0 && intents_lock_key(shard, database, key));
+}
+
+NOINLINE bool gc_remove(struct shard *shard, const struct effect *effect)
+{
+    if (gc_is_protected(shard, space_database(effect->space), effect->key)) return false;
+    replace(shard, effect);
+    return true;
 }
 
 bool gc_is_merging(struct shard *shard, uint32_t database, const struct metadata *metadata,
@@ -156,7 +177,8 @@ NOINLINE void gc_fields(struct shard *shard, uint32_t database, struct slice key
                             .key = key,
                             .expiry_ms = EVENT_HEXPIRED};
     if (view_subkeys(shard, effect.space, key, &before) != KEY_HASH) return;
-    if (gc_is_merging(shard, database, &before, false)) return;
+    if (gc_is_protected(shard, database, key) || gc_is_merging(shard, database, &before, false))
+        return;
 
     struct metadata after = {.flags = before.flags & (METADATA_SUBKEYS | METADATA_LONG_NAMES),
                              .id = before.id,

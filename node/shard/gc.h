@@ -42,14 +42,23 @@ struct element_id gc_new_garbage_in(struct shard *shard, uint32_t database, uint
 /* Updates the timers of the hash @key, whose dues change from @before to @after. NULL means no dues. */
 void gc_retime(struct shard *shard, uint32_t database, struct slice key, const uint64_t *before,
                const uint64_t *after);
-/* Adds @effect, which deletes or overwrites a key, and leaves the key's elements to the garbage collector. */
+/* Adds a command's @effect, which deletes or overwrites a key, and leaves the key's elements to the garbage
+ * collector. */
 void gc_replace(struct shard *shard, const struct effect *effect);
+
+/* True if a transaction depends on @key and can no longer restart: it is prepared, or committed and not yet fully
+ * applied. It may renew the key, which therefore counts as neither alive nor expired until then. */
+bool gc_is_protected(struct shard *shard, uint32_t database, struct slice key);
+/* Like gc_replace(), for a delete that no client has requested: expiry and eviction. Such a delete can be created
+ * only here. Returns false, and adds nothing, if the key is protected. */
+bool gc_remove(struct shard *shard, const struct effect *effect)
+    __attribute__((warn_unused_result));
 
 /* True if the delta of @metadata is not yet merged and applied. */
 bool gc_is_merging(struct shard *shard, uint32_t database, const struct metadata *metadata,
                    bool is_applied);
-/* Deletes the fields of @key that have expired at @now, unless a merge is in progress. @joined is the flag of the
- * first effect. */
+/* Deletes the fields of @key that have expired at @now, unless the key is protected or a merge is in progress.
+ * @joined is the flag of the first effect. */
 void gc_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
                uint8_t joined);
 

@@ -7,6 +7,13 @@
 #include "storage/store_disk.h"
 
 #define WIDE_LOCK_SIZE (ELEMENT_ID_SIZE + 1u)
+#define EXPIRED_KEYS_MAX 1024u
+
+struct wide_lock {
+    uint64_t batch;
+    uint32_t whole_databases;
+    struct prewrite prewrite; /* Its locks are applied already. */
+};
 
 static bool has_bit(uint32_t databases, uint32_t database)
 {
@@ -51,6 +58,12 @@ NOINLINE void intents_refresh(struct shard *shard)
     }
 }
 
+void intents_close(struct intents *intents)
+{
+    buf_close(&intents->wide_in_flight);
+    buf_close(&intents->key);
+}
+
 /* ---- locks ----------------------------------------------------------------------------------- */
 
 static struct slice lock_key(struct shard *shard, uint32_t database, struct slice key)
@@ -77,11 +90,27 @@ static bool has_wide_lock(const struct shard *shard, uint32_t database, struct s
     return false;
 }
 
+static bool has_wide_lock_in_flight(const struct shard *shard, uint32_t database, struct slice key)
+{
+    const struct buf *locks = &shard->intents.wide_in_flight;
+    for (uint64_t at = 0; at < locks->size; at += sizeof(struct wide_lock)) {
+        const struct wide_lock *lock = (const struct wide_lock *)(locks->data + at);
+        if (lock->batch <= shard->batches.retired_number) continue;
+        if (has_bit(lock->whole_databases, database)
+                ? !reserved_key(key)
+                : prewrite_locks(shard->store, &lock->prewrite, database, key))
+            return true;
+    }
+    return false;
+}
+
 static struct item find_lock(struct shard *shard, uint32_t database, struct slice key,
                              bool is_applied)
 {
     if (!has_bit(shard->intents.databases, database)) return (struct item){0};
-    if (has_wide_lock(shard, database, key)) return (struct item){.exists = true};
+    if (has_wide_lock(shard, database, key) ||
+        (!is_applied && has_wide_lock_in_flight(shard, database, key)))
+        return (struct item){.exists = true};
     return view_find(shard, space_of_elements(database), lock_key(shard, database, key),
                      is_applied);
 }
@@ -124,6 +153,19 @@ bool intents_precede(const struct shard *shard, uint32_t database, uint64_t revi
     struct intent_walk walk = intent_walk(shard->store, database, 0);
     while (intent_next(&walk)) {
         if (keydir_info(walk.entry).revision <= revision) return true;
+    }
+    return false;
+}
+
+bool intents_lock_expired(struct shard *shard, uint32_t database, struct moment now)
+{
+    struct keydir_cursor cursor;
+    if (!has_bit(shard->intents.databases, database)) return false;
+    struct keydir *keys = store_keydir(shard->store, space_of_keys(database));
+    const struct keydir_entry *entry = keydir_expired(keys, now, &cursor);
+    for (uint32_t i = 0; entry != NULL && i < EXPIRED_KEYS_MAX; i++) {
+        if (intents_lock_key(shard, database, keydir_entry_key(entry))) return true;
+        entry = keydir_expired_next(keys, now, &cursor);
     }
     return false;
 }
@@ -189,6 +231,19 @@ static void mark_garbage(struct shard *shard, uint8_t kind, const struct prewrit
                    (struct slice){0});
 }
 
+static void add_wide_lock(struct shard *shard, const struct prewrite *prewrite,
+                          uint32_t whole_databases)
+{
+    struct buf *locks = &shard->intents.wide_in_flight;
+    const struct wide_lock lock = {.batch = shard->batches.open->number,
+                                   .whole_databases = whole_databases,
+                                   .prewrite = *prewrite};
+    while (locks->size > 0 &&
+           ((const struct wide_lock *)locks->data)->batch <= shard->batches.retired_number)
+        buf_shift(locks, sizeof lock);
+    buf_append(locks, &lock, sizeof lock);
+}
+
 void intents_put(struct shard *shard, const struct intent_id *id, struct slice record,
                  uint32_t whole_databases)
 {
@@ -196,6 +251,7 @@ void intents_put(struct shard *shard, const struct intent_id *id, struct slice r
     CHECK(intent_decode(record, &intent));
     change_all(shard, EFFECT_PUT, id, &intent, record, whole_databases);
     mark_garbage(shard, EFFECT_DELETE, &intent.prewrite);
+    if (intent.wide_databases != 0) add_wide_lock(shard, &intent.prewrite, whole_databases);
 }
 
 bool intents_may_resolve(const struct shard *shard, const struct intent *intent, bool commits)

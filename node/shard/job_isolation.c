@@ -204,9 +204,7 @@ bool jobs_hold_key(const struct shard *shard, const struct job *own, uint32_t da
 NOINLINE bool jobs_is_locked(struct shard *shard, const struct job *own, uint32_t database,
                              struct slice key)
 {
-    return jobs_hold_key(shard, own, database, key) ||
-           roll_forward_locks(shard->jobs.roll_forward, database, key) ||
-           (shard->intents.databases != 0 && intents_lock_key(shard, database, key));
+    return jobs_hold_key(shard, own, database, key) || gc_is_protected(shard, database, key);
 }
 
 void jobs_make_wait(struct jobs *jobs)
@@ -302,6 +300,14 @@ uint32_t job_locked_databases(const struct job *job)
     return job->held_all;
 }
 
+/* A distributed transaction that restarts may run as an ordinary job first. It keeps its age even then, or it could
+ * wound an older transaction in each attempt, which would never complete. */
+static bool is_younger(const struct job *job, const struct job *other)
+{
+    const struct head_restart *restart = job->eval.session->head.task.restart;
+    return restart != NULL && job_is_distributed(other) && restart->priority > other->priority;
+}
+
 /* Only here does an ordinary job wait while it holds keys. One at a time may, and it wounds distributed jobs, so there
  * is no deadlock. */
 bool job_lock_database(struct job *job, uint32_t database)
@@ -314,7 +320,8 @@ bool job_lock_database(struct job *job, uint32_t database)
         struct job *other = jobs->list[i];
         if (other == job || (has_bit(job->held_all, database) && job_is_distributed(other)))
             continue;
-        if (holds_some(other, database)) job_wound(job, other);
+        if (holds_some(other, database) && is_younger(job, other)) abort_as(job, TASK_LOCKED);
+        if (holds_some(other, database) && !job_is_aborted(job)) job_wound(job, other);
         if (has_bit(other->wanted_all, database)) abort_as(job, TASK_LOCKED);
         is_shared |= holds_some(other, database);
         is_other_waiting |= other->wanted_all != other->held_all;

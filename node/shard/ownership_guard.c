@@ -87,8 +87,8 @@ static NOINLINE bool access_unlocked(struct eval *eval, struct slice key)
     if (eval->shard->jobs.running != NULL || !intents_block(eval, key)) return true;
     if (distributed_restart_of(eval->session)->locked_ms == 0)
         distributed_note_conflict(eval->shard, stored, key);
-    return refuse(eval, jobs_hold_key(eval->shard, NULL, stored, key) ? VERDICT_LOCKED
-                                                                      : VERDICT_IN_DOUBT);
+    ownership_note_intent(eval, key);
+    return false;
 }
 
 /* The same for all keys of the @stored databases. */
@@ -409,6 +409,15 @@ void ownership_note_locked(const struct eval *eval)
     (void)refuse(eval, VERDICT_LOCKED);
 }
 
+void ownership_note_intent(const struct eval *eval, struct slice key)
+{
+    const struct shard *shard = eval->shard;
+    const bool has_job = key.size > 0 ? jobs_hold_key(shard, NULL,
+                                                      space_database(eval_space(eval, key)), key)
+                                      : shard->jobs.distributed_count > 0;
+    (void)refuse(eval, has_job ? VERDICT_LOCKED : VERDICT_IN_DOUBT);
+}
+
 void ownership_distribute(struct eval *eval)
 {
     eval->waits = !refuse_partial(eval, eval->selected);
@@ -416,10 +425,11 @@ void ownership_distribute(struct eval *eval)
 
 bool ownership_await_intents(struct eval *eval, const struct slice *range)
 {
-    const struct shard *shard = eval->shard;
+    struct shard *shard = eval->shard;
     if (shard->intents.databases == 0) return true;
     forget_accesses(&eval->session->head.slots);
-    if (range == NULL ? access_earlier_intents(eval)
+    if (range == NULL ? access_earlier_intents(eval) &&
+                            !intents_lock_expired(shard, eval->database, store_moment(shard->store))
                       : !intents_lock_range(shard, eval->database, range[0], range[1]))
         return true;
     distributed_wait(eval, true);

@@ -25,6 +25,8 @@ bool ownership_admits_swap(struct eval *eval, uint32_t first, uint32_t second);
 bool ownership_admits_flush(struct eval *eval, uint32_t *databases);
 /* The command has hit a lock while distributed jobs are running. */
 void ownership_note_locked(const struct eval *eval);
+/* The command has hit an intent on @key. An empty key stands for any key. */
+void ownership_note_intent(const struct eval *eval, struct slice key);
 /* The command needs a distributed transaction, whatever its keys are. It must return. */
 void ownership_distribute(struct eval *eval);
 
@@ -32,7 +34,8 @@ void ownership_distribute(struct eval *eval);
  * shard (eval.waits), or an error was replied. */
 bool ownership_require_key(struct eval *eval, struct slice key);
 bool ownership_require_database(struct eval *eval);
-/* Likewise, false while the keys from @range[0] to @range[1] have an intent. NULL: while older intents are left. */
+/* Likewise, false while the keys from @range[0] to @range[1] have an intent. NULL: while older intents are left,
+ * or an expired key has one. */
 bool ownership_await_intents(struct eval *eval, const struct slice *range);
 
 #endif

@@ -4,6 +4,7 @@
 
 #include "node/shard/blocking.h"
 #include "node/shard/view.h"
+#include "node/shard/write_set.h"
 #include "node/util/context.h"
 #include "node/util/logger.h"
 #include "storage/store_disk.h"
@@ -206,9 +207,9 @@ static enum err load(struct shard *shard, const struct prewrite *record)
 static void add_rolled(struct shard *shard, struct effect effect, uint32_t first_ordinal)
 {
     const struct item before = view_find(shard, effect.space, effect.key, false);
-    /* Only the server's own keys can have disappeared: it evicts them regardless of locks. The delete of a missing
-     * subkey stays, because it reports an entry of a block to change feeds. */
-    if (!before.exists && effect.kind != EFFECT_PUT && !space_has_elements(effect.space)) return;
+    /* The delete of a missing subkey stays, because it reports an entry of a block to change feeds. */
+    if (!space_has_elements(effect.space) && !write_set_verify(shard, &effect, &before, false))
+        return;
     effect.previous_revision = before.previous;
     effect.flags = (uint8_t)((effect.flags & ~EFFECT_FLAG_JOINED) | EFFECT_FLAG_ROLLED);
     if (shard->batches.open->effect_count > first_ordinal) effect.flags |= EFFECT_FLAG_JOINED;

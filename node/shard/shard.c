@@ -11,6 +11,7 @@
 #include "node/shard/ownership_guard.h"
 #include "node/shard/ownership_split.h"
 #include "node/shard/task_run.h"
+#include "node/shard/view.h"
 #include "node/util/sharding.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
@@ -105,7 +106,7 @@ static COLD void forget_leading(struct shard *shard)
     if (shard->ownership != NULL) ownership_step_down(shard);
     jobs_close(&shard->jobs);
     distributed_close(&shard->distributed);
-    buf_close(&shard->intents.key);
+    intents_close(&shard->intents);
     roll_forward_close(&shard->roll_forward);
     outbox_close(&shard->outbox);
     gc_close(&shard->gc);
@@ -562,6 +563,20 @@ static bool is_confirmed_by_origin(const struct eval *eval)
                                    session->client.origin_term);
 }
 
+/* A command that reads only applied keys is ordered before the writes in flight, so no key that one of them has found
+ * alive may have expired for it. They were all executed after it arrived, and after the last applied entry. */
+static void read_applied(struct eval *eval)
+{
+    const struct shard *shard = eval->shard;
+    const uint64_t arrival_ms = eval->session->head.applied_ms;
+    const uint64_t stamp_ms = store_moment(shard->store).log_ms;
+    const uint64_t log_ms = arrival_ms > stamp_ms ? arrival_ms : stamp_ms;
+    eval->is_applied = true;
+    if (log_ms < eval->now.log_ms && (eval->command->flags & CMD_WRITE) == 0 &&
+        view_newest_batch(shard) > shard->batches.retired_number)
+        eval->gone = moment_of(log_ms, shard->expiry.offset_ms);
+}
+
 bool shard_evaluate(struct shard *shard, struct session *session, const struct command *command,
                     const struct slice *args, uint32_t count)
 {
@@ -570,6 +585,7 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     if ((command->flags & CMD_APPLIED) != 0 && session->head.applied_batch == 0 &&
         session->head.fetch == NULL) {
         session->head.applied_batch = batches->open->number - (batches_open_empty(batches) ? 1 : 0);
+        session->head.applied_ms = shard->now.log_ms;
     }
     /* It writes what the next one of its kind has to see, though both came together. */
     const bool is_own = (command->flags & CMD_APPLIED) != 0 && (command->flags & CMD_WRITE) != 0;
@@ -583,7 +599,7 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     const bool is_large = session->head.wants_alone || prepare_is_built(session->head.prepare);
     if (is_large && !make_alone(shard, count)) return false;
     struct eval eval = eval_begin(shard, session, command, args, count);
-    eval.is_applied = (command->flags & CMD_APPLIED) != 0;
+    if ((command->flags & CMD_APPLIED) != 0) read_applied(&eval);
     if (shard->swap_number > batches->retired_number) databases_select(&eval, eval.selected);
     const uint64_t begin = session->out.size;
     shard->budget.value_left = shard_value_size_max(shard);

@@ -256,12 +256,13 @@ struct eviction_cost victims_evict(struct shard *shard, const struct victim *vic
     if (view_subkeys(shard, space, key, &metadata) != KEY_STRING)
         add_subkeys(&cost, store_keydir(shard->store, space_of_elements(victim->database)),
                     metadata.id.bytes, 1);
-    gc_replace(shard, &(struct effect){.kind = EFFECT_DELETE,
-                                       .flags = is_expired ? EFFECT_FLAG_EXPIRED : 0,
-                                       .space = space,
-                                       .expiry_ms = is_expired ? item.expiry_ms : EVENT_EVICTED,
-                                       .previous_revision = item.previous,
-                                       .key = key});
+    const struct effect effect = {.kind = EFFECT_DELETE,
+                                  .flags = is_expired ? EFFECT_FLAG_EXPIRED : 0,
+                                  .space = space,
+                                  .expiry_ms = is_expired ? item.expiry_ms : EVENT_EVICTED,
+                                  .previous_revision = item.previous,
+                                  .key = key};
+    if (!gc_remove(shard, &effect)) return (struct eviction_cost){0};
     shard->expired_count += is_expired;
     shard->eviction.evicted_count += !is_expired;
     return cost;

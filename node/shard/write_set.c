@@ -310,6 +310,7 @@ void write_set_note_expired(const struct eval *part, const struct keydir_info *i
 {
     struct write_set *write_set = part->write_set;
     struct eval look = shared_eval(part);
+    if (!is_valid(write_set)) return; /* It has no lock on the database, and runs again. */
     swap_batches(write_set);
     eval_note_expired(&look, info);
     swap_batches(write_set);

@@ -118,6 +118,11 @@ void write_set_put_intent(struct write_set *write_set, const struct intent_id *i
                           struct buf *record);
 /* Adds the encoded @effects of a write set to the open batch. */
 void write_set_apply(struct shard *shard, struct slice effects);
+/* Call before a committed @effect is applied to a key, whose state is @before. Logs an error and raises a finding if
+ * the key is not as the transaction saw it. The other shards may have applied their parts, so the rest still applies.
+ * @is_first: no earlier effect of the write set has changed the key. Returns false if there is no key to change. */
+bool write_set_verify(struct shard *shard, const struct effect *effect, const struct item *before,
+                      bool is_first);
 
 /* ---- from within a part ------------------------------------------------------------------------------ */
 

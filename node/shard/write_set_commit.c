@@ -1,10 +1,12 @@
 /* write_set_commit.c - commits a write set: within one entry if it fits, and otherwise as a large transaction
  * (storage/prewrite.h). A participant of a two-phase commit logs it as an intent (storage/intent.h). */
+#include "client/resp/slot.h"
 #include "node/shard/blocking.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 #include "node/shard/write_set.h"
+#include "node/util/logger.h"
 #include "storage/store_disk.h"
 
 #define EFFECTS_OFFSET (RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE)
@@ -189,15 +191,43 @@ static void put_commit_record(const struct write_set *write_set)
                    (struct slice){0});
 }
 
+static COLD void report_changed(struct shard *shard, const struct effect *effect,
+                                const struct item *before)
+{
+    shard->distributed.stats.violation_count++;
+    logger_write(shard->core, CONFIG_ERROR, "locked_key_changed",
+                 "a key in slot %u was %s while a committed transaction had locked it, so that "
+                 "transaction's change of the key may be lost: run `kvctl check`, and report this "
+                 "as a bug unless a node of version 0.3.0 has just led this shard",
+                 slot_of_key(effect->key), before->exists ? "changed" : "deleted");
+}
+
+bool write_set_verify(struct shard *shard, const struct effect *effect, const struct item *before,
+                      bool is_first)
+{
+    const bool applies = before->exists || effect->kind == EFFECT_PUT;
+    /* The server evicts its own keys regardless of locks. A key that the transaction found expired may be deleted
+     * before or after it. */
+    if (effect_is_internal(effect) || (effect->flags & EFFECT_FLAG_EXPIRED) != 0 ||
+        (effect->previous_revision == 0 && moment_passed(shard->now, before->expiry_ms)))
+        return applies;
+    if (is_first ? effect->previous_revision != before->previous
+                 : (effect->previous_revision != 0) != before->exists)
+        report_changed(shard, effect, before);
+    return applies;
+}
+
 void write_set_apply(struct shard *shard, struct slice effects)
 {
-    const uint32_t first = shard->batches.open->effect_count;
+    const struct batch *open = shard->batches.open;
+    const uint32_t first = open->effect_count;
     for (uint64_t at = 0, size = 0; at < effects.size; at += size) {
         struct effect effect = effect_at(effects, at, &size);
         const bool is_key = !space_has_elements(effect.space);
         const struct item before = view_find(shard, effect.space, effect.key, false);
-        /* As in a roll forward, only a reserved key can have disappeared. */
-        if (is_key && !before.exists && effect.kind != EFFECT_PUT) continue;
+        const bool is_first = before.flight != open->number ||
+                              (before.exists && before.flight_ordinal < first);
+        if (is_key && !write_set_verify(shard, &effect, &before, is_first)) continue;
         effect.previous_revision = before.previous;
         effect.flags &= (uint8_t)~EFFECT_FLAG_JOINED;
         if (shard->batches.open->effect_count > first) effect.flags |= EFFECT_FLAG_JOINED;

@@ -251,10 +251,16 @@ static void lock_databases(const struct run *run)
         slot_count += ownership_slot_count(shard, stored);
         locked |= 1u << stored;
     }
+    /* Otherwise a key could expire here, and a write follow in a shard that is locked later. */
+    for (uint32_t stored = 0; stored < SPACE_DATABASES; stored++) {
+        if (run->operation->kind == OPERATION_LOCK && (locked >> stored & 1) != 0)
+            job_observe_all(job, stored);
+    }
+    job_exit_if_aborted(job);
     /* A reader of this revision goes by the time in the log. The next line waits for the batch. A job's pause of
      * expiry does not protect its keys from the job itself. */
-    if (!shard_is_full(shard) && !run->job->session->head.task.pauses_expiry)
-        (void)expiry_log(shard, EXPIRED_KEYS_MAX);
+    if (!shard_is_full(shard))
+        (void)expiry_log(shard, run->job->session->head.task.pauses_expiry ? 0 : EXPIRED_KEYS_MAX);
     job_await_applied(job);
     if (run->operation->kind == OPERATION_FLUSH) {
         if (migration_record_blocks_flush(shard, locked)) operation_give_up(run->job, shard->id);

@@ -3,6 +3,7 @@
 #include "node/monitoring/doctor.h"
 
 #include "node/monitoring/stalls.h"
+#include "node/shard/write_set.h"
 #include "tests/node/trio.h"
 
 #define HOUR_MS 3600000
@@ -703,6 +704,29 @@ TEST(doctor, frequent_or_contended_cross_shard_commands_are_noted)
     EXPECT_FOUND(fixture.core, "contended_keys:alone");
     pass_crossing(&fixture, 0, 0, 0);
     EXPECT_FOUND(fixture.core, "");
+    fixture_close(&fixture);
+}
+
+TEST(doctor, a_key_that_changed_under_a_transaction_is_reported)
+{
+    struct fixture fixture;
+    struct buf effects = {0};
+    fixture_open(&fixture);
+    EXPECT_TEXT(fixture_say(&fixture, "SET key 1"), "+OK\r\n");
+    effect_encode(&(struct effect){.kind = EFFECT_PUT, .key = slice_text("new")}, &effects);
+    write_set_apply(&fixture.core->shard, buf_slice(&effects));
+    pass(&fixture, 3);
+    EXPECT_FOUND(fixture.core, "");
+    effects.size = 0;
+    effect_encode(&(struct effect){.kind = EFFECT_EXPIRE_AT,
+                                   .previous_revision = revision_of(1, 0),
+                                   .key = slice_text("key")},
+                  &effects);
+    write_set_apply(&fixture.core->shard, buf_slice(&effects));
+    pass(&fixture, 3);
+    EXPECT_FOUND(fixture.core, "locked_key_changed:alone");
+    EXPECT_ADVISES(fixture.core, "kvctl check");
+    buf_close(&effects);
     fixture_close(&fixture);
 }
 

@@ -55,6 +55,7 @@ TEST(stream, kv_get_tells_its_entries_or_that_there_are_none)
     assert_non_null(strstr(ask(&stage, 0, "KV.GET s"), " :-1 stream *1 *3 5-5 *2 f v :-1"));
     EXPECT_TEXT(ask(&stage, 0, "XDEL s 5-5"), ":1");
     assert_non_null(strstr(ask(&stage, 0, "KV.GET s"), " :-1 stream *0"));
+    assert_non_null(strstr(ask(&stage, 0, "KV.TXN THEN 1 2 KV.GET s"), " :-1 stream *0"));
     stage_close(&stage);
 }
 

@@ -336,6 +336,8 @@ static void do_log(void *context, const struct net_line *line)
         node->durable.is_reopened = true;
     }
     sim_note(node->sim, "n%u log %d: %s", node->number + 1, line->level, line->text);
+    if (strcmp(line->event, "locked_key_changed") == 0)
+        sim_fail(node->sim, "n%u: %s", node->number + 1, line->text);
 }
 
 static uint64_t boot_ms(void *context)

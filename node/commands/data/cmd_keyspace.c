@@ -43,7 +43,7 @@ static void visit_owned(void *context, const struct keydir_entry *entry)
     const struct keydir_info info = keydir_info(entry);
     uint64_t steps = 0;
     if (reserved_key(info.key) || ownership_is_foreign(eval->shard, eval->database, info.key) ||
-        eval_is_gone(eval, info.key, info.expiry_ms))
+        moment_passed(eval->gone, info.expiry_ms))
         return;
     if (owned->is_random && !user_sees_key(eval->session->user, eval->selected, info.key, &steps))
         return;
@@ -157,7 +157,7 @@ void cmd_randomkey(struct eval *eval)
             entry = NULL;
             continue;
         }
-        if (!eval_is_gone(eval, info.key, info.expiry_ms)) {
+        if (!moment_passed(eval->gone, info.expiry_ms)) {
             resp_put_bulk(eval->out, info.key);
             return;
         }
@@ -255,7 +255,7 @@ static void visit(void *context, const struct keydir_entry *entry)
     if (ownership_is_foreign(found->eval->shard, found->eval->database, info.key)) return;
     if (found->eval->is_scripted) {
         if (!keys_in_flight_has(found->eval, &info, &type)) return;
-    } else if (eval_is_gone(found->eval, info.key, info.expiry_ms)) {
+    } else if (moment_passed(found->eval->gone, info.expiry_ms)) {
         eval_note_expired(found->eval, &info);
         return;
     }

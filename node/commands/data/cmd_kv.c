@@ -42,7 +42,7 @@ static void get_subkeys(struct eval *eval)
     revision = ownership_show_key(eval, eval->args[1], revision);
     struct collection *collection = collection_open(eval, eval->args[1], to.type);
     const uint64_t count = collection_count(collection);
-    if (count == 0) { /* All its fields have expired. */
+    if (!collection_exists(collection)) { /* All its fields have expired. */
         resp_put_null_array(eval->out, eval->protocol);
         return;
     }
@@ -116,7 +116,7 @@ static bool range_add(struct range *range, const struct keydir_entry *entry)
     if (reserved_key(info.key) ||
         ownership_is_foreign(range->eval->shard, range->eval->database, info.key))
         return true;
-    if (eval_is_gone(range->eval, info.key, info.expiry_ms)) {
+    if (moment_passed(range->eval->gone, info.expiry_ms)) {
         eval_note_expired(range->eval, &info);
         return true;
     }
