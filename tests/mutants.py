@@ -16,6 +16,7 @@ import sys
 import tempfile
 
 import mutants_build
+import mutants_expiry
 import mutants_judge
 import mutants_sharding
 
@@ -23,6 +24,7 @@ import mutants_sharding
 # parts of test names, or options of the simulator, where `--seed FIRST --seeds COUNT` overrides the default seeds.
 MUTANTS = [
     *mutants_sharding.MUTANTS,
+    *mutants_expiry.MUTANTS,
     (
         "blocks: a write leaves the entry in its block",
         "node/types/collection_rank.c",
@@ -82,8 +84,8 @@ MUTANTS = [
     (
         "blocks: a roll forward hides removed entries from feeds",
         "node/shard/roll_forward.c",
-        " && !space_has_elements(effect.space)) return;",
-        ") return;",
+        "if (!space_has_elements(effect.space) && !write_set_verify(shard, &effect, &before, false))",
+        "if (!before.exists && effect.kind != EFFECT_PUT)",
         ["test_blocks"],
     ),
     (
@@ -131,8 +133,8 @@ MUTANTS = [
     (
         "eviction: a read does not wait for the delete to commit",
         "node/shard/eval.c",
-        "    saw(eval, item.flight);\n    if (!item.exists)",
-        "    if (item.exists) saw(eval, item.flight);\n    eval->promises_nothing = !item.exists && item.flight != 0;\n    if (!item.exists)",
+        "    eval_saw(eval, item.flight);\n    if (!item.exists)",
+        "    if (item.exists) eval_saw(eval, item.flight);\n    eval->promises_nothing = !item.exists && item.flight != 0;\n    if (!item.exists)",
         ["scenarios eviction."],
     ),
     (
@@ -165,9 +167,9 @@ MUTANTS = [
     ),
     (
         "large: the sweeper expires a locked key",
-        "node/shard/expiry.c",
-        "if (roll_forward_locks(",
-        "if (false && roll_forward_locks(",
+        "node/shard/gc.c",
+        "    if (gc_is_protected(shard, space_database(effect->space), effect->key)) return false;\n",
+        "",
         ["sim --large"],
     ),
     (
@@ -242,9 +244,9 @@ MUTANTS = [
     ),
     (
         "jobs: a read deletes a key whose expiry is paused",
-        "node/shard/eval.c",
-        "    if (eval->shard->jobs.paused_ms != 0 && waits_to_expire(eval, key, expiry_ms)) return;\n",
-        "    (void)waits_to_expire;\n",
+        "node/shard/eval_expiry.c",
+        "shard->jobs.paused_ms != 0 && waits_to_expire(",
+        "false && waits_to_expire(",
         ["sim --jobs"],
     ),
     (

@@ -138,7 +138,10 @@ if(TARGET kvclient_static)
 endif()
 
 if(EXISTS ${sim_main})
-  add_executable(sim ${sim_main})
+  file(GLOB mixed_sources CONFIGURE_DEPENDS tests/sim/mixed/*.c)
+  add_executable(sim ${sim_main} ${mixed_sources})
+  # The mixed workload observes the commit order through these functions, so that the server needs no test hooks.
+  target_link_options(sim PRIVATE LINKER:--wrap=shard_evaluate,--wrap=batches_launch)
   target_link_libraries(sim PRIVATE ${test_libraries})
 endif()
 if(scenario_sources)

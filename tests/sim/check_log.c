@@ -70,6 +70,8 @@ static void check_effects(struct sim *sim, struct sim_shard *shard, const struct
         if (effect.space == 0 && check_owner_shows(shard, &effect)) sim_client_effect(sim, &effect);
         const bool is_rolled = (effect.flags & EFFECT_FLAG_ROLLED) != 0;
         const bool is_resolution = !is_rolled && check_twopc_effect(sim, shard, &effect);
+        if (sim->on_commit != NULL)
+            sim->on_commit(sim, shard, record, &effect, is_rolled || is_resolution);
         if (!is_rolled) take_effect(sim, shard, record->index, &effect, is_resolution);
         if (shard->past.has_gap) continue;
         check_large_effect(sim, shard, record, &effect);
@@ -77,6 +79,7 @@ static void check_effects(struct sim *sim, struct sim_shard *shard, const struct
         for (uint64_t offset = 0; check_large_next(&shard->large, &offset, &effect);)
             take_effect(sim, shard, record->index, &effect, is_resolution);
     }
+    if (sim->on_commit != NULL) sim->on_commit(sim, shard, record, NULL, false);
     check_twopc_entry(sim, shard);
 }
 

@@ -447,7 +447,7 @@ static void turn(struct sim *sim, struct sim_node *node)
     const uint64_t deadline = core_deadline(node->core);
     if (deadline <= now_ms) {
         /* A slice of a job takes its real time, so that keys expire during short scripts. */
-        turn_at(node, sim->now + (sim->jobs.is_on ? 1000 : 20));
+        turn_at(node, sim->now + (sim->jobs.is_on ? 1000 : sim->slice_time));
         if (++node->spin_count > SPINS_MAX) {
             sim_fail(sim, "n%u turns without end", node->number + 1);
         }
@@ -636,6 +636,7 @@ struct sim *sim_create(const struct sim_options *options)
     sim->options = *options;
     sim->prng = prng_seed(hash64(&options->seed, sizeof options->seed));
     sim->now = SIM_SECOND;
+    sim->slice_time = 20;
     sim->shard_count = 1;
     check_owner_init(sim, &sim->shards[0]);
     sim->node_count = options->nodes;

@@ -38,6 +38,7 @@
 
 #define SIM_MS 1000u /* microseconds: the unit of all times here */
 #define SIM_SECOND 1000000u
+#define SIM_COMMANDS_MAX 512u
 /* Clients are numbered through all their kinds. */
 #define SIM_TYPES_FIRST                                                                            \
     (SIM_CLIENT_LIMIT + SIM_BANK_CLIENTS + SIM_FEED_CLIENTS + SIM_ONCE_CLIENTS + 1)
@@ -127,6 +128,7 @@ struct sim_options {
     bool types;        /* Collections are used; else by seed. */
     bool jobs;         /* Sliced work is checked (sim_jobs.h); else by seed. */
     bool large;        /* Transactions are large (sim_large.h); else by seed. */
+    bool mixed;        /* The workload is that of mixed/mixed.h. */
     bool leases;       /* Nodes use `reads = lease`. */
     bool is_preparsed; /* What clients send comes as through workers, with outlines. */
     uint32_t clients;  /* 0: by seed */
@@ -154,6 +156,11 @@ struct sim_counts {
     uint64_t decisions, intents_aborted, intents_large, token_changes;
     uint64_t reshards[SHARD_OPERATION_REBALANCE + 1];
     uint64_t joins, removals, changes[SIM_DEED_COUNT];
+    /* The mixed workload. */
+    uint64_t mixed_writes, mixed_reads, mixed_expiries, mixed_field_expiries, mixed_evictions;
+    uint64_t mixed_ooms, mixed_denials, mixed_blocks, mixed_jobs;
+    uint64_t
+        mixed_commands[SIM_COMMANDS_MAX]; /* Successful calls, by place in the command table. */
 };
 
 struct sim {
@@ -189,6 +196,11 @@ struct sim {
     struct sim_pipeline pipeline;
     struct check_owners owners;
     struct check_twopc twopc;
+    /* Called for each effect of each committed entry, and with NULL at the entry's end; may be NULL. @is_deferred: the
+     * effect belongs to a transaction that an earlier entry has committed. */
+    void (*on_commit)(struct sim *sim, struct sim_shard *shard, const struct record *record,
+                      const struct effect *effect, bool is_deferred);
+    uint64_t slice_time;  /* How long an iteration takes if the next one follows at once. */
     uint64_t quiet_until; /* Nobody but these asks for anything. */
     bool has_faults;      /* the storm is on */
     uint64_t calm_until;  /* but has no further fault before */

@@ -427,6 +427,11 @@ void sim_fault_start(struct sim *sim)
     sim_schedule(sim, sim->now + (400 + sim_below(sim, 400)) * SIM_MS, SIM_EVENT_FAULT, 0, 0);
 }
 
+void sim_fault_omit_corruption(struct sim *sim)
+{
+    sim->fault_set &= (UINT64_C(1) << (FAULT_COUNT - DECAY_COUNT - 1)) - 1; /* Also rot_one(). */
+}
+
 void sim_fault_migration(struct sim *sim)
 {
     if (sim->has_faults && sim_chance(sim, sim->options.seed % 13 < 5 ? 80 : 300))

@@ -12,6 +12,8 @@ struct sim;
 struct sim_node;
 
 void sim_fault_start(struct sim *sim);
+/* Call after that to omit the faults that corrupt stored data. They can hide committed entries from the checkers. */
+void sim_fault_omit_corruption(struct sim *sim);
 /* One fault, and unless @is_extra the wish for the next one. */
 void sim_fault_step(struct sim *sim, bool is_extra);
 /* A migration has committed its next state, which is sometimes followed by a fault. */

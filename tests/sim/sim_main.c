@@ -1,8 +1,9 @@
 /* sim - random runs of whole clusters in virtual time, one per seed.
  *
  *   sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] [--members] [--types] [--jobs] [--large]
- *       [--shards] [--twice] [-v]
+ *       [--shards] [--mixed] [--twice] [-v]
  *
+ * With --mixed the workload is that of mixed/mixed.h, and each seed chooses its own features.
  * With --shards slots and replicas move in each run.
  * With --members nodes join and leave in each run. With --types each run has collections, not only two of seven.
  * With --jobs each run checks sliced work, not only one of seven. With --large each run has large transactions, not
@@ -19,6 +20,7 @@
 #include <unistd.h>
 
 #include "storage/base/check.h"
+#include "tests/sim/mixed/mixed.h"
 #include "tests/sim/sim_run.h"
 
 #define SEED_SECONDS_MAX 120u
@@ -49,6 +51,23 @@ static bool number_of(const char *text, uint64_t *number)
     return end != text && *end == 0;
 }
 
+/* Returns NULL if @name is not a flag. */
+static bool *flag_of(struct arguments *arguments, const char *name)
+{
+    struct sim_options *options = &arguments->options;
+    const struct {
+        const char *name;
+        bool *value;
+    } flags[] = {{"--members", &options->members}, {"--shards", &options->shards},
+                 {"--types", &options->types},     {"--jobs", &options->jobs},
+                 {"--large", &options->large},     {"--leases", &options->leases},
+                 {"--mixed", &options->mixed},     {"--twice", &arguments->twice}};
+    for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) {
+        if (strcmp(name, flags[i].name) == 0) return flags[i].value;
+    }
+    return NULL;
+}
+
 static bool arguments_read(int argc, char **argv, struct arguments *arguments)
 {
     *arguments = (struct arguments){.seed = 1, .seeds = 1, .options = {.time_ms = 12000}};
@@ -58,32 +77,9 @@ static bool arguments_read(int argc, char **argv, struct arguments *arguments)
             arguments->options.verbose = 1;
             continue;
         }
-        if (strcmp(argv[i], "--members") == 0) {
-            arguments->options.members = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--shards") == 0) {
-            arguments->options.shards = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--types") == 0) {
-            arguments->options.types = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--jobs") == 0) {
-            arguments->options.jobs = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--large") == 0) {
-            arguments->options.large = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--leases") == 0) {
-            arguments->options.leases = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--twice") == 0) {
-            arguments->twice = true;
+        bool *flag = flag_of(arguments, argv[i]);
+        if (flag != NULL) {
+            *flag = true;
             continue;
         }
         if (i + 1 == argc || !number_of(argv[i + 1], &number)) return false;
@@ -111,8 +107,9 @@ static void run_once(const struct arguments *arguments, uint64_t seed, struct ou
     options.seed = seed;
     options.is_preparsed = seed % 3 == 1;
     if (seed % 11 < 3) options.leases = true;
+    if (options.mixed) mixed_choose_cluster(&options);
     struct sim *sim = sim_create(&options);
-    (void)sim_run(sim);
+    (void)(options.mixed ? mixed_run(sim) : sim_run(sim));
     outcome->now = sim->now;
     outcome->trace = sim->trace;
     outcome->counts = sim->counts;
@@ -179,6 +176,7 @@ static bool try_seed(const struct arguments *arguments, uint64_t seed, struct ou
     if (arguments->options.jobs) printf(" --jobs");
     if (arguments->options.large) printf(" --large");
     if (arguments->options.leases) printf(" --leases");
+    if (arguments->options.mixed) printf(" --mixed");
     printf(" -v\n");
     return false;
 }
@@ -300,25 +298,27 @@ int main(int argc, char **argv)
     struct sim_counts sum = {0};
     uint64_t failed = 0;
     if (!arguments_read(argc, argv, &arguments)) {
-        fprintf(stderr,
-                "usage: sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] "
-                "[--members] [--shards] [--types] [--jobs] [--large] [--leases] [--twice] [-v]\n");
+        fprintf(stderr, "usage: sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] "
+                        "[--members] [--shards] [--types] [--jobs] [--large] [--leases] [--mixed] "
+                        "[--twice] [-v]\n");
         return 2;
     }
+    if (arguments.options.mixed && !mixed_has_all_commands()) return 1;
     struct outcome *outcome = mmap(NULL, sizeof *outcome, PROT_READ | PROT_WRITE,
                                    MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (outcome == MAP_FAILED) return 2;
     for (uint64_t i = 0; i < arguments.seeds; i++) {
         if (!try_seed(&arguments, arguments.seed + i, outcome, &sum)) failed++;
     }
-    print_counts(&sum);
-    if (arguments.options.shards) print_resharding(&sum);
-    const bool has_happened = arguments.options.shards    ? has_resharded(&sum)
-                              : arguments.options.members ? members_changed(&sum)
-                                                          : all_happened(&sum);
+    (arguments.options.mixed ? mixed_print_counts : print_counts)(&sum);
+    if (arguments.options.shards || arguments.options.mixed) print_resharding(&sum);
     const bool is_typical = arguments.options.nodes == 0 && !arguments.options.types &&
                             !arguments.options.jobs && !arguments.options.large &&
                             arguments.seeds >= FIGURES_SEEDS_MIN;
+    const bool has_happened = arguments.options.mixed ? !is_typical || mixed_has_all_happened(&sum)
+                              : arguments.options.shards  ? has_resharded(&sum)
+                              : arguments.options.members ? members_changed(&sum)
+                                                          : all_happened(&sum);
     if (is_typical && !has_happened) {
         printf("something never happened in all these runs: they do not count\n");
         failed = arguments.seeds;

@@ -45,7 +45,9 @@ static void migrate(struct sim *sim, const struct shard_map *map)
 {
     uint32_t database = 0;
     bool may_split = true;
-    if (sim->large.is_on && below(sim, 3) == 0) {
+    if (sim->reshard.database_count > 0) {
+        database = below(sim, sim->reshard.database_count);
+    } else if (sim->large.is_on && below(sim, 3) == 0) {
         database = SIM_LARGE_DATABASE + (below(sim, 4) == 0);
         may_split = false;
     } else if (sim->jobs.is_on && below(sim, 3) == 0) {
@@ -160,7 +162,7 @@ void sim_reshard_start(struct sim *sim)
 {
     struct sim_reshard *reshard = &sim->reshard;
     reshard->prng = prng_seed(hash64_seeded("reshard", 7, sim->options.seed));
-    reshard->splits_first = below(sim, 2) == 0;
+    reshard->splits_first = below(sim, 2) == 0 || reshard->database_count > 0;
     reshard->session = sim_session_create(sim);
     reshard->session->wake = wake;
     sim_session_wake_in(reshard->session, 0);

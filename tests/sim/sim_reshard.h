@@ -13,8 +13,9 @@ struct sim;
 struct sim_reshard {
     struct sim_session *session;
     struct prng prng;
-    bool is_calm;  /* This run has no faults. */
-    bool is_final; /* No further operation starts. */
+    bool is_calm;            /* This run has no faults. */
+    bool is_final;           /* No further operation starts. */
+    uint32_t database_count; /* If nonzero, any database below this number migrates. */
     bool splits_first;
     bool has_canceled;
     uint64_t finished_id; /* Of the last operation that was seen to end. */

@@ -1,0 +1,39 @@
+"""Ways for expiry to delete a key that a prepared transaction renews, in the format of mutants.py.
+
+Each is assigned to random seeds of the mixed workload only, which must find it without a scenario.
+"""
+
+SEEDS = ["sim --mixed --seed 1 --seeds 300"]
+IN_FLIGHT = "        if (lock->batch <= shard->batches.retired_number) continue;\n"
+# expiry_sweep() has just scheduled its next run.
+IS_SWEEPING = "(shard->expiry.sweep_ms == context_now_ms(shard->core) + 100)"
+
+MUTANTS = [
+    (
+        "expiry, intents: a scan deletes a locked key",
+        "node/shard/eval_expiry.c",
+        "    if (deletes ? !gc_remove(shard, &effect)\n",
+        """    if (deletes && (eval->command->flags & CMD_SCANS) != 0) {
+        batches_add(&shard->batches, &effect);
+    } else if (deletes ? !gc_remove(shard, &effect)
+""",
+        SEEDS,
+    ),
+    (
+        "expiry, intents: a read deletes a key whose wide lock is in flight",
+        "node/shard/intents.c",
+        IN_FLIGHT,
+        IN_FLIGHT + f"""        if (!{IS_SWEEPING} &&
+            moment_passed(shard->now, view_find(shard, space_of_keys(database), key, false).expiry_ms))
+            continue;
+""",
+        SEEDS,
+    ),
+    (
+        "expiry, intents: active expiry deletes a key whose wide lock is in flight",
+        "node/shard/intents.c",
+        IN_FLIGHT,
+        IN_FLIGHT + f"        if {IS_SWEEPING} continue;\n",
+        SEEDS,
+    ),
+]

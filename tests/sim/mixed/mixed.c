@@ -1,0 +1,258 @@
+#include "tests/sim/mixed/mixed.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/commands/command.h"
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+#include "tests/sim/check_elements.h"
+#include "tests/sim/check_state.h"
+#include "tests/sim/mixed/mixed_inner.h"
+#include "tests/sim/mixed/mixed_reference.h"
+#include "tests/sim/sim_fault.h"
+#include "tests/sim/sim_run.h"
+
+#define SETUP_MS 10000u
+#define OPS_MAX 4000u
+#define OPS_MIN 50u /* A run in which nothing happens proves nothing. */
+#define STEP_MS 100u
+
+#define CHOOSE(mixed, ...)                                                                         \
+    ((const uint32_t[]){__VA_ARGS__})[mixed_below(mixed, sizeof((const uint32_t[]){__VA_ARGS__}) / \
+                                                             sizeof(uint32_t))]
+
+void mixed_choose_cluster(struct sim_options *options)
+{
+    options->shards |= options->seed % 5 != 0;
+    options->members = false;
+}
+
+/* ---- the choices of a seed ------------------------------------------------------------------- */
+
+static bool one_in(struct mixed *mixed, uint32_t count)
+{
+    return mixed_below(mixed, count) == 0;
+}
+
+static void choose_features(struct mixed *mixed)
+{
+    static const char *const policies[] = {"allkeys-lru",  "allkeys-lfu",  "allkeys-random",
+                                           "volatile-lru", "volatile-ttl", "volatile-random"};
+    struct mixed_features *features = &mixed->features;
+    const struct sim_options *options = &mixed->sim->options;
+    const uint32_t rarity = 2 + mixed_below(mixed, 4);
+    *features = (struct mixed_features){.has_faults = one_in(mixed, 2),
+                                        .has_drift = options->leases};
+    features->migrates = options->shards && one_in(mixed, 2);
+    features->has_index_limit = one_in(mixed, 6);
+    features->families = 1u << FAMILY_KEY | 1u << CHOOSE(mixed, FAMILY_STRING, FAMILY_LIST,
+                                                         FAMILY_HASH, FAMILY_SET, FAMILY_ZSET,
+                                                         FAMILY_STREAM);
+    for (uint32_t family = 0; family <= FAMILY_SERVER; family++)
+        features->families |= (uint32_t)one_in(mixed, family < FAMILY_KEY ? rarity : 2) << family;
+    features->database_count = 1 + mixed_below(mixed, MIXED_DATABASES);
+    features->member_count = CHOOSE(mixed, 4, 16, 60, MIXED_MEMBERS_MAX);
+    features->padding = CHOOSE(mixed, 0, 20, 150);
+    features->ttl_max_ms = CHOOSE(mixed, 15, 50, 150, 600);
+    features->think_ms = CHOOSE(mixed, 0, 3, 10);
+    features->transaction_percent = CHOOSE(mixed, 5, 25, 50);
+    mixed->client_count = 3 + mixed_below(mixed, MIXED_CLIENTS_MAX - 2);
+    const bool has_budgets = one_in(mixed, 4);
+    for (uint32_t i = 0; i < MIXED_DATABASES; i++) {
+        if (has_budgets && !one_in(mixed, 3)) features->budgeted |= 1u << i;
+        if (((features->budgeted >> i & 1) != 0 || features->has_index_limit) && !one_in(mixed, 4))
+            features->policies[i] =
+                policies[mixed_below(mixed, sizeof policies / sizeof *policies)];
+    }
+}
+
+static void choose_thresholds(struct mixed *mixed)
+{
+    struct sim *sim = mixed->sim;
+    struct config chosen = sim->nodes[0].config;
+    if (one_in(mixed, 2)) chosen.entry_effects_max = CHOOSE(mixed, 1, 1, 4, 20);
+    if (one_in(mixed, 2)) chosen.slice_units = CHOOSE(mixed, 8, 40, 200);
+    if (one_in(mixed, 2)) chosen.task_effects_max = CHOOSE(mixed, 24, 60);
+    if (one_in(mixed, 2)) chosen.index_name_size = CHOOSE(mixed, 8, 40);
+    if (one_in(mixed, 2)) chosen.range_tombstone_count = CHOOSE(mixed, 0, 2, 10);
+    if (one_in(mixed, 2)) {
+        chosen.block_entry_count = CHOOSE(mixed, 2, 3, 4);
+        chosen.block_after_ms = CHOOSE(mixed, 0, 0, 100);
+    }
+    if (mixed->features.has_index_limit) chosen.max_index_memory = CHOOSE(mixed, 8, 30, 100) * KIB;
+    if (one_in(mixed, 3)) chosen.memory_size = 128 * MIB; /* The growth of commands is measured. */
+    sim->slice_time = CHOOSE(mixed, 20, 300, 1000);
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        struct config *config = &sim->nodes[i].config;
+        config->entry_effects_max = chosen.entry_effects_max;
+        config->slice_units = chosen.slice_units;
+        config->task_effects_max = chosen.task_effects_max;
+        config->index_name_size = chosen.index_name_size;
+        config->range_tombstone_count = chosen.range_tombstone_count;
+        config->block_entry_count = chosen.block_entry_count;
+        config->block_after_ms = chosen.block_after_ms;
+        config->max_index_memory = chosen.max_index_memory;
+        config->memory_size = chosen.memory_size;
+        config->max_value_size = MIB;
+        config->once_retention_ms = 1000;
+        if (!mixed->features.has_drift) sim->nodes[i].mono_drift_ppm = 0;
+    }
+    sim_note(sim,
+             "faults %u, migrations %u, families %x; entry effects %u, slice %u, task effects %u, "
+             "index limit %" PRIu64 ", budgets %x",
+             mixed->features.has_faults, mixed->features.migrates, mixed->features.families,
+             chosen.entry_effects_max, chosen.slice_units, chosen.task_effects_max,
+             chosen.max_index_memory, mixed->features.budgeted);
+}
+
+/* ---- the run --------------------------------------------------------------------------------- */
+
+/* Executes @line, again while the new cluster is not ready. Returns the reply. */
+static const char *set_up(struct mixed *mixed, struct buf *line)
+{
+    struct sim *sim = mixed->sim;
+    const uint64_t end_ms = mixed_now_ms(mixed) + SETUP_MS;
+    buf_u8(line, 0);
+    line->size = 0;
+    for (;; sim_run_for(sim, STEP_MS)) {
+        const char *reply = sim_ask(sim, 0, SETUP_MS, (const char *)line->data);
+        if (reply[0] == '+' || reply[0] == '$' || sim->has_failed) return reply;
+        if (mixed_now_ms(mixed) > end_ms)
+            sim_fail(sim, "%.20s fails in a healthy cluster: %s", (const char *)line->data, reply);
+    }
+}
+
+static void set_up_cluster(struct mixed *mixed)
+{
+    const struct mixed_features *features = &mixed->features;
+    struct buf line = {0};
+    buf_text(&line, "ACL SETUSER limited on nopass allkeys allchannels +@all");
+    (void)set_up(mixed, &line);
+    buf_printf(&line, "SCRIPT LOAD \"return (%s)(KEYS, ARGV)\"", mixed_request_script);
+    (void)sscanf(set_up(mixed, &line), "$40\r\n%40s", mixed->sha);
+    buf_printf(&line,
+               "FUNCTION LOAD REPLACE \"#!lua name=mixed\\nlocal run = %s "
+               "redis.register_function('write', run) redis.register_function{function_name = "
+               "'read', callback = run, flags = {'no-writes'}}\"",
+               mixed_request_script);
+    (void)set_up(mixed, &line);
+    for (uint32_t i = 0; i < MIXED_DATABASES; i++) {
+        const bool has_budget = (features->budgeted >> i & 1) != 0;
+        if (!has_budget && features->policies[i] == NULL) continue;
+        buf_printf(&line, "KV.BUDGET %u MAXBYTES %u POLICY %s", i,
+                   has_budget ? CHOOSE(mixed, 300, 2000, 10000) : 0,
+                   features->policies[i] != NULL ? features->policies[i] : "noeviction");
+        (void)set_up(mixed, &line);
+        mixed->sim->counts.mixed_commands[command_find(slice_text("kv.budget")) - command_at(0)]++;
+    }
+    buf_close(&line);
+}
+
+static bool is_resharded(struct sim *sim)
+{
+    const struct shard_map *map = sim_shard_map(sim);
+    return map != NULL && !map->operation.is_running;
+}
+
+/* A run without migrations gets its layout before the clients start. */
+static void start_cluster(struct mixed *mixed)
+{
+    struct sim *sim = mixed->sim;
+    for (uint32_t i = 0; i < sim->node_count; i++) sim_restart_later(sim, i, sim_below(sim, 50));
+    if (!sim_wait_leader(sim, SETUP_MS)) sim_fail(sim, "a healthy cluster elects no leader");
+    set_up_cluster(mixed);
+    if (!sim->options.shards) return;
+    sim->reshard.is_calm = !mixed->features.has_faults;
+    sim->reshard.database_count = mixed->features.database_count;
+    sim_reshard_start(sim);
+    if (mixed->features.migrates) return;
+    sim->reshard.is_final = true;
+    sim_run_for(sim, STEP_MS);
+    if (!sim_run_until_true(sim, SETUP_MS, is_resharded))
+        sim_fail(sim, "a healthy cluster does not finish resharding");
+}
+
+static void run_workload(struct mixed *mixed)
+{
+    struct sim *sim = mixed->sim;
+    const uint64_t end_ms = mixed_now_ms(mixed) + sim->options.time_ms;
+    mixed_client_start_all(mixed);
+    if (mixed->features.has_faults) {
+        sim_fault_start(sim);
+        sim_fault_omit_corruption(sim);
+    }
+    while (mixed_now_ms(mixed) < end_ms && mixed_op_count(mixed) < OPS_MAX && !sim->has_failed)
+        sim_run_for(sim, STEP_MS);
+    mixed->is_stopping = true;
+    if (!sim->has_failed) sim_run_converge(sim);
+    if (!sim->has_failed) mixed_client_finish_all(mixed);
+    if (!sim->has_failed) check_large_finish(sim);
+    if (!sim->has_failed) check_elements(sim);
+    if (sim_shard_has_gap(sim)) sim_fail(sim, "the checkers have missed a committed entry");
+}
+
+static void destroy(struct mixed *mixed)
+{
+    mixed_order_close(mixed);
+    for (uint32_t i = 0; i < mixed->client_count; i++) {
+        if (mixed->clients[i].session != NULL) sim_session_close(mixed->clients[i].session);
+        buf_close(&mixed->clients[i].out);
+    }
+    for (uint32_t id = 0; id < mixed_op_count(mixed); id++)
+        mixed_request_close(mixed_op_at(mixed, id));
+    buf_close(&mixed->ops);
+    mixed_form_close(&mixed->generator);
+    mixed_reference_destroy(mixed->reference);
+    mem_free(mixed);
+}
+
+bool mixed_run(struct sim *sim)
+{
+    struct mixed *mixed = mem_zero(sizeof *mixed);
+    mixed->sim = sim;
+    mixed->prng = prng_seed(hash64_seeded("mixed", strlen("mixed"), sim->options.seed));
+    mixed->reference = mixed_reference_create();
+    choose_features(mixed);
+    choose_thresholds(mixed);
+    mixed_form_start(mixed);
+    mixed_order_start(mixed);
+    start_cluster(mixed);
+    if (!sim->has_failed) run_workload(mixed);
+    if (!sim->has_failed) mixed_oracle_check(mixed);
+    if (sim->counts.mixed_writes + sim->counts.mixed_reads < OPS_MIN)
+        sim_fail(sim, "too few operations succeeded: the run proves nothing");
+    destroy(mixed);
+    return !sim->has_failed;
+}
+
+/* ---- the sum of many runs -------------------------------------------------------------------- */
+
+void mixed_print_counts(const struct sim_counts *counts)
+{
+    printf("%" PRIu64 " writes and %" PRIu64 " reads verified, of which %" PRIu64
+           " ran as jobs and %" PRIu64 " blocked until their timeout; %" PRIu64 " keys and %" PRIu64
+           " fields expired, %" PRIu64 " keys evicted; %" PRIu64 " OOM errors, %" PRIu64
+           " denials; %" PRIu64 " large transactions; %" PRIu64 " faults\n",
+           counts->mixed_writes, counts->mixed_reads, counts->mixed_jobs, counts->mixed_blocks,
+           counts->mixed_expiries, counts->mixed_field_expiries, counts->mixed_evictions,
+           counts->mixed_ooms, counts->mixed_denials, counts->large_committed, counts->faults);
+}
+
+bool mixed_has_all_happened(const struct sim_counts *counts)
+{
+    const uint64_t floors[] = {
+        counts->mixed_jobs,      counts->mixed_blocks,    counts->mixed_expiries,
+        counts->mixed_ooms,      counts->mixed_evictions, counts->mixed_field_expiries,
+        counts->mixed_denials,   counts->large_committed, counts->intents_large,
+        counts->intents_aborted, counts->migrations,      counts->crashes,
+        counts->partitions,      counts->jumps,           counts->lease_turns};
+    bool has_all = true;
+    for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) has_all &= floors[i] > 0;
+    for (uint32_t i = 0; i < command_count(); i++) {
+        if (counts->mixed_commands[i] > 0) continue;
+        printf("%s never succeeded\n", command_at(i)->name);
+        has_all = false;
+    }
+    return has_all;
+}

@@ -1,0 +1,243 @@
+/* mixed_client.c - the connections of the mixed workload: sends pipelines, and records their replies. */
+#include <stdio.h>
+
+#include "tests/sim/mixed/mixed_inner.h"
+
+#define HEALTHY_PATIENCE_MS 10000u
+#define FAULT_PATIENCE_MS 2500u
+#define PIPELINE_MAX 5u
+
+static bool has_word(struct slice text, const char *word)
+{
+    return memmem(text.data, text.size, word, strlen(word)) != NULL;
+}
+
+enum mixed_refusal mixed_client_refusal(const struct resp_node *reply)
+{
+    static const struct {
+        const char *word;
+        enum mixed_refusal refusal;
+    } errors[] = {{"UNCERTAIN", MIXED_UNCERTAIN},
+                  {"CLUSTERDOWN", MIXED_UNAVAILABLE},
+                  {"TRYAGAIN", MIXED_UNAVAILABLE},
+                  {"LOADING", MIXED_UNAVAILABLE},
+                  {"NOSPACE", MIXED_UNAVAILABLE},
+                  {"NOSCRIPT", MIXED_UNAVAILABLE},
+                  {"OOM ", MIXED_OOM},
+                  {"NOPERM", MIXED_DENIED},
+                  {"ACL failure", MIXED_DENIED},
+                  {"TOOBIG", MIXED_TOO_BIG}};
+    for (size_t i = 0; reply->kind == RESP_ERROR && i < sizeof errors / sizeof errors[0]; i++) {
+        if (has_word(reply->text, errors[i].word)) return errors[i].refusal;
+    }
+    return MIXED_EXECUTED;
+}
+
+static void pause_for(struct mixed_client *client, uint64_t ms)
+{
+    client->due_ms = mixed_now_ms(client->mixed) + ms;
+    sim_session_wake_in(client->session, ms);
+}
+
+static void disconnect(struct mixed_client *client)
+{
+    sim_session_disconnect(client->session);
+    client->next = client->end;
+    client->out.size = client->reply_count = 0;
+    client->watch = NULL;
+    pause_for(client, 1 + mixed_below(client->mixed, 20));
+}
+
+static void flush(struct mixed_client *client)
+{
+    struct sim_session *session = client->session;
+    const uint64_t now_ms = mixed_now_ms(client->mixed);
+    if (client->out.size > 0)
+        buf_shift(&client->out,
+                  sim_net_send(session->sim, session->conn, 0, client->out.data, client->out.size));
+    sim_session_wake_in(session, client->out.size > 0 ? 1 : client->due_ms - now_ms);
+}
+
+static void begin_pipeline(struct mixed_client *client)
+{
+    struct mixed *mixed = client->mixed;
+    client->next = client->end = mixed_op_count(mixed);
+    client->due_ms = mixed_now_ms(mixed) +
+                     (mixed->sim->has_faults ? FAULT_PATIENCE_MS : HEALTHY_PATIENCE_MS);
+}
+
+static void select_database(struct mixed_client *client, uint32_t database)
+{
+    char text[24];
+    (void)snprintf(text, sizeof text, "SELECT %u", database);
+    (void)mixed_request_fixed(client, CHECK_SUCCEEDS, text, 0);
+    client->database = (uint8_t)database;
+}
+
+static void set_up_connection(struct mixed_client *client)
+{
+    struct mixed *mixed = client->mixed;
+    client->protocol = mixed_below(mixed, 4) == 0 ? 3 : 2;
+    client->is_restricted = (mixed->features.families >> FAMILY_ACL & 1) != 0 &&
+                            mixed_below(mixed, 3) == 0;
+    if (client->is_restricted)
+        (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "AUTH limited any", 0);
+    if (client->protocol == 3) (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "HELLO 3", 0);
+    if (mixed_below(mixed, 3) == 0)
+        (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "READONLY", 0);
+    /* Most clients meet in database 0. */
+    select_database(client,
+                    mixed_below(mixed, 2) * mixed_below(mixed, mixed->features.database_count));
+}
+
+static void send_next(struct mixed_client *client)
+{
+    struct mixed *mixed = client->mixed;
+    begin_pipeline(client);
+    if (client->session->conn == NULL || (client->watch == NULL && mixed_below(mixed, 60) == 0)) {
+        if (!sim_session_connect(client->session, mixed_below(mixed, mixed->sim->node_count))) {
+            disconnect(client);
+            return;
+        }
+        sim_note(mixed->sim, "operation %u connects to n%u", client->next,
+                 client->session->conn->to + 1);
+        set_up_connection(client);
+    } else if (client->watch == NULL && mixed_below(mixed, 30) == 0) {
+        client->watch = mixed_request_fixed(client, CHECK_SUCCEEDS, "WATCH $K ($K|)", 0);
+    } else {
+        uint32_t left = mixed_below(mixed, 4) == 0 ? 2 + mixed_below(mixed, PIPELINE_MAX - 1) : 1;
+        while (left-- > 0 && mixed_request_random(client)->parts[0].check != CHECK_LAST) continue;
+    }
+    flush(client);
+}
+
+/* Returns false if the connection must be closed. */
+static bool take_reply(struct mixed_client *client)
+{
+    struct mixed *mixed = client->mixed;
+    struct mixed_op *op = mixed_op_at(mixed, client->next);
+    const struct sim_session *session = client->session;
+    const bool is_error = session->reply.nodes->kind == RESP_ERROR;
+    const bool is_queued = op->wrapper == MIXED_MULTI || op->wrapper == MIXED_DISCARD;
+    const bool is_last = ++client->reply_count == (is_queued ? op->part_count + 3 : 1);
+    /* The error of a command that was not queued says more than the EXECABORT that follows. */
+    const bool is_explained = is_error && has_word(session->reply.nodes->text, "previous errors");
+    if ((is_last || is_error) && !is_explained) {
+        op->reply.size = 0;
+        buf_append(&op->reply, session->text.data, session->reply.size);
+    }
+    if (!is_last) return true;
+    client->reply_count = 0;
+    client->next++;
+    op->answered_ms = mixed_now_ms(mixed);
+    op->answered_position = mixed_position(mixed);
+    op->is_uncertain = mixed_client_refusal(session->reply.nodes) == MIXED_UNCERTAIN;
+    if (!op->is_uncertain) mixed_order_answered(mixed, op);
+    mixed_request_note(mixed, "reply", op, buf_slice(&op->reply));
+    return op->parts[0].check != CHECK_LAST && !(op->is_setup && is_error);
+}
+
+static void give_up(struct mixed_client *client, const char *reason)
+{
+    struct mixed *mixed = client->mixed;
+    if (!mixed->features.has_faults && client->next < client->end) {
+        const struct mixed_op *op = mixed_op_at(mixed, client->next);
+        sim_fail(mixed->sim, "operation %u (%s) %s in a healthy cluster", op->id,
+                 op->parts[0].command->name, reason);
+    }
+    disconnect(client);
+}
+
+static void wake(struct sim_session *session, bool is_timer)
+{
+    struct mixed_client *client = session->context;
+    struct mixed *mixed = client->mixed;
+    while (client->next < client->end && sim_session_receive(session, 0)[0] != 0) {
+        if (!take_reply(client)) {
+            disconnect(client);
+        } else if (client->next == client->end) {
+            pause_for(client, mixed_below(mixed, mixed->features.think_ms + 1));
+        }
+    }
+    if (client->next == client->end) {
+        if (is_timer && !mixed->is_stopping) send_next(client);
+    } else if (session->conn == NULL) {
+        give_up(client, "loses its connection");
+    } else if (mixed_now_ms(mixed) >= client->due_ms) {
+        give_up(client, "gets no reply");
+    } else if (is_timer) {
+        flush(client);
+    }
+}
+
+void mixed_client_start_all(struct mixed *mixed)
+{
+    for (uint32_t i = 0; i < mixed->client_count; i++) {
+        struct mixed_client *client = &mixed->clients[i];
+        *client = (struct mixed_client){.mixed = mixed, .session = sim_session_create(mixed->sim)};
+        client->session->wake = wake;
+        client->session->context = client;
+        pause_for(client, i);
+    }
+}
+
+/* ---- the end of a run ------------------------------------------------------------------------ */
+
+static void await_replies(struct mixed_client *client)
+{
+    while (client->next < client->end && !client->mixed->sim->has_failed)
+        sim_run_for(client->mixed->sim, 5);
+}
+
+static void read_key(struct mixed_client *client, uint32_t key)
+{
+    static const struct {
+        enum mixed_check check;
+        const char *text;
+    } reads[] = {{CHECK_TTL_MS, "PTTL $k"},
+                 {CHECK_EXACT, "GET $k"},
+                 {CHECK_EXACT, "LRANGE $k 0 -1"},
+                 {CHECK_PAIRS, "HGETALL $k"},
+                 {CHECK_TTL_MS, "HPTTL $k FIELDS 4 m0 m1 m2 m4"},
+                 {CHECK_UNORDERED, "SMEMBERS $k"},
+                 {CHECK_EXACT, "ZRANGE $k 0 -1 WITHSCORES"},
+                 {CHECK_EXACT, "XRANGE $k - +"},
+                 {CHECK_NO_INTEGERS, "XINFO GROUPS $k"},
+                 {CHECK_NO_INTEGERS, "XPENDING $k g - + 1000"}};
+    for (size_t i = 0; i < sizeof reads / sizeof reads[0]; i++)
+        (void)mixed_request_fixed(client, reads[i].check, reads[i].text, key);
+}
+
+static void read_database(struct mixed_client *client, uint32_t database)
+{
+    struct mixed *mixed = client->mixed;
+    const uint32_t first = mixed_op_count(mixed);
+    begin_pipeline(client);
+    select_database(client, database);
+    (void)mixed_request_fixed(client, CHECK_LISTING, "KEYS *", 0);
+    for (uint32_t name = 0; name < MIXED_NAMES; name++) read_key(client, name);
+    flush(client);
+    await_replies(client);
+    struct resp_reply reply = {0};
+    for (uint32_t id = first; id < mixed_op_count(mixed); id++) {
+        const struct buf *bytes = &mixed_op_at(mixed, id)->reply;
+        if (bytes->size == 0 || resp_read(&reply, buf_slice(bytes)) != RESP_OK ||
+            mixed_client_refusal(reply.nodes) != MIXED_EXECUTED)
+            sim_fail(mixed->sim, "the final read %u fails: %.*s", id, (int)bytes->size,
+                     (const char *)bytes->data);
+    }
+    resp_reply_close(&reply);
+}
+
+void mixed_client_finish_all(struct mixed *mixed)
+{
+    struct mixed_client *reader = &mixed->clients[0];
+    for (uint32_t i = 0; i < mixed->client_count; i++) await_replies(&mixed->clients[i]);
+    for (uint32_t i = 0; i < mixed->client_count; i++) disconnect(&mixed->clients[i]);
+    reader->protocol = 2;
+    reader->is_restricted = false;
+    if (!sim_session_connect(reader->session, mixed_below(mixed, mixed->sim->node_count)))
+        sim_fail(mixed->sim, "a node accepts no connection after the faults have ended");
+    for (uint32_t i = 0; i < MIXED_DATABASES && !mixed->sim->has_failed; i++)
+        read_database(reader, i);
+}

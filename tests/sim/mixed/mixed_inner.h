@@ -1,0 +1,188 @@
+/* mixed_inner.h - the state of a run of the mixed workload, and its history. See mixed.h. */
+#ifndef KV_TESTS_SIM_MIXED_MIXED_INNER_H
+#define KV_TESTS_SIM_MIXED_MIXED_INNER_H
+
+#include "tests/sim/mixed/mixed.h"
+#include "tests/sim/mixed/mixed_form.h"
+
+#define MIXED_CLIENTS_MAX 10u
+#define MIXED_PARTS_MAX 8u
+#define MIXED_SHA_SIZE 41u
+#define MIXED_NEVER UINT64_MAX
+
+/* What a seed has chosen. */
+struct mixed_features {
+    bool has_faults, migrates, has_drift, has_index_limit;
+    uint32_t families;                     /* A bit for each enum mixed_family. */
+    uint32_t database_count;               /* Clients use the databases below this number. */
+    uint32_t member_count;                 /* Of different fields and members. */
+    uint32_t padding;                      /* The length of long members. */
+    uint32_t ttl_max_ms;                   /* Of short TTLs. */
+    uint32_t think_ms;                     /* A client's longest pause. */
+    uint32_t transaction_percent;          /* Of operations that have several commands. */
+    uint32_t budgeted;                     /* A bit for each database that has a budget. */
+    const char *policies[MIXED_DATABASES]; /* NULL: nothing is evicted. */
+};
+
+enum mixed_wrapper { MIXED_ALONE, MIXED_ONCE, MIXED_MULTI, MIXED_DISCARD, MIXED_SCRIPT, MIXED_TXN };
+
+/* One request: a command, or a transaction or script with its commands. A position is a number of events. */
+struct mixed_op {
+    uint32_t id;
+    uint32_t pipeline_first; /* The first operation that was sent together with this one. */
+    enum mixed_wrapper wrapper;
+    struct mixed_part *parts;
+    uint32_t part_count;
+    uint8_t database, protocol;
+    bool is_restricted; /* It was sent as the user whose permissions change. */
+    bool is_setup;      /* The commands that follow it depend on its success. */
+    uint64_t keys;
+    const struct mixed_op *watch; /* The WATCH before it; NULL: none. */
+    uint64_t identity;            /* See mixed_order.c. */
+    uint64_t sent_ms, sent_position;
+    uint64_t answered_ms, answered_position; /* MIXED_NEVER: no reply arrived. */
+    uint64_t committed_ms;                   /* MIXED_NEVER: it has committed nothing. */
+    struct buf reply;
+    bool is_uncertain; /* The reply leaves open whether it was executed. */
+    /* The oracle's state. */
+    bool is_placed; /* It has a position in the order. */
+    bool is_tried;  /* It was compared since its keys last changed. */
+    /* If it is placed only provisionally: sets of keys, of which one must expire before a write finds them. */
+    struct buf assumptions;
+    uint64_t agreed, may_exist,
+        may_be_absent; /* Of a scan that is no snapshot, over the positions so far. */
+};
+
+enum mixed_event_kind { MIXED_WRITE, MIXED_EXPIRY, MIXED_FIELD_EXPIRY, MIXED_EVICTION };
+
+struct mixed_event {
+    enum mixed_event_kind kind;
+    uint64_t time_ms;
+    struct mixed_op *op; /* Of a write, */
+    struct buf reply;    /* with the reply that the leader computed. */
+    uint32_t key, member;
+    /* As in Redis, fields also expire in the middle of a transaction. Such an event follows that of its write. */
+    bool is_inner;
+};
+
+struct mixed_client {
+    struct mixed *mixed;
+    struct sim_session *session;
+    uint8_t database, protocol;
+    bool is_restricted;
+    struct buf out;       /* Not yet sent. */
+    uint32_t next, end;   /* The operations that await their replies. */
+    uint32_t reply_count; /* Received so far for the first of them. */
+    const struct mixed_op *watch;
+    uint64_t due_ms; /* When it gives up waiting, or sends the next request. */
+};
+
+struct mixed {
+    struct sim *sim;
+    struct prng prng;
+    struct mixed_features features;
+    struct mixed_generator generator;
+    struct mixed_reference *reference;
+    char sha[MIXED_SHA_SIZE];
+    struct mixed_client clients[MIXED_CLIENTS_MAX];
+    uint32_t client_count;
+    bool is_stopping;
+    struct buf ops;    /* Pointers, in the order of sending. */
+    struct buf events; /* struct mixed_event, in commit order. */
+    /* mixed_order.c */
+    struct buf candidates; /* Pointers to the operations that may still be executed. */
+    struct buf executions;
+    struct buf due_fields;
+    struct buf inner_events;
+};
+
+static inline uint32_t mixed_below(struct mixed *mixed, uint64_t bound)
+{
+    return (uint32_t)prng_below(&mixed->prng, bound);
+}
+static inline uint64_t mixed_now_ms(const struct mixed *mixed)
+{
+    return mixed->sim->now / SIM_MS;
+}
+static inline uint32_t mixed_op_count(const struct mixed *mixed)
+{
+    return (uint32_t)(mixed->ops.size / sizeof(void *));
+}
+static inline struct mixed_op *mixed_op_at(const struct mixed *mixed, uint32_t id)
+{
+    return ((struct mixed_op **)mixed->ops.data)[id];
+}
+static inline uint64_t mixed_position(const struct mixed *mixed)
+{
+    return mixed->events.size / sizeof(struct mixed_event);
+}
+
+/* ---- mixed_request.c ------------------------------------------------------------------------- */
+
+/* The Lua function that executes the commands in its arguments. */
+extern const char mixed_request_script[];
+/* These two record an operation of @client, and append its request to the client's output. The second is for the form
+ * @text, in which $k stands for @key. */
+struct mixed_op *mixed_request_random(struct mixed_client *client);
+struct mixed_op *mixed_request_fixed(struct mixed_client *client, enum mixed_check check,
+                                     const char *text, uint32_t key);
+void mixed_request_close(struct mixed_op *op);
+/* These append printable text of bounded length to @out. The second ends it with a zero byte. */
+void mixed_request_show(struct buf *out, struct slice bytes, uint64_t size_max);
+void mixed_request_describe(const struct mixed_op *op, struct slice reply, uint64_t size_max,
+                            struct buf *out);
+/* Describes @op in the output of -v. */
+void mixed_request_note(const struct mixed *mixed, const char *what, const struct mixed_op *op,
+                        struct slice reply);
+
+/* ---- mixed_client.c -------------------------------------------------------------------------- */
+
+enum mixed_refusal {
+    MIXED_EXECUTED, /* The reply is one that Redis could give. */
+    MIXED_UNCERTAIN,
+    MIXED_UNAVAILABLE,
+    MIXED_OOM,
+    MIXED_DENIED,
+    MIXED_TOO_BIG,
+};
+enum mixed_refusal mixed_client_refusal(const struct resp_node *reply);
+void mixed_client_start_all(struct mixed *mixed);
+/* Lets the clients finish their requests, and then reads all keys. */
+void mixed_client_finish_all(struct mixed *mixed);
+
+/* ---- mixed_order.c --------------------------------------------------------------------------- */
+
+void mixed_order_start(struct mixed *mixed);
+/* Returns what identifies an execution of the command @args. */
+uint64_t mixed_order_identity(uint32_t database, const struct slice *args, uint32_t count);
+/* Returns false if the operations with @identity could not be told apart from one that may still be executed. */
+bool mixed_order_is_unique(const struct mixed *mixed, uint64_t identity);
+void mixed_order_sent(struct mixed *mixed, struct mixed_op *op);
+void mixed_order_answered(struct mixed *mixed, const struct mixed_op *op);
+void mixed_order_close(struct mixed *mixed);
+
+/* ---- mixed_compare.c ------------------------------------------------------------------------- */
+
+struct mixed_comparison {
+    /* The fields of these events expire when a command first reads their hash. */
+    const struct mixed_event *expiries, *expiries_end;
+    uint64_t expired;      /* Set to the keys of those that did. */
+    uint64_t hidden;       /* Set to the keys that must have expired for the reply to be correct. */
+    uint32_t effect_count; /* Set to the number of changes that the commands made. */
+};
+/* Executes @op on the reference, and returns true if @reply is correct. */
+bool mixed_compare_op(struct mixed *mixed, struct mixed_op *op, const struct resp_node *reply,
+                      struct mixed_comparison *comparison);
+/* Removes the field of @event from the reference. Returns false, and does not, unless its TTL may have run out. */
+bool mixed_compare_expire_field(struct mixed *mixed, const struct mixed_event *event);
+/* Returns true if the TTL that the reference has as @ttl_ms may have run out at @time_ms. */
+bool mixed_compare_is_due(const struct mixed *mixed, int64_t ttl_ms, uint64_t time_ms);
+/* Returns those of @keys that exist and whose TTL may have run out at @time_ms. */
+uint64_t mixed_compare_due_keys(struct mixed *mixed, uint64_t keys, uint64_t time_ms);
+
+/* ---- mixed_oracle.c -------------------------------------------------------------------------- */
+
+/* Fails the run unless the history is correct. */
+void mixed_oracle_check(struct mixed *mixed);
+
+#endif

@@ -1,0 +1,444 @@
+/* mixed_oracle.c - replays the history on the reference. See mixed.h.
+ *
+ * An operation that committed nothing is a *read*, whatever its commands are. It is tried at each position from its
+ * request to its reply, and rolled back, until it is correct. A read may miss a key whose TTL has run out before the
+ * log has the key's expiry, but only if no write finds that key afterwards. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "storage/base/check.h"
+#include "tests/sim/mixed/mixed_inner.h"
+#include "tests/sim/mixed/mixed_reference.h"
+
+#define SHOWN_SIZE 60u
+
+struct oracle {
+    struct mixed *mixed;
+    uint64_t position;
+    uint32_t next_op;   /* The first that is not yet sent at this position. */
+    struct buf reads;   /* Pointers to those that are not yet placed for good. */
+    struct buf changes; /* Pointers to the operations that change permissions. */
+    uint64_t revisions[MIXED_KEYS];
+    uint64_t changed[MIXED_KEYS]; /* The position after the last change of each key, */
+    uint64_t touched[MIXED_KEYS]; /* and after the last write that may have changed it. */
+    uint64_t locks;               /* The keys that KV.LOCK has written last. */
+    uint64_t expired;             /* The keys whose fields have expired within the last write. */
+    struct resp_reply reply;
+};
+
+#define EACH_OP(op, list)                                                                          \
+    for (struct mixed_op **at = (struct mixed_op **)(list)->data, *op = NULL;                      \
+         at != NULL && (uint8_t *)at < (list)->data + (list)->size && (op = *at) != NULL; at++)
+#define EACH_KEY(key, keys)                                                                        \
+    for (uint64_t left = (keys), key = 0;                                                          \
+         left != 0 && (key = (uint64_t)__builtin_ctzll(left)) < MIXED_KEYS; left &= left - 1)
+
+static struct slice name_of(const struct oracle *oracle, uint64_t key)
+{
+    return slice_text(oracle->mixed->generator.names[key % MIXED_NAMES]);
+}
+
+static struct mixed_reference_key find(const struct oracle *oracle, uint64_t key)
+{
+    return mixed_reference_find(oracle->mixed->reference, (uint32_t)(key / MIXED_NAMES),
+                                name_of(oracle, key));
+}
+
+static void delete (const struct oracle *oracle, uint64_t key)
+{
+    (void)mixed_reference_ask(oracle->mixed->reference, (uint32_t)(key / MIXED_NAMES), "DEL",
+                              name_of(oracle, key), NULL);
+}
+
+static const struct resp_node *parse(struct oracle *oracle, const struct buf *reply)
+{
+    CHECK(resp_read(&oracle->reply, buf_slice(reply)) == RESP_OK);
+    return oracle->reply.nodes;
+}
+
+/* ---- failures -------------------------------------------------------------------------------- */
+
+static void note(const struct oracle *oracle, const struct mixed_op *op, struct slice reply)
+{
+    char text[32];
+    if (oracle->mixed->sim->options.verbose == 0) return;
+    (void)snprintf(text, sizeof text, "oracle at %" PRIu64, oracle->position);
+    mixed_request_note(oracle->mixed, text, op, reply);
+}
+
+static void fail(const struct oracle *oracle, const struct mixed_op *op, struct slice reply,
+                 const char *what)
+{
+    struct buf text = {0};
+    if (oracle->mixed->sim->has_failed) return;
+    note(oracle, op, reply);
+    mixed_request_describe(op, reply, 2 * SHOWN_SIZE, &text);
+    text.size--;
+    buf_text(&text, "(the reference last replied ");
+    mixed_request_show(&text, mixed_reference_reply(oracle->mixed->reference), SHOWN_SIZE);
+    sim_fail(oracle->mixed->sim, "%s at position %" PRIu64 ": %.*s)", what, oracle->position,
+             (int)text.size - 1, (const char *)text.data);
+    buf_close(&text);
+}
+
+/* ---- refusals -------------------------------------------------------------------------------- */
+
+static uint64_t acknowledged_ms(const struct mixed_op *change)
+{
+    return change->reply.size > 0 && change->reply.data[0] == '+' ? change->answered_ms
+                                                                  : MIXED_NEVER;
+}
+
+static bool is_overridden(const struct oracle *oracle, uint64_t since_ms, uint64_t until_ms)
+{
+    EACH_OP(change, &oracle->changes)
+    {
+        if (change->sent_ms > since_ms && acknowledged_ms(change) < until_ms) return true;
+    }
+    return false;
+}
+
+/* Returns true if a change of the kind @check may have been in force at some time during @op. */
+static bool may_apply(const struct oracle *oracle, enum mixed_check check,
+                      const struct mixed_op *op)
+{
+    const uint64_t end_ms = op->committed_ms != MIXED_NEVER ? op->committed_ms : op->answered_ms;
+    /* A node that reaches no leader denies by the rules that it has. */
+    const bool may_be_stale = check == CHECK_REVOKE && oracle->mixed->features.has_faults;
+    EACH_OP(change, &oracle->changes)
+    {
+        if (change->parts[0].check == check && change->sent_ms <= end_ms &&
+            (may_be_stale || !is_overridden(oracle, acknowledged_ms(change), op->sent_ms)))
+            return true;
+    }
+    return check == CHECK_GRANT && !is_overridden(oracle, 0, op->sent_ms);
+}
+
+/* KV.ONCE stores only short replies. With a blocking command, it must fit in one entry, as must a SWAPDB's
+ * transaction. */
+static bool may_be_too_big(const struct mixed_op *op, struct slice error)
+{
+    const char *word = op->wrapper != MIXED_ONCE ? "with 'swapdb'"
+                       : op->parts[0].may_block  ? "TOOBIG"
+                                                 : "for KV.ONCE";
+    return memmem(error.data, error.size, word, strlen(word)) != NULL;
+}
+
+/* Checks the errors in @reply that Redis would not have given. */
+static void check_refusals(struct oracle *oracle, const struct mixed_op *op,
+                           const struct buf *reply)
+{
+    const struct mixed_features *features = &oracle->mixed->features;
+    struct sim_counts *counts = &oracle->mixed->sim->counts;
+    const struct resp_node *nodes = parse(oracle, reply);
+    for (uint32_t i = 0; i < nodes->span; i++) {
+        const enum mixed_refusal refusal = mixed_client_refusal(&nodes[i]);
+        counts->mixed_ooms += refusal == MIXED_OOM;
+        counts->mixed_denials += refusal == MIXED_DENIED;
+        if ((refusal == MIXED_UNCERTAIN || refusal == MIXED_UNAVAILABLE) && !features->has_faults)
+            fail(oracle, op, buf_slice(reply), "an availability error in a healthy cluster");
+        if (refusal == MIXED_OOM && features->budgeted == 0 && !features->has_index_limit)
+            fail(oracle, op, buf_slice(reply), "OOM without a limit");
+        if (refusal == MIXED_TOO_BIG && !may_be_too_big(op, nodes[i].text))
+            fail(oracle, op, buf_slice(reply), "a small command is too big");
+        if (refusal == MIXED_DENIED && !(op->is_restricted && may_apply(oracle, CHECK_REVOKE, op)))
+            fail(oracle, op, buf_slice(reply), "a permitted command is denied");
+    }
+}
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+static bool is_scan_of_shards(const struct oracle *oracle, const struct mixed_op *op)
+{
+    return oracle->mixed->sim->options.shards && op->wrapper == MIXED_ALONE &&
+           (op->parts[0].command->flags & CMD_SCANS) != 0;
+}
+
+/* Returns an earlier operation of the same pipeline that must take effect first and has not, or NULL. Across shards,
+ * that holds only for operations on the same key. */
+static const struct mixed_op *blocker_of(const struct oracle *oracle, const struct mixed_op *op)
+{
+    for (uint32_t id = op->pipeline_first; id < op->id; id++) {
+        const struct mixed_op *earlier = mixed_op_at(oracle->mixed, id);
+        /* After UNCERTAIN, a write may still be on its way. */
+        if (earlier->is_uncertain) continue;
+        if (!earlier->is_placed &&
+            ((earlier->keys & op->keys) != 0 || !oracle->mixed->sim->options.shards))
+            return earlier;
+    }
+    return NULL;
+}
+
+static bool is_watch_broken(const uint64_t *positions, const struct mixed_op *op, uint64_t since)
+{
+    EACH_KEY(key, op->watch->keys)
+    {
+        if (positions[key] > since) return true;
+    }
+    return false;
+}
+
+static bool has_check(const struct mixed_op *op, enum mixed_check check)
+{
+    for (uint32_t i = 0; i < op->part_count; i++) {
+        if (op->parts[i].check == check) return true;
+    }
+    return false;
+}
+
+/* Returns true if the reference has just executed @op without a change. A flush of empty databases is none. */
+static bool is_unchanged(const struct oracle *oracle, const struct mixed_op *op, uint64_t expired,
+                         uint32_t effect_count)
+{
+    if (!has_check(op, CHECK_FLUSH)) return effect_count == 0 || has_check(op, CHECK_UPKEEP);
+    EACH_KEY(key, MIXED_ALL_KEYS & ~expired)
+    {
+        if (find(oracle, key).revision != oracle->revisions[key]) return false;
+    }
+    return true;
+}
+
+/* Returns a comparison with the removals from @position on, up to the next write. */
+static struct mixed_comparison with_expiries(const struct oracle *oracle, uint64_t position,
+                                             bool only_inner)
+{
+    const struct mixed_event *events = (const struct mixed_event *)oracle->mixed->events.data;
+    uint64_t end = position;
+    while (end < mixed_position(oracle->mixed) && events[end].kind != MIXED_WRITE &&
+           (events[end].is_inner || !only_inner))
+        end++;
+    if (end == position) return (struct mixed_comparison){0};
+    return (struct mixed_comparison){.expiries = events + position, .expiries_end = events + end};
+}
+
+/* Tries the read @op as if the keys @expired were gone. Returns true if that places it for good. */
+static bool try_without(struct oracle *oracle, struct mixed_op *op, uint64_t expired,
+                        struct mixed_comparison comparison)
+{
+    struct mixed_reference *reference = oracle->mixed->reference;
+    EACH_KEY(key, expired) delete (oracle, key);
+    const bool is_correct = mixed_compare_op(oracle->mixed, op, oracle->reply.nodes, &comparison) &&
+                            is_unchanged(oracle, op, expired | comparison.expired,
+                                         comparison.effect_count);
+    const uint64_t hidden = comparison.hidden;
+    mixed_reference_rollback(reference);
+    if (!is_correct) return false;
+    op->is_placed = true;
+    buf_u64(&op->assumptions, hidden | expired);
+    if ((hidden | expired) == 0) op->assumptions.size = 0;
+    note(oracle, op, buf_slice(&op->reply));
+    return op->assumptions.size == 0;
+}
+
+static void try_read(struct oracle *oracle, struct mixed_op *op)
+{
+    const struct mixed_features *features = &oracle->mixed->features;
+    const struct resp_node *reply = parse(oracle, &op->reply);
+    op->is_tried = true;
+    if (op->watch != NULL && reply->kind == RESP_NULL) {
+        /* A failover or a migration may count as a change. */
+        op->is_placed = features->has_faults || features->migrates ||
+                        is_watch_broken(oracle->touched, op, op->watch->sent_position);
+        return;
+    }
+    if (op->watch != NULL && is_watch_broken(oracle->changed, op, op->watch->answered_position))
+        return;
+    if (try_without(oracle, op, 0, (struct mixed_comparison){0}) || is_scan_of_shards(oracle, op))
+        return;
+    const struct mixed_comparison lazy = with_expiries(oracle, oracle->position, false);
+    if (op->part_count > 1 && lazy.expiries != NULL && try_without(oracle, op, 0, lazy)) return;
+    uint64_t named = 0;
+    for (uint32_t i = 0; i < op->part_count; i++) {
+        if ((op->parts[i].command->flags & CMD_SCANS) == 0) named |= op->parts[i].keys;
+    }
+    const uint64_t due = mixed_compare_due_keys(oracle->mixed, named, op->answered_ms);
+    for (uint64_t subset = -due & due; subset != 0; subset = (subset - due) & due)
+        (void)try_without(oracle, op, subset, (struct mixed_comparison){0});
+}
+
+/* Called at the position at which @op was sent. */
+static void admit(struct oracle *oracle, struct mixed_op *op)
+{
+    const enum mixed_check check = op->wrapper == MIXED_ALONE ? op->parts[0].check : CHECK_EXACT;
+    const bool is_answered = op->answered_ms != MIXED_NEVER;
+    if (is_answered && check < CHECK_ANY) check_refusals(oracle, op, &op->reply);
+    if (op->committed_ms != MIXED_NEVER) return;
+    op->is_placed = true; /* Unless it is a read, the order has no place for it. */
+    if (!is_answered || check >= CHECK_ANY) return;
+    const struct resp_node *reply = parse(oracle, &op->reply);
+    if (mixed_client_refusal(reply) != MIXED_EXECUTED) return;
+    if (check >= CHECK_SUCCEEDS || op->wrapper == MIXED_DISCARD) {
+        if (reply->kind == RESP_ERROR) fail(oracle, op, buf_slice(&op->reply), "an error");
+        return;
+    }
+    op->is_placed = false;
+    buf_append(&oracle->reads, &op, sizeof(void *));
+    oracle->mixed->sim->counts.mixed_reads++;
+    oracle->mixed->sim->counts.mixed_blocks += op->wrapper == MIXED_ALONE &&
+                                               op->parts[0].may_block && reply->kind == RESP_NULL;
+}
+
+static void try_reads(struct oracle *oracle)
+{
+    struct mixed *mixed = oracle->mixed;
+    const struct mixed_event *events = (const struct mixed_event *)mixed->events.data;
+    const bool precedes_field_expiry = oracle->position < mixed_position(mixed) &&
+                                       events[oracle->position].kind == MIXED_FIELD_EXPIRY;
+    uint64_t kept = 0;
+    while (oracle->next_op < mixed_op_count(mixed) &&
+           mixed_op_at(mixed, oracle->next_op)->sent_position <= oracle->position)
+        admit(oracle, mixed_op_at(mixed, oracle->next_op++));
+    EACH_OP(op, &oracle->reads)
+    {
+        const bool is_done = op->is_placed && op->assumptions.size == 0;
+        if (precedes_field_expiry) op->is_tried = false;
+        if (!is_done && !op->is_tried && oracle->position <= op->answered_position &&
+            blocker_of(oracle, op) == NULL)
+            try_read(oracle, op);
+        if (!op->is_placed && oracle->position >= op->answered_position)
+            fail(oracle, op, buf_slice(&op->reply), "a reply fits no state of the reference");
+        if (!op->is_placed || op->assumptions.size > 0)
+            ((struct mixed_op **)oracle->reads.data)[kept++] = op;
+    }
+    oracle->reads.size = kept * sizeof(void *);
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+static void revise_assumptions(struct mixed_op *op, uint64_t changed, bool finds_keys)
+{
+    uint64_t *sets = (uint64_t *)op->assumptions.data;
+    const uint64_t count = op->assumptions.size / sizeof *sets;
+    uint64_t kept = 0;
+    op->assumptions.size = 0;
+    for (uint64_t i = 0; i < count; i++) {
+        if (finds_keys && (sets[i] & changed) != 0) continue;
+        if ((sets[i] & ~changed) == 0) return;
+        sets[kept++] = sets[i] & ~changed;
+    }
+    op->assumptions.size = kept * sizeof *sets;
+    op->is_placed = kept > 0;
+}
+
+/* Commits the current event, which may have changed @keys. Returns those that it has changed. @finds_keys: it would
+ * have been preceded by the expiry of any that had expired. */
+static uint64_t commit(struct oracle *oracle, uint64_t keys, bool finds_keys)
+{
+    uint64_t changed = 0;
+    mixed_reference_commit(oracle->mixed->reference);
+    EACH_KEY(key, keys)
+    {
+        const uint64_t revision = find(oracle, key).revision;
+        oracle->touched[key] = oracle->position + 1;
+        if (revision == oracle->revisions[key]) continue;
+        oracle->revisions[key] = revision;
+        oracle->changed[key] = oracle->position + 1;
+        changed |= UINT64_C(1) << key;
+    }
+    EACH_OP(op, &oracle->reads)
+    {
+        if (((op->keys | (op->watch != NULL ? op->watch->keys : 0)) & keys) != 0)
+            op->is_tried = false;
+        if (op->assumptions.size > 0) revise_assumptions(op, changed, finds_keys);
+    }
+    oracle->locks &= ~changed;
+    return changed;
+}
+
+/* A reply that arrived must be the one of the execution that was committed. */
+static void check_reply(struct oracle *oracle, const struct mixed_event *event)
+{
+    const struct mixed_op *op = event->op;
+    /* Its repetition is another execution, with another reply. */
+    if ((op->parts[0].command->flags & CMD_RETRYABLE) != 0 && oracle->mixed->features.has_faults)
+        return;
+    if (op->is_placed) fail(oracle, op, buf_slice(&event->reply), "a write is committed twice");
+    if (op->answered_ms == MIXED_NEVER || op->is_uncertain) return;
+    if (op->answered_position <= oracle->position)
+        fail(oracle, op, buf_slice(&op->reply), "a write is committed after its reply");
+    if (!slice_equal(buf_slice(&op->reply), buf_slice(&event->reply)))
+        fail(oracle, op, buf_slice(&op->reply), "a write is committed with another reply");
+}
+
+static void replay_write(struct oracle *oracle, const struct mixed_event *event)
+{
+    struct mixed_op *op = event->op;
+    const struct slice reply = buf_slice(&event->reply);
+    const struct mixed_op *blocker = blocker_of(oracle, op);
+    struct mixed_comparison comparison = with_expiries(oracle, oracle->position + 1, true);
+    check_reply(oracle, event);
+    if (op->answered_ms == MIXED_NEVER) check_refusals(oracle, op, &event->reply);
+    if (blocker != NULL)
+        fail(oracle, blocker, buf_slice(&blocker->reply),
+             "a later write of its pipeline overtakes");
+    if (op->watch != NULL && is_watch_broken(oracle->changed, op, op->watch->answered_position))
+        fail(oracle, op, reply, "a watched key has changed");
+    if (!mixed_compare_op(oracle->mixed, op, parse(oracle, &event->reply), &comparison))
+        fail(oracle, op, reply, "a write has a wrong reply");
+    note(oracle, op, reply);
+    op->is_placed = true;
+    oracle->expired = comparison.expired;
+    const uint64_t changed = commit(oracle, op->keys, !has_check(op, CHECK_FLUSH));
+    if (changed != 0 && op->is_restricted && !may_apply(oracle, CHECK_GRANT, op))
+        fail(oracle, op, reply, "a user writes without permission");
+    if (op->part_count == 1 && strcmp(op->parts[0].command->name, "kv.lock") == 0)
+        oracle->locks |= changed;
+    oracle->mixed->sim->counts.mixed_writes++;
+}
+
+static bool may_evict(const struct oracle *oracle, uint32_t key)
+{
+    const char *policy = oracle->mixed->features.policies[key / MIXED_NAMES];
+    const struct mixed_reference_key found = find(oracle, key);
+    if (policy == NULL || found.revision == 0 || (oracle->locks >> key & 1) != 0) return false;
+    return found.ttl_ms >= 0 || strncmp(policy, "allkeys", strlen("allkeys")) == 0;
+}
+
+static void replay_removal(struct oracle *oracle, const struct mixed_event *event)
+{
+    static const char *const failures[] = {[MIXED_EXPIRY] = "expires before its time",
+                                           [MIXED_FIELD_EXPIRY] = "loses a field before its time",
+                                           [MIXED_EVICTION] = "is evicted against the policy"};
+    struct sim *sim = oracle->mixed->sim;
+    const uint64_t bit = UINT64_C(1) << event->key;
+    const char *name = (const char *)name_of(oracle, event->key).data;
+    bool is_allowed = false;
+    sim_note(sim, "oracle at %" PRIu64 ": event %u removes %s from database %u (member %u)",
+             oracle->position, event->kind, name, event->key / MIXED_NAMES, event->member);
+    if (event->kind == MIXED_FIELD_EXPIRY) {
+        is_allowed = (event->is_inner && (oracle->expired & bit) != 0) ||
+                     mixed_compare_expire_field(oracle->mixed, event);
+        sim->counts.mixed_field_expiries++;
+    } else {
+        is_allowed = event->kind == MIXED_EVICTION
+                         ? may_evict(oracle, event->key)
+                         : mixed_compare_due_keys(oracle->mixed, bit, event->time_ms) != 0;
+        delete (oracle, event->key);
+        ++*(event->kind == MIXED_EVICTION ? &sim->counts.mixed_evictions
+                                          : &sim->counts.mixed_expiries);
+    }
+    if (!is_allowed)
+        sim_fail(sim, "%s in database %u %s at position %" PRIu64, name, event->key / MIXED_NAMES,
+                 failures[event->kind], oracle->position);
+    (void)commit(oracle, bit, false);
+}
+
+void mixed_oracle_check(struct mixed *mixed)
+{
+    struct oracle oracle = {.mixed = mixed};
+    const struct mixed_event *events = (const struct mixed_event *)mixed->events.data;
+    for (uint32_t id = 0; id < mixed_op_count(mixed); id++) {
+        const struct mixed_op *op = mixed_op_at(mixed, id);
+        if (op->parts[0].check == CHECK_GRANT || op->parts[0].check == CHECK_REVOKE)
+            buf_append(&oracle.changes, &op, sizeof(void *));
+    }
+    for (;; oracle.position++) {
+        try_reads(&oracle);
+        if (mixed->sim->has_failed || oracle.position == mixed_position(mixed)) break;
+        const struct mixed_event *event = &events[oracle.position];
+        (event->kind == MIXED_WRITE ? replay_write : replay_removal)(&oracle, event);
+    }
+    buf_close(&oracle.reads);
+    buf_close(&oracle.changes);
+    resp_reply_close(&oracle.reply);
+}
