@@ -18,7 +18,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import clockio  # noqa: E402
 import harness  # noqa: E402
-from harness import Cluster  # noqa: E402
+from harness import Cluster, sanitizer_flags  # noqa: E402
 
 # Every symbol that programs may use. One that goes away, or means something else, needs another soname.
 EXPORTED = """
@@ -52,15 +52,6 @@ def run(*command, **more):
 
 def library_folder():
     return os.path.join(os.path.dirname(harness.BIN), "lib")
-
-
-def sanitizer_flags():
-    with open(os.path.join(harness.BIN, "kvnode"), "rb") as program:
-        content = program.read()
-    for sign, name in ((b"__asan_init", "address,undefined"), (b"__tsan_init", "thread")):
-        if sign in content:
-            return [f"-fsanitize={name}"]
-    return []
 
 
 class Library(unittest.TestCase):

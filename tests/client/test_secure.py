@@ -17,8 +17,8 @@ import unittest
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
 
 import harness  # noqa: E402
-from harness import Cluster, wait_until  # noqa: E402
-from test_library import ARGUMENTS, LIBRARIES, library_folder, sanitizer_flags  # noqa: E402
+from harness import Cluster, sanitizer_flags, wait_until  # noqa: E402
+from test_library import ARGUMENTS, LIBRARIES, library_folder  # noqa: E402
 
 PASSWORD = "sesame-of-the-admin"
 

@@ -249,6 +249,15 @@ def _kill_all():
 atexit.register(_kill_all)
 
 
+def sanitizer_flags():
+    """The compiler options with which a program can link to the build under test. Only instrumented code has these
+    symbols; every build has a weak reference to __tsan_init."""
+    with open(os.path.join(BIN, "kvnode"), "rb") as program:
+        content = program.read()
+    signs = ((b"__asan_report_", "address,undefined"), (b"__tsan_func_entry", "thread"))
+    return [f"-fsanitize={name}" for sign, name in signs if sign in content]
+
+
 def clean_environment(more=None):
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("KVNODE_", "KVCTL_"))}
     environment.setdefault("ASAN_OPTIONS", "abort_on_error=0:exitcode=99:verify_asan_link_order=0")
@@ -698,10 +707,8 @@ def main():
         print(f"there is no kvnode in {BIN}: build it first", file=sys.stderr)
         print("0 passed, 1 failed")
         sys.exit(1)
-    with open(os.path.join(BIN, "kvnode"), "rb") as program:
-        content = program.read()
-        if b"__asan_init" in content or b"__tsan_init" in content:
-            SLOW = 4
+    if sanitizer_flags():
+        SLOW = 4
     loader = unittest.TestLoader()
     suite = unittest.TestSuite()
     for group in loader.loadTestsFromModule(sys.modules["__main__"]):

@@ -19,11 +19,7 @@ def build(source):
     library = os.path.normpath(os.path.join(harness.BIN, LIBRARY))
     program = os.path.join(harness.work_directory(), os.path.basename(source)[:-2])
     flags = ["-I", harness.TOP, "-L", library, "-lkvclient", "-luv", f"-Wl,-rpath,{library}"]
-    with open(os.path.join(harness.BIN, "kvnode"), "rb") as file:
-        content = file.read()
-    for sign, name in ((b"__asan_init", "address,undefined"), (b"__tsan_init", "thread")):
-        if sign in content:
-            flags.append(f"-fsanitize={name}")
+    flags += harness.sanitizer_flags()
     subprocess.run(["cc", "-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-O1", "-g",
                     os.path.join(harness.TOP, source), "-o", program, *flags], check=True)
     return program

@@ -4,7 +4,7 @@ from plan import Kind, Step
 
 # Parallel steps with real processes may use this part of the CPUs on average. The rest absorbs their bursts, and spare
 # steps use it meanwhile.
-LOAD_MAX = 0.75
+LOAD_MAX = 0.7
 # The CPUs that a step is charged at least. A low average hides bursts, such as the start of a cluster.
 SHARE_MIN = {Kind.BESIDE: 0.2, Kind.BUSY: 0.6}
 
