@@ -171,11 +171,24 @@ class Feed(unittest.TestCase):
                 oldest = message[4]
                 self.assertGreater(oldest, revisions[-1])
                 self.assertIn(str(oldest).encode(), message[3])
-                with self.assertRaises(harness.ReplyError) as refused:
-                    slow.call("KV.WATCH", "PREFIX", "k", "FROM", revisions[0])
-                self.assertEqual("COMPACTED", refused.exception.code)
-                now = int(str(refused.exception).rsplit(" ", 1)[1])
-                self.assertEqual(now, slow.call("KV.WATCH", "PREFIX", "k", "FROM", now)[1])
+
+                def oldest_retained():
+                    with self.assertRaises(harness.ReplyError) as refused:
+                        slow.call("KV.WATCH", "PREFIX", "k", "FROM", revisions[0])
+                    self.assertEqual("COMPACTED", refused.exception.code)
+                    return int(str(refused.exception).rsplit(" ", 1)[1])
+
+                def resume():
+                    now = oldest_retained()
+                    try:
+                        self.assertEqual(now, slow.call("KV.WATCH", "PREFIX", "k", "FROM", now)[1])
+                    except harness.ReplyError:
+                        # Compaction continues after the last write. Only its progress justifies the error.
+                        self.assertGreater(oldest_retained(), now)
+                        return None
+                    return now
+
+                now = harness.wait_until("the feed resumes at the oldest revision", resume)
                 self.assertGreater(slow.read()[2], now)
 
     def test_slow_reader_within_the_window_reads_all_from_the_disk(self):
