@@ -164,6 +164,14 @@ static bool wants_first(const struct job *other, const struct job *job, uint32_t
     return (other->wanted_all >> database & 1) != 0 && other->priority < job->priority;
 }
 
+/* A job waits for one key at a time, so only its newest lock can be pending. */
+static bool wants_key_first(const struct job *other, const struct job *job, uint32_t database)
+{
+    const struct job_lock *newest = other->locks;
+    return newest != NULL && !newest->is_granted && newest->database == database &&
+           other->priority < job->priority;
+}
+
 /* Wounds the younger holders of @key. True if another job holds it, or is ahead in its queue. */
 static bool is_taken(const struct job *job, uint32_t database, struct slice key)
 {
@@ -225,7 +233,8 @@ bool job_queue_lock_database(struct job *job, uint32_t database)
         struct job *other = shard->jobs.list[i];
         if (!excludes(other, job)) continue;
         if ((other->held_some & bit) != 0) job_wound(job, other);
-        is_held |= (other->held_some & bit) != 0 || wants_first(other, job, database);
+        is_held |= (other->held_some & bit) != 0 || wants_first(other, job, database) ||
+                   wants_key_first(other, job, database);
     }
     if (is_held || intents_lock_any(shard, bit)) return wait_for_release(job, !is_held);
     if (yields(job)) return false;
