@@ -99,6 +99,16 @@ static enum query_result use_token(struct query *query, struct eval *eval)
     return QUERY_AGAIN;
 }
 
+/* The query keeps its read index. If it started over, each confirmation would trigger the next attempt. */
+static enum query_result wait_for_intents(struct query *query, struct eval *eval)
+{
+    if (eval->session->head.task.is_long) return QUERY_MORE; /* It goes to the leader instead. */
+    eval->waits = false;
+    query->database = eval->database;
+    (void)query_wait_for_locks(query);
+    return QUERY_MORE;
+}
+
 static enum query_result choose_revision(struct query *query, struct eval *eval)
 {
     if (query->part != NULL) return use_token(query, eval);
@@ -110,7 +120,7 @@ static enum query_result choose_revision(struct query *query, struct eval *eval)
     const struct slice range[] = {key, buf_slice(&query->to)};
     if (!query->options.has_at &&
         !ownership_await_intents(eval, query->kind != QUERY_KEYS ? range : NULL))
-        return eval->waits ? QUERY_MORE : QUERY_DONE;
+        return eval->waits ? wait_for_intents(query, eval) : QUERY_DONE;
     query->ownership_version = ownership_version(eval->shard, eval->selected);
     query->revisions = ownership_revisions(eval->shard, eval->selected, eval->database, key);
     const uint64_t newest = store_newest_revision(eval->shard->store) + query->revisions.offset;
