@@ -118,8 +118,9 @@ static bool may_apply(const struct oracle *oracle, enum mixed_check check,
  * transaction. */
 static bool may_be_too_big(const struct mixed_op *op, struct slice error)
 {
+    const bool can_block = (op->parts[0].command->flags & CMD_BLOCKS) != 0;
     const char *word = op->wrapper != MIXED_ONCE ? "with 'swapdb'"
-                       : op->parts[0].may_block  ? "TOOBIG"
+                       : can_block               ? "TOOBIG"
                                                  : "for KV.ONCE";
     return memmem(error.data, error.size, word, strlen(word)) != NULL;
 }
@@ -174,6 +175,17 @@ static bool is_watch_broken(const uint64_t *positions, const struct mixed_op *op
     EACH_KEY(key, op->watch->keys)
     {
         if (positions[key] > since) return true;
+    }
+    return false;
+}
+
+/* EXEC also aborts for a write that the leader has executed but not yet appended to its log. */
+static bool is_watch_raced(const struct oracle *oracle, const struct mixed_op *op)
+{
+    for (uint32_t id = op->watch->id; id < mixed_op_count(oracle->mixed); id++) {
+        const struct mixed_op *other = mixed_op_at(oracle->mixed, id);
+        if (other->sent_ms > op->answered_ms) break;
+        if (other->committed_ms != MIXED_NEVER && (other->keys & op->watch->keys) != 0) return true;
     }
     return false;
 }
@@ -238,7 +250,8 @@ static void try_read(struct oracle *oracle, struct mixed_op *op)
     if (op->watch != NULL && reply->kind == RESP_NULL) {
         /* A failover or a migration may count as a change. */
         op->is_placed = features->has_faults || features->migrates ||
-                        is_watch_broken(oracle->touched, op, op->watch->sent_position);
+                        is_watch_broken(oracle->touched, op, op->watch->sent_position) ||
+                        is_watch_raced(oracle, op);
         return;
     }
     if (op->watch != NULL && is_watch_broken(oracle->changed, op, op->watch->answered_position))
