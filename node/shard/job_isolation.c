@@ -195,7 +195,7 @@ bool jobs_hold_key(const struct shard *shard, const struct job *own, uint32_t da
         if (!job_conflicts(job, own)) continue;
         if (has_bit(job->wanted_all, database) && own != NULL && !job_is_distributed(own) &&
             !holds_some(own, database) && !reserved_key(key))
-            return true;
+            return job->has_waiter = true;
         if (job_holds(job, database, key)) is_held = job->has_waiter = true;
     }
     return is_held;
