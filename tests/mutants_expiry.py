@@ -3,7 +3,7 @@
 Each is assigned to random seeds of the mixed workload only, which must find it without a scenario.
 """
 
-SEEDS = ["sim --mixed --seed 1 --seeds 300"]
+SEEDS = ["sim --mixed --seed 1 --seeds 600"]
 IN_FLIGHT = "        if (lock->batch <= shard->batches.retired_number) continue;\n"
 # expiry_sweep() has just scheduled its next run.
 IS_SWEEPING = "(shard->expiry.sweep_ms == context_now_ms(shard->core) + 100)"
