@@ -164,12 +164,13 @@ static bool wants_first(const struct job *other, const struct job *job, uint32_t
     return (other->wanted_all >> database & 1) != 0 && other->priority < job->priority;
 }
 
-/* A job waits for one key at a time, so only its newest lock can be pending. */
 static bool wants_key_first(const struct job *other, const struct job *job, uint32_t database)
 {
-    const struct job_lock *newest = other->locks;
-    return newest != NULL && !newest->is_granted && newest->database == database &&
-           other->priority < job->priority;
+    if (other->priority >= job->priority) return false;
+    for (const struct job_lock *lock = other->locks; lock != NULL; lock = lock->next) {
+        if (!lock->is_granted && lock->database == database) return true;
+    }
+    return false;
 }
 
 /* Wounds the younger holders of @key. True if another job holds it, or is ahead in its queue. */
