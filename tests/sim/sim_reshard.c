@@ -106,6 +106,7 @@ static bool is_explained(const struct sim *sim, const char *error)
 {
     return (sim->reshard.has_canceled && strstr(error, "cancel") != NULL) ||
            (sim->counts.disk_full > 0 && strstr(error, "NOSPACE") != NULL) ||
+           (sim->nodes[0].config.max_index_memory != 0 && strstr(error, "OOM") != NULL) ||
            (sim->members.is_on && strstr(error, "node was removed") != NULL);
 }
 
