@@ -118,6 +118,7 @@ class Expiry(unittest.TestCase):
                 took = (time.monotonic() - at) * 1000
                 self.assertLess(max(node.call("DBSIZE") for node in cluster.nodes), 2)  # At most the probe's.
                 time.sleep(1)
+                wait_until("the probe has enough samples", lambda: len(probe.between(at, time.monotonic())) > 100)
                 done = time.monotonic()
             self.judge(f"around FLUSHALL of {count} keys ({took:.1f} ms)", probe.between(at - 2, at), probe.between(at, done))
             self.judge_turns(cluster, turns)
