@@ -6,7 +6,7 @@ from plan import Kind, Step
 # steps use it meanwhile.
 LOAD_MAX = 0.7
 # The CPUs that a step is charged at least. A low average hides bursts, such as the start of a cluster.
-SHARE_MIN = {Kind.BESIDE: 0.2, Kind.BUSY: 0.6}
+SHARE_MIN = {Kind.BESIDE: 0.15, Kind.BUSY: 0.5}
 
 
 def share(step: Step) -> float:
