@@ -226,12 +226,17 @@ check_lint_tests() {
     lint_since_clean lint-tests "${1:-}" "$files" '--checks=-clang-analyzer-*'
 }
 
+# The distinct compile commands of build/clang, without what depends on the source or on the checkout.
+clang_flags() {
+    grep '"command":' build/clang/compile_commands.json | sed -E 's/ -o .*//; s,(-I|=[\\"]*)/[^ ]*,\1,g' | LC_ALL=C sort -u
+}
+
 # lint_since_clean STEP MODE FILES [OPTION...]: lints those of FILES that may have changed since the step last passed
 # (tests/runner/linted.txt), or all of them if MODE is `deep`. Logs the commit for `tests/run --record` if they pass.
 lint_since_clean() {
     local files=$3 settings commit='' head
     [ -n "$files" ] || { echo 'no sources found' && return 1; }
-    settings=$(clang-tidy --version | grep -m 1 -oE '[0-9]+(\.[0-9]+)+')/${depth:-}
+    settings=$(clang-tidy --version | grep -m 1 -oE '[0-9]+(\.[0-9]+)+')/${depth:-}/$(clang_flags | cksum | cut -d ' ' -f 1)
     head=$([ -n "$(git status --porcelain)" ] || git rev-parse --short=12 HEAD)
     [ "$2" = deep ] || commit=$(awk -v step="$1" -v with="$settings" '$1 == step && $3 == with { print $2 }' tests/runner/linted.txt)
     if [ -n "$commit" ]; then files=$(python3 tests/runner/changed.py "$commit" <<<"$files") || return 1; fi

@@ -3,8 +3,8 @@
     changed.py COMMIT <SOURCES
 
 Run it at the top of the repository. It prints each source that differs from COMMIT or includes, at any depth, a file
-that does. Comments count, since they can suppress a finding. It prints all sources if the checks or the compiler flags
-may have changed, or if the history lacks COMMIT.
+that does. Comments count, since they can suppress a finding. It prints all sources if the checks have changed, or if
+the history lacks COMMIT. The caller must compare the compiler flags.
 """
 
 import functools
@@ -14,7 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-SETTINGS = re.compile(r"(.*/)?(\.clang-tidy|CMakeLists\.txt)|deploy/cmake/.*\.cmake")
+SETTINGS = re.compile(r"(.*/)?\.clang-tidy")
 INCLUDE = re.compile(r'^\s*#\s*include\s*(?:["<]([^">]+)[">]|(\w))', re.MULTILINE)
 COMPUTED = "a macro"  # Stands for an include whose file is not known here, and always counts as changed.
 
