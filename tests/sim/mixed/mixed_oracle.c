@@ -26,12 +26,14 @@ struct oracle {
     struct resp_reply reply;
 };
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): a declaration takes none. */
 #define EACH_OP(op, list)                                                                          \
     for (struct mixed_op **at = (struct mixed_op **)(list)->data, *op = NULL;                      \
          at != NULL && (uint8_t *)at < (list)->data + (list)->size && (op = *at) != NULL; at++)
 #define EACH_KEY(key, keys)                                                                        \
     for (uint64_t left = (keys), key = 0;                                                          \
          left != 0 && (key = (uint64_t)__builtin_ctzll(left)) < MIXED_KEYS; left &= left - 1)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 static struct slice name_of(const struct oracle *oracle, uint64_t key)
 {
