@@ -251,7 +251,9 @@ static void lock_databases(const struct run *run)
         slot_count += ownership_slot_count(shard, stored);
         locked |= 1u << stored;
     }
-    /* Otherwise a key could expire here, and a write follow in a shard that is locked later. */
+    /* Otherwise a key could expire here, and a write follow in a shard that is locked later. Only applied TTLs are
+     * observed. */
+    job_await_applied(job);
     for (uint32_t stored = 0; stored < SPACE_DATABASES; stored++) {
         if (run->operation->kind == OPERATION_LOCK && (locked >> stored & 1) != 0)
             job_observe_all(job, stored);
