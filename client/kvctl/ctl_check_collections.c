@@ -208,5 +208,6 @@ enum ctl_exit ctl_check_collections(const struct ctl *ctl, bool repairs, int64_t
     return ctl_complain(ctl, CTL_REFUSED, "corrupt",
                         "%scorrupt collections: %" PRIu64 "; %s" ADVICE, check.where,
                         check.corrupt_count - check.repaired_count,
-                        repairs ? "" : "`kvctl check --repair` keeps the elements that are left; ");
+                        repairs ? "run the repair as a user who may read and write these keys; "
+                                : "`kvctl check --repair` keeps the elements that are left; ");
 }

@@ -7,6 +7,7 @@
 #include "node/core_inner.h"
 #include "node/shard/ownership.h"
 #include "node/shard/ownership_guard.h"
+#include "node/types/collection.h"
 #include "node/util/glob.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
@@ -592,10 +593,14 @@ static enum query_result next_stage(struct query *query, struct eval *eval)
         if (query->done == 0) resp_put_null_array(eval->out, eval->protocol);
     } else if (query->has_subkeys && query->count == 0) {
         query_put_header(query, eval); /* A stream without entries. */
+    } else if (query->done < query->count && query->has_subkeys &&
+               query->reply_begin != UINT64_MAX) {
+        eval->out->size = query->reply_begin;
+        return query_error(eval, COLLECTION_CORRUPT_TEXT);
     } else if (query->done < query->count) {
         logger_write(eval->core, CONFIG_ERROR, "range_inconsistent",
                      "a range at revision %" PRIu64 " had %" PRIu64 " keys, and %" PRIu64
-                     " when it was sent",
+                     " when it was sent; run kvctl check",
                      query->revision, query->count, query->done);
         eval->session->closing = true;
     }
@@ -717,6 +722,7 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     if (budget > shard->budget.query_left) budget = shard->budget.query_left;
     const int64_t given = budget;
     const uint64_t before = session_end(session);
+    query->reply_begin = query->has_begun ? UINT64_MAX : eval.out->size;
     const enum query_result result = run_slice(query, &eval, &budget);
     shard->budget.query_left -= given - budget;
     if (session_end(session) != before || result == QUERY_DONE) {

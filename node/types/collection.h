@@ -16,6 +16,10 @@
 #include "node/shard/task.h"
 #include "storage/metadata.h"
 
+#define COLLECTION_CORRUPT_TEXT                                                                    \
+    "ERR the collection stored at this key is corrupt: run kvctl check --repair to keep the "      \
+    "elements that are left, or delete the key"
+
 struct collection;
 struct collection_walk;
 

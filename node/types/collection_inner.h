@@ -18,10 +18,6 @@
 #include "node/types/collection.h"
 #include "storage/base/hashtable.h"
 
-#define COLLECTION_CORRUPT_TEXT                                                                    \
-    "ERR the collection stored at this key is corrupt: run kvctl check --repair to keep the "      \
-    "elements that are left, or delete the key"
-
 #define COLLECTION_POSITION_SIZE_MAX 256u /* A list is renumbered at this position size. */
 #define WALK_SUBKEYS 128u /* A flag of collection_raw_walk(): omit the entries in blocks. */
 

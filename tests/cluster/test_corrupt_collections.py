@@ -85,8 +85,9 @@ class Check(Case):
             self.assertEqual(10, sum(shard["collections"]["checked"] for shard in report["shards"]))
             self.assertEqual({kind: (DATABASES[kind], key, False) for kind, key in KEYS.items()},
                              {kind: (row["db"], row["key"], row["repaired"]) for kind, row in findings(report).items()})
-            with self.assertRaisesRegex(ReplyError, "kvctl check --repair"):
-                node.call("HGETALL", KEYS["hash"])
+            for command in "HGETALL", "KV.GET":
+                self.assertRaisesRegex(ReplyError, "kvctl check --repair", node.call, command, KEYS["hash"])
+            self.assertIn("kvctl check --repair", self.kvctl(cluster, 1, "get", KEYS["list"]).stderr)
 
             self.assertEqual({kind: (True, 2, COUNT) for kind in KEYS},
                              {kind: (row["repaired"], row["kept"], row["lost"])
@@ -104,6 +105,7 @@ class Check(Case):
             login = ("--user", "auditor", "--pass", "secret")
             done = self.kvctl(cluster, 1, *login, "-o", "json", "check", "--repair")
             self.assertIn("NOPERM", done.stderr)
+            self.assertIn("as a user who may read and write", done.stderr)
             self.assertEqual({kind: ("queue" if kind == "list" else None, False) for kind in KEYS},
                              {kind: (row.get("key"), row["repaired"])
                               for kind, row in findings(json.loads(done.stdout)).items()})

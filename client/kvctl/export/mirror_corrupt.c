@@ -4,7 +4,7 @@
 #include <inttypes.h>
 
 #define REPAIR_ADVICE                                                                              \
-    "`kvctl check --repair` on the source cluster keeps the elements that are left"
+    "`kvctl check --repair` on a running cluster with this data keeps the elements that are left"
 
 /* Reports the key if it is corrupt. */
 static bool is_corrupt(struct mirror *mirror, uint32_t database, const struct dataset_item *item)
