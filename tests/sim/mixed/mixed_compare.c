@@ -21,6 +21,7 @@ struct trial {
     struct mixed_op *op;
     uint64_t end_ms; /* The operation has taken effect by then. */
     uint64_t hidden;
+    const struct mixed_comparison *comparison;
     const struct mixed_part *part;
     struct slice args[MIXED_ARGS_MAX];
 };
@@ -33,13 +34,28 @@ static const struct mixed_timer *timer_of(const struct mixed *mixed, int64_t ttl
     return mixed_form_timer(mixed, (uint32_t)(ttl_ms / 1000 - MIXED_TIMER_FIRST_S));
 }
 
+/* Each shard of a transaction has a time of its own, so a copy between them can shorten a TTL by the transaction's
+ * duration. Remove this allowance with issue 44. */
+static int64_t copying_ms(const struct mixed *mixed, uint64_t from_ms, uint64_t to_ms)
+{
+    struct mixed_op *const *copies = (struct mixed_op *const *)mixed->copies.data;
+    uint64_t sum_ms = 0;
+    for (uint64_t i = 0; i < mixed->copies.size / sizeof(void *); i++) {
+        if (copies[i]->committed_ms >= from_ms && copies[i]->sent_ms <= to_ms)
+            sum_ms += copies[i]->committed_ms - copies[i]->sent_ms;
+    }
+    return (int64_t)sum_ms;
+}
+
 static int64_t earliest_ms(const struct mixed *mixed, const struct mixed_timer *timer)
 {
     const struct mixed_features *features = &mixed->features;
     const int64_t drift_ms = features->has_drift ? DRIFT_MS : 0;
     if (timer->unit == 'a')
         return features->has_faults ? 0 : (int64_t)timer->ms - WALL_CLOCK_MS - drift_ms;
-    return (int64_t)(mixed_op_at(mixed, timer->op)->sent_ms + timer->ms) - ROUNDING_MS - drift_ms;
+    const uint64_t set_ms = mixed_op_at(mixed, timer->op)->sent_ms;
+    return (int64_t)(set_ms + timer->ms) - ROUNDING_MS - drift_ms -
+           copying_ms(mixed, set_ms, set_ms + timer->ms);
 }
 
 /* An outage extends a TTL by any amount. */
@@ -291,6 +307,10 @@ static bool is_right_key(const struct trial *trial, const struct resp_node *actu
     const struct mixed_reference_key key = mixed_reference_find(
         trial->mixed->reference, trial->part->database, trial->args[1]);
     if (key.is_string) return is_same(trial, actual, call(trial));
+    /* An earlier command of the transaction has deleted expired fields, which changes the revision. */
+    if (actual->kind == RESP_ERROR)
+        return (trial->comparison->expired & trial->part->keys) != 0 &&
+               mixed_has_text(actual->text, "the revision is not known");
     return actual->kind == RESP_ARRAY ||
            (actual->kind == RESP_NULL &&
             mixed_compare_is_due(trial->mixed, key.field_ttl_ms, trial->end_ms));
@@ -377,6 +397,7 @@ bool mixed_compare_op(struct mixed *mixed, struct mixed_op *op, const struct res
     trial.op = op;
     trial.end_ms = op->committed_ms != MIXED_NEVER ? op->committed_ms : op->answered_ms;
     trial.hidden = 0;
+    trial.comparison = comparison;
     if (op->wrapper == MIXED_TXN) {
         if (reply->kind != RESP_ARRAY || reply->count != 2 || reply[1].integer != 1) return false;
         reply += 2;

@@ -89,6 +89,8 @@ struct mixed {
     bool is_stopping;
     struct buf ops;    /* Pointers, in the order of sending. */
     struct buf events; /* struct mixed_event, in commit order. */
+    struct buf
+        copies; /* Pointers to the committed transactions that may have copied a TTL to another shard. */
     /* mixed_order.c */
     struct buf candidates; /* Pointers to the operations that may still be executed. */
     struct buf executions;
@@ -104,6 +106,11 @@ static inline uint64_t mixed_now_ms(const struct mixed *mixed)
 {
     return mixed->sim->now / SIM_MS;
 }
+static inline bool mixed_has_text(struct slice text, const char *part)
+{
+    return memmem(text.data, text.size, part, strlen(part)) != NULL;
+}
+
 static inline uint32_t mixed_op_count(const struct mixed *mixed)
 {
     return (uint32_t)(mixed->ops.size / sizeof(void *));

@@ -121,10 +121,8 @@ static bool may_apply(const struct oracle *oracle, enum mixed_check check,
 static bool may_be_too_big(const struct mixed_op *op, struct slice error)
 {
     const bool can_block = (op->parts[0].command->flags & CMD_BLOCKS) != 0;
-    const char *word = op->wrapper != MIXED_ONCE ? "with 'swapdb'"
-                       : can_block               ? "TOOBIG"
-                                                 : "for KV.ONCE";
-    return memmem(error.data, error.size, word, strlen(word)) != NULL;
+    return mixed_has_text(error, "with 'swapdb'") ||
+           (op->wrapper == MIXED_ONCE && (can_block || mixed_has_text(error, "for KV.ONCE")));
 }
 
 /* Checks the errors in @reply that Redis would not have given. */
@@ -184,10 +182,12 @@ static bool is_watch_broken(const uint64_t *positions, const struct mixed_op *op
 /* EXEC also aborts for a write that the leader has executed but not yet appended to its log. */
 static bool is_watch_raced(const struct oracle *oracle, const struct mixed_op *op)
 {
-    for (uint32_t id = op->watch->id; id < mixed_op_count(oracle->mixed); id++) {
+    for (uint32_t id = 0; id < mixed_op_count(oracle->mixed); id++) {
         const struct mixed_op *other = mixed_op_at(oracle->mixed, id);
         if (other->sent_ms > op->answered_ms) break;
-        if (other->committed_ms != MIXED_NEVER && (other->keys & op->watch->keys) != 0) return true;
+        if (other->committed_ms != MIXED_NEVER && other->committed_ms >= op->sent_ms &&
+            (other->keys & op->watch->keys) != 0)
+            return true;
     }
     return false;
 }
