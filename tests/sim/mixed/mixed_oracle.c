@@ -179,14 +179,17 @@ static bool is_watch_broken(const uint64_t *positions, const struct mixed_op *op
     return false;
 }
 
-/* EXEC also aborts for a write that the leader has executed but not yet appended to its log. */
+/* EXEC also aborts for a write that the leader has executed but not yet appended to its log, and for a SWAPDB
+ * that it has rolled back. */
 static bool is_watch_raced(const struct oracle *oracle, const struct mixed_op *op)
 {
     for (uint32_t id = 0; id < mixed_op_count(oracle->mixed); id++) {
         const struct mixed_op *other = mixed_op_at(oracle->mixed, id);
         if (other->sent_ms > op->answered_ms) break;
-        if (other->committed_ms != MIXED_NEVER && other->committed_ms >= op->sent_ms &&
-            (other->keys & op->watch->keys) != 0)
+        if ((other->keys & op->watch->keys) == 0) continue;
+        if (other->committed_ms != MIXED_NEVER && other->committed_ms >= op->sent_ms) return true;
+        if (other->answered_ms >= op->watch->sent_ms && other->reply.size > 0 &&
+            mixed_has_text(buf_slice(&other->reply), "with 'swapdb'"))
             return true;
     }
     return false;
