@@ -206,7 +206,6 @@ static void follow_role(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     } else if (shard->leaderless_ms == 0) {
         shard->leaderless_ms = now_ms;
     }
-    if (shard->was_ready) expiry_begin(shard, now_ms, wall_ms);
 }
 
 /* Long turns back to back would cost the leadership: others get twice as long as the last one took. */
@@ -236,6 +235,10 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     rest(shard, now_ms);
     shard->retired_effects = 0;
     follow_role(shard, now_ms, wall_ms);
+    /* A new leader must know the locks of a large transaction before it deletes anything. */
+    if (shard->jobs.roll_forward != NULL || store_has_commit_record(shard->store))
+        roll_forward_refresh(shard);
+    if (shard->was_ready) expiry_begin(shard, now_ms, wall_ms);
     budget_begin_iteration(&shard->budget);
     if (shard->memory.is_defragmenting) memory_defrag(shard, now_ms);
     if (shard->was_ready)
@@ -246,8 +249,6 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     if (fetches->more || !list_empty(&fetches->active) || !list_empty(&fetches->orphans))
         turn_fetches(shard);
     if (shard->jobs.count > 0 || jobs_have_memory_to_free(&shard->jobs)) jobs_turn(shard);
-    if (shard->jobs.roll_forward != NULL || store_has_commit_record(shard->store))
-        roll_forward_refresh(shard);
 }
 
 bool shard_ready(const struct shard *shard)

@@ -1,4 +1,6 @@
 /* test_roll_forward.c - large transactions: prewrite, commit point, roll forward, and the locks in between. */
+#include <inttypes.h>
+
 #include "node/shard/view.h"
 #include "tests/node/trio.h"
 #include "tests/node/turn_fixture.h"
@@ -303,6 +305,27 @@ TEST(roll_forward, the_next_leader_completes_or_discards_it_wherever_the_old_one
         trio_close(&trio);
     }
     assert_true(outcomes[0] > 0 && outcomes[1] > 0);
+}
+
+/* It applies the commit record, takes over, and lowers the offset of the wall clock, all in one iteration. */
+TEST(roll_forward, a_new_leader_whose_clock_is_behind_does_not_expire_a_locked_key)
+{
+    char line[64];
+    trio_open(&trio);
+    for (int at = 0; at < NODES; at++) trio.members[at].config.entry_effects_max = ENTRY_EFFECTS;
+    const struct core *first = trio.members[0].core;
+    (void)snprintf(line, sizeof line, "set lease x pxat %" PRIu64 "\r\n", first->wall_ms + 200);
+    assert_string_equal(trio_ask(&trio, 0, line, 20), "+OK\r\n");
+    say(&trio, 0, "eval \"" FILL "redis.call('persist', 'lease')\" 0\r\n");
+    for (int i = 0; i < 150 && !store_has_commit_record(first->shard.store); i++)
+        trio_run(&trio, 1);
+    assert_true(store_has_commit_record(first->shard.store));
+    assert_false(store_has_commit_record(trio.members[1].core->shard.store));
+    trio_stop_first(&trio);
+    trio.members[1].ahead_ms = -60000;
+    assert_true(trio_second_leads(&trio));
+    assert_string_equal(trio_ask(&trio, 1, "get lease\r\n", 600), "$1\r\nx\r\n");
+    trio_close(&trio);
 }
 
 TEST(roll_forward, a_leader_that_steps_down_acknowledges_what_it_has_committed)
