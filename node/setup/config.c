@@ -381,7 +381,8 @@ void config_defaults(struct config *config, const char *host_name)
                               .heap_size_max = UINT64_MAX,
                               .entry_effects_max = COMMAND_EFFECTS_MAX,
                               .slice_units = CONFIG_SLICE_UNITS,
-                              .task_effects_max = CONFIG_TASK_EFFECTS_MAX};
+                              .task_effects_max = CONFIG_TASK_EFFECTS_MAX,
+                              .sweep_interval_ms = CONFIG_SWEEP_INTERVAL_MS};
     for (uint32_t i = 0; i < config_row_count; i++) {
         const struct row *row = &config_rows[i];
         if (row->kind == KIND_ADVERTISE || row->kind == KIND_CLUSTER || row->kind == KIND_JOIN ||

@@ -22,6 +22,7 @@
 /* The values of two fields that only the simulator changes. */
 #define CONFIG_SLICE_UNITS 4096 /* For one task, or for all jobs together (node/shard/budget.h). */
 #define CONFIG_TASK_EFFECTS_MAX 4096u
+#define CONFIG_SWEEP_INTERVAL_MS 100u
 
 struct config_address {
     char host[ADDRESS_SIZE_MAX + 1]; /* empty: the listener is off */
@@ -103,6 +104,7 @@ struct config {
     uint32_t entry_effects_max; /* Not an option: more effects make a large transaction. */
     uint32_t slice_units;       /* Not an option: a task that does more work becomes a job. */
     uint32_t task_effects_max;  /* Not an option: more effects need a shadow collection. */
+    uint32_t sweep_interval_ms; /* Not an option: the time between runs of active expiry. */
     uint64_t index_name_size;
     uint64_t range_tombstone_count;
     uint64_t retention_size;

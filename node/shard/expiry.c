@@ -5,7 +5,6 @@
 #include "node/shard/shard.h"
 #include "storage/offsets.h"
 
-#define SWEEP_INTERVAL_MS 100u
 /* How many expired keys are deleted per batch, and how often: 50,000 per second alongside client commands, which
  * hardly notice; four times as many when the node is idle or expiry falls behind. */
 #define SWEEP_EFFECTS_GENTLE 500u
@@ -181,7 +180,7 @@ NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
     struct expiry *expiry = &shard->expiry;
     uint32_t count = 0;
     uint32_t skips = 0;
-    expiry->sweep_ms = now_ms + SWEEP_INTERVAL_MS;
+    expiry->sweep_ms = now_ms + shard->config->sweep_interval_ms;
     if (!shard_may_delete(shard)) return;
     struct expired expired = expired_first_in(shard, shard->now, sweep_migrating(shard, now_ms));
     const bool is_gentle = sweeps_gently(shard, now_ms);
