@@ -936,6 +936,7 @@ CI = [
     "shards, two-phase commit: an intent is dropped after a timeout",
     "large: a follower ignores locks",
     "lock: a token is given twice",
+    "expiry, intents: a scan deletes a locked key",
 ]
 
 

@@ -3,10 +3,11 @@
 Each is assigned to random seeds of the mixed workload only, which must find it without a scenario.
 """
 
-SEEDS = ["sim --mixed --seed 1 --seeds 600"]
+SEEDS = ["sim --mixed --seed 1 --seeds 600"]  # Those of CI.
 IN_FLIGHT = "        if (lock->batch <= shard->batches.retired_number) continue;\n"
+SWEEP = "        delete_applied(shard, &expired);\n        /* The job's keys"
 # expiry_sweep() has just scheduled its next run.
-IS_SWEEPING = "(shard->expiry.sweep_ms == context_now_ms(shard->core) + 100)"
+IS_SWEEPING = "(shard->expiry.sweep_ms == context_now_ms(shard->core) + shard->config->sweep_interval_ms)"
 
 MUTANTS = [
     (
@@ -31,9 +32,13 @@ MUTANTS = [
     ),
     (
         "expiry, intents: active expiry deletes a key whose wide lock is in flight",
-        "node/shard/intents.c",
-        IN_FLIGHT,
-        IN_FLIGHT + f"        if {IS_SWEEPING} continue;\n",
+        "node/shard/expiry.c",
+        SWEEP,
+        """        const uint64_t locks_size = shard->intents.wide_in_flight.size;
+        shard->intents.wide_in_flight.size = 0;
+        delete_applied(shard, &expired);
+        shard->intents.wide_in_flight.size = locks_size;
+        /* The job's keys""",
         SEEDS,
     ),
 ]

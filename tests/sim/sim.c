@@ -618,7 +618,7 @@ static struct sim_node *add_core(struct sim *sim)
     node->net = sim_net_of(node);
     sim_disk_init(&node->disk, sim_below(sim, ~0ull));
     node->disk.latency_min = 50;
-    node->disk.latency_max = 1500;
+    node->disk.latency_max = sim->disk_latency_max;
     node->disk.cold_percent = 30;
     sim_host_bind(node, &node->net);
     return node;
@@ -637,6 +637,7 @@ struct sim *sim_create(const struct sim_options *options)
     sim->prng = prng_seed(hash64(&options->seed, sizeof options->seed));
     sim->now = SIM_SECOND;
     sim->slice_time = 20;
+    sim->disk_latency_max = 1500;
     sim->shard_count = 1;
     check_owner_init(sim, &sim->shards[0]);
     sim->node_count = options->nodes;

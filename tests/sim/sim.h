@@ -200,10 +200,11 @@ struct sim {
      * effect belongs to a transaction that an earlier entry has committed. */
     void (*on_commit)(struct sim *sim, struct sim_shard *shard, const struct record *record,
                       const struct effect *effect, bool is_deferred);
-    uint64_t slice_time;  /* How long an iteration takes if the next one follows at once. */
-    uint64_t quiet_until; /* Nobody but these asks for anything. */
-    bool has_faults;      /* the storm is on */
-    uint64_t calm_until;  /* but has no further fault before */
+    uint64_t slice_time;       /* How long an iteration takes if the next one follows at once. */
+    uint64_t disk_latency_max; /* Of the cores that are added from now on. */
+    uint64_t quiet_until;      /* Nobody but these asks for anything. */
+    bool has_faults;           /* the storm is on */
+    uint64_t calm_until;       /* but has no further fault before */
     bool has_failed;
     char failure[512];
     uint32_t patient;   /* the node whose disk may lose something for good */

@@ -71,23 +71,28 @@ static void choose_thresholds(struct mixed *mixed)
 {
     struct sim *sim = mixed->sim;
     struct config chosen = sim->nodes[0].config;
-    if (one_in(mixed, 2)) chosen.entry_effects_max = CHOOSE(mixed, 1, 1, 4, 20);
+    if (!one_in(mixed, 3)) chosen.entry_effects_max = CHOOSE(mixed, 1, 1, 1, 4, 20);
     if (one_in(mixed, 2)) chosen.slice_units = CHOOSE(mixed, 8, 40, 200);
     if (one_in(mixed, 2)) chosen.task_effects_max = CHOOSE(mixed, 24, 60);
+    if (one_in(mixed, 2)) chosen.sweep_interval_ms = 1;
     if (one_in(mixed, 2)) chosen.index_name_size = CHOOSE(mixed, 8, 40);
     if (one_in(mixed, 2)) chosen.range_tombstone_count = CHOOSE(mixed, 0, 2, 10);
     if (one_in(mixed, 2)) {
         chosen.block_entry_count = CHOOSE(mixed, 2, 3, 4);
         chosen.block_after_ms = CHOOSE(mixed, 0, 0, 100);
     }
-    if (mixed->features.has_index_limit) chosen.max_index_memory = CHOOSE(mixed, 8, 30, 100) * KIB;
+    if (mixed->features.has_index_limit) chosen.max_index_memory = CHOOSE(mixed, 16, 30, 100) * KIB;
     if (one_in(mixed, 3)) chosen.memory_size = 128 * MIB; /* The growth of commands is measured. */
     sim->slice_time = CHOOSE(mixed, 20, 300, 1000);
+    /* Slow disks keep more batches in flight, for longer. */
+    sim->disk_latency_max = CHOOSE(mixed, 1500, 1500, 10 * SIM_MS, 30 * SIM_MS);
     for (uint32_t i = 0; i < sim->node_count; i++) {
         struct config *config = &sim->nodes[i].config;
+        sim->nodes[i].disk.latency_max = sim->disk_latency_max;
         config->entry_effects_max = chosen.entry_effects_max;
         config->slice_units = chosen.slice_units;
         config->task_effects_max = chosen.task_effects_max;
+        config->sweep_interval_ms = chosen.sweep_interval_ms;
         config->index_name_size = chosen.index_name_size;
         config->range_tombstone_count = chosen.range_tombstone_count;
         config->block_entry_count = chosen.block_entry_count;

@@ -99,6 +99,7 @@ static void send_next(struct mixed_client *client)
             disconnect(client);
             return;
         }
+        client->watch = NULL;
         sim_note(mixed->sim, "operation %u connects to n%u", client->next,
                  client->session->conn->to + 1);
         set_up_connection(client);
