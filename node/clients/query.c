@@ -100,11 +100,12 @@ static enum query_result use_token(struct query *query, struct eval *eval)
     return QUERY_AGAIN;
 }
 
-/* The query keeps its read index. If it started over, each confirmation would trigger the next attempt. */
+/* The query starts over only afterwards. Otherwise each confirmation of a read index would trigger the next attempt. */
 static enum query_result wait_for_intents(struct query *query, struct eval *eval)
 {
     if (eval->session->head.task.is_long) return QUERY_MORE; /* It goes to the leader instead. */
     eval->waits = false;
+    query->has_awaited_intents = true;
     query->database = eval->database;
     (void)query_wait_for_locks(query);
     return QUERY_MORE;
@@ -122,6 +123,11 @@ static enum query_result choose_revision(struct query *query, struct eval *eval)
     if (!query->options.has_at &&
         !ownership_await_intents(eval, query->kind != QUERY_KEYS ? range : NULL))
         return eval->waits ? wait_for_intents(query, eval) : QUERY_DONE;
+    if (query->has_awaited_intents) {
+        /* Keys may have expired meanwhile. Only a new read index covers the intents that renew them. */
+        eval->core->more = eval->waits = true;
+        return QUERY_MORE;
+    }
     query->ownership_version = ownership_version(eval->shard, eval->selected);
     query->revisions = ownership_revisions(eval->shard, eval->selected, eval->database, key);
     const uint64_t newest = store_newest_revision(eval->shard->store) + query->revisions.offset;

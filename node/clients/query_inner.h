@@ -69,7 +69,8 @@ struct query {
         struct store_past *pasts[QUERY_PASTS]; /* For subkeys; NULL: nothing to read there. */
     };
     bool is_blocked; /* A value is being read from disk. */
-    bool has_begun;  /* Part of the range has been sent. */
+    bool has_awaited_intents;
+    bool has_begun; /* Part of the range has been sent. */
     uint64_t
         reply_begin; /* In eval.out, if none of the reply precedes this slice; otherwise UINT64_MAX. */
     bool has_sent;       /* Output was sent in this slice. */
