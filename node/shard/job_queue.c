@@ -184,7 +184,9 @@ static bool is_taken(const struct job *job, uint32_t database, struct slice key)
         if (!excludes(other, job)) continue;
         const bool is_held = job_holds(other, database, key);
         if (is_held) job_wound(job, other);
-        result |= is_held || (wants_first(other, job, database) && !reserved_key(key));
+        /* A database lock does not cover reserved keys, but it is not granted while one is locked. */
+        const bool is_exempt = reserved_key(key) && (other->held_all >> database & 1) != 0;
+        result |= is_held || (wants_first(other, job, database) && !is_exempt);
     }
     HASHTABLE_EACH(struct job_lock, lock, &shard->distributed.locks, hash, link) {
         if (!excludes(lock->job, job) || !is_for(lock, database, key)) continue;
