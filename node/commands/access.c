@@ -327,8 +327,13 @@ void access_receive_denial(struct core *core, struct slice bytes)
 const char *access_deny(struct core *core, const struct session *session,
                         struct access_verdict verdict, const char *context, char *text)
 {
-    if (verdict.reason == DENIAL_AUTH)
-        return users_are_unknown(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT;
+    if (verdict.reason == DENIAL_AUTH) {
+        /* A shard's leader may not yet have applied the creation of a user that the client's node has. */
+        const bool is_behind = session_is_proxy(session) &&
+                               session->login->created_version > core->users.version;
+        return is_behind || users_are_unknown(&core->users) ? ACCESS_BEHIND_TEXT
+                                                            : ACCESS_NOAUTH_TEXT;
+    }
     if (verdict.is_costly)
         return "TOOBIG matching these keys against the user's patterns takes too long: send fewer "
                "keys";
