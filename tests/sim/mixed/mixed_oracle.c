@@ -11,6 +11,7 @@
 #include "tests/sim/mixed/mixed_reference.h"
 
 #define SHOWN_SIZE 60u
+#define OPEN_BATCH_MS 100u /* How long a change waits for the log on a slow disk. */
 
 struct oracle {
     struct mixed *mixed;
@@ -179,10 +180,16 @@ static bool is_watch_broken(const uint64_t *positions, const struct mixed_op *op
     return false;
 }
 
-/* EXEC also aborts for a write that the leader has executed but not yet appended to its log, and for a SWAPDB
+/* EXEC also aborts for a change that the leader has executed but not yet appended to its log, and for a SWAPDB
  * that it has rolled back. */
 static bool is_watch_raced(const struct oracle *oracle, const struct mixed_op *op)
 {
+    const struct mixed_event *events = (const struct mixed_event *)oracle->mixed->events.data;
+    for (uint64_t at = op->answered_position; at < mixed_position(oracle->mixed); at++) {
+        if (events[at].kind == MIXED_WRITE) continue;
+        if (events[at].time_ms > op->answered_ms + OPEN_BATCH_MS) break;
+        if ((op->watch->keys >> events[at].key & 1) != 0) return true;
+    }
     for (uint32_t id = 0; id < mixed_op_count(oracle->mixed); id++) {
         const struct mixed_op *other = mixed_op_at(oracle->mixed, id);
         if (other->sent_ms > op->answered_ms) break;
