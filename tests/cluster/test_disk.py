@@ -17,7 +17,7 @@ from history import Load
 class FailingDisk(unittest.TestCase):
     """One call of the leader's disk fails: it must end with exit code 3 and nothing acknowledged may be lost."""
 
-    def fail_once_each(self, calls, countdowns, error):
+    def fail_once_each(self, calls, countdowns, error, name=""):
         with Cluster(start=False, **SMALL) as cluster:
             faults = {node: faultio.Faults(node) for node in cluster.nodes}
             for node in cluster.nodes:
@@ -28,7 +28,7 @@ class FailingDisk(unittest.TestCase):
                 for countdown in countdowns:
                     load.wait_ok(60)
                     victim = cluster.leader()
-                    faults[victim].arm(calls, faultio.ERROR, countdown, error)
+                    faults[victim].arm(calls, faultio.ERROR, countdown, error, name)
                     wait_until("the call fails", lambda: faults[victim].hits == 1)
                     # At once: the longer it lives, the more it may do upon a disk that lost something.
                     self.assertEqual(EXIT_DISK, victim.wait_exit(2), victim.log_tail())
@@ -66,7 +66,27 @@ class FailingDisk(unittest.TestCase):
 
     def test_f08_sync_fails_with_enospc(self):
         # Delayed allocation: what was reserved is gone after all. It must be treated like any failed sync.
-        self.fail_once_each(faultio.SYNC, (1, 5) if harness.LONG else (5,), errno.ENOSPC)
+        self.fail_once_each(faultio.SYNC, (1, 5) if harness.LONG else (5,), errno.ENOSPC, ".log")
+
+    def test_f11_enospc_in_the_sync_of_the_expected_file_is_retried(self):
+        # Unlike a segment, this file holds no acknowledged data, and the retry rewrites the whole copy.
+        with Cluster(1, start=False, **SMALL) as cluster:
+            node = cluster.nodes[0]
+            faults = faultio.Faults(node)
+            node.start(environment=faults.environment).wait_serving()
+            faults.arm(faultio.SYNC, faultio.ERROR, 1, errno.ENOSPC, "/expected")
+            written = 0
+            while faults.hits == 0:
+                self.assertLess(written, 400, "no segment was created")
+                with contextlib.suppress(ReplyError):  # NOSPACE, once the fault has occurred
+                    data.fill(node, "before", 1, 3000, start=written)
+                    written += 1
+            wait_until("it has space again", lambda: "the disk has space again" in node.log())
+            data.fill(node, "after", 200, 3000)
+            node.kill()
+            node.start().wait_serving()
+            data.verify(node, "before", written, 3000)
+            data.verify(node, "after", 200, 3000)
 
     def test_f04_short_and_interrupted_calls_are_continued(self):
         with Cluster(1, start=False, **SMALL) as cluster:
