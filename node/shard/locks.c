@@ -115,6 +115,14 @@ void locks_wake_foreign(struct core *core, uint32_t database, const struct owner
     }
 }
 
+/* Whether @wait is the first in its queue, and its key may have changed since it last tried. */
+static bool should_retry(const struct batches *batches, const struct lock_wait *wait)
+{
+    return wait->is_first &&
+           (wait->since == 0 ||
+            batches_touched(batches, wait->space, buf_slice(&wait->name), wait->since, true));
+}
+
 void locks_turn(struct core *core)
 {
     struct locks *locks = &core->locks;
@@ -128,12 +136,7 @@ void locks_turn(struct core *core)
     locks->change_count = batches->change_count;
     locks->deadline_ms = UINT64_MAX;
     LIST_EACH(struct lock_wait, wait, &locks->all, all) {
-        const bool is_over = core->now_ms >= wait->until_ms;
-        const bool is_changed = wait->is_first &&
-                                (wait->since == 0 ||
-                                 batches_touched(batches, wait->space, buf_slice(&wait->name),
-                                                 wait->since, true));
-        if (is_over || is_changed) {
+        if (core->now_ms >= wait->until_ms || should_retry(batches, wait)) {
             wake(core, wait);
         } else if (wait->until_ms < locks->deadline_ms) {
             locks->deadline_ms = wait->until_ms;
@@ -144,7 +147,13 @@ void locks_turn(struct core *core)
 uint64_t locks_deadline(const struct core *core)
 {
     const struct locks *locks = &core->locks;
+    const struct batches *batches = &core->shard.batches;
     if (locks->count == 0) return UINT64_MAX;
-    if (locks->change_count != core->shard.batches.change_count) return core->now_ms;
+    if (locks->change_count == batches->change_count) return locks->deadline_ms;
+    /* The count alone is no reason for another iteration: a transaction that waits for a key raises
+     * it in every iteration, with the writes that it then rolls back. */
+    LIST_EACH(struct lock_wait, wait, &locks->all, all) {
+        if (should_retry(batches, wait)) return core->now_ms;
+    }
     return locks->deadline_ms;
 }
