@@ -229,6 +229,8 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
 
     const enum task_end end = head->job->task.end;
     const bool is_ordinary = !job_is_distributed(head->job);
+    /* A blocking command may commit, for example a new consumer, and then go on waiting. */
+    const bool is_committed = head->job->task.is_committed;
     head->job->is_complete = end == TASK_DONE || end == TASK_FAILED;
     if (head->job->is_complete) move_result(head->job, eval);
     if (end == TASK_WAITS)
@@ -240,7 +242,7 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     if (end == TASK_LOCKED && !is_ordinary)
         head->restart->retry_ms = context_now_ms(eval->core) + 1;
     job_drop(head->job);
-    if (end == TASK_DONE) roll_forward_refresh(eval->shard);
+    if (is_committed) roll_forward_refresh(eval->shard);
     if (end == TASK_LOCKED && is_ordinary && eval->shard->jobs.distributed_count > 0) {
         ownership_note_locked(eval);
     } else if (end == TASK_LOCKED && is_ordinary && eval->shard->intents.databases != 0) {

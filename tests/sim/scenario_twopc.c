@@ -200,3 +200,21 @@ TEST(twopc, transaction_queues_behind_a_roll_forward)
     EXPECT_EQ(coordinator->distributed.stats.restart_count, restart_count);
     scenario_end(sim);
 }
+
+/* The command commits its new consumer, and then blocks instead of replying. */
+TEST(twopc, large_commit_of_a_blocking_command_locks_its_keys)
+{
+    struct sim *sim = begin(49);
+    struct sim_session *reader = scenario_connect(sim, COORDINATOR);
+    struct sim_session *writer = scenario_connect(sim, COORDINATOR);
+    const struct shard *coordinator = leader_of(sim, COORDINATOR);
+    EXPECT_TEXT(scenario_call(writer, "XGROUP CREATE {c}s g $ MKSTREAM"), OK_REPLY);
+    EXPECT_TEXT(scenario_call(writer, "XGROUP CREATE {p}s g $ MKSTREAM"), OK_REPLY);
+    sim_shard_leader(sim, COORDINATOR)->config.entry_effects_max = 1;
+    sim_session_send(reader, "XREADGROUP GROUP g new BLOCK 50 STREAMS {c}s {p}s > >");
+    RUN_UNTIL(sim, batches_find(&coordinator->batches, RESERVED_SPACE, prewrite_key()).is_flying)
+    EXPECT_TEXT(scenario_call(writer, "XADD {c}s 1-1 f v"), "$3\r\n1-1\r\n");
+    sim_run_for(sim, 200);
+    EXPECT_TEXT(scenario_call(writer, "XLEN {c}s"), ":1\r\n");
+    scenario_end(sim);
+}
