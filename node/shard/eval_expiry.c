@@ -61,11 +61,20 @@ static void expire_now(struct eval *eval, struct slice key, uint64_t revision, u
     if (!eval->is_local) eval_saw(eval, shard->batches.open->number);
 }
 
+/* True if the intent on @key is still applied. Its resolution, in flight, has the transaction's earlier time. */
+static bool is_being_resolved(struct eval *eval, struct slice key)
+{
+    return !eval->is_local && eval->write_set == NULL && eval->shard->intents.databases != 0 &&
+           intents_block(eval, key);
+}
+
 void eval_note_expired(struct eval *eval, const struct keydir_info *info)
 {
     const struct batch_hit hit = batches_find(&eval->shard->batches, eval_space(eval, info->key),
                                               info->key);
-    if (!eval->is_local && (hit.is_flying || hit.is_hidden)) {
+    if (hit.is_flying && is_being_resolved(eval, info->key)) {
+        await_transaction(eval, info->key);
+    } else if (!eval->is_local && (hit.is_flying || hit.is_hidden)) {
         eval_saw(eval, hit.number); /* Whatever is in flight carries a stamp that is late enough. */
     } else if (eval->write_set != NULL) {
         write_set_note_expired(eval, info);

@@ -54,6 +54,32 @@ TEST(twopc_expiry, scans_neither_delete_nor_miss_a_key_with_a_later_intent)
     }
 }
 
+/* The scan waits for one write to be applied. The resolution follows that write, and is still in flight. */
+TEST(twopc_expiry, scan_sees_a_key_whose_renewal_is_being_resolved)
+{
+    struct sim *sim = begin(48);
+    struct sim_session *earlier = scenario_connect(sim, 0);
+    struct sim_session *reader = scenario_connect(sim, PARTICIPANT);
+    struct sim_session *writer = scenario_connect(sim, PARTICIPANT);
+    struct sim_session *client = scenario_connect(sim, 0);
+    set_expiring(sim);
+    stall(sim, BYSTANDER, TTL_MS + 40);
+    send_until(earlier, "MSET b 1 {p}other 1", PREPARED);
+    sim_run_for(sim, 10);
+    sim_session_send(reader, "SCAN 0 COUNT 1000");
+    sim_run_for(sim, 20);
+    stall(sim, COORDINATOR, TTL_MS + 100);
+    sim_session_send(client, "MULTI\r\nSET c 1\r\nPEXPIRE p 600000\r\nEXEC");
+    sim_run_for(sim, TTL_MS + 70);
+    stall(sim, PARTICIPANT, 80);
+    sim_session_send(writer, "SET {p}1 1");
+    const char *reply = receive(reader);
+    if (strstr(reply, ONE(p)) == NULL) fail_msg("%s", reply);
+    for (uint32_t k = 0; k < 3; k++) EXPECT_EQ(receive(client)[0], '+');
+    EXPECT_TEXT(receive(client), "*2\r\n+OK\r\n:1\r\n");
+    scenario_end(sim);
+}
+
 /* The locks of a staged write set are in the log, but the intent that makes them count is not yet. */
 static struct sim_session *prepare_staged(struct sim *sim, const char *line)
 {
