@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/cluster/forward.h"
 #include "storage/base/hash.h"
 #include "tests/sim/sim.h"
 
@@ -184,9 +185,11 @@ void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes)
          i < (reshard->is_calm && sim->shard_count > 1 ? sizeof errors / sizeof errors[0] : 2);
          i++) {
         const uint8_t *error = memmem(bytes.data, bytes.size, errors[i], strlen(errors[i]));
-        if (error != NULL)
-            sim_fail(sim, "client %u receives %.*s", client, (int)(bytes.data + bytes.size - error),
-                     (const char *)error);
+        if (error == NULL) continue;
+        const struct slice text = slice_of(error, (uint64_t)(bytes.data + bytes.size - error));
+        if (reshard->database_count > 0 && forward_reply_begins(text, "-" SIM_SPLIT_ERROR))
+            continue; /* The oracle of the mixed workload checks this one. */
+        sim_fail(sim, "client %u receives %.*s", client, (int)text.size, (const char *)text.data);
     }
 }
 

@@ -4,6 +4,9 @@
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define HEALTHY_PATIENCE_MS 10000u
+/* A healthy client also waits for this many disk operations: a simulated disk serves one read at a
+ * time, and every attempt of a transaction may read hundreds of elements. */
+#define HEALTHY_PATIENCE_READS 2000u
 #define FAULT_PATIENCE_MS 2500u
 #define PIPELINE_MAX 5u
 
@@ -62,8 +65,10 @@ static void begin_pipeline(struct mixed_client *client)
 {
     struct mixed *mixed = client->mixed;
     client->next = client->end = mixed_op_count(mixed);
+    const uint64_t healthy_ms = HEALTHY_PATIENCE_MS +
+                                HEALTHY_PATIENCE_READS * mixed->sim->disk_latency_max / 2 / SIM_MS;
     client->due_ms = mixed_now_ms(mixed) +
-                     (mixed->sim->has_faults ? FAULT_PATIENCE_MS : HEALTHY_PATIENCE_MS);
+                     (mixed->sim->has_faults ? FAULT_PATIENCE_MS : healthy_ms);
 }
 
 static void select_database(struct mixed_client *client, uint32_t database)

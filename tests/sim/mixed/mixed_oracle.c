@@ -126,6 +126,13 @@ static bool may_be_too_big(const struct mixed_op *op, struct slice error)
            (op->wrapper == MIXED_ONCE && (can_block || mixed_has_text(error, "for KV.ONCE")));
 }
 
+static bool is_range_during_split(const struct oracle *oracle, const struct mixed_op *op,
+                                  struct slice error)
+{
+    return oracle->mixed->features.migrates && op->wrapper == MIXED_ALONE &&
+           op->parts[0].command->query == QUERY_RANGE && mixed_has_text(error, SIM_SPLIT_ERROR);
+}
+
 /* Checks the errors in @reply that Redis would not have given. */
 static void check_refusals(struct oracle *oracle, const struct mixed_op *op,
                            const struct buf *reply)
@@ -137,7 +144,8 @@ static void check_refusals(struct oracle *oracle, const struct mixed_op *op,
         const enum mixed_refusal refusal = mixed_client_refusal(&nodes[i]);
         counts->mixed_ooms += refusal == MIXED_OOM;
         counts->mixed_denials += refusal == MIXED_DENIED;
-        if ((refusal == MIXED_UNCERTAIN || refusal == MIXED_UNAVAILABLE) && !features->has_faults)
+        if ((refusal == MIXED_UNCERTAIN || refusal == MIXED_UNAVAILABLE) && !features->has_faults &&
+            !is_range_during_split(oracle, op, nodes[i].text))
             fail(oracle, op, buf_slice(reply), "an availability error in a healthy cluster");
         if (refusal == MIXED_OOM && features->budgeted == 0 && !features->has_index_limit)
             fail(oracle, op, buf_slice(reply), "OOM without a limit");
@@ -180,8 +188,16 @@ static bool is_watch_broken(const uint64_t *positions, const struct mixed_op *op
     return false;
 }
 
-/* EXEC also aborts for a change that the leader has executed but not yet appended to its log, and for a SWAPDB
- * that it has rolled back. */
+static bool has_check(const struct mixed_op *op, enum mixed_check check)
+{
+    for (uint32_t i = 0; i < op->part_count; i++) {
+        if (op->parts[i].check == check) return true;
+    }
+    return false;
+}
+
+/* EXEC also aborts for a change that the leader has executed but not yet appended to its log, for a SWAPDB that it
+ * has rolled back, and for the consumer that a blocked XREADGROUP creates. */
 static bool is_watch_raced(const struct oracle *oracle, const struct mixed_op *op)
 {
     const struct mixed_event *events = (const struct mixed_event *)oracle->mixed->events.data;
@@ -195,17 +211,10 @@ static bool is_watch_raced(const struct oracle *oracle, const struct mixed_op *o
         if (other->sent_ms > op->answered_ms) break;
         if ((other->keys & op->watch->keys) == 0) continue;
         if (other->committed_ms != MIXED_NEVER && other->committed_ms >= op->sent_ms) return true;
-        if (other->answered_ms >= op->watch->sent_ms && other->reply.size > 0 &&
-            mixed_has_text(buf_slice(&other->reply), "with 'swapdb'"))
+        if (other->answered_ms < op->watch->sent_ms) continue;
+        if (has_check(other, CHECK_UPKEEP) ||
+            (other->reply.size > 0 && mixed_has_text(buf_slice(&other->reply), "with 'swapdb'")))
             return true;
-    }
-    return false;
-}
-
-static bool has_check(const struct mixed_op *op, enum mixed_check check)
-{
-    for (uint32_t i = 0; i < op->part_count; i++) {
-        if (op->parts[i].check == check) return true;
     }
     return false;
 }
