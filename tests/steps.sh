@@ -28,9 +28,9 @@ build_release_before() {
     [ "$(cat "$folder/built" 2>/dev/null)" != "$commit" ] || return 0
     # 0.2 builds in half the time without link-time optimisation; 0.1 ignores the option. -gtoggle omits debug info.
     local options=(-DKV_TESTS=OFF -DKV_LTO=OFF -DCMAKE_C_COMPILER=gcc -DCMAKE_C_FLAGS=-gtoggle)
-    # The tests with 0.3 move little data, so its compile time matters more than its speed. -w omits the warnings of an
+    # The tests with 0.2 and 0.3 move little data, so compile time matters more than speed. -w omits the warnings of an
     # optimization level that the release was never built with.
-    [ "$name" != release-0.3 ] || options+=(-DKV_OPTIMISE=g '-DCMAKE_C_FLAGS=-gtoggle -w')
+    [ "$name" = release-before ] || options+=(-DKV_OPTIMISE=g '-DCMAKE_C_FLAGS=-gtoggle -w')
     rm -rf "$folder" && mkdir -p "$folder/source" &&
         git archive "$commit" | tar -x -C "$folder/source" &&
         cmake -S "$folder/source" --preset release -B "$folder" "${options[@]}" &&
