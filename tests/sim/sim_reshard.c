@@ -152,6 +152,8 @@ static void wake(struct sim_session *session, bool is_timer)
     const char *reply = sim_session_receive(session, 0);
     if (reply[0] == 0 && session->conn != NULL) return;
     sim_note(sim, "resharding: %s", reply);
+    /* A split that was canceled after its last step leaves nothing to do for the next one. */
+    if (strstr(reply, "\"operation\":0,") != NULL) sim->reshard.splits_first = false;
     sim_session_wake_in(session, 1 + below(sim, POLL_MS));
 }
 
