@@ -91,8 +91,10 @@ static void put_finding_text(const struct finding *finding, const struct kv_repl
         (void)printf(" (%s)\n", finding->reason);
         return;
     }
-    (void)printf(" (elements kept: %" PRIu64 ", lost: %" PRIu64 ")\n",
-                 ctl_field_number(repaired, "kept"), ctl_field_number(repaired, "lost"));
+    const uint64_t kept = ctl_field_number(repaired, "kept");
+    const bool is_deleted = kept == 0 && strcmp(finding->type, "stream") != 0;
+    (void)printf(" (elements kept: %" PRIu64 ", lost: %" PRIu64 "%s)\n", kept,
+                 ctl_field_number(repaired, "lost"), is_deleted ? "; the key was deleted" : "");
 }
 
 /* False if @page is malformed. */
