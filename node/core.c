@@ -391,7 +391,7 @@ static enum err advance_again(struct core *core, bool has_served, char *message)
  * the next three ask first what the module would ask first. */
 static void wake_waiting(struct core *core)
 {
-    if (core->locks.count > 0) locks_turn(core);
+    if (core->kvlocks.count > 0) kvlock_turn(core);
     if (core->blocking.place_count > 0) blocking_turn(core);
     if (core->relay.seen_index != store_applied_index(core->shard.store)) relay_turn(core);
     if (core->pause.until_ms != 0) cmd_pause_turn(core);
@@ -512,7 +512,7 @@ FLATTEN uint64_t core_deadline(const struct core *core)
     deadline = earlier(deadline, integrity_deadline(&core->shard));
     deadline = earlier(deadline, readindex_deadline(core));
     if (core->shard.is_sharded) deadline = earlier(deadline, core->sharding->deadline_ms);
-    if (core->locks.count > 0) deadline = earlier(deadline, locks_deadline(core));
+    if (core->kvlocks.count > 0) deadline = earlier(deadline, kvlock_deadline(core));
     if (core->member_reconcile.is_busy)
         deadline = earlier(deadline, member_reconcile_deadline(core));
     if (core->pause.until_ms != 0) deadline = earlier(deadline, core->pause.until_ms);

@@ -18,7 +18,6 @@
 #include "node/bus/channel.h"
 #include "node/router/router.h"
 
-#define YOUNG_JOB_MS 100u
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */
 #define TURN_COMMANDS_MIN 16u  /* and as few when many have very many */
 #define INPUT_PAUSE_SIZE                                                                           \
@@ -286,15 +285,6 @@ static bool gives_way(const struct core *core)
            !list_empty(&core->blocking.signalled);
 }
 
-/* Hundreds of jobs may be waiting for other shards. Older ones are dispatched anyway, so that they can be cancelled. */
-static bool is_waiting(const struct core *core, const struct head *head)
-{
-    struct job *job = head->task.job;
-    return fetch_waits(head->fetch) ||
-           (job != NULL && head->task.restart != NULL &&
-            core->now_ms < head->task.restart->promoted_ms + YOUNG_JOB_MS && job_is_idle(job));
-}
-
 /* Runs what the session's input holds, at most @commands_max; @work has those whose turn is next. True: it has more
  * that could run at once. */
 static bool run_session(struct core *core, struct session *session, const struct list *work,
@@ -302,9 +292,9 @@ static bool run_session(struct core *core, struct session *session, const struct
 {
     const struct resp_limits limits = limits_of(core);
     struct resp_parser *parser = &session->parser;
-    if (session->head.is_paused || (session->head.lock != NULL && locks_sleeps(session)))
+    if (session->head.is_paused || (session->head.lock != NULL && kvlock_sleeps(session)))
         return false;
-    if (is_waiting(core, &session->head)) {
+    if (fetch_waits(session->head.fetch)) {
         sessions_mark_ready(core, session);
         return false;
     }
@@ -343,7 +333,7 @@ static bool run_session(struct core *core, struct session *session, const struct
         if (result == CORE_LATER) {
             /* An array stays parsed: one with very many arguments may come back many times. */
             if (parser->is_inline) resp_parser_next(parser);
-            if (!blocking_sleeps(session) && !session_is_routing(session))
+            if (!blocking_sleeps(session) && !session_is_routing(session) && !session->is_parked)
                 sessions_mark_ready(core, session);
             return false;
         }
@@ -507,6 +497,7 @@ static FLATTEN NOINLINE bool serve(struct core *core, struct session *session,
                                    const struct list *work, uint32_t commands_max)
 {
     list_remove(&session->ready);
+    session->is_parked = false;
     const uint64_t end = session_end(session);
     const bool is_timed = session->is_followed ||
                           (session_is_proxy(session) && session->work_ns == 0 &&
@@ -581,7 +572,7 @@ static NOINLINE void serve_ready(struct core *core, bool is_signalled)
         struct session *session = LIST_ITEM(work.next, struct session, ready);
         const uint64_t count = session->command_count;
         serve_share(core, session, &work, share);
-        if (list_empty(&session->ready) || session->command_count == count ||
+        if (list_empty(&session->ready) || session->is_parked || session->command_count == count ||
             !is_loaded(core, session))
             continue;
         list_remove(&session->ready);

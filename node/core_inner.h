@@ -34,7 +34,7 @@
 #include "node/setup/roster.h"
 #include "node/shard/backups.h"
 #include "node/shard/blocking.h"
-#include "node/shard/locks.h"
+#include "node/shard/kvlock.h"
 #include "node/shard/shard.h"
 #include "node/shard/warm.h"
 #include "node/users/denials.h"
@@ -98,7 +98,7 @@ struct core {
     struct tracking tracking;
     struct cmd_pause pause;
     uint64_t leader_told; /* last leader published on +switch-master; 0: none yet */
-    struct locks locks;
+    struct kvlocks kvlocks;
     struct blocking blocking;
     struct relay relay;
     struct scripts scripts;

@@ -34,7 +34,7 @@ struct core *core_create(struct config *config, struct disk *disk, struct net *n
     core->seed = seed;
     core->next_session_id = 1;
     list_init(&core->sessions);
-    locks_init(&core->locks);
+    kvlock_init(&core->kvlocks);
     blocking_init(&core->blocking);
     relay_init(&core->relay);
     commandstats_open(&core->commandstats);

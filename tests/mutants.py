@@ -49,15 +49,15 @@ MUTANTS = [
     (
         "blocks: the writer ignores the locks of jobs",
         "node/shard/block_writer.c",
-        "if (jobs_is_locked(shard, NULL, database, key)) return true;",
-        "",
+        ".access = LOCK_WRITE,",
+        ".access = LOCK_READ,",
         ["test_blocks"],
     ),
     (
         "blocks: the writer ignores a delta",
         "node/shard/block_writer.c",
-        "if (gc_is_merging(shard, database, &metadata, false)) return true;",
-        "",
+        ", .metadata = &metadata}",
+        "}",
         ["test_blocks"],
     ),
     (
@@ -168,8 +168,8 @@ MUTANTS = [
     (
         "large: the sweeper expires a locked key",
         "node/shard/gc.c",
-        "    if (gc_is_protected(shard, space_database(effect->space), effect->key)) return false;\n",
-        "",
+        "    if (holders == 0) replace(shard, effect);\n    return holders;\n",
+        "    if ((holders & LOCK_BY_JOB) == 0) replace(shard, effect);\n    return holders & LOCK_BY_JOB;\n",
         ["sim --large"],
     ),
     (
@@ -196,13 +196,13 @@ MUTANTS = [
     (
         "large: a flush does not wait",
         "node/shard/eval.c",
-        "if (roll_forward_blocks_flush(",
-        "if (false && roll_forward_blocks_flush(",
+        "if (lock_blocks_flush(",
+        "if (false && lock_blocks_flush(",
         ["sim --large"],
     ),
     (
         "large: a scan does not wait",
-        "node/shard/roll_forward.c",
+        "node/shard/lock_manager.c",
         "(eval->command->flags & CMD_SCANS) != 0 &&",
         "false &&",
         ["sim --large"],
@@ -245,15 +245,17 @@ MUTANTS = [
     (
         "jobs: a read deletes a key whose expiry is paused",
         "node/shard/eval_expiry.c",
-        "shard->jobs.paused_ms != 0 && waits_to_expire(",
-        "false && waits_to_expire(",
+        "holders = gc_remove(shard, &effect);",
+        "const uint64_t paused_ms = shard->jobs.paused_ms; shard->jobs.paused_ms = 0;"
+        "holders = gc_remove(shard, &effect); shard->jobs.paused_ms = paused_ms;",
         ["sim --jobs"],
     ),
     (
         "jobs: the sweeper deletes a key whose expiry is paused",
         "node/shard/expiry.c",
-        "if (jobs_pause_expiry(&shard->jobs,",
-        "if (false && jobs_pause_expiry(&shard->jobs,",
+        "shard->expired_count += gc_remove(shard, &effect) == 0;",
+        "const uint64_t paused_ms = shard->jobs.paused_ms; shard->jobs.paused_ms = 0;"
+        "shard->expired_count += gc_remove(shard, &effect) == 0; shard->jobs.paused_ms = paused_ms;",
         ["sim --jobs"],
     ),
     (
@@ -301,8 +303,8 @@ MUTANTS = [
     (
         "jobs: two of them wait for each other",
         "node/shard/job_isolation.c",
-        "is_shared ? is_other_waiting :",
-        "is_shared ? is_other_waiting && false :",
+        "is_shared ? is_other_waiting ||",
+        "is_shared ? (is_other_waiting && false) ||",
         ["sim --jobs"],
     ),
     (
@@ -913,9 +915,9 @@ MUTANTS = [
     ),
     (
         "types, sweep: a collection is read while it is merged",
-        "node/shard/gc.c",
-        "return gc_task.exists || gc_task.flight != 0;",
-        "return gc_task.flight != 0;",
+        "node/shard/lock_manager.c",
+        "return task.exists || task.flight != 0;",
+        "return task.flight != 0;",
         ["test_job"],
     ),
     (

@@ -3,7 +3,7 @@
 Each is assigned to random seeds of the mixed workload only, which must find it without a scenario.
 """
 
-SEEDS = ["sim --mixed --seed 1 --seeds 600"]  # Those of CI.
+SEEDS = ["sim --mixed --seed 1 --seeds 400"]  # Those of CI.
 IN_FLIGHT = "        if (lock->batch <= shard->batches.retired_number) continue;\n"
 SWEEP = "        delete_applied(shard, &expired);\n        /* The job's keys"
 # expiry_sweep() has just scheduled its next run.
@@ -13,18 +13,19 @@ MUTANTS = [
     (
         "expiry, intents: a scan deletes a locked key",
         "node/shard/eval_expiry.c",
-        "    if (deletes ? !gc_remove(shard, &effect)\n",
+        "    if (deletes) {\n",
         """    if (deletes && (eval->command->flags & CMD_SCANS) != 0) {
         batches_add(&shard->batches, &effect);
-    } else if (deletes ? !gc_remove(shard, &effect)
+    } else if (deletes) {
 """,
         SEEDS,
     ),
     (
         "expiry, intents: a read deletes a key whose wide lock is in flight",
-        "node/shard/intents.c",
+        "node/shard/lock_intents.c",
         IN_FLIGHT,
-        IN_FLIGHT + f"""        if (!{IS_SWEEPING} &&
+        IN_FLIGHT + f"""        extern uint64_t context_now_ms(const struct core *core);
+        if (!{IS_SWEEPING} &&
             moment_passed(shard->now, view_find(shard, space_of_keys(database), key, false).expiry_ms))
             continue;
 """,

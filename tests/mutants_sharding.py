@@ -171,7 +171,7 @@ MUTANTS = [
     (
         "shards, two-phase commit: a migration does not wait for an intent",
         "node/shard/ownership.c",
-        "intents_lock_slots(shard, ownership->held) || ",
+        "(holders & LOCK_BY_INTENT) != 0 || ",
         "",
         ["scenarios twopc.migration_waits"],
     ),
@@ -213,8 +213,8 @@ MUTANTS = [
     (
         "ownership: a split ignores a job's lock",
         "node/shard/ownership_split.c",
-        "jobs_is_locked(shard, NULL, split->stored, key) ||",
-        "",
+        ".access = LOCK_WRITE,",
+        ".access = LOCK_READ,",
         ["test_ownership_split"],
     ),
     (

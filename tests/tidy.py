@@ -15,9 +15,9 @@ import tidy_mutants
 from tidy_documents import TEST_DATA, Documents
 
 SOURCE_LINES_MAX = 800
-HEADER_LINES_MAX = 220
+HEADER_LINES_MAX = 190
 # The comments of the public headers are the manual of the library.
-HEADER_LINES_EXCEPTIONS = {"client/kv.h": 380, "client/kv_async.h": 320}
+HEADER_LINES_EXCEPTIONS = {"client/kv.h": 220}
 FUNCTION_LINES_MAX = 70
 COLUMNS_MAX = 100
 COMMENT_COLUMNS_MAX = 120
@@ -211,6 +211,8 @@ class Tidy:
         # Headers of tests hold fixtures, which are code.
         is_manual = path.endswith(".h") and not path.startswith("tests/")
         limit = HEADER_LINES_EXCEPTIONS.get(path, HEADER_LINES_MAX) if is_manual else SOURCE_LINES_MAX
+        if is_manual:  # Comments do not count, so that there is no reason to shorten them.
+            count = sum(1 for line in code.split("\n") if line.strip())
         if count > limit:
             self.problem(path, count, "size", f"{count} lines, at most {limit}: split the module")
         for number, line in enumerate(lines, 1):

@@ -5,6 +5,7 @@
 #include "client/resp/slot.h"
 #include "node/clients/query_inner.h"
 #include "node/core_inner.h"
+#include "node/shard/lock_manager.h"
 #include "node/shard/ownership.h"
 #include "node/shard/ownership_guard.h"
 #include "node/types/collection.h"
@@ -162,8 +163,13 @@ static enum query_result wait_for_state(struct query *query, struct eval *eval)
 
 bool query_is_locked(const struct query *query)
 {
-    return store_range_is_locked(query->core->shard.store, query->database, buf_slice(&query->from),
-                                 buf_slice(&query->to));
+    const struct lock_request request = {.access = LOCK_READ_APPLIED,
+                                         .scope = LOCK_RANGE,
+                                         .database = query->database,
+                                         .key = buf_slice(&query->from),
+                                         .end = buf_slice(&query->to)};
+    /* An intent changes no revision that a query can have chosen. */
+    return (lock_check(&query->core->shard, &request) & LOCK_BY_ROLL_FORWARD) != 0;
 }
 
 enum query_result query_wait_for_locks(struct query *query)

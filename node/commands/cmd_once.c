@@ -20,6 +20,7 @@
 #include "node/commands/getkeys.h"
 #include "node/shard/eval_reserved.h"
 #include "node/shard/once_timed.h"
+#include "node/shard/ownership_filter.h"
 #include "node/shard/ownership_guard.h"
 #include "node/shard/shard.h"
 #include "node/users/login.h"
@@ -299,6 +300,11 @@ static NOINLINE bool is_owned(struct eval *eval, const struct slice *inner)
     const struct slice key = getkeys_first(command, inner, eval->count - 3);
     /* An ordinary command without a key, such as FLUSHDB, has the slot of the empty key. */
     if (key.size == 0 && (command->kind != COMMAND_ORDINARY || eval->whole != NULL)) return true;
+    /* The record would stay in the coordinator's shard, where a retry on its own would not find it. */
+    if (eval->whole != NULL && distributed_is_promoted(&eval->session->head) &&
+        ownership_is_foreign(eval->shard, eval->database, key))
+        return eval_error(eval, "ERR KV.ONCE inside a transaction needs a key in the same shard as "
+                                "the transaction's first key: put KV.ONCE around KV.TXN instead");
     return ownership_admits_key(eval, key);
 }
 

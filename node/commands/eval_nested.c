@@ -10,6 +10,7 @@
 #include "node/commands/subcommand.h"
 #include "node/core_inner.h"
 #include "node/shard/databases.h"
+#include "node/shard/lock_manager.h"
 #include "node/shard/ownership_guard.h"
 #include "node/shard/task_run.h"
 #include "storage/base/check.h"
@@ -91,7 +92,7 @@ void eval_part_run(struct eval *part)
     const struct jobs *jobs = &part->shard->jobs;
     if (part->shard->ownership != NULL && part->write_set == NULL && !ownership_admits(part))
         return;
-    if (!is_at_one_moment(part) || !shard_admits(part) || roll_forward_blocks_scan(part)) return;
+    if (!is_at_one_moment(part) || !shard_admits(part) || lock_blocks_scan(part)) return;
     task_call(part);
     /* It saw a locked key as absent, and nothing may act on its reply. */
     if (jobs->roll_forward != NULL && jobs->is_hit) part->waits = true;

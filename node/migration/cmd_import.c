@@ -5,6 +5,7 @@
 #include "node/migration/migration_inner.h"
 #include "node/shard/cluster_version.h"
 #include "node/shard/databases.h"
+#include "node/shard/lock_manager.h"
 
 static const struct migration_reply retry = {.status = MIGRATION_RETRY};
 
@@ -128,14 +129,12 @@ static struct migration_reply defer(struct migration *migration, struct migratio
 }
 
 /* A transaction that has locked all keys may commit a flush, which would remove or miss the incoming ones. */
-static bool is_locked_whole(const struct shard *shard, uint32_t database)
+static bool is_locked_whole(struct shard *shard, uint32_t database)
 {
-    uint32_t locked = shard->intents.wide_databases;
-    for (uint32_t i = 0; i < shard->jobs.count; i++) {
-        const struct job *job = shard->jobs.list[i];
-        if (job_is_distributed(job)) locked |= job_locked_databases(job);
-    }
-    return (locked >> databases_stored(shard, database) & 1) != 0;
+    return lock_check(shard,
+                      &(struct lock_request){.access = LOCK_WRITE,
+                                             .scope = LOCK_NEW_KEYS,
+                                             .database = databases_stored(shard, database)}) != 0;
 }
 
 /* Executes BEGIN, COMMIT or ABORT. */

@@ -7,7 +7,7 @@
 #include "node/shard/distributed.h"
 #include "node/shard/fetch.h"
 #include "node/shard/job.h"
-#include "node/shard/locks.h"
+#include "node/shard/kvlock.h"
 #include "node/shard/prepare.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -45,7 +45,7 @@ static NOINLINE void release_head(struct head *head)
     mem_free(head->task.restart);
     fetch_end(head->fetch);
     prepare_end(head->prepare);
-    if (head->lock != NULL) locks_leave(head->lock);
+    if (head->lock != NULL) kvlock_leave(head->lock);
     if (head->blocked != NULL) blocking_end(head->blocked);
 }
 
@@ -67,6 +67,7 @@ void session_destroy(struct session *session)
 {
     list_remove(&session->all);
     list_remove(&session->ready);
+    session->is_parked = false;
     list_remove(&session->dirty);
     list_remove(&session->waiting);
     list_remove(&session->hog);

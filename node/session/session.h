@@ -81,6 +81,7 @@ struct session {
     bool redirects;   /* CLIENT CAPA redirect: it would rather be sent to the leader. */
     bool closing;     /* Close once everything is sent; no more commands. */
     bool is_eof;      /* The client sends nothing more: close once all is answered. */
+    bool is_parked;   /* Its ready node is in a list of sessions_park(). */
     bool clogged;     /* The socket took less than offered. */
     bool paused;      /* We asked the host to stop reading. */
     uint64_t opened_ms, active_ms; /* Since when; last byte in or out. */

@@ -4,7 +4,19 @@
 
 void sessions_mark_ready(struct core *core, struct session *session)
 {
-    if (list_empty(&session->ready)) list_append(&core->ready, &session->ready);
+    if (!list_empty(&session->ready)) {
+        if (!session->is_parked) return;
+        session->is_parked = false;
+        list_remove(&session->ready);
+    }
+    list_append(&core->ready, &session->ready);
+}
+
+void sessions_park(struct list *list, struct session *session)
+{
+    list_remove(&session->ready);
+    list_append(list, &session->ready);
+    session->is_parked = true;
 }
 
 void sessions_mark_dirty(struct core *core, struct session *session)

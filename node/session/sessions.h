@@ -10,12 +10,15 @@
 #define SESSIONS_CROWDED_SIZE (16u * KIB)
 
 struct core;
+struct list;
 struct session;
 
 /* NULL if the session is gone. */
 struct session *sessions_find(struct core *core, uint64_t id);
 /* The session has input to process. */
 void sessions_mark_ready(struct core *core, struct session *session);
+/* The session waits in @list, and costs no time until it is marked as ready again. */
+void sessions_park(struct list *list, struct session *session);
 /* The session has replies that can be sent. */
 void sessions_mark_dirty(struct core *core, struct session *session);
 /* Marks the session if it has replies that cannot be sent yet. */

@@ -1,5 +1,6 @@
 #include "node/shard/block_writer.h"
 
+#include "node/shard/lock_manager.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
@@ -123,8 +124,9 @@ static bool visit(struct shard *shard, uint32_t database, struct slice key, int6
     const enum key_type type = view_subkeys(shard, space_of_keys(database), key, &metadata);
     if ((type != KEY_LIST && type != KEY_STREAM) || metadata.count < count_min(shard)) return false;
     if (!ownership_is_active(shard, database, key)) return false;
-    if (jobs_is_locked(shard, NULL, database, key)) return true;
-    if (gc_is_merging(shard, database, &metadata, false)) return true;
+    const struct lock_request request = {
+        .access = LOCK_WRITE, .database = database, .key = key, .metadata = &metadata};
+    if (lock_check(shard, &request) != 0) return true;
     const struct block_writer_target target = {space_of_elements(database), type, metadata.id};
     const uint32_t before = shard->batches.open->effect_count;
     const int64_t budget_before = *budget;

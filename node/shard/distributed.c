@@ -1,6 +1,7 @@
 #include "node/shard/distributed.h"
 
 #include "node/lua/script.h"
+#include "node/session/sessions.h"
 #include "node/shard/job_inner.h"
 #include "node/shard/ownership_inner.h"
 #include "node/shard/write_set.h"
@@ -15,7 +16,6 @@
 #define DELAY_MS_MAX 50u
 #define RESOLUTION_MS 1000u /* After an election, for finding the leader and resolving intents. */
 #define WORKER_FACTOR 15u   /* As for a leader: see node/cluster/workers.h. */
-#define PRIORITY_TIME_SHIFT 20u
 #define HOT_KEY_MS 60000u
 #define WAITER_BUCKETS 1024u
 #define WAITER_PERIOD_MS (4u * DISTRIBUTED_POLL_MS)
@@ -42,10 +42,21 @@ static uint64_t timeout_ms(const struct eval *eval)
     return eval->shard->config->park_ms * (is_worker ? WORKER_FACTOR : 1) + RESOLUTION_MS;
 }
 
-/* Priorities follow the wall clock, and those of different shards differ. */
+uint64_t distributed_clock_ms(struct shard *shard, uint64_t seen_ms)
+{
+    const uint64_t now_ms = context_wall_ms(shard->core) + shard->distributed.clock_offset_ms;
+    /* An absurd time must not make priorities overflow. */
+    if (seen_ms <= now_ms || seen_ms > INT64_MAX >> DISTRIBUTED_PRIORITY_SHIFT) return now_ms;
+    shard->distributed.clock_offset_ms += seen_ms - now_ms;
+    return seen_ms;
+}
+
+/* The priorities of different shards differ. */
 static uint64_t next_priority(struct shard *shard)
 {
-    const uint64_t now = context_wall_ms(shard->core) << PRIORITY_TIME_SHIFT | shard->id;
+    const uint64_t last_ms = shard->distributed.last_priority >> DISTRIBUTED_PRIORITY_SHIFT;
+    const uint64_t now = distributed_clock_ms(shard, last_ms) << DISTRIBUTED_PRIORITY_SHIFT |
+                         shard->id;
     const uint64_t next = shard->distributed.last_priority + SHARDS_MAX;
     return shard->distributed.last_priority = now > next ? now : next;
 }
@@ -79,7 +90,7 @@ COLD void distributed_promote(struct eval *eval)
     restart->promoted_ms = context_now_ms(eval->core);
 }
 
-/* A command on one key gets its turn whenever the lock changes hands (job_queue.c). */
+/* A command on one key gets its turn whenever the lock changes hands (lock_queue.c). */
 static bool may_starve(const struct eval *eval)
 {
     const struct command *command = eval->command;
@@ -121,9 +132,43 @@ COLD void distributed_wait(struct eval *eval, bool is_in_doubt)
     }
 }
 
+static uint64_t priority_at(struct list *node)
+{
+    return LIST_ITEM(node, struct session, ready)->head.task.restart->priority;
+}
+
+void distributed_park(struct list *queue, struct session *session)
+{
+    struct list *behind = queue;
+    list_remove(&session->ready);
+    while (behind->prev != queue && priority_at(behind->prev) > priority_at(&session->ready))
+        behind = behind->prev;
+    sessions_park(behind, session);
+}
+
+void distributed_unpark(struct core *core, struct session *session)
+{
+    if (!session->is_parked) return;
+    struct list *run_queue = session->head.task.restart->run_queue;
+    if (run_queue == NULL) {
+        sessions_mark_ready(core, session);
+        return;
+    }
+    session->is_parked = false;
+    list_remove(&session->ready);
+    list_append(run_queue, &session->ready);
+}
+
+void distributed_admit_next(struct shard *shard)
+{
+    struct list *queue = &shard->jobs.unadmitted;
+    if (!list_empty(queue))
+        distributed_unpark(shard->core, LIST_ITEM(queue->next, struct session, ready));
+}
+
 bool distributed_may_begin(struct eval *eval)
 {
-    const struct shard *shard = eval->shard;
+    struct shard *shard = eval->shard;
     struct sharding *sharding = context_sharding(eval->core);
     struct head_task *head = &eval->session->head.task;
     struct head_restart *restart = head->restart;
@@ -136,8 +181,11 @@ bool distributed_may_begin(struct eval *eval)
         if (restart->retry_ms < sharding->deadline_ms) sharding->deadline_ms = restart->retry_ms;
         return false;
     }
-    return !ownership_is_paused(shard) && shard->jobs.distributed_count < JOBS_DISTRIBUTED_MAX &&
-           shard->distributed.coordinator_count < DISTRIBUTED_COORDINATORS_MAX;
+    if (shard->distributed.coordinator_count < DISTRIBUTED_COORDINATORS_MAX)
+        return !ownership_is_paused(shard);
+    /* The command holds no locks yet, so it can wait for any time. */
+    distributed_park(&shard->jobs.unadmitted, eval->session);
+    return false;
 }
 
 void distributed_back_off(struct shard *shard, struct session *session, uint8_t failed_shard)

@@ -14,9 +14,13 @@
 #define DISTRIBUTED_COORDINATORS_MAX 256u
 #define DISTRIBUTED_PARTICIPANTS_MAX 768u
 #define DISTRIBUTED_SCRIPTS_MAX 128u
+/* A transaction does not keep a database locked in some shards while it waits this long for another. */
+#define DISTRIBUTED_LONG_WAIT_MS 50u
+#define DISTRIBUTED_PRIORITY_SHIFT 20u /* Above it, a priority has the time in milliseconds. */
 #define DISTRIBUTED_HOT_KEYS 8u
 #define DISTRIBUTED_POLL_MS 500u /* A blocked command checks the keys of other shards this often. */
 
+struct core;
 struct eval;
 struct session;
 struct shard;
@@ -38,6 +42,11 @@ struct head_restart {
     uint64_t promoted_ms; /* The time of the first promotion. */
     uint64_t shards;      /* The other shards of its last attempt. */
     uint32_t attempt_count;
+    /* How often it has waited too long for a database lock, and the bit of the shard in which it last did. */
+    uint32_t long_wait_count;
+    uint64_t slow_shard;
+    /* For a participant, the list to which its session returns when it is unparked. */
+    struct list *run_queue;
 };
 
 /* A key for which transactions have waited. The name may be truncated. */
@@ -60,7 +69,8 @@ struct distributed {
     bool (*run)(struct eval *eval);
     uint32_t coordinator_count, write_set_count, script_count;
     uint64_t last_priority;
-    struct hashtable locks;                /* job_queue.c */
+    uint64_t clock_offset_ms;              /* See distributed_clock_ms(). */
+    struct hashtable lock_queues;          /* lock_queue.c */
     struct buf spare_jobs, spare_machines; /* Pointers, kept for the next jobs. */
     struct distributed_waiters *waiters;   /* NULL: no other shard waits for elements. */
     struct buf wakeups;                    /* For those: u64 shards, u8 database, sized key. */
@@ -82,6 +92,15 @@ void distributed_promote(struct eval *eval);
 void distributed_wait(struct eval *eval, bool is_in_doubt);
 /* False if the promoted command @eval cannot start its job now. */
 bool distributed_may_begin(struct eval *eval);
+/* Call when a coordinator has ended: the oldest command that waits to become one may run. */
+void distributed_admit_next(struct shard *shard);
+/* Parks @session in @queue, which is in the order of age. */
+void distributed_park(struct list *queue, struct session *session);
+/* Does nothing unless @session is parked. */
+void distributed_unpark(struct core *core, struct session *session);
+/* Returns the time for priorities: a hybrid logical clock, which runs with the wall clock but is first advanced to
+ * @seen_ms if it is behind. A shard whose clock is or was ahead would otherwise lose every conflict. */
+uint64_t distributed_clock_ms(struct shard *shard, uint64_t seen_ms);
 /* Delays the next attempt of the head command of @session, because @failed_shard is unavailable. */
 void distributed_back_off(struct shard *shard, struct session *session, uint8_t failed_shard);
 /* Counts a wait for @key of the stored @database. */

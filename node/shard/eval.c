@@ -7,6 +7,7 @@
 #include "node/shard/cluster_version.h"
 #include "node/shard/eval_inner.h"
 #include "node/shard/eval_reserved.h"
+#include "node/shard/lock_manager.h"
 #include "node/shard/ownership_guard.h"
 #include "node/shard/shard.h"
 #include "node/shard/task_run.h"
@@ -72,11 +73,11 @@ static NOINLINE void look_for_script(struct eval *eval, struct slice key)
 
 /* True if a roll forward has locked @key. The key's state may be inconsistent, so a task ends here, and any other
  * command sees no key and is rolled back. A distributed job is queued for the key, and repeats only its stale part. */
-static COLD bool waits_for_roll_forward(struct eval *eval, uint16_t space, struct slice key)
+static COLD bool waits_for_roll_forward(struct eval *eval, struct slice key)
 {
-    struct jobs *jobs = &eval->shard->jobs;
-    if (!roll_forward_locks(jobs->roll_forward, space_database(space), key)) return false;
-    if (eval->write_set == NULL || !eval->write_set->is_stale) jobs_make_wait(jobs);
+    if ((lock_check_read(eval, key) & LOCK_BY_ROLL_FORWARD) == 0) return false;
+    if (eval->write_set == NULL || !eval->write_set->is_stale)
+        lock_wait(eval, LOCK_BY_ROLL_FORWARD);
     if (eval->job != NULL) job_exit_if_aborted(eval->job);
     if (eval->task == NULL) return true;
     eval->waits = true;
@@ -89,7 +90,7 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
     const uint16_t space = eval_space(eval, key);
     if (eval->shard->ownership != NULL && !ownership_admits_key(eval, key)) return (struct item){0};
     if (eval->is_scripted || eval->write_set != NULL) look_for_script(eval, key);
-    if (eval->shard->jobs.roll_forward != NULL && waits_for_roll_forward(eval, space, key))
+    if (eval->shard->jobs.roll_forward != NULL && waits_for_roll_forward(eval, key))
         return (struct item){0};
     if (eval->job != NULL && !job_lock_key(eval->job, space_database(space), key))
         job_exit_if_aborted(eval->job);
@@ -395,8 +396,8 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     if (eval->overflows) return; /* It will be undone. */
     if (eval->shard->measures_growth || eval->write_set != NULL) growth_add(eval, &effect);
     if (jobs->count > 0 && !space_has_elements(effect.space) && eval->write_set == NULL)
-        jobs->is_hit |= jobs_is_locked(eval->shard, eval->job, space_database(effect.space),
-                                       effect.key);
+        jobs->is_hit |= lock_check_write(eval->shard, eval->job, space_database(effect.space),
+                                         effect.key) != 0;
     if (replaces) {
         gc_replace(eval->shard, &effect);
     } else if (built != NULL && batches_open_empty(batches) && !jobs->is_hit) {
@@ -560,7 +561,7 @@ void eval_expire(struct eval *eval, struct slice key, uint64_t expiry_ms, const 
 bool eval_flush(struct eval *eval, uint32_t databases)
 {
     struct buf kept = {0};
-    if (roll_forward_blocks_flush(eval, databases)) return false;
+    if (lock_blocks_flush(eval, databases)) return false;
     const bool has_reserved = (databases & 1u << space_database(RESERVED_SPACE)) != 0;
     const uint64_t keys = has_reserved ? eval_reserved_count(eval) : 0;
     /* In a transaction the first one may always; each looks at all keys that stay. */

@@ -1,6 +1,6 @@
 /* eval_expiry.c - lazy expiry: what a command does when it meets an expired key or field. See eval.h. */
 #include "node/shard/eval_inner.h"
-#include "node/shard/ownership_guard.h"
+#include "node/shard/lock_manager.h"
 #include "node/shard/shard.h"
 #include "node/shard/write_set.h"
 
@@ -12,30 +12,17 @@ static bool has_capacity_to_expire(const struct batches *batches)
            batches_open_size(batches) < BATCH_SIZE_SOFT + MIB;
 }
 
-/* A job pauses expiry, so the stamp of the next entry does not say that the key is gone. True: the command waits. */
-static COLD bool waits_to_expire(struct eval *eval, struct slice key, uint64_t expiry_ms)
+/* While a job pauses expiry, the stamp of the next entry may not say that a key is gone. */
+static COLD bool is_stamped(const struct shard *shard, uint64_t expiry_ms)
 {
-    struct shard *shard = eval->shard;
-    struct jobs *jobs = &shard->jobs;
-    const bool is_stamped = moment_passed(moment_of(jobs->paused_ms, shard->expiry.offset_ms),
-                                          expiry_ms);
-    if (!jobs_pause_expiry(jobs, space_database(eval_space(eval, key)), key, expiry_ms) &&
-        (is_stamped || has_capacity_to_expire(&shard->batches)))
-        return false;
-    jobs_make_wait(jobs);
-    return true;
+    return moment_passed(moment_of(shard->jobs.paused_ms, shard->expiry.offset_ms), expiry_ms);
 }
 
-/* The transaction that has locked the expired @key may renew it, so the command must not report it as gone. */
-static COLD void await_transaction(struct eval *eval, struct slice key)
+/* The @holders of an expired key may renew it, so the command must not report it as gone. */
+static COLD void await_holders(struct eval *eval, uint32_t holders)
 {
-    struct shard *shard = eval->shard;
-    if (eval->write_set != NULL) return; /* The part is stale, and waits for the lock. */
-    if (shard->jobs.running == NULL && shard->intents.databases != 0) {
-        ownership_note_intent(eval, key);
-    } else {
-        jobs_make_wait(&shard->jobs);
-    }
+    /* A part of a write set is stale already, and waits for the lock. */
+    if (eval->write_set == NULL || (holders & LOCK_BY_JOB) != 0) lock_wait(eval, holders);
 }
 
 /* The clock says that the key is gone. The delete goes into the log, so that no later leader, whose clock may be
@@ -49,31 +36,37 @@ static void expire_now(struct eval *eval, struct slice key, uint64_t revision, u
                                   .expiry_ms = expiry_ms,
                                   .previous_revision = revision,
                                   .key = key};
-    if (!eval->is_local && shard->jobs.paused_ms != 0 && waits_to_expire(eval, key, expiry_ms))
-        return;
     const bool deletes = !eval->is_local && has_capacity_to_expire(&shard->batches);
-    if (deletes ? !gc_remove(shard, &effect)
-                : gc_is_protected(shard, space_database(effect.space), key)) {
-        await_transaction(eval, key);
+    uint32_t holders = 0;
+    if (deletes) {
+        holders = gc_remove(shard, &effect);
+    } else if (!eval->is_local && shard->jobs.paused_ms != 0 && !is_stamped(shard, expiry_ms)) {
+        holders = LOCK_BY_JOB;
+    } else {
+        holders = lock_check(shard,
+                             &(struct lock_request){.access = LOCK_EXPIRE,
+                                                    .database = space_database(effect.space),
+                                                    .key = key,
+                                                    .expiry_ms = eval->is_local ? 0 : expiry_ms});
+    }
+    if (holders != 0) {
+        await_holders(eval, holders);
         return;
     }
     shard->expired_count += deletes;
     if (!eval->is_local) eval_saw(eval, shard->batches.open->number);
 }
 
-/* True if the intent on @key is still applied. Its resolution, in flight, has the transaction's earlier time. */
-static bool is_being_resolved(struct eval *eval, struct slice key)
-{
-    return !eval->is_local && eval->write_set == NULL && eval->shard->intents.databases != 0 &&
-           intents_block(eval, key);
-}
-
 void eval_note_expired(struct eval *eval, const struct keydir_info *info)
 {
     const struct batch_hit hit = batches_find(&eval->shard->batches, eval_space(eval, info->key),
                                               info->key);
-    if (hit.is_flying && is_being_resolved(eval, info->key)) {
-        await_transaction(eval, info->key);
+    /* The effect in flight may be the resolution of an intent, which has the transaction's earlier time. */
+    const uint32_t holders = hit.is_flying && !eval->is_local && eval->write_set == NULL
+                                 ? lock_check_read(eval, info->key)
+                                 : 0;
+    if (holders != 0) {
+        lock_wait(eval, holders);
     } else if (!eval->is_local && (hit.is_flying || hit.is_hidden)) {
         eval_saw(eval, hit.number); /* Whatever is in flight carries a stamp that is late enough. */
     } else if (eval->write_set != NULL) {
@@ -100,15 +93,18 @@ bool eval_expire_fields(struct eval *eval, struct slice key)
     struct shard *shard = eval->shard;
     if (eval->is_local || eval->is_applied || !has_capacity_to_expire(&shard->batches))
         return false;
-    if (jobs_is_locked(shard, shard->jobs.running, eval->database, key)) return false;
+    if (lock_check_write(shard, shard->jobs.running, eval->database, key) != 0) return false;
     gc_fields(shard, eval->database, key, eval->gone, eval_joined(eval));
     return true;
 }
 
 void eval_note_count(struct eval *eval)
 {
-    struct jobs *jobs = &eval->shard->jobs;
-    if (!eval->is_local && jobs_pause_expiry_in(jobs, eval->database)) jobs_make_wait(jobs);
-    if (jobs->running == NULL && intents_lock_expired(eval->shard, eval->database, eval->gone))
-        ownership_note_intent(eval, (struct slice){0});
+    uint32_t holders = lock_check(
+        eval->shard, &(struct lock_request){.access = eval->is_local ? LOCK_READ : LOCK_EXPIRE,
+                                            .scope = LOCK_EXPIRED_KEYS,
+                                            .database = eval->database,
+                                            .time = eval->gone});
+    if (eval->shard->jobs.running != NULL) holders &= LOCK_BY_JOB; /* It has awaited the intents. */
+    if (holders != 0) lock_wait(eval, holders);
 }

@@ -87,7 +87,7 @@ static void delete_expired(struct shard *shard, uint16_t space, struct slice key
                                   .expiry_ms = expiry_ms,
                                   .previous_revision = revision,
                                   .key = key};
-    shard->expired_count += gc_remove(shard, &effect);
+    shard->expired_count += gc_remove(shard, &effect) == 0;
 }
 
 /* Deletes an expired applied key, unless a newer effect is in flight or the key is locked against expiry. */
@@ -97,8 +97,6 @@ static void delete_applied(struct shard *shard, const struct expired *expired)
     const struct batch_hit hit = batches_find(&shard->batches, expired->space, info.key);
     if (hit.is_flying || hit.is_hidden) return;
     if (!ownership_is_active(shard, space_database(expired->space), info.key)) return;
-    if (jobs_pause_expiry(&shard->jobs, space_database(expired->space), info.key, info.expiry_ms))
-        return;
     delete_expired(shard, expired->space, info.key, info.expiry_ms, info.revision);
 }
 

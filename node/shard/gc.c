@@ -1,6 +1,7 @@
 #include "node/shard/gc.h"
 
 #include "node/shard/blocking.h"
+#include "node/shard/lock_manager.h"
 #include "node/shard/ownership.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/ownership_split.h"
@@ -97,26 +98,16 @@ NOINLINE void gc_replace(struct shard *shard, const struct effect *effect)
     replace(shard, effect);
 }
 
-bool gc_is_protected(struct shard *shard, uint32_t database, struct slice key)
+NOINLINE uint32_t gc_remove(struct shard *shard, const struct effect *effect)
 {
-    return roll_forward_locks(shard->jobs.roll_forward, database, key) ||
-           (shard->intents.databases != 0 && intents_lock_key(shard, database, key));
-}
-
-NOINLINE bool gc_remove(struct shard *shard, const struct effect *effect)
-{
-    if (gc_is_protected(shard, space_database(effect->space), effect->key)) return false;
-    replace(shard, effect);
-    return true;
-}
-
-bool gc_is_merging(struct shard *shard, uint32_t database, const struct metadata *metadata,
-                   bool is_applied)
-{
-    if (element_id_is_none(&metadata->delta)) return false;
-    const struct slice key = element_key_gc_task(&shard->gc.key, ELEMENT_MERGE, &metadata->delta);
-    const struct item gc_task = view_find(shard, space_of_elements(database), key, is_applied);
-    return gc_task.exists || gc_task.flight != 0;
+    const bool is_expired = (effect->flags & EFFECT_FLAG_EXPIRED) != 0;
+    const uint32_t holders = lock_check(
+        shard, &(struct lock_request){.access = is_expired ? LOCK_EXPIRE : LOCK_WRITE,
+                                      .database = space_database(effect->space),
+                                      .key = effect->key,
+                                      .expiry_ms = effect->expiry_ms});
+    if (holders == 0) replace(shard, effect);
+    return holders;
 }
 
 /* ---- fields that expire ---------------------------------------------------------------------------------- */
@@ -177,8 +168,9 @@ NOINLINE void gc_fields(struct shard *shard, uint32_t database, struct slice key
                             .key = key,
                             .expiry_ms = EVENT_HEXPIRED};
     if (view_subkeys(shard, effect.space, key, &before) != KEY_HASH) return;
-    if (gc_is_protected(shard, database, key) || gc_is_merging(shard, database, &before, false))
-        return;
+    const struct lock_request request = {
+        .access = LOCK_EXPIRE, .database = database, .key = key, .metadata = &before};
+    if (lock_check(shard, &request) != 0) return;
 
     struct metadata after = {.flags = before.flags & (METADATA_SUBKEYS | METADATA_LONG_NAMES),
                              .id = before.id,
@@ -438,7 +430,7 @@ static uint64_t fire_timers_from(struct gc_slice *work, uint64_t from)
         work->has_gc_tasks = true;
         if (!has_budget(work)) return from;
         if (is_pending(work, keydir_info(timer.entry).key) &&
-            !jobs_is_locked(shard, NULL, database, timer.key))
+            lock_check_write(shard, NULL, database, timer.key) == 0)
             gc_fields(shard, database, timer.key, shard->now, 0);
     }
     return 0;

@@ -46,17 +46,11 @@ void gc_retime(struct shard *shard, uint32_t database, struct slice key, const u
  * collector. */
 void gc_replace(struct shard *shard, const struct effect *effect);
 
-/* True if a transaction depends on @key and can no longer restart: it is prepared, or committed and not yet fully
- * applied. It may renew the key, which therefore counts as neither alive nor expired until then. */
-bool gc_is_protected(struct shard *shard, uint32_t database, struct slice key);
 /* Like gc_replace(), for a delete that no client has requested: expiry and eviction. Such a delete can be created
- * only here. Returns false, and adds nothing, if the key is protected. */
-bool gc_remove(struct shard *shard, const struct effect *effect)
+ * only here. If the key is locked, this adds nothing and returns the holders (lock_manager.h). They may renew the key,
+ * which therefore counts as neither alive nor expired. */
+uint32_t gc_remove(struct shard *shard, const struct effect *effect)
     __attribute__((warn_unused_result));
-
-/* True if the delta of @metadata is not yet merged and applied. */
-bool gc_is_merging(struct shard *shard, uint32_t database, const struct metadata *metadata,
-                   bool is_applied);
 /* Deletes the fields of @key that have expired at @now, unless the key is protected or a merge is in progress.
  * @joined is the flag of the first effect. */
 void gc_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,

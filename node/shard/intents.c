@@ -1,19 +1,9 @@
 #include "node/shard/intents.h"
 
-#include "node/shard/databases.h"
 #include "node/shard/view.h"
 #include "node/shard/write_set.h"
 #include "node/util/context.h"
 #include "storage/store_disk.h"
-
-#define WIDE_LOCK_SIZE (ELEMENT_ID_SIZE + 1u)
-#define EXPIRED_KEYS_MAX 1024u
-
-struct wide_lock {
-    uint64_t batch;
-    uint32_t whole_databases;
-    struct prewrite prewrite; /* Its locks are applied already. */
-};
 
 static bool has_bit(uint32_t databases, uint32_t database)
 {
@@ -26,7 +16,7 @@ static bool has_applied(const struct shard *shard, uint32_t database, uint8_t se
     return intent_next(&walk);
 }
 
-static bool is_in_flight(const struct shard *shard, uint32_t database)
+bool intents_are_in_flight(const struct shard *shard, uint32_t database)
 {
     return shard->intents.put_batches[database] > shard->batches.retired_number;
 }
@@ -51,7 +41,7 @@ NOINLINE void intents_refresh(struct shard *shard)
     intents->databases = intents->wide_databases = 0;
     for (; candidates != 0; candidates &= candidates - 1) {
         const uint32_t database = (uint32_t)__builtin_ctz(candidates);
-        if (!is_in_flight(shard, database) && !has_applied(shard, database, 0)) continue;
+        if (!intents_are_in_flight(shard, database) && !has_applied(shard, database, 0)) continue;
         intents->databases |= 1u << database;
         if (has_applied(shard, database, ELEMENT_WIDE_LOCK))
             intents->wide_databases |= 1u << database;
@@ -64,118 +54,10 @@ void intents_close(struct intents *intents)
     buf_close(&intents->key);
 }
 
-/* ---- locks ----------------------------------------------------------------------------------- */
-
-static struct slice lock_key(struct shard *shard, uint32_t database, struct slice key)
+struct slice intents_lock_key(struct shard *shard, uint32_t database, struct slice key)
 {
     const struct prewrite locks = intent_key_locks(database);
     return prewrite_lock_key(&shard->intents.key, &locks.id, database, key);
-}
-
-static bool has_wide_lock(const struct shard *shard, uint32_t database, struct slice key)
-{
-    if (!has_bit(shard->intents.wide_databases, database)) return false;
-    struct intent_walk walk = intent_walk(shard->store, database, ELEMENT_WIDE_LOCK);
-    while (intent_next(&walk)) {
-        const struct slice value = keydir_info(walk.entry).inline_value;
-        if (value.size != WIDE_LOCK_SIZE) {
-            if (reserved_key(key)) continue;
-            return true;
-        }
-        const struct prewrite prewrite = {.id = element_id_at(value.data),
-                                          .database = value.data[ELEMENT_ID_SIZE] % SPACE_DATABASES,
-                                          .databases = UINT16_MAX};
-        if (prewrite_locks(shard->store, &prewrite, database, key)) return true;
-    }
-    return false;
-}
-
-static bool has_wide_lock_in_flight(const struct shard *shard, uint32_t database, struct slice key)
-{
-    const struct buf *locks = &shard->intents.wide_in_flight;
-    for (uint64_t at = 0; at < locks->size; at += sizeof(struct wide_lock)) {
-        const struct wide_lock *lock = (const struct wide_lock *)(locks->data + at);
-        if (lock->batch <= shard->batches.retired_number) continue;
-        if (has_bit(lock->whole_databases, database)
-                ? !reserved_key(key)
-                : prewrite_locks(shard->store, &lock->prewrite, database, key))
-            return true;
-    }
-    return false;
-}
-
-static struct item find_lock(struct shard *shard, uint32_t database, struct slice key,
-                             bool is_applied)
-{
-    if (!has_bit(shard->intents.databases, database)) return (struct item){0};
-    if (has_wide_lock(shard, database, key) ||
-        (!is_applied && has_wide_lock_in_flight(shard, database, key)))
-        return (struct item){.exists = true};
-    return view_find(shard, space_of_elements(database), lock_key(shard, database, key),
-                     is_applied);
-}
-
-NOINLINE bool intents_lock_key(struct shard *shard, uint32_t database, struct slice key)
-{
-    return find_lock(shard, database, key, false).exists;
-}
-
-NOINLINE bool intents_block(struct eval *eval, struct slice key)
-{
-    const struct item lock = find_lock(eval->shard, space_database(eval_space(eval, key)), key,
-                                       eval->is_local || eval->is_applied);
-    if (lock.flight > eval->batch) eval->batch = lock.flight;
-    return lock.exists;
-}
-
-bool intents_lock_any(const struct shard *shard, uint32_t databases)
-{
-    for (uint32_t left = databases & shard->intents.databases; left != 0; left &= left - 1) {
-        const uint32_t database = (uint32_t)__builtin_ctz(left);
-        if (is_in_flight(shard, database) || has_applied(shard, database, 0)) return true;
-    }
-    return false;
-}
-
-bool intents_lock_slots(const struct shard *shard, struct slot_range range)
-{
-    const uint32_t database = databases_stored(shard, range.database);
-    struct intent_walk walk = intent_walk(shard->store, database, ELEMENT_LOCK);
-    while (intent_next(&walk)) {
-        const uint32_t slot = slot_of_key(walk.name);
-        if (slot >= range.first && slot <= range.last) return true;
-    }
-    return is_in_flight(shard, database) || has_bit(shard->intents.wide_databases, database);
-}
-
-bool intents_precede(const struct shard *shard, uint32_t database, uint64_t revision)
-{
-    struct intent_walk walk = intent_walk(shard->store, database, 0);
-    while (intent_next(&walk)) {
-        if (keydir_info(walk.entry).revision <= revision) return true;
-    }
-    return false;
-}
-
-bool intents_lock_expired(struct shard *shard, uint32_t database, struct moment now)
-{
-    struct keydir_cursor cursor;
-    if (!has_bit(shard->intents.databases, database)) return false;
-    struct keydir *keys = store_keydir(shard->store, space_of_keys(database));
-    const struct keydir_entry *entry = keydir_expired(keys, now, &cursor);
-    for (uint32_t i = 0; entry != NULL && i < EXPIRED_KEYS_MAX; i++) {
-        if (intents_lock_key(shard, database, keydir_entry_key(entry))) return true;
-        entry = keydir_expired_next(keys, now, &cursor);
-    }
-    return false;
-}
-
-bool intents_lock_range(const struct shard *shard, uint32_t database, struct slice from,
-                        struct slice to)
-{
-    const struct prewrite locks = intent_key_locks(database);
-    return has_bit(shard->intents.wide_databases, database) ||
-           prewrite_locks_range(shard->store, &locks, database, from, to);
 }
 
 /* ---- the leader ------------------------------------------------------------------------------ */
@@ -204,7 +86,7 @@ static void change_all(struct shard *shard, uint8_t kind, const struct intent_id
                        const struct intent *intent, struct slice record, uint32_t whole_databases)
 {
     struct buf *key = &shard->intents.key;
-    uint8_t wide[WIDE_LOCK_SIZE];
+    uint8_t wide[INTENTS_WIDE_LOCK_SIZE];
     uint32_t databases = intent->wide_databases;
     memcpy(wide, intent->prewrite.id.bytes, ELEMENT_ID_SIZE);
     wide[ELEMENT_ID_SIZE] = intent->prewrite.database;
@@ -216,7 +98,7 @@ static void change_all(struct shard *shard, uint8_t kind, const struct intent_id
     }
     for (struct reader locks = reader_of(intent->locks); locks.at != locks.end;) {
         const uint32_t database = reader_u8(&locks);
-        change(shard, kind, database, lock_key(shard, database, reader_sized(&locks)),
+        change(shard, kind, database, intents_lock_key(shard, database, reader_sized(&locks)),
                (struct slice){0});
         databases |= 1u << database;
     }
@@ -235,11 +117,11 @@ static void add_wide_lock(struct shard *shard, const struct prewrite *prewrite,
                           uint32_t whole_databases)
 {
     struct buf *locks = &shard->intents.wide_in_flight;
-    const struct wide_lock lock = {.batch = shard->batches.open->number,
-                                   .whole_databases = whole_databases,
-                                   .prewrite = *prewrite};
+    const struct intents_wide_lock lock = {.batch = shard->batches.open->number,
+                                           .whole_databases = whole_databases,
+                                           .prewrite = *prewrite};
     while (locks->size > 0 &&
-           ((const struct wide_lock *)locks->data)->batch <= shard->batches.retired_number)
+           ((const struct intents_wide_lock *)locks->data)->batch <= shard->batches.retired_number)
         buf_shift(locks, sizeof lock);
     buf_append(locks, &lock, sizeof lock);
 }
@@ -260,7 +142,7 @@ bool intents_may_resolve(const struct shard *shard, const struct intent *intent,
     if (!commits) return true;
     /* A flush would remove another transaction's lock of a reserved key. */
     if (has_bit(intent->flushed_databases, 0) &&
-        (is_in_flight(shard, 0) || has_applied(shard, 0, ELEMENT_LOCK)))
+        (intents_are_in_flight(shard, 0) || has_applied(shard, 0, ELEMENT_LOCK)))
         return false;
     return (intent->prewrite.size == 0 || shard->jobs.roll_forward == NULL) &&
            store_fits(shard->store, batches_open_size(&shard->batches) + intent->effects.size);

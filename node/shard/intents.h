@@ -1,16 +1,22 @@
 /* intents.h - the locks of prepared transactions (storage/intent.h), on any replica.
  *
  * The transaction of an intent may have been acknowledged already. Its keys therefore cannot be read, changed, expired
- * or migrated until the intent is resolved. Databases have their stored numbers here. */
+ * or migrated until the intent is resolved (lock_manager.h). Databases have their stored numbers here. */
 #ifndef KV_SHARD_INTENTS_H
 #define KV_SHARD_INTENTS_H
 
-#include "node/setup/shard_map.h"
 #include "storage/intent.h"
-#include "storage/moment.h"
 
-struct eval;
+#define INTENTS_WIDE_LOCK_SIZE (ELEMENT_ID_SIZE + 1u)
+
 struct shard;
+
+/* A wide lock that is in flight. The locks of its prewrite are applied already. */
+struct intents_wide_lock {
+    uint64_t batch;
+    uint32_t whole_databases;
+    struct prewrite prewrite;
+};
 
 /* Zero-initialized. */
 struct intents {
@@ -28,19 +34,10 @@ void intents_refresh(struct shard *shard);
 /* Call when leadership ends. */
 void intents_close(struct intents *intents);
 
-bool intents_lock_key(struct shard *shard, uint32_t database, struct slice key);
-/* The same as @eval sees it. Its reply then depends on a resolution that is in flight. */
-bool intents_block(struct eval *eval, struct slice key);
-/* True if any key of the @databases, a bit for each, is locked. */
-bool intents_lock_any(const struct shard *shard, uint32_t databases);
-/* The same for @range, whose database is named as clients do. */
-bool intents_lock_slots(const struct shard *shard, struct slot_range range);
-/* True if a locked key has expired at @now. Only the keys that expired first are examined, to bound the work. */
-bool intents_lock_expired(struct shard *shard, uint32_t database, struct moment now);
-/* These two consider applied intents only: those up to @revision, and those on a range of keys. */
-bool intents_precede(const struct shard *shard, uint32_t database, uint64_t revision);
-bool intents_lock_range(const struct shard *shard, uint32_t database, struct slice from,
-                        struct slice to);
+/* True if the leader has logged an intent in @database that is not yet applied. */
+bool intents_are_in_flight(const struct shard *shard, uint32_t database);
+/* Returns the subkey that locks @key. It is valid until the next call. */
+struct slice intents_lock_key(struct shard *shard, uint32_t database, struct slice key);
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 

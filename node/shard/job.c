@@ -1,6 +1,8 @@
 #include "node/shard/job.h"
 
+#include "node/session/sessions.h"
 #include "node/shard/job_inner.h"
+#include "node/shard/lock_queue.h"
 #include "node/shard/ownership_guard.h"
 #include "node/shard/uploads.h"
 #include "node/shard/view.h"
@@ -14,6 +16,7 @@
 #define IN_FLIGHT_SIZE_MAX (4u * MIB)
 /* A job whose session does not run for this long is dropped, which unlocks its keys. */
 #define STALLED_MS 10000u
+#define CHECK_INTERVAL_MS 100u
 #define FREE_STEPS 10u       /* About a millisecond of keydir_bury(). */
 #define COPY_SIZE (2u * MIB) /* Arguments copied in one iteration. */
 #define COPY_OVERHEAD_SIZE 64u
@@ -50,8 +53,11 @@ void job_make_scanned(struct job *job)
 static void add_to_list(struct jobs *jobs, struct job *job)
 {
     const struct head *head = &job->eval.session->head;
-    if (jobs->list == NULL)
+    if (jobs->list == NULL) {
         jobs->list = mem_alloc((JOBS_MAX + JOBS_DISTRIBUTED_MAX) * sizeof(void *));
+        list_init(&jobs->parked);
+        list_init(&jobs->unadmitted);
+    }
     jobs->list[job->at = jobs->count++] = job;
     if (!distributed_is_promoted(head)) {
         job_make_scanned(job);
@@ -75,6 +81,7 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
                                  .uses_delta = eval->session->head.task.is_large},
                         .fiber = fiber_reuse(fiber, job_main, job),
                         .function = function,
+                        .created_ms = context_now_ms(eval->core),
                         .begun_ms = context_now_ms(eval->core),
                         .ran_ms = context_now_ms(eval->core)};
     add_to_list(&shard->jobs, job);
@@ -109,6 +116,16 @@ static bool copy_arguments(struct job *job, const struct eval *eval)
     return false;
 }
 
+void job_unpark(struct job *job)
+{
+    distributed_unpark(job->eval.core, job->eval.session);
+}
+
+static void unpark_all(struct core *core, struct list *sessions)
+{
+    LIST_EACH(struct session, session, sessions, ready) distributed_unpark(core, session);
+}
+
 void job_drop(struct job *job)
 {
     if (job == NULL) return;
@@ -118,6 +135,8 @@ void job_drop(struct job *job)
     if (job->at < jobs->scanned_count) swap_places(jobs, job, --jobs->scanned_count);
     swap_places(jobs, job, --jobs->count);
     head->job = NULL;
+    job_unpark(job);
+    if (jobs->count == 0) unpark_all(shard->core, &jobs->unadmitted);
     jobs->dropped_count++;
     if (job_is_distributed(job)) {
         jobs->distributed_count--;
@@ -164,9 +183,10 @@ bool job_is_idle(struct job *job)
     const uint64_t now_ms = context_now_ms(job->eval.core);
     const bool awaits_lock = now_ms < job->poll_ms &&
                              job->dropped_count == job->eval.shard->jobs.dropped_count;
-    if (job_is_aborted(job) || (!job->is_asleep && !awaits_lock)) return false;
+    if (job_is_aborted(job) || !(job->is_asleep || job->is_queued || awaits_lock)) return false;
     if (awaits_lock) job->eval.shard->intents.has_waiters = true;
-    if (awaits_lock || job->is_timer_stopped) job->begun_ms += now_ms - job->ran_ms;
+    if (awaits_lock || job->is_queued || job->is_timer_stopped)
+        job->begun_ms += now_ms - job->ran_ms;
     job->ran_ms = now_ms;
     return true;
 }
@@ -225,7 +245,12 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     const struct head_task before = *head;
     eval->waits = true;
     if (head->job == NULL && may_begin(eval)) head->job = job_create(eval, function);
-    if (head->job == NULL || !copy_arguments(head->job, eval) || !run_slice(head->job)) return;
+    if (head->job == NULL || !copy_arguments(head->job, eval)) return;
+    if (!run_slice(head->job)) {
+        if (head->job->is_asleep || head->job->is_queued)
+            sessions_park(&eval->shard->jobs.parked, eval->session);
+        return;
+    }
 
     const enum task_end end = head->job->task.end;
     const bool is_ordinary = !job_is_distributed(head->job);
@@ -244,7 +269,7 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     job_drop(head->job);
     if (is_committed) roll_forward_refresh(eval->shard);
     if (end == TASK_LOCKED && is_ordinary && eval->shard->jobs.distributed_count > 0) {
-        ownership_note_locked(eval);
+        ownership_note_locked(eval, false);
     } else if (end == TASK_LOCKED && is_ordinary && eval->shard->intents.databases != 0) {
         ownership_distribute(eval); /* Only such a job's wait for an intent times out. */
     }
@@ -296,6 +321,7 @@ void job_sleep(struct job *job)
 
 void job_wake(struct job *job)
 {
+    if (job->is_asleep) job_unpark(job);
     job->is_asleep = false;
 }
 
@@ -362,16 +388,36 @@ static void free_some(struct jobs *jobs)
     list->size -= sizeof(void *);
 }
 
+void jobs_wound_participant(struct jobs *jobs, uint64_t priority)
+{
+    struct job *youngest = NULL;
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        struct job *job = jobs->list[i];
+        if (!job_is_distributed(job) || job_is_aborted(job) ||
+            job->eval.session->head.task.restart->run_queue == NULL)
+            continue;
+        if (youngest == NULL || job->priority > youngest->priority) youngest = job;
+    }
+    if (youngest != NULL) lock_queue_wound(priority, youngest);
+}
+
 void jobs_turn(struct shard *shard)
 {
     struct jobs *jobs = &shard->jobs;
     const bool is_ready = shard_ready(shard);
     const uint64_t now_ms = context_now_ms(shard->core);
-    for (uint32_t i = jobs->count; i-- > 0;) {
+    const bool is_due = jobs->count > 0 && now_ms >= jobs->check_ms;
+    if (is_due) {
+        jobs->check_ms = now_ms + CHECK_INTERVAL_MS;
+        unpark_all(shard->core, &jobs->parked);
+        unpark_all(shard->core, &jobs->unadmitted);
+    }
+    for (uint32_t i = is_due || !is_ready || jobs->has_aborted ? jobs->count : 0; i-- > 0;) {
         struct job *job = jobs->list[i];
         const bool is_wounded = job_is_aborted(job) && job_is_distributed(job);
         if (!is_ready || is_wounded || now_ms - job->ran_ms > STALLED_MS) job_drop(job);
     }
+    jobs->has_aborted = false;
     free_some(jobs);
 }
 

@@ -24,6 +24,7 @@
 #define KV_SHARD_JOB_H
 
 #include "node/util/arena.h"
+#include "storage/base/list.h"
 #include "storage/element.h"
 #include "storage/moment.h"
 
@@ -42,6 +43,11 @@ struct jobs {
     uint32_t count, distributed_count;
     uint32_t scanned_count; /* The jobs after these have all their locks in one table. */
     struct job *running;    /* The job whose slice is executing; NULL: none. */
+    /* Sessions whose jobs sleep, and those that wait to start a distributed job, oldest first. They run only once per
+     * check_ms, so that their commands can be canceled. Both are initialized along with the list of jobs. */
+    struct list parked, unadmitted;
+    uint64_t check_ms;
+    bool has_aborted; /* Since the last call of jobs_turn(). */
     uint64_t ended_count;
     uint64_t dropped_count; /* Jobs that ended, plus jobs that yielded to another job. */
     /* No job starts before this iteration, so commands that waited for the last job run first. */
@@ -88,6 +94,8 @@ void job_pause(struct job *job, bool is_idle);
 /* Pauses until job_wake(), which does not schedule an iteration. */
 void job_sleep(struct job *job);
 void job_wake(struct job *job);
+/* Makes the session of @job ready, if job_run() has parked it. */
+void job_unpark(struct job *job);
 /* True if job_run() would do nothing in this iteration. */
 bool job_is_idle(struct job *job);
 /* Pauses until all effects that are in flight now are applied. */
@@ -106,6 +114,8 @@ static inline bool jobs_have_memory_to_free(const struct jobs *jobs)
 {
     return jobs->to_free != NULL || jobs->keydirs_to_free.size > 0;
 }
+/* Aborts the youngest job of a participant, if that is younger than @priority. */
+void jobs_wound_participant(struct jobs *jobs, uint64_t priority);
 /* Call before sessions run. */
 void jobs_turn(struct shard *shard);
 void jobs_close(struct jobs *jobs);
@@ -138,30 +148,11 @@ void job_abort(struct job *job); /* Its command runs again, inline at first. */
 bool job_is_aborted(const struct job *job);
 void job_exit_if_aborted(struct job *job);
 
-/* ---- job_queue.c: for distributed jobs -------------------------------------------------------- */
-
-/* Queues for @key. True: call job_lock_key() now. False: pause, and then call again. */
-bool job_request_key(struct job *job, uint32_t database, struct slice key);
-/* Appends the locked keys as u8 database, sized key. False if they are in job_locked_keys() instead. */
-bool job_list_locks(const struct job *job, struct buf *out);
-void job_spill_locks(struct job *job); /* Moves them there. */
-
 /* ---- job_isolation.c: what other commands may do ---------------------------------------------------------- */
 
-/* True if a job other than @own, which may be NULL, has locked @key. */
-bool jobs_hold_key(const struct shard *shard, const struct job *own, uint32_t database,
-                   struct slice key);
-/* Also true if a roll forward or an intent has. */
-bool jobs_is_locked(struct shard *shard, const struct job *own, uint32_t database,
-                    struct slice key);
 /* Rolls back the current command, which may be a job, and makes it wait until a job ends. */
 void jobs_make_wait(struct jobs *jobs);
 
-/* True if a job other than the running one keeps @key alive although @expiry_ms has passed. The second function
- * checks for any key of @database. */
-bool jobs_pause_expiry(const struct jobs *jobs, uint32_t database, struct slice key,
-                       uint64_t expiry_ms);
-bool jobs_pause_expiry_in(const struct jobs *jobs, uint32_t database);
 /* The stamp for a new entry. Followers expire keys by it, so it does not pass a job that pauses expiry. */
 static inline uint64_t jobs_stamp_ms(const struct jobs *jobs, struct moment now)
 {

@@ -2,7 +2,7 @@
  *
  *   job.c             creating a job, running its slices, restarting it
  *   job_isolation.c   a job's locked keys, time and conflicts
- *   job_queue.c       the locks of distributed jobs */
+ *   lock_*.c          the lock manager */
 #ifndef KV_SHARD_JOB_INNER_H
 #define KV_SHARD_JOB_INNER_H
 
@@ -16,6 +16,8 @@ struct job {
     void (*function)(struct eval *eval);
     struct slice *args;
     uint32_t copied_count; /* Arguments copied so far. The job starts when it has all. */
+    uint64_t created_ms;
+    /* The first is moved forward by the time that the job waits for locks. */
     uint64_t begun_ms, ran_ms;
     bool is_timer_stopped;
     void (*close)(void *context); /* NULL: none */
@@ -44,6 +46,10 @@ struct job {
     bool has_waiter; /* A command that does not queue waits for one of its locks. */
     struct job_lock *locks;
     uint64_t locks_size;
+    /* The number of keys that it queues for, and a bit for each of their databases. */
+    uint32_t awaited_count, wanted_some;
+    /* It is behind another job in a queue, and sleeps until it is the head. */
+    bool is_queued;
     /* It waits for a lock until jobs.dropped_count differs from this, or until poll_ms. */
     uint64_t dropped_count, poll_ms;
     uint64_t in_doubt_ms;
@@ -59,15 +65,6 @@ void job_free(struct job *job); /* It has been dropped. */
 void job_make_scanned(struct job *job);
 /* Adds @key to job.held. */
 void job_hold(struct job *job, uint32_t database, struct slice key);
-/* Aborts @holder if it is younger than @job. */
-void job_wound(const struct job *job, struct job *holder);
-
-bool job_queue_holds(const struct job *job, uint32_t database, struct slice key);
-bool job_queue_is_locked(const struct shard *shard, const struct job *own, uint32_t database,
-                         struct slice key);
-void job_queue_grant(struct job *job, uint32_t database, struct slice key);
-bool job_queue_lock_database(struct job *job, uint32_t database);
-void job_queue_release(struct job *job);
 
 void job_isolation_open(struct job *job);
 /* The job has left jobs.list. */

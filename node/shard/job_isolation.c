@@ -1,6 +1,8 @@
 /* job_isolation.c - a job's locked keys, time and conflicts. See job.h. */
 #include "node/core_inner.h"
 #include "node/shard/job_inner.h"
+#include "node/shard/lock_manager.h"
+#include "node/shard/lock_queue.h"
 #include "node/shard/recent_keys.h"
 #include "node/shard/view.h"
 #include "storage/base/hash.h"
@@ -21,7 +23,7 @@ static bool holds_some(const struct job *job, uint32_t database)
 bool job_holds(const struct job *job, uint32_t database, struct slice key)
 {
     if (has_bit(job->held_all, database) && !reserved_key(key)) return true;
-    if (job->uses_table) return job_queue_holds(job, database, key);
+    if (job->uses_table) return lock_queue_holds(job, database, key);
     return job->held[database] != NULL && keydir_find(job->held[database], key) != NULL;
 }
 
@@ -30,6 +32,7 @@ bool job_holds(const struct job *job, uint32_t database, struct slice key)
 static void abort_as(struct job *job, enum task_end end)
 {
     if (job->abort == TASK_DONE) job->abort = end;
+    job->eval.shard->jobs.has_aborted = true;
 }
 
 static void expiry_conflict(struct job *job)
@@ -165,7 +168,7 @@ void job_isolation_close(struct job *job)
     struct batches *batches = &job->eval.shard->batches;
     bool is_any_fixed = false;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) jobs_discard_keydir(jobs, job->held[i]);
-    job_queue_release(job);
+    lock_queue_release(job);
     jobs->paused_ms = 0;
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         const struct job *other = jobs->list[i];
@@ -184,28 +187,6 @@ void job_isolation_close(struct job *job)
 }
 
 /* ---- keys ------------------------------------------------------------------------------------------------ */
-
-bool jobs_hold_key(const struct shard *shard, const struct job *own, uint32_t database,
-                   struct slice key)
-{
-    const struct jobs *jobs = &shard->jobs;
-    bool is_held = jobs->distributed_count > 0 && job_queue_is_locked(shard, own, database, key);
-    for (uint32_t i = 0; i < jobs->scanned_count; i++) {
-        struct job *job = jobs->list[i];
-        if (!job_conflicts(job, own)) continue;
-        if (has_bit(job->wanted_all, database) && own != NULL && !job_is_distributed(own) &&
-            !holds_some(own, database) && !reserved_key(key))
-            return job->has_waiter = true;
-        if (job_holds(job, database, key)) is_held = job->has_waiter = true;
-    }
-    return is_held;
-}
-
-NOINLINE bool jobs_is_locked(struct shard *shard, const struct job *own, uint32_t database,
-                             struct slice key)
-{
-    return jobs_hold_key(shard, own, database, key) || gc_is_protected(shard, database, key);
-}
 
 void jobs_make_wait(struct jobs *jobs)
 {
@@ -265,12 +246,12 @@ bool job_lock_key(struct job *job, uint32_t database, struct slice key)
     struct shard *shard = job->eval.shard;
     const struct keydir *held = job->held[database];
     if (key.size == 0 || key.size > KEY_SIZE_MAX) return true;
-    if (jobs_is_locked(shard, job, database, key)) lock_conflict(job, database, key);
+    if (lock_check_write(shard, job, database, key) != 0) lock_conflict(job, database, key);
     if (job_is_aborted(job)) return false;
     job->task.units -= 2;
     const struct keydir_entry *entry = held != NULL ? keydir_find(held, key) : NULL;
     if (job->uses_table) {
-        job_queue_grant(job, database, key);
+        lock_queue_grant(job, database, key);
     } else if (entry != NULL) {
         /* A declared key may have been deleted, although it is alive at the job's time. */
         depend_on(job, keydir_info(entry).expiry_ms);
@@ -315,19 +296,23 @@ bool job_lock_database(struct job *job, uint32_t database)
     const struct jobs *jobs = &job->eval.shard->jobs;
     bool is_shared = false;
     bool is_other_waiting = false;
-    if (job_is_distributed(job)) return job_queue_lock_database(job, database);
+    if (job_is_distributed(job)) return lock_queue_request_database(job, database);
     for (uint32_t i = 0; i < jobs->count; i++) {
         struct job *other = jobs->list[i];
         if (other == job || (has_bit(job->held_all, database) && job_is_distributed(other)))
             continue;
         if (holds_some(other, database) && is_younger(job, other)) abort_as(job, TASK_LOCKED);
-        if (holds_some(other, database) && !job_is_aborted(job)) job_wound(job, other);
+        if (holds_some(other, database) && !job_is_aborted(job))
+            lock_queue_wound(job->priority, other);
         if (has_bit(other->wanted_all, database)) abort_as(job, TASK_LOCKED);
         is_shared |= holds_some(other, database);
         is_other_waiting |= other->wanted_all != other->held_all;
     }
-    if ((is_shared ? is_other_waiting : intents_lock_any(job->eval.shard, 1u << database)) ||
-        has_bit(roll_forward_databases(jobs->roll_forward), database))
+    const uint32_t holders = lock_check(
+        job->eval.shard,
+        &(struct lock_request){.scope = LOCK_ANY_KEY, .databases = 1u << database});
+    /* The intents of wounded jobs are about to be resolved. */
+    if (is_shared ? is_other_waiting || (holders & LOCK_BY_ROLL_FORWARD) != 0 : holders != 0)
         abort_as(job, TASK_LOCKED);
     if (job_is_aborted(job)) return false;
     job->wanted_all |= 1u << database;
@@ -369,27 +354,6 @@ void job_observe_all(struct job *job, uint32_t database)
     for (uint32_t i = 0; i < 2; i++) {
         if (gc_timer_next(shard, database, &timers[i])) depend_on(job, timers[i].due);
     }
-}
-
-bool jobs_pause_expiry(const struct jobs *jobs, uint32_t database, struct slice key,
-                       uint64_t expiry_ms)
-{
-    for (uint32_t i = 0; jobs->paused_ms != 0 && i < jobs->scanned_count; i++) {
-        const struct job *job = jobs->list[i];
-        if (job != jobs->running && job->pauses_expiry &&
-            !moment_passed(job->eval.gone, expiry_ms) && job_holds(job, database, key))
-            return true;
-    }
-    return false;
-}
-
-bool jobs_pause_expiry_in(const struct jobs *jobs, uint32_t database)
-{
-    for (uint32_t i = 0; jobs->paused_ms != 0 && i < jobs->scanned_count; i++) {
-        const struct job *job = jobs->list[i];
-        if (job != jobs->running && job->pauses_expiry && holds_some(job, database)) return true;
-    }
-    return false;
 }
 
 /* ---- time ------------------------------------------------------------------------------------------------ */

@@ -1,8 +1,9 @@
+#include "node/shard/lock_manager.h"
 #include "node/shard/ownership_inner.h"
 
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
-#include "node/shard/locks.h"
+#include "node/shard/kvlock.h"
 #include "node/shard/ownership_split.h"
 #include "node/shard/view.h"
 #include "node/util/context.h"
@@ -52,7 +53,7 @@ static void evict_commands(struct shard *shard, const struct ownership_state *st
             job_drop(shard->jobs.list[i]);
     }
     blocking_wake_foreign(shard->core, state->database, &state->record);
-    locks_wake_foreign(shard->core, state->database, &state->record);
+    kvlock_wake_foreign(shard->core, state->database, &state->record);
 }
 
 static COLD void load(struct shard *shard)
@@ -262,12 +263,10 @@ bool ownership_has_accessed(const struct head_slots *slots, struct slot_range ra
     return !slots->is_split || (slots->slot >= range.first && slots->slot <= range.last);
 }
 
-static bool is_rolling_forward(const struct shard *shard, uint32_t database)
+static uint32_t holders_of(struct shard *shard, struct slot_range range)
 {
-    const uint32_t databases = roll_forward_databases(shard->jobs.roll_forward);
-    return (databases >> databases_stored(shard, database) & 1) != 0 ||
-           (shard->jobs.roll_forward != NULL &&
-            shard->roll_forward.record.database == databases_stored(shard, database));
+    return lock_check(
+        shard, &(struct lock_request){.access = LOCK_WRITE, .scope = LOCK_SLOTS, .slots = range});
 }
 
 void ownership_throttle(struct shard *shard, struct slot_range range)
@@ -281,12 +280,13 @@ void ownership_throttle(struct shard *shard, struct slot_range range)
 void ownership_pause(struct shard *shard, struct slot_range range)
 {
     struct ownership *ownership = ownership_of(shard);
+    const uint32_t holders = holders_of(shard, range);
     ownership->hold = OWNERSHIP_PAUSED;
     ownership->held = range;
-    ownership->awaits_intents = intents_lock_slots(shard, range);
+    ownership->awaits_intents = (holders & LOCK_BY_INTENT) != 0;
     /* Any other transaction that commits later has other slots. */
-    ownership->awaited = is_rolling_forward(shard, range.database) ? shard->roll_forward.record.id
-                                                                   : (struct element_id){0};
+    ownership->awaited = (holders & LOCK_BY_ROLL_FORWARD) != 0 ? shard->roll_forward.record.id
+                                                               : (struct element_id){0};
     drop_distributed_jobs(shard);
     for (uint32_t i = shard->jobs.count; i-- > 0;) {
         if (ownership_has_accessed(slots_of(shard->jobs.list[i]), range))
@@ -302,7 +302,7 @@ bool ownership_pause_is_cheap(struct shard *shard, struct slot_range range)
                                     : ownership_has_accessed(slots_of(job), range))
             return false;
     }
-    return !is_rolling_forward(shard, range.database);
+    return (holders_of(shard, range) & LOCK_BY_ROLL_FORWARD) == 0;
 }
 
 /* A shard without slots can be removed, so no participant may still need one of its decisions. */
@@ -319,10 +319,9 @@ bool ownership_is_quiescent(struct shard *shard)
 {
     struct ownership *ownership = ownership_of(shard);
     if (ownership->hold != OWNERSHIP_PAUSED) return false;
-    if (intents_lock_slots(shard, ownership->held) || keeps_last_slots(shard, ownership->held))
-        return false;
-    if (ownership->awaits_intents && is_rolling_forward(shard, ownership->held.database))
-        return false;
+    const uint32_t holders = holders_of(shard, ownership->held);
+    if ((holders & LOCK_BY_INTENT) != 0 || keeps_last_slots(shard, ownership->held)) return false;
+    if (ownership->awaits_intents && holders != 0) return false;
     return shard->jobs.roll_forward == NULL ||
            !element_id_equal(&shard->roll_forward.record.id, &ownership->awaited);
 }

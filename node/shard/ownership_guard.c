@@ -2,6 +2,7 @@
 
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
+#include "node/shard/lock_manager.h"
 #include "node/shard/migration_record.h"
 #include "node/shard/ownership_inner.h"
 #include "node/shard/task_run.h"
@@ -80,35 +81,42 @@ static bool access_slot(const struct eval *eval, const struct ownership_state *s
     return !is_held(eval) || refuse(eval, VERDICT_WAIT);
 }
 
+/* A roll forward is left to the command itself, which runs beside jobs then (shard.c). */
+static bool admits(const struct eval *eval, uint32_t holders)
+{
+    if ((holders & LOCK_BY_INTENT) == 0) return true;
+    ownership_note_locked(eval, (holders & LOCK_IN_DOUBT) != 0);
+    return false;
+}
+
 /* Jobs find intents when they lock keys. */
 static NOINLINE bool access_unlocked(struct eval *eval, struct slice key)
 {
-    const uint32_t stored = space_database(eval_space(eval, key));
-    if (eval->shard->jobs.running != NULL || !intents_block(eval, key)) return true;
+    if (eval->shard->jobs.running != NULL || admits(eval, lock_check_read(eval, key))) return true;
     if (distributed_restart_of(eval->session)->locked_ms == 0)
-        distributed_note_conflict(eval->shard, stored, key);
-    ownership_note_intent(eval, key);
+        distributed_note_conflict(eval->shard, space_database(eval_space(eval, key)), key);
     return false;
 }
 
 /* The same for all keys of the @stored databases. */
 static bool access_all_unlocked(const struct eval *eval, uint32_t stored)
 {
-    const struct jobs *jobs = &eval->shard->jobs;
-    if (jobs->running != NULL || !intents_lock_any(eval->shard, stored)) return true;
-    return refuse(eval, jobs->distributed_count > 0 ? VERDICT_LOCKED : VERDICT_IN_DOUBT);
+    const struct lock_request request = {.scope = LOCK_ANY_KEY, .databases = stored};
+    return eval->shard->jobs.running != NULL || admits(eval, lock_check(eval->shard, &request));
 }
 
 /* A scan must see the transactions that were acknowledged before it began, but need not wait for later ones. */
 static bool access_earlier_intents(const struct eval *eval)
 {
-    const struct shard *shard = eval->shard;
+    struct shard *shard = eval->shard;
     /* KV.INDEX reads no key. */
     if (shard->intents.databases == 0 || (eval->command->flags & CMD_LEADER) != 0) return true;
     struct head_restart *restart = distributed_restart_of(eval->session);
     if (restart->scan_revision == 0) restart->scan_revision = store_newest_revision(shard->store);
-    return !intents_precede(shard, eval->database, restart->scan_revision) ||
-           refuse(eval, VERDICT_IN_DOUBT);
+    return admits(eval,
+                  lock_check(shard, &(struct lock_request){.scope = LOCK_ANY_KEY,
+                                                           .databases = 1u << eval->database,
+                                                           .revision = restart->scan_revision}));
 }
 
 static bool access_owned(const struct eval *eval, struct slice key)
@@ -404,18 +412,9 @@ bool ownership_take_redirect(struct session *session, struct ownership_redirect 
     return true;
 }
 
-void ownership_note_locked(const struct eval *eval)
+void ownership_note_locked(const struct eval *eval, bool is_in_doubt)
 {
-    (void)refuse(eval, VERDICT_LOCKED);
-}
-
-void ownership_note_intent(const struct eval *eval, struct slice key)
-{
-    const struct shard *shard = eval->shard;
-    const bool has_job = key.size > 0 ? jobs_hold_key(shard, NULL,
-                                                      space_database(eval_space(eval, key)), key)
-                                      : shard->jobs.distributed_count > 0;
-    (void)refuse(eval, has_job ? VERDICT_LOCKED : VERDICT_IN_DOUBT);
+    (void)refuse(eval, is_in_doubt ? VERDICT_IN_DOUBT : VERDICT_LOCKED);
 }
 
 void ownership_distribute(struct eval *eval)
@@ -428,9 +427,15 @@ bool ownership_await_intents(struct eval *eval, const struct slice *range)
     struct shard *shard = eval->shard;
     if (shard->intents.databases == 0) return true;
     forget_accesses(&eval->session->head.slots);
-    if (range == NULL ? access_earlier_intents(eval) &&
-                            !intents_lock_expired(shard, eval->database, store_moment(shard->store))
-                      : !intents_lock_range(shard, eval->database, range[0], range[1]))
+    struct lock_request request = {.scope = range != NULL ? LOCK_RANGE : LOCK_EXPIRED_KEYS,
+                                   .database = eval->database,
+                                   .time = store_moment(shard->store)};
+    if (range != NULL) {
+        request.key = range[0];
+        request.end = range[1];
+    }
+    if ((range != NULL || access_earlier_intents(eval)) &&
+        (lock_check(shard, &request) & LOCK_BY_INTENT) == 0)
         return true;
     distributed_wait(eval, true);
     return false;

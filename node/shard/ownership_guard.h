@@ -23,10 +23,8 @@ bool ownership_admits_key(struct eval *eval, struct slice key);
 /* The command returns if one of these is false. The second removes the stored @databases of other shards. */
 bool ownership_admits_swap(struct eval *eval, uint32_t first, uint32_t second);
 bool ownership_admits_flush(struct eval *eval, uint32_t *databases);
-/* The command has hit a lock while distributed jobs are running. */
-void ownership_note_locked(const struct eval *eval);
-/* The command has hit an intent on @key. An empty key stands for any key. */
-void ownership_note_intent(const struct eval *eval, struct slice key);
+/* The command has hit a lock of a distributed transaction. @is_in_doubt: as LOCK_IN_DOUBT. */
+void ownership_note_locked(const struct eval *eval, bool is_in_doubt);
 /* The command needs a distributed transaction, whatever its keys are. It must return. */
 void ownership_distribute(struct eval *eval);
 

@@ -1,6 +1,7 @@
 #include "node/shard/ownership_split.h"
 
 #include "node/shard/databases.h"
+#include "node/shard/lock_manager.h"
 #include "node/shard/ownership_inner.h"
 #include "node/shard/view.h"
 #include "node/util/context.h"
@@ -245,9 +246,9 @@ static bool advance_copy(struct shard *shard, struct ownership_split *split, boo
             split->batch = shard->batches.open->number;
         }
         if (!copy_stale(shard, split) || copy->next.size > 0) return false;
-        if (jobs_is_locked(shard, NULL, split->stored, key) ||
-            gc_is_merging(shard, split->stored, &metadata, false))
-            return false;
+        const struct lock_request request = {
+            .access = LOCK_WRITE, .database = split->stored, .key = key, .metadata = &metadata};
+        if (lock_check(shard, &request) != 0) return false;
         switch_metadata(shard, split, type, metadata);
     }
     end_copy(shard, split);

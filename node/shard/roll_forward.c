@@ -39,7 +39,6 @@ void roll_forward_refresh(struct shard *shard)
 {
     struct roll_forward *roll_forward = &shard->roll_forward;
     struct jobs *jobs = &shard->jobs;
-    roll_forward->store = shard->store;
     if (prewrite_applied(shard->store, &roll_forward->record) ||
         (shard->was_ready && find_record(shard, &roll_forward->record))) {
         jobs->roll_forward = roll_forward;
@@ -93,30 +92,6 @@ bool roll_forward_release_reply(struct shard *shard, struct list *waiting, bool 
 }
 
 /* ---- waiting commands ------------------------------------------------------------------------ */
-
-static bool make_wait(struct eval *eval)
-{
-    jobs_make_wait(&eval->shard->jobs);
-    eval->waits = true;
-    return true;
-}
-
-bool roll_forward_blocks_scan(struct eval *eval)
-{
-    return (eval->command->flags & CMD_SCANS) != 0 &&
-           (roll_forward_databases(eval->shard->jobs.roll_forward) & 1u << eval->database) != 0 &&
-           make_wait(eval);
-}
-
-/* A flush of the reserved keys' database would put the commit record again, which would look like another commit. */
-bool roll_forward_blocks_flush(struct eval *eval, uint32_t databases)
-{
-    const struct roll_forward *roll_forward = eval->shard->jobs.roll_forward;
-    if (roll_forward == NULL) return false;
-    const uint32_t needed = roll_forward->record.databases | 1u << roll_forward->record.database |
-                            1u << space_database(RESERVED_SPACE);
-    return (databases & needed) != 0 && make_wait(eval);
-}
 
 const char *roll_forward_error(const struct shard *shard)
 {

@@ -15,7 +15,6 @@ struct shard;
 
 /* Zero-initialized. jobs.roll_forward points to this while a commit record is applied or in flight. */
 struct roll_forward {
-    struct store *store;
     struct prewrite record;
     /* The remaining fields are used by the leader only. */
     struct buf bytes;    /* The part of the write set that has been read. */
@@ -40,23 +39,6 @@ bool roll_forward_release_reply(struct shard *shard, struct list *waiting, bool 
 /* Drops the leader's state. */
 void roll_forward_close(struct roll_forward *roll_forward);
 
-/* @roll_forward may be NULL in these two functions. */
-static inline bool roll_forward_locks(const struct roll_forward *roll_forward, uint32_t database,
-                                      struct slice key)
-{
-    return roll_forward != NULL &&
-           prewrite_locks(roll_forward->store, &roll_forward->record, database, key);
-}
-/* The mask of the stored databases that have locked keys. */
-static inline uint32_t roll_forward_databases(const struct roll_forward *roll_forward)
-{
-    return roll_forward != NULL ? roll_forward->record.databases : 0;
-}
-
-/* True if the command @eval scans a database that has locked keys. It then waits. */
-bool roll_forward_blocks_scan(struct eval *eval);
-/* The same for a command that flushes the stored @databases. */
-bool roll_forward_blocks_flush(struct eval *eval, uint32_t databases);
 /* The error for a waiting command if the roll forward cannot proceed; NULL: it can. */
 const char *roll_forward_error(const struct shard *shard);
 

@@ -7,6 +7,7 @@
 #include "node/shard/cluster_version.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
+#include "node/shard/lock_manager.h"
 #include "node/shard/ownership.h"
 #include "node/shard/ownership_guard.h"
 #include "node/shard/ownership_split.h"
@@ -451,7 +452,7 @@ static NOINLINE void run_beside_jobs(struct eval *eval)
     if (!eval->waits && is_admitted_job(eval) && eval->command->kind == COMMAND_ORDINARY &&
         (eval->command->flags & CMD_TASK) == 0) {
         job_run(eval, NULL);
-    } else if (!eval->waits && !roll_forward_blocks_scan(eval)) {
+    } else if (!eval->waits && !lock_blocks_scan(eval)) {
         task_call(eval);
     }
     jobs_order_reads(eval->shard);
@@ -461,7 +462,7 @@ static NOINLINE void run_beside_jobs(struct eval *eval)
     budget_charge(&eval->shard->budget, eval->count / BUDGET_ARGS_PER_COMMAND);
     eval_rollback(eval, &mark);
     eval->waits = true;
-    if (jobs->distributed_count > 0) ownership_note_locked(eval);
+    if (jobs->distributed_count > 0) ownership_note_locked(eval, false);
 }
 
 static void call(struct eval *eval)

@@ -1,5 +1,6 @@
 #include "node/shard/victims.h"
 
+#include "node/shard/lock_manager.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/pins.h"
 #include "node/shard/view.h"
@@ -190,7 +191,7 @@ static bool examine(struct shard *shard, uint32_t database, struct victim *victi
         return false;
     }
     cursor->miss_count = 0;
-    if (!item.exists || jobs_is_locked(shard, NULL, database, key)) return false;
+    if (!item.exists || lock_check_write(shard, NULL, database, key) != 0) return false;
     if (!ownership_is_active(shard, database, key)) return false;
     *victim = (struct victim){
         .entry = entry, .database = database, .score = score_of(shard, database, key, &item)};
@@ -262,7 +263,7 @@ struct eviction_cost victims_evict(struct shard *shard, const struct victim *vic
                                   .expiry_ms = is_expired ? item.expiry_ms : EVENT_EVICTED,
                                   .previous_revision = item.previous,
                                   .key = key};
-    if (!gc_remove(shard, &effect)) return (struct eviction_cost){0};
+    if (gc_remove(shard, &effect) != 0) return (struct eviction_cost){0};
     shard->expired_count += is_expired;
     shard->eviction.evicted_count += !is_expired;
     return cost;

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "node/shard/cluster_version.h"
+#include "node/shard/lock_queue.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 #include "node/util/logger.h"
@@ -231,7 +232,7 @@ static void lock_key(const struct eval *part, uint32_t database, struct slice ke
     struct write_set *write_set = part->write_set;
     struct job *job = write_set->job->job;
     const bool is_new = !job_holds(job, database, key);
-    if (is_new && job_is_distributed(job) && !job_request_key(job, database, key)) {
+    if (is_new && job_is_distributed(job) && !lock_queue_request(job, database, key)) {
         write_set->is_stale = true;
         return;
     }

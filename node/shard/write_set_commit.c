@@ -2,6 +2,7 @@
  * (storage/prewrite.h). A participant of a two-phase commit logs it as an intent (storage/intent.h). */
 #include "client/resp/slot.h"
 #include "node/shard/blocking.h"
+#include "node/shard/lock_queue.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
@@ -137,7 +138,7 @@ static void put_prewrite(struct write_set *write_set, bool locks_reads)
     struct eval *job = write_set->job;
     struct prewrite *prewrite = &write_set->prewrite;
     uint64_t key_count = 0;
-    job_spill_locks(job->job);
+    lock_queue_spill(job->job);
     job_stop_timer(job->job);
     /* The subkeys go to a database in which the job has locked keys, because a flush of it then aborts the job. */
     for (uint8_t database = 0; database < SPACE_DATABASES; database++) {
@@ -270,7 +271,7 @@ void write_set_put_intent(struct write_set *write_set, const struct intent_id *i
     struct intent intent = {.flushed_databases = write_set->flushed};
     select_effects(write_set);
     if (write_set->effect_count > 0) check_growth(job, &write_set->growth);
-    if (!exceeds(write_set, INTENT_SIZE_MAX) && job_list_locks(job->job, locks)) {
+    if (!exceeds(write_set, INTENT_SIZE_MAX) && lock_queue_list(job->job, locks)) {
         intent.locks = buf_slice(locks);
         intent.effects = write_set->effects;
     } else {

@@ -63,6 +63,7 @@ void coordinator_close(struct coordinator *coordinator)
     buf_close(&coordinator->error);
     twopc_remove(&twopc->coordinators, &coordinator->entry);
     twopc->shard->distributed.coordinator_count--;
+    distributed_admit_next(twopc->shard);
 }
 
 /* ---- owners ---------------------------------------------------------------------------------- */
@@ -212,14 +213,13 @@ static void ask_for_votes(struct coordinator *coordinator, enum operation_kind k
     coordinator->asked = coordinator->participants;
 }
 
+/* Of several participants, one may wait long for a lock. Meanwhile the intents of the others would make their keys
+ * unreadable, or they would have released their read locks too early. */
 void coordinator_finish_early(struct coordinator *coordinator)
 {
-    if (!head_of(coordinator)->restart->is_shared) {
-        ask_for_votes(coordinator, OPERATION_PREPARE);
-    } else if (__builtin_popcountll(coordinator->participants) == 1) {
-        /* Of several, one could release its locks before another has acquired its own. */
-        ask_for_votes(coordinator, OPERATION_VALIDATE);
-    }
+    if (__builtin_popcountll(coordinator->participants) != 1) return;
+    ask_for_votes(coordinator, head_of(coordinator)->restart->is_shared ? OPERATION_VALIDATE
+                                                                        : OPERATION_PREPARE);
 }
 
 void coordinator_prepare(struct coordinator *coordinator)
@@ -270,7 +270,8 @@ void coordinator_deliver(struct twopc *twopc, const struct twopc_message *messag
     if (coordinator == NULL || (coordinator->participants & ~coordinator->voted & bit) == 0 ||
         coordinator->error.size > 0)
         return;
-    job_wake(coordinator->job->job);
+    const bool is_heartbeat = message->type == TWOPC_RESULTS && message->data.size == 0;
+    if (!is_heartbeat) job_wake(coordinator->job->job);
     if (message->type == TWOPC_FAILED && message->code == TWOPC_REJECTED) {
         buf_append(&coordinator->error, message->data.data,
                    message->data.size < ERROR_SIZE_MAX ? message->data.size : ERROR_SIZE_MAX);
@@ -296,6 +297,13 @@ void coordinator_cancel(struct twopc *twopc, const struct intent_id *id)
 static void tick(struct coordinator *coordinator, uint64_t lost_node)
 {
     const uint64_t running = coordinator->participants & ~coordinator->voted;
+    if (coordinator->lock_deadline_ms != 0 &&
+        context_now_ms(coordinator->job->core) >= coordinator->lock_deadline_ms) {
+        head_of(coordinator)->restart->long_wait_count++;
+        head_of(coordinator)->restart->slow_shard = TWOPC_BIT(coordinator->locking_shard);
+        job_drop(coordinator->job->job);
+        return;
+    }
     TWOPC_EACH(shard, running | coordinator->prepared) {
         if ((running & TWOPC_BIT(shard)) != 0 &&
             twopc_link_is_lost(coordinator->links[shard], lost_node)) {

@@ -8,6 +8,7 @@
 #ifndef KV_TWOPC_COORDINATOR_H
 #define KV_TWOPC_COORDINATOR_H
 
+#include "node/setup/shard_map.h"
 #include "node/twopc/operation.h"
 #include "node/twopc/twopc_state.h"
 
@@ -23,6 +24,8 @@ struct coordinator {
     uint32_t databases; /* Those of its keys. */
     bool removes;       /* As growth.removes, in any shard. */
     bool is_decided;
+    /* If nonzero, the transaction restarts at this time, unless locking_shard has granted its database lock. */
+    uint64_t lock_deadline_ms, locking_shard;
     struct buf error; /* Of a participant, with a terminator. */
 };
 

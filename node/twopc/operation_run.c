@@ -10,6 +10,7 @@
 #include "node/scripting/cmd_script.h"
 #include "node/shard/databases.h"
 #include "node/shard/keys_in_flight.h"
+#include "node/shard/lock_queue.h"
 #include "node/shard/migration_record.h"
 #include "node/shard/ownership.h"
 #include "node/shard/ownership_filter.h"
@@ -245,11 +246,14 @@ static void lock_databases(const struct run *run)
     uint32_t locked = 0;
     for (uint32_t name = 0; name < SPACE_DATABASES; name++) {
         const uint32_t stored = databases_stored(shard, name);
-        if ((run->operation->number >> name & 1) == 0 || ownership_slot_count(shard, stored) == 0)
-            continue;
+        if ((run->operation->number >> name & 1) != 0 && ownership_slot_count(shard, stored) > 0)
+            locked |= 1u << stored;
+    }
+    while (lock_queue_awaits_long_job(job, locked)) job_pause(job, true);
+    for (uint32_t stored = 0; stored < SPACE_DATABASES; stored++) {
+        if ((locked >> stored & 1) == 0) continue;
         while (!job_lock_database(job, stored)) job_pause(job, true);
         slot_count += ownership_slot_count(shard, stored);
-        locked |= 1u << stored;
     }
     /* Otherwise a key could expire here, and a write follow in a shard that is locked later. Only applied TTLs are
      * observed. */

@@ -17,8 +17,9 @@
 #include "storage/base/mem.h"
 #include "storage/store_value.h"
 
-/* A participant that cannot start fails after this time, since its transaction holds locks elsewhere. */
+/* While its shard cannot serve, a new participant fails after this time, since it holds locks elsewhere. */
 #define ADMISSION_MS 100u
+#define CLOCK_LAG_MS 100u /* A coordinator whose priorities are further behind is corrected. */
 /* Unless a command waits, a resolution waits this long for an entry that it can share. */
 #define RESOLUTION_DELAY_MS 1u
 
@@ -58,6 +59,8 @@ static struct participant *create(struct twopc *twopc, const struct intent_id *i
     session->user = &any_user;
     session->is_unrestricted = true;
     session->unread.admitted = 1; /* The output limits of clients do not apply. */
+    distributed_restart_of(session)->run_queue = &twopc->run_queue;
+    list_append(&twopc->run_queue, &session->ready);
     participant->session = session;
     participant->twopc = twopc;
     twopc_insert(&twopc->participants, &participant->entry, id);
@@ -107,6 +110,7 @@ void participant_close_all(struct twopc *twopc)
 
 static void decide(struct participant *participant, bool commits)
 {
+    distributed_unpark(participant->twopc->core, participant->session);
     participant->stage = STAGE_DECIDED;
     participant->commits = commits;
     participant->due_ms = context_now_ms(participant->twopc->core) + RESOLUTION_DELAY_MS;
@@ -146,6 +150,16 @@ static void fail(struct participant *participant, enum twopc_failure failure)
     }
 }
 
+static bool can_serve(const struct shard *shard)
+{
+    return shard_ready(shard) && shard->ownership != NULL && !ownership_is_paused(shard);
+}
+
+static uint32_t running_count(const struct shard *shard)
+{
+    return shard->jobs.distributed_count - shard->distributed.coordinator_count;
+}
+
 void participant_tick_all(struct twopc *twopc, uint64_t lost_node)
 {
     LIST_EACH(struct participant, participant, &twopc->participants.all, entry.all) {
@@ -153,7 +167,7 @@ void participant_tick_all(struct twopc *twopc, uint64_t lost_node)
         if (participant->stage > STAGE_RUNNING) {
             if (participant->stage == STAGE_IN_DOUBT && is_due) query(participant);
         } else if (twopc_link_is_lost(&participant->link, lost_node) ||
-                   (participant->stage == STAGE_QUEUED && is_due)) {
+                   (participant->stage == STAGE_QUEUED && is_due && !can_serve(twopc->shard))) {
             fail(participant, TWOPC_UNAVAILABLE);
         } else {
             twopc_link_flush(&participant->link);
@@ -184,6 +198,28 @@ static bool begin(struct participant *participant)
            intent_id_shard(&participant->entry.id) == participant->link.peer.shard;
 }
 
+static void synchronize_clocks(const struct participant *participant, uint64_t priority)
+{
+    const uint64_t seen_ms = priority >> DISTRIBUTED_PRIORITY_SHIFT;
+    const struct twopc_message message = {
+        .peer = participant->link.peer,
+        .type = TWOPC_CLOCK,
+        .offset = distributed_clock_ms(participant->twopc->shard, seen_ms)};
+    if (message.offset > seen_ms + CLOCK_LAG_MS)
+        twopc_link_send(participant->twopc->core, &message);
+}
+
+/* The place of a running participant is like a lock: its holder may wait for this transaction in another shard. */
+static void await_admission(struct participant *participant)
+{
+    struct twopc *twopc = participant->twopc;
+    const uint64_t priority = participant->session->head.task.restart->priority;
+    synchronize_clocks(participant, priority);
+    distributed_park(&twopc->unadmitted, participant->session);
+    if (running_count(twopc->shard) == DISTRIBUTED_PARTICIPANTS_MAX)
+        jobs_wound_participant(&twopc->shard->jobs, priority);
+}
+
 void participant_receive(struct twopc *twopc, const struct twopc_message *request)
 {
     struct participant *participant = twopc_find(&twopc->participants, &request->id);
@@ -192,6 +228,8 @@ void participant_receive(struct twopc *twopc, const struct twopc_message *reques
     if (participant->stage > STAGE_RUNNING) return;
     if (!twopc_link_accept(&participant->link, request) || (is_new && !begin(participant))) {
         fail(participant, TWOPC_UNAVAILABLE);
+    } else if (is_new) {
+        await_admission(participant);
     } else if (job_of(participant) != NULL && !participant->is_voting) {
         job_wake(job_of(participant));
     }
@@ -293,13 +331,6 @@ static void run_job(struct eval *job)
     vote(participant, job);
 }
 
-static bool may_start(const struct shard *shard)
-{
-    return shard_ready(shard) && shard->ownership != NULL && !ownership_is_paused(shard) &&
-           shard->jobs.distributed_count - shard->distributed.coordinator_count <
-               DISTRIBUTED_PARTICIPANTS_MAX;
-}
-
 static struct eval eval_of(const struct participant *participant)
 {
     static const struct slice name = {(const uint8_t *)"exec", sizeof "exec" - 1};
@@ -342,13 +373,14 @@ static void run(struct participant *participant)
         destroy(participant);
         return;
     }
-    if (starts ? !may_start(shard) : job != NULL && job_is_idle(job)) return;
+    if (job != NULL && participant->is_voting && job_is_idle(job)) return;
     if (starts || (job != NULL && shard_ready(shard))) {
         struct eval eval = eval_of(participant);
         participant->stage = STAGE_RUNNING;
         participant->session->head.task.restart->is_distributed = true;
         job_run(&eval, run_job);
         shard->jobs.is_hit = false;
+        if (participant->is_voting) distributed_unpark(shard->core, participant->session);
         if (job_of(participant) != NULL) return;
     }
     fail(participant, failure_of(participant));
@@ -356,8 +388,15 @@ static void run(struct participant *participant)
 
 void participant_run_all(struct twopc *twopc)
 {
-    LIST_EACH(struct participant, participant, &twopc->participants.all, entry.all) {
-        if (participant->stage <= STAGE_RUNNING) run(participant);
+    LIST_EACH(struct session, session, &twopc->run_queue, ready) {
+        struct participant *participant = session->connection;
+        if (participant->stage == STAGE_RUNNING) run(participant);
+    }
+    LIST_EACH(struct session, session, &twopc->unadmitted, ready) {
+        if (!can_serve(twopc->shard) || running_count(twopc->shard) == DISTRIBUTED_PARTICIPANTS_MAX)
+            return;
+        distributed_unpark(twopc->core, session);
+        run(session->connection);
     }
 }
 
@@ -445,7 +484,8 @@ void participant_resolve_all(struct twopc *twopc)
 {
     const struct shard *shard = twopc->shard;
     bool has_finished = false;
-    LIST_EACH(struct participant, participant, &twopc->participants.all, entry.all) {
+    LIST_EACH(struct session, session, &twopc->run_queue, ready) {
+        struct participant *participant = session->connection;
         if (participant->stage == STAGE_DECIDED) resolve(participant);
         if (participant->stage != STAGE_RESOLVED || !has_log_caught_up(participant)) continue;
         if (participant->commits) notify(participant, TWOPC_COMMITTED);

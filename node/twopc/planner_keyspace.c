@@ -9,11 +9,13 @@
 #include "node/twopc/planner_inner.h"
 #include "node/users/login.h"
 #include "node/users/user.h"
+#include "node/util/context.h"
 #include "storage/base/hash.h"
 #include "storage/index/hashdir.h"
 
 #define ALL_DATABASES ((1u << SPACE_DATABASES) - 1)
 #define RESTORES_AT_ONCE 256u
+#define LONG_WAIT_DOUBLINGS_MAX 10u
 
 /* Every shard reports a flush or a SWAPDB with its own revision (node/commands/flushes.h). */
 static const char *reported_name(const struct planner *planner)
@@ -23,30 +25,21 @@ static const char *reported_name(const struct planner *planner)
     return strcmp(name, "flushall") == 0 ? "FLUSHALL" : "FLUSHDB";
 }
 
-/* Locks the @databases, and sets planner.shards to those that own their slots. planner.items gets the reply to
- * TWOPC_SNAPSHOT_COMMAND, without its header. */
-static void lock_databases(struct planner *planner, uint32_t databases, enum operation_kind kind)
+/* Sends @operation to the @shards, and returns the number of slots that they have locked. */
+static uint64_t lock_shards(struct planner *planner, uint64_t shards, struct operation operation)
 {
-    const uint64_t shards = coordinator_owners(&planner->coordinator, databases);
-    /* Otherwise each attempt would block the available shards while it waits for one that is not. */
-    const uint64_t unconfirmed = shards & ~planner->confirmed & ~TWOPC_BIT(planner->job->shard->id);
     uint64_t slot_count = 0;
-    TWOPC_EACH(shard, unconfirmed)
-        planner_send(planner, shard, (struct operation){.kind = OPERATION_CONFIRM});
-    TWOPC_EACH(shard, unconfirmed) (void)planner_receive(planner, shard); /* It is always OK. */
-    planner->confirmed |= shards;
     TWOPC_EACH(shard, shards) {
         if ((planner->part->command->flags & CMD_WRITE) != 0) {
             planner_add_text(planner, reported_name(planner));
             planner_add_text(planner, login_name(planner->job->session));
             planner_add_text(planner, slowlog_address(planner->job->core, planner->job->session));
         }
-        planner_send(planner, shard,
-                     (struct operation){
-                         .kind = kind, .database = planner->part->selected, .number = databases});
+        planner->coordinator.locking_shard = shard;
+        planner_send(planner, shard, operation);
     }
-    planner->shards = planner->items.size = 0;
     TWOPC_EACH(shard, shards) {
+        planner->coordinator.locking_shard = shard;
         struct reader reply = reader_of(planner_receive(planner, shard).reply);
         const uint64_t count = reply_read_number(&reply, RESP_ARRAY) == 3
                                    ? reply_read_number(&reply, RESP_INT)
@@ -57,6 +50,41 @@ static void lock_databases(struct planner *planner, uint32_t databases, enum ope
         resp_put_int(&planner->items, (int64_t)shard);
         buf_append(&planner->items, reply.at, (uint64_t)(reply.end - reply.at));
     }
+    return slot_count;
+}
+
+/* The limit doubles with each restart, for slow disks and networks, and a long script gets as long as it has run. */
+static uint64_t lock_timeout_ms(const struct eval *job)
+{
+    const uint32_t count = job->session->head.task.restart->long_wait_count;
+    return job_age_ms(job->job) +
+           (DISTRIBUTED_LONG_WAIT_MS
+            << (count < LONG_WAIT_DOUBLINGS_MAX ? count : LONG_WAIT_DOUBLINGS_MAX));
+}
+
+/* Locks the @databases, and sets planner.shards to those that own their slots. planner.items gets the reply to
+ * TWOPC_SNAPSHOT_COMMAND, without its header.
+ *
+ * These locks stop all writes, so none is held during a long wait for another. The transaction restarts instead, and
+ * then waits for the slow shard before it asks the others. */
+static void lock_databases(struct planner *planner, uint32_t databases, enum operation_kind kind)
+{
+    const struct operation operation = {
+        .kind = kind, .database = planner->part->selected, .number = databases};
+    const uint64_t shards = coordinator_owners(&planner->coordinator, databases);
+    const uint64_t slow = shards & planner->job->session->head.task.restart->slow_shard;
+    /* Otherwise each attempt would block the available shards while it waits for one that is not. */
+    const uint64_t unconfirmed = shards & ~planner->confirmed & ~TWOPC_BIT(planner->job->shard->id);
+    TWOPC_EACH(shard, unconfirmed)
+        planner_send(planner, shard, (struct operation){.kind = OPERATION_CONFIRM});
+    TWOPC_EACH(shard, unconfirmed) (void)planner_receive(planner, shard); /* It is always OK. */
+    planner->confirmed |= shards;
+    planner->shards = planner->items.size = 0;
+    const uint64_t timeout_ms = lock_timeout_ms(planner->job);
+    uint64_t slot_count = lock_shards(planner, slow, operation);
+    planner->coordinator.lock_deadline_ms = context_now_ms(planner->job->core) + timeout_ms;
+    slot_count += lock_shards(planner, shards & ~slow, operation);
+    planner->coordinator.lock_deadline_ms = 0;
     /* During a handover, no shard owns the slots. */
     if (slot_count != (uint64_t)__builtin_popcount(databases) * SLOT_COUNT)
         operation_give_up(planner->job, planner->job->shard->id);

@@ -59,6 +59,8 @@ static COLD struct twopc *create(struct core *core)
     list_init(&twopc->coordinators.all);
     list_init(&twopc->participants.all);
     list_init(&twopc->decisions.all);
+    list_init(&twopc->unadmitted);
+    list_init(&twopc->run_queue);
     return twopc;
 }
 
@@ -169,6 +171,7 @@ static void receive_as_leader(struct twopc *twopc, const struct twopc_message *m
         break;
     case TWOPC_COMMITTED: decisions_acknowledge(twopc, message); break;
     case TWOPC_CONTENDED: twopc->contended_ms = context_now_ms(twopc->core); break;
+    case TWOPC_CLOCK: (void)distributed_clock_ms(twopc->shard, message->offset); break;
     case TWOPC_WAKE:
         if (message->code < SPACE_DATABASES)
             blocking_signal_named(twopc->core, message->code, message->data);

@@ -13,8 +13,7 @@
 bool twopc_link_decode(const struct bus_message *raw, struct twopc_message *message)
 {
     const uint8_t *at = raw->body.data;
-    if (raw->body.size < HEADER_SIZE || at[0] < TWOPC_REQUEST || at[0] > TWOPC_CONTENDED)
-        return false;
+    if (raw->body.size < HEADER_SIZE || at[0] < TWOPC_REQUEST || at[0] > TWOPC_CLOCK) return false;
     *message = (struct twopc_message){
         .peer = raw->from,
         .type = (enum twopc_type)at[0],

@@ -22,6 +22,7 @@ enum twopc_type {
     TWOPC_QUERY,     /* Requests the outcome, and aborts a transaction that has none yet. */
     TWOPC_WAKE,      /* For blocked clients. The code is a database, and the data a key. */
     TWOPC_CONTENDED, /* Commands wait for locks of the participant, so COMMIT must not be delayed. */
+    TWOPC_CLOCK, /* The offset is a time for distributed_clock_ms(). Version 0.3 ignores this. */
 };
 
 enum twopc_failure {

@@ -35,6 +35,8 @@ struct twopc {
     bool had_waiters;     /* intents.has_waiters in the last iteration. */
     uint64_t last_number; /* Of a transaction id. */
     struct twopc_table coordinators, participants, decisions;
+    /* The sessions of the participants that wait to start, oldest first, and of those that are not parked. */
+    struct list unadmitted, run_queue;
     struct buf answers;              /* Those of twopc_answer() that wait for their read round. */
     uint64_t retired, confirmed;     /* The batch and the read round that twopc_serve() saw. */
     uint64_t tick_ms, deadline_ms;   /* For heartbeats; for the next resolution or retry. */

@@ -2,6 +2,7 @@
 
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
+#include "node/shard/lock_manager.h"
 #include "node/types/collection_members.h"
 #include "node/types/blocks.h"
 #include "node/types/type.h"
@@ -126,8 +127,8 @@ static void finish(struct eval *eval)
         if (!is_metadata_kept(collection)) {
             write_metadata(collection);
         } else if (eval->write_set == NULL) { /* Otherwise this task's job holds the key. */
-            jobs->is_hit |= jobs_is_locked(eval->shard, eval->job, collection->database,
-                                           collection->key);
+            jobs->is_hit |= lock_check_write(eval->shard, eval->job, collection->database,
+                                             collection->key) != 0;
             jobs_note_use(eval->shard, collection->database, collection->key);
         }
     }
@@ -203,6 +204,16 @@ _Noreturn void collection_await_gc(struct eval *eval)
     task_exit(eval, eval->is_local && eval->whole == NULL ? TASK_LONG : TASK_WAITS);
 }
 
+static COLD void await_merge(struct eval *eval, const struct metadata *metadata)
+{
+    const struct lock_request request = {
+        .access = eval->is_local || eval->is_applied ? LOCK_READ_APPLIED : LOCK_READ,
+        .scope = LOCK_ELEMENTS,
+        .database = eval->database,
+        .metadata = metadata};
+    if (lock_check(eval->shard, &request) != 0) collection_await_gc(eval);
+}
+
 /* Returns false if the key does not exist. */
 static bool read_metadata(struct collection *collection)
 {
@@ -221,9 +232,7 @@ static bool read_metadata(struct collection *collection)
         task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
     if (!collection_has_subkeys(collection)) collection_embedded_read(collection);
     task_release_values(eval);
-    if (gc_is_merging(eval->shard, eval->database, &collection->metadata,
-                      eval->is_local || eval->is_applied))
-        collection_await_gc(eval);
+    if (!element_id_is_none(&collection->metadata.delta)) await_merge(eval, &collection->metadata);
     if (collection->metadata.has_tombstones) collection_tombstones_open(collection);
     if (eval->shard->block_writer.is_active) blocks_join_writer(collection);
     return true;

@@ -51,6 +51,16 @@ class CrossShard(unittest.TestCase):
         self.assertRaises(TimeoutError, reply.result, 0.1)
         return reply
 
+    def test_more_writers_of_one_key_than_a_shard_admits_all_wait_for_their_turn(self):
+        # The writers with A as their first key exceed the limit of coordinators.
+        writers = [self.connect() for _ in range(600)]
+        for number, writer in enumerate(writers):
+            first = (A, A, B)[number % 3]
+            for command in ("MULTI",), ("SET", b"{%s}%d" % (first, number), 1), ("INCR", C), ("EXEC",):
+                writer.send(*command)
+        counts = [[writer.read() for _ in range(4)][-1][1] for writer in writers]
+        self.assertEqual(list(range(1, len(writers) + 1)), sorted(counts))
+
     def test_a_push_wakes_a_client_that_waits_in_another_shard(self):
         for key in A, B, C:
             popped = self.block("BLPOP", A, B, C, 0)

@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "node/shard/eval.h"
-#include "node/shard/locks.h"
+#include "node/shard/kvlock.h"
 #include "node/shard/pins.h"
 #include "node/util/context.h"
 
@@ -84,7 +84,7 @@ static void wait_or_give_up(struct eval *eval, int64_t wait_ms)
                              : wait_ms == 0 || eval->whole != NULL;
     if (is_over) {
         resp_put_null(eval->out, eval->protocol);
-    } else if (locks_wait(eval, eval->args[1], context_now_ms(core) + (uint64_t)wait_ms)) {
+    } else if (kvlock_wait(eval, eval->args[1], context_now_ms(core) + (uint64_t)wait_ms)) {
         eval->waits = true;
     } else {
         eval_error(eval, "TRYAGAIN too many clients wait for locks");
@@ -115,8 +115,8 @@ void cmd_kv_lock(struct eval *eval)
         return;
     }
     if (!find_owner(eval, owner, &item, &is_own)) return;
-    const struct lock_wait *wait = eval->session->head.lock;
-    const bool is_turn = wait != NULL ? wait->is_first : !locks_waited(eval, eval->args[1]);
+    const struct kvlock_waiter *wait = eval->session->head.lock;
+    const bool is_turn = wait != NULL ? wait->is_first : !kvlock_waited(eval, eval->args[1]);
     /* Its owner may ask again, for it may not know that it is the owner: the answer was lost. */
     if (!is_own && (item.exists || !is_turn)) {
         wait_or_give_up(eval, wait_ms);

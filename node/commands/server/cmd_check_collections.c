@@ -3,6 +3,7 @@
  * forward: the scan stops before such a key, and the client repeats the call. */
 #include "node/commands/server/cmd_check_collections.h"
 
+#include "node/shard/lock_manager.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/view.h"
 #include "node/types/consistency.h"
@@ -24,8 +25,6 @@ struct totals {
 struct scan {
     struct eval *eval;
     uint32_t stored;
-    bool has_roll_forward;
-    struct prewrite roll_forward;
     struct totals totals;
     struct buf corrupt; /* The items of the reply's list. */
     uint64_t units;
@@ -68,9 +67,12 @@ static void visit(void *context, const struct keydir_entry *entry)
     if (moment_passed(scan->eval->gone, info.expiry_ms) ||
         ownership_is_foreign(shard, scan->stored, info.key))
         return;
-    scan->is_blocked |= gc_is_merging(shard, scan->stored, &metadata, true) ||
-                        (scan->has_roll_forward &&
-                         prewrite_locks(shard->store, &scan->roll_forward, scan->stored, info.key));
+    const struct lock_request request = {.access = LOCK_READ_APPLIED,
+                                         .database = scan->stored,
+                                         .key = info.key,
+                                         .metadata = &metadata};
+    /* An intent leaves the stored collection consistent. */
+    scan->is_blocked |= (lock_check(shard, &request) & (LOCK_BY_MERGE | LOCK_BY_ROLL_FORWARD)) != 0;
     if (scan->is_blocked) return;
     scan->units += consistency_count(store_keydir(shard->store, space_of_elements(scan->stored)),
                                      info.type, &metadata, &shard->element_key, &counts);
@@ -106,7 +108,6 @@ void cmd_check_collections(struct eval *eval)
         return;
     }
     uint64_t cursor = (uint64_t)number;
-    scan.has_roll_forward = prewrite_applied(eval->shard->store, &scan.roll_forward);
     while (cursor != CURSOR_END && !scan.is_blocked && scan.units < CONFIG_SLICE_UNITS &&
            scan.corrupt.size < REPLY_SIZE_SOFT)
         cursor = step(&scan, cursor);

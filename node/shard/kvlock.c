@@ -1,5 +1,4 @@
-/* locks.c - see locks.h. */
-#include "node/shard/locks.h"
+#include "node/shard/kvlock.h"
 
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
@@ -8,36 +7,37 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
-void locks_init(struct locks *locks)
+void kvlock_init(struct kvlocks *locks)
 {
-    *locks = (struct locks){.deadline_ms = UINT64_MAX};
+    *locks = (struct kvlocks){.deadline_ms = UINT64_MAX};
     list_init(&locks->all);
 }
 
 /* The first that waits for @name; NULL: nobody does. */
-static struct lock_wait *first_of(const struct locks *locks, uint8_t database, struct slice name)
+static struct kvlock_waiter *first_of(const struct kvlocks *locks, uint8_t database,
+                                      struct slice name)
 {
     const uint64_t hash = hash64(name.data, name.size);
-    HASHTABLE_EACH(struct lock_wait, wait, &locks->firsts, hash, link) {
+    HASHTABLE_EACH(struct kvlock_waiter, wait, &locks->firsts, hash, link) {
         if (wait->database == database && slice_equal(buf_slice(&wait->name), name)) return wait;
     }
     return NULL;
 }
 
-bool locks_waited(const struct eval *eval, struct slice name)
+bool kvlock_waited(const struct eval *eval, struct slice name)
 {
-    struct locks *locks = &eval->core->locks;
+    struct kvlocks *locks = &eval->core->kvlocks;
     return locks->count > 0 && first_of(locks, eval->selected, name) != NULL;
 }
 
-bool locks_wait(const struct eval *eval, struct slice name, uint64_t until_ms)
+bool kvlock_wait(const struct eval *eval, struct slice name, uint64_t until_ms)
 {
-    struct locks *locks = &eval->core->locks;
+    struct kvlocks *locks = &eval->core->kvlocks;
     struct session *session = eval->session;
-    struct lock_wait *wait = session->head.lock;
+    struct kvlock_waiter *wait = session->head.lock;
     if (wait == NULL) {
-        if (locks->count >= LOCKS_WAITS_MAX) return false;
-        struct lock_wait *first = first_of(locks, eval->selected, name);
+        if (locks->count >= KVLOCK_WAITERS_MAX) return false;
+        struct kvlock_waiter *first = first_of(locks, eval->selected, name);
         wait = mem_zero(sizeof *wait);
         wait->locks = locks;
         wait->session = session;
@@ -60,15 +60,15 @@ bool locks_wait(const struct eval *eval, struct slice name, uint64_t until_ms)
     return true;
 }
 
-bool locks_sleeps(const struct session *session)
+bool kvlock_sleeps(const struct session *session)
 {
     return session->head.lock != NULL && !session->head.lock->is_woken;
 }
 
-void locks_leave(struct lock_wait *wait)
+void kvlock_leave(struct kvlock_waiter *wait)
 {
-    struct locks *locks = wait->locks;
-    struct lock_wait *next = LIST_NEXT(struct lock_wait, &wait->queue, &wait->queue, queue);
+    struct kvlocks *locks = wait->locks;
+    struct kvlock_waiter *next = LIST_NEXT(struct kvlock_waiter, &wait->queue, &wait->queue, queue);
     list_remove(&wait->all);
     list_remove(&wait->queue);
     CHECK(locks->count > 0);
@@ -86,29 +86,29 @@ void locks_leave(struct lock_wait *wait)
     mem_free(wait);
 }
 
-static void wake(struct core *core, struct lock_wait *wait)
+static void wake(struct core *core, struct kvlock_waiter *wait)
 {
     if (wait->is_woken) return;
     wait->is_woken = true;
     sessions_mark_ready(core, wait->session);
 }
 
-void locks_drop(struct core *core)
+void kvlock_drop(struct core *core)
 {
-    struct locks *locks = &core->locks;
+    struct kvlocks *locks = &core->kvlocks;
     while (!list_empty(&locks->all)) {
-        struct lock_wait *wait = LIST_ITEM(locks->all.next, struct lock_wait, all);
+        struct kvlock_waiter *wait = LIST_ITEM(locks->all.next, struct kvlock_waiter, all);
         struct session *session = wait->session;
         sessions_mark_ready(core, session);
         session->head.lock = NULL;
-        locks_leave(wait);
+        kvlock_leave(wait);
     }
 }
 
-void locks_wake_foreign(struct core *core, uint32_t database, const struct ownership_record *owned)
+void kvlock_wake_foreign(struct core *core, uint32_t database, const struct ownership_record *owned)
 {
-    if (core->locks.count == 0) return;
-    LIST_EACH(struct lock_wait, wait, &core->locks.all, all) {
+    if (core->kvlocks.count == 0) return;
+    LIST_EACH(struct kvlock_waiter, wait, &core->kvlocks.all, all) {
         if (wait->database == database &&
             !ownership_has_slot(owned, slot_of_key(buf_slice(&wait->name))))
             wake(core, wait);
@@ -116,26 +116,26 @@ void locks_wake_foreign(struct core *core, uint32_t database, const struct owner
 }
 
 /* Whether @wait is the first in its queue, and its key may have changed since it last tried. */
-static bool should_retry(const struct batches *batches, const struct lock_wait *wait)
+static bool should_retry(const struct batches *batches, const struct kvlock_waiter *wait)
 {
     return wait->is_first &&
            (wait->since == 0 ||
             batches_touched(batches, wait->space, buf_slice(&wait->name), wait->since, true));
 }
 
-void locks_turn(struct core *core)
+void kvlock_turn(struct core *core)
 {
-    struct locks *locks = &core->locks;
+    struct kvlocks *locks = &core->kvlocks;
     const struct batches *batches = &core->shard.batches;
     if (locks->count == 0) return;
     if (!shard_ready(&core->shard)) {
-        locks_drop(core);
+        kvlock_drop(core);
         return;
     }
     if (locks->change_count == batches->change_count && core->now_ms < locks->deadline_ms) return;
     locks->change_count = batches->change_count;
     locks->deadline_ms = UINT64_MAX;
-    LIST_EACH(struct lock_wait, wait, &locks->all, all) {
+    LIST_EACH(struct kvlock_waiter, wait, &locks->all, all) {
         if (core->now_ms >= wait->until_ms || should_retry(batches, wait)) {
             wake(core, wait);
         } else if (wait->until_ms < locks->deadline_ms) {
@@ -144,15 +144,15 @@ void locks_turn(struct core *core)
     }
 }
 
-uint64_t locks_deadline(const struct core *core)
+uint64_t kvlock_deadline(const struct core *core)
 {
-    const struct locks *locks = &core->locks;
+    const struct kvlocks *locks = &core->kvlocks;
     const struct batches *batches = &core->shard.batches;
     if (locks->count == 0) return UINT64_MAX;
     if (locks->change_count == batches->change_count) return locks->deadline_ms;
     /* The count alone is no reason for another iteration: a transaction that waits for a key raises
      * it in every iteration, with the writes that it then rolls back. */
-    LIST_EACH(struct lock_wait, wait, &locks->all, all) {
+    LIST_EACH(struct kvlock_waiter, wait, &locks->all, all) {
         if (should_retry(batches, wait)) return core->now_ms;
     }
     return locks->deadline_ms;

@@ -1,0 +1,156 @@
+/* Cross-shard transactions that wait: whom they delay, and in which order they get their locks. */
+#include "tests/sim/scenario_twopc.h"
+
+#define COUNT(items) (sizeof(items) / sizeof((items)[0]))
+#define HOUR_MS 3600000
+#define PROMPT_MS 100u /* Several commits on the simulated disks. */
+
+static void expect_promptly(struct sim_session *client, const char *line, const char *reply)
+{
+    const uint64_t sent_at = client->sim->now;
+    EXPECT_TEXT(scenario_call(client, line), reply);
+    if (client->sim->now > sent_at + PROMPT_MS * SIM_MS) fail_msg("%s was delayed", line);
+}
+
+/* The script holds the key "p" for about a second. */
+static struct sim_session *begin_script(struct sim *sim)
+{
+    struct sim_session *script = scenario_connect(sim, PARTICIPANT);
+    sim_shard_leader(sim, PARTICIPANT)->config.slice_units = 64;
+    sim->slice_time = 1000;
+    sim_session_send(script, "EVAL \"redis.call('get', 'p') for _ = 1, 2500000 do end\" 1 p");
+    sim_run_for(sim, 20);
+    return script;
+}
+
+static void end_script(struct sim_session *script)
+{
+    EXPECT_TEXT(sim_session_receive(script, 0), "");
+    EXPECT_TEXT(receive(script), NIL);
+}
+
+TEST(twopc_contention, database_lock_behind_a_long_script_delays_no_other_key)
+{
+    static const char *const commands[] = {"KV.RANGE a d KEYS", "FLUSHALL", "SWAPDB 0 1",
+                                           "EVAL \"return redis.call('dbsize')\" 1 {c}1"};
+    for (uint32_t i = 0; i < COUNT(commands); i++) {
+        struct sim *sim = begin(51);
+        struct sim_session *locker = scenario_connect(sim, 0);
+        struct sim_session *writer = scenario_connect(sim, 0);
+        struct sim_session *script = begin_script(sim);
+        sim_session_send(locker, "%s", commands[i]);
+        sim_run_for(sim, 300);
+        expect_promptly(writer, "SET b 1", OK_REPLY);
+        expect_promptly(writer, "SET c 1", OK_REPLY);
+        expect_promptly(writer, "SET {p}other 1", OK_REPLY);
+        expect_promptly(writer, "MSET c 2 {p}other 2", OK_REPLY);
+        EXPECT_TEXT(sim_session_receive(locker, 0), "");
+        end_script(script);
+        const char *reply = receive(locker);
+        if (reply[0] == '-' || reply[0] == 0) fail_msg("%s: %s", commands[i], reply);
+        scenario_end(sim);
+    }
+}
+
+TEST(twopc_contention, transaction_that_waits_leaves_its_keys_readable)
+{
+    struct sim *sim = begin(52);
+    struct sim_session *writer = scenario_connect(sim, 0);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *script = begin_script(sim);
+    sim_session_send(writer, "MSET c 1 b 1 p 1");
+    sim_run_for(sim, 200);
+    expect_promptly(reader, "GET b", ONE(0));
+    expect_promptly(reader, "GET c", ONE(0));
+    expect_promptly(reader, "DBSIZE", ":3\r\n");
+    end_script(script);
+    EXPECT_TEXT(receive(writer), OK_REPLY);
+    scenario_end(sim);
+}
+
+TEST(twopc_contention, waiters_get_a_key_in_order_and_only_the_head_is_awake)
+{
+    struct sim *sim = begin(53);
+    struct sim_session *clients[8];
+    struct sim_session *script = begin_script(sim);
+    const struct shard *participant = leader_of(sim, PARTICIPANT);
+    for (uint32_t i = 0; i < COUNT(clients); i++) {
+        clients[i] = scenario_connect(sim, 0);
+        sim_session_send(clients[i], "EVAL \"return redis.call('incr', 'p')\" 1 {%c}%u",
+                         i % 2 == 0 ? 'b' : 'c', i);
+        sim_run_for(sim, 20);
+    }
+    uint32_t parked_count = 0;
+    for (struct list *at = participant->jobs.parked.next; at != &participant->jobs.parked;
+         at = at->next)
+        parked_count++;
+    EXPECT_EQ(parked_count, COUNT(clients) - 1);
+    end_script(script);
+    for (uint32_t i = 0; i < COUNT(clients); i++)
+        EXPECT_EQ(strtoul(receive(clients[i]) + 1, NULL, 10), i + 1);
+    scenario_end(sim);
+}
+
+/* The other clients keep the key busy, and never use the shard whose clock is or was ahead. */
+TEST(twopc_contention, clock_that_is_ahead_starves_nobody)
+{
+    for (uint32_t is_corrected = 0; is_corrected < 2; is_corrected++) {
+        struct sim *sim = begin(54);
+        struct sim_session *victim = scenario_connect(sim, 0);
+        struct sim_session *others[6];
+        sim->nodes[COORDINATOR].wall_offset_ms = HOUR_MS;
+        sim_core(sim, COORDINATOR, COORDINATOR)->wall_offset_ms = HOUR_MS;
+        EXPECT_TEXT(scenario_call(victim, "MSET c 1 p 1"), OK_REPLY);
+        if (is_corrected) {
+            sim->nodes[COORDINATOR].wall_offset_ms = 0;
+            sim_core(sim, COORDINATOR, COORDINATOR)->wall_offset_ms = 0;
+        }
+        for (uint32_t i = 0; i < COUNT(others); i++) {
+            others[i] = scenario_connect(sim, 0);
+            sim_session_send(others[i], "MSET {b}%u 1 p 1", i);
+        }
+        sim_run_for(sim, 5);
+        sim_session_send(victim, "MSET c 2 p 2");
+        for (uint32_t ms = 0; sim_session_receive(victim, 1)[0] != '+'; ms++) {
+            EXPECT_LT(ms, 10 * PROMPT_MS);
+            for (uint32_t i = 0; i < COUNT(others); i++) {
+                if (sim_session_receive(others[i], 0)[0] != 0)
+                    sim_session_send(others[i], "MSET {b}%u 1 p 1", i);
+            }
+        }
+        scenario_end(sim);
+    }
+}
+
+/* The first script reads the clock, and then waits for another shard. */
+TEST(twopc_contention, time_of_scripts_does_not_go_back_for_their_first_key)
+{
+    static const char *const script =
+        "EVAL \"local time = redis.call('time') local now = time[1] * 1000 + time[2] / 1000 "
+        "redis.call('incr', KEYS[2]) "
+        "return now >= tonumber(redis.call('set', 'c', string.format('%d', now), 'get'))\" 2 c";
+    struct sim *sim = begin(55);
+    struct sim_session *first = scenario_connect(sim, 0);
+    struct sim_session *second = scenario_connect(sim, 0);
+    struct sim_session *holder = begin_script(sim);
+    sim_session_send(first, "%s p", script);
+    sim_run_for(sim, 50);
+    sim_session_send(second, "%s {c}2", script);
+    sim_run_for(sim, 50);
+    end_script(holder);
+    EXPECT_TEXT(receive(first), ":1\r\n");
+    EXPECT_TEXT(receive(second), ":1\r\n");
+    scenario_end(sim);
+}
+
+TEST(twopc_contention, once_on_another_shard_inside_a_transaction_gets_a_permanent_error)
+{
+    struct sim *sim = begin(56);
+    struct sim_session *client = scenario_connect(sim, 0);
+    sim_session_send(client, "MULTI\r\nSET c 1\r\nKV.ONCE id 1 INCR p\r\nEXEC");
+    for (uint32_t k = 0; k < 3; k++) EXPECT_EQ(receive(client)[0], '+');
+    EXPECT_TRUE(starts_with(receive(client), "*2\r\n+OK\r\n-ERR KV.ONCE inside a transaction"));
+    EXPECT_TEXT(scenario_call(client, "KV.ONCE id 1 KV.TXN THEN 2 3 SET c 2 2 INCR p"),
+                "*2\r\n:1\r\n*2\r\n+OK\r\n:1\r\n");
+    scenario_end(sim);
+}
