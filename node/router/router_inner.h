@@ -155,6 +155,9 @@ bool router_upstream_is_superseded(struct router_client *client,
 /* Takes it out of the table. */
 void router_upstream_retire(struct router_client *client, const struct router_upstream *upstream);
 void router_upstream_close(struct router_client *client, struct router_upstream *upstream);
+/* Closes the idle sessions on replicas that @map no longer has. A deleted replica does not close them, and its
+ * successor would reset the channel, which makes the next write uncertain. */
+void router_upstream_close_absent(struct router *router, const struct shard_map *map);
 void router_upstream_message(struct router_client *client, struct router_upstream *upstream,
                              struct slice message);
 /* Sends the client's connection state if that has changed. */

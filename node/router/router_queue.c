@@ -9,7 +9,7 @@
 #include "node/commands/txn.h"
 #include "node/router/router_inner.h"
 #include "node/session/sessions.h"
-#include "node/shard/locks.h"
+#include "node/shard/kvlock.h"
 #include "node/util/context.h"
 #include "node/util/counters.h"
 #include "node/util/errors.h"

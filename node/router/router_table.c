@@ -23,6 +23,7 @@ COLD void router_table_load(struct router *router, const struct shard_map *map)
 {
     router->map_version = map->version;
     router_stale_note_map(router, map);
+    router_upstream_close_absent(router, map);
     if (memcmp(router->owners, map->owners, sizeof router->owners) != 0) {
         memcpy(router->owners, map->owners, sizeof router->owners);
         router->version++;

@@ -42,6 +42,20 @@ NOINLINE void router_upstream_close(struct router_client *client, struct router_
     mem_free(upstream);
 }
 
+COLD void router_upstream_close_absent(struct router *router, const struct shard_map *map)
+{
+    LIST_EACH(struct router_client, client, &router->clients, all) {
+        if (client->pin.node != 0 || client->handoff.state != HANDOFF_NONE) continue;
+        ROUTER_EACH(shard, client->connected & ~ROUTER_BIT(0)) {
+            struct router_upstream *upstream = client->upstreams[shard];
+            const struct shard_entry *entry = &map->shards[shard];
+            if (upstream->pending_count == 0 && client->gather == NULL &&
+                shard_map_replica(entry, upstream->to.node) == entry->replica_count)
+                router_upstream_close(client, upstream);
+        }
+    }
+}
+
 static NOINLINE struct router_upstream *reconnect(struct router_client *client, uint64_t shard)
 {
     const struct tracker *tracker = tracking_of(client->session);

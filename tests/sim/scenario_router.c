@@ -181,3 +181,17 @@ TEST(router, state_from_before_the_first_shard_stays_valid)
     EXPECT_TEXT(scenario_call(watcher, "EXEC"), "*-1\r\n");
     scenario_end(sim);
 }
+
+TEST(router, idle_client_writes_to_a_shard_that_was_removed_and_added_again)
+{
+    struct sim *sim = scenario_shard_begin(3, 2, 77);
+    scenario_shard_run(sim, "MOVE 0 1");
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, "INCR k"), ":1\r\n");
+    scenario_shard_run(sim, "REMOVE 1");
+    sim_run_for(sim, 1000);
+    scenario_shard_run(sim, "ADD");
+    scenario_shard_run(sim, "MOVE 0 1");
+    EXPECT_TEXT(scenario_call(client, "INCR k"), ":2\r\n");
+    scenario_end(sim);
+}
