@@ -170,10 +170,12 @@ static void add_event(struct mixed *mixed, struct mixed_event event)
 
 static bool is_copying_transaction(const struct mixed_op *op)
 {
-    for (uint32_t i = 0; op->part_count > 1 && i < op->part_count; i++) {
+    for (uint32_t i = 0; i < op->part_count; i++) {
         const struct slice name = slice_text(op->parts[i].command->name);
-        if (slice_equal_fold(name, "copy") || slice_equal_fold(name, "move") ||
-            slice_equal_fold(name, "swapdb") || mixed_has_text(name, "rename"))
+        if (slice_equal_fold(name, "swapdb")) return true;
+        if (op->part_count > 1 &&
+            (slice_equal_fold(name, "copy") || slice_equal_fold(name, "move") ||
+             mixed_has_text(name, "rename")))
             return true;
     }
     return false;
