@@ -323,7 +323,8 @@ void proxy_tick(struct core *core)
 {
     bool is_sent[PEERS_MAX] = {false};
     const bool works_long = shard_works_long(&core->shard) || ownership_is_paused(&core->shard);
-    LIST_EACH(struct session, session, &core->ready, ready) {
+    LIST_EACH(struct session, session, &core->proxies, all) {
+        if (list_empty(&session->ready)) continue; /* It is neither ready nor parked. */
         if (works_long || session->head.slots.cursor != 0 || session->head.task.restart != NULL)
             send_keepalive(core, session, is_sent);
     }

@@ -239,11 +239,11 @@ static bool wait_in_queue(struct job *job)
     return false;
 }
 
-/* Overlapping readers would starve a write that does not queue. So no reader joins one for which such a write waits,
- * and readers yield for an iteration after that one has ended. */
+/* Overlapping readers would starve a write that does not queue. So no reader joins an older one for which such a
+ * write waits, and readers yield for an iteration after that one has ended. */
 static bool excludes(const struct job *holder, const struct job *job)
 {
-    return job_conflicts(holder, job) || (holder != job && holder->has_waiter);
+    return job_conflicts(holder, job) || (holder->has_waiter && holder->priority < job->priority);
 }
 
 static bool yields(const struct job *job)

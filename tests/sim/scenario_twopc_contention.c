@@ -58,6 +58,7 @@ TEST(twopc_contention, transaction_that_waits_leaves_its_keys_readable)
     struct sim_session *writer = scenario_connect(sim, 0);
     struct sim_session *reader = scenario_connect(sim, 0);
     struct sim_session *script = begin_script(sim);
+    sim->slice_time = 4000; /* The forwarding node needs keepalives for such a wait. */
     sim_session_send(writer, "MSET c 1 b 1 p 1");
     sim_run_for(sim, 200);
     expect_promptly(reader, "GET b", ONE(0));

@@ -118,11 +118,12 @@ static bool may_apply(const struct oracle *oracle, enum mixed_check check,
 }
 
 /* KV.ONCE stores only short replies. With a blocking command, it must fit in one entry, as must a SWAPDB's
- * transaction. */
-static bool may_be_too_big(const struct mixed_op *op, struct slice error)
+ * transaction. A new leader allows large transactions once all members have reported their version. */
+static bool may_be_too_big(const struct mixed *mixed, const struct mixed_op *op, struct slice error)
 {
     const bool can_block = (op->parts[0].command->flags & CMD_BLOCKS) != 0;
     return mixed_has_text(error, "with 'swapdb'") ||
+           (mixed->features.has_faults && mixed_has_text(error, "all members run version")) ||
            (op->wrapper == MIXED_ONCE && (can_block || mixed_has_text(error, "for KV.ONCE")));
 }
 
@@ -149,7 +150,7 @@ static void check_refusals(struct oracle *oracle, const struct mixed_op *op,
             fail(oracle, op, buf_slice(reply), "an availability error in a healthy cluster");
         if (refusal == MIXED_OOM && features->budgeted == 0 && !features->has_index_limit)
             fail(oracle, op, buf_slice(reply), "OOM without a limit");
-        if (refusal == MIXED_TOO_BIG && !may_be_too_big(op, nodes[i].text))
+        if (refusal == MIXED_TOO_BIG && !may_be_too_big(oracle->mixed, op, nodes[i].text))
             fail(oracle, op, buf_slice(reply), "a small command is too big");
         if (refusal == MIXED_DENIED && !(op->is_restricted && may_apply(oracle, CHECK_REVOKE, op)))
             fail(oracle, op, buf_slice(reply), "a permitted command is denied");
