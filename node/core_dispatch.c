@@ -225,7 +225,7 @@ static NOINLINE enum core_result forward_or_redirect(struct core *core, struct s
 static NOINLINE enum core_result run_local(struct shard *shard, struct session *session,
                                            const struct call *call)
 {
-    if (role_needs_probe(shard->core, session) && strcmp(call->command->name, "info") == 0) {
+    if (role_needs_probe(shard->core, session) && traits_has(call->command, TRAIT_REPORTS_ROLE)) {
         role_probe(shard->core, session);
         return CORE_LATER;
     }
@@ -670,7 +670,7 @@ static enum core_result dispatch(struct core *core, struct session *session,
     if (session->exec_selects && !settle_select(group_of(core), session, command))
         return CORE_LATER;
     if (!command_arity_fits(command, call->count)) return reject_arity(core, session, command);
-    if (command->name[0] != '\r') {
+    if (!traits_is_internal(command)) {
         session->last_command = command->name;
         session->last_part = NULL;
     } else if ((command->flags & CMD_INTERNAL) != 0 && session->login->way != LOGIN_SYSTEM) {

@@ -24,6 +24,9 @@ COMMENT_COLUMNS_MAX = 120
 # Sources under node/ that include node/core_inner.h. Lower it when one stops doing so.
 CORE_INNER_INCLUDERS_MAX = 92
 
+# These look up the subcommands of a command, and its origin for the manual.
+NAME_COMPARERS = ("node/commands/subcommand.c", "node/commands/manual.c")
+
 CODE = ("storage", "raft", "node", "client", "tests")
 PRODUCT = ("storage", "raft", "node", "client")
 
@@ -279,6 +282,9 @@ class Tidy:
                         self.problem(path, number, "banned", f"{call.group(1)}() here: see Determinism in docs/internals/conventions.md")
             if re.search(r"(?<![\w.>])assert\s*\(", line):
                 self.problem(path, number, "assert", "assert() is banned, use CHECK")
+            if (deterministic and path not in NAME_COMPARERS
+                    and re.search(r"\b(strn?cmp|manual_lists|slice_equal\w*)\(.*command->name\b", line)):
+                self.problem(path, number, "command", "do not classify a command by its name: use a column of commands.def")
             if re.search(r"\bgoto\s+(?!cleanup\b)", line):
                 self.problem(path, number, "goto", "goto only to cleanup")
             if re.match(r"\s*#\s*if(def|ndef)?\b.*\bTEST", line):
@@ -382,6 +388,7 @@ CLEAN = {
 LONG = "    x++;\n" * (FUNCTION_LINES_MAX + 1)
 PLANTED = [
     ("size", "storage/log.c", "int x;\n" * (SOURCE_LINES_MAX + 1)),
+    ("command", "node/core.c", 'int x = strcmp(call->command->name, "get");\n'),
     ("size", "storage/log.h", "#ifndef KV_STORAGE_LOG_H\n#define KV_STORAGE_LOG_H\n" + "int x;\n" * HEADER_LINES_MAX + "#endif\n"),
     ("width", "storage/log.c", "/* " + "x" * 120 + " */\n"),
     ("width", "storage/log.c", "int " + "x" * 100 + ";\n"),

@@ -74,7 +74,7 @@ const char *member_shards_note(const struct core *core, uint64_t node, char *tex
 
 bool member_shards_allow(struct eval *eval)
 {
-    if (bus_self(eval->core).shard == 0 || strcmp(eval->command->name, "kv.member") != 0)
+    if (bus_self(eval->core).shard == 0 || eval->command->routing != ROUTING_MEMBERSHIP)
         return true;
     return slice_equal_fold(eval->args[1], "list") ||
            eval_error(eval, "REFUSED invalid a membership change applies to all shards: send it "

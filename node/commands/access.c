@@ -66,7 +66,7 @@ static struct access_verdict check_keys(const struct user_selector *selector,
                                                                                       : row.need;
     const struct access_verdict verdict = check_run(
         selector, call, getkeys_fixed(call->command, call->count), need);
-    if (verdict.reason != DENIAL_NONE || row.reach != CATALOG_MOVABLE) return verdict;
+    if (verdict.reason != DENIAL_NONE || row.reach != SCOPE_MOVABLE) return verdict;
     return check_run(selector, call, getkeys_movable(call->command, call->args, call->count),
                      row.other);
 }
@@ -91,11 +91,11 @@ static bool is_sentinel_channel(struct slice channel)
 static struct access_verdict check_channels(const struct user_selector *selector,
                                             const struct call *call)
 {
-    const uint32_t end = call->row.reach == CATALOG_CHANNEL ? 2 : call->count;
+    const uint32_t end = call->row.reach == SCOPE_CHANNEL ? 2 : call->count;
     for (uint32_t at = 1; at < end; at++) {
-        if (call->row.reach != CATALOG_CHANNEL && is_sentinel_channel(call->args[at])) continue;
+        if (call->row.reach != SCOPE_CHANNEL && is_sentinel_channel(call->args[at])) continue;
         if (*call->steps <= ACCESS_STEPS_MAX &&
-            user_has_channel(selector, call->args[at], call->row.reach == CATALOG_PATTERNS,
+            user_has_channel(selector, call->args[at], call->row.reach == SCOPE_PATTERNS,
                              call->steps))
             continue;
         return denied_unless(false, DENIAL_CHANNEL, call->args[at]);
@@ -107,22 +107,22 @@ static struct access_verdict check_scope(const struct user_selector *selector,
                                          const struct call *call)
 {
     const struct slice *args = call->args;
-    switch ((enum catalog_scope)call->row.reach) {
-    case CATALOG_RANGE:
+    switch ((enum command_scope)call->row.reach) {
+    case SCOPE_RANGE:
         return denied_unless(user_has_range(selector, args[1], args[2]), DENIAL_KEY, args[1]);
-    case CATALOG_FEED: return denied_unless(has_feed(selector, call), DENIAL_KEY, args[2]);
-    case CATALOG_EVERY_KEY:
+    case SCOPE_FEED: return denied_unless(has_feed(selector, call), DENIAL_KEY, args[2]);
+    case SCOPE_EVERY_KEY:
         return denied_unless(user_has_prefix(selector, slice_text(""), call->row.need), DENIAL_KEY,
                              slice_text("*"));
-    case CATALOG_CHANNEL:
-    case CATALOG_CHANNELS:
-    case CATALOG_PATTERNS: return check_channels(selector, call);
-    case CATALOG_KEYS:
-    case CATALOG_SET:
-    case CATALOG_BITFIELD:
-    case CATALOG_MOVABLE:
-    case CATALOG_DATABASE:
-    case CATALOG_NESTED: break;
+    case SCOPE_CHANNEL:
+    case SCOPE_CHANNELS:
+    case SCOPE_PATTERNS: return check_channels(selector, call);
+    case SCOPE_KEYS:
+    case SCOPE_SET:
+    case SCOPE_BITFIELD:
+    case SCOPE_MOVABLE:
+    case SCOPE_DATABASE:
+    case SCOPE_NESTED: break;
     }
     return check_keys(selector, call);
 }
@@ -139,8 +139,8 @@ static uint32_t database_bit(struct slice text)
 /* These settings can evict keys from any database. */
 static bool sets_maxmemory(const struct call *call)
 {
-    if (call->count < 4 || strcmp(call->command->name, "config") != 0 ||
-        !slice_equal_fold(call->args[1], "set"))
+    if ((subcommand_flags(call->command, call->args, call->count) & SUBCOMMAND_SETS_OPTIONS) == 0 ||
+        call->count < 4)
         return false;
     for (uint32_t at = 2; at < call->count; at += 2) {
         if (slice_equal_fold(call->args[at], "maxmemory") ||
@@ -151,18 +151,19 @@ static bool sets_maxmemory(const struct call *call)
 }
 
 /* Returns a bit mask of the databases that @call accesses when it runs in @database. */
-static uint32_t databases_of(const struct call *call, enum catalog_databases kind,
+static uint32_t databases_of(const struct call *call, enum command_databases kind,
                              uint32_t database)
 {
     uint32_t mask = 1u << database;
     switch (kind) {
-    case CATALOG_DB_NONE: return sets_maxmemory(call) ? USER_ALL_DATABASES : 0;
-    case CATALOG_DB_CURRENT: return mask;
-    case CATALOG_DB_FIRST: return database_bit(call->args[1]);
-    case CATALOG_DB_SWAP: return database_bit(call->args[1]) | database_bit(call->args[2]);
-    case CATALOG_DB_MOVE: return mask | database_bit(call->args[2]);
-    case CATALOG_DB_ALL: return USER_ALL_DATABASES;
-    case CATALOG_DB_COPY: break;
+    case USES_DB_OF_KEYS: /* The catalog has replaced it. */
+    case USES_NO_DB: return sets_maxmemory(call) ? USER_ALL_DATABASES : 0;
+    case USES_CURRENT_DB: return mask;
+    case USES_NAMED_DB: return database_bit(call->args[1]);
+    case USES_SWAPPED_DBS: return database_bit(call->args[1]) | database_bit(call->args[2]);
+    case USES_TARGET_DB: return mask | database_bit(call->args[2]);
+    case USES_ALL_DBS: return USER_ALL_DATABASES;
+    case USES_OPTION_DB: break;
     }
     for (uint32_t at = 3; at + 1 < call->count; at++) {
         if (slice_equal_fold(call->args[at], "db")) mask |= database_bit(call->args[at + 1]);
@@ -185,10 +186,10 @@ static struct access_verdict check_selector(const struct user_selector *selector
 static uint32_t rule_index(const struct catalog *catalog, const struct call *call, uint32_t place)
 {
     int64_t database = 0;
-    /* A user who may take backups may record them, even if the user was created before that command existed. */
-    if (call->row.reach == CATALOG_EVERY_KEY && strcmp(call->command->name, "kv.backupdone") == 0)
-        return catalog_index(command_find(slice_text("kv.backup")), NULL);
-    if (call->row.reach != CATALOG_DATABASE || !slice_int64(call->args[1], &database)) return place;
+    /* So that users who were created before the command existed have it too. */
+    if (call->command->acl_name != NULL)
+        return catalog_index(command_find(slice_text(call->command->acl_name)), NULL);
+    if (call->row.reach != SCOPE_DATABASE || !slice_int64(call->args[1], &database)) return place;
     return database >= 0 && database < SPACE_DATABASES
                ? catalog->database_place + (uint32_t)database
                : place;
@@ -201,7 +202,7 @@ static struct access_verdict check_one(const struct catalog *catalog, const stru
     /* An internal command needs the permissions of the command that it replaces. */
     if (command->kind == COMMAND_TRANSACTION) command = command_find(slice_text("exec"));
     if (command->kind == COMMAND_ACL_CHANGE)
-        command = command_find(slice_text(traits_public_name(command)));
+        command = command_find(slice_text(command->public_name));
     const uint32_t place = catalog_index(command,
                                          count > 1 ? subcommand_find(command, args[1]) : NULL);
     const struct call call = {.command = command,
@@ -209,11 +210,11 @@ static struct access_verdict check_one(const struct catalog *catalog, const stru
                               .count = count,
                               .row = catalog->rows[place],
                               .steps = steps};
-    if (call.row.open == CATALOG_TO_ALL) return ALLOWED;
+    if (call.row.open == OPEN_TO_ALL) return ALLOWED;
     struct access_verdict verdict = {.reason = DENIAL_AUTH,
                                      .object = slice_text(catalog->words.list[place].name)};
     if (user == NULL) return verdict;
-    if (call.row.open == CATALOG_TO_USERS) return ALLOWED;
+    if (call.row.open == OPEN_TO_USERS) return ALLOWED;
     verdict.reason = DENIAL_COMMAND;
     const uint32_t databases = databases_of(&call, catalog->databases[place], database);
     for (uint32_t i = 0; i < user->selector_count && verdict.reason != DENIAL_NONE; i++) {
@@ -272,13 +273,13 @@ struct access_verdict access_check(const struct catalog *catalog, const struct u
     const struct catalog_row row = catalog->rows[place];
     /* Fast path: one key, which the first selector allows. */
     const bool is_plain = command->key_last == 1 &&
-                          (row.reach == CATALOG_KEYS || (row.reach == CATALOG_SET && count == 3));
+                          (row.reach == SCOPE_KEYS || (row.reach == SCOPE_SET && count == 3));
     if (is_plain && user != NULL && user_has_command(user->selectors, place) &&
         user->selectors[0].denied_databases == 0 && *steps <= ACCESS_STEPS_MAX &&
         user_has_key(user->selectors, args[1], row.need, steps)) {
         return ALLOWED;
     }
-    struct access_verdict verdict = row.reach == CATALOG_NESTED && user != NULL
+    struct access_verdict verdict = row.reach == SCOPE_NESTED && user != NULL
                                         ? check_nested(catalog, user, database, args, count, steps)
                                         : check_one(catalog, user, database, command, args, count,
                                                     steps);

@@ -2,6 +2,7 @@
 
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
+#include "node/commands/subcommand.h"
 #include "node/shard/blocking.h"
 #include "node/clients/push.h"
 #include "node/session/session.h"
@@ -17,9 +18,15 @@ bool call_is_blocking_pop(const struct call *call)
 bool call_is_same_on_leader(const struct session *session, const struct call *call)
 {
     int64_t database = 0;
-    const char *name = call->command->name;
-    if (strcmp(name, "ping") == 0) return session->protocol != 2 || !push_is_used(session);
-    if (strcmp(name, "select") == 0)
+    const struct command *command = call->command;
+    if (!traits_has(command, TRAIT_STATELESS)) return false;
+    if (command->scope == SCOPE_DATABASE)
         return slice_int64(call->args[1], &database) && database == session->database;
-    return strcmp(name, "echo") == 0 || strcmp(name, "time") == 0;
+    /* A RESP2 subscriber gets another reply to PING. */
+    return (command->flags & CMD_LISTENER) == 0 || session->protocol != 2 || !push_is_used(session);
+}
+
+bool call_has(const struct call *call, uint32_t flags)
+{
+    return (subcommand_flags(call->command, call->args, call->count) & flags) != 0;
 }

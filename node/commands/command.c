@@ -58,7 +58,8 @@ static uint32_t slot_of(struct slice name)
 /* The rows come from several files, and are listed by name. Nothing changes the table afterwards. */
 __attribute__((constructor)) static void index_table(void)
 {
-    for (uint32_t i = 0; i < command_count_all(); i++) hidden_count += table[i].name[0] == '\r';
+    for (uint32_t i = 0; i < command_count_all(); i++)
+        hidden_count += traits_is_internal(&table[i]);
     qsort(table, command_count_all(), sizeof table[0], compare_names);
     for (uint32_t i = 0; i < command_count(); i++) {
         uint32_t slot = slot_of(slice_text(table[i].name));

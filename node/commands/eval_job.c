@@ -3,6 +3,7 @@
 #include "node/commands/cmd_txn.h"
 #include "node/commands/eval_nested.h"
 #include "node/commands/manual.h"
+#include "node/commands/subcommand.h"
 #include "node/scripting/eval_script.h"
 #include "node/shard/blocking.h"
 #include "node/shard/keys_in_flight.h"
@@ -53,7 +54,7 @@ static void delete_keys(struct eval *eval, struct buf *keys)
 
 static void flush_by_key(struct eval *eval)
 {
-    const bool is_all = strcmp(eval->command->name, "flushall") == 0;
+    const bool is_all = eval->command->databases == USES_ALL_DBS;
     const uint8_t first = is_all ? 0 : eval->database;
     const uint8_t last = is_all ? SPACE_DATABASES - 1 : eval->database;
     struct buf *keys = task_buf(eval);
@@ -85,7 +86,7 @@ static void run_flush(struct eval *part)
 static void run_and_note_flush(struct eval *part)
 {
     struct flushes_by_key *flushes = &eval_job_of(part)->flushes;
-    const bool is_all = strcmp(part->command->name, "flushall") == 0;
+    const bool is_all = part->command->databases == USES_ALL_DBS;
     const uint64_t begin = part->out->size;
     write_set_run(part, run_flush);
     if (part->out->size == begin || part->out->data[begin] == '-') return;
@@ -96,16 +97,12 @@ static void run_and_note_flush(struct eval *part)
 
 /* ---- parts ----------------------------------------------------------------------------------- */
 
-static bool is_any(const struct eval *part, const char *names)
-{
-    return part->command->key_first == 0 && manual_lists(names, slice_text(part->command->name));
-}
-
 /* A pop that blocks would keep its key locked against the push that it waits for. */
 static bool needs_shared_batch(const struct eval *part)
 {
     if (blocking_is_pop(part->command)) return blocking_is_allowed(part);
-    return is_any(part, "flushall flushdb swapdb script function") &&
+    return (part->command->plan == PLAN_FLUSH || part->command->plan == PLAN_SWAPDB ||
+            traits_has(part->command, TRAIT_MANAGES_SCRIPTS)) &&
            cmd_kv_txn_may_write(part->command, part->args, part->count);
 }
 
@@ -117,7 +114,7 @@ static void run_unsliceable(struct eval *part)
         head->is_unsliced = true;
         task_exit(job, TASK_WAITS);
     }
-    if (is_any(part, "flushall flushdb")) {
+    if (part->command->plan == PLAN_FLUSH) {
         run_and_note_flush(part);
         return;
     }
@@ -157,7 +154,8 @@ void eval_job_run_local(struct eval *part)
     const struct eval *job = part->write_set->job;
     if (command->kind != COMMAND_ORDINARY) {
         run_outer(part, eval_part_run);
-    } else if (is_any(part, "script") && slice_equal_fold(part->args[1], "load")) {
+    } else if ((subcommand_flags(command, part->args, part->count) & SUBCOMMAND_LOADS_SCRIPT) !=
+               0) {
         run_outer(part, eval_script_load_at_commit);
     } else if (needs_shared_batch(part)) {
         run_unsliceable(part);
@@ -166,7 +164,7 @@ void eval_job_run_local(struct eval *part)
         write_set_run(part, eval_part_run);
     } else {
         /* These scans have a sliced form for scripts. */
-        part->is_scripted = is_any(part, "keys scan dbsize randomkey");
+        part->is_scripted = traits_has(command, TRAIT_SCRIPTABLE);
         part->is_applied = !part->is_scripted;
         write_set_run(part, part->is_scripted ? eval_part_run : run_applied_scan);
     }

@@ -60,7 +60,7 @@ static void describe(const struct eval *eval, struct flush *flush)
     struct audit_log_flush *line = &flush->line;
     line->database = eval->selected;
     if (!flush->is_swap) {
-        const bool is_all = slice_equal_fold(eval->args[0], "flushall");
+        const bool is_all = eval->command->databases == USES_ALL_DBS;
         (void)snprintf(line->command, sizeof line->command, is_all ? "FLUSHALL" : "FLUSHDB");
         return;
     }
@@ -79,7 +79,7 @@ void flushes_note(const struct eval *eval, uint32_t ordinal)
     struct flush *flush = create(eval, ordinal);
     if (eval->root != NULL) flush->first_ordinal = eval->root->batches.effect_count;
     flush->change = eval->shard->batches.flushes[eval->database].change;
-    flush->is_swap = slice_equal_fold(eval->args[0], "swapdb");
+    flush->is_swap = eval->command->plan == PLAN_SWAPDB;
     flush->stored_database = eval->database;
     describe(eval, flush);
     list_append(noted, &flush->all);

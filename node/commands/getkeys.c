@@ -15,17 +15,17 @@ uint32_t getkeys_count_arg(const struct command *command)
 
 uint32_t getkeys_count_step(const struct command *command)
 {
-    return strcmp(command->name, "msetex") == 0 ? 2 : 1;
+    return traits_has(command, TRAIT_COUNTED_PAIRS) ? 2 : 1;
 }
 
 bool getkeys_stores(const struct command *command)
 {
-    return manual_lists("georadius georadiusbymember sort", slice_text(command->name));
+    return traits_has(command, TRAIT_STORE_OPTION);
 }
 
 bool getkeys_of_streams(const struct command *command)
 {
-    return (command->flags & CMD_BLOCKS) != 0 && strcmp(command->group, "stream") == 0;
+    return command->plan == PLAN_XREAD;
 }
 
 /* Options are read as the command reads them: a group or a consumer may be called STREAMS, too. */
@@ -51,7 +51,7 @@ bool getkeys_may_block(const struct command *command, const struct slice *args, 
 {
     bool blocks = false;
     int64_t wait_ms = 0;
-    if (strcmp(command->name, "kv.lock") == 0) {
+    if (traits_has(command, TRAIT_WAIT_OPTION)) {
         return count == 6 && slice_equal_fold(args[4], "wait") && slice_int64(args[5], &wait_ms) &&
                wait_ms > 0;
     }
@@ -61,7 +61,7 @@ bool getkeys_may_block(const struct command *command, const struct slice *args, 
 bool getkeys_moves(const struct command *command)
 {
     return getkeys_count_arg(command) != 0 || getkeys_stores(command) ||
-           getkeys_of_streams(command) || strcmp(command->name, "sort_ro") == 0 ||
+           getkeys_of_streams(command) || command->plan == PLAN_SORT ||
            command->kind == COMMAND_KV_TXN || command->kind == COMMAND_KV_ONCE;
 }
 
@@ -110,7 +110,7 @@ struct getkeys_run getkeys_movable(const struct command *command, const struct s
     /* With a wrong count it is refused before it looks at a key. */
     if (!take_count(&call, at, &key_count) || key_count == 0 || key_count >= count - at)
         return none;
-    const uint32_t step = command->kind == COMMAND_SCRIPT ? 1 : getkeys_count_step(command);
+    const uint32_t step = getkeys_count_step(command);
     const uint32_t last = at + 1 + (key_count - 1) * step;
     if (last >= count) return none;
     return (struct getkeys_run){.first = at + 1, .end = last + 1, .step = step};

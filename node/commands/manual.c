@@ -43,7 +43,7 @@ const char *manual_errors(const struct command *command)
 const char *manual_origin(const struct command *command)
 {
     if (strncmp(command->name, "kv.", 3) == 0) return "FlashKV";
-    return strcmp(command->name, "delifeq") == 0 ? "Valkey" : "Redis";
+    return command->origin != NULL ? command->origin : "Redis";
 }
 
 /* ---- unsupported commands -------------------------------------------------------------------------------- */
@@ -95,11 +95,4 @@ const char *manual_missing(struct slice name)
         if (manual_lists(families[i].names, name)) return families[i].reason;
     }
     return NULL;
-}
-
-const char *manual_words(const struct manual_group *groups, const struct command *command)
-{
-    while (groups->names != NULL && !manual_lists(groups->names, slice_text(command->name)))
-        groups++;
-    return groups->words;
 }

@@ -33,11 +33,5 @@ const char *manual_missing(struct slice name);
 
 /* The whole of docs/reference/commands.md; in manual_page.c. */
 void manual_page(struct buf *out);
-/* What a table says of the first group that has @command. The last group, without names, has all. */
-struct manual_group {
-    const char *words;
-    const char *names;
-};
-const char *manual_words(const struct manual_group *groups, const struct command *command);
 
 #endif

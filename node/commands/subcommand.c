@@ -58,6 +58,13 @@ const struct subcommand *subcommand_find(const struct command *command, struct s
     return NULL;
 }
 
+uint32_t subcommand_flags(const struct command *command, const struct slice *args, uint32_t count)
+{
+    if ((command->flags & CMD_SUBCOMMANDS) == 0 || count < 2) return 0;
+    const struct subcommand *part = subcommand_find(command, args[1]);
+    return part != NULL ? part->flags : 0;
+}
+
 const char *subcommand_refusal(const struct command *command, const struct slice *args,
                                uint32_t count, char *text, uint64_t size)
 {

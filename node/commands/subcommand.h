@@ -10,13 +10,29 @@
 #include "storage/base/bytes.h"
 
 enum subcommand_flag {
-    SUBCOMMAND_ADMIN = 1,   /* For COMMAND INFO: of those who look after a server. */
-    SUBCOMMAND_KEY = 2,     /* The argument behind its name is a key. */
-    SUBCOMMAND_REFUSED = 4, /* Only known to be refused in words that help; listed nowhere. */
-    SUBCOMMAND_MAP = 8,     /* It reports the leader, so it waits until one is known. */
-    SUBCOMMAND_READS = 16,  /* It changes nothing, though others of its command do. */
-    SUBCOMMAND_LOCAL =
-        32, /* It is about the connection or node, though its command is for the leader. */
+    SUBCOMMAND_ADMIN = 1 << 0,   /* In the ACL categories @admin and @dangerous. */
+    SUBCOMMAND_KEY = 1 << 1,     /* The argument behind its name is a key. */
+    SUBCOMMAND_SLOT = 1 << 2,    /* That argument is a slot of the current database. */
+    SUBCOMMAND_REFUSED = 1 << 3, /* Only known so that its error can give advice; listed nowhere. */
+    SUBCOMMAND_OPEN = 1 << 4,    /* As OPEN_TO_USERS. */
+    SUBCOMMAND_READS = 1 << 5,   /* It changes nothing, though others of its command do. */
+    SUBCOMMAND_WRITES = 1 << 6,  /* In @write, although it has no key. */
+    /* Where it runs. */
+    SUBCOMMAND_MAP = 1 << 7, /* It reports the leader, so it waits until one is known. */
+    /* It is about the connection or node, though its command is for the leader. */
+    SUBCOMMAND_LOCAL = 1 << 8,
+    /* It needs the local users, the options or the other connections, which only core 0 has. */
+    SUBCOMMAND_CORE_0 = 1 << 9,
+    SUBCOMMAND_OF_REPLICA = 1 << 10, /* As ROUTING_REPLICA. */
+    SUBCOMMAND_GLOBAL = 1 << 11,     /* As ROUTING_GLOBAL. */
+    SUBCOMMAND_KILLS = 1 << 12,      /* It goes to all shards, with MERGE_KILL. */
+    /* What it changes. */
+    SUBCOMMAND_CHANGES_USERS = 1 << 13,
+    SUBCOMMAND_SETS_OPTIONS = 1 << 14,
+    SUBCOMMAND_LOADS_SCRIPT = 1 << 15,
+    SUBCOMMAND_FLUSHES_SCRIPTS = 1 << 16,
+    SUBCOMMAND_TRACKS = 1 << 17,
+    SUBCOMMAND_UNPAUSES = 1 << 18,
 };
 
 struct subcommand {
@@ -27,7 +43,8 @@ struct subcommand {
     const char *since;
     const char *syntax;  /* begins with its own name */
     const char *summary; /* With SUBCOMMAND_REFUSED: what to use instead. */
-    uint8_t flags;
+    uint32_t flags;
+    const char *key_flags; /* NULL: those of its command. */
     const char *tips; /* Redis' words for proxies and clients, separated by a space each; or NULL */
 };
 
@@ -38,6 +55,8 @@ bool subcommand_has(const struct command *command);
 const struct subcommand *subcommand_at(const struct command *command, uint32_t at);
 /* NULL: @command has no such one, or has none at all. */
 const struct subcommand *subcommand_find(const struct command *command, struct slice name);
+/* Returns the flags of the subcommand that @args name; 0 if they name none. */
+uint32_t subcommand_flags(const struct command *command, const struct slice *args, uint32_t count);
 /* Why there is none that @args means, in Redis' words; NULL: there is, or the command has none at all. The command's
  * own arity fits. */
 const char *subcommand_refusal(const struct command *command, const struct slice *args,

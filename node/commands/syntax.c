@@ -206,7 +206,10 @@ uint32_t syntax_next(const struct syntax *syntax, uint32_t at)
 
 const char *syntax_type(const struct syntax_node *node)
 {
-    static const struct manual_group types[] = {
+    static const struct {
+        const char *words;
+        const char *names;
+    } types[] = {
         {"key", "destination destkey dst key key1 key2 newkey source sourcekey src"},
         {"integer",
          "bit count cursor db decrement destination-db end frequency id index index1 index2 len "

@@ -4,7 +4,8 @@
  * then catches up with shard 0, which gives it the change and the current list of shards, and copies to those. */
 #include "node/cluster/forward.h"
 #include "node/cluster/readindex.h"
-#include "node/commands/manual.h"
+#include "node/commands/command.h"
+#include "node/commands/subcommand.h"
 #include "node/commands/within.h"
 #include "node/global/global_inner.h"
 #include "node/session/sessions.h"
@@ -31,10 +32,9 @@ struct change {
 
 bool global_is_change(const struct command *command, const struct slice *args, uint32_t count)
 {
-    if (command->key_first != 0 || (command->flags & CMD_WRITE) == 0) return false;
-    if (command->kind == COMMAND_ACL_CHANGE || strcmp(command->name, "kv.budget") == 0) return true;
-    return count > 1 && manual_lists("function script", args[0]) &&
-           manual_lists("delete flush load restore", args[1]);
+    return command->routing == ROUTING_GLOBAL ||
+           (traits_has(command, TRAIT_MANAGES_SCRIPTS) &&
+            (subcommand_flags(command, args, count) & SUBCOMMAND_GLOBAL) != 0);
 }
 
 bool global_contains_change(const struct command *command, const struct slice *args, uint32_t count)
@@ -131,8 +131,8 @@ bool global_change_run(struct core *core, struct session *session, const struct 
                                            : copy_state(core, session, change);
     if (state == READINDEX_WAITS) return false;
     /* Applications load scripts at startup, also while a shard is down, and recover from NOSCRIPT. */
-    const bool is_optional = slice_equal_fold(args[0], "script") &&
-                             slice_equal_fold(args[1], "load");
+    const bool is_optional = (subcommand_flags(command_find(args[0]), args, count) &
+                              SUBCOMMAND_LOADS_SCRIPT) != 0;
     if (state == READINDEX_FAILED && !is_optional) {
         resp_put_error(&session->out, NOT_COPIED_TEXT);
     } else {

@@ -9,21 +9,6 @@
     "UNCERTAIN some shards were flushed, but at least one did not confirm it: check kvctl shard "  \
     "list, then send the command again"
 
-enum merge_kind merge_kind_of(const struct command *command)
-{
-    static const char *const names[] = {
-        [MERGE_SCAN] = "scan",       [MERGE_KEYS] = "keys",
-        [MERGE_DBSIZE] = "dbsize",   [MERGE_RANDOMKEY] = "randomkey",
-        [MERGE_FLUSHDB] = "flushdb", [MERGE_FLUSHALL] = "flushall"};
-    if (command->key_first != 0 || command->kind != COMMAND_ORDINARY ||
-        (command->flags & (CMD_SCANS | CMD_FREES)) == 0)
-        return MERGE_NONE;
-    for (enum merge_kind kind = MERGE_SCAN; kind <= MERGE_FLUSHALL; kind++) {
-        if (strcmp(command->name, names[kind]) == 0) return kind;
-    }
-    return MERGE_NONE;
-}
-
 static uint32_t size_of(struct slot_range range)
 {
     return range.last + 1u - range.first;

@@ -11,22 +11,6 @@
 #include "node/router/coverage.h"
 #include "node/shard/traits.h"
 
-enum merge_kind {
-    MERGE_NONE,
-    /* With coverage. */
-    MERGE_SCAN,
-    MERGE_KEYS,
-    MERGE_DBSIZE,
-    MERGE_RANDOMKEY,
-    MERGE_FLUSHDB,
-    MERGE_FLUSHALL,
-    /* Without. */
-    MERGE_WAIT, /* The minimum. */
-    MERGE_WAITAOF,
-    MERGE_KILL, /* OK if any shard says so. */
-    MERGE_SYNC, /* Always OK. */
-};
-
 /* Zero-initialized, apart from the first three fields. */
 struct merge {
     enum merge_kind kind;
@@ -42,11 +26,14 @@ struct merge {
     struct buf error;     /* The first error reply. */
 };
 
-/* Returns the kind of a command on all keys, otherwise MERGE_NONE. */
-enum merge_kind merge_kind_of(const struct command *command);
 static inline bool merge_has_coverage(enum merge_kind kind)
 {
     return kind <= MERGE_FLUSHALL;
+}
+/* Returns the kind of a command on all keys, otherwise MERGE_NONE. */
+static inline enum merge_kind merge_kind_of(const struct command *command)
+{
+    return merge_has_coverage(command->merge) ? command->merge : MERGE_NONE;
 }
 static inline bool merge_is_flush(enum merge_kind kind)
 {

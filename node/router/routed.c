@@ -2,8 +2,8 @@
 
 #include "node/clients/push.h"
 #include "node/clients/tracking.h"
-#include "node/commands/manual.h"
 #include "node/commands/server/cmd_face.h"
+#include "node/commands/subcommand.h"
 #include "node/global/global.h"
 #include "node/router/merge.h"
 #include "node/session/sessions.h"
@@ -169,20 +169,10 @@ void routed_return(struct session *session, enum routed_reason reason)
 
 static bool changes_user(const struct call *call)
 {
-    const struct slice name = slice_text(call->command->name);
-    for (uint32_t at = 2; at < call->count && slice_equal_fold(name, "hello"); at++) {
+    for (uint32_t at = 2; at < call->count && traits_has(call->command, TRAIT_AUTH_OPTION); at++) {
         if (slice_equal_fold(call->args[at], "auth")) return true;
     }
-    return manual_lists("auth reset", name);
-}
-
-/* Only core 0 of the client's node has its local users, its options and its other connections. */
-static bool needs_node(const struct call *call)
-{
-    const char *name = call->command->name;
-    if (strcmp(name, "acl") == 0) return !manual_lists("cat genpass help whoami", call->args[1]);
-    if (strcmp(name, "config") == 0) return manual_lists("resetstat set", call->args[1]);
-    return strcmp(name, "client") == 0 && manual_lists("kill pause unpause", call->args[1]);
+    return traits_has(call->command, TRAIT_CHANGES_USER);
 }
 
 NOINLINE const char *routed_refusal(struct core *core, const struct session *session,
@@ -192,7 +182,7 @@ NOINLINE const char *routed_refusal(struct core *core, const struct session *ses
     bool is_refused = false;
     if ((command->flags & CMD_LOCAL) != 0) {
         *closes = changes_user(call);
-        is_refused = *closes || needs_node(call);
+        is_refused = *closes || call_has(call, SUBCOMMAND_CORE_0);
     } else if (context_shard(core)->id != 0) {
         is_refused = routed_is_pipe(session)
                          ? global_contains_change(command, call->args, call->count)

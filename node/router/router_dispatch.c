@@ -6,6 +6,7 @@
 #include "node/clients/feed.h"
 #include "node/clients/query.h"
 #include "node/clients/tracking.h"
+#include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
 #include "node/core.h"
 #include "node/router/router_split.h"
@@ -109,17 +110,14 @@ static bool prefers_direct(const struct router *router, const struct session *se
 static NOINLINE enum router_result to_node(struct router *router, struct session *session,
                                            const struct call *call)
 {
-    const char *name = call->command->name;
     if (session_is_routing(session)) return ROUTER_LATER;
-    if (strcmp(name, "swapdb") == 0) /* See target.c. */
+    if (call->command->plan == PLAN_SWAPDB) /* See target.c. */
         return reject(session, "ERR SWAPDB is not allowed in cluster mode");
-    if (strcmp(name, "script") == 0 && slice_equal_fold(call->args[1], "flush"))
-        router_scripts_forget(router);
+    if (call_has(call, SUBCOMMAND_FLUSHES_SCRIPTS)) router_scripts_forget(router);
     /* See router_note_local(). */
-    if (session->wait_count > 0 && strcmp(name, "client") == 0 &&
-        slice_equal_fold(call->args[1], "tracking"))
-        return ROUTER_LATER;
-    if (session->route == NULL || session->forward_count > 0 || strcmp(name, "kv.unwatch") != 0)
+    if (session->wait_count > 0 && call_has(call, SUBCOMMAND_TRACKS)) return ROUTER_LATER;
+    if (session->route == NULL || session->forward_count > 0 ||
+        call->command->routing != ROUTING_END_FEED)
         return ROUTER_DIRECT;
     return router_feed_unwatch(router_client_of(router, session), call->args[1]) ? ROUTER_DONE
                                                                                  : ROUTER_DIRECT;
@@ -154,7 +152,7 @@ static NOINLINE enum router_result to_pin(struct router *router, struct session 
     struct router_client *client = router_client_of(router, session);
     const struct command *command = call->command;
     const struct target target = {.database = session->database,
-                                  .is_feed = strcmp(command->name, "kv.watch") == 0};
+                                  .is_feed = command->routing == ROUTING_FEED};
     const char *refusal = router_pin_refusal(client, call);
     if (refusal != NULL) return reject(session, refusal);
     if (command->kind == COMMAND_SCRIPT && !router_scripts_share(client, call)) return ROUTER_LATER;

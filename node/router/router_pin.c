@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "node/cluster/readindex.h"
-#include "node/commands/manual.h"
 #include "node/commands/server/cmd_quota.h"
+#include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
 #include "node/global/global.h"
 #include "node/router/router_split.h"
@@ -15,16 +15,6 @@
 #include "node/util/sharding.h"
 
 #define DOWN_TEXT "CLUSTERDOWN no replica of the shard is available: try again later"
-/* The local commands that inspect or maintain one replica. Core 0 executes all other local commands. */
-#define REPLICA_COMMANDS                                                                           \
-    "bgrewriteaof bgsave cluster info kv.backup kv.compact kv.disk kv.doctor kv.leader "           \
-    "kv.members kv.overview kv.slowlog kv.status kv.watch lastsave latency role save sentinel "    \
-    "slowlog"
-
-static bool is_named(const struct call *call, const char *name)
-{
-    return strcmp(call->command->name, name) == 0;
-}
 
 bool router_pin_is_set(const struct session *session)
 {
@@ -95,26 +85,25 @@ void router_pin_command(struct eval *eval)
 
 static bool is_for_replica(const struct call *call)
 {
-    return manual_lists(REPLICA_COMMANDS, slice_text(call->command->name));
+    return call->command->routing == ROUTING_REPLICA || call->command->routing == ROUTING_FEED;
 }
 
 /* Like KV.SHARD and KV.MEMBER, these are rejected: a client that has named one shard may not mean all of them. */
 static bool changes_users_or_budgets(const struct call *call)
 {
-    if (is_named(call, "acl")) return manual_lists("deluser setuser", call->args[1]);
-    if (is_named(call, "config") && slice_equal_fold(call->args[1], "set")) {
+    if (call_has(call, SUBCOMMAND_SETS_OPTIONS)) {
         for (uint32_t at = 2; at < call->count; at += 2) {
             const struct slice name = call->args[at];
             if (cmd_quota_is_option(name) || slice_equal_fold(name, "requirepass")) return true;
         }
     }
-    return call->command->kind == COMMAND_ACL_CHANGE || is_named(call, "kv.budget");
+    return call->command->routing == ROUTING_GLOBAL || call_has(call, SUBCOMMAND_CHANGES_USERS);
 }
 
 const char *router_pin_refusal(const struct router_client *client, const struct call *call)
 {
     const bool is_queued = txn_is_open(client->session);
-    if ((call->command->query == QUERY_RANGE || is_named(call, "kv.watch")) &&
+    if ((call->command->query == QUERY_RANGE || call->command->routing == ROUTING_FEED) &&
         token_is_text(router_split_revision(call)))
         return "ERR a revision token cannot be used after KV.ROUTE";
     if (client->pin.shard == 0) return NULL;
@@ -134,9 +123,10 @@ const char *router_pin_refusal(const struct router_client *client, const struct 
 
 bool router_pin_takes(const struct call *call)
 {
-    if (is_named(call, "config")) return slice_equal_fold(call->args[1], "get");
+    if (call_has(call, SUBCOMMAND_OF_REPLICA)) return true;
     if ((call->command->flags & CMD_LOCAL) != 0) return is_for_replica(call);
-    if (is_named(call, "script") && slice_equal_fold(call->args[1], "debug")) return false;
+    if (traits_has(call->command, TRAIT_MANAGES_SCRIPTS) && call_has(call, SUBCOMMAND_LOCAL))
+        return false;
     return !global_is_change(call->command, call->args, call->count);
 }
 

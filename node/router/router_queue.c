@@ -5,7 +5,6 @@
 #include "node/cluster/relay.h"
 #include "node/commands/cmd_txn.h"
 #include "node/commands/getkeys.h"
-#include "node/commands/manual.h"
 #include "node/commands/txn.h"
 #include "node/router/router_inner.h"
 #include "node/session/sessions.h"
@@ -156,8 +155,8 @@ static enum route_wait wait_of(const struct call *call)
     if (!blocks && call->command->kind != COMMAND_KV_ONCE) return ROUTE_RUNS;
     if (call_is_blocking_pop(call)) return ROUTE_POPS;
     /* Without a pin, these are gathered from several shards. */
-    if (manual_lists("wait waitaof", slice_text(call->command->name))) return ROUTE_REPLICATES;
-    return strcmp(call->command->name, "kv.lock") == 0 &&
+    if (call->command->merge != MERGE_NONE) return ROUTE_REPLICATES;
+    return traits_has(call->command, TRAIT_WAIT_OPTION) &&
                    getkeys_may_block(call->command, call->args, call->count)
                ? ROUTE_LOCKS
                : ROUTE_RUNS;

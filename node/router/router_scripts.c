@@ -97,8 +97,7 @@ NOINLINE bool router_scripts_share(struct router_client *client, const struct ca
 {
     struct router *router = client->router;
     const struct slice text = call->args[1];
-    const char *name = call->command->name;
-    if (strcmp(name, "eval") != 0 && strcmp(name, "eval_ro") != 0) return true;
+    if (call->command->script != SCRIPT_BY_TEXT) return true;
     if (text.size > SCRIPTS_TEXT_SIZE_MAX) return true;
     if (router->scripts == NULL) router->scripts = mem_zero(sizeof *router->scripts);
     if (client->script_ticket == 0) {

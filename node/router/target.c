@@ -5,18 +5,12 @@
 #include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
-#include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
 #include "node/core.h"
 #include "node/shard/eval.h"
 
 #define ONCE_COMMAND_AT 3u
-
-static bool is_named(const struct call *call, const char *name)
-{
-    return strcmp(call->command->name, name) == 0;
-}
 
 /* Moves @call to the command that it wraps, of @count arguments from @at on. False if that is malformed. */
 static bool enter(struct call *call, uint32_t at, int64_t count)
@@ -88,7 +82,7 @@ struct target target_of_large(const struct session *session)
 static struct target of_database(const struct call *call, uint8_t selected)
 {
     int64_t name = 0;
-    const bool is_swap = is_named(call, "swapdb") && slice_int64(call->args[1], &name) &&
+    const bool is_swap = call->command->plan == PLAN_SWAPDB && slice_int64(call->args[1], &name) &&
                          (uint64_t)name < SPACE_DATABASES;
     return (struct target){.kind = TARGET_DATABASE, .database = is_swap ? (uint8_t)name : selected};
 }
@@ -135,7 +129,7 @@ static struct target of_local(const struct session *session, const struct call *
 {
     struct target target = {.kind = TARGET_NODE, .database = session->database};
     int64_t slot = 0;
-    if (is_named(call, "kv.watch")) {
+    if (call->command->routing == ROUTING_FEED) {
         target.kind = TARGET_REVISION;
         target.is_feed = true;
         if (slice_equal_fold(call->args[1], "key"))
@@ -149,15 +143,6 @@ static struct target of_local(const struct session *session, const struct call *
     return target;
 }
 
-static enum merge_kind merge_of(const struct call *call)
-{
-    if (is_named(call, "wait")) return MERGE_WAIT;
-    if (is_named(call, "waitaof")) return MERGE_WAITAOF;
-    if (is_named(call, "script") || is_named(call, "function"))
-        return slice_equal_fold(call->args[1], "kill") ? MERGE_KILL : MERGE_NONE;
-    return merge_kind_of(call->command);
-}
-
 static NOINLINE struct target of_other(const struct session *session, const struct call *call)
 {
     const struct command *command = call->command;
@@ -168,7 +153,7 @@ static NOINLINE struct target of_other(const struct session *session, const stru
     if (command->query == QUERY_POINT && call->count == 4 && token_is_text(call->args[3]))
         return of_key(TARGET_REVISION, database, call->args[1]);
     if (target_first_key(call, &key)) return of_key(TARGET_KEY, database, key);
-    const enum merge_kind merge = merge_of(call);
+    const enum merge_kind merge = call_has(call, SUBCOMMAND_KILLS) ? MERGE_KILL : command->merge;
     /* A flush is a transaction, except that Cluster clients send FLUSHDB to each master. */
     if (merge == MERGE_FLUSHALL || (merge == MERGE_FLUSHDB && session->face != CORE_FACE_CLUSTER))
         return of_database(call, database);
@@ -178,9 +163,10 @@ static NOINLINE struct target of_other(const struct session *session, const stru
     if (command->query == QUERY_RANGE)
         return (struct target){.kind = TARGET_REVISION, .database = database};
     /* The router rejects this, because a leader on another node does not know the client mode. */
-    if (is_named(call, "swapdb") && session->face == CORE_FACE_CLUSTER)
+    if (call->command->plan == PLAN_SWAPDB && session->face == CORE_FACE_CLUSTER)
         return (struct target){.kind = TARGET_NODE, .database = database};
-    if (getkeys_moves(command) || is_named(call, "swapdb")) return of_database(call, database);
+    if (getkeys_moves(command) || call->command->plan == PLAN_SWAPDB)
+        return of_database(call, database);
     return (struct target){.kind = TARGET_NODE, .database = database};
 }
 
@@ -202,10 +188,8 @@ static NOINLINE bool has_other_owner(const struct call *call, const uint8_t *own
     call = &inner;
     const struct command *command = call->command;
     const struct getkeys_run keys = getkeys_fixed(command, call->count);
-    if (keys.first == 0 || command->key_count_arg != 0 ||
-        ((command->flags & CMD_TASK) != 0 &&
-         manual_lists("copy move sort sort_ro georadius georadiusbymember",
-                      slice_text(command->name))))
+    if (keys.first == 0 || command->key_count_arg != 0 || command->plan == PLAN_COPY ||
+        command->plan == PLAN_SORT || getkeys_stores(command))
         return true;
     for (uint32_t at = keys.first + keys.step; at < keys.end; at += keys.step) {
         if (owners[slot_of_key(call->args[at])] != shard) return true;

@@ -75,8 +75,8 @@ bool cmd_script_has_no_writes(struct eval *eval)
     struct script_machine *machine = eval->shard->machine;
     char sha[SHA1_TEXT_SIZE + 1];
     uint32_t flags = 0;
-    if (strcmp(eval->command->name, "eval") == 0) return declares_no_writes(eval->args[1]);
-    if (strcmp(eval->command->name, "fcall") == 0)
+    if (eval->command->script == SCRIPT_BY_TEXT) return declares_no_writes(eval->args[1]);
+    if (eval->command->script == SCRIPT_BY_FUNCTION)
         return libraries_find_function(eval, eval->args[1], sha, &flags) &&
                (flags & SCRIPT_NO_WRITES) != 0;
     if (!read_sha(eval->args[1], sha)) return false;

@@ -3,7 +3,6 @@
 #include "node/commands/command.h"
 #include "node/commands/eval_job.h"
 #include "node/commands/eval_nested.h"
-#include "node/commands/manual.h"
 #include "node/commands/server/cmd_monitor.h"
 #include "node/commands/server/cmd_push.h"
 #include "node/commands/server/cmd_tracking.h"
@@ -22,10 +21,6 @@
 #define HEAVY_UNITS 80000 /* About 20 ms. */
 #define LINES_MAX 100u
 #define LINE_SIZE_MAX 900u
-
-/* The local commands and the keyspace scans that scripts may call. */
-#define LOCAL_COMMANDS "time publish spublish select ping echo info cluster command pubsub slowlog"
-#define SCAN_COMMANDS "keys scan dbsize randomkey"
 
 /* The limits of a script that is a part. eval_script_resume_job() enforces those of any other. */
 static bool may_continue(struct eval_script_run *run)
@@ -97,17 +92,12 @@ static bool has_memory(void *context, uint64_t size)
 
 /* ---- call checks ----------------------------------------------------------------------------- */
 
-static bool is_any(const struct command *command, const char *names)
-{
-    return manual_lists(names, slice_text(command->name));
-}
-
 /* Returns @unknown or @bad_arity for an invalid call, otherwise NULL. */
 static const char *call_error(const struct command *command, const struct slice *args,
                               uint32_t count, const char *unknown, const char *bad_arity)
 {
     char text[192];
-    if (command == NULL || command->name[0] == '\r') return unknown;
+    if (command == NULL || traits_is_internal(command)) return unknown;
     if (!command_arity_fits(command, count)) return bad_arity;
     if ((command->flags & CMD_SUBCOMMANDS) == 0 || count < 2) return NULL;
     if (subcommand_find(command, args[1]) == NULL) return unknown;
@@ -121,8 +111,7 @@ static bool is_scriptable(const struct eval *part)
     if ((flags & CMD_SUBCOMMANDS) != 0 && part->count > 1 &&
         (subcommand_find(command, part->args[1])->flags & SUBCOMMAND_REFUSED) != 0)
         return false;
-    if ((flags & CMD_LOCAL) != 0) return is_any(command, LOCAL_COMMANDS);
-    if ((flags & CMD_SCANS) != 0) return is_any(command, SCAN_COMMANDS);
+    if ((flags & (CMD_LOCAL | CMD_SCANS)) != 0) return traits_has(command, TRAIT_SCRIPTABLE);
     return (flags & (CMD_ALONE | CMD_FORWARDED)) == 0 && command->kind == COMMAND_ORDINARY;
 }
 
@@ -170,10 +159,10 @@ static void publish(struct eval_script_run *run, struct eval *part)
 static void run_local(struct eval_script_run *run, struct eval *part)
 {
     uint8_t name = 0;
-    if (is_any(part->command, "time")) jobs_note_time(&part->shard->jobs);
+    if (traits_has(part->command, TRAIT_RETURNS_TIME)) jobs_note_time(&part->shard->jobs);
     if (part->command->kind == COMMAND_PUBLISH) {
         publish(run, part);
-    } else if (!is_any(part->command, "select")) {
+    } else if (part->command->scope != SCOPE_DATABASE) {
         part->command->function(part);
     } else if (databases_read_name(part, 1, "SELECT", &name)) {
         run->whole->selected = name;

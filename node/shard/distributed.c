@@ -103,8 +103,7 @@ static bool may_starve(const struct eval *eval)
 
 static uint64_t patience_ms(const struct command *command)
 {
-    const bool copies = strncmp(command->name, "rename", strlen("rename")) == 0 ||
-                        strcmp(command->name, "swapdb") == 0;
+    const bool copies = command->plan == PLAN_RENAME || command->plan == PLAN_SWAPDB;
     return copies ? COPY_STARVED_MS : STARVED_MS;
 }
 

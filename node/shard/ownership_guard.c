@@ -179,7 +179,7 @@ static bool access_counted(struct eval *eval, uint32_t at)
 {
     int64_t count = 0;
     const bool is_script = eval->command->kind == COMMAND_SCRIPT;
-    const int64_t step = !is_script && strcmp(eval->command->name, "msetex") == 0 ? 2 : 1;
+    const int64_t step = traits_has(eval->command, TRAIT_COUNTED_PAIRS) ? 2 : 1;
     /* The command reports a wrong count. */
     if (at >= eval->count || !slice_int64(eval->args[at], &count) || count < 0 ||
         count > (eval->count - at - 1) / step)
@@ -215,8 +215,8 @@ static bool access_keyspace(const struct eval *eval)
                    : access_earlier_intents(eval);
     }
     if (command->kind != COMMAND_ORDINARY) return true;
-    const bool is_all = strcmp(command->name, "flushall") == 0;
-    if (!is_scan && !is_all && strcmp(command->name, "flushdb") != 0) return true;
+    const bool is_all = command->plan == PLAN_FLUSH && command->databases == USES_ALL_DBS;
+    if (!is_scan && command->plan != PLAN_FLUSH) return true;
     if (eval->session->head.slots.is_partial)
         return access_all_unlocked(eval, is_all ? UINT32_MAX : 1u << eval->database);
     return is_all ? access_all_databases(eval) : access_database(eval, state);

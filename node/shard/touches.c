@@ -160,7 +160,7 @@ NOINLINE void touches_record(const struct eval *eval, struct slice key)
                              ? 1
                              : 1 + (uint32_t)prng_below(&state->prng, 2 * state->interval - 1);
     if (sketch == NULL || (eval->command->flags & CMD_NO_TOUCH) != 0 || reserved_key(key)) return;
-    if (eval->session->no_touch && strcmp(eval->command->name, "touch") != 0) return;
+    if (eval->session->no_touch && !traits_has(eval->command, TRAIT_TOUCHES)) return;
     const uint64_t hash = hash_of(eval->shard, key);
     const uint64_t at = state->sampled_count++;
     if (at < TOUCHES_REPORTS_MAX) {

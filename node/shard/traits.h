@@ -3,7 +3,11 @@
 #ifndef KV_SHARD_TRAITS_H
 #define KV_SHARD_TRAITS_H
 
+#include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
+
+#include "node/shard/traits_access.h"
 
 struct eval;
 
@@ -52,6 +56,98 @@ enum command_flag {
     CMD_NO_TOUCH = 1 << 26, /* Its lookups do not count as accesses for eviction (touches.h). */
 };
 
+/* Properties that only a few commands have. */
+enum command_trait {
+    /* Arguments. */
+    TRAIT_COUNTED_PAIRS = 1 << 0, /* Each of the keys that key_count_arg counts has a value. */
+    TRAIT_STORE_OPTION = 1 << 1,  /* An option can name a destination key. */
+    TRAIT_WAIT_OPTION = 1 << 2,   /* It blocks only with the option WAIT. */
+    TRAIT_AUTH_OPTION = 1 << 3,   /* It changes the user if it has the option AUTH. */
+    TRAIT_SHARD_CHANNEL = 1 << 4,
+    /* Execution. */
+    TRAIT_SCRIPTABLE = 1 << 5, /* Scripts may call it, although it is local or a scan. */
+    /* A local command whose reply is the same on the leader, unless it changes the connection (call.h). */
+    TRAIT_STATELESS = 1 << 6,
+    TRAIT_RETURNS_TIME = 1 << 7,
+    TRAIT_REPORTS_ROLE = 1 << 8,     /* node/cluster/role.h */
+    TRAIT_MANAGES_SCRIPTS = 1 << 9,  /* It changes scripts or functions, but no key of a client. */
+    TRAIT_CHANGES_USER = 1 << 10,    /* Of the connection. */
+    TRAIT_TOUCHES = 1 << 11,         /* It counts as an access even after CLIENT NO-TOUCH. */
+    TRAIT_MAY_BE_SLOW = 1 << 12,     /* Although it is simple, and its arguments are small. */
+    TRAIT_PAUSED_AS_WRITE = 1 << 13, /* By CLIENT PAUSE WRITE. */
+    TRAIT_KEEPS_CACHING = 1 << 14,   /* A preceding CLIENT CACHING applies to the next command. */
+    /* ACL categories and permissions. */
+    /* Only in @admin and @dangerous, so that no category of an application grants it. */
+    TRAIT_OPERATOR = 1 << 15,
+    TRAIT_ADMIN = 1 << 16,      /* Also in those two. */
+    TRAIT_ADMIN_FLAG = 1 << 17, /* COMMAND INFO shows the flag admin. */
+    TRAIT_DANGEROUS = 1 << 18,
+    TRAIT_REVEALS_KEYS = 1 << 19, /* In @read, although its flags do not say so. */
+    TRAIT_COMPARES = 1 << 20, /* It needs read permission, since a comparison reveals the value. */
+};
+
+/* Where the router sends a command (node/router/target.h). */
+enum command_routing {
+    /* To the shard of its first key, or to all shards if it has a merge. Otherwise it stays on the client's node. */
+    ROUTING_BY_KEY,
+    /* A local command that inspects or maintains one replica: after KV.ROUTE, it goes to that one. */
+    ROUTING_REPLICA,
+    /* To the shards that have the watched keys. */
+    ROUTING_FEED,
+    ROUTING_END_FEED,
+    /* To shard 0, from where it is copied to all others (node/global/global.h). */
+    ROUTING_GLOBAL,
+    /* To shard 0, whose members the other shards follow. */
+    ROUTING_MEMBERSHIP,
+};
+
+/* How a command runs if its keys are in several shards (node/twopc/planner.h). */
+enum command_plan {
+    /* On the owner of its destination, with copies of the other keys. A pop has its plan from CMD_POPS instead. */
+    PLAN_COMPUTE,
+    /* Divided by owner. */
+    PLAN_MGET,
+    PLAN_MSET,
+    PLAN_MSETNX,
+    PLAN_SUM,
+    PLAN_XREAD,
+    /* A sequence of single-key commands. */
+    PLAN_SMOVE,
+    PLAN_RENAME,
+    /* These may use other keys or databases than their arguments show, so they always need their plan. */
+    PLAN_COPY,
+    PLAN_SORT,
+    PLAN_WATCH,
+    /* These lock databases in every shard. */
+    PLAN_FLUSH,
+    PLAN_SWAPDB,
+    PLAN_SNAPSHOT,
+    PLAN_DBSIZE,
+    PLAN_SCAN,
+    PLAN_RANDOMKEY,
+    PLAN_RANGE,
+};
+
+/* How the router combines the replies of all shards (node/router/merge.h). */
+enum merge_kind {
+    MERGE_NONE,
+    /* With coverage. */
+    MERGE_SCAN,
+    MERGE_KEYS,
+    MERGE_DBSIZE,
+    MERGE_RANDOMKEY,
+    MERGE_FLUSHDB,
+    MERGE_FLUSHALL,
+    /* Without. */
+    MERGE_WAIT, /* The minimum. */
+    MERGE_WAITAOF,
+    MERGE_KILL, /* OK if any shard says so. */
+    MERGE_SYNC, /* Always OK. */
+};
+
+/* What the first argument of a COMMAND_SCRIPT is. */
+enum command_script { SCRIPT_NONE, SCRIPT_BY_TEXT, SCRIPT_BY_SHA, SCRIPT_BY_FUNCTION };
+
 /* What a command reads when it executes in slices (node/clients/query.h). Callers that cannot wait use the command's
  * function instead. */
 enum command_query {
@@ -73,7 +169,7 @@ enum command_kind {
     COMMAND_SCRIPT, /* The third argument is the number of keys, which follow it. */
     COMMAND_KV_TXN,
     COMMAND_KV_ONCE,
-    /* The replicated part of the command whose name follows "\r\n": ACL SETUSER and DELUSER
+    /* The replicated part of the command with its public name: ACL SETUSER and DELUSER
      * (node/commands/server/cmd_acl.h), or CONFIG SET (node/commands/server/cmd_quota.h). */
     COMMAND_ACL_CHANGE,
 };
@@ -97,15 +193,43 @@ struct command {
     uint8_t key_count_arg; /* The argument that gives the number of keys after it; 0: none. */
     enum command_query query;
     enum command_kind kind;
-    const char *guarantee; /* NULL: derived from the flags (manual.h). */
-    const char *differs;   /* Differences from Redis; NULL: none. */
-    const char *errors;    /* Possible errors; NULL: derived from the flags. */
+    uint32_t traits; /* enum command_trait */
+    enum command_script script;
+    /* In a sharded cluster. */
+    enum command_routing routing;
+    enum command_plan plan;
+    enum merge_kind merge;
+    /* Access control (node/commands/catalog.h). */
+    enum command_scope scope;
+    enum command_databases databases;
+    enum command_open open;
+    /* ACL categories, separated by spaces, instead of that of its group. */
+    const char *categories;
+    /* Redis' flags for the first key. NULL: "RW access update" for a write, "RO access" for a read. */
+    const char *key_flags;
+    /* The same for the other keys. NULL: as for the first. */
+    const char *other_key_flags;
+    /* The command whose permission also grants this one; NULL: it has its own. */
+    const char *acl_name;
+    /* For an internal command, the name in statistics and logs. NULL for all others. */
+    const char *public_name;
+    /* For COMMAND INFO and the command reference; all may be NULL. */
+    const char *tips;      /* node/commands/tips.h */
+    const char *origin;    /* Unless it is Redis or FlashKV. */
+    const char *guarantee; /* Unless it follows from the flags (manual.h). */
+    const char *differs;   /* Differences from Redis. */
+    const char *errors;    /* Unless they follow from the flags. */
 };
 
-/* Returns the name of the command that a COMMAND_ACL_CHANGE continues. */
-static inline const char *traits_public_name(const struct command *command)
+static inline bool traits_has(const struct command *command, uint32_t traits)
 {
-    return command->name + 2;
+    return (command->traits & traits) != 0;
+}
+
+/* True if only nodes send @command (commands_internal.def). */
+static inline bool traits_is_internal(const struct command *command)
+{
+    return command->public_name != NULL;
 }
 
 #endif

@@ -156,8 +156,7 @@ static bool import_all(struct run *run)
 
 static bool is_lock_script(const struct eval *part)
 {
-    return strncmp(part->command->name, "evalsha", strlen("evalsha")) == 0 &&
-           part->args[1].size == SHA1_TEXT_SIZE &&
+    return part->command->script == SCRIPT_BY_SHA && part->args[1].size == SHA1_TEXT_SIZE &&
            cmd_script_lock_is_known((const char *)part->args[1].data);
 }
 

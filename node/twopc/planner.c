@@ -4,7 +4,6 @@
 
 #include "node/commands/getkeys.h"
 #include "node/twopc/planner_inner.h"
-#include "node/twopc/twopc.h"
 #include "storage/base/check.h"
 
 #define COPY_SIZE_MAX (1024u * MIB)
@@ -17,39 +16,29 @@ enum need {
 };
 
 struct rule {
-    const char *name;
     void (*function)(struct planner *planner);
     enum need need;
 };
 
 static const struct rule rules[] = {
-    {"mset", planner_mset, NEED_SEVERAL_OWNERS},
-    {"mget", planner_mget, NEED_SEVERAL_OWNERS},
-    {"msetnx", planner_mset, NEED_SEVERAL_OWNERS},
-    {"msetex", planner_mset, NEED_SEVERAL_OWNERS},
-    {"del", planner_sum, NEED_SEVERAL_OWNERS},
-    {"unlink", planner_sum, NEED_SEVERAL_OWNERS},
-    {"exists", planner_sum, NEED_SEVERAL_OWNERS},
-    {"touch", planner_sum, NEED_SEVERAL_OWNERS},
-    {"smove", planner_smove, NEED_SEVERAL_OWNERS},
-    {"rename", planner_transfer, NEED_SEVERAL_OWNERS},
-    {"renamenx", planner_transfer, NEED_SEVERAL_OWNERS},
-    {"xread", planner_xread, NEED_SEVERAL_OWNERS},
-    {"xreadgroup", planner_xread, NEED_SEVERAL_OWNERS},
-    {"copy", planner_transfer, NEED_ALWAYS},
-    {"move", planner_transfer, NEED_ALWAYS},
-    {"sort", planner_compute, NEED_ALWAYS},
-    {"sort_ro", planner_compute, NEED_ALWAYS},
-    {"watch", planner_watch, NEED_ALWAYS},
-    {"flushdb", planner_flush, NEED_ALWAYS},
-    {"flushall", planner_flush, NEED_ALWAYS},
-    {"swapdb", planner_swapdb, NEED_ALWAYS},
-    {TWOPC_SNAPSHOT_COMMAND, planner_snapshot, NEED_ALWAYS},
-    {"dbsize", planner_dbsize, NEED_SCAN},
-    {"keys", planner_scan, NEED_SCAN},
-    {"scan", planner_scan, NEED_SCAN},
-    {"randomkey", planner_randomkey, NEED_SCAN},
-    {"kv.range", planner_range, NEED_SCAN},
+    [PLAN_COMPUTE] = {planner_compute, NEED_SEVERAL_OWNERS},
+    [PLAN_MGET] = {planner_mget, NEED_SEVERAL_OWNERS},
+    [PLAN_MSET] = {planner_mset, NEED_SEVERAL_OWNERS},
+    [PLAN_MSETNX] = {planner_mset, NEED_SEVERAL_OWNERS},
+    [PLAN_SUM] = {planner_sum, NEED_SEVERAL_OWNERS},
+    [PLAN_XREAD] = {planner_xread, NEED_SEVERAL_OWNERS},
+    [PLAN_SMOVE] = {planner_smove, NEED_SEVERAL_OWNERS},
+    [PLAN_RENAME] = {planner_transfer, NEED_SEVERAL_OWNERS},
+    [PLAN_COPY] = {planner_transfer, NEED_ALWAYS},
+    [PLAN_SORT] = {planner_compute, NEED_ALWAYS},
+    [PLAN_WATCH] = {planner_watch, NEED_ALWAYS},
+    [PLAN_FLUSH] = {planner_flush, NEED_ALWAYS},
+    [PLAN_SWAPDB] = {planner_swapdb, NEED_ALWAYS},
+    [PLAN_SNAPSHOT] = {planner_snapshot, NEED_ALWAYS},
+    [PLAN_DBSIZE] = {planner_dbsize, NEED_SCAN},
+    [PLAN_SCAN] = {planner_scan, NEED_SCAN},
+    [PLAN_RANDOMKEY] = {planner_randomkey, NEED_SCAN},
+    [PLAN_RANGE] = {planner_range, NEED_SCAN},
 };
 
 /* ---- the transaction ------------------------------------------------------------------------- */
@@ -278,11 +267,7 @@ static struct rule rule_of(const struct command *command)
     if ((command->flags & CMD_POPS) != 0)
         return (struct rule){.function = (command->flags & CMD_MOVES) != 0 ? planner_lmove
                                                                            : planner_pop};
-    for (const struct rule *rule = rules; rule < rules + sizeof rules / sizeof *rule; rule++) {
-        if (rule->name[0] == command->name[0] && strcmp(rule->name, command->name) == 0)
-            return *rule;
-    }
-    return (struct rule){.function = planner_compute};
+    return rules[command->plan];
 }
 
 static bool needs_plan(const struct planner *planner, enum need need)

@@ -54,8 +54,7 @@ bool planner_export(struct planner *planner, struct slice keys)
 static void run_with_imports(struct planner *planner, struct location target)
 {
     struct eval *part = planner->part;
-    const bool is_restricted = strncmp(part->command->name, "sort", strlen("sort")) == 0 &&
-                               !access_reads_all(part);
+    const bool is_restricted = part->command->plan == PLAN_SORT && !access_reads_all(part);
     for (uint32_t round = 0; round < ROUNDS_MAX; round++) {
         if (!planner_export(planner, buf_slice(&planner->items))) return;
         /* This fails unless the shard owns the target, which it would otherwise ask to import. */

@@ -76,8 +76,7 @@ static uint64_t check_condition(struct planner *planner, uint32_t options)
     const bool if_present = has_option(part, options, "xx");
     uint64_t shards = planner->shards;
     uint64_t count = 0;
-    if (!if_present && !has_option(part, options, "nx") &&
-        strcmp(part->command->name, "msetnx") != 0)
+    if (!if_present && !has_option(part, options, "nx") && part->command->plan != PLAN_MSETNX)
         return shards;
     call_owners(planner, "exists");
     TWOPC_EACH(shard, planner->shards) {

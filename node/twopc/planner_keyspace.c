@@ -20,9 +20,9 @@
 /* Every shard reports a flush or a SWAPDB with its own revision (node/commands/flushes.h). */
 static const char *reported_name(const struct planner *planner)
 {
-    const char *name = planner->part->command->name;
-    if (strcmp(name, "swapdb") == 0) return eval_job_of(planner->part)->flushes.swap;
-    return strcmp(name, "flushall") == 0 ? "FLUSHALL" : "FLUSHDB";
+    const struct command *command = planner->part->command;
+    if (command->plan == PLAN_SWAPDB) return eval_job_of(planner->part)->flushes.swap;
+    return command->databases == USES_ALL_DBS ? "FLUSHALL" : "FLUSHDB";
 }
 
 /* Sends @operation to the @shards, and returns the number of slots that they have locked. */
@@ -266,7 +266,7 @@ void planner_flush(struct planner *planner)
 {
     struct eval *part = planner->part;
     struct flushes_by_key *flushes = &eval_job_of(part)->flushes;
-    const bool is_all = strcmp(part->command->name, "flushall") == 0;
+    const bool is_all = part->command->databases == USES_ALL_DBS;
     const uint32_t databases = is_all ? ALL_DATABASES : 1u << part->selected;
     if (part->count > 2 || (part->count == 2 && !manual_lists("async sync", part->args[1]))) {
         eval_syntax_error(part);

@@ -79,7 +79,7 @@ void planner_pop(struct planner *planner)
     }
     if (may_block(planner)) {
         struct blocking_request request = request_of(
-            planner, part->command->name[1] == 'z' ? KEY_ZSET : KEY_LIST);
+            planner, strcmp(part->command->group, "sorted-set") == 0 ? KEY_ZSET : KEY_LIST);
         if (!cmd_pop_read_timeout(part, is_counted ? 1 : end, &request.timeout_ms)) return;
         block(planner, &request);
     }

@@ -32,12 +32,6 @@ static void put_words(struct eval *eval, const struct words *words)
     for (uint32_t i = 0; i < words->count; i++) resp_put_simple(eval->out, words->list[i]);
 }
 
-/* One of @names, which stand with a space between each. */
-static bool is_any(const struct command *command, const char *names)
-{
-    return manual_lists(names, slice_text(command->name));
-}
-
 static bool is_in_group(const struct command *command, const char *group)
 {
     return slice_equal(slice_text(command->group), slice_text(group));
@@ -72,15 +66,14 @@ static void put_flags(struct eval *eval, const struct command *command)
     }
     word_if(&words, (flags & CMD_WRITE) != 0, "write");
     word_if(&words, (flags & CMD_WRITE) != 0 && (flags & (CMD_FREES | CMD_EXPIRY)) == 0, "denyoom");
-    word_if(&words, (flags & CMD_READ) != 0 && !is_any(command, "failover"), "readonly");
-    word_if(&words, is_any(command, "bgrewriteaof bgsave failover kv.slowlog monitor save"),
-            "admin");
+    word_if(&words, (flags & CMD_READ) != 0 && !traits_has(command, TRAIT_ADMIN_FLAG), "readonly");
+    word_if(&words, traits_has(command, TRAIT_ADMIN_FLAG), "admin");
     word_if(&words, is_in_group(command, "pubsub"), "pubsub");
     word_if(&words, (flags & CMD_BLOCKS) != 0, "blocking");
     word_if(&words, (flags & CMD_LOCAL) != 0, "loading");
     word_if(&words, (flags & CMD_LOCAL) != 0, "stale");
     word_if(&words, (flags & CMD_FAST) != 0, "fast");
-    word_if(&words, is_any(command, "auth hello quit reset"), "no_auth");
+    word_if(&words, command->open == OPEN_TO_ALL, "no_auth");
     word_if(&words, getkeys_moves(command), "movablekeys");
     put_words(eval, &words);
 }
@@ -199,30 +192,6 @@ static void put_key_specs(struct eval *eval, const struct command *command)
     for (uint32_t i = 0; i < count; i++) put_key_spec(eval, command, specs[i]);
 }
 
-/* What clients and proxies that know several shards do with it, in Redis' words. */
-static const char *tips_of(const struct command *command)
-{
-    static const struct manual_group rows[] = {
-        {"nondeterministic_output",
-         "dump hpttl hrandfield hscan httl lastsave pttl spop srandmember sscan time ttl xadd "
-         "xautoclaim xclaim xpending xtrim zrandmember zscan"},
-        {"nondeterministic_output_order",
-         "command hgetall hkeys hvals sdiff sinter smembers sunion"},
-        {"nondeterministic_output request_policy:all_shards response_policy:special", "info"},
-        {"nondeterministic_output request_policy:special response_policy:special", "scan"},
-        {"request_policy:all_shards nondeterministic_output_order", "keys"},
-        {"request_policy:all_shards response_policy:agg_min", "wait waitaof"},
-        {"request_policy:all_shards response_policy:agg_sum", "dbsize"},
-        {"request_policy:all_shards response_policy:all_succeeded", "flushall flushdb ping"},
-        {"request_policy:all_shards response_policy:special nondeterministic_output", "randomkey"},
-        {"request_policy:multi_shard", "mget"},
-        {"request_policy:multi_shard response_policy:agg_sum", "del exists touch unlink"},
-        {"request_policy:multi_shard response_policy:all_succeeded", "mset msetex"},
-        {"", NULL},
-    };
-    return manual_words(rows, command);
-}
-
 static const char *full_name(const struct subcommand *part, char name[NAME_SIZE])
 {
     const int size = snprintf(name, NAME_SIZE, "%s|%s", part->container, part->name);
@@ -235,7 +204,7 @@ static void put_subcommand(struct eval *eval, const struct command *command,
 {
     char name[NAME_SIZE];
     const bool has_key = (part->flags & SUBCOMMAND_KEY) != 0;
-    const bool is_local = (command->flags & CMD_LOCAL) != 0 || strcmp(part->name, "help") == 0;
+    const bool is_local = (command->flags & CMD_LOCAL) != 0 || part->function == subcommand_help;
     struct words flags = {.count = 0};
     const bool writes = has_key && (command->flags & CMD_WRITE) != 0;
     word_if(&flags,
@@ -246,7 +215,7 @@ static void put_subcommand(struct eval *eval, const struct command *command,
             "denyoom");
     word_if(&flags, has_key && !writes, "readonly");
     word_if(&flags, (part->flags & SUBCOMMAND_ADMIN) != 0, "admin");
-    word_if(&flags, is_in_group(command, "pubsub") && strcmp(part->name, "help") != 0, "pubsub");
+    word_if(&flags, is_in_group(command, "pubsub") && part->function != subcommand_help, "pubsub");
     word_if(&flags, is_local, "loading");
     word_if(&flags, is_local, "stale");
     resp_put_array(eval->out, 10);
@@ -293,7 +262,7 @@ static void put_command(struct eval *eval, const struct command *command)
     resp_put_int(eval->out, is_container ? 0 : command->key_last);
     resp_put_int(eval->out, is_container ? 0 : command->key_step);
     put_categories(eval, command, NULL);
-    put_list(eval, tips_of(command), false);
+    put_list(eval, command->tips != NULL ? command->tips : "", false);
     if (is_container) {
         resp_put_array(eval->out, 0);
     } else {

@@ -2,15 +2,11 @@
 
 #include "node/commands/cmd_txn.h"
 #include "node/commands/manual.h"
+#include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
 #include "node/commands/within.h"
 #include "node/core_inner.h"
 #include "node/scripting/cmd_script.h"
-
-/* Exempt from a pause, so that an operator can authenticate and end PAUSE ALL. */
-#define AUTH_COMMANDS "auth hello quit reset"
-/* Commands that Redis clients expect to be paused like writes. */
-#define LIKE_WRITES "pfcount publish spublish " TXN_PUBLISH
 
 void cmd_client_pause(struct eval *eval)
 {
@@ -73,8 +69,9 @@ static bool has_begun(const struct head *head)
 static bool writes(struct core *core, struct session *session, const struct command *command,
                    const struct getkeys_part *part)
 {
-    if (manual_lists(LIKE_WRITES, slice_text(command->name))) return true;
-    if (strcmp(command->name, "script") == 0) return false; /* SCRIPT changes no key. */
+    if (traits_has(command, TRAIT_PAUSED_AS_WRITE)) return true;
+    if (traits_has(command, TRAIT_MANAGES_SCRIPTS))
+        return (subcommand_flags(command, part->args, part->count) & SUBCOMMAND_WRITES) != 0;
     if (!cmd_kv_txn_may_write(command, part->args, part->count)) return false;
     if (command->kind != COMMAND_SCRIPT) return true;
     struct eval eval = eval_begin(&core->shard, session, command, part->args, part->count);
@@ -104,13 +101,14 @@ bool cmd_pause_delays(struct core *core, struct session *session, const struct c
         return false;
     if (core->stage != CORE_RUNNING || command->kind == COMMAND_ACL_CHANGE) return false;
     /* Exempt the internal commands for the pausing transaction: its EXEC and its publishes. */
-    if (command->name[0] == '\r' && session->id == pause->session &&
+    if (traits_is_internal(command) && session->id == pause->session &&
         session->command_count <= pause->command_count + 1)
         return false;
     if (pause->is_all) {
-        const bool is_unpause = strcmp(command->name, "client") == 0 &&
-                                slice_equal_fold(args[1], "unpause");
-        session->head.is_paused = !is_unpause && !manual_lists(AUTH_COMMANDS, args[0]);
+        /* An operator must be able to authenticate, and to end the pause. */
+        session->head.is_paused = (command->open != OPEN_TO_ALL || traits_is_internal(command)) &&
+                                  (subcommand_flags(command, args, count) & SUBCOMMAND_UNPAUSES) ==
+                                      0;
     } else {
         session->head.is_paused = !txn_is_open(session) &&
                                   any_writes(core, session, command, args, count);

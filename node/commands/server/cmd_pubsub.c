@@ -142,7 +142,7 @@ static const char *size_refusal(const struct core *core, const struct pubsub_mes
 
 bool cmd_publish_parse(struct eval *eval, struct pubsub_message *message)
 {
-    const bool is_sharded = strcmp(eval->command->name, "spublish") == 0;
+    const bool is_sharded = traits_has(eval->command, TRAIT_SHARD_CHANNEL);
     *message = (struct pubsub_message){.kind = is_sharded ? PUBSUB_SHARD : PUBSUB_CHANNEL,
                                        .channel = eval->args[1],
                                        .text = eval->args[2]};

@@ -30,8 +30,7 @@ static void advance_caching(struct tracker *tracker, const struct command *comma
     if (tracker->caching_number != tracking_number(tracker->session)) return;
     if (tracker->is_caching_queued && !is_queued) {
         if (command->kind != COMMAND_TRANSACTION) tracker->caching_number = 0;
-    } else if (is_queued || strcmp(command->name, "multi") == 0 ||
-               strcmp(command->name, "client") == 0) {
+    } else if (is_queued || traits_has(command, TRAIT_KEEPS_CACHING)) {
         tracker->caching_number++;
         tracker->is_caching_queued = is_queued;
     }

@@ -4,7 +4,6 @@
 
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
-#include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/shard/ownership.h"
 #include "storage/base/mem.h"
@@ -23,7 +22,7 @@ static bool is_slow(const struct command *command)
     if ((command->flags & CMD_FAST) != 0) return (command->flags & CMD_SUBCOMMANDS) != 0;
     const bool is_plain = command->key_first > 0 &&
                           (command->flags & (CMD_SUBCOMMANDS | CMD_APPLIED | CMD_TASK)) == 0;
-    return !is_plain || slice_equal(slice_text(command->name), slice_text("setrange"));
+    return !is_plain || traits_has(command, TRAIT_MAY_BE_SLOW);
 }
 
 void commandstats_open(struct commandstats *commandstats)
@@ -70,12 +69,8 @@ void commandstats_close(struct commandstats *commandstats)
 static uint32_t row_index(const struct commandstats *commandstats, const struct command *command,
                           const struct slice *args, uint32_t count)
 {
-    if (command->kind == COMMAND_ACL_CHANGE)
-        command = command_find(slice_text(traits_public_name(command)));
-    if (command->name[0] == '\r') {
-        const bool is_publish = slice_equal(slice_text(command->name), slice_text(TXN_PUBLISH));
-        command = command_find(slice_text(is_publish ? "publish" : "exec"));
-    }
+    if (traits_is_internal(command) && (command->flags & CMD_INTERNAL) == 0)
+        command = command_find(slice_text(command->public_name));
     if ((command->flags & CMD_SUBCOMMANDS) == 0 || count < 2)
         return (uint32_t)(command - commandstats->first);
     const struct subcommand *part = subcommand_find(command, args[1]);

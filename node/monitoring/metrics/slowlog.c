@@ -89,11 +89,12 @@ static void put_call(struct core *core, struct buf *body, const struct session *
     const char *trace = traceparent_of(session, call->command);
     buf_u64(body, us);
     if (call->command->kind == COMMAND_ACL_CHANGE) {
-        names[0] = slice_text(strcmp(traits_public_name(call->command), "acl") == 0 ? "ACL"
-                                                                                    : "CONFIG");
+        const struct slice name = slice_text(call->command->public_name);
+        for (uint64_t i = 0; i < name.size; i++) texts[0][i] = (char)(name.data[i] - 'a' + 'A');
+        names[0] = slice_of(texts[0], name.size);
         memcpy(names + 1, call->args + 1, 2 * sizeof *names);
         put_client_and_args(core, body, session, trace, names, 3);
-    } else if (call->command->name[0] == '\r') {
+    } else if (traits_is_internal(call->command)) {
         const uint32_t parts = (commandstats->seen & COMMANDSTATS_PARTS) != 0
                                    ? (uint32_t)commandstats->parts.size / 2
                                    : 0;
@@ -124,9 +125,8 @@ static void slowlog_add(struct core *core, struct slice body, uint64_t node)
 void slowlog_record_stall(struct core *core, const struct session *session,
                           const struct command *command, uint64_t ms)
 {
-    const char *inner = command->kind == COMMAND_ACL_CHANGE ? traits_public_name(command) : "exec";
-    if ((command->flags & CMD_INTERNAL) != 0) inner = command->name + 2;
-    const struct stalls_command slow = {.name = command->name[0] == '\r' ? inner : command->name,
+    const struct stalls_command slow = {.name = traits_is_internal(command) ? command->public_name
+                                                                            : command->name,
                                         .client = slowlog_address(core, session),
                                         .client_name = session->name != NULL ? session->name : "",
                                         .trace = traceparent_of(session, command)};
