@@ -126,7 +126,8 @@ static void await_next_entry(struct write_set *write_set)
     write_set->needs_ids = false;
 }
 
-/* Pauses until what made a read stale may have passed. */
+/* Pauses until what made a read stale may have passed. It also waits for the disk reads of the last attempt, which
+ * would otherwise pile up. */
 static void await_retry(struct write_set *write_set)
 {
     struct eval *job = write_set->job;
@@ -134,7 +135,8 @@ static void await_retry(struct write_set *write_set)
     if (write_set->needs_ids) await_next_entry(write_set);
     do {
         job_pause(job->job, true);
-    } while (job->shard->batches.retired_number < write_set->due_batch);
+    } while (job->shard->batches.retired_number < write_set->due_batch ||
+             fetch_waits(job->session->head.fetch));
 }
 
 void write_set_run(struct eval *part, void (*function)(struct eval *part))

@@ -69,6 +69,37 @@ TEST(twopc_contention, transaction_that_waits_leaves_its_keys_readable)
     scenario_end(sim);
 }
 
+TEST(twopc_contention, waiter_does_not_pile_up_disk_reads)
+{
+    struct sim *sim = begin(57);
+    struct sim_session *waiter = scenario_connect(sim, 0);
+    const struct shard *participant = leader_of(sim, PARTICIPANT);
+    EXPECT_TEXT(
+        scenario_call(waiter,
+                      "EVAL \"redis.call('del', 'p') for i = 1, 20 do redis.call('hset', 'p', i, "
+                      "string.rep(redis.sha1hex(i), 250)) end\" 1 p"),
+        NIL);
+    /* These push the hash out of the cached tail of the log. */
+    for (uint32_t i = 0; i < 100; i++)
+        EXPECT_TEXT(scenario_call(
+                        waiter,
+                        "EVAL \"local parts = {} for i = 1, 100 do parts[i] = redis.sha1hex(i) end "
+                        "redis.call('set', KEYS[1], table.concat(parts))\" 1 {p}filler"),
+                    NIL);
+    struct sim_session *script = scenario_connect(sim, PARTICIPANT);
+    sim_shard_leader(sim, PARTICIPANT)->config.slice_units = 64;
+    sim->slice_time = 1000;
+    sim_session_send(script, "EVAL \"redis.call('hlen', 'p') for _ = 1, 2500000 do end\" 1 p");
+    sim_run_for(sim, 20);
+    sim_shard_leader(sim, PARTICIPANT)->disk.cold_percent = 100;
+    sim_shard_leader(sim, PARTICIPANT)->disk.latency_max = 30 * SIM_MS;
+    sim_session_send(waiter, "EVAL \"return #redis.call('hvals', 'p')\" 1 c");
+    sim_run_for(sim, 500);
+    EXPECT_LT(participant->fetches.count, 200);
+    end_script(script);
+    scenario_end(sim);
+}
+
 TEST(twopc_contention, waiters_get_a_key_in_order_and_only_the_head_is_awake)
 {
     struct sim *sim = begin(53);
