@@ -21,6 +21,7 @@ struct oracle {
     struct buf changes; /* Pointers to the operations that change permissions. */
     uint64_t revisions[MIXED_KEYS];
     uint64_t changed[MIXED_KEYS]; /* The position after the last change of each key, */
+    uint64_t written[MIXED_KEYS]; /* after the last one that is not the expiry of a field, */
     uint64_t touched[MIXED_KEYS]; /* and after the last write that may have changed it. */
     uint64_t locks;               /* The keys that KV.LOCK has written last. */
     uint64_t expired;             /* The keys whose fields have expired within the last write. */
@@ -166,13 +167,16 @@ static bool is_scan_of_shards(const struct oracle *oracle, const struct mixed_op
 }
 
 /* Returns an earlier operation of the same pipeline that must take effect first and has not, or NULL. Across shards,
- * that holds only for operations on the same key. */
+ * that holds only for operations on the same key, and a read-only transaction may precede an earlier read. */
 static const struct mixed_op *blocker_of(const struct oracle *oracle, const struct mixed_op *op)
 {
     for (uint32_t id = op->pipeline_first; id < op->id; id++) {
         const struct mixed_op *earlier = mixed_op_at(oracle->mixed, id);
         /* After UNCERTAIN, a write may still be on its way. */
         if (earlier->is_uncertain) continue;
+        if (oracle->mixed->sim->options.shards && earlier->committed_ms == MIXED_NEVER &&
+            op->committed_ms == MIXED_NEVER && op->wrapper != MIXED_ALONE)
+            continue;
         if (!earlier->is_placed &&
             ((earlier->keys & op->keys) != 0 || !oracle->mixed->sim->options.shards))
             return earlier;
@@ -185,6 +189,18 @@ static bool is_watch_broken(const uint64_t *positions, const struct mixed_op *op
     EACH_KEY(key, op->watch->keys)
     {
         if (positions[key] > since) return true;
+    }
+    return false;
+}
+
+/* As in Redis, a field may also expire within EXEC, after the watched keys were compared. */
+static bool must_abort(const struct oracle *oracle, const struct mixed_op *op)
+{
+    EACH_KEY(key, op->watch->keys)
+    {
+        const bool is_concurrent = oracle->changed[key] > op->sent_position;
+        if ((is_concurrent ? oracle->written : oracle->changed)[key] > op->watch->answered_position)
+            return true;
     }
     return false;
 }
@@ -359,6 +375,7 @@ static void revise_assumptions(struct mixed_op *op, uint64_t changed, bool finds
  * have been preceded by the expiry of any that had expired. */
 static uint64_t commit(struct oracle *oracle, uint64_t keys, bool finds_keys)
 {
+    const struct mixed_event *events = (const struct mixed_event *)oracle->mixed->events.data;
     uint64_t changed = 0;
     mixed_reference_commit(oracle->mixed->reference);
     EACH_KEY(key, keys)
@@ -368,6 +385,8 @@ static uint64_t commit(struct oracle *oracle, uint64_t keys, bool finds_keys)
         if (revision == oracle->revisions[key]) continue;
         oracle->revisions[key] = revision;
         oracle->changed[key] = oracle->position + 1;
+        if (events[oracle->position].kind != MIXED_FIELD_EXPIRY)
+            oracle->written[key] = oracle->position + 1;
         changed |= UINT64_C(1) << key;
     }
     EACH_OP(op, &oracle->reads)
@@ -406,7 +425,7 @@ static void replay_write(struct oracle *oracle, const struct mixed_event *event)
     if (blocker != NULL)
         fail(oracle, blocker, buf_slice(&blocker->reply),
              "a later write of its pipeline overtakes");
-    if (op->watch != NULL && is_watch_broken(oracle->changed, op, op->watch->answered_position))
+    if (op->watch != NULL && must_abort(oracle, op))
         fail(oracle, op, reply, "a watched key has changed");
     if (!mixed_compare_op(oracle->mixed, op, parse(oracle, &event->reply), &comparison))
         fail(oracle, op, reply, "a write has a wrong reply");
