@@ -430,13 +430,14 @@ static void disconnect_worker(struct core *core, struct session *session)
     workers_disconnect(core, session);
 }
 
-/* True if a deposed leader's error must not reach the client. A relayed command handles that error itself. */
 static COLD bool disconnects(struct core *core, struct session *session, struct slice error)
 {
-    if (session->head.blocked != NULL) return false;
-    const bool is_uncertain = forward_reply_begins(error, FORWARD_DEPOSED_PREFIX);
-    if (!is_uncertain && !forward_reply_begins(error, FORWARD_DROPPED_PREFIX)) return false;
-    return workers_include(&core->relay.workers, session);
+    const bool is_deposed = forward_reply_begins(error, FORWARD_DEPOSED_PREFIX) ||
+                            forward_reply_begins(error, FORWARD_DROPPED_PREFIX);
+    /* A relayed command handles a deposed leader's error itself, and a router all other errors. */
+    if (is_deposed ? session->head.blocked != NULL : session->client.is_routed) return false;
+    return workers_include(&core->relay.workers, session) &&
+           workers_must_disconnect(session, error);
 }
 
 /* The reply to the first request of @session: the client's, unless it is for us. False: nonsense. @owner: a buffer that

@@ -1,5 +1,6 @@
 #include "node/cluster/workers.h"
 
+#include "node/cluster/forward.h"
 #include "node/core.h"
 #include "node/session/sessions.h"
 #include "node/setup/config.h"
@@ -67,6 +68,12 @@ uint64_t workers_park_ms(const struct core *core, const struct workers *workers,
 {
     const uint64_t factor = workers_include(workers, session) ? WORKERS_PARK_FACTOR : 1;
     return factor * context_config(core)->park_ms;
+}
+
+bool workers_must_disconnect(const struct session *session, struct slice reply)
+{
+    return session->client.is_worker && (forward_reply_begins(reply, "-CLUSTERDOWN ") ||
+                                         forward_reply_begins(reply, "-UNCERTAIN "));
 }
 
 void workers_disconnect(struct core *core, struct session *session)

@@ -33,6 +33,8 @@ bool workers_include(const struct workers *workers, struct session *session);
 /* Milliseconds for which a command of @session waits for a leader. */
 uint64_t workers_park_ms(const struct core *core, const struct workers *workers,
                          struct session *session);
+/* True if @reply reports an outage to a known worker. The caller then disconnects @session instead. */
+bool workers_must_disconnect(const struct session *session, struct slice reply);
 /* Closes the connection once the replies so far are sent. The other commands get no reply. */
 void workers_disconnect(struct core *core, struct session *session);
 

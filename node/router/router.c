@@ -2,6 +2,7 @@
 #include "node/router/router.h"
 
 #include "node/clients/tracking.h"
+#include "node/cluster/workers.h"
 #include "node/router/router_split.h"
 #include "node/session/sessions.h"
 #include "node/shard/shard.h"
@@ -83,6 +84,13 @@ void router_disconnect(struct router_client *client)
     close_all(client);
     client->session->closing = true;
     sessions_mark_dirty(client->router->core, client->session);
+}
+
+COLD bool router_withholds(struct router_client *client, struct slice reply)
+{
+    if (!workers_must_disconnect(client->session, reply)) return false;
+    router_disconnect(client);
+    return true;
 }
 
 void router_drop(struct session *session)

@@ -210,19 +210,15 @@ static void finish(struct router_client *client, bool fits)
 {
     struct session *session = client->session;
     const uint64_t size = session->out.size;
+    if (fits && router_withholds(client, buf_slice(&client->gather->merge.error))) return;
     if (fits) {
         merge_reply(&client->gather->merge, session->protocol, &session->out);
     } else {
         resp_put_error(&session->out, TOO_LONG_TEXT);
     }
-    const struct slice reply = slice_of(session->out.data + size, session->out.size - size);
-    const bool disconnects = session->client.is_worker &&
-                             (forward_reply_begins(reply, "-CLUSTERDOWN") ||
-                              forward_reply_begins(reply, "-UNCERTAIN"));
-    if (client->gather->is_mute || disconnects) session->out.size = size;
+    if (client->gather->is_mute) session->out.size = size;
     session_add_wait(session, (struct session_wait){0});
     router_gather_end(client);
-    if (disconnects) router_disconnect(client);
 }
 
 NOINLINE void router_gather_serve(struct router_client *client)

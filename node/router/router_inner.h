@@ -135,6 +135,8 @@ struct router *router_of(struct core *core);
 struct router_client *router_client_of(struct router *router, struct session *session);
 /* Drops all pending commands, and closes the connection after the output so far. */
 void router_disconnect(struct router_client *client);
+/* Disconnects a worker, and returns true, if it must not get @reply (node/cluster/workers.h). */
+bool router_withholds(struct router_client *client, struct slice reply);
 /* True if the client must read before it gets more output. */
 bool router_is_stalled(struct router_client *client, uint64_t room);
 
@@ -182,7 +184,7 @@ void router_upstream_consume(struct router_upstream *upstream);
 bool router_queue_add(struct router_client *client, const struct call *call, struct target target);
 void router_queue_send(struct router_client *client, struct router_request *request,
                        struct slice bytes);
-/* These reply to the first request with an error. The second disconnects a worker instead. */
+/* These reply to the first request with an error. The second may disconnect a worker instead. */
 void router_queue_reject(struct router_client *client, const char *error);
 void router_queue_fail(struct router_client *client, const char *error);
 void router_queue_serve(struct router_client *client);

@@ -354,6 +354,7 @@ static void deliver(struct router_client *client, struct router_request *request
     struct router_upstream *upstream = request->upstream;
     const uint64_t size = session->out.size;
     const bool is_first = !client->route.is_streaming;
+    if (is_first && bytes.data[0] == RESP_ERROR && router_withholds(client, bytes)) return;
     if (is_first && client->is_exclusive) router_retry_succeeded(client, bytes);
     if (bytes.data[0] == RESP_ERROR && forward_reply_begins(bytes, "-NOSCRIPT"))
         router_scripts_forget(client->router);

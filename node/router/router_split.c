@@ -248,6 +248,7 @@ NOINLINE void router_split_serve(struct router_client *client)
         reset(client);
         if (!router_backoff(client, &split->backoff)) step = reply_error(split, ROUTER_DOWN_TEXT);
     }
+    if (!client->route.is_streaming && router_withholds(client, buf_slice(&split->reply))) return;
     flush(client, true);
     router_split_end(client);
 }

@@ -197,6 +197,35 @@ TEST(twopc, unavailable_participant_means_not_executed)
     scenario_end(sim);
 }
 
+/* The clients use the coordinator's leader or a follower, in shard 0 or another one. */
+TEST(twopc, worker_is_disconnected_if_the_shard_of_a_later_key_is_unavailable)
+{
+    static const char *const lines[] = {"BRPOP {b}list {p}list 0",
+                                        "BRPOP {c}list {p}list 0",
+                                        "MGET b p",
+                                        "MGET c p",
+                                        "MSET b 1 p 1",
+                                        "MSET c 1 p 1"};
+    enum { LINE_COUNT = sizeof lines / sizeof lines[0] };
+    struct sim *sim = begin(15);
+    struct sim_session *workers[2 * LINE_COUNT];
+    for (struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++)
+        node->config.park_ms = 100;
+    for (uint32_t i = 0; i < 2 * LINE_COUNT; i++) {
+        workers[i] = scenario_connect(sim, i % 2);
+        EXPECT_TEXT(scenario_call(workers[i], "BRPOP {b}list 0.001"), "*-1\r\n");
+    }
+    freeze_shard(sim, PARTICIPANT, 25000);
+    for (uint32_t i = 0; i < 2 * LINE_COUNT; i++) sim_session_send(workers[i], "%s", lines[i / 2]);
+    sim_run_for(sim, 24000);
+    for (uint32_t i = 0; i < 2 * LINE_COUNT; i++) {
+        EXPECT_TEXT(sim_session_receive(workers[i], 0), "");
+        assert_null(workers[i]->conn);
+    }
+    sim_run_for(sim, 3000);
+    scenario_end(sim);
+}
+
 TEST(twopc, no_replica_reads_past_an_intent)
 {
     static const char *const reads[][2] = {
