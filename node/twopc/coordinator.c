@@ -30,6 +30,15 @@ static const struct shard_map *map_of(const struct coordinator *coordinator)
     return map;
 }
 
+static uint64_t last_batch_of(const struct session *session)
+{
+    for (uint32_t i = session->wait_count; i > 0; i--) {
+        const uint64_t batch = session_wait_at(session, i - 1)->batch;
+        if (batch != 0) return batch;
+    }
+    return 0;
+}
+
 void coordinator_init(struct coordinator *coordinator, struct write_set *write_set)
 {
     struct eval *job = write_set->job;
@@ -38,8 +47,11 @@ void coordinator_init(struct coordinator *coordinator, struct write_set *write_s
     const struct shard_map *map = context_sharding(job->core)->map;
     const struct intent_id id = intent_id_make(shard->id, map != NULL ? map->version : 0,
                                                twopc->term, ++twopc->last_number);
-    *coordinator = (struct coordinator){
-        .twopc = twopc, .write_set = write_set, .job = job, .local = shard->id};
+    *coordinator = (struct coordinator){.twopc = twopc,
+                                        .write_set = write_set,
+                                        .job = job,
+                                        .local = shard->id,
+                                        .earlier_batch = last_batch_of(job->session)};
     twopc_insert(&twopc->coordinators, &coordinator->entry, &id);
     twopc->is_active = true;
     budget_charge(&shard->budget, START_COMMANDS);
@@ -213,19 +225,36 @@ static void ask_for_votes(struct coordinator *coordinator, enum operation_kind k
     coordinator->asked = coordinator->participants;
 }
 
+static bool is_ahead(const struct coordinator *coordinator)
+{
+    return coordinator->earlier_batch > coordinator->job->shard->batches.retired_number;
+}
+
+/* A transaction without effects has no place in the log. It follows the earlier commands of its connection only if it
+ * holds its locks until they are committed. */
+static void await_earlier_commands(const struct coordinator *coordinator)
+{
+    while (is_ahead(coordinator)) job_pause(coordinator->job->job, true);
+    if (coordinator->has_asked_ahead) task_exit(coordinator->job, TASK_WAITS);
+}
+
 /* Of several participants, one may wait long for a lock. Meanwhile the intents of the others would make their keys
  * unreadable, or they would have released their read locks too early. */
 void coordinator_finish_early(struct coordinator *coordinator)
 {
-    if (__builtin_popcountll(coordinator->participants) != 1) return;
-    ask_for_votes(coordinator, head_of(coordinator)->restart->is_shared ? OPERATION_VALIDATE
-                                                                        : OPERATION_PREPARE);
+    const bool is_shared = head_of(coordinator)->restart->is_shared;
+    if (__builtin_popcountll(coordinator->participants) != 1 ||
+        (is_shared && is_ahead(coordinator)))
+        return;
+    coordinator->has_asked_ahead = is_ahead(coordinator);
+    ask_for_votes(coordinator, is_shared ? OPERATION_VALIDATE : OPERATION_PREPARE);
 }
 
 void coordinator_prepare(struct coordinator *coordinator)
 {
     struct write_set *write_set = coordinator->write_set;
     job_stop_timer(coordinator->job->job);
+    if (!write_set->whole.wrote) await_earlier_commands(coordinator);
     ask_for_votes(coordinator, write_set->whole.wrote ? OPERATION_PREPARE : OPERATION_VALIDATE);
     while (coordinator->voted != coordinator->participants) await_message(coordinator);
     write_set->growth.removes |= coordinator->removes;

@@ -167,16 +167,13 @@ static bool is_scan_of_shards(const struct oracle *oracle, const struct mixed_op
 }
 
 /* Returns an earlier operation of the same pipeline that must take effect first and has not, or NULL. Across shards,
- * that holds only for operations on the same key, and a read-only transaction may precede an earlier read. */
+ * that holds only for operations on the same key. */
 static const struct mixed_op *blocker_of(const struct oracle *oracle, const struct mixed_op *op)
 {
     for (uint32_t id = op->pipeline_first; id < op->id; id++) {
         const struct mixed_op *earlier = mixed_op_at(oracle->mixed, id);
         /* After UNCERTAIN, a write may still be on its way. */
         if (earlier->is_uncertain) continue;
-        if (oracle->mixed->sim->options.shards && earlier->committed_ms == MIXED_NEVER &&
-            op->committed_ms == MIXED_NEVER && op->wrapper != MIXED_ALONE)
-            continue;
         if (!earlier->is_placed &&
             ((earlier->keys & op->keys) != 0 || !oracle->mixed->sim->options.shards))
             return earlier;
