@@ -10,12 +10,15 @@
 
 enum operation_kind {
     /* These have a result. */
-    OPERATION_CALL,      /* The arguments are a command. */
-    OPERATION_CALL_WITH, /* The same, with the imports in the data. */
+    OPERATION_CALL, /* The arguments are a command. */
+    /* The same, with the imports in the data. If the number is nonzero, returns the EXPORT of its first key. */
+    OPERATION_CALL_WITH,
     OPERATION_STREAM_START, /* Checks an XREAD or XREADGROUP of one stream, and returns its start id. */
-    OPERATION_EXPORT,       /* Returns the value and the expiry of the key in the data. */
-    OPERATION_RESTORE,      /* Creates that key. The argument is the reply to an EXPORT. */
-    OPERATION_WATCH,        /* Returns the revision for a token of that key. */
+    /* Returns the value and the expiry of the key in the data. If a collection has more elements than a nonzero
+     * number, returns their count instead. Release 0.3 ignores the number. */
+    OPERATION_EXPORT,
+    OPERATION_RESTORE,   /* Creates that key. The argument is the reply to an EXPORT. */
+    OPERATION_WATCH,     /* Returns the revision for a token of that key. */
     OPERATION_UNCHANGED, /* Compares that key with the token in the argument. */
     OPERATION_LIST,      /* Returns the keys of a locked database, and possibly deleted ones. */
     OPERATION_CONFIRM,   /* Waits for a read round. */

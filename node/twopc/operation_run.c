@@ -17,6 +17,7 @@
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 #include "node/twopc/operation.h"
+#include "node/types/collection.h"
 #include "node/types/number.h"
 #include "storage/store_past.h"
 
@@ -58,10 +59,11 @@ static struct eval *begin_part(struct run *run, const struct slice *args, uint32
     return &run->part;
 }
 
-/* Runs @function as the command @name on the operation's key. */
-static void run_on_key(struct run *run, const char *name, void (*function)(struct eval *part))
+/* Runs @function as the command @name on @key. */
+static void run_on_key(struct run *run, const char *name, struct slice key,
+                       void (*function)(struct eval *part))
 {
-    const struct slice args[] = {slice_text(name), run->operation->data};
+    const struct slice args[] = {slice_text(name), key};
     require(run, args[1].size > 0 && args[1].size <= KEY_SIZE_MAX && !reserved_key(args[1]));
     write_set_run(begin_part(run, args, 2), function);
     run->part.args = NULL;
@@ -94,6 +96,31 @@ static void reply_export(struct eval *part)
     call_copying(part);
     if (part->out->size > begin && part->out->data[begin] == RESP_ERROR)
         buf_shift(part->out, begin);
+}
+
+static void count_elements(struct eval *part)
+{
+    const struct item item = eval_peek(part, part->args[1]);
+    const bool is_collection = item.exists && item.type != KEY_STRING;
+    resp_put_int(part->out, is_collection ? (int64_t)collection_count(
+                                                collection_open(part, part->args[1], item.type))
+                                          : 0);
+}
+
+static void reply_element_count(struct eval *part)
+{
+    task_run(part, count_elements);
+}
+
+static void export_key(struct run *run, struct slice key, uint64_t count_max)
+{
+    if (count_max != 0) {
+        run_on_key(run, "exists", key, reply_element_count);
+        struct reader reply = reader_of(buf_slice(run->reply));
+        if (has_failed(run) || reply_read_number(&reply, RESP_INT) > count_max) return;
+    }
+    run->reply->size = 0;
+    run_on_key(run, "dump", key, reply_export);
 }
 
 static void restore(struct run *run, struct slice key, struct slice exported)
@@ -194,6 +221,16 @@ static void call(struct run *run)
     }
 }
 
+/* The result is written to an import, so it does not count as growth of this shard. */
+static void call_and_export(struct run *run)
+{
+    const struct growth growth = run->write_set->growth;
+    require(run, run->operation->count > 1);
+    call(run);
+    run->write_set->growth = growth;
+    if (!has_failed(run)) export_key(run, run->operation->args[1], 0);
+}
+
 static void reply_revision(struct eval *part)
 {
     resp_put_int(part->out, (int64_t)cmd_watch_revision(part, part->args[1]));
@@ -205,7 +242,7 @@ static void compare_watched(struct run *run)
     struct eval shared = *run->job;
     struct txn_token token = {0};
     require(run, run->operation->count == 1 && txn_token_get(run->operation->args[0], &token));
-    run_on_key(run, "watch", reply_revision);
+    run_on_key(run, "watch", run->operation->data, reply_revision);
     write_set_set_time(run->write_set, &shared);
     run->reply->size = 0;
     resp_put_int(run->reply, cmd_watch_is_unchanged(&shared, run->operation->data, &token));
@@ -288,14 +325,14 @@ static void execute(struct run *run)
     case OPERATION_CALL:
     case OPERATION_STREAM_START: call(run); break;
     case OPERATION_CALL_WITH:
-        if (import_all(run)) call(run);
+        if (import_all(run)) (operation->number != 0 ? call_and_export : call)(run);
         break;
-    case OPERATION_EXPORT: run_on_key(run, "dump", reply_export); break;
+    case OPERATION_EXPORT: export_key(run, operation->data, operation->number); break;
     case OPERATION_RESTORE:
         require(run, operation->count == 1);
         restore(run, operation->data, operation->args[0]);
         break;
-    case OPERATION_WATCH: run_on_key(run, "watch", reply_revision); break;
+    case OPERATION_WATCH: run_on_key(run, "watch", operation->data, reply_revision); break;
     case OPERATION_UNCHANGED: compare_watched(run); break;
     case OPERATION_LIST: write_set_run(begin_part(run, &keys, 1), reply_keys); break;
     case OPERATION_CONFIRM: confirm_leadership(run); break;

@@ -22,6 +22,8 @@ struct rule {
 
 static const struct rule rules[] = {
     [PLAN_COMPUTE] = {planner_compute, NEED_SEVERAL_OWNERS},
+    [PLAN_FILTER_STORE] = {planner_compute, NEED_SEVERAL_OWNERS},
+    [PLAN_RANGE_STORE] = {planner_compute, NEED_SEVERAL_OWNERS},
     [PLAN_MGET] = {planner_mget, NEED_SEVERAL_OWNERS},
     [PLAN_MSET] = {planner_mset, NEED_SEVERAL_OWNERS},
     [PLAN_MSETNX] = {planner_mset, NEED_SEVERAL_OWNERS},

@@ -1,10 +1,12 @@
 /* planner_import.c - commands that run on one shard, with copies of the keys of others (write_set.has_imports).
- * Changes of a copy are discarded, so that shard is the owner of the key which the command writes. See planner.h. */
+ * Changes of a copy are discarded, so the owner of the key which the command writes runs it last. See planner.h. */
 #include "node/commands/access.h"
 #include "node/commands/getkeys.h"
 #include "node/twopc/planner_inner.h"
 
 #define EXPORTS_AT_ONCE 256u
+/* A collection is copied if that takes about one slice of work. A larger one is worth two more round trips. */
+#define UNITS_PER_COPIED_ELEMENT 16u
 #define ROUNDS_MAX 8u /* SORT learns the keys of its GET patterns only after it has sorted. */
 
 /* A key of any database, and its owner. */
@@ -20,7 +22,8 @@ static void put_key(struct buf *out, uint8_t database, struct slice key)
     buf_sized(out, key);
 }
 
-bool planner_export(struct planner *planner, struct slice keys)
+/* @count_max: as the number of OPERATION_EXPORT. */
+static bool export_keys(struct planner *planner, struct slice keys, uint64_t count_max)
 {
     struct location batch[EXPORTS_AT_ONCE];
     struct slice reply;
@@ -37,6 +40,7 @@ bool planner_export(struct planner *planner, struct slice keys)
                          (struct operation){.kind = OPERATION_EXPORT,
                                             .flags = OPERATION_SCRIPTED,
                                             .database = next->database,
+                                            .number = count_max,
                                             .data = next->key});
         }
         for (uint32_t i = 0; i < count; i++) {
@@ -50,8 +54,15 @@ bool planner_export(struct planner *planner, struct slice keys)
     return true;
 }
 
-/* Runs the part on the owner of @target, with the imports in planner.data and those of the keys in planner.items. */
-static void run_with_imports(struct planner *planner, struct location target)
+bool planner_export(struct planner *planner, struct slice keys)
+{
+    return export_keys(planner, keys, 0);
+}
+
+/* Runs the command @args on the owner of @target, with the imports in planner.data and those of the keys in
+ * planner.items. With @exports, the reply is the EXPORT of its first key. */
+static void call_with_imports(struct planner *planner, struct location target,
+                              const struct slice *args, uint32_t count, bool exports)
 {
     struct eval *part = planner->part;
     const bool is_restricted = part->command->plan == PLAN_SORT && !access_reads_all(part);
@@ -61,11 +72,12 @@ static void run_with_imports(struct planner *planner, struct location target)
         planner_send(planner, target.shard,
                      (struct operation){
                          .kind = OPERATION_WATCH, .database = target.database, .data = target.key});
-        planner_add_args(planner, part->args, part->count);
+        planner_add_args(planner, args, count);
         planner_send(planner, target.shard,
                      (struct operation){.kind = OPERATION_CALL_WITH,
                                         .flags = is_restricted ? OPERATION_RESTRICTED : 0,
                                         .database = part->selected,
+                                        .number = exports,
                                         .data = buf_slice(&planner->data)});
         (void)planner_receive(planner, target.shard); /* The revision is not needed. */
         const struct operation_result result = planner_receive(planner, target.shard);
@@ -79,26 +91,113 @@ static void run_with_imports(struct planner *planner, struct location target)
     operation_give_up(planner->job, target.shard);
 }
 
+static void run_with_imports(struct planner *planner, struct location target)
+{
+    call_with_imports(planner, target, planner->part->args, planner->part->count, false);
+}
+
 static struct location location_of(const struct planner *planner, uint32_t i)
 {
     return (struct location){planner->part->selected, planner->part->args[planner->keys[i].at],
                              planner->keys[i].shard};
 }
 
-/* Lists the keys of the part that @shard does not own in planner.items. */
-static void list_foreign_keys(struct planner *planner, uint64_t shard)
+/* Lists the keys of the part, from @first on, that @shard does not own in planner.items. */
+static void list_foreign_keys(struct planner *planner, uint32_t first, uint64_t shard)
 {
-    for (uint32_t i = 0; i < planner->key_count; i++) {
+    planner->items.size = 0;
+    for (uint32_t i = first; i < planner->key_count; i++) {
         const struct location source = location_of(planner, i);
         if (source.shard != shard) put_key(&planner->items, source.database, source.key);
     }
 }
 
+/* ---- large sources --------------------------------------------------------------------------- */
+
+/* Returns the position of the largest import in planner.data that has a count instead of a value, or UINT32_MAX. */
+static uint32_t find_largest(const struct planner *planner)
+{
+    uint32_t largest = UINT32_MAX;
+    uint64_t count_max = 0;
+    struct reader imports = reader_of(buf_slice(&planner->data));
+    for (uint32_t i = 0; imports.at != imports.end; i++) {
+        (void)reader_u8(&imports);
+        (void)reader_sized(&imports);
+        struct reader reply = reader_of(reader_sized(&imports));
+        const uint64_t count = reply.at[0] == RESP_INT ? reply_read_number(&reply, RESP_INT) : 0;
+        if (count <= count_max) continue;
+        count_max = count;
+        largest = i;
+    }
+    return largest;
+}
+
+/* Stores the result in the part's reply, which is an EXPORT. The owner of the destination runs the same command, so
+ * that it emits the right event, with that result as its only source. */
+static void store_result(struct planner *planner, struct location source)
+{
+    struct eval *part = planner->part;
+    struct slice args[5] = {part->args[0], part->args[1]};
+    uint32_t count = 2;
+    const struct slice result = slice_of(part->out->data + planner->begin,
+                                         part->out->size - planner->begin);
+    if (result.data[0] == RESP_ERROR) return;
+    planner_check_copy_size(planner, result.size);
+    planner->data.size = 0;
+    put_key(&planner->data, source.database, source.key);
+    buf_sized(&planner->data, result);
+    part->out->size = planner->begin;
+    if (part->command->key_count_arg != 0) args[count++] = slice_text("1");
+    args[count++] = source.key;
+    if (part->command->plan == PLAN_RANGE_STORE) {
+        args[count++] = slice_text("0");
+        args[count++] = slice_text("-1");
+    }
+    call_with_imports(planner, location_of(planner, 0), args, count, false);
+}
+
+/* Runs the part on the owner of its largest source, unless all foreign ones are small. */
+static void compute_at_largest(struct planner *planner, bool stores)
+{
+    const struct eval *part = planner->part;
+    const struct location target = location_of(planner, 0);
+    const uint32_t first = stores ? 1 : 0;
+    const uint64_t count_max = 1 + part->shard->config->slice_units / UNITS_PER_COPIED_ELEMENT;
+    list_foreign_keys(planner, first, target.shard);
+    if (!export_keys(planner, buf_slice(&planner->items), count_max)) return;
+    if (find_largest(planner) == UINT32_MAX) {
+        planner->items.size = 0;
+        run_with_imports(planner, target);
+        return;
+    }
+    planner->data.size = 0;
+    list_foreign_keys(planner, first, SHARD_NONE);
+    if (!export_keys(planner, buf_slice(&planner->items), count_max)) return;
+    const uint32_t position = find_largest(planner);
+    const struct location largest = position != UINT32_MAX ? location_of(planner, first + position)
+                                                           : target;
+    const bool moves_result = stores && largest.shard != target.shard;
+    planner->data.size = 0;
+    if (moves_result) { /* The old value is imported only if it is also a source. */
+        put_key(&planner->data, target.database, target.key);
+        buf_sized(&planner->data, (struct slice){0});
+    }
+    list_foreign_keys(planner, first, largest.shard);
+    call_with_imports(planner, largest, part->args, part->count, moves_result);
+    if (moves_result) store_result(planner, largest);
+}
+
 void planner_compute(struct planner *planner)
 {
+    const struct command *command = planner->part->command;
+    const bool is_read = (command->flags & CMD_WRITE) == 0 && command->plan == PLAN_COMPUTE;
+    if (is_read || command->plan == PLAN_FILTER_STORE || command->plan == PLAN_RANGE_STORE) {
+        compute_at_largest(planner, !is_read);
+        return;
+    }
     const struct location target = location_of(
-        planner, getkeys_stores(planner->part->command) ? planner->key_count - 1 : 0);
-    list_foreign_keys(planner, target.shard);
+        planner, getkeys_stores(command) ? planner->key_count - 1 : 0);
+    list_foreign_keys(planner, 0, target.shard);
     run_with_imports(planner, target);
 }
 
@@ -176,7 +275,7 @@ void planner_run_lock_script(struct eval *eval, const char *sha)
 {
     write_set_leave(eval->write_set);
     struct planner *planner = planner_begin(eval);
-    if (__builtin_popcountll(planner->shards) > 1) list_foreign_keys(planner, SHARD_NONE);
+    if (__builtin_popcountll(planner->shards) > 1) list_foreign_keys(planner, 0, SHARD_NONE);
     const uint64_t shards = planner_export(planner, buf_slice(&planner->items)) ? planner->shards
                                                                                 : 0;
     TWOPC_EACH(shard, shards) call_lock_script(planner, sha, shard);

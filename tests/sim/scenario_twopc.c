@@ -165,6 +165,64 @@ TEST(twopc, renamed_key_keeps_its_relative_and_absolute_ttls)
 }
 
 /* A key expires during the first attempt, and the second one pauses expiry. */
+/* Copying a large source would exceed the memory limit of the transaction. */
+TEST(twopc, small_result_does_not_copy_a_large_source)
+{
+    static const char *const calls[][2] = {
+        {"ZINTER 2 {c}few {p}zset", TWO(1, 2)},
+        {"SINTERCARD 3 {b}few {p}set {b}few", ":2\r\n"},
+        {"ZRANGESTORE {c}out {p}zset 1 2", ":2\r\n"},
+        {"ZRANGE {c}out 0 -1", TWO(2, 3)},
+        {"ZINTERSTORE {c}out 2 {c}out {p}zset WEIGHTS 1 2", ":2\r\n"},
+        {"ZMSCORE {c}out 2 3", TWO(6, 9)},
+        {"ZDIFFSTORE {c}out 2 {c}few {p}zset", ":0\r\n"},
+        {"EXISTS {c}out", ":0\r\n"},
+        {"SINTERSTORE {c}out {p}set {b}few", ":2\r\n"},
+        {"SDIFFSTORE {c}out {b}few {p}set", ":1\r\n"},
+        {"SMEMBERS {c}out", "*1\r\n" ONE(x)},
+        {"SINTERSTORE {c}out {p}zset {b}few", "-WRONGTYPE"},
+        {"SCARD {c}out", ":1\r\n"}};
+    struct sim *sim = begin(16);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(
+        scenario_call(client,
+                      "EVAL \"for i = 1, 3000 do local name = i < 9 and i or string.rep(i, 200) "
+                      "redis.call('zadd', KEYS[1], i, name) redis.call('sadd', KEYS[2], name) "
+                      "end\" 2 {p}zset {p}set"),
+        NIL);
+    EXPECT_TEXT(scenario_call(client, "ZADD {c}few 0 1 0 2"), ":2\r\n");
+    EXPECT_TEXT(scenario_call(client, "SADD {b}few 1 2 x"), ":3\r\n");
+    for (struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++)
+        node->config.transaction_memory_size = MIB;
+    for (uint32_t i = 0; i < sizeof calls / sizeof calls[0]; i++) {
+        const char *reply = scenario_call(client, calls[i][0]);
+        if (!starts_with(reply, calls[i][1])) fail_msg("%s: %s", calls[i][0], reply);
+    }
+    EXPECT_TRUE(starts_with(scenario_call(client, "SUNIONSTORE {c}out {p}set {b}few"), "-OOM"));
+    scenario_end(sim);
+}
+
+/* If the other client's write commits before the pipelined SET, the command after that SET must see it. */
+TEST(twopc, command_without_effects_follows_the_earlier_writes_of_its_connection)
+{
+    static const char *const lines[] = {"EVAL \"return redis.call('exists', '{p}new')\" 1 c",
+                                        "DEL {c}none {p}new", "EXISTS {c}none {p}new"};
+    for (uint32_t i = 0; i < 2 * sizeof lines / sizeof lines[0]; i++) {
+        struct sim *sim = begin(17);
+        struct sim_session *client = scenario_connect(sim, i % 2);
+        struct sim_session *writer = scenario_connect(sim, 0);
+        for (uint32_t node = 0; node < sim->node_count; node++)
+            sim_core(sim, COORDINATOR, node)->disk.stalled_until = sim->now + 150 * SIM_MS;
+        sim_session_send(client, "SET {c}1 1\r\n%s", lines[i / 2]);
+        sim_run_for(sim, 30);
+        sim_session_send(writer, "SET {p}new 1");
+        const bool is_first = sim_session_receive(writer, 60)[0] != 0;
+        EXPECT_TEXT(receive(client), OK_REPLY);
+        EXPECT_TRUE(starts_with(receive(client), is_first ? ":1" : ":"));
+        scenario_end(sim);
+    }
+}
+
 TEST(twopc, long_script_counts_the_same_keys_throughout)
 {
     struct sim *sim = begin(26);
