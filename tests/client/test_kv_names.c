@@ -156,7 +156,7 @@ TEST(kv_names, who_closes_without_an_answer_is_told_as_that)
     struct kv *kv = NULL;
     door_open(&door, "");
     options.nodes = door.address;
-    options.timeout_ms = 100;
+    options.timeout_ms = 1000; /* The thread may be slow to start on a busy machine. */
     EXPECT_EQ(kv_connect(&options, &kv), KV_ERR_TIMEOUT);
     EXPECT_TRUE(strstr(kv_message(kv), "closed by the peer without an answer") != NULL);
     kv_close(kv);
