@@ -23,7 +23,7 @@ TEST(twopc_codec, a_message_needs_a_whole_header_and_a_known_type)
     EXPECT_FALSE(twopc_link_decode(&(struct bus_message){.body = slice_of(bytes, 42)}, &message));
     bytes[0] = 0;
     EXPECT_FALSE(twopc_link_decode(&raw, &message));
-    bytes[0] = TWOPC_CONTENDED + 1;
+    bytes[0] = TWOPC_CLOCK + 1;
     EXPECT_FALSE(twopc_link_decode(&raw, &message));
 }
 
