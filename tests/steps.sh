@@ -199,7 +199,8 @@ check_python() {
         xargs --no-run-if-empty -n 1 mypy --strict --cache-dir build/mypy || status=1
     mypy --strict --cache-dir build/mypy tests/runner/*.py || status=1
     # These benchmarks have types, but call test modules and libraries that do not.
-    MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
+    # With a cache, mypy 1.0 reports the ignored import of redis as unused on the second run.
+    MYPYPATH=tests/bench mypy --strict --cache-dir /dev/null --follow-imports silent --allow-untyped-calls \
         --ignore-missing-imports tests/bench/queues tests/bench/workloads/*.py || status=1
     mypy --strict --cache-dir build/mypy --follow-imports silent --ignore-missing-imports tests/bench/backlog || status=1
     return $status
