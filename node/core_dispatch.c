@@ -614,18 +614,6 @@ static COLD enum core_result reject_routed(struct session *session, const char *
     return result;
 }
 
-/* Takes back the reply of a worker's command, which begins at position @begin, if it reports an outage. */
-static NOINLINE void withhold_outage(struct core *core, struct session *session, uint64_t begin,
-                                     uint32_t wait_count)
-{
-    const uint64_t size = session_end(session) - begin;
-    if (size == 0 || !workers_must_disconnect(
-                         session, slice_of(session->out.data + (begin - session->out_base), size)))
-        return;
-    session_drop_replies(session, begin, wait_count);
-    workers_disconnect(core, session);
-}
-
 /* A command that turns out to belong to another shard comes here again, with head.is_wrong_shard. */
 static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct session *session,
                                                      const struct call *call,
@@ -649,7 +637,6 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
         step = routed_admit(core, session, command);
     if (step == ROUTED_ANSWERED) return CORE_DONE;
     const uint64_t end = session_end(session);
-    const uint32_t wait_count = session->wait_count;
     enum core_result result = head->is_wrong_shard ? CORE_LATER
                                                    : run_direct(core, session, call, subcommand);
     if (result == CORE_LATER) result = start_distributed(core, session, call, subcommand);
@@ -657,9 +644,7 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
     if (result != CORE_LATER) {
         if (is_client && (command->flags & CMD_LOCAL) != 0)
             router_note_local(core, session, call, end);
-        if (is_client && session->client.is_worker &&
-            (command->flags & (CMD_LOCAL | CMD_TOPOLOGY)) == 0)
-            withhold_outage(core, session, end, wait_count);
+        if (is_client && session->client.is_worker) router_filter_reply(core, session, call, end);
     } else if (ownership_take_redirect(session, &redirect)) {
         head->is_wrong_shard = true;
         head->shard_hint = redirect.hint;

@@ -93,6 +93,20 @@ COLD bool router_withholds(struct router_client *client, struct slice reply)
     return true;
 }
 
+NOINLINE void router_filter_reply(struct core *core, struct session *session,
+                                  const struct call *call, uint64_t begin)
+{
+    const uint64_t size = session_end(session) - begin;
+    uint32_t wait_count = session->wait_count;
+    if (size == 0 || (call->command->flags & (CMD_LOCAL | CMD_TOPOLOGY)) != 0 ||
+        !workers_must_disconnect(session,
+                                 slice_of(session->out.data + (begin - session->out_base), size)))
+        return;
+    while (wait_count > 0 && session_wait_at(session, wait_count - 1)->end > begin) wait_count--;
+    session_drop_replies(session, begin, wait_count);
+    workers_disconnect(core, session);
+}
+
 void router_drop(struct session *session)
 {
     struct router_client *client = client_of(session);

@@ -35,6 +35,9 @@ enum router_result router_dispatch(struct core *core, struct session *session,
 /* Call after a local command, whose reply starts at output position @begin. */
 void router_note_local(struct core *core, struct session *session, const struct call *call,
                        uint64_t begin);
+/* Call after core 0 has executed a worker's command. Disconnects the worker if the reply reports an outage. */
+void router_filter_reply(struct core *core, struct session *session, const struct call *call,
+                         uint64_t begin);
 /* True if @database is whole in shard 0, as in a cluster without shards. */
 bool router_is_home(const struct core *core, uint32_t database);
 /* True if the large transaction of @session must be uploaded to another shard. */
