@@ -25,6 +25,9 @@ build_release_before() {
         echo '0 passed, 0 failed'
         return 0
     fi
+    # jepsen/run and the upgrade tests call this too, and may do so while another step builds.
+    local lock
+    mkdir -p build && exec {lock}>"$folder.lock" && flock "$lock" || return 1
     [ "$(cat "$folder/built" 2>/dev/null)" != "$commit" ] || return 0
     # 0.2 builds in half the time without link-time optimisation; 0.1 ignores the option. -gtoggle omits debug info.
     local options=(-DKV_TESTS=OFF -DKV_LTO=OFF -DCMAKE_C_COMPILER=gcc -DCMAKE_C_FLAGS=-gtoggle)
