@@ -188,10 +188,16 @@ TEST(ownership, a_command_that_needs_an_unreachable_shard_changes_nothing)
     const uint64_t effect_count = shard()->effect_count;
     for (uint32_t i = 0; i < COUNT(commands); i++) {
         post(1, commands[i]);
+        const uint64_t id = fixture_client(&fixture, 1)->session->id;
         UNTIL(is_redirected(1) || is_answered(1))
         const char *reply = fixture_got_flat(&fixture, 1);
         while (*reply == '+') reply = strchr(reply, ' ') + 1;
-        if (strncmp(reply, "-CLUSTERDOWN ", 13) != 0) fail_msg("%s: %s", commands[i], reply);
+        /* A blocking command marks a worker, which is disconnected instead. The fixture then reconnects. */
+        const bool blocks = strstr(commands[i], "blpop") != NULL ||
+                            strstr(commands[i], "block") != NULL;
+        if (blocks ? *reply != 0 || fixture_client(&fixture, 1)->session->id == id
+                   : strncmp(reply, "-CLUSTERDOWN ", 13) != 0)
+            fail_msg("%s: %s", commands[i], reply);
         disconnect(1);
     }
     pass(20);
