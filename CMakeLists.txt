@@ -39,7 +39,7 @@ endif()
 
 # ---- libraries, each on the one above it ------------------------------------------------------------
 
-file(GLOB storage_sources CONFIGURE_DEPENDS storage/base/*.c storage/index/*.c storage/*.c)
+file(GLOB storage_sources CONFIGURE_DEPENDS storage/base/*.c storage/format/*.c storage/index/*.c storage/*.c)
 file(GLOB raft_sources CONFIGURE_DEPENDS raft/*.c)
 file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS node/*.c)
 list(FILTER core_sources EXCLUDE REGEX "/node/host/[^/]+$")

@@ -117,10 +117,10 @@ enum kv_err kv_cursor_ask(struct kv_cursor *cursor, struct kv_batch *batch)
 
 const struct kv_reply *kv_cursor_page(struct kv_cursor *cursor, const struct kv_reply *reply)
 {
-    const bool is_told = cursor->revision == 0 && reply->type == KV_ARRAY && reply->count == 2 &&
-                         (reply->items[0].type == KV_INTEGER ||
-                          (reply->items[0].type == KV_STRING && reply->items[1].type == KV_ARRAY));
-    if (!is_told) return kv_reply_unbroken(reply);
+    const bool is_known = cursor->revision == 0 && reply->type == KV_ARRAY && reply->count == 2 &&
+                          (reply->items[0].type == KV_INTEGER ||
+                           (reply->items[0].type == KV_STRING && reply->items[1].type == KV_ARRAY));
+    if (!is_known) return kv_reply_unbroken(reply);
     if (reply->items[0].type == KV_INTEGER) {
         cursor->revision = (uint64_t)reply->items[0].integer;
     } else if (!set_token(cursor, reply->items[0].data)) {

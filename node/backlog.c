@@ -2,7 +2,7 @@
 
 #include <inttypes.h>
 
-#include "node/commands/server/cmd_face.h"
+#include "node/commands/server/cmd_discovery.h"
 #include "node/core_inner.h"
 #include "node/output_stall.h"
 #include "node/router/router.h"
@@ -27,12 +27,12 @@ static bool is_blocked(const struct core *core, const struct session *session, u
     if (session->forward_count == session->forward_unsent) return false;
     const struct session_forward *first = session_forward_at(session, 0);
     *waited_ms = core->now_ms - session->forward_moved_ms;
-    return first->is_patient && first->is_write; /* KV.LOCK with WAIT */
+    return first->may_block && first->is_write; /* KV.LOCK with WAIT */
 }
 
 static uint64_t headroom_below(const struct core *core, uint64_t limit)
 {
-    return core->backlog_size < limit ? limit - core->backlog_size : 0;
+    return core->sessions->backlog_size < limit ? limit - core->sessions->backlog_size : 0;
 }
 
 /* Returns the bytes by which the backlog of @session may grow. */
@@ -55,9 +55,9 @@ bool backlog_update(struct core *core, struct session *session)
     const uint64_t wanted = input > SESSIONS_CROWDED_SIZE ? input - SESSIONS_CROWDED_SIZE : 0;
     const bool fits = wanted <= before || wanted - before <= room;
     session->backlog_size = fits ? wanted : before + room;
-    core->backlog_size += session->backlog_size - before;
+    core->sessions->backlog_size += session->backlog_size - before;
     if (room == 0 || !fits) return false;
-    if (wanted == 0 || core->backlog_size <= core->config->max_inflight_size) return true;
+    if (wanted == 0 || core->sessions->backlog_size <= core->config->max_inflight_size) return true;
     if (!session->paused) core->tick_ms = core->now_ms; /* Keeps this pause short. */
     return false;
 }
@@ -80,17 +80,17 @@ static void disconnect(struct core *core, struct session *session)
 void backlog_tick(struct core *core)
 {
     const uint64_t budget = core->config->max_inflight_size;
-    uint64_t total = core->backlog_size;
+    uint64_t total = core->sessions->backlog_size;
     uint64_t high = 0;
     if (total <= budget) return;
-    LIST_EACH(const struct session, session, &core->sessions, all) {
+    LIST_EACH(const struct session, session, &core->sessions->all, all) {
         if (session->backlog_size > high) high = session->backlog_size;
     }
     /* Disconnect the largest backlogs first. Each pass covers sizes within an eighth of each other, which keeps the
      * number of passes small. */
     while (total > budget && high > 0) {
         const uint64_t low = high - high / 8 - 1;
-        LIST_EACH(struct session, session, &core->sessions, all) {
+        LIST_EACH(struct session, session, &core->sessions->all, all) {
             if (total <= budget) return;
             if (session->backlog_size <= low || session->backlog_size > high) continue;
             total -= session->backlog_size;

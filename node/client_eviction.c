@@ -3,7 +3,7 @@
 #include <inttypes.h>
 
 #include "node/clients/push.h"
-#include "node/commands/server/cmd_face.h"
+#include "node/commands/server/cmd_discovery.h"
 #include "node/commands/txn.h"
 #include "node/session/buffers.h"
 #include "node/shard/shard.h"
@@ -22,12 +22,12 @@ static uint64_t size_of(const struct session *session)
 
 static bool is_over(const struct core *core)
 {
-    return mem_used() > context_config(core)->heap_size_max;
+    return mem_used() > core->config->heap_size_max;
 }
 
 static void evict(struct core *core, struct session *session)
 {
-    context_stats(core)->evicted_clients++;
+    core->stats.evicted_clients++;
     logger_write(core, CONFIG_WARN, "client_closed",
                  "client %s has %" PRIu64
                  " bytes in its buffers: evicted because the node has reached memory-limit",
@@ -47,8 +47,7 @@ COLD void client_eviction_run(struct core *core, struct list *sessions, struct l
         total += size;
     }
     /* Clients are not to blame if they hold little, or if the memory of an aborted job is about to be freed. */
-    if (total < context_config(core)->memory_size / 64 ||
-        jobs_have_memory_to_free(&context_shard(core)->jobs))
+    if (total < core->config->memory_size / 64 || jobs_have_memory_to_free(&core->shard->jobs))
         return;
     LIST_EACH(struct session, session, sessions, all) {
         if (!is_over(core)) return;

@@ -5,32 +5,34 @@
 #include <stdio.h>
 
 #include "node/bus/bus.h"
+#include "node/client_eviction.h"
 #include "node/clients/push.h"
 #include "node/cluster/follow.h"
 #include "node/cluster/forward.h"
 #include "node/cluster/proxy.h"
-#include "node/commands/server/cmd_config.h"
-#include "node/commands/server/cmd_face.h"
+#include "node/commands/server/cmd_discovery.h"
+#include "node/control/control.h"
 #include "node/core_inner.h"
+#include "node/core_sharding.h"
 #include "node/drain.h"
+#include "node/eviction/eviction.h"
+#include "node/global/global_options.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/monitoring/monitors.h"
 #include "node/monitoring/stalls.h"
 #include "node/monitoring/vitals.h"
 #include "node/output_stall.h"
+#include "node/router/handoff.h"
+#include "node/router/router.h"
+#include "node/runtime/shard_run.h"
 #include "node/setup/config_shards.h"
-#include "node/twopc/twopc.h"
+#include "node/transactions/twopc.h"
+#include "node/util/sharding.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
-#include "storage/store_ship.h"
-#include "node/client_eviction.h"
-#include "node/control/control.h"
-#include "node/core_sharding.h"
-#include "node/util/sharding.h"
-#include "node/router/handoff.h"
-#include "node/router/router.h"
+#include "storage/store_snapshot.h"
 
 #define TICK_MS 50u
 #define IDLE_AFTER_MS 1000u
@@ -43,17 +45,18 @@
 
 static bool is_repairing(const struct core *core)
 {
-    return repair_records_under_way(&core->integrity.records);
+    return repair_records_under_way(&core->integrity->records);
 }
 
 /* Leadership is gone: every reply that still waits gets its answer now, then what was in flight is forgotten. */
 static COLD void lose_leadership(struct core *core)
 {
-    struct shard *shard = &core->shard;
+    struct shard *shard = core->shard;
     const uint64_t retired = shard->batches.retired_number;
     const uint64_t confirmed = shard->confirmed_seen;
     const uint64_t open = shard->batches.open->number;
-    for (struct list *at = core->waiting.next, *next; at != &core->waiting; at = next) {
+    for (struct list *at = core->sessions->waiting.next, *next; at != &core->sessions->waiting;
+         at = next) {
         next = at->next;
         struct session *session = LIST_ITEM(at, struct session, waiting);
         relay_deposed(core, session, retired, confirmed);
@@ -67,14 +70,14 @@ static COLD void lose_leadership(struct core *core)
         if (session->wait_count == 0) list_remove(&session->waiting);
         sessions_mark_ready(core, session);
     }
-    for (struct list *at = core->sessions.next; at != &core->sessions; at = at->next) {
+    for (struct list *at = core->sessions->all.next; at != &core->sessions->all; at = at->next) {
         struct session *session = LIST_ITEM(at, struct session, all);
         session->head.applied_batch = 0;
         if (session->exec.batch > retired || session->exec.read > confirmed) {
             session->exec = (struct session_exec){0}; /* Nobody knows whether it happened. */
         }
     }
-    for (struct list *at = core->proxies.next; at != &core->proxies; at = at->next) {
+    for (struct list *at = core->proxies->all.next; at != &core->proxies->all; at = at->next) {
         LIST_ITEM(at, struct session, all)->head.applied_batch = 0;
     }
     flushes_lose_leadership(core);
@@ -91,9 +94,10 @@ static COLD void lose_leadership(struct core *core)
 /* Replies whose entries are applied and whose rounds are confirmed may leave. */
 static NOINLINE void release_waiting(struct core *core)
 {
-    const uint64_t retired = core->shard.retired_seen;
-    const uint64_t confirmed = core->shard.confirmed_seen;
-    for (struct list *at = core->waiting.next, *next; at != &core->waiting; at = next) {
+    const uint64_t retired = core->shard->retired_seen;
+    const uint64_t confirmed = core->shard->confirmed_seen;
+    for (struct list *at = core->sessions->waiting.next, *next; at != &core->sessions->waiting;
+         at = next) {
         next = at->next;
         struct session *session = LIST_ITEM(at, struct session, waiting);
         if (session_is_proxy(session)) {
@@ -107,14 +111,15 @@ static NOINLINE void release_waiting(struct core *core)
 
 static COLD void release_held_reply(struct core *core)
 {
-    if (roll_forward_release_reply(&core->shard, &core->waiting, core->stage != CORE_RUNNING))
+    if (roll_forward_release_reply(core->shard, &core->sessions->waiting,
+                                   core->stage != CORE_RUNNING))
         release_waiting(core);
 }
 
 static bool release_replies(struct core *core)
 {
-    if (!shard_release(&core->shard)) return false;
-    if (!list_empty(&core->waiting)) release_waiting(core);
+    if (!shard_release(core->shard)) return false;
+    if (!list_empty(&core->sessions->waiting)) release_waiting(core);
     return true;
 }
 
@@ -122,9 +127,9 @@ static bool release_replies(struct core *core)
 static NOINLINE void fill(struct core *core, struct peer *peer)
 {
     struct fragment_piece piece;
-    while (peer_pump(&core->peers, peer, &piece)) {
+    while (peer_pump(core->peers, peer, &piece)) {
         if (piece.type == WIRE_APPEND) {
-            replica_give(core->shard.replica, peer, &piece);
+            replica_give(core->shard->replica, peer, &piece);
         } else if (piece.type == WIRE_FORWARD) {
             forward_give(core, peer, &piece);
         } else if (piece.type == WIRE_MESSAGE) {
@@ -171,8 +176,8 @@ static NOINLINE void flush_lanes(struct core *core, struct peer *peer)
 
 static void flush_peers(struct core *core)
 {
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        struct peer *peer = &core->peers->list[i];
         if (peer_lanes_busy(peer)) {
             flush_lanes(core, peer);
         } else if (peer->out.size > 0) {
@@ -184,11 +189,13 @@ static void flush_peers(struct core *core)
 static bool all_answered(const struct core *core)
 {
     /* A worker takes a large reply in pieces, also of a client that reads at once. */
-    if (core->config->io_threads > 1 && core->output_limits.count > 0) return false;
-    if (core->shard.id == 0 && core->config->other_shard_count > 0) return false;
-    if (core->tracking.holds.table.count > 0 || !router_is_idle(core) || !handoff_is_idle(core))
+    if (core->config->io_threads > 1 && core->sessions->output_limits.count > 0) return false;
+    if (core->shard->id == 0 && core->config->other_shard_count > 0) return false;
+    if (core->sessions->reply_holds.table.count > 0 || !router_is_idle(core) ||
+        !handoff_is_idle(core))
         return false;
-    return list_empty(&core->waiting) && list_empty(&core->forwarding) && list_empty(&core->dirty);
+    return list_empty(&core->sessions->waiting) && list_empty(&core->forwarding->sessions) &&
+           list_empty(&core->sessions->dirty);
 }
 
 static bool is_parting(const struct core *core)
@@ -200,21 +207,22 @@ static bool is_parting(const struct core *core)
 /* A removed node does not come back, so its Cluster clients must first learn of the other nodes. */
 static bool awaits_clients(struct core *core)
 {
-    return core->is_leaving && !core->peers.self_removed &&
-           core->now_ms < core->stage_ms + ROUTER_GRACE_MS && router_has_stale_clients(core);
+    return core->is_leaving && !core->peers->self_removed &&
+           core->now_ms < core_state_of(core)->stage_ms + ROUTER_GRACE_MS &&
+           router_has_stale_clients(core);
 }
 
 /* Hand leadership over, go on forwarding for `drain`, finish what was accepted, close. */
 static COLD void advance_stop(struct core *core)
 {
-    struct shard *shard = &core->shard;
-    const bool others = peers_others(&core->peers) > 0;
-    if (core->stage == CORE_LEFT && core->peers.self_removed) core->stage = CORE_STOPPED;
+    struct shard *shard = core->shard;
+    const bool others = peers_others(core->peers) > 0;
+    if (core->stage == CORE_LEFT && core->peers->self_removed) core->stage = CORE_STOPPED;
     if (core->stage == CORE_HANDING_OVER) {
         const bool leads = replica_role(shard->replica) == REPLICA_LEADER;
-        if (!leads || !others || core->now_ms >= core->stage_ms) {
+        if (!leads || !others || core->now_ms >= core_state_of(core)->stage_ms) {
             core->stage = CORE_DRAINING;
-            core->stage_ms = core->now_ms + (others ? core->config->drain_ms : 0);
+            core_state_of(core)->stage_ms = core->now_ms + (others ? core->config->drain_ms : 0);
             if (others) push_leaving(core);
         } else if (!shard->transfer_wanted && !replica_transferring(shard->replica)) {
             shard_want_transfer(shard, 0, core->now_ms);
@@ -228,21 +236,24 @@ static COLD void advance_stop(struct core *core)
     }
     /* Another core is stopped only after core 0 has drained the clients. */
     const bool is_drained = shard->id != 0 && !core->is_leaving;
-    if (core->stage == CORE_DRAINING && !core->is_held && !awaits_clients(core) &&
-        (core->now_ms >= core->stage_ms || core->session_count == 0 || is_drained)) {
+    if (core->stage == CORE_DRAINING && !core_state_of(core)->is_held && !awaits_clients(core) &&
+        (core->now_ms >= core_state_of(core)->stage_ms || core->sessions->count == 0 ||
+         is_drained)) {
         const uint64_t drain_ms = others && !is_drained ? core->config->drain_ms : 0;
         core->stage = CORE_DISMISSING;
-        core->stage_ms = core->now_ms + (drain_ms < DRAIN_MS ? drain_ms : DRAIN_MS);
+        core_state_of(core)->stage_ms = core->now_ms + (drain_ms < DRAIN_MS ? drain_ms : DRAIN_MS);
     }
     if (core->stage == CORE_DISMISSING &&
-        (core->now_ms >= core->stage_ms || !drain_expects_requests(core))) {
+        (core->now_ms >= core_state_of(core)->stage_ms || !drain_expects_requests(core))) {
         core->stage = CORE_CLOSING;
-        core->stage_ms = core->now_ms + CLOSING_MS;
+        core_state_of(core)->stage_ms = core->now_ms + CLOSING_MS;
         relay_recall_all(core);
     }
     if (core->stage == CORE_CLOSING) drain_idle(core);
-    if (core->stage == CORE_CLOSING && (all_answered(core) || core->now_ms >= core->stage_ms)) {
-        for (struct list *at = core->sessions.next, *next; at != &core->sessions; at = next) {
+    if (core->stage == CORE_CLOSING &&
+        (all_answered(core) || core->now_ms >= core_state_of(core)->stage_ms)) {
+        for (struct list *at = core->sessions->all.next, *next; at != &core->sessions->all;
+             at = next) {
             next = at->next;
             cmd_client_close(core, LIST_ITEM(at, struct session, all));
         }
@@ -253,7 +264,7 @@ static COLD void advance_stop(struct core *core)
 static void begin_stop(struct core *core)
 {
     core->stage = CORE_HANDING_OVER;
-    core->stage_ms = core->now_ms + 3 * core->config->election_timeout_ms;
+    core_state_of(core)->stage_ms = core->now_ms + 3 * core->config->election_timeout_ms;
     core->tick_ms = core->now_ms;
 }
 
@@ -261,7 +272,7 @@ static void begin_stop(struct core *core)
 static COLD void leave(struct core *core)
 {
     logger_write(core, CONFIG_INFO, "leaving",
-                 "leaving the cluster: %s is removed from its members", core->identity.name);
+                 "leaving the cluster: %s is removed from its members", core->identity->name);
     core->is_leaving = true;
     begin_stop(core);
 }
@@ -279,11 +290,11 @@ static COLD void fail(struct core *core, enum err err, const char *message)
 static COLD void turn_repairing(struct core *core, char *message)
 {
     /* Who was removed meanwhile gets nothing from the others. */
-    if (core->stage != CORE_RUNNING || core->peers.self_removed) {
+    if (core->stage != CORE_RUNNING || core->peers->self_removed) {
         core->stage = CORE_STOPPED;
         return;
     }
-    enum err err = repair_records_turn(&core->shard, core->now_ms);
+    enum err err = repair_records_turn(core->shard, core->now_ms);
     if (err == OK) {
         core->more = true;
         err = core_open_shard(core, core->now_ms, message);
@@ -291,7 +302,7 @@ static COLD void turn_repairing(struct core *core, char *message)
         /* They have not heard yet what this node has promised. */
         if (err == OK && !is_repairing(core)) peering_reconnect(core);
     }
-    if (core->shard.is_sharded) core_sharding_relay(core);
+    if (core->shard->is_sharded) core_sharding_relay(core);
     flush_peers(core);
     if (core->now_ms < core->tick_ms) return;
     core->tick_ms = core->now_ms + TICK_MS;
@@ -303,21 +314,22 @@ static COLD void turn_repairing(struct core *core, char *message)
 static uint64_t activity_of(const struct core *core)
 {
     return core->stats.bytes_in_total + core->stats.forwarded_in_total +
-           store_applied_index(core->shard.store) + core->config->other_index_size;
+           store_applied_index(core->shard->store) + core->config->other_index_size;
 }
 
 /* True if no command waits for a timeout or a retry. */
 static NOINLINE bool may_tick_late(const struct core *core)
 {
-    return core->stage == CORE_RUNNING && replica_leader(core->shard.replica) != 0 &&
-           list_empty(&core->ready) && list_empty(&core->forwarding) &&
-           core->blocking.place_count == 0 && core->output_limits.count == 0;
+    return core->stage == CORE_RUNNING && replica_leader(core->shard->replica) != 0 &&
+           list_empty(&core->sessions->ready) && list_empty(&core->forwarding->sessions) &&
+           core->blocking->place_count == 0 && core->sessions->output_limits.count == 0;
 }
 
 /* A node may have dozens of idle shards. They tick less often, and mostly when a heartbeat wakes them anyway. */
 static NOINLINE bool is_idle_shard(const struct core *core)
 {
-    if (core->now_ms < core->active_ms + IDLE_AFTER_MS || core->activity != activity_of(core))
+    if (core->now_ms < core->active_ms + IDLE_AFTER_MS ||
+        core_state_of(core)->activity != activity_of(core))
         return false;
     return may_tick_late(core);
 }
@@ -327,11 +339,11 @@ static bool pace_shard(struct core *core)
 {
     const struct config *config = core->config;
     const bool is_idle = is_idle_shard(core);
-    const bool is_slow = is_idle && shard_ready(&core->shard);
-    replica_set_heartbeat(core->shard.replica,
+    const bool is_slow = is_idle && shard_ready(core->shard);
+    replica_set_heartbeat(core->shard->replica,
                           is_slow ? config_shard_idle_heartbeat_ms(config) : config->heartbeat_ms);
-    if (core->activity != activity_of(core)) core->active_ms = core->now_ms;
-    core->activity = activity_of(core);
+    if (core_state_of(core)->activity != activity_of(core)) core->active_ms = core->now_ms;
+    core_state_of(core)->activity = activity_of(core);
     return !is_idle || core->now_ms >= core->tick_ms + IDLE_TICK_MS;
 }
 
@@ -339,20 +351,20 @@ static bool pace_shard(struct core *core)
 static NOINLINE void tick(struct core *core, uint64_t now_ms)
 {
     char message[ERR_MESSAGE_SIZE];
-    if (core->shard.id != 0 && !pace_shard(core)) return;
+    if (core->shard->id != 0 && !pace_shard(core)) return;
     core->tick_ms = now_ms + TICK_MS;
     core_tick_clients(core);
     control_tick(core);
     blocking_tick(core);
     scripts_tick(core);
-    eviction_tick(&core->shard);
+    eviction_tick(core->shard);
     core_access_tick(core);
     core_tick_links(core);
     commandstats_tick(core);
     stages_tick(core);
     ping_tick(core);
     doctor_tick(core);
-    backups_tick(&core->backups, core->shard.store, now_ms);
+    backups_tick(core->backups, core->shard->store, now_ms);
     readindex_tick(core);
     forward_tick(core);
     proxy_tick(core);
@@ -362,21 +374,21 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     stalls_tick(core);
     vitals_tick(core);
     flush_peers(core); /* A round trip is not to include the wait for the next turn. */
-    if (memory_tick(&core->shard, now_ms, message) != OK) fail(core, ERR_TOO_BIG, message);
+    if (memory_tick(core->shard, now_ms, message) != OK) fail(core, ERR_TOO_BIG, message);
 }
 
 static NOINLINE enum err advance_timed(struct core *core, char *message)
 {
     const struct stages_before before = stages_before_log(core);
-    const enum err err = integrity_advance(&core->shard, core->now_ms, message);
+    const enum err err = integrity_advance(core->shard, core->now_ms, message);
     if (err == OK) stages_after_log(core, &before);
     return err;
 }
 
 static enum err advance(struct core *core, char *message)
 {
-    if (stages_watch_log(&core->stages, core->shard.store)) return advance_timed(core, message);
-    return integrity_advance(&core->shard, core->now_ms, message);
+    if (stages_watch_log(core->stages, core->shard->store)) return advance_timed(core, message);
+    return integrity_advance(core->shard, core->now_ms, message);
 }
 
 /* Gives out what this turn has made. Most turns only take an answer in, and have made nothing. */
@@ -384,28 +396,28 @@ static enum err advance_again(struct core *core, bool has_served, char *message)
 {
     if (has_served) return advance(core, message);
     follow_turn(core);
-    return replica_skip_turn(core->shard.replica) ? OK : advance(core, message);
+    return replica_skip_turn(core->shard->replica) ? OK : advance(core, message);
 }
 
 /* Most turns have nothing for most modules, and to call one is to fetch its code from far away. So this function and
  * the next three ask first what the module would ask first. */
 static void wake_waiting(struct core *core)
 {
-    if (core->kvlocks.count > 0) kvlock_turn(core);
-    if (core->blocking.place_count > 0) blocking_turn(core);
-    if (core->relay.seen_index != store_applied_index(core->shard.store)) relay_turn(core);
-    if (core->pause.until_ms != 0) cmd_pause_turn(core);
+    if (core->kvlocks->count > 0) kvlock_turn(core);
+    if (core->blocking->place_count > 0) blocking_turn(core);
+    if (core->relay->seen_index != store_applied_index(core->shard->store)) relay_turn(core);
+    if (core->pause->until_ms != 0) cmd_pause_turn(core);
 }
 
 /* What commands have left for other nodes and for the log. */
 static void pass_on(struct core *core)
 {
-    if (core->replies_wait) proxy_flush(core);
-    if (!list_empty(&core->forwarding)) forward_flush(core);
+    if (core->proxies->replies_wait) proxy_flush(core);
+    if (!list_empty(&core->forwarding->sessions)) forward_flush(core);
     readindex_turn(core);
-    shard_end(&core->shard, core->now_ms);
-    if (core->tracking.own_open > 0) tracking_proposed(core);
-    if (core->shard.batch_count == core->stages.batch_count) return;
+    shard_end(core->shard, core->now_ms);
+    if (core->tracking->own_open > 0) tracking_proposed(core);
+    if (core->shard->batch_count == core->stages->batch_count) return;
     stages_proposed(core);
     flush_peers(core); /* Their disks are further away than ours. */
 }
@@ -413,31 +425,32 @@ static void pass_on(struct core *core)
 /* Sends push messages to clients. */
 static void notify_clients(struct core *core)
 {
-    if (!list_empty(&core->holding)) {
+    if (!list_empty(&core->sessions->holding)) {
         output_stall_close_over(core);
         push_turn(core);
     }
-    if (replica_leader(core->shard.replica) != core->leader_told) cmd_sentinel_turn(core);
-    if (tracking_is_used(&core->tracking)) tracking_turn(core);
+    if (replica_leader(core->shard->replica) != core->pubsub->announced_leader)
+        cmd_sentinel_turn(core);
+    if (tracking_is_used(core)) tracking_turn(core);
     feeds_turn(core);
     pubsub_turn(core);
 }
 
 static void watch_cluster(struct core *core)
 {
-    if (core->now_ms >= core->outage.look_ms) outage_turn(core);
-    if (core->now_ms >= core->skew.look_ms) skew_turn(core);
-    if (core->now_ms >= core->reach.look_ms) reach_turn(core);
-    if (member_check_is_due(&core->member_check, core->shard.replica, core->now_ms))
+    if (core->now_ms >= core->outage->look_ms) outage_turn(core);
+    if (core->now_ms >= core->skew->look_ms) skew_turn(core);
+    if (core->now_ms >= core->reach->look_ms) reach_turn(core);
+    if (member_check_is_due(core->member_check, core->shard->replica, core->now_ms))
         member_check_turn(core);
-    if (core->now_ms >= core->member_reconcile.look_ms) member_reconcile_turn(core);
+    if (core->now_ms >= core->member_reconcile->look_ms) member_reconcile_turn(core);
 }
 
 FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
 {
     char message[512];
     message[0] = 0;
-    struct shard *shard = &core->shard;
+    struct shard *shard = core->shard;
     if (core->failed != 0 || core->stage == CORE_STOPPED) return;
     core->now_ms = now_ms;
     core->wall_ms = wall_ms;
@@ -474,19 +487,19 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     integrity_turn(shard, now_ms);
     if (release_replies(core)) readindex_wake(core);
     notify_clients(core);
-    shard->budget.pubsub_units = 0; /* Later messages from peers count for the next iteration. */
+    shard->work.pubsub_units = 0; /* Later messages from peers count for the next iteration. */
     if (shard->is_sharded) core_sharding_flush(core);
     flush_peers(core); /* They work on it while hundreds of clients are written to. */
-    if (core->stages.sampled_request_count > 0) stages_update(core);
+    if (core->stages->sampled_request_count > 0) stages_update(core);
     core_flush_clients(core);
-    if (core->stages.sampled_request_count > 0) stages_update(core);
-    if (core->output_limits.count > 0) output_stall_turn(core);
+    if (core->stages->sampled_request_count > 0) stages_update(core);
+    if (core->sessions->output_limits.count > 0) output_stall_turn(core);
     if (mem_used() > core->config->heap_size_max)
-        client_eviction_run(core, &core->sessions, &core->proxies);
+        client_eviction_run(core, &core->sessions->all, &core->proxies->all);
     flush_peers(core);
     if (now_ms >= core->tick_ms) tick(core, now_ms);
     watch_cluster(core);
-    const bool is_leaving = core->member_reconcile.is_leaving || core->peers.self_removed;
+    const bool is_leaving = core->member_reconcile->is_leaving || core->peers->self_removed;
     if (is_leaving && core->stage == CORE_RUNNING) leave(core);
     if (core->stage != CORE_RUNNING) advance_stop(core);
     if (!shard->is_sharded) return;
@@ -504,28 +517,29 @@ static uint64_t earlier(uint64_t a, uint64_t b)
 FLATTEN uint64_t core_deadline(const struct core *core)
 {
     if (core->failed != 0 || core->stage == CORE_STOPPED) return UINT64_MAX;
-    if (core->more || core->shard.fetches.more) return core->now_ms;
+    if (core->more || core->shard->fetches.more) return core->now_ms;
     if (is_repairing(core)) return core->tick_ms;
-    const bool is_signalled = !list_empty(&core->blocking.signalled);
+    const bool is_signalled = !list_empty(&core->blocking->signalled);
     if (is_signalled && core->stage < CORE_CLOSING && blocking_is_due(core)) return core->now_ms;
-    uint64_t deadline = shard_deadline(&core->shard, core->now_ms);
-    deadline = earlier(deadline, integrity_deadline(&core->shard));
+    uint64_t deadline = shard_deadline(core->shard, core->now_ms);
+    deadline = earlier(deadline, integrity_deadline(core->shard));
     deadline = earlier(deadline, readindex_deadline(core));
-    if (core->shard.is_sharded) deadline = earlier(deadline, core->sharding->deadline_ms);
-    if (core->kvlocks.count > 0) deadline = earlier(deadline, kvlock_deadline(core));
-    if (core->member_reconcile.is_busy)
+    if (core->shard->is_sharded) deadline = earlier(deadline, core->sharding->deadline_ms);
+    if (core->kvlocks->count > 0) deadline = earlier(deadline, kvlock_deadline(core));
+    if (core->member_reconcile->is_busy)
         deadline = earlier(deadline, member_reconcile_deadline(core));
-    if (core->pause.until_ms != 0) deadline = earlier(deadline, core->pause.until_ms);
-    if (core->shard.id != 0 && is_idle_shard(core))
+    if (core->pause->until_ms != 0) deadline = earlier(deadline, core->pause->until_ms);
+    if (core->shard->id != 0 && is_idle_shard(core))
         return earlier(deadline, core->tick_ms + 2 * (uint64_t)IDLE_TICK_MS);
-    const bool ticking = core->shard.id != 0 || core->session_count > 0 || core->proxy_count > 0 ||
-                         core->link_count > 0 || core->stage != CORE_RUNNING ||
-                         backups_active(&core->backups) || core->stalls->is_open;
+    const bool ticking = core->shard->id != 0 || core->sessions->count > 0 ||
+                         core->proxies->count > 0 || core->peering->link_count > 0 ||
+                         core->stage != CORE_RUNNING || backups_active(core->backups) ||
+                         core->stalls->is_open;
     /* With shards, reports and heartbeats wake core 0 so often that it rarely needs a timer for its tick. */
-    const bool has_slack = core->shard.is_sharded && core->shard.id == 0 &&
+    const bool has_slack = core->shard->is_sharded && core->shard->id == 0 &&
                            core->tick_ms > core->now_ms && may_tick_late(core);
     if (ticking) deadline = earlier(deadline, core->tick_ms + (has_slack ? TICK_MS : 0));
-    if (core->outage.look_ms < deadline) deadline = earlier(deadline, outage_deadline(core));
+    if (core->outage->look_ms < deadline) deadline = earlier(deadline, outage_deadline(core));
     return deadline;
 }
 
@@ -534,7 +548,7 @@ FLATTEN uint64_t core_deadline(const struct core *core)
 void core_stop(struct core *core, uint64_t now_ms)
 {
     core->now_ms = now_ms;
-    core->is_leaving = core->is_held = false;
+    core->is_leaving = core_state_of(core)->is_held = false;
     if (core->stage == CORE_LEFT) core->stage = CORE_STOPPED;
     if (core->stage != CORE_RUNNING) return;
     begin_stop(core);
@@ -545,7 +559,7 @@ void core_stop(struct core *core, uint64_t now_ms)
 void core_hand_over(struct core *core, uint64_t now_ms)
 {
     core_stop(core, now_ms);
-    core->is_held = true;
+    core_state_of(core)->is_held = true;
 }
 
 bool core_closing(const struct core *core)
@@ -565,7 +579,7 @@ bool core_stopped(const struct core *core)
 
 bool core_removed(const struct core *core)
 {
-    return core->stage == CORE_STOPPED && core->peers.self_removed;
+    return core->stage == CORE_STOPPED && core->peers->self_removed;
 }
 
 int core_http(struct core *core, const char *path, struct buf *body, const char **type)
@@ -585,17 +599,17 @@ bool core_serving(const struct core *core, char *reason)
 
 bool core_quarantined(const struct core *core)
 {
-    return loss_quarantined(&core->shard);
+    return loss_quarantined(core->shard);
 }
 
 bool core_begun(const struct core *core)
 {
-    return core->identity.is_begun;
+    return core->identity->is_begun;
 }
 
 bool core_refused(const struct core *core)
 {
-    return core->peers.self_refused;
+    return core->peers->self_refused;
 }
 
 bool core_repairing(const struct core *core)
@@ -610,12 +624,12 @@ struct core_tls *core_tls_of(struct core *core)
 
 void core_set_room(struct core *core, uint64_t connections)
 {
-    core->connection_room = connections;
+    core->sessions->connection_room = connections;
 }
 
 void core_reload(struct core *core, const struct config *fresh)
 {
-    cmd_config_apply(core, fresh);
+    global_options_apply(core, fresh);
 }
 
 void core_note_busy(struct core *core, uint64_t us)
@@ -624,7 +638,7 @@ void core_note_busy(struct core *core, uint64_t us)
     latency_monitor_add(core, SPIKE_TURN, us / 1000);
     if (us >= 1000) stalls_record(core, STALL_WORK, us / 1000);
     if (core->net->busy_ns != NULL)
-        core->commandstats.busy_ns = core->net->busy_ns(core->net->context);
+        core->commandstats->busy_ns = core->net->busy_ns(core->net->context);
 }
 
 void core_note_blocked(struct core *core, uint64_t ms, bool is_by_disk)
@@ -635,12 +649,12 @@ void core_note_blocked(struct core *core, uint64_t ms, bool is_by_disk)
 
 struct store *core_store(struct core *core)
 {
-    return core->shard.store;
+    return core->shard->store;
 }
 
 struct replica *core_replica(struct core *core)
 {
-    return core->shard.replica;
+    return core->shard->replica;
 }
 
 void core_check(const struct core *core)
@@ -649,10 +663,11 @@ void core_check(const struct core *core)
     uint64_t requests = 0;
     uint64_t backlogs = 0;
     uint64_t reserved = 0;
-    if (core->failed != 0 || core->shard.store == NULL) return;
-    shard_check(&core->shard);
+    if (core->failed != 0 || core->shard->store == NULL) return;
+    shard_check(core->shard);
     follow_check(core);
-    for (const struct list *at = core->sessions.next; at != &core->sessions; at = at->next) {
+    for (const struct list *at = core->sessions->all.next; at != &core->sessions->all;
+         at = at->next) {
         const struct session *session = LIST_ITEM(at, const struct session, all);
         session_check(session);
         requests += session->request_counted;
@@ -660,15 +675,16 @@ void core_check(const struct core *core)
         reserved += session->unread.room - OUTPUT_PAUSE_SIZE;
         count++;
     }
-    CHECK(count == core->session_count);
-    CHECK(requests == core->request_size);
-    CHECK(backlogs == core->backlog_size);
-    CHECK(reserved == core->output_limits.reserved);
+    CHECK(count == core->sessions->count);
+    CHECK(requests == core->sessions->request_size);
+    CHECK(backlogs == core->sessions->backlog_size);
+    CHECK(reserved == core->sessions->output_limits.reserved);
     count = 0;
-    for (const struct list *at = core->proxies.next; at != &core->proxies; at = at->next) {
+    for (const struct list *at = core->proxies->all.next; at != &core->proxies->all;
+         at = at->next) {
         session_check(LIST_ITEM(at, const struct session, all));
         count++;
     }
-    CHECK(count == core->proxy_count);
-    feeds_check(&core->feeds);
+    CHECK(count == core->proxies->count);
+    feeds_check(core->feeds);
 }

@@ -12,18 +12,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/net.h"
 #include "node/setup/config.h"
+#include "node/util/net.h"
 #include "storage/disk.h"
 
 struct core;
 struct session;
 struct link;
-
-enum core_face {
-    CORE_FACE_CLIENT,  /* standalone and Sentinel clients: any node takes any command */
-    CORE_FACE_CLUSTER, /* Redis Cluster clients: MOVED instead of forwarding */
-};
 
 /* ---- life ---------------------------------------------------------------------------------------- */
 
@@ -96,7 +91,7 @@ void core_link_closed(struct core *core, struct link *link);
 /* ---- clients ------------------------------------------------------------------------------------------ */
 
 /* @address: of the client, for CLIENT LIST. NULL: close it; it was sent an error, or the node is closing. */
-struct session *core_client_open(struct core *core, void *connection, enum core_face face,
+struct session *core_client_open(struct core *core, void *connection, enum client_mode mode,
                                  const char *address);
 /* Before its first bytes: it came over TLS. @user: whom its verified certificate names; NULL: nobody. */
 void core_client_secure(struct core *core, struct session *session, const char *user);
@@ -112,18 +107,6 @@ void core_client_closed(struct core *core, struct session *session);
 
 /* ---- TLS, which the host speaks ------------------------------------------------------------------------- */
 
-enum core_side { CORE_SIDE_CLIENTS, CORE_SIDE_PEERS, CORE_SIDE_COUNT };
-
-/* Written by the host, reported by status and metrics. */
-struct core_tls {
-    struct {
-        uint64_t
-            end_s; /* of the certificate or CA that expires first, since the epoch; 0: no TLS */
-        char ending[ERR_MESSAGE_SIZE]; /* a warning that this is soon; empty: it is not */
-        char stale[ERR_MESSAGE_SIZE];  /* why the files are not in force; empty: they are */
-    } sides[CORE_SIDE_COUNT];
-    uint64_t handshakes_total, refused_total, reloads_total;
-};
 struct core_tls *core_tls_of(struct core *core);
 
 /* ---- users ----------------------------------------------------------------------------------------------- */

@@ -1,22 +1,24 @@
 /* core_client.c - client connections: bytes to commands, and how all of them share a turn and memory. What
  * becomes of a command is in core_dispatch.c, replies leave in core_session.c. */
 #include "node/backlog.h"
+#include "node/bus/channel.h"
 #include "node/clients/push.h"
+#include "node/cluster/forward.h"
 #include "node/cluster/proxy.h"
 #include "node/commands/access.h"
 #include "node/commands/command.h"
-#include "node/commands/server/cmd_face.h"
+#include "node/commands/server/cmd_discovery.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/output_stall.h"
 #include "node/router/handoff.h"
+#include "node/router/router.h"
+#include "node/router/txn_large.h"
 #include "node/session/buffers.h"
+#include "node/shard/session_head.h"
 #include "node/shard/uploads.h"
 #include "node/shard/warm.h"
 #include "storage/base/mem.h"
-#include "node/cluster/forward.h"
-#include "node/bus/channel.h"
-#include "node/router/router.h"
 
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */
 #define TURN_COMMANDS_MIN 16u  /* and as few when many have very many */
@@ -55,7 +57,7 @@ static const struct resp_limits unauthenticated_limits = {.args_max = 10,
 
 static bool is_unauthenticated(const struct session *session)
 {
-    return session->user == NULL && !session_is_proxy(session) && !session->is_upstream;
+    return session->user == NULL && !session_is_proxy(session) && !session_is_upstream(session);
 }
 
 static bool may_run(const struct session *session)
@@ -65,7 +67,7 @@ static bool may_run(const struct session *session)
     /* The origin tells how much of its replies the client has taken: a slow client is felt here too. */
     if (session_is_proxy(session)) {
         const uint64_t waiting = session_end(session) - session->sent;
-        return session->answered_bytes + waiting < session->credit + OUTPUT_PAUSE_SIZE;
+        return session->proxy.answered_bytes + waiting < session->proxy.credit + OUTPUT_PAUSE_SIZE;
     }
     if (session->route != NULL && session->route->is_pipe) return false;
     return session_end(session) - session->sent <
@@ -111,9 +113,9 @@ static NOINLINE void look_ahead(struct core *core, struct session *session, cons
     const struct list *next = work->next;
     warm.database = session->database;
     warm.count = 0;
-    core->guessed_count = 0;
-    core->guesses.count = 0;
-    if (!shard_ready(&core->shard)) return;
+    core_state_of(core)->guessed_count = 0;
+    core_state_of(core)->guesses.count = 0;
+    if (!shard_ready(core->shard)) return;
     for (uint32_t i = 0; i < WARM_MAX; i++) {
         const struct slice input = session_input_bytes(session);
         struct slice preparse = {0};
@@ -125,16 +127,18 @@ static NOINLINE void look_ahead(struct core *core, struct session *session, cons
         session = LIST_ITEM(next, struct session, ready);
         next = next->next;
     }
-    warm_fetch(&warm, core->shard.store, &core->guesses);
-    core->shard.guess_space = core->guesses.space;
+    warm_fetch(&warm, core->shard->store, &core_state_of(core)->guesses);
+    core->shard->guess_space = core_state_of(core)->guesses.space;
 }
 
 /* Before each command. */
 static void guess_key(struct core *core, struct session *session, const struct list *work)
 {
-    if (core->guessed_count == WARM_MAX) look_ahead(core, session, work);
-    const uint32_t at = core->guessed_count++;
-    core->shard.guess = at < core->guesses.count ? core->guesses.entries[at] : NULL;
+    if (core_state_of(core)->guessed_count == WARM_MAX) look_ahead(core, session, work);
+    const uint32_t at = core_state_of(core)->guessed_count++;
+    core->shard->guess = at < core_state_of(core)->guesses.count
+                             ? core_state_of(core)->guesses.entries[at]
+                             : NULL;
 }
 
 /* ---- what is on its way to other nodes' clients ------------------------------------------------------------- */
@@ -142,40 +146,40 @@ static void guess_key(struct core *core, struct session *session, const struct l
 static void add_load(struct core *core, const struct session *session, uint64_t size)
 {
     if (!session_is_proxy(session)) return;
-    const struct peer *peer = peers_find(&core->peers, session->origin_node);
+    const struct peer *peer = peers_find(core->peers, session->proxy.origin_node);
     if (peer == NULL) return;
-    core->proxy_load[peer - core->peers.list] += size < CORE_REPLY_SHARE_SIZE
-                                                     ? size
-                                                     : CORE_REPLY_SHARE_SIZE;
-    core->proxy_size[peer - core->peers.list] += size;
+    core->proxies->load[peer - core->peers->list] += size < CORE_REPLY_SHARE_SIZE
+                                                         ? size
+                                                         : CORE_REPLY_SHARE_SIZE;
+    core->proxies->size[peer - core->peers->list] += size;
 }
 
 /* False: there is nothing to add. */
 static bool add_unread(struct core *core, const struct session *proxy)
 {
-    const uint64_t unread = session_end(proxy) - proxy->sent + proxy->answered_bytes -
-                            proxy->credit + proxy->unread.admitted;
-    const struct peer *peer = peers_find(&core->peers, proxy->origin_node);
+    const uint64_t unread = session_end(proxy) - proxy->sent + proxy->proxy.answered_bytes -
+                            proxy->proxy.credit + proxy->unread.admitted;
+    const struct peer *peer = peers_find(core->peers, proxy->proxy.origin_node);
     /* What one leaves short of a credit means nothing. */
     if (peer == NULL || unread < 2 * OUTPUT_LIMIT_LARGE_SIZE) return false;
-    core->proxy_unread[peer - core->peers.list] += unread;
+    core->proxies->unread[peer - core->peers->list] += unread;
     return true;
 }
 
 static NOINLINE void measure_loads(struct core *core)
 {
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        core->proxy_load[i] = peer_queued(&core->peers.list[i]);
-        core->proxy_size[i] = 0;
-        core->proxy_unread[i] = 0;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        core->proxies->load[i] = peer_queued(&core->peers->list[i]);
+        core->proxies->size[i] = 0;
+        core->proxies->unread[i] = 0;
     }
-    LIST_EACH(struct session, proxy, &core->proxies, all) {
+    LIST_EACH(struct session, proxy, &core->proxies->all, all) {
         if (!proxy->unread.is_measured) return; /* Thousands of idle ones may follow. */
         add_load(core, proxy, session_end(proxy) - proxy->sent);
         if (add_unread(core, proxy) || proxy->wait_count > 0) continue;
         proxy->unread.is_measured = false;
         list_remove(&proxy->all);
-        list_append(&core->proxies, &proxy->all);
+        list_append(&core->proxies->all, &proxy->all);
     }
 }
 
@@ -185,21 +189,21 @@ static NOINLINE void begin_measuring(struct core *core, struct session *proxy)
     if (proxy->unread.is_measured) return;
     proxy->unread.is_measured = true;
     list_remove(&proxy->all);
-    list_append(core->proxies.next, &proxy->all); /* Before the first one. */
+    list_append(core->proxies->all.next, &proxy->all); /* Before the first one. */
 }
 
 /* Hundreds of clients of one follower, each with a moderate share, are more than one connection holds. */
 static bool is_loaded(struct core *core, const struct session *session)
 {
     if (!session_is_proxy(session)) return false;
-    const struct peer *peer = peers_find(&core->peers, session->origin_node);
+    const struct peer *peer = peers_find(core->peers, session->proxy.origin_node);
     if (peer == NULL) return false;
     /* Sessions with large replies get half the limit; otherwise a small request would wait behind all their replies. */
     const bool is_bulky = core->now_ms < session->unread.bulky_ms;
     const uint64_t load_max = config_buffer_limit(core->config, CORE_FORWARD_SHARE_SIZE) /
                               (is_bulky ? 2 : 1);
-    return core->proxy_load[peer - core->peers.list] >= load_max ||
-           core->proxy_size[peer - core->peers.list] >=
+    return core->proxies->load[peer - core->peers->list] >= load_max ||
+           core->proxies->size[peer - core->peers->list] >=
                config_buffer_limit(core->config, CORE_REPLIES_SIZE_MAX);
 }
 
@@ -252,7 +256,7 @@ static COLD void refuse_big(struct core *core, struct session *session)
         router_refuse(session, answer);
     } else if (session->user == NULL) {
         core_reply_error(session,
-                         users_are_unknown(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT);
+                         users_are_unknown(core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT);
     } else {
         core_reply_error(session, forward_answer(answer));
         errors_count(core, slice_text(forward_answer(answer)));
@@ -281,8 +285,8 @@ static COLD enum core_result run_unusual(struct core *core, struct session *sess
 /* After a command: the turn has done enough, or others wait for what it wrote. */
 static bool gives_way(const struct core *core)
 {
-    return budget_pubsub_is_spent(&core->shard.budget) || budget_is_spent(&core->shard.budget) ||
-           !list_empty(&core->blocking.signalled);
+    return work_pubsub_is_spent(&core->shard->work) || work_is_spent(&core->shard->work) ||
+           !list_empty(&core->blocking->signalled);
 }
 
 /* Runs what the session's input holds, at most @commands_max; @work has those whose turn is next. True: it has more
@@ -343,14 +347,14 @@ static bool run_session(struct core *core, struct session *session, const struct
         add_load(core, session, session_end(session) - end);
         session->command_count++;
         core->stats.commands_total++;
-        budget_charge(&core->shard.budget,
-                      1 + parser->arg_count / BUDGET_ARGS_PER_COMMAND +
-                          (size + session_end(session) - end) / BUDGET_BYTES_PER_COMMAND);
+        work_charge(&core->shard->work,
+                    1 + parser->arg_count / WORK_ARGS_PER_COMMAND +
+                        (size + session_end(session) - end) / WORK_BYTES_PER_COMMAND);
         session_consume(session, size);
         resp_parser_next(parser);
         if (result == CORE_EXEC && !succeed(core, session)) return true;
         /* Who has had its turn to read goes behind those that wait for theirs. */
-        if (size > INPUT_PAUSE_SIZE) list_remove(&session->hog);
+        if (size > INPUT_PAUSE_SIZE) list_remove(&session->large_input);
         if (gives_way(core)) break;
     }
     if (session_input(session) == 0) return false;
@@ -362,14 +366,14 @@ static bool run_session(struct core *core, struct session *session, const struct
 static NOINLINE bool run_large(struct core *core, struct session *session, const struct list *work)
 {
     const uint64_t count = session->command_count;
-    const enum txn_step step = txn_large_step(&core->shard, session);
+    const enum txn_step step = txn_large_step(core->shard, session);
     if (step == TXN_STEP_WAITS) return false;
     if (step == TXN_STEP_RUNS) {
         (void)run_session(core, session, work, 1); /* The next step decides whether it has more. */
         if (session->command_count == count) return false;
         txn_large_ran(core, session);
     }
-    budget_charge(&core->shard.budget, BUDGET_COMMANDS / 2);
+    work_charge(&core->shard->work, WORK_COMMANDS / 2);
     sessions_mark_ready(core, session);
     core->more = true;
     return false;
@@ -380,7 +384,7 @@ static NOINLINE bool run_large(struct core *core, struct session *session, const
 /* Thousands of connections cannot each have INPUT_PAUSE_SIZE. */
 static bool is_short_of_memory(const struct core *core)
 {
-    return core->request_size > config_buffer_limit(core->config, UINT64_MAX);
+    return core->sessions->request_size > config_buffer_limit(core->config, UINT64_MAX);
 }
 
 static void count_requests(struct core *core, struct session *session)
@@ -389,14 +393,14 @@ static void count_requests(struct core *core, struct session *session)
     uint64_t size = session_input(session) + session->forwarded.size - session->forwarded_start -
                     session->backlog_size;
     if (session->route != NULL && session->route->wait == ROUTE_RUNS) size += session->route->size;
-    core->request_size += size - session->request_counted;
+    core->sessions->request_size += size - session->request_counted;
     session->request_counted = size;
     /* Nobody waits for one that waits until its client reads. */
     if (size <= SESSIONS_CROWDED_SIZE || (size <= INPUT_PAUSE_SIZE && !is_short_of_memory(core)) ||
         !may_run(session)) {
-        list_remove(&session->hog);
-    } else if (list_empty(&session->hog)) {
-        list_append(&core->hogs, &session->hog);
+        list_remove(&session->large_input);
+    } else if (list_empty(&session->large_input)) {
+        list_append(&core->sessions->large_inputs, &session->large_input);
     }
 }
 
@@ -405,15 +409,16 @@ static void count_requests(struct core *core, struct session *session)
  * slow sender would stop all others. */
 static bool is_over(const struct core *core, const struct session *session)
 {
-    if (list_empty(&session->hog)) return false;
+    if (list_empty(&session->large_input)) return false;
     /* Its router has bounded the input already, and may be the connection that all others wait for. */
-    if (session->is_upstream && core->shard.id == 0) return false;
+    if (session_is_upstream(session) && core->shard->id == 0) return false;
     /* Forwarded commands complete without further input, so even the first connection can wait for them. */
-    if (core->hogs.next == &session->hog)
+    if (core->sessions->large_inputs.next == &session->large_input)
         return is_short_of_memory(core) &&
                forward_large_size(core) > core->config->max_inflight_size;
-    const struct session *first = LIST_ITEM(core->hogs.next, struct session, hog);
-    return core->request_size - first->request_counted > core->config->max_inflight_size;
+    const struct session *first = LIST_ITEM(core->sessions->large_inputs.next, struct session,
+                                            large_input);
+    return core->sessions->request_size - first->request_counted > core->config->max_inflight_size;
 }
 
 static NOINLINE void apply_backpressure(struct core *core, struct session *session)
@@ -431,7 +436,7 @@ static NOINLINE void apply_backpressure(struct core *core, struct session *sessi
     if (!pause && session_input(session) > input_max / 2 && blocked) return;
     session->paused = pause;
     if (pause) core->stats.paused_total++;
-    if (!session->is_upstream) {
+    if (!session_is_upstream(session)) {
         core->net->client_pause(core->net->context, session->connection, pause);
     } else if (session->client.handoff != NULL) {
         handoff_pause(core, session, pause);
@@ -466,9 +471,10 @@ void core_note_input(struct core *core, struct session *session)
 }
 
 /* Those who wait for others to hold less. */
-static void regulate_hogs(struct core *core)
+static void regulate_large_inputs(struct core *core)
 {
-    LIST_EACH(struct session, session, &core->hogs, hog) regulate(core, session);
+    LIST_EACH(struct session, session, &core->sessions->large_inputs, large_input)
+        regulate(core, session);
 }
 
 /* How many commands each may run so that all have their turn, whoever sent thousands. */
@@ -476,8 +482,8 @@ static uint32_t share_of_each(const struct list *work)
 {
     uint32_t count = 1;
     const struct list *at = work->next->next;
-    for (; at != work && count < BUDGET_COMMANDS / TURN_COMMANDS_MIN; at = at->next) count++;
-    const uint32_t share = BUDGET_COMMANDS / count;
+    for (; at != work && count < WORK_COMMANDS / TURN_COMMANDS_MIN; at = at->next) count++;
+    const uint32_t share = WORK_COMMANDS / count;
     return share < TURN_COMMANDS_MAX ? share : TURN_COMMANDS_MAX;
 }
 
@@ -486,10 +492,10 @@ static void put_off(struct core *core, struct list *work)
 {
     if (list_empty(work)) return;
     core->more = true;
-    work->prev->next = core->ready.next;
-    core->ready.next->prev = work->prev;
-    core->ready.next = work->next;
-    work->next->prev = &core->ready;
+    work->prev->next = core->sessions->ready.next;
+    core->sessions->ready.next->prev = work->prev;
+    core->sessions->ready.next = work->next;
+    work->next->prev = &core->sessions->ready;
 }
 
 /* As run_session(), and sees to its replies. */
@@ -501,7 +507,7 @@ static FLATTEN NOINLINE bool serve(struct core *core, struct session *session,
     const uint64_t end = session_end(session);
     const bool is_timed = session->is_followed ||
                           (session_is_proxy(session) && session->work_ns == 0 &&
-                           --core->stages.reads.left == 0);
+                           --core->stages->reads.left == 0);
     const uint64_t count = session->command_count;
     const uint64_t begun_ns = is_timed ? stages_now(core) : 0;
     if (session->route != NULL) router_serve(session);
@@ -515,7 +521,7 @@ static FLATTEN NOINLINE bool serve(struct core *core, struct session *session,
         if (session_end(session) >= end + OUTPUT_LIMIT_LARGE_SIZE)
             session->unread.bulky_ms = core->now_ms + BULKY_MS;
         /* Replies that wait for nothing leave at once. */
-        proxy_release(core, session, core->shard.retired_seen, core->shard.confirmed_seen);
+        proxy_release(core, session, core->shard->retired_seen, core->shard->confirmed_seen);
     } else if (session_end(session) != end || session->is_eof) {
         sessions_mark_dirty(core, session);
     }
@@ -542,9 +548,9 @@ static void serve_share(struct core *core, struct session *session, const struct
 {
     const uint64_t end = session->command_count + share;
     bool has_more = true;
-    while (has_more && session->command_count < end && !budget_is_spent(&core->shard.budget)) {
+    while (has_more && session->command_count < end && !work_is_spent(&core->shard->work)) {
         has_more = serve(core, session, work, (uint32_t)(end - session->command_count));
-        if (list_empty(&core->blocking.signalled)) return;
+        if (list_empty(&core->blocking->signalled)) return;
         serve_blocked(core, work);
     }
 }
@@ -552,8 +558,8 @@ static void serve_share(struct core *core, struct session *session, const struct
 /* The list is taken over as a whole: sessions that become ready meanwhile wait for the next turn. */
 static void take_ready(struct core *core, struct list *work)
 {
-    list_append(&core->ready, work);
-    list_remove(&core->ready);
+    list_append(&core->sessions->ready, work);
+    list_remove(&core->sessions->ready);
 }
 
 static NOINLINE void serve_ready(struct core *core, bool is_signalled)
@@ -563,12 +569,12 @@ static NOINLINE void serve_ready(struct core *core, bool is_signalled)
         served; /* Proxies that have filled the link to their node. They go behind those that found it full. */
     list_init(&served);
     take_ready(core, &work);
-    core->guessed_count = WARM_MAX;
-    budget_begin_commands(&core->shard.budget, core->shard.retired_effects);
-    if (core->proxy_count > 0) measure_loads(core);
+    core_state_of(core)->guessed_count = WARM_MAX;
+    work_begin_commands(&core->shard->work, core->shard->retired_effects);
+    if (core->proxies->count > 0) measure_loads(core);
     if (is_signalled) serve_blocked(core, &work);
     const uint32_t share = share_of_each(&work);
-    while (!list_empty(&work) && !budget_is_spent(&core->shard.budget)) {
+    while (!list_empty(&work) && !work_is_spent(&core->shard->work)) {
         struct session *session = LIST_ITEM(work.next, struct session, ready);
         const uint64_t count = session->command_count;
         serve_share(core, session, &work, share);
@@ -580,17 +586,18 @@ static NOINLINE void serve_ready(struct core *core, bool is_signalled)
     }
     LIST_EACH(struct session, proxy, &served, ready) {
         list_remove(&proxy->ready);
-        list_append(&core->ready, &proxy->ready);
+        list_append(&core->sessions->ready, &proxy->ready);
     }
     put_off(core, &work);
-    regulate_hogs(core);
-    core->shard.guess = NULL; /* Entries are applied next. */
+    regulate_large_inputs(core);
+    core->shard->guess = NULL; /* Entries are applied next. */
 }
 
 bool core_serve_clients(struct core *core)
 {
-    const bool is_signalled = !list_empty(&core->blocking.signalled);
-    if (core->stage >= CORE_CLOSING || (list_empty(&core->ready) && !is_signalled)) return false;
+    const bool is_signalled = !list_empty(&core->blocking->signalled);
+    if (core->stage >= CORE_CLOSING || (list_empty(&core->sessions->ready) && !is_signalled))
+        return false;
     serve_ready(core, is_signalled);
     return true;
 }
@@ -601,14 +608,14 @@ static bool is_overdue(const struct core *core, const struct session *session)
 {
     const struct config *config = core->config;
     const uint64_t now = core->now_ms;
-    if (session->head.is_paused || session->is_upstream || session_is_routing(session))
+    if (session->head.is_paused || session_is_upstream(session) || session_is_routing(session))
         return false;
     if (session->begun_ms != 0 && !session->paused && list_empty(&session->ready) &&
         now - session->begun_ms >= config->handshake_timeout_ms &&
         now - session->active_ms >= config->handshake_timeout_ms) {
         return true; /* A command was begun and no more of it came. */
     }
-    if (!list_empty(&session->ready) && shard_works_long(&core->shard)) return false;
+    if (!list_empty(&session->ready) && shard_works_long(core->shard)) return false;
     /* It waits to be told something. */
     if (push_is_used(session) || push_is_monitor(session->push)) return false;
     if (config->idle_timeout_ms == 0 || session->wait_count > 0 || session->forward_count > 0 ||
@@ -639,38 +646,38 @@ static bool trim_idle(const struct core *core, struct session *session)
 
 static void drop_stale_uploads(struct core *core)
 {
-    for (struct upload *upload = core->shard.jobs.uploads, *next; upload != NULL; upload = next) {
+    for (struct upload *upload = core->shard->jobs.uploads, *next; upload != NULL; upload = next) {
         const struct session *sender = sessions_find(core, upload->session_id);
         next = upload->next;
-        LIST_EACH(const struct session, proxy, &core->proxies, all) {
+        LIST_EACH(const struct session, proxy, &core->proxies->all, all) {
             if (proxy->id == upload->session_id) sender = proxy;
         }
         const bool is_used = sender != NULL && (session_input(sender) > 0 ||
                                                 core->now_ms - sender->active_ms < UPLOAD_IDLE_MS);
-        if (!is_used) uploads_drop(&core->shard.jobs, upload->session_id);
+        if (!is_used) uploads_drop(&core->shard->jobs, upload->session_id);
     }
 }
 
 void core_tick_clients(struct core *core)
 {
-    const bool is_led = shard_ready(&core->shard) || leader_peer(core) != NULL;
+    const bool is_led = shard_ready(core->shard) || leader_peer(core) != NULL;
     bool is_first = true;
     uint32_t trimmed = 0;
-    LIST_EACH(struct session, proxy, &core->proxies, all) {
+    LIST_EACH(struct session, proxy, &core->proxies->all, all) {
         if (trimmed < IDLE_TICK_MAX && trim_idle(core, proxy)) trimmed++;
     }
-    LIST_EACH(struct session, session, &core->sessions, all) {
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
         if (trimmed < IDLE_TICK_MAX && trim_idle(core, session)) trimmed++;
         regulate(core, session);
         /* A client whose commands bypass this core may have become a worker. */
         if (session_is_routing(session) && session->route->is_pipe)
-            (void)workers_include(&core->relay.workers, session);
+            (void)workers_include(&core->relay->workers, session);
         /* What a connection waited for the last leader does not count when the next one is lost. */
         if (is_led) session->parked_ms = 0;
         if (is_overdue(core, session) || is_forsaken(session)) {
             core->stats.idle_closed++;
             cmd_client_close(core, session);
-        } else if (!session->is_upstream) { /* Its router watches the client. */
+        } else if (!session_is_upstream(session)) { /* Its router watches the client. */
             output_stall_tick(core, session, &is_first);
         }
     }

@@ -8,26 +8,28 @@
 #include "node/commands/access.h"
 #include "node/commands/audited.h"
 #include "node/commands/barrier.h"
-#include "node/commands/cmd_txn.h"
+#include "node/commands/cmd_monitor.h"
+#include "node/commands/cmd_parts.h"
+#include "node/commands/cmd_tracking.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/server/cmd_acl.h"
-#include "node/commands/server/cmd_monitor.h"
-#include "node/commands/server/cmd_tracking.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
-#include "node/router/handoff.h"
-#include "node/scripting/cmd_script.h"
-#include "node/shard/databases.h"
-#include "node/shard/eval.h"
-#include "node/where.h"
-#include "storage/base/limits.h"
+#include "node/eviction/eviction.h"
 #include "node/global/global.h"
+#include "node/router/handoff.h"
 #include "node/router/merge.h"
 #include "node/router/routed.h"
 #include "node/router/router.h"
+#include "node/runtime/shard_run.h"
+#include "node/shard/databases.h"
+#include "node/shard/eval.h"
 #include "node/shard/ownership.h"
+#include "node/transactions/cmd_script.h"
+#include "node/where.h"
+#include "storage/base/limits.h"
 
 #define FORWARD_COUNT_MAX 2048u
 #define REFUSAL_SIZE_MAX 192u
@@ -36,7 +38,7 @@
 /* Returns the Raft group of this core. Commands for other ones go through node/router/router.h. */
 static struct shard *group_of(struct core *core)
 {
-    return &core->shard;
+    return core->shard;
 }
 
 static enum core_result done_if(bool is_done)
@@ -67,7 +69,7 @@ static bool lacks_topology(struct core *core, const struct session *session,
 {
     if ((call->command->flags & CMD_TOPOLOGY) == 0 || call->count < 2) return false;
     /* CLUSTER is rejected on other ports. */
-    if (call->command->query == QUERY_SLOT && session->face != CORE_FACE_CLUSTER) return false;
+    if (call->command->query == QUERY_SLOT && session->mode != CLIENT_MODE_CLUSTER) return false;
     return (subcommand_find(call->command, call->args[1])->flags & SUBCOMMAND_MAP) != 0 &&
            !leader_in_reach(core);
 }
@@ -79,7 +81,7 @@ static NOINLINE enum where where_follower(struct core *core, const struct sessio
     const struct peer *leader = leader_peer(core);
     state.reads_old = readindex_is_spared(core);
     state.reads_here = session->is_readonly &&
-                       (session->face == CORE_FACE_CLUSTER || session->redirects);
+                       (session->mode == CLIENT_MODE_CLUSTER || session->redirects);
     if (session->head.task.is_long) state.reads_old = state.reads_here = false;
     state.has_leader = leader != NULL;
     state.redirects = leader != NULL && core_sends_away(core, session, leader);
@@ -103,7 +105,7 @@ static NOINLINE void note_worker(struct core *core, struct session *session,
                                  const struct call *call)
 {
     if (call->command->kind != COMMAND_KV_ONCE && call_is_blocking_pop(call))
-        workers_add(&core->relay.workers, session);
+        workers_add(&core->relay->workers, session);
 }
 
 /* Holds the command while there is no leader, up to the time in the option park. A worker waits longer. */
@@ -121,10 +123,10 @@ static COLD enum core_result park(struct core *core, struct session *session,
     const uint64_t waited_ms = core->now_ms - session->parked_ms;
     if (waited_ms < core->config->park_ms) return CORE_LATER;
     if ((call->command->flags & CMD_TOPOLOGY) != 0 ||
-        !workers_include(&core->relay.workers, session))
+        !workers_include(&core->relay->workers, session))
         return fail(session, FORWARD_NO_LEADER_TEXT);
     /* A client that has timed out may send the command again on another connection. */
-    if (session->is_eof || waited_ms >= workers_park_ms(core, &core->relay.workers, session))
+    if (session->is_eof || waited_ms >= workers_park_ms(core, &core->relay->workers, session))
         workers_disconnect(core, session);
     return CORE_LATER;
 }
@@ -138,7 +140,7 @@ static NOINLINE bool is_relayed_write(struct core *core, struct session *session
     if (session->head.blocked != NULL) return session->head.blocked->is_ordinary;
     if (session->forward_count > 0 || call->request.size > RELAYED_WRITE_SIZE_MAX) return false;
     if (txn_large_is_running(session)) return false; /* It handles the leader's replies itself. */
-    if (session->is_upstream && merge_kind_of(command) != MERGE_NONE) return false;
+    if (session_is_upstream(session) && merge_kind_of(command) != MERGE_NONE) return false;
     if (!is_exec) {
         if (command->kind != COMMAND_ORDINARY && command->kind != COMMAND_SCRIPT) return false;
         if ((command->flags & (CMD_ALONE | CMD_BLOCKS | CMD_APPLIED | CMD_RETRYABLE)) != 0 &&
@@ -147,7 +149,7 @@ static NOINLINE bool is_relayed_write(struct core *core, struct session *session
         if (session_input(session) > call->request.size) return false;
     }
     return cmd_kv_txn_may_write(command, call->args, call->count) &&
-           workers_include(&core->relay.workers, session);
+           workers_include(&core->relay->workers, session);
 }
 
 static enum core_result relay(struct core *core, struct session *session, const struct call *call,
@@ -212,7 +214,7 @@ static NOINLINE enum core_result forward_or_redirect(struct core *core, struct s
     /* A command that cannot block still owes its reply to a client that half-closes. */
     if (is_sent && (call->command->flags & CMD_BLOCKS) != 0 &&
         !getkeys_may_block(call->command, call->args, call->count))
-        session_last_forward(session)->is_patient = false;
+        session_last_forward(session)->may_block = false;
     if (is_sent && call->command->kind != COMMAND_ORDINARY) {
         struct session_forward *forward = session_last_forward(session);
         if (call->command->kind == COMMAND_WATCH && !session->client.is_routed)
@@ -232,8 +234,8 @@ static NOINLINE enum core_result run_local(struct shard *shard, struct session *
     struct eval eval = eval_begin(shard, session, call->command, call->args, call->count);
     call->command->function(&eval);
     if (eval.is_later) return CORE_LATER;
-    shard->core->commandstats.seen |= COMMANDSTATS_RAN;
-    workers_note_names(&shard->core->relay.workers, session);
+    shard->core->outcome |= OUTCOME_RAN;
+    workers_note_names(&shard->core->relay->workers, session);
     if (shard->core->successor.size > 0) return CORE_EXEC;
     session_add_wait(session, (struct session_wait){0});
     return CORE_DONE;
@@ -296,7 +298,7 @@ static NOINLINE bool is_prepared(struct shard *shard, struct session *session,
         if (size > max || (size > PREPARE_ABOVE && is_one && i != rules.value_arg)) return true;
     }
     if (prepare_values(&session->head.prepare, &rules, call->args, call->count,
-                       &shard->budget.prepare_left)) {
+                       &shard->work.prepare_left)) {
         return true;
     }
     core->more = true;
@@ -319,7 +321,7 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
     const uint32_t effect_count = shard->batches.open->effect_count;
     if (!shard_evaluate(shard, session, command, call->args, call->count))
         return done_if(session->head.blocked != NULL && relay_answer_marks(session->head.blocked));
-    if (shard->core->tracking.client_count > 0) {
+    if (shard->core->sessions->tracking_count > 0) {
         tracking_wrote(shard->core, session, batch, effect_count);
         tracking_executed(shard->core, session, end);
     }
@@ -356,7 +358,7 @@ static NOINLINE enum core_result follow_forwarded(struct core *core, struct sess
                                                   const struct call *call)
 {
     /* Behind a command that blocks, the input is better kept here (node/backlog.h). */
-    if (session_first_forward(session)->is_patient || session_last_forward(session)->is_patient)
+    if (session_first_forward(session)->may_block || session_last_forward(session)->may_block)
         return CORE_LATER;
     if (!call_is_same_on_leader(session, call) || leader_peer(core) == NULL ||
         call->request.size > FORWARD_FRAME_SIZE_MAX)
@@ -429,7 +431,7 @@ static enum core_result queue(struct core *core, struct session *session, const 
 
 static enum core_result exec(struct core *core, struct session *session)
 {
-    core->commandstats.seen |= COMMANDSTATS_RAN;
+    core->outcome |= OUTCOME_RAN;
     if (!txn_is_open(session)) return fail(session, "ERR EXEC without MULTI");
     char text[ACCESS_TEXT_SIZE];
     const char *denial = txn_denial(core, session, text);
@@ -497,7 +499,7 @@ static COLD enum core_result reject_unknown(struct core *core, struct session *s
     if (relay_is_recall(session, call->args[0]))
         return result_of(session, relay_answer_recall(core, session));
     if (role_is_probe(session, call->args, call->count))
-        return done_if(role_answer_probe(core, &core->sessions, session, call->args[1]));
+        return done_if(role_answer_probe(core, &core->sessions->all, session, call->args[1]));
     if (session_awaits_replies(session)) return CORE_LATER;
     if (routed_is_message(session, call)) {
         routed_receive(core, session, call->args[1]);
@@ -530,7 +532,7 @@ static COLD enum core_result deny(struct core *core, struct session *session,
                                   const struct call *call, struct access_verdict verdict)
 {
     char text[ACCESS_TEXT_SIZE];
-    const bool is_behind = users_are_unknown(&core->users);
+    const bool is_behind = users_are_unknown(core->users);
     const bool is_partly_sent = query_has_begun(session);
     if (session->client.handoff != NULL) { /* Core 0 keeps the ACL log. */
         handoff_end(core, session);
@@ -591,7 +593,7 @@ static enum router_result route(struct core *core, struct session *session, cons
 {
     if ((call->command->flags & CMD_BLOCKS) != 0 && !txn_is_open(session))
         note_worker(core, session, call);
-    (void)workers_include(&core->relay.workers, session); /* The router reads client.is_worker. */
+    (void)workers_include(&core->relay->workers, session); /* The router reads client.is_worker. */
     return router_dispatch(core, session, call);
 }
 
@@ -620,7 +622,7 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
                                                      const struct subcommand *subcommand)
 {
     const struct command *command = call->command;
-    const bool is_client = !session->is_upstream && !session_is_proxy(session);
+    const bool is_client = !session_is_upstream(session) && !session_is_proxy(session);
     const enum router_result routing = is_client ? route(core, session, call) : ROUTER_DIRECT;
     struct head *head = &session->head;
     struct ownership_redirect redirect;
@@ -661,7 +663,7 @@ static enum core_result dispatch(struct core *core, struct session *session,
     char text[REFUSAL_SIZE_MAX];
     const struct command *command = call->command;
     const struct subcommand *subcommand = NULL;
-    if (session->moved) return return_to_origin(session);
+    if (session->proxy.moved) return return_to_origin(session);
     if (session->head.blocked != NULL) {
         const enum blocking_step step = relay_resume(session->head.blocked);
         if (step == BLOCKING_DONE && core->successor.size > 0) return CORE_EXEC;
@@ -689,16 +691,16 @@ static enum core_result dispatch(struct core *core, struct session *session,
         struct access_verdict verdict = {.reason = DENIAL_NONE};
         /* A job is restarted if the rules change. */
         if (session->head.task.job == NULL || call->count <= SHARD_MANY_ARGS)
-            verdict = access_check(&core->catalog, session->user, checked_database(session),
-                                   command, call->args, call->count, &steps);
-        budget_charge(&core->shard.budget, steps / BUDGET_STEPS_PER_COMMAND);
+            verdict = access_check(core->catalog, session->user, checked_database(session), command,
+                                   call->args, call->count, &steps);
+        work_charge(&core->shard->work, steps / WORK_STEPS_PER_COMMAND);
         if (verdict.reason != DENIAL_NONE) return deny(core, session, call, verdict);
     }
-    if (core->pause.until_ms != 0 &&
+    if (core->pause->until_ms != 0 &&
         cmd_pause_delays(core, session, command, call->args, call->count))
         return CORE_LATER;
-    return core->shard.is_sharded ? run_sharded(core, session, call, subcommand)
-                                  : run_direct(core, session, call, subcommand);
+    return core->shard->is_sharded ? run_sharded(core, session, call, subcommand)
+                                   : run_direct(core, session, call, subcommand);
 }
 
 /* Writes the audit record of a finished command whose reply starts at @end. */
@@ -709,7 +711,7 @@ static NOINLINE void note_audited(struct core *core, struct session *session,
     const struct slice reply = size > 0
                                    ? slice_of(session->out.data + (end - session->out_base), size)
                                    : slice_text("");
-    if (result == CORE_DONE && !session->moved)
+    if (result == CORE_DONE && !session->proxy.moved)
         audited_note(core, session, call->args, call->count, reply);
     audited_wipe(call->args, call->count);
 }
@@ -719,7 +721,7 @@ static FLATTEN NOINLINE enum core_result run_with_stats(struct core *core, struc
                                                         const struct slice *args, uint32_t count,
                                                         struct slice request)
 {
-    struct commandstats *commandstats = &core->commandstats;
+    struct commandstats *commandstats = core->commandstats;
     const struct command *command = command_find_again(args[0], session->guess);
     STATIC_CHECK(RELAY_WRAP_COUNT == ROUTED_WRAP_COUNT, "both wrappers are removed alike");
     if (command == NULL &&
@@ -732,18 +734,18 @@ static FLATTEN NOINLINE enum core_result run_with_stats(struct core *core, struc
     const uint64_t end = session_end(session);
     struct commandstats_row *row = commandstats_row(commandstats, call.command);
     session->guess = call.command;
-    const bool is_timed = commandstats_begin(commandstats, row, session, count, request.size);
+    core->outcome = 0;
+    const bool is_timed = commandstats_begin(row, session, count, request.size);
     const uint64_t begun_ns = is_timed ? commandstats_now(core) : 0;
     const enum core_result result = dispatch(core, session, &call);
     if (core->monitors != NULL && result != CORE_EXEC)
         cmd_monitor_note(core, session, command, args, count, result == CORE_DONE);
-    if (!is_timed && commandstats->seen == COMMANDSTATS_RAN &&
-        (call.command->flags & CMD_AUDITED) == 0) {
+    if (!is_timed && core->outcome == OUTCOME_RAN && (call.command->flags & CMD_AUDITED) == 0) {
         row->calls++;
         return result;
     }
     /* A forwarded or routed command is counted where it executes. */
-    if (!is_timed && commandstats->seen == 0 && result == CORE_DONE && command != NULL &&
+    if (!is_timed && core->outcome == 0 && result == CORE_DONE && command != NULL &&
         (command->flags & CMD_AUDITED) == 0 && session_end(session) == end &&
         !session_is_proxy(session))
         return result;

@@ -1,19 +1,19 @@
 /* core_session.c - clients come, take their replies and go. What they ask: core_client.c. */
 #include <stdio.h>
 
+#include "node/bus/channel.h"
 #include "node/clients/advertise.h"
 #include "node/clients/push.h"
 #include "node/cluster/forward.h"
 #include "node/commands/barrier.h"
-#include "node/commands/server/cmd_face.h"
+#include "node/commands/server/cmd_discovery.h"
 #include "node/core_inner.h"
 #include "node/drain.h"
 #include "node/router/handoff.h"
 #include "node/session/buffers.h"
-#include "storage/base/mem.h"
-#include "node/bus/channel.h"
-#include "node/upstream.h"
 #include "node/session/session_route.h"
+#include "node/upstream.h"
+#include "storage/base/mem.h"
 
 #define TURN_SENT_SIZE (2u * MIB) /* bytes of replies given to sockets in one turn, and one reply */
 #define HANDOFF_SHARE 4u /* A lent socket takes a second file descriptor, so most must be free. */
@@ -26,43 +26,44 @@ static struct session *refuse(struct core *core, void *connection, const char *t
     return NULL;
 }
 
-static struct session *add_session(struct core *core, void *connection)
+static struct session *add_session(struct core *core, enum session_kind kind, void *connection)
 {
-    struct session *session = session_create(core->next_session_id++, connection, core->now_ms);
-    list_append(&core->sessions, &session->all);
-    hashtable_insert(&core->session_table, &session->link, session->id);
-    core->session_count++;
+    struct session *session = session_create(kind, core->sessions->next_id++, connection,
+                                             core->now_ms);
+    list_append(&core->sessions->all, &session->all);
+    hashtable_insert(&core->sessions->table, &session->link, session->id);
+    core->sessions->count++;
     return session;
 }
 
 struct session *core_upstream_open(struct core *core, struct channel *channel)
 {
     if (core->stage >= CORE_CLOSING) return NULL;
-    struct session *session = add_session(core, channel);
-    session->is_upstream = true;
-    core->upstream_count++;
+    struct session *session = add_session(core, SESSION_UPSTREAM, channel);
+    core->sessions->upstream_count++;
     login_open(core, session);
     return session;
 }
 
-struct session *core_client_open(struct core *core, void *connection, enum core_face face,
+struct session *core_client_open(struct core *core, void *connection, enum client_mode mode,
                                  const char *address)
 {
-    if (repair_records_active(&core->shard)) {
+    if (repair_records_active(core->shard)) {
         char line[512] = "-LOADING ";
         if (!core_is_open(core)) return refuse(core, connection, "-LOADING ask another node\r\n");
-        repair_records_describe(&core->shard, line + 9, sizeof line - 11);
+        repair_records_describe(core->shard, line + 9, sizeof line - 11);
         const uint64_t size = strlen(line);
         (void)snprintf(line + size, sizeof line - size, "\r\n");
         return refuse(core, connection, line);
     }
     if (core_closing(core)) return refuse(core, connection, "");
-    if (core->session_count - core->upstream_count >= sessions_max(core)) core_access_evict(core);
-    if (core->session_count - core->upstream_count >= sessions_max(core)) {
+    if (core->sessions->count - core->sessions->upstream_count >= sessions_max(core))
+        core_access_evict(core);
+    if (core->sessions->count - core->sessions->upstream_count >= sessions_max(core)) {
         return refuse(core, connection, "-ERR max number of clients reached\r\n");
     }
-    struct session *session = add_session(core, connection);
-    session->face = (uint8_t)face;
+    struct session *session = add_session(core, SESSION_CLIENT, connection);
+    session->mode = (uint8_t)mode;
     (void)snprintf(session->address, sizeof session->address, "%s", address);
     session->is_internal = advertise_is_internal(core, address);
     core->stats.connections_total++;
@@ -75,8 +76,9 @@ bool core_may_hand_off(const struct core *core)
     /* I/O threads already take the sockets off the threads that execute commands. */
     if (core->net->client_lend == NULL || core->config->io_threads > 1) return false;
     return core->config->handoff_count != 0 && core->stage == CORE_RUNNING &&
-           core->monitors == NULL && core->pause.until_ms == 0 &&
-           core->session_count - core->upstream_count <= sessions_max(core) / HANDOFF_SHARE;
+           core->monitors == NULL && core->pause->until_ms == 0 &&
+           core->sessions->count - core->sessions->upstream_count <=
+               sessions_max(core) / HANDOFF_SHARE;
 }
 
 void core_client_secure(struct core *core, struct session *session, const char *user)
@@ -100,7 +102,8 @@ void core_client_commands(struct core *core, struct session *session, struct sli
     if (preparse.size > 0 || session->preparse.left > 0)
         preparse_add(&session->preparse, session_input(session), size, preparse);
     buf_append(&session->in, bytes.data, size);
-    if (--core->stages.reads.left == 0 || session->is_followed) stages_arrived(core, session, size);
+    if (--core->stages->reads.left == 0 || session->is_followed)
+        stages_arrived(core, session, size);
     sessions_mark_ready(core, session);
     core_note_input(core, session);
 }
@@ -113,7 +116,7 @@ void core_client_bytes(struct core *core, struct session *session, const uint8_t
 
 void core_client_writable(struct core *core, struct session *session)
 {
-    session->clogged = false;
+    session->write_blocked = false;
     push_resume(core, session);
     sessions_mark_dirty(core, session);
     sessions_mark_ready(core, session);
@@ -144,7 +147,7 @@ void core_client_closed(struct core *core, struct session *session)
 
 static uint64_t send_output(struct core *core, struct session *session, struct slice bytes)
 {
-    if (!session->is_upstream)
+    if (!session_is_upstream(session))
         return core->net->client_send(core->net->context, session->connection, bytes.data,
                                       bytes.size);
     return session->client.handoff != NULL ? handoff_send(core, session, bytes)
@@ -153,17 +156,17 @@ static uint64_t send_output(struct core *core, struct session *session, struct s
 
 static FLATTEN NOINLINE void flush_session(struct core *core, struct session *session)
 {
-    const uint64_t size = core->tracking.holds.table.count > 0
-                              ? reply_holds_sendable(&core->tracking.holds, session)
+    const uint64_t size = core->sessions->reply_holds.table.count > 0
+                              ? reply_holds_sendable(&core->sessions->reply_holds, session)
                               : session->released - session->sent;
-    if (size > 0 && !session->clogged) {
+    if (size > 0 && !session->write_blocked) {
         const uint8_t *data = session->out.data + (session->sent - session->out_base);
         const uint64_t sent = send_output(core, session, slice_of(data, size));
         core->stats.bytes_out_total += sent;
         session->active_ms = core->now_ms;
-        session->clogged = sent < size;
+        session->write_blocked = sent < size;
         session_sent(session, sent);
-        if (session->clogged || session->unread.counted > 0)
+        if (session->write_blocked || session->unread.counted > 0)
             output_limit_count(core, session, sent);
         if (sent > 0 && (session_input(session) > 0 ||
                          (session->route != NULL && session->route->is_stalled))) {
@@ -171,8 +174,8 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
             core->more = true;
         }
         if (session->forward_bytes > 0) forward_credit(core, session);
-        buffers_after_replies(session, core->session_count);
-    } else if (session->clogged) {
+        buffers_after_replies(session, core->sessions->count);
+    } else if (session->write_blocked) {
         output_limit_count(core, session, 0); /* Replies accumulate while the socket is full. */
     }
     const bool is_done = session->closing || (session->is_eof && list_empty(&session->ready));
@@ -180,7 +183,7 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
         cmd_client_close(core, session);
         return;
     }
-    const uint64_t limit = 2 * shard_reply_limit(&core->shard) + core->config->max_value_size;
+    const uint64_t limit = 2 * shard_reply_limit(core->shard) + core->config->max_value_size;
     if (session_end(session) - session->sent > limit) {
         core->stats.output_limit_closed++;
         logger_write(core, CONFIG_WARN, "client_closed",
@@ -192,15 +195,15 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
 
 void core_flush_clients(struct core *core)
 {
-    if (list_empty(&core->dirty)) return;
+    if (list_empty(&core->sessions->dirty)) return;
     const uint64_t end = core->stats.bytes_out_total + TURN_SENT_SIZE;
     if (core->stage >= CORE_DISMISSING) drain_with_replies(core);
-    while (!list_empty(&core->dirty)) {
+    while (!list_empty(&core->sessions->dirty)) {
         if (core->stats.bytes_out_total >= end) {
             core->more = true; /* Those that are left are the first in the next turn. */
             return;
         }
-        struct session *session = LIST_ITEM(core->dirty.next, struct session, dirty);
+        struct session *session = LIST_ITEM(core->sessions->dirty.next, struct session, dirty);
         list_remove(&session->dirty);
         flush_session(core, session);
     }

@@ -10,7 +10,7 @@
 #include "node/monitoring/metrics/shard_reports.h"
 #include "node/router/handoff.h"
 #include "node/router/router.h"
-#include "node/twopc/twopc.h"
+#include "node/transactions/twopc.h"
 #include "node/upstream.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
@@ -50,7 +50,7 @@ static void wake_at(struct sharding *sharding, uint64_t deadline_ms)
 
 NOINLINE void core_sharding_turn(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     struct bus_message message;
     struct reader messages = bus_take(core);
     sharding->deadline_ms = UINT64_MAX;
@@ -76,7 +76,7 @@ void core_sharding_relay(struct core *core)
 
 NOINLINE void core_sharding_flush(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     sharding->may_hand_off = sharding->router != NULL && core_may_hand_off(core);
     if (!sharding->may_hand_off) router_recall(core);
     handoff_flush(core);

@@ -1,12 +1,12 @@
 #include "node/drain.h"
 
 #include "node/commands/barrier.h"
-#include "node/commands/server/cmd_face.h"
+#include "node/commands/server/cmd_discovery.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/router/handoff.h"
-#include "node/router/router.h"
 #include "node/router/routed.h"
+#include "node/router/router.h"
 
 static bool has_all_replies(const struct session *session)
 {
@@ -26,8 +26,8 @@ static bool is_between_operations(const struct session *session)
 void drain_with_replies(struct core *core)
 {
     const struct net *net = core->net;
-    LIST_EACH(struct session, session, &core->dirty, dirty) {
-        if (session->closing || session->is_upstream || session->sent == session->released)
+    LIST_EACH(struct session, session, &core->sessions->dirty, dirty) {
+        if (session->closing || session_is_upstream(session) || session->sent == session->released)
             continue;
         if (!has_all_replies(session) || !is_between_operations(session)) continue;
         session->closing = true;
@@ -37,7 +37,7 @@ void drain_with_replies(struct core *core)
 
 bool drain_expects_requests(const struct core *core)
 {
-    LIST_EACH(const struct session, session, &core->sessions, all) {
+    LIST_EACH(const struct session, session, &core->sessions->all, all) {
         if (core->now_ms - session->active_ms < DRAIN_MS) return true;
     }
     return false;
@@ -71,7 +71,7 @@ static void return_commands(struct core *core, struct session *session)
 
 void drain_idle(struct core *core)
 {
-    LIST_EACH(struct session, session, &core->sessions, all) {
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
         if (session->login->held_reply.size >
             0) { /* The reply's barrier would never be executed. */
             barrier_release(session);

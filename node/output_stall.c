@@ -4,7 +4,7 @@
 
 #include "node/clients/push.h"
 #include "node/cluster/forward.h"
-#include "node/commands/server/cmd_face.h"
+#include "node/commands/server/cmd_discovery.h"
 #include "node/core_inner.h"
 #include "storage/base/check.h"
 
@@ -39,7 +39,7 @@ static void close_stalled(struct core *core, struct session *session)
 
 void output_stall_close_over(struct core *core)
 {
-    LIST_EACH(const struct push, push, &core->holding, holding) {
+    LIST_EACH(const struct push, push, &core->sessions->holding, holding) {
         if (!push->is_over) continue;
         core->stats.output_limit_closed++;
         logger_write(core, CONFIG_WARN, "client_closed",
@@ -53,7 +53,7 @@ void output_stall_close_over(struct core *core)
  * could deadlock. Returns false if no space is available now. */
 static bool grow_allowance(struct core *core, struct unread *unread, bool is_first)
 {
-    struct output_limits *output_limits = &core->output_limits;
+    struct output_limits *output_limits = &core->sessions->output_limits;
     const uint64_t room_max = core->config->output_limit_size;
     const uint64_t wanted = GROWTH_FACTOR * unread->room;
     const uint64_t room = wanted < room_max ? wanted : room_max;
@@ -101,10 +101,10 @@ void output_stall_tick(struct core *core, struct session *session, bool *first)
 
 void output_stall_turn(struct core *core)
 {
-    CHECK(core->output_limits.count > 0);
-    struct output_limits *output_limits = &core->output_limits;
+    CHECK(core->sessions->output_limits.count > 0);
+    struct output_limits *output_limits = &core->sessions->output_limits;
     const bool is_wanted = output_limits->wanted_ms == core->now_ms;
-    const uint64_t replies = 2 * shard_reply_limit(&core->shard);
+    const uint64_t replies = 2 * shard_reply_limit(core->shard);
     const uint64_t max = replies > output_limit_max(core) ? replies : output_limit_max(core);
     const bool is_over = output_limit_all(core) > max;
     const uint64_t limit = is_over ? max : output_limits->wanted_size;

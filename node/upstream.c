@@ -2,7 +2,7 @@
 
 #include "node/bus/channel.h"
 #include "node/commands/access.h"
-#include "node/commands/server/cmd_face.h"
+#include "node/commands/server/cmd_discovery.h"
 #include "node/core.h"
 #include "node/session/session.h"
 #include "node/users/login.h"
@@ -15,7 +15,7 @@ static struct session *open_session(struct core *core, const struct channel_even
         channel_refuse(event->channel);
         return NULL;
     }
-    session->face = event->options.face;
+    session->mode = event->options.face;
     session->protocol = event->options.protocol;
     session->database = event->options.database;
     session->is_tls = event->options.is_tls;
@@ -40,7 +40,7 @@ static void serve(struct core *core, struct session *session, const struct chann
         cmd_client_close(core, session);
         return;
     }
-    if (session->clogged) core_client_writable(core, session);
+    if (session->write_blocked) core_client_writable(core, session);
     if (session->paused) return;
     const struct slice input = channel_input(channel);
     if (input.size > 0) {

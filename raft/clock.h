@@ -1,7 +1,7 @@
 /* clock.h - the log's time: the clock behind entry stamps and key expiry.
  *
  * The log's time starts at the first leader's wall clock and then only increases. It advances with the leader's
- * monotonic clock, and each leader continues where the previous one stopped. The wall clock (storage/moment.h)
+ * monotonic clock, and each leader continues where the previous one stopped. The wall clock (storage/format/moment.h)
  * matters here only for a log of the first release. That release reset the time to the wall clock after each restart
  * of all nodes, and its expiries assume so.
  *

@@ -19,7 +19,7 @@ struct item {
 enum fragment_class fragment_class(uint8_t type)
 {
     if (type >= WIRE_APPEND && type < WIRE_PROBE) return FRAGMENT_RAFT;
-    if (type >= WIRE_SHIP_WANT && type < WIRE_FORWARD) return FRAGMENT_FILES;
+    if (type >= WIRE_SNAPSHOT_WANT && type < WIRE_FORWARD) return FRAGMENT_FILES;
     if (type == WIRE_FORWARD_REPLY) return FRAGMENT_REPLY;
     if (type >= WIRE_FORWARD && type <= WIRE_FORWARD_CREDIT) return FRAGMENT_REQUEST;
     if (type > WIRE_FORWARD_CREDIT && type < WIRE_FRAGMENT) return FRAGMENT_FILES;

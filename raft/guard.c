@@ -1,6 +1,6 @@
 #include "raft/guard.h"
 
-#include "storage/record.h"
+#include "storage/format/record.h"
 
 /* ---- configurations ------------------------------------------------------------------------------ */
 

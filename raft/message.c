@@ -3,7 +3,7 @@
 #include <stddef.h>
 
 #include "storage/base/limits.h"
-#include "storage/record.h"
+#include "storage/format/record.h"
 
 #define AT_COUNT 32u
 #define FIELDS_MAX 8u

@@ -12,7 +12,7 @@ uint64_t readgate_request(struct readgate *gate)
 
 bool readgate_wants(const struct readgate *gate)
 {
-    return gate->requested > gate->launched && !gate->is_flying;
+    return gate->requested > gate->launched && !gate->is_in_flight;
 }
 
 static void record(struct readgate *gate, const struct readgate_ground *ground, uint64_t committed,
@@ -37,7 +37,7 @@ void readgate_launch(struct readgate *gate, const struct readgate_ground *ground
 {
     CHECK(readgate_wants(gate));
     gate->launched = gate->requested;
-    gate->is_flying = true;
+    gate->is_in_flight = true;
     gate->patience_ms = heartbeat_ms;
     record(gate, ground, committed, now_ms);
     gate->waiting_count = 0;
@@ -46,7 +46,7 @@ void readgate_launch(struct readgate *gate, const struct readgate_ground *ground
 bool readgate_is_stale(const struct readgate *gate, const struct readgate_ground *ground,
                        uint64_t now_ms)
 {
-    if (!gate->is_flying) return false;
+    if (!gate->is_in_flight) return false;
     return !same_ground(&gate->ground, ground) || now_ms >= gate->sent_ms + gate->patience_ms;
 }
 
@@ -55,7 +55,7 @@ bool readgate_is_stale(const struct readgate *gate, const struct readgate_ground
 void readgate_relaunch(struct readgate *gate, const struct readgate_ground *ground,
                        uint64_t committed, uint64_t now_ms)
 {
-    CHECK(gate->is_flying);
+    CHECK(gate->is_in_flight);
     if (gate->patience_ms < PATIENCE_DOUBLINGS_MS_MAX) gate->patience_ms *= 2;
     record(gate, ground, committed, now_ms);
 }
@@ -70,7 +70,7 @@ static bool has_answered(const struct readgate *gate, uint64_t id)
 
 void readgate_answer(struct readgate *gate, uint64_t from, uint64_t term, uint64_t round)
 {
-    if (!gate->is_flying || round != gate->round || term != gate->ground.term) return;
+    if (!gate->is_in_flight || round != gate->round || term != gate->ground.term) return;
     if (has_answered(gate, from) || gate->answered_count == GUARD_MEMBERS_MAX) return;
     gate->answered[gate->answered_count++] = from;
 }
@@ -80,7 +80,7 @@ void readgate_settle(struct readgate *gate, const struct guard_configuration *me
 {
     uint32_t voters = 0;
     uint32_t agreed = 0;
-    if (!gate->is_flying || !same_ground(&gate->ground, ground)) return;
+    if (!gate->is_in_flight || !same_ground(&gate->ground, ground)) return;
     for (uint32_t i = 0; i < members->count; i++) {
         if (members->members[i].role != GUARD_VOTER) continue;
         voters++;
@@ -88,7 +88,7 @@ void readgate_settle(struct readgate *gate, const struct guard_configuration *me
         if (id == self || has_answered(gate, id)) agreed++;
     }
     if (agreed <= voters / 2 || applied < gate->committed) return;
-    gate->is_flying = false;
+    gate->is_in_flight = false;
     gate->confirmed = gate->launched;
 }
 
@@ -96,20 +96,20 @@ uint64_t readgate_confirm_all(struct readgate *gate)
 {
     const uint64_t count = gate->waiting_count;
     gate->waiting_count = 0;
-    gate->is_flying = false;
+    gate->is_in_flight = false;
     gate->confirmed = gate->launched = gate->requested;
     return count;
 }
 
 void readgate_void(struct readgate *gate)
 {
-    gate->is_flying = false;
+    gate->is_in_flight = false;
     gate->launched = gate->requested;
 }
 
 uint64_t readgate_deadline(const struct readgate *gate)
 {
-    if (!gate->is_flying) return UINT64_MAX;
+    if (!gate->is_in_flight) return UINT64_MAX;
     return gate->sent_ms + gate->patience_ms;
 }
 

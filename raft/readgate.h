@@ -33,7 +33,7 @@ struct readgate {
     uint64_t launched;  /* number that the round under way, or the last one, answers */
     uint64_t confirmed;
     uint64_t round;
-    bool is_flying;
+    bool is_in_flight;
     struct readgate_ground ground;
     uint64_t committed; /* what must be applied, as of the launch */
     uint64_t sent_ms;

@@ -1,5 +1,5 @@
 #include "raft/replica_inner.h"
-#include "storage/store_ship.h"
+#include "storage/store_snapshot.h"
 
 #include <stdio.h>
 
@@ -32,8 +32,8 @@ enum err replica_create(const struct replica_config *config, struct store *store
     }
     created->committed = store_applied_index(store);
     replica_drop_bigs(created); /* of the one before, which may have led */
-    created->ship_out.rate = config->ship_rate;
-    created->ship_out.allow_ms = now_ms;
+    created->snapshot_out.rate = config->ship_rate;
+    created->snapshot_out.allow_ms = now_ms;
     lease_restore(created);
     const enum err err = replica_start(created, message);
     if (err != OK) {
@@ -49,7 +49,7 @@ enum err replica_create(const struct replica_config *config, struct store *store
 
 void replica_destroy(struct replica *replica)
 {
-    ship_send_close(&replica->ship_out, replica->store);
+    snapshot_send_close(&replica->snapshot_out, replica->store);
     if (replica->raft.address != NULL) raft_close(&replica->raft, NULL);
     buf_close(&replica->scratch);
     buf_close(&replica->manifest);
@@ -329,12 +329,13 @@ static FLATTEN NOINLINE void admit_reads(struct replica *replica)
 
 static COLD void advance_install(struct replica *replica)
 {
-    const enum ship_state state = ship_turn(&replica->ship_in, replica->store, replica->peers,
-                                            replica_leader(replica), replica->now_ms);
-    if (state == SHIP_COMPLETE && store_install_finish(replica->store) == OK) {
+    const enum snapshot_state state = snapshot_turn(&replica->snapshot_in, replica->store,
+                                                    replica->peers, replica_leader(replica),
+                                                    replica->now_ms);
+    if (state == SNAPSHOT_COMPLETE && store_install_finish(replica->store) == OK) {
         replica->stats.snapshots_installed++;
         replica->ended = ERR_AGAIN;
-    } else if (state == SHIP_COMPLETE || state == SHIP_LOST) {
+    } else if (state == SNAPSHOT_COMPLETE || state == SNAPSHOT_LOST) {
         store_install_abort(replica->store);
         replica->stats.snapshots_abandoned++;
         replica->ended = ERR_AGAIN;
@@ -419,9 +420,9 @@ FLATTEN NOINLINE enum err replica_turn(struct replica *replica, uint64_t now_ms)
         store_turn(store, replica->now_ms);
         if (!replica->is_installing) replica_report_base(replica);
     }
-    const bool has_reads = replica->gate.is_flying || readgate_wants(&replica->gate);
+    const bool has_reads = replica->gate.is_in_flight || readgate_wants(&replica->gate);
     if (replica->ended == OK && has_reads) admit_reads(replica);
-    ship_send(&replica->ship_out, store, replica->peers, replica->now_ms);
+    snapshot_send(&replica->snapshot_out, store, replica->peers, replica->now_ms);
     if (replica->ended == OK && replica->is_installing) advance_install(replica);
     if (replica->ended == OK) store_flush(store);
     replica->flushed_index = store_last_index(store);
@@ -448,9 +449,9 @@ uint64_t replica_deadline(const struct replica *replica)
     if (readgate_wants(&replica->gate) && may_probe(replica)) return replica->now_ms;
     if (has_to_apply(replica)) return replica->now_ms;
     uint64_t deadline = earlier(replica->timer_ms, store_deadline(replica->store));
-    deadline = earlier(deadline, ship_deadline(&replica->ship_in));
-    deadline = earlier(deadline, ship_send_deadline(&replica->ship_out));
-    if (replica->gate.is_flying && may_probe(replica))
+    deadline = earlier(deadline, snapshot_deadline(&replica->snapshot_in));
+    deadline = earlier(deadline, snapshot_send_deadline(&replica->snapshot_out));
+    if (replica->gate.is_in_flight && may_probe(replica))
         deadline = earlier(deadline, readgate_deadline(&replica->gate));
     const uint64_t transfer_end_ms = replica->transfer_ms + replica->config.election_timeout_ms;
     /* Behind that it is the library that ends it, with its own timer. */
@@ -605,7 +606,7 @@ void replica_forget(struct replica *replica, const struct peer *peer)
 {
     const uint32_t place = (uint32_t)(peer - replica->peers->list);
     replica_retain_drop(replica, place);
-    ship_forget(&replica->ship_out, replica->store, place);
+    snapshot_forget(&replica->snapshot_out, replica->store, place);
     replica->sent[place] = (struct replica_sent){0};
     replica->bigs[place] = (struct replica_big){0};
     replica->told[place] = (struct replica_clock_sent){0};
@@ -674,7 +675,7 @@ uint64_t replica_read_confirmed(const struct replica *replica)
 struct replica_stats replica_stats(const struct replica *replica)
 {
     struct replica_stats stats = replica->stats;
-    stats.shipped_size = replica->ship_out.sent;
+    stats.shipped_size = replica->snapshot_out.sent;
     return stats;
 }
 
@@ -722,5 +723,5 @@ void replica_check(const struct replica *replica)
 
 void replica_set_ship_rate(struct replica *replica, uint64_t rate)
 {
-    replica->ship_out.rate = rate;
+    replica->snapshot_out.rate = rate;
 }

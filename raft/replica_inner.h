@@ -17,7 +17,7 @@
 #include "raft/message.h"
 #include "raft/readgate.h"
 #include "raft/replica.h"
-#include "raft/ship.h"
+#include "raft/snapshot.h"
 #include "storage/base/hash.h"
 
 /* Entries whose sizes the leader remembers: all that it proposed and that are not committed. */
@@ -147,8 +147,8 @@ struct replica {
 
     struct readgate gate;
     struct lease lease;
-    struct ship_in ship_in;
-    struct ship_out ship_out;
+    struct snapshot_in snapshot_in;
+    struct snapshot_out snapshot_out;
     struct buf *owner; /* of the records in this call, if their memory may be taken; else NULL */
     struct buf scratch;
     struct buf piece;    /* of an entry that is on its way to a peer */

@@ -384,7 +384,8 @@ static COLD enum err receive_install(struct replica *replica, uint64_t from, con
         const uint64_t election_ms = replica->config.election_timeout_ms;
         /* While a base is being received this node neither votes nor campaigns: when its source falls silent the
          * cluster may need it. Whole files that are here already are kept for the next offer. */
-        ship_begin(&replica->ship_in, from, election_ms / 2, 3 * election_ms, replica->now_ms);
+        snapshot_begin(&replica->snapshot_in, from, election_ms / 2, 3 * election_ms,
+                       replica->now_ms);
         /* The library answers an install when it is complete. A leader that hears nothing for a
          * heartbeat would take us for unreachable and offer its base with every further one. */
         replica_send_refusal(replica, from, 0);
@@ -512,19 +513,21 @@ static enum err receive_probe_result(struct replica *replica, const struct wire_
     return OK;
 }
 
-static NOINLINE enum err receive_ship(struct replica *replica, const struct wire_frame *frame)
+static NOINLINE enum err receive_snapshot(struct replica *replica, const struct wire_frame *frame)
 {
     const struct peer *peer = peers_find(replica->peers, frame->from);
     enum err err = OK;
     switch (frame->type) {
-    case WIRE_SHIP_WANT:
-        err = ship_ask(&replica->ship_out, replica->peers, frame->from, frame->body);
+    case WIRE_SNAPSHOT_WANT:
+        err = snapshot_ask(&replica->snapshot_out, replica->peers, frame->from, frame->body);
         if (err == OK) replica_retain_requested(replica, peer);
         break;
-    case WIRE_SHIP_CHUNK:
-        err = ship_chunk(&replica->ship_in, replica->store, frame->body, replica->now_ms);
+    case WIRE_SNAPSHOT_CHUNK:
+        err = snapshot_chunk(&replica->snapshot_in, replica->store, frame->body, replica->now_ms);
         break;
-    case WIRE_SHIP_NONE: err = ship_none(&replica->ship_in, frame->from, frame->body); break;
+    case WIRE_SNAPSHOT_NONE:
+        err = snapshot_none(&replica->snapshot_in, frame->from, frame->body);
+        break;
     default: err = ERR_CORRUPT; break;
     }
     return err == ERR_AGAIN ? OK : err;
@@ -558,7 +561,7 @@ enum err replica_receive(struct replica *replica, const struct wire_frame *frame
         err = replica_receive_clock(replica, frame);
     } else if (frame->type >= WIRE_LEASE) {
         err = frame->type <= WIRE_LEASE_GRANT ? lease_receive(replica, frame)
-                                              : receive_ship(replica, frame);
+                                              : receive_snapshot(replica, frame);
     } else if (frame->type == WIRE_APPEND && is_backlogged(replica)) {
         struct wire_frame heartbeat = *frame;
         heartbeat.part = WIRE_APPEND;

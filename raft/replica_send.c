@@ -1,6 +1,6 @@
 /* Messages of the library, and our own, to the queues of the peers. */
 #include "raft/replica_inner.h"
-#include "storage/store_ship.h"
+#include "storage/store_snapshot.h"
 
 #define CLOCK_SIZE 16u
 
@@ -381,7 +381,7 @@ static COLD void send_install(struct replica *replica, struct peer *peer,
         .change = base.change,
     };
     replica->manifest.size = 0;
-    store_ship_manifest(replica->store, &replica->manifest);
+    store_snapshot_manifest(replica->store, &replica->manifest);
     message.manifest = buf_slice(&replica->manifest);
     peer->memory.base_term = message.term;
     peer->memory.ack_index = 0;

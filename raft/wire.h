@@ -25,10 +25,12 @@
  * and closes the connection at a frame that it does not know, has 0. Whoever adds something adds a level, and says it
  * only to nodes of that level. */
 enum wire_level {
-    WIRE_LEVEL_CLOCK = 1,   /* CLOCK, and keys that expire by the wall clock (storage/moment.h) */
+    WIRE_LEVEL_CLOCK =
+        1, /* CLOCK, and keys that expire by the wall clock (storage/format/moment.h) */
     WIRE_LEVEL_MEMBERS = 2, /* REACH, and members that come and go (node/cluster/member_check.h) */
     WIRE_LEVEL_USERS = 3,   /* FORWARD_LOGIN, and users in the log (node/users/users.h) */
-    WIRE_LEVEL_TYPES = 4,   /* collections and databases (storage/space.h); frames from 91 on */
+    WIRE_LEVEL_TYPES =
+        4, /* collections and databases (storage/format/space.h); frames from 91 on */
     WIRE_LEVEL_LARGE =
         5, /* large transactions (storage/prewrite.h), eviction; frames from 100 on */
 };
@@ -56,10 +58,10 @@ enum wire_type {
     /* Leader leases, from WIRE_LEVEL_LARGE on, see lease.h. */
     WIRE_LEASE = 35,
     WIRE_LEASE_GRANT = 36,
-    /* Files of a base, see ship.h. */
-    WIRE_SHIP_WANT = 48,
-    WIRE_SHIP_CHUNK = 49,
-    WIRE_SHIP_NONE = 50,
+    /* Files of a base, see snapshot.h. */
+    WIRE_SNAPSHOT_WANT = 48,
+    WIRE_SNAPSHOT_CHUNK = 49,
+    WIRE_SNAPSHOT_NONE = 50,
     /* Commands forwarded to the leader, see node/cluster/forward.h. */
     WIRE_FORWARD = 64,
     WIRE_FORWARD_REPLY = 65,

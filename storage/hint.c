@@ -4,7 +4,7 @@
 
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 #define MAGIC UINT64_C(0x31544e4948564b46) /* "FKVHINT1" */
 #define VERSION_PLAIN 1u

@@ -30,7 +30,8 @@
 #include "storage/base/err.h"
 #include "storage/base/hash.h"
 #include "storage/disk.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
+#include "storage/format/hint_entry.h"
 #include "storage/index/keydir.h"
 
 #define HINT_HEADER_SIZE 80u
@@ -39,34 +40,6 @@
 #define HINT_LARGE_SIZE (1024u * 1024u) /* what may be copied while it grows */
 #define HINT_PIECE_SIZE (512u * 1024u)  /* any chunk fits in it */
 
-/* One effect without its value, unless that is small. */
-struct hint_entry {
-    uint8_t kind; /* enum effect_kind */
-    uint8_t flags;
-    uint16_t space;
-    uint32_t offset; /* Of the effect in the segment. */
-    uint32_t value_size;
-    uint64_t revision;
-    uint64_t expiry_ms;
-    struct slice key;
-    struct slice value; /* Adding: ignored unless inline. Reading: empty unless inline. */
-    uint64_t hash;      /* No part of a hint: what spaces_warm() leaves for keydir_put_hashed(). */
-};
-
-static inline struct hint_entry hint_entry_of(const struct effect *effect, uint64_t revision,
-                                              uint32_t offset)
-{
-    return (struct hint_entry){.kind = effect->kind,
-                               .flags = effect->flags,
-                               .space = effect->space,
-                               .offset = offset,
-                               .value_size = (uint32_t)effect->value.size,
-                               .revision = revision,
-                               .expiry_ms = effect->expiry_ms,
-                               .key = effect->key,
-                               .value = effect->value,
-                               .hash = 0};
-}
 /* Of a put, for keydir_put(). */
 static inline uint32_t hint_keydir_flags(const struct hint_entry *entry)
 {

@@ -4,7 +4,7 @@
 #ifndef KV_STORAGE_HINT_BUILD_H
 #define KV_STORAGE_HINT_BUILD_H
 
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "storage/hint.h"
 #include "storage/log.h"
 

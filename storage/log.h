@@ -21,8 +21,8 @@
 #include "storage/disk.h"
 #include "storage/expected.h"
 #include "storage/index/keydir.h" /* struct place */
+#include "storage/format/record.h"
 #include "storage/latency.h"
-#include "storage/record.h"
 #include "storage/reserve.h"
 #include "storage/segment.h"
 #include "storage/tail.h"

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 
 #include "storage/base/check.h"
-#include "storage/reserved.h"
+#include "storage/format/reserved.h"
 
 STATIC_CHECK(sizeof OFFSETS_KEY - 1 == OFFSETS_KEY_SIZE, "OFFSETS_KEY_SIZE matches the key");
 

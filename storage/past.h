@@ -18,7 +18,7 @@
 
 #include "storage/base/bytes.h"
 #include "storage/base/list.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "storage/hint.h"
 #include "storage/index/keydir.h"
 

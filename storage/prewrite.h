@@ -27,8 +27,8 @@
 #define KV_STORAGE_PREWRITE_H
 
 #include "storage/base/limits.h"
-#include "storage/effect.h"
-#include "storage/element.h"
+#include "storage/format/effect.h"
+#include "storage/format/element.h"
 
 #define PREWRITE_KEY RESERVED_PREFIX "commit"
 #define PREWRITE_RECORD_SIZE 29u

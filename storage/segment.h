@@ -38,7 +38,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/disk.h"
-#include "storage/record.h"
+#include "storage/format/record.h"
 
 #define SEGMENT_VERSION 1u
 #define SEGMENT_VERSION_TABLE 2u

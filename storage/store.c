@@ -229,7 +229,7 @@ COLD enum err store_flush_wait(struct store *store)
 
 void store_note_entry(struct store *store, uint64_t index)
 {
-    const struct shelf_file *file = shelf_of_index(&store->shelf, index);
+    const struct file_info *file = file_catalog_of_index(&store->catalog, index);
     if (file != NULL) store_note_damage(store, file->file.number, 0, UINT64_MAX);
 }
 
@@ -417,8 +417,8 @@ struct store_stats store_stats(const struct store *store)
         .scrub_hints = store->scrub.hints,
     };
     for (uint32_t i = 0; i < log->segments_count; i++) stats.disk_size += log->segments[i]->size;
-    for (uint32_t i = 0; i < store->shelf.count; i++) {
-        const struct shelf_file *file = store->shelf.files[i];
+    for (uint32_t i = 0; i < store->catalog.count; i++) {
+        const struct file_info *file = store->catalog.files[i];
         stats.disk_size += file->size + file->hint_size;
         if (file->handle >= 0) stats.segments++;
     }
@@ -434,7 +434,7 @@ void store_check(const struct store *store)
     const struct log *log = &store->log;
     const struct manifest *base = &store->manifest;
     log_check(log);
-    shelf_check(&store->shelf);
+    file_catalog_check(&store->catalog);
     spaces_check(&store->spaces);
     store_pasts_check(store);
     const bool is_placed = log_is_placed(log);

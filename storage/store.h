@@ -19,9 +19,9 @@
 #include "storage/base/err.h"
 #include "storage/damage.h"
 #include "storage/disk.h"
+#include "storage/format/record.h"
 #include "storage/index/keydir.h"
 #include "storage/index/spaces.h"
-#include "storage/record.h"
 #include "storage/value_repair.h"
 #include "storage/witness.h"
 

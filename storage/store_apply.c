@@ -53,15 +53,15 @@ static COLD void apply_flush(struct store *store, uint32_t database, uint64_t re
 {
     store_grace_flush(store, database, revision_index(revision));
     spaces_flush(&store->spaces, database);
-    shelf_flush(&store->shelf, database);
+    file_catalog_flush(&store->catalog, database);
     store->flush_revisions[database] = revision;
     store->is_burying = spaces_bury(&store->spaces, 0);
 }
 
-void store_apply_entry(struct store *store, struct shelf_file *file, const struct hint_entry *entry)
+void store_apply_entry(struct store *store, struct file_info *file, const struct hint_entry *entry)
 {
     if (!list_empty(&store->pasts)) store_pasts_note(store, entry);
-    store_apply_to(&store->spaces, &store->shelf, file, entry);
+    store_apply_to(&store->spaces, &store->catalog, file, entry);
     if (reserved_in(entry->space, entry->key)) store_note_reserved(store, entry);
     if (entry->kind == EFFECT_PUT) return;
     if (entry->kind == EFFECT_DELETE && !space_has_elements(entry->space))
@@ -104,7 +104,7 @@ bool store_has_commit_record(const struct store *store)
     return store->has_commit_record;
 }
 
-void store_apply_to(struct spaces *spaces, struct shelf *shelf, struct shelf_file *file,
+void store_apply_to(struct spaces *spaces, struct file_catalog *catalog, struct file_info *file,
                     const struct hint_entry *entry)
 {
     struct keydir *keys = spaces_keydir(spaces, entry->space);
@@ -117,21 +117,21 @@ void store_apply_to(struct spaces *spaces, struct shelf *shelf, struct shelf_fil
         const struct slice value = slice_of(entry->value.data, entry->value_size);
         keydir_put_hashed(keys, entry->hash, entry->key, value, hint_keydir_flags(entry),
                           entry->revision, entry->expiry_ms, place, &dead);
-        shelf_live_add(file, entry->space, entry_size(entry));
-        shelf_dead(shelf, entry->space, &dead, entry->key.size);
+        file_catalog_live_add(file, entry->space, entry_size(entry));
+        file_catalog_dead(catalog, entry->space, &dead, entry->key.size);
         return;
     }
     case EFFECT_DELETE:
         /* The key may be gone already: the sweeper's delete can follow another one. */
         (void)keydir_remove(keys, entry->key, &dead);
         file->deletes += entry_size(entry);
-        shelf_dead(shelf, entry->space, &dead, entry->key.size);
+        file_catalog_dead(catalog, entry->space, &dead, entry->key.size);
         return;
     case EFFECT_EXPIRE_AT: {
         const struct keydir_entry *before = keydir_find(keys, entry->key);
         if (before == NULL) return;
         const struct keydir_info info = keydir_info(before);
-        shelf_expiry(shelf, file, entry->space, &info);
+        file_catalog_expiry(catalog, file, entry->space, &info);
         (void)keydir_expire(keys, entry->key, entry->revision, entry->expiry_ms);
         return;
     }
@@ -150,7 +150,7 @@ struct changes {
 
 /* Removes the put that @effect overwrites or deletes, if it is among @changes. No reader sees the keydir in the middle
  * of an entry, so a key that many commands change, such as a collection's metadata, needs only its last update. */
-static void drop_superseded(struct changes *changes, struct shelf_file *file,
+static void drop_superseded(struct changes *changes, struct file_info *file,
                             const struct effect *effect, uint64_t index)
 {
     if (effect->kind != EFFECT_PUT && effect->kind != EFFECT_DELETE) return;
@@ -169,7 +169,7 @@ static void drop_superseded(struct changes *changes, struct shelf_file *file,
 }
 
 /* Reads effects until @changes is full or @record ends. The hint gets every change, for reads at a past revision. */
-static FLATTEN NOINLINE void next_changes(struct store *store, struct shelf_file *file,
+static FLATTEN NOINLINE void next_changes(struct store *store, struct file_info *file,
                                           struct hint *hint, struct effect_walk *from,
                                           const struct record *record, struct place place,
                                           struct changes *changes)
@@ -194,14 +194,14 @@ static FLATTEN NOINLINE void next_changes(struct store *store, struct shelf_file
     *from = walk;
 }
 
-static FLATTEN NOINLINE void apply_changes(struct store *store, struct shelf_file *file,
+static FLATTEN NOINLINE void apply_changes(struct store *store, struct file_info *file,
                                            const struct hint_entry *entries, uint32_t count)
 {
     for (const struct hint_entry *entry = entries; entry < entries + count; entry++)
         store_apply_entry(store, file, entry);
 }
 
-static enum err apply_command(struct store *store, struct shelf_file *file,
+static enum err apply_command(struct store *store, struct file_info *file,
                               const struct record *record, struct place place)
 {
     const struct log_segment *segment = log_segment_find(&store->log, place.file);
@@ -233,7 +233,7 @@ static uint64_t work_of(const struct record *record)
 
 static enum err apply_entry(struct store *store, const struct record *record, struct place place)
 {
-    struct shelf_file *file = store_file_growing(store, place.file, record->index);
+    struct file_info *file = store_file_growing(store, place.file, record->index);
     if (record->type == RECORD_COMMAND) {
         const enum err err = apply_command(store, file, record, place);
         if (err != OK) return err;

@@ -57,7 +57,7 @@ static void job_fail(struct store *store, enum err err)
     }
     const bool is_reading = job->state != COMPACT_OLDER && job->at < job->input_count;
     if (is_reading && (err == ERR_CORRUPT || err == ERR_IO)) {
-        struct shelf_file *file = shelf_find(&store->shelf, job->inputs[job->at].number);
+        struct file_info *file = file_catalog_find(&store->catalog, job->inputs[job->at].number);
         file->is_blocked = true;
         /* Only while what its hint says is looked at, before the values. */
         file->hint_failures += job->state != COMPACT_COPY;
@@ -104,7 +104,8 @@ static struct compact_file *figures_of(struct store *store, uint32_t count)
 {
     struct compact_file *files = mem_alloc((uint64_t)(count + 1) * sizeof *files);
     for (uint32_t i = 0; i < count; i++) {
-        const struct shelf_file *file = shelf_find(&store->shelf, store->manifest.files[i].number);
+        const struct file_info *file = file_catalog_find(&store->catalog,
+                                                         store->manifest.files[i].number);
         CHECK(file != NULL);
         files[i] = (struct compact_file){
             .used = file->file.used,
@@ -264,16 +265,16 @@ void store_compact_taken(struct store *store)
     struct store_compact *job = &store->compact;
     CHECK(job->state == COMPACT_READY);
     for (uint32_t i = 0; i < job->input_count; i++) {
-        struct shelf_file *file = shelf_find(&store->shelf, job->inputs[i].number);
-        CHECK(file->state == SHELF_SEALED);
-        file->state = SHELF_RETIRED;
+        struct file_info *file = file_catalog_find(&store->catalog, job->inputs[i].number);
+        CHECK(file->state == FILE_SEALED);
+        file->state = FILE_RETIRED;
         file->was_sealed = true;
         if (file->file.is_table) continue;
         file->size = log_segment_find(&store->log, file->file.number)->size;
         file->handle = log_forget(&store->log, file->file.number);
     }
     if (job->has_table) {
-        job->output->state = SHELF_SEALED;
+        job->output->state = FILE_SEALED;
         /* Deletes that were kept for want of knowing better are not looked at again and again. */
         job->output->deletes_are_exact = job->checks_deletes || job->keeps_deletes;
         hint_reader_memory(&job->reader, &job->table.hint);
@@ -304,11 +305,12 @@ static void key_switch(struct store *store, const struct hint_entry *entry)
             const bool is_moved = keydir_move(store_keydir(store, entry->space), entry->key, from,
                                               to);
             CHECK(is_moved);
-            shelf_live_take(shelf_find(&store->shelf, from.file), entry->space, size);
+            file_catalog_live_take(file_catalog_find(&store->catalog, from.file), entry->space,
+                                   size);
             return;
         }
     }
-    shelf_live_take(job->output, entry->space, size); /* It was copied in vain. */
+    file_catalog_live_take(job->output, entry->space, size); /* It was copied in vain. */
 }
 
 static void job_end(struct store *store)
@@ -318,9 +320,9 @@ static void job_end(struct store *store)
     uint64_t freed = 0;
     uint64_t items = 0;
     for (uint32_t i = 0; i < job->input_count; i++) numbers[i] = job->inputs[i].number;
-    shelf_replace(&store->shelf, numbers, job->input_count, job->output);
+    file_catalog_replace(&store->catalog, numbers, job->input_count, job->output);
     for (uint32_t i = 0; i < job->input_count; i++) {
-        struct shelf_file *file = shelf_find(&store->shelf, job->inputs[i].number);
+        struct file_info *file = file_catalog_find(&store->catalog, job->inputs[i].number);
         freed += file->file.used;
         items += file->items;
         damage_repaired(&store->damage, file->file.number);
@@ -329,8 +331,8 @@ static void job_end(struct store *store)
     /* What a later file deletes may be gone from here now, unless all was kept. */
     bool is_later = job->output == NULL || job->output->items < items;
     const uint64_t first_index = job->inputs[0].first_index;
-    for (uint32_t i = store->shelf.order_count; i > 0 && is_later; i--) {
-        struct shelf_file *file = store->shelf.order[i - 1];
+    for (uint32_t i = store->catalog.order_count; i > 0 && is_later; i--) {
+        struct file_info *file = store->catalog.order[i - 1];
         is_later = file->file.first_index > first_index && file != job->output;
         if (is_later) file->deletes_are_exact = false;
     }

@@ -18,10 +18,10 @@
 #define KV_STORAGE_STORE_COMPACT_H
 
 #include "storage/compact.h"
+#include "storage/file_catalog.h"
 #include "storage/hint.h"
 #include "storage/keyset.h"
 #include "storage/manifest.h"
-#include "storage/shelf.h"
 #include "storage/store_grace.h"
 #include "storage/table.h"
 
@@ -111,7 +111,7 @@ struct store_compact {
 
     struct table table; /* valid when has_table */
     bool has_table;
-    struct shelf_file *output; /* NULL: not made yet */
+    struct file_info *output; /* NULL: not made yet */
     uint64_t output_deletes;
     uint8_t block[SEGMENT_BLOCK_SIZE];
 

@@ -39,7 +39,7 @@ static void submit(struct store *store, enum compact_op kind, struct disk_op op)
 static void piece_read(struct store *store, const struct log_file *file, uint64_t offset)
 {
     struct store_compact *job = &store->compact;
-    const uint64_t rest = shelf_find(&store->shelf, file->number)->hint_size - offset;
+    const uint64_t rest = file_catalog_find(&store->catalog, file->number)->hint_size - offset;
     const uint64_t size = rest < HINT_PIECE_SIZE ? rest : HINT_PIECE_SIZE;
     hint_name(job->name, store->config.folder, file->number);
     job->piece.size = 0;
@@ -96,7 +96,7 @@ static enum err piece_taken(struct store *store)
     const bool of_older = job->state == COMPACT_OLDER;
     const struct log_file *file = of_older ? &job->older[job->at] : &job->inputs[job->at];
     const struct hint_segment segment = hint_build_segment(store->config.cluster_id, file);
-    const uint64_t size = shelf_find(&store->shelf, file->number)->hint_size;
+    const uint64_t size = file_catalog_find(&store->catalog, file->number)->hint_size;
     const enum err err = hint_reader_begin(&job->reader, &segment, size, piece);
     return err == OK ? OK : ERR_CORRUPT;
 }
@@ -337,7 +337,7 @@ static uint64_t output_size(struct store *store)
     uint64_t size = 0;
     uint64_t used = 0;
     for (uint32_t i = 0; i < job->input_count; i++) {
-        const struct shelf_file *file = shelf_find(&store->shelf, job->inputs[i].number);
+        const struct file_info *file = file_catalog_find(&store->catalog, job->inputs[i].number);
         size += file->live + file->deletes + 8 * file->items;
         used += file->file.used;
     }
@@ -483,7 +483,7 @@ static enum err copy(struct store *store)
         if (item.kind == EFFECT_DELETE || item.kind == EFFECT_FLUSH) {
             job->output_deletes += item.size;
         } else {
-            shelf_live_add(job->output, item.space, item.size);
+            file_catalog_live_add(job->output, item.space, item.size);
         }
         copied += item.size;
         job->item_at++;
@@ -588,8 +588,8 @@ static enum err created(struct store *store)
     struct store_compact *job = &store->compact;
     if (job->op.result == ERR_EXISTS) return ERR_EXISTS; /* The next job has another number. */
     if (job->op.result != OK) return written(store);
-    job->output = shelf_add_aside(&store->shelf, &job->table.file);
-    job->output->state = SHELF_MAKING;
+    job->output = file_catalog_add_aside(&store->catalog, &job->table.file);
+    job->output->state = FILE_MAKING;
     job->output->handle = job->op.file;
     job->output->size = job->op.size;
     return OK;

@@ -6,8 +6,8 @@
 #ifndef KV_STORAGE_STORE_GRACE_H
 #define KV_STORAGE_STORE_GRACE_H
 
+#include "storage/format/space.h"
 #include "storage/manifest.h"
-#include "storage/space.h"
 
 /* How often each database may start the period again while compaction is waiting. */
 #define GRACE_FLUSHES_MAX 3u

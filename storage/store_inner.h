@@ -4,14 +4,14 @@
 
 #include "storage/ballot.h"
 #include "storage/damage.h"
-#include "storage/effect.h"
+#include "storage/file_catalog.h"
+#include "storage/format/effect.h"
 #include "storage/hint.h"
 #include "storage/install.h"
 #include "storage/log.h"
 #include "storage/manifest.h"
 #include "storage/offsets.h"
 #include "storage/recent_deletes.h"
-#include "storage/shelf.h"
 #include "storage/store.h"
 #include "storage/store_compact.h"
 #include "storage/store_past.h"
@@ -110,7 +110,7 @@ struct store {
     uint32_t growth_count;
     uint32_t growth_capacity;
     struct store_seal seal;
-    struct shelf shelf; /* all files but the spare */
+    struct file_catalog catalog; /* all files but the spare */
     struct store_compact compact;
     struct store_tidy tidy;
     struct store_pins pins;
@@ -147,10 +147,9 @@ enum err store_load(struct store *store, struct buf *message);
 /* ---- store_apply.c ------------------------------------------------------------------------------- */
 
 /* One effect of @file into the keydir. */
-void store_apply_entry(struct store *store, struct shelf_file *file,
-                       const struct hint_entry *entry);
+void store_apply_entry(struct store *store, struct file_info *file, const struct hint_entry *entry);
 /* The same for an index and counts that lie elsewhere. A flush is only counted. */
-void store_apply_to(struct spaces *spaces, struct shelf *shelf, struct shelf_file *file,
+void store_apply_to(struct spaces *spaces, struct file_catalog *catalog, struct file_info *file,
                     const struct hint_entry *entry);
 /* Of an effect that was applied so: what it says of the wall clock and of the names of databases. */
 void store_note_reserved(struct store *store, const struct hint_entry *entry);
@@ -182,16 +181,16 @@ void store_pasts_close(struct store *store);
 const struct log_file *store_file_of_id(const struct store *store, uint64_t file_id);
 /* ERR_NOT_FOUND: no such file. */
 enum err store_file_handle(struct store *store, uint32_t number, disk_file *handle, uint64_t *used);
-/* Between these two a file on the shelf stays open, even when it is retired. For submitted reads. */
+/* Between these two a file on the catalog stays open, even when it is retired. For submitted reads. */
 void store_file_acquire(struct store *store, uint32_t number);
 void store_file_release(struct store *store, uint32_t number);
-/* The segment from which entry @index is being applied, which is put on the shelf when it is not there. */
-struct shelf_file *store_file_growing(struct store *store, uint32_t number, uint64_t index);
+/* The segment from which entry @index is being applied, which is put on the catalog when it is not there. */
+struct file_info *store_file_growing(struct store *store, uint32_t number, uint64_t index);
 /* The file is of no use any more: it is removed once nobody reads it. */
-void store_file_retire(struct store *store, struct shelf_file *file);
+void store_file_retire(struct store *store, struct file_info *file);
 /* ---- store_space.c ------------------------------------------------------------------------------- */
 
-bool store_file_pinned(const struct store *store, const struct shelf_file *file);
+bool store_file_pinned(const struct store *store, const struct file_info *file);
 /* Lets go of the oldest pins while they keep too much. */
 void store_pins_limit(struct store *store);
 
@@ -200,7 +199,7 @@ void store_pins_limit(struct store *store);
 void store_tidy_turn(struct store *store);
 uint64_t store_tidy_deadline(struct store *store);
 void store_tidy_settle(struct store *store);
-/* Closes what the shelf has open, and the shelf. */
+/* Closes what the catalog has open, and the catalog. */
 void store_files_close(struct store *store);
 /* It is in the manifest now. */
 void store_file_sealed(struct store *store, const struct log_segment *segment);

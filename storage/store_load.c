@@ -5,9 +5,9 @@
 #include "storage/hint_build.h"
 #include "storage/recover.h"
 #include "storage/store_inner.h"
+#include "storage/store_memory.h"
 #include "storage/store_partitions.h"
 #include "storage/table.h"
-#include "storage/store_memory.h"
 
 #define TREES_SIZE 20u /* Bytes per key in the B+ trees, if it has an expiry. */
 
@@ -72,13 +72,13 @@ static enum err load_manifest(struct load *load)
 
 /* ---- keys ----------------------------------------------------------------------------------------- */
 
-/* Opens a table and puts every sealed file on the shelf. Segments are opened with the log. */
+/* Opens a table and puts every sealed file on the catalog. Segments are opened with the log. */
 static enum err load_file(struct load *load, const struct log_file *file)
 {
     struct store *store = load->store;
     struct disk *disk = store->config.disk;
-    struct shelf_file *shelved = shelf_add(&store->shelf, file);
-    shelved->state = SHELF_SEALED;
+    struct file_info *shelved = file_catalog_add(&store->catalog, file);
+    shelved->state = FILE_SEALED;
     if (!file->is_table) return OK;
     char name[SEGMENT_NAME_SIZE];
     table_name(name, store->config.folder, file->number);
@@ -324,7 +324,7 @@ static void trim_later(struct store *store)
     for (uint32_t i = 0; i < store->log.segments_count; i++) {
         const struct log_segment *segment = store->log.segments[i];
         if (segment->state != LOG_SEGMENT_SEALED || segment->size <= segment->file.used) continue;
-        struct shelf_file *file = shelf_find(&store->shelf, segment->file.number);
+        struct file_info *file = file_catalog_find(&store->catalog, segment->file.number);
         file->wants_trim = true;
         file->is_read_only = true;
         store->tidy.chores++;

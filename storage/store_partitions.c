@@ -30,18 +30,18 @@ void store_partitions_begin(struct store_partitions *partitions, struct store *s
         memcpy(partition->flush_revisions, store->flush_revisions, sizeof store->flush_revisions);
         if (i > 0) spaces_init(&partition->own_spaces, store->config.hash_seed);
         partition->spaces = i == 0 ? &store->spaces : &partition->own_spaces;
-        partition->shelf = i == 0 ? &store->shelf : &partition->own;
+        partition->catalog = i == 0 ? &store->catalog : &partition->own;
         spaces_bulk_begin(partition->spaces, expected);
         if (i == 0) continue;
         for (uint32_t k = 0; k < store->manifest.file_count; k++) {
-            (void)shelf_add(&partition->own, &store->manifest.files[k]);
+            (void)file_catalog_add(&partition->own, &store->manifest.files[k]);
         }
     }
 }
 
 /* ---- on parallel threads: a partition must not touch another partition's data ------------------------------ */
 
-static void apply_one(struct store_partition *partition, struct shelf_file *file,
+static void apply_one(struct store_partition *partition, struct file_info *file,
                       const struct hint_entry *entry)
 {
     if (entry->revision < partition->flush_revisions[space_database(entry->space)] &&
@@ -50,12 +50,12 @@ static void apply_one(struct store_partition *partition, struct shelf_file *file
     } else if (partition->number == 0) {
         store_apply_entry(partition->store, file, entry);
     } else if (entry->kind != EFFECT_FLUSH) {
-        store_apply_to(partition->spaces, partition->shelf, file, entry);
+        store_apply_to(partition->spaces, partition->catalog, file, entry);
         /* Each tracked value belongs to one key, so only one partition writes it. */
         if (reserved_in(entry->space, entry->key)) store_note_reserved(partition->store, entry);
     } else { /* The first partition applies the rest of the flush. */
         spaces_flush(partition->spaces, space_database(entry->space));
-        shelf_flush(partition->shelf, space_database(entry->space));
+        file_catalog_flush(partition->catalog, space_database(entry->space));
     }
 }
 
@@ -86,7 +86,7 @@ static void apply_partition(void *context)
 {
     struct store_partition *partition = context;
     struct hint_entry entries[KEYDIR_WARM_MAX * STORE_PARTITIONS_MAX];
-    struct shelf_file *file = shelf_find(partition->shelf, partition->file);
+    struct file_info *file = file_catalog_find(partition->catalog, partition->file);
     uint32_t count = 0;
     while ((partition->err = hint_reader_some(&partition->reader, entries,
                                               KEYDIR_WARM_MAX * partition->count, &count)) == OK) {
@@ -184,7 +184,7 @@ static enum err readahead_end(struct store_partitions *partitions, struct buf *b
 
 static enum err apply(struct store_partitions *partitions, const struct log_file *file)
 {
-    struct shelf_file *shelved = shelf_find(&partitions->store->shelf, file->number);
+    struct file_info *shelved = file_catalog_find(&partitions->store->catalog, file->number);
     shelved->items = partitions->list[0].reader.entry_count;
     shelved->hint_size = partitions->list[0].reader.file_size;
     run_parallel(partitions, apply_partition);
@@ -250,12 +250,12 @@ uint64_t store_partitions_memory(struct store_partitions *partitions, uint64_t s
     return size;
 }
 
-static void add_counts(struct shelf *shelf, const struct shelf *partition)
+static void add_counts(struct file_catalog *catalog, const struct file_catalog *partition)
 {
     for (uint32_t i = 0; i < partition->count; i++) {
-        struct shelf_file *file = shelf_find(shelf, partition->files[i]->file.number);
+        struct file_info *file = file_catalog_find(catalog, partition->files[i]->file.number);
         SPACES_EACH(space, SPACES_OF_KEYS) {
-            shelf_live_add(file, space, partition->files[i]->live_of[space_database(space)]);
+            file_catalog_live_add(file, space, partition->files[i]->live_of[space_database(space)]);
         }
         file->deletes += partition->files[i]->deletes;
         file->told += partition->files[i]->told;
@@ -281,7 +281,7 @@ static void join(struct store_partitions *partitions)
     for (uint32_t i = 1; i < partitions->count; i++) {
         const struct store_partition *partition = &partitions->list[i];
         SPACES_EACH(space, partition->spaces->made) (void)spaces_keydir(spaces, space);
-        add_counts(&partitions->store->shelf, &partition->own);
+        add_counts(&partitions->store->catalog, &partition->own);
     }
     run_parallel(partitions, sort_partition);
     SPACES_EACH(space, spaces->made) join_space(partitions, space);
@@ -298,6 +298,6 @@ void store_partitions_end(struct store_partitions *partitions, bool is_good)
     if (is_good) join(partitions);
     for (uint32_t i = 1; i < partitions->count; i++) {
         spaces_close(&partitions->list[i].own_spaces);
-        shelf_close(&partitions->list[i].own);
+        file_catalog_close(&partitions->list[i].own);
     }
 }

@@ -1,7 +1,7 @@
 /* store_partitions.h - builds the keydir from hint files at startup, in parallel partitions.
  *
  * Each partition owns a share of the keys and applies each file's changes to them in file order, while the next hint
- * is read. A partition records its per-file statistics on its own shelf, which lists all files but is used only for
+ * is read. A partition records its per-file statistics on its own catalog, which lists all files but is used only for
  * the counts. At the end each partition sorts its keys, and the first partition merges the others. */
 #ifndef KV_STORAGE_STORE_PARTITIONS_H
 #define KV_STORAGE_STORE_PARTITIONS_H
@@ -14,12 +14,12 @@
 struct store_partition {
     struct store *store;
     uint32_t number;
-    uint32_t count;        /* Number of partitions. */
-    uint32_t modulus;      /* The partition owns one key in so many. */
-    struct spaces *spaces; /* The first partition uses the store's spaces. */
-    struct shelf *shelf;   /* The first partition uses the store's shelf. */
+    uint32_t count;               /* Number of partitions. */
+    uint32_t modulus;             /* The partition owns one key in so many. */
+    struct spaces *spaces;        /* The first partition uses the store's spaces. */
+    struct file_catalog *catalog; /* The first partition uses the store's catalog. */
     struct spaces own_spaces;
-    struct shelf own;
+    struct file_catalog own;
     uint64_t flush_revisions[SPACE_DATABASES]; /* Known in advance: older effects are skipped. */
     uint32_t file;                             /* The file whose hint is being applied. */
     struct hint_reader reader;
@@ -42,7 +42,7 @@ struct store_partitions {
     struct store_readahead ahead;
 };
 
-/* All files must be on the shelf. With a @sample above 1, only one key in so many is loaded, for an estimate. */
+/* All files must be on the catalog. With a @sample above 1, only one key in so many is loaded, for an estimate. */
 void store_partitions_begin(struct store_partitions *partitions, struct store *store,
                             uint32_t sample);
 /* Frees flushed keys, defragments if the rest takes more than @size_max bytes, and returns the memory that merging

@@ -448,22 +448,22 @@ static void resolve_begin(struct store_past *past)
 {
     struct store *store = past->store;
     past->files.size = 0;
-    for (uint32_t i = 0; i < store->shelf.count; i++) {
-        const struct shelf_file *file = store->shelf.files[i];
+    for (uint32_t i = 0; i < store->catalog.count; i++) {
+        const struct file_info *file = store->catalog.files[i];
         const struct log_segment *segment = log_segment_find(&store->log, file->file.number);
         switch (file->state) {
-        case SHELF_GROWING:
+        case FILE_GROWING:
             CHECK(segment != NULL);
             add_file(past, &file->file, true);
             break;
-        case SHELF_SEALED:
+        case FILE_SEALED:
             /* Its hint may be missing, for want of space or because it was damaged, until it is made again. */
             add_file(past, &file->file, file->hint_size == 0 && segment != NULL);
             break;
-        case SHELF_RETIRED:
+        case FILE_RETIRED:
             if (file->was_sealed && file->handle >= 0) add_file(past, &file->file, false);
             break;
-        case SHELF_MAKING: break;
+        case FILE_MAKING: break;
         }
     }
     past->next = 0;
@@ -516,7 +516,7 @@ static void hint_read(struct store_past *past, uint32_t number, uint64_t hint_si
 }
 
 /* The reader gets what was read. */
-static enum err hint_taken(struct store_past *past, const struct shelf_file *file)
+static enum err hint_taken(struct store_past *past, const struct file_info *file)
 {
     const struct store_chunk *chunk = past->chunk;
     if (chunk->op.result != OK) return chunk->op.result == ERR_IO ? ERR_IO : ERR_CORRUPT;
@@ -535,10 +535,10 @@ static enum err hint_taken(struct store_past *past, const struct shelf_file *fil
 /* The hint of a file from its beginning to its end. */
 static enum err resolve_hint(struct store_past *past, uint32_t number, int64_t *budget)
 {
-    struct shelf_file *file = shelf_find(&past->store->shelf, number);
+    struct file_info *file = file_catalog_find(&past->store->catalog, number);
     /* It was retired before the past was opened, and is gone by now, its hint first: if anything of it was needed,
      * is_gone() knows. */
-    if (file == NULL || (file->state == SHELF_RETIRED && file->handle < 0)) {
+    if (file == NULL || (file->state == FILE_RETIRED && file->handle < 0)) {
         hint_end(past);
         return OK;
     }

@@ -15,8 +15,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "storage/format/record.h"
 #include "storage/past.h"
-#include "storage/record.h"
 #include "storage/store.h"
 
 #define STORE_PASTS_MAX 48u                    /* pasts at a time, */

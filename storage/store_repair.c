@@ -1,5 +1,5 @@
 /* Effects that compaction wants to keep and cannot read. */
-#include "storage/compress.h"
+#include "storage/format/compress.h"
 #include "storage/store_inner.h"
 #include "storage/table.h"
 
@@ -119,9 +119,9 @@ bool store_lost(struct store *store, struct damage_fault *fault)
 {
     for (uint32_t i = 0; i < store->damage.count; i++) {
         const struct damage_spot *spot = &store->damage.spots[i];
-        const struct shelf_file *file = shelf_find(&store->shelf, spot->file);
+        const struct file_info *file = file_catalog_find(&store->catalog, spot->file);
         char name[SEGMENT_NAME_SIZE];
-        if (file == NULL || file->state != SHELF_SEALED) continue;
+        if (file == NULL || file->state != FILE_SEALED) continue;
         if (file->hint_size > 0 && file->hint_failures < HINT_FAILURES) continue;
         table_file_name(name, store->config.folder, &file->file);
         damage_fault_set(fault, DAMAGE_STATE, name, spot->offset,
@@ -137,7 +137,7 @@ void store_repair_turn(struct store *store, uint64_t now_ms)
     if (store->damage.count > 0) roll_for_damage(store);
     if (store->unblock_ms == 0 || now_ms < store->unblock_ms) return;
     store->unblock_ms = 0;
-    for (uint32_t i = 0; i < store->shelf.count; i++) store->shelf.files[i]->is_blocked = false;
+    for (uint32_t i = 0; i < store->catalog.count; i++) store->catalog.files[i]->is_blocked = false;
     store->compact.looked_count = UINT64_MAX;
 }
 

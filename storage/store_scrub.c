@@ -126,7 +126,7 @@ static void hint_taken(struct store *store)
 static void hint_written(struct store *store)
 {
     struct store_scrub *scrub = &store->scrub;
-    struct shelf_file *file = shelf_find(&store->shelf, scrub->file.number);
+    struct file_info *file = file_catalog_find(&store->catalog, scrub->file.number);
     /* A full disk: the next pass tries again. Any other failure is the disk's end. */
     if (scrub->op.result != OK && scrub->op.result != ERR_NOSPACE) {
         fatal(EXIT_DISK, "%s: cannot be written: %s", scrub->name, err_name(scrub->op.result));

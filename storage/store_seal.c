@@ -186,7 +186,7 @@ static uint64_t padded_size(const struct store *store)
  * of the effects is known from the hint, so a start has it before it reads the log. */
 static uint64_t counted_size(struct store *store, const struct log_file *file)
 {
-    const struct shelf_file *shelved = shelf_find(&store->shelf, file->number);
+    const struct file_info *shelved = file_catalog_find(&store->catalog, file->number);
     CHECK(shelved != NULL);
     const uint64_t entries = file->last_index + 1 - file->first_index;
     const uint64_t records = shelved->told +

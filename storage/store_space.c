@@ -11,7 +11,7 @@ static uint64_t flush_held(struct store *store)
     for (uint32_t i = 0; i < store->manifest.file_count; i++) {
         const struct log_file *file = &store->manifest.files[i];
         if (!store_grace_holds(&store->compact.grace, file)) break;
-        const uint64_t live = shelf_find(&store->shelf, file->number)->live;
+        const uint64_t live = file_catalog_find(&store->catalog, file->number)->live;
         if (file->last_index < store->log.first_index && live < file->used)
             size += file->used - live;
     }
@@ -32,7 +32,7 @@ struct store_compaction store_compaction(struct store *store)
         .bytes_freed = job->bytes_freed,
         .total_written = store->log.bytes_written + job->bytes_written + store->seal.bytes_written,
         .user_written = store->user_written,
-        .live = shelf_live(&store->shelf),
+        .live = file_catalog_live(&store->catalog),
         .garbage = store_compact_garbage(store),
         .flush_held = flush_held(store),
     };
@@ -46,20 +46,20 @@ uint64_t store_amplification(const struct store_compaction *stats)
 
 /* ---- files ---------------------------------------------------------------------------------------- */
 
-static enum store_file_state state_of(const struct shelf_file *file)
+static enum store_file_state state_of(const struct file_info *file)
 {
     switch (file->state) {
-    case SHELF_GROWING: return STORE_FILE_ACTIVE;
-    case SHELF_SEALED: return STORE_FILE_SEALED;
-    case SHELF_MAKING: return STORE_FILE_MAKING;
-    case SHELF_RETIRED: return STORE_FILE_RETIRED;
+    case FILE_GROWING: return STORE_FILE_ACTIVE;
+    case FILE_SEALED: return STORE_FILE_SEALED;
+    case FILE_MAKING: return STORE_FILE_MAKING;
+    case FILE_RETIRED: return STORE_FILE_RETIRED;
     }
     UNREACHABLE();
 }
 
-static void visit_shelved(struct store *store, const struct shelf_file *file,
-                          void (*visit)(void *context, const struct store_file *file),
-                          void *context)
+static void visit_cataloged(struct store *store, const struct file_info *file,
+                            void (*visit)(void *context, const struct store_file *file),
+                            void *context)
 {
     const struct log_segment *segment = log_segment_find(&store->log, file->file.number);
     const struct log_file *known = segment != NULL ? &segment->file : &file->file;
@@ -81,10 +81,10 @@ static void visit_shelved(struct store *store, const struct shelf_file *file,
 }
 
 /* A file that has no part in the order of entries. */
-static bool is_aside(const struct shelf *shelf, const struct shelf_file *file)
+static bool is_aside(const struct file_catalog *catalog, const struct file_info *file)
 {
-    for (uint32_t i = 0; i < shelf->order_count; i++) {
-        if (shelf->order[i] == file) return false;
+    for (uint32_t i = 0; i < catalog->order_count; i++) {
+        if (catalog->order[i] == file) return false;
     }
     return true;
 }
@@ -92,19 +92,20 @@ static bool is_aside(const struct shelf *shelf, const struct shelf_file *file)
 void store_files(struct store *store, void (*visit)(void *context, const struct store_file *file),
                  void *context)
 {
-    const struct shelf *shelf = &store->shelf;
+    const struct file_catalog *catalog = &store->catalog;
     const struct log *log = &store->log;
-    for (uint32_t i = 0; i < shelf->order_count; i++) {
-        visit_shelved(store, shelf->order[i], visit, context);
+    for (uint32_t i = 0; i < catalog->order_count; i++) {
+        visit_cataloged(store, catalog->order[i], visit, context);
     }
-    for (uint32_t i = 0; i < shelf->count; i++) {
-        if (is_aside(shelf, shelf->files[i])) visit_shelved(store, shelf->files[i], visit, context);
+    for (uint32_t i = 0; i < catalog->count; i++) {
+        if (is_aside(catalog, catalog->files[i]))
+            visit_cataloged(store, catalog->files[i], visit, context);
     }
     for (uint32_t i = 0; i < log->segments_count; i++) {
         const struct log_segment *segment = log->segments[i];
-        if (shelf_find(&store->shelf, segment->file.number) != NULL) continue;
-        const struct shelf_file unknown = {.file = segment->file, .state = SHELF_GROWING};
-        visit_shelved(store, &unknown, visit, context);
+        if (file_catalog_find(&store->catalog, segment->file.number) != NULL) continue;
+        const struct file_info unknown = {.file = segment->file, .state = FILE_GROWING};
+        visit_cataloged(store, &unknown, visit, context);
     }
     if (log->spare == NULL || log->spare->handle < 0) return;
     const struct store_file spare = {
@@ -153,7 +154,7 @@ bool store_pinned(const struct store *store, uint64_t pin)
     return false;
 }
 
-bool store_file_pinned(const struct store *store, const struct shelf_file *file)
+bool store_file_pinned(const struct store *store, const struct file_info *file)
 {
     /* Files that were retired before the pin was made are not among its manifest's. A table that never was in a
      * manifest has no state to be kept for either, but that is told from its handle only by its maker. */
@@ -165,12 +166,12 @@ void store_pins_limit(struct store *store)
     struct store_pins *pins = &store->pins;
     while (pins->count > 0) {
         uint64_t kept = 0;
-        for (uint32_t i = 0; i < store->shelf.count; i++) {
-            const struct shelf_file *file = store->shelf.files[i];
-            if (file->state != SHELF_RETIRED || file->retired == 0) continue;
+        for (uint32_t i = 0; i < store->catalog.count; i++) {
+            const struct file_info *file = store->catalog.files[i];
+            if (file->state != FILE_RETIRED || file->retired == 0) continue;
             if (store_file_pinned(store, file)) kept += file->size;
         }
-        const uint64_t quarter = shelf_live(&store->shelf) / 4;
+        const uint64_t quarter = file_catalog_live(&store->catalog) / 4;
         const uint64_t limit = quarter > store->config.retention_size
                                    ? quarter
                                    : store->config.retention_size;

@@ -27,12 +27,12 @@ static void submit(struct store *store, struct disk_op op)
     store->config.disk->submit(store->config.disk->context, &tidy->op);
 }
 
-void store_file_retire(struct store *store, struct shelf_file *file)
+void store_file_retire(struct store *store, struct file_info *file)
 {
     CHECK(file->retired == 0);
     if (file->wants_trim) store->tidy.chores--;
     file->wants_trim = false;
-    file->state = SHELF_RETIRED;
+    file->state = FILE_RETIRED;
     file->retired = ++store->tidy.retired;
     file->retired_index = store->applied_index;
     /* Who asks for everything to be compacted wants the space now. */
@@ -48,19 +48,19 @@ void store_file_retire(struct store *store, struct shelf_file *file)
 }
 
 /* The held file that was retired first. */
-static struct shelf_file *held_first(const struct store *store)
+static struct file_info *held_first(const struct store *store)
 {
-    struct shelf_file *first = NULL;
-    for (uint32_t i = 0; i < store->shelf.count; i++) {
-        struct shelf_file *file = store->shelf.files[i];
-        if (file->state != SHELF_RETIRED || !file->is_held) continue;
+    struct file_info *first = NULL;
+    for (uint32_t i = 0; i < store->catalog.count; i++) {
+        struct file_info *file = store->catalog.files[i];
+        if (file->state != FILE_RETIRED || !file->is_held) continue;
         if (first == NULL || file->retired < first->retired) first = file;
     }
     return first;
 }
 
 /* Behind a flush of each database nobody can ask for what is in @file. */
-static bool is_flushed(const struct store *store, const struct shelf_file *file)
+static bool is_flushed(const struct store *store, const struct file_info *file)
 {
     SPACES_EACH(space, store->spaces.made) {
         const uint64_t flushed = store->flush_revisions[space_database(space)];
@@ -79,7 +79,7 @@ static NOINLINE void release_held(struct store *store)
     const uint64_t held_max = store->config.retention_size / HELD_SHARE;
     tidy->looked_index = store->log.first_index;
     while (tidy->held > 0) {
-        struct shelf_file *file = held_first(store);
+        struct file_info *file = held_first(store);
         const bool is_over = tidy->request_size > held_max;
         const bool is_void = file->retired_index < store->log.first_index ||
                              is_flushed(store, file);
@@ -91,14 +91,14 @@ static NOINLINE void release_held(struct store *store)
     }
 }
 
-static bool is_removable(const struct store *store, const struct shelf_file *file)
+static bool is_removable(const struct store *store, const struct file_info *file)
 {
-    if (file->state != SHELF_RETIRED || file->retired == 0 || file->is_held) return false;
+    if (file->state != FILE_RETIRED || file->retired == 0 || file->is_held) return false;
     if (store_file_pinned(store, file)) return false;
     return file->readers == 0 && !store_is_read(store, file->file.number);
 }
 
-static NOINLINE void remove_next(struct store *store, struct shelf_file *file)
+static NOINLINE void remove_next(struct store *store, struct file_info *file)
 {
     struct store_tidy *tidy = &store->tidy;
     struct disk *disk = store->config.disk;
@@ -117,7 +117,7 @@ static NOINLINE void remove_next(struct store *store, struct shelf_file *file)
     submit(store, (struct disk_op){.kind = DISK_REMOVE, .file = -1, .name = tidy->name});
 }
 
-static NOINLINE void trim_next(struct store *store, struct shelf_file *file)
+static NOINLINE void trim_next(struct store *store, struct file_info *file)
 {
     struct store_tidy *tidy = &store->tidy;
     struct disk *disk = store->config.disk;
@@ -137,20 +137,20 @@ static NOINLINE void trim_next(struct store *store, struct shelf_file *file)
     submit(store, (struct disk_op){.kind = DISK_TRIM, .file = handle, .size = file->file.used});
 }
 
-static void removed(struct store *store, struct shelf_file *file)
+static void removed(struct store *store, struct file_info *file)
 {
     struct store_tidy *tidy = &store->tidy;
     /* What cannot be removed now is removed by the next start. */
     tidy->is_hint_gone = !tidy->is_hint_gone;
     if (tidy->is_hint_gone) return;
     tidy->chores--;
-    shelf_drop(&store->shelf, file);
+    file_catalog_drop(&store->catalog, file);
 }
 
 static NOINLINE void result(struct store *store)
 {
     struct store_tidy *tidy = &store->tidy;
-    struct shelf_file *file = shelf_find(&store->shelf, tidy->number);
+    struct file_info *file = file_catalog_find(&store->catalog, tidy->number);
     CHECK(file != NULL);
     tidy->is_busy = false;
     tidy->is_done = false;
@@ -169,12 +169,12 @@ static NOINLINE void result(struct store *store)
 }
 
 /* The file to look after next; NULL: none. One of which the hint is gone comes first. */
-static NOINLINE struct shelf_file *next_file(struct store *store)
+static NOINLINE struct file_info *next_file(struct store *store)
 {
-    const struct shelf *shelf = &store->shelf;
-    if (store->tidy.is_hint_gone) return shelf_find(&store->shelf, store->tidy.number);
-    for (uint32_t i = 0; i < shelf->count; i++) {
-        struct shelf_file *file = shelf->files[i];
+    const struct file_catalog *catalog = &store->catalog;
+    if (store->tidy.is_hint_gone) return file_catalog_find(&store->catalog, store->tidy.number);
+    for (uint32_t i = 0; i < catalog->count; i++) {
+        struct file_info *file = catalog->files[i];
         if (file->wants_trim || is_removable(store, file)) return file;
     }
     return NULL;
@@ -191,7 +191,7 @@ void store_tidy_turn(struct store *store)
     if (tidy->held > 0) release_held(store);
     if (tidy->is_busy && !tidy->is_done) return;
     if (tidy->is_busy) result(store);
-    struct shelf_file *file = has_cleanup_work(tidy) ? next_file(store) : NULL;
+    struct file_info *file = has_cleanup_work(tidy) ? next_file(store) : NULL;
     if (file == NULL) return;
     if (file->wants_trim) {
         trim_next(store, file);

@@ -2,7 +2,7 @@
 
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
-#include "storage/compress.h"
+#include "storage/format/compress.h"
 #include "storage/store_inner.h"
 
 #define REPLY_END_SIZE 8u

@@ -14,7 +14,7 @@
 #ifndef KV_STORAGE_TABLE_H
 #define KV_STORAGE_TABLE_H
 
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "storage/hint.h"
 #include "storage/log.h"
 

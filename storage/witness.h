@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 #define WITNESS_COUNT 32768u /* applied indexes whose hashes are remembered */
 #define WITNESS_NODES_MAX 32u

@@ -7,7 +7,7 @@ SEEDS = ["sim --mixed --seed 1 --seeds 400"]  # Those of CI.
 IN_FLIGHT = "        if (lock->batch <= shard->batches.retired_number) continue;\n"
 SWEEP = "        delete_applied(shard, &expired);\n        /* The job's keys"
 # expiry_sweep() has just scheduled its next run.
-IS_SWEEPING = "(shard->expiry.sweep_ms == context_now_ms(shard->core) + shard->config->sweep_interval_ms)"
+IS_SWEEPING = "(shard->expiry.sweep_ms == shard->core->now_ms + shard->config->sweep_interval_ms)"
 
 MUTANTS = [
     (
@@ -24,8 +24,7 @@ MUTANTS = [
         "expiry, intents: a read deletes a key whose wide lock is in flight",
         "node/shard/lock_intents.c",
         IN_FLIGHT,
-        IN_FLIGHT + f"""        extern uint64_t context_now_ms(const struct core *core);
-        if (!{IS_SWEEPING} &&
+        IN_FLIGHT + f"""        if (!{IS_SWEEPING} &&
             moment_passed(shard->now, view_find(shard, space_of_keys(database), key, false).expiry_ms))
             continue;
 """,

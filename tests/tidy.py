@@ -21,8 +21,6 @@ HEADER_LINES_EXCEPTIONS = {"client/kv.h": 220}
 FUNCTION_LINES_MAX = 70
 COLUMNS_MAX = 100
 COMMENT_COLUMNS_MAX = 120
-# Sources under node/ that include node/core_inner.h. Lower it when one stops doing so.
-CORE_INNER_INCLUDERS_MAX = 92
 
 # These look up the subcommands of a command, and its origin for the manual.
 NAME_COMPARERS = ("node/commands/subcommand.c", "node/commands/manual.c")
@@ -30,26 +28,28 @@ NAME_COMPARERS = ("node/commands/subcommand.c", "node/commands/manual.c")
 CODE = ("storage", "raft", "node", "client", "tests")
 PRODUCT = ("storage", "raft", "node", "client")
 
-# The rooms of the server, from the ground up: each may include itself and what stands before it.
-ROOMS = ("storage", "raft", "node/setup", "node/lua", "node/util", "node/shard", "node/types", "node/users",
-         "node/cluster", "node/clients", "node/monitoring", "node/commands", "node", "node/host")
-# Folders that are in one layer with another, since they call each other.
-SAME_LAYER = {"node/session": "node/shard", "node/scripting": "node/commands", "node/monitoring/metrics": "node/commands",
-              "node/bus": "node/cluster",
-              **{f"node/{name}": "node/commands" for name in ("control", "global", "migration", "router", "twopc")}}
+# The directories of the server, from the lowest layer up. Each is a layer of its own, and may include only itself and the
+# ones before it, so no directories can form a cycle.
+ROOMS = ("storage/base", "storage/format", "storage/index", "storage", "raft", "node/setup", "node/lua", "node/util",
+         "node/batch", "node/session", "node/shard", "node/eviction", "node/gc", "node/runtime", "node/types",
+         "node/users", "node/bus", "node/cluster", "node/clients", "node/monitoring", "node/commands", "node/scripting",
+         "node/monitoring/metrics", "node/commands/data", "node/twopc", "node/transactions", "node/migration",
+         "node/global", "node/router", "node/control", "node/commands/server", "node", "node/host")
+# The same for kvctl.
+KVCTL = ("client/kvctl", "client/kvctl/backup", "client/kvctl/copy")
 # Who else may include whom; a folder always sees itself.
 MAY_INCLUDE = {
     **{room: ROOMS[:at + 1] for at, room in enumerate(ROOMS)},
     "client/resp": ("client/resp",),
     "client": ("client", "client/resp"),
-    "client/kvctl": ("client/kvctl", "client", "client/resp", *ROOMS[:-1]),  # It works on the files of stopped nodes, too.
-    "tests": (*ROOMS, "client", "client/resp", "client/kvctl", "tests"),
+    # kvctl works on the files of stopped nodes, too.
+    **{name: (*KVCTL[:at + 1], "client", "client/resp", *ROOMS[:-1]) for at, name in enumerate(KVCTL)},
+    "tests": (*ROOMS, "client", "client/resp", *KVCTL, "tests"),
 }
 # Single headers that cross the lines above. The server and its clients share the protocol, and the bytes that it is
-# made of. A source of a room may see the node as a whole, a header never.
+# made of.
 PROTOCOL = ("client/resp/resp.h", "client/resp/slot.h")
 BASE = tuple(f"storage/base/{name}.h" for name in ("bytes", "err", "input", "limits"))
-WHOLE = ("node/core.h", "node/core_inner.h", "node/net.h", "node/version.h")
 ALSO_ALLOWED = {
     **{room: PROTOCOL for room in ROOMS if room.startswith("node")},
     "node/host": (*PROTOCOL, "client/kv.h"),  # A node that joins is a client of the cluster first.
@@ -155,7 +155,6 @@ class Tidy:
 
     def run(self):
         paths = self.files()
-        core_inner_includers = 0
         for path in paths:
             full = os.path.join(self.root, path)
             try:
@@ -170,12 +169,6 @@ class Tidy:
             self.documents.add(path, text)
             if path.endswith((".c", ".h")) and path.split("/")[0] in CODE:
                 self.check_code(path, text)
-            if path.startswith("node/") and '#include "node/core_inner.h"' in text:
-                core_inner_includers += 1
-        if core_inner_includers > CORE_INNER_INCLUDERS_MAX:
-            self.problem("node/core_inner.h", 1, "includers",
-                         f"{core_inner_includers} sources include it, at most {CORE_INNER_INCLUDERS_MAX} may: "
-                         "use node/util/context.h")
         self.check_cycles()
         self.check_calls()
         self.documents.check(paths)
@@ -202,11 +195,13 @@ class Tidy:
         """The room of a file: its folder, or the nearest one above it that is one."""
         name = os.path.dirname(path)
         while name and name not in MAY_INCLUDE:
-            name = SAME_LAYER.get(name, os.path.dirname(name))
+            name = os.path.dirname(name)
         return name
 
     def check_code(self, path, text):
         code = without_comments(text)
+        if self.folder(path) in ROOMS and os.path.dirname(path) not in ROOMS:
+            self.problem(path, 1, "order", "give this directory a layer in ROOMS")
         if path.endswith(".c") and self.folder(path) in ROOMS:
             self.sources[path] = code
         lines = text.split("\n")
@@ -266,8 +261,6 @@ class Tidy:
                     continue
                 target = self.folder(header)
                 seen = MAY_INCLUDE[folder] + ALSO_ALLOWED.get(folder, ())
-                if folder.startswith("node") and path.endswith(".c"):
-                    seen += WHOLE
                 if target not in seen and header not in seen:
                     self.problem(path, number, "order", f'{folder}/ must not include "{header}"')
 
@@ -402,6 +395,10 @@ PLANTED = [
     ("include", "storage/log.c", "#include <assert.h>\n"),
     ("include", "storage/log.c", '#include "log.h"\n'),
     ("order", "storage/log.c", '#include "raft/wire.h"\n'),
+    ("order", "node/shard/shard.c", '#include "node/core_inner.h"\n'),
+    ("order", "node/commands/call.c", '#include "node/router/router.h"\n'),
+    ("order", "node/commands/other/call.c", "int x;\n"),
+    ("order", "client/kvctl/ctl.c", '#include "client/kvctl/copy/mirror.h"\n'),
     ("order", "raft/wire.c", '#include "node/core.h"\n'),
     ("order", "node/core.c", '#include "node/host/host_loop.h"\n'),
     ("order", "node/shard/shard.h", '#ifndef KV_SHARD_SHARD_H\n#define KV_SHARD_SHARD_H\n#include "node/core_inner.h"\n#endif\n'),
@@ -482,12 +479,6 @@ def self_test():
         else:
             print(f"not found: {rule} planted in {path}; found {found}")
             failed += 1
-    includers = {f"node/core_{i}.c": '#include "node/core_inner.h"\n' for i in range(CORE_INNER_INCLUDERS_MAX + 1)}
-    if any(": includers: " in problem for problem in check_planted(includers)):
-        passed += 1
-    else:
-        print("not found: too many sources include node/core_inner.h")
-        failed += 1
     print(f"{passed} passed, {failed} failed")
     return 1 if failed else 0
 

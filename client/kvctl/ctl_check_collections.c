@@ -5,7 +5,7 @@
 
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_util.h"
-#include "storage/space.h"
+#include "storage/format/space.h"
 
 #define POLL_MS 10
 #define ADVICE "see \"A corrupt collection\" in docs/operating/troubleshooting.md"

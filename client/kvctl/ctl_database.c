@@ -6,7 +6,7 @@
 #include "client/kvctl/ctl_data.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
-#include "node/shard/quota.h"
+#include "node/shard/budget.h"
 
 static void put_list_json(const struct kv_reply *reply)
 {
@@ -69,16 +69,16 @@ enum ctl_exit ctl_database_list(struct ctl *ctl, const struct ctl_args *args)
 static const char *usage_error(struct kv_bytes database, struct kv_bytes size,
                                struct kv_bytes policy)
 {
-    struct quota quota;
+    struct budget quota;
     int64_t number = 0;
     if (!ctl_number(database, 0, SPACE_DATABASES - 1, &number))
         return "DB must be a number from 0 to 15";
     if (size.data == NULL && policy.data == NULL)
         return "database set needs --max-bytes, --policy or both";
-    if (size.data != NULL && !quota_parse_size(slice_of(size.data, size.size), &quota.size_max))
+    if (size.data != NULL && !budget_parse_size(slice_of(size.data, size.size), &quota.size_max))
         return "--max-bytes takes a size such as 512mb, or 0 for no budget";
     if (policy.data != NULL &&
-        !quota_parse_policy(slice_of(policy.data, policy.size), &quota.policy))
+        !budget_parse_policy(slice_of(policy.data, policy.size), &quota.policy))
         return "--policy takes noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, "
                "volatile-lfu, volatile-random, volatile-ttl or default";
     return NULL;

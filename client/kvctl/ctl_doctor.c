@@ -8,8 +8,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "client/kvctl/backup/timestamp.h"
 #include "client/kvctl/ctl_util.h"
+#include "client/kvctl/timestamp.h"
 
 #define INDENT "    "
 #define WIDTH_MIN 30u

@@ -10,8 +10,8 @@
 
 #include "storage/base/bytes.h"
 #include "storage/disk.h"
+#include "storage/format/space.h"
 #include "storage/offsets.h"
-#include "storage/space.h"
 
 #define CTL_DUMP_KEY_SHOWN 128u
 #define CTL_DUMP_VALUE_SHOWN 64u
@@ -57,7 +57,7 @@ struct ctl_dump_change {
     uint8_t flags;
     uint16_t space;
     uint64_t revision;
-    uint64_t expiry_ms; /* as in storage/moment.h */
+    uint64_t expiry_ms; /* as in storage/format/moment.h */
     uint64_t value_size;
     struct slice key;
     struct slice value; /* data NULL: not here */

@@ -1,14 +1,14 @@
-/* kvctl dump of collections: metadata (storage/metadata.h), elements and GC tasks (storage/element.h). */
+/* kvctl dump of collections: metadata (storage/format/metadata.h), elements and GC tasks (storage/format/element.h). */
 #include "client/kvctl/ctl_dump.h"
 
 #include <math.h>
 #include <stdio.h>
 
 #include "node/types/score.h"
-#include "storage/block.h"
-#include "storage/metadata.h"
+#include "storage/format/block.h"
+#include "storage/format/long_name.h"
+#include "storage/format/metadata.h"
 #include "storage/intent_parse.h"
-#include "storage/long_name.h"
 
 #define HEX_SHOWN 32u
 
@@ -56,7 +56,7 @@ static void put_id(struct ctl_dump *dump, const char *name, struct stream_id id)
     ctl_dump_text(dump, name, (const char *)stream_id_text(id, text).data);
 }
 
-/* The sections of storage/stream.h. */
+/* The sections of storage/format/stream.h. */
 static bool put_stream_key(struct ctl_dump *dump, struct slice key)
 {
     static const struct {
@@ -81,7 +81,7 @@ static bool put_stream_key(struct ctl_dump *dump, struct slice key)
     return true;
 }
 
-/* The sections of storage/block.h. */
+/* The sections of storage/format/block.h. */
 static bool put_block_key(struct ctl_dump *dump, struct slice key)
 {
     const bool is_mask = key.data[ELEMENT_ID_SIZE] == ELEMENT_MASK;

@@ -10,7 +10,7 @@
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
 #include "storage/base/input.h"
-#include "storage/space.h"
+#include "storage/format/space.h"
 
 #define POLL_MS 100
 #define SILENCE_MS 60000 /* kvctl stops waiting after this long without a leader. */

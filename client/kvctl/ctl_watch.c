@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "client/kvctl/backup/timestamp.h"
+#include "client/kvctl/timestamp.h"
 
 #define COLUMNS 5u /* revision, event, key, value, previous value */
 #define WAIT_MS 60000

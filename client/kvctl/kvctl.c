@@ -14,9 +14,9 @@
 #include "client/kvctl/ctl_doctor.h"
 #include "client/kvctl/ctl_foreign.h"
 #include "client/kvctl/ctl_shard.h"
-#include "storage/base/input.h"
-#include "storage/space.h"
 #include "storage/base/check.h"
+#include "storage/base/input.h"
+#include "storage/format/space.h"
 
 #define TIMEOUT_MAX_MS 86400000
 #define HELP_INDENT 30

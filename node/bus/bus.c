@@ -1,9 +1,9 @@
 #include "node/bus/bus.h"
 
-#include "node/net.h"
 #include "node/setup/shard_map.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
+#include "node/util/net.h"
 #include "node/util/sharding.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -31,16 +31,15 @@ struct bus {
 
 static struct bus *bus_of(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     if (sharding->bus == NULL) sharding->bus = mem_zero(sizeof *sharding->bus);
-    context_shard(core)->is_sharded = true;
+    core->shard->is_sharded = true;
     return sharding->bus;
 }
 
 struct bus_address bus_self(const struct core *core)
 {
-    return (struct bus_address){.node = context_sharding(core)->node_id,
-                                .shard = context_shard(core)->id};
+    return (struct bus_address){.node = core->sharding->node_id, .shard = core->shard->id};
 }
 
 static void encode(const struct bus_message *message, struct buf *out)
@@ -70,8 +69,8 @@ static bool decode(struct slice bytes, struct bus_message *message)
 /* The replica of this core's shard on @node, or NULL. Outside shard 0, only voters count. */
 static struct peer *peer_on(struct core *core, uint64_t node)
 {
-    const struct shard_map *map = context_sharding(core)->map;
-    const uint8_t shard = context_shard(core)->id;
+    const struct shard_map *map = core->sharding->map;
+    const uint8_t shard = core->shard->id;
     uint64_t id = node;
     if (shard != 0) {
         if (map == NULL) return NULL;
@@ -81,13 +80,13 @@ static struct peer *peer_on(struct core *core, uint64_t node)
             return NULL;
         id = entry->members[at].id;
     }
-    return id != 0 ? peers_find(context_peers(core), id) : NULL;
+    return id != 0 ? peers_find(core->peers, id) : NULL;
 }
 
 static bool send_to_peer(struct core *core, struct peer *peer, const struct bus_message *message)
 {
     uint64_t start = 0;
-    struct peers *peers = context_peers(core);
+    struct peers *peers = core->peers;
     if (peer == NULL || peer->level < WIRE_LEVEL_LARGE || peer_queued(peer) > PEER_SHARE_SIZE)
         return false;
     struct buf *out = peer_frame_begin(peers, peer, WIRE_BUS, &start);
@@ -108,7 +107,7 @@ static bool route(struct core *core, const struct bus_message *message)
     buf_u32(&bus->queues[hop], (uint32_t)(HEADER_SIZE + message->body.size));
     encode(message, &bus->queues[hop]);
     if (hop == self.shard) {
-        context_wake(core);
+        core->more = true;
     } else {
         bus->queued |= 1ull << hop;
     }
@@ -143,7 +142,7 @@ bool bus_has_direct_route(struct core *core, uint64_t node)
     const struct peer *peer = peer_on(core, node);
     return peer != NULL && peer->is_connected && peer_queued(peer) < CONGESTED_SIZE &&
            !peer_lanes_busy(peer) &&
-           context_now_ms(core) < peer->heard_ms + context_config(core)->election_timeout_ms / 2;
+           core->now_ms < peer->heard_ms + core->config->election_timeout_ms / 2;
 }
 
 bool bus_send_direct(struct core *core, struct bus_address to, struct slice body)
@@ -187,7 +186,7 @@ bool bus_receive_peer(struct core *core, uint64_t node, struct slice bytes)
 
 void bus_peer_lost(struct core *core, uint64_t node)
 {
-    const struct bus *bus = context_sharding(core)->bus;
+    const struct bus *bus = core->sharding->bus;
     struct bus_message message = {
         .type = BUS_UNREACHABLE, .from = {.node = node}, .to = bus_self(core)};
     if (bus == NULL || message.to.shard != 0) return;
@@ -208,8 +207,8 @@ static NOINLINE void trim(struct bus *bus, uint64_t now_ms)
 struct reader bus_take(struct core *core)
 {
     struct bus *bus = bus_of(core);
-    if (context_now_ms(core) >= bus->trim_ms) trim(bus, context_now_ms(core));
-    struct buf *inbox = &bus->queues[context_shard(core)->id];
+    if (core->now_ms >= bus->trim_ms) trim(bus, core->now_ms);
+    struct buf *inbox = &bus->queues[core->shard->id];
     struct buf spare = bus->taken;
     spare.size = 0;
     buf_trim(&spare, BUSY_KEPT_SIZE);
@@ -230,8 +229,8 @@ static void reject_queue(struct core *core, struct buf *queue)
 
 void bus_flush(struct core *core)
 {
-    struct bus *bus = context_sharding(core)->bus;
-    const struct net *net = context_net(core);
+    struct bus *bus = core->sharding->bus;
+    const struct net *net = core->net;
     while (bus != NULL && bus->queued != 0) {
         const uint8_t id = (uint8_t)__builtin_ctzll(bus->queued);
         struct buf *queue = &bus->queues[id];
@@ -250,10 +249,10 @@ void bus_flush(struct core *core)
 
 void bus_close(struct core *core)
 {
-    struct bus *bus = context_sharding(core)->bus;
+    struct bus *bus = core->sharding->bus;
     if (bus == NULL) return;
     for (uint32_t i = 0; i < SHARDS_MAX; i++) buf_close(&bus->queues[i]);
     buf_close(&bus->taken);
     mem_free(bus);
-    context_sharding(core)->bus = NULL;
+    core->sharding->bus = NULL;
 }

@@ -1,7 +1,6 @@
 #include "node/bus/channel.h"
 
 #include "node/bus/channel_inner.h"
-#include "node/core.h"
 #include "node/session/session.h"
 #include "node/session/sessions.h"
 #include "node/users/login.h"
@@ -9,7 +8,7 @@
 #include "node/util/sharding.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "storage/space.h"
+#include "storage/format/space.h"
 
 #define RECORD_HEADER_SIZE 13u
 #define OPTIONS_SIZE 4u
@@ -68,14 +67,14 @@ static void mark_pending(struct channel *channel)
     if (!channel->is_accepted) {
         if (channel->session != NULL) sessions_mark_ready(channel->core, channel->session);
     } else if (list_empty(&channel->pending)) {
-        list_append(&context_sharding(channel->core)->channels->pending, &channel->pending);
+        list_append(&channel->core->sharding->channels->pending, &channel->pending);
     }
 }
 
 void channel_notify(struct channel *channel)
 {
     mark_pending(channel);
-    context_wake(channel->core);
+    channel->core->more = true;
 }
 
 /* Drops @size more bytes from the front of @buf. */
@@ -107,7 +106,7 @@ struct channel *channel_open(struct core *core, struct bus_address to, struct se
     channel->open_sequence = UINT64_MAX;
     channel->options.protocol = 2;
     if (client != NULL) {
-        channel->options = (struct channel_options){.face = client->face,
+        channel->options = (struct channel_options){.face = client->mode,
                                                     .protocol = client->protocol,
                                                     .database = client->database,
                                                     .is_tls = client->is_tls};
@@ -228,7 +227,7 @@ void channel_consume(struct channel *channel, uint64_t size)
 
 bool channel_next_event(struct core *core, struct channel_event *event)
 {
-    const struct channels *channels = context_sharding(core)->channels;
+    const struct channels *channels = core->sharding->channels;
     if (channels == NULL || list_empty(&channels->pending)) return false;
     struct channel *channel = LIST_ITEM(channels->pending.next, struct channel, pending);
     list_remove(&channel->pending);
@@ -334,7 +333,7 @@ static bool decode_open(struct core *core, struct channel_mux *mux, uint64_t id,
                                             .protocol = payload.data[1],
                                             .database = payload.data[2],
                                             .is_tls = payload.data[3] != 0};
-    if (options.face > CORE_FACE_CLUSTER || options.database >= SPACE_DATABASES) return false;
+    if (options.face > CLIENT_MODE_CLUSTER || options.database >= SPACE_DATABASES) return false;
     if (options.protocol != 2 && options.protocol != 3) return false;
     struct channel *channel = create(core, mux, id);
     channel->options = options;

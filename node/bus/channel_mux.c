@@ -16,12 +16,12 @@ enum flag { FLAG_FROM_DIALER = 1, FLAG_PING = 2, FLAG_RESET = 4 };
 
 static struct channels *channels_of(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     if (sharding->channels == NULL) {
         sharding->channels = mem_zero(sizeof *sharding->channels);
         list_init(&sharding->channels->muxes);
         list_init(&sharding->channels->pending);
-        context_shard(core)->is_sharded = true;
+        core->shard->is_sharded = true;
     }
     return sharding->channels;
 }
@@ -42,7 +42,7 @@ static struct channel_mux *create(struct core *core, struct bus_address peer, bo
 {
     struct channel_mux *mux = mem_alloc(sizeof *mux);
     *mux = (struct channel_mux){
-        .peer = peer, .id = id, .is_dialer = is_dialer, .heard_ms = context_now_ms(core)};
+        .peer = peer, .id = id, .is_dialer = is_dialer, .heard_ms = core->now_ms};
     list_init(&mux->channels);
     list_init(&mux->dirty);
     list_append(&channels_of(core)->muxes, &mux->all);
@@ -52,7 +52,7 @@ static struct channel_mux *create(struct core *core, struct bus_address peer, bo
 struct channel_mux *channel_mux_dial(struct core *core, struct bus_address to)
 {
     struct channel_mux *mux = channel_mux_find(core, to, true);
-    return mux != NULL ? mux : create(core, to, true, shard_random(context_shard(core)));
+    return mux != NULL ? mux : create(core, to, true, shard_random(core->shard));
 }
 
 /* The peer is known not to process the messages from number @undelivered on. */
@@ -146,7 +146,7 @@ void channel_receive(struct core *core, const struct bus_message *message)
     mux->received_count++;
     mux->received_size += message->body.size;
     mux->acknowledged_size = acknowledged_size;
-    mux->heard_ms = context_now_ms(core);
+    mux->heard_ms = core->now_ms;
     if ((flags & FLAG_PING) != 0 || mux->received_size - mux->reported_size >= WINDOW_SIZE / 4)
         mux->owes_message = true;
 }
@@ -165,8 +165,8 @@ static void flush(struct core *core, struct channel_mux *mux)
 /* A local core cannot be partitioned away: if it has stopped, the bus returns the ping. */
 static void tick(struct core *core, struct channel_mux *mux)
 {
-    const uint64_t silent_ms = context_now_ms(core) - mux->heard_ms;
-    const uint64_t timeout_ms = TIMEOUT_ELECTIONS * context_config(core)->election_timeout_ms +
+    const uint64_t silent_ms = core->now_ms - mux->heard_ms;
+    const uint64_t timeout_ms = TIMEOUT_ELECTIONS * core->config->election_timeout_ms +
                                 TIMEOUT_TICKS * TICK_MS;
     const bool is_remote = mux->peer.node != bus_self(core).node;
     if ((mux->is_dialer && list_empty(&mux->channels)) || (is_remote && silent_ms >= timeout_ms)) {
@@ -179,7 +179,7 @@ static void tick(struct core *core, struct channel_mux *mux)
 
 void channel_refresh_logins(struct core *core)
 {
-    const struct channels *channels = context_sharding(core)->channels;
+    const struct channels *channels = core->sharding->channels;
     if (channels == NULL) return;
     LIST_EACH(struct channel_mux, mux, &channels->muxes, all) {
         LIST_EACH(struct channel, channel, &mux->channels, all) channel_refresh_login(channel);
@@ -188,10 +188,10 @@ void channel_refresh_logins(struct core *core)
 
 uint64_t channel_flush(struct core *core)
 {
-    struct channels *channels = context_sharding(core)->channels;
+    struct channels *channels = core->sharding->channels;
     if (channels == NULL || list_empty(&channels->muxes)) return UINT64_MAX;
-    if (context_now_ms(core) >= channels->tick_ms) {
-        channels->tick_ms = context_now_ms(core) + TICK_MS;
+    if (core->now_ms >= channels->tick_ms) {
+        channels->tick_ms = core->now_ms + TICK_MS;
         LIST_EACH(struct channel_mux, mux, &channels->muxes, all) tick(core, mux);
     }
     LIST_EACH(struct channel_mux, mux, &channels->muxes, all) flush(core, mux);
@@ -206,10 +206,10 @@ void channel_reset_all(struct core *core)
 
 void channel_close_all(struct core *core)
 {
-    struct channels *channels = context_sharding(core)->channels;
+    struct channels *channels = core->sharding->channels;
     if (channels == NULL) return;
     LIST_EACH(struct channel_mux, mux, &channels->muxes, all) destroy(mux, UINT64_MAX);
     buf_close(&channels->message);
     mem_free(channels);
-    context_sharding(core)->channels = NULL;
+    core->sharding->channels = NULL;
 }

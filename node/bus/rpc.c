@@ -22,7 +22,7 @@ void rpc_send(struct core *core, struct rpc *rpc, struct bus_address to, const s
             rpc->channel = channel_open(core, to, NULL);
             rpc->to = to;
         }
-        rpc->progress_ms = context_now_ms(core);
+        rpc->progress_ms = core->now_ms;
     }
     rpc->pending_count++;
     channel_write(rpc->channel, buf_slice(&request));
@@ -33,7 +33,7 @@ static void receive(struct core *core, struct rpc *rpc)
 {
     const struct slice input = channel_input(rpc->channel);
     const uint64_t backlog = channel_backlog(rpc->channel);
-    if (input.size > 0 || backlog < rpc->backlog) rpc->progress_ms = context_now_ms(core);
+    if (input.size > 0 || backlog < rpc->backlog) rpc->progress_ms = core->now_ms;
     rpc->backlog = backlog;
     if (input.size == 0) return;
     buf_append(&rpc->input, input.data, input.size);
@@ -60,8 +60,7 @@ enum rpc_result rpc_poll(struct core *core, struct rpc *rpc, uint64_t timeout_ms
         return RPC_REPLY;
     }
     if (status == RESP_MORE && rpc->input.size <= FORWARD_REPLY_SIZE_MAX &&
-        channel_state(rpc->channel) == CHANNEL_OPEN &&
-        context_now_ms(core) - rpc->progress_ms < timeout_ms)
+        channel_state(rpc->channel) == CHANNEL_OPEN && core->now_ms - rpc->progress_ms < timeout_ms)
         return RPC_WAITING;
     rpc_close(rpc);
     return RPC_FAILED;

@@ -5,7 +5,7 @@
 
 static const struct shard_status *known_status(const struct core *core, uint32_t shard)
 {
-    return shard < SHARDS_MAX ? context_sharding(core)->status : NULL;
+    return shard < SHARDS_MAX ? core->sharding->status : NULL;
 }
 
 uint64_t shard_status_leader(const struct core *core, uint32_t shard)

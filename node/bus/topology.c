@@ -7,7 +7,7 @@
 
 const struct shard_map *topology_map(const struct core *core)
 {
-    return context_shard(core)->id == 0 ? context_sharding(core)->map : NULL;
+    return core->shard->id == 0 ? core->sharding->map : NULL;
 }
 
 uint64_t topology_shard_master(const struct core *core, uint32_t shard)
@@ -17,7 +17,7 @@ uint64_t topology_shard_master(const struct core *core, uint32_t shard)
     for (uint32_t i = 0; node == 0 && i < map->node_count; i++)
         if (shard_status_is_up(core, shard, map->nodes[i].id)) node = map->nodes[i].id;
     if (node == 0) node = shard_status_leader(core, 0);
-    return node != 0 ? node : context_sharding(core)->node_id;
+    return node != 0 ? node : core->sharding->node_id;
 }
 
 void topology_get(const struct core *core, struct topology *topology)

@@ -7,7 +7,7 @@
 
 bool advertise_is_internal(const struct core *core, const char *address)
 {
-    return config_networks_have(context_config(core)->internal_clients, address);
+    return config_networks_have(core->config->internal_clients, address);
 }
 
 struct advertise advertise_of(const struct session *session, bool is_cluster)
@@ -21,8 +21,7 @@ bool advertise_find(const struct core *core, struct advertise advertise,
 {
     struct config_address peer;
     const struct config_address *own = config_listener_address(
-        context_config(core),
-        config_listener_for(context_config(core), advertise.is_cluster, advertise.is_tls));
+        core->config, config_listener_for(core->config, advertise.is_cluster, advertise.is_tls));
     const char *advertised = peer_client_address(member, advertise.is_cluster, advertise.is_tls);
     if (!config_parse_address(advertised, address)) return false;
     if (!advertise.is_internal || own->host[0] == 0) return true;

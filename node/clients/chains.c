@@ -1,12 +1,12 @@
 #include "node/clients/chains.h"
 
-#include "node/shard/budget.h"
+#include "node/batch/work_budget.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
-#include "storage/effect.h"
-#include "storage/metadata.h"
-#include "storage/long_name.h"
+#include "storage/format/effect.h"
+#include "storage/format/long_name.h"
+#include "storage/format/metadata.h"
 
 /* Links are numbered from 1, in the order of the effects. */
 struct chain_link {
@@ -75,7 +75,7 @@ static enum err fill(struct chains_entry *entry, struct slice payload, int64_t *
     if (walk.count > BATCH_EFFECTS_MAX) return ERR_CORRUPT;
     /* Leave half of the budget. Otherwise readers that evict each other's entries would send only one row per cache
      * fill. */
-    const int64_t units = walk.count / BUDGET_LINKS_PER_QUERY_UNIT;
+    const int64_t units = walk.count / WORK_LINKS_PER_QUERY_UNIT;
     *budget -= units < *budget / 2 ? units : *budget / 2;
     mem_free(entry->links);
     entry->links = mem_alloc((walk.count + 1ull) * sizeof *entry->links);

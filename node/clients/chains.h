@@ -1,4 +1,5 @@
-/* chains.h - finds the element effects that belong to a metadata put of a subkey collection (storage/metadata.h).
+/* chains.h - finds the element effects that belong to a metadata put of a subkey collection
+ * (storage/format/metadata.h).
  *
  * These effects carry the collection's id and precede the put, back to the start of the command or transaction, or to
  * the previous metadata put with that id. Effects of other collections may be interleaved. One pass over a log entry

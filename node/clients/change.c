@@ -2,9 +2,10 @@
 
 #include "client/resp/resp.h"
 #include "node/clients/chains.h"
-#include "node/core_inner.h"
+#include "node/clients/feed.h"
 #include "node/types/type.h"
-#include "storage/long_name.h"
+#include "node/util/context.h"
+#include "storage/format/long_name.h"
 
 #define OFFSET_SIZE 4u
 
@@ -37,7 +38,8 @@ enum err change_begin(struct core *core, struct change *change, struct slice pay
         resp_put_text(out, "untold");
     } else {
         resp_put_text(out, (metadata.flags & METADATA_FRESH) != 0 ? "whole" : "changes");
-        err = chains_find(&core->feeds.chains, payload, change->revision, &change->offsets, budget);
+        err = chains_find(&core->feeds->chains, payload, change->revision, &change->offsets,
+                          budget);
     }
     resp_put_array(out, change->offsets.size / OFFSET_SIZE);
     return err;

@@ -6,7 +6,7 @@
 #include "node/types/score.h"
 #include "node/types/type.h"
 #include "storage/base/check.h"
-#include "storage/moment.h"
+#include "storage/format/moment.h"
 
 STATIC_CHECK(METADATA_EMBEDDED_COUNT_MAX <= UINT8_MAX, "a position fits in one byte");
 

@@ -9,15 +9,15 @@
 #ifndef KV_CLIENTS_CONTENTS_H
 #define KV_CLIENTS_CONTENTS_H
 
+#include "storage/format/metadata.h"
 #include "storage/index/keydir.h"
-#include "storage/metadata.h"
 
 /* The output buffer and format for the elements of one collection. */
 struct contents {
     struct buf *out;
     enum key_type type;
     int protocol;
-    int64_t offset_ms; /* Wall clock offset (storage/moment.h). */
+    int64_t offset_ms; /* Wall clock offset (storage/format/moment.h). */
 };
 
 /* Writes the KV.GET reply up to the array of elements. */

@@ -1,8 +1,10 @@
 /* feed.c - manages all change feeds: matches changes to feeds, schedules the feeds, and sends progress marks. */
 #include "node/clients/feed_inner.h"
-#include "node/core_inner.h"
+#include "node/util/context.h"
 
+#include "node/session/session.h"
 #include "node/shard/ownership.h"
+#include "node/shard/shard.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/prewrite.h"
@@ -21,9 +23,9 @@ void feeds_init(struct feeds *feeds)
 
 uint64_t feed_oldest(const struct core *core, uint32_t database)
 {
-    const uint64_t first = store_first_index(core->shard.store);
+    const uint64_t first = store_first_index(core->shard->store);
     const uint64_t kept = first <= 1 ? 0 : revision_of(first, 0) - 1;
-    const uint64_t swapped = store_swap_revision(core->shard.store, database);
+    const uint64_t swapped = store_swap_revision(core->shard->store, database);
     return kept > swapped ? kept : swapped;
 }
 
@@ -37,12 +39,12 @@ static uint64_t read_revision(const struct feeds *feeds, const struct feed *feed
 /* Moves the shared scan past the applied entries: no feed needs them, or the feeds read them on their own. */
 static void scan_from_now(struct core *core)
 {
-    struct feeds *feeds = &core->feeds;
-    const uint64_t applied = store_applied_index(core->shard.store);
-    if (feeds->records.chunk != NULL) store_records_close(core->shard.store, &feeds->records);
+    struct feeds *feeds = core->feeds;
+    const uint64_t applied = store_applied_index(core->shard->store);
+    if (feeds->records.chunk != NULL) store_records_close(core->shard->store, &feeds->records);
     feeds->next = applied + 1;
     feeds->ordinal = 0;
-    feeds->seen = store_newest_revision(core->shard.store);
+    feeds->seen = store_newest_revision(core->shard->store);
 }
 
 static void set_state(struct feeds *feeds, struct feed *feed, enum feed_state state)
@@ -55,7 +57,7 @@ static void set_state(struct feeds *feeds, struct feed *feed, enum feed_state st
 
 uint64_t feed_open(struct core *core, struct push *push, const struct feed_want *want)
 {
-    struct feeds *feeds = &core->feeds;
+    struct feeds *feeds = core->feeds;
     struct feed *feed = mem_zero(sizeof *feed);
     CHECK(push->watch_count < FEED_SESSION_MAX);
     list_init(&feed->all);
@@ -72,7 +74,7 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
     feed->part = want->part;
     feed->sought_id = want->sought_id;
     if (feed->part == NULL)
-        feed->revisions = ownership_revisions(&core->shard, feed->selected, want->database,
+        feed->revisions = ownership_revisions(core->shard, feed->selected, want->database,
                                               want->from);
     struct spans *spans = &feeds->spans[want->database];
     if (want->is_key) {
@@ -109,8 +111,8 @@ static void feed_free(struct core *core, struct feed *feed)
     list_remove(&feed->busy);
     list_remove(&feed->own);
     list_remove(&feed->mark);
-    spans_remove(&core->feeds.spans[feed->database], &feed->span);
-    core->feeds.count--;
+    spans_remove(&core->feeds->spans[feed->database], &feed->span);
+    core->feeds->count--;
     feed->push->watch_count--;
     mem_free(feed->part);
     mem_free(feed);
@@ -146,7 +148,7 @@ void feed_drop_all(struct core *core, struct push *push)
 
 static void advance(struct core *core, struct feed *feed, int64_t *budget)
 {
-    struct feeds *feeds = &core->feeds;
+    struct feeds *feeds = core->feeds;
     const enum feed_outcome outcome = feed_run(core, feed, budget);
     if (outcome == OUTCOME_OVER) {
         feed_free(core, feed);
@@ -185,12 +187,12 @@ static void match_feed(struct feeds *feeds, struct feed *feed, uint64_t revision
 /* Matches a flush, or a change of the database mapping (SWAPDB), which may end feeds. */
 static void match_databases(struct core *core, const struct effect *effect, uint64_t revision)
 {
-    LIST_EACH(struct feed, feed, &core->feeds.all, all) {
+    LIST_EACH(struct feed, feed, &core->feeds->all, all) {
         const bool is_match = effect->kind == EFFECT_FLUSH
                                   ? space_database(effect->space) == feed->database
-                                  : store_swap_revision(core->shard.store, feed->database) >=
+                                  : store_swap_revision(core->shard->store, feed->database) >=
                                         revision;
-        if (is_match) match_feed(&core->feeds, feed, revision);
+        if (is_match) match_feed(core->feeds, feed, revision);
     }
 }
 
@@ -204,7 +206,7 @@ static bool is_ignored(const struct feed *feed, const struct effect *effect)
 /* Returns the number of feeds examined. */
 static uint32_t match_effect(struct core *core, const struct effect *effect, uint64_t revision)
 {
-    struct feeds *feeds = &core->feeds;
+    struct feeds *feeds = core->feeds;
     uint32_t count = 0;
     if (effect->kind == EFFECT_FLUSH ||
         (effect_is_internal(effect) && slice_equal(effect->key, reserved_databases()))) {
@@ -242,7 +244,7 @@ static uint32_t match_effect(struct core *core, const struct effect *effect, uin
  * and ERR_MORE before it. */
 static enum err scan_entry(struct core *core, const struct record *record, int64_t *budget)
 {
-    struct feeds *feeds = &core->feeds;
+    struct feeds *feeds = core->feeds;
     struct effect_walk walk;
     struct effect effect;
     effect_walk_resume(&walk, record->payload, feeds->position, feeds->ordinal);
@@ -256,7 +258,7 @@ static enum err scan_entry(struct core *core, const struct record *record, int64
                           (effect.flags & EFFECT_FLAG_JOINED) == 0;
         if (feeds->is_whole || --*budget < 0) return ERR_MORE;
         const uint64_t revision = revision_of(record->index, walk.ordinal);
-        *budget -= match_effect(core, &effect, revision) / BUDGET_FEEDS_PER_FEED_UNIT;
+        *budget -= match_effect(core, &effect, revision) / WORK_FEEDS_PER_FEED_UNIT;
         feeds->seen = revision;
     }
 }
@@ -264,7 +266,7 @@ static enum err scan_entry(struct core *core, const struct record *record, int64
 /* Runs the feeds that the last command matched. Returns false if some remain. */
 static bool notify_matched(struct core *core, int64_t *budget)
 {
-    struct feeds *feeds = &core->feeds;
+    struct feeds *feeds = core->feeds;
     while (!list_empty(&feeds->concerned) && *budget > 0) {
         advance(core, LIST_ITEM(feeds->concerned.next, struct feed, busy), budget);
     }
@@ -274,7 +276,7 @@ static bool notify_matched(struct core *core, int64_t *budget)
 /* Handles a log read error in the shared scan: each feed reads on its own and handles the error itself. */
 static void abort_scan(struct core *core)
 {
-    struct feeds *feeds = &core->feeds;
+    struct feeds *feeds = core->feeds;
     LIST_EACH(struct feed, feed, &feeds->all, all) {
         if (feed->state == FEED_RESTS) {
             feed->told = read_revision(feeds, feed);
@@ -282,7 +284,7 @@ static void abort_scan(struct core *core)
             feed->ordinal = 0;
         }
         if (feed->state != FEED_BEHIND) set_state(feeds, feed, FEED_BEHIND);
-        feed->until = store_newest_revision(core->shard.store);
+        feed->until = store_newest_revision(core->shard->store);
     }
     scan_from_now(core);
 }
@@ -290,8 +292,8 @@ static void abort_scan(struct core *core)
 /* Scans the applied entries once for all feeds that are caught up. */
 static void scan_log(struct core *core, int64_t *budget)
 {
-    struct feeds *feeds = &core->feeds;
-    struct store *store = core->shard.store;
+    struct feeds *feeds = core->feeds;
+    struct store *store = core->shard->store;
     const uint64_t applied = store_applied_index(store);
     while (!feeds->is_whole || notify_matched(core, budget)) {
         struct record record;
@@ -319,7 +321,7 @@ static void scan_log(struct core *core, int64_t *budget)
 
 static NOINLINE void run_feeds(struct core *core)
 {
-    struct feeds *feeds = &core->feeds;
+    struct feeds *feeds = core->feeds;
     int64_t budget = FEED_TURN_UNITS;
     uint32_t count = 0;
     /* Split the budget, so that lagging and caught-up feeds do not starve each other. */
@@ -336,7 +338,7 @@ static NOINLINE void run_feeds(struct core *core)
 
 void feeds_turn(struct core *core)
 {
-    if (core->feeds.count > 0) {
+    if (core->feeds->count > 0) {
         run_feeds(core);
     } else {
         scan_from_now(core);
@@ -346,12 +348,12 @@ void feeds_turn(struct core *core)
 void feeds_tick(struct core *core)
 {
     for (uint32_t i = 0; i < FEED_MARKS; i++) {
-        LIST_EACH(struct feed, feed, &core->feeds.marks[i], mark) {
+        LIST_EACH(struct feed, feed, &core->feeds->marks[i], mark) {
             const uint64_t age_ms = core->now_ms - feed->last_message_ms;
             if (age_ms < 1ull << i) break; /* The remaining feeds sent a message more recently. */
             if (age_ms < feed->progress_ms || feed_is_full(core, feed)) continue;
             struct buf *out = feed_message_begin(feed, 3, "kv.progress");
-            const uint64_t revision = read_revision(&core->feeds, feed);
+            const uint64_t revision = read_revision(core->feeds, feed);
             resp_put_int(out,
                          (int64_t)(feed_resume_revision(feed, revision) + feed->revisions.offset));
             feed_message_end(core, feed);
@@ -361,8 +363,8 @@ void feeds_tick(struct core *core)
 
 void feeds_close(struct core *core)
 {
-    store_records_close(core->shard.store, &core->feeds.records);
-    chains_close(&core->feeds.chains);
+    store_records_close(core->shard->store, &core->feeds->records);
+    chains_close(&core->feeds->chains);
 }
 
 void feeds_check(const struct feeds *feeds)
@@ -387,8 +389,8 @@ void feeds_check(const struct feeds *feeds)
 
 uint64_t feeds_lag(const struct core *core)
 {
-    const struct feeds *feeds = &core->feeds;
-    const uint64_t end = store_applied_index(core->shard.store) + 1;
+    const struct feeds *feeds = core->feeds;
+    const uint64_t end = store_applied_index(core->shard->store) + 1;
     uint64_t next = feeds->count > 0 && feeds->next < end ? feeds->next : end;
     LIST_EACH(const struct feed, feed, &feeds->all, all) {
         if (feed->state == FEED_BEHIND && feed->next < next) next = feed->next;

@@ -27,10 +27,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/batch/places.h"
 #include "node/clients/chains.h"
 #include "node/clients/push.h"
 #include "node/clients/span.h"
-#include "node/shard/places.h"
 #include "storage/base/limits.h"
 #include "storage/store_past.h"
 

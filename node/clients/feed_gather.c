@@ -18,7 +18,7 @@
 
 static uint64_t size_limit(struct core *core)
 {
-    return shard_reply_limit(context_shard(core));
+    return shard_reply_limit(core->shard);
 }
 
 static void update_size(struct feed *feed)
@@ -36,7 +36,7 @@ static void release_rows(struct core *core, struct feed *feed)
     update_size(feed);
     if (feed->feeds->gatherer != feed) return;
     feed->feeds->gatherer = NULL;
-    context_wake(core); /* Another feed may be waiting. */
+    core->more = true; /* Another feed may be waiting. */
 }
 
 void feed_gather_close(struct core *core, struct feed *feed)
@@ -62,7 +62,7 @@ enum err feed_gather_begin(struct core *core, struct feed *feed, const struct ef
 {
     struct prewrite prewrite;
     if (feed->gather.commit != 0 || !prewrite_decode(effect->value, &prewrite)) return ERR_CORRUPT;
-    if (may_match(context_shard(core)->store, feed, &prewrite)) {
+    if (may_match(core->shard->store, feed, &prewrite)) {
         feed->gather = (struct feed_gather){
             .commit = revision, .stamp_ms = feed->stamp_ms, .sent = revision - 1};
     } else {

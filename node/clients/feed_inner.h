@@ -8,7 +8,7 @@
 #include "node/clients/token.h"
 #include "node/shard/migration_record.h"
 #include "node/shard/ownership_filter.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 enum feed_state {
     FEED_RESTS, /* The feed has sent all its events up to feeds.seen. */

@@ -1,11 +1,14 @@
 /* feed_tell.c - reads the log for one feed and encodes the matching events as messages. */
 #include "node/clients/feed_inner.h"
-#include "node/core_inner.h"
+#include "node/util/context.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/session/session.h"
+#include "node/shard/memory.h"
 #include "node/shard/ownership.h"
+#include "node/shard/shard.h"
 #include "storage/prewrite.h"
 
 #define WAY_STEPS_MAX                                                                              \
@@ -19,11 +22,11 @@ static void set_reader(struct core *core, struct feed *feed, bool is_reader)
     if (feed->is_reader == is_reader) return;
     feed->is_reader = is_reader;
     if (is_reader) {
-        core->feeds.readers++;
+        core->feeds->readers++;
     } else {
-        core->feeds.readers--;
-        store_records_close(core->shard.store, &feed->records);
-        store_records_close(core->shard.store, &feed->before);
+        core->feeds->readers--;
+        store_records_close(core->shard->store, &feed->records);
+        store_records_close(core->shard->store, &feed->before);
     }
 }
 
@@ -41,10 +44,10 @@ static void close_past(struct feed *feed)
 static bool become_maker(struct core *core, struct feed *feed)
 {
     if (feed->is_builder) return true;
-    feed->wants_builder = core->feeds.makers >= FEED_MAKERS_MAX;
+    feed->wants_builder = core->feeds->makers >= FEED_MAKERS_MAX;
     if (feed->wants_builder) return false;
     feed->is_builder = true;
-    core->feeds.makers++;
+    core->feeds->makers++;
     return true;
 }
 
@@ -52,7 +55,7 @@ static void stop_making(struct core *core, struct feed *feed)
 {
     if (!feed->is_builder) return;
     feed->is_builder = false;
-    core->feeds.makers--;
+    core->feeds->makers--;
     core->more = true; /* Another may. */
 }
 
@@ -88,7 +91,7 @@ void feed_note_message(struct core *core, struct feed *feed)
     feed->last_message_ms = core->now_ms;
     if (feed->progress_ms == 0) return;
     list_remove(&feed->mark);
-    list_append(&core->feeds.marks[63 - __builtin_clzll(feed->progress_ms)], &feed->mark);
+    list_append(&core->feeds->marks[63 - __builtin_clzll(feed->progress_ms)], &feed->mark);
 }
 
 /* ---- messages ---------------------------------------------------------------------------------------------- */
@@ -122,7 +125,7 @@ static enum feed_outcome close_with(struct core *core, struct feed *feed, const 
 /* The name by which its client knows the database stands for other keys now. */
 static bool is_swapped(const struct core *core, const struct feed *feed)
 {
-    return feed->told < store_swap_revision(core->shard.store, feed->database);
+    return feed->told < store_swap_revision(core->shard->store, feed->database);
 }
 
 static enum feed_outcome close_compacted(struct core *core, struct feed *feed)
@@ -133,13 +136,13 @@ static enum feed_outcome close_compacted(struct core *core, struct feed *feed)
                    feed_resume_revision(feed, feed->told) + feed->revisions.offset,
                    is_swapped(core, feed) ? "precedes a SWAPDB" : "is no longer retained",
                    oldest + feed->revisions.offset);
-    core->feeds.compacted++;
+    core->feeds->compacted++;
     return close_with(core, feed, "COMPACTED", text, oldest);
 }
 
 bool feed_has_migrated(struct core *core, const struct feed *feed)
 {
-    struct shard *shard = &core->shard;
+    struct shard *shard = core->shard;
     const struct slice key = buf_slice(&feed->span.from);
     if (shard->ownership == NULL || feed->part != NULL) return false;
     if (feed->is_key ? ownership_is_foreign(shard, feed->database, key)
@@ -152,7 +155,7 @@ bool feed_has_migrated(struct core *core, const struct feed *feed)
 /* Only the new owner knows its oldest revision, and reports it to a client that tries to resume. */
 static enum feed_outcome close_migrated(struct core *core, struct feed *feed)
 {
-    core->feeds.compacted++;
+    core->feeds->compacted++;
     return close_with(core, feed, "COMPACTED",
                       "the keys were moved, split or merged: read them again and start a new watch",
                       feed_resume_revision(feed, feed->told));
@@ -166,10 +169,10 @@ void feed_send(struct core *core, struct feed *feed, uint64_t revision, uint64_t
     resp_put_array(out, count);
     buf_append(out, rows.data, rows.size);
     if (feed->has_time)
-        resp_put_int(out, moment_unix(store_offset(core->shard.store, revision), stamp_ms));
+        resp_put_int(out, moment_unix(store_offset(core->shard->store, revision), stamp_ms));
     feed_message_end(core, feed);
-    core->feeds.messages++;
-    core->feeds.effects += count;
+    core->feeds->messages++;
+    core->feeds->effects += count;
 }
 
 static void tell_rows(struct core *core, struct feed *feed)
@@ -217,8 +220,8 @@ static bool is_handover(const struct feed *feed, const struct effect *effect)
 }
 
 /* Sends @effect as a message of its own if it is a handover, and returns true in that case. */
-static bool pass_handover(struct core *core, struct feed *feed, const struct effect *effect,
-                          uint64_t revision)
+static bool pass_cutover(struct core *core, struct feed *feed, const struct effect *effect,
+                         uint64_t revision)
 {
     if (effect->kind == EFFECT_FLUSH && effect->space == RESERVED_SPACE)
         feed->rewrite_index = revision_index(revision);
@@ -246,13 +249,13 @@ static void put_slots(struct feed *feed)
 static uint64_t offset_of(const struct core *core, const struct feed *feed, struct slice key)
 {
     if (feed->part == NULL || key.size == 0) return feed->revisions.offset;
-    return ownership_revisions(&core->shard, feed->selected, feed->database, key).offset;
+    return ownership_revisions(core->shard, feed->selected, feed->database, key).offset;
 }
 
 /* The value of the only key of feed.past. ERR_NOT_FOUND: it was not there, or no string. */
 static enum err value_in_past(struct core *core, struct feed *feed, struct slice *value)
 {
-    struct shard *shard = &core->shard;
+    struct shard *shard = core->shard;
     struct past_walk walk;
     const struct keydir_entry *entry = NULL;
     enum past_step step = PAST_SKIP;
@@ -282,7 +285,7 @@ static enum err value_in_past(struct core *core, struct feed *feed, struct slice
 static enum err previous_in_files(struct core *core, struct feed *feed, struct slice key,
                                   uint64_t revision, struct slice *value, int64_t *budget)
 {
-    struct store *store = core->shard.store;
+    struct store *store = core->shard->store;
     if (feed->past == NULL) {
         if (revision - 1 < store_oldest_revision(store, feed->database)) return ERR_NOT_FOUND;
         buf_append(&feed->past_from, key.data, key.size);
@@ -316,12 +319,12 @@ static uint64_t revision_before(const struct effect *effect, uint64_t revision)
 static enum err read_before(struct core *core, struct feed *feed, uint64_t index,
                             struct record *record)
 {
-    struct store *store = core->shard.store;
+    struct store *store = core->shard->store;
     struct place place;
     if (!store_records_near(store, index)) {
-        if (!feed->is_reader && core->feeds.readers >= FEED_READERS_MAX) return ERR_AGAIN;
+        if (!feed->is_reader && core->feeds->readers >= FEED_READERS_MAX) return ERR_AGAIN;
         set_reader(core, feed, true);
-        core->feeds.disk_reads++;
+        core->feeds->disk_reads++;
     }
     const enum err err = store_records_read(store, &feed->before, index, index, record, &place);
     return err == OK && record->type != RECORD_COMMAND ? ERR_CORRUPT : err;
@@ -345,16 +348,16 @@ static enum err previous_of(struct core *core, struct feed *feed, struct slice p
         const uint64_t at = feed->search_at;
         const uint64_t index = revision_index(at);
         enum err err = OK;
-        if (index < store_first_index(core->shard.store) || feed->search_steps == WAY_STEPS_MAX) {
+        if (index < store_first_index(core->shard->store) || feed->search_steps == WAY_STEPS_MAX) {
             return previous_in_files(core, feed, effect->key, revision, value, budget);
         }
         if (index != revision_index(revision)) err = read_before(core, feed, index, &record);
         uint64_t steps = 0;
         if (err == OK) {
-            err = places_effect(&core->feeds.places, index, record.payload, (uint32_t)(at & 0xffff),
-                                &before, &steps);
+            err = places_effect(&core->feeds->places, index, record.payload,
+                                (uint32_t)(at & 0xffff), &before, &steps);
         }
-        *budget -= 1 + (int64_t)(steps / BUDGET_SKIPS_PER_FEED_UNIT);
+        *budget -= 1 + (int64_t)(steps / WORK_SKIPS_PER_FEED_UNIT);
         if (err != OK) return err;
         if (before.kind == EFFECT_PUT && effect_type(&before) == KEY_STRING) {
             return unpacking_value(core, &feed->previous, &before, at, value, budget);
@@ -410,7 +413,7 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
         return err;
     }
     const bool has_expiry = effect->kind == EFFECT_PUT || effect->kind == EFFECT_EXPIRE_AT;
-    const int64_t offset_ms = store_offset(core->shard.store, revision);
+    const int64_t offset_ms = store_offset(core->shard->store, revision);
     resp_put_int(rows, has_expiry ? moment_unix(offset_ms, effect->expiry_ms) : -1);
     close_past(feed);
     unpacking_forget(&feed->value);
@@ -447,7 +450,7 @@ static bool is_too_big(const struct core *core, const struct feed *feed)
 {
     const struct config *config = core->config;
     return feed->rows.size + (feed->is_rolled ? feed->gather.rows.size : 0) >
-           shard_reply_limit(&core->shard) + config->max_value_size - 2ull * FEED_PAUSE_SIZE;
+           shard_reply_limit(core->shard) + config->max_value_size - 2ull * FEED_PAUSE_SIZE;
 }
 
 /* Handles the commit point of a large transaction or the end of its roll forward. ERR_MORE: it was handled. */
@@ -489,7 +492,7 @@ static enum err tell_entry(struct core *core, struct feed *feed, const struct re
         if (revision <= feed->told) continue;
         if (prewrite_is_commit(&effect) || prewrite_is_end(&effect))
             return pass_boundary(core, feed, &effect, revision);
-        if (feed->part != NULL && pass_handover(core, feed, &effect, revision)) return ERR_MORE;
+        if (feed->part != NULL && pass_cutover(core, feed, &effect, revision)) return ERR_MORE;
         if (!is_wanted(feed, &effect)) continue;
         if (!change_has_more(&feed->change))
             err = put_row(core, feed, record->payload, &effect, revision, budget);
@@ -522,14 +525,14 @@ static enum feed_outcome fail(struct core *core, struct feed *feed, enum err err
 /* The entry that is next. ERR_AGAIN: it is being read, or others read already. */
 static enum err read_next(struct core *core, struct feed *feed, struct record *record)
 {
-    struct store *store = core->shard.store;
+    struct store *store = core->shard->store;
     struct place place;
     if (!store_records_near(store, feed->next) && !feed->is_reader) {
         if (feed->next < store_first_index(store)) return ERR_NOT_FOUND;
-        if (core->feeds.readers >= FEED_READERS_MAX) return ERR_AGAIN;
+        if (core->feeds->readers >= FEED_READERS_MAX) return ERR_AGAIN;
         set_reader(core, feed, true);
     }
-    if (feed->is_reader) core->feeds.disk_reads++;
+    if (feed->is_reader) core->feeds->disk_reads++;
     return store_records_read(store, &feed->records, feed->next, store_applied_index(store), record,
                               &place);
 }
@@ -549,7 +552,7 @@ static void pause_feed(struct core *core, struct feed *feed)
 {
     close_past(feed);
     if (feed->is_builder) begin_anew(core, feed);
-    if (core->feeds.gatherer == feed) feed_gather_restart(core, feed);
+    if (core->feeds->gatherer == feed) feed_gather_restart(core, feed);
     if (!store_records_waits(&feed->records)) set_reader(core, feed, false);
 }
 
@@ -578,7 +581,7 @@ static enum err send_next(struct core *core, struct feed *feed, int64_t *budget)
 
 enum feed_outcome feed_run(struct core *core, struct feed *feed, int64_t *budget)
 {
-    const uint64_t applied = store_applied_index(core->shard.store);
+    const uint64_t applied = store_applied_index(core->shard->store);
     while (feed->told < feed->until || feed->gather.is_complete) {
         if (feed->next > applied) return OUTCOME_WAITS; /* This node reopened an older state. */
         if (must_pause(core, feed)) {

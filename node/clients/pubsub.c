@@ -1,7 +1,11 @@
 /* pubsub.c - channels, patterns and who listens to them; messages are in pubsub_queue.c. */
 #include "node/clients/pubsub_inner.h"
-#include "node/core_inner.h"
+#include "node/util/context.h"
 
+#include "node/session/session.h"
+#include "node/session/sessions.h"
+#include "node/session/user.h"
+#include "node/shard/shard.h"
 #include "node/util/glob.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
@@ -14,7 +18,7 @@ STATIC_CHECK(sizeof(struct subscription) <= PUBSUB_SUBSCRIPTION_SIZE, "it is acc
 
 struct pubsub *pubsub_of(const struct core *core)
 {
-    return (struct pubsub *)&core->pubsub;
+    return (struct pubsub *)core->pubsub;
 }
 
 void pubsub_init(struct pubsub *pubsub, uint32_t events)
@@ -31,8 +35,8 @@ static void drop(struct pubsub *pubsub, struct channel *channel);
 
 void pubsub_close(struct core *core)
 {
-    struct pubsub *pubsub = &core->pubsub;
-    store_records_close(core->shard.store, &pubsub->records);
+    struct pubsub *pubsub = core->pubsub;
+    store_records_close(core->shard->store, &pubsub->records);
     pubsub_drop_queue(core);
     pubsub_peers_close(pubsub);
     while (!list_empty(&pubsub->closed)) pubsub_reap(core);
@@ -149,7 +153,7 @@ static struct subscriber *subscriber_of(struct push *push)
 const char *pubsub_add(struct core *core, struct push *push, struct slice name,
                        enum pubsub_kind kind)
 {
-    struct pubsub *pubsub = &core->pubsub;
+    struct pubsub *pubsub = core->pubsub;
     if (name.size > pubsub_name_size_max(kind))
         return "TOOBIG a channel name must not exceed 4096 bytes, or a pattern 1024";
     struct channel *channel = pubsub_find(pubsub, name, kind);
@@ -199,15 +203,15 @@ static void end(struct pubsub *pubsub, struct subscription *one)
 
 void pubsub_remove(struct core *core, struct push *push, struct slice name, enum pubsub_kind kind)
 {
-    struct subscription *one = find_own(push, pubsub_find(&core->pubsub, name, kind));
+    struct subscription *one = find_own(push, pubsub_find(core->pubsub, name, kind));
     if (one == NULL) return;
     push->counts[kind]--;
-    end(&core->pubsub, one);
+    end(core->pubsub, one);
 }
 
 void pubsub_hold_replies(struct core *core, struct session *session)
 {
-    const struct pubsub *pubsub = &core->pubsub;
+    const struct pubsub *pubsub = core->pubsub;
     const bool is_confirmed = pubsub->confirmed_sequence == pubsub->sequence;
     session_add_wait(
         session, (struct session_wait){.change = is_confirmed ? 0 : (uint32_t)pubsub->sequence});
@@ -229,10 +233,10 @@ static bool confirm_waits(const struct session *session, uint32_t change)
 
 void pubsub_release_replies(struct core *core)
 {
-    const uint32_t confirmed = (uint32_t)core->pubsub.confirmed_sequence;
-    LIST_EACH(struct session, session, &core->waiting, waiting) {
+    const uint32_t confirmed = (uint32_t)core->pubsub->confirmed_sequence;
+    LIST_EACH(struct session, session, &core->sessions->waiting, waiting) {
         if (session_is_proxy(session) || !confirm_waits(session, confirmed)) continue;
-        if (!session_release(session, core->shard.retired_seen, core->shard.confirmed_seen))
+        if (!session_release(session, core->shard->retired_seen, core->shard->confirmed_seen))
             continue;
         if (session->wait_count == 0) list_remove(&session->waiting);
         sessions_mark_dirty(core, session);
@@ -266,7 +270,7 @@ static void reap(struct core *core, struct subscriber *subscriber, uint32_t *lef
         LIST_EACH(struct subscription, one, &subscriber->subscriptions[kind], of_session) {
             if (*left == 0) return;
             --*left;
-            end(&core->pubsub, one);
+            end(core->pubsub, one);
         }
     }
     list_remove(&subscriber->closed);
@@ -276,7 +280,7 @@ static void reap(struct core *core, struct subscriber *subscriber, uint32_t *lef
 void pubsub_reap(struct core *core)
 {
     uint32_t left = REAP_COUNT;
-    LIST_EACH(struct subscriber, subscriber, &core->pubsub.closed, closed) {
+    LIST_EACH(struct subscriber, subscriber, &core->pubsub->closed, closed) {
         reap(core, subscriber, &left);
         core->more = true;
         if (left == 0) return;
@@ -291,10 +295,10 @@ void pubsub_drop_all(struct core *core, struct push *push)
     subscriber->push = NULL;
     push->subscriber = NULL;
     memset(push->counts, 0, sizeof push->counts);
-    list_append(&core->pubsub.closed, &subscriber->closed);
+    list_append(&core->pubsub->closed, &subscriber->closed);
     reap(core, subscriber, &left);
-    if (left == 0) core->pubsub.is_due = true;
-    if (core->pubsub.is_due) core->more = true;
+    if (left == 0) core->pubsub->is_due = true;
+    if (core->pubsub->is_due) core->more = true;
 }
 
 /* ---- what there is ------------------------------------------------------------------------------------------- */
@@ -303,14 +307,14 @@ static uint64_t count_for(const struct core *core, const struct session *session
                           const struct channel *channel)
 {
     if (channel == NULL) return 0;
-    if (session->face == CORE_FACE_CLUSTER) return channel->count;
-    return channel->count + pubsub_sync_count(&core->pubsub, channel);
+    if (session->mode == CLIENT_MODE_CLUSTER) return channel->count;
+    return channel->count + pubsub_sync_count(core->pubsub, channel);
 }
 
 uint64_t pubsub_listeners(const struct core *core, const struct session *session, struct slice name,
                           enum pubsub_kind kind)
 {
-    return count_for(core, session, pubsub_find(&core->pubsub, name, kind));
+    return count_for(core, session, pubsub_find(core->pubsub, name, kind));
 }
 
 uint64_t pubsub_receivers(const struct core *core, const struct session *session,
@@ -319,7 +323,7 @@ uint64_t pubsub_receivers(const struct core *core, const struct session *session
     const struct slice channel = message->channel;
     uint64_t count = pubsub_listeners(core, session, channel, message->kind);
     if (message->kind == PUBSUB_SHARD) return count;
-    const struct span *at = spans_first(&core->pubsub.patterns, channel);
+    const struct span *at = spans_first(&core->pubsub->patterns, channel);
     for (; at != NULL && *steps < steps_max; at = spans_next(at, channel)) {
         const struct channel *pattern = pubsub_pattern_of(at);
         if (glob_match_counting(pattern->name, channel, steps))
@@ -330,9 +334,9 @@ uint64_t pubsub_receivers(const struct core *core, const struct session *session
 
 uint64_t pubsub_pattern_count(const struct core *core, const struct session *session)
 {
-    const struct pubsub *pubsub = &core->pubsub;
+    const struct pubsub *pubsub = core->pubsub;
     uint64_t count = 0;
-    if (session->face == CORE_FACE_CLUSTER || pubsub->live_places == 0)
+    if (session->mode == CLIENT_MODE_CLUSTER || pubsub->live_places == 0)
         return pubsub->counts[PUBSUB_PATTERN];
     LIST_EACH(const struct channel, pattern, &pubsub->all[PUBSUB_PATTERN], of_kind) {
         if (count_for(core, session, pattern) > 0) count++;
@@ -345,7 +349,7 @@ bool pubsub_list(const struct core *core, const struct session *session, enum pu
 {
     uint64_t steps = 0;
     *count = 0;
-    LIST_EACH(const struct channel, channel, &core->pubsub.all[kind], of_kind) {
+    LIST_EACH(const struct channel, channel, &core->pubsub->all[kind], of_kind) {
         if (steps > LIST_STEPS_MAX) return false;
         if (count_for(core, session, channel) == 0) continue;
         if (!user_sees_channel(session->user, channel->name, false)) continue;

@@ -27,6 +27,7 @@ struct pubsub_message {
 };
 
 struct pubsub {
+    uint64_t announced_leader;     /* The last one published on +switch-master; 0: none yet. */
     bool is_due;                   /* There may be work for the peers, or cleanup. */
     struct hashtable channels;     /* struct channel, by name */
     struct list all[PUBSUB_KINDS]; /* The same, by kind. */

@@ -1,13 +1,14 @@
 /* pubsub_notify.c - keyspace notifications: what applied entries did, as messages on channels with Redis' names. */
 #include "node/clients/pubsub.h"
-#include "node/core_inner.h"
+#include "node/clients/pubsub_shards.h"
 #include "node/setup/config.h"
 #include "node/setup/config_events.h"
 #include "node/shard/ownership_filter.h"
+#include "node/shard/shard.h"
 #include "node/types/type.h"
-#include "storage/effect.h"
-#include "storage/metadata.h"
-#include "node/clients/pubsub_shards.h"
+#include "node/util/context.h"
+#include "storage/format/effect.h"
+#include "storage/format/metadata.h"
 
 #define TURN_EFFECTS_MAX 2000 /* looked at in one turn */
 
@@ -30,7 +31,7 @@ static uint32_t name_of(const struct pubsub *pubsub, uint32_t stored)
 
 void pubsub_notify_event(struct core *core, const struct pubsub_event *event)
 {
-    const uint32_t events = core->pubsub.events;
+    const uint32_t events = core->pubsub->events;
     if ((events & event->class) == 0) return;
     if ((events & CONFIG_EVENT_KEYSPACE) != 0)
         publish(core, PUBSUB_KEYSPACE, event->database, event->key, event->name);
@@ -43,10 +44,10 @@ static void tell(struct core *core, uint32_t class, const char *name, const stru
     if ((pubsub_notify_classes(core) & class) == 0) return;
     const struct pubsub_event event = {
         .class = class,
-        .database = (uint8_t)name_of(&core->pubsub, space_database(effect->space)),
+        .database = (uint8_t)name_of(core->pubsub, space_database(effect->space)),
         .name = slice_text(name),
         .key = effect->key};
-    if (core->shard.id == 0) {
+    if (core->shard->id == 0) {
         pubsub_notify_event(core, &event);
     } else {
         pubsub_shards_add_event(core, &event);
@@ -107,7 +108,7 @@ static void tell_effect(struct core *core, const struct effect *effect)
     if (space_has_elements(effect->space)) return;
     if (effect_is_internal(effect)) {
         if (slice_equal(effect->key, reserved_databases()) && effect->value.size == SPACE_DATABASES)
-            note_names(&core->pubsub, effect->value.data);
+            note_names(core->pubsub, effect->value.data);
         return;
     }
     switch (effect->kind) {
@@ -122,9 +123,9 @@ static void tell_effect(struct core *core, const struct effect *effect)
 
 uint32_t pubsub_notify_classes(struct core *core)
 {
-    const struct pubsub *pubsub = &core->pubsub;
+    const struct pubsub *pubsub = core->pubsub;
     const uint32_t ways = CONFIG_EVENT_KEYSPACE | CONFIG_EVENT_KEYEVENT;
-    if (core->shard.id != 0) return pubsub_shards_classes(core);
+    if (core->shard->id != 0) return pubsub_shards_classes(core);
     return (pubsub->events & ways) != 0 && pubsub->subscription_count > 0 ? pubsub->events & ~ways
                                                                           : 0;
 }
@@ -132,13 +133,13 @@ uint32_t pubsub_notify_classes(struct core *core)
 /* One entry. False: the turn has done enough. */
 static bool tell_entry(struct core *core, const struct record *record, int64_t *budget)
 {
-    struct pubsub *pubsub = &core->pubsub;
+    struct pubsub *pubsub = core->pubsub;
     struct effect_walk walk;
     struct effect effect;
     if (record->type != RECORD_COMMAND) return true;
     effect_walk_resume(&walk, record->payload, pubsub->position, pubsub->ordinal);
     while (effect_walk_next(&walk, &effect) == OK) {
-        if (!ownership_hides(&core->shard, &effect, record->index)) tell_effect(core, &effect);
+        if (!ownership_hides(core->shard, &effect, record->index)) tell_effect(core, &effect);
         if (--*budget > 0 && list_empty(&pubsub->queue)) continue;
         pubsub->position = walk.position;
         pubsub->ordinal = walk.ordinal + 1;
@@ -150,8 +151,8 @@ static bool tell_entry(struct core *core, const struct record *record, int64_t *
 /* Publishes keyspace notifications for the entries up to @applied. */
 static NOINLINE void notify(struct core *core, uint64_t applied)
 {
-    struct pubsub *pubsub = &core->pubsub;
-    struct store *store = core->shard.store;
+    struct pubsub *pubsub = core->pubsub;
+    struct store *store = core->shard->store;
     int64_t budget = TURN_EFFECTS_MAX;
     if (!list_empty(&pubsub->queue)) return; /* The next turn comes at once. */
     for (; pubsub->next <= applied; pubsub->next++, pubsub->ordinal = 0) {
@@ -174,10 +175,10 @@ static NOINLINE void notify(struct core *core, uint64_t applied)
 
 void pubsub_turn(struct core *core)
 {
-    struct pubsub *pubsub = &core->pubsub;
-    struct store *store = core->shard.store;
+    struct pubsub *pubsub = core->pubsub;
+    struct store *store = core->shard->store;
     const uint64_t applied = store_applied_index(store);
-    if (pubsub->is_due || core->shard.outbox.sealed > 0 || !list_empty(&pubsub->queue))
+    if (pubsub->is_due || core->shard->outbox.sealed > 0 || !list_empty(&pubsub->queue))
         pubsub_work(core);
     if (pubsub_notify_classes(core) == 0 || pubsub->next == 0 || pubsub->next > applied + 1) {
         pubsub->next = applied + 1; /* From now on; also after a start from an older state. */
@@ -186,5 +187,5 @@ void pubsub_turn(struct core *core)
         return;
     }
     notify(core, applied);
-    if (core->shard.id != 0) pubsub_shards_send_events(core);
+    if (core->shard->id != 0) pubsub_shards_send_events(core);
 }

@@ -29,12 +29,12 @@ static uint64_t cost_of(const struct pubsub_message *message)
 
 static struct peer *peer_at(const struct core *core, uint32_t place)
 {
-    return &context_peers(core)->list[place];
+    return &core->peers->list[place];
 }
 
 static bool is_current(const struct core *core, const struct peer *peer)
 {
-    return peer->level >= WIRE_LEVEL_LARGE && context_peers(core)->self_level >= WIRE_LEVEL_LARGE;
+    return peer->level >= WIRE_LEVEL_LARGE && core->peers->self_level >= WIRE_LEVEL_LARGE;
 }
 
 /* ---- connections ------------------------------------------------------------------------------------------- */
@@ -81,14 +81,14 @@ static struct pubsub_sender *sender_at(struct core *core, uint32_t place)
         peer->link_count == sender->link_count && is_current(core, peer))
         return sender;
     close_sender(pubsub_of(core), sender);
-    context_wake(core);
+    core->more = true;
     return NULL;
 }
 
 void pubsub_peer_up(struct core *core, struct peer *peer)
 {
     struct pubsub *pubsub = pubsub_of(core);
-    const struct peers *peers = context_peers(core);
+    const struct peers *peers = core->peers;
     const uint32_t place = (uint32_t)(peer - peers->list);
     struct pubsub_sender *sender = &pubsub->senders[place];
     close_sender(pubsub, sender);
@@ -114,7 +114,7 @@ static void close_receiver(struct pubsub *pubsub, uint32_t place)
 
 void pubsub_peer_lost(struct core *core, uint64_t node_id)
 {
-    struct peers *peers = context_peers(core);
+    struct peers *peers = core->peers;
     const struct peer *peer = peers_find(peers, node_id);
     if (peer != NULL) close_receiver(pubsub_of(core), (uint32_t)(peer - peers->list));
 }
@@ -122,8 +122,8 @@ void pubsub_peer_lost(struct core *core, uint64_t node_id)
 void pubsub_tick(struct core *core)
 {
     struct pubsub *pubsub = pubsub_of(core);
-    const uint64_t now_ms = context_now_ms(core);
-    for (uint32_t place = 0; place < context_peers(core)->count; place++) {
+    const uint64_t now_ms = core->now_ms;
+    for (uint32_t place = 0; place < core->peers->count; place++) {
         struct pubsub_receiver *receiver = &pubsub->receivers[place];
         const struct peer *peer = peer_at(core, place);
         (void)sender_at(core, place); /* It closes a stale sender. */
@@ -145,7 +145,7 @@ struct buf *pubsub_frame_begin(struct core *core, uint32_t place, uint8_t type, 
 {
     struct peer *peer = peer_at(core, place);
     if (peer_queued(peer) >= QUEUED_SIZE_MAX) return NULL;
-    struct buf *body = peer_frame_begin(context_peers(core), peer, type, start);
+    struct buf *body = peer_frame_begin(core->peers, peer, type, start);
     if (body != NULL) buf_u64(body, pubsub_of(core)->senders[place].stream);
     return body;
 }
@@ -184,16 +184,15 @@ static void begin_fragments(struct core *core, uint32_t place, const struct pubs
     struct buf head = {0};
     buf_u64(&head, sender->stream);
     put_address(&head, message);
-    sender->is_fragmenting = peer_send_asked(context_peers(core), peer_at(core, place),
-                                             WIRE_MESSAGE, buf_slice(&head), message->text.size,
-                                             sender->stream);
+    sender->is_fragmenting = peer_send_asked(core->peers, peer_at(core, place), WIRE_MESSAGE,
+                                             buf_slice(&head), message->text.size, sender->stream);
     if (sender->is_fragmenting) sender->sent_cost += cost_of(message);
     buf_close(&head);
 }
 
 static void note_progress(const struct core *core, struct pubsub_sender *sender)
 {
-    sender->progress_ms = context_now_ms(core);
+    sender->progress_ms = core->now_ms;
     sender->is_stalled = false;
 }
 
@@ -201,7 +200,7 @@ void pubsub_supply_fragment(struct core *core, struct peer *peer,
                             const struct fragment_piece *piece)
 {
     struct pubsub *pubsub = pubsub_of(core);
-    struct peers *peers = context_peers(core);
+    struct peers *peers = core->peers;
     struct pubsub_sender *sender = &pubsub->senders[peer - peers->list];
     if (sender->stream != piece->token) {
         peer_lane_drop(peers, peer, WIRE_MESSAGE);
@@ -214,7 +213,7 @@ void pubsub_supply_fragment(struct core *core, struct peer *peer,
     note_progress(core, sender);
     if (!is_last) return;
     pop(pubsub, sender);
-    context_wake(core); /* The next message may follow, and publishers may continue. */
+    core->more = true; /* The next message may follow, and publishers may continue. */
 }
 
 static void send_backlog(struct core *core, uint32_t place)
@@ -230,11 +229,11 @@ static void send_backlog(struct core *core, uint32_t place)
         if (!send_whole(core, place, message)) break;
         pop(pubsub, sender);
         note_progress(core, sender);
-        context_wake(core);
+        core->more = true;
     }
     if (sender->count == 0 || sender->is_stalled) return;
-    sender->is_stalled = context_now_ms(core) - sender->progress_ms >= PUBSUB_STALL_MS;
-    if (sender->is_stalled) context_wake(core);
+    sender->is_stalled = core->now_ms - sender->progress_ms >= PUBSUB_STALL_MS;
+    if (sender->is_stalled) core->more = true;
 }
 
 static struct outgoing *copy_message(struct pubsub *pubsub, const struct pubsub_message *message)
@@ -274,7 +273,7 @@ static bool send_legacy(struct core *core, struct peer *peer, const struct pubsu
     if (message->kind == PUBSUB_SHARD) return true; /* It has no such subscribers. */
     if (message->channel.size + message->text.size > PUBLISH_LEGACY_SIZE_MAX) return false;
     if (peer_queued(peer) >= PUBLISH_QUEUE_SIZE) return false;
-    struct buf *body = peer_frame_begin(context_peers(core), peer, WIRE_PUBLISH, &start);
+    struct buf *body = peer_frame_begin(core->peers, peer, WIRE_PUBLISH, &start);
     if (body == NULL) return false;
     buf_u32(body, (uint32_t)message->channel.size);
     buf_u32(body, (uint32_t)message->text.size);
@@ -286,15 +285,14 @@ static bool send_legacy(struct core *core, struct peer *peer, const struct pubsu
 void pubsub_send(struct core *core, const struct pubsub_message *message)
 {
     struct pubsub *pubsub = pubsub_of(core);
-    struct peers *peers = context_peers(core);
+    struct peers *peers = core->peers;
     struct outgoing *outgoing = NULL;
     for (uint32_t place = 0; place < peers->count; place++) {
         if (!peer_exists(&peers->list[place])) continue;
         struct pubsub_sender *sender = sender_at(core, place);
         if (sender == NULL) {
             if (!send_legacy(core, &peers->list[place], message)) pubsub->dropped++;
-        } else if (sender->is_stalled &&
-                   sender->backlog_size >= context_config(core)->max_inflight_size) {
+        } else if (sender->is_stalled && sender->backlog_size >= core->config->max_inflight_size) {
             pubsub->dropped++;
         } else if (sender->count > 0 || is_large(message) || !has_credit(sender) ||
                    !send_whole(core, place, message)) {
@@ -308,7 +306,7 @@ bool pubsub_has_backlog(const struct core *core)
 {
     const struct pubsub *pubsub = pubsub_of(core);
     if (pubsub->backlog_size == 0) return false;
-    const uint64_t size_max = context_config(core)->max_inflight_size / 2;
+    const uint64_t size_max = core->config->max_inflight_size / 2;
     for (uint32_t place = 0; place < PEERS_MAX; place++) {
         const struct pubsub_sender *sender = &pubsub->senders[place];
         if (!sender->is_stalled && sender->backlog_size >= size_max) return true;
@@ -331,7 +329,7 @@ void pubsub_acknowledge(struct core *core, uint32_t place)
     struct peer *peer = peer_at(core, place);
     /* If there is no connection, pubsub_peer_up() sends it. */
     if (!peer->is_connected ||
-        peer_send(context_peers(core), peer, WIRE_PUBSUB_ACK, slice_of(body, sizeof body)))
+        peer_send(core->peers, peer, WIRE_PUBSUB_ACK, slice_of(body, sizeof body)))
         receiver->acked_cost = cost;
 }
 
@@ -393,7 +391,7 @@ static enum err receive_legacy(struct core *core, struct reader *reader)
 enum err pubsub_receive(struct core *core, const struct wire_frame *frame)
 {
     struct pubsub *pubsub = pubsub_of(core);
-    struct peers *peers = context_peers(core);
+    struct peers *peers = core->peers;
     struct reader reader = reader_of(frame->body);
     if (frame->type == WIRE_PUBLISH) return receive_legacy(core, &reader);
     const struct peer *peer = peers_find(peers, frame->from);
@@ -405,7 +403,7 @@ enum err pubsub_receive(struct core *core, const struct wire_frame *frame)
     if (receiver->stream != stream) close_receiver(pubsub, place);
     receiver->stream = stream;
     receiver->node_id = frame->from;
-    receiver->heard_ms = context_now_ms(core);
+    receiver->heard_ms = core->now_ms;
     pubsub->live_places |= 1u << place;
     if (frame->type == WIRE_MESSAGE) return receive_message(core, place, &reader, frame->owner);
     return pubsub_sync_receive(core, place, &reader);
@@ -415,7 +413,7 @@ bool pubsub_peers_turn(struct core *core)
 {
     struct pubsub *pubsub = pubsub_of(core);
     bool owes_ack = false;
-    for (uint32_t place = 0; place < context_peers(core)->count; place++) {
+    for (uint32_t place = 0; place < core->peers->count; place++) {
         const struct pubsub_receiver *receiver = &pubsub->receivers[place];
         if (sender_at(core, place) != NULL) send_backlog(core, place);
         if (receiver->cost - receiver->acked_cost < ACK_COST) continue;

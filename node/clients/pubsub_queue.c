@@ -5,12 +5,16 @@
  * published it waits for its answer, other nodes get no credit while the queue is full, and notifications are
  * not made before it is empty: so neither a turn nor the queue is ever long. */
 #include "node/clients/pubsub_inner.h"
-#include "node/core_inner.h"
+#include "node/util/context.h"
 
+#include "node/clients/pubsub_shards.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
+#include "node/session/user.h"
+#include "node/shard/shard.h"
 #include "node/util/glob.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "node/clients/pubsub_shards.h"
 
 #define TURN_WORK_MIN 512u /* deliveries in a turn however much it has done already */
 #define PACED_SIZE_MIN (4u * KIB)
@@ -78,7 +82,7 @@ static struct push_text *make_text(struct core *core, const struct message *mess
 {
     static const char *const names[] = {
         [PUBSUB_CHANNEL] = "message", [PUBSUB_PATTERN] = "pmessage", [PUBSUB_SHARD] = "smessage"};
-    const struct channel *channel = core->pubsub.telling;
+    const struct channel *channel = core->pubsub->telling;
     struct buf head = {0};
     resp_put_push(&head, channel->kind == PUBSUB_PATTERN ? 4 : 3, protocol);
     resp_put_text(&head, names[channel->kind]);
@@ -136,7 +140,7 @@ static void tell_one(struct core *core, struct push *push, struct message *messa
     const uint64_t size = (*text)->size;
     if (size > OUTPUT_LIMIT_LARGE_SIZE ||
         (size > PACED_SIZE_MIN &&
-         size * core->pubsub.telling->count > output_limit_max(core) / 2)) {
+         size * core->pubsub->telling->count > output_limit_max(core) / 2)) {
         push_send_large(core, push, *text);
     } else {
         push_send(core, push, *text);
@@ -155,7 +159,7 @@ static void drop_texts(struct core *core, struct message *message)
 /* Goes on with the subscribers of one channel or pattern. False: @left is used up. */
 static bool deliver(struct core *core, struct message *message, int64_t *left)
 {
-    struct pubsub *pubsub = &core->pubsub;
+    struct pubsub *pubsub = core->pubsub;
     while (pubsub->next_subscriber != &pubsub->telling->subscribers) {
         const struct subscription *one = LIST_ITEM(pubsub->next_subscriber, struct subscription,
                                                    of_channel);
@@ -165,9 +169,9 @@ static bool deliver(struct core *core, struct message *message, int64_t *left)
         struct push *push = one->subscriber->push;
         if (push == NULL || push->session->closing || one->serial > message->serial) continue;
         uint64_t steps = 0;
-        const bool is_told = is_for(message, push->session, &steps);
-        *left -= (int64_t)(steps / BUDGET_STEPS_PER_UNIT);
-        if (!is_told) continue;
+        const bool is_known = is_for(message, push->session, &steps);
+        *left -= (int64_t)(steps / WORK_STEPS_PER_UNIT);
+        if (!is_known) continue;
         tell_one(core, push, message);
         *left -= (int64_t)(message->text.size / KIB);
         message->count++;
@@ -179,7 +183,7 @@ static bool deliver(struct core *core, struct message *message, int64_t *left)
 /* Goes on with @message. False: @left is used up. */
 static bool tell_some(struct core *core, struct message *message, int64_t *left)
 {
-    struct pubsub *pubsub = &core->pubsub;
+    struct pubsub *pubsub = core->pubsub;
     uint64_t steps = 0;
     if (!message->is_begun) begin(pubsub, message);
     for (;;) {
@@ -197,8 +201,8 @@ static bool tell_some(struct core *core, struct message *message, int64_t *left)
         } else if (glob_match_counting(pattern->name, message->channel, &steps)) {
             visit(pubsub, message, pattern);
         }
-        *left -= (int64_t)(steps / BUDGET_STEPS_PER_UNIT);
-        steps %= BUDGET_STEPS_PER_UNIT;
+        *left -= (int64_t)(steps / WORK_STEPS_PER_UNIT);
+        steps %= WORK_STEPS_PER_UNIT;
     }
 }
 
@@ -224,7 +228,7 @@ static void append(struct pubsub *pubsub, const struct message *message, struct 
 
 static void forget(struct core *core, struct message *message)
 {
-    struct pubsub *pubsub = &core->pubsub;
+    struct pubsub *pubsub = core->pubsub;
     drop_texts(core, message);
     list_remove(&message->all);
     pubsub->queue_size -= sizeof *message + message->bytes.size;
@@ -234,7 +238,7 @@ static void forget(struct core *core, struct message *message)
 
 void pubsub_drop_queue(struct core *core)
 {
-    struct pubsub *pubsub = &core->pubsub;
+    struct pubsub *pubsub = core->pubsub;
     pubsub->next_pattern = NULL;
     tell_channel(pubsub, NULL);
     while (!list_empty(&pubsub->queue)) {
@@ -245,18 +249,18 @@ void pubsub_drop_queue(struct core *core)
 /* True: all was told. False: the rest follows. */
 static bool tell(struct core *core, struct message *message, struct buf *owner)
 {
-    struct pubsub *pubsub = &core->pubsub;
+    struct pubsub *pubsub = core->pubsub;
     const uint64_t count = message->counts_remote ? pubsub->channels.count
                                                   : pubsub->subscription_count;
     if (count == 0 && list_empty(&pubsub->queue)) return true;
     message->number = ++pubsub->last_number;
     message->serial = pubsub->serial;
     if (list_empty(&pubsub->queue)) {
-        int64_t left = budget_pubsub_left(&core->shard.budget);
+        int64_t left = work_pubsub_left(&core->shard->work);
         const int64_t given = left;
-        const bool is_told = tell_some(core, message, &left);
-        budget_charge_pubsub(&core->shard.budget, (uint64_t)(given - left));
-        if (is_told) return true;
+        const bool is_known = tell_some(core, message, &left);
+        work_charge_pubsub(&core->shard->work, (uint64_t)(given - left));
+        if (is_known) return true;
     }
     append(pubsub, message, owner);
     core->more = true;
@@ -279,21 +283,21 @@ static void answer(struct core *core, const struct message *message)
 {
     struct session *session = message->session == 0 ? NULL : sessions_find(core, message->session);
     if (session == NULL || session->head.publish.number != message->number) return;
-    session->head.publish.is_told = true;
+    session->head.publish.is_delivered = true;
     session->head.publish.count = message->count;
     sessions_mark_ready(core, session);
 }
 
 static bool is_full(struct core *core)
 {
-    if (core->shard.id != 0) return pubsub_shards_is_full(core);
-    return core->pubsub.queue_size >= PUBLISH_QUEUE_SIZE || pubsub_has_backlog(core);
+    if (core->shard->id != 0) return pubsub_shards_is_full(core);
+    return core->pubsub->queue_size >= PUBLISH_QUEUE_SIZE || pubsub_has_backlog(core);
 }
 
 /* What scripts have published goes out with their replies. Returns false if some of that is left. */
 static bool take_outbox(struct core *core)
 {
-    struct shard *shard = &core->shard;
+    struct shard *shard = core->shard;
     struct outbox_message next;
     uint64_t count = 0;
     while (!is_full(core)) {
@@ -304,7 +308,7 @@ static bool take_outbox(struct core *core)
                                                .channel = next.channel,
                                                .text = next.text};
         (void)pubsub_publish(core, NULL, &message, &count); /* In its time. */
-        if (budget_pubsub_left(&shard->budget) > 0) continue;
+        if (work_pubsub_left(&shard->work) > 0) continue;
         core->more = true;
         break;
     }
@@ -313,8 +317,8 @@ static bool take_outbox(struct core *core)
 
 static void take_queue(struct core *core)
 {
-    struct pubsub *pubsub = &core->pubsub;
-    int64_t left = budget_pubsub_left(&core->shard.budget);
+    struct pubsub *pubsub = core->pubsub;
+    int64_t left = work_pubsub_left(&core->shard->work);
     if (left < TURN_WORK_MIN) left = TURN_WORK_MIN;
     const int64_t given = left;
     while (!list_empty(&pubsub->queue)) {
@@ -323,14 +327,14 @@ static void take_queue(struct core *core)
         answer(core, message);
         forget(core, message);
     }
-    budget_charge_pubsub(&core->shard.budget, (uint64_t)(given - left));
+    work_charge_pubsub(&core->shard->work, (uint64_t)(given - left));
     core->more = true; /* The rest, or who waited for an answer. */
 }
 
 NOINLINE void pubsub_work(struct core *core)
 {
-    struct pubsub *pubsub = &core->pubsub;
-    if (core->shard.outbox.sealed > 0) (void)take_outbox(core); /* The rest follows later. */
+    struct pubsub *pubsub = core->pubsub;
+    if (core->shard->outbox.sealed > 0) (void)take_outbox(core); /* The rest follows later. */
     if (!list_empty(&pubsub->queue)) take_queue(core);
     if (!pubsub->is_due) return;
     pubsub_reap(core);
@@ -343,7 +347,7 @@ NOINLINE void pubsub_work(struct core *core)
 
 bool pubsub_must_wait(struct core *core, const struct session *session)
 {
-    const struct outbox *outbox = &core->shard.outbox;
+    const struct outbox *outbox = &core->shard->outbox;
     if (outbox->start == outbox->sealed) return is_full(core);
     if (!take_outbox(core)) return true;
     /* The rest is not committed, and may come from a script that this client has pipelined. */
@@ -358,26 +362,26 @@ bool pubsub_publish(struct core *core, struct session *session,
                               .text = published->text,
                               .session = session != NULL ? session->id : 0,
                               .counts_remote = session != NULL &&
-                                               session->face != CORE_FACE_CLUSTER};
+                                               session->mode != CLIENT_MODE_CLUSTER};
     CHECK(message.text.size <= VALUE_SIZE_MAX);
-    if (core->shard.id != 0) {
+    if (core->shard->id != 0) {
         pubsub_shards_publish(core, published);
         *count = 0;
         return true;
     }
-    core->pubsub.published++;
-    budget_charge_pubsub(&core->shard.budget, 1 + message.text.size / KIB);
+    core->pubsub->published++;
+    work_charge_pubsub(&core->shard->work, 1 + message.text.size / KIB);
     pubsub_send(core, published);
-    const bool is_told = tell(core, &message, NULL);
+    const bool is_known = tell(core, &message, NULL);
     *count = message.count;
-    if (!is_told && session != NULL) session->head.publish.number = message.number;
-    return is_told;
+    if (!is_known && session != NULL) session->head.publish.number = message.number;
+    return is_known;
 }
 
 void pubsub_deliver(struct core *core, const struct pubsub_message *received, struct buf *owner)
 {
     struct message message = {
         .kind = received->kind, .channel = received->channel, .text = received->text};
-    core->pubsub.taken++;
+    core->pubsub->taken++;
     (void)tell(core, &message, owner); /* Nobody waits for it. */
 }

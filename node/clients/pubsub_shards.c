@@ -34,7 +34,7 @@ struct pubsub_shards {
 
 static struct pubsub_shards *state_of(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     if (sharding->pubsub == NULL) sharding->pubsub = mem_zero(sizeof *sharding->pubsub);
     return sharding->pubsub;
 }
@@ -148,7 +148,7 @@ static void receive_subscription(struct core *core, uint64_t node, uint32_t clas
         if (other->node == node || other->until_ms < chosen->until_ms) chosen = other;
     }
     *chosen = (struct event_subscriber){
-        .node = node, .until_ms = context_now_ms(core) + HOLD_MS, .classes = classes};
+        .node = node, .until_ms = core->now_ms + HOLD_MS, .classes = classes};
     state->classes |= classes;
 }
 
@@ -179,8 +179,8 @@ static void subscribe(struct core *core, struct pubsub_shards *state, uint8_t sh
 void pubsub_shards_turn(struct core *core)
 {
     struct pubsub_shards *state = state_of(core);
-    const struct shard_map *map = context_sharding(core)->map;
-    const uint64_t now_ms = context_now_ms(core);
+    const struct shard_map *map = core->sharding->map;
+    const uint64_t now_ms = core->now_ms;
     if (bus_self(core).shard != 0) {
         if (state->classes != 0) expire_subscriptions(state, now_ms);
         return;
@@ -215,7 +215,7 @@ void pubsub_shards_receive(struct core *core, const struct bus_message *message)
 
 void pubsub_shards_close(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     if (sharding->pubsub != NULL) buf_close(&sharding->pubsub->events);
     mem_free(sharding->pubsub);
     sharding->pubsub = NULL;

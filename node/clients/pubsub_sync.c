@@ -62,7 +62,7 @@ static void send_changes(struct core *core, uint32_t place)
     buf_u8(body, sender->needs_reset);
     if (sender->needs_reset) sender->next_change = pubsub->changes.next;
     sender->needs_reset = false;
-    sender->sent_ms = context_now_ms(core);
+    sender->sent_ms = core->now_ms;
     for (uint32_t i = 0; i < SLICE_COUNT && sender->next_change != &pubsub->changes; i++) {
         const struct channel *channel = changed_at(sender->next_change);
         buf_u8(body, (uint8_t)channel->kind);
@@ -75,10 +75,10 @@ static void send_changes(struct core *core, uint32_t place)
     if (sender->next_change == &pubsub->changes) {
         sender->sent_sequence = pubsub->sequence;
     } else {
-        context_wake(core);
+        core->more = true;
     }
     put_u64(body->data + sequence_offset, sender->sent_sequence);
-    (void)peer_frame_end(&context_peers(core)->list[place], start); /* It is small. */
+    (void)peer_frame_end(&core->peers->list[place], start); /* It is small. */
 }
 
 /* Returns false if the peer is stalled. */
@@ -109,7 +109,7 @@ static void remove_unused(struct core *core, uint64_t sequence)
         unlist(pubsub, channel);
         pubsub_prune(pubsub, channel);
     }
-    context_wake(core);
+    core->more = true;
 }
 
 /* ---- remote counts ----------------------------------------------------------------------------------------- */
@@ -157,7 +157,7 @@ static void sweep(struct core *core)
             pubsub->next_sweep = NULL;
         }
     }
-    if (pubsub->next_sweep != NULL) context_wake(core);
+    if (pubsub->next_sweep != NULL) core->more = true;
 }
 
 static void set_count(struct core *core, uint32_t place, struct slice name, enum pubsub_kind kind,
@@ -166,7 +166,7 @@ static void set_count(struct core *core, uint32_t place, struct slice name, enum
     struct pubsub *pubsub = pubsub_of(core);
     struct channel *channel = pubsub_find(pubsub, name, kind);
     /* Every node limits its own subscriptions, so only a faulty peer gets here. */
-    const uint64_t size_max = (1 + (uint64_t)peers_others(context_peers(core))) * PUBSUB_SIZE_MAX;
+    const uint64_t size_max = (1 + (uint64_t)peers_others(core->peers)) * PUBSUB_SIZE_MAX;
     if (channel == NULL && (count == 0 || pubsub->size >= size_max)) return;
     if (channel == NULL) channel = pubsub_make(pubsub, name, kind);
     pubsub_sync_clear_void(pubsub, channel);
@@ -205,11 +205,10 @@ bool pubsub_sync_turn(struct core *core)
         if (sender->stream == 0) continue;
         if (sender->sent_sequence < pubsub->sequence) send_changes(core, place);
         /* A long transfer would never end if each removal restarted it. */
-        if (context_now_ms(core) - sender->sent_ms < PUBSUB_STALL_MS &&
-            sender->sent_sequence < sent)
+        if (core->now_ms - sender->sent_ms < PUBSUB_STALL_MS && sender->sent_sequence < sent)
             sent = sender->sent_sequence;
         is_behind |= sender->acked_sequence < pubsub->sequence;
-        if (keeps_up(pubsub, sender, context_now_ms(core)) && sender->acked_sequence < confirmed)
+        if (keeps_up(pubsub, sender, core->now_ms) && sender->acked_sequence < confirmed)
             confirmed = sender->acked_sequence;
     }
     if (confirmed > pubsub->confirmed_sequence) {

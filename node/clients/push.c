@@ -4,11 +4,14 @@
 
 #include "node/clients/feed.h"
 #include "node/clients/pubsub.h"
-#include "node/core_inner.h"
-#include "node/shard/traits.h"
+#include "node/clients/tracking.h"
+#include "node/session/session_route.h"
+#include "node/session/sessions.h"
+#include "node/session/traits.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "node/session/session_route.h"
 
 #define TURN_LARGE_SIZE (4u * MIB) /* bytes of large messages copied per iteration */
 #define FLUSH_SIZE (128u * KIB)    /* bytes of queued messages sent per client and iteration */
@@ -66,7 +69,7 @@ struct push_text *push_join(struct core *core, const struct slice *parts, uint32
         if (parts[i].size > 0) memcpy(text->bytes + text->size, parts[i].data, parts[i].size);
         text->size += parts[i].size;
     }
-    core->output_limits.messages += sizeof *text + text->size;
+    core->sessions->output_limits.messages += sizeof *text + text->size;
     return text;
 }
 
@@ -78,7 +81,7 @@ struct push_text *push_make(struct core *core, struct slice bytes)
 void push_release(struct core *core, struct push_text *text)
 {
     if (text == NULL || --text->references > 0) return;
-    core->output_limits.messages -= sizeof *text + text->size;
+    core->sessions->output_limits.messages -= sizeof *text + text->size;
     mem_free(text);
 }
 
@@ -112,10 +115,10 @@ static void enqueue(struct core *core, struct push *push, struct push_text *text
     /* One message may be as large as the limit. */
     const struct push_text *first = push->held[push->held_first];
     push->is_over = push->held_size - (first->is_large ? first->size : 0) >
-                    shard_reply_limit(&core->shard);
+                    shard_reply_limit(core->shard);
     if (push->is_over) core->more = true;
     if ((push->is_over || is_streaming(push->session)) && list_empty(&push->holding)) {
-        list_append(&core->holding, &push->holding);
+        list_append(&core->sessions->holding, &push->holding);
     }
     update_output_size(core, push);
 }
@@ -155,7 +158,7 @@ static void flush_held(struct core *core, struct push *push, uint64_t size)
 
 void push_send(struct core *core, struct push *push, struct push_text *text)
 {
-    if (is_busy(push) || push->session->clogged) {
+    if (is_busy(push) || push->session->write_blocked) {
         enqueue(core, push, text);
         return;
     }
@@ -189,7 +192,7 @@ void push_end(struct core *core, struct push *push)
 
 void push_leaving(struct core *core)
 {
-    LIST_EACH(struct session, session, &core->sessions, all) {
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
         const bool is_ours = session->library != NULL && strcmp(session->library, "kvclient") == 0;
         if (session->protocol != 3 || !is_ours || push_is_used(session)) continue;
         struct buf *out = push_begin(push_of(session));
@@ -203,7 +206,7 @@ void push_resume(struct core *core, struct session *session)
 {
     struct push *push = session->push;
     if (push == NULL || push->held_count == 0 || !list_empty(&push->holding)) return;
-    list_append(&core->holding, &push->holding);
+    list_append(&core->sessions->holding, &push->holding);
     core->more = true;
 }
 
@@ -221,7 +224,7 @@ static bool flush_large(struct core *core, struct push *push, uint64_t *left)
     if (*left == 0 || !output_limit_admits(core, push->session, size)) return false;
     flush_held(core, push, size);
     output_limit_replied(core, push->session);
-    budget_drain(left, size);
+    work_drain(left, size);
     return true;
 }
 
@@ -230,17 +233,18 @@ void push_turn(struct core *core)
     struct list served; /* These go last, so that one client's large messages starve no other. */
     uint64_t large_left = TURN_LARGE_SIZE;
     list_init(&served);
-    LIST_EACH(struct push, push, &core->holding, holding) {
+    LIST_EACH(struct push, push, &core->sessions->holding, holding) {
         struct session *session = push->session;
         if (is_streaming(session)) continue;
-        if (!session->clogged && push->held_count > 0 && push->held[push->held_first]->is_large) {
+        if (!session->write_blocked && push->held_count > 0 &&
+            push->held[push->held_first]->is_large) {
             if (!flush_large(core, push, &large_left)) continue;
             list_remove(&push->holding);
             list_append(&served, &push->holding);
-        } else if (!session->clogged) {
+        } else if (!session->write_blocked) {
             flush_held(core, push, FLUSH_SIZE);
         }
-        if (session->clogged || push->held_count == 0) {
+        if (session->write_blocked || push->held_count == 0) {
             list_remove(&push->holding); /* push_resume() adds it again. */
         } else {
             core->more = true;
@@ -248,7 +252,7 @@ void push_turn(struct core *core)
     }
     LIST_EACH(struct push, push, &served, holding) {
         list_remove(&push->holding);
-        list_append(&core->holding, &push->holding);
+        list_append(&core->sessions->holding, &push->holding);
     }
 }
 

@@ -4,16 +4,20 @@
 
 #include "client/resp/slot.h"
 #include "node/clients/query_inner.h"
-#include "node/core_inner.h"
+#include "node/cluster/readindex.h"
+#include "node/session/user.h"
 #include "node/shard/lock_manager.h"
 #include "node/shard/ownership.h"
 #include "node/shard/ownership_guard.h"
+#include "node/shard/shard.h"
 #include "node/types/collection.h"
+#include "node/util/context.h"
 #include "node/util/glob.h"
+#include "node/util/logger.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
-#include "storage/reserved.h"
+#include "storage/format/reserved.h"
 
 /* A query pauses at this much pending output, unless the client's allowance has grown. */
 #define OUT_PAUSE_SIZE (512u * KIB)
@@ -50,7 +54,7 @@ enum query_result query_compacted(struct query *query, struct eval *eval)
 static bool is_too_old(const struct query *query)
 {
     const uint64_t needed = query->has_subkeys ? query->subkeys.revision : query->revision;
-    return needed < store_oldest_revision(query->core->shard.store, query->database);
+    return needed < store_oldest_revision(query->core->shard->store, query->database);
 }
 
 void query_close_pasts(struct query *query)
@@ -64,13 +68,13 @@ void query_close_pasts(struct query *query)
 static void query_free(struct query *query)
 {
     if (query == NULL) return;
-    struct store *store = query->core->shard.store;
-    if (!query->is_kept) query->core->query_count--;
+    struct store *store = query->core->shard->store;
+    if (!query->is_kept) query->core->queries->count--;
     query_close_pasts(query);
     query_subkeys_close(&query->subkeys);
     change_close(&query->change);
     /* Closing a store has already cancelled its pending reads. */
-    const bool is_same = query->epoch == query->core->shard.fetches.epoch;
+    const bool is_same = query->epoch == query->core->shard->fetches.epoch;
     store_records_close(is_same ? store : NULL, &query->records);
     buf_close(&query->from);
     buf_close(&query->to);
@@ -152,7 +156,7 @@ static enum query_result wait_for_state(struct query *query, struct eval *eval)
     struct session *session = eval->session;
     if (session->forward_count > 0 || session->wait_count > 0) return QUERY_MORE;
     const bool is_recent = query->part != NULL
-                               ? query->part->revision <= store_newest_revision(core->shard.store)
+                               ? query->part->revision <= store_newest_revision(core->shard->store)
                                : readindex_is_spared(core);
     const enum readindex_state state = is_recent ? READINDEX_OK
                                                  : readindex_ready(core, &session->head.read);
@@ -169,7 +173,7 @@ bool query_is_locked(const struct query *query)
                                          .key = buf_slice(&query->from),
                                          .end = buf_slice(&query->to)};
     /* An intent changes no revision that a query can have chosen. */
-    return (lock_check(&query->core->shard, &request) & LOCK_BY_ROLL_FORWARD) != 0;
+    return (lock_check(query->core->shard, &request) & LOCK_BY_ROLL_FORWARD) != 0;
 }
 
 enum query_result query_wait_for_locks(struct query *query)
@@ -177,7 +181,7 @@ enum query_result query_wait_for_locks(struct query *query)
     query_close_pasts(query);
     query->stage = QUERY_LOCKED;
     query->since_ms = query->core->now_ms;
-    query->epoch_locked = query->core->shard.fetches.epoch;
+    query->epoch_locked = query->core->shard->fetches.epoch;
     return QUERY_AGAIN;
 }
 
@@ -186,12 +190,12 @@ static enum query_result wait_for_unlock(struct query *query, struct eval *eval)
 {
     const struct core *core = eval->core;
     /* A reopened store may have applied less than the read index. */
-    if (query->epoch_locked != core->shard.fetches.epoch) {
+    if (query->epoch_locked != core->shard->fetches.epoch) {
         query->stage = QUERY_WAIT;
         return QUERY_AGAIN;
     }
     if (!query_is_locked(query)) return choose_revision(query, eval);
-    if (replica_leader(core->shard.replica) != 0) query->since_ms = core->now_ms;
+    if (replica_leader(core->shard->replica) != 0) query->since_ms = core->now_ms;
     if (core->now_ms - query->since_ms <= core->config->park_ms) return QUERY_MORE;
     return query_error(eval, READINDEX_FAILED_TEXT);
 }
@@ -217,12 +221,12 @@ static struct store_past *resume_page(struct query *query)
 {
     struct core *core = query->core;
     for (uint32_t i = 0; i < QUERY_PAGES_MAX; i++) {
-        struct query *page = core->pages[i];
+        struct query *page = core->queries->pages[i];
         if (page == NULL || !is_next_page(query, page)) continue;
         struct store_past *past = page->past;
         past_narrow(&past->keys, buf_slice(&query->from), buf_slice(&query->to));
         page->past = NULL;
-        core->pages[i] = NULL;
+        core->queries->pages[i] = NULL;
         query_free(page);
         return past;
     }
@@ -240,14 +244,15 @@ static bool keep_page(struct query *query)
     if (!is_page || (!query->options.has_at && !query->options.tells_revision)) return false;
     /* The next page of a split database begins after a key of any shard. */
     if (query->past->state != STORE_PAST_READY || query->part != NULL) return false;
-    for (uint32_t i = 0; i < QUERY_PAGES_MAX && core->pages[at] != NULL; i++) {
-        if (core->pages[i] == NULL || core->pages[i]->kept_ms < core->pages[at]->kept_ms) {
+    for (uint32_t i = 0; i < QUERY_PAGES_MAX && core->queries->pages[at] != NULL; i++) {
+        if (core->queries->pages[i] == NULL ||
+            core->queries->pages[i]->kept_ms < core->queries->pages[at]->kept_ms) {
             at = i;
         }
     }
-    query_free(core->pages[at]);
-    core->pages[at] = query;
-    core->query_count--;
+    query_free(core->queries->pages[at]);
+    core->queries->pages[at] = query;
+    core->queries->count--;
     query->is_kept = true;
     query->kept_ms = core->now_ms;
     return true;
@@ -256,11 +261,11 @@ static bool keep_page(struct query *query)
 void query_tick(struct core *core, bool is_all)
 {
     for (uint32_t i = 0; i < QUERY_PAGES_MAX; i++) {
-        struct query *page = core->pages[i];
+        struct query *page = core->queries->pages[i];
         if (page == NULL) continue;
         const bool is_lost = page->past->store == NULL;
         if (!is_all && !is_lost && core->now_ms - page->kept_ms < QUERY_PAGE_MS) continue;
-        core->pages[i] = NULL;
+        core->queries->pages[i] = NULL;
         query_free(page);
     }
 }
@@ -272,7 +277,7 @@ static bool open_keys(struct query *query)
     const bool is_range = query->kind == QUERY_RANGE;
     query->past = resume_page(query);
     if (query->past == NULL) {
-        query->past = store_past_open(query->core->shard.store, space_of_keys(query->database),
+        query->past = store_past_open(query->core->shard->store, space_of_keys(query->database),
                                       query->revision, buf_slice(&query->from),
                                       buf_slice(&query->to), query->options.is_reverse,
                                       wants_values);
@@ -455,7 +460,7 @@ static enum err put_element(struct query *query, struct eval *eval,
         uint64_t steps = 0;
         const bool fits = (query->is_every || glob_match_counting(pattern, info.key, &steps)) &&
                           user_sees_key(eval->session->user, eval->selected, info.key, &steps);
-        *budget -= (int64_t)(steps / BUDGET_STEPS_PER_QUERY_UNIT);
+        *budget -= (int64_t)(steps / WORK_STEPS_PER_QUERY_UNIT);
         if (!fits || ownership_is_foreign(eval->shard, query->database, info.key)) return OK;
         if (query->has_slot && slot_of_key(info.key) != query->slot) return OK;
         if (!query->options.count_only) resp_put_bulk(&query->gathered, info.key);
@@ -648,7 +653,7 @@ static struct query *query_begin(struct eval *eval)
     struct query *query = mem_zero(sizeof *query);
     query->core = eval->core;
     query->options.limit = UINT64_MAX;
-    eval->core->query_count++;
+    eval->core->queries->count++;
     if (query_parse(query, eval)) return query;
     query_free(query);
     return NULL;
@@ -709,7 +714,7 @@ bool query_takes(const struct session *session, const struct command *command,
     /* Without AT, the command reads the newest value, like GET. */
     if (command->query == QUERY_POINT) return count > 2 || session->head.query != NULL;
     if (command->query != QUERY_SLOT) return true;
-    return session->face == CORE_FACE_CLUSTER && count > 2 &&
+    return session->mode == CLIENT_MODE_CLUSTER && count > 2 &&
            (slice_equal_fold(args[1], "countkeysinslot") ||
             slice_equal_fold(args[1], "getkeysinslot"));
 }
@@ -724,19 +729,19 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     if (session->head.query == NULL) session->head.query = query_begin(&eval);
     struct query *query = session->head.query;
     if (query == NULL) {
-        core->commandstats.seen |= COMMANDSTATS_RAN;
+        core->outcome |= OUTCOME_RAN;
         session_add_wait(session, (struct session_wait){0});
         return true;
     }
-    shard->budget.value_left = UINT64_MAX; /* A query has its own budget. */
-    int64_t budget = BUDGET_QUERY_UNITS / core->query_count;
+    shard->work.value_left = UINT64_MAX; /* A query has its own budget. */
+    int64_t budget = WORK_QUERY_UNITS / core->queries->count;
     if (budget < QUERY_SLICE_MIN) budget = QUERY_SLICE_MIN;
-    if (budget > shard->budget.query_left) budget = shard->budget.query_left;
+    if (budget > shard->work.query_left) budget = shard->work.query_left;
     const int64_t given = budget;
     const uint64_t before = session_end(session);
     query->reply_begin = query->has_begun ? UINT64_MAX : eval.out->size;
     const enum query_result result = run_slice(query, &eval, &budget);
-    shard->budget.query_left -= given - budget;
+    shard->work.query_left -= given - budget;
     if (session_end(session) != before || result == QUERY_DONE) {
         session_add_wait(session, (struct session_wait){0});
     }
@@ -746,7 +751,7 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
         return false;
     }
     shard->read_count++;
-    core->commandstats.seen |= COMMANDSTATS_RAN;
+    core->outcome |= OUTCOME_RAN;
     session->head.query = NULL;
     if (session->closing || !keep_page(query)) query_free(query);
     return true;

@@ -31,7 +31,7 @@ struct session;
 struct shard;
 struct query;
 
-#define QUERY_SLICE_MIN 100 /* Smallest share of BUDGET_QUERY_UNITS for one connection. */
+#define QUERY_SLICE_MIN 100 /* Smallest share of WORK_QUERY_UNITS for one connection. */
 
 #define QUERY_PAGES_MAX 8u
 #define QUERY_PAGE_MS 5000u
@@ -48,6 +48,11 @@ struct query_options {
     bool tells_revision;
     bool has_time; /* KV.HISTORY WITHTIME */
 };
+struct queries {
+    uint32_t count;                       /* Read commands that are executing in slices. */
+    struct query *pages[QUERY_PAGES_MAX]; /* Resumable range scans, or NULL. */
+};
+
 /* Reads them. Those that a transaction cannot serve are refused if @is_part of one. False: an error was replied. */
 bool query_read_options(struct eval *eval, bool is_part, struct query_options *options);
 

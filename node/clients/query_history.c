@@ -4,7 +4,7 @@
 #include "node/clients/query_inner.h"
 #include "node/shard/shard.h"
 #include "storage/base/limits.h"
-#include "storage/compress.h"
+#include "storage/format/compress.h"
 
 #define UNIT_SIZE (16u * KIB)
 #define ROW_ITEMS 4u

@@ -7,7 +7,7 @@
 #include "node/clients/token.h"
 #include "node/shard/eval.h"
 #include "node/shard/ownership_filter.h"
-#include "storage/block.h"
+#include "storage/format/block.h"
 #include "storage/store_past.h"
 
 #define QUERY_FAR_UNITS 4 /* Work units for a value that is not in the keydir. */

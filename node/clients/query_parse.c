@@ -7,7 +7,7 @@
 
 static bool read_at(struct eval *eval, uint32_t at, struct query_options *options)
 {
-    const bool is_sharded = eval->session->is_upstream || context_sharding(eval->core)->map != NULL;
+    const bool is_sharded = session_is_upstream(eval->session) || eval->core->sharding->map != NULL;
     options->has_at = true;
     options->token_arg = is_sharded && token_is_text(eval->args[at]) ? at : 0;
     return options->token_arg != 0 || eval_uint(eval, at, &options->at);

@@ -1,9 +1,9 @@
 /* query_subkeys.c - KV.GET of a collection stored as subkeys. Returns the elements at one revision, overlaid with the
- * changes that the delta held at that revision (storage/element.h). A merged delta is empty.
+ * changes that the delta held at that revision (storage/format/element.h). A merged delta is empty.
  *
  * A sorted set with range tombstones has no delta. The second iterator then reads the bounds of the tombstones.
  *
- * The blocks and masks of a list or stream (storage/block.h) are read in the same way, at the same revision. */
+ * The blocks and masks of a list or stream (storage/format/block.h) are read in the same way, at the same revision. */
 #include "node/clients/query_inner.h"
 #include "node/shard/shard.h"
 #include "node/types/type.h"
@@ -56,7 +56,7 @@ static struct store_past *open_side(struct query *query, uint32_t at)
     const struct element_id *id = is_delta && !is_bounds ? &subkeys->metadata.delta
                                                          : &subkeys->metadata.id;
     const uint8_t section = is_bounds ? ELEMENT_BOUND : sections[at / 2];
-    return store_past_open(context_shard(query->core)->store, space_of_elements(query->database),
+    return store_past_open(query->core->shard->store, space_of_elements(query->database),
                            subkeys->revision, element_prefix(&subkeys->from[at], id, section),
                            element_prefix(&subkeys->end[at], id, (uint8_t)(section + 1)), false,
                            !is_bounds && (is_delta || needs_values(subkeys)));

@@ -171,7 +171,7 @@ struct token_part *token_part_create(struct eval *eval, struct slice text)
     if (!token_decode(text, &token) || token.database != eval->selected) {
         eval_error(eval, TOKEN_INVALID_TEXT);
     } else if ((token.shards >> shard & 1) != 0 &&
-               token.tags[shard] != token_tag(context_peers(eval->core)->cluster_id)) {
+               token.tags[shard] != token_tag(eval->core->peers->cluster_id)) {
         eval_error(eval, "COMPACTED " TOKEN_COMPACTED_TEXT);
     } else {
         part = part_of(&token, shard);

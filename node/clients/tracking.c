@@ -2,8 +2,12 @@
 
 #include "node/clients/push.h"
 #include "node/clients/tracking_inner.h"
-#include "node/core_inner.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
+#include "node/session/user.h"
 #include "node/shard/ownership.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/mem.h"
 
 /* One work unit is the cost of examining one effect. */
@@ -17,7 +21,6 @@ void tracking_init(struct tracking *tracking)
     list_init(&tracking->busy);
     list_init(&tracking->ages);
     list_init(&tracking->gathering);
-    reply_holds_init(&tracking->holds);
 }
 
 /* ---- trackers ------------------------------------------------------------------------------------------------ */
@@ -34,7 +37,7 @@ struct tracker *tracking_of(const struct session *session)
 
 struct tracker *tracking_start(struct core *core, struct session *session)
 {
-    struct tracking *tracking = &core->tracking;
+    struct tracking *tracking = core->tracking;
     struct push *push = push_of(session);
     if (push->tracker != NULL) return push->tracker;
     struct tracker *tracker = mem_zero(sizeof *tracker);
@@ -44,7 +47,7 @@ struct tracker *tracking_start(struct core *core, struct session *session)
     list_init(&tracker->prefixes);
     list_init(&tracker->reads);
     list_append(&tracking->trackers, &tracker->all);
-    if (tracking->client_count++ == 0) tracking_log_begin(core);
+    if (core->sessions->tracking_count++ == 0) tracking_log_begin(core);
     push->tracker = tracker;
     return tracker;
 }
@@ -62,7 +65,7 @@ static void drop_prefixes(struct tracking *tracking, struct tracker *tracker)
 
 void tracking_stop(struct core *core, struct session *session)
 {
-    struct tracking *tracking = &core->tracking;
+    struct tracking *tracking = core->tracking;
     struct tracker *tracker = tracking_of(session);
     if (tracker == NULL) return;
     drop_prefixes(tracking, tracker);
@@ -73,22 +76,22 @@ void tracking_stop(struct core *core, struct session *session)
     mark_busy(tracking, tracker);
     session->push->tracker = NULL;
     core->more = true;
-    if (--tracking->client_count == 0) tracking_log_end(tracking);
+    if (--core->sessions->tracking_count == 0) tracking_log_end(tracking);
 }
 
 void tracking_add_prefix(struct core *core, struct tracker *tracker, struct slice prefix)
 {
     struct tracking_prefix *added = mem_zero(sizeof *added);
     added->tracker = tracker;
-    spans_add_prefix(&core->tracking.prefixes, &added->span, prefix);
+    spans_add_prefix(&core->tracking->prefixes, &added->span, prefix);
     list_append(&tracker->prefixes, &added->of_tracker);
     tracker->prefix_count++;
-    core->tracking.prefix_count++;
+    core->tracking->prefix_count++;
 }
 
 void tracking_match_all_keys(struct core *core, struct tracker *tracker)
 {
-    drop_prefixes(&core->tracking, tracker);
+    drop_prefixes(core->tracking, tracker);
     tracking_add_prefix(core, tracker, slice_text(""));
 }
 
@@ -114,20 +117,20 @@ void tracking_executed(struct core *core, const struct session *session, uint64_
     if (session_is_proxy(session) || session->wait_count == 0) return;
     const struct session_wait *wait = session_last_wait(session);
     if (!wait->wrote) return;
-    reply_holds_add(&core->tracking.holds, session,
+    reply_holds_add(&core->sessions->reply_holds, session,
                     (struct held_writes){.begin = begin, .batch = wait->batch});
 }
 
 bool tracking_has_key(struct core *core, struct slice key)
 {
     return tracking_table_find(core, key) != NULL ||
-           spans_first(&core->tracking.prefixes, key) != NULL;
+           spans_first(&core->tracking->prefixes, key) != NULL;
 }
 
 bool tracking_delays(struct core *core, struct tracker *tracker, bool is_write)
 {
-    return tracker->write_number != 0 && tracking_hold_delays(&core->tracking, tracker, is_write,
-                                                              core->shard.batches.open->number);
+    return tracker->write_number != 0 &&
+           tracking_hold_delays(core, tracker, is_write, core->shard->batches.open->number);
 }
 
 /* ---- messages ------------------------------------------------------------------------------------------------ */
@@ -136,8 +139,7 @@ bool tracking_delays(struct core *core, struct tracker *tracker, bool is_write)
 static void send_to(struct core *core, struct session *session, struct buf *message)
 {
     struct push_text *text = push_make(core, buf_slice(message));
-    core->tracking.left -= MESSAGE_UNITS +
-                           (int64_t)(message->size / BUDGET_BYTES_PER_TRACKING_UNIT);
+    core->tracking->left -= MESSAGE_UNITS + (int64_t)(message->size / WORK_BYTES_PER_TRACKING_UNIT);
     if (!session->closing) push_send(core, push_of(session), text);
     push_release(core, text);
     buf_close(message);
@@ -226,7 +228,7 @@ static void send_deferred(struct core *core, struct tracker *tracker, uint64_t a
         if (number <= answered) {
             invalidate_client_key(core, tracker, key);
         } else {
-            defer(&core->tracking, tracker, number, key);
+            defer(core->tracking, tracker, number, key);
         }
     }
     buf_close(&due);
@@ -259,14 +261,14 @@ void tracking_read(struct core *core, struct tracker *tracker, uint32_t database
 {
     const uint64_t number = tracking_number(tracker->session);
     if (key.size == 0 || key.size > KEY_SIZE_MAX) return; /* Such a key cannot exist. */
-    if (is_foreign(&core->shard, databases, key)) {
+    if (is_foreign(core->shard, databases, key)) {
         /* Also in broadcast mode, where the owner's invalidation could overtake the reply. */
-        if (may_cache(&core->tracking, tracker, key)) defer(&core->tracking, tracker, number, key);
+        if (may_cache(core->tracking, tracker, key)) defer(core->tracking, tracker, number, key);
         return;
     }
     tracking_table_add(core, tracker, key, number);
     /* In broadcast mode a read matters only until it is answered. */
-    if ((tracker->flags & TRACKING_BCAST) != 0) mark_busy(&core->tracking, tracker);
+    if ((tracker->flags & TRACKING_BCAST) != 0) mark_busy(core->tracking, tracker);
 }
 
 /* The key's owner applies the write, and invalidates the key, only after the coordinator has replied. */
@@ -274,9 +276,9 @@ void tracking_write(struct core *core, struct tracker *tracker, uint32_t databas
                     struct slice key)
 {
     const uint64_t number = tracking_number(tracker->session);
-    if ((tracker->flags & TRACKING_NOLOOP) == 0 && is_foreign(&core->shard, databases, key) &&
-        may_cache(&core->tracking, tracker, key))
-        defer(&core->tracking, tracker, number > 1 ? number - 1 : number, key);
+    if ((tracker->flags & TRACKING_NOLOOP) == 0 && is_foreign(core->shard, databases, key) &&
+        may_cache(core->tracking, tracker, key))
+        defer(core->tracking, tracker, number > 1 ? number - 1 : number, key);
 }
 
 /* ---- changes ------------------------------------------------------------------------------------------------- */
@@ -285,15 +287,15 @@ static void invalidate(struct core *core, struct tracking_read *read)
 {
     struct tracker *tracker = read->tracker;
     const struct slice key = slice_of(read->key->bytes, read->key->size);
-    core->tracking.left--;
+    core->tracking->left--;
     if (tracker->session != NULL && read->number > tracker->void_number) {
         const bool is_answered = read->number <= answered_number(tracker->session);
         /* A copy cached by an earlier read is invalidated at once, because the pending command may be slow. */
         if ((is_answered || read->is_again) && (tracker->flags & TRACKING_BCAST) == 0)
             invalidate_client_key(core, tracker, key);
-        if (!is_answered) defer(&core->tracking, tracker, read->number, key);
+        if (!is_answered) defer(core->tracking, tracker, read->number, key);
     }
-    tracking_table_remove(&core->tracking, read);
+    tracking_table_remove(core->tracking, read);
 }
 
 /* The read of @writer stays tracked, so that another client's next change invalidates it. */
@@ -311,8 +313,8 @@ static void add_to_broadcast(struct tracking *tracking, struct tracking_prefix *
     uint64_t steps = 0;
     const bool is_seen = user_sees_key(prefix->tracker->session->user, USER_ANY_DATABASE, key,
                                        &steps);
-    tracking->left -= 1 + (int64_t)(steps / BUDGET_STEPS_PER_TRACKING_UNIT +
-                                    key.size / BUDGET_BYTES_PER_TRACKING_UNIT);
+    tracking->left -= 1 + (int64_t)(steps / WORK_STEPS_PER_TRACKING_UNIT +
+                                    key.size / WORK_BYTES_PER_TRACKING_UNIT);
     if (!is_seen) return;
     if (prefix->key_count++ == 0) list_append(&tracking->gathering, &prefix->gathering);
     resp_put_bulk(&prefix->keys, key);
@@ -320,7 +322,7 @@ static void add_to_broadcast(struct tracking *tracking, struct tracking_prefix *
 
 void tracking_changed(struct core *core, struct slice key, uint64_t writer)
 {
-    struct tracking *tracking = &core->tracking;
+    struct tracking *tracking = core->tracking;
     struct tracking_key *read = tracking_table_find(core, key);
     if (read != NULL) invalidate_key(core, read, writer);
     for (struct span *span = spans_first(&tracking->prefixes, key); span != NULL;
@@ -337,18 +339,18 @@ static void invalidate_all(struct core *core, struct tracker *tracker)
     for (struct list *at = tracker->reads.prev; at != &tracker->reads; at = at->prev) {
         const struct tracking_read *read = LIST_ITEM(at, struct tracking_read, of_tracker);
         if (read->number <= answered) break;
-        defer(&core->tracking, tracker, read->number, slice_of(read->key->bytes, read->key->size));
-        core->tracking.left--;
+        defer(core->tracking, tracker, read->number, slice_of(read->key->bytes, read->key->size));
+        core->tracking->left--;
     }
     if (answered > tracker->void_number) tracker->void_number = answered;
-    mark_busy(&core->tracking, tracker);
+    mark_busy(core->tracking, tracker);
 }
 
 void tracking_changed_all(struct core *core)
 {
-    if (core->tracking.is_all_invalidated) return; /* No reply was sent since then. */
-    core->tracking.is_all_invalidated = true;
-    LIST_EACH(struct tracker, tracker, &core->tracking.trackers, all) {
+    if (core->tracking->is_all_invalidated) return; /* No reply was sent since then. */
+    core->tracking->is_all_invalidated = true;
+    LIST_EACH(struct tracker, tracker, &core->tracking->trackers, all) {
         invalidate_all(core, tracker);
     }
 }
@@ -371,11 +373,11 @@ static void serve(struct core *core, struct tracker *tracker)
     }
     LIST_EACH(struct tracking_read, read, &tracker->reads, of_tracker) {
         if (read->number > tracker->void_number) break;
-        if (core->tracking.left-- <= 0) {
+        if (core->tracking->left-- <= 0) {
             core->more = true;
             return;
         }
-        tracking_table_remove(&core->tracking, read);
+        tracking_table_remove(core->tracking, read);
     }
     if (tracker->session == NULL) {
         list_remove(&tracker->busy);
@@ -388,7 +390,7 @@ static void serve(struct core *core, struct tracker *tracker)
 
 static void evict(struct core *core)
 {
-    struct tracking *tracking = &core->tracking;
+    struct tracking *tracking = core->tracking;
     const uint64_t max = core->config->tracking_keys_max;
     while ((max != 0 && tracking->keys.count > max) ||
            tracking->size > config_buffer_limit(core->config, TRACKING_SIZE_MAX)) {
@@ -403,13 +405,13 @@ static void evict(struct core *core)
 
 void tracking_turn(struct core *core)
 {
-    struct tracking *tracking = &core->tracking;
-    if (!tracking_is_used(tracking)) return;
+    struct tracking *tracking = core->tracking;
+    if (!tracking_is_used(core)) return;
     const int64_t share = TURN_UNITS + (int64_t)tracking->added * (1 + MESSAGE_UNITS);
     tracking->added = 0;
     tracking->is_all_invalidated = false;
     tracking->left = TURN_UNITS;
-    if (tracking->client_count > 0) tracking_log_turn(core);
+    if (core->sessions->tracking_count > 0) tracking_log_turn(core);
     LIST_EACH(struct tracking_prefix, prefix, &tracking->gathering, gathering) {
         tracking_send(core, prefix->tracker, buf_slice(&prefix->keys), prefix->key_count);
         buf_close(&prefix->keys);
@@ -425,7 +427,7 @@ void tracking_turn(struct core *core)
 
 void tracking_close(struct core *core)
 {
-    core->tracking.left = INT64_MAX;
-    tracking_hold_turn(core, &core->tracking, 0);
-    LIST_EACH(struct tracker, tracker, &core->tracking.busy, busy) serve(core, tracker);
+    core->tracking->left = INT64_MAX;
+    tracking_hold_turn(core, core->tracking, 0);
+    LIST_EACH(struct tracker, tracker, &core->tracking->busy, busy) serve(core, tracker);
 }

@@ -19,6 +19,8 @@
 
 #include "node/clients/span.h"
 #include "node/session/reply_holds.h"
+#include "node/session/sessions.h"
+#include "node/util/context.h"
 #include "storage/base/hashtable.h"
 #include "storage/base/limits.h"
 #include "storage/base/list.h"
@@ -83,7 +85,7 @@ struct tracking_prefix {
 struct tracking {
     struct list trackers; /* The active trackers. */
     struct list busy;
-    uint64_t client_count, prefix_count, serial;
+    uint64_t prefix_count, serial;
     struct hashtable keys, reads;
     struct list ages; /* struct tracking_key, least recently read first */
     uint64_t size;    /* Bytes used by both tables. */
@@ -103,7 +105,7 @@ struct tracking {
     uint64_t probe_ms; /* When the last probe started. */
     uint64_t ticket;   /* Ticket of the pending probe (node/cluster/readindex.h); 0: none. */
     uint64_t probe_index;
-    struct reply_holds holds; /* node/cluster/forward.c adds those of forwarded writes. */
+
     uint64_t evicted_total, doubts_total;
 };
 
@@ -145,10 +147,10 @@ bool tracking_delays(struct core *core, struct tracker *tracker, bool is_write);
  * see, so its whole cache is invalidated. */
 void tracking_follow_user(struct core *core, const struct session *session);
 
-static inline bool tracking_is_used(const struct tracking *tracking)
+static inline bool tracking_is_used(const struct core *core)
 {
-    return tracking->client_count > 0 || !list_empty(&tracking->busy) ||
-           tracking->holds.table.count > 0;
+    return core->sessions->tracking_count > 0 || !list_empty(&core->tracking->busy) ||
+           core->sessions->reply_holds.table.count > 0;
 }
 /* Call each once per event loop iteration: the first after the open batch may have been proposed, the second after
  * entries were applied and replies released. */

@@ -7,10 +7,11 @@
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 
-bool tracking_hold_delays(const struct tracking *tracking, struct tracker *tracker, bool is_write,
+bool tracking_hold_delays(const struct core *core, struct tracker *tracker, bool is_write,
                           uint64_t open_batch)
 {
-    const struct reply_hold *hold = reply_holds_find(&tracking->holds, tracker->session);
+    const struct reply_hold *hold = reply_holds_find(&core->sessions->reply_holds,
+                                                     tracker->session);
     if (hold != NULL) return !is_write || hold->first.batch != open_batch;
     if (tracker->session->forward_count > 0) return !is_write;
     if (tracker->write_number < tracking_number(tracker->session)) tracker->write_number = 0;
@@ -21,9 +22,9 @@ bool tracking_hold_delays(const struct tracking *tracking, struct tracker *track
 static bool is_processed(struct core *core, const struct tracking *tracking,
                          struct held_writes *writes)
 {
-    const struct shard *shard = context_shard(core);
+    const struct shard *shard = core->shard;
     if (writes->batch > shard->batches.retired_number) return false;
-    if (writes->since_ms == 0) writes->since_ms = context_now_ms(core);
+    if (writes->since_ms == 0) writes->since_ms = core->now_ms;
     if (writes->index == 0) {
         uint64_t index = 0;
         if (writes->ticket != 0 && readindex_get(core, writes->ticket, &index) != READINDEX_OK)
@@ -39,8 +40,8 @@ static bool is_processed(struct core *core, const struct tracking *tracking,
 static bool settle(struct core *core, struct tracking *tracking, struct held_writes *writes,
                    uint64_t timeout_ms)
 {
-    if (tracking->client_count == 0 || is_processed(core, tracking, writes)) return true;
-    if (writes->since_ms == 0 || context_now_ms(core) - writes->since_ms < timeout_ms) return false;
+    if (core->sessions->tracking_count == 0 || is_processed(core, tracking, writes)) return true;
+    if (writes->since_ms == 0 || core->now_ms - writes->since_ms < timeout_ms) return false;
     if (!tracking->is_all_invalidated) tracking->doubts_total++;
     tracking_changed_all(core);
     return true;
@@ -55,10 +56,10 @@ static void advance(struct core *core, struct tracking *tracking, struct reply_h
     while (settle(core, tracking, &hold->first, timeout_ms)) {
         sessions_mark_dirty(core, session);
         if (hold->next.begin == 0) {
-            reply_holds_drop(&tracking->holds, hold);
+            reply_holds_drop(&core->sessions->reply_holds, hold);
             if (!is_ordered) return;
             if (session->head.query == NULL) push_settle(core, session);
-            if (session_input(session) > 0) context_wake(core);
+            if (session_input(session) > 0) core->more = true;
             return;
         }
         hold->first = hold->next;
@@ -69,10 +70,10 @@ static void advance(struct core *core, struct tracking *tracking, struct reply_h
 
 void tracking_hold_turn(struct core *core, struct tracking *tracking, uint64_t timeout_ms)
 {
-    LIST_EACH(struct reply_hold, hold, &tracking->holds.list, all) {
+    LIST_EACH(struct reply_hold, hold, &core->sessions->reply_holds.list, all) {
         struct session *session = sessions_find(core, hold->link.hash);
         if (session == NULL) {
-            reply_holds_drop(&tracking->holds, hold);
+            reply_holds_drop(&core->sessions->reply_holds, hold);
         } else {
             advance(core, tracking, hold, session, timeout_ms);
         }

@@ -42,7 +42,7 @@ void tracking_changed_all(struct core *core);
 /* ---- tracking_hold.c ---- */
 
 /* See tracking_delays(). */
-bool tracking_hold_delays(const struct tracking *tracking, struct tracker *tracker, bool is_write,
+bool tracking_hold_delays(const struct core *core, struct tracker *tracker, bool is_write,
                           uint64_t open_batch);
 /* Releases replies. Call after the invalidations of this iteration are queued, so that they are sent first. */
 void tracking_hold_turn(struct core *core, struct tracking *tracking, uint64_t timeout_ms);

@@ -1,10 +1,14 @@
 /* tracking_log.c - finds the keys that applied entries changed and their writers, and detects missed entries. */
 #include "node/clients/tracking_inner.h"
-#include "node/core_inner.h"
+#include "node/cluster/readindex.h"
+#include "node/session/session.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/ownership_record.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/mem.h"
 #include "storage/prewrite.h"
+#include "storage/store_past.h"
 
 #define OWNS_MAX 65536u /* Above this count, NOLOOP clients are notified of their own writes. */
 
@@ -18,15 +22,15 @@ struct tracking_own {
 
 static void skip_applied(struct core *core)
 {
-    core->tracking.next = store_applied_index(core->shard.store) + 1;
-    core->tracking.ordinal = 0;
+    core->tracking->next = store_applied_index(core->shard->store) + 1;
+    core->tracking->ordinal = 0;
 }
 
 void tracking_log_begin(struct core *core)
 {
     skip_applied(core);
-    core->tracking.probe_ms = core->now_ms;
-    core->tracking.ticket = 0;
+    core->tracking->probe_ms = core->now_ms;
+    core->tracking->ticket = 0;
 }
 
 void tracking_log_end(struct tracking *tracking)
@@ -46,9 +50,9 @@ static struct tracking_own *own_at(const struct tracking *tracking, uint32_t at)
 void tracking_wrote(struct core *core, const struct session *session, uint64_t batch,
                     uint32_t effect_count)
 {
-    struct tracking *tracking = &core->tracking;
+    struct tracking *tracking = core->tracking;
     const struct tracker *tracker = tracking_of(session);
-    const struct batch *open = core->shard.batches.open;
+    const struct batch *open = core->shard->batches.open;
     const uint32_t first = open->number == batch ? effect_count : 0;
     if (tracker == NULL || (tracker->flags & TRACKING_NOLOOP) == 0) return;
     if (first >= open->effect_count || tracking->own_count == OWNS_MAX) return;
@@ -58,7 +62,7 @@ void tracking_wrote(struct core *core, const struct session *session, uint64_t b
     }
     *own_at(tracking, tracking->own_count++) = (struct tracking_own){.session = session->id,
                                                                      .batch = open->number,
-                                                                     .term = core->shard.term,
+                                                                     .term = core->shard->term,
                                                                      .first = first,
                                                                      .end = open->effect_count};
     tracking->own_open++;
@@ -66,13 +70,13 @@ void tracking_wrote(struct core *core, const struct session *session, uint64_t b
 
 void tracking_proposed(struct core *core)
 {
-    struct tracking *tracking = &core->tracking;
-    const struct batches *batches = &core->shard.batches;
+    struct tracking *tracking = core->tracking;
+    const struct batches *batches = &core->shard->batches;
     for (; tracking->own_open > 0; tracking->own_open--) {
         struct tracking_own *own = own_at(tracking, tracking->own_count - tracking->own_open);
         if (own->batch == batches->open->number) return;
         /* A batch that was dropped on loss of leadership keeps index 0. */
-        LIST_EACH(const struct batch, batch, &batches->flying, all) {
+        LIST_EACH(const struct batch, batch, &batches->in_flight, all) {
             if (batch->number == own->batch) own->index = batch->index;
         }
     }
@@ -113,13 +117,13 @@ static void process_effect(struct core *core, const struct effect *effect, uint6
 /* Returns false if the budget is used up. */
 static bool process_entry(struct core *core, const struct record *record)
 {
-    struct tracking *tracking = &core->tracking;
+    struct tracking *tracking = core->tracking;
     struct effect_walk walk;
     struct effect effect;
     if (record->type != RECORD_COMMAND) return true;
     effect_walk_resume(&walk, record->payload, tracking->position, tracking->ordinal);
     while (effect_walk_next(&walk, &effect) == OK) {
-        if (!ownership_hides(&core->shard, &effect, record->index))
+        if (!ownership_hides(core->shard, &effect, record->index))
             process_effect(core, &effect, writer_of(tracking, record, walk.ordinal));
         if (--tracking->left > 0) continue;
         tracking->position = walk.position;
@@ -131,15 +135,15 @@ static bool process_entry(struct core *core, const struct record *record)
 
 static void assume_all_changed(struct core *core)
 {
-    core->tracking.doubts_total++;
+    core->tracking->doubts_total++;
     tracking_changed_all(core);
     skip_applied(core);
 }
 
 static void process_entries(struct core *core)
 {
-    struct tracking *tracking = &core->tracking;
-    struct store *store = core->shard.store;
+    struct tracking *tracking = core->tracking;
+    struct store *store = core->shard->store;
     const uint64_t applied = store_applied_index(store);
     if (tracking->next > applied + 1)
         assume_all_changed(core); /* The store was reopened at a lower index. */
@@ -164,7 +168,7 @@ static void process_entries(struct core *core)
  * distinguishes the two cases. */
 static void probe(struct core *core)
 {
-    struct tracking *tracking = &core->tracking;
+    struct tracking *tracking = core->tracking;
     uint64_t index = 0;
     if (tracking->ticket != 0 && tracking->probe_index == 0) {
         const enum readindex_state state = readindex_get(core, tracking->ticket, &index);

@@ -1,6 +1,6 @@
 /* tracking_table.c - the table of tracked reads, indexed by key, by key and client, by client, and by age. */
 #include "node/clients/tracking_inner.h"
-#include "node/core_inner.h"
+#include "node/util/context.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
@@ -15,13 +15,13 @@ static struct tracking_key *find_key(const struct tracking *tracking, struct sli
 
 struct tracking_key *tracking_table_find(const struct core *core, struct slice name)
 {
-    if (core->tracking.keys.count == 0) return NULL;
-    return find_key(&core->tracking, name, hash64_seeded(name.data, name.size, core->seed));
+    if (core->tracking->keys.count == 0) return NULL;
+    return find_key(core->tracking, name, hash64_seeded(name.data, name.size, core->seed));
 }
 
 static struct tracking_key *key_of(struct core *core, struct slice name)
 {
-    struct tracking *tracking = &core->tracking;
+    struct tracking *tracking = core->tracking;
     const uint64_t hash = hash64_seeded(name.data, name.size, core->seed);
     struct tracking_key *key = find_key(tracking, name, hash);
     if (key != NULL) return key;
@@ -55,7 +55,7 @@ static struct tracking_read *read_of(struct tracking *tracking, struct tracker *
 void tracking_table_add(struct core *core, struct tracker *tracker, struct slice name,
                         uint64_t number)
 {
-    struct tracking *tracking = &core->tracking;
+    struct tracking *tracking = core->tracking;
     struct tracking_key *key = key_of(core, name);
     struct tracking_read *read = read_of(tracking, tracker, key, number);
     if (read->number < number) {

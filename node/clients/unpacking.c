@@ -1,6 +1,6 @@
 #include "node/clients/unpacking.h"
 
-#include "node/shard/fetch.h"
+#include "node/batch/fetch.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 
@@ -8,7 +8,7 @@ enum err unpacking_value(struct core *core, struct unpacking *unpacking,
                          const struct effect *effect, uint64_t revision, struct slice *value,
                          int64_t *budget)
 {
-    struct shard *shard = context_shard(core);
+    struct shard *shard = core->shard;
     struct compress_undo *undo = &unpacking->undo;
     *value = effect->value;
     if ((effect->flags & EFFECT_FLAG_LZ4) == 0) return OK;

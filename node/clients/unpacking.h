@@ -2,8 +2,8 @@
 #ifndef KV_CLIENTS_UNPACKING_H
 #define KV_CLIENTS_UNPACKING_H
 
-#include "storage/compress.h"
-#include "storage/effect.h"
+#include "storage/format/compress.h"
+#include "storage/format/effect.h"
 
 struct core;
 

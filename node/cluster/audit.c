@@ -258,7 +258,7 @@ static NOINLINE void judge(struct shard *shard, uint64_t now_ms)
         logger_write(
             shard->core, CONFIG_ERROR, "states_differ",
             "STATES DIFFER: %s has state hash %016" PRIx64 " at index %" PRIu64 ", %s %016" PRIx64,
-            peers_name(context_peers(shard->core), one->node_id), one->hash, round->index,
+            peers_name(shard->core->peers, one->node_id), one->hash, round->index,
             round->has_majority ? "the majority" : "this node, without a quorum,", expected);
     }
     if (!is_hash) return;

@@ -2,8 +2,15 @@
 
 #include <inttypes.h>
 
-#include "node/core_inner.h"
-#include "node/shard/traits.h"
+#include "node/cluster/leader.h"
+#include "node/cluster/readindex.h"
+#include "node/cluster/relay.h"
+#include "node/session/reply_holds.h"
+#include "node/session/sessions.h"
+#include "node/session/traits.h"
+#include "node/shard/shard.h"
+#include "node/users/login.h"
+#include "node/util/context.h"
 #include "storage/base/check.h"
 
 #define RETRY_MS 10u
@@ -85,7 +92,7 @@ enum session_answer forward_resolve_lost(struct forward_loss *later, bool is_wri
 /* Is a big request of @session, the last that was sent, just leaving for its leader? */
 static bool is_leaving(struct core *core, const struct session *session)
 {
-    struct peer *peer = peers_find(&core->peers, session->forward_node);
+    struct peer *peer = peers_find(core->peers, session->forward_node);
     return peer != NULL && fragment_token(peer_lane(peer, WIRE_FORWARD)) == session->id;
 }
 
@@ -93,7 +100,7 @@ static bool is_leaving(struct core *core, const struct session *session)
 static bool recall(struct core *core, const struct session *session)
 {
     if (!is_leaving(core, session)) return false;
-    peer_lane_drop(&core->peers, peers_find(&core->peers, session->forward_node), WIRE_FORWARD);
+    peer_lane_drop(core->peers, peers_find(core->peers, session->forward_node), WIRE_FORWARD);
     return true;
 }
 
@@ -103,7 +110,7 @@ static void begin_epoch(struct core *core, struct session *session, uint64_t nod
     /* The former leader keeps a proxy for the session until it is told, or loses us. */
     if (session->forward_node != node) forward_forget(core, session);
     session->forward_node = node;
-    session->forward_losses = core->forward_losses;
+    session->forward_losses = core->forwarding->losses;
     session->forward_lost_ms = 0;
     session->retry_ms = 0;
     session->forward_epoch++;
@@ -111,7 +118,7 @@ static void begin_epoch(struct core *core, struct session *session, uint64_t nod
     session->forward_answered = 0;
     session->forward_bytes = 0;
     session->forward_credit = 0;
-    session->login->is_told = false;
+    session->login->is_sent = false;
 }
 
 struct session_forward *forward_add(struct core *core, struct session *session, uint64_t node,
@@ -119,12 +126,12 @@ struct session_forward *forward_add(struct core *core, struct session *session, 
 {
     if (session->forward_count == 0) {
         /* As long as nothing broke the leader still knows the session of the last epoch. */
-        if (session->forward_node != node || session->forward_losses != core->forward_losses) {
+        if (session->forward_node != node || session->forward_losses != core->forwarding->losses) {
             begin_epoch(core, session, node);
         }
         session->forward_lost_ms = 0;
         CHECK(list_empty(&session->waiting));
-        list_append(&core->forwarding, &session->waiting);
+        list_append(&core->forwarding->sessions, &session->waiting);
     }
     core->stats.forwarded_total++;
     return session_add_forward(session, request, false, SESSION_ASK);
@@ -152,8 +159,9 @@ static NOINLINE struct session_forward *add_in_place(struct core *core, struct s
 NOINLINE uint64_t forward_large_size(const struct core *core)
 {
     uint64_t size = 0;
-    for (const struct list *at = core->hogs.next; at != &core->hogs; at = at->next) {
-        const struct session *session = LIST_ITEM(at, const struct session, hog);
+    for (const struct list *at = core->sessions->large_inputs.next;
+         at != &core->sessions->large_inputs; at = at->next) {
+        const struct session *session = LIST_ITEM(at, const struct session, large_input);
         if (!blocking_is_blocked(session))
             size += session->forwarded.size - session->forwarded_start;
     }
@@ -172,8 +180,8 @@ bool forward_send(struct core *core, struct session *session, uint64_t node, str
         return false;
     }
     /* The leader may be the voter with the least memory. */
-    const uint64_t share = core->shard.memory.least_size / 64;
-    if (request.size > SESSIONS_CROWDED_SIZE && core->request_size > share &&
+    const uint64_t share = core->shard->memory.least_size / 64;
+    if (request.size > SESSIONS_CROWDED_SIZE && core->sessions->request_size > share &&
         forward_large_size(core) > share)
         return false;
     /* The passwords of an audited command are wiped from its arguments, so the queue needs a copy. */
@@ -184,7 +192,7 @@ bool forward_send(struct core *core, struct session *session, uint64_t node, str
                                                   : forward_add(core, session, node, request);
     forward->is_write = is_write;
     forward->is_exec = command->kind == COMMAND_TRANSACTION;
-    forward->is_patient = (command->flags & CMD_BLOCKS) != 0 && !blocking_is_pop(command);
+    forward->may_block = (command->flags & CMD_BLOCKS) != 0 && !blocking_is_pop(command);
     forward->retry = (uint8_t)forward_retry_of(command);
     return true;
 }
@@ -218,8 +226,8 @@ static bool has_write(const struct session *session)
 static void write_forward(const struct core *core, const struct session *session,
                           const struct peer *peer, uint32_t count, struct buf *out)
 {
-    const bool wants_index = core->tracking.client_count > 0 && peer->level >= WIRE_LEVEL_LARGE &&
-                             has_write(session);
+    const bool wants_index = core->sessions->tracking_count > 0 &&
+                             peer->level >= WIRE_LEVEL_LARGE && has_write(session);
     const bool has_term = peer->level >= WIRE_LEVEL_LARGE;
     buf_u64(out, session->id);
     buf_u32(out, session->forward_epoch);
@@ -228,7 +236,7 @@ static void write_forward(const struct core *core, const struct session *session
     buf_u8(out, (uint8_t)(session->protocol | (wants_index ? FORWARD_WANTS_INDEX : 0) |
                           (has_term ? FORWARD_HAS_TERM : 0) |
                           (uint32_t)session->database << FORWARD_DATABASE_SHIFT));
-    if (has_term) buf_u64(out, replica_term(core->shard.replica));
+    if (has_term) buf_u64(out, replica_term(core->shard->replica));
 }
 
 /* A request that is too big for a whole frame. Its bytes are fetched when they leave; until it is answered they stay
@@ -238,7 +246,7 @@ static bool send_big(struct core *core, const struct session *session, struct pe
 {
     struct buf head = {0};
     write_forward(core, session, peer, 1, &head);
-    const bool is_sent = peer_send_asked(&core->peers, peer, WIRE_FORWARD, buf_slice(&head), size,
+    const bool is_sent = peer_send_asked(core->peers, peer, WIRE_FORWARD, buf_slice(&head), size,
                                          session->id);
     buf_close(&head);
     return is_sent;
@@ -248,7 +256,7 @@ static bool send_small(struct core *core, const struct session *session, struct 
                        uint32_t count, struct slice requests)
 {
     uint64_t start = 0;
-    struct buf *out = peer_frame_begin(&core->peers, peer, WIRE_FORWARD, &start);
+    struct buf *out = peer_frame_begin(core->peers, peer, WIRE_FORWARD, &start);
     if (out == NULL) return false;
     write_forward(core, session, peer, count, out);
     buf_append(out, requests.data, requests.size);
@@ -285,8 +293,8 @@ static bool send_some(struct core *core, struct session *session, struct peer *p
 static bool send_login(struct core *core, struct session *session, struct peer *peer)
 {
     uint64_t start = 0;
-    if (session->login->is_told || peer->level < WIRE_LEVEL_USERS) return true;
-    struct buf *out = peer_frame_begin(&core->peers, peer, WIRE_FORWARD_LOGIN, &start);
+    if (session->login->is_sent || peer->level < WIRE_LEVEL_USERS) return true;
+    struct buf *out = peer_frame_begin(core->peers, peer, WIRE_FORWARD_LOGIN, &start);
     if (out == NULL) return false;
     buf_u64(out, session->id);
     buf_u32(out, session->forward_epoch);
@@ -300,13 +308,13 @@ static bool send_login(struct core *core, struct session *session, struct peer *
     }
     if (peer->level >= WIRE_LEVEL_LARGE && session->no_touch) buf_u8(out, 1);
     CHECK(peer_frame_end(peer, start));
-    session->login->is_told = true;
+    session->login->is_sent = true;
     return true;
 }
 
 void forward_update_login(struct core *core, struct session *session)
 {
-    struct peer *peer = peers_find(&core->peers, session->forward_node);
+    struct peer *peer = peers_find(core->peers, session->forward_node);
     if (peer == NULL || session->retry_ms != 0) return; /* A new epoch begins with the login. */
     (void)send_login(core, session, peer);              /* forward_tick() retries. */
 }
@@ -314,7 +322,7 @@ void forward_update_login(struct core *core, struct session *session)
 /* The requests of @session that are not sent yet, as far as there is room. */
 static void send_unsent(struct core *core, struct session *session)
 {
-    struct peer *peer = peers_find(&core->peers, session->forward_node);
+    struct peer *peer = peers_find(core->peers, session->forward_node);
     if (peer == NULL) return;
     while (session->forward_unsent > 0 &&
            peer_queued(peer) < config_buffer_limit(core->config, CORE_FORWARD_SHARE_SIZE)) {
@@ -376,7 +384,7 @@ static void take_back(struct core *core, struct session *session)
 static void send_again(struct core *core, struct session *session)
 {
     const struct peer *leader = leader_peer(core);
-    if (shard_ready(&core->shard)) {
+    if (shard_ready(core->shard)) {
         /* In the middle of an argument that is dropped the parser may not begin anew: the rest of the argument would
          * be read as commands. Its end comes, or forward_tick() gives up. */
         if (!session->parser.too_big) take_back(core, session);
@@ -390,14 +398,14 @@ static void send_again(struct core *core, struct session *session)
 
 void forward_flush(struct core *core)
 {
-    LIST_EACH(struct session, session, &core->forwarding, waiting) {
+    LIST_EACH(struct session, session, &core->forwarding->sessions, waiting) {
         if (session->retry_ms != 0) {
             if (core->now_ms >= session->retry_ms) send_again(core, session);
         } else if (session->forward_unsent > 0) {
             send_unsent(core, session);
-        } else if (session->head.blocked != NULL && session_first_forward(session)->is_patient) {
+        } else if (session->head.blocked != NULL && session_first_forward(session)->may_block) {
             list_remove(&session->waiting); /* Thousands of them may wait for hours. */
-            list_append(&core->relay.resting, &session->waiting);
+            list_append(&core->relay->resting, &session->waiting);
         }
     }
 }
@@ -413,7 +421,7 @@ static void abandon(struct core *core, struct session *session, bool is_undone)
     }
     while (session->forward_count > 0) session_drop_forward(session);
     session->forward_epoch++;
-    session->forward_losses = core->forward_losses - 1;
+    session->forward_losses = core->forwarding->losses - 1;
     session->retry_ms = 0;
     list_remove(&session->waiting);
     sessions_mark_ready(core, session);
@@ -436,7 +444,7 @@ static COLD bool disconnects(struct core *core, struct session *session, struct 
                             forward_reply_begins(error, FORWARD_DROPPED_PREFIX);
     /* A relayed command handles a deposed leader's error itself, and a router all other errors. */
     if (is_deposed ? session->head.blocked != NULL : session->client.is_routed) return false;
-    return workers_include(&core->relay.workers, session) &&
+    return workers_include(&core->relay->workers, session) &&
            workers_must_disconnect(session, error);
 }
 
@@ -463,9 +471,9 @@ static bool take_reply(struct core *core, struct session *session, struct slice 
     } else {
         buf_append(&session->out, reply.data, reply.size);
     }
-    if (forward->is_write && core->tracking.client_count > 0) {
+    if (forward->is_write && core->sessions->tracking_count > 0) {
         const uint64_t ticket = index == 0 ? readindex_want(core) : 0;
-        reply_holds_add(&core->tracking.holds, session,
+        reply_holds_add(&core->sessions->reply_holds, session,
                         (struct held_writes){.begin = end, .ticket = ticket, .reported = index});
     }
     if (forward->is_exec) session_note_exec(session, reply, NULL);
@@ -478,7 +486,7 @@ static COLD void take_moved(struct core *core, struct session *session, struct s
 {
     (void)recall(core, session);
     session->retry_ms = core->now_ms + RETRY_MS;
-    session->forward_losses = core->forward_losses - 1;
+    session->forward_losses = core->forwarding->losses - 1;
     session->forward_unsent = session->forward_count;
     sessions_mark_dirty(core, session); /* Replies before it in the frame. */
     if (session->head.blocked != NULL) abandon(core, session, true);
@@ -486,12 +494,12 @@ static COLD void take_moved(struct core *core, struct session *session, struct s
     if (session->head.blocked != NULL) {
         session->head.blocked->away.again_ms = 0;
     } else {
-        const bool has_waited = session_first_forward(session)->is_patient;
+        const bool has_waited = session_first_forward(session)->may_block;
         take_back(core, session);
         /* The router deducts the time that KV.LOCK has waited. */
         if (has_waited) blocking_begin(core, session)->since_ms = session->forward_moved_ms;
     }
-    session->head.is_wrong_shard = core->shard.is_sharded = true;
+    session->head.is_wrong_shard = core->shard->is_sharded = true;
     session->head.shard_hint = hint.data[0];
 }
 
@@ -508,7 +516,7 @@ enum err forward_receive(struct core *core, const struct wire_frame *frame)
     if (session == NULL || epoch != session->forward_epoch) return OK;
     if (frame->from != session->forward_node || session->retry_ms != 0) return OK;
     if (count == 0) { /* proxy_tick() */
-        core->forward_heard_ms = core->now_ms;
+        core->forwarding->heard_ms = core->now_ms;
         return OK;
     }
     if (number != session->forward_answered) return ERR_CORRUPT;
@@ -534,7 +542,7 @@ enum err forward_receive(struct core *core, const struct wire_frame *frame)
         session_drop_forward(session);
         session->forward_answered++;
         session->forward_moved_ms = core->now_ms;
-        core->forward_heard_ms = core->now_ms;
+        core->forwarding->heard_ms = core->now_ms;
         session->forward_bytes += reply.size;
         answer_own(core, session);
     }
@@ -560,13 +568,13 @@ static void lose(struct core *core, struct session *session)
         forward->answer = (uint8_t)forward_resolve_lost(&later, forward->is_write, forward->retry);
         has_failed |= forward->answer != SESSION_ASK;
     }
-    if (has_failed && workers_include(&core->relay.workers, session)) {
+    if (has_failed && workers_include(&core->relay->workers, session)) {
         core->stats.uncertain_total++;
         disconnect_worker(core, session);
         return;
     }
     session->forward_epoch++; /* Answers that are still under way do not count any more, */
-    session->forward_losses = core->forward_losses - 1; /* nor what that node remembers. */
+    session->forward_losses = core->forwarding->losses - 1; /* nor what that node remembers. */
     session->forward_unsent = session->forward_count;
     session->retry_ms = core->now_ms + 1;
     session->forward_lost_ms = 0;
@@ -582,9 +590,9 @@ static void lose_all(struct core *core, struct list *sessions, uint64_t node)
 
 void forward_lost(struct core *core, uint64_t node)
 {
-    core->forward_losses++;
-    lose_all(core, &core->relay.resting, node);
-    lose_all(core, &core->forwarding, node);
+    core->forwarding->losses++;
+    lose_all(core, &core->relay->resting, node);
+    lose_all(core, &core->forwarding->sessions, node);
 }
 
 /* Nobody can be asked for longer than `park`: the reads that wait to be sent again are answered so. */
@@ -618,10 +626,10 @@ static void give_up(struct core *core, struct session *session)
 void forward_extend_timeout(struct core *core, const struct wire_frame *fragment)
 {
     const uint64_t limit_ms = (uint64_t)PATIENCE_ELECTIONS * core->config->election_timeout_ms;
-    if (fragment->body.size <= FRAGMENT_SIZE) core->forward_entry_ms = core->now_ms;
-    const uint64_t elapsed_ms = core->now_ms - core->forward_entry_ms;
+    if (fragment->body.size <= FRAGMENT_SIZE) core->forwarding->entry_ms = core->now_ms;
+    const uint64_t elapsed_ms = core->now_ms - core->forwarding->entry_ms;
     const uint64_t until_ms = core->now_ms + (elapsed_ms < limit_ms ? elapsed_ms : limit_ms);
-    if (until_ms > core->forward_grace_ms) core->forward_grace_ms = until_ms;
+    if (until_ms > core->forwarding->grace_ms) core->forwarding->grace_ms = until_ms;
 }
 
 /* The leader speaks to us and yet does not answer: what we send does not reach it, although the connection looks whole
@@ -632,24 +640,24 @@ static bool is_unheard(const struct core *core, struct session *session)
     const uint64_t patience_ms = (uint64_t)PATIENCE_ELECTIONS * core->config->election_timeout_ms +
                                  size / MIB * PATIENCE_MS_PER_MIB;
     if (session->forward_count == session->forward_unsent) return false;
-    if (session_first_forward(session)->is_patient) return false;
+    if (session_first_forward(session)->may_block) return false;
     if (session_end(session) != session->sent) return false;
-    if (core->now_ms < core->forward_grace_ms) return false;
+    if (core->now_ms < core->forwarding->grace_ms) return false;
     /* One that answers others of our clients hears us: it has much to do. */
     return core->now_ms - session->forward_moved_ms >= patience_ms &&
-           core->now_ms - core->forward_heard_ms >= patience_ms;
+           core->now_ms - core->forwarding->heard_ms >= patience_ms;
 }
 
 static void tick_all(struct core *core, struct list *sessions)
 {
-    const uint64_t leader = replica_leader(core->shard.replica);
+    const uint64_t leader = replica_leader(core->shard->replica);
     LIST_EACH(struct session, session, sessions, waiting) {
         forward_credit(core, session); /* Once more if the queue was full when it was due. */
-        if (!session->login->is_told) forward_update_login(core, session);
+        if (!session->login->is_sent) forward_update_login(core, session);
         if (session->retry_ms != 0) {
             const uint64_t park_ms = session->is_eof
                                          ? core->config->park_ms
-                                         : workers_park_ms(core, &core->relay.workers, session);
+                                         : workers_park_ms(core, &core->relay->workers, session);
             if (core->now_ms >= session->retry_ms + park_ms) give_up(core, session);
         } else if (leader == session->forward_node) {
             session->forward_lost_ms = 0;
@@ -666,19 +674,19 @@ static void tick_all(struct core *core, struct list *sessions)
 
 void forward_tick(struct core *core)
 {
-    tick_all(core, &core->relay.resting);
-    tick_all(core, &core->forwarding);
+    tick_all(core, &core->relay->resting);
+    tick_all(core, &core->forwarding->sessions);
 }
 
 void forward_forget(struct core *core, struct session *session)
 {
     if (session->forward_epoch == 0) return;
     (void)recall(core, session);
-    struct peer *peer = peers_find(&core->peers, session->forward_node);
+    struct peer *peer = peers_find(core->peers, session->forward_node);
     if (peer == NULL || !peer->is_connected) return;
     uint8_t body[8];
     put_u64(body, session->id);
-    (void)peer_send(&core->peers, peer, WIRE_FORWARD_CLOSE, slice_of(body, sizeof body));
+    (void)peer_send(core->peers, peer, WIRE_FORWARD_CLOSE, slice_of(body, sizeof body));
 }
 
 void forward_credit(struct core *core, struct session *session)
@@ -689,13 +697,13 @@ void forward_credit(struct core *core, struct session *session)
     const uint64_t unread = session_end(session) - session->sent;
     const uint64_t waiting = unread > spare ? unread - spare : 0;
     if (session->forward_bytes < waiting + session->forward_credit + CREDIT_STEP_SIZE) return;
-    struct peer *peer = peers_find(&core->peers, session->forward_node);
+    struct peer *peer = peers_find(core->peers, session->forward_node);
     if (peer == NULL) return;
     const uint64_t credit = session->forward_bytes - waiting;
     put_u64(body, session->id);
     put_u32(body + 8, session->forward_epoch);
     put_u64(body + 12, credit);
-    if (peer_send(&core->peers, peer, WIRE_FORWARD_CREDIT, slice_of(body, sizeof body))) {
+    if (peer_send(core->peers, peer, WIRE_FORWARD_CREDIT, slice_of(body, sizeof body))) {
         session->forward_credit = credit;
     }
 }
@@ -716,6 +724,6 @@ void forward_give(struct core *core, struct peer *peer, const struct fragment_pi
     CHECK(session != NULL); /* Whoever drops a session drops what leaves for it. */
     const struct slice bytes = leaving_request(session);
     CHECK(piece->rest_offset + piece->size <= bytes.size);
-    peer_give(&core->peers, peer, piece, slice_of(bytes.data + piece->rest_offset, piece->size));
+    peer_give(core->peers, peer, piece, slice_of(bytes.data + piece->rest_offset, piece->size));
     session->forward_moved_ms = core->now_ms; /* While it leaves nobody is late with an answer. */
 }

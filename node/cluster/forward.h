@@ -15,6 +15,7 @@
 
 #include "node/session/session.h"
 #include "raft/peer.h"
+#include "storage/base/list.h"
 
 struct command;
 struct core;
@@ -26,6 +27,21 @@ struct wire_frame;
 
 /* The upper half of the byte of the protocol is the session's database. Neither changes while requests are away. */
 #define FORWARD_DATABASE_SHIFT 4u
+/* The share of a peer's send queue that forwarded commands and replies may use. The rest is reserved for Raft and
+ * control messages, because a full queue closes the connection (forward.c). */
+#define CORE_FORWARD_SHARE_SIZE (16u * MIB)
+/* A large reply is charged only this much, since smaller ones overtake it. Its memory is limited separately. */
+#define CORE_REPLY_SHARE_SIZE (1u * MIB)
+#define CORE_REPLIES_SIZE_MAX (2u * FORWARD_REPLY_SIZE_MAX)
+
+struct forwarding {
+    struct list sessions; /* Have unanswered requests, by session.waiting. */
+    uint64_t heard_ms;    /* The last reply of a leader to a forwarded command. */
+    uint64_t entry_ms;    /* When the latest large entry began to arrive. */
+    uint64_t grace_ms;    /* No forwarded command times out before this. */
+    uint64_t losses;      /* Peer connections lost. */
+};
+
 static inline bool forward_knows_database(const struct peer *leader, const struct session *session)
 {
     return session->database == 0 || leader->level >= WIRE_LEVEL_TYPES;

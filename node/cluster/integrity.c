@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/cluster/follow.h"
+#include "node/runtime/shard_run.h"
 #include "node/shard/shard.h"
 #include "node/util/logger.h"
 

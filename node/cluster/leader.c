@@ -3,15 +3,20 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/cluster/loss.h"
+#include "node/cluster/outage.h"
 #include "node/cluster/peering.h"
-#include "node/core_inner.h"
-#include "storage/store_ship.h"
+#include "node/cluster/repair_records.h"
+#include "node/setup/identity.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "storage/store_snapshot.h"
 
 const struct peer *leader_peer(struct core *core)
 {
-    const uint64_t leader = replica_leader(core->shard.replica);
-    if (leader == 0 || leader == core->identity.node_id) return NULL;
-    const struct peer *peer = peers_find(&core->peers, leader);
+    const uint64_t leader = replica_leader(core->shard->replica);
+    if (leader == 0 || leader == core->identity->node_id) return NULL;
+    const struct peer *peer = peers_find(core->peers, leader);
     if (peer == NULL || !peer->is_connected) return NULL;
     /* Replies arrive on the leader's own connection to this node, so require that connection too. */
     return peering_linked(core, leader) ? peer : NULL;
@@ -19,15 +24,15 @@ const struct peer *leader_peer(struct core *core)
 
 bool leader_in_reach(struct core *core)
 {
-    if (replica_role(core->shard.replica) == REPLICA_LEADER) return true;
-    const struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));
+    if (replica_role(core->shard->replica) == REPLICA_LEADER) return true;
+    const struct peer *leader = peers_find(core->peers, replica_leader(core->shard->replica));
     /* A killed leader disconnects long before the next election. Do not redirect clients to it meanwhile. */
     return leader != NULL && leader->is_known && leader->is_connected;
 }
 
 bool leader_serves(const struct core *core, char *reason)
 {
-    const struct shard *shard = &core->shard;
+    const struct shard *shard = core->shard;
     const char *text = "";
     if (repair_records_active(shard)) {
         text = "repairing: rebuilding the log from other members";
@@ -49,21 +54,21 @@ bool leader_serves(const struct core *core, char *reason)
     } else if (shard->stalled_ms > 0 && replica_role(shard->replica) == REPLICA_LEADER) {
         text = "the disk hangs";
     } else if (!shard_ready(shard)) {
-        const uint64_t leader = replica_leader(core->shard.replica);
+        const uint64_t leader = replica_leader(core->shard->replica);
         const struct peer *peer = NULL;
-        for (uint32_t i = 0; i < core->peers.count; i++) {
-            if (leader != 0 && core->peers.list[i].identity.node_id == leader)
-                peer = &core->peers.list[i];
+        for (uint32_t i = 0; i < core->peers->count; i++) {
+            if (leader != 0 && core->peers->list[i].identity.node_id == leader)
+                peer = &core->peers->list[i];
         }
         char refusal[8];
         (void)peering_refusal(core, refusal, sizeof refusal);
         if (leader == 0) text = "no leader is known";
-        if (leader == 0 && reason != NULL && peers_others(&core->peers) > 0 && refusal[0] == 0) {
+        if (leader == 0 && reason != NULL && peers_others(core->peers) > 0 && refusal[0] == 0) {
             uint32_t needed = 0;
             const uint32_t count = outage_in_reach(core, &needed);
             (void)snprintf(reason, 64,
                            "%s: %" PRIu32 " of %" PRIu32 " nodes reachable, %" PRIu32 " needed",
-                           text, count, peers_others(&core->peers) + 1, needed);
+                           text, count, peers_others(core->peers) + 1, needed);
             return false;
         }
         if (leader == 0 && refusal[0] != 0) text = "the other nodes refuse this one, see /status";

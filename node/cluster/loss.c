@@ -5,6 +5,7 @@
 
 #include "node/cluster/integrity.h"
 #include "node/cluster/peering.h"
+#include "node/runtime/shard_run.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "node/util/logger.h"
@@ -84,7 +85,7 @@ static enum err note(struct shard *shard, const struct damage_fault *fault)
     const uint32_t earlier = quarantine->stage != QUARANTINE_NONE ? quarantine->aside : 0;
     *quarantine = (struct quarantine){.stage = QUARANTINE_EMPTYING,
                                       .incarnation = shard->peers->self.incarnation,
-                                      .since_ms = context_wall_ms(shard->core),
+                                      .since_ms = shard->core->wall_ms,
                                       .fault = *fault};
     loss->is_lifted = false;
     /* A loss in the middle of a quarantine: one folder, or nobody would remove that of the earlier one. */
@@ -130,7 +131,7 @@ enum err loss_open_store(struct shard *shard, bool may_quarantine, char *message
     if (!vote_is_sound(shard)) return err;
     const bool is_start = !loss->is_running && loss->quarantine.stage == QUARANTINE_NONE;
     if (is_start && fault.kind == DAMAGE_LOG &&
-        repair_records_begin(shard, &fault, context_now_ms(shard->core))) {
+        repair_records_begin(shard, &fault, shard->core->now_ms)) {
         message[0] = 0;
         return ERR_AGAIN;
     }
@@ -284,10 +285,10 @@ static void advance_others(struct shard *shard, uint64_t now_ms)
         const struct peer *peer = &shard->peers->list[i];
         if (!peer->quarantined || !peer->is_connected) continue;
         const struct loss_present *said = &shard->integrity->loss.present[i];
-        const bool is_said = said->term == replica_term(shard->replica) &&
-                             said->incarnation == peer->identity.incarnation &&
-                             now_ms - said->ms < PRESENT_RETRY_MS;
-        if (!is_said) propose_present(shard, peer, now_ms);
+        const bool is_logged = said->term == replica_term(shard->replica) &&
+                               said->incarnation == peer->identity.incarnation &&
+                               now_ms - said->ms < PRESENT_RETRY_MS;
+        if (!is_logged) propose_present(shard, peer, now_ms);
     }
 }
 
@@ -370,7 +371,7 @@ void loss_describe(const struct shard *shard, char *text, uint64_t size)
     const struct quarantine *quarantine = &shard->integrity->loss.quarantine;
     const struct damage *damage = store_damage(shard->store);
     const uint64_t since_ms = quarantine->since_ms;
-    const uint64_t wall_ms = context_wall_ms(shard->core);
+    const uint64_t wall_ms = shard->core->wall_ms;
     text[0] = 0;
     if (loss_quarantined(shard)) {
         (void)snprintf(text, size,

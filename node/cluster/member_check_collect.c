@@ -2,8 +2,13 @@
 
 #include "node/cluster/member_check.h"
 #include "node/cluster/member_shards.h"
-#include "node/core_inner.h"
+#include "node/cluster/outage.h"
+#include "node/cluster/peering.h"
+#include "node/cluster/reach.h"
+#include "node/setup/identity.h"
 #include "node/shard/cluster_version.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 
 #define RATE_MS 1000u /* period over which the catch-up rate is measured */
 
@@ -29,23 +34,23 @@ static void sample_follower(struct member_check_follower *follower, uint64_t id,
 
 void member_check_turn(struct core *core)
 {
-    struct member_check_watch *watch = &core->member_check;
-    const struct replica *replica = core->shard.replica;
+    struct member_check_watch *watch = core->member_check;
+    const struct replica *replica = core->shard->replica;
     const bool is_new = watch->term != replica_term(replica);
     if (is_new) *watch = (struct member_check_watch){0};
     if (!replica_ready(replica)) return;
     watch->term = replica_term(replica);
     watch->look_ms = core->now_ms +
                      core->config->election_timeout_ms / MEMBER_CHECK_SAMPLES_PER_TIMEOUT;
-    const uint64_t last = store_last_index(core->shard.store);
+    const uint64_t last = store_last_index(core->shard->store);
     const uint64_t grown = is_new
                                ? 0
                                : last - watch->past[(watch->looks - 1) % MEMBER_CHECK_SAMPLES].last;
     const uint32_t at = watch->looks++ % MEMBER_CHECK_SAMPLES;
     watch->past[at].ms = core->now_ms;
     watch->past[at].last = last;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const uint64_t id = core->peers.list[i].identity.node_id;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const uint64_t id = core->peers->list[i].identity.node_id;
         const uint64_t match = replica_match(replica, id);
         sample_follower(&watch->followers[i], id, match < last ? last - match : 0, grown,
                         core->now_ms);
@@ -54,15 +59,15 @@ void member_check_turn(struct core *core)
 
 static bool is_measured(const struct core *core)
 {
-    const struct replica *replica = core->shard.replica;
+    const struct replica *replica = core->shard->replica;
     return replica_role(replica) == REPLICA_LEADER &&
-           core->member_check.term == replica_term(replica);
+           core->member_check->term == replica_term(replica);
 }
 
 /* Returns the last log index one election timeout ago, or 0 if unknown. */
 static uint64_t last_before(const struct core *core)
 {
-    const struct member_check_watch *watch = &core->member_check;
+    const struct member_check_watch *watch = core->member_check;
     if (!is_measured(core)) return 0;
     for (uint32_t back = 1; back <= watch->looks && back <= MEMBER_CHECK_SAMPLES; back++) {
         const uint32_t at = (watch->looks - back) % MEMBER_CHECK_SAMPLES;
@@ -77,11 +82,11 @@ static uint64_t last_before(const struct core *core)
 static void collect_peer(const struct core *core, uint32_t slot, uint8_t level,
                          struct member_check_node *node)
 {
-    const struct peer *peer = &core->peers.list[slot];
-    const struct member_check_follower *follower = &core->member_check.followers[slot];
+    const struct peer *peer = &core->peers->list[slot];
+    const struct member_check_follower *follower = &core->member_check->followers[slot];
     node->name = peer->identity.name;
     node->is_connected = peer->is_connected && peering_linked(core, node->id);
-    if (!node->is_connected) node->why = core->outage.members[slot].why;
+    if (!node->is_connected) node->why = core->outage->members[slot].why;
     node->nospace = peer->nospace;
     node->quarantined = peer->quarantined;
     node->level = peer->is_known ? peer->level : level;
@@ -96,8 +101,8 @@ static void collect_reach(const struct core *core, struct member_check_view *vie
 {
     struct member_check_node *node = &view->nodes[at];
     const struct reach_row *row = NULL;
-    for (uint32_t slot = 0; slot < core->peers.count; slot++) {
-        if (core->peers.list[slot].identity.node_id == node->id) row = reach_report(core, slot);
+    for (uint32_t slot = 0; slot < core->peers->count; slot++) {
+        if (core->peers->list[slot].identity.node_id == node->id) row = reach_report(core, slot);
     }
     const bool is_self = node->id == view->self;
     node->has_reported_reach = is_self || row != NULL;
@@ -113,12 +118,12 @@ void member_check_collect(const struct core *core, struct guard_configuration *m
                           struct member_check_view *view)
 {
     struct replica_member list[GUARD_MEMBERS_MAX];
-    const struct shard *shard = &core->shard;
+    const struct shard *shard = core->shard;
     const struct replica *replica = shard->replica;
     *members = (struct guard_configuration){0};
-    *view = (struct member_check_view){.self = core->identity.node_id};
+    *view = (struct member_check_view){.self = core->identity->node_id};
     if (replica == NULL) return;
-    *view = (struct member_check_view){.self = core->identity.node_id,
+    *view = (struct member_check_view){.self = core->identity->node_id,
                                        .level = cluster_version_logged(shard),
                                        .election_ms = core->config->election_timeout_ms,
                                        .last = store_last_index(shard->store),
@@ -142,15 +147,15 @@ void member_check_collect(const struct core *core, struct guard_configuration *m
             .id = list[i].id, .name = list[i].address, .why = "", .silent_ms = UINT64_MAX};
         node->match = replica_match(replica, node->id);
         if (node->id == view->self) {
-            node->name = core->peers.self.name;
+            node->name = core->peers->self.name;
             node->is_connected = true;
             node->silent_ms = 0;
-            node->nospace = core->peers.self_nospace;
-            node->quarantined = core->peers.self_quarantined;
-            node->level = core->peers.self_level;
+            node->nospace = core->peers->self_nospace;
+            node->quarantined = core->peers->self_quarantined;
+            node->level = core->peers->self_level;
         }
-        for (uint32_t slot = 0; slot < core->peers.count; slot++) {
-            if (core->peers.list[slot].identity.node_id == node->id)
+        for (uint32_t slot = 0; slot < core->peers->count; slot++) {
+            if (core->peers->list[slot].identity.node_id == node->id)
                 collect_peer(core, slot, view->level, node);
         }
     }

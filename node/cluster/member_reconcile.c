@@ -2,11 +2,16 @@
 
 #include <stdio.h>
 
+#include "node/cluster/loss.h"
 #include "node/cluster/member_check_collect.h"
 #include "node/cluster/member_reconcile_view.h"
 #include "node/cluster/member_shards.h"
-#include "node/core_inner.h"
+#include "node/cluster/reach.h"
+#include "node/setup/identity.h"
 #include "node/shard/cluster_version.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "node/util/logger.h"
 #include "raft/guard.h"
 
 #define INTERVAL_MS 100u
@@ -15,7 +20,7 @@
 
 /* ---- the view -------------------------------------------------------------------------------------------- */
 
-static void add_row(struct member_reconcile_view *view, const struct member_intent *row)
+static void add_row(struct member_reconcile_view *view, const struct conf_change *row)
 {
     struct member_check_view *member_check = &view->member_check;
     for (uint32_t i = 0; i < member_check->count; i++) {
@@ -30,13 +35,13 @@ static void add_row(struct member_reconcile_view *view, const struct member_inte
 void member_reconcile_collect(const struct core *core, struct member_reconcile_view *view)
 {
     member_check_collect(core, &view->members, &view->member_check);
-    view->count = member_intent_list(core, view->rows);
+    view->count = conf_change_list(core, view->rows);
     for (uint32_t i = 0; i < view->count; i++) add_row(view, &view->rows[i]);
 }
 
 const char *member_reconcile_why(const struct core *core, uint64_t id)
 {
-    return core->member_reconcile.held == id ? core->member_reconcile.why : "";
+    return core->member_reconcile->held == id ? core->member_reconcile->why : "";
 }
 
 /* ---- steps ----------------------------------------------------------------------------------------------- */
@@ -56,16 +61,16 @@ void member_reconcile_remove(struct guard_configuration *members, const struct g
 }
 
 /* Computes the configuration after the next step for @row. Returns false if there is no next step. */
-static bool next_step(const struct member_reconcile_view *view, const struct member_intent *row,
+static bool next_step(const struct member_reconcile_view *view, const struct conf_change *row,
                       struct guard_configuration *next)
 {
     *next = view->members;
     struct guard_member *member = member_reconcile_member(next, row->id);
-    if (row->state == MEMBER_INTENT_LEAVING && member != NULL) {
+    if (row->state == CONF_CHANGE_LEAVING && member != NULL) {
         member_reconcile_remove(next, member);
         return true;
     }
-    if (row->state != MEMBER_INTENT_MEMBER) return false;
+    if (row->state != CONF_CHANGE_MEMBER) return false;
     if (member == NULL) {
         next->members[next->count++] = (struct guard_member){
             .id = row->id, .address = row->address, .role = GUARD_STANDBY};
@@ -76,8 +81,7 @@ static bool next_step(const struct member_reconcile_view *view, const struct mem
     return true;
 }
 
-void member_reconcile_add_joiner(struct member_reconcile_view *view,
-                                 const struct member_intent *row)
+void member_reconcile_add_joiner(struct member_reconcile_view *view, const struct conf_change *row)
 {
     struct member_check_view *member_check = &view->member_check;
     if (member_reconcile_member(&view->members, row->id) != NULL ||
@@ -101,14 +105,14 @@ static bool submit_step(struct core *core, struct member_reconcile_view *view, u
     const enum member_check_answer answer = member_check_decide(&view->member_check, &view->members,
                                                                 next, &text);
     const bool is_submitted = answer == MEMBER_CHECK_OK &&
-                              replica_submit_change(core->shard.replica, next, core->now_ms) == OK;
+                              replica_submit_change(core->shard->replica, next, core->now_ms) == OK;
     if (is_submitted) {
-        core->member_reconcile.held = 0;
+        core->member_reconcile->held = 0;
         logger_write(core, CONFIG_INFO, "members_change", "membership change: %s%s%.*s", name,
                      text.size > 0 ? "; " : "", (int)text.size, (const char *)text.data);
     } else if (answer != MEMBER_CHECK_OK && answer != MEMBER_CHECK_BUSY) {
-        core->member_reconcile.held = id;
-        (void)snprintf(core->member_reconcile.why, sizeof core->member_reconcile.why, "%.*s",
+        core->member_reconcile->held = id;
+        (void)snprintf(core->member_reconcile->why, sizeof core->member_reconcile->why, "%.*s",
                        (int)text.size, (const char *)text.data);
     }
     buf_close(&text);
@@ -117,13 +121,13 @@ static bool submit_step(struct core *core, struct member_reconcile_view *view, u
 
 /* True if the member's clients have moved to another node, or it cannot serve any. */
 static bool is_drained(struct core *core, const struct member_reconcile_view *view,
-                       const struct member_intent *row)
+                       const struct conf_change *row)
 {
-    struct member_reconcile *member_reconcile = &core->member_reconcile;
+    struct member_reconcile *member_reconcile = core->member_reconcile;
     if (member_shards_retain(core, row->id)) return false;
-    if (row->id == core->identity.node_id) {
+    if (row->id == core->identity->node_id) {
         /* A leaving leader transfers leadership, even if it was re-elected after draining its clients. */
-        struct shard *shard = &core->shard;
+        struct shard *shard = core->shard;
         if (core->is_leaving && !shard->transfer_wanted && !replica_transferring(shard->replica))
             shard_want_transfer(shard, 0, core->now_ms);
         return false;
@@ -141,35 +145,35 @@ static bool is_drained(struct core *core, const struct member_reconcile_view *vi
 }
 
 /* Records the removal as final. The name stays reserved. */
-static void record_removal(struct core *core, const struct member_intent *row)
+static void record_removal(struct core *core, const struct conf_change *row)
 {
-    struct member_intent gone = *row;
-    gone.state = MEMBER_INTENT_GONE;
-    gone.removed_ms = core->shard.now.wall_ms;
-    member_intent_put(core, &gone);
+    struct conf_change gone = *row;
+    gone.state = CONF_CHANGE_GONE;
+    gone.removed_ms = core->shard->now.wall_ms;
+    conf_change_put(core, &gone);
     logger_write(core, CONFIG_INFO, "member_removed", "%s was removed", row->name);
 }
 
 /* Returns true after taking an action. The next pass finds the remaining work. */
 static bool advance(struct core *core, struct member_reconcile_view *view,
-                    const struct member_intent *row)
+                    const struct conf_change *row)
 {
     struct guard_configuration next;
     if (next_step(view, row, &next)) {
-        core->member_reconcile.is_busy = true;
-        if (row->state == MEMBER_INTENT_LEAVING && !is_drained(core, view, row)) return false;
+        core->member_reconcile->is_busy = true;
+        if (row->state == CONF_CHANGE_LEAVING && !is_drained(core, view, row)) return false;
         member_reconcile_add_joiner(view, row);
         return submit_step(core, view, row->id, row->name, &next);
     }
-    const bool is_out = row->state == MEMBER_INTENT_LEAVING && !view->member_check.is_changing;
-    core->member_reconcile.is_busy |= is_out;
+    const bool is_out = row->state == CONF_CHANGE_LEAVING && !view->member_check.is_changing;
+    core->member_reconcile->is_busy |= is_out;
     if (is_out) record_removal(core, row);
     return is_out;
 }
 
 static bool advance_move(struct core *core, struct member_reconcile_view *view)
 {
-    struct member_reconcile *member_reconcile = &core->member_reconcile;
+    struct member_reconcile *member_reconcile = core->member_reconcile;
     struct guard_configuration next = view->members;
     struct guard_member *member = member_reconcile_member(&next, member_reconcile->mover);
     if (member_reconcile->mover == 0) return false;
@@ -184,7 +188,7 @@ static bool advance_move(struct core *core, struct member_reconcile_view *view)
 
 void member_reconcile_move(struct core *core, uint64_t id, const char *address)
 {
-    struct member_reconcile *member_reconcile = &core->member_reconcile;
+    struct member_reconcile *member_reconcile = core->member_reconcile;
     member_reconcile->mover = id;
     member_reconcile->mover_ms = core->now_ms + MOVE_MS;
     (void)snprintf(member_reconcile->address, sizeof member_reconcile->address, "%s", address);
@@ -195,15 +199,15 @@ void member_reconcile_move(struct core *core, uint64_t id, const char *address)
 /* Dropping one row per call is enough, because members are removed one at a time. */
 static void prune_removed(struct core *core, const struct member_reconcile_view *view)
 {
-    const struct member_intent *oldest = NULL;
+    const struct conf_change *oldest = NULL;
     uint32_t count = 0;
     for (uint32_t i = 0; i < view->count; i++) {
-        const struct member_intent *row = &view->rows[i];
-        if (row->state != MEMBER_INTENT_GONE) continue;
+        const struct conf_change *row = &view->rows[i];
+        if (row->state != CONF_CHANGE_GONE) continue;
         count++;
         if (oldest == NULL || row->revision < oldest->revision) oldest = row;
     }
-    if (count > MEMBER_INTENT_GONE_MAX) member_intent_drop(core, oldest);
+    if (count > CONF_CHANGE_GONE_MAX) conf_change_drop(core, oldest);
 }
 
 static void reconcile(struct core *core)
@@ -211,36 +215,36 @@ static void reconcile(struct core *core)
     struct member_reconcile_view view;
     member_reconcile_collect(core, &view);
     prune_removed(core, &view);
-    core->member_reconcile.is_busy = view.member_check.is_changing ||
-                                     core->member_reconcile.mover != 0;
+    core->member_reconcile->is_busy = view.member_check.is_changing ||
+                                      core->member_reconcile->mover != 0;
     if (view.member_check.is_changing) return;
     if (advance_move(core, &view)) return;
     for (uint32_t i = 0; i < view.count; i++) {
-        const struct member_intent row = view.rows[i];
+        const struct conf_change row = view.rows[i];
         if (advance(core, &view, &row)) return;
     }
 }
 
 void member_reconcile_turn(struct core *core)
 {
-    struct member_reconcile *member_reconcile = &core->member_reconcile;
-    struct shard *shard = &core->shard;
-    struct member_intent own;
+    struct member_reconcile *member_reconcile = core->member_reconcile;
+    struct shard *shard = core->shard;
+    struct conf_change own;
     if (core->now_ms < member_reconcile->look_ms) return;
     member_reconcile->look_ms = core->now_ms + INTERVAL_MS;
     const bool has_members = cluster_version_logged(shard) >= WIRE_LEVEL_MEMBERS;
     if (!has_members || loss_quarantined(shard)) return;
-    if (member_intent_find(core, core->identity.node_id, &own)) {
-        member_reconcile->is_leaving = (own.state == MEMBER_INTENT_LEAVING &&
+    if (conf_change_find(core, core->identity->node_id, &own)) {
+        member_reconcile->is_leaving = (own.state == CONF_CHANGE_LEAVING &&
                                         !member_shards_retain(core, own.id)) ||
-                                       own.state == MEMBER_INTENT_GONE;
+                                       own.state == CONF_CHANGE_GONE;
     }
     if (shard_ready(shard)) reconcile(core);
 }
 
 uint64_t member_reconcile_deadline(const struct core *core)
 {
-    const struct member_reconcile *member_reconcile = &core->member_reconcile;
-    return member_reconcile->is_busy && shard_ready(&core->shard) ? member_reconcile->look_ms
-                                                                  : UINT64_MAX;
+    const struct member_reconcile *member_reconcile = core->member_reconcile;
+    return member_reconcile->is_busy && shard_ready(core->shard) ? member_reconcile->look_ms
+                                                                 : UINT64_MAX;
 }

@@ -1,4 +1,4 @@
-/* member_reconcile.h - changes the membership to match the intents (member_intent.h), one step at a time.
+/* member_reconcile.h - changes the membership to match the intents (conf_change.h), one step at a time.
  * Each step is a single-server Raft configuration change, like etcd's ConfChange.
  *
  * Commands write intents to the log. The leader examines them a few times per second, asks member_check.h whether

@@ -3,20 +3,19 @@
 #ifndef KV_CLUSTER_MEMBER_RECONCILE_VIEW_H
 #define KV_CLUSTER_MEMBER_RECONCILE_VIEW_H
 
+#include "node/cluster/conf_change.h"
 #include "node/cluster/member_check.h"
-#include "node/cluster/member_intent.h"
 
 struct member_reconcile_view {
     struct guard_configuration members;    /* the newest configuration */
     struct member_check_view member_check; /* borrows from rows */
-    struct member_intent rows[MEMBER_INTENT_MAX];
+    struct conf_change rows[CONF_CHANGE_MAX];
     uint32_t count;
 };
 
 void member_reconcile_collect(const struct core *core, struct member_reconcile_view *view);
 /* Adds the joining node of @row to the view for member_check.h. */
-void member_reconcile_add_joiner(struct member_reconcile_view *view,
-                                 const struct member_intent *row);
+void member_reconcile_add_joiner(struct member_reconcile_view *view, const struct conf_change *row);
 /* Helpers for editing a configuration. The lookup returns NULL if @id is not a member. */
 struct guard_member *member_reconcile_member(struct guard_configuration *members, uint64_t id);
 void member_reconcile_remove(struct guard_configuration *members,

@@ -12,14 +12,14 @@
 
 bool member_shards_retain(const struct core *core, uint64_t node)
 {
-    const struct shard_map *map = context_sharding(core)->map;
+    const struct shard_map *map = core->sharding->map;
     if (bus_self(core).shard != 0) return false;
-    return map != NULL ? shard_map_node(map, node) != NULL : context_identity(core)->is_sharded;
+    return map != NULL ? shard_map_node(map, node) != NULL : core->identity->is_sharded;
 }
 
 bool member_shards_is_new(const struct core *core)
 {
-    const struct shard_map *map = context_sharding(core)->map;
+    const struct shard_map *map = core->sharding->map;
     return map != NULL && map->shards[bus_self(core).shard].state == SHARD_CREATING;
 }
 
@@ -48,7 +48,7 @@ static bool keeps_quorum(const struct core *core, const struct shard_map *map, u
 
 bool member_shards_may_drain(const struct core *core, uint64_t node, struct buf *text)
 {
-    const struct shard_map *map = context_sharding(core)->map;
+    const struct shard_map *map = core->sharding->map;
     for (uint32_t id = 1; map != NULL && id < SHARDS_MAX; id++) {
         const struct shard_entry *entry = &map->shards[id];
         const uint32_t at = shard_map_replica(entry, node);
@@ -57,7 +57,7 @@ bool member_shards_may_drain(const struct core *core, uint64_t node, struct buf 
             continue;
         text->size = 0;
         buf_printf(text, "shard %u would have no quorum without %s: " SHARD_LOSS_ADVICE, id,
-                   peers_name(context_peers(core), node));
+                   peers_name(core->peers, node));
         return false;
     }
     return true;
@@ -65,7 +65,7 @@ bool member_shards_may_drain(const struct core *core, uint64_t node, struct buf 
 
 const char *member_shards_note(const struct core *core, uint64_t node, char *text, uint64_t size)
 {
-    const struct shard_map *map = context_sharding(core)->map;
+    const struct shard_map *map = core->sharding->map;
     const uint32_t count = map != NULL ? shard_map_load(map, node) : 0;
     if (count == 0) return "is being removed";
     (void)snprintf(text, size, "is being drained: %u replica%s left", count, count == 1 ? "" : "s");
@@ -84,7 +84,7 @@ bool member_shards_allow(struct eval *eval)
 bool member_shards_admit(struct eval *eval, const struct member_reconcile_view *view,
                          uint64_t directory_id, uint64_t level)
 {
-    if (level < WIRE_LEVEL_LARGE && context_sharding(eval->core)->map != NULL)
+    if (level < WIRE_LEVEL_LARGE && eval->core->sharding->map != NULL)
         return eval_error(eval, "REFUSED too_old this version does not support shards: upgrade it");
     if (bus_self(eval->core).shard == 0) return true;
     /* A replica's directory id is also its Raft id. */

@@ -30,7 +30,7 @@ struct outage {
     uint64_t since_ms;    /* time at which the state began */
     uint64_t look_ms;     /* time of the next check */
     uint64_t followed_ms; /* last check at which this node was not the leader */
-    bool is_told;
+    bool is_logged;
     /* Indexed by state. An outage that recurs at once continues the backoff of the previous one. */
     struct log_backoff paces[OUTAGE_LEADER + 1];
     uint64_t ended_ms[OUTAGE_LEADER + 1];

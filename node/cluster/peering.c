@@ -2,22 +2,27 @@
 
 #include <stdio.h>
 
+#include "node/bus/bus.h"
 #include "node/cluster/follow.h"
 #include "node/cluster/forward.h"
-#include "node/core_inner.h"
+#include "node/cluster/outage.h"
+#include "node/cluster/readindex.h"
+#include "node/setup/identity.h"
 #include "node/shard/cluster_version.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "node/util/logger.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/store_disk.h"
-#include "node/bus/bus.h"
 
 /* A full disk must not prevent startup: the log reserves space for this write. */
 enum err peering_save(struct core *core)
 {
-    enum err err = identity_save(core->disk, &core->identity);
-    const bool has_store = core->shard.store != NULL;
-    if (err == ERR_NOSPACE && has_store && store_spend_reserve(core->shard.store)) {
-        err = identity_save(core->disk, &core->identity);
+    enum err err = identity_save(core->disk, core->identity);
+    const bool has_store = core->shard->store != NULL;
+    if (err == ERR_NOSPACE && has_store && store_spend_reserve(core->shard->store)) {
+        err = identity_save(core->disk, core->identity);
     }
     return err;
 }
@@ -25,8 +30,8 @@ enum err peering_save(struct core *core)
 uint64_t peering_known(const struct core *core)
 {
     uint64_t known = 0;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer_identity *identity = &core->peers.list[i].identity;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer_identity *identity = &core->peers->list[i].identity;
         known = known * 31 + identity->directory_id + 7 * identity->incarnation;
         known = known * 31 + identity->start_id;
     }
@@ -36,19 +41,19 @@ uint64_t peering_known(const struct core *core)
 enum err peering_remember(struct core *core, uint64_t before)
 {
     if (peering_known(core) != before) {
-        core->peers_unsaved = true;
+        core->peering->peers_unsaved = true;
         follow_record_peers(core);
     }
-    if (!core->peers_unsaved) return OK;
-    enum err err = identity_save_peers(core->disk, &core->peers);
-    const bool has_store = core->shard.store != NULL;
-    if (err == ERR_NOSPACE && has_store && store_spend_reserve(core->shard.store)) {
-        err = identity_save_peers(core->disk, &core->peers);
+    if (!core->peering->peers_unsaved) return OK;
+    enum err err = identity_save_peers(core->disk, core->peers);
+    const bool has_store = core->shard->store != NULL;
+    if (err == ERR_NOSPACE && has_store && store_spend_reserve(core->shard->store)) {
+        err = identity_save_peers(core->disk, core->peers);
     }
     if (err == ERR_IO || err == ERR_READ_ONLY) {
         fatal(EXIT_DISK, "file peers: %s", err_name(err));
     }
-    core->peers_unsaved = err != OK;
+    core->peering->peers_unsaved = err != OK;
     return err;
 }
 
@@ -67,18 +72,18 @@ static enum err persist_flag(struct core *core, bool *flag)
 
 enum err peering_accepted(struct core *core)
 {
-    return persist_flag(core, &core->identity.is_accepted);
+    return persist_flag(core, &core->identity->is_accepted);
 }
 
 void peering_outdated(struct core *core)
 {
-    if (core->peers.self_refused) (void)persist_flag(core, &core->identity.is_outdated);
+    if (core->peers->self_refused) (void)persist_flag(core, &core->identity->is_outdated);
 }
 
 void peering_announce_start(struct core *core)
 {
-    struct peers *peers = &core->peers;
-    const struct identity *identity = &core->identity;
+    struct peers *peers = core->peers;
+    const struct identity *identity = core->identity;
     peers->self.incarnation = identity->incarnation;
     peers->self.start_id = identity->start_id;
     peers->self_past_count = identity->past_count;
@@ -87,12 +92,12 @@ void peering_announce_start(struct core *core)
 
 void peering_prepare_handshake(struct core *core)
 {
-    struct store *store = core->shard.store;
-    struct peer_promise *promise = &core->peers.self_promise;
+    struct store *store = core->shard->store;
+    struct peer_promise *promise = &core->peers->self_promise;
     *promise = (struct peer_promise){0};
     if (store == NULL) return;
-    const uint8_t level = cluster_version_logged(&core->shard);
-    core->peers.level_needed = level >= WIRE_LEVEL_MEMBERS ? level : 0;
+    const uint8_t level = cluster_version_logged(core->shard);
+    core->peers->level_needed = level >= WIRE_LEVEL_MEMBERS ? level : 0;
     promise->term = store_term(store);
     promise->vote = store_voted_for(store);
     promise->last_index = store_last_index(store);
@@ -104,9 +109,9 @@ bool peering_is_refused_by(const struct core *core, const struct peer *peer)
     uint32_t refusing = 0;
     if (peer->refusal[0] == 0) return false;
     if (!peering_is_disagreement(peer->refusal)) return true;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        agreeing += core->peers.list[i].is_connected;
-        refusing += core->peers.list[i].refusal[0] != 0;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        agreeing += core->peers->list[i].is_connected;
+        refusing += core->peers->list[i].refusal[0] != 0;
     }
     return agreeing <= refusing;
 }
@@ -117,8 +122,8 @@ uint32_t peering_refusal(const struct core *core, char *text, uint64_t size)
     const char *why = "";
     struct buf names = {0};
     text[0] = 0;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         if (!peering_is_refused_by(core, peer)) continue;
         buf_printf(&names, "%s%s", count > 0 ? ", " : "", peer->identity.name);
         const char *reason = strstr(peer->refusal, "): ");
@@ -128,7 +133,7 @@ uint32_t peering_refusal(const struct core *core, char *text, uint64_t size)
     if (count > 0) {
         (void)snprintf(text, size, "refused by %.*s: %s", (int)names.size, (const char *)names.data,
                        why);
-    } else if (core->peers.self_refused) {
+    } else if (core->peers->self_refused) {
         (void)snprintf(text, size,
                        "refused before: its data directory is an older copy, so it does not vote");
     }
@@ -142,7 +147,7 @@ uint32_t peering_refusal(const struct core *core, char *text, uint64_t size)
 
 bool peering_linked(const struct core *core, uint64_t node_id)
 {
-    LIST_EACH(const struct core_link, link, &core->links, all) {
+    LIST_EACH(const struct core_link, link, &core->peering->links, all) {
         if (link->link.from == node_id) return true;
     }
     return false;
@@ -150,7 +155,7 @@ bool peering_linked(const struct core *core, uint64_t node_id)
 
 void peering_lost(struct core *core, uint64_t node_id)
 {
-    struct peer *peer = peers_find(&core->peers, node_id);
+    struct peer *peer = peers_find(core->peers, node_id);
     if (peer == NULL) return;
     if (peer->is_connected) {
         logger_write(core, CONFIG_INFO, "peer_lost", "connection to %s lost", peer->identity.name);
@@ -164,7 +169,7 @@ void peering_lost(struct core *core, uint64_t node_id)
 
 enum err peering_reincarnate(struct core *core)
 {
-    identity_reincarnate(&core->identity, hash64_seeded("renew", 5, core->seed));
+    identity_reincarnate(core->identity, hash64_seeded("renew", 5, core->seed));
     const enum err err = peering_save(core);
     if (err != OK) return err;
     peering_announce_start(core);
@@ -174,8 +179,8 @@ enum err peering_reincarnate(struct core *core)
 
 void peering_reconnect(struct core *core)
 {
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const uint64_t node_id = core->peers.list[i].identity.node_id;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const uint64_t node_id = core->peers->list[i].identity.node_id;
         if (node_id == 0) continue;
         peering_lost(core, node_id);
         core->net->peer_close(core->net->context, node_id);

@@ -7,10 +7,40 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "raft/link.h"
+#include "raft/peer.h"
 #include "storage/base/err.h"
+#include "storage/base/list.h"
 
 struct core;
 struct peer;
+
+/* The last message logged about a node. An identical one is suppressed for a minute. */
+struct peering_logged {
+    uint64_t text; /* its hash; 0: nothing was logged */
+    uint64_t ms;
+};
+
+/* An incoming connection of a peer. */
+struct core_link {
+    struct link link; /* first: the host knows only this */
+    struct list all;
+    void *connection;
+    uint64_t opened_ms;
+    uint64_t welcomed; /* our start id, as sent to its node */
+};
+
+struct peering {
+    struct list links; /* Of struct core_link. */
+    uint32_t link_count;
+    bool peers_unsaved;         /* The peer list has changes that are not on disk. */
+    bool roster_unsaved;        /* The roster has changes that are not on disk. */
+    uint64_t roster_ms;         /* The earliest retry of that save. */
+    uint64_t non_member_log_ms; /* When a rejected non-member was last logged. */
+    struct peering_logged non_member_logged;
+    struct peering_logged link_logged[PEERS_MAX]; /* Per peer: incoming connections. */
+    struct peering_logged dial_logged[PEERS_MAX]; /* Per peer: outgoing connections. */
+};
 
 /* Saves the identity, using the log's reserved space if the disk is full. Returns disk errors. */
 enum err peering_save(struct core *core);

@@ -1,10 +1,14 @@
 #include "node/cluster/proxy.h"
 
 #include "node/cluster/forward.h"
-#include "node/core_inner.h"
-#include "node/shard/ownership_filter.h"
 #include "node/session/buffers.h"
+#include "node/session/sessions.h"
 #include "node/session/traceparent.h"
+#include "node/shard/ownership_filter.h"
+#include "node/shard/session_head.h"
+#include "node/shard/shard.h"
+#include "node/users/login.h"
+#include "node/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -22,28 +26,28 @@ static uint64_t hash_of(uint64_t node, uint64_t session)
 
 static struct session *find(struct core *core, uint64_t node, uint64_t id)
 {
-    HASHTABLE_EACH(struct session, proxy, &core->proxy_table, hash_of(node, id), link) {
-        if (proxy->origin_node == node && proxy->origin_session == id) return proxy;
+    HASHTABLE_EACH(struct session, proxy, &core->proxies->table, hash_of(node, id), link) {
+        if (proxy->proxy.origin_node == node && proxy->proxy.origin_session == id) return proxy;
     }
     return NULL;
 }
 
 static void drop(struct core *core, struct session *proxy)
 {
-    struct peer *peer = peers_find(&core->peers, proxy->origin_node);
+    struct peer *peer = peers_find(core->peers, proxy->proxy.origin_node);
     if (peer != NULL && fragment_token(peer_lane(peer, WIRE_FORWARD_REPLY)) == proxy->id) {
-        peer_lane_drop(&core->peers, peer, WIRE_FORWARD_REPLY); /* no origin waits for the reply */
+        peer_lane_drop(core->peers, peer, WIRE_FORWARD_REPLY); /* no origin waits for the reply */
     }
-    hashtable_remove(&core->proxy_table, &proxy->link);
-    core->proxy_count--;
+    hashtable_remove(&core->proxies->table, &proxy->link);
+    core->proxies->count--;
     login_close(core, proxy);
     session_destroy(proxy);
 }
 
 void proxy_drop_all(struct core *core, uint64_t node)
 {
-    LIST_EACH(struct session, proxy, &core->proxies, all) {
-        if (proxy->origin_node == node) drop(core, proxy);
+    LIST_EACH(struct session, proxy, &core->proxies->all, all) {
+        if (proxy->proxy.origin_node == node) drop(core, proxy);
     }
 }
 
@@ -52,24 +56,25 @@ static struct session *find_or_create(struct core *core, const struct wire_frame
                                       uint64_t id, uint32_t epoch, uint64_t number)
 {
     struct session *proxy = find(core, frame->from, id);
-    const bool has_restarted = proxy != NULL && proxy->origin_incarnation != frame->incarnation;
+    const bool has_restarted = proxy != NULL &&
+                               proxy->proxy.origin_incarnation != frame->incarnation;
     if (proxy != NULL && !has_restarted) {
-        if (epoch == proxy->origin_epoch) return proxy;
-        if (epoch < proxy->origin_epoch)
+        if (epoch == proxy->proxy.origin_epoch) return proxy;
+        if (epoch < proxy->proxy.origin_epoch)
             return NULL; /* Overtaken by a newer epoch of the same process. */
     }
     if (proxy != NULL) drop(core, proxy);
     /* Earlier requests were lost with a connection, which the origin knows. */
     if (number != 0) return NULL;
-    proxy = session_create(core->next_session_id++, NULL, core->now_ms);
-    proxy->origin_node = frame->from;
-    proxy->origin_session = id;
-    proxy->origin_epoch = epoch;
-    proxy->origin_incarnation = frame->incarnation;
-    proxy->origin_slow_us = UINT64_MAX;
-    hashtable_insert(&core->proxy_table, &proxy->link, hash_of(frame->from, id));
-    list_append(&core->proxies, &proxy->all);
-    core->proxy_count++;
+    proxy = session_create(SESSION_PROXY, core->sessions->next_id++, NULL, core->now_ms);
+    proxy->proxy.origin_node = frame->from;
+    proxy->proxy.origin_session = id;
+    proxy->proxy.origin_epoch = epoch;
+    proxy->proxy.origin_incarnation = frame->incarnation;
+    proxy->proxy.origin_slow_us = UINT64_MAX;
+    hashtable_insert(&core->proxies->table, &proxy->link, hash_of(frame->from, id));
+    list_append(&core->proxies->all, &proxy->all);
+    core->proxies->count++;
     login_open(core, proxy);
     return proxy;
 }
@@ -92,9 +97,9 @@ static bool read_client(struct session *proxy, struct reader *reader)
         proxy->name = mem_zero(name.size + 1);
         memcpy(proxy->name, name.data, name.size);
     }
-    proxy->origin_slow_us = slow_us;
+    proxy->proxy.origin_slow_us = slow_us;
     /* Enables timing. */
-    if (slow_us < COMMANDSTATS_ALL_US && proxy->work_ns == 0) proxy->work_ns = 1;
+    if (slow_us < SESSION_FAST_US && proxy->work_ns == 0) proxy->work_ns = 1;
     return true;
 }
 
@@ -123,15 +128,15 @@ static enum err receive_requests(struct core *core, const struct wire_frame *fra
     if (reader.bad || (protocol != 2 && protocol != 3) || count == 0) return ERR_CORRUPT;
     /* A connection may break between a login and its requests. Those requests must not run as the user default. */
     const bool sends_logins = frame->flags >> WIRE_LEVEL_SHIFT >= WIRE_LEVEL_USERS &&
-                              core->peers.self_level >= WIRE_LEVEL_USERS;
+                              core->peers->self_level >= WIRE_LEVEL_USERS;
     struct session *proxy = find_or_create(core, frame, id, epoch,
                                            sends_logins ? UINT64_MAX : number);
     if (proxy == NULL) return OK;
     if (number != proxy->forward_number) return ERR_CORRUPT;
     proxy->forward_number += count;
     proxy->protocol = protocol;
-    proxy->client.origin_term = term;
-    proxy->client.wants_index = (mode & FORWARD_WANTS_INDEX) != 0;
+    proxy->proxy.origin_term = term;
+    proxy->proxy.wants_index = (mode & FORWARD_WANTS_INDEX) != 0;
     proxy->database = mode >> FORWARD_DATABASE_SHIFT;
     proxy->active_ms = core->now_ms;
     core->stats.forwarded_in_total += count;
@@ -152,10 +157,10 @@ static enum err receive_credit(struct core *core, const struct wire_frame *frame
 {
     if (frame->body.size != 20) return ERR_CORRUPT;
     struct session *proxy = find(core, frame->from, get_u64(frame->body.data));
-    if (proxy == NULL || proxy->origin_epoch != get_u32(frame->body.data + 8)) return OK;
+    if (proxy == NULL || proxy->proxy.origin_epoch != get_u32(frame->body.data + 8)) return OK;
     const uint64_t credit = get_u64(frame->body.data + 12);
-    if (credit > proxy->answered_bytes) return ERR_CORRUPT;
-    if (credit > proxy->credit) proxy->credit = credit;
+    if (credit > proxy->proxy.answered_bytes) return ERR_CORRUPT;
+    if (credit > proxy->proxy.credit) proxy->proxy.credit = credit;
     sessions_mark_ready(core, proxy);
     return OK;
 }
@@ -190,16 +195,16 @@ static uint32_t releasable(const struct session *proxy, uint64_t retired, uint64
  * none, because its uncertain writes may still be committed. */
 static uint64_t index_for(const struct core *core, const struct session *proxy, uint32_t count)
 {
-    if (!proxy->client.wants_index || count == 0 || !shard_ready(&core->shard)) return 0;
-    return store_applied_index(core->shard.store);
+    if (!proxy->proxy.wants_index || count == 0 || !shard_ready(core->shard)) return 0;
+    return store_applied_index(core->shard->store);
 }
 
 static void put_replies_header(const struct session *proxy, uint32_t count, uint64_t index,
                                struct buf *out)
 {
-    buf_u64(out, proxy->origin_session);
-    buf_u32(out, proxy->origin_epoch);
-    buf_u64(out, proxy->answered);
+    buf_u64(out, proxy->proxy.origin_session);
+    buf_u32(out, proxy->proxy.origin_epoch);
+    buf_u64(out, proxy->proxy.answered);
     buf_u32(out, index != 0 ? count | FORWARD_HAS_INDEX : count);
     if (index != 0) buf_u64(out, index);
 }
@@ -208,8 +213,8 @@ static void put_replies_header(const struct session *proxy, uint32_t count, uint
 static void drop_reply(struct core *core, struct session *proxy)
 {
     const uint64_t end = session_wait_at(proxy, 0)->end;
-    proxy->answered++;
-    proxy->answered_bytes += end - proxy->released;
+    proxy->proxy.answered++;
+    proxy->proxy.answered_bytes += end - proxy->released;
     proxy->released = end;
     proxy->wait_first = (proxy->wait_first + 1) & (proxy->wait_capacity - 1);
     proxy->wait_count--;
@@ -229,7 +234,7 @@ static bool send_big_reply(struct core *core, const struct session *proxy, struc
     put_replies_header(proxy, 1, 0, &head);
     buf_u8(&head, wait->moved ? FORWARD_MOVED : FORWARD_DONE);
     buf_u32(&head, (uint32_t)size);
-    const bool is_sent = peer_send_asked(&core->peers, peer, WIRE_FORWARD_REPLY, buf_slice(&head),
+    const bool is_sent = peer_send_asked(core->peers, peer, WIRE_FORWARD_REPLY, buf_slice(&head),
                                          size, proxy->id);
     buf_close(&head);
     return is_sent;
@@ -239,7 +244,7 @@ static bool send_small_replies(struct core *core, struct session *proxy, struct 
                                uint32_t count)
 {
     uint64_t start = 0;
-    struct buf *out = peer_frame_begin(&core->peers, peer, WIRE_FORWARD_REPLY, &start);
+    struct buf *out = peer_frame_begin(core->peers, peer, WIRE_FORWARD_REPLY, &start);
     if (out == NULL) return false;
     const uint64_t index = index_for(core, proxy, count);
     put_replies_header(proxy, count, index, out);
@@ -257,20 +262,20 @@ static bool send_small_replies(struct core *core, struct session *proxy, struct 
     }
     CHECK(peer_frame_end(peer, start));
     /* The origin holds the replies until it has applied that index. */
-    if (index != 0) replica_tell_committed(core->shard.replica, proxy->origin_node);
+    if (index != 0) replica_tell_committed(core->shard->replica, proxy->proxy.origin_node);
     return true;
 }
 
 /* Sends the first @count replies of @proxy in one frame. Returns false if they must wait for a large reply. */
 static bool send_replies(struct core *core, struct session *proxy, uint32_t count)
 {
-    struct peer *peer = peers_find(&core->peers, proxy->origin_node);
+    struct peer *peer = peers_find(core->peers, proxy->proxy.origin_node);
     const uint64_t size = session_wait_at(proxy, count - 1)->end - proxy->released;
     const bool is_big = size > FORWARD_FRAME_SIZE_MAX;
     bool is_sent = false;
     /* The requesting process is gone. Its successor also numbers sessions and epochs from 1, and would deliver the
      * replies to the wrong client. */
-    if (peer != NULL && peer->identity.incarnation != proxy->origin_incarnation) peer = NULL;
+    if (peer != NULL && peer->identity.incarnation != proxy->proxy.origin_incarnation) peer = NULL;
     if (peer != NULL) {
         struct fragment_lane *lane = peer_lane(peer, WIRE_FORWARD_REPLY);
         if (fragment_token(lane) == proxy->id || (is_big && fragment_lane_busy(lane))) return false;
@@ -279,11 +284,11 @@ static bool send_replies(struct core *core, struct session *proxy, uint32_t coun
         if (is_big && is_sent) return false; /* sent in fragments */
         if (!is_sent && peer->is_connected) {
             /* The peer's queue is full. A reply must not be skipped, so close the connection to notify the origin. */
-            core->net->peer_close(core->net->context, proxy->origin_node);
+            core->net->peer_close(core->net->context, proxy->proxy.origin_node);
         }
     }
     for (uint32_t i = 0; i < count && !is_sent; i++) drop_reply(core, proxy);
-    buffers_after_replies(proxy, core->proxy_count);
+    buffers_after_replies(proxy, core->proxies->count);
     return true;
 }
 
@@ -293,7 +298,7 @@ void proxy_release(struct core *core, struct session *proxy, uint64_t retired, u
         const uint32_t count = releasable(proxy, retired, confirmed);
         if (count == 0) return;
         if (send_replies(core, proxy, count)) continue;
-        core->replies_wait = true;
+        core->proxies->replies_wait = true;
         return;
     }
 }
@@ -301,11 +306,11 @@ void proxy_release(struct core *core, struct session *proxy, uint64_t retired, u
 /* A reply stays releasable once it is, so the earlier batch and round numbers are sufficient. */
 void proxy_flush(struct core *core)
 {
-    if (!core->replies_wait) return;
-    core->replies_wait = false;
-    LIST_EACH(struct session, session, &core->waiting, waiting) {
+    if (!core->proxies->replies_wait) return;
+    core->proxies->replies_wait = false;
+    LIST_EACH(struct session, session, &core->sessions->waiting, waiting) {
         if (!session_is_proxy(session)) continue;
-        proxy_release(core, session, core->shard.retired_seen, core->shard.confirmed_seen);
+        proxy_release(core, session, core->shard->retired_seen, core->shard->confirmed_seen);
         if (session->wait_count == 0) list_remove(&session->waiting);
     }
 }
@@ -313,29 +318,30 @@ void proxy_flush(struct core *core)
 /* Sends a frame without replies to the origin of @session, unless that node has got one. */
 static void send_keepalive(struct core *core, struct session *session, bool *is_sent)
 {
-    struct peer *peer = session_is_proxy(session) ? peers_find(&core->peers, session->origin_node)
-                                                  : NULL;
-    if (peer == NULL || peer->level < WIRE_LEVEL_TYPES || is_sent[peer - core->peers.list]) return;
-    is_sent[peer - core->peers.list] = send_small_replies(core, session, peer, 0);
+    struct peer *peer = session_is_proxy(session)
+                            ? peers_find(core->peers, session->proxy.origin_node)
+                            : NULL;
+    if (peer == NULL || peer->level < WIRE_LEVEL_TYPES || is_sent[peer - core->peers->list]) return;
+    is_sent[peer - core->peers->list] = send_small_replies(core, session, peer, 0);
 }
 
 void proxy_tick(struct core *core)
 {
     bool is_sent[PEERS_MAX] = {false};
-    const bool works_long = shard_works_long(&core->shard) || ownership_is_paused(&core->shard);
-    LIST_EACH(struct session, session, &core->proxies, all) {
+    const bool works_long = shard_works_long(core->shard) || ownership_is_paused(core->shard);
+    LIST_EACH(struct session, session, &core->proxies->all, all) {
         if (list_empty(&session->ready)) continue; /* It is neither ready nor parked. */
         if (works_long || session->head.slots.cursor != 0 || session->head.task.restart != NULL)
             send_keepalive(core, session, is_sent);
     }
-    if (!works_long || !core->shard.roll_forward.holds_reply) return;
-    LIST_EACH(struct session, session, &core->waiting, waiting)
+    if (!works_long || !core->shard->roll_forward.holds_reply) return;
+    LIST_EACH(struct session, session, &core->sessions->waiting, waiting)
         send_keepalive(core, session, is_sent);
 }
 
 static struct session *proxy_of(struct core *core, uint64_t id)
 {
-    LIST_EACH(struct session, proxy, &core->proxies, all) {
+    LIST_EACH(struct session, proxy, &core->proxies->all, all) {
         if (proxy->id == id) return proxy;
     }
     return NULL;
@@ -349,9 +355,9 @@ void proxy_supply_fragment(struct core *core, struct peer *peer, const struct fr
                                         session_wait_at(proxy, 0)->end - proxy->released);
     const uint64_t end = piece->rest_offset + piece->size;
     CHECK(end <= reply.size);
-    peer_give(&core->peers, peer, piece, slice_of(reply.data + piece->rest_offset, piece->size));
+    peer_give(core->peers, peer, piece, slice_of(reply.data + piece->rest_offset, piece->size));
     if (end < reply.size) return;
     drop_reply(core, proxy);
-    core->replies_wait = true; /* the replies queued behind it can be sent */
+    core->proxies->replies_wait = true; /* the replies queued behind it can be sent */
     core->more = true;
 }

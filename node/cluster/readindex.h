@@ -14,8 +14,9 @@
  * before is never taken for one to this process. Of one node only the newest question is answered.
  *
  * Time. On the leader a key is gone when its clock says so; here it is gone when the log says so: once it is deleted,
- * or by the stamp and the offset of the entries that are applied (storage/moment.h). So that both agree, the leader
- * answers only when what its clock says is gone is gone by the log, too: an entry is proposed for that if need be. */
+ * or by the stamp and the offset of the entries that are applied (storage/format/moment.h). So that both agree, the
+ * leader answers only when what its clock says is gone is gone by the log, too: an entry is proposed for that if need
+ * be. */
 #ifndef KV_CLUSTER_READINDEX_H
 #define KV_CLUSTER_READINDEX_H
 
@@ -54,7 +55,7 @@ struct readindex {
     uint64_t failed;    /* Tickets up to it and above confirmed have none. */
     uint64_t wanted_ms; /* Since when the first ticket of the next round waits, */
     uint64_t began_ms;  /* and that of the round under way. */
-    bool is_flying;
+    bool is_in_flight;
     uint64_t node;     /* Whom it asked: ourselves, another; 0: nobody yet. */
     uint64_t number;   /* Of the newest question to another node. */
     uint64_t asked_ms; /* When it was sent. */

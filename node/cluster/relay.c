@@ -1,8 +1,12 @@
 #include "node/cluster/relay.h"
 
 #include "node/cluster/forward.h"
-#include "node/core_inner.h"
-#include "node/shard/traits.h"
+#include "node/cluster/leader.h"
+#include "node/session/reply_holds.h"
+#include "node/session/sessions.h"
+#include "node/session/traits.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/store_past.h"
@@ -95,17 +99,17 @@ static void recall(struct blocked *blocked)
 {
     struct session *session = blocked->session;
     struct session_forward *command = session_first_forward(session);
-    if (command == NULL || !command->is_patient) return;
-    command->is_patient = false;
+    if (command == NULL || !command->may_block) return;
+    command->may_block = false;
     session->forward_moved_ms = blocked->core->now_ms;
     list_remove(&session->waiting);
-    list_append(&blocked->core->forwarding, &session->waiting);
+    list_append(&blocked->core->forwarding->sessions, &session->waiting);
     send_recall(blocked, session->forward_node);
 }
 
 void relay_recall_all(struct core *core)
 {
-    LIST_EACH(struct blocked, blocked, &core->relay.asked, asked) recall(blocked);
+    LIST_EACH(struct blocked, blocked, &core->relay->asked, asked) recall(blocked);
 }
 
 void relay_put_request(const struct blocking_order *order, struct slice marks,
@@ -132,11 +136,12 @@ void relay_forward(struct core *core, struct session *session, uint64_t node,
         .ticket = {.run = hash64(core->run_id, sizeof core->run_id),
                    .session = session->id,
                    .command = session->command_count},
-        .term = replica_term(core->shard.replica),
+        .term = replica_term(core->shard->replica),
         .waited_ms = core->now_ms - blocked->since_ms};
-    blocked->away = (struct blocking_remote){
-        .fate = BLOCKING_IN_DOUBT, .gap_count = core->relay.gap_count, .settled_index = UINT64_MAX};
-    list_append(&core->relay.asked, &blocked->asked);
+    blocked->away = (struct blocking_remote){.fate = BLOCKING_IN_DOUBT,
+                                             .gap_count = core->relay->gap_count,
+                                             .settled_index = UINT64_MAX};
+    list_append(&core->relay->asked, &blocked->asked);
 
     const struct slice marks = buf_slice(&blocked->marks.bytes);
     relay_put_request(&blocked->order, blocked->marks.is_sure ? marks : slice_text(""), args, count,
@@ -145,9 +150,9 @@ void relay_forward(struct core *core, struct session *session, uint64_t node,
     forward->take = handle_reply;
     forward->is_write = true;
     forward->is_exec = blocked->is_exec;
-    forward->is_patient = !blocked->is_ordinary;
+    forward->may_block = !blocked->is_ordinary;
     forward->is_mute = session->mute != SESSION_REPLIES;
-    budget_charge(&core->shard.budget, count);
+    work_charge(&core->shard->work, count);
     if (blocking_is_cancelled(blocked)) recall(blocked);
 }
 
@@ -169,7 +174,7 @@ static void match_receipt(struct core *core, struct slice receipt)
 /* False: the entry is not in memory. */
 static bool scan_receipts(struct core *core, uint64_t index)
 {
-    struct store *store = core->shard.store;
+    struct store *store = core->shard->store;
     struct store_records records = {0};
     struct record record;
     struct place place;
@@ -190,8 +195,8 @@ static bool scan_receipts(struct core *core, uint64_t index)
 
 void relay_turn(struct core *core)
 {
-    struct relay *relay = &core->relay;
-    const uint64_t applied = store_applied_index(core->shard.store);
+    struct relay *relay = core->relay;
+    const uint64_t applied = store_applied_index(core->shard->store);
     while (!list_empty(&relay->asked) && relay->seen_index < applied &&
            scan_receipts(core, relay->seen_index + 1)) {
         relay->seen_index++;
@@ -229,11 +234,11 @@ static enum blocking_step reply_from_receipt(struct blocked *blocked)
     if (blocked->reply.size > 0) {
         struct core *core = blocked->core;
         /* The entry is applied, but its invalidations may not be queued yet. */
-        if (core->tracking.client_count > 0) {
+        if (core->sessions->tracking_count > 0) {
             reply_holds_add(
-                &core->tracking.holds, session,
+                &core->sessions->reply_holds, session,
                 (struct held_writes){.begin = session_end(session),
-                                     .reported = store_applied_index(core->shard.store)});
+                                     .reported = store_applied_index(core->shard->store)});
         }
         buf_append(&session->out, blocked->reply.data, blocked->reply.size);
         if (blocked->is_exec) session_note_exec(session, buf_slice(&blocked->reply), NULL);
@@ -252,18 +257,18 @@ static enum blocking_step reply_from_receipt(struct blocked *blocked)
 /* True once every entry that could hold the receipt is applied. */
 static bool is_settled(const struct blocked *blocked)
 {
-    const uint64_t seen = blocked->core->relay.seen_index;
+    const uint64_t seen = blocked->core->relay->seen_index;
     return seen >= blocked->away.settled_index ||
-           store_term_at(blocked->core->shard.store, seen) > blocked->order.term;
+           store_term_at(blocked->core->shard->store, seen) > blocked->order.term;
 }
 
 /* The outcome of a command that this node proposed before it was deposed. */
 static enum blocking_step resolve_own(struct blocked *blocked)
 {
     struct core *core = blocked->core;
-    const uint64_t applied = store_applied_index(core->shard.store);
+    const uint64_t applied = store_applied_index(core->shard->store);
     const uint64_t index = applied < blocked->away.own_index ? applied : blocked->away.own_index;
-    const uint64_t term = store_term_at(core->shard.store, index); /* 0: it is in a snapshot. */
+    const uint64_t term = store_term_at(core->shard->store, index); /* 0: it is in a snapshot. */
     const bool is_reached = index == blocked->away.own_index;
     if (is_reached && term == blocked->order.term) return reply_from_receipt(blocked);
     if (term > blocked->order.term || (is_reached && term != 0)) {
@@ -271,7 +276,7 @@ static enum blocking_step resolve_own(struct blocked *blocked)
         blocked->away = (struct blocking_remote){.fate = BLOCKING_NOT_EXECUTED};
         return BLOCKING_RUNS;
     }
-    const uint64_t park_ms = workers_park_ms(core, &core->relay.workers, blocked->session);
+    const uint64_t park_ms = workers_park_ms(core, &core->relay->workers, blocked->session);
     if (!is_reached && core->now_ms - blocked->away.lost_ms < park_ms) return BLOCKING_WAITS;
     buf_close(&blocked->reply);
     return reply_from_receipt(blocked);
@@ -282,16 +287,17 @@ static enum blocking_step resolve_outcome(struct blocked *blocked)
     struct core *core = blocked->core;
     struct blocking_remote *away = &blocked->away;
     if (away->own_index != 0) return resolve_own(blocked);
-    if (away->gap_count != core->relay.gap_count) return reply_from_receipt(blocked);
+    if (away->gap_count != core->relay->gap_count) return reply_from_receipt(blocked);
     if (is_settled(blocked)) {
         away->fate = BLOCKING_NOT_EXECUTED;
         return BLOCKING_RUNS;
     }
     if (away->lost_ms == 0) away->lost_ms = core->now_ms;
-    const uint64_t park_ms = workers_park_ms(core, &core->relay.workers, blocked->session);
+    const uint64_t park_ms = workers_park_ms(core, &core->relay->workers, blocked->session);
     if (core->now_ms - away->lost_ms >= park_ms) return reply_from_receipt(blocked);
     const struct peer *leader = leader_peer(core);
-    const bool is_same = leader != NULL && replica_term(core->shard.replica) == blocked->order.term;
+    const bool is_same = leader != NULL &&
+                         replica_term(core->shard->replica) == blocked->order.term;
     if (is_same && away->settled_index == UINT64_MAX && core->now_ms >= away->again_ms) {
         send_recall(blocked, leader->identity.node_id);
     }
@@ -348,7 +354,7 @@ bool relay_unwrap(struct core *core, struct session *session, const struct slice
 /* True if the origin has stopped responding, so an element popped for its client might never arrive. */
 static bool is_unreachable(struct core *core, const struct session *proxy)
 {
-    const struct peer *origin = peers_find(&core->peers, proxy->origin_node);
+    const struct peer *origin = peers_find(core->peers, proxy->proxy.origin_node);
     return origin == NULL || !origin->is_connected ||
            origin->heard_ms + core->config->election_timeout_ms < core->now_ms;
 }
@@ -356,7 +362,7 @@ static bool is_unreachable(struct core *core, const struct session *proxy)
 static enum blocking_step resume_proxy(const struct blocked *blocked)
 {
     struct core *core = blocked->core;
-    if (blocked->is_relayed && blocked->order.term != core->shard.term) return BLOCKING_RETURNS;
+    if (blocked->is_relayed && blocked->order.term != core->shard->term) return BLOCKING_RETURNS;
     if (!blocked->has_waited) return BLOCKING_RUNS;
     if (blocking_is_cancelled(blocked) || is_unreachable(core, blocked->session))
         return BLOCKING_RETURNS;
@@ -382,13 +388,13 @@ bool relay_is_recall(const struct session *session, struct slice name)
 
 enum blocking_step relay_answer_recall(struct core *core, struct session *proxy)
 {
-    const struct batches *batches = &core->shard.batches;
-    if (!shard_ready(&core->shard)) return BLOCKING_RETURNS;
+    const struct batches *batches = &core->shard->batches;
+    if (!shard_ready(core->shard)) return BLOCKING_RETURNS;
     if (proxy->head.applied_batch == 0) {
         proxy->head.applied_batch = batches->open->number - (batches_open_empty(batches) ? 1 : 0);
     }
     if (batches->retired_number < proxy->head.applied_batch) return BLOCKING_WAITS;
-    resp_put_int(&proxy->out, (int64_t)store_applied_index(core->shard.store));
+    resp_put_int(&proxy->out, (int64_t)store_applied_index(core->shard->store));
     session_add_wait(proxy, (struct session_wait){0});
     return BLOCKING_DONE;
 }
@@ -398,7 +404,7 @@ bool relay_answer_marks(const struct blocked *blocked)
     const struct blocking_marks *marks = &blocked->marks;
     if (!blocked->is_relayed && !blocked->session->client.is_routed) return false;
     if (marks->is_sure || marks->bytes.size == 0) return false;
-    const bool is_in_flight = marks->batch > blocked->core->shard.batches.retired_number;
+    const bool is_in_flight = marks->batch > blocked->core->shard->batches.retired_number;
     resp_put_verbatim(&blocked->session->out, buf_slice(&marks->bytes), 3);
     session_add_wait(
         blocked->session,
@@ -411,7 +417,7 @@ void relay_add_receipt(const struct blocked *blocked, uint64_t begin)
 {
     struct buf receipt = {0};
     const struct session *proxy = blocked->session;
-    struct batches *batches = &blocked->core->shard.batches;
+    struct batches *batches = &blocked->core->shard->batches;
     if (!blocked->is_relayed || !session_last_wait(proxy)->wrote) return;
     CHECK(session_last_wait(proxy)->batch == batches->open->number);
     const uint64_t size = session_end(proxy) - begin;
@@ -438,12 +444,12 @@ void relay_retain(struct core *core, struct session *session, const struct comma
     if ((command->flags & (CMD_READ | CMD_WRITE)) == 0) return; /* Its effect is not in the log. */
     if ((command->flags & CMD_AUDITED) != 0) return;            /* Its arguments may be secret. */
     if (blocked != NULL && blocked->marks.bytes.size > 0) return; /* A retry would skip entries. */
-    if (!workers_include(&core->relay.workers, session)) return;
+    if (!workers_include(&core->relay->workers, session)) return;
     retained->request.size = 0;
     buf_trim(&retained->request, 4 * KIB);
     buf_append(&retained->request, request.data, request.size);
     retained->reply_begin = begin;
-    retained->term = core->shard.term;
+    retained->term = core->shard->term;
     retained->is_ordinary = !blocking_is_pop(command);
     retained->is_exec = command->kind == COMMAND_TRANSACTION;
 }
@@ -463,7 +469,7 @@ static bool can_take_back(const struct session *session)
 /* Returns the log index of the batch @number; 0 if it was not proposed. */
 static uint64_t index_of(const struct batches *batches, uint64_t number)
 {
-    LIST_EACH(const struct batch, batch, &batches->flying, all) {
+    LIST_EACH(const struct batch, batch, &batches->in_flight, all) {
         if (batch->number == number) return batch->index;
     }
     return 0;
@@ -473,7 +479,7 @@ static void take_back(struct core *core, struct session *session)
 {
     struct session_retained *retained = &session->client.retained;
     const struct session_wait *wait = session_last_wait(session);
-    const uint64_t index = wait->wrote ? index_of(&core->shard.batches, wait->batch) : 0;
+    const uint64_t index = wait->wrote ? index_of(&core->shard->batches, wait->batch) : 0;
     session_unread(session, &retained->request);
     session->returned_count++;
     session->exec = (struct session_exec){0};
@@ -492,7 +498,7 @@ static void take_back(struct core *core, struct session *session)
 void relay_deposed(struct core *core, struct session *session, uint64_t retired_batch,
                    uint64_t confirmed_read)
 {
-    if (!workers_include(&core->relay.workers, session)) return;
+    if (!workers_include(&core->relay->workers, session)) return;
     (void)session_release(session, retired_batch, confirmed_read); /* These replies are final. */
     sessions_mark_dirty(core, session);
     if (session->wait_count == 0) return;

@@ -238,8 +238,8 @@ static void say_hopeless(struct shard *shard, uint64_t now_ms)
         damaged += is_fresh(shard, i, now_ms) &&
                    (state == REPAIR_PEER_REPAIRING || state == REPAIR_PEER_QUARANTINED);
     }
-    if (repair->is_hopeless_said || 2 * damaged <= voters) return;
-    repair->is_hopeless_said = true;
+    if (repair->is_hopeless_logged || 2 * damaged <= voters) return;
+    repair->is_hopeless_logged = true;
     logger_write(shard->core, CONFIG_ERROR, "repair_stuck",
                  "REPAIRING: %u of %u members have corrupt logs, and none has the records that are "
                  "missing here: nothing is served until a member comes back that has them",
@@ -339,9 +339,9 @@ void repair_records_describe(const struct shard *shard, char *text, uint64_t siz
                    "repairing: %s: offset %" PRIu64 ": %s; for %" PRIu64
                    " s; groups left: %u; the records %" PRIu64 " to %" PRIu64 " are requested%s",
                    repair->fault.file, repair->fault.offset, repair->fault.what,
-                   (context_now_ms(shard->core) - repair->since_ms) / 1000, spot.groups_left,
+                   (shard->core->now_ms - repair->since_ms) / 1000, spot.groups_left,
                    spot.first_index, spot.last_index,
-                   repair->is_hopeless_said
+                   repair->is_hopeless_logged
                        ? "; no member has them, and a quorum of the members has corrupt logs"
                        : "");
 }

@@ -49,7 +49,7 @@ struct repair_records {
     uint64_t since_ms;
     uint64_t round_ms;
     uint64_t progress_ms;
-    bool is_hopeless_said;
+    bool is_hopeless_logged;
     uint32_t unwritten; /* groups that are rebuilt and for which a full disk had no room */
     uint64_t write_ms;  /* then: not before */
     struct repair_peer peers[PEERS_MAX];

@@ -4,7 +4,7 @@
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "raft/peer.h"
-#include "storage/compress.h"
+#include "storage/format/compress.h"
 
 #define RETRY_MS 1000u
 #define HELD_MS 20u /* before it is looked again whether what is on its way has left */
@@ -243,7 +243,7 @@ uint64_t repair_values_deadline(const struct shard *shard)
 {
     const struct repair_values *repair = &shard->integrity->values;
     if (repair->ask_count > 0 && (!repair->is_reading || repair->read.is_done)) {
-        return context_now_ms(shard->core) + (repair->is_held ? HELD_MS : 1);
+        return shard->core->now_ms + (repair->is_held ? HELD_MS : 1);
     }
     return UINT64_MAX;
 }

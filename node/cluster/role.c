@@ -4,7 +4,6 @@
 #include "node/cluster/forward.h"
 #include "node/cluster/leader.h"
 #include "node/cluster/workers.h"
-#include "node/core.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 
@@ -16,29 +15,28 @@
 
 static bool follows_topology(const struct core *core, const struct session *session)
 {
-    return session != NULL && session->face == CORE_FACE_CLUSTER && topology_map(core) != NULL;
+    return session != NULL && session->mode == CLIENT_MODE_CLUSTER && topology_map(core) != NULL;
 }
 
 uint64_t role_master(const struct core *core, const struct session *session)
 {
     struct topology topology;
-    if (!follows_topology(core, session)) return replica_leader(context_shard(core)->replica);
+    if (!follows_topology(core, session)) return replica_leader(core->shard->replica);
     topology_get(core, &topology);
-    return topology_master(core, &topology, context_peers(core)->self.node_id);
+    return topology_master(core, &topology, core->peers->self.node_id);
 }
 
 bool role_is_replica(const struct core *core, const struct session *session)
 {
     if (follows_topology(core, session))
-        return role_master(core, session) != context_peers(core)->self.node_id;
-    if (session == NULL || replica_role(context_shard(core)->replica) == REPLICA_LEADER)
-        return false;
-    return session->face == CORE_FACE_CLUSTER || session->client.knows_leader;
+        return role_master(core, session) != core->peers->self.node_id;
+    if (session == NULL || replica_role(core->shard->replica) == REPLICA_LEADER) return false;
+    return session->mode == CLIENT_MODE_CLUSTER || session->client.knows_leader;
 }
 
 static bool is_glide(const struct session *session)
 {
-    return session->library != NULL && session->face != CORE_FACE_CLUSTER &&
+    return session->library != NULL && session->mode != CLIENT_MODE_CLUSTER &&
            strncmp(session->library, "Glide", 5) == 0;
 }
 
@@ -100,14 +98,14 @@ bool role_answer_probe(struct core *core, const struct list *sessions, struct se
     const struct list *at = sessions->prev;
     for (uint32_t i = 0; i < PROBE_SCAN_MAX && at != sessions && !is_found; i++, at = at->prev) {
         const struct session *session = LIST_ITEM(at, struct session, all);
-        if (context_now_ms(core) > session->opened_ms + PROBE_WINDOW_MS) break;
+        if (core->now_ms > session->opened_ms + PROBE_WINDOW_MS) break;
         if (!slice_equal(workers_host(session), host)) continue;
         is_found = is_connecting(session);
         if (is_unidentified(session)) wait_ms = PROBE_WAIT_MS;
     }
     /* The leader measures the wait: after a stall, it receives the probe and the client's connection together. */
-    if (proxy->client.probe_ms == 0) proxy->client.probe_ms = context_now_ms(core);
-    if (!is_found && context_now_ms(core) < proxy->client.probe_ms + wait_ms) return false;
+    if (proxy->proxy.probe_ms == 0) proxy->proxy.probe_ms = core->now_ms;
+    if (!is_found && core->now_ms < proxy->proxy.probe_ms + wait_ms) return false;
     resp_put_int(&proxy->out, is_found);
     session_add_wait(proxy, (struct session_wait){0});
     return true;

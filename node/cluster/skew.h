@@ -18,7 +18,7 @@ struct skew {
     bool is_behind;
     uint64_t since_ms; /* skewed since (monotonic); 0: the clocks agree within the network delay */
     uint64_t look_ms;  /* time of the next check */
-    bool is_told;
+    bool is_logged;
     struct log_backoff log_backoff;
 };
 

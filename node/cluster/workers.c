@@ -1,7 +1,6 @@
 #include "node/cluster/workers.h"
 
 #include "node/cluster/forward.h"
-#include "node/core.h"
 #include "node/session/sessions.h"
 #include "node/setup/config.h"
 #include "node/util/context.h"
@@ -11,7 +10,7 @@
 static bool handles_errors(const struct session *session)
 {
     if (session->client.is_routed) return true; /* Its router decides. */
-    if (session_is_proxy(session) || session->face == CORE_FACE_CLUSTER) return true;
+    if (session_is_proxy(session) || session->mode == CLIENT_MODE_CLUSTER) return true;
     return session->library != NULL && strcmp(session->library, "kvclient") == 0;
 }
 
@@ -67,7 +66,7 @@ uint64_t workers_park_ms(const struct core *core, const struct workers *workers,
                          struct session *session)
 {
     const uint64_t factor = workers_include(workers, session) ? WORKERS_PARK_FACTOR : 1;
-    return factor * context_config(core)->park_ms;
+    return factor * core->config->park_ms;
 }
 
 bool workers_must_disconnect(const struct session *session, struct slice reply)

@@ -2,18 +2,29 @@
 
 #include <stdio.h>
 
+#include "node/bus/report.h"
+#include "node/clients/feed.h"
+#include "node/clients/pubsub.h"
+#include "node/clients/push.h"
+#include "node/clients/query.h"
+#include "node/clients/tracking.h"
 #include "node/cluster/forward.h"
+#include "node/cluster/leader.h"
+#include "node/cluster/readindex.h"
 #include "node/commands/barrier.h"
+#include "node/commands/cmd_client_info.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/manual.h"
-#include "node/commands/server/cmd_face.h"
 #include "node/commands/subcommand.h"
-#include "node/core_inner.h"
-#include "node/monitoring/metrics/shard_reports.h"
+#include "node/session/sessions.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
-#include "storage/space.h"
+#include "node/shard/shard.h"
+#include "node/users/login.h"
+#include "node/users/users.h"
+#include "node/util/context.h"
+#include "storage/format/space.h"
 
 #define ALLOWED ((struct access_verdict){.reason = DENIAL_NONE})
 
@@ -294,7 +305,7 @@ bool access_reads_all(const struct eval *eval)
     const struct call call = {.command = eval->command,
                               .args = eval->args,
                               .count = eval->count,
-                              .row = eval->core->catalog.rows[place],
+                              .row = eval->core->catalog->rows[place],
                               .steps = &(uint64_t){0}};
     if (eval->session->is_unrestricted) return true;
     for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
@@ -312,17 +323,20 @@ bool access_reads_all(const struct eval *eval)
 void access_log_denial(struct core *core, const struct session *session,
                        struct access_verdict verdict, const char *context, struct slice name)
 {
-    struct denial *denial = denials_add(&core->denials, verdict.reason, context, verdict.object,
+    struct denial *denial = denials_add(core->denials, verdict.reason, context, verdict.object,
                                         name, core->wall_ms);
     cmd_client_describe(core, session, &denial->client);
     denial->client.size--; /* Drops the trailing newline. */
-    if (core->shard.id != 0)
-        shard_reports_send_denial(core, shard_reports_origin(core, session), denial);
+    if (core->shard->id == 0) return;
+    struct buf body = {0};
+    buf_u8(&body, REPORT_DENIAL);
+    denials_encode(denial, &body);
+    report_send(core, report_origin(core, session), &body);
 }
 
 void access_receive_denial(struct core *core, struct slice bytes)
 {
-    denials_add_encoded(&core->denials, bytes, core->wall_ms);
+    denials_add_encoded(core->denials, bytes, core->wall_ms);
 }
 
 const char *access_deny(struct core *core, const struct session *session,
@@ -331,9 +345,9 @@ const char *access_deny(struct core *core, const struct session *session,
     if (verdict.reason == DENIAL_AUTH) {
         /* A shard's leader may not yet have applied the creation of a user that the client's node has. */
         const bool is_behind = session_is_proxy(session) &&
-                               session->login->created_version > core->users.version;
-        return is_behind || users_are_unknown(&core->users) ? ACCESS_BEHIND_TEXT
-                                                            : ACCESS_NOAUTH_TEXT;
+                               session->login->created_version > core->users->version;
+        return is_behind || users_are_unknown(core->users) ? ACCESS_BEHIND_TEXT
+                                                           : ACCESS_NOAUTH_TEXT;
     }
     if (verdict.is_costly)
         return "TOOBIG matching these keys against the user's patterns takes too long: send fewer "
@@ -355,7 +369,7 @@ const char *access_check_part(struct core *core, const struct session *session, 
     if (session->is_unrestricted) return NULL;
     const struct command *command = command_find(args[0]);
     if (command == NULL || !command_arity_fits(command, count)) return NULL;
-    const struct access_verdict verdict = access_check(&core->catalog, session->user, database,
+    const struct access_verdict verdict = access_check(core->catalog, session->user, database,
                                                        command, args, count,
                                                        steps != NULL ? steps : &(uint64_t){0});
     return verdict.reason == DENIAL_NONE ? NULL
@@ -369,8 +383,8 @@ bool access_catch_up(struct core *core, struct session *session)
     if (session->wait_count > 0 || session->forward_count > 0)
         return false; /* A pending command may be an ACL change. */
     /* A new leader has not applied what its predecessor committed last. */
-    const bool is_new_leader = replica_role(core->shard.replica) == REPLICA_LEADER &&
-                               !core->shard.was_ready;
+    const bool is_new_leader = replica_role(core->shard->replica) == REPLICA_LEADER &&
+                               !core->shard->was_ready;
     if (is_new_leader || leader_peer(core) != NULL) {
         if (!head->is_asking) session->head.read = (struct head_read){0};
         head->is_asking = true;

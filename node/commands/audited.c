@@ -2,13 +2,11 @@
 
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
-#include "node/commands/server/cmd_acl.h"
-#include "node/commands/server/cmd_quota.h"
-#include "node/net.h"
 #include "node/session/session.h"
 #include "node/users/audit_log.h"
 #include "node/users/rules.h"
 #include "node/util/context.h"
+#include "node/util/net.h"
 #include "storage/base/mem.h"
 
 #define ARGS_MAX (RULES_COUNT_MAX + 3)
@@ -117,7 +115,7 @@ static const char *event_of(const struct slice *args, uint32_t count)
 void audited_note(struct core *core, const struct session *session, const struct slice *args,
                   uint32_t count, struct slice reply)
 {
-    const char *event = context_net(core)->audit_log != NULL ? event_of(args, count) : NULL;
+    const char *event = core->net->audit_log != NULL ? event_of(args, count) : NULL;
     struct slice outcome = slice_text(reply.size == 0 ? "forwarded" : "ok");
     if (event == NULL || slice_equal(reply, slice_text("+QUEUED\r\n"))) return;
     if (reply.size > 0 && reply.data[0] == '-') {

@@ -2,7 +2,7 @@
 #ifndef KV_COMMANDS_AUDITED_H
 #define KV_COMMANDS_AUDITED_H
 
-#include "node/shard/traits.h"
+#include "node/session/traits.h"
 #include "storage/base/bytes.h"
 
 struct core;
@@ -18,5 +18,8 @@ bool audited_is_secret(const struct slice *args, uint32_t at);
 uint32_t audited_secret_tail(const struct slice *args, uint32_t count);
 /* Overwrites the arguments for which audited_is_secret() holds. */
 void audited_wipe(const struct slice *args, uint32_t count);
+
+/* Replaces a secret in MONITOR and the slow log. */
+#define AUDITED_REDACTED "(redacted)"
 
 #endif

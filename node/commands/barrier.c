@@ -15,15 +15,14 @@
 
 bool barrier_login(struct core *core, struct session *session)
 {
-    const struct config *config = context_config(core);
+    const struct config *config = core->config;
     const struct head *head = &session->head;
     const uint64_t shortest_ms = 2 * config->heartbeat_ms;
     const uint64_t half_ms = config->election_timeout_ms / 2;
     const uint64_t limit_ms = half_ms > shortest_ms ? half_ms : shortest_ms;
-    if (head->access.is_asking && context_now_ms(core) - head->read.since_ms >= limit_ms)
-        return true;
+    if (head->access.is_asking && core->now_ms - head->read.since_ms >= limit_ms) return true;
     /* A snapshot takes longer than the limit, and operators must be able to see its progress. */
-    return replica_installing(context_shard(core)->replica) || access_catch_up(core, session);
+    return replica_installing(core->shard->replica) || access_catch_up(core, session);
 }
 
 void barrier_add(struct session *session, struct buf *requests)
@@ -36,7 +35,7 @@ void barrier_add(struct session *session, struct buf *requests)
 void barrier_delay_certificate(struct core *core, struct session *session)
 {
     struct buf request = {0};
-    if (context_shard(core)->replica == NULL || leader_peer(core) == NULL) return;
+    if (core->shard->replica == NULL || leader_peer(core) == NULL) return;
     session->login->is_delayed = true;
     barrier_add(session, &request);
     session_unread(session, &request);

@@ -7,7 +7,7 @@
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 #include "storage/base/check.h"
-#include "storage/space.h"
+#include "storage/format/space.h"
 
 /* Rules may name these commands and categories of Redis 8 and Valkey 9, which have no effect here. Other unknown
  * names are rejected: with a misspelled -flushall, a user would keep that command. */

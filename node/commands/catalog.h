@@ -5,7 +5,7 @@
 #ifndef KV_COMMANDS_CATALOG_H
 #define KV_COMMANDS_CATALOG_H
 
-#include "node/shard/traits.h"
+#include "node/session/traits.h"
 #include "node/users/rules.h"
 
 struct subcommand;

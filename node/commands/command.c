@@ -5,10 +5,7 @@
 #include <stdlib.h>
 
 #include "node/commands/manual.h"
-#include "node/commands/server/cmd_acl.h"
-#include "node/commands/server/cmd_quota.h"
 #include "node/commands/txn.h"
-#include "node/twopc/twopc.h"
 #include "storage/base/check.h"
 
 #define COMMAND(name, function, ...) void function(struct eval *eval);

@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/shard/traits.h"
+#include "node/session/traits.h"
 #include "storage/base/bytes.h"
 
 /* Returns NULL if there is no such command. Names are case-insensitive. */
@@ -18,5 +18,10 @@ uint32_t command_count(void);
 /* Like command_count(), but includes the internal commands that only nodes send. These come last in the table. */
 uint32_t command_count_all(void);
 bool command_arity_fits(const struct command *command, uint32_t count);
+
+/* Internal commands that a higher layer implements. No client can send these names. */
+#define ACL_CHANGE "\r\nacl"
+#define CONFIG_CHANGE "\r\nconfig"
+#define TWOPC_SNAPSHOT_COMMAND "\r\nsnapshot"
 
 #endif

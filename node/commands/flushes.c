@@ -3,11 +3,15 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/finding.h"
+#include "node/session/sessions.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
 #include "node/users/audit_log.h"
+#include "node/users/login.h"
+#include "node/util/context.h"
+#include "node/util/logger.h"
 #include "storage/base/mem.h"
 #include "storage/store_space.h"
 
@@ -50,8 +54,9 @@ static struct flush *create(const struct eval *eval, uint32_t ordinal)
     flush->batch = eval->shard->batches.open->number;
     flush->ordinal = flush->first_ordinal = ordinal;
     (void)snprintf(line->user, sizeof line->user, "%s", login_name(session));
-    (void)snprintf(line->address, sizeof line->address, "%s", slowlog_address(eval->core, session));
-    line->through = session_is_proxy(session) ? session->origin_node : 0;
+    (void)snprintf(line->address, sizeof line->address, "%s",
+                   sessions_address(eval->core, session));
+    line->through = session_is_proxy(session) ? session->proxy.origin_node : 0;
     return flush;
 }
 
@@ -71,8 +76,8 @@ static void describe(const struct eval *eval, struct flush *flush)
 
 void flushes_note(const struct eval *eval, uint32_t ordinal)
 {
-    struct commandstats *commandstats = &eval->core->commandstats;
-    struct list *noted = &commandstats->flushes.noted;
+    struct core *core = eval->core;
+    struct list *noted = &core->flushes->noted;
     /* Flushes whose ordinal in the batch is reused were rolled back. */
     while (!list_empty(noted) && LIST_ITEM(noted->prev, struct flush, all)->ordinal >= ordinal)
         drop(LIST_ITEM(noted->prev, struct flush, all));
@@ -83,7 +88,7 @@ void flushes_note(const struct eval *eval, uint32_t ordinal)
     flush->stored_database = eval->database;
     describe(eval, flush);
     list_append(noted, &flush->all);
-    commandstats->seen |= COMMANDSTATS_FLUSHED;
+    core->outcome |= OUTCOME_FLUSHED;
 }
 
 static bool is_in_open_batch(const struct batches *batches, const struct flush *flush)
@@ -97,10 +102,10 @@ static bool is_in_open_batch(const struct batches *batches, const struct flush *
 
 void flushes_confirm(struct core *core, const struct session *session, bool is_done)
 {
-    struct flushes *flushes = &core->commandstats.flushes;
+    struct flushes *flushes = core->flushes;
     const bool wrote = is_done && session->wait_count > 0 && session_last_wait(session)->wrote;
     LIST_EACH(struct flush, flush, &flushes->noted, all) {
-        if (wrote && is_in_open_batch(&core->shard.batches, flush)) {
+        if (wrote && is_in_open_batch(&core->shard->batches, flush)) {
             list_remove(&flush->all);
             list_append(&flushes->confirmed, &flush->all);
         } else {
@@ -116,7 +121,7 @@ static void confirm_each(const struct eval *job, const char *command, uint32_t d
         struct flush *flush = create(job, ordinal);
         flush->line.database = (uint8_t)__builtin_ctz(databases);
         (void)snprintf(flush->line.command, sizeof flush->line.command, "%s", command);
-        list_append(&job->core->commandstats.flushes.confirmed, &flush->all);
+        list_append(&job->core->flushes->confirmed, &flush->all);
     }
 }
 
@@ -140,11 +145,11 @@ void flushes_confirm_job(const struct eval *job, struct flushes_by_key flushes, 
 void flushes_confirm_intent(struct core *core, const struct audit_log_flush *line, uint32_t ordinal)
 {
     struct flush *flush = mem_alloc(sizeof *flush);
-    *flush = (struct flush){.term = core->shard.term,
-                            .batch = core->shard.batches.open->number,
+    *flush = (struct flush){.term = core->shard->term,
+                            .batch = core->shard->batches.open->number,
                             .ordinal = ordinal,
                             .line = *line};
-    list_append(&core->commandstats.flushes.confirmed, &flush->all);
+    list_append(&core->flushes->confirmed, &flush->all);
 }
 
 static void write_log_line(struct core *core, const struct audit_log_flush *line)
@@ -171,7 +176,7 @@ static void record_event(struct core *core, const struct audit_log_flush *line)
     struct event event = {.kind = EVENT_FLUSH, .state = line->revision_before};
     struct buf text = {0};
     /* The events of other shards get their label when they are reported to core 0. */
-    if (core->shard.is_sharded && core->shard.id == 0) buf_text(&text, "(shard 0) ");
+    if (core->shard->is_sharded && core->shard->id == 0) buf_text(&text, "(shard 0) ");
     buf_printf(&text, "%s %s (revision before: %" PRIu64 ") in database %u for user %s at %s",
                line->revision != 0 ? "executed" : "may have executed", line->command,
                line->revision_before, line->database, line->user, line->address);
@@ -194,7 +199,7 @@ static void report(struct core *core, struct flush *flush, bool is_certain)
 /* Sets the log index of @flush. Returns false if its batch has not been proposed. */
 static bool find_index(const struct batches *batches, struct flush *flush)
 {
-    LIST_EACH(const struct batch, batch, &batches->flying, all) {
+    LIST_EACH(const struct batch, batch, &batches->in_flight, all) {
         if (flush->index == 0 && batch->number == flush->batch) flush->index = batch->index;
     }
     return flush->index != 0;
@@ -202,17 +207,17 @@ static bool find_index(const struct batches *batches, struct flush *flush)
 
 void flushes_lose_leadership(struct core *core)
 {
-    LIST_EACH(struct flush, flush, &core->commandstats.flushes.confirmed, all) {
-        if (!find_index(&core->shard.batches, flush)) drop(flush);
+    LIST_EACH(struct flush, flush, &core->flushes->confirmed, all) {
+        if (!find_index(&core->shard->batches, flush)) drop(flush);
     }
 }
 
 void flushes_report(struct core *core)
 {
-    const struct store *store = core->shard.store;
+    const struct store *store = core->shard->store;
     const uint64_t applied = store_applied_index(store);
-    LIST_EACH(struct flush, flush, &core->commandstats.flushes.confirmed, all) {
-        if (!find_index(&core->shard.batches, flush)) return;
+    LIST_EACH(struct flush, flush, &core->flushes->confirmed, all) {
+        if (!find_index(&core->shard->batches, flush)) return;
         if (flush->index <= applied) {
             /* The term is unknown if a snapshot has replaced the entry. */
             const uint64_t term = store_term_at(store, flush->index);

@@ -2,17 +2,20 @@
 
 #include <stdio.h>
 
+#include "node/cluster/leader.h"
 #include "node/commands/access.h"
 #include "node/commands/audited.h"
-#include "node/commands/cmd_txn.h"
+#include "node/commands/cmd_monitor.h"
+#include "node/commands/cmd_parts.h"
+#include "node/commands/cmd_push.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
-#include "node/commands/server/cmd_monitor.h"
-#include "node/commands/server/cmd_push.h"
 #include "node/commands/txn_inner.h"
-#include "node/core_inner.h"
+#include "node/session/sessions.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
 #include "node/shard/write_set.h"
+#include "node/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
@@ -104,15 +107,15 @@ static uint64_t size_of(const struct txn *txn)
 void txn_count_size(struct core *core, struct txn *txn)
 {
     const uint64_t change = size_of(txn) - txn->counted;
-    core->txn_size += change;
-    core->shard.jobs.queued_size += change;
+    core->sessions->txn_size += change;
+    core->shard->jobs.queued_size += change;
     txn->counted += change;
 }
 
 static const char *no_room(const struct core *core, const struct txn *txn, uint64_t size)
 {
     const uint64_t now = txn != NULL ? size_of(txn) : 0;
-    if (now + size <= TXN_SMALL_SIZE || write_set_has_memory(&core->shard, size)) return NULL;
+    if (now + size <= TXN_SMALL_SIZE || write_set_has_memory(core->shard, size)) return NULL;
     return TXN_OOM_TEXT;
 }
 
@@ -129,8 +132,8 @@ void txn_break(struct session *session)
 void txn_discard_queue(struct core *core, struct txn *txn)
 {
     struct buf list = {.data = (uint8_t *)txn->list, .capacity = txn->capacity * sizeof *txn->list};
-    jobs_discard_buf(&core->shard.jobs, &list);
-    jobs_discard_buf(&core->shard.jobs, &txn->queue);
+    jobs_discard_buf(&core->shard->jobs, &list);
+    jobs_discard_buf(&core->shard->jobs, &txn->queue);
     txn->list = NULL;
     txn->count = txn->capacity = 0;
 }
@@ -141,8 +144,8 @@ static COLD void discard_large(struct core *core, struct session *session)
     struct txn *txn = session->txn;
     if (txn->stage == TXN_EXECUTES) job_drop(session->head.task.job); /* It reads the parts. */
     txn_discard_queue(core, txn);
-    jobs_discard_buf(&core->shard.jobs, &txn->parts);
-    jobs_discard_buf(&core->shard.jobs, &txn->messages.bulks);
+    jobs_discard_buf(&core->shard->jobs, &txn->parts);
+    jobs_discard_buf(&core->shard->jobs, &txn->messages.bulks);
     buf_close(&txn->messages.kinds);
     buf_close(&txn->request);
 }
@@ -151,8 +154,8 @@ void txn_drop(struct core *core, struct session *session)
 {
     struct txn *txn = session->txn;
     if (txn == NULL) return;
-    core->txn_size -= txn->counted;
-    core->shard.jobs.queued_size -= txn->counted;
+    core->sessions->txn_size -= txn->counted;
+    core->shard->jobs.queued_size -= txn->counted;
     if (txn->is_large) discard_large(core, session);
     buf_close(&txn->queue);
     buf_close(&txn->watched);
@@ -174,8 +177,8 @@ static uint64_t size_of_args(const struct slice *args, uint32_t count)
 /* A node with little memory accepts only smaller requests (config_request_limit()), but any upload. */
 static bool exceeds_small_request(struct core *core, uint64_t size)
 {
-    if (size <= 2 * MIB || size <= core->shard.memory.least_size / 32) return false;
-    const struct peer *leader = shard_ready(&core->shard) ? NULL : leader_peer(core);
+    if (size <= 2 * MIB || size <= core->shard->memory.least_size / 32) return false;
+    const struct peer *leader = shard_ready(core->shard) ? NULL : leader_peer(core);
     return leader == NULL || leader->level >= WIRE_LEVEL_LARGE;
 }
 
@@ -192,7 +195,7 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     const uint64_t size = size_of_args(args, count);
     if (!txn->is_large && (txn->count >= TXN_COMMANDS_MAX || size_of(txn) + size > TXN_SIZE_MAX ||
                            txn->arg_count + count + 1 > TXN_ARGS_MAX)) {
-        const struct peer *leader = shard_ready(&core->shard) ? NULL : leader_peer(core);
+        const struct peer *leader = shard_ready(core->shard) ? NULL : leader_peer(core);
         if (leader != NULL && leader->level < WIRE_LEVEL_LARGE) return TXN_TOO_OLD_TEXT;
         txn->is_large = true;
     }
@@ -356,7 +359,7 @@ void txn_answer_here(struct core *core, struct session *session, const struct tx
     txn_read_queued(session->txn, queued, &request, &parser);
     const struct command *command = command_find(parser.args[0]);
     CHECK(command != NULL);
-    struct eval eval = eval_begin(&core->shard, session, command, parser.args, parser.arg_count);
+    struct eval eval = eval_begin(core->shard, session, command, parser.args, parser.arg_count);
     eval.out = &reply;
     const uint8_t mute = session->mute;
     if (command->kind == COMMAND_PUBLISH) {
@@ -460,4 +463,15 @@ void txn_request(struct core *core, struct session *session, struct buf *out)
     buf_close(&messages.kinds);
     buf_close(&messages.bulks);
     buf_close(&body);
+}
+
+bool txn_large_is_running(const struct session *session)
+{
+    return session->txn != NULL && session->txn->stage != TXN_QUEUES;
+}
+
+struct slice txn_large_parts(const struct session *session)
+{
+    const bool is_staged = session->txn != NULL && session->txn->stage == TXN_EXECUTES;
+    return is_staged ? buf_slice(&session->txn->parts) : (struct slice){0};
 }

@@ -105,26 +105,9 @@ const char *txn_denial(struct core *core, const struct session *session, char *t
 /* The internal commands that EXEC stands for. Commands about the connection and this node are carried out now. */
 void txn_request(struct core *core, struct session *session, struct buf *out);
 
-/* ---- txn_large.c: replaces txn_request() if txn_is_large() ----------------------------------- */
-
-enum txn_step {
-    TXN_STEP_WAITS,     /* For a reply of the leader. */
-    TXN_STEP_CONTINUES, /* Call again in the next iteration. */
-    TXN_STEP_RUNS, /* Run the first command of the input. Call txn_large_ran() if it is consumed. */
-};
-
 bool txn_is_large(const struct session *session);
-void txn_large_begin(struct session *session);
-/* True from then on until the transaction is over. The session runs only what txn_large_step() allows. */
+/* True from txn_large_begin() until the transaction is over. The session runs only what txn_large_step() allows. */
 bool txn_large_is_running(const struct session *session);
-enum txn_step txn_large_step(struct shard *shard, struct session *session);
-void txn_large_ran(struct core *core, struct session *session);
-/* True while a piece of the upload is being dispatched. */
-bool txn_large_is_uploading(const struct session *session);
-/* True if @reply to the EXEC says that the leader lacks the upload. The transaction is then sent again. */
-bool txn_large_retries(struct session *session, struct slice reply);
-/* The first watched key, or else the first key of a staged command; empty if there is none. */
-struct slice txn_large_first_key(const struct session *session, uint8_t *database);
 /* The staged commands of the EXEC that is being dispatched; data is NULL if there are none. */
 struct slice txn_large_parts(const struct session *session);
 

@@ -1,6 +1,6 @@
 #include "node/commands/within.h"
 
-#include "node/commands/cmd_txn.h"
+#include "node/commands/cmd_parts.h"
 #include "node/commands/command.h"
 #include "node/shard/eval.h"
 

@@ -32,9 +32,8 @@ struct shard_map *cmd_shard_copy_map(struct eval *eval)
     }
     const bool is_logged = control_map_is_logged(core);
     if (is_logged) (void)control_map_turn(core); /* The next iteration sets the deadline. */
-    if (context_sharding(core)->map != NULL)
-        return mem_copy(context_sharding(core)->map, sizeof(struct shard_map));
-    if (is_logged || context_identity(core)->is_sharded) {
+    if (core->sharding->map != NULL) return mem_copy(core->sharding->map, sizeof(struct shard_map));
+    if (is_logged || core->identity->is_sharded) {
         eval_error(eval, "TRYAGAIN this node does not have the shard map yet");
         return NULL;
     }
@@ -344,7 +343,7 @@ static bool plan_forced_removal(struct request *request, struct placement *place
         return eval_errorf(eval,
                            "REFUSED invalid %s still has a replica of shard %u: stop that node and "
                            "use `kvnode recover --shard %u`, which keeps the data",
-                           peers_name(context_peers(eval->core), survivor), shard, shard);
+                           peers_name(eval->core->peers, survivor), shard, shard);
     if (map->operation.is_running)
         buf_printf(&request->steps, "replace operation %" PRIu64 " (%s)%c", map->operation.id,
                    control_operation_name(map->operation.kind), 0);

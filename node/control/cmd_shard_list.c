@@ -53,7 +53,7 @@ static void put_shard(struct json *json, struct core *core, const struct shard_m
     const struct control_usage usage = map->version > 0 ? control_of(core)->root->usage[shard]
                                                         : control_usage_measure(core);
     const uint64_t leader = map->version > 0 ? shard_status_leader(core, shard)
-                                             : replica_leader(context_shard(core)->replica);
+                                             : replica_leader(core->shard->replica);
     uint64_t key_count = 0;
     uint64_t size = 0;
     json_map(json, NULL);
@@ -64,7 +64,7 @@ static void put_shard(struct json *json, struct core *core, const struct shard_m
     put_replicas(json, "joining", map, shard, SHARD_REPLICA_PENDING, SHARD_REPLICA_JOINING);
     put_replicas(json, "leaving", map, shard, SHARD_REPLICA_LEAVING, SHARD_REPLICA_LEAVING);
     json_list(json, "slots");
-    for (uint32_t database = 0; database < context_config(core)->databases; database++) {
+    for (uint32_t database = 0; database < core->config->databases; database++) {
         if (!put_slots(json, map, shard, database)) continue;
         key_count += usage.key_counts[database];
         size += usage.sizes[database];
@@ -77,7 +77,7 @@ static void put_shard(struct json *json, struct core *core, const struct shard_m
 
 static void put_node(struct json *json, struct core *core, const struct shard_node *node)
 {
-    struct peers *peers = context_peers(core);
+    struct peers *peers = core->peers;
     const struct peer *peer = peers_find(peers, node->id);
     const char *client = peer != NULL ? status_client(&peer->identity, false) : "";
     json_map(json, NULL);

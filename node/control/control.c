@@ -9,31 +9,29 @@ static struct control_root *create_root(struct core *core)
 {
     struct control_root *root = mem_zero(sizeof *root);
     struct control_node *self = &root->nodes[0];
-    const uint64_t entropy[] = {context_wall_ms(core), context_identity(core)->start_id};
+    const uint64_t entropy[] = {core->wall_ms, core->identity->start_id};
     self->id = bus_self(core).node;
     self->is_up = true;
-    self->report.run_id = hash64_seeded(entropy, sizeof entropy,
-                                        shard_random(context_shard(core))) |
-                          1;
-    memcpy(self->report.zone, context_config(core)->zone, sizeof self->report.zone);
+    self->report.run_id = hash64_seeded(entropy, sizeof entropy, shard_random(core->shard)) | 1;
+    memcpy(self->report.zone, core->config->zone, sizeof self->report.zone);
     root->save_ms = UINT64_MAX;
     return root;
 }
 
 struct control *control_of(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     if (sharding->control != NULL) return sharding->control;
     sharding->control = mem_zero(sizeof *sharding->control);
-    if (context_shard(core)->id == 0) sharding->control->root = create_root(core);
-    context_shard(core)->is_sharded = true;
-    context_wake(core);
+    if (core->shard->id == 0) sharding->control->root = create_root(core);
+    core->shard->is_sharded = true;
+    core->more = true;
     return sharding->control;
 }
 
 void control_close(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     struct control_root *root = sharding->control != NULL ? sharding->control->root : NULL;
     if (root != NULL) {
         control_leader_close(root);
@@ -51,7 +49,7 @@ void control_close(struct core *core)
 
 void control_tick(struct core *core)
 {
-    if (!context_shard(core)->is_sharded && control_map_is_logged(core)) (void)control_of(core);
+    if (!core->shard->is_sharded && control_map_is_logged(core)) (void)control_of(core);
 }
 
 uint64_t control_turn(struct core *core)
@@ -62,12 +60,12 @@ uint64_t control_turn(struct core *core)
         return deadline_ms;
     }
     uint64_t deadline_ms = control_map_turn(core);
-    if (context_sharding(core)->map == NULL) return deadline_ms;
+    if (core->sharding->map == NULL) return deadline_ms;
     control_status_report(core);
     deadline_ms = control_earlier(deadline_ms, control_status_turn(core));
     deadline_ms = control_earlier(deadline_ms, control_replicas_turn(core));
     deadline_ms = control_earlier(deadline_ms, control_leader_turn(core));
-    return control_of(core)->root->has_own_change ? context_now_ms(core) : deadline_ms;
+    return control_of(core)->root->has_own_change ? core->now_ms : deadline_ms;
 }
 
 /* ---- messages -------------------------------------------------------------------------------------------- */
@@ -107,17 +105,17 @@ static void receive_replica(struct core *core, struct bus_address from, struct r
     if (root->nodes[0].report.replicas[from.shard].id == 0) {
         control_send(core, from, CONTROL_MAP, buf_slice(&root->encoded));
         control_send(core, from, CONTROL_STATUS,
-                     slice_of(context_sharding(core)->status, sizeof(struct shard_status)));
+                     slice_of(core->sharding->status, sizeof(struct shard_status)));
     }
     control_status_set(core, from.shard, report);
 }
 
 static void transfer_leadership(struct core *core, uint64_t id)
 {
-    struct shard *shard = context_shard(core);
+    struct shard *shard = core->shard;
     const struct peer *peer = id != 0 ? peers_find(shard->peers, id) : NULL;
     if (shard_ready(shard) && peer != NULL && peer->is_connected && peer->votes == PEER_VOTES_BOTH)
-        shard_want_transfer(shard, id, context_now_ms(core));
+        shard_want_transfer(shard, id, core->now_ms);
 }
 
 void control_receive(struct core *core, const struct bus_message *message)

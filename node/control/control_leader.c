@@ -33,7 +33,7 @@ void control_leader_progress(struct core *core, const char *format, ...)
 static void run_pass(struct core *core, struct control_leader *leader)
 {
     struct shard_map *map = &leader->next;
-    *map = *context_sharding(core)->map;
+    *map = *core->sharding->map;
     control_topology_advance(core, map);
     if (map->migration.id != 0) {
         control_migration_advance(core, leader);
@@ -49,9 +49,9 @@ static void run_pass(struct core *core, struct control_leader *leader)
 uint64_t control_leader_turn(struct core *core)
 {
     struct control_root *root = control_of(core)->root;
-    const struct shard *shard = context_shard(core);
-    const struct shard_map *map = context_sharding(core)->map;
-    const uint64_t now_ms = context_now_ms(core);
+    const struct shard *shard = core->shard;
+    const struct shard_map *map = core->sharding->map;
+    const uint64_t now_ms = core->now_ms;
     if (root->leader != NULL && (!shard->was_ready || root->leader->term != shard->term))
         control_leader_close(root);
     if (!shard_ready(shard)) return UINT64_MAX;

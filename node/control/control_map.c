@@ -12,13 +12,13 @@
 
 static const struct keydir *keys_of(const struct core *core)
 {
-    return store_keys(context_shard(core)->store);
+    return store_keys(core->shard->store);
 }
 
 /* The map keeps its address, because other modules may hold the pointer during an iteration. */
 static struct shard_map *allocated_map(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     if (sharding->map == NULL) sharding->map = mem_alloc(sizeof *sharding->map);
     return sharding->map;
 }
@@ -26,7 +26,7 @@ static struct shard_map *allocated_map(struct core *core)
 static void distribute(struct core *core)
 {
     struct control_root *root = control_of(core)->root;
-    const struct shard_map *map = context_sharding(core)->map;
+    const struct shard_map *map = core->sharding->map;
     root->encoded.size = 0;
     shard_map_encode(map, &root->encoded);
     control_send_local(core, CONTROL_MAP, buf_slice(&root->encoded));
@@ -34,7 +34,7 @@ static void distribute(struct core *core)
     for (uint32_t id = 0; id < SHARDS_MAX; id++)
         root->nodes[0].report.cluster_ids[id] = map->shards[id].cluster_id;
     root->has_own_change = true;
-    root->map_ms = context_now_ms(core);
+    root->map_ms = core->now_ms;
     root->unsettled = UINT64_MAX;
     root->replicas_ms = 0;
     if (root->leader != NULL) root->leader->pass_ms = 0;
@@ -48,13 +48,13 @@ void control_map_receive(struct core *core, struct slice bytes)
 
 enum err control_start(struct core *core, char *message)
 {
-    if (context_shard(core)->id != 0 || !context_identity(core)->is_sharded) return OK;
+    if (core->shard->id != 0 || !core->identity->is_sharded) return OK;
     struct shard_map *map = mem_alloc(sizeof *map);
-    enum err err = shard_store_read_file(context_disk(core), map);
-    if (err == OK && map->cluster_id != context_identity(core)->cluster_id) err = ERR_FOREIGN;
+    enum err err = shard_store_read_file(core->disk, map);
+    if (err == OK && map->cluster_id != core->identity->cluster_id) err = ERR_FOREIGN;
     (void)control_of(core);
     if (err == OK) {
-        context_sharding(core)->map = map;
+        core->sharding->map = map;
         distribute(core);
         return OK;
     }
@@ -72,17 +72,17 @@ enum err control_start(struct core *core, char *message)
 
 static void save(struct core *core, struct control_root *root)
 {
-    struct identity *identity = context_identity(core);
+    struct identity *identity = core->identity;
     enum err err = OK;
     if (!identity->is_sharded) {
         identity->is_sharded = true;
         err = peering_save(core);
         identity->is_sharded = err == OK;
     }
-    if (err == OK) err = shard_store_write_file(context_disk(core), context_sharding(core)->map);
+    if (err == OK) err = shard_store_write_file(core->disk, core->sharding->map);
     if (err == ERR_IO || err == ERR_READ_ONLY)
         fatal(EXIT_DISK, "file " SHARD_STORE_FILE ": %s", err_name(err));
-    root->save_ms = err == OK ? UINT64_MAX : context_now_ms(core) + SAVE_RETRY_MS;
+    root->save_ms = err == OK ? UINT64_MAX : core->now_ms + SAVE_RETRY_MS;
 }
 
 bool control_map_is_logged(const struct core *core)
@@ -96,12 +96,12 @@ static uint64_t logged_version(const struct core *core)
     if (entry == NULL || !keydir_info(entry).is_inline) return 0;
     struct reader reader = reader_of(keydir_info(entry).inline_value);
     const uint64_t version = reader_u64(&reader);
-    return reader_u64(&reader) == context_identity(core)->cluster_id ? version : 0;
+    return reader_u64(&reader) == core->identity->cluster_id ? version : 0;
 }
 
 static void load(struct core *core, struct control_root *root)
 {
-    const struct shard *shard = context_shard(core);
+    const struct shard *shard = core->shard;
     const enum err err = shard_store_read_keys(keys_of(core), allocated_map(core));
     if (err != OK)
         fatal(EXIT_BAD_DATA, "the shard map in the log: %s; upgrade or replace this node",
@@ -116,13 +116,13 @@ static void load(struct core *core, struct control_root *root)
 uint64_t control_map_turn(struct core *core)
 {
     struct control_root *root = control_of(core)->root;
-    const uint64_t applied_index = store_applied_index(context_shard(core)->store);
+    const uint64_t applied_index = store_applied_index(core->shard->store);
     if (applied_index != root->applied_index) {
         root->applied_index = applied_index;
         root->logged_version = logged_version(core);
         if (root->logged_version > root->nodes[0].report.map_version) load(core, root);
     }
-    if (context_now_ms(core) >= root->save_ms) save(core, root);
+    if (core->now_ms >= root->save_ms) save(core, root);
     return root->save_ms;
 }
 
@@ -161,8 +161,8 @@ void control_map_propose(struct core *core, struct shard_map *next)
         shard_map_encode(next, &bytes);
         /* An invalid map would stop every node that applies it. */
         CHECK(shard_map_decode(buf_slice(&bytes), next) == OK);
-        replace_chunks(context_shard(core), buf_slice(&bytes));
-        shard_put_own(context_shard(core), HEADER_KEY, slice_of(header, sizeof header));
+        replace_chunks(core->shard, buf_slice(&bytes));
+        shard_put_own(core->shard, HEADER_KEY, slice_of(header, sizeof header));
     }
     buf_close(&bytes);
 }

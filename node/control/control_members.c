@@ -1,4 +1,4 @@
-/* control_members.c - turns a shard's entry in the map into membership intents (node/cluster/member_intent.h).
+/* control_members.c - turns a shard's entry in the map into membership intents (node/cluster/conf_change.h).
  *
  * A leader may have an old map. That is safe: a replica id only ever goes from joining to leaving, and the intent of a
  * removed replica stays in the log, so that it is not added again. */
@@ -17,7 +17,7 @@ static bool may_remove(const struct member_reconcile_view *view, uint64_t id)
     struct buf text = {0};
     if (member == NULL) return true;
     for (uint32_t i = 0; i < view->count; i++)
-        if (view->rows[i].state == MEMBER_INTENT_LEAVING) return false;
+        if (view->rows[i].state == CONF_CHANGE_LEAVING) return false;
     member_reconcile_remove(&next, member);
     const enum member_check_answer answer = member_check_decide(&view->member_check, &view->members,
                                                                 &next, &text);
@@ -30,35 +30,35 @@ static void reconcile(struct core *core, const struct member_reconcile_view *vie
 {
     struct control *control = control_of(core);
     const struct guard_member *member = guard_find(&view->members, replica->id);
-    struct member_intent row;
-    if (!member_intent_find(core, replica->id, &row)) {
-        row = (struct member_intent){.id = replica->id,
-                                     .directory_id = replica->id,
-                                     .auto_promote = true,
-                                     .level = WIRE_LEVEL_LARGE};
+    struct conf_change row;
+    if (!conf_change_find(core, replica->id, &row)) {
+        row = (struct conf_change){.id = replica->id,
+                                   .directory_id = replica->id,
+                                   .auto_promote = true,
+                                   .level = WIRE_LEVEL_LARGE};
         memcpy(row.name, node->name, sizeof row.name);
         memcpy(row.address, node->address, sizeof row.address);
     }
     if (replica->state == SHARD_REPLICA_LEAVING) {
-        if (row.state == MEMBER_INTENT_GONE) control->removed_id = replica->id;
-        if (row.state >= MEMBER_INTENT_LEAVING || !may_remove(view, replica->id)) return;
-        row.state = MEMBER_INTENT_LEAVING;
-        member_intent_put(core, &row);
+        if (row.state == CONF_CHANGE_GONE) control->removed_id = replica->id;
+        if (row.state >= CONF_CHANGE_LEAVING || !may_remove(view, replica->id)) return;
+        row.state = CONF_CHANGE_LEAVING;
+        conf_change_put(core, &row);
     } else if (member != NULL) {
         if (replica->state != SHARD_REPLICA_VOTER && member->role == GUARD_VOTER)
             control->promoted_id = replica->id;
         if (strcmp(member->address, node->address) != 0)
             member_reconcile_move(core, replica->id, node->address);
-    } else if (replica->state == SHARD_REPLICA_JOINING && row.state == MEMBER_INTENT_NONE) {
-        row.state = MEMBER_INTENT_MEMBER;
-        member_intent_put(core, &row);
+    } else if (replica->state == SHARD_REPLICA_JOINING && row.state == CONF_CHANGE_NONE) {
+        row.state = CONF_CHANGE_MEMBER;
+        conf_change_put(core, &row);
     }
 }
 
 static void reconcile_all(struct core *core, const struct shard_map *map,
                           const struct shard_entry *entry)
 {
-    struct shard *shard = context_shard(core);
+    struct shard *shard = core->shard;
     struct member_reconcile_view view;
     member_reconcile_collect(core, &view);
     if (view.member_check.is_changing || !cluster_version_has(shard, WIRE_LEVEL_LARGE)) return;
@@ -78,10 +78,10 @@ static uint64_t deadline_of(const struct control *control)
 uint64_t control_members_turn(struct core *core)
 {
     struct control *control = control_of(core);
-    const struct shard *shard = context_shard(core);
-    const struct shard_map *map = context_sharding(core)->map;
+    const struct shard *shard = core->shard;
+    const struct shard_map *map = core->sharding->map;
     if (map == NULL) return UINT64_MAX;
-    if (context_now_ms(core) < control->members_ms) return deadline_of(control);
+    if (core->now_ms < control->members_ms) return deadline_of(control);
     const struct shard_entry *entry = &map->shards[shard->id];
     bool is_busy = false;
     for (uint32_t i = 0; i < entry->replica_count; i++) {
@@ -95,7 +95,7 @@ uint64_t control_members_turn(struct core *core)
     }
     if (shard_ready(shard) && entry->cluster_id == shard->peers->cluster_id)
         reconcile_all(core, map, entry);
-    control->members_ms = context_now_ms(core) + (is_busy ? CONTROL_POLL_MS : IDLE_MS);
+    control->members_ms = core->now_ms + (is_busy ? CONTROL_POLL_MS : IDLE_MS);
     control->are_members_changing = is_busy;
     return deadline_of(control);
 }

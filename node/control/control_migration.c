@@ -81,7 +81,7 @@ static void record(struct core *core, struct control_leader *leader, const struc
     const struct slice reason = fields[3].text;
     root->nodes[0].report.progress.copied_count = (uint64_t)fields[1].integer;
     root->nodes[0].report.progress.total_count = (uint64_t)fields[2].integer;
-    root->heartbeat_ms = control_earlier(root->heartbeat_ms, context_now_ms(core) + PROGRESS_MS);
+    root->heartbeat_ms = control_earlier(root->heartbeat_ms, core->now_ms + PROGRESS_MS);
     if (slice_equal_fold(fields[0].text, "done")) {
         memset(map->owners[range.database] + range.first, map->migration.target,
                range.last + 1u - range.first);
@@ -98,7 +98,7 @@ static void record(struct core *core, struct control_leader *leader, const struc
         }
         control_leader_progress(core, "the migration was aborted: %.*s", (int)reason.size,
                                 (const char *)reason.data);
-        leader->retry_ms = context_now_ms(core) + RETRY_MS;
+        leader->retry_ms = core->now_ms + RETRY_MS;
         map->migration = (struct shard_migration){0};
     } else {
         set_obstacle(leader, reason);

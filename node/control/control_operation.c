@@ -75,7 +75,7 @@ static bool waits_for_shard(struct core *core, const struct shard_map *map, uint
             core,
             state == SHARD_REPLICA_LEAVING ? "remove the replica of shard %u from %s%s"
                                            : "add a replica of shard %u on %s%s",
-            shard, peers_name(context_peers(core), entry->replicas[i]),
+            shard, peers_name(core->peers, entry->replicas[i]),
             control_status_is_up(core, entry->replicas[i]) ? "" : ", which is down");
         return true;
     }
@@ -120,7 +120,7 @@ static void transfer(struct core *core, struct control_leader *leader,
                         entry->members[at].id);
     leader->transfer_shard = step->shard;
     leader->transfer_node = node->id;
-    leader->retry_ms = context_now_ms(core) + 1000 + 4 * context_config(core)->election_timeout_ms;
+    leader->retry_ms = core->now_ms + 1000 + 4 * core->config->election_timeout_ms;
 }
 
 /* A migration can be aborted only by its two shards, so one that cannot begin is kept out of the map. */
@@ -198,7 +198,7 @@ static bool plan(struct core *core, struct control_leader *leader)
     control_plan_init(core, map, SPACE_DATABASES, &placement);
     const enum placement_result result = control_plan_next(&placement, &map->operation, &step);
     placement_close(&placement);
-    if (step.kind == PLACEMENT_MOVE_SLOTS) limit_range(context_shard(core), leader, &step);
+    if (step.kind == PLACEMENT_MOVE_SLOTS) limit_range(core->shard, leader, &step);
     if (result == PLACEMENT_STEP) start_step(core, leader, &step);
     if (result == PLACEMENT_BLOCKED)
         control_leader_progress(core, "wait for a node to take the replica of shard %u from %s",
@@ -212,7 +212,7 @@ static void advance_removal(struct core *core, struct control_leader *leader, ui
     struct shard_map *map = &leader->next;
     if (memchr(map->owners, shard, sizeof map->owners) == NULL) {
         control_leader_progress(core, "delete shard %u", shard);
-        if (context_now_ms(core) - control_of(core)->root->map_ms >= REMOVAL_GRACE_MS)
+        if (core->now_ms - control_of(core)->root->map_ms >= REMOVAL_GRACE_MS)
             map->shards[shard] = (struct shard_entry){0};
         return;
     }
@@ -253,7 +253,7 @@ static void finish(struct core *core, struct control_leader *leader)
 void control_operation_advance(struct core *core, struct control_leader *leader)
 {
     struct shard_map *map = &leader->next;
-    const uint64_t now_ms = context_now_ms(core);
+    const uint64_t now_ms = core->now_ms;
     const bool is_transferred = leader->transfer_node != 0 &&
                                 shard_status_leader(core, leader->transfer_shard) ==
                                     leader->transfer_node;

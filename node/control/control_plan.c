@@ -23,7 +23,7 @@ static void list_replicas(const struct shard_map *map, const struct shard_entry 
 void control_plan_init(struct core *core, const struct shard_map *map, uint32_t database_count,
                        struct placement *placement)
 {
-    const struct control *control = context_sharding(core)->control;
+    const struct control *control = core->sharding->control;
     placement_init(placement, map->node_count, SHARDS_MAX, database_count);
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct shard_node *node = &map->nodes[i];

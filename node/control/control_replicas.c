@@ -10,10 +10,10 @@
 
 #include "client/resp/resp.h"
 #include "node/control/control_inner.h"
-#include "node/net.h"
 #include "node/setup/admission.h"
 #include "node/setup/sealed.h"
 #include "node/util/logger.h"
+#include "node/util/net.h"
 
 enum setup_kind { SETUP_OPEN, SETUP_FOUND, SETUP_JOIN };
 
@@ -32,7 +32,7 @@ static enum err create_founder(struct disk *disk, const struct config *config, u
 
 enum err control_prepare(struct core *core, struct disk *disk, struct slice setup, char *message)
 {
-    struct config *config = context_config(core);
+    struct config *config = core->config;
     struct identity identity;
     struct reader reader = reader_of(setup);
     const uint8_t kind = reader_u8(&reader);
@@ -51,13 +51,13 @@ enum err control_prepare(struct core *core, struct disk *disk, struct slice setu
 static void start(struct core *core, uint8_t shard, enum setup_kind kind, uint64_t id,
                   struct slice text)
 {
-    const struct net *net = context_net(core);
+    const struct net *net = core->net;
     struct buf setup = {0};
     buf_u8(&setup, (uint8_t)kind);
     buf_u64(&setup, id);
     if (kind == SETUP_FOUND) {
-        buf_u64(&setup, context_sharding(core)->map->shards[shard].cluster_id);
-        buf_u64(&setup, context_identity(core)->storage_id);
+        buf_u64(&setup, core->sharding->map->shards[shard].cluster_id);
+        buf_u64(&setup, core->identity->storage_id);
     }
     buf_sized(&setup, text);
     control_of(core)->root->replicas[shard].id = id;
@@ -87,7 +87,7 @@ static void join(struct core *core, uint8_t shard, uint64_t id, const struct sha
         char directory[24];
         char level[8];
         (void)snprintf(directory, sizeof directory, "%" PRIu64, id);
-        (void)snprintf(level, sizeof level, "%u", context_peers(core)->self_level);
+        (void)snprintf(level, sizeof level, "%u", core->peers->self_level);
         const struct slice args[] = {slice_text("kv.join"), slice_text(self->name),
                                      slice_text(self->address), slice_text(directory),
                                      slice_text(level)};
@@ -107,7 +107,7 @@ static void forget(struct core *core, uint8_t shard)
 static void delete_directory(struct core *core, uint8_t shard)
 {
     struct control_root *root = control_of(core)->root;
-    const struct net *net = context_net(core);
+    const struct net *net = core->net;
     /* A node that lost the map's file replays old versions, which lack its newer replicas. */
     if (!root->is_confirmed) return;
     logger_write(core, CONFIG_INFO, "replica_deleted", "deleting the former replica of shard %u",
@@ -138,8 +138,8 @@ static bool await_start(struct core *core, uint8_t shard, enum net_shard_state s
 /* Returns true if there is nothing more to do for this version of the map. */
 static bool reconcile(struct core *core, struct control_root *root, uint8_t shard)
 {
-    const struct net *net = context_net(core);
-    const struct shard_map *map = context_sharding(core)->map;
+    const struct net *net = core->net;
+    const struct shard_map *map = core->sharding->map;
     const struct shard_entry *entry = &map->shards[shard];
     const struct shard_node *self = shard_map_node(map, root->nodes[0].id);
     const uint32_t at = shard_map_replica(entry, root->nodes[0].id);
@@ -175,13 +175,13 @@ static bool reconcile(struct core *core, struct control_root *root, uint8_t shar
 uint64_t control_replicas_turn(struct core *core)
 {
     struct control_root *root = control_of(core)->root;
-    if (context_net(core)->shard_state == NULL) return UINT64_MAX; /* The host runs one core. */
-    if (context_now_ms(core) < root->replicas_ms) return root->replicas_ms;
+    if (core->net->shard_state == NULL) return UINT64_MAX; /* The host runs one core. */
+    if (core->now_ms < root->replicas_ms) return root->replicas_ms;
     uint64_t unsettled = 0;
     for (uint32_t id = 1; id < SHARDS_MAX; id++)
         if ((root->unsettled >> id & 1) != 0 && !reconcile(core, root, (uint8_t)id))
             unsettled |= 1ull << id;
     root->unsettled = unsettled;
-    root->replicas_ms = unsettled != 0 ? context_now_ms(core) + CONTROL_POLL_MS : UINT64_MAX;
+    root->replicas_ms = unsettled != 0 ? core->now_ms + CONTROL_POLL_MS : UINT64_MAX;
     return root->replicas_ms;
 }

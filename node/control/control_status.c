@@ -20,7 +20,7 @@ void control_status_set(struct core *core, uint32_t shard, struct gossip_replica
 void control_status_report(struct core *core)
 {
     struct control *control = control_of(core);
-    const struct shard *shard = context_shard(core);
+    const struct shard *shard = core->shard;
     const struct peers *peers = shard->peers;
     struct gossip_replica report = {
         .id = peers->self.node_id, .cluster_id = peers->cluster_id, .term = shard->term};
@@ -47,9 +47,9 @@ void control_status_report(struct core *core)
 static struct control_node *slot_of(struct core *core, const struct peer *peer)
 {
     struct control_root *root = control_of(core)->root;
-    struct control_node *node = &root->nodes[1 + (peer - context_peers(core)->list)];
+    struct control_node *node = &root->nodes[1 + (peer - core->peers->list)];
     if (node->id == peer->identity.node_id) return node;
-    *node = (struct control_node){.id = peer->identity.node_id, .heard_ms = context_now_ms(core)};
+    *node = (struct control_node){.id = peer->identity.node_id, .heard_ms = core->now_ms};
     root->has_change = true;
     return node;
 }
@@ -57,11 +57,11 @@ static struct control_node *slot_of(struct core *core, const struct peer *peer)
 void control_status_receive(struct core *core, uint64_t node, struct reader *reader)
 {
     struct gossip_node report;
-    const struct peer *peer = peers_find(context_peers(core), node);
+    const struct peer *peer = peers_find(core->peers, node);
     if (peer == NULL || !gossip_decode_node(reader, &report)) return;
     struct control_node *slot = slot_of(core, peer);
     slot->report = report;
-    slot->heard_ms = context_now_ms(core);
+    slot->heard_ms = core->now_ms;
     control_of(core)->root->has_change = true;
 }
 
@@ -97,7 +97,7 @@ static void summarize_shard(const struct control_root *root, const struct shard_
 
 void control_status_install(struct core *core, struct slice bytes)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     CHECK(bytes.size == sizeof *sharding->status);
     if (sharding->status == NULL) sharding->status = mem_alloc(bytes.size);
     memcpy(sharding->status, bytes.data, bytes.size);
@@ -107,9 +107,9 @@ void control_status_install(struct core *core, struct slice bytes)
  * used only once shard 0 confirms it, or after a wait in which the peers have reported their maps. */
 static bool may_trust_map(struct core *core, struct control_root *root)
 {
-    const uint64_t now_ms = context_now_ms(core);
+    const uint64_t now_ms = core->now_ms;
     if (root->trust_ms == 0)
-        root->trust_ms = now_ms + SILENCE_MS + 2 * context_config(core)->election_timeout_ms;
+        root->trust_ms = now_ms + SILENCE_MS + 2 * core->config->election_timeout_ms;
     return now_ms >= root->trust_ms;
 }
 
@@ -125,7 +125,7 @@ static const struct gossip_node *report_with_newest_map(const struct control_roo
 
 static void summarize(struct core *core, struct control_root *root)
 {
-    const struct sharding *sharding = context_sharding(core);
+    const struct sharding *sharding = core->sharding;
     struct shard_status status = {0};
     for (uint32_t i = 0; i < SHARD_NODES_MAX; i++) status.nodes[i] = root->nodes[i].id;
     summarize_shard(root, sharding->map, 0, &status);
@@ -148,9 +148,9 @@ static void summarize(struct core *core, struct control_root *root)
 uint64_t control_status_turn(struct core *core)
 {
     struct control_root *root = control_of(core)->root;
-    const struct peers *peers = context_peers(core);
-    const uint64_t now_ms = context_now_ms(core);
-    const uint64_t silence_ms = SILENCE_MS + context_config(core)->election_timeout_ms;
+    const struct peers *peers = core->peers;
+    const uint64_t now_ms = core->now_ms;
+    const uint64_t silence_ms = SILENCE_MS + core->config->election_timeout_ms;
     const bool is_due = root->has_own_change || now_ms >= root->heartbeat_ms;
     struct buf body = {0};
     for (uint32_t i = 0; i < peers->count; i++) {
@@ -178,7 +178,7 @@ uint64_t control_status_turn(struct core *core)
 
 static const struct control_node *find_node(const struct core *core, uint64_t id)
 {
-    const struct control *control = context_sharding(core)->control;
+    const struct control *control = core->sharding->control;
     for (uint32_t i = 0; control != NULL && id != 0 && i < SHARD_NODES_MAX; i++)
         if (control->root->nodes[i].id == id) return &control->root->nodes[i];
     return NULL;
@@ -192,22 +192,22 @@ const struct gossip_node *control_status_of(const struct core *core, uint64_t no
 
 bool control_status_is_up(const struct core *core, uint64_t node)
 {
-    if (context_sharding(core)->map != NULL) return control_status_of(core, node) != NULL;
-    const struct peer *peer = peers_find(context_peers(core), node);
+    if (core->sharding->map != NULL) return control_status_of(core, node) != NULL;
+    const struct peer *peer = peers_find(core->peers, node);
     return node == bus_self(core).node || (peer != NULL && peer->is_connected);
 }
 
 bool control_status_is_dead(struct core *core, uint64_t node)
 {
     const struct control_node *found = find_node(core, node);
-    return found == NULL || (!found->is_up && context_now_ms(core) - found->heard_ms >= DEAD_MS);
+    return found == NULL || (!found->is_up && core->now_ms - found->heard_ms >= DEAD_MS);
 }
 
 bool control_status_has_spread(struct core *core)
 {
     const struct control_root *root = control_of(core)->root;
-    const struct peers *peers = context_peers(core);
-    if (context_now_ms(core) - root->map_ms >= SPREAD_MS) return true;
+    const struct peers *peers = core->peers;
+    if (core->now_ms - root->map_ms >= SPREAD_MS) return true;
     for (uint32_t i = 0; i < peers->count; i++) {
         const struct control_node *node = &root->nodes[1 + i];
         const bool is_new = peers->list[i].is_connected && node->report.run_id == 0;

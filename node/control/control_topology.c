@@ -12,11 +12,11 @@
 
 /* ---- nodes ----------------------------------------------------------------------------------------------- */
 
-static enum member_intent_state intent_of(const struct member_reconcile_view *view, uint64_t id)
+static enum conf_change_state intent_of(const struct member_reconcile_view *view, uint64_t id)
 {
     for (uint32_t i = 0; i < view->count; i++)
         if (view->rows[i].id == id) return view->rows[i].state;
-    return guard_find(&view->members, id) != NULL ? MEMBER_INTENT_MEMBER : MEMBER_INTENT_GONE;
+    return guard_find(&view->members, id) != NULL ? CONF_CHANGE_MEMBER : CONF_CHANGE_GONE;
 }
 
 /* Returns false if the map has no room. */
@@ -35,7 +35,7 @@ static bool put_node(struct shard_map *map, uint64_t id, const char *name, const
 void control_topology_nodes(struct core *core, const struct member_reconcile_view *view,
                             struct shard_map *map)
 {
-    struct peers *peers = context_peers(core);
+    struct peers *peers = core->peers;
     struct shard_entry *first = &map->shards[0];
     for (uint32_t i = 0; i < view->members.count; i++) {
         const struct guard_member *member = &view->members.members[i];
@@ -52,10 +52,9 @@ void control_topology_nodes(struct core *core, const struct member_reconcile_vie
         struct shard_node node = map->nodes[i];
         const struct gossip_node *report = control_status_of(core, node.id);
         const bool is_member = guard_find(&view->members, node.id) != NULL;
-        node.is_draining = intent_of(view, node.id) >= MEMBER_INTENT_LEAVING;
+        node.is_draining = intent_of(view, node.id) >= CONF_CHANGE_LEAVING;
         if (report != NULL) memcpy(node.zone, report->zone, sizeof node.zone);
-        if (node.id == peers->self.node_id)
-            memcpy(node.zone, context_config(core)->zone, sizeof node.zone);
+        if (node.id == peers->self.node_id) memcpy(node.zone, core->config->zone, sizeof node.zone);
         if ((node.is_draining || !is_member) && shard_map_load(map, node.id) == 0) continue;
         map->nodes[count++] = node;
         if (!is_member) continue;
@@ -70,8 +69,8 @@ static uint64_t add_successor(const struct member_reconcile_view *view, struct s
                               uint64_t node)
 {
     for (uint32_t i = 0; i < view->count; i++) {
-        const struct member_intent *row = &view->rows[i];
-        if (row->replaces == node && row->state < MEMBER_INTENT_LEAVING &&
+        const struct conf_change *row = &view->rows[i];
+        if (row->replaces == node && row->state < CONF_CHANGE_LEAVING &&
             put_node(map, row->id, row->name, row->address))
             return row->id;
     }
@@ -82,7 +81,7 @@ static uint64_t add_successor(const struct member_reconcile_view *view, struct s
 
 static uint64_t random_id(struct core *core)
 {
-    return (shard_random(context_shard(core)) & INT64_MAX) | 1;
+    return (shard_random(core->shard) & INT64_MAX) | 1;
 }
 
 static void add_replica(struct shard_entry *entry, uint64_t node, uint64_t replaces)
@@ -127,7 +126,7 @@ void control_topology_found(struct core *core, struct shard_entry *entry, const 
                             uint32_t count)
 {
     *entry = (struct shard_entry){.state = SHARD_CREATING,
-                                  .generation = context_sharding(core)->map->version + 1,
+                                  .generation = core->sharding->map->version + 1,
                                   .cluster_id = random_id(core)};
     for (uint32_t i = 0; i < count; i++) add_replica(entry, nodes[i], 0);
     for (uint32_t i = 0; i < entry->replica_count; i++)
@@ -173,7 +172,7 @@ static void repair_replica(struct core *core, const struct member_reconcile_view
                                               ? &status->replicas[shard]
                                               : NULL;
     const bool is_missing = report != NULL && (report->flags & GOSSIP_MISSING) != 0;
-    const bool is_draining = intent_of(view, node) >= MEMBER_INTENT_LEAVING;
+    const bool is_draining = intent_of(view, node) >= CONF_CHANGE_LEAVING;
     if (entry->state == SHARD_CREATING) {
         /* The shard has no data yet, so it starts over as a new generation. */
         if (is_missing || is_draining || control_status_is_dead(core, node))
@@ -181,7 +180,7 @@ static void repair_replica(struct core *core, const struct member_reconcile_view
     } else if (report != NULL && !is_missing && report->cluster_id != entry->cluster_id) {
         logger_write(core, CONFIG_WARN, "shard_recovered",
                      "shard %u was recovered on %s, now its only replica: run `kvctl rebalance`",
-                     shard, peers_name(context_peers(core), node));
+                     shard, peers_name(core->peers, node));
         entry->cluster_id = report->cluster_id;
         entry->replica_count = 1;
         entry->replicas[0] = node;

@@ -1,7 +1,7 @@
 /* control_usage.c - collects the keys and bytes of each shard and database on demand, so idle shards send nothing. */
 #include "node/control/control_inner.h"
+#include "node/shard/budget.h"
 #include "node/shard/ownership.h"
-#include "node/shard/quota.h"
 
 #define TIMEOUT_MS 1000u /* A shard that does not reply keeps its last known usage. */
 
@@ -9,7 +9,7 @@ struct control_usage control_usage_measure(struct core *core)
 {
     struct control_usage usage = {0};
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
-        const struct quota_usage used = quota_usage(context_shard(core), database);
+        const struct budget_usage used = budget_usage(core->shard, database);
         usage.key_counts[database] = used.key_count;
         usage.sizes[database] = used.key_count > 0 ? used.size : 0;
     }
@@ -24,7 +24,7 @@ void control_usage_reply(struct core *core, struct bus_address to, uint64_t roun
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         buf_u64(&body, usage.key_counts[database]);
         buf_u64(&body, usage.sizes[database]);
-        buf_u64(&body, ownership_cross_slot_count(context_shard(core), database));
+        buf_u64(&body, ownership_cross_slot_count(core->shard, database));
     }
     control_send(core, to, CONTROL_USAGE, buf_slice(&body));
     buf_close(&body);
@@ -45,24 +45,24 @@ void control_usage_receive(struct core *core, uint32_t shard, struct reader *rea
 
 bool control_usage_refresh(struct core *core, uint64_t *round, uint64_t *until_ms)
 {
-    if (context_sharding(core)->map == NULL) return true;
+    if (core->sharding->map == NULL) return true;
     struct control_root *root = control_of(core)->root;
     const bool is_new = *round == 0;
     bool is_complete = true;
     if (is_new) {
         *round = ++root->usage_round;
-        *until_ms = context_now_ms(core) + TIMEOUT_MS;
+        *until_ms = core->now_ms + TIMEOUT_MS;
     }
     for (uint32_t id = 0; id < SHARDS_MAX; id++) {
         const struct bus_address address = shard_status_address(core, id);
-        if (context_sharding(core)->map->shards[id].state != SHARD_ACTIVE) {
+        if (core->sharding->map->shards[id].state != SHARD_ACTIVE) {
             root->usage[id] = (struct control_usage){.round = root->usage_round};
         } else if (address.node != 0) {
             if (is_new) control_send_number(core, address, CONTROL_USAGE_REQUEST, *round);
             is_complete &= root->usage[id].round >= *round;
         }
     }
-    if (!is_complete && context_now_ms(core) < *until_ms) return false;
+    if (!is_complete && core->now_ms < *until_ms) return false;
     *round = 0;
     return true;
 }

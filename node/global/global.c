@@ -1,11 +1,11 @@
 #include "node/global/global.h"
 
-#include "node/commands/server/cmd_config.h"
 #include "node/global/global_inner.h"
+#include "node/global/global_options.h"
 #include "node/monitoring/monitors.h"
-#include "node/net.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
+#include "node/util/net.h"
 #include "node/util/sharding.h"
 #include "storage/base/mem.h"
 
@@ -16,7 +16,7 @@ enum kind { KIND_OPTIONS = 1, KIND_RESET_STATS, KIND_MONITOR_ON, KIND_MONITOR_OF
 
 struct global *global_of(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     if (sharding->global == NULL) {
         sharding->global = mem_zero(sizeof *sharding->global);
         list_init(&sharding->global->changes);
@@ -26,10 +26,10 @@ struct global *global_of(struct core *core)
 
 static void send_to_cores(struct core *core, enum kind kind, struct slice payload)
 {
-    const struct net *net = context_net(core);
+    const struct net *net = core->net;
     struct bus_address to = bus_self(core);
     struct buf body = {0};
-    if (to.shard != 0 || !context_shard(core)->is_sharded || net->shard_state == NULL) return;
+    if (to.shard != 0 || !core->shard->is_sharded || net->shard_state == NULL) return;
     buf_u8(&body, (uint8_t)kind);
     buf_append(&body, payload.data, payload.size);
     for (to.shard = 1; to.shard < SHARDS_MAX; to.shard++) {
@@ -41,7 +41,7 @@ static void send_to_cores(struct core *core, enum kind kind, struct slice payloa
 
 void global_share_options(struct core *core)
 {
-    send_to_cores(core, KIND_OPTIONS, slice_of(context_config(core), sizeof(struct config)));
+    send_to_cores(core, KIND_OPTIONS, slice_of(core->config, sizeof(struct config)));
 }
 
 void global_reset_stats(struct core *core)
@@ -52,14 +52,14 @@ void global_reset_stats(struct core *core)
 static void share_monitors(struct core *core, struct global *global)
 {
     const bool is_used = monitors_are_used(core);
-    if (is_used ? context_now_ms(core) < global->monitor_ms : global->monitor_ms == 0) return;
-    global->monitor_ms = is_used ? context_now_ms(core) + MONITOR_RENEW_MS : 0;
+    if (is_used ? core->now_ms < global->monitor_ms : global->monitor_ms == 0) return;
+    global->monitor_ms = is_used ? core->now_ms + MONITOR_RENEW_MS : 0;
     send_to_cores(core, is_used ? KIND_MONITOR_ON : KIND_MONITOR_OFF, slice_text(""));
 }
 
 uint64_t global_turn(struct core *core)
 {
-    if (context_shard(core)->id != 0) return UINT64_MAX;
+    if (core->shard->id != 0) return UINT64_MAX;
     share_monitors(core, global_of(core));
     global_change_reap(core, false);
     return global_sync_turn(core);
@@ -68,7 +68,7 @@ uint64_t global_turn(struct core *core)
 static void apply_options(struct core *core, const uint8_t *bytes)
 {
     struct config *fresh = mem_copy(bytes, sizeof *fresh);
-    cmd_config_apply(core, fresh);
+    global_options_apply(core, fresh);
     mem_free(fresh);
 }
 
@@ -81,7 +81,7 @@ void global_receive(struct core *core, const struct bus_message *message)
     }
     switch ((enum kind)message->body.data[0]) {
     case KIND_OPTIONS: apply_options(core, message->body.data + 1); break;
-    case KIND_RESET_STATS: cmd_config_reset_stats(core); break;
+    case KIND_RESET_STATS: global_options_reset_stats(core); break;
     case KIND_MONITOR_ON: monitors_enable(core); break;
     case KIND_MONITOR_OFF: monitors_close(core); break;
     }
@@ -89,10 +89,10 @@ void global_receive(struct core *core, const struct bus_message *message)
 
 void global_close(struct core *core)
 {
-    struct global *global = context_sharding(core)->global;
+    struct global *global = core->sharding->global;
     if (global == NULL) return;
     global_change_reap(core, true);
     for (uint32_t i = 0; i < SHARDS_MAX; i++) rpc_close(&global->targets[i].rpc);
     mem_free(global);
-    context_sharding(core)->global = NULL;
+    core->sharding->global = NULL;
 }

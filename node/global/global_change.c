@@ -14,7 +14,6 @@
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 #include "storage/base/mem.h"
-#include "node/core.h"
 
 #define NOT_COPIED_TEXT                                                                            \
     "UNCERTAIN the change is committed, but may not be in force in every shard yet: check kvctl "  \
@@ -52,8 +51,8 @@ bool global_contains_change(const struct command *command, const struct slice *a
 bool global_change_matches(const struct core *core, const struct session *session,
                            const struct command *command, const struct slice *args, uint32_t count)
 {
-    return global_is_change(command, args, count) && !session->is_upstream &&
-           !session_is_proxy(session) && context_sharding(core)->map != NULL;
+    return global_is_change(command, args, count) && !session_is_upstream(session) &&
+           !session_is_proxy(session) && core->sharding->map != NULL;
 }
 
 static void destroy(struct change *change)
@@ -97,7 +96,7 @@ static bool has_reply(struct core *core, const struct session *session, struct c
     if (change->reply.size > 0) return true;
     const enum rpc_result result = rpc_poll(core, &change->rpc, UINT64_MAX, &reply);
     /* A Cluster client sends FUNCTION DELETE to every master, and only the first finds the library. */
-    if (result == RPC_REPLY && session->face == CORE_FACE_CLUSTER &&
+    if (result == RPC_REPLY && session->mode == CLIENT_MODE_CLUSTER &&
         slice_equal(reply, slice_text("-ERR Library not found\r\n")))
         reply = slice_text("+OK\r\n");
     if (result == RPC_REPLY) buf_append(&change->reply, reply.data, reply.size);
@@ -108,16 +107,16 @@ static bool has_reply(struct core *core, const struct session *session, struct c
 static enum readindex_state copy_state(struct core *core, struct session *session,
                                        struct change *change)
 {
-    const struct config *config = context_config(core);
+    const struct config *config = core->config;
     if (change->round == 0) {
         const enum readindex_state state = readindex_ready(core, &session->head.read);
         if (state != READINDEX_OK) return state;
-        change->until_ms = context_now_ms(core) + config->park_ms +
+        change->until_ms = core->now_ms + config->park_ms +
                            COPY_ELECTIONS * config->election_timeout_ms;
         change->round = global_sync_start(core, change->until_ms);
     }
     if (global_of(core)->synced_round >= change->round) return READINDEX_OK;
-    return context_now_ms(core) < change->until_ms ? READINDEX_WAITS : READINDEX_FAILED;
+    return core->now_ms < change->until_ms ? READINDEX_WAITS : READINDEX_FAILED;
 }
 
 bool global_change_run(struct core *core, struct session *session, const struct slice *args,

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "node/eviction/eviction.h"
 #include "node/scripting/scripts.h"
 #include "node/shard/eval_reserved.h"
 #include "node/shard/view.h"

@@ -22,7 +22,7 @@ static bool needs_copy(const struct shard_map *map, uint32_t shard)
 
 bool global_is_synced(struct core *core, uint32_t shard)
 {
-    const struct shard_map *map = context_sharding(core)->map;
+    const struct shard_map *map = core->sharding->map;
     const struct global_target *target = &global_of(core)->targets[shard];
     return shard == 0 || (map != NULL && target->generation == map->shards[shard].generation &&
                           target->synced_round > 0);
@@ -32,7 +32,7 @@ uint64_t global_sync_start(struct core *core, uint64_t until_ms)
 {
     struct global *global = global_of(core);
     if (until_ms > global->wanted_ms) global->wanted_ms = until_ms;
-    context_wake(core);
+    core->more = true;
     return ++global->round;
 }
 
@@ -75,15 +75,15 @@ static void poll_target(struct core *core, uint32_t shard, struct global_target 
         target->synced_index = target->index;
     } else {
         target->synced_index = 0;
-        target->retry_ms = context_now_ms(core) + 4 * GLOBAL_POLL_MS;
+        target->retry_ms = core->now_ms + 4 * GLOBAL_POLL_MS;
     }
     rpc_close(&target->rpc);
 }
 
 static void check_for_changes(struct core *core, struct global *global)
 {
-    const struct shard *shard = context_shard(core);
-    const uint64_t now_ms = context_now_ms(core);
+    const struct shard *shard = core->shard;
+    const uint64_t now_ms = core->now_ms;
     const uint64_t digest = global_keys_digest(shard);
     global->check_ms = now_ms + CHECK_MS;
     if (digest == global->digest && shard->term == global->term && now_ms < global->repeat_ms)
@@ -110,7 +110,7 @@ static uint64_t advance(struct core *core, const struct shard_map *map, uint32_t
         rpc_close(&target->rpc);
         return global->round;
     }
-    if (is_wanted && target->rpc.pending_count == 0 && context_now_ms(core) >= target->retry_ms &&
+    if (is_wanted && target->rpc.pending_count == 0 && core->now_ms >= target->retry_ms &&
         shard_status_leader(core, shard) != 0)
         send_export(core, target);
     global->is_calling |= target->rpc.pending_count > 0;
@@ -120,9 +120,9 @@ static uint64_t advance(struct core *core, const struct shard_map *map, uint32_t
 uint64_t global_sync_turn(struct core *core)
 {
     struct global *global = global_of(core);
-    const struct shard_map *map = context_sharding(core)->map;
-    const uint64_t now_ms = context_now_ms(core);
-    const bool leads = shard_ready(context_shard(core));
+    const struct shard_map *map = core->sharding->map;
+    const uint64_t now_ms = core->now_ms;
+    const bool leads = shard_ready(core->shard);
     const bool is_wanted = leads || now_ms < global->wanted_ms;
     if (map == NULL) return UINT64_MAX;
     if (leads && now_ms >= global->check_ms) check_for_changes(core, global);

@@ -75,7 +75,7 @@ static void report_closed(struct host_connection *connection)
     void *session = connection->session;
     connection->session = NULL;
     if (session == NULL) return;
-    if (connection->face == HOST_FACE_LINK) {
+    if (connection->port_kind == HOST_PORT_LINK) {
         core_link_closed(connection->net->core, session);
     } else {
         core_client_closed(connection->net->core, session);
@@ -176,16 +176,16 @@ static void admit(struct host_connection *connection)
 {
     struct core *core = connection->net->core;
     const struct host_tls *tls = connection->socket.tls;
-    const bool is_link = connection->face == HOST_FACE_LINK;
+    const bool is_link = connection->port_kind == HOST_PORT_LINK;
     if (is_link) {
         connection->session = core_link_open(core, connection);
     } else {
         char address[HOST_SOCKET_NAME_SIZE];
-        const bool is_cluster = connection->face == HOST_FACE_CLUSTER ||
-                                connection->face == HOST_FACE_TLS_CLUSTER;
+        const bool is_cluster = connection->port_kind == HOST_PORT_CLUSTER ||
+                                connection->port_kind == HOST_PORT_TLS_CLUSTER;
         host_socket_name(&connection->socket, address);
         connection->session = core_client_open(
-            core, connection, is_cluster ? CORE_FACE_CLUSTER : CORE_FACE_CLIENT, address);
+            core, connection, is_cluster ? CLIENT_MODE_CLUSTER : CLIENT_MODE_STANDALONE, address);
     }
     if (connection->session == NULL) {
         close_gracefully(connection);
@@ -201,7 +201,7 @@ static void admit(struct host_connection *connection)
 static void reject_plaintext(struct host_connection *connection, struct slice event)
 {
     struct buf text = {0};
-    if (connection->face != HOST_FACE_LINK) {
+    if (connection->port_kind != HOST_PORT_LINK) {
         buf_text(&text, PLAIN_CLIENT);
     } else if (event.data[0] == '*') {
         buf_text(&text, "-DENIED this port is for the other nodes\r\n");
@@ -236,7 +236,7 @@ void host_connection_evict(struct host_socket *socket, bool is_plain)
 static bool joins_batch(const struct host_connection *connection)
 {
     struct host_net *net = connection->net;
-    if (net->batch.ring == NULL || connection->face == HOST_FACE_LINK) return false;
+    if (net->batch.ring == NULL || connection->port_kind == HOST_PORT_LINK) return false;
     if (connection->session == NULL || connection->socket.tls != NULL) return false;
     const bool is_first = !net->is_first_done;
     net->is_first_done = true;
@@ -263,7 +263,7 @@ static void add_to_batch(struct host_connection *connection, uint64_t offset, ui
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
 {
     struct host_connection *connection = handle->data;
-    const bool is_link = connection->face == HOST_FACE_LINK;
+    const bool is_link = connection->port_kind == HOST_PORT_LINK;
     struct host_net *net = connection->net;
     const uint64_t left = is_link ? net->read_peers_left : net->read_clients_left;
     unsigned size = is_link ? HOST_READ_SIZE : HOST_READ_CLIENT_SIZE;
@@ -284,11 +284,11 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
 static void account_read(struct host_connection *connection, uint64_t size)
 {
     struct host_net *net = connection->net;
-    uint64_t *left = connection->face == HOST_FACE_LINK ? &net->read_peers_left
-                                                        : &net->read_clients_left;
+    uint64_t *left = connection->port_kind == HOST_PORT_LINK ? &net->read_peers_left
+                                                             : &net->read_clients_left;
     *left -= size < *left ? size : *left;
     connection->skips_batch = size >= BATCH_READ_SIZE;
-    if (connection->face == HOST_FACE_LINK && ++connection->read_count % DELAY_ACKS_EVERY == 0)
+    if (connection->port_kind == HOST_PORT_LINK && ++connection->read_count % DELAY_ACKS_EVERY == 0)
         host_socket_delay_acks(&connection->socket);
 }
 
@@ -296,7 +296,7 @@ static void account_read(struct host_connection *connection, uint64_t size)
 static void check_tls_state(struct host_connection *connection)
 {
     const enum host_tls_state state = connection->socket.tls->state;
-    if (state == HOST_TLS_ENDED && connection->face != HOST_FACE_LINK) {
+    if (state == HOST_TLS_ENDED && connection->port_kind != HOST_PORT_LINK) {
         connection->is_eof = true;
         core_client_eof(connection->net->core, connection->session);
     } else if (state != HOST_TLS_OPEN || connection->socket.is_broken) {
@@ -336,7 +336,7 @@ static void receive(struct host_connection *connection, struct slice bytes)
         (void)host_socket_receive(&connection->socket, &bytes); /* see check_tls_state() */
     }
     if (connection->session == NULL) return;
-    if (bytes.size > 0 && connection->face == HOST_FACE_LINK) {
+    if (bytes.size > 0 && connection->port_kind == HOST_PORT_LINK) {
         core_link_bytes(net->core, connection->session, bytes.data, bytes.size);
     } else if (bytes.size > 0) {
         core_client_bytes(net->core, connection->session, bytes.data, bytes.size);
@@ -353,7 +353,7 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
         return;
     }
     if (size > 0) account_read(connection, (uint64_t)size);
-    if (size == UV_EOF && connection->session != NULL && connection->face != HOST_FACE_LINK) {
+    if (size == UV_EOF && connection->session != NULL && connection->port_kind != HOST_PORT_LINK) {
         connection->is_eof = true;
         core_client_eof(net->core, connection->session);
         return;
@@ -453,7 +453,7 @@ static bool batch_write(struct host_connection *connection, struct slice bytes)
 static uint64_t net_send(void *context, void *pointer, const uint8_t *data, uint64_t size)
 {
     struct host_connection *connection = pointer;
-    const bool is_link = connection->face == HOST_FACE_LINK;
+    const bool is_link = connection->port_kind == HOST_PORT_LINK;
     (void)context;
     flush_batched(connection);
     if (batch_write(connection, slice_of(data, size))) return size;
@@ -555,9 +555,9 @@ static void on_written(struct host_socket *socket)
         if (connection->linger_ms != 0 && !connection->is_lingering) send_fin(connection);
         return;
     }
-    if (!socket->is_clogged) return;
-    socket->is_clogged = false;
-    if (connection->face != HOST_FACE_LINK) {
+    if (!socket->is_write_blocked) return;
+    socket->is_write_blocked = false;
+    if (connection->port_kind != HOST_PORT_LINK) {
         core_client_writable(connection->net->core, connection->session);
     }
 }
@@ -577,11 +577,11 @@ void host_connection_bind(struct net *net)
 /* ---- accepting ------------------------------------------------------------------------------------------ */
 
 /* Returns NULL if libuv fails. */
-static struct host_connection *create(struct host_net *net, enum host_face face)
+static struct host_connection *create(struct host_net *net, enum host_port port_kind)
 {
     struct host_connection *connection = mem_zero(sizeof *connection);
     connection->net = net;
-    connection->face = face;
+    connection->port_kind = port_kind;
     list_init(&connection->all);
     list_init(&connection->broken);
     list_init(&connection->remote.all);
@@ -598,7 +598,7 @@ static void begin(struct host_connection *connection, enum config_listener kind,
                   struct host_tls_accept *tls_accept)
 {
     host_socket_options(&connection->socket, KEEPALIVE_S,
-                        connection->face == HOST_FACE_LINK ? HOST_PEER_GIVE_UP_MS : 0);
+                        connection->port_kind == HOST_PORT_LINK ? HOST_PEER_GIVE_UP_MS : 0);
     list_append(&connection->net->open, &connection->all);
     host_socket_save_remote(&connection->socket);
     start_reading(connection);
@@ -610,23 +610,23 @@ static void begin(struct host_connection *connection, enum config_listener kind,
     }
 }
 
-void host_connection_accept(struct host_net *net, enum host_face face, enum config_listener kind,
-                            struct host_tls_accept *tls_accept)
+void host_connection_accept(struct host_net *net, enum host_port port_kind,
+                            enum config_listener kind, struct host_tls_accept *tls_accept)
 {
-    struct host_connection *connection = create(net, face);
+    struct host_connection *connection = create(net, port_kind);
     if (connection == NULL) return;
-    if (host_listener_take(&net->listeners[face], &connection->socket.tcp) != 0) {
+    if (host_listener_take(&net->listeners[port_kind], &connection->socket.tcp) != 0) {
         host_connection_drop(connection);
         return;
     }
-    connection->expects_preamble = face == HOST_FACE_LINK;
+    connection->expects_preamble = port_kind == HOST_PORT_LINK;
     begin(connection, kind, tls_accept);
 }
 
 /* Takes @file. Returns NULL if libuv fails. */
-static struct host_connection *create_from(struct host_net *net, enum host_face face, int file)
+static struct host_connection *create_from(struct host_net *net, enum host_port port_kind, int file)
 {
-    struct host_connection *connection = create(net, face);
+    struct host_connection *connection = create(net, port_kind);
     if (connection != NULL && uv_tcp_open(&connection->socket.tcp, file) == 0) return connection;
     (void)close(file);
     if (connection != NULL) host_connection_drop(connection);
@@ -636,7 +636,7 @@ static struct host_connection *create_from(struct host_net *net, enum host_face 
 void host_connection_adopt(struct host_net *net, int file, struct slice input,
                            struct host_tls_accept *tls_accept)
 {
-    struct host_connection *connection = create_from(net, HOST_FACE_LINK, file);
+    struct host_connection *connection = create_from(net, HOST_PORT_LINK, file);
     if (connection == NULL) return;
     begin(connection, CONFIG_PEER, tls_accept);
     if (input.size > 0) receive(connection, input);
@@ -644,7 +644,7 @@ void host_connection_adopt(struct host_net *net, int file, struct slice input,
 
 void host_connection_borrow(struct host_net *net, int file, uint64_t ticket, struct slice input)
 {
-    struct host_connection *connection = create_from(net, HOST_FACE_CLIENT, file);
+    struct host_connection *connection = create_from(net, HOST_PORT_CLIENT, file);
     struct session *session = core_client_adopt(net->core, connection, ticket, input);
     if (connection == NULL) return;
     if (session == NULL) {

@@ -21,7 +21,7 @@
 struct host_connection {
     struct host_socket socket; /* must be the first field */
     struct host_net *net;
-    enum host_face face;
+    enum host_port port_kind;
     /* State in host_tls_accept.h; the core does not know the connection while it waits there. */
     struct host_tls_pending caller;
     void *session;  /* the core's struct session or struct link; NULL: the core has released it */
@@ -48,9 +48,9 @@ struct host_connection {
 
 /* Sets the callbacks of @net for clients and links. */
 void host_connection_bind(struct net *net);
-/* Accepts a pending connection on the listener of type @kind for @face. @tls_accept is NULL without TLS. */
-void host_connection_accept(struct host_net *net, enum host_face face, enum config_listener kind,
-                            struct host_tls_accept *tls_accept);
+/* Accepts a pending connection on the listener of type @kind for @port_kind. @tls_accept is NULL without TLS. */
+void host_connection_accept(struct host_net *net, enum host_port port_kind,
+                            enum config_listener kind, struct host_tls_accept *tls_accept);
 /* Implements host_net_adopt_link(). */
 void host_connection_adopt(struct host_net *net, int file, struct slice input,
                            struct host_tls_accept *tls_accept);

@@ -44,7 +44,7 @@ static uint64_t read_clocks(uv_loop_t *loop, uint64_t *wall)
 static void report_usage(struct host_core *host)
 {
     struct host_usage usage = {.index_size = host->usage.index_size};
-    const struct shard *shard = context_shard(host->core);
+    const struct shard *shard = host->core->shard;
     if (core_store(host->core) != NULL)
         usage.index_size = memory_index_size(shard) - memory_other_size(shard);
     /* The main thread accounts for the descriptors of core 0. */
@@ -327,7 +327,7 @@ enum err host_core_start(struct host_core *host, const struct net_shard *shard, 
     const enum err err = shard == NULL
                              ? core_start(host->core, now, wall, message, exit_code)
                              : core_start_shard(host->core, shard, now, wall, message, exit_code);
-    if (err != OK || !context_shard(host->core)->is_sharded) return err;
+    if (err != OK || !host->core->shard->is_sharded) return err;
     defragment(core_store(host->core));
     if (host->mailbox != NULL) report_usage(host);
     return OK;

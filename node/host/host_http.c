@@ -203,7 +203,7 @@ static void send_more(struct http_connection *connection)
 static void on_written(struct host_socket *socket)
 {
     struct http_connection *connection = (struct http_connection *)(void *)socket;
-    socket->is_clogged = false;
+    socket->is_write_blocked = false;
     if (connection->is_answered) send_more(connection);
 }
 

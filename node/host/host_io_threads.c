@@ -63,7 +63,7 @@ static uint64_t io_threads_send(void *context, void *pointer, const uint8_t *dat
     if (remote->handle == NULL) return io_threads->local.client_send(context, pointer, data, size);
     const uint64_t taken = host_io_threads_share(size, remote->given_size - remote->written_size,
                                                  io_threads->lent_size);
-    remote->is_clogged = taken < size;
+    remote->is_write_blocked = taken < size;
     if (taken == 0) return 0;
     count(io_threads, remote, remote->given_size + taken, remote->written_size);
     send_request(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_SEND,
@@ -161,8 +161,8 @@ static void handle_event(struct host_io_threads *io_threads, const struct host_i
     }
     const bool has_written = message->number > remote->written_size;
     count(io_threads, remote, remote->given_size, message->number);
-    if (has_written && remote->is_clogged && connection->session != NULL) {
-        remote->is_clogged = false;
+    if (has_written && remote->is_write_blocked && connection->session != NULL) {
+        remote->is_write_blocked = false;
         core_client_writable(core, connection->session);
     }
     if (connection->session == NULL) return;
@@ -222,9 +222,9 @@ void host_io_threads_post(struct host_io_threads *io_threads)
 {
     struct host_net *net = io_threads->net;
     assign_pending(io_threads);
-    for (enum host_face face = 0; host_io_threads_is_behind(io_threads) && face < HOST_FACE_COUNT;
-         face++) {
-        if (face != HOST_FACE_LINK) net->listeners[face].budget = 0;
+    for (enum host_port port_kind = 0;
+         host_io_threads_is_behind(io_threads) && port_kind < HOST_PORT_COUNT; port_kind++) {
+        if (port_kind != HOST_PORT_LINK) net->listeners[port_kind].budget = 0;
     }
     for (uint32_t i = 0; i < io_threads->count; i++) post(&io_threads->handles[i]);
     bool sleeps = !uv_is_active((const uv_handle_t *)io_threads->busy);

@@ -46,7 +46,7 @@ struct host_remote {
     uint64_t written_size;         /* part of given_size that the kernel has taken */
     int file;
     bool is_tls;
-    bool is_clogged;
+    bool is_write_blocked;
     bool is_kept; /* counts toward HOST_IO_THREADS_KEPT_MAX */
 };
 

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "node/host/host_stderr.h"
-#include "node/net.h"
+#include "node/util/net.h"
 #include "storage/base/check.h"
 #include "storage/base/json.h"
 #include "storage/base/limits.h"

@@ -8,19 +8,19 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-static const enum config_listener listener_of[HOST_FACE_COUNT] = {
-    [HOST_FACE_CLIENT] = CONFIG_CLIENT,
-    [HOST_FACE_CLUSTER] = CONFIG_CLUSTER,
-    [HOST_FACE_LINK] = CONFIG_PEER,
-    [HOST_FACE_TLS_CLIENT] = CONFIG_TLS_CLIENT,
-    [HOST_FACE_TLS_CLUSTER] = CONFIG_TLS_CLUSTER,
+static const enum config_listener listener_of[HOST_PORT_COUNT] = {
+    [HOST_PORT_CLIENT] = CONFIG_CLIENT,
+    [HOST_PORT_CLUSTER] = CONFIG_CLUSTER,
+    [HOST_PORT_LINK] = CONFIG_PEER,
+    [HOST_PORT_TLS_CLIENT] = CONFIG_TLS_CLIENT,
+    [HOST_PORT_TLS_CLUSTER] = CONFIG_TLS_CLUSTER,
 };
 
 /* NULL: that listener has no TLS. */
-static struct host_tls_accept *tls_accept_of(struct host_net *net, enum host_face face)
+static struct host_tls_accept *tls_accept_of(struct host_net *net, enum host_port port_kind)
 {
-    if (!config_takes_tls(net->config, listener_of[face])) return NULL;
-    return &net->tls_accepts[face == HOST_FACE_LINK ? CORE_SIDE_PEERS : CORE_SIDE_CLIENTS];
+    if (!config_takes_tls(net->config, listener_of[port_kind])) return NULL;
+    return &net->tls_accepts[port_kind == HOST_PORT_LINK ? CORE_SIDE_PEERS : CORE_SIDE_CLIENTS];
 }
 
 static uint64_t net_peer_send(void *context, uint64_t node_id, const uint8_t *data, uint64_t size)
@@ -53,13 +53,13 @@ static void net_log_level(void *context, int level)
 static void accept_one(struct host_listener *listener)
 {
     struct host_net *net = listener->owner;
-    const enum host_face face = (enum host_face)(listener - net->listeners);
-    host_connection_accept(net, face, listener_of[face], tls_accept_of(net, face));
+    const enum host_port port_kind = (enum host_port)(listener - net->listeners);
+    host_connection_accept(net, port_kind, listener_of[port_kind], tls_accept_of(net, port_kind));
 }
 
 void host_net_adopt_link(struct host_net *net, int file, struct slice input)
 {
-    host_connection_adopt(net, file, input, tls_accept_of(net, HOST_FACE_LINK));
+    host_connection_adopt(net, file, input, tls_accept_of(net, HOST_PORT_LINK));
 }
 
 /* The youngest client goes, unless a worker is about to close a handle. */
@@ -69,7 +69,7 @@ static void give_way(struct host_listener *listener)
     if (net->io_threads != NULL && net->io_threads->dropped_count > 0) return;
     for (struct list *at = net->open.prev; at != &net->open; at = at->prev) {
         struct host_connection *connection = LIST_ITEM(at, struct host_connection, all);
-        if (connection->face == HOST_FACE_LINK) continue;
+        if (connection->port_kind == HOST_PORT_LINK) continue;
         host_connection_abort(connection);
         return;
     }
@@ -135,7 +135,7 @@ void host_net_init(struct host_net *net, uv_loop_t *loop, uint64_t seed)
     net->read_buffer = mem_alloc(HOST_READ_SIZE);
     CHECK(uv_timer_init(loop, &net->linger_timer) == 0);
     net->linger_timer.data = net;
-    for (uint32_t i = 0; i < HOST_FACE_COUNT; i++) {
+    for (uint32_t i = 0; i < HOST_PORT_COUNT; i++) {
         net->listeners[i].accept = accept_one;
         net->listeners[i].give_way = give_way;
         net->listeners[i].owner = net;
@@ -150,15 +150,15 @@ void host_net_init(struct host_net *net, uv_loop_t *loop, uint64_t seed)
 
 enum err host_net_listen(struct host_net *net, struct config *config, char *message)
 {
-    struct config_address *addresses[HOST_FACE_COUNT] = {
-        [HOST_FACE_CLIENT] = &config->client,
-        [HOST_FACE_CLUSTER] = &config->cluster_client,
-        [HOST_FACE_LINK] = &config->peer,
-        [HOST_FACE_TLS_CLIENT] = &config->tls_client,
-        [HOST_FACE_TLS_CLUSTER] = &config->tls_cluster_client,
+    struct config_address *addresses[HOST_PORT_COUNT] = {
+        [HOST_PORT_CLIENT] = &config->client,
+        [HOST_PORT_CLUSTER] = &config->cluster_client,
+        [HOST_PORT_LINK] = &config->peer,
+        [HOST_PORT_TLS_CLIENT] = &config->tls_client,
+        [HOST_PORT_TLS_CLUSTER] = &config->tls_cluster_client,
     };
     enum err result = OK;
-    for (uint32_t i = 0; i < HOST_FACE_COUNT; i++) {
+    for (uint32_t i = 0; i < HOST_PORT_COUNT; i++) {
         const enum err err = host_listener_open(&net->listeners[i], net->loop,
                                                 config_listener_name(listener_of[i]), addresses[i],
                                                 message);
@@ -196,13 +196,13 @@ static void turn_listeners(struct host_net *net)
         is_tls_accept_due |= host_tls_accept_is_due(&net->tls_accepts[i]);
     for (uint32_t i = 0; is_tls_accept_due && i < CORE_SIDE_COUNT; i++)
         host_tls_accept_turn(&net->tls_accepts[i]);
-    for (enum host_face face = 0; face < HOST_FACE_COUNT; face++) {
-        struct host_listener *listener = &net->listeners[face];
+    for (enum host_port port_kind = 0; port_kind < HOST_PORT_COUNT; port_kind++) {
+        struct host_listener *listener = &net->listeners[port_kind];
         listener->is_due |= is_tls_accept_due;
         if (!listener->is_due ||
-            (face != HOST_FACE_LINK && host_io_threads_is_behind(net->io_threads)))
+            (port_kind != HOST_PORT_LINK && host_io_threads_is_behind(net->io_threads)))
             continue;
-        host_tls_accept_listen(tls_accept_of(net, face), listener);
+        host_tls_accept_listen(tls_accept_of(net, port_kind), listener);
     }
 }
 
@@ -243,16 +243,17 @@ bool host_net_turn(struct host_net *net)
 uint32_t host_net_public(const struct host_net *net)
 {
     uint32_t bits = 0;
-    for (enum host_face face = 0; face < HOST_FACE_COUNT; face++) {
-        if (host_listener_is_public(&net->listeners[face])) bits |= 1u << listener_of[face];
+    for (enum host_port port_kind = 0; port_kind < HOST_PORT_COUNT; port_kind++) {
+        if (host_listener_is_public(&net->listeners[port_kind]))
+            bits |= 1u << listener_of[port_kind];
     }
     return bits;
 }
 
 void host_net_refuse(struct host_net *net)
 {
-    for (enum host_face face = 0; face < HOST_FACE_COUNT; face++) {
-        if (face != HOST_FACE_LINK) host_listener_close(&net->listeners[face]);
+    for (enum host_port port_kind = 0; port_kind < HOST_PORT_COUNT; port_kind++) {
+        if (port_kind != HOST_PORT_LINK) host_listener_close(&net->listeners[port_kind]);
     }
 }
 
@@ -267,7 +268,7 @@ bool host_net_flushed(const struct host_net *net)
 
 void host_net_close(struct host_net *net)
 {
-    for (uint32_t i = 0; i < HOST_FACE_COUNT; i++) host_listener_close(&net->listeners[i]);
+    for (uint32_t i = 0; i < HOST_PORT_COUNT; i++) host_listener_close(&net->listeners[i]);
     while (!list_empty(&net->open)) {
         host_connection_drop(LIST_ITEM(net->open.next, struct host_connection, all));
     }

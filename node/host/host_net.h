@@ -14,8 +14,8 @@
 #include "node/host/host_peer.h"
 #include "node/host/host_socket.h"
 #include "node/host/host_tls_accept.h"
-#include "node/net.h"
 #include "node/setup/config.h"
+#include "node/util/net.h"
 #include "storage/base/list.h"
 
 #define HOST_READ_SIZE (256u * KIB)       /* the shared buffer; peers use all of it */
@@ -32,13 +32,13 @@
 #define HOST_HANDSHAKES_CLIENT_MAX 1536u
 #define HOST_HANDSHAKES_PEER_MAX 64u
 
-enum host_face {
-    HOST_FACE_CLIENT,
-    HOST_FACE_CLUSTER,
-    HOST_FACE_LINK,
-    HOST_FACE_TLS_CLIENT,
-    HOST_FACE_TLS_CLUSTER,
-    HOST_FACE_COUNT
+enum host_port {
+    HOST_PORT_CLIENT,
+    HOST_PORT_CLUSTER,
+    HOST_PORT_LINK,
+    HOST_PORT_TLS_CLIENT,
+    HOST_PORT_TLS_CLUSTER,
+    HOST_PORT_COUNT
 };
 
 struct host_net {
@@ -49,7 +49,7 @@ struct host_net {
     struct host_hash hash;
     struct config *config;
     struct core *core; /* NULL until host_net_start */
-    struct host_listener listeners[HOST_FACE_COUNT];
+    struct host_listener listeners[HOST_PORT_COUNT];
     struct list open;
     struct list closing;
     struct list broken;

@@ -10,9 +10,9 @@
 #include "node/host/host_files.h"
 #include "node/host/host_memory.h"
 #include "node/monitoring/metrics/metrics.h"
-#include "node/setup/identity.h"
-#include "node/version.h"
 #include "node/setup/config_memory.h"
+#include "node/setup/identity.h"
+#include "node/setup/version.h"
 
 #define FILE_SIZE_MAX (256u * KIB)
 #define NAME_ROOM 64u

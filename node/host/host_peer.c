@@ -160,8 +160,8 @@ static void on_written(struct host_socket *socket)
 {
     const struct host_dial *connection = (const struct host_dial *)(const void *)socket;
     struct host_peer *peer = connection->peer;
-    if (peer == NULL || socket->is_broken || !socket->is_clogged) return;
-    socket->is_clogged = false;
+    if (peer == NULL || socket->is_broken || !socket->is_write_blocked) return;
+    socket->is_write_blocked = false;
     core_peer_writable(peer->net->core, peer->id);
 }
 
@@ -359,10 +359,10 @@ static void dial(struct host_peer *peer)
 {
     struct config_address address;
     const char *told = core_peer_announced(peer->net->core, peer->id);
-    const bool is_told = told != NULL && peer->attempts % 2 == 1;
+    const bool is_known = told != NULL && peer->attempts % 2 == 1;
     CHECK(peer->dial == NULL);
     CHECK(peer->resolve == NULL);
-    (void)snprintf(peer->dialled, sizeof peer->dialled, "%s", is_told ? told : peer->address);
+    (void)snprintf(peer->dialled, sizeof peer->dialled, "%s", is_known ? told : peer->address);
     peer->attempts++;
     peer->found_count = 1;
     peer->found_at = 0;

@@ -2,7 +2,7 @@
 #ifndef KV_HOST_HOST_PROCESS_H
 #define KV_HOST_HOST_PROCESS_H
 
-#include "node/net.h"
+#include "node/util/net.h"
 
 /* Sets the callbacks of @net that report these statistics. */
 void host_process_bind(struct net *net);

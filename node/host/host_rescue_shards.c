@@ -175,7 +175,7 @@ enum err host_rescue_shards_plan(struct host_rescue_shards *shards, char *messag
         err = add_replica(shards, id, owners, message);
         if (err == OK) err = check_lost(shards, id, message);
     }
-    slot_owners_finish_handovers(owners);
+    slot_owners_finish_cutovers(owners);
     const struct shard_migration migration = interrupted_migration(shards, owners);
     add_lost(shards, &migration, owners);
     if (err == OK) err = check_slots(shards, owners, message);

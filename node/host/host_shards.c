@@ -6,6 +6,7 @@
 #include "node/host/host_log.h"
 #include "node/host/host_memory.h"
 #include "node/host/host_shard_folder.h"
+#include "node/shard/shard.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

@@ -33,7 +33,7 @@ int host_socket_init(struct host_socket *socket, uv_loop_t *loop,
     socket->tls = NULL;
     socket->deferred = (struct buf){0};
     socket->is_finishing = false;
-    socket->is_clogged = false;
+    socket->is_write_blocked = false;
     socket->is_broken = false;
     socket->written = written;
     return uv_tcp_init(loop, &socket->tcp);
@@ -159,13 +159,13 @@ uint64_t host_socket_send(struct host_socket *socket, const uint8_t *data, uint6
 {
     if (socket->is_broken || size == 0) return size;
     if (host_socket_is_writing(socket)) {
-        socket->is_clogged = true;
+        socket->is_write_blocked = true;
         return 0;
     }
     const uint64_t taken = socket->tls != NULL ? send_encrypted(socket, data, size, copy_max)
                                                : send_bytes(socket, data, size, copy_max);
     if (socket->is_broken) return size;
-    socket->is_clogged = taken < size;
+    socket->is_write_blocked = taken < size;
     return taken;
 }
 

@@ -5,7 +5,7 @@
 
 #include <lauxlib.h>
 
-#include "node/version.h"
+#include "node/setup/version.h"
 #include "storage/base/decimal.h"
 
 #define LOG_LEVEL_MAX 3

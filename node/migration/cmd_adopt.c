@@ -33,7 +33,7 @@ static void own_slots(struct migration *migration, const struct shard_migration 
 static const char *advance(struct migration *migration, uint64_t id, const char **reason)
 {
     const struct shard *shard = migration->shard;
-    const struct shard_map *map = context_sharding(shard->core)->map;
+    const struct shard_map *map = shard->core->sharding->map;
     struct migration_record record = migration_record_get(shard);
     if (id < record.id) return "aborted";
     if (id == record.id && record.state == MIGRATION_OWNED) return "done";

@@ -12,7 +12,7 @@ static void forget_term(struct migration *migration)
 {
     migration_copy_stop(migration);
     rpc_close(&migration->rpc);
-    migration_import_close(&migration->import);
+    migration_ingest_close(&migration->import);
     migration_cleanup_close(&migration->cleanup);
     migration->batch = 0;
     migration->is_idle = false;
@@ -31,7 +31,7 @@ struct migration *migration_of(struct shard *shard)
 
 void migration_close(struct core *core)
 {
-    struct shard *shard = context_shard(core);
+    struct shard *shard = core->shard;
     if (shard->migration == NULL) return;
     forget_term(shard->migration);
     CHECK(migration_chunk_close(&shard->migration->chunk, shard->disk));
@@ -47,7 +47,7 @@ void migration_log(struct migration *migration, const struct migration_record *r
     buf_close(&value);
     migration->batch = migration->shard->batches.open->number;
     migration->is_idle = false;
-    context_wake(migration->shard->core);
+    migration->shard->core->more = true;
 }
 
 bool migration_await_settled(struct migration *migration, struct eval *eval)
@@ -102,7 +102,7 @@ void migration_abort(struct migration *migration, struct migration_record *recor
         rpc_close(&migration->rpc);
         record->state = MIGRATION_ABORTING;
     } else if (record->state == MIGRATION_INCOMING || record->state == MIGRATION_READY) {
-        migration_import_close(&migration->import);
+        migration_ingest_close(&migration->import);
         record->state = MIGRATION_DISCARDED;
     } else {
         return;
@@ -114,7 +114,7 @@ void migration_abort(struct migration *migration, struct migration_record *recor
 bool migration_is_busy(struct migration *migration)
 {
     const struct shard *shard = migration->shard;
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     const uint64_t count = shard->read_count + shard->write_count - migration->own_count;
     if (count != migration->client_count) migration->busy_until_ms = now_ms + BUSY_MS;
     migration->client_count = count;
@@ -173,10 +173,10 @@ static uint64_t lead(struct migration *migration, uint64_t now_ms)
 
 uint64_t migration_turn(struct core *core)
 {
-    struct migration *migration = migration_of(context_shard(core));
+    struct migration *migration = migration_of(core->shard);
     if (migration->copy == NULL && migration->chunk.read_count > 0)
         (void)migration_chunk_close(&migration->chunk,
                                     NULL); /* The next completed read causes a retry. */
     if (migration->term == 0 || migration->is_idle) return UINT64_MAX;
-    return lead(migration, context_now_ms(core));
+    return lead(migration, core->now_ms);
 }

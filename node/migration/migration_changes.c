@@ -1,6 +1,6 @@
 #include "node/migration/migration_changes.h"
 
-#include "node/shard/pins.h"
+#include "node/eviction/pins.h"
 #include "node/shard/shard.h"
 
 #define SLICE_EFFECTS 16384u /* More than an event loop iteration usually applies. */

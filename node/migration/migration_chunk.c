@@ -1,7 +1,7 @@
 #include "node/migration/migration_chunk.h"
 
+#include "node/eviction/pins.h"
 #include "node/shard/once_timed.h"
-#include "node/shard/pins.h"
 #include "node/shard/shard.h"
 
 /* A chunk takes a fraction of a millisecond on either side, so that clients hardly wait for it. */

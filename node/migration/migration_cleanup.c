@@ -1,8 +1,8 @@
 /* migration_cleanup.c - deletes the copy that a migration leaves behind: the source's, or after an abort the target's.
  *
  * Nothing else writes to slots that the shard does not own, so one scan finds all keys. A new leader starts again. */
+#include "node/eviction/pins.h"
 #include "node/migration/migration_inner.h"
-#include "node/shard/pins.h"
 
 #define SLICE_KEYS 2048u
 #define SLICE_DELETES 256u /* One slice per millisecond while clients are active. */
@@ -44,7 +44,7 @@ uint64_t migration_cleanup_turn(struct migration *migration, struct migration_re
 {
     struct migration_cleanup *cleanup = &migration->cleanup;
     struct shard *shard = migration->shard;
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     if (!shard_may_delete_elements(shard)) return now_ms + MIGRATION_RETRY_MS;
     if (now_ms < cleanup->next_ms || cleanup->batch > shard->batches.retired_number ||
         shard_is_full(shard) ||

@@ -1,4 +1,5 @@
 /* migration_copy.c - the source's work from MIGRATION_OUTGOING to the release: bulk copy, catch-up and pause. */
+#include "node/gc/ownership_split.h"
 #include "node/migration/migration_changes.h"
 #include "node/migration/migration_clock.h"
 #include "node/migration/migration_inner.h"
@@ -402,7 +403,7 @@ uint64_t migration_copy_turn(struct migration *migration, struct migration_recor
 {
     struct migration_copy *copy = migration->copy;
     struct shard *shard = migration->shard;
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     copy->record = *record;
     copy->now_ms = now_ms;
     copy->deadline_ms = now_ms + MIGRATION_RETRY_MS;

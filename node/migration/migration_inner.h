@@ -12,13 +12,13 @@
 #define MIGRATION_TIMEOUT_MS 15000u
 
 /* The target's progress in receiving. */
-struct migration_import {
+struct migration_ingest {
     uint64_t id;            /* The migration that began in this term; 0: none. */
     uint64_t sequence;      /* Of the last request executed. */
     uint64_t flush_change;  /* The last flush of the database before it began (batch.h). */
     uint64_t full_until_ms; /* The end of the wait for eviction; 0: there is room. */
     struct buf large;       /* The pieces of a large put, laid out for batches_add_built(). */
-    /* Where migration_import_expire() resumes. */
+    /* Where migration_ingest_expire() resumes. */
     uint64_t expiry_ms;
     struct buf key;
 };
@@ -44,7 +44,7 @@ struct migration {
     struct migration_copy *copy;  /* Only in the term that logged MIGRATION_OUTGOING. */
     struct migration_chunk chunk; /* May outlive the copy, until its reads are done. */
 
-    struct migration_import import;
+    struct migration_ingest import;
     struct migration_cleanup cleanup;
 };
 
@@ -94,17 +94,17 @@ uint64_t migration_copy_key_count(const struct migration *migration);
 /* Ends the copy, if any. The caller resumes the writers. */
 void migration_copy_stop(struct migration *migration);
 
-/* ---- migration_import.c ---------------------------------------------------------------------- */
+/* ---- migration_ingest.c ---------------------------------------------------------------------- */
 
 /* Adds the payload of @request to the open batch. Returns the reason to reject it, if any. The caller rolls back then,
  * and also if @eval waits or has replied with an error. */
-enum migration_reason migration_import_payload(struct migration_import *import, struct eval *eval,
+enum migration_reason migration_ingest_payload(struct migration_ingest *import, struct eval *eval,
                                                const struct migration_record *record,
                                                const struct migration_request *request);
 /* Expires a slice of the keys that had expired in the source at @released. True: none is left. */
-bool migration_import_expire(struct migration_import *import, struct shard *shard,
+bool migration_ingest_expire(struct migration_ingest *import, struct shard *shard,
                              const struct migration_record *record, struct moment released);
-void migration_import_close(struct migration_import *import);
+void migration_ingest_close(struct migration_ingest *import);
 
 /* ---- migration_cleanup.c --------------------------------------------------------------------- */
 

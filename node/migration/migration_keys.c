@@ -2,7 +2,7 @@
 
 #include <stddef.h>
 
-#include "storage/metadata.h"
+#include "storage/format/metadata.h"
 
 #define TIMER_HEADER_SIZE 9u
 

@@ -3,7 +3,7 @@
 #define KV_MIGRATION_MIGRATION_KEYS_H
 
 #include "node/shard/migration_record.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "storage/store.h"
 
 #define MIGRATION_ONCE_PREFIX RESERVED_PREFIX "once:"

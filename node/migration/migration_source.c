@@ -20,7 +20,7 @@ bool migration_source_send(struct migration *migration, const struct migration_r
     request.record = *record;
     request.record.peer = migration->shard->id;
     migration_wire_encode_header(&request, &header);
-    const struct slice args[] = {slice_text(MIGRATION_IMPORT_COMMAND), buf_slice(&header),
+    const struct slice args[] = {slice_text(MIGRATION_INGEST_COMMAND), buf_slice(&header),
                                  request.payload.size > 0 ? request.payload : slice_text("")};
     rpc_send(core, &migration->rpc, to, args, sizeof args / sizeof args[0]);
     buf_close(&header);
@@ -32,7 +32,7 @@ bool migration_source_call(struct migration *migration, const struct migration_r
 {
     struct core *core = migration->shard->core;
     struct rpc *rpc = &migration->rpc;
-    const uint64_t now_ms = context_now_ms(core);
+    const uint64_t now_ms = core->now_ms;
     if (rpc->pending_count > 0) {
         struct slice bytes;
         const enum rpc_result result = rpc_poll(core, rpc, CALL_TIMEOUT_MS, &bytes);
@@ -86,7 +86,7 @@ static void reclaim(struct shard *shard, struct migration_record *record)
 /* The controller does not wait for a full target to confirm an abort, and may remove that shard. */
 static bool is_target_removed(const struct shard *shard, const struct migration_record *record)
 {
-    const struct shard_map *map = context_sharding(shard->core)->map;
+    const struct shard_map *map = shard->core->sharding->map;
     /* An older map may describe an earlier shard with the same id. */
     if (map == NULL || map->version < record->id) return false;
     return shard_loss_is_declared(map, record->peer) ||
@@ -97,7 +97,7 @@ uint64_t migration_source_turn(struct migration *migration, struct migration_rec
 {
     struct shard *shard = migration->shard;
     struct migration_reply reply = {.status = MIGRATION_REJECTED};
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     const bool is_released = record->state == MIGRATION_RELEASED;
     const struct migration_request request = {.kind = is_released ? MIGRATION_COMMIT
                                                                   : MIGRATION_ABORT,

@@ -1,18 +1,19 @@
 /* migration_wire.h - the requests that the source of a migration sends to its target, and their replies.
  *
- *   MIGRATION_IMPORT_COMMAND header payload
+ *   MIGRATION_INGEST_COMMAND header payload
  *
  *   header    u8 kind   u64 sequence   u64 number   the source's record (migration_record.h), naming itself as peer
- *   payload   effects (storage/effect.h) of database 0, with times in the target's log time. The previous revision
+ *   payload   effects (storage/format/effect.h) of database 0, with times in the target's log time. The previous
+ * revision
  *             is replaced by the expiry of the key's pin (pins.h), or 0.
  *   reply     a bulk string: u8 status   u8 reason   u8 is_busy   u64 log time */
 #ifndef KV_MIGRATION_MIGRATION_WIRE_H
 #define KV_MIGRATION_MIGRATION_WIRE_H
 
 #include "node/shard/migration_record.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
-#define MIGRATION_IMPORT_COMMAND "\r\nimport"
+#define MIGRATION_INGEST_COMMAND "\r\nimport"
 #define MIGRATION_PAYLOAD_SIZE_MAX (1u * MIB)
 #define MIGRATION_PAYLOAD_COUNT_MAX 1024u
 

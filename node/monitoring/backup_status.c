@@ -4,7 +4,7 @@
 #include "node/setup/identity.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
-#include "storage/reserved.h"
+#include "storage/format/reserved.h"
 
 #define SAVE_KEY RESERVED_PREFIX "backup:save"
 #define STREAM_KEY RESERVED_PREFIX "backup:stream"
@@ -22,8 +22,8 @@ struct slice backup_status_key(enum backup_kind kind)
 struct slice backup_status_encode(const struct core *core, uint64_t index,
                                   uint8_t bytes[BACKUP_STATUS_SIZE])
 {
-    put_u64(bytes, context_identity(core)->cluster_id);
-    put_u64(bytes + 8, context_shard(core)->now.wall_ms);
+    put_u64(bytes, core->identity->cluster_id);
+    put_u64(bytes + 8, core->shard->now.wall_ms);
     put_u64(bytes + 16, index);
     return slice_of(bytes, BACKUP_STATUS_SIZE);
 }
@@ -31,8 +31,8 @@ struct slice backup_status_encode(const struct core *core, uint64_t index,
 struct backup_status backup_status_decode(const struct core *core, struct slice value)
 {
     if (value.size < BACKUP_STATUS_SIZE) return none;
-    if (get_u64(value.data) != context_identity(core)->cluster_id) return none;
-    const uint64_t now_ms = context_shard(core)->now.wall_ms;
+    if (get_u64(value.data) != core->identity->cluster_id) return none;
+    const uint64_t now_ms = core->shard->now.wall_ms;
     const uint64_t time_ms = get_u64(value.data + 8);
     /* After the clock was set back, a report from the future must not look fresh until the clock catches up. */
     return (struct backup_status){.age_ms = now_ms > time_ms ? now_ms - time_ms : time_ms - now_ms,
@@ -41,7 +41,7 @@ struct backup_status backup_status_decode(const struct core *core, struct slice 
 
 struct backup_status backup_status_get(const struct core *core, enum backup_kind kind)
 {
-    struct store *store = context_shard(core)->store;
+    struct store *store = core->shard->store;
     if (store == NULL) return none;
     const struct keydir_entry *entry = keydir_find(store_keys(store), backup_status_key(kind));
     if (entry == NULL || !keydir_info(entry).is_inline) return none;
@@ -57,7 +57,7 @@ uint64_t backup_status_age_ms(const struct core *core)
 
 bool backup_status_is_missing(const struct core *core)
 {
-    const struct shard *shard = context_shard(core);
+    const struct shard *shard = core->shard;
     return shard->store != NULL && backup_status_age_ms(core) == BACKUP_STATUS_NONE &&
            shard_view_key_count(core) > 0;
 }

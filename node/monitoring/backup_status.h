@@ -1,6 +1,7 @@
 /* backup_status.h - when the cluster was last backed up, as reported by kvctl with KV.BACKUPDONE.
  *
- * Each kind of backup has an internal key (storage/reserved.h), so the status is replicated and durable. Its value:
+ * Each kind of backup has an internal key (storage/format/reserved.h), so the status is replicated and durable. Its
+ * value:
  *
  *   0 u64 cluster id   8 u64 Unix time of the report in milliseconds   16 u64 last log index in the backup
  *

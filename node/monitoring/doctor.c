@@ -4,8 +4,12 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/repair_records.h"
 #include "node/monitoring/shard_view.h"
+#include "node/setup/identity.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "node/util/logger.h"
 #include "storage/base/mem.h"
 
 #define FLAG_STOPPING 1u
@@ -75,7 +79,7 @@ static bool problem_is_open(const struct doctor_problem *problem)
 static struct doctor_problem *find_problem(const struct core *core, enum doctor_kind kind,
                                            const char *member)
 {
-    if (member == NULL) member = core->identity.name;
+    if (member == NULL) member = core->identity->name;
     for (uint32_t i = 0; i < core->doctor->problem_count; i++) {
         struct doctor_problem *problem = &core->doctor->problems[i];
         if (problem->kind == kind && strcmp(problem->finding.member, member) == 0) return problem;
@@ -103,7 +107,7 @@ static struct doctor_problem *add_problem(struct core *core, enum doctor_kind ki
     problem->finding.since_ms = core->now_ms - age_ms;
     finding_copy(problem->finding.code, FINDING_CODE_SIZE, slice_text(kinds[kind].code));
     finding_copy(problem->finding.member, sizeof problem->finding.member,
-                 slice_text(member != NULL ? member : core->identity.name));
+                 slice_text(member != NULL ? member : core->identity->name));
     return problem;
 }
 
@@ -131,7 +135,7 @@ void doctor_observe(struct core *core, enum doctor_kind kind, enum finding_sever
                     ...)
 {
     char what[FINDING_TEXT_SIZE];
-    if (core->shard.id != 0 && !is_per_shard[kind]) return;
+    if (core->shard->id != 0 && !is_per_shard[kind]) return;
     struct doctor_problem *problem = find_problem(core, kind, member);
     if (problem == NULL) problem = add_problem(core, kind, member, age_ms);
     const bool is_duplicate = problem->missed_count == 0; /* already seen in this check */
@@ -142,8 +146,9 @@ void doctor_observe(struct core *core, enum doctor_kind kind, enum finding_sever
     problem->milder_count = 0;
     if (severity > problem->finding.severity) problem->is_logged = false;
     if (!problem_is_open(problem) && !is_duplicate) problem->seen_count++;
-    const int size = core->shard.id != 0 ? snprintf(what, sizeof what, "Shard %u: ", core->shard.id)
-                                         : 0;
+    const int size = core->shard->id != 0
+                         ? snprintf(what, sizeof what, "Shard %u: ", core->shard->id)
+                         : 0;
     va_list arguments;
     va_start(arguments, format);
     (void)vsnprintf(what + size, sizeof what - (size_t)size, format, arguments);
@@ -287,7 +292,7 @@ static void handle_clock_jump(struct core *core)
 bool doctor_has_report(const struct core *core, uint32_t slot)
 {
     const struct doctor_peer *peer = &core->doctor->peers[slot];
-    return peer->report_ms != 0 && peer->id == core->peers.list[slot].identity.node_id &&
+    return peer->report_ms != 0 && peer->id == core->peers->list[slot].identity.node_id &&
            core->now_ms < peer->report_ms + REPORT_TTL_MS;
 }
 
@@ -303,14 +308,14 @@ static void merge(struct core *core)
         findings_add(&all, &finding);
         if (kinds[doctor->problems[i].kind].is_shared) findings_add(&doctor->shared, &finding);
     }
-    for (uint32_t id = 1; core->shard.is_sharded && id < SHARDS_MAX; id++) {
+    for (uint32_t id = 1; core->shard->is_sharded && id < SHARDS_MAX; id++) {
         const struct shard_view_entry *replica = shard_view_local(core, id);
         for (uint32_t i = 0; replica != NULL && i < replica->findings.count; i++) {
             findings_add(&all, &replica->findings.list[i]);
             findings_add(&doctor->shared, &replica->findings.list[i]);
         }
     }
-    for (uint32_t slot = 0; slot < core->peers.count; slot++) {
+    for (uint32_t slot = 0; slot < core->peers->count; slot++) {
         const struct findings *received = &doctor->peers[slot].findings;
         if (!doctor_has_report(core, slot)) continue;
         for (uint32_t i = 0; i < received->count; i++) findings_add(&all, &received->list[i]);
@@ -334,7 +339,7 @@ static void merge(struct core *core)
 static struct doctor_peer *peer_at(struct core *core, uint32_t slot)
 {
     struct doctor_peer *peer = &core->doctor->peers[slot];
-    const uint64_t id = core->peers.list[slot].identity.node_id;
+    const uint64_t id = core->peers->list[slot].identity.node_id;
     if (peer->id == id) return peer;
     findings_close(&peer->findings);
     *peer = (struct doctor_peer){.id = id};
@@ -348,7 +353,7 @@ void doctor_encode_report(const struct core *core, struct buf *out)
     buf_sized(out, slice_text(KV_VERSION));
     const uint64_t count_offset = out->size;
     buf_u8(out, 0);
-    for (uint32_t i = 0; i < core->peers.count; i++) {
+    for (uint32_t i = 0; i < core->peers->count; i++) {
         if (!doctor->peers[i].is_reachable) continue;
         buf_u64(out, doctor->peers[i].id);
         buf_u64(out, doctor->peers[i].ahead_ms);
@@ -391,7 +396,7 @@ enum err doctor_decode_report(struct core *core, uint32_t slot, struct slice fie
  * event loop iteration and may be stale. */
 static void timestamp_reports(struct core *core)
 {
-    for (uint32_t i = 0; i < core->peers.count; i++) {
+    for (uint32_t i = 0; i < core->peers->count; i++) {
         struct doctor_peer *peer = peer_at(core, i);
         if (!peer->is_fresh) continue;
         peer->is_fresh = false;
@@ -405,13 +410,13 @@ static void timestamp_reports(struct core *core)
 void doctor_tick(struct core *core)
 {
     struct doctor *doctor = core->doctor;
-    const bool has_state = core->shard.store != NULL && core->shard.replica != NULL;
+    const bool has_state = core->shard->store != NULL && core->shard->replica != NULL;
     handle_clock_jump(core);
     timestamp_reports(core);
     if (has_state) doctor_watch_leader(core);
     if (core->stage != CORE_RUNNING) return; /* A stopping node is expected to lose its peers. */
     if (doctor->checked_ms != 0 && core->now_ms < doctor->checked_ms + CHECK_INTERVAL_MS) return;
-    if (!has_state && !repair_records_active(&core->shard)) return;
+    if (!has_state && !repair_records_active(core->shard)) return;
     doctor->elapsed_ms = doctor->checked_ms != 0 ? core->now_ms - doctor->checked_ms
                                                  : CHECK_INTERVAL_MS;
     doctor->checked_ms = core->now_ms;

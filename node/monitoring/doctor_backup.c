@@ -41,7 +41,7 @@ static void check_age(struct core *core)
 
 void doctor_check_backups(struct core *core, struct doctor *doctor)
 {
-    const struct shard *shard = context_shard(core);
+    const struct shard *shard = core->shard;
     doctor->no_backup_ms = backup_status_is_missing(core)
                                ? doctor->no_backup_ms + doctor->elapsed_ms
                                : 0;

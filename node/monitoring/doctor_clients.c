@@ -3,9 +3,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
 #include "node/monitoring/doctor_inner.h"
+#include "node/monitoring/stages.h"
 #include "node/monitoring/vitals.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
+#include "node/session/user.h"
+#include "node/setup/config.h"
+#include "node/util/context.h"
 
 #define FEW_CLIENTS 500u /* a lower client limit is a warning regardless of load */
 #define MANY_PERCENT 90u
@@ -61,7 +66,7 @@ static struct client dominant_client(struct core *core, const struct buf *counts
     struct client client = {0};
     uint64_t lead = 0;
     uint64_t at = 0;
-    LIST_EACH(struct session, session, &core->sessions, all) {
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
         const uint64_t weight = weight_of(session, counts, &at);
         if (weight == 0) continue;
         if (client.session != NULL && is_same(client.session, session)) {
@@ -74,7 +79,7 @@ static struct client dominant_client(struct core *core, const struct buf *counts
         }
     }
     at = 0;
-    LIST_EACH(struct session, session, &core->sessions, all) {
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
         if (client.session == NULL || !is_same(client.session, session)) continue;
         client.weight += weight_of(session, counts, &at);
         client.session_count++;
@@ -108,10 +113,10 @@ void doctor_check_connections(struct core *core)
     char source[CLIENT_TEXT_SIZE + 48] = "";
     const uint64_t percent = doctor_open_ms(core, kind, NULL) > 0 ? MANY_OPEN_PERCENT
                                                                   : MANY_PERCENT;
-    if (core->session_count * 100 >= max * percent) {
+    if (core->sessions->count * 100 >= max * percent) {
         const struct client client = dominant_client(core, NULL);
-        const bool is_full = core->session_count >= max;
-        if (client.session_count * 2 > core->session_count) {
+        const bool is_full = core->sessions->count >= max;
+        if (client.session_count * 2 > core->sessions->count) {
             (void)snprintf(source, sizeof source, " %" PRIu64 " of them are from %s.",
                            client.session_count, client_text(&client, text));
         }
@@ -119,7 +124,7 @@ void doctor_check_connections(struct core *core)
         doctor_observe(
             core, kind, is_full ? FINDING_CRITICAL : FINDING_WARNING, NULL, 0, advice,
             "The node has %" PRIu64 " of the %" PRIu64 " client connections that %s allows%s.%s",
-            core->session_count, max, lacks_files ? "its open file limit" : "max-connections",
+            core->sessions->count, max, lacks_files ? "its open file limit" : "max-connections",
             is_full ? ", and rejects new ones" : "", source);
     } else if (lacks_files) {
         doctor_observe(core, kind, max >= FEW_CLIENTS ? FINDING_NOTE : FINDING_WARNING, NULL, 0,
@@ -134,7 +139,7 @@ void doctor_check_connections(struct core *core)
 static bool sample_overload(struct core *core)
 {
     struct doctor *doctor = core->doctor;
-    const struct latency *requests = core->stages.requests;
+    const struct latency *requests = core->stages->requests;
     const uint64_t count = requests[STAGES_READ].count + requests[STAGES_WRITE].count;
     const uint64_t us = requests[STAGES_READ].sum_us + requests[STAGES_WRITE].sum_us;
     const bool is_busy = (core->rounds.sum_us - doctor->busy_us) / 10 >=
@@ -189,7 +194,7 @@ void doctor_check_flood(struct core *core)
     }
     if (doctor->counts.size > 0) report_flood(core, commands, forwarded, is_overloaded);
     doctor->counts.size = 0;
-    LIST_EACH(struct session, session, &core->sessions, all) {
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
         const struct doctor_count count = {session->id, session->command_count};
         buf_append(&doctor->counts, &count, sizeof count);
     }

@@ -2,9 +2,15 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/cluster/member_intent.h"
-#include "node/core_inner.h"
+#include "node/cluster/conf_change.h"
+#include "node/cluster/leader.h"
+#include "node/cluster/outage.h"
+#include "node/cluster/peering.h"
+#include "node/cluster/skew.h"
 #include "node/monitoring/doctor_inner.h"
+#include "node/setup/identity.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 
 #define SILENT_MS 3000u
 #define SILENT_HEARTBEATS 10u
@@ -28,7 +34,7 @@ static bool is_linked(const struct core *core, const struct peer *peer)
 static uint64_t last_contact_ms(const struct core *core, uint32_t slot)
 {
     const uint64_t report_ms = core->doctor->peers[slot].report_ms;
-    const uint64_t heard_ms = core->peers.list[slot].heard_ms; /* not updated by vitals */
+    const uint64_t heard_ms = core->peers->list[slot].heard_ms; /* not updated by vitals */
     return report_ms > heard_ms ? report_ms : heard_ms;
 }
 
@@ -37,9 +43,9 @@ static bool is_silent(const struct core *core, uint32_t slot)
 {
     const uint64_t heartbeats_ms = SILENT_HEARTBEATS * (uint64_t)core->config->heartbeat_ms;
     uint64_t since_ms = last_contact_ms(core, slot);
-    if (core->peers.list[slot].level < WIRE_LEVEL_TYPES ||
-        core->peers.self_level < WIRE_LEVEL_TYPES) {
-        if (core->shard.replica == NULL) return false;
+    if (core->peers->list[slot].level < WIRE_LEVEL_TYPES ||
+        core->peers->self_level < WIRE_LEVEL_TYPES) {
+        if (core->shard->replica == NULL) return false;
         if (core->doctor->follower_ms > since_ms) since_ms = core->doctor->follower_ms;
     }
     return core->now_ms >= since_ms + (heartbeats_ms > SILENT_MS ? heartbeats_ms : SILENT_MS);
@@ -47,8 +53,8 @@ static bool is_silent(const struct core *core, uint32_t slot)
 
 void doctor_check_members(struct core *core)
 {
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         struct doctor_peer *state = &core->doctor->peers[i];
         const bool is_reachable = peer_exists(peer) && is_linked(core, peer) && !is_silent(core, i);
         const bool has_reconnected = is_reachable && (!state->is_reachable ||
@@ -68,12 +74,12 @@ void doctor_check_members(struct core *core)
 void doctor_watch_leader(struct core *core)
 {
     struct doctor *doctor = core->doctor;
-    const uint64_t leader = replica_leader(core->shard.replica);
-    const uint64_t term = replica_term(core->shard.replica);
-    const struct peer *peer = peers_find(&core->peers, leader);
-    if (leader != core->identity.node_id) doctor->follower_ms = core->now_ms;
+    const uint64_t leader = replica_leader(core->shard->replica);
+    const uint64_t term = replica_term(core->shard->replica);
+    const struct peer *peer = peers_find(core->peers, leader);
+    if (leader != core->identity->node_id) doctor->follower_ms = core->now_ms;
     if (leader == 0) return;
-    if (doctor->term != 0 && term != doctor->term && peers_other_voters(&core->peers) > 0 &&
+    if (doctor->term != 0 && term != doctor->term && peers_other_voters(core->peers) > 0 &&
         core->now_ms >= doctor->leader_contact_ms + core->config->election_timeout_ms * 3 / 4) {
         doctor_record_time(&doctor->elections, core->now_ms);
     }
@@ -85,8 +91,8 @@ void doctor_watch_leader(struct core *core)
 
 static const char *unreachable_reason(const struct core *core, uint32_t slot)
 {
-    const struct peer *peer = &core->peers.list[slot];
-    const char *why = core->outage.members[slot].why;
+    const struct peer *peer = &core->peers->list[slot];
+    const char *why = core->outage->members[slot].why;
     if (is_linked(core, peer)) return "it is connected but not responding; the process may be hung";
     if (peer->is_connected) return "it accepts connections but does not connect back";
     return why[0] != 0 ? why : "no answer so far";
@@ -105,20 +111,20 @@ static const struct doctor_contact *contact_of(const struct core *core, uint32_t
 /* Returns the name of a member that can reach the peer at @slot, or NULL if none is known to. */
 static const char *witness_of(const struct core *core, uint32_t slot)
 {
-    const struct peer *peer = &core->peers.list[slot];
+    const struct peer *peer = &core->peers->list[slot];
     if (peer->level < WIRE_LEVEL_TYPES && is_linked(core, peer)) return NULL;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
+    for (uint32_t i = 0; i < core->peers->count; i++) {
         if (contact_of(core, i, peer->identity.node_id) != NULL)
-            return core->peers.list[i].identity.name;
+            return core->peers->list[i].identity.name;
     }
     return NULL;
 }
 
 static void report_unreachable(struct core *core, uint32_t slot, uint32_t spare)
 {
-    const struct peer *peer = &core->peers.list[slot];
+    const struct peer *peer = &core->peers->list[slot];
     const struct doctor_peer *state = &core->doctor->peers[slot];
-    const char *self = core->identity.name;
+    const char *self = core->identity->name;
     const char *name = peer->identity.name;
     const char *witness = witness_of(core, slot);
     const uint64_t last_ms = is_linked(core, peer) ? last_contact_ms(core, slot)
@@ -130,7 +136,7 @@ static void report_unreachable(struct core *core, uint32_t slot, uint32_t spare)
         (void)snprintf(advice, sizeof advice,
                        "Check the network and firewalls between the two members. Each must be able "
                        "to reach the other's peer address (%.200s, %.200s).",
-                       core->peers.self.peer_address, peer->identity.peer_address);
+                       core->peers->self.peer_address, peer->identity.peer_address);
         /* Both ends detect the broken link and must attribute it to the same member. */
         doctor_observe(core, DOCTOR_LINK_DOWN, FINDING_WARNING,
                        strcmp(self, name) > 0 ? self : name, age_ms, advice,
@@ -160,30 +166,30 @@ static void report_unreachable(struct core *core, uint32_t slot, uint32_t spare)
  * cluster's users it also rejects kvctl. The same applies to a node of another cluster at a member's address. */
 static void report_rejected(struct core *core, uint32_t slot)
 {
-    const char *name = core->peers.list[slot].identity.name;
-    const char *why = core->outage.members[slot].why;
+    const char *name = core->peers->list[slot].identity.name;
+    const char *why = core->outage->members[slot].why;
     const char *reason = strstr(why, "): ");
     char ours[2 * NAME_SIZE_MAX + 16];
     char advice[FINDING_TEXT_SIZE];
-    if (reason == NULL || core->peers.list[slot].is_connected || !leader_in_reach(core)) return;
-    (void)snprintf(ours, sizeof ours, "%s refuses %s (", core->identity.name, name);
+    if (reason == NULL || core->peers->list[slot].is_connected || !leader_in_reach(core)) return;
+    (void)snprintf(ours, sizeof ours, "%s refuses %s (", core->identity->name, name);
     (void)finding_refusal_advice(name, reason, advice);
     if (strstr(why, ours) != NULL) {
         doctor_observe(core, DOCTOR_REFUSED, FINDING_CRITICAL, name, 0, advice,
-                       "The member is refused by %s: %s.", core->identity.name, reason + 3);
+                       "The member is refused by %s: %s.", core->identity->name, reason + 3);
     } else if (strstr(reason, "cluster-token") != NULL) {
         doctor_observe(core, DOCTOR_REFUSED, FINDING_CRITICAL, name, 0, advice,
                        "The node at this member's address belongs to another cluster, or its "
                        "cluster-token differs from that of %s and the leader.",
-                       core->identity.name);
+                       core->identity->name);
     }
 }
 
 static void report_no_quorum(struct core *core, uint32_t count, uint32_t needed)
 {
     struct buf missing = {0};
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         if (!peer_exists(peer) || !is_voter(peer) || core->doctor->peers[i].is_reachable) continue;
         buf_printf(&missing, "%s%s (%s)", missing.size > 0 ? ", " : "", peer->identity.name,
                    unreachable_reason(core, i));
@@ -196,20 +202,20 @@ static void report_no_quorum(struct core *core, uint32_t count, uint32_t needed)
         "they are permanently lost, see docs/operating/backup.md.",
         "%s has no quorum and cannot serve requests: it reaches %u of %u voters and needs %u. "
         "Missing: %s.",
-        core->identity.name, count, peers_voters(&core->peers), needed, (const char *)missing.data);
+        core->identity->name, count, peers_voters(core->peers), needed, (const char *)missing.data);
     buf_close(&missing);
 }
 
 static void check_reachability(struct core *core)
 {
-    const uint32_t needed = peers_voters(&core->peers) / 2 + 1;
-    uint32_t count = (core->peers.self_votes & PEER_VOTES_NEWEST) != 0;
+    const uint32_t needed = peers_voters(core->peers) / 2 + 1;
+    uint32_t count = (core->peers->self_votes & PEER_VOTES_NEWEST) != 0;
     bool is_refused = false;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        count += core->doctor->peers[i].is_reachable && is_voter(&core->peers.list[i]);
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        count += core->doctor->peers[i].is_reachable && is_voter(&core->peers->list[i]);
     }
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         const bool refuses = peering_is_refused_by(core, peer);
         is_refused |= refuses;
         if (!peer_exists(peer) || core->doctor->peers[i].is_reachable || refuses) continue;
@@ -226,7 +232,7 @@ static void check_reachability(struct core *core)
         "Resolve the other findings first: a member does not vote while its disk "
         "hangs or after it has lost data. Otherwise check the members' logs.",
         "%s has no leader and cannot serve requests, although it reaches %u of %u voters.",
-        core->identity.name, count, peers_voters(&core->peers));
+        core->identity->name, count, peers_voters(core->peers));
 }
 
 /* ---- flapping, elections and lag ----------------------------------------------------------------------- */
@@ -239,19 +245,19 @@ static void check_flapping(struct core *core)
     const bool is_own_open = doctor_open_ms(core, DOCTOR_FLAPS, NULL) > 0;
     uint64_t ages_ms[PEERS_MAX] = {0};
     uint32_t count = 0;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const char *name = core->peers.list[i].identity.name;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const char *name = core->peers->list[i].identity.name;
         const bool is_open = is_own_open || doctor_open_ms(core, DOCTOR_FLAPS, name) > 0;
         ages_ms[i] = doctor_recurring_ms(&core->doctor->peers[i].reconnects, RECONNECTS, is_open,
                                          core->now_ms);
         count += ages_ms[i] > 0;
     }
     /* If all other members appear to flap, this node is the one that flaps. */
-    const bool is_own = count > 1 && count == peers_others(&core->peers);
-    for (uint32_t i = 0; i < core->peers.count; i++) {
+    const bool is_own = count > 1 && count == peers_others(core->peers);
+    for (uint32_t i = 0; i < core->peers->count; i++) {
         if (ages_ms[i] == 0) continue;
         doctor_observe(core, DOCTOR_FLAPS, FINDING_WARNING,
-                       is_own ? NULL : core->peers.list[i].identity.name, ages_ms[i], advice,
+                       is_own ? NULL : core->peers->list[i].identity.name, ages_ms[i], advice,
                        "The member is flapping: it disconnected and reconnected at least %u times "
                        "within %u minutes.",
                        RECONNECTS, DOCTOR_WINDOW_MS / 60000);
@@ -275,7 +281,7 @@ static void check_elections(struct core *core)
 
 static void report_lag(struct core *core, uint32_t slot, uint64_t match)
 {
-    const struct peer *peer = &core->peers.list[slot];
+    const struct peer *peer = &core->peers->list[slot];
     const struct doctor *doctor = core->doctor;
     const bool is_open = doctor_open_ms(core, DOCTOR_LAGS, peer->identity.name) > 0;
     const uint32_t checks = is_open ? 2 : DOCTOR_LAG_CHECKS;
@@ -286,7 +292,7 @@ static void report_lag(struct core *core, uint32_t slot, uint64_t match)
         "A restarted member catches up automatically: watch LAG in `kvctl status`, and do not "
         "stop another member until then. Otherwise check its disk, CPU and network.",
         "The member is %" PRIu64 " entries and more than %u s behind the leader, and %s.",
-        replica_committed(core->shard.replica) - match, checks,
+        replica_committed(core->shard->replica) - match, checks,
         match > doctor->peers[slot].match ? "is making progress"
                                           : "made no progress in the last second");
 }
@@ -294,15 +300,15 @@ static void report_lag(struct core *core, uint32_t slot, uint64_t match)
 static void check_lag(struct core *core)
 {
     struct doctor *doctor = core->doctor;
-    for (uint32_t i = 0; shard_ready(&core->shard) && i < core->peers.count; i++) {
-        if (!peer_exists(&core->peers.list[i])) continue;
-        const uint64_t match = replica_match(core->shard.replica, doctor->peers[i].id);
+    for (uint32_t i = 0; shard_ready(core->shard) && i < core->peers->count; i++) {
+        if (!peer_exists(&core->peers->list[i])) continue;
+        const uint64_t match = replica_match(core->shard->replica, doctor->peers[i].id);
         report_lag(core, i, match);
         doctor->peers[i].match = match;
     }
     memmove(&doctor->committed[1], &doctor->committed[0],
             sizeof doctor->committed - sizeof doctor->committed[0]);
-    doctor->committed[0] = replica_committed(core->shard.replica);
+    doctor->committed[0] = replica_committed(core->shard->replica);
 }
 
 /* ---- membership, versions and clocks ------------------------------------------------------------------- */
@@ -310,8 +316,8 @@ static void check_lag(struct core *core)
 static void check_addresses(struct core *core)
 {
     char advice[FINDING_TEXT_SIZE];
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         const char *name = peer->identity.name;
         const char *address = peer->identity.peer_address;
         if (!peer->is_connected || strcmp(address, peer->listed_address) == 0) continue;
@@ -323,7 +329,7 @@ static void check_addresses(struct core *core)
             core, DOCTOR_ADDRESS, FINDING_WARNING, name, 0, advice,
             "The member is at %.200s, but %s has it listed at %.200s. A restarting member "
             "may not find it.",
-            address, core->identity.name, peer->listed_address);
+            address, core->identity->name, peer->listed_address);
     }
 }
 
@@ -331,15 +337,15 @@ static void check_addresses(struct core *core)
  * may be stale. */
 static bool check_expected(struct core *core)
 {
-    struct member_intent rows[MEMBER_INTENT_MAX];
-    const uint32_t count = member_intent_list(core, rows);
+    struct conf_change rows[CONF_CHANGE_MAX];
+    const uint32_t count = conf_change_list(core, rows);
     char advice[FINDING_TEXT_SIZE];
     bool is_voter_expected = false;
     for (uint32_t i = 0; i < count; i++) {
-        const struct member_intent *row = &rows[i];
-        if (row->state != MEMBER_INTENT_EXPECTED) continue;
+        const struct conf_change *row = &rows[i];
+        if (row->state != CONF_CHANGE_EXPECTED) continue;
         is_voter_expected |= row->auto_promote;
-        if (!shard_ready(&core->shard)) continue;
+        if (!shard_ready(core->shard)) continue;
         const bool is_overdue = row->replaces != 0 ||
                                 doctor_open_ms(core, DOCTOR_EXPECTED, row->name) > EVEN_MS;
         (void)snprintf(
@@ -357,7 +363,7 @@ static bool check_expected(struct core *core)
 
 static void check_voters(struct core *core)
 {
-    const uint32_t count = peers_voters(&core->peers);
+    const uint32_t count = peers_voters(core->peers);
     char text[FINDING_TEXT_SIZE];
     if (count == 0 || count % 2 != 0) return;
     const bool has_lasted = doctor_open_ms(core, DOCTOR_EVEN_VOTERS, "") > EVEN_MS;
@@ -370,11 +376,11 @@ static void check_voters(struct core *core)
 static void check_versions(struct core *core)
 {
     struct buf others = {0};
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         const char *version = core->doctor->peers[i].version;
         if (!peer_exists(peer) || !peer->is_known) continue;
-        if (peer->level < core->peers.self_level) {
+        if (peer->level < core->peers->self_level) {
             version = "an older version";
         } else if (!doctor_has_report(core, i) || strcmp(version, KV_VERSION) == 0) {
             continue;
@@ -386,7 +392,7 @@ static void check_versions(struct core *core)
     doctor_observe(core, DOCTOR_VERSIONS, has_lasted ? FINDING_WARNING : FINDING_NOTE, "", 0,
                    "Finish the upgrade, one member at a time. Do not "
                    "use new features until it is complete.",
-                   "The members run different versions: %s %s%.*s.", core->identity.name,
+                   "The members run different versions: %s %s%.*s.", core->identity->name,
                    KV_VERSION, (int)others.size, (const char *)others.data);
     buf_close(&others);
 }
@@ -403,8 +409,8 @@ static void check_clock(struct core *core)
     bool is_behind = false;
     const char *other = "";
     char time[FINDING_SIZE_TEXT];
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct doctor_contact *own = contact_of(core, i, core->identity.node_id);
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct doctor_contact *own = contact_of(core, i, core->identity->node_id);
         const uint64_t behind_ms = core->doctor->peers[i].ahead_ms;
         if (own == NULL) continue;
         count++;
@@ -412,15 +418,15 @@ static void check_clock(struct core *core)
         skewed_count++;
         is_behind = behind_ms > own->ahead_ms;
         skew_ms = is_behind ? behind_ms : own->ahead_ms;
-        other = core->peers.list[i].identity.name;
+        other = core->peers->list[i].identity.name;
     }
     /* Older members send no clock in vitals; use the skew seen in the log. */
-    if (count == 0 && core->skew.since_ms != 0) {
-        is_behind = core->skew.is_behind;
-        skew_ms = core->skew.apart_ms;
+    if (count == 0 && core->skew->since_ms != 0) {
+        is_behind = core->skew->is_behind;
+        skew_ms = core->skew->apart_ms;
         other = "the leader";
     } else if (skewed_count * 2 <= count ||
-               (count == 1 && strcmp(core->identity.name, other) < 0)) {
+               (count == 1 && strcmp(core->identity->name, other) < 0)) {
         return;
     }
     doctor_observe(

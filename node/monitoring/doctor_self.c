@@ -1,11 +1,18 @@
 /* doctor_self.c - health checks of this node's disk, data, certificates and listeners. */
 #include <inttypes.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/integrity.h"
+#include "node/cluster/peering.h"
+#include "node/eviction/eviction.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/setup/exposure.h"
-#include "storage/store_disk.h"
 #include "node/shard/databases.h"
+#include "node/shard/memory.h"
+#include "node/shard/shard.h"
+#include "node/users/login.h"
+#include "node/users/users.h"
+#include "node/util/context.h"
+#include "storage/store_disk.h"
 
 #define FREE_SEGMENTS 8u /* free space is low below this many segments */
 #define FREE_SHARE 5u    /* free space is also low below the data size divided by this */
@@ -25,7 +32,7 @@ static void check_disk_space(struct core *core)
         "Free up space on the file system or enlarge it. Do not delete files in the data "
         "directory. `kvctl disk` shows reclaimable space. Lower `retention` (`CONFIG SET`), then "
         "run `kvctl compact`.";
-    struct store *store = core->shard.store;
+    struct store *store = core->shard->store;
     char free_text[FINDING_SIZE_TEXT];
     char data_text[FINDING_SIZE_TEXT];
     uint64_t free_size = 0;
@@ -35,21 +42,21 @@ static void check_disk_space(struct core *core)
         doctor_observe(
             core, DOCTOR_DISK_FULL, FINDING_CRITICAL, NULL, 0, finding_advice_disk_full,
             "The disk is full; the data takes %s. %s", data_text,
-            shard_ready(&core->shard) && replica_nospace(core->shard.replica)
+            shard_ready(core->shard) && replica_nospace(core->shard->replica)
                 ? "This member is the leader and rejects writes other than deletes with NOSPACE."
                 : "This member is falling behind. If the disks of a quorum are full, writes are "
                   "rejected.");
         return;
     }
     /* Querying a hung disk for free space would block the main thread. */
-    if (core->shard.stalled_ms > 0) return;
+    if (core->shard->stalled_ms > 0) return;
     if (core->disk->space(core->disk->context, &free_size) != OK) return;
     uint64_t low_size = FREE_SEGMENTS * core->config->segment_size;
     if (data_size / FREE_SHARE > low_size) low_size = data_size / FREE_SHARE;
     if (doctor_open_ms(core, DOCTOR_DISK_NEARLY_FULL, NULL) > 0) low_size += low_size / 4;
-    const bool has_refused = core->shard.no_room_ms != 0 &&
-                             core->now_ms < core->shard.no_room_ms + NO_SPACE_MS &&
-                             replica_stats(core->shard.replica).install_refusal == ERR_NOSPACE;
+    const bool has_refused = core->shard->no_room_ms != 0 &&
+                             core->now_ms < core->shard->no_room_ms + NO_SPACE_MS &&
+                             replica_stats(core->shard->replica).install_refusal == ERR_NOSPACE;
     if (free_size >= low_size && !has_refused) return;
     doctor_observe(
         core, DOCTOR_DISK_NEARLY_FULL, FINDING_WARNING, NULL, 0, advice,
@@ -61,7 +68,7 @@ static void check_disk_space(struct core *core)
 static void sample_writes(struct core *core)
 {
     struct doctor *doctor = core->doctor;
-    const struct latency *writes = store_write_latency(core->shard.store);
+    const struct latency *writes = store_write_latency(core->shard->store);
     /* The counters restart when the store is reopened. */
     if (writes->count > doctor->write_count && writes->sum_us >= doctor->write_us) {
         const uint64_t mean_us = (writes->sum_us - doctor->write_us) /
@@ -71,9 +78,9 @@ static void sample_writes(struct core *core)
         doctor->written_ms = core->now_ms;
     }
     if (core->now_ms >= doctor->written_ms + SLOW_KEPT_MS) doctor->slow_checks = 0;
-    if (core->shard.stall_count != doctor->stall_count)
+    if (core->shard->stall_count != doctor->stall_count)
         doctor_record_time(&doctor->stalls, core->now_ms);
-    doctor->stall_count = core->shard.stall_count;
+    doctor->stall_count = core->shard->stall_count;
     doctor->write_count = writes->count;
     doctor->write_us = writes->sum_us;
 }
@@ -81,21 +88,21 @@ static void sample_writes(struct core *core)
 static void check_disk_latency(struct core *core)
 {
     const struct doctor *doctor = core->doctor;
-    const bool is_leader = replica_role(core->shard.replica) == REPLICA_LEADER;
+    const bool is_leader = replica_role(core->shard->replica) == REPLICA_LEADER;
     const char *advice =
-        is_leader && peers_other_voters(&core->peers) > 0
+        is_leader && peers_other_voters(core->peers) > 0
             ? "Transfer leadership: `kvctl leader transfer NAME`. Then check the disk "
               "and other processes that use it: `iostat -x 1`, `dmesg`."
             : "Check the disk and other processes that use it: `iostat -x 1`, `dmesg`.";
     sample_writes(core);
-    if (core->shard.stalled_ms > 0) {
+    if (core->shard->stalled_ms > 0) {
         doctor_observe(
-            core, DOCTOR_DISK_HANGS, FINDING_CRITICAL, NULL, core->shard.stalled_ms,
+            core, DOCTOR_DISK_HANGS, FINDING_CRITICAL, NULL, core->shard->stalled_ms,
             "Check the disk (`dmesg`), and whether a volume snapshot has frozen it.",
             "A disk write has been pending for %" PRIu64
             " s. Until it completes, the member neither leads nor votes. After %u s the process "
             "exits.",
-            core->shard.stalled_ms / 1000, REPLICA_STALL_FATAL_MS / 1000);
+            core->shard->stalled_ms / 1000, REPLICA_STALL_FATAL_MS / 1000);
     }
     const bool is_open = doctor_open_ms(core, DOCTOR_DISK_SLOW, NULL) > 0;
     const int slow_count = __builtin_popcount(doctor->slow_checks);
@@ -115,9 +122,9 @@ static void check_disk_latency(struct core *core)
 
 static void check_corruption(struct core *core)
 {
-    const struct quarantine *quarantine = &core->integrity.loss.quarantine;
-    const struct damage *damage = store_damage(core->shard.store);
-    if (loss_quarantined(&core->shard)) {
+    const struct quarantine *quarantine = &core->integrity->loss.quarantine;
+    const struct damage *damage = store_damage(core->shard->store);
+    if (loss_quarantined(core->shard)) {
         const uint64_t since_ms = quarantine->since_ms;
         doctor_observe(core, DOCTOR_QUARANTINED, FINDING_WARNING, NULL,
                        core->wall_ms > since_ms ? core->wall_ms - since_ms : 0,
@@ -126,9 +133,9 @@ static void check_corruption(struct core *core)
                        "The member has lost data (%s: %s) and is resyncing from the others; it has "
                        "reached index %" PRIu64 ". It does not vote until it has caught up.",
                        quarantine->fault.file, quarantine->fault.what,
-                       store_applied_index(core->shard.store));
+                       store_applied_index(core->shard->store));
     } else if (damage->count > 0) {
-        const bool is_lost = peers_others(&core->peers) == 0;
+        const bool is_lost = peers_others(core->peers) == 0;
         doctor_observe(
             core, DOCTOR_DAMAGED, is_lost ? FINDING_CRITICAL : FINDING_WARNING, NULL, 0,
             is_lost ? finding_advice_lost
@@ -144,8 +151,8 @@ static void check_corruption(struct core *core)
 static void check_past_corruption(struct core *core)
 {
     struct doctor *doctor = core->doctor;
-    const struct damage *damage = store_damage(core->shard.store);
-    const bool is_damaged = damage->count > 0 || loss_quarantined(&core->shard);
+    const struct damage *damage = store_damage(core->shard->store);
+    const bool is_damaged = damage->count > 0 || loss_quarantined(core->shard);
     /* The counters restart when the store is reopened. */
     if (is_damaged || damage->found_count > doctor->damage_count) doctor->damaged_ms = core->now_ms;
     doctor->damage_count = damage->found_count;
@@ -161,7 +168,7 @@ static void check_past_corruption(struct core *core)
 
 static void report_repair(struct core *core)
 {
-    const struct repair_records *repair = &core->integrity.records;
+    const struct repair_records *repair = &core->integrity->records;
     doctor_observe(
         core, DOCTOR_REPAIRING, FINDING_CRITICAL, NULL, core->now_ms - repair->since_ms,
         "Start the members that are down: one of them may have the missing "
@@ -173,9 +180,9 @@ static void report_repair(struct core *core)
 
 static void check_memory_limit(struct core *core, uint64_t percent)
 {
-    const struct memory *memory = &core->shard.memory;
-    const uint64_t size = memory_index_size(&core->shard);
-    const bool is_full = memory_is_full(&core->shard);
+    const struct memory *memory = &core->shard->memory;
+    const uint64_t size = memory_index_size(core->shard);
+    const bool is_full = memory_is_full(core->shard);
     char index[FINDING_SIZE_TEXT];
     if (size < memory->index_size_max / 100 * percent) return;
     doctor_observe(
@@ -187,8 +194,8 @@ static void check_memory_limit(struct core *core, uint64_t percent)
         " %% of the %s that the memory limit of %s allows. %s that add data are rejected with OOM.",
         is_full ? 100 : size * 100 / memory->index_size_max,
         finding_size_text(memory->index_size_max, index),
-        memory->least_id == core->identity.node_id ? core->identity.name
-                                                   : peers_name(&core->peers, memory->least_id),
+        memory->least_id == core->identity->node_id ? core->identity->name
+                                                    : peers_name(core->peers, memory->least_id),
         is_full ? "Writes" : "At 100 %, writes");
 }
 
@@ -200,19 +207,19 @@ static void check_index(struct core *core)
         "Delete keys, or raise the limit on each member if its host has enough memory: "
         "run `CONFIG SET max-index-memory SIZE` and update its configuration.";
     char text[FINDING_SIZE_TEXT];
-    if (replica_role(core->shard.replica) != REPLICA_LEADER) return;
+    if (replica_role(core->shard->replica) != REPLICA_LEADER) return;
     const uint64_t percent = doctor_open_ms(core, DOCTOR_INDEX_NEARLY_FULL, "") > 0
                                  ? INDEX_OPEN_PERCENT
                                  : INDEX_PERCENT;
-    if (eviction_frees_index(&core->shard.eviction) &&
-        eviction_unevictable_size(&core->shard) < memory_index_limit(&core->shard) / 100 * percent)
+    if (eviction_frees_index(&core->shard->eviction) &&
+        eviction_unevictable_size(core->shard) < memory_index_limit(core->shard) / 100 * percent)
         return;
-    if (memory_index_limit(&core->shard) != max || memory_is_full(&core->shard)) {
+    if (memory_index_limit(core->shard) != max || memory_is_full(core->shard)) {
         check_memory_limit(core, percent);
         return;
     }
     (void)finding_size_text(max, text);
-    if (shard_keys_full(&core->shard)) {
+    if (shard_keys_full(core->shard)) {
         doctor_observe(
             core, DOCTOR_INDEX_FULL, FINDING_CRITICAL, "", 0, advice,
             "The key index has reached max-index-memory (%s). Writes that may add keys are "
@@ -220,7 +227,7 @@ static void check_index(struct core *core)
             text);
         return;
     }
-    if (!store_keys_full(core->shard.store, max - max / 100 * (100 - percent))) return;
+    if (!store_keys_full(core->shard->store, max - max / 100 * (100 - percent))) return;
     doctor_observe(
         core, DOCTOR_INDEX_NEARLY_FULL, FINDING_WARNING, "", 0, advice,
         "The key index uses more than %" PRIu64
@@ -230,9 +237,9 @@ static void check_index(struct core *core)
 
 static void check_budgets(struct core *core)
 {
-    const struct shard *shard = &core->shard;
+    const struct shard *shard = core->shard;
     for (uint32_t name = 0; name < SPACE_DATABASES && shard->was_ready; name++) {
-        if (!eviction_is_full(shard, databases_stored(shard, name))) continue;
+        if (!eviction_is_full(&shard->eviction, databases_stored(shard, name))) continue;
         doctor_observe(core, DOCTOR_BUDGET_FULL, FINDING_CRITICAL, "", 0,
                        "See `kvctl database list`. Delete keys, raise the budget or maxmemory, or "
                        "set an eviction policy.",
@@ -250,7 +257,7 @@ static void check_refusal(struct core *core)
     (void)peering_refusal(core, text, sizeof text);
     if (text[0] == 0) return;
     doctor_observe(core, DOCTOR_REFUSED, FINDING_CRITICAL, NULL, 0,
-                   finding_refusal_advice(core->identity.name, text, advice), "The member is %s.",
+                   finding_refusal_advice(core->identity->name, text, advice), "The member is %s.",
                    text);
 }
 
@@ -283,7 +290,7 @@ static void check_listeners(struct core *core)
     char text[ERR_MESSAGE_SIZE];
     if (login_warning(core, text))
         doctor_observe(core, DOCTOR_INSECURE, FINDING_WARNING, NULL, 0, advice, "%s.", text);
-    if (exposure_warning(config, users_are_open(&core->users), text)) {
+    if (exposure_warning(config, users_are_open(core->users), text)) {
         const size_t skipped = strncmp(text, label, sizeof label - 1) == 0 ? sizeof label - 1 : 0;
         const bool is_intended = config->insecure && !config->is_excepted;
         doctor_observe(core, DOCTOR_INSECURE, is_intended ? FINDING_NOTE : FINDING_WARNING, NULL, 0,
@@ -305,7 +312,7 @@ void doctor_check_self(struct core *core)
 {
     check_refusal(core);
     check_tls(core);
-    if (repair_records_active(&core->shard)) {
+    if (repair_records_active(core->shard)) {
         core->doctor->damaged_ms = core->now_ms;
         report_repair(core);
         return;

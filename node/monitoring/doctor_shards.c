@@ -134,7 +134,7 @@ static void check_shard_0(struct core *core, const struct shard_map *map)
 void doctor_check_shards(struct core *core, struct doctor *doctor)
 {
     const struct shard_map *map = topology_map(core);
-    if (map == NULL || !shard_ready(context_shard(core))) return;
+    if (map == NULL || !shard_ready(core->shard)) return;
     check_replicas(core, map);
     if (map->operation.is_running) {
         check_operation(core, doctor, map);

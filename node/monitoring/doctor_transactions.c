@@ -98,7 +98,7 @@ static void check_violations(struct core *core, const struct shard *shard)
 
 void doctor_check_transactions(struct core *core, struct doctor *doctor)
 {
-    const struct shard *shard = context_shard(core);
+    const struct shard *shard = core->shard;
     check_share(core, doctor, shard);
     check_contention(core, doctor, shard);
     check_intents(core, doctor, shard);

@@ -4,9 +4,10 @@
  * cause occurred at that check. */
 #include <stdio.h>
 
-#include "node/core_inner.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/monitoring/stalls.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 
 #define WINDOW ((UINT64_C(1) << 60) - 1) /* a minute */
 /* an open finding stays open while one of these bits is set */
@@ -85,10 +86,10 @@ void doctor_check_stalls(struct core *core)
     if (has_specific_finding(core, past->cause)) doctor->stall_checks = 0;
     const uint64_t age_ms = recurring_ms(core, DOCTOR_STALLS, &doctor->stall_checks, STALLS);
     if (age_ms == 0) return;
-    const bool is_leader = shard_ready(&core->shard);
+    const bool is_leader = shard_ready(core->shard);
     const bool is_host_problem = past->cause == STALL_CPU || past->cause == STALL_DISK;
     (void)snprintf(advice, sizeof advice, "%s%s", advices[past->cause],
-                   is_leader && is_host_problem && peers_other_voters(&core->peers) > 0
+                   is_leader && is_host_problem && peers_other_voters(core->peers) > 0
                        ? " Until then, transfer leadership: `kvctl leader transfer NAME`."
                        : "");
     doctor_observe(

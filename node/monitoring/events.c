@@ -3,7 +3,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/setup/identity.h"
+#include "node/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 
@@ -79,7 +80,7 @@ void events_record(struct core *core, struct event *event)
     event->number = ++core->events->own_count;
     event->at_ms = (int64_t)core->now_ms;
     event->wall_ms = core->wall_ms;
-    const uint64_t origin[] = {core->identity.node_id, core->identity.start_id, core->seed,
+    const uint64_t origin[] = {core->identity->node_id, core->identity->start_id, core->seed,
                                event->number};
     if (event->id == 0) event->id = hash64(origin, sizeof origin);
     events_insert(core->events, event);

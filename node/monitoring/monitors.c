@@ -3,10 +3,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/clients/push.h"
-#include "node/core_inner.h"
-#include "storage/base/mem.h"
 #include "node/bus/bus.h"
+#include "node/clients/push.h"
+#include "node/cluster/leader.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "storage/base/mem.h"
 
 #define RENEW_MS 500u
 #define CHUNK_SIZE (128u * KIB) /* bytes of lines per frame, plus at most one line */
@@ -97,7 +99,7 @@ static void put_lost(struct core *core, struct buf *out, uint64_t count)
     char stamp[32];
     struct monitors_lines line = {0};
     format_timestamp(core, stamp);
-    (void)monitors_begin(&line, 0, core->peers.self.peer_address); /* This is the first line. */
+    (void)monitors_begin(&line, 0, core->peers->self.peer_address); /* This is the first line. */
     buf_printf(out, "%s%.*s \"KV.LOST\" \"%" PRIu64 "\"\r\n", stamp, (int)line.text.size,
                (const char *)line.text.data, count);
     buf_close(&line.text);
@@ -108,7 +110,7 @@ static void put_lost(struct core *core, struct buf *out, uint64_t count)
 static bool is_subscribed(const struct core *core, uint32_t slot)
 {
     return core->now_ms < core->monitors->peers[slot].until_ms &&
-           peer_exists(&core->peers.list[slot]);
+           peer_exists(&core->peers->list[slot]);
 }
 
 static void send_to_clients(struct core *core, struct slice lines)
@@ -117,7 +119,7 @@ static void send_to_clients(struct core *core, struct slice lines)
     struct push_text *text = push_make(core, lines);
     LIST_EACH(struct push, push, &core->monitors->clients, monitor) {
         if (!push->is_over) push_send(core, push, text);
-        budget_charge(&core->shard.budget, lines.size / BUDGET_MONITOR_BYTES_PER_COMMAND);
+        work_charge(&core->shard->work, lines.size / WORK_MONITOR_BYTES_PER_COMMAND);
     }
     push_release(core, text);
 }
@@ -127,7 +129,7 @@ static bool send_lines(struct core *core, struct peer *peer, bool should_relay, 
 {
     uint64_t start = 0;
     if (peer_queued(peer) >= MONITORS_BACKLOG_SIZE) return false;
-    struct buf *out = peer_frame_begin(&core->peers, peer, WIRE_MONITOR_LINES, &start);
+    struct buf *out = peer_frame_begin(core->peers, peer, WIRE_MONITOR_LINES, &start);
     if (out == NULL) return false;
     buf_u8(out, should_relay);
     buf_append(out, lines.data, lines.size);
@@ -137,8 +139,8 @@ static bool send_lines(struct core *core, struct peer *peer, bool should_relay, 
 /* Sends lines to the nodes with monitors, except @from. */
 static void send_to_peers(struct core *core, struct slice lines, uint64_t from)
 {
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        struct peer *peer = &core->peers->list[i];
         if (!is_subscribed(core, i) || peer->identity.node_id == from) continue;
         if (send_lines(core, peer, false, lines)) continue;
         for (uint64_t at = 0; at < lines.size; at++)
@@ -149,17 +151,17 @@ static void send_to_peers(struct core *core, struct slice lines, uint64_t from)
 static void broadcast(struct core *core, struct slice lines)
 {
     bool is_wanted = false;
-    if (core->shard.id != 0) {
+    if (core->shard->id != 0) {
         bus_send(core, (struct bus_address){.node = bus_self(core).node}, BUS_GLOBAL, lines);
         return;
     }
     send_to_clients(core, lines);
-    for (uint32_t i = 0; i < core->peers.count; i++)
+    for (uint32_t i = 0; i < core->peers->count; i++)
         is_wanted = is_wanted || is_subscribed(core, i);
     if (!is_wanted) return;
-    const struct peer *leader = core->shard.replica != NULL ? leader_peer(core) : NULL;
+    const struct peer *leader = core->shard->replica != NULL ? leader_peer(core) : NULL;
     if (leader != NULL && leader->level >= WIRE_LEVEL_TYPES &&
-        send_lines(core, peers_find(&core->peers, leader->identity.node_id), true, lines))
+        send_lines(core, peers_find(core->peers, leader->identity.node_id), true, lines))
         return;
     send_to_peers(core, lines, 0);
 }
@@ -183,7 +185,7 @@ void monitors_publish(struct core *core, struct monitors_lines *lines)
     }
     if (lines->lost_count > 0) put_lost(core, &out, lines->lost_count);
     if (out.size > 0) broadcast(core, buf_slice(&out));
-    budget_charge(&core->shard.budget, lines->text.size / BUDGET_MONITOR_BYTES_PER_COMMAND);
+    work_charge(&core->shard->work, lines->text.size / WORK_MONITOR_BYTES_PER_COMMAND);
     buf_close(&out);
     buf_close(&lines->text);
     lines->lost_count = 0;
@@ -218,11 +220,11 @@ static void send_subscription(struct core *core, bool is_wanted)
 {
     const uint8_t body = is_wanted;
     core->monitors->renew_ms = is_wanted ? core->now_ms + RENEW_MS : 0;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        struct peer *peer = &core->peers->list[i];
         if (!peer->is_connected || peer->level < WIRE_LEVEL_TYPES) continue;
         /* A lost frame is resent, or the request expires. */
-        (void)peer_send(&core->peers, peer, WIRE_MONITOR_WANT, slice_of(&body, 1));
+        (void)peer_send(core->peers, peer, WIRE_MONITOR_WANT, slice_of(&body, 1));
     }
 }
 
@@ -236,11 +238,11 @@ void monitors_add(struct core *core, struct session *session)
 void monitors_tick(struct core *core)
 {
     struct monitors *monitors = core->monitors;
-    if (monitors == NULL || core->shard.id != 0) return;
+    if (monitors == NULL || core->shard->id != 0) return;
     bool is_used = !list_empty(&monitors->clients);
     if (is_used ? core->now_ms >= monitors->renew_ms : monitors->renew_ms != 0)
         send_subscription(core, is_used);
-    for (uint32_t i = 0; i < core->peers.count; i++) {
+    for (uint32_t i = 0; i < core->peers->count; i++) {
         struct monitors_peer *subscriber = &monitors->peers[i];
         struct buf line = {0};
         if (!is_subscribed(core, i)) {
@@ -250,7 +252,7 @@ void monitors_tick(struct core *core)
         is_used = true;
         if (subscriber->lost_count == 0) continue;
         put_lost(core, &line, subscriber->lost_count);
-        if (send_lines(core, &core->peers.list[i], false, buf_slice(&line)))
+        if (send_lines(core, &core->peers->list[i], false, buf_slice(&line)))
             subscriber->lost_count = 0;
         buf_close(&line);
     }
@@ -279,16 +281,16 @@ static bool are_valid_lines(struct slice lines)
 
 enum err monitors_receive(struct core *core, const struct wire_frame *frame)
 {
-    const struct peer *peer = peers_find(&core->peers, frame->from);
+    const struct peer *peer = peers_find(core->peers, frame->from);
     if (frame->body.size == 0 || frame->body.data[0] > 1) return ERR_CORRUPT;
     const bool is_set = frame->body.data[0] == 1;
     const struct slice lines = slice_of(frame->body.data + 1, frame->body.size - 1);
     if (frame->type == WIRE_MONITOR_WANT) {
         if (lines.size > 0) return ERR_CORRUPT;
         if (peer == NULL) return OK;
-        monitors_of(core)->peers[peer - core->peers.list].until_ms = is_set ? core->now_ms +
-                                                                                  MONITORS_HOLD_MS
-                                                                            : 0;
+        monitors_of(core)->peers[peer - core->peers->list].until_ms = is_set ? core->now_ms +
+                                                                                   MONITORS_HOLD_MS
+                                                                             : 0;
         return OK;
     }
     if (!are_valid_lines(lines)) return ERR_CORRUPT;

@@ -4,13 +4,14 @@
 
 #include "node/bus/topology.h"
 #include "node/clients/advertise.h"
-#include "node/core_inner.h"
 #include "node/monitoring/backup_status.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/history.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 
 static const char *or_null(const char *text)
 {
@@ -173,9 +174,9 @@ void overview_put_shards(const struct core *core, struct json *json)
     json_text(json, "migration", migration->id != 0 ? text : NULL);
 }
 
-struct quota_usage overview_usage(const struct shard *shard, uint32_t name)
+struct budget_usage overview_usage(const struct shard *shard, uint32_t name)
 {
-    struct quota_usage usage = quota_usage(shard, name);
+    struct budget_usage usage = budget_usage(shard, name);
     const struct shard_usage others = shard_view_usage(shard->core, name, ~(1ull << shard->id));
     usage.key_count += others.key_count;
     usage.size += others.size;
@@ -187,18 +188,18 @@ void overview_put_databases(const struct shard *shard, struct json *json)
 {
     json_list(json, "databases");
     for (uint32_t name = 0; shard->store != NULL && name < SPACE_DATABASES; name++) {
-        const struct quota_usage usage = overview_usage(shard, name);
+        const struct budget_usage usage = overview_usage(shard, name);
         if (!usage.is_used) continue;
         json_map(json, NULL);
         json_number(json, "db", name);
         json_number(json, "keys", usage.key_count);
         json_number(json, "bytes", usage.size);
         json_number(json, "max_bytes", usage.size_max);
-        json_text(json, "policy", quota_policy_name(usage.policy));
+        json_text(json, "policy", budget_policy_name(usage.policy));
         json_end(json);
     }
     json_end(json);
-    json_number(json, "maxmemory", quota_reported(shard, QUOTA_CLUSTER).size_max);
+    json_number(json, "maxmemory", budget_reported(shard, BUDGET_CLUSTER).size_max);
 }
 
 void overview_put(struct core *core, const struct session *session, enum json_form form,
@@ -209,9 +210,9 @@ void overview_put(struct core *core, const struct session *session, enum json_fo
     const uint32_t count = vitals_members(core, members);
     const struct vitals_member *leader = vitals_leader(core);
     uint64_t term = leader != NULL ? leader->report.numbers.term : VITALS_UNKNOWN;
-    if (core->shard.replica != NULL) term = replica_term(core->shard.replica);
+    if (core->shard->replica != NULL) term = replica_term(core->shard->replica);
     json_map(&json, NULL);
-    json_text(&json, "node", core->peers.self.name);
+    json_text(&json, "node", core->peers->self.name);
     json_text(&json, "cluster", core->config->cluster_token);
     json_text(&json, "leader", leader != NULL ? leader->identity->name : NULL);
     json_number(&json, "term", term);
@@ -220,7 +221,7 @@ void overview_put(struct core *core, const struct session *session, enum json_fo
     for (uint32_t i = 0; i < count; i++) put_member(core, session, &json, members[i], leader);
     json_end(&json);
     put_total(core, &json);
-    overview_put_databases(&core->shard, &json);
+    overview_put_databases(core->shard, &json);
     overview_put_shards(core, &json);
     json_number(&json, "backup_age_ms", backup_status_age_ms(core));
     put_findings(core, &json);

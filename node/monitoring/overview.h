@@ -5,7 +5,7 @@
 
 #include "storage/base/json.h"
 
-#include "node/shard/quota.h"
+#include "node/shard/budget.h"
 
 struct core;
 struct session;
@@ -18,8 +18,8 @@ void overview_put(struct core *core, const struct session *session, enum json_fo
 void overview_put_history(struct core *core, enum json_form form, struct buf *out);
 /* Adds the fields "databases" and "maxmemory" to a map, from the applied state. */
 void overview_put_databases(const struct shard *shard, struct json *json);
-/* Like quota_usage(), but in core 0 for all shards together. */
-struct quota_usage overview_usage(const struct shard *shard, uint32_t name);
+/* Like budget_usage(), but in core 0 for all shards together. */
+struct budget_usage overview_usage(const struct shard *shard, uint32_t name);
 /* Writes the fields "shards" and "migration" in a sharded cluster. */
 void overview_put_shards(const struct core *core, struct json *json);
 

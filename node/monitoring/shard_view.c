@@ -4,8 +4,8 @@
 
 #include "node/bus/shard_status.h"
 #include "node/bus/topology.h"
+#include "node/eviction/pins.h"
 #include "node/shard/databases.h"
-#include "node/shard/pins.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
@@ -16,18 +16,18 @@
 
 struct shard_view *shard_view_get(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     if (sharding->view == NULL) sharding->view = mem_zero(sizeof *sharding->view);
     return sharding->view;
 }
 
 void shard_view_close(struct core *core)
 {
-    struct shard_view *view = context_sharding(core)->view;
+    struct shard_view *view = core->sharding->view;
     for (uint32_t id = 0; view != NULL && id < SHARDS_MAX; id++)
         findings_close(&view->shards[id].findings);
     mem_free(view);
-    context_sharding(core)->view = NULL;
+    core->sharding->view = NULL;
 }
 
 /* Returns false for a report of an earlier shard with the same id. */
@@ -40,19 +40,19 @@ static bool is_current(const struct core *core, uint32_t shard, const struct sha
 
 const struct shard_view_entry *shard_view_local(const struct core *core, uint32_t shard)
 {
-    const struct sharding *sharding = context_sharding(core);
+    const struct sharding *sharding = core->sharding;
     if (sharding->view == NULL) return NULL;
     const struct shard_view_entry *entry = &sharding->view->shards[shard];
     if (!is_current(core, shard, &entry->local)) return NULL;
     const struct shard_entry *placed = &sharding->map->shards[shard];
     if (shard != 0 && shard_map_replica(placed, sharding->node_id) == placed->replica_count)
         return NULL;
-    return context_now_ms(core) < entry->local.received_ms + REPORT_TTL_MS ? entry : NULL;
+    return core->now_ms < entry->local.received_ms + REPORT_TTL_MS ? entry : NULL;
 }
 
 const struct shard_report *shard_view_leader(const struct core *core, uint32_t shard)
 {
-    const struct shard_view *view = context_sharding(core)->view;
+    const struct shard_view *view = core->sharding->view;
     return view != NULL && is_current(core, shard, &view->shards[shard].leader)
                ? &view->shards[shard].leader
                : NULL;
@@ -61,7 +61,7 @@ const struct shard_report *shard_view_leader(const struct core *core, uint32_t s
 void shard_view_hot_keys(const struct core *core, uint32_t shard,
                          struct distributed_hot_key keys[DISTRIBUTED_HOT_KEYS])
 {
-    const struct shard *own = context_shard(core);
+    const struct shard *own = core->shard;
     memset(keys, 0, DISTRIBUTED_HOT_KEYS * sizeof *keys);
     if (shard != own->id) {
         const struct shard_view_entry *entry = shard_view_local(core, shard);
@@ -70,7 +70,7 @@ void shard_view_hot_keys(const struct core *core, uint32_t shard,
     }
     for (uint32_t i = 0; i < DISTRIBUTED_HOT_KEYS; i++) {
         const struct distributed_hot_key *hot = &own->distributed.stats.hot_keys[i];
-        if (hot->count == 0 || context_now_ms(core) - hot->last_ms > HOT_KEY_TTL_MS) continue;
+        if (hot->count == 0 || core->now_ms - hot->last_ms > HOT_KEY_TTL_MS) continue;
         keys[i] = *hot;
         for (uint32_t name = 0; name < SPACE_DATABASES; name++)
             if (databases_stored(own, name) == hot->database) keys[i].database = (uint8_t)name;
@@ -80,7 +80,7 @@ void shard_view_hot_keys(const struct core *core, uint32_t shard,
 const char *shard_view_leader_name(const struct core *core, uint32_t shard)
 {
     const uint64_t leader = shard_status_leader(core, shard);
-    return leader != 0 ? peers_name(context_peers(core), leader) : NULL;
+    return leader != 0 ? peers_name(core->peers, leader) : NULL;
 }
 
 uint64_t shard_view_local_sum(const struct core *core, enum shard_number number)
@@ -99,7 +99,7 @@ static struct shard_usage own_usage(struct shard *shard, uint32_t database)
     struct keydir *keys =
         store_spaces(shard->store)->keydirs[space_of_keys(databases_stored(shard, database))];
     if (keys == NULL) return (struct shard_usage){0};
-    const struct quota_usage owned = quota_usage(shard, database);
+    const struct budget_usage owned = budget_usage(shard, database);
     const uint64_t due = keydir_due(keys, shard->now);
     const uint64_t stored = keydir_visible(keys) - due;
     uint64_t expiring = keydir_expiring(keys) - due;
@@ -112,8 +112,7 @@ static struct shard_usage own_usage(struct shard *shard, uint32_t database)
 struct shard_usage shard_view_usage(const struct core *core, uint32_t database, uint64_t shards)
 {
     struct shard_usage usage = {0};
-    if ((shards >> context_shard(core)->id & 1) != 0)
-        usage = own_usage(context_shard(core), database);
+    if ((shards >> core->shard->id & 1) != 0) usage = own_usage(core->shard, database);
     for (uint32_t id = 1; topology_map(core) != NULL && id < SHARDS_MAX; id++) {
         const struct shard_report *report = (shards >> id & 1) != 0 ? shard_view_leader(core, id)
                                                                     : NULL;
@@ -127,7 +126,7 @@ struct shard_usage shard_view_usage(const struct core *core, uint32_t database, 
 
 static uint64_t key_count(const struct core *core, uint64_t shards)
 {
-    const struct shard *shard = context_shard(core);
+    const struct shard *shard = core->shard;
     if (!shard->is_sharded && shard->store != NULL)
         return spaces_key_count(store_spaces(shard->store), shard->now);
     uint64_t count = 0;
@@ -143,8 +142,7 @@ uint64_t shard_view_key_count(const struct core *core)
 
 uint64_t shard_view_node_key_count(const struct core *core)
 {
-    return key_count(core, 1ull << context_shard(core)->id) +
-           shard_view_local_sum(core, SHARD_KEYS);
+    return key_count(core, 1ull << core->shard->id) + shard_view_local_sum(core, SHARD_KEYS);
 }
 
 /* Returns true if the redundancy of @shard depends on @node. It does not while the old replica of a move remains. */
@@ -164,7 +162,7 @@ static bool find_problem(const struct core *core, bool must_be_ready, char *reas
 {
     const struct shard_map *map = topology_map(core);
     for (uint32_t id = 1; map != NULL && id < SHARDS_MAX; id++) {
-        if (!depends_on(&map->shards[id], context_sharding(core)->node_id)) continue;
+        if (!depends_on(&map->shards[id], core->sharding->node_id)) continue;
         const struct shard_view_entry *entry = shard_view_local(core, id);
         const char *health = entry != NULL ? entry->health
                                            : "the replica is loading, or is missing and needs a "
@@ -181,7 +179,7 @@ static bool find_problem(const struct core *core, bool must_be_ready, char *reas
 
 bool shard_view_is_ready(const struct core *core, char *reason)
 {
-    const struct shard_view *view = context_sharding(core)->view;
+    const struct shard_view *view = core->sharding->view;
     return (view != NULL && view->is_ready) || !find_problem(core, true, reason);
 }
 

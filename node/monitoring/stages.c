@@ -1,6 +1,10 @@
 #include "node/monitoring/stages.h"
 
-#include "node/core_inner.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
+#include "node/shard/blocking.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/hash.h"
 #include "storage/store_disk.h"
 
@@ -69,12 +73,12 @@ static void drop_sample(struct stages *stages, struct stages_request *request)
 /* Sessions have no index by id. */
 static void drop_closed_proxies(struct core *core)
 {
-    struct stages *stages = &core->stages;
+    struct stages *stages = core->stages;
     for (uint32_t i = stages->sampled_request_count; i > 0; i--) {
         struct stages_request *request = &stages->samples[i - 1];
         bool exists = false;
         if (!request->is_proxy) continue;
-        LIST_EACH(struct session, proxy, &core->proxies, all)
+        LIST_EACH(struct session, proxy, &core->proxies->all, all)
             exists |= proxy->id == request->session_id;
         if (!exists) drop_sample(stages, request);
     }
@@ -82,9 +86,9 @@ static void drop_closed_proxies(struct core *core)
 
 void stages_tick(struct core *core)
 {
-    struct stages *stages = &core->stages;
+    struct stages *stages = core->stages;
     /* Skip under read-only load, or every iteration would do this check. */
-    const uint64_t last = store_last_index(core->shard.store);
+    const uint64_t last = store_last_index(core->shard->store);
     stages->times_apply = last != stages->last_index;
     stages->last_index = last;
     if (core->now_ms < stages->second_ms) return;
@@ -98,7 +102,7 @@ void stages_tick(struct core *core)
 
 void stages_arrived(struct core *core, struct session *session, uint64_t size)
 {
-    struct stages *stages = &core->stages;
+    struct stages *stages = core->stages;
     for (uint32_t i = 0; session->is_followed && i < stages->sampled_request_count; i++) {
         struct stages_request *request = &stages->samples[i];
         if (request->session_id == session->id && request->phase == STAGES_QUEUED)
@@ -139,7 +143,7 @@ static void leave_queue(struct stages *stages, struct stages_request *request,
 static bool is_blocked(struct session *session)
 {
     return blocking_is_blocked(session) ||
-           (session->forward_count > 0 && session_last_forward(session)->is_patient);
+           (session->forward_count > 0 && session_last_forward(session)->may_block);
 }
 
 /* The session's first command runs over several event loop iterations. */
@@ -178,7 +182,7 @@ static void proxy_served(struct stages *stages, struct session *proxy, uint64_t 
 
 void stages_served(struct core *core, struct session *session, uint64_t begun_ns, bool has_run)
 {
-    struct stages *stages = &core->stages;
+    struct stages *stages = core->stages;
     const uint64_t now_ns = stages_now(core);
     if (session_is_proxy(session)) {
         proxy_served(stages, session, begun_ns, now_ns, has_run);
@@ -205,7 +209,7 @@ void stages_served(struct core *core, struct session *session, uint64_t begun_ns
 static bool advance_request(struct core *core, struct stages_request *request,
                             const struct session *session)
 {
-    struct stages *stages = &core->stages;
+    struct stages *stages = core->stages;
     if (request->phase == STAGES_FORWARDED &&
         accepted_count(session) - session->forward_count >= request->mark) {
         request->phase = STAGES_HELD;
@@ -227,7 +231,7 @@ static bool advance_request(struct core *core, struct stages_request *request,
 
 void stages_update(struct core *core)
 {
-    struct stages *stages = &core->stages;
+    struct stages *stages = core->stages;
     for (uint32_t i = stages->sampled_request_count; i > 0; i--) {
         struct stages_request *request = &stages->samples[i - 1];
         if (request->is_proxy) continue;
@@ -241,37 +245,37 @@ void stages_update(struct core *core)
 
 void stages_proposed(struct core *core)
 {
-    struct stages *stages = &core->stages;
-    stages->batch_count = core->shard.batch_count;
+    struct stages *stages = core->stages;
+    stages->batch_count = core->shard->batch_count;
     if (--stages->entries.left != 0) return;
     const uint32_t weight = take_sample(stages, &stages->entries);
-    if (stages->term != core->shard.term) stages->entry_count = 0;
+    if (stages->term != core->shard->term) stages->entry_count = 0;
     if (stages->entry_count == STAGES_SAMPLES_MAX) return;
-    stages->term = core->shard.term;
+    stages->term = core->shard->term;
     stages->entry_samples[stages->entry_count++] = (struct stages_entry){
-        .index = store_last_index(core->shard.store),
+        .index = store_last_index(core->shard->store),
         .proposed_ns = stages_now(core),
         .weight = weight,
-        .is_replicated = peers_other_voters(&core->peers) == 0};
+        .is_replicated = peers_other_voters(core->peers) == 0};
 }
 
 /* Together with this node, these voters form a quorum. */
 static bool is_replicated(const struct core *core, uint64_t index)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         if (!peer_exists(peer) || (peer->votes & PEER_VOTES_NEWEST) == 0) continue;
-        count += replica_match(core->shard.replica, peer->identity.node_id) >= index;
+        count += replica_match(core->shard->replica, peer->identity.node_id) >= index;
     }
-    return count >= peers_voters(&core->peers) / 2;
+    return count >= peers_voters(core->peers) / 2;
 }
 
 struct stages_before stages_before_log(struct core *core)
 {
-    struct stages *stages = &core->stages;
-    const uint64_t applied = store_applied_index(core->shard.store);
-    if (applied < store_last_index(core->shard.store)) {
+    struct stages *stages = core->stages;
+    const uint64_t applied = store_applied_index(core->shard->store);
+    if (applied < store_last_index(core->shard->store)) {
         return (struct stages_before){.ns = stages_now(core), .applied = applied};
     }
     stages->entry_count = 0; /* The entries were truncated. */
@@ -280,8 +284,8 @@ struct stages_before stages_before_log(struct core *core)
 
 void stages_after_log(struct core *core, const struct stages_before *before)
 {
-    struct stages *stages = &core->stages;
-    const struct shard *shard = &core->shard;
+    struct stages *stages = core->stages;
+    const struct shard *shard = core->shard;
     if (before->ns == 0 || shard->store == NULL || shard->replica == NULL) return;
     const uint64_t applied = store_applied_index(shard->store);
     if (applied > before->applied) {
@@ -316,6 +320,6 @@ const char *stages_name(enum stages_stage stage)
 
 const struct latency *stages_of(const struct core *core, enum stages_stage stage)
 {
-    if (stage != STAGE_LOG_WRITE && stage != STAGE_SYNC) return &core->stages.of[stage];
-    return store_write_part(core->shard.store, stage == STAGE_SYNC);
+    if (stage != STAGE_LOG_WRITE && stage != STAGE_SYNC) return &core->stages->of[stage];
+    return store_write_part(core->shard->store, stage == STAGE_SYNC);
 }

@@ -3,9 +3,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/leader.h"
 #include "node/monitoring/events.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
 #include "node/setup/config_shards.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "node/util/logger.h"
 #include "storage/base/mem.h"
 
 #define PENDING_MS 200u /* a wait this long may become a symptom, so the log line is deferred */
@@ -14,8 +19,8 @@
 /* A follower does not know whether its leader considers the shard idle. */
 static uint64_t heartbeat_ms_max(const struct core *core)
 {
-    return core->shard.id == 0 ? core->config->heartbeat_ms
-                               : config_shard_idle_heartbeat_ms(core->config);
+    return core->shard->id == 0 ? core->config->heartbeat_ms
+                                : config_shard_idle_heartbeat_ms(core->config);
 }
 
 struct stalls *stalls_create(void)
@@ -87,10 +92,10 @@ static uint32_t late_peers(const struct core *core)
 {
     const struct stalls *stalls = core->stalls;
     uint32_t slots = 0;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         const bool is_late = stalls->wait_index != 0
-                                 ? replica_match(core->shard.replica, peer->identity.node_id) <
+                                 ? replica_match(core->shard->replica, peer->identity.node_id) <
                                        stalls->wait_index
                                  : peer->heard_ms <= stalls->wait_ms;
         if (peer_exists(peer) && peer->votes != 0 && is_late) slots |= 1u << i;
@@ -105,9 +110,9 @@ static void end_wait(struct core *core)
     const uint64_t ms = core->now_ms - stalls->wait_ms;
     stalls->wait_ms = 0;
     if (stalls->wait_peers == 0 || !add_symptom(core, STALL_QUORUM, ms)) return;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
+    for (uint32_t i = 0; i < core->peers->count; i++) {
         if ((stalls->wait_peers >> i & 1) == 0) continue;
-        buf_printf(&names, "%s%s", names.size > 0 ? ", " : "", core->peers.list[i].identity.name);
+        buf_printf(&names, "%s%s", names.size > 0 ? ", " : "", core->peers->list[i].identity.name);
     }
     buf_u8(&names, 0);
     (void)snprintf(stalls->late, sizeof stalls->late, "%s", (const char *)names.data);
@@ -118,7 +123,7 @@ static void end_wait(struct core *core)
 static void watch_quorum(struct core *core)
 {
     struct stalls *stalls = core->stalls;
-    const struct replica *replica = core->shard.replica;
+    const struct replica *replica = core->shard->replica;
     const bool is_leader = replica_role(replica) == REPLICA_LEADER;
     if (stalls->wait_ms != 0) {
         const bool is_over = !is_leader || replica_term(replica) != stalls->wait_term ||
@@ -127,11 +132,12 @@ static void watch_quorum(struct core *core)
         if (is_over) end_wait(core);
     }
     if (stalls->wait_ms == 0 && is_leader) {
-        const uint64_t last = store_last_index(core->shard.store);
-        const struct session_wait *wait = list_empty(&core->waiting)
+        const uint64_t last = store_last_index(core->shard->store);
+        const struct session_wait *wait = list_empty(&core->sessions->waiting)
                                               ? NULL
-                                              : session_last_wait(LIST_ITEM(
-                                                    core->waiting.next, struct session, waiting));
+                                              : session_last_wait(
+                                                    LIST_ITEM(core->sessions->waiting.next,
+                                                              struct session, waiting));
         stalls->wait_term = replica_term(replica);
         stalls->wait_index = last > replica_committed(replica) ? last : 0;
         stalls->wait_read = wait != NULL && wait->read > replica_read_confirmed(replica)
@@ -149,7 +155,7 @@ static uint64_t last_contact_ms(struct core *core, const struct peer *leader)
     struct stalls *stalls = core->stalls;
     const bool is_new = leader->received_count != stalls->contact_frames;
     stalls->contact_frames = leader->received_count;
-    return core->shard.id != 0 && is_new ? core->now_ms : leader->heard_ms;
+    return core->shard->id != 0 && is_new ? core->now_ms : leader->heard_ms;
 }
 
 /* A hung leader stays the leader until an election, so measure the time since its last message. */
@@ -158,7 +164,7 @@ static void watch_leader(struct core *core)
     struct stalls *stalls = core->stalls;
     const struct peer *leader = leader_peer(core);
     const bool was_leading = stalls->is_leading;
-    stalls->is_leading = shard_ready(&core->shard);
+    stalls->is_leading = shard_ready(core->shard);
     const uint64_t contact_ms = stalls->is_leading ? core->now_ms
                                 : leader != NULL   ? last_contact_ms(core, leader)
                                                    : 0;
@@ -271,7 +277,7 @@ static bool is_wait_pending(const struct core *core)
 {
     const struct stalls *stalls = core->stalls;
     const uint64_t now_ms = core->now_ms;
-    return replica_stalled_ms(core->shard.replica) >= PENDING_MS ||
+    return replica_stalled_ms(core->shard->replica) >= PENDING_MS ||
            (stalls->wait_ms != 0 && now_ms >= stalls->wait_ms + PENDING_MS) ||
            (stalls->contact_ms != 0 &&
             now_ms >= stalls->contact_ms + heartbeat_ms_max(core) + PENDING_MS);
@@ -280,7 +286,7 @@ static bool is_wait_pending(const struct core *core)
 void stalls_tick(struct core *core)
 {
     struct stalls *stalls = core->stalls;
-    if (core->shard.replica == NULL) return;
+    if (core->shard->replica == NULL) return;
     watch_quorum(core);
     watch_leader(core);
     if (!stalls->is_open) return;

@@ -1,9 +1,13 @@
 #include "node/monitoring/vitals.h"
 
-#include "node/core_inner.h"
+#include "node/cluster/forward.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/history.h"
 #include "node/monitoring/vitals_inner.h"
+#include "node/setup/identity.h"
+#include "node/shard/memory.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/mem.h"
 
 #define HISTORY_RETRY_MS 5000u
@@ -48,7 +52,7 @@ uint32_t vitals_members(struct core *core, const struct vitals_member *list[VITA
 
 const struct vitals_member *vitals_leader(struct core *core)
 {
-    const struct replica *replica = core->shard.replica;
+    const struct replica *replica = core->shard->replica;
     const struct vitals_member *leader = NULL;
     for (uint32_t i = 0; i < VITALS_MEMBERS_MAX; i++) {
         const struct vitals_member *member = &core->vitals->members[i];
@@ -102,7 +106,7 @@ struct vitals_total vitals_total(const struct core *core)
 static bool supports_vitals(const struct core *core, const struct peer *peer)
 {
     return peer->is_connected && peer->level >= WIRE_LEVEL_TYPES &&
-           core->peers.self_level >= WIRE_LEVEL_TYPES;
+           core->peers->self_level >= WIRE_LEVEL_TYPES;
 }
 
 /* Returns the peer to request a longer history from, or VITALS_SELF if there is none. */
@@ -113,7 +117,7 @@ static uint32_t history_source(const struct core *core)
     uint32_t slot = VITALS_SELF;
     if (vitals->requested_ms != 0 && core->now_ms < vitals->requested_ms + HISTORY_RETRY_MS)
         return slot;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
+    for (uint32_t i = 0; i < core->peers->count; i++) {
         const uint64_t steps = or_zero(vitals->members[i].report.numbers.history_steps);
         if (vitals->members[i].state != VITALS_UP || steps <= most) continue;
         if (most >= HISTORY_POINTS && slot == VITALS_SELF) break; /* The history is full. */
@@ -129,8 +133,8 @@ static void send_vitals(struct core *core, bool is_due, bool is_urgent)
     struct vitals *vitals = core->vitals;
     const uint32_t source = history_source(core);
     struct buf body = {0};
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        struct peer *peer = &core->peers->list[i];
         struct vitals_sent *sent = &vitals->sent[i];
         const bool is_new = sent->link_count != peer->link_count;
         if (!supports_vitals(core, peer) || !(is_due || is_urgent || is_new || i == source))
@@ -142,7 +146,7 @@ static void send_vitals(struct core *core, bool is_due, bool is_urgent)
                                              .has_requests = is_due,
                                              .wants_history = i == source};
         vitals_encode(core, extras, &body);
-        if (!peer_send(&core->peers, peer, WIRE_VITALS, buf_slice(&body))) continue;
+        if (!peer_send(core->peers, peer, WIRE_VITALS, buf_slice(&body))) continue;
         sent->link_count = peer->link_count;
         sent->event_number = core->events->own_count;
         if (i == source) vitals->requested_ms = core->now_ms;
@@ -152,13 +156,13 @@ static void send_vitals(struct core *core, bool is_due, bool is_urgent)
 
 static void send_history(struct core *core, struct peer *peer)
 {
-    struct vitals_sent *sent = &core->vitals->sent[peer - core->peers.list];
+    struct vitals_sent *sent = &core->vitals->sent[peer - core->peers->list];
     struct buf body = {0};
     if (!supports_vitals(core, peer) || peer_queued(peer) > CORE_FORWARD_SHARE_SIZE) return;
     if (sent->history_ms != 0 && core->now_ms < sent->history_ms + VITALS_EVERY_MS) return;
     sent->history_ms = core->now_ms;
     vitals_encode_history(core, &body);
-    (void)peer_send(&core->peers, peer, WIRE_HISTORY, buf_slice(&body)); /* The peer retries. */
+    (void)peer_send(core->peers, peer, WIRE_HISTORY, buf_slice(&body)); /* The peer retries. */
     buf_close(&body);
 }
 
@@ -177,9 +181,9 @@ static void update_history(struct core *core)
  * would reject writes even after keys were deleted. */
 static void find_fullest_member(struct core *core, uint64_t index_size_max)
 {
-    struct memory *memory = &core->shard.memory;
+    struct memory *memory = &core->shard->memory;
     memory->other_size = memory->other_size_max = 0;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
+    for (uint32_t i = 0; i < core->peers->count; i++) {
         const struct vitals_member *member = &core->vitals->members[i];
         const uint64_t other = or_zero(member->report.numbers.other_index_size);
         if (member->id == 0 || member->state != VITALS_UP || other == 0) continue;
@@ -193,18 +197,18 @@ static void find_fullest_member(struct core *core, uint64_t index_size_max)
 /* A voter that is down keeps its last report, so the data still fits when it returns. */
 static void find_least_memory(struct core *core)
 {
-    uint64_t id = core->identity.node_id;
+    uint64_t id = core->identity->node_id;
     uint64_t size = config_usable_memory(core->config);
-    for (uint32_t i = 0; i < core->peers.count; i++) {
+    for (uint32_t i = 0; i < core->peers->count; i++) {
         const struct vitals_member *member = &core->vitals->members[i];
         const uint64_t limit = member->report.numbers.usable_size;
-        memory_set_peer(&core->shard, i, member->id != 0 ? limit : 0);
+        memory_set_peer(core->shard, i, member->id != 0 ? limit : 0);
         if (member->id == 0 || !member->is_voter || limit == 0 || limit >= size) continue;
         id = member->id;
         size = limit;
     }
     find_fullest_member(core, config_index_limit(size));
-    memory_set_least(&core->shard, id, size);
+    memory_set_least(core->shard, id, size);
 }
 
 /* Leaders on other nodes need the size of this node's other shards more often as the node fills up. */
@@ -213,9 +217,9 @@ static bool sample_other_shards(struct core *core, bool is_due)
     uint64_t *reported = &core->vitals->members[VITALS_SELF].report.numbers.other_index_size;
     const uint64_t size = core->config->other_index_size;
     if (!is_due) {
-        if (size == *reported || core->shard.store == NULL) return false;
-        const uint64_t limit = memory_index_limit(&core->shard);
-        const uint64_t used = size + store_memory(core->shard.store)->used_size;
+        if (size == *reported || core->shard->store == NULL) return false;
+        const uint64_t limit = memory_index_limit(core->shard);
+        const uint64_t used = size + store_memory(core->shard->store)->used_size;
         const uint64_t step = limit / 512 + (limit > used ? (limit - used) / 8 : 0);
         if (size < *reported + step && *reported < size + step) return false;
     }
@@ -226,7 +230,7 @@ static bool sample_other_shards(struct core *core, bool is_due)
 void vitals_tick(struct core *core)
 {
     struct vitals *vitals = core->vitals;
-    const bool is_idle = core->shard.id != 0 &&
+    const bool is_idle = core->shard->id != 0 &&
                          vitals->sample_ms >= core->active_ms + IDLE_AFTER_MS;
     const bool is_due = core->now_ms >= vitals->sample_ms + (is_idle ? IDLE_DELAY_MS : 0);
     history_advance(core->history, core->now_ms);
@@ -242,16 +246,16 @@ void vitals_tick(struct core *core)
 
 void vitals_announce_shutdown(struct core *core)
 {
-    for (uint32_t i = 0; i < core->peers.count; i++) core->vitals->sent[i].link_count = 0;
+    for (uint32_t i = 0; i < core->peers->count; i++) core->vitals->sent[i].link_count = 0;
     send_vitals(core, false, false);
 }
 
 enum err vitals_receive(struct core *core, const struct wire_frame *frame)
 {
-    struct peer *peer = peers_find(&core->peers, frame->from);
+    struct peer *peer = peers_find(core->peers, frame->from);
     bool wants_history = false;
     if (peer == NULL) return OK;
-    struct vitals_member *member = &core->vitals->members[peer - core->peers.list];
+    struct vitals_member *member = &core->vitals->members[peer - core->peers->list];
     if (member->id != frame->from) vitals_watch(core);
     history_advance(core->history, core->now_ms);
     if (frame->type == WIRE_HISTORY) return vitals_decode(core, NULL, frame->body, &wants_history);

@@ -1,10 +1,11 @@
 /* vitals_frame.c - the bodies of VITALS and HISTORY frames (docs/internals/peer-protocol.md). A body is parsed
  * twice: first to validate it, then to apply it. */
-#include "node/core_inner.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/history.h"
 #include "node/monitoring/vitals_inner.h"
+#include "node/util/context.h"
+#include "raft/peer.h"
 
 #define NUMBER_MAX ((uint64_t)1 << 53) /* exact in JavaScript; sums cannot overflow */
 #define COUNT_MAX ((uint64_t)1 << 32)  /* per bucket and frame */

@@ -1,10 +1,21 @@
 /* vitals_look.c - samples this node's own vitals. */
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/leader.h"
+#include "node/cluster/loss.h"
+#include "node/cluster/outage.h"
+#include "node/cluster/peering.h"
+#include "node/cluster/ping.h"
+#include "node/cluster/repair_records.h"
+#include "node/cluster/skew.h"
 #include "node/monitoring/history.h"
 #include "node/monitoring/shard_view.h"
+#include "node/monitoring/stages.h"
 #include "node/monitoring/vitals_inner.h"
+#include "node/session/sessions.h"
+#include "node/shard/memory.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 
 #define NO_LEADER "no leader is known: "
 #define RATES_MS_MIN 500u /* over a shorter time rates are noise */
@@ -19,17 +30,17 @@ void vitals_health(struct core *core, char health[VITALS_HEALTH_SIZE])
 {
     char reason[64];
     char refusal[VITALS_HEALTH_SIZE];
-    if (repair_records_active(&core->shard)) {
-        repair_records_describe(&core->shard, health, VITALS_HEALTH_SIZE);
+    if (repair_records_active(core->shard)) {
+        repair_records_describe(core->shard, health, VITALS_HEALTH_SIZE);
         return;
     }
     const bool serving = leader_serves(core, reason);
-    loss_describe(&core->shard, health, VITALS_HEALTH_SIZE);
-    if (loss_quarantined(&core->shard)) return;
+    loss_describe(core->shard, health, VITALS_HEALTH_SIZE);
+    if (loss_quarantined(core->shard)) return;
     (void)peering_refusal(core, refusal, sizeof refusal);
     if (refusal[0] != 0) {
         (void)snprintf(health, VITALS_HEALTH_SIZE, "%s", refusal);
-    } else if (!serving && core->outage.state == OUTAGE_LEADER) {
+    } else if (!serving && core->outage->state == OUTAGE_LEADER) {
         struct buf text = {0};
         outage_describe(core, &text);
         (void)snprintf(health, VITALS_HEALTH_SIZE, NO_LEADER "%.*s", (int)text.size,
@@ -41,11 +52,11 @@ void vitals_health(struct core *core, char health[VITALS_HEALTH_SIZE])
         char skew[160];
         skew_describe(core, skew, sizeof skew);
         const char *text = skew[0] != 0 ? skew : "ok";
-        if (core->shard.stalled_ms > 0) text = "the disk hangs";
-        if (shard_rejects_growth(&core->shard))
-            text = memory_is_full(&core->shard) ? "memory-limit reached"
-                                                : "max-index-memory reached";
-        if (store_nospace(core->shard.store)) text = "nospace";
+        if (core->shard->stalled_ms > 0) text = "the disk hangs";
+        if (shard_rejects_growth(core->shard))
+            text = memory_is_full(core->shard) ? "memory-limit reached"
+                                               : "max-index-memory reached";
+        if (store_nospace(core->shard->store)) text = "nospace";
         (void)snprintf(health, VITALS_HEALTH_SIZE, "%s", text);
         if (strcmp(text, "ok") == 0) shard_view_health(core, health);
     }
@@ -58,20 +69,20 @@ static void recount_health(const struct core *core, char health[VITALS_HEALTH_SI
     uint32_t needed = 0;
     uint32_t count = 1;
     if (strncmp(health, NO_LEADER, sizeof NO_LEADER - 1) != 0) return;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        if (!peer_exists(&core->peers.list[i])) continue;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        if (!peer_exists(&core->peers->list[i])) continue;
         if (core->vitals->members[i].state != VITALS_UNREACHABLE) {
             count++;
         } else {
             buf_printf(&names, "%s%s", names.size > 0 ? ", " : "",
-                       core->peers.list[i].identity.name);
+                       core->peers->list[i].identity.name);
         }
     }
     if (count < outage_in_reach(core, &needed)) {
         (void)snprintf(
             health, VITALS_HEALTH_SIZE,
             NO_LEADER "%u of %u nodes reachable, %u voters needed; no response from %.*s", count,
-            peers_others(&core->peers) + 1, needed, (int)names.size, (const char *)names.data);
+            peers_others(core->peers) + 1, needed, (int)names.size, (const char *)names.data);
     }
     buf_close(&names);
 }
@@ -110,9 +121,9 @@ static void sample_rates(struct core *core, const struct net_process *process,
     const uint64_t polled_us = vitals_counter_delta(core->net->polled_us, &before->polled_us);
     const uint64_t cpu_us = spent_us > polled_us ? spent_us - polled_us : 0;
     numbers->commands_s = per_second(commands, elapsed_ms);
-    numbers->reads_s = per_second(vitals_counter_delta(core->shard.read_count, &before->reads),
+    numbers->reads_s = per_second(vitals_counter_delta(core->shard->read_count, &before->reads),
                                   elapsed_ms);
-    numbers->writes_s = per_second(vitals_counter_delta(core->shard.write_count, &before->writes),
+    numbers->writes_s = per_second(vitals_counter_delta(core->shard->write_count, &before->writes),
                                    elapsed_ms);
     numbers->reads_s += shard_view_local_sum(core, SHARD_READS_S);
     numbers->writes_s += shard_view_local_sum(core, SHARD_WRITES_S);
@@ -123,11 +134,11 @@ static void sample_rates(struct core *core, const struct net_process *process,
 
     STATIC_CHECK(STAGES_KINDS == sizeof before->requests / sizeof before->requests[0], "all kinds");
     for (uint32_t i = 0; i < STAGES_KINDS; i++) {
-        latency_take(&vitals->second, &core->stages.requests[i], &before->requests[i]);
+        latency_take(&vitals->second, &core->stages->requests[i], &before->requests[i]);
     }
     histogram_scale(&vitals->second, commands);
     histogram_push(&self->requests, &vitals->second);
-    if (core->shard.store != NULL)
+    if (core->shard->store != NULL)
         latency_take(&syncs, stages_of(core, STAGE_SYNC), &before->syncs);
     histogram_push(&vitals->syncs, &syncs);
     syncs = (struct histogram){.counts = {0}};
@@ -158,8 +169,8 @@ static void sample_shard(const struct shard *shard, struct vitals_numbers *numbe
 static void sample_lags(struct core *core)
 {
     struct vitals *vitals = core->vitals;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         if (!peer_exists(peer)) continue;
         vitals->members[i].lag_entries = ping_lag_entries(core, peer);
         vitals->members[i].lag_ms = ping_lag_ms(core, peer);
@@ -204,12 +215,12 @@ void vitals_sample(struct core *core)
     self->heard_ms = core->now_ms;
     core->vitals->second = (struct histogram){.counts = {0}};
     sample_rates(core, &process, self);
-    sample_shard(&core->shard, numbers);
+    sample_shard(core->shard, numbers);
     if (numbers->role == VITALS_LEADER) sample_lags(core);
     numbers->uptime_s = (core->now_ms - core->started_ms) / 1000;
-    numbers->clients = core->session_count - core->upstream_count;
+    numbers->clients = core->sessions->count - core->sessions->upstream_count;
     numbers->memory_size = process.resident_size != 0 ? process.resident_size : VITALS_UNKNOWN;
-    numbers->index_size_max = memory_index_limit(&core->shard);
+    numbers->index_size_max = memory_index_limit(core->shard);
     numbers->memory_size_max = core->config->memory_size;
     numbers->usable_size = config_usable_memory(core->config);
     numbers->history_steps = core->history->count;

@@ -2,17 +2,23 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/loss.h"
+#include "node/cluster/outage.h"
+#include "node/cluster/peering.h"
+#include "node/cluster/ping.h"
+#include "node/cluster/repair_records.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/vitals_inner.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/hash.h"
 
 #define PAUSE_MS 2000u /* a longer gap between ticks means that this process was paused */
 
 static bool is_leader(const struct core *core)
 {
-    return core->shard.replica != NULL && replica_role(core->shard.replica) == REPLICA_LEADER;
+    return core->shard->replica != NULL && replica_role(core->shard->replica) == REPLICA_LEADER;
 }
 
 static struct event event_about(const struct core *core, enum event_kind kind, uint32_t slot)
@@ -62,17 +68,17 @@ static void update_slot(struct core *core, uint32_t slot, const struct peer_iden
 
 static enum vitals_state state_of(const struct core *core, uint32_t slot)
 {
-    const struct peer *peer = &core->peers.list[slot];
+    const struct peer *peer = &core->peers->list[slot];
     const struct vitals_member *member = &core->vitals->members[slot];
     if (!peer->is_connected || !peering_linked(core, member->id)) return VITALS_UNREACHABLE;
-    if (peer->level < WIRE_LEVEL_TYPES || core->peers.self_level < WIRE_LEVEL_TYPES) {
+    if (peer->level < WIRE_LEVEL_TYPES || core->peers->self_level < WIRE_LEVEL_TYPES) {
         /* Only the leader can detect that such an old member hangs. It reports that as a finding. */
         if (!is_leader(core)) {
             const struct finding *unreachable = findings_find(
                 doctor_unfiltered(core), doctor_code(DOCTOR_UNREACHABLE), peer->identity.name);
             return unreachable != NULL ? VITALS_UNREACHABLE : VITALS_OLD;
         }
-        const bool hangs = member->was_reached && core->outage.members[slot].since_ms != 0 &&
+        const bool hangs = member->was_reached && core->outage->members[slot].since_ms != 0 &&
                            core->now_ms >= peer->heard_ms + VITALS_SILENT_MS;
         return hangs ? VITALS_UNREACHABLE : VITALS_OLD;
     }
@@ -94,7 +100,7 @@ static void report_link(struct core *core, uint32_t slot, bool is_reachable)
     event.topic = core->vitals->members[slot].id;
     event.state = is_reachable;
     (void)snprintf(event.text, sizeof event.text, "is %s from %s",
-                   is_reachable ? "reachable again" : "unreachable", core->peers.self.name);
+                   is_reachable ? "reachable again" : "unreachable", core->peers->self.name);
     events_record(core, &event);
 }
 
@@ -115,12 +121,12 @@ static void watch_link(struct core *core, uint32_t slot)
     struct vitals_member *member = &core->vitals->members[slot];
     const enum vitals_state state = state_of(core, slot);
     const bool is_reached = state != VITALS_UNREACHABLE;
-    const uint64_t round_trip_us = core->pings.rows[slot].round_trip_us;
+    const uint64_t round_trip_us = core->pings->rows[slot].round_trip_us;
     member->round_trip_us = state == VITALS_UP && round_trip_us != 0 ? round_trip_us
                                                                      : VITALS_UNKNOWN;
     if (state == member->state) return;
     /* The health text includes the number of reachable members. */
-    if (core->outage.state == OUTAGE_LEADER) core->vitals->sample_ms = core->now_ms;
+    if (core->outage->state == OUTAGE_LEADER) core->vitals->sample_ms = core->now_ms;
     if (is_reached != (member->state != VITALS_UNREACHABLE)) {
         member->state_ms = core->now_ms;
         if (member->was_reached) report_link(core, slot, is_reached);
@@ -144,8 +150,8 @@ static void watch_leader(struct core *core)
             vitals->members[i].lag_entries = vitals->members[i].lag_ms = VITALS_UNKNOWN;
         }
     }
-    if (leader == NULL || core->shard.replica == NULL) return;
-    const uint64_t term = replica_term(core->shard.replica);
+    if (leader == NULL || core->shard->replica == NULL) return;
+    const uint64_t term = replica_term(core->shard->replica);
     if (term == vitals->seen.leader_term) return;
     vitals->seen.leader_term = term;
     vitals->sample_ms = core->now_ms; /* The reported roles and health are now stale. */
@@ -167,7 +173,7 @@ static bool has_changed(bool *seen, bool value)
 static void watch_repairs(struct core *core)
 {
     struct vitals_seen *seen = &core->vitals->seen;
-    const struct shard *shard = &core->shard;
+    const struct shard *shard = core->shard;
     if (has_changed(&seen->is_repairing, repair_records_active(shard))) {
         events_add(core, EVENT_REPAIR, "%s",
                    seen->is_repairing ? "is repairing its log from the other members"
@@ -192,7 +198,7 @@ static void watch_repairs(struct core *core)
 static void watch_self(struct core *core)
 {
     struct vitals_seen *seen = &core->vitals->seen;
-    const struct shard *shard = &core->shard;
+    const struct shard *shard = core->shard;
     if (has_changed(&seen->is_started, true)) {
         events_add(core, EVENT_START, "starts, version %s", KV_VERSION);
     }
@@ -220,11 +226,11 @@ void vitals_watch(struct core *core)
     struct vitals_member *self = &vitals->members[VITALS_SELF];
     if (core->now_ms >= vitals->tick_ms + PAUSE_MS) vitals->awake_ms = core->now_ms;
     vitals->tick_ms = core->now_ms;
-    update_slot(core, VITALS_SELF, &core->peers.self, core->peers.self_votes);
+    update_slot(core, VITALS_SELF, &core->peers->self, core->peers->self_votes);
     self->state = VITALS_UP;
     self->was_reached = true;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         update_slot(core, i, &peer->identity, peer->votes);
         if (!peer_exists(peer)) continue;
         watch_link(core, i);

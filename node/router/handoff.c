@@ -2,10 +2,11 @@
 
 #include "node/bus/channel.h"
 #include "node/commands/command.h"
-#include "node/net.h"
 #include "node/session/sessions.h"
+#include "node/shard/session_head.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
+#include "node/util/net.h"
 #include "node/util/sharding.h"
 #include "storage/base/mem.h"
 
@@ -20,7 +21,7 @@ struct handoffs {
 
 static struct handoffs *handoffs_of(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     if (sharding->handoffs == NULL) {
         sharding->handoffs = mem_zero(sizeof *sharding->handoffs);
         list_init(&sharding->handoffs->active);
@@ -48,7 +49,7 @@ static void send_report(struct core *core, struct handoff *handoff, struct hando
     handoff->command_count = session->command_count;
     handoff->received_size = 0;
     handoff->sent = session->sent;
-    handoff->reported_ms = context_now_ms(core);
+    handoff->reported_ms = core->now_ms;
 }
 
 struct session *handoff_begin(struct core *core, void *connection, uint64_t ticket,
@@ -80,8 +81,7 @@ struct session *handoff_begin(struct core *core, void *connection, uint64_t tick
 static bool can_continue(struct core *core, const struct session *session, enum resp_status status)
 {
     const struct resp_parser *parser = &session->parser;
-    if (parser->too_big || session->head.is_wrong_shard || !shard_ready(context_shard(core)))
-        return false;
+    if (parser->too_big || session->head.is_wrong_shard || !shard_ready(core->shard)) return false;
     if (status == RESP_MORE) return session_input(session) <= PARTIAL_SIZE_MAX;
     if (status != RESP_OK || parser->arg_count == 0) return false;
     const struct command *command = command_find_again(parser->args[0], session->guess);
@@ -114,13 +114,13 @@ void handoff_end_all(struct core *core)
 
 bool handoff_is_idle(const struct core *core)
 {
-    const struct handoffs *handoffs = context_sharding(core)->handoffs;
+    const struct handoffs *handoffs = core->sharding->handoffs;
     return handoffs == NULL || (list_empty(&handoffs->active) && list_empty(&handoffs->ending));
 }
 
 NOINLINE uint64_t handoff_send(struct core *core, struct session *session, struct slice bytes)
 {
-    const struct net *net = context_net(core);
+    const struct net *net = core->net;
     const uint64_t size = net->client_send(net->context, session->client.handoff->connection,
                                            bytes.data, bytes.size);
     if (size < bytes.size) handoff_end(core, session); /* Core 0 deals with slow readers. */
@@ -129,7 +129,7 @@ NOINLINE uint64_t handoff_send(struct core *core, struct session *session, struc
 
 void handoff_pause(struct core *core, struct session *session, bool is_paused)
 {
-    const struct net *net = context_net(core);
+    const struct net *net = core->net;
     const struct handoff *handoff = session->client.handoff;
     if (!handoff->is_ending) net->client_pause(net->context, handoff->connection, is_paused);
 }
@@ -137,7 +137,7 @@ void handoff_pause(struct core *core, struct session *session, bool is_paused)
 /* The rest of the session's output follows through the channel. */
 static void return_socket(struct core *core, struct handoff *handoff)
 {
-    const struct net *net = context_net(core);
+    const struct net *net = core->net;
     struct session *session = handoff->session;
     const struct slice input = session_input_bytes(session);
     struct buf unsent = {0};
@@ -154,15 +154,15 @@ static void return_socket(struct core *core, struct handoff *handoff)
     output_limit_replied(core, session); /* A deferred command may have reserved memory. */
     session->client.handoff = NULL;
     destroy(handoff);
-    session->clogged = false;
+    session->write_blocked = false;
     sessions_mark_dirty(core, session);
     sessions_mark_ready(core, session);
-    context_wake(core);
+    core->more = true;
 }
 
 static void report_all(struct core *core, struct handoffs *handoffs)
 {
-    const uint64_t now_ms = context_now_ms(core);
+    const uint64_t now_ms = core->now_ms;
     handoffs->report_ms = now_ms + REPORT_MS;
     LIST_EACH(struct handoff, handoff, &handoffs->active, all) {
         struct session *session = handoff->session;
@@ -176,10 +176,10 @@ static void report_all(struct core *core, struct handoffs *handoffs)
 
 void handoff_flush(struct core *core)
 {
-    struct handoffs *handoffs = context_sharding(core)->handoffs;
+    struct handoffs *handoffs = core->sharding->handoffs;
     if (handoffs == NULL) return;
-    if (!shard_ready(context_shard(core))) handoff_end_all(core);
-    if (context_now_ms(core) >= handoffs->report_ms) report_all(core, handoffs);
+    if (!shard_ready(core->shard)) handoff_end_all(core);
+    if (core->now_ms >= handoffs->report_ms) report_all(core, handoffs);
     LIST_EACH(struct handoff, handoff, &handoffs->ending, all) {
         if (handoff->session->wait_count == 0) return_socket(core, handoff);
     }
@@ -187,7 +187,7 @@ void handoff_flush(struct core *core)
 
 void handoff_drop(struct core *core, struct session *session)
 {
-    const struct net *net = context_net(core);
+    const struct net *net = core->net;
     struct handoff *handoff = session->client.handoff;
     struct buf unsent = {0};
     if (handoff->connection != NULL)
@@ -200,10 +200,10 @@ void handoff_drop(struct core *core, struct session *session)
 
 void handoff_close(struct core *core)
 {
-    struct handoffs *handoffs = context_sharding(core)->handoffs;
+    struct handoffs *handoffs = core->sharding->handoffs;
     if (handoffs == NULL) return;
     LIST_EACH(struct handoff, handoff, &handoffs->active, all) destroy(handoff);
     LIST_EACH(struct handoff, handoff, &handoffs->ending, all) destroy(handoff);
     mem_free(handoffs);
-    context_sharding(core)->handoffs = NULL;
+    core->sharding->handoffs = NULL;
 }

@@ -10,7 +10,7 @@
 #define KV_ROUTER_HANDOFF_H
 
 #include "node/session/session.h"
-#include "node/shard/traits.h"
+#include "node/session/traits.h"
 
 #define HANDOFF_MARK 'H' /* No reply starts with it. */
 

@@ -1,6 +1,6 @@
 #include "node/router/merge.h"
 
-#include "node/router/reply_scan.h"
+#include "node/util/reply_scan.h"
 #include "storage/base/hash.h"
 #include "storage/index/hashdir.h"
 

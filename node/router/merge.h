@@ -9,7 +9,7 @@
 #define KV_ROUTER_MERGE_H
 
 #include "node/router/coverage.h"
-#include "node/shard/traits.h"
+#include "node/session/traits.h"
 
 /* Zero-initialized, apart from the first three fields. */
 struct merge {

@@ -1,11 +1,12 @@
 #include "node/router/routed.h"
 
 #include "node/clients/push.h"
+#include "node/clients/query.h"
 #include "node/clients/tracking.h"
-#include "node/commands/server/cmd_face.h"
 #include "node/commands/subcommand.h"
 #include "node/global/global.h"
 #include "node/router/merge.h"
+#include "node/session/session.h"
 #include "node/session/sessions.h"
 #include "node/session/traceparent.h"
 #include "node/shard/ownership.h"
@@ -13,8 +14,6 @@
 #include "node/users/login.h"
 #include "node/util/context.h"
 #include "storage/base/hash.h"
-#include "node/clients/query.h"
-#include "node/session/session.h"
 
 #define MESSAGE_NAME "\r\nROUTER"
 #define GATHER_NAME "\r\nGATHER"
@@ -63,7 +62,7 @@ static void read_tracking(struct core *core, struct session *session, struct rea
 {
     struct tracker *tracker = tracking_start(core, session);
     tracker->flags = reader_u8(state);
-    if (context_shard(core)->id == 0) { /* The client's own session gets these broadcasts. */
+    if (core->shard->id == 0) { /* The client's own session gets these broadcasts. */
         tracker->flags &= ~(uint32_t)TRACKING_BCAST;
         return;
     }
@@ -91,22 +90,23 @@ static void read_state(struct core *core, struct session *session, struct reader
         name.size > CLIENT_TEXT_SIZE_MAX)
         state->bad = true;
     if (state->bad) return;
-    cmd_client_set_text(&session->name, name);
+    session_set_text(&session->name, name);
     session->is_readonly = (flags & READONLY) != 0;
     session->redirects = (flags & REDIRECTS) != 0;
     session->no_evict = (flags & NO_EVICT) != 0;
     session->no_touch = (flags & NO_TOUCH) != 0;
     session->client.is_worker = session->client.may_be_worker = (flags & WORKER) != 0;
     session->client.is_routed = true;
-    session->login->is_told = false;
+    session->login->is_sent = false;
     if (state->at != state->end) read_tracking(core, session, state);
 }
 
 bool routed_is_message(const struct session *session, const struct call *call)
 {
     /* After its first request, a pipe may carry a client's bytes. */
-    return session->is_upstream && (session->client.is_routed || session->command_count == 0) &&
-           call->count == 2 && slice_equal(call->args[0], slice_text(MESSAGE_NAME));
+    return session_is_upstream(session) &&
+           (session->client.is_routed || session->command_count == 0) && call->count == 2 &&
+           slice_equal(call->args[0], slice_text(MESSAGE_NAME));
 }
 
 static void reply_slots(struct shard *shard, struct session *session)
@@ -140,7 +140,7 @@ void routed_receive(struct core *core, struct session *session, struct slice mes
         resp_put_simple(&session->out, "OK");
         session_add_wait(session, (struct session_wait){0});
         break;
-    case ROUTED_SLOTS: reply_slots(context_shard(core), session); break;
+    case ROUTED_SLOTS: reply_slots(core->shard, session); break;
     default: reader.bad = true; break;
     }
     if (!reader.bad) return;
@@ -161,7 +161,7 @@ void routed_return(struct session *session, enum routed_reason reason)
     } else {
         buf_printf(&session->out, "-" OWNERSHIP_WRONG_SHARD " %u\r\n", hint);
     }
-    session->moved = true;
+    session->proxy.moved = true;
     session_add_wait(session, (struct session_wait){.moved = session_is_proxy(session)});
 }
 
@@ -183,7 +183,7 @@ NOINLINE const char *routed_refusal(struct core *core, const struct session *ses
     if ((command->flags & CMD_LOCAL) != 0) {
         *closes = changes_user(call);
         is_refused = *closes || call_has(call, SUBCOMMAND_CORE_0);
-    } else if (context_shard(core)->id != 0) {
+    } else if (core->shard->id != 0) {
         is_refused = routed_is_pipe(session)
                          ? global_contains_change(command, call->args, call->count)
                          : global_is_change(command, call->args, call->count);
@@ -205,25 +205,26 @@ void routed_put_gather(struct slice slots, const struct call *call, struct buf *
 
 bool routed_is_gather(const struct session *session)
 {
-    return (session->is_upstream || session_is_proxy(session)) &&
+    return (session_is_upstream(session) || session_is_proxy(session)) &&
            session->parser.arg_count > ROUTED_WRAP_COUNT &&
            slice_equal(session->parser.args[0], slice_text(GATHER_NAME));
 }
 
 bool routed_is_pipe(const struct session *session)
 {
-    return session->is_upstream && !session->client.is_routed;
+    return session_is_upstream(session) && !session->client.is_routed;
 }
 
 enum routed_step routed_admit(struct core *core, struct session *session,
                               const struct command *command)
 {
-    struct shard *shard = context_shard(core);
+    struct shard *shard = core->shard;
     struct slot_range range;
     session->head.slots.is_partial = routed_is_gather(session) || routed_is_pipe(session);
     if (session->forward_count > 0 || query_has_begun(session)) return ROUTED_RUNS;
     if (!routed_is_gather(session)) {
-        if (shard->id == 0 && !session->is_upstream && !merge_is_flush(merge_kind_of(command)) &&
+        if (shard->id == 0 && !session_is_upstream(session) &&
+            !merge_is_flush(merge_kind_of(command)) &&
             !ownership_is_whole(shard, session->database)) {
             session->head.is_wrong_shard = true;
             session->head.shard_hint = SHARD_NONE;
@@ -248,8 +249,8 @@ void routed_prove(struct core *core, struct session *session, uint64_t begin)
     const uint64_t offset = begin - session->out_base;
     struct buf slots = {0};
     struct buf proof = {0};
-    if (size == 0 || session->moved || session->out.data[offset] == RESP_ERROR) return;
-    coverage_encode(ownership_get(context_shard(core), session->database)->slots, session->database,
+    if (size == 0 || session->proxy.moved || session->out.data[offset] == RESP_ERROR) return;
+    coverage_encode(ownership_get(core->shard, session->database)->slots, session->database,
                     &slots);
     resp_put_array(&proof, 2);
     resp_put_bulk(&proof, buf_slice(&slots));

@@ -45,17 +45,18 @@ static COLD struct router *create(struct core *core)
     router->core = core;
     router->map_version = UINT64_MAX;
     list_init(&router->clients);
-    LIST_EACH(struct session, session, context_sessions(core), all) {
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
         /* The next tick subscribes them to the new shards. */
-        if (!session->is_upstream && is_broadcast(session)) (void)router_client_of(router, session);
+        if (!session_is_upstream(session) && is_broadcast(session))
+            (void)router_client_of(router, session);
     }
     return router;
 }
 
 struct router *router_of(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
-    if (sharding->map == NULL || context_shard(core)->id != 0) return NULL;
+    struct sharding *sharding = core->sharding;
+    if (sharding->map == NULL || core->shard->id != 0) return NULL;
     if (sharding->router == NULL) sharding->router = create(core);
     if (sharding->router->map_version != sharding->map->version)
         router_table_load(sharding->router, sharding->map);
@@ -119,18 +120,18 @@ void router_drop(struct session *session)
 
 void router_close(struct core *core)
 {
-    struct router *router = context_sharding(core)->router;
+    struct router *router = core->sharding->router;
     if (router == NULL) return;
     LIST_EACH(struct router_client, client, &router->clients, all) router_drop(client->session);
     router_scripts_close(router);
     buf_close(&router->scratch);
     mem_free(router);
-    context_sharding(core)->router = NULL;
+    core->sharding->router = NULL;
 }
 
 bool router_is_idle(const struct core *core)
 {
-    const struct router *router = context_sharding(core)->router;
+    const struct router *router = core->sharding->router;
     if (router == NULL) return true;
     LIST_EACH(const struct router_client, client, &router->clients, all) {
         if (client->route.pending_count > 0) return false;
@@ -188,7 +189,7 @@ bool router_cancel(struct session *session, enum blocking_cancel how)
     if (client->route.wait != ROUTE_POPS || client->cancel != BLOCKING_NOT_CANCELLED) return false;
     client->cancel = how;
     sessions_mark_ready(client->router->core, session);
-    context_wake(client->router->core);
+    client->router->core->more = true;
     return true;
 }
 
@@ -201,7 +202,7 @@ void router_drain(struct session *session)
     if (client->route.wait == ROUTE_LOCKS || client->route.wait == ROUTE_REPLICATES)
         router_disconnect(client);
     if (session_end(session) != end) sessions_mark_dirty(client->router->core, session);
-    if (!list_empty(&session->dirty)) context_wake(client->router->core);
+    if (!list_empty(&session->dirty)) client->router->core->more = true;
 }
 
 /* Registrations must not outlive the tracker for which they were made. */
@@ -271,7 +272,7 @@ static void tick_client(struct router_client *client, uint64_t now_ms)
 uint64_t router_turn(struct core *core)
 {
     struct router *router = router_of(core);
-    const uint64_t now_ms = context_now_ms(core);
+    const uint64_t now_ms = core->now_ms;
     if (router == NULL) return UINT64_MAX;
     if (router->scripts != NULL) router_scripts_turn(router);
     if (now_ms >= router->tick_ms) {

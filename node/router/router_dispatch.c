@@ -8,7 +8,6 @@
 #include "node/clients/tracking.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
-#include "node/core.h"
 #include "node/router/router_split.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
@@ -35,7 +34,7 @@ static COLD enum router_result reject(struct session *session, const char *text)
 /* Nodes learn of a handover at different times, and would redirect a client to each other. */
 static bool is_migrating(const struct router *router, struct target target)
 {
-    const struct shard_map *map = context_sharding(router->core)->map;
+    const struct shard_map *map = router->core->sharding->map;
     const struct slot_range range = map->migration.range;
     if (map->owners[target.database][target.slot] != router->owners[target.database][target.slot])
         return true;
@@ -46,7 +45,7 @@ static bool is_migrating(const struct router *router, struct target target)
 static bool is_led_here(const struct router *router, struct target target)
 {
     const uint8_t shard = router->owners[target.database][target.slot];
-    return shard_status_leader(router->core, shard) == context_sharding(router->core)->node_id;
+    return shard_status_leader(router->core, shard) == router->core->sharding->node_id;
 }
 
 /* Returns ROUTER_DIRECT if this node serves the command. */
@@ -70,7 +69,7 @@ static NOINLINE enum router_result redirect(struct router *router, struct sessio
     if (is_read && session->is_readonly && !txn_is_open(session)) return ROUTER_DIRECT;
     if ((flags & CMD_HERE) != 0 && !txn_is_open(session) && router_replica(router, shard) == self)
         return ROUTER_DIRECT;
-    const struct peer *peer = peers_find(context_peers(core), leader);
+    const struct peer *peer = peers_find(core->peers, leader);
     if (peer == NULL || !peer->is_connected || session->head.query != NULL ||
         !advertise_find(core, advertise_of(session, true), &peer->identity, &address))
         return ROUTER_DIRECT;
@@ -103,7 +102,7 @@ static bool prefers_direct(const struct router *router, const struct session *se
         tracking_of(session) != NULL)
         return true;
     if (session_is_routing(session)) return false;
-    return session->face == CORE_FACE_CLUSTER || session_input(session) == call->request.size ||
+    return session->mode == CLIENT_MODE_CLUSTER || session_input(session) == call->request.size ||
            router->shards_of[session->database] == ROUTER_BIT(0);
 }
 
@@ -185,7 +184,7 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
         router_note_local(core, session, call, session_end(session));
     const struct target target = target_of(session, call);
     if (!head->is_wrong_shard) {
-        if (session->face == CORE_FACE_CLUSTER && target.kind == TARGET_KEY && !is_home &&
+        if (session->mode == CLIENT_MODE_CLUSTER && target.kind == TARGET_KEY && !is_home &&
             !is_led_here(router, target)) {
             const enum router_result result = redirect(router, session, call, target);
             if (result != ROUTER_DIRECT) return result;
@@ -205,7 +204,7 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
 
 bool router_takes_large(struct core *core, const struct session *session)
 {
-    const struct router *router = session->is_upstream ? NULL : router_of(core);
+    const struct router *router = session_is_upstream(session) ? NULL : router_of(core);
     if (router == NULL) return false;
     if (router_pin_is_set(session)) return true;
     const struct target target = target_of_large(session);

@@ -102,7 +102,7 @@ static enum split_step retry(struct fanin *feed, uint64_t shard)
     struct router_backoff *backoff = &feed->subfeeds[shard].backoff;
     suspend(feed, ROUTER_BIT(shard));
     if (!router_backoff(feed->client, backoff))
-        backoff->retry_ms = context_now_ms(feed->client->router->core) + PROGRESS_MS;
+        backoff->retry_ms = feed->client->router->core->now_ms + PROGRESS_MS;
     return SPLIT_CONTINUES;
 }
 
@@ -147,7 +147,7 @@ enum split_step router_fanin_start(struct router_client *client)
     resp_put_array(&split->reply, 2);
     resp_put_int(&split->reply, (int64_t)feed->id);
     token_put(&feed->token, &split->reply);
-    feed->sent_ms = context_now_ms(client->router->core);
+    feed->sent_ms = client->router->core->now_ms;
     router_feed_adopt_fanin(client, feed, feed->id);
     split->feed = NULL;
     return SPLIT_DONE;
@@ -173,7 +173,7 @@ static void send_message(struct fanin *feed, struct slice before, struct slice a
     token_put(&feed->token, out);
     buf_append(out, after.data, after.size);
     push_end(core, push);
-    feed->sent_ms = context_now_ms(core);
+    feed->sent_ms = core->now_ms;
 }
 
 static enum split_step close_compacted(struct fanin *feed)
@@ -193,7 +193,7 @@ static enum split_step close_compacted(struct fanin *feed)
 static bool is_progress_due(const struct fanin *feed)
 {
     return feed->progress_ms != 0 && (feed->token.shards & ~(feed->running | feed->stopped)) == 0 &&
-           context_now_ms(feed->client->router->core) - feed->sent_ms >= feed->progress_ms;
+           feed->client->router->core->now_ms - feed->sent_ms >= feed->progress_ms;
 }
 
 /* ---- migrations ------------------------------------------------------------------------------- */
@@ -235,7 +235,7 @@ static enum split_step stop_at(struct fanin *feed, uint64_t shard, uint64_t revi
 /* Starts the search in the target of the earliest migration, if the token does not have that shard. */
 static enum split_step plan_search(struct fanin *feed)
 {
-    const struct shard_map *map = context_sharding(feed->client->router->core)->map;
+    const struct shard_map *map = feed->client->router->core->sharding->map;
     const struct migration_record *first = NULL;
     struct token *token = &feed->token;
     ROUTER_EACH(shard, feed->stopped) {

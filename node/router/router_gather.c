@@ -2,7 +2,6 @@
  * (merge.h). */
 #include "node/bus/topology.h"
 #include "node/cluster/forward.h"
-#include "node/core.h"
 #include "node/router/router_inner.h"
 #include "node/session/sessions.h"
 #include "node/shard/shard.h"
@@ -24,10 +23,10 @@ struct router_gather {
 static bool is_partial(const struct router *router, const struct session *session,
                        enum merge_kind kind)
 {
-    if (session->face != CORE_FACE_CLUSTER || kind > MERGE_FLUSHDB || kind == MERGE_RANDOMKEY)
+    if (session->mode != CLIENT_MODE_CLUSTER || kind > MERGE_FLUSHDB || kind == MERGE_RANDOMKEY)
         return false;
     /* For the other commands, covering a slot twice is safer than missing it. */
-    return context_sharding(router->core)->map->is_split[session->database] ||
+    return router->core->sharding->map->is_split[session->database] ||
            (kind == MERGE_DBSIZE && router_stale_missed_merge(router, session));
 }
 
@@ -128,7 +127,7 @@ void router_gather_begin(struct router_client *client, const struct call *call,
                          enum merge_kind kind)
 {
     struct core *core = client->router->core;
-    struct shard *shard = context_shard(core);
+    struct shard *shard = core->shard;
     struct router_gather *gather = mem_zero(sizeof *gather);
     gather->merge.kind = kind;
     gather->merge.database = client->session->database;
@@ -145,7 +144,7 @@ void router_gather_begin(struct router_client *client, const struct call *call,
     client->session->indexed_size = 0;
     if (kind == MERGE_WAIT || kind == MERGE_WAITAOF) client->route.wait = ROUTE_REPLICATES;
     sessions_mark_ready(core, client->session);
-    context_wake(core);
+    core->more = true;
 }
 
 NOINLINE void router_gather_end(struct router_client *client)
@@ -195,7 +194,7 @@ static bool receive(struct router_client *client)
             fail(merge, forward_answer(SESSION_UNCERTAIN));
     }
     return merge->kind != MERGE_KEYS ||
-           size + merge->keys.size <= shard_reply_limit(context_shard(client->router->core));
+           size + merge->keys.size <= shard_reply_limit(client->router->core->shard);
 }
 
 static bool is_complete(const struct router_gather *gather)

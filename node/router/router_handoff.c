@@ -2,13 +2,14 @@
 
 #include "node/bus/shard_status.h"
 #include "node/commands/command.h"
-#include "node/net.h"
 #include "node/router/handoff.h"
 #include "node/router/router_inner.h"
 #include "node/session/sessions.h"
 #include "node/setup/config.h"
+#include "node/shard/session_head.h"
 #include "node/util/context.h"
 #include "node/util/counters.h"
+#include "node/util/net.h"
 #include "node/util/sharding.h"
 
 #define INPUT_SIZE_MAX MIB
@@ -28,8 +29,9 @@ static bool is_possible(const struct router_client *client)
     const struct core *core = client->router->core;
     const struct session *session = client->session;
     const struct router_upstream *upstream = client->upstreams[client->handoff.shard];
-    if (!is_eligible(session) || !context_sharding(core)->may_hand_off) return false;
-    if (session->clogged || session->head.is_wrong_shard || session_input(session) > INPUT_SIZE_MAX)
+    if (!is_eligible(session) || !core->sharding->may_hand_off) return false;
+    if (session->write_blocked || session->head.is_wrong_shard ||
+        session_input(session) > INPUT_SIZE_MAX)
         return false;
     if (client->is_state_stale || client->database != session->database) return false;
     return upstream != NULL && upstream->to.node == bus_self(core).node &&
@@ -42,8 +44,7 @@ static void restart_run(struct router_client *client)
 {
     struct router_handoff *handoff = &client->handoff;
     const uint64_t count = client->session->command_count;
-    if (count - handoff->run_last >=
-        PAYOFF_FACTOR * context_config(client->router->core)->handoff_count) {
+    if (count - handoff->run_last >= PAYOFF_FACTOR * client->router->core->config->handoff_count) {
         handoff->backoff = 0;
     } else if (handoff->backoff < BACKOFF_MAX) {
         handoff->backoff++;
@@ -56,7 +57,7 @@ static NOINLINE bool offer(struct router_client *client)
     struct core *core = client->router->core;
     struct session *session = client->session;
     struct router_handoff *handoff = &client->handoff;
-    const struct net *net = context_net(core);
+    const struct net *net = core->net;
     const struct slice input = session_input_bytes(session);
     uint64_t ticket = 0;
     if (!is_possible(client)) {
@@ -86,7 +87,7 @@ bool router_handoff_takes(struct router_client *client, const struct call *call,
     if (shard != handoff->shard || count - handoff->run_last > 1) handoff->run_begin = count;
     handoff->run_last = count;
     handoff->shard = shard;
-    const uint64_t count_min = context_config(client->router->core)->handoff_count;
+    const uint64_t count_min = client->router->core->config->handoff_count;
     return count_min != 0 && count - handoff->run_begin >= count_min << handoff->backoff &&
            offer(client);
 }
@@ -96,7 +97,7 @@ bool router_handoff_takes(struct router_client *client, const struct call *call,
 /* Not through the channels, whose flow control could let a later command of the client overtake the message. */
 void router_recall(struct core *core)
 {
-    struct router *router = context_sharding(core)->router;
+    struct router *router = core->sharding->router;
     if (router == NULL) return;
     ROUTER_EACH(shard, router->handoff_shards) {
         const struct bus_address to = {.node = bus_self(core).node, .shard = (uint8_t)shard};
@@ -113,7 +114,7 @@ void router_handoff_tick(struct router_client *client)
 
 static void reclaim_socket(struct router_client *client)
 {
-    const struct net *net = context_net(client->router->core);
+    const struct net *net = client->router->core->net;
     net->client_reclaim(net->context, client->session->connection);
 }
 
@@ -127,7 +128,7 @@ static void finish(struct router_client *client)
 
 static void apply_report(struct router_client *client, const struct handoff_report *report)
 {
-    struct core_stats *stats = context_stats(client->router->core);
+    struct core_stats *stats = &client->router->core->stats;
     struct session *session = client->session;
     struct router_handoff *handoff = &client->handoff;
     if (handoff->state == HANDOFF_OFFERED) {
@@ -145,7 +146,7 @@ static void apply_report(struct router_client *client, const struct handoff_repo
     session->command_count += report->command_count;
     if (report->command_count > 0) session->last_command = command_at(report->command)->name;
     if (report->command_count + report->received_size > 0)
-        session->active_ms = context_now_ms(client->router->core);
+        session->active_ms = client->router->core->now_ms;
 }
 
 /* Moves up to *@left bytes from @channel to @to. */

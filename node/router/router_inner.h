@@ -3,7 +3,6 @@
 #define KV_ROUTER_ROUTER_INNER_H
 
 #include "node/bus/channel.h"
-#include "node/router/reply_scan.h"
 #include "node/router/routed.h"
 #include "node/router/router.h"
 #include "node/router/router_handoff.h"
@@ -11,6 +10,7 @@
 #include "node/router/router_scripts.h"
 #include "node/router/router_stale.h"
 #include "node/router/target.h"
+#include "node/util/reply_scan.h"
 
 #define ROUTER_DOWN_TEXT                                                                           \
     "CLUSTERDOWN the shard is not available: the command was not executed, try again later"

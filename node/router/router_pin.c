@@ -4,11 +4,11 @@
 #include <stdio.h>
 
 #include "node/cluster/readindex.h"
-#include "node/commands/server/cmd_quota.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
 #include "node/global/global.h"
 #include "node/router/router_split.h"
+#include "node/shard/budget.h"
 #include "node/shard/eval.h"
 #include "node/shard/ownership.h"
 #include "node/util/context.h"
@@ -56,14 +56,14 @@ void router_pin_command(struct eval *eval)
     struct router *router = router_of(eval->core);
     int64_t shard = 0;
     if (!eval_int(eval, 1, &shard)) return;
-    if (router_pin_is_set(session) || session->is_upstream || session_is_proxy(session) ||
+    if (router_pin_is_set(session) || session_is_upstream(session) || session_is_proxy(session) ||
         session->push != NULL || session->mute != SESSION_REPLIES) {
         eval_error(eval, "ERR KV.ROUTE requires a connection that is not routed yet, and uses "
                          "neither push messages nor CLIENT REPLY");
     } else if (router == NULL && shard == 0) {
         eval_ok(eval);
     } else if (router == NULL || (uint64_t)shard >= SHARDS_MAX ||
-               context_sharding(eval->core)->map->shards[shard].state == SHARD_ABSENT) {
+               eval->core->sharding->map->shards[shard].state == SHARD_ABSENT) {
         /* This node may not have applied the shard's creation yet. */
         eval->is_later = readindex_ready(eval->core, &session->head.read) == READINDEX_WAITS;
         if (eval->is_later) return;
@@ -94,7 +94,7 @@ static bool changes_users_or_budgets(const struct call *call)
     if (call_has(call, SUBCOMMAND_SETS_OPTIONS)) {
         for (uint32_t at = 2; at < call->count; at += 2) {
             const struct slice name = call->args[at];
-            if (cmd_quota_is_option(name) || slice_equal_fold(name, "requirepass")) return true;
+            if (budget_is_option(name) || slice_equal_fold(name, "requirepass")) return true;
         }
     }
     return call->command->routing == ROUTING_GLOBAL || call_has(call, SUBCOMMAND_CHANGES_USERS);

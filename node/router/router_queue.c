@@ -3,10 +3,11 @@
 #include "node/clients/tracking.h"
 #include "node/cluster/forward.h"
 #include "node/cluster/relay.h"
-#include "node/commands/cmd_txn.h"
+#include "node/commands/cmd_parts.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/txn.h"
 #include "node/router/router_inner.h"
+#include "node/router/txn_large.h"
 #include "node/session/sessions.h"
 #include "node/shard/kvlock.h"
 #include "node/util/context.h"
@@ -107,7 +108,7 @@ static uint64_t lock_timeout_ms(const struct call *call)
 static NOINLINE void send_blocking(struct router_client *client, struct channel *channel,
                                    struct slice bytes)
 {
-    const uint64_t waited_ms = context_now_ms(client->router->core) - client->route.since_ms;
+    const uint64_t waited_ms = client->router->core->now_ms - client->route.since_ms;
     if ((waited_ms == 0 && client->marks.size == 0) || client->route.wait == ROUTE_REPLICATES) {
         channel_write(channel, bytes);
         return;
@@ -168,7 +169,7 @@ static NOINLINE void begin_wait(struct router_client *client, const struct call 
 {
     const struct head *head = &client->session->head;
     client->route.wait = wait;
-    client->route.since_ms = context_now_ms(client->router->core);
+    client->route.since_ms = client->router->core->now_ms;
     if (wait == ROUTE_LOCKS && head->lock != NULL)
         client->route.since_ms = head->lock->until_ms - lock_timeout_ms(call);
     if (head->blocked == NULL) return;
@@ -248,7 +249,7 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
     if (session->head.is_wrong_shard) router_retry_elsewhere(client, 0, session->head.shard_hint);
     if (upstream == NULL || session->is_eof) {
         sessions_mark_ready(router->core, session);
-        context_wake(router->core);
+        router->core->more = true;
     }
     return true;
 }
@@ -274,7 +275,7 @@ COLD void router_queue_fail(struct router_client *client, const char *error)
     struct session *session = client->session;
     struct core *core = client->router->core;
     const struct router_request *request = router_request_at(client, 0);
-    if (request->answer == SESSION_UNCERTAIN) context_stats(core)->uncertain_total++;
+    if (request->answer == SESSION_UNCERTAIN) core->stats.uncertain_total++;
     if (session->client.is_worker && request->answer <= SESSION_TRY_AGAIN) {
         router_disconnect(client);
         return;

@@ -22,8 +22,8 @@ NOINLINE bool router_backoff(struct router_client *client, struct router_backoff
 {
     const struct core *core = client->router->core;
     const struct session *session = client->session;
-    const uint64_t now_ms = context_now_ms(core);
-    uint64_t park_ms = context_config(core)->park_ms;
+    const uint64_t now_ms = core->now_ms;
+    uint64_t park_ms = core->config->park_ms;
     if (session->client.is_worker && !session->is_eof) park_ms *= WORKERS_PARK_FACTOR;
     note_failure(backoff, now_ms);
     const uint64_t waited_ms = now_ms - backoff->first_ms;
@@ -35,8 +35,8 @@ NOINLINE bool router_backoff(struct router_client *client, struct router_backoff
 bool router_backoff_is_over(struct router_client *client, const struct router_backoff *backoff)
 {
     struct core *core = client->router->core;
-    struct sharding *sharding = context_sharding(core);
-    if (context_now_ms(core) >= backoff->retry_ms) return true;
+    struct sharding *sharding = core->sharding;
+    if (core->now_ms >= backoff->retry_ms) return true;
     sessions_mark_ready(core, client->session);
     if (backoff->retry_ms < sharding->deadline_ms) sharding->deadline_ms = backoff->retry_ms;
     return false;
@@ -73,7 +73,7 @@ static bool covers(struct slot_range range, const struct router_request *request
 /* Determines the slots that have moved along with that of @request, and where they may be. */
 static void survey(struct router_client *client, const struct router_request *request)
 {
-    const struct shard_map *map = context_sharding(client->router->core)->map;
+    const struct shard_map *map = client->router->core->sharding->map;
     const struct shard_migration *migration = &map->migration;
     struct router_detour *detour = &client->detour;
     /* A blocked command may go through many handovers, which are not one outage. */

@@ -5,10 +5,10 @@
 #include "node/bus/rpc.h"
 #include "node/bus/shard_status.h"
 #include "node/router/router_inner.h"
-#include "node/scripting/cmd_script.h"
-#include "node/scripting/eval_script.h"
 #include "node/scripting/scripts.h"
 #include "node/shard/shard.h"
+#include "node/transactions/cmd_script.h"
+#include "node/transactions/eval_script.h"
 #include "node/util/context.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
@@ -40,7 +40,7 @@ void router_scripts_add(struct eval *eval)
     const struct slice text = eval->args[1];
     if (!cmd_script_text_fits(eval, text.size)) return;
     sha1_text(text, sha);
-    eval->shard->budget.work_left = BUDGET_TRANSACTION_UNITS;
+    eval->shard->work.work_left = WORK_TRANSACTION_UNITS;
     if (!eval_script_load(eval, sha, text, NULL)) return;
     if (scripts_find(eval, sha).exists || scripts_add(eval, SCRIPTS_SEEN, sha, text)) {
         eval_ok(eval);
@@ -66,14 +66,14 @@ static bool is_stored(const struct router_client *client, const struct call *cal
                       struct shared_script *script)
 {
     struct core *core = client->router->core;
-    struct eval eval = eval_begin(context_shard(core), client->session, call->command, call->args,
+    struct eval eval = eval_begin(core->shard, client->session, call->command, call->args,
                                   call->count);
     eval.is_local = true;
     if (scripts_find(&eval, script->sha).exists || cmd_script_lock_is_known(script->sha)) {
         script->was_stored = true;
         return true;
     }
-    return !script->was_stored && context_now_ms(core) - script->sent_ms < RETRY_MS;
+    return !script->was_stored && core->now_ms - script->sent_ms < RETRY_MS;
 }
 
 static void distribute(struct router *router, struct shared_script *script, struct slice text)
@@ -82,7 +82,7 @@ static void distribute(struct router *router, struct shared_script *script, stru
     const struct slice args[] = {slice_text(ADD_NAME), text};
     sha1_text(text, script->sha);
     script->ticket = ++scripts->sent_ticket;
-    script->sent_ms = context_now_ms(router->core);
+    script->sent_ms = router->core->now_ms;
     ROUTER_EACH(shard, cmd_script_lock_is_known(script->sha) ? 0 : router->shards) {
         const struct bus_address to = {.node = router_replica(router, shard),
                                        .shard = (uint8_t)shard};
@@ -124,7 +124,7 @@ void router_scripts_turn(struct router *router)
     struct router_scripts *scripts = router->scripts;
     struct slice reply;
     uint32_t pending_max = 0;
-    const uint64_t park_ms = context_config(router->core)->park_ms;
+    const uint64_t park_ms = router->core->config->park_ms;
     const uint64_t timeout_ms = park_ms > TIMEOUT_MS_MIN ? park_ms : TIMEOUT_MS_MIN;
     ROUTER_EACH(shard, scripts->pending) {
         struct rpc *rpc = &scripts->rpcs[shard];

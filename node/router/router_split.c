@@ -3,11 +3,12 @@
 #include <stdio.h>
 
 #include "node/cluster/forward.h"
+#include "node/commands/command.h"
 #include "node/session/sessions.h"
 #include "node/setup/config.h"
 #include "node/shard/eval.h"
 #include "node/shard/ownership_record.h"
-#include "node/twopc/twopc.h"
+#include "node/transactions/twopc.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 #include "storage/base/mem.h"
@@ -19,7 +20,7 @@
 
 static const struct shard_map *map_of(const struct router *router)
 {
-    return context_sharding(router->core)->map;
+    return router->core->sharding->map;
 }
 
 /* ---- upstream sessions ------------------------------------------------------------------------ */
@@ -139,7 +140,7 @@ static enum split_step receive_snapshot(struct router_client *client)
     struct core *core = client->router->core;
     struct router_split *split = client->split;
     struct slice reply;
-    const uint64_t timeout_ms = context_config(core)->park_ms + SNAPSHOT_MARGIN_MS;
+    const uint64_t timeout_ms = core->config->park_ms + SNAPSHOT_MARGIN_MS;
     const struct router_upstream peer = {.to = split->snapshot.to};
     const enum rpc_result result = rpc_poll(core, &split->snapshot, timeout_ms, &reply);
     if (result == RPC_WAITING && !router_upstream_is_superseded(client, &peer)) {
@@ -292,7 +293,7 @@ NOINLINE enum router_result router_split_dispatch(struct router *router, struct 
     if (session_awaits_replies(session) || session->wait_count > 0) return ROUTER_LATER;
     struct router_client *client = router_client_of(router, session);
     struct router_split *split = mem_zero(sizeof *split);
-    struct eval eval = eval_begin(context_shard(router->core), session, call->command, call->args,
+    struct eval eval = eval_begin(router->core->shard, session, call->command, call->args,
                                   call->count);
     split->kind = kind;
     split->options.limit = UINT64_MAX;
@@ -305,7 +306,7 @@ NOINLINE enum router_result router_split_dispatch(struct router *router, struct 
     session->indexed_size = 0;
     if (parse(split, &eval, revision)) {
         sessions_mark_ready(router->core, session);
-        context_wake(router->core);
+        router->core->more = true;
     } else {
         session_add_wait(session, (struct session_wait){0});
         router_split_end(client);

@@ -1,7 +1,7 @@
 /* router_split.h - ranges and feeds of a split database, and all commands with a revision token (node/clients/token.h).
  *
- * A command without a token first gets one: a snapshot (node/twopc/twopc.h) provides the revisions, and each shard its
- * slots. The command is then sent with that token to each shard, on an upstream session of its own. */
+ * A command without a token first gets one: a snapshot (node/transactions/twopc.h) provides the revisions, and each
+ * shard its slots. The command is then sent with that token to each shard, on an upstream session of its own. */
 #ifndef KV_ROUTER_ROUTER_SPLIT_H
 #define KV_ROUTER_ROUTER_SPLIT_H
 

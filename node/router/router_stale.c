@@ -8,7 +8,6 @@
 #include "node/router/router_stale.h"
 
 #include "node/bus/shard_status.h"
-#include "node/core.h"
 #include "node/router/router_inner.h"
 #include "node/session/sessions.h"
 #include "node/util/context.h"
@@ -25,7 +24,7 @@ void router_stale_note_map(struct router *router, const struct shard_map *map)
 {
     struct router_changes *changes = &router->changes;
     struct router_member members[SHARD_MAP_NODES_MAX] = {{0}};
-    const uint64_t now_ms = context_now_ms(router->core);
+    const uint64_t now_ms = router->core->now_ms;
     const bool is_first = changes->members[0].node == 0;
     changes->grace_until_ms = now_ms + ROUTER_GRACE_MS;
     for (uint32_t i = 0; i < map->node_count; i++) {
@@ -51,19 +50,19 @@ void router_stale_note_leaders(struct router *router)
         const uint64_t leader = shard_status_leader(router->core, (uint32_t)shard);
         if (router->changes.leaders[shard] == leader) continue;
         router->changes.leaders[shard] = leader;
-        router->changes.grace_until_ms = context_now_ms(router->core) + ROUTER_GRACE_MS;
+        router->changes.grace_until_ms = router->core->now_ms + ROUTER_GRACE_MS;
     }
 }
 
 bool router_may_redirect(const struct core *core, const struct session *session, uint32_t shard,
                          uint64_t leader)
 {
-    const struct router *router = context_sharding(core)->router;
+    const struct router *router = core->sharding->router;
     if (router_pin_is_set(session)) return false;
-    if (router == NULL || session->face != CORE_FACE_CLUSTER) return true;
+    if (router == NULL || session->mode != CLIENT_MODE_CLUSTER) return true;
     const struct router_changes *changes = &router->changes;
     if (session->library == NULL)
-        return changes->leaders[shard] == leader && context_now_ms(core) >= changes->grace_until_ms;
+        return changes->leaders[shard] == leader && core->now_ms >= changes->grace_until_ms;
     if (strncmp(session->library, "Lettuce", strlen("Lettuce")) != 0) return true;
     const struct router_member *member = find_member(changes, leader);
     return member != NULL && member->joined_ms < session->opened_ms;
@@ -74,9 +73,10 @@ bool router_has_stale_clients(struct core *core)
     struct router *router = router_of(core);
     if (router == NULL) return false;
     router_stale_note_leaders(router);
-    if (context_now_ms(core) >= router->changes.grace_until_ms) return false;
-    LIST_EACH(const struct session, session, context_sessions(core), all) {
-        if (session->face == CORE_FACE_CLUSTER && !session->is_upstream && session->library == NULL)
+    if (core->now_ms >= router->changes.grace_until_ms) return false;
+    LIST_EACH(const struct session, session, &core->sessions->all, all) {
+        if (session->mode == CLIENT_MODE_CLUSTER && !session_is_upstream(session) &&
+            session->library == NULL)
             return true;
     }
     return false;

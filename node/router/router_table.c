@@ -44,14 +44,14 @@ COLD void router_table_learn(struct router *router, struct slot_range range, uin
     uint8_t *owners = &router->owners[range.database][range.first];
     if (*owners == shard) return;
     memset(owners, shard, range.last + 1u - range.first);
-    summarize(router, context_sharding(router->core)->map, range.database);
+    summarize(router, router->core->sharding->map, range.database);
     router->shards |= ROUTER_BIT(shard);
     router->version++;
 }
 
 bool router_is_home(const struct core *core, uint32_t database)
 {
-    const struct router *router = context_sharding(core)->router;
+    const struct router *router = core->sharding->router;
     return router == NULL || (router->home_databases >> database & 1) != 0;
 }
 
@@ -60,14 +60,14 @@ static NOINLINE uint64_t choose_replica(const struct router *router, uint32_t sh
 {
     const struct core *core = router->core;
     const struct router_replica *replica = &router->replicas[shard];
-    const struct shard_entry *entry = &context_sharding(core)->map->shards[shard];
+    const struct shard_entry *entry = &core->sharding->map->shards[shard];
     const uint64_t preferred[] = {bus_self(core).node, shard_status_leader(core, shard),
                                   replica->node};
     const uint32_t count = sizeof preferred / sizeof preferred[0];
     if (shard == 0) return preferred[0];
     for (uint32_t i = 0; i < count + entry->replica_count; i++) {
         const uint64_t node = i < count ? preferred[i] : entry->replicas[i - count];
-        if (node == replica->avoided && context_now_ms(core) < replica->avoided_until_ms) continue;
+        if (node == replica->avoided && core->now_ms < replica->avoided_until_ms) continue;
         if (node != 0 && shard_status_is_up(core, shard, node)) return node;
     }
     return shard_status_address(core, shard).node;
@@ -76,7 +76,7 @@ static NOINLINE uint64_t choose_replica(const struct router *router, uint32_t sh
 uint64_t router_replica(struct router *router, uint64_t shard)
 {
     struct router_replica *replica = &router->replicas[shard];
-    const uint64_t now_ms = context_now_ms(router->core);
+    const uint64_t now_ms = router->core->now_ms;
     if (replica->chosen_ms != now_ms) {
         replica->node = choose_replica(router, (uint32_t)shard);
         replica->chosen_ms = now_ms;
@@ -88,6 +88,6 @@ void router_avoid(struct router *router, struct bus_address address)
 {
     struct router_replica *replica = &router->replicas[address.shard];
     replica->avoided = address.node;
-    replica->avoided_until_ms = context_now_ms(router->core) + AVOID_MS;
+    replica->avoided_until_ms = router->core->now_ms + AVOID_MS;
     replica->chosen_ms = 0;
 }

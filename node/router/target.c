@@ -2,13 +2,14 @@
 
 #include "node/clients/query.h"
 #include "node/clients/token.h"
-#include "node/commands/cmd_txn.h"
+#include "node/commands/cmd_parts.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
-#include "node/core.h"
+#include "node/router/txn_large.h"
 #include "node/shard/eval.h"
+#include "node/util/context.h"
 
 #define ONCE_COMMAND_AT 3u
 
@@ -155,7 +156,7 @@ static NOINLINE struct target of_other(const struct session *session, const stru
     if (target_first_key(call, &key)) return of_key(TARGET_KEY, database, key);
     const enum merge_kind merge = call_has(call, SUBCOMMAND_KILLS) ? MERGE_KILL : command->merge;
     /* A flush is a transaction, except that Cluster clients send FLUSHDB to each master. */
-    if (merge == MERGE_FLUSHALL || (merge == MERGE_FLUSHDB && session->face != CORE_FACE_CLUSTER))
+    if (merge == MERGE_FLUSHALL || (merge == MERGE_FLUSHDB && session->mode != CLIENT_MODE_CLUSTER))
         return of_database(call, database);
     if (merge != MERGE_NONE)
         return (struct target){
@@ -163,7 +164,7 @@ static NOINLINE struct target of_other(const struct session *session, const stru
     if (command->query == QUERY_RANGE)
         return (struct target){.kind = TARGET_REVISION, .database = database};
     /* The router rejects this, because a leader on another node does not know the client mode. */
-    if (call->command->plan == PLAN_SWAPDB && session->face == CORE_FACE_CLUSTER)
+    if (call->command->plan == PLAN_SWAPDB && session->mode == CLIENT_MODE_CLUSTER)
         return (struct target){.kind = TARGET_NODE, .database = database};
     if (getkeys_moves(command) || call->command->plan == PLAN_SWAPDB)
         return of_database(call, database);

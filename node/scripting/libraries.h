@@ -1,4 +1,4 @@
-/* libraries.h - FUNCTION libraries, stored in reserved keys (storage/reserved.h).
+/* libraries.h - FUNCTION libraries, stored in reserved keys (storage/format/reserved.h).
  *
  *   libraries       for each library: SHA-1 of the code as text, u32 code size, u32 outline size,
  *                   outline (node/lua/script.h)

@@ -2,9 +2,10 @@
 
 #include <stdlib.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/forward.h"
 #include "node/shard/eval_reserved.h"
 #include "node/shard/view.h"
+#include "node/util/context.h"
 #include "storage/base/mem.h"
 #include "storage/base/sha1.h"
 
@@ -87,11 +88,11 @@ static struct queue peek_queue(const struct shard *shard, enum scripts_queue whi
 static bool read_ticket(const struct core *core, enum scripts_queue which,
                         const struct queue *queue, uint64_t number, struct ticket *ticket)
 {
-    const struct item item = peek(&core->shard, which, '#', slice_of(&number, sizeof number));
+    const struct item item = peek(core->shard, which, '#', slice_of(&number, sizeof number));
     if (!item.has_value || item.is_packed || item.value.size != TICKET_SIZE) return false;
     *ticket = (struct ticket){.number = number, .used_end = number + 1};
     memcpy(ticket->bytes, item.value.data, TICKET_SIZE);
-    const struct recency_entry *use = recency_find(&core->scripts.recency[which],
+    const struct recency_entry *use = recency_find(&core->scripts->recency[which],
                                                    (const char *)ticket->bytes);
     /* A use beyond the queue's end predates a SCRIPT FLUSH under another leader. */
     if (use != NULL && use->used_end > number && use->used_end <= queue->end) {
@@ -113,18 +114,18 @@ static int compare_tickets(const void *left, const void *right)
 static void report(struct core *core, struct recency_entry *use, const char *sha, bool is_new_use)
 {
     uint8_t body[REPORT_HEAD_SIZE + SHA1_TEXT_SIZE];
-    const uint64_t term = replica_term(core->shard.replica);
+    const uint64_t term = replica_term(core->shard->replica);
     if (!is_new_use && use->reported_term == term &&
         core->now_ms - use->reported_ms < REPORT_INTERVAL_MS)
         return;
-    struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));
+    struct peer *leader = peers_find(core->peers, replica_leader(core->shard->replica));
     if (leader == NULL || !leader->is_connected || leader->level < WIRE_LEVEL_TYPES ||
         peer_queued(leader) >= CORE_FORWARD_SHARE_SIZE)
         return;
     put_u16(body, REPORT_TAG);
     put_u32(body + 2, SHA1_TEXT_SIZE);
     memcpy(body + REPORT_HEAD_SIZE, sha, SHA1_TEXT_SIZE);
-    if (!peer_send(&core->peers, leader, WIRE_VITALS, slice_of(body, sizeof body))) return;
+    if (!peer_send(core->peers, leader, WIRE_VITALS, slice_of(body, sizeof body))) return;
     use->reported_term = term;
     use->reported_ms = core->now_ms;
 }
@@ -132,18 +133,18 @@ static void report(struct core *core, struct recency_entry *use, const char *sha
 void scripts_use(struct core *core, const char *sha)
 {
     enum scripts_queue which = SCRIPTS_LOADED;
-    while (!peek(&core->shard, which, ':', slice_of(sha, SHA1_TEXT_SIZE)).exists) {
+    while (!peek(core->shard, which, ':', slice_of(sha, SHA1_TEXT_SIZE)).exists) {
         if (++which == SCRIPTS_QUEUES) return;
     }
-    struct recency *recency = &core->scripts.recency[which];
+    struct recency *recency = &core->scripts->recency[which];
     struct recency_entry *use = recency_use(recency, sha);
-    const uint64_t end = peek_queue(&core->shard, which).end;
+    const uint64_t end = peek_queue(core->shard, which).end;
     const bool is_new_use = use->used_end != end;
     use->used_end = end;
     recency->is_changed |= is_new_use;
-    if (!core->shard.was_ready) {
+    if (!core->shard->was_ready) {
         report(core, use, sha, is_new_use);
-    } else if (is_new_use && core->now_ms >= core->scripts.sort_ms) {
+    } else if (is_new_use && core->now_ms >= core->scripts->sort_ms) {
         core->tick_ms = core->now_ms; /* Leadership may move before the next tick. */
     }
 }
@@ -154,7 +155,7 @@ bool scripts_handle_report(struct core *core, const struct wire_frame *frame)
     if (body.size != REPORT_HEAD_SIZE + SHA1_TEXT_SIZE || get_u16(body.data) != REPORT_TAG ||
         get_u32(body.data + 2) != SHA1_TEXT_SIZE)
         return false;
-    if (core->shard.store != NULL && core->shard.was_ready)
+    if (core->shard->store != NULL && core->shard->was_ready)
         scripts_use(core, (const char *)body.data + REPORT_HEAD_SIZE);
     return true;
 }
@@ -179,12 +180,12 @@ static void store_order(struct core *core, enum scripts_queue which, const struc
     struct key key;
     for (uint64_t number = queue->first; number < queue->end; number++) {
         const struct ticket *ticket = &tickets[number - queue->first];
-        struct recency_entry *use = recency_find(&core->scripts.recency[which],
+        struct recency_entry *use = recency_find(&core->scripts->recency[which],
                                                  (const char *)ticket->bytes);
         if (use != NULL) use->used_end = 0;
         if (use != NULL && number > ticket->number) use->saved_end = queue->end;
         if (number == ticket->number) continue;
-        shard_put_own(&core->shard, key_of(&key, which, '#', slice_of(&number, sizeof number)),
+        shard_put_own(core->shard, key_of(&key, which, '#', slice_of(&number, sizeof number)),
                       slice_of(ticket->bytes, TICKET_SIZE));
     }
     core->more = true;
@@ -192,7 +193,7 @@ static void store_order(struct core *core, enum scripts_queue which, const struc
 
 static void sort_queue(struct core *core, enum scripts_queue which)
 {
-    const struct queue queue = peek_queue(&core->shard, which);
+    const struct queue queue = peek_queue(core->shard, which);
     const uint64_t count = queue.end - queue.first;
     if (count < 2 || (count <= SCRIPTS_COUNT_MAX / 2 && queue.size <= SCRIPTS_SIZE_MAX / 2)) return;
     struct ticket *tickets = mem_alloc(count * sizeof *tickets);
@@ -201,7 +202,7 @@ static void sort_queue(struct core *core, enum scripts_queue which)
         read++;
     if (read == count) {
         qsort(tickets, count, sizeof *tickets, compare_tickets);
-        if (is_worth_storing(&core->scripts.recency[which], &queue, tickets))
+        if (is_worth_storing(&core->scripts->recency[which], &queue, tickets))
             store_order(core, which, &queue, tickets);
     }
     mem_free(tickets);
@@ -209,8 +210,8 @@ static void sort_queue(struct core *core, enum scripts_queue which)
 
 void scripts_tick(struct core *core)
 {
-    struct scripts *scripts = &core->scripts;
-    const struct shard *shard = &core->shard;
+    struct scripts *scripts = core->scripts;
+    const struct shard *shard = core->shard;
     if (core->now_ms < scripts->sort_ms) return;
     for (enum scripts_queue which = 0; which < SCRIPTS_QUEUES; which++) {
         if (!scripts->recency[which].is_changed) continue;
@@ -278,7 +279,7 @@ static void bring_victim_forward(struct eval *eval, enum scripts_queue which,
     struct ticket victim = first;
     /* Tickets from victim.used_end on were added after the victim's last use. */
     for (uint64_t number = queue->first + 1; number < victim.used_end; number++) {
-        budget_charge(&eval->shard->budget, number % BUDGET_TICKETS_PER_COMMAND == 0);
+        work_charge(&eval->shard->work, number % WORK_TICKETS_PER_COMMAND == 0);
         if (read_ticket(eval->core, which, queue, number, &next) &&
             compare_tickets(&next, &victim) < 0)
             victim = next;
@@ -305,7 +306,7 @@ bool scripts_add(struct eval *eval, enum scripts_queue which, const char *sha, s
         bring_victim_forward(eval, which, &queue);
         drop_first(eval, which, &queue);
     }
-    struct recency *recency = &eval->core->scripts.recency[which];
+    struct recency *recency = &eval->core->scripts->recency[which];
     recency->is_changed |= recency->count > 0;
     memcpy(ticket, sha, SHA1_TEXT_SIZE);
     put_u32(ticket + SHA1_TEXT_SIZE, (uint32_t)text.size);
@@ -333,10 +334,10 @@ void scripts_flush(struct eval *eval)
 {
     struct key key;
     if (eval->shard->is_sharded && eval->shard->id == 0) count_flush(eval);
-    scripts_close(&eval->core->scripts);
+    scripts_close(eval->core->scripts);
     for (enum scripts_queue which = 0; which < SCRIPTS_QUEUES; which++) {
         struct queue queue = read_queue(eval, which);
-        budget_charge(&eval->shard->budget, queue.end - queue.first);
+        work_charge(&eval->shard->work, queue.end - queue.first);
         while (queue.first < queue.end) drop_first(eval, which, &queue);
         drop(eval, key_of(&key, which, 0, (struct slice){0}));
     }

@@ -1,4 +1,4 @@
-/* scripts.h - the replicated script cache, indexed by SHA-1 and stored in reserved keys (storage/reserved.h).
+/* scripts.h - the replicated script cache, indexed by SHA-1 and stored in reserved keys (storage/format/reserved.h).
  *
  * Scripts from SCRIPT LOAD and from EVAL are kept in two queues. A full queue evicts its least recently used script,
  * so a client that keeps generating scripts never evicts a loaded one. Q is `loaded` or `seen`:

@@ -22,10 +22,10 @@ struct head_read {
 
 /* PUBLISH */
 struct head_publish {
-    uint64_t number; /* Number of the message being delivered to many clients; 0: none. */
-    bool is_told;    /* The message has been delivered. */
-    uint64_t count;  /* Number of clients that received the message. */
-    uint32_t next;   /* Messages of TXN_PUBLISH, or channels of (UN)SUBSCRIBE, already done. */
+    uint64_t number;   /* Number of the message being delivered to many clients; 0: none. */
+    bool is_delivered; /* The message has been delivered. */
+    uint64_t count;    /* Number of clients that received the message. */
+    uint32_t next;     /* Messages of TXN_PUBLISH, or channels of (UN)SUBSCRIBE, already done. */
 };
 
 /* The command waits for up-to-date users, or for the rate limit on password attempts. */
@@ -45,9 +45,9 @@ struct head_task {
     bool is_large;           /* The job also needs a delta. */
     bool needs_write_set;    /* The job needs a write set instead. */
     bool is_unsliced;        /* A script or transaction that cannot run as a job. */
-    bool is_oversized;       /* It cannot run inline either (node/commands/eval_job.h). */
+    bool is_oversized;       /* It cannot run inline either (node/transactions/eval_job.h). */
     bool is_heavy;           /* An unsliced script that is throttled. */
-    bool is_told;            /* The command has been reported in the log. */
+    bool is_logged;          /* The command has been reported in the log. */
     bool pauses_expiry;      /* The next job pauses expiry, after a conflict (job.h). */
     uint16_t held_databases; /* Bit mask of the databases that the next job locks from the start. */
     uint8_t fetches, restarts;

@@ -1,6 +1,9 @@
 #include "node/session/output_limit.h"
 
-#include "node/core_inner.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
+#include "node/setup/config.h"
+#include "node/util/context.h"
 
 /* until a command that waits for output space is admitted anyway */
 #define WAIT_TIMEOUT_MS 30000u
@@ -20,7 +23,7 @@ uint64_t output_limit_max(const struct core *core)
 
 uint64_t output_limit_all(const struct core *core)
 {
-    return core->output_limits.size + core->output_limits.messages;
+    return core->sessions->output_limits.size + core->sessions->output_limits.messages;
 }
 
 bool output_limit_is_half_full(const struct core *core)
@@ -30,17 +33,17 @@ bool output_limit_is_half_full(const struct core *core)
 
 void output_limit_set_room(struct core *core, struct unread *unread, uint64_t room)
 {
-    core->output_limits.reserved += room - unread->room;
+    core->sessions->output_limits.reserved += room - unread->room;
     unread->room = room;
-    if (room == OUTPUT_PAUSE_SIZE && core->output_limits.favoured == unread)
-        core->output_limits.favoured = NULL;
+    if (room == OUTPUT_PAUSE_SIZE && core->sessions->output_limits.favoured == unread)
+        core->sessions->output_limits.favoured = NULL;
 }
 
 static void unlink_client(struct core *core, struct unread *unread)
 {
     if (list_empty(&unread->all)) return;
     list_remove(&unread->all);
-    core->output_limits.count--;
+    core->sessions->output_limits.count--;
 }
 
 void output_limit_drop(struct core *core, struct session *session)
@@ -48,8 +51,8 @@ void output_limit_drop(struct core *core, struct session *session)
     struct unread *unread = &session->unread;
     unlink_client(core, unread);
     output_limit_set_room(core, unread, OUTPUT_PAUSE_SIZE);
-    core->output_limits.size -= unread->counted;
-    core->output_limits.admitted -= unread->admitted;
+    core->sessions->output_limits.size -= unread->counted;
+    core->sessions->output_limits.admitted -= unread->admitted;
     unread->counted = 0;
     unread->admitted = 0;
 }
@@ -59,14 +62,14 @@ void output_limit_count(struct core *core, struct session *session, uint64_t tak
     struct unread *unread = &session->unread;
     const uint64_t size = session_end(session) - session->sent + unread->beside;
     if (size == 0 && unread->counted == 0) return;
-    core->output_limits.size += size - unread->counted;
+    core->sessions->output_limits.size += size - unread->counted;
     unread->counted = size;
     if (size == 0 || taken > 0) unlink_client(core, unread);
     if (size == 0) {
         output_limit_set_room(core, unread, OUTPUT_PAUSE_SIZE);
     } else if (list_empty(&unread->all)) {
-        list_append(&core->output_limits.clients, &unread->all);
-        core->output_limits.count++;
+        list_append(&core->sessions->output_limits.clients, &unread->all);
+        core->sessions->output_limits.count++;
         unread->taken_ms = core->now_ms;
     }
 }
@@ -86,13 +89,14 @@ static uint64_t admission_limit(const struct core *core, const struct session *s
 bool output_limit_admits(struct core *core, struct session *session, uint64_t size)
 {
     struct unread *unread = &session->unread;
-    struct output_limits *output_limits = &core->output_limits;
+    struct output_limits *output_limits = &core->sessions->output_limits;
     const uint64_t room = admission_limit(core, session);
     /* For a proxy, the pending output of all clients of its origin node counts. */
     const struct peer *origin = session_is_proxy(session)
-                                    ? peers_find(&core->peers, session->origin_node)
+                                    ? peers_find(core->peers, session->proxy.origin_node)
                                     : NULL;
-    uint64_t *origin_size = origin != NULL ? &core->proxy_unread[origin - core->peers.list] : NULL;
+    uint64_t *origin_size = origin != NULL ? &core->proxies->unread[origin - core->peers->list]
+                                           : NULL;
     const uint64_t used = origin_size != NULL ? *origin_size
                                               : output_limits->size + output_limits->admitted;
     if (unread->admitted > 0) return true;
@@ -118,7 +122,7 @@ void output_limit_replied(struct core *core, struct session *session)
     unread->asked_ms = 0;
     if (unread->admitted == 0) return;
     if (!session_is_proxy(session)) {
-        core->output_limits.admitted -= unread->admitted;
+        core->sessions->output_limits.admitted -= unread->admitted;
         output_limit_count(core, session, 0);
     }
     unread->admitted = 0;

@@ -3,12 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/shard/blocking.h"
-#include "node/shard/distributed.h"
-#include "node/shard/fetch.h"
-#include "node/shard/job.h"
-#include "node/shard/kvlock.h"
-#include "node/shard/prepare.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -17,9 +11,11 @@
 #define LOST_TEXT                                                                                  \
     "CLUSTERDOWN leadership was lost before the command was executed, nothing happened"
 
-struct session *session_create(uint64_t id, void *connection, uint64_t now_ms)
+struct session *session_create(enum session_kind kind, uint64_t id, void *connection,
+                               uint64_t now_ms)
 {
     struct session *session = mem_zero(sizeof *session);
+    session->kind = (uint8_t)kind;
     session->id = id;
     session->connection = connection;
     session->protocol = 2;
@@ -32,62 +28,10 @@ struct session *session_create(uint64_t id, void *connection, uint64_t now_ms)
     list_init(&session->ready);
     list_init(&session->dirty);
     list_init(&session->waiting);
-    list_init(&session->hog);
+    list_init(&session->large_input);
     output_limit_init(&session->unread);
     resp_parser_init(&session->parser);
     return session;
-}
-
-static NOINLINE void release_head(struct head *head)
-{
-    if (head->task.job != NULL) job_drop(head->task.job);
-    if (head->task.restart != NULL) buf_close(&head->task.restart->contended);
-    mem_free(head->task.restart);
-    fetch_end(head->fetch);
-    prepare_end(head->prepare);
-    if (head->lock != NULL) kvlock_leave(head->lock);
-    if (head->blocked != NULL) blocking_end(head->blocked);
-}
-
-/* The first command is over. A query is ended by who runs it. */
-static void end_head(struct session *session)
-{
-    struct head *head = &session->head;
-    CHECK(head->query == NULL);
-    if (head->task.job != NULL || head->fetch != NULL || head->prepare != NULL ||
-        head->lock != NULL || head->blocked != NULL || head->task.restart != NULL)
-        release_head(head);
-    /* The compiler clears these two parts inline, but would call memset() for the whole. */
-    STATIC_CHECK(offsetof(struct head, slots) + sizeof head->slots == sizeof *head, "it is last");
-    memset(head, 0, offsetof(struct head, slots));
-    head->slots = (struct head_slots){0};
-}
-
-void session_destroy(struct session *session)
-{
-    list_remove(&session->all);
-    list_remove(&session->ready);
-    session->is_parked = false;
-    list_remove(&session->dirty);
-    list_remove(&session->waiting);
-    list_remove(&session->hog);
-    resp_parser_close(&session->parser);
-    end_head(session);
-    buf_close(&session->in);
-    buf_close(&session->preparse.words);
-    buf_close(&session->out);
-    buf_close(&session->forwarded);
-    buf_close(&session->client.retained.request);
-    CHECK(session->txn == NULL);
-    CHECK(session->push == NULL);
-    mem_free(session->certified);
-    mem_free(session->name);
-    mem_free(session->trace);
-    mem_free(session->library);
-    mem_free(session->library_version);
-    mem_free(session->waits);
-    mem_free(session->forwards);
-    mem_free(session);
 }
 
 bool session_take_bulk(struct session *session, struct buf *bytes, uint64_t offset, uint64_t size)
@@ -208,7 +152,7 @@ void session_fail_waits(struct session *session, uint64_t retired_batch, uint64_
         } else if (session_is_proxy(session) && i >= kept) {
             /* Never proposed, and nothing behind it was, so that its origin may give all that to the next leader. */
             wait->moved = true;
-            session->moved = true;
+            session->proxy.moved = true;
         } else {
             resp_put_error(&tail, LOST_TEXT);
         }
@@ -250,7 +194,7 @@ struct session_forward *session_last_forward(struct session *session)
 }
 
 /* Drops the first @size bytes. Under a flood a buffer never becomes empty, and would stay as large as it ever was. */
-static NOINLINE void shift_requests(struct buf *requests, uint64_t size)
+NOINLINE void session_shift_requests(struct buf *requests, uint64_t size)
 {
     buf_shift(requests, size);
     if (requests->capacity <= 64 * KIB || requests->size > requests->capacity / 8) return;
@@ -265,7 +209,7 @@ void session_drop_forward(struct session *session)
     CHECK(session->forward_count > 0);
     session->forwarded_start += session->forwards[session->forward_first].size;
     if (session->forwarded_start * 2 > session->forwarded.size) {
-        shift_requests(&session->forwarded, session->forwarded_start);
+        session_shift_requests(&session->forwarded, session->forwarded_start);
         session->forwarded_start = 0;
     }
     session->forward_first = (session->forward_first + 1) & (session->forward_capacity - 1);
@@ -273,30 +217,6 @@ void session_drop_forward(struct session *session)
     if (session->forward_unsent > session->forward_count) {
         session->forward_unsent = session->forward_count;
     }
-}
-
-void session_consume(struct session *session, uint64_t size)
-{
-    end_head(session);
-    session->indexed_size -= size < session->indexed_size ? size : session->indexed_size;
-    session->in_start += size;
-    CHECK(session->in_start <= session->in.size);
-    if (session->in_start == session->in.size) {
-        session->in_start = 0;
-        session->in.size = 0;
-        buf_trim(&session->in, 64 * KIB);
-    } else if (session->in_start > 8 * KIB && session->in_start > session->in.size / 2) {
-        shift_requests(&session->in, session->in_start);
-        session->in_start = 0;
-    }
-}
-
-void session_discard_input(struct session *session)
-{
-    session_consume(session, session_input(session));
-    resp_parser_close(&session->parser);
-    preparse_forget(&session->preparse);
-    session->begun_ms = session->work_ns = 0;
 }
 
 /* Each EXEC comes here, so a copy of all the input would make a long pipeline of transactions quadratic. */
@@ -361,4 +281,40 @@ void session_check(const struct session *session)
     CHECK(session->forward_unsent <= session->forward_count);
     CHECK(session->in_start <= session->in.size);
     if (session->forward_count > 0) CHECK(session->wait_count == 0);
+}
+
+void session_free(struct session *session)
+{
+    list_remove(&session->all);
+    list_remove(&session->ready);
+    session->is_parked = false;
+    list_remove(&session->dirty);
+    list_remove(&session->waiting);
+    list_remove(&session->large_input);
+    resp_parser_close(&session->parser);
+    buf_close(&session->in);
+    buf_close(&session->preparse.words);
+    buf_close(&session->out);
+    buf_close(&session->forwarded);
+    buf_close(&session->client.retained.request);
+    CHECK(session->txn == NULL);
+    CHECK(session->push == NULL);
+    mem_free(session->certified);
+    mem_free(session->name);
+    mem_free(session->trace);
+    mem_free(session->library);
+    mem_free(session->library_version);
+    mem_free(session->waits);
+    mem_free(session->forwards);
+    mem_free(session);
+}
+
+void session_set_text(char **text, struct slice value)
+{
+    mem_free(*text);
+    *text = NULL;
+    if (value.size == 0) return;
+    *text = mem_alloc(value.size + 1);
+    memcpy(*text, value.data, value.size);
+    (*text)[value.size] = 0;
 }

@@ -4,10 +4,7 @@
  * promise holds: the batch they wait for is applied, and a read round that began after the command arrived has
  * confirmed our leadership. Each such reply is a wait; waits are released strictly in order. A session runs
  * its commands either here (we lead) or at the leader (forwarded), never both at once: it changes over only
- * when nothing is outstanding.
- *
- * A proxy session is the leader's side of a session of another node: its requests come in FORWARD frames and
- * its replies go back in FORWARD_REPLY frames (node/cluster/proxy.h). */
+ * when nothing is outstanding. */
 #ifndef KV_SESSION_SESSION_H
 #define KV_SESSION_SESSION_H
 
@@ -51,39 +48,64 @@ enum session_mute {
     SESSION_MUTE,
 };
 
+enum session_kind {
+    SESSION_CLIENT,   /* A socket of this node. */
+    SESSION_UPSTREAM, /* A channel from another core (node/bus/channel.h). */
+    SESSION_PROXY,    /* The leader's side of a session of another node (node/cluster/proxy.h). */
+    SESSION_PARTICIPANT, /* This shard's part of a transaction that another shard coordinates. */
+};
+
+/* Zero in all sessions but proxies. */
+struct session_proxy {
+    uint64_t origin_node;
+    uint64_t origin_session;
+    uint64_t origin_incarnation;
+    uint64_t origin_slow_us; /* The option slowlog-log-slower-than of that node. */
+    uint64_t origin_term;    /* FORWARD_HAS_TERM of the last request; 0: none. */
+    uint32_t origin_epoch;
+    bool moved; /* A request of this epoch was not executed, so neither are the following ones. */
+    bool wants_index;        /* FORWARD_WANTS_INDEX (node/cluster/forward.h). */
+    uint64_t answered;       /* Replies of this epoch that were sent back. */
+    uint64_t answered_bytes; /* Their size. */
+    uint64_t credit;         /* How many of those bytes the client has read. */
+    uint64_t probe_ms;       /* When the leader first examined its probe (node/cluster/role.h). */
+};
+
 struct session {
-    struct list all;            /* In core.sessions, or the proxies of a peer. */
-    struct list ready;          /* In core.ready while it has something to do. */
-    struct list dirty;          /* In core.dirty while replies can leave. */
-    struct list waiting;        /* In core.waiting while waits is not empty, or core.forwarding. */
-    struct list hog;            /* In core.hogs while it holds much of what clients sent. */
-    struct unread unread;       /* What its client has not taken. */
+    struct list all;     /* In core.sessions, or the proxies of a peer. */
+    struct list ready;   /* In core.ready while it has something to do. */
+    struct list dirty;   /* In core.dirty while replies can leave. */
+    struct list waiting; /* In core.waiting while waits is not empty, or core.forwarding. */
+    struct list
+        large_input;      /* In sessions.large_inputs while it holds much of what clients sent. */
+    struct unread unread; /* What its client has not taken. */
     struct hashtable_node link; /* In core.session_table or core.proxy_table. */
     uint64_t id;
-    void *connection;                           /* The host's; NULL for a proxy. */
-    char address[64];                           /* Of the client, as text. */
+    void *connection; /* The host's socket, a channel or a participant, by kind. */
+    char address[64]; /* Of the client, as text. */
     char *name, *library, *library_version;     /* CLIENT SETNAME, SETINFO; NULL: not said */
     char *trace;                                /* CLIENT SETINFO TRACEPARENT; NULL: none. */
     bool is_trace_for_exec, no_evict, no_touch; /* That ends with a transaction; CLIENT NO-*. */
-    char *certified;          /* The name in its verified certificate (owned); NULL: none. */
-    struct login *login;      /* node/users/login.h */
-    const struct user *user;  /* NULL: not authenticated */
-    bool is_unrestricted;     /* as its user is */
-    bool is_tls, is_upstream; /* The second: its connection is a channel (node/bus/channel.h). */
-    bool is_followed;         /* One of its requests is timed (node/monitoring/stages.h). */
-    bool is_internal; /* It stands where members reach each other (node/clients/advertise.h). */
-    uint8_t protocol; /* 2 or 3 */
-    uint8_t database; /* SELECT: as the client names it (databases.h) */
-    uint8_t face;     /* enum core_face */
-    uint8_t mute;     /* enum session_mute */
-    bool is_readonly; /* READONLY: a node that does not lead reads for it. */
-    bool debugs;      /* SCRIPT DEBUG: it expects that scripts change nothing. */
-    bool redirects;   /* CLIENT CAPA redirect: it would rather be sent to the leader. */
-    bool closing;     /* Close once everything is sent; no more commands. */
-    bool is_eof;      /* The client sends nothing more: close once all is answered. */
-    bool is_parked;   /* Its ready node is in a list of sessions_park(). */
-    bool clogged;     /* The socket took less than offered. */
-    bool paused;      /* We asked the host to stop reading. */
+    char *certified;         /* The name in its verified certificate (owned); NULL: none. */
+    struct login *login;     /* node/users/login.h */
+    const struct user *user; /* NULL: not authenticated */
+    bool is_unrestricted;    /* as its user is */
+    bool is_tls;
+    uint8_t kind;       /* enum session_kind */
+    bool is_followed;   /* One of its requests is timed (node/monitoring/stages.h). */
+    bool is_internal;   /* It stands where members reach each other (node/clients/advertise.h). */
+    uint8_t protocol;   /* 2 or 3 */
+    uint8_t database;   /* SELECT: as the client names it (databases.h) */
+    uint8_t mode;       /* enum client_mode */
+    uint8_t mute;       /* enum session_mute */
+    bool is_readonly;   /* READONLY: a node that does not lead reads for it. */
+    bool debugs;        /* SCRIPT DEBUG: it expects that scripts change nothing. */
+    bool redirects;     /* CLIENT CAPA redirect: it would rather be sent to the leader. */
+    bool closing;       /* Close once everything is sent; no more commands. */
+    bool is_eof;        /* The client sends nothing more: close once all is answered. */
+    bool is_parked;     /* Its ready node is in a list of sessions_park(). */
+    bool write_blocked; /* The socket took less than offered. */
+    bool paused;        /* We asked the host to stop reading. */
     uint64_t opened_ms, active_ms; /* Since when; last byte in or out. */
     const struct command *guess;   /* What came last, for command_find_again(). */
     uint64_t command_count;
@@ -134,23 +156,17 @@ struct session {
     uint64_t forward_bytes;    /* Replies received in this epoch. */
     uint64_t forward_credit;   /* Of those, what the leader was told that the client has taken. */
     uint64_t retry_ms;         /* Not before then are they sent again; 0: at once. */
-
-    /* Proxy: where from. */
-    uint64_t origin_node;
-    uint64_t origin_session;
-    uint32_t origin_epoch;
-    uint64_t origin_incarnation;
-    uint64_t origin_slow_us; /* slowlog-log-slower-than of that node */
-    uint64_t answered;       /* Replies of this epoch already sent back, */
-    uint64_t answered_bytes; /* their bytes, */
-    uint64_t credit;         /* and how many of those the client has taken. */
-    bool moved; /* A request of this epoch was not executed: neither are the following ones. */
+    struct session_proxy proxy;
 };
 
+/* Fast commands are assumed to take less than this, so only a sample of them is timed. */
+#define SESSION_FAST_US 1000u
 /* Where the output begins: what stands before a value that is taken as a whole is counted as sent. */
 #define SESSION_OUT_START (1u * MIB)
-struct session *session_create(uint64_t id, void *connection, uint64_t now_ms);
-void session_destroy(struct session *session); /* unlinks it everywhere */
+struct session *session_create(enum session_kind kind, uint64_t id, void *connection,
+                               uint64_t now_ms);
+/* The last step of session_destroy(), when the head command has ended. */
+void session_free(struct session *session);
 
 /* Position in the output behind the last byte made so far. */
 static inline uint64_t session_end(const struct session *session)
@@ -181,7 +197,11 @@ static inline uint8_t session_database(const struct session *session)
 }
 static inline bool session_is_proxy(const struct session *session)
 {
-    return session->connection == NULL;
+    return session->kind == SESSION_PROXY;
+}
+static inline bool session_is_upstream(const struct session *session)
+{
+    return session->kind == SESSION_UPSTREAM;
 }
 
 /* Appends a bulk string to out: the @size bytes at @offset of @bytes (taken, empty afterwards). They become out, in
@@ -209,13 +229,14 @@ struct session_forward *session_add_forward(struct session *session, struct slic
 struct session_forward *session_first_forward(struct session *session);
 struct session_forward *session_last_forward(struct session *session); /* there is one */
 void session_drop_forward(struct session *session);                    /* the first */
-/* Consumes @size bytes of input: the head command, whose values are not needed any more. */
-void session_consume(struct session *session, uint64_t size);
-void session_discard_input(struct session *session); /* Also resets the parser. */
+/* Removes the first @size bytes of @requests, and shrinks the buffer. */
+void session_shift_requests(struct buf *requests, uint64_t size);
 /* Puts @requests (taken, empty afterwards) in front of the input. */
 void session_unread(struct session *session, struct buf *requests);
 /* The host took @size more bytes of what is released. */
 void session_sent(struct session *session, uint64_t size);
 void session_check(const struct session *session);
+/* Stores a copy of @value in @text, one of the session's three attributes. An empty value clears the attribute. */
+void session_set_text(char **text, struct slice value);
 
 #endif

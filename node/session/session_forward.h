@@ -34,10 +34,10 @@ struct session_forward {
     bool (*take)(struct core *core, struct session *session, struct slice request,
                  struct slice reply, struct buf *out);
     bool is_write;
-    bool is_exec;    /* The leader's reply decides which messages are published. */
-    uint8_t retry;   /* enum session_retry */
-    bool is_patient; /* A command that may block for a long time (CMD_BLOCKS). */
-    bool is_mute;    /* CLIENT REPLY: the leader's reply is not sent to the client. */
+    bool is_exec;   /* The leader's reply decides which messages are published. */
+    uint8_t retry;  /* enum session_retry */
+    bool may_block; /* A command that may block for a long time (CMD_BLOCKS). */
+    bool is_mute;   /* CLIENT REPLY: the leader's reply is not sent to the client. */
     /* enum session_answer: the reply given, in order, instead of sending the request. */
     uint8_t answer;
 };
@@ -56,11 +56,8 @@ struct session_client {
     bool is_worker;               /* It waits out a loss of quorum (node/cluster/workers.h). */
     bool may_be_worker;           /* is_worker is set, or the connection has named its library. */
     bool is_probed, knows_leader; /* The probe is sent, and its result (node/cluster/role.h). */
-    bool wants_index;             /* Of a proxy: FORWARD_WANTS_INDEX (node/cluster/forward.h). */
-    bool is_routed;       /* An upstream session that serves a router (node/router/routed.h). */
-    uint32_t job_credit;  /* Bytes that it may write to a full database (node/shard/growth.h). */
-    uint64_t probe_ms;    /* Of a proxy: when the leader first examined its probe. */
-    uint64_t origin_term; /* Of a proxy: FORWARD_HAS_TERM of the last request; 0: none. */
+    bool is_routed;      /* An upstream session that serves a router (node/router/routed.h). */
+    uint32_t job_credit; /* Bytes that it may write to a full database (node/shard/growth.h). */
     uint64_t workers_version; /* workers.version when it was last found not to be a worker. */
     struct handoff *handoff;  /* It has its client's socket (node/router/handoff.h); NULL: no. */
     struct session_retained retained;

@@ -5,13 +5,48 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/session/output_limit.h"
+#include "node/session/reply_holds.h"
+#include "raft/peer.h"
 #include "storage/base/limits.h"
 
 #define SESSIONS_CROWDED_SIZE (16u * KIB)
 
 struct core;
-struct list;
 struct session;
+
+struct sessions {
+    struct list all;        /* Clients and upstream sessions, by session.all. */
+    struct hashtable table; /* The same, by id. */
+    uint64_t count;
+    uint64_t upstream_count; /* Included in count. */
+    uint64_t next_id;
+    uint64_t connection_room; /* Client connections that the system's limits allow. */
+    struct list ready;        /* Have unprocessed input, by session.ready. */
+    struct list dirty;        /* Have released replies, by session.dirty. */
+    struct list waiting;      /* Have waits, by session.waiting. */
+    struct list large_inputs; /* Use much of request_size, by session.large_input, oldest first. */
+    struct list holding;      /* Have held messages that can now be sent, by push.holding. */
+    uint64_t request_size;    /* Bytes of commands that are read and not yet answered. */
+    uint64_t backlog_size;    /* Bytes of input behind blocked commands (node/backlog.h). */
+    uint64_t txn_size;        /* Bytes of commands queued by MULTI. */
+    struct output_limits output_limits;
+    /* While clients use client-side caching, replies to writes wait for their invalidations
+     * (node/clients/tracking.h). */
+    uint64_t tracking_count;
+    struct reply_holds reply_holds;
+};
+
+/* The sessions of other nodes that this node serves as the leader (node/cluster/proxy.h). Arrays are per peer. */
+struct proxies {
+    struct list all;        /* By session.all. */
+    struct hashtable table; /* By origin node and session. */
+    uint64_t count;
+    uint64_t load[PEERS_MAX];   /* Reply bytes in flight to the peer's clients. */
+    uint64_t size[PEERS_MAX];   /* The same, with large replies counted in full. */
+    uint64_t unread[PEERS_MAX]; /* In flight or unread, for slow clients. */
+    bool replies_wait;          /* Replies wait for a large one to be sent. */
+};
 
 /* NULL if the session is gone. */
 struct session *sessions_find(struct core *core, uint64_t id);
@@ -28,5 +63,7 @@ void sessions_mark_waiting(struct core *core, struct session *session);
 bool sessions_crowd(const struct core *core, const struct session *session);
 /* The maximum number of sessions. */
 uint64_t sessions_max(const struct core *core);
+/* Returns the client's address, or its node's address if that node runs a release that does not send the former. */
+const char *sessions_address(struct core *core, const struct session *session);
 
 #endif

@@ -1,7 +1,7 @@
 #include "node/session/traceparent.h"
 
 #include "node/session/session.h"
-#include "node/shard/traits.h"
+#include "node/session/traits.h"
 #include "storage/base/mem.h"
 
 static bool is_zero(const uint8_t *digits, uint32_t count)

@@ -20,7 +20,8 @@
 #define CONFIG_OPTIONS_MAX 96u               /* in the table, at the most */
 #define CONFIG_MESSAGE_SIZE ERR_MESSAGE_SIZE /* size of every @message below */
 /* The values of two fields that only the simulator changes. */
-#define CONFIG_SLICE_UNITS 4096 /* For one task, or for all jobs together (node/shard/budget.h). */
+#define CONFIG_SLICE_UNITS                                                                         \
+    4096 /* For one task, or for all jobs together (node/batch/work_budget.h). */
 #define CONFIG_TASK_EFFECTS_MAX 4096u
 #define CONFIG_SWEEP_INTERVAL_MS 100u
 

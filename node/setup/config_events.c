@@ -37,7 +37,7 @@ void config_events_put(uint32_t events, struct buf *out)
     if (is_all) buf_u8(out, 'A');
     for (uint32_t i = 0; i < EVENT_LETTERS; i++) {
         const uint32_t event = event_letters[i].event;
-        const bool is_said = is_all && ((event & EVENTS_ALL) != 0 || event == CONFIG_EVENT_NEW);
-        if ((events & event) != 0 && !is_said) buf_u8(out, (uint8_t)event_letters[i].letter);
+        const bool is_logged = is_all && ((event & EVENTS_ALL) != 0 || event == CONFIG_EVENT_NEW);
+        if ((events & event) != 0 && !is_logged) buf_u8(out, (uint8_t)event_letters[i].letter);
     }
 }

@@ -2,7 +2,7 @@
 #include "node/setup/config_inner.h"
 #include "node/setup/config_share.h"
 #include "storage/base/check.h"
-#include "storage/space.h"
+#include "storage/format/space.h"
 
 #define NAME_VALUES "1 to 63 letters, digits, '.', '_' or '-'"
 #define ADDRESS_VALUES "host:port, [v6]:port or :port"

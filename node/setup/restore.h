@@ -15,7 +15,7 @@
 #include "node/setup/identity.h"
 #include "storage/manifest.h"
 #include "storage/store.h"
-#include "storage/store_ship.h"
+#include "storage/store_snapshot.h"
 
 #define RESTORE_FOLDER "shard-0000"
 

@@ -9,7 +9,7 @@
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"
 #include "storage/base/limits.h"
-#include "storage/space.h"
+#include "storage/format/space.h"
 
 #define SHARDS_MAX 64u /* Shard ids are below this. */
 #define SHARD_NONE 0xFFu

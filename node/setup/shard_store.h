@@ -12,7 +12,7 @@
 
 #include "node/setup/identity.h"
 #include "node/setup/shard_map.h"
-#include "storage/reserved.h"
+#include "storage/format/reserved.h"
 
 #define SHARD_STORE_FILE "shard-map"
 #define SHARD_STORE_KEY RESERVED_PREFIX "shardmap"

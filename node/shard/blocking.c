@@ -1,14 +1,17 @@
 #include "node/shard/blocking.h"
 
-#include "node/core_inner.h"
+#include "node/session/session_route.h"
+#include "node/session/sessions.h"
 #include "node/shard/databases.h"
+#include "node/shard/distributed.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/ownership_record.h"
+#include "node/shard/shard.h"
 #include "node/shard/task_run.h"
+#include "node/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
-#include "node/session/session_route.h"
 
 #define DRAINED_COUNT 4u
 #define ONCE_DATABASE SPACE_DATABASES /* For queues without a key; see join_retries(). */
@@ -63,7 +66,7 @@ static uint64_t hash_of(const struct core *core, uint32_t database, struct slice
 static struct blocking_queue *find(struct core *core, uint32_t database, struct slice key)
 {
     const uint64_t hash = hash_of(core, database, key);
-    HASHTABLE_EACH(struct blocking_queue, queue, &core->blocking.queues, hash, link) {
+    HASHTABLE_EACH(struct blocking_queue, queue, &core->blocking->queues, hash, link) {
         if (queue->database == database && slice_equal(key_of(queue), key)) return queue;
     }
     return NULL;
@@ -100,7 +103,7 @@ static void begin_pass(struct blocking *blocking, struct blocking_queue *queue)
 void blocking_signal(struct shard *shard, uint32_t database, struct slice key)
 {
     struct core *core = shard->core;
-    if (core->blocking.place_count == 0 && shard->distributed.waiters == NULL) return;
+    if (core->blocking->place_count == 0 && shard->distributed.waiters == NULL) return;
     uint32_t name = database;
     while (stored_of(shard, name) != database) name = stored_of(shard, name); /* A permutation. */
     if (shard->distributed.waiters != NULL) distributed_signal(shard, name, key);
@@ -110,12 +113,12 @@ void blocking_signal(struct shard *shard, uint32_t database, struct slice key)
 void blocking_signal_named(struct core *core, uint32_t name, struct slice key)
 {
     struct blocking_queue *queue = find(core, name, key);
-    if (queue != NULL) begin_pass(&core->blocking, queue);
+    if (queue != NULL) begin_pass(core->blocking, queue);
 }
 
 void blocking_signal_all(struct shard *shard)
 {
-    struct blocking *blocking = &shard->core->blocking;
+    struct blocking *blocking = shard->core->blocking;
     LIST_EACH(struct blocking_queue, queue, &blocking->signalled, state)
         begin_pass(blocking, queue);
     LIST_EACH(struct blocking_queue, queue, &blocking->quiet, state) begin_pass(blocking, queue);
@@ -124,7 +127,7 @@ void blocking_signal_all(struct shard *shard)
 static void join(struct blocked *blocked, uint32_t database, struct slice key, enum key_type type,
                  uint64_t group)
 {
-    struct blocking *blocking = &blocked->core->blocking;
+    struct blocking *blocking = blocked->core->blocking;
     struct blocking_queue *queue = find(blocked->core, database, key);
     if (queue == NULL) {
         queue = mem_zero(sizeof *queue + key.size);
@@ -166,25 +169,25 @@ static void leave(struct blocking_waiter *waiter)
     struct core *core = waiter->blocked->core;
     struct blocking_queue *queue = waiter->queue;
     list_remove(&waiter->in_queue);
-    core->blocking.place_count--;
-    if (waiter->group != 0 && --queue->grouped_count == 0) core->blocking.grouped_count--;
+    core->blocking->place_count--;
+    if (waiter->group != 0 && --queue->grouped_count == 0) core->blocking->grouped_count--;
     if (list_empty(&queue->for_list) && list_empty(&queue->for_zset) &&
         list_empty(&queue->for_stream) && list_empty(&queue->due)) {
-        hashtable_remove(&core->blocking.queues, &queue->link);
+        hashtable_remove(&core->blocking->queues, &queue->link);
         list_remove(&queue->state);
-        core->blocking.key_count -= queue->database != ONCE_DATABASE;
+        core->blocking->key_count -= queue->database != ONCE_DATABASE;
         mem_free(queue);
     } else if (queue->database == ONCE_DATABASE) {
         wake(first_of(&queue->for_list));
     } else if (!waiter->blocked->is_asleep) {
-        set_signal(&core->blocking, queue, true); /* This waiter may have held up the next one. */
+        set_signal(core->blocking, queue, true); /* This waiter may have held up the next one. */
     }
 }
 
 void blocking_dequeue(struct blocked *blocked)
 {
     struct blocking_marks *marks = &blocked->marks;
-    const struct shard *shard = &blocked->core->shard;
+    const struct shard *shard = blocked->core->shard;
     /* A command that is still queued has seen no leader change since it saved its marks. */
     if (blocked->place_count > 0 && marks->bytes.size > 0 && shard->retired_seen >= marks->batch &&
         shard->confirmed_seen >= marks->read)
@@ -259,7 +262,7 @@ static void enqueue(struct eval *eval, const struct blocking_request *request)
                                ? hash64_seeded(name->data, name->size, eval->core->seed) | 1
                                : 0;
     struct blocked *blocked = eval->session->head.blocked;
-    struct blocking *blocking = &eval->core->blocking;
+    struct blocking *blocking = eval->core->blocking;
     if (blocking->place_count + count >= BLOCKING_WAITERS_MAX) {
         task_fail(eval, "TRYAGAIN clients are blocked on too many keys: nothing was changed");
     }
@@ -309,14 +312,14 @@ void blocking_wait(struct eval *eval, const struct blocking_request *request)
         struct blocking_queue *queue = blocked->places[i].queue;
         const uint64_t group = blocked->places[i].group;
         if (group != 0) queue->drained[group / 2 % DRAINED_COUNT] = group;
-        set_signal(&eval->core->blocking, queue, !list_empty(&queue->due));
+        set_signal(eval->core->blocking, queue, !list_empty(&queue->due));
     }
     blocked->has_waited = true;
     blocked->is_asleep = true;
     blocked->is_distributed = distributed_is_promoted(&eval->session->head);
     if (eval->session->head.task.restart != NULL) distributed_forget(eval->session);
     if (blocking_is_cancelled(blocked)) wake(blocked);
-    budget_charge(&eval->shard->budget, request->key_count);
+    work_charge(&eval->shard->work, request->key_count);
     eval->waits = true;
     task_abort(eval);
 }
@@ -333,7 +336,7 @@ bool blocking_is_blocked(const struct session *session)
     if (head->blocked != NULL) return !head->blocked->is_ordinary;
     if (head->lock != NULL || head->acks.is_begun) return true;
     if (session_route_wait(session) != ROUTE_RUNS) return true;
-    return session->forward_count > 0 && session_forward_at(session, 0)->is_patient;
+    return session->forward_count > 0 && session_forward_at(session, 0)->may_block;
 }
 
 bool blocking_is_cancelled(const struct blocked *blocked)
@@ -368,7 +371,7 @@ enum blocking_step blocking_resume(struct blocked *blocked)
         break;
     case BLOCKING_NOT_CANCELLED: session->closing = true; break; /* The client has disconnected. */
     }
-    blocked->core->commandstats.seen |= COMMANDSTATS_RAN;
+    blocked->core->outcome |= OUTCOME_RAN;
     session_add_wait(session, (struct session_wait){0});
     return BLOCKING_DONE;
 }
@@ -386,8 +389,8 @@ static enum key_type type_of(struct shard *shard, const struct blocking_queue *q
         return list_empty(&queue->for_list) ? KEY_ZSET : KEY_LIST;
     }
     const struct batch_hit hit = batches_find(&shard->batches, space, key_of(queue));
-    if (hit.is_hidden || (hit.is_flying && !hit.exists)) return KEY_STRING;
-    if (hit.is_flying && !hit.is_expiry_only) return hit.type;
+    if (hit.is_hidden || (hit.is_in_flight && !hit.exists)) return KEY_STRING;
+    if (hit.is_in_flight && !hit.is_expiry_only) return hit.type;
     const struct keydir_entry *entry = keydir_find(store_keydir(shard->store, space),
                                                    key_of(queue));
     return entry != NULL ? keydir_info(entry).type : KEY_STRING;
@@ -404,7 +407,7 @@ static struct blocked *next_reader(struct core *core, struct blocking_queue *que
         const uint64_t group = waiter->group;
         list_remove(&waiter->in_queue);
         list_append(&queue->for_stream, &waiter->in_queue);
-        budget_charge(&core->shard.budget, passed % BUDGET_READERS_PER_COMMAND == 0);
+        work_charge(&core->shard->work, passed % WORK_READERS_PER_COMMAND == 0);
         if (!waiter->blocked->is_asleep) continue;
         if (group == 0 ? type == KEY_STREAM : queue->drained[group / 2 % DRAINED_COUNT] != group)
             return waiter->blocked;
@@ -423,14 +426,14 @@ static void wake_for_foreign_zset(struct shard *shard, const struct blocking_que
 
 struct session *blocking_next(struct core *core)
 {
-    struct blocking *blocking = &core->blocking;
+    struct blocking *blocking = core->blocking;
     if (!blocking_is_due(core)) return NULL;
     LIST_EACH(struct blocking_queue, queue, &blocking->signalled, state) {
-        const bool is_spent = budget_is_spent(&core->shard.budget);
-        budget_charge(&core->shard.budget, 1);
+        const bool is_spent = work_is_spent(&core->shard->work);
+        work_charge(&core->shard->work, 1);
         if (is_spent) break;
-        const enum key_type type = type_of(&core->shard, queue);
-        if (type == KEY_LIST) wake_for_foreign_zset(&core->shard, queue);
+        const enum key_type type = type_of(core->shard, queue);
+        if (type == KEY_LIST) wake_for_foreign_zset(core->shard, queue);
         struct blocked *first = next_reader(core, queue, type);
         if (first == NULL && type == KEY_LIST) first = first_of(&queue->for_list);
         if (first == NULL && type == KEY_ZSET) first = first_of(&queue->for_zset);
@@ -445,19 +448,19 @@ struct session *blocking_next(struct core *core)
 
 bool blocking_has_waiters(const struct core *core)
 {
-    return core->blocking.place_count > 0;
+    return core->blocking->place_count > 0;
 }
 
 bool blocking_is_due(const struct core *core)
 {
-    return !list_empty(&core->blocking.signalled) && shard_ready(&core->shard) &&
-           !shard_is_full(&core->shard);
+    return !list_empty(&core->blocking->signalled) && shard_ready(core->shard) &&
+           !shard_is_full(core->shard);
 }
 
 void blocking_turn(struct core *core)
 {
-    if (core->blocking.place_count == 0 || shard_ready(&core->shard)) return;
-    LIST_EACH(struct blocked, blocked, &core->blocking.queued, queued) {
+    if (core->blocking->place_count == 0 || shard_ready(core->shard)) return;
+    LIST_EACH(struct blocked, blocked, &core->blocking->queued, queued) {
         blocking_dequeue(blocked);
         wake(blocked);
     }
@@ -466,8 +469,8 @@ void blocking_turn(struct core *core)
 void blocking_wake_foreign(struct core *core, uint32_t database,
                            const struct ownership_record *owned)
 {
-    if (core->blocking.place_count == 0) return;
-    LIST_EACH(struct blocked, blocked, &core->blocking.queued, queued) {
+    if (core->blocking->place_count == 0) return;
+    LIST_EACH(struct blocked, blocked, &core->blocking->queued, queued) {
         for (uint32_t i = 0; i < blocked->place_count; i++) {
             const struct blocking_queue *queue = blocked->places[i].queue;
             if (queue->database != database ||
@@ -482,11 +485,11 @@ void blocking_wake_foreign(struct core *core, uint32_t database,
 void blocking_tick(struct core *core)
 {
     /* The signals of other shards are lost when a leader or a connection is. */
-    const bool polls = core->now_ms >= core->blocking.poll_ms;
-    if (polls) core->blocking.poll_ms = core->now_ms + DISTRIBUTED_POLL_MS;
-    LIST_EACH(struct blocked, blocked, &core->blocking.queued, queued) {
+    const bool polls = core->now_ms >= core->blocking->poll_ms;
+    if (polls) core->blocking->poll_ms = core->now_ms + DISTRIBUTED_POLL_MS;
+    LIST_EACH(struct blocked, blocked, &core->blocking->queued, queued) {
         if (blocked->is_asleep && is_timed_out(blocked)) wake(blocked);
         for (uint32_t i = 0; polls && blocked->is_distributed && i < blocked->place_count; i++)
-            begin_pass(&core->blocking, blocked->places[i].queue);
+            begin_pass(core->blocking, blocked->places[i].queue);
     }
 }

@@ -13,7 +13,7 @@
 #include "storage/base/bytes.h"
 #include "storage/base/hashtable.h"
 #include "storage/base/list.h"
-#include "storage/space.h"
+#include "storage/format/space.h"
 
 #define BLOCKING_KEYS_MAX 4096u       /* Keys per command. */
 #define BLOCKING_WAITERS_MAX 1048576u /* Queue places of all commands. */

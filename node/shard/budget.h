@@ -1,162 +1,79 @@
-/* budget.h - how much work one event loop iteration and one command may do.
+/* budget.h - the replicated eviction settings: a budget and a policy for each database, and for the whole cluster.
  *
- * All clients wait while an iteration runs, so its work is bounded. Work is estimated from counts rather than timed,
- * which keeps it deterministic. There are two main measures:
+ * A scope is a database number as clients name it, or BUDGET_CLUSTER for maxmemory and maxmemory-policy. SWAPDB
+ * therefore moves the keys and leaves the settings. A scope that differs from the default has a reserved key:
  *
- *   command   the cost of a small command such as GET, about a microsecond
- *   unit      about 250 ns: one element in a reply, or one message delivered
- *
- * The budgets of an iteration only defer work. Work is charged when it is done, so the last piece may overdraw them;
- * the rest waits for the next iteration. Every command is charged to budget.commands, and an expensive one counts as
- * several. A task (task.h) or script that outgrows its slice of units continues as a job (job.h).
- *
- * The budgets of a command bound what cannot be deferred, because a transaction runs within one iteration. A command
- * that exceeds one fails with TOOBIG. The commands of a transaction or script share these budgets.
- *
- * A constant X_PER_Y converts: that many X cost one Y. A step is one step of pattern matching (node/util/glob.h).
- * Change feeds and tracking keep their own counters, whose unit is the processing of one effect. */
+ *   key     RESERVED_PREFIX "budget:", u8 scope
+ *   value   0 u8 enum budget_policy   1 u64 budget in bytes; 0: none */
 #ifndef KV_SHARD_BUDGET_H
 #define KV_SHARD_BUDGET_H
 
-#include <stdbool.h>
-#include <stdint.h>
+#include "storage/base/bytes.h"
+#include "storage/format/space.h"
 
-#include "storage/base/limits.h"
+#define BUDGET_CLUSTER SPACE_DATABASES
+#define BUDGET_VALUE_SIZE 9u
+#define BUDGET_SIZE_MAX ((uint64_t)INT64_MAX)
 
-/* Limits of an iteration. That of tasks and jobs is config.slice_units. */
-#define BUDGET_COMMANDS 2048u     /* One or two milliseconds. */
-#define BUDGET_PUBSUB_UNITS 4096u /* Beyond it, each session runs one command and messages wait. */
-#define BUDGET_QUERY_UNITS 3000   /* Keys, effects or KiB that all queries examine or send. */
-#define BUDGET_PACK_SIZE (4u * MIB)    /* Values compressed as they are written. */
-#define BUDGET_PREPARE_SIZE (2u * MIB) /* Large values compressed in advance (prepare.h). */
+struct eval;
+struct shard;
 
-/* Limits of a transaction. */
-#define BUDGET_TRANSACTION_UNITS 500000
-#define BUDGET_WALK_KEYS 10000u         /* About a millisecond. */
-#define BUDGET_DIGEST_SIZE (256u * MIB) /* About 40 ms. */
-
-#define BUDGET_UNITS_PER_COMMAND 4
-#define BUDGET_STEPS_PER_COMMAND 256u
-#define BUDGET_ARGS_PER_COMMAND 2u
-#define BUDGET_EFFECTS_PER_COMMAND 2u
-#define BUDGET_KEYS_PER_COMMAND 8u     /* Keys visited by a scan. */
-#define BUDGET_TICKETS_PER_COMMAND 4u  /* Entries of the script cache compared. */
-#define BUDGET_READERS_PER_COMMAND 32u /* Blocked stream readers skipped. */
-#define BUDGET_BYTES_PER_COMMAND 1024u /* Bytes of a request or reply. */
-#define BUDGET_MONITOR_BYTES_PER_COMMAND 512u
-#define BUDGET_VALUE_BYTES_PER_COMMAND (4u * KIB) /* Bytes read, decompressed or hashed. */
-
-#define BUDGET_STEPS_PER_UNIT 256u
-#define BUDGET_BYTES_PER_UNIT 256u       /* Bytes examined one by one. */
-#define BUDGET_BITMAP_BYTES_PER_UNIT KIB /* Bytes examined by words. */
-#define BUDGET_ELEMENTS_PER_UNIT 16u     /* Elements of an embedded collection. */
-#define BUDGET_RDB_BYTES_PER_UNIT 128u   /* Bytes checksummed or decompressed. */
-#define BUDGET_CALL_BYTES_PER_UNIT 512u  /* Bytes of a command that a script calls. */
-#define BUDGET_SHA1_BYTES_PER_UNIT 64u
-#define BUDGET_DIGEST_BYTES_PER_UNIT 1024u
-
-#define BUDGET_UNITS_PER_COLD_VALUE 3 /* A value that is not in the keydir. */
-#define BUDGET_STEPS_PER_KEY 512u
-#define BUDGET_STEPS_PER_QUERY_UNIT 256u
-#define BUDGET_LINKS_PER_QUERY_UNIT 8
-#define BUDGET_FEEDS_PER_FEED_UNIT 16 /* Feeds marked as affected by a change. */
-#define BUDGET_SKIPS_PER_FEED_UNIT 16 /* Effects skipped on the way to another. */
-#define BUDGET_STEPS_PER_TRACKING_UNIT 128u
-#define BUDGET_BYTES_PER_TRACKING_UNIT 512u
-
-struct budget {
-    /* The current iteration. */
-    uint64_t commands;     /* Commands charged so far. */
-    uint64_t pubsub_units; /* Units spent on messages; reset after the iteration's deliveries. */
-    int64_t query_left;    /* Units left for queries (node/clients/query.h). */
-    uint64_t pack_left;    /* Bytes left to compress; at 0, the shard accepts no more writes. */
-    uint64_t prepare_left; /* Bytes left to compress in advance. */
-
-    /* The current command, transaction or script. */
-    int64_t work_left;    /* Units left for tasks and Lua; negative when exceeded. */
-    uint64_t value_left;  /* Bytes of values left to read or decompress. */
-    uint64_t walk_left;   /* Keys left to scan. */
-    uint64_t digest_left; /* Bytes left to hash. */
+/* The values are stored on disk. */
+enum budget_policy {
+    BUDGET_DEFAULT, /* A database follows maxmemory-policy, whose own default is noeviction. */
+    BUDGET_NOEVICTION,
+    BUDGET_ALLKEYS_LRU,
+    BUDGET_ALLKEYS_LFU,
+    BUDGET_ALLKEYS_RANDOM,
+    BUDGET_VOLATILE_LRU,
+    BUDGET_VOLATILE_LFU,
+    BUDGET_VOLATILE_RANDOM,
+    BUDGET_VOLATILE_TTL,
+    BUDGET_POLICIES
 };
 
-static inline void budget_begin_iteration(struct budget *budget)
-{
-    budget->query_left = BUDGET_QUERY_UNITS;
-    budget->pack_left = BUDGET_PACK_SIZE;
-    budget->prepare_left = BUDGET_PREPARE_SIZE;
-}
+struct budget {
+    enum budget_policy policy;
+    uint64_t size_max; /* 0: unlimited. */
+};
 
-/* Starts serving clients. The effects applied in this iteration use up to three quarters of the budget. */
-static inline void budget_begin_commands(struct budget *budget, uint64_t effect_count)
-{
-    const uint64_t applied = effect_count / BUDGET_EFFECTS_PER_COMMAND;
-    const uint32_t applied_max = BUDGET_COMMANDS / 4 * 3;
-    budget->commands = applied < applied_max ? applied : applied_max;
-}
+struct budgets {
+    struct budget scopes[BUDGET_CLUSTER + 1];
+};
 
-/* Leaves value_left alone, which is set for every request. */
-static inline void budget_begin_transaction(struct budget *budget)
-{
-    budget->work_left = BUDGET_TRANSACTION_UNITS;
-    budget->walk_left = BUDGET_WALK_KEYS;
-    budget->digest_left = BUDGET_DIGEST_SIZE;
-}
+/* The applied state of one database. */
+struct budget_usage {
+    uint64_t key_count;
+    uint64_t size;
+    uint64_t size_max;         /* The database's own budget; 0: none. */
+    enum budget_policy policy; /* The policy in effect. */
+    bool is_used;              /* The database has data or its own settings, or is database 0. */
+};
 
-/* Subtracts @amount from a counter of struct budget, stopping at 0. */
-static inline void budget_drain(uint64_t *left, uint64_t amount)
+static inline bool budget_is_lfu(enum budget_policy policy)
 {
-    *left = amount < *left ? *left - amount : 0;
+    return policy == BUDGET_ALLKEYS_LFU || policy == BUDGET_VOLATILE_LFU;
 }
+const char *budget_policy_name(enum budget_policy policy);
+/* Both return false if @text is invalid. */
+bool budget_parse_policy(struct slice text, enum budget_policy *policy);
+bool budget_parse_size(struct slice text, uint64_t *size);
 
-/* Subtracts all of @amount, or returns false and subtracts nothing. */
-static inline bool budget_take(uint64_t *left, uint64_t amount)
-{
-    if (amount > *left) return false;
-    *left -= amount;
-    return true;
-}
+/* A malformed value means noeviction without a budget, and an unknown policy means noeviction. */
+struct budget budget_decode(struct slice value);
+/* Reads the applied settings. Returns false if all are at their defaults. */
+bool budget_load(const struct shard *shard, struct budgets *budgets);
+/* Leader: changes the settings of @scope. */
+void budget_store(struct eval *eval, uint32_t scope, struct budget budget);
 
-static inline void budget_charge(struct budget *budget, uint64_t commands)
-{
-    budget->commands += commands;
-}
-
-static inline bool budget_is_spent(const struct budget *budget)
-{
-    return budget->commands >= BUDGET_COMMANDS;
-}
-
-/* Charges @size bytes of values to both the iteration and the command. */
-static inline void budget_charge_read(struct budget *budget, uint64_t size)
-{
-    budget_charge(budget, size / BUDGET_VALUE_BYTES_PER_COMMAND);
-    budget_drain(&budget->value_left, size);
-}
-
-static inline void budget_charge_work(struct budget *budget, uint64_t units)
-{
-    budget->work_left -= (int64_t)units;
-}
-
-static inline bool budget_work_is_exceeded(const struct budget *budget)
-{
-    return budget->work_left < 0;
-}
-
-static inline void budget_charge_pubsub(struct budget *budget, uint64_t units)
-{
-    budget->pubsub_units += units;
-}
-
-/* The result is negative if the budget is overdrawn. */
-static inline int64_t budget_pubsub_left(const struct budget *budget)
-{
-    return (int64_t)BUDGET_PUBSUB_UNITS - (int64_t)budget->pubsub_units;
-}
-
-static inline bool budget_pubsub_is_spent(const struct budget *budget)
-{
-    return budget->pubsub_units >= BUDGET_PUBSUB_UNITS;
-}
+/* Returns the policy in effect for @scope, which is never BUDGET_DEFAULT. */
+enum budget_policy budget_policy_of(const struct budgets *budgets, uint32_t scope);
+/* Returns what INFO and CONFIG GET report to a client of the database @name. */
+struct budget budget_reported(const struct shard *shard, uint32_t name);
+/* Returns the bytes of the keys, subkeys and stored values in the stored @database. */
+uint64_t budget_size(const struct shard *shard, uint32_t database);
+struct budget_usage budget_usage(const struct shard *shard, uint32_t name);
+/* True for maxmemory and maxmemory-policy, which are replicated like budgets. */
+bool budget_is_option(struct slice name);
 
 #endif

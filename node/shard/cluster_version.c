@@ -5,7 +5,7 @@
 #include "node/shard/shard.h"
 #include "storage/base/bytes.h"
 
-#define LEVEL_KEY "\0kv\0level" /* See storage/reserved.h. The value is decimal text. */
+#define LEVEL_KEY "\0kv\0level" /* See storage/format/reserved.h. The value is decimal text. */
 
 uint8_t cluster_version_logged(const struct shard *shard)
 {
@@ -37,7 +37,7 @@ static bool is_in_flight(const struct shard *shard, uint8_t level)
     int64_t found = 0;
     const struct batch_hit hit = batches_find(&shard->batches, RESERVED_SPACE,
                                               slice_of(LEVEL_KEY, sizeof LEVEL_KEY - 1));
-    return hit.is_flying && hit.exists && slice_int64(hit.value, &found) && found >= level;
+    return hit.is_in_flight && hit.exists && slice_int64(hit.value, &found) && found >= level;
 }
 
 void cluster_version_turn(struct shard *shard)

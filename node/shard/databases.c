@@ -1,8 +1,8 @@
 #include "node/shard/databases.h"
 
-#include "node/core.h"
 #include "node/shard/cluster_version.h"
 #include "node/shard/shard.h"
+#include "node/util/context.h"
 
 const char *databases_text(uint32_t name)
 {
@@ -26,7 +26,7 @@ static const uint8_t *table_of(struct eval *eval)
     }
     const struct batch_hit hit = batches_find(&shard->batches, RESERVED_SPACE,
                                               reserved_databases());
-    if (!hit.is_flying) return store_databases(shard->store); /* The swap was rolled back. */
+    if (!hit.is_in_flight) return store_databases(shard->store); /* The swap was rolled back. */
     CHECK(hit.value.size == SPACE_DATABASES); /* Distinct bytes are never compressed. */
     if (hit.number > eval->batch) eval->batch = hit.number;
     return hit.value.data;
@@ -58,7 +58,7 @@ bool databases_read_name(struct eval *eval, uint32_t at, const char *what, uint8
         return eval_error(
             eval, "ERR value is out of range, value must between -2147483648 and 2147483647");
     }
-    if (number != 0 && eval->session->face == CORE_FACE_CLUSTER) {
+    if (number != 0 && eval->session->mode == CLIENT_MODE_CLUSTER) {
         return eval_errorf(eval, "ERR %s is not allowed in cluster mode", what);
     }
     if ((uint64_t)number >= eval->shard->config->databases)
@@ -78,7 +78,7 @@ bool databases_read_target(struct eval *eval, uint32_t at, const char *what, uin
 bool databases_read_swapped(struct eval *eval, uint8_t names[2])
 {
     bool is_in_range = true;
-    if (eval->session->face == CORE_FACE_CLUSTER)
+    if (eval->session->mode == CLIENT_MODE_CLUSTER)
         return eval_error(eval, "ERR SWAPDB is not allowed in cluster mode");
     for (uint32_t i = 0; i < 2; i++) {
         int64_t number = 0;

@@ -44,7 +44,7 @@ static uint64_t timeout_ms(const struct eval *eval)
 
 uint64_t distributed_clock_ms(struct shard *shard, uint64_t seen_ms)
 {
-    const uint64_t now_ms = context_wall_ms(shard->core) + shard->distributed.clock_offset_ms;
+    const uint64_t now_ms = shard->core->wall_ms + shard->distributed.clock_offset_ms;
     /* An absurd time must not make priorities overflow. */
     if (seen_ms <= now_ms || seen_ms > INT64_MAX >> DISTRIBUTED_PRIORITY_SHIFT) return now_ms;
     shard->distributed.clock_offset_ms += seen_ms - now_ms;
@@ -87,7 +87,7 @@ COLD void distributed_promote(struct eval *eval)
     restart->ownership_revision = shard->ownership->marker_revision;
     if (restart->priority != 0) return;
     restart->priority = next_priority(shard);
-    restart->promoted_ms = context_now_ms(eval->core);
+    restart->promoted_ms = eval->core->now_ms;
 }
 
 /* A command on one key gets its turn whenever the lock changes hands (lock_queue.c). */
@@ -111,7 +111,7 @@ COLD void distributed_wait(struct eval *eval, bool is_in_doubt)
 {
     struct shard *shard = eval->shard;
     struct head_restart *restart = distributed_restart_of(eval->session);
-    const uint64_t now_ms = context_now_ms(eval->core);
+    const uint64_t now_ms = eval->core->now_ms;
     shard->intents.has_waiters = eval->waits = true;
     if (restart->locked_ms == 0) restart->locked_ms = now_ms;
     /* A follower may never see a busy key between two intents, so the read goes to the leader. */
@@ -168,15 +168,15 @@ void distributed_admit_next(struct shard *shard)
 bool distributed_may_begin(struct eval *eval)
 {
     struct shard *shard = eval->shard;
-    struct sharding *sharding = context_sharding(eval->core);
+    struct sharding *sharding = eval->core->sharding;
     struct head_task *head = &eval->session->head.task;
     struct head_restart *restart = head->restart;
     if (restart->ownership_revision != shard->ownership->marker_revision) {
         restart->is_distributed = head->is_long = false;
-        context_wake(eval->core);
+        eval->core->more = true;
         return false;
     }
-    if (context_now_ms(eval->core) < restart->retry_ms) {
+    if (eval->core->now_ms < restart->retry_ms) {
         if (restart->retry_ms < sharding->deadline_ms) sharding->deadline_ms = restart->retry_ms;
         return false;
     }
@@ -190,7 +190,7 @@ bool distributed_may_begin(struct eval *eval)
 void distributed_back_off(struct shard *shard, struct session *session, uint8_t failed_shard)
 {
     struct head_restart *restart = session->head.task.restart;
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     /* Failures that are further apart are unrelated. */
     const uint64_t outage_ms = 2 * shard->config->election_timeout_ms + RESOLUTION_MS;
     if (restart->last_failure_ms == 0 || now_ms - restart->last_failure_ms > outage_ms)
@@ -206,7 +206,7 @@ void distributed_note_conflict(struct shard *shard, uint32_t database, struct sl
 {
     struct distributed_hot_key *keys = shard->distributed.stats.hot_keys;
     struct distributed_hot_key *unused = NULL;
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     shard->distributed.stats.lock_wait_count++;
     if (reserved_key(key)) return;
     if (key.size > sizeof keys->name) key.size = sizeof keys->name;
@@ -242,7 +242,7 @@ void distributed_add_waiter(struct shard *shard, struct slice key, uint8_t waiti
 {
     struct distributed *distributed = &shard->distributed;
     const uint64_t at = hash64(key.data, key.size) % WAITER_BUCKETS;
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     if (distributed->waiters == NULL) distributed->waiters = mem_zero(sizeof *distributed->waiters);
     if (distributed->waiters->buckets[at].until_ms < now_ms)
         distributed->waiters->buckets[at].shards = 0;
@@ -254,7 +254,7 @@ NOINLINE void distributed_signal(struct shard *shard, uint32_t database, struct 
 {
     struct distributed *distributed = &shard->distributed;
     const uint64_t at = hash64(key.data, key.size) % WAITER_BUCKETS;
-    if (distributed->waiters->buckets[at].until_ms < context_now_ms(shard->core)) return;
+    if (distributed->waiters->buckets[at].until_ms < shard->core->now_ms) return;
     if (shard->batches.arena != NULL) return; /* A write set signals again when it commits. */
     buf_u64(&distributed->wakeups, distributed->waiters->buckets[at].shards);
     buf_u8(&distributed->wakeups, (uint8_t)database);

@@ -1,4 +1,5 @@
-/* distributed.h - what a shard keeps for distributed transactions (node/twopc/twopc.h), and how a command becomes one.
+/* distributed.h - what a shard keeps for distributed transactions (node/transactions/twopc.h), and how a command
+ * becomes one.
  *
  * Every command first runs inline. One that needs a key of another shard is rolled back and promoted: it continues as
  * a distributed job (job.h), the coordinator of a transaction. If that job is dropped, the command runs inline again,

@@ -15,8 +15,8 @@
 #include "node/shard/write_set.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
-#include "storage/compress.h"
-#include "storage/reserved.h"
+#include "storage/format/compress.h"
+#include "storage/format/reserved.h"
 #include "storage/store_disk.h"
 #include "storage/store_value.h"
 
@@ -138,10 +138,10 @@ static NOINLINE bool no_value(struct eval *eval, enum err err)
             eval, "ERR the value could not be read from the disk of this node: it is "
                   "corrupt; see the node's log");
     }
-    if (eval->shard->budget.value_left == 0 && eval->whole != NULL && write_set_may_promote(eval))
+    if (eval->shard->work.value_left == 0 && eval->whole != NULL && write_set_may_promote(eval))
         eval->overflows = true;
     return eval_error(
-        eval, eval->shard->budget.value_left == 0
+        eval, eval->shard->work.value_left == 0
                   ? "TOOBIG the values to read exceed output-limit: read fewer at once"
                   : "TOOBIG the reply would be longer than output-limit: request less at once");
 }
@@ -166,11 +166,11 @@ static NOINLINE enum err unpack(struct eval *eval, const struct keydir_entry *en
 {
     struct shard *shard = eval->shard;
     if (compress_raw_size(*value) > FETCH_UNPACK_NOW_MAX) return fetch(eval, entry, value);
-    if (shard->budget.value_left == 0) return ERR_TOO_BIG;
+    if (shard->work.value_left == 0) return ERR_TOO_BIG;
     shard->unpacked.size = 0;
     const enum err err = compress_unpack(*value, &shard->unpacked);
     *value = buf_slice(&shard->unpacked);
-    budget_charge_read(&shard->budget, value->size);
+    work_charge_read(&shard->work, value->size);
     return err;
 }
 
@@ -181,10 +181,10 @@ static enum err entry_value(struct eval *eval, const struct keydir_entry *entry,
     struct shard *shard = eval->shard;
     const struct fetch *fetched = eval->session->head.fetch;
     if (fetched != NULL && fetch_has(&shard->fetches, fetched, entry, value)) return OK;
-    if (shard->budget.value_left == 0) return ERR_TOO_BIG;
+    if (shard->work.value_left == 0) return ERR_TOO_BIG;
     const enum err err = store_value_now(shard->store, entry, value);
     if (err != OK) return err == ERR_AGAIN ? fetch(eval, entry, value) : err;
-    budget_charge_read(&shard->budget, value->size);
+    work_charge_read(&shard->work, value->size);
     if (is_packed) return unpack(eval, entry, value);
     /* In memory; but it is fetched into memory of its own, which becomes the reply. */
     return value->size > FETCH_COPY_NOW_MAX ? fetch(eval, entry, value) : OK;
@@ -430,7 +430,7 @@ static struct slice stored_form(struct eval *eval, struct slice value, bool *is_
     /* A large value that is not an argument was put together in this turn: that is enough work for it. */
     if (above == 0 || value.size <= above || value.size > PREPARE_ABOVE) return value;
     shard->packed.size = 0;
-    budget_drain(&shard->budget.pack_left, value.size);
+    work_drain(&shard->work.pack_left, value.size);
     *is_packed = compress_pack(value, &shard->packed);
     return *is_packed ? buf_slice(&shard->packed) : value;
 }
@@ -566,8 +566,8 @@ bool eval_flush(struct eval *eval, uint32_t databases)
     const uint64_t keys = has_reserved ? eval_reserved_count(eval) : 0;
     /* In a transaction the first one may always; each looks at all keys that stay. */
     const uint64_t walk = FLUSH_WALK_KEYS + keys;
-    if (!eval_may_walk(eval, walk < BUDGET_WALK_KEYS ? walk : BUDGET_WALK_KEYS)) return false;
-    budget_charge(&eval->shard->budget, walk / BUDGET_EFFECTS_PER_COMMAND);
+    if (!eval_may_walk(eval, walk < WORK_WALK_KEYS ? walk : WORK_WALK_KEYS)) return false;
+    work_charge(&eval->shard->work, walk / WORK_EFFECTS_PER_COMMAND);
     const bool ok = !has_reserved || eval_reserved_gather(eval, &kept);
     if (ok) {
         SPACES_EACH(space, SPACES_OF_KEYS) {
@@ -624,7 +624,7 @@ bool eval_names_fit(struct eval *eval, uint32_t first)
         return eval_errorf(eval, "TOOBIG at most %u names or patterns, of %u bytes together",
                            NAMES_COUNT_MAX, (unsigned)NAMES_SIZE_MAX);
     }
-    budget_charge(&eval->shard->budget, size); /* Each byte is compared with hundreds of names. */
+    work_charge(&eval->shard->work, size); /* Each byte is compared with hundreds of names. */
     return true;
 }
 
@@ -648,14 +648,14 @@ void eval_mark(struct eval *eval, struct eval_mark *mark)
     *mark = eval_here(eval);
     if (eval->root != NULL) return;
     eval->root = mark;
-    budget_begin_transaction(&eval->shard->budget);
+    work_begin_transaction(&eval->shard->work);
 }
 
 bool eval_may_walk(struct eval *eval, uint64_t keys)
 {
-    struct budget *budget = &eval->shard->budget;
-    if (eval->is_scripted || eval->write_set != NULL) budget_charge_work(budget, keys);
-    if (eval->whole == NULL || eval->is_scripted || budget_take(&budget->walk_left, keys))
+    struct work_budget *budget = &eval->shard->work;
+    if (eval->is_scripted || eval->write_set != NULL) work_charge_units(budget, keys);
+    if (eval->whole == NULL || eval->is_scripted || work_take(&budget->walk_left, keys))
         return true;
     eval->overflows = eval->write_set == NULL;
     if (eval->overflows) return false;
@@ -667,11 +667,11 @@ bool eval_may_walk(struct eval *eval, uint64_t keys)
 
 bool eval_may_digest(struct eval *eval, uint64_t size)
 {
-    struct budget *budget = &eval->shard->budget;
-    budget_charge(budget, size / BUDGET_VALUE_BYTES_PER_COMMAND);
+    struct work_budget *budget = &eval->shard->work;
+    work_charge(budget, size / WORK_VALUE_BYTES_PER_COMMAND);
     const bool is_charged = eval->is_scripted || eval->write_set != NULL;
-    if (is_charged) budget_charge_work(budget, size / BUDGET_DIGEST_BYTES_PER_UNIT);
-    if (eval->whole == NULL || is_charged || budget_take(&budget->digest_left, size)) return true;
+    if (is_charged) work_charge_units(budget, size / WORK_DIGEST_BYTES_PER_UNIT);
+    if (eval->whole == NULL || is_charged || work_take(&budget->digest_left, size)) return true;
     eval->overflows = true;
     return false;
 }

@@ -9,9 +9,9 @@
 #include <stdint.h>
 
 #include "client/resp/resp.h"
+#include "node/batch/batch.h"
 #include "node/session/session.h"
-#include "node/shard/batch.h"
-#include "node/shard/traits.h"
+#include "node/session/traits.h"
 #include "storage/index/keydir.h"
 
 struct core;
@@ -49,7 +49,7 @@ struct eval {
     bool waits;                   /* any other whose value is not here yet. */
     struct task *task;            /* task.h; NULL: not a task, */
     struct job *job;              /* job.h */
-                                  /* Commands within commands (node/commands/eval_nested.h). */
+                                  /* Commands within commands (node/transactions/eval_nested.h). */
     const struct eval *whole;     /* The command of which this one is a part; NULL: none. */
     const struct eval_mark *root; /* Where effects of the outermost one begin; NULL: no parts. */
     const struct command *part;   /* The last one that was evaluated. */
@@ -156,7 +156,7 @@ void eval_expire(struct eval *eval, struct slice key, uint64_t expiry_ms,
 void eval_add(struct eval *eval, struct effect effect, bool replaces);
 /* Packs the value of @effect if that is worth it; borrowed until the next one. */
 void eval_pack(struct eval *eval, struct effect *effect);
-/* Empties the stored @databases, a bit for each. The server's own keys (storage/reserved.h) stay.
+/* Empties the stored @databases, a bit for each. The server's own keys (storage/format/reserved.h) stay.
  * False: not now (eval.waits), or an error was replied. */
 bool eval_flush(struct eval *eval, uint32_t databases) __attribute__((warn_unused_result));
 
@@ -174,7 +174,7 @@ bool eval_fits_disk(struct eval *eval, uint64_t size);
  * Places in out from before mean nothing afterwards. */
 void eval_reply(struct eval *eval, struct slice value);
 
-/* ---- commands within commands (node/commands/eval_nested.h) ------------------------------------------- */
+/* ---- commands within commands (node/transactions/eval_nested.h) ------------------------------------------- */
 
 /* A savepoint: the effects and whatever else evaluation counted. */
 struct eval_mark {

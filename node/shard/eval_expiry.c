@@ -62,12 +62,12 @@ void eval_note_expired(struct eval *eval, const struct keydir_info *info)
     const struct batch_hit hit = batches_find(&eval->shard->batches, eval_space(eval, info->key),
                                               info->key);
     /* The effect in flight may be the resolution of an intent, which has the transaction's earlier time. */
-    const uint32_t holders = hit.is_flying && !eval->is_local && eval->write_set == NULL
+    const uint32_t holders = hit.is_in_flight && !eval->is_local && eval->write_set == NULL
                                  ? lock_check_read(eval, info->key)
                                  : 0;
     if (holders != 0) {
         lock_wait(eval, holders);
-    } else if (!eval->is_local && (hit.is_flying || hit.is_hidden)) {
+    } else if (!eval->is_local && (hit.is_in_flight || hit.is_hidden)) {
         eval_saw(eval, hit.number); /* Whatever is in flight carries a stamp that is late enough. */
     } else if (eval->write_set != NULL) {
         write_set_note_expired(eval, info);

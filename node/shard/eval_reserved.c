@@ -4,7 +4,7 @@
 #include "node/shard/view.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
-#include "storage/reserved.h"
+#include "storage/format/reserved.h"
 
 void eval_reserved_key(struct buf *key, const char *family, struct slice name)
 {

@@ -1,4 +1,4 @@
-/* eval_reserved.h - the server's own keys (storage/reserved.h), as commands use them.
+/* eval_reserved.h - the server's own keys (storage/format/reserved.h), as commands use them.
  *
  * They are read and written with eval_find, eval_value and eval_put like any key. Their number and their bytes are
  * bounded, so that a FLUSH can keep them: it puts them again behind itself, in the same entry. */

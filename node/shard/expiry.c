@@ -1,6 +1,6 @@
 #include "node/shard/expiry.h"
 
-#include "node/shard/batch.h"
+#include "node/batch/batch.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/shard.h"
 #include "storage/offsets.h"
@@ -95,7 +95,7 @@ static void delete_applied(struct shard *shard, const struct expired *expired)
 {
     const struct keydir_info info = keydir_info(expired->entry);
     const struct batch_hit hit = batches_find(&shard->batches, expired->space, info.key);
-    if (hit.is_flying || hit.is_hidden) return;
+    if (hit.is_in_flight || hit.is_hidden) return;
     if (!ownership_is_active(shard, space_database(expired->space), info.key)) return;
     delete_expired(shard, expired->space, info.key, info.expiry_ms, info.revision);
 }
@@ -237,7 +237,7 @@ static COLD bool delete_wall_expired(struct shard *shard)
         const struct slice key = reader_sized(&reader);
         const uint16_t space = reader_u16(&reader);
         const struct batch_hit hit = batches_find(&shard->batches, space, key);
-        if (!hit.is_flying || !hit.exists || !moment_passed(now, hit.expiry_ms)) continue;
+        if (!hit.is_in_flight || !hit.exists || !moment_passed(now, hit.expiry_ms)) continue;
         if (ownership_is_foreign(shard, space_database(space), key)) continue;
         delete_expired(shard, space, key, hit.expiry_ms, batch_hit_revision(&hit));
     }

@@ -1,6 +1,6 @@
 /* expiry.h - key expiration on the leader: deletes expired keys and records the time in the log.
  *
- * A key that has expired at shard.now (storage/moment.h) is immediately invisible to all commands. Active expiry
+ * A key that has expired at shard.now (storage/format/moment.h) is immediately invisible to all commands. Active expiry
  * (activeExpireCycle in Redis) then deletes it, in bounded batches. Followers and later leaders need two things from
  * the log:
  *

@@ -1,14 +1,15 @@
 /* gc.h - the garbage collector for collections. On the leader, it merges deltas, and deletes orphaned elements,
  * members under range tombstones and expired hash fields.
  *
- * Pending work is stored in the log as GC tasks (storage/element.h), so the next leader continues it. The collector
- * runs one slice at a time and waits until that slice is applied. It therefore needs to look only at applied keys. */
+ * Pending work is stored in the log as GC tasks (storage/format/element.h), so the next leader continues it. The
+ * collector runs one slice at a time and waits until that slice is applied. It therefore needs to look only at applied
+ * keys. */
 #ifndef KV_SHARD_GC_H
 #define KV_SHARD_GC_H
 
-#include "storage/effect.h"
+#include "storage/format/effect.h"
+#include "storage/format/metadata.h"
 #include "storage/index/keydir.h"
-#include "storage/metadata.h"
 
 #define GC_FIELDS_MAX 256u /* Fields of one hash deleted at a time. */
 
@@ -66,9 +67,6 @@ struct gc_timer {
 /* False at the end. Wall clock timers come after log time timers. */
 bool gc_timer_next(struct shard *shard, uint32_t database, struct gc_timer *timer);
 
-/* Leader: call after commands have run. */
-void gc_turn(struct shard *shard, uint64_t now_ms);
-uint64_t gc_deadline(const struct shard *shard);
 void gc_close(struct gc *gc); /* Resets @gc to its initial state. */
 
 #endif

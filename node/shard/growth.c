@@ -77,7 +77,7 @@ NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
     const uint8_t database = (uint8_t)space_database(effect->space);
     const bool drains = growth_uses_job_credit(eval, size) || is_removal(eval->command);
     growth->removes |= drains;
-    if (eviction_is_full(shard, database)) {
+    if (eviction_is_full(&shard->eviction, database)) {
         growth->full_size += size;
         /* MOVE does not drain its target. */
         growth->drains_full |= drains && database == databases_stored(shard, eval->selected);

@@ -15,7 +15,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 #define GROWTH_OOM_TEXT "OOM command not allowed when used memory > 'memory-limit'."
 #define GROWTH_KEY_SIZE 48u /* What a key takes in the index besides its bytes. */

@@ -25,7 +25,7 @@ static void wake_waiters(struct shard *shard)
 {
     shard->jobs.ended_count++;
     shard->jobs.dropped_count++;
-    if (shard->intents.has_waiters) context_wake(shard->core);
+    if (shard->intents.has_waiters) shard->core->more = true;
 }
 
 NOINLINE void intents_refresh(struct shard *shard)

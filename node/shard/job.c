@@ -81,9 +81,9 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
                                  .uses_delta = eval->session->head.task.is_large},
                         .fiber = fiber_reuse(fiber, job_main, job),
                         .function = function,
-                        .created_ms = context_now_ms(eval->core),
-                        .begun_ms = context_now_ms(eval->core),
-                        .ran_ms = context_now_ms(eval->core)};
+                        .created_ms = eval->core->now_ms,
+                        .begun_ms = eval->core->now_ms,
+                        .ran_ms = eval->core->now_ms};
     add_to_list(&shard->jobs, job);
     job_isolation_open(job);
     job->eval.waits = false;
@@ -111,8 +111,8 @@ static bool copy_arguments(struct job *job, const struct eval *eval)
         size += arg.size + COPY_OVERHEAD_SIZE;
     }
     if (job->copied_count == eval->count) return true;
-    job->ran_ms = context_now_ms(eval->core);
-    context_wake(eval->core);
+    job->ran_ms = eval->core->now_ms;
+    eval->core->more = true;
     return false;
 }
 
@@ -141,14 +141,13 @@ void job_drop(struct job *job)
     if (job_is_distributed(job)) {
         jobs->distributed_count--;
         jobs->ended_count++;
-        if (job->is_shared && job->has_waiter)
-            jobs->open_turn = context_stats(shard->core)->turns_total + 2;
+        if (job->is_shared && job->has_waiter) jobs->open_turn = shard->core->stats.turns_total + 2;
         if (!job->is_complete) head->restart->is_distributed = head->is_long = false;
     } else if (job->task.end != TASK_LOCKED) {
         jobs->ended_count++;
-        jobs->open_turn = context_stats(shard->core)->turns_total + 2;
+        jobs->open_turn = shard->core->stats.turns_total + 2;
     }
-    context_wake(shard->core);
+    shard->core->more = true;
     /* The garbage collector would miss the in-flight elements of an abandoned shadow collection. */
     if (job->shadows->size > 0) shard->gc.batch = view_newest_batch(shard);
     if (job->close != NULL) job->close(job->context);
@@ -174,13 +173,13 @@ static bool may_begin(const struct eval *eval)
     if (jobs->count - jobs->distributed_count == JOBS_MAX ||
         jobs->ended_count < eval->session->head.task.ended_count)
         return false;
-    context_wake(eval->core);
-    return context_stats(eval->core)->turns_total >= jobs->open_turn;
+    eval->core->more = true;
+    return eval->core->stats.turns_total >= jobs->open_turn;
 }
 
 bool job_is_idle(struct job *job)
 {
-    const uint64_t now_ms = context_now_ms(job->eval.core);
+    const uint64_t now_ms = job->eval.core->now_ms;
     const bool awaits_lock = now_ms < job->poll_ms &&
                              job->dropped_count == job->eval.shard->jobs.dropped_count;
     if (job_is_aborted(job) || !(job->is_asleep || job->is_queued || awaits_lock)) return false;
@@ -196,7 +195,7 @@ static bool run_slice(struct job *job)
 {
     struct shard *shard = job->eval.shard;
     const struct batches *batches = &shard->batches;
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     if (job_is_idle(job)) return false;
     if (job->wanted_all != job->held_all || job->poll_ms != 0 || job->is_timer_stopped)
         job->begun_ms += now_ms - job->ran_ms;
@@ -206,7 +205,7 @@ static bool run_slice(struct job *job)
     if (!job_is_aborted(job)) {
         if (job->eval.batch > batches->retired_number &&
             (batches->node_count > IN_FLIGHT_EFFECTS_MAX ||
-             batches->flying_size > IN_FLIGHT_SIZE_MAX))
+             batches->in_flight_size > IN_FLIGHT_SIZE_MAX))
             return false;
         job->task.mark = eval_here(&job->eval);
         job->task.units = shard->config->slice_units / shard->jobs.count;
@@ -264,8 +263,7 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     if (end == TASK_LARGE) head->is_large = true;
     /* The job releases its own locks while it waits, so there is no deadlock. */
     if (end == TASK_LOCKED) head->ended_count = eval->shard->jobs.ended_count + 1;
-    if (end == TASK_LOCKED && !is_ordinary)
-        head->restart->retry_ms = context_now_ms(eval->core) + 1;
+    if (end == TASK_LOCKED && !is_ordinary) head->restart->retry_ms = eval->core->now_ms + 1;
     job_drop(head->job);
     if (is_committed) roll_forward_refresh(eval->shard);
     if (end == TASK_LOCKED && is_ordinary && eval->shard->jobs.distributed_count > 0) {
@@ -298,7 +296,7 @@ const struct eval *job_eval(const struct job *job)
 
 uint64_t job_age_ms(const struct job *job)
 {
-    return (job->is_timer_stopped ? job->ran_ms : context_now_ms(job->eval.core)) - job->begun_ms;
+    return (job->is_timer_stopped ? job->ran_ms : job->eval.core->now_ms) - job->begun_ms;
 }
 
 void job_stop_timer(struct job *job)
@@ -309,7 +307,7 @@ void job_stop_timer(struct job *job)
 void job_pause(struct job *job, bool is_idle)
 {
     CHECK(!job->eval.wrote);
-    if (!is_idle) context_wake(job->eval.core);
+    if (!is_idle) job->eval.core->more = true;
     fiber_pause(job->fiber);
 }
 
@@ -405,7 +403,7 @@ void jobs_turn(struct shard *shard)
 {
     struct jobs *jobs = &shard->jobs;
     const bool is_ready = shard_ready(shard);
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     const bool is_due = jobs->count > 0 && now_ms >= jobs->check_ms;
     if (is_due) {
         jobs->check_ms = now_ms + CHECK_INTERVAL_MS;

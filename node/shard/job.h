@@ -25,8 +25,8 @@
 
 #include "node/util/arena.h"
 #include "storage/base/list.h"
-#include "storage/element.h"
-#include "storage/moment.h"
+#include "storage/format/element.h"
+#include "storage/format/moment.h"
 
 #define JOBS_MAX 8u /* Not counting distributed ones. */
 #define JOBS_DISTRIBUTED_MAX 1024u

@@ -1,10 +1,11 @@
 /* job_isolation.c - a job's locked keys, time and conflicts. See job.h. */
-#include "node/core_inner.h"
+#include "node/batch/recent_keys.h"
+#include "node/session/user.h"
 #include "node/shard/job_inner.h"
 #include "node/shard/lock_manager.h"
 #include "node/shard/lock_queue.h"
-#include "node/shard/recent_keys.h"
 #include "node/shard/view.h"
+#include "node/util/context.h"
 #include "storage/base/hash.h"
 
 #define CONTENDED_SIZE_MAX (4u * KIB) /* No key is added to a longer head_restart.contended. */

@@ -34,7 +34,8 @@ bool keys_in_flight_has(struct eval *eval, const struct keydir_info *info, enum 
 {
     const uint16_t space = space_of_keys(eval->database);
     if (is_flushed(eval)) return false;
-    if (sees_in_flight(eval) && batches_find(&eval->shard->batches, space, info->key).is_flying) {
+    if (sees_in_flight(eval) &&
+        batches_find(&eval->shard->batches, space, info->key).is_in_flight) {
         const struct item item = view_find(eval->shard, space, info->key, false);
         *type = item.type;
         return item.exists && !moment_passed(eval->gone, item.expiry_ms);
@@ -75,7 +76,7 @@ static void walk_in_flight(struct walk *walk)
     struct shard *shard = eval->shard;
     if (!sees_in_flight(eval)) return;
     batches_each(&shard->batches, space_of_keys(eval->database), visit_key, walk);
-    int64_t *left = eval->task != NULL ? &eval->task->units : &shard->budget.work_left;
+    int64_t *left = eval->task != NULL ? &eval->task->units : &shard->work.work_left;
     if (eval->write_set == NULL || eval->task == NULL) *left -= shard->batches.node_count;
 }
 

@@ -1,8 +1,10 @@
 #include "node/shard/kvlock.h"
 
-#include "node/core_inner.h"
+#include "node/session/sessions.h"
 #include "node/shard/eval.h"
 #include "node/shard/ownership_record.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
@@ -26,13 +28,13 @@ static struct kvlock_waiter *first_of(const struct kvlocks *locks, uint8_t datab
 
 bool kvlock_waited(const struct eval *eval, struct slice name)
 {
-    struct kvlocks *locks = &eval->core->kvlocks;
+    struct kvlocks *locks = eval->core->kvlocks;
     return locks->count > 0 && first_of(locks, eval->selected, name) != NULL;
 }
 
 bool kvlock_wait(const struct eval *eval, struct slice name, uint64_t until_ms)
 {
-    struct kvlocks *locks = &eval->core->kvlocks;
+    struct kvlocks *locks = eval->core->kvlocks;
     struct session *session = eval->session;
     struct kvlock_waiter *wait = session->head.lock;
     if (wait == NULL) {
@@ -95,7 +97,7 @@ static void wake(struct core *core, struct kvlock_waiter *wait)
 
 void kvlock_drop(struct core *core)
 {
-    struct kvlocks *locks = &core->kvlocks;
+    struct kvlocks *locks = core->kvlocks;
     while (!list_empty(&locks->all)) {
         struct kvlock_waiter *wait = LIST_ITEM(locks->all.next, struct kvlock_waiter, all);
         struct session *session = wait->session;
@@ -107,8 +109,8 @@ void kvlock_drop(struct core *core)
 
 void kvlock_wake_foreign(struct core *core, uint32_t database, const struct ownership_record *owned)
 {
-    if (core->kvlocks.count == 0) return;
-    LIST_EACH(struct kvlock_waiter, wait, &core->kvlocks.all, all) {
+    if (core->kvlocks->count == 0) return;
+    LIST_EACH(struct kvlock_waiter, wait, &core->kvlocks->all, all) {
         if (wait->database == database &&
             !ownership_has_slot(owned, slot_of_key(buf_slice(&wait->name))))
             wake(core, wait);
@@ -125,10 +127,10 @@ static bool should_retry(const struct batches *batches, const struct kvlock_wait
 
 void kvlock_turn(struct core *core)
 {
-    struct kvlocks *locks = &core->kvlocks;
-    const struct batches *batches = &core->shard.batches;
+    struct kvlocks *locks = core->kvlocks;
+    const struct batches *batches = &core->shard->batches;
     if (locks->count == 0) return;
-    if (!shard_ready(&core->shard)) {
+    if (!shard_ready(core->shard)) {
         kvlock_drop(core);
         return;
     }
@@ -146,8 +148,8 @@ void kvlock_turn(struct core *core)
 
 uint64_t kvlock_deadline(const struct core *core)
 {
-    const struct kvlocks *locks = &core->kvlocks;
-    const struct batches *batches = &core->shard.batches;
+    const struct kvlocks *locks = core->kvlocks;
+    const struct batches *batches = &core->shard->batches;
     if (locks->count == 0) return UINT64_MAX;
     if (locks->change_count == batches->change_count) return locks->deadline_ms;
     /* The count alone is no reason for another iteration: a transaction that waits for a key raises

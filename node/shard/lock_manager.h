@@ -14,7 +14,7 @@
 #define KV_SHARD_LOCK_MANAGER_H
 
 #include "node/setup/shard_map.h"
-#include "storage/moment.h"
+#include "storage/format/moment.h"
 
 struct eval;
 struct job;

@@ -113,7 +113,7 @@ static void wake_head(struct lock_queue *queue)
         if (job->is_queued) {
             job->is_queued = false;
             job_unpark(job);
-            context_wake(job->eval.core);
+            job->eval.core->more = true;
         }
         if (!job->is_shared) return;
     }
@@ -211,14 +211,14 @@ void lock_queue_wound(uint64_t priority, struct job *holder)
 {
     if (holder->priority <= priority || job_is_aborted(holder)) return;
     job_abort(holder);
-    context_wake(holder->eval.core);
+    holder->eval.core->more = true;
 }
 
 /* Returns false. The job is not resumed until a lock may have been released. */
 static bool wait_for_release(struct job *job, bool is_in_doubt)
 {
     struct shard *shard = job->eval.shard;
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     shard->intents.has_waiters = true;
     job->dropped_count = shard->jobs.dropped_count;
     job->poll_ms = now_ms + POLL_MS;
@@ -235,7 +235,7 @@ static bool wait_for_release(struct job *job, bool is_in_doubt)
 static bool wait_in_queue(struct job *job)
 {
     job->is_queued = true;
-    job->poll_ms = context_now_ms(job->eval.core);
+    job->poll_ms = job->eval.core->now_ms;
     return false;
 }
 
@@ -249,9 +249,8 @@ static bool excludes(const struct job *holder, const struct job *job)
 static bool yields(const struct job *job)
 {
     const struct shard *shard = job->eval.shard;
-    if (!job->is_shared || context_stats(shard->core)->turns_total >= shard->jobs.open_turn)
-        return false;
-    context_wake(shard->core);
+    if (!job->is_shared || shard->core->stats.turns_total >= shard->jobs.open_turn) return false;
+    shard->core->more = true;
     return true;
 }
 
@@ -293,7 +292,7 @@ static bool wound_holders(const struct job *job, struct lock_queue *queue, uint3
 bool lock_queue_request(struct job *job, uint32_t database, struct slice key)
 {
     struct shard *shard = job->eval.shard;
-    const uint64_t turn = context_stats(shard->core)->turns_total;
+    const uint64_t turn = shard->core->stats.turns_total;
     if (key.size == 0 || key.size > KEY_SIZE_MAX || job_holds(job, database, key)) return true;
     if (job_is_aborted(job)) return false;
     struct lock_queue *queue = find_queue(shard, database, key);
@@ -315,7 +314,7 @@ bool lock_queue_request(struct job *job, uint32_t database, struct slice key)
     /* The key stays free for one iteration, in which the commands that do not queue can run. */
     if (lock->free_turn == 0) lock->free_turn = turn;
     if (lock->free_turn >= turn) {
-        context_wake(shard->core);
+        shard->core->more = true;
         return false;
     }
     job->in_doubt_ms = 0;

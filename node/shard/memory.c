@@ -2,13 +2,13 @@
 
 #include <inttypes.h>
 
+#include "node/lua/script.h"
+#include "node/setup/config_shards.h"
+#include "node/setup/config_share.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "storage/base/mem.h"
 #include "storage/tail.h"
-#include "node/lua/script.h"
-#include "node/setup/config_shards.h"
-#include "node/setup/config_share.h"
 
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
@@ -106,7 +106,7 @@ bool memory_throttles_writes(const struct shard *shard)
     const struct batches *batches = &shard->batches;
     if (store_hint_backlog_size(shard->store) > shard->memory.log_buffer_size) return true;
     /* A key takes at most twice as much in the index as in the log. */
-    const uint64_t size = 2 * (batches->flying_size + batches_open_size(batches));
+    const uint64_t size = 2 * (batches->in_flight_size + batches_open_size(batches));
     return size > shard->memory.reserve_size / 8 && batches->node_count > 0 &&
            memory_index_size(shard) + size > shard->memory.index_size_max;
 }
@@ -200,5 +200,5 @@ void memory_defrag(struct shard *shard, uint64_t now_ms)
     struct memory *memory = &shard->memory;
     memory->is_defragmenting = store_defrag(shard->store, &memory->defrag, DEFRAG_STEPS);
     memory->defrag_ms = now_ms + DEFRAG_PAUSE_MS;
-    context_wake(shard->core);
+    shard->core->more = true;
 }

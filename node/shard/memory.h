@@ -5,10 +5,10 @@
 #ifndef KV_SHARD_MEMORY_H
 #define KV_SHARD_MEMORY_H
 
+#include "node/batch/fetch.h"
 #include "node/setup/config_memory.h"
-#include "storage/store_memory.h"
 #include "raft/peer.h"
-#include "node/shard/fetch.h"
+#include "storage/store_memory.h"
 
 #define MEMORY_SMALL_SIZE (256u * KIB) /* A command may always use this much. */
 #define MEMORY_OOM_TEXT                                                                            \

@@ -9,8 +9,8 @@
 #define KV_SHARD_MIGRATION_RECORD_H
 
 #include "node/setup/shard_map.h"
-#include "storage/moment.h"
-#include "storage/reserved.h"
+#include "storage/format/moment.h"
+#include "storage/format/reserved.h"
 
 #define MIGRATION_RECORD_KEY RESERVED_PREFIX "migration"
 

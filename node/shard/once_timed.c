@@ -7,7 +7,7 @@
 #include "node/shard/shard.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
-#include "storage/reserved.h"
+#include "storage/format/reserved.h"
 
 #define FLOOR_KEY slice_of(RESERVED_PREFIX "once-floor", sizeof RESERVED_PREFIX "once-floor" - 1)
 #define FLOOR_FORMAT 1u

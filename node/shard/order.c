@@ -2,10 +2,10 @@
 
 #include "node/shard/shard.h"
 #include "storage/base/check.h"
-#include "storage/base/limits.h"
 #include "storage/base/hash.h"
+#include "storage/base/limits.h"
 #include "storage/base/mem.h"
-#include "storage/long_name.h"
+#include "storage/format/long_name.h"
 
 /* After this many removed keys in a row, a seek is faster. */
 #define SKIPS_MAX 32u
@@ -63,7 +63,7 @@ static void reconcile(struct shard *shard, struct order_overlay *overlay, uint64
                                       record.key_size);
     struct batch_hit hit = {0};
     if (is_wanted) hit = batches_find(&shard->batches, record.space, key);
-    const bool is_applied = hit.is_flying &&
+    const bool is_applied = hit.is_in_flight &&
                             keydir_find(store_keydir(shard->store, record.space), key) != NULL;
     set_member(overlay->added, key, hit.exists && !is_applied);
     set_member(overlay->removed, key, !hit.exists && is_applied);

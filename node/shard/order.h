@@ -7,8 +7,8 @@
 #ifndef KV_SHARD_ORDER_H
 #define KV_SHARD_ORDER_H
 
-#include "storage/effect.h"
-#include "storage/element.h"
+#include "storage/format/effect.h"
+#include "storage/format/element.h"
 #include "storage/index/keydir.h"
 
 #define ORDER_OVERLAYS 64u
@@ -28,7 +28,7 @@ struct order {
     uint64_t used;                  /* Bit mask of the overlays whose journal is not empty. */
 };
 
-/* For each hash of a score and name prefix (storage/long_name.h), the last batch that changed such a member. */
+/* For each hash of a score and name prefix (storage/format/long_name.h), the last batch that changed such a member. */
 #define ORDER_TIE_SLOTS 16384u
 struct order_ties {
     uint64_t *batches; /* NULL: never needed */

@@ -4,7 +4,6 @@
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
 #include "node/shard/kvlock.h"
-#include "node/shard/ownership_split.h"
 #include "node/shard/view.h"
 #include "node/util/context.h"
 #include "node/util/logger.h"
@@ -30,7 +29,7 @@ static void wake_background(struct shard *shard)
         shard->eviction.cursors[i].miss_count = 0;
         shard->ownership->samples[i].until_ms = 0;
     }
-    context_wake(shard->core);
+    shard->core->more = true;
 }
 
 /* A distributed job relies on all of the shard's slots staying as they are. */
@@ -127,12 +126,6 @@ const struct ownership_state *ownership_of_stored(const struct shard *shard, uin
     return &shard->ownership->states[name];
 }
 
-void ownership_step_down(struct shard *shard)
-{
-    shard->ownership->hold = OWNERSHIP_OPEN;
-    ownership_split_close(shard);
-}
-
 void ownership_close(struct shard *shard)
 {
     for (uint32_t i = 0; i < SPACE_DATABASES; i++)
@@ -178,7 +171,7 @@ uint64_t ownership_version(struct shard *shard, uint32_t database)
 
 uint8_t ownership_hint(struct shard *shard, uint32_t database, uint32_t slot)
 {
-    const struct shard_map *map = context_sharding(shard->core)->map;
+    const struct shard_map *map = shard->core->sharding->map;
     if (map != NULL && map->owners[database][slot] != shard->id) return map->owners[database][slot];
     return ownership_get(shard, database)->released_to;
 }

@@ -21,8 +21,6 @@ struct shard;
 
 /* Reads the applied records. Creates shard.ownership, and sets shard.is_sharded, if there are any. */
 void ownership_refresh(struct shard *shard);
-/* These two require shard.ownership. */
-void ownership_step_down(struct shard *shard);
 void ownership_close(struct shard *shard);
 
 /* ---- the applied state, on any replica --------------------------------------------------------- */
@@ -69,9 +67,5 @@ bool ownership_pause_is_cheap(struct shard *shard, struct slot_range range);
 /* Returns true once no further effect on the paused range can be added to a batch. */
 bool ownership_is_quiescent(struct shard *shard);
 void ownership_resume(struct shard *shard);
-
-/* Sets is_split, and gives each collection an id with the slot of its key. Call in every iteration until it returns
- * true; the work is abandoned when the calls stop. */
-bool ownership_prepare_split(struct shard *shard, uint32_t database);
 
 #endif

@@ -150,7 +150,7 @@ uint64_t ownership_data_size(const struct shard *shard, uint32_t stored, uint64_
     if (!ownership_has_foreign_keys(shard, stored)) return total_size;
     if (ownership_slot_count(shard, stored) == 0) return 0;
     struct ownership_sample *sample = &shard->ownership->samples[stored];
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     const uint64_t drift = total_size > sample->total_size ? total_size - sample->total_size
                                                            : sample->total_size - total_size;
     if (now_ms >= sample->until_ms || drift > total_size / SAMPLE_DRIFT_DIVISOR) {

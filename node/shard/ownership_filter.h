@@ -6,7 +6,7 @@
 #ifndef KV_SHARD_OWNERSHIP_FILTER_H
 #define KV_SHARD_OWNERSHIP_FILTER_H
 
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 struct eval;
 struct shard;

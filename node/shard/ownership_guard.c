@@ -285,7 +285,7 @@ static NOINLINE bool is_present(struct eval *eval, struct slice key)
         return false;
     }
     const struct batch_hit hit = batches_find(&shard->batches, eval_space(eval, key), key);
-    if (hit.is_flying && hit.ordinal >= write_set->import_ordinal) return true;
+    if (hit.is_in_flight && hit.ordinal >= write_set->import_ordinal) return true;
     buf_u8(write_set->missing, ownership_of_stored(shard, eval->database)->database);
     buf_sized(write_set->missing, key);
     return false;
@@ -342,7 +342,7 @@ static void count_sample(const struct eval *eval)
     struct ownership *ownership = eval->shard->ownership;
     const struct head_slots *slots = &eval->session->head.slots;
     if (!slots->is_crossing && __builtin_popcount(slots->databases) < 2) return;
-    advance_period(ownership, context_now_ms(eval->core));
+    advance_period(ownership, eval->core->now_ms);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         if ((slots->databases >> i & 1) != 0)
             ownership->cross_slot_counts[ownership->period % 2][i] += SAMPLE_INTERVAL;
@@ -353,7 +353,7 @@ uint64_t ownership_cross_slot_count(struct shard *shard, uint32_t database)
 {
     struct ownership *ownership = shard->ownership;
     if (ownership == NULL) return 0;
-    advance_period(ownership, context_now_ms(shard->core));
+    advance_period(ownership, shard->core->now_ms);
     return ownership->cross_slot_counts[0][database] + ownership->cross_slot_counts[1][database];
 }
 
@@ -362,7 +362,7 @@ static bool awaits_arrival(const struct eval *eval)
 {
     struct head_slots *slots = &eval->session->head.slots;
     const struct migration_record record = migration_record_get(eval->shard);
-    const uint64_t now_ms = context_now_ms(eval->core);
+    const uint64_t now_ms = eval->core->now_ms;
     if (record.state != MIGRATION_READY && record.state != MIGRATION_OWNED) return false;
     if (record.range.database != slots->database || slots->slot < record.range.first ||
         slots->slot > record.range.last)

@@ -1,6 +1,6 @@
 #include "node/shard/ownership_record.h"
 
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "storage/store.h"
 
 #define PREFIX_SIZE (sizeof OWNERSHIP_PREFIX - 1)

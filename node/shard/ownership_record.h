@@ -12,7 +12,7 @@
 #define KV_SHARD_OWNERSHIP_RECORD_H
 
 #include "node/setup/shard_map.h"
-#include "storage/reserved.h"
+#include "storage/format/reserved.h"
 
 #define OWNERSHIP_PREFIX RESERVED_PREFIX "slots:"
 #define OWNERSHIP_MARKER_KEY RESERVED_PREFIX "slots"

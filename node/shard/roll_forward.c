@@ -48,7 +48,7 @@ void roll_forward_refresh(struct shard *shard)
         jobs->dropped_count++;
         roll_forward_close(roll_forward);
         if (shard->was_ready) blocking_signal_all(shard);
-        context_wake(shard->core);
+        shard->core->more = true;
     }
 }
 
@@ -259,7 +259,7 @@ static bool is_throttled(const struct shard *shard)
     if (shard_is_full(shard) || fetch_waits(shard->roll_forward.fetch)) return true;
     return shard->roll_forward.batch > batches->retired_number &&
            (batches->node_count > IN_FLIGHT_EFFECTS_MAX ||
-            batches->flying_size > IN_FLIGHT_SIZE_MAX);
+            batches->in_flight_size > IN_FLIGHT_SIZE_MAX);
 }
 
 NOINLINE void roll_forward_turn(struct shard *shard, uint64_t now_ms)
@@ -277,7 +277,7 @@ NOINLINE void roll_forward_turn(struct shard *shard, uint64_t now_ms)
     if (err == ERR_AGAIN) return;
     if (err == OK || err == ERR_MORE) {
         if (err == OK || has_failed) roll_forward->retry_ms = err == OK ? 0 : now_ms;
-        context_wake(shard->core);
+        shard->core->more = true;
         return;
     }
     /* A chunk that cannot be read is repaired from the other nodes, so reading starts afresh. */

@@ -1,37 +1,36 @@
-/* shard.h - one shard's pipeline: evaluate, propose, apply, release replies.
+/* shard.h - the state of one shard that commands execute against, and whether it accepts them now.
  *
- * Owns the store and the replica. Five numbers hold every turn: replies released <= applied <= committed,
- * and max(committed, persisted) <= last. Only a leader applies what is not persisted
- * (docs/internals/decisions/0015). */
+ * The shard owns the store and the replica. node/runtime/shard_run.h drives it. */
 #ifndef KV_SHARD_SHARD_H
 #define KV_SHARD_SHARD_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/batch/batch.h"
+#include "node/batch/block_cache.h"
+#include "node/batch/fetch.h"
+#include "node/batch/outbox.h"
+#include "node/batch/prepare.h"
+#include "node/batch/work_budget.h"
 #include "node/setup/config.h"
-#include "node/shard/batch.h"
-#include "node/shard/block_cache.h"
-#include "node/shard/block_writer.h"
-#include "node/shard/budget.h"
+#include "node/shard/block_writer_state.h"
 #include "node/shard/distributed.h"
-#include "node/shard/eviction.h"
+#include "node/shard/eviction_state.h"
 #include "node/shard/expiry.h"
-#include "node/shard/fetch.h"
 #include "node/shard/gc.h"
+#include "node/shard/growth.h"
 #include "node/shard/intents.h"
 #include "node/shard/job.h"
+#include "node/shard/memory.h"
 #include "node/shard/order.h"
-#include "node/shard/outbox.h"
-#include "node/shard/prepare.h"
 #include "node/shard/roll_forward.h"
 #include "node/shard/touches.h"
+#include "node/util/context.h"
 #include "raft/peer.h"
 #include "raft/replica.h"
 #include "storage/disk.h"
 #include "storage/store.h"
-#include "node/shard/growth.h"
-#include "node/shard/memory.h"
 
 #define SHARD_MANY_ARGS 1024u /* More arguments are checked only before their job starts. */
 #define SHARD_BATCH_EFFECTS_SOFT 2048u /* an entry is applied as a whole, on every node */
@@ -77,7 +76,7 @@ struct shard {
     char failure[320];   /* The last error of a part that was the server's doing (eval.h). */
     struct buf packed;   /* The value that was packed last, */
     struct buf unpacked; /* and the one that was unpacked last. */
-    struct budget budget;
+    struct work_budget work;
     bool has_read_clock;  /* The current command has called eval_now(). */
     bool measures_growth; /* A limit is near in this iteration. */
     struct growth growth; /* Of the current command, unless it has a write set. */
@@ -94,10 +93,10 @@ struct shard {
     uint8_t level;             /* All members had it, as the log says; may be too low. */
     uint8_t level_wanted;      /* To be logged; 0: nothing. */
     struct replica_stats past; /* Of replicas before this one. */
-    bool said_full;            /* The log says that the disk is full, */
-    bool said_keydir;          /* and that the keydir is. */
-    uint64_t said_leader;      /* The node that leads according to the log, 0 at first, */
-    uint64_t said_term;        /* and its term. */
+    bool logged_disk_full;     /* The log says that the disk is full, */
+    bool logged_index_full;    /* and that the keydir is. */
+    uint64_t logged_leader;    /* The node that leads according to the log, 0 at first, */
+    uint64_t logged_term;      /* and its term. */
     uint64_t no_room_ms;       /* When it was last said that a base has no room here; 0: never. */
     uint64_t no_room_count;    /* Offers of a base refused for that, as last seen. */
     uint64_t stalled_ms;       /* How long the disk has hung, as last seen; 0: it does not. */
@@ -128,21 +127,9 @@ struct shard {
 
 /* Any number. */
 uint64_t shard_random(struct shard *shard);
-/* The store as it is on the disk; @fault as in store_config. */
-enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char *message);
-/* The first entry of a log: who the members are. */
-enum err shard_bootstrap(struct shard *shard, const struct replica_member *members, uint32_t count,
-                         char *message);
-/* Starts the replica of the store. @has_lost: of what it may have acknowledged something is gone. */
-enum err shard_start(struct shard *shard, bool has_lost, uint64_t now_ms, char *message);
-/* Closes both, to be opened and started again. */
-void shard_stop(struct shard *shard);
-void shard_close(struct shard *shard);
 /* Counted on when the replica is started again. */
 struct replica_stats shard_stats(const struct shard *shard);
 
-/* The beginning of a turn, when the replica had its own: who leads, what time it is. */
-void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms);
 /* Commands may be evaluated here and now. */
 bool shard_ready(const struct shard *shard);
 /* The open batch or what is in flight is at its limit: no more writes this turn. */
@@ -164,7 +151,7 @@ static inline bool shard_works_long(const struct shard *shard)
 bool shard_may_delete(const struct shard *shard);
 /* And for those of single elements, which may be millions: they leave space for DEL and FLUSHDB. */
 bool shard_may_delete_elements(const struct shard *shard);
-/* Leader: a change of a key of the server's own (storage/reserved.h) that no command asked for. */
+/* Leader: a change of a key of the server's own (storage/format/reserved.h) that no command asked for. */
 void shard_put_own(struct shard *shard, struct slice key, struct slice value);
 void shard_drop_own(struct shard *shard, struct slice key); /* which is there */
 /* The keydir takes what max-index-memory or memory-limit allows. */
@@ -174,26 +161,14 @@ static inline bool shard_rejects_growth(const struct shard *shard)
 {
     return shard_keys_full(shard) && !eviction_frees_index(&shard->eviction);
 }
+/* False: a key of the command is too long, and an error was replied. */
+bool shard_keys_fit(struct eval *eval);
 /* False: the command is refused now, for a key that is too long, a full disk or a full index (an error was replied). */
 bool shard_admits(struct eval *eval);
 /* Why commands with these flags are refused now; NULL: they are not. */
 const char *shard_refusal(struct shard *shard, uint32_t flags);
-/* Evaluates one request for @session: its reply and wait are added. False: not now, and head.h says why. */
-bool shard_evaluate(struct shard *shard, struct session *session, const struct command *command,
-                    const struct slice *args, uint32_t count);
-/* The same for a read of this node's own state, whoever leads: it waits for values only, possibly old. Unless
- * @is_indexed: then what is applied here is new enough (node/cluster/readindex.h). */
-bool shard_evaluate_local(struct shard *shard, struct session *session,
-                          const struct command *command, const struct slice *args, uint32_t count,
-                          bool is_indexed);
 /* Asks to hand leadership over (to @target, 0: any) as soon as nothing is in flight; evaluation stops until then. */
 void shard_want_transfer(struct shard *shard, uint64_t target, uint64_t now_ms);
-/* When commands had their turn: sweeps, proposes the open batch. */
-void shard_end(struct shard *shard, uint64_t now_ms);
-/* True: more replies may leave, those that wait for no more than retired_seen and confirmed_seen. */
-bool shard_release(struct shard *shard);
-uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms);
-void shard_check(const struct shard *shard);
 
 /* These functions log leader changes, and the start and end of a disk stall, a full disk or a full index. shard_log()
  * also logs snapshots that cannot be stored. */

@@ -1,7 +1,11 @@
 /* shard_log.c - log messages about a shard: leader changes, disk health, free space and limits. */
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/setup/identity.h"
+#include "node/shard/memory.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "node/util/logger.h"
 
 #define NO_ROOM_REPEAT_MS 60000u
 /* A shorter hang is logged as a stall once it is over (node/monitoring/stalls.h). */
@@ -10,12 +14,12 @@
 void shard_log_leader(struct shard *shard)
 {
     const uint64_t leader = replica_leader(shard->replica);
-    const bool is_own = leader == shard->core->identity.node_id;
+    const bool is_own = leader == shard->core->identity->node_id;
     if (leader == 0 || (is_own && !shard->was_ready)) return;
-    if (leader == shard->said_leader && shard->term == shard->said_term) return;
-    shard->said_leader = leader;
-    shard->said_term = shard->term;
-    const char *name = peers_name(&shard->core->peers, leader);
+    if (leader == shard->logged_leader && shard->term == shard->logged_term) return;
+    shard->logged_leader = leader;
+    shard->logged_term = shard->term;
+    const char *name = peers_name(shard->core->peers, leader);
     const struct net_field fields[] = {
         {.name = "leader", .text = name}, {.name = "term", .number = shard->term}, {0}};
     logger_metrics(shard->core, CONFIG_INFO, "leader", fields, "%s leads (term %llu)",
@@ -70,7 +74,7 @@ static void watch_snapshot_space(struct shard *shard, uint64_t now_ms)
 static void watch_limits(struct shard *shard)
 {
     const bool is_full = store_nospace(shard->store);
-    if (is_full != shard->said_full) {
+    if (is_full != shard->logged_disk_full) {
         logger_write(
             shard->core, is_full ? CONFIG_WARN : CONFIG_INFO, "disk_space", "%s",
             is_full
@@ -79,13 +83,13 @@ static void watch_limits(struct shard *shard)
                   "with NOSPACE"
                 : "the disk has space again");
     }
-    shard->said_full = is_full;
+    shard->logged_disk_full = is_full;
 }
 
 void shard_log_index(struct shard *shard)
 {
     const bool is_index_full = shard_rejects_growth(shard);
-    if (is_index_full && !shard->said_keydir) {
+    if (is_index_full && !shard->logged_index_full) {
         logger_write(
             shard->core, CONFIG_WARN, "index_memory", "%s",
             memory_is_full(shard)
@@ -93,11 +97,11 @@ void shard_log_index(struct shard *shard)
                   "rejected with OOM until keys are deleted or every voter has more memory"
                 : "the index has reached max-index-memory: writes that may add keys are refused "
                   "with OOM until keys are deleted or the option is raised");
-    } else if (!is_index_full && shard->said_keydir) {
+    } else if (!is_index_full && shard->logged_index_full) {
         logger_write(shard->core, CONFIG_INFO, "index_memory",
                      "the index is below its memory limit again: writes are accepted");
     }
-    shard->said_keydir = is_index_full;
+    shard->logged_index_full = is_index_full;
 }
 
 void shard_log(struct shard *shard, uint64_t now_ms)

@@ -55,7 +55,7 @@ enum err slot_owners_add(struct slot_owners *owners, uint8_t shard, struct store
         shard);
 }
 
-void slot_owners_finish_handovers(struct slot_owners *owners)
+void slot_owners_finish_cutovers(struct slot_owners *owners)
 {
     for (uint8_t shard = 0; shard < SHARDS_MAX; shard++) {
         const struct migration_record *target = &owners->migrations[shard];

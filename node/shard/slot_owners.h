@@ -28,7 +28,7 @@ void slot_owners_add_record(struct slot_owners *owners, uint8_t shard, uint32_t 
 enum err slot_owners_add(struct slot_owners *owners, uint8_t shard, struct store *store,
                          char *message);
 /* Assigns released slots to the shard that has their complete copy. Running shards do the same by themselves. */
-void slot_owners_finish_handovers(struct slot_owners *owners);
+void slot_owners_finish_cutovers(struct slot_owners *owners);
 /* ERR_NOT_FOUND: a slot has no owner, or several. @databases has a bit for each one to check. */
 enum err slot_owners_check(const struct slot_owners *owners, uint32_t databases, char *message);
 /* ERR_NOT_FOUND: a shard would wait forever for the missing target of its migration. */

@@ -118,8 +118,7 @@ static enum task_end run_inline(struct eval *eval, void (*function)(struct eval 
 {
     struct shard *shard = eval->shard;
     uint64_t room[STACK_ARENA_SIZE / sizeof(uint64_t)];
-    const int64_t units = eval->whole != NULL ? shard->budget.work_left
-                                              : shard->config->slice_units;
+    const int64_t units = eval->whole != NULL ? shard->work.work_left : shard->config->slice_units;
     struct task task = {.function = function,
                         .arena = {.room = (uint8_t *)room, .room_size = sizeof room},
                         .mark = eval_here(eval),
@@ -129,11 +128,11 @@ static enum task_end run_inline(struct eval *eval, void (*function)(struct eval 
     const enum task_end end = task_attempt(eval);
     eval->task = NULL;
     arena_close(&task.arena, &shard->jobs.to_free);
-    if (eval->whole != NULL) shard->budget.work_left = task.units;
+    if (eval->whole != NULL) shard->work.work_left = task.units;
     if (eval->write_set != NULL) return end;
     /* The last charge may be for work that the task never did. */
-    budget_charge(&eval->shard->budget, (uint64_t)((end == TASK_LONG ? units : units - task.units) /
-                                                   BUDGET_UNITS_PER_COMMAND));
+    work_charge(&eval->shard->work, (uint64_t)((end == TASK_LONG ? units : units - task.units) /
+                                               WORK_UNITS_PER_COMMAND));
     return end;
 }
 
@@ -158,7 +157,7 @@ NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
     head->is_long = true;
     head->is_large = end == TASK_LARGE;
     eval->waits = true;
-    context_wake(eval->core);
+    eval->core->more = true;
 }
 
 /* ---- work ------------------------------------------------------------------------------------------------ */

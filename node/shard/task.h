@@ -11,7 +11,7 @@
 #ifndef KV_SHARD_TASK_H
 #define KV_SHARD_TASK_H
 
-#include "node/shard/budget.h"
+#include "node/batch/work_budget.h"
 #include "node/shard/eval.h"
 
 /* For a command without CMD_TASK that only sometimes needs a task. Call again while eval.waits is set. */

@@ -2,8 +2,8 @@
 
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
-#include "node/shard/sketch.h"
 #include "node/util/context.h"
+#include "node/util/sketch.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
@@ -54,7 +54,7 @@ static void extend_timeline(const struct shard *shard)
 {
     struct touches_state *state = shard->touches.state;
     const struct point now = {.index = store_applied_index(shard->store),
-                              .time_ms = context_now_ms(shard->core)};
+                              .time_ms = shard->core->now_ms};
     if (state->point_count > 0 && state->timeline[state->point_count - 1].index >= now.index)
         return;
     if (state->point_count == TIMELINE_MAX) thin_timeline(state, now.time_ms);
@@ -78,11 +78,11 @@ static uint64_t age_of_entry(const struct touches_state *state, uint64_t index, 
 
 /* ---- tracking -------------------------------------------------------------------------------- */
 
-void touches_configure(struct shard *shard, const enum quota_policy *policies)
+void touches_configure(struct shard *shard, const enum budget_policy *policies)
 {
     struct touches *touches = &shard->touches;
     bool is_wanted = false;
-    for (uint32_t i = 0; i < SPACE_DATABASES; i++) is_wanted |= policies[i] != QUOTA_NOEVICTION;
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) is_wanted |= policies[i] != BUDGET_NOEVICTION;
     if (!is_wanted) {
         touches_close(touches);
         return;
@@ -95,14 +95,13 @@ void touches_configure(struct shard *shard, const enum quota_policy *policies)
     }
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         struct sketch **sketch = &touches->state->sketches[i];
-        const bool is_tracked = policies[i] != QUOTA_NOEVICTION &&
+        const bool is_tracked = policies[i] != BUDGET_NOEVICTION &&
                                 store_spaces(shard->store)->keydirs[space_of_keys(i)] != NULL;
-        const bool is_lfu = quota_is_lfu(policies[i]);
+        const bool is_lfu = budget_is_lfu(policies[i]);
         if (*sketch != NULL && is_tracked && sketch_is_lfu(*sketch) == is_lfu) continue;
         sketch_destroy(*sketch);
-        *sketch = is_tracked
-                      ? sketch_create(is_lfu, shard_random(shard), context_now_ms(shard->core))
-                      : NULL;
+        *sketch = is_tracked ? sketch_create(is_lfu, shard_random(shard), shard->core->now_ms)
+                             : NULL;
     }
 }
 
@@ -208,7 +207,7 @@ void touches_tick(struct shard *shard)
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         const struct keydir *keys = store_spaces(shard->store)->keydirs[space_of_keys(i)];
         if (state->sketches[i] != NULL && keys != NULL)
-            sketch_maintain(state->sketches[i], keydir_visible(keys), context_now_ms(shard->core));
+            sketch_maintain(state->sketches[i], keydir_visible(keys), shard->core->now_ms);
     }
 }
 
@@ -230,7 +229,7 @@ struct touches_key touches_find(const struct shard *shard, uint32_t database, st
 {
     const struct touches_state *state = shard->touches.state;
     const struct sketch *sketch = state != NULL ? state->sketches[database] : NULL;
-    const uint64_t now_ms = context_now_ms(shard->core);
+    const uint64_t now_ms = shard->core->now_ms;
     if (sketch == NULL) return (struct touches_key){0};
     apply_own_reports(shard->touches.state);
     const uint64_t age_ms = revision != 0 ? age_of_entry(state, revision_index(revision), now_ms)

@@ -10,7 +10,7 @@
 #ifndef KV_SHARD_TOUCHES_H
 #define KV_SHARD_TOUCHES_H
 
-#include "node/shard/quota.h"
+#include "node/shard/budget.h"
 #include "storage/base/err.h"
 
 #define TOUCHES_REPORT_SIZE 6u
@@ -30,7 +30,7 @@ struct touches_key {
 };
 
 /* Starts or stops tracking. @policies has the policy in effect for each stored database. */
-void touches_configure(struct shard *shard, const enum quota_policy *policies);
+void touches_configure(struct shard *shard, const enum budget_policy *policies);
 void touches_close(struct touches *touches);
 
 /* Call for each access to an existing key. True: the caller must call touches_record(). */

@@ -5,7 +5,7 @@
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
 #include "storage/base/check.h"
-#include "storage/metadata.h"
+#include "storage/format/metadata.h"
 
 /* Returns the item of an applied key. @entry may be NULL. */
 static inline struct item view_item(const struct keydir_entry *entry)
@@ -64,7 +64,7 @@ static inline struct item view_find(const struct shard *shard, uint16_t space, s
 {
     if (!is_applied && batches_may_have(&shard->batches, space)) {
         const struct batch_hit hit = batches_find(&shard->batches, space, key);
-        if (hit.is_flying || hit.is_hidden) return view_in_flight(shard, space, key, &hit);
+        if (hit.is_in_flight || hit.is_hidden) return view_in_flight(shard, space, key, &hit);
     }
     return view_item(view_entry(shard, space, key));
 }
@@ -88,5 +88,12 @@ static inline uint64_t view_newest_batch(const struct shard *shard)
 /* If @key is a collection stored as subkeys, returns its type and @metadata. Otherwise returns KEY_STRING. */
 enum key_type view_subkeys(const struct shard *shard, uint16_t space, struct slice key,
                            struct metadata *metadata);
+
+/* A job's command is dispatched again for each slice, which must not take time for each argument. */
+static inline bool eval_is_admitted_job(const struct eval *eval)
+{
+    return eval->count > SHARD_MANY_ARGS && eval->whole == NULL &&
+           eval->session->head.task.job != NULL;
+}
 
 #endif

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "node/shard/cluster_version.h"
+#include "node/shard/job_inner.h"
 #include "node/shard/lock_queue.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
@@ -77,8 +78,8 @@ void write_set_set_time(const struct write_set *write_set, struct eval *eval)
 void write_set_enter(struct write_set *write_set)
 {
     struct shard *shard = write_set->job->shard;
-    shard->budget.work_left = write_set->job->task->units;
-    shard->budget.value_left = shard_value_size_max(shard);
+    shard->work.work_left = write_set->job->task->units;
+    shard->work.value_left = shard_value_size_max(shard);
     write_set->is_stale = false;
     swap_batches(write_set);
 }
@@ -87,11 +88,11 @@ void write_set_leave(struct write_set *write_set)
 {
     struct shard *shard = write_set->job->shard;
     const uint64_t max = shard_value_size_max(shard);
-    const uint64_t read_size = shard->budget.value_left < max ? max - shard->budget.value_left : 0;
+    const uint64_t read_size = shard->work.value_left < max ? max - shard->work.value_left : 0;
     swap_batches(write_set);
-    budget_charge_work(&shard->budget,
-                       read_size / BUDGET_VALUE_BYTES_PER_COMMAND * BUDGET_UNITS_PER_COMMAND);
-    write_set->job->task->units = shard->budget.work_left;
+    work_charge_units(&shard->work,
+                      read_size / WORK_VALUE_BYTES_PER_COMMAND * WORK_UNITS_PER_COMMAND);
+    write_set->job->task->units = shard->work.work_left;
 }
 
 /* False if the part was rolled back. */
@@ -172,9 +173,9 @@ void write_set_call(struct eval *eval, void (*function)(struct eval *eval))
 void write_set_work(struct eval *eval, uint64_t units)
 {
     struct write_set *write_set = eval->write_set;
-    struct budget *budget = &eval->shard->budget;
-    budget_charge_work(budget, units);
-    if (!budget_work_is_exceeded(budget)) return;
+    struct work_budget *budget = &eval->shard->work;
+    work_charge_units(budget, units);
+    if (!work_is_exceeded(budget)) return;
     write_set_leave(write_set);
     job_exit_if_aborted(write_set->job->job);
     job_pause(write_set->job->job, false);
@@ -192,7 +193,7 @@ void write_set_pause(struct eval *part, bool is_idle)
     job_pause(write_set->job->job, is_idle);
     swap_batches(write_set);
     write_set->part = NULL;
-    part->shard->budget.value_left = shard_value_size_max(part->shard);
+    part->shard->work.value_left = shard_value_size_max(part->shard);
     write_set_set_time(write_set, part);
     part->task->units = write_set->job->task->units;
 }
@@ -252,8 +253,8 @@ void write_set_lock_key(struct eval *part, struct slice key)
 {
     struct write_set *write_set = part->write_set;
     const uint16_t space = eval_space(part, key);
-    if (part->is_sliced) write_set_work(part, KEY_UNITS + key.size / BUDGET_BYTES_PER_UNIT);
-    if (batches_find(&part->shard->batches, space, key).is_flying) return;
+    if (part->is_sliced) write_set_work(part, KEY_UNITS + key.size / WORK_BYTES_PER_UNIT);
+    if (batches_find(&part->shard->batches, space, key).is_in_flight) return;
     for (;;) {
         swap_batches(write_set);
         lock_key(part, space_database(space), key);
@@ -276,7 +277,7 @@ static void expire_all_fields(const struct eval *part, uint64_t from)
         if (!moment_passed(part->gone, timer.due)) return;
         /* The script's own change of a key names the revision that it saw. */
         if (!batches_find(&part->write_set->batches, eval_space(part, timer.key), timer.key)
-                 .is_flying)
+                 .is_in_flight)
             expire_fields(part, &look, timer.key);
     }
 }
@@ -354,7 +355,7 @@ bool write_set_grow(struct write_set *write_set, uint64_t effect_count, uint64_t
     const struct config *config = shard->config;
     const uint64_t memory_size = size + effect_count * EFFECT_OVERHEAD_SIZE;
     if (memory_size > write_set->memory_size)
-        budget_charge_work(&shard->budget, (memory_size - write_set->memory_size) / KIB);
+        work_charge_units(&shard->work, (memory_size - write_set->memory_size) / KIB);
     shard->jobs.write_set_size += memory_size - write_set->memory_size;
     write_set->memory_size = memory_size;
     if (!is_within_limit(shard, 0) || effect_count >= INT32_MAX) {

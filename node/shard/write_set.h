@@ -16,14 +16,14 @@
 #ifndef KV_SHARD_WRITE_SET_H
 #define KV_SHARD_WRITE_SET_H
 
+#include "node/batch/batch.h"
 #include "node/setup/config.h"
-#include "node/shard/batch.h"
 #include "node/shard/eval.h"
+#include "node/shard/growth.h"
 #include "node/shard/order.h"
 #include "node/util/arena.h"
 #include "storage/index/keydir.h"
 #include "storage/intent.h"
-#include "node/shard/growth.h"
 
 struct shard;
 struct task;
@@ -57,7 +57,7 @@ struct write_set {
 
     /* A distributed job may import keys of other shards: it puts temporary copies into the write set, which are never
      * committed. A part that needs a key which is neither owned nor imported is rolled back. */
-    bool has_imports;
+    bool has_fetched;
     bool is_copying;         /* The running DUMP or RESTORE copies a key between shards. */
     uint32_t import_ordinal; /* The copies before this effect are out of date. */
     struct buf *missing;     /* Gets those keys: u8 database as clients name it, sized key. */

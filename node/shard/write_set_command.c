@@ -20,7 +20,7 @@ void write_set_promote(struct eval *eval)
     head->kill_count = eval->shard->jobs.kill_count;
     eval->overflows = false;
     eval->waits = true;
-    context_wake(eval->core);
+    eval->core->more = true;
 }
 
 bool write_set_is_promoted(const struct eval *eval)

@@ -33,7 +33,7 @@ static void select_effects(struct write_set *write_set)
                                       batch->record.size - EFFECTS_OFFSET);
     write_set->effects = all;
     write_set->effect_count = batch->effect_count;
-    if (!write_set->has_imports) return;
+    if (!write_set->has_fetched) return;
     struct buf *owned = task_buf(write_set->job);
     for (uint64_t at = 0, size = 0; at < all.size; at += size) {
         const struct effect effect = effect_at(all, at, &size);
@@ -91,7 +91,7 @@ static void put_chunks(struct write_set *write_set)
     for (uint64_t at = 0; at < effects.size; at += PREWRITE_CHUNK_SIZE) {
         const uint64_t left = effects.size - at;
         const uint64_t size = left < PREWRITE_CHUNK_SIZE ? left : PREWRITE_CHUNK_SIZE;
-        await_batch(job, size / BUDGET_BYTES_PER_UNIT);
+        await_batch(job, size / WORK_BYTES_PER_UNIT);
         struct effect chunk = {.key = prewrite_chunk_key(&job->shard->element_key,
                                                          &write_set->prewrite.id,
                                                          at / PREWRITE_CHUNK_SIZE),
@@ -105,7 +105,7 @@ static void put_chunks(struct write_set *write_set)
 static bool may_be_changed(const struct write_set *write_set, uint32_t database, struct slice key)
 {
     const uint16_t space = space_of_keys(database);
-    return batches_find(&write_set->batches, space, key).is_flying ||
+    return batches_find(&write_set->batches, space, key).is_in_flight ||
            view_find(write_set->job->shard, space, key, true).type == KEY_STREAM;
 }
 
@@ -118,7 +118,7 @@ static void put_locks(struct write_set *write_set, uint32_t database, const stru
     for (const struct keydir_entry *entry = keydir_seek(keys, (struct slice){0}, &cursor);
          entry != NULL; entry = keydir_next(&cursor)) {
         const struct slice key = keydir_info(entry).key;
-        await_batch(job, LOCK_UNITS + key.size / BUDGET_BYTES_PER_UNIT);
+        await_batch(job, LOCK_UNITS + key.size / WORK_BYTES_PER_UNIT);
         if (!locks_reads && !may_be_changed(write_set, database, key)) continue;
         const struct slice lock = prewrite_lock_key(&job->shard->element_key, &prewrite->id,
                                                     database, key);
@@ -240,8 +240,8 @@ void write_set_apply(struct shard *shard, struct slice effects)
         }
         if (is_key) blocking_signal(shard, space_database(effect.space), effect.key);
     }
-    budget_charge(&shard->budget,
-                  (shard->batches.open->effect_count - first) / BUDGET_EFFECTS_PER_COMMAND);
+    work_charge(&shard->work,
+                (shard->batches.open->effect_count - first) / WORK_EFFECTS_PER_COMMAND);
 }
 
 void write_set_commit(struct write_set *write_set)

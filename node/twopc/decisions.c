@@ -81,7 +81,7 @@ void decisions_acknowledge(struct twopc *twopc, const struct twopc_message *comm
     struct decision *decision = twopc_find(&twopc->decisions, &committed->id);
     if (decision == NULL || decision->batch != 0) return;
     decision->waiting &= ~TWOPC_BIT(committed->peer.shard);
-    if (decision->waiting == 0) decision->due_ms = context_now_ms(twopc->core) + DELETE_DELAY_MS;
+    if (decision->waiting == 0) decision->due_ms = twopc->core->now_ms + DELETE_DELAY_MS;
 }
 
 static void announce(struct twopc *twopc, struct decision *decision, enum twopc_type outcome)
@@ -97,7 +97,7 @@ static void announce(struct twopc *twopc, struct decision *decision, enum twopc_
 static bool advance(struct twopc *twopc, struct decision *decision)
 {
     struct shard *shard = twopc->shard;
-    const uint64_t now_ms = context_now_ms(twopc->core);
+    const uint64_t now_ms = twopc->core->now_ms;
     if (!decision->is_checked &&
         !view_find(shard, RESERVED_SPACE, key_of(twopc, decision), false).exists) {
         announce(twopc, decision, TWOPC_ABORT);

@@ -1,6 +1,6 @@
 #include "node/twopc/operation.h"
 
-#include "node/router/reply_scan.h"
+#include "node/util/reply_scan.h"
 
 static uint64_t begin_frame(struct buf *out)
 {

@@ -77,10 +77,4 @@ bool operation_decode_result(struct slice frame, struct operation_result *result
 /* Stands for the client's command, of which each operation is a part. */
 extern const struct command operation_command;
 
-/* Executes @operation in a distributed job whose write set is not entered, and appends the result to @out. The job may
- * pause or end. */
-void operation_run(struct write_set *write_set, const struct operation *operation, struct buf *out);
-/* Ends the distributed @job, which is retried after a delay because @shard cannot serve it now. */
-_Noreturn void operation_give_up(struct eval *job, uint64_t shard);
-
 #endif

@@ -68,8 +68,8 @@ void twopc_link_init(struct twopc_link *link, struct core *core, const struct in
                                 .type = type,
                                 .last_type = type,
                                 .is_direct = bus_has_direct_route(core, peer.node),
-                                .heard_ms = context_now_ms(core),
-                                .sent_ms = context_now_ms(core)};
+                                .heard_ms = core->now_ms,
+                                .sent_ms = core->now_ms};
 }
 
 void twopc_link_close(struct twopc_link *link)
@@ -94,7 +94,7 @@ static void send_chunk(struct twopc_link *link, uint64_t size)
                                     .received = link->received};
     if (size > 0) message.data = slice_of(link->out.data + link->out_start, size);
     link->is_direct = transmit(link->core, &message, link->is_direct);
-    link->sent_ms = context_now_ms(link->core);
+    link->sent_ms = link->core->now_ms;
     if (is_unused(link)) link->heard_ms = link->sent_ms;
     link->reported = link->received;
     link->sent += size;
@@ -110,7 +110,7 @@ void twopc_link_flush(struct twopc_link *link)
         send_chunk(link, left < CHUNK_SIZE ? left : CHUNK_SIZE);
     }
     if (link->received - link->reported >= WINDOW_SIZE / 2 ||
-        (context_now_ms(link->core) - link->sent_ms >= HEARTBEAT_MS && !is_unused(link)))
+        (link->core->now_ms - link->sent_ms >= HEARTBEAT_MS && !is_unused(link)))
         send_chunk(link, 0);
 }
 
@@ -136,7 +136,7 @@ bool twopc_link_accept(struct twopc_link *link, const struct twopc_message *mess
     buf_append(&link->in, message->data.data, message->data.size);
     link->received += message->data.size;
     link->acknowledged = message->received;
-    link->heard_ms = context_now_ms(link->core);
+    link->heard_ms = link->core->now_ms;
     twopc_link_flush(link);
     return true;
 }
@@ -166,9 +166,9 @@ bool twopc_link_read(struct twopc_link *link, struct slice *frame)
 bool twopc_link_is_lost(const struct twopc_link *link, uint64_t lost_node)
 {
     const uint64_t leader = shard_status_leader(link->core, link->peer.shard);
-    const uint64_t silence_ms = context_config(link->core)->election_timeout_ms +
+    const uint64_t silence_ms = link->core->config->election_timeout_ms +
                                 MISSED_HEARTBEATS * HEARTBEAT_MS;
     if (link->peer.node == lost_node || (leader != link->leader && leader != link->peer.node))
         return true;
-    return !is_unused(link) && context_now_ms(link->core) - link->heard_ms > silence_ms;
+    return !is_unused(link) && link->core->now_ms - link->heard_ms > silence_ms;
 }

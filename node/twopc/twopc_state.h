@@ -27,6 +27,13 @@ struct twopc_table {
     struct list all; /* In the order of insertion. */
 };
 
+struct twopc_queued_answer {
+    uint64_t round;
+    struct bus_address to;
+    struct intent_id id;
+    enum twopc_type type;
+};
+
 struct twopc {
     struct core *core;
     struct shard *shard;
@@ -45,8 +52,6 @@ struct twopc {
     uint64_t busy_ms;                /* When a distributed job last existed. */
     uint64_t completed_migration_id; /* Its target probably owns the slots, though the map lags. */
 };
-
-struct twopc *twopc_of(struct core *core);
 
 void twopc_insert(struct twopc_table *table, struct twopc_entry *entry, const struct intent_id *id);
 void *twopc_find(const struct twopc_table *table, const struct intent_id *id);

@@ -1,5 +1,6 @@
 #include "node/types/blocks.h"
 
+#include "node/gc/block_writer.h"
 #include "node/types/collection_raw.h"
 #include "node/util/context.h"
 #include "node/util/counters.h"
@@ -155,8 +156,8 @@ static const struct block_cache_slot *read_block(const struct collection *collec
                                                     share < CACHE_SIZE ? share : CACHE_SIZE);
     if (slot == NULL) collection_raw_fail(collection);
     slot->revision = item.revision;
-    eval->task->units -= (int64_t)(BUDGET_UNITS_PER_COLD_VALUE + value.size / 512);
-    context_stats(eval->core)->blocks_read++;
+    eval->task->units -= (int64_t)(WORK_UNITS_PER_COLD_VALUE + value.size / 512);
+    eval->core->stats.blocks_read++;
     task_release_values(eval);
     return slot;
 }

@@ -1,4 +1,4 @@
-/* blocks.h - how tasks access a list or stream that has blocks (storage/block.h). Only collection*.c use this.
+/* blocks.h - how tasks access a list or stream that has blocks (storage/format/block.h). Only collection*.c use this.
  *
  *   blocks.c          single blocks, and entries by name
  *   blocks_cursor.c   iteration over loose entries and blocks together

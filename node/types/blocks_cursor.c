@@ -137,7 +137,7 @@ static void read_value(const struct blocks_cursor *cursor, struct element *eleme
         struct item item = find_loose(collection, element->name);
         if (!item.exists && blocks_get(collection, element->name, &element->value)) return;
         if (!item.exists) collection_raw_fail(collection);
-        if (!item.has_value) eval->task->units -= BUDGET_UNITS_PER_COLD_VALUE;
+        if (!item.has_value) eval->task->units -= WORK_UNITS_PER_COLD_VALUE;
         if (eval_any_value(eval, &item, &element->value)) return;
         prefetch(cursor);
     }

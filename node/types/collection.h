@@ -14,7 +14,7 @@
 #define KV_TYPES_COLLECTION_H
 
 #include "node/shard/task.h"
-#include "storage/metadata.h"
+#include "storage/format/metadata.h"
 
 #define COLLECTION_CORRUPT_TEXT                                                                    \
     "ERR the collection stored at this key is corrupt: run kvctl check --repair to keep the "      \
@@ -50,7 +50,7 @@ bool collection_settle(struct eval *eval);
 bool collection_get(struct collection *collection, struct slice name, struct element *element);
 /* Like collection_get(), but omits a field's value, which may need a disk read. @element may be NULL. */
 bool collection_has(struct collection *collection, struct slice name, struct element *element);
-/* True if a large collection would keep @name on disk (storage/long_name.h). */
+/* True if a large collection would keep @name on disk (storage/format/long_name.h). */
 bool collection_is_long_name(const struct collection *collection, struct slice name);
 /* Adds an element (returns true), or replaces its value, score and expiry. Putting an identical member is not a
  * change. A name or value above its limit ends the task. */

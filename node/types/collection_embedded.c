@@ -21,7 +21,7 @@ void collection_embedded_read(struct collection *collection)
         if (!metadata_element_read(collection->type, &rest, &collection->elements[i]))
             task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
     }
-    eval->task->units -= (int64_t)(count / BUDGET_ELEMENTS_PER_UNIT);
+    eval->task->units -= (int64_t)(count / WORK_ELEMENTS_PER_UNIT);
 }
 
 uint64_t collection_embedded_find(const struct collection *collection, struct slice name)

@@ -1,4 +1,5 @@
-/* collection_label.c - keeps the SCORE subkeys of long members (storage/long_name.h) in the order of their names.
+/* collection_label.c - keeps the SCORE subkeys of long members (storage/format/long_name.h) in the order of their
+ * names.
  *
  * Members tie if they have the same score and prefix. A new member finds its place among its ties by binary search,
  * which reads their names, and takes a number between those of its neighbours. The number of a member that is stored
@@ -83,7 +84,7 @@ static struct slice name_at(struct ties *ties, uint64_t rank, bool *is_long)
     struct element member;
     struct slice value;
     task_release_values(eval);
-    charge_work(ties, BUDGET_UNITS_PER_COLD_VALUE);
+    charge_work(ties, WORK_UNITS_PER_COLD_VALUE);
     for (;; task_await(eval)) {
         const struct slice key = key_at(ties, rank);
         struct item item = item_of(ties, key);

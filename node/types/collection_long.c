@@ -1,4 +1,4 @@
-/* collection_long.c - writes fields and members in the form of storage/long_name.h. */
+/* collection_long.c - writes fields and members in the form of storage/format/long_name.h. */
 #include <inttypes.h>
 #include <sodium.h>
 
@@ -35,7 +35,7 @@ struct slice collection_long_reference(struct eval *eval, struct slice name,
     CHECK(crypto_generichash_blake2b_init(&state, NULL, 0, DIGEST_SIZE) == 0);
     for (uint64_t at = 0; at < name.size; at += DIGEST_STEP_SIZE) {
         const uint64_t size = name.size - at < DIGEST_STEP_SIZE ? name.size - at : DIGEST_STEP_SIZE;
-        task_work(eval, 1 + size / BUDGET_BYTES_PER_UNIT);
+        task_work(eval, 1 + size / WORK_BYTES_PER_UNIT);
         CHECK(crypto_generichash_blake2b_update(&state, name.data + at, size) == 0);
     }
     memcpy(reference, LONG_NAME_MAGIC, sizeof LONG_NAME_MAGIC);

@@ -1,15 +1,15 @@
 /* collection_members.h - internals for the fields and members of collections that are stored as subkeys.
  *
- *   collection_long.c         writing names that are too long for the index (storage/long_name.h)
+ *   collection_long.c         writing names that are too long for the index (storage/format/long_name.h)
  *   collection_label.c        the order of long members with equal scores
- *   collection_tombstones.c   range tombstones of sorted sets (storage/element.h)
+ *   collection_tombstones.c   range tombstones of sorted sets (storage/format/element.h)
  *
  * A stored rank counts all SCORE subkeys, including those that a range tombstone covers. */
 #ifndef KV_TYPES_COLLECTION_MEMBERS_H
 #define KV_TYPES_COLLECTION_MEMBERS_H
 
 #include "node/types/collection_inner.h"
-#include "storage/long_name.h"
+#include "storage/format/long_name.h"
 
 static inline bool collection_has_long_names(const struct collection *collection)
 {

@@ -7,7 +7,7 @@ struct lookup {
     struct item item; /* The NAME subkey. */
     bool has_kind;
     bool is_live; /* The subkey exists, and no range tombstone covers the member. */
-    bool is_long; /* The subkey exists, and has the form of storage/long_name.h. */
+    bool is_long; /* The subkey exists, and has the form of storage/format/long_name.h. */
     double score;
     struct slice name;
     struct slice reference; /* Empty until it is needed. */

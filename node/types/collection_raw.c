@@ -243,7 +243,7 @@ static bool copy_pair(struct collection_raw_walk *walk, const struct keydir_entr
                            : view_find(eval->shard, collection_space(collection),
                                        keydir_info(entry).key, false);
     if (!item.exists) collection_raw_fail(collection);
-    if (!item.has_value) eval->task->units -= BUDGET_UNITS_PER_COLD_VALUE;
+    if (!item.has_value) eval->task->units -= WORK_UNITS_PER_COLD_VALUE;
     if (!eval_any_value(eval, &item, &pair->value)) return false;
     pair->value = collection_buffer_copy(eval, &walk->room, pair->value);
     return true;

@@ -1,4 +1,5 @@
-/* collection_raw.h - access to the subkeys of a stream (storage/stream.h), for stream_entries.h and stream_groups.h.
+/* collection_raw.h - access to the subkeys of a stream (storage/format/stream.h), for stream_entries.h and
+ * stream_groups.h.
  *
  * Keys are passed without the collection id, so they start with the section. As in collection.h, a lookup by key
  * sees the task's own changes, but a walk or a count may not. */

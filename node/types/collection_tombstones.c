@@ -1,7 +1,7 @@
 /* collection_tombstones.c - removes a range of a sorted set in logarithmic time.
  *
- * The command writes only the two bounds of a range tombstone (storage/element.h). The members that it covers are
- * invisible from then on, and the garbage collector purges them (node/shard/purge.h). A member that is added within a
+ * The command writes only the two bounds of a range tombstone (storage/format/element.h). The members that it covers
+ * are invisible from then on, and the garbage collector purges them (node/gc/purge.h). A member that is added within a
  * tombstone splits it.
  *
  * The purge ignores the locks of jobs, since it changes nothing that they can observe. Deltas and write sets name

@@ -1,6 +1,6 @@
 /* collection_walk.c - reading elements by rank. */
-#include "node/types/collection_members.h"
 #include "node/types/blocks.h"
+#include "node/types/collection_members.h"
 #include "node/types/type.h"
 #include "storage/base/limits.h"
 
@@ -58,7 +58,7 @@ static bool copy_element(struct collection_walk *walk, struct slice key,
                                            : view_find(eval->shard, collection_space(collection),
                                                        key, collection_is_applied(collection));
         if (!item.exists) task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
-        if (wants_value && !item.has_value) eval->task->units -= BUDGET_UNITS_PER_COLD_VALUE;
+        if (wants_value && !item.has_value) eval->task->units -= WORK_UNITS_PER_COLD_VALUE;
         if (wants_value && !eval_any_value(eval, &item, &value)) return false;
         expiry_ms = item.expiry_ms;
     }

@@ -1,6 +1,6 @@
 #include "node/types/consistency.h"
 
-#include "storage/block.h"
+#include "storage/format/block.h"
 
 #define DESCENT_STEPS 4u /* One search in the index costs as much as this many masks. */
 #define STEPS_PER_UNIT 2u
@@ -59,7 +59,7 @@ static void subtract_tombstones(struct counter *counter)
     }
 }
 
-/* Two keys give the entries of a whole run of blocks with consecutive serials (storage/block.h). */
+/* Two keys give the entries of a whole run of blocks with consecutive serials (storage/format/block.h). */
 static void add_blocks(struct counter *counter)
 {
     const uint64_t end = rank_of(counter, ELEMENT_BLOCK + 1);

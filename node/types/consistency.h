@@ -1,4 +1,4 @@
-/* consistency.h - whether the subkeys of a collection (storage/element.h) agree with its metadata.
+/* consistency.h - whether the subkeys of a collection (storage/format/element.h) agree with its metadata.
  *
  * Replicas apply the same effects, so their state hashes cannot reveal a wrong effect. Release 0.3 could log one: it
  * deleted a key of a prepared transaction, whose resolution then put the metadata back while the garbage collector
@@ -6,8 +6,8 @@
 #ifndef KV_TYPES_CONSISTENCY_H
 #define KV_TYPES_CONSISTENCY_H
 
+#include "storage/format/metadata.h"
 #include "storage/index/keydir.h"
-#include "storage/metadata.h"
 
 /* consistency_count() examines at most this many masks of a list or stream, and about as many blocks. */
 #define CONSISTENCY_STEPS_MAX 8192u
@@ -21,7 +21,7 @@ struct consistency_counts {
 };
 
 /* Counts the @subkeys of a collection that has no unmerged delta and no roll forward in progress. Overwrites @key.
- * Returns the work done, in the units of node/shard/budget.h. */
+ * Returns the work done, in the units of node/batch/work_budget.h. */
 uint64_t consistency_count(const struct keydir *subkeys, enum key_type type,
                            const struct metadata *metadata, struct buf *key,
                            struct consistency_counts *counts);

@@ -11,7 +11,7 @@
 #define KV_TYPES_RDB_H
 
 #include "node/types/rdb_pack.h"
-#include "storage/element.h"
+#include "storage/format/element.h"
 
 /* Formats, named after the Redis release that introduced them. */
 enum { RDB_VERSION_2_6 = 6, RDB_VERSION_7_0 = 10, RDB_VERSION_7_2, RDB_VERSION_7_4 };

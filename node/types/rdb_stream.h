@@ -25,7 +25,7 @@ enum rdb_stream_kind {
 struct rdb_stream_item {
     enum rdb_stream_kind kind;
     struct stream_id id; /* For the head and for a group: the last id. */
-    struct slice bytes;  /* The value of an entry (storage/stream.h), or a name. */
+    struct slice bytes;  /* The value of an entry (storage/format/stream.h), or a name. */
     uint64_t count;      /* Entries added, entries read by a group, or deliveries. */
     struct stream_id deleted;
     int64_t time_ms, active_ms;

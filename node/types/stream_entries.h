@@ -15,7 +15,7 @@ struct entries {
 
 struct stream_entries_entry {
     struct stream_id id;
-    struct slice value; /* storage/stream.h */
+    struct slice value; /* storage/format/stream.h */
 };
 
 /* As collection_open() and collection_create(). */

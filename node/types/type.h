@@ -1,13 +1,13 @@
-/* type.h - the table of data types: one row for each enum key_type (storage/space.h).
+/* type.h - the table of data types: one row for each enum key_type (storage/format/space.h).
  *
  * Code that handles several types reads their properties here instead of comparing types. The layers below cannot use
- * the table: storage/element.c and storage/metadata.c define how elements are stored, and node/shard/blocking.c has
- * the queues of blocked clients. rdb_read.c maps the many RDB encodings to types. */
+ * the table: storage/format/element.c and storage/format/metadata.c define how elements are stored, and
+ * node/shard/blocking.c has the queues of blocked clients. rdb_read.c maps the many RDB encodings to types. */
 #ifndef KV_TYPES_TYPE_H
 #define KV_TYPES_TYPE_H
 
 #include "storage/base/bytes.h"
-#include "storage/space.h"
+#include "storage/format/space.h"
 
 struct type {
     const char *name;         /* The reply of TYPE. */

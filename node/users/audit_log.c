@@ -1,11 +1,11 @@
 #include "node/users/audit_log.h"
 
-#include "node/net.h"
 #include "node/session/session.h"
 #include "node/setup/config.h"
 #include "node/users/login.h"
 #include "node/users/rules.h"
 #include "node/util/context.h"
+#include "node/util/net.h"
 #include "raft/peer.h"
 #include "storage/base/json.h"
 
@@ -18,12 +18,12 @@ static struct json begin(struct core *core, const struct session *session, const
     struct json json = {.out = out, .style = JSON_STYLE_ASCII, .string_size_max = TEXT_SIZE_MAX};
     json_map(&json, NULL);
     json_text(&json, "event", event);
-    json_text(&json, "node", context_config(core)->name);
+    json_text(&json, "node", core->config->name);
     if (session == NULL) return json;
     json_bytes(&json, "user", user);
     json_text(&json, "address", session->address);
     if (session_is_proxy(session))
-        json_text(&json, "through", peers_name(context_peers(core), session->origin_node));
+        json_text(&json, "through", peers_name(core->peers, session->proxy.origin_node));
     return json;
 }
 
@@ -32,7 +32,7 @@ static void end(struct core *core, struct slice outcome, struct json *json)
 {
     json_bytes(json, "outcome", outcome);
     buf_u8(json->out, 0);
-    context_net(core)->audit_log(context_net(core)->context, (const char *)json->out->data + 1);
+    core->net->audit_log(core->net->context, (const char *)json->out->data + 1);
     buf_close(json->out);
 }
 
@@ -40,7 +40,7 @@ void audit_log_login(struct core *core, const struct session *session, struct sl
                      const char *method, const char *outcome)
 {
     struct buf out = {0};
-    if (context_net(core)->audit_log == NULL) return;
+    if (core->net->audit_log == NULL) return;
     struct json json = begin(core, session, "login", name, &out);
     json_text(&json, "method", method);
     end(core, slice_text(outcome), &json);
@@ -50,7 +50,7 @@ void audit_log_command(struct core *core, const struct session *session, const c
                        const struct slice *args, uint32_t count, struct slice outcome)
 {
     struct buf out = {0};
-    if (context_net(core)->audit_log == NULL) return;
+    if (core->net->audit_log == NULL) return;
     struct json json = begin(core, session, event,
                              slice_text(session != NULL ? login_name(session) : ""), &out);
     json_list(&json, "command");
@@ -63,12 +63,11 @@ void audit_log_flush(struct core *core, const struct audit_log_flush *flush)
 {
     struct buf out = {0};
     struct slice word;
-    if (context_net(core)->audit_log == NULL) return;
+    if (core->net->audit_log == NULL) return;
     struct json json = begin(core, NULL, "flush", slice_text(""), &out);
     json_text(&json, "user", flush->user);
     json_text(&json, "address", flush->address);
-    if (flush->through != 0)
-        json_text(&json, "through", peers_name(context_peers(core), flush->through));
+    if (flush->through != 0) json_text(&json, "through", peers_name(core->peers, flush->through));
     json_list(&json, "command");
     for (struct slice rest = slice_text(flush->command); rules_next(&rest, &word);)
         json_bytes(&json, NULL, word);

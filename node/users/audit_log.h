@@ -3,7 +3,7 @@
 #ifndef KV_USERS_AUDIT_LOG_H
 #define KV_USERS_AUDIT_LOG_H
 
-#include "node/users/user.h"
+#include "node/session/user.h"
 
 #define AUDIT_LOG_HIDDEN "(redacted)"
 

@@ -2,7 +2,7 @@
 #ifndef KV_USERS_DENIALS_H
 #define KV_USERS_DENIALS_H
 
-#include "node/users/user.h"
+#include "node/session/user.h"
 
 #define DENIALS_MAX 128u
 

@@ -2,8 +2,12 @@
 
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/session/session.h"
 #include "node/users/audit_log.h"
+#include "node/users/rules.h"
+#include "node/users/users.h"
+#include "node/util/context.h"
+#include "node/util/logger.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
@@ -12,7 +16,7 @@
 
 static void set_unauthenticated(struct core *core, struct login *login, bool is_unauthenticated)
 {
-    struct logins *logins = &core->logins;
+    struct logins *logins = core->logins;
     uint32_t *host_count = &logins->unauthenticated_of[login->host % LOGIN_SLOTS];
     if (is_unauthenticated != list_empty(&login->unauthenticated)) return;
     if (is_unauthenticated) {
@@ -81,7 +85,7 @@ void login_set(struct core *core, struct session *session, const struct user *us
                enum login_method way)
 {
     /* Its core lacks the local users, and login_is_open() trusts it. See routed_refusal(). */
-    CHECK(!session->is_upstream);
+    CHECK(!session_is_upstream(session));
     set_user(session->login, user, way);
     (void)login_resolve(core, session); /* The user exists. */
 }
@@ -91,17 +95,17 @@ bool login_is_open(const struct core *core, const struct session *session, const
     const struct config *config = core->config;
     /* A client identified by a certificate must not gain permissions when its user is deleted. */
     if (!user->is_nopass || session->certified != NULL) return false;
-    if (config->insecure || session_is_proxy(session) || session->is_upstream) return true;
+    if (config->insecure || session_is_proxy(session) || session_is_upstream(session)) return true;
     if (session->is_tls && config->tls_auth_clients == CONFIG_CERTIFY_YES) return true;
     /* The listener decides, not the client's address: behind a local proxy, every client connects from loopback. */
     const enum config_listener listener = config_listener_for(
-        config, session->face == CORE_FACE_CLUSTER, session->is_tls);
+        config, session->mode == CLIENT_MODE_CLUSTER, session->is_tls);
     return (config->public_listeners >> listener & 1) == 0;
 }
 
 const struct user *login_find_enabled(const struct core *core, const char *name)
 {
-    const struct user *user = users_find(&core->users, slice_text(name));
+    const struct user *user = users_find(core->users, slice_text(name));
     return user != NULL && user->is_on ? user : NULL;
 }
 
@@ -117,7 +121,7 @@ void login_claim(struct session *session, const struct password *password)
 {
     mem_free(session->login->claim);
     session->login->claim = password != NULL ? mem_copy(password, sizeof *password) : NULL;
-    session->login->is_told = false;
+    session->login->is_sent = false;
 }
 
 static void verify_claim(struct login *login, const struct user *user)
@@ -139,16 +143,16 @@ static uint64_t hash_of(const struct login *login, const struct user *user)
 bool login_resolve(struct core *core, struct session *session)
 {
     struct login *login = session->login;
-    const bool is_proxy = session_is_proxy(session) || session->is_upstream;
+    const bool is_proxy = session_is_proxy(session) || session_is_upstream(session);
     if (!login->is_chosen && session->certified != NULL) authenticate_certificate(core, session);
     const struct slice name = slice_text(login_name(session));
-    const struct user *user = is_proxy ? users_find_replicated(&core->users, name)
-                                       : users_find(&core->users, name);
+    const struct user *user = is_proxy ? users_find_replicated(core->users, name)
+                                       : users_find(core->users, name);
     if (login->copy != NULL &&
-        (users_are_unknown(&core->users) || core->users.version <= login->copy_version))
+        (users_are_unknown(core->users) || core->users->version <= login->copy_version))
         user = login->copy;
     if (login->own != NULL) user = login->own;
-    if (login->way == LOGIN_SYSTEM) user = core->users.open;
+    if (login->way == LOGIN_SYSTEM) user = core->users->open;
     const bool is_same = user != NULL && user->created_version == login->created_version &&
                          (!login->is_chosen || user->is_configured == login->is_configured);
     if (is_same) verify_claim(login, user);
@@ -158,7 +162,7 @@ bool login_resolve(struct core *core, struct session *session)
     session->user = is_authenticated ? user : NULL;
     login->rules_hash = is_authenticated ? hash_of(login, user) : 0;
     session->is_unrestricted = is_authenticated && user->is_unrestricted;
-    login->is_told = false;
+    login->is_sent = false;
     set_unauthenticated(core, login, !is_authenticated && !is_proxy);
     return is_same || !login->is_chosen;
 }
@@ -186,22 +190,22 @@ static void warn_open_member(struct core *core, const struct session *proxy)
     char text[ERR_MESSAGE_SIZE];
     const struct login *login = proxy->login;
     if (proxy->user == NULL || login->way != LOGIN_NOPASS || login->name != NULL ||
-        users_are_open(&core->users))
+        users_are_open(core->users))
         return;
     const bool was_warned = login_warning(core, text);
-    core->logins.open_member = proxy->origin_node;
-    core->logins.open_until_ms = core->now_ms + OPEN_MEMBER_MS;
+    core->logins->open_member = proxy->proxy.origin_node;
+    core->logins->open_until_ms = core->now_ms + OPEN_MEMBER_MS;
     if (!was_warned && login_warning(core, text))
         logger_write(core, CONFIG_WARN, "member_open", "%s", text);
 }
 
 bool login_warning(const struct core *core, char *text)
 {
-    if (core->now_ms >= core->logins.open_until_ms) return false;
+    if (core->now_ms >= core->logins->open_until_ms) return false;
     (void)snprintf(text, ERR_MESSAGE_SIZE,
                    "%s has served a client without a password: configure it with this node's "
                    "requirepass or aclfile",
-                   peers_name(&core->peers, core->logins.open_member));
+                   peers_name(core->peers, core->logins->open_member));
     return true;
 }
 
@@ -217,11 +221,12 @@ bool login_decode(struct core *core, struct session *proxy, struct reader *reade
     struct password password;
     if (reader->bad || way > LOGIN_SYSTEM || rules_name_error(name) != NULL) return false;
     if (address.size >= sizeof proxy->address) return false;
-    struct user *own = rules.size > 0 ? rules_read(core->users.words, name, rules) : NULL;
+    struct user *own = rules.size > 0 ? rules_read(core->users->words, name, rules) : NULL;
     if (rules.size > 0 && own == NULL) return false;
     user_destroy(login->own);
     login->own = own;
-    if (own != NULL && proxy->is_upstream) own->is_configured = true; /* It is forwarded again. */
+    if (own != NULL && session_is_upstream(proxy))
+        own->is_configured = true; /* It is forwarded again. */
     login->way = (enum login_method)way;
     login->created_version = created_version;
     set_name(login, name);
@@ -229,7 +234,7 @@ bool login_decode(struct core *core, struct session *proxy, struct reader *reade
     (void)snprintf(proxy->address, sizeof proxy->address, "%.*s", (int)address.size,
                    (const char *)address.data);
     (void)login_resolve(core, proxy); /* The origin node closes the connection. */
-    if (!proxy->is_upstream) warn_open_member(core, proxy);
+    if (!session_is_upstream(proxy)) warn_open_member(core, proxy);
     return true;
 }
 
@@ -239,13 +244,14 @@ void login_encode_upstream(const struct core *core, const struct session *client
     if (client == NULL) {
         struct login login = {.way = LOGIN_SYSTEM};
         login_encode(
-            &(struct session){.address = "system", .login = &login, .user = core->users.open}, out);
+            &(struct session){.address = "system", .login = &login, .user = core->users->open},
+            out);
     } else {
         login_encode(client, out);
         if (client->user != NULL && !client->user->is_configured)
             rules_describe(client->user, false, &rules);
     }
-    buf_u64(out, core->users.version);
+    buf_u64(out, core->users->version);
     buf_sized(out, buf_slice(&rules));
     buf_close(&rules);
 }
@@ -259,7 +265,7 @@ bool login_decode_upstream(struct core *core, struct session *session, struct sl
     const struct slice rules = reader_sized(&reader);
     user_destroy(login->copy);
     login->copy = rules.size > 0
-                      ? rules_read(core->users.words, slice_text(login_name(session)), rules)
+                      ? rules_read(core->users->words, slice_text(login_name(session)), rules)
                       : NULL;
     if (login->copy != NULL) login->copy->created_version = login->created_version;
     (void)login_resolve(core, session); /* The router closes the connection. */

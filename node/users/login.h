@@ -9,7 +9,7 @@
 #ifndef KV_USERS_LOGIN_H
 #define KV_USERS_LOGIN_H
 
-#include "node/users/user.h"
+#include "node/session/user.h"
 #include "storage/base/list.h"
 
 #define LOGIN_SLOTS 4096u /* Hash slots for client addresses. */
@@ -30,7 +30,7 @@ struct login {
     /* user.created_version, which distinguishes a re-created user of the same name. */
     uint64_t created_version;
     bool is_configured;
-    bool is_told;           /* The login has been sent to the leader in this epoch. */
+    bool is_sent;           /* The login has been sent to the leader in this epoch. */
     bool is_chosen;         /* The user was chosen by AUTH or by a certificate. */
     struct password *claim; /* Set by login_claim(); NULL: none. */
     struct user *own;       /* For a proxy: a user defined in the origin node's options. */

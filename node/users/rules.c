@@ -5,7 +5,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
-#include "storage/space.h"
+#include "storage/format/space.h"
 
 #define SYNTAX "Syntax error"
 #define SHOWN_MAX 64u /* Bytes of a rule quoted in an error message. */

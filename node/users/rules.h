@@ -5,7 +5,7 @@
 #ifndef KV_USERS_RULES_H
 #define KV_USERS_RULES_H
 
-#include "node/users/user.h"
+#include "node/session/user.h"
 #include "storage/base/limits.h"
 
 #define RULES_SIZE_MAX (16u * KIB) /* Bytes per user and per change. */

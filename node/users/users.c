@@ -4,7 +4,7 @@
 #include "node/shard/shard.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "storage/reserved.h"
+#include "storage/format/reserved.h"
 
 #define PREFIX_SIZE (sizeof RESERVED_USER - 1)
 #define VERSION_KEY RESERVED_PREFIX "users"

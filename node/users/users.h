@@ -1,7 +1,7 @@
 /* users.h - all users known to a node: the replicated users, and the users from its options, which take precedence.
  *
- * Replicated users are stored under reserved keys (storage/reserved.h). The rules are part of the key, so they are in
- * the keydir and authentication never waits for the disk:
+ * Replicated users are stored under reserved keys (storage/format/reserved.h). The rules are part of the key, so they
+ * are in the keydir and authentication never waits for the disk:
  *
  *     user:NAME \0 RULES    u64 the version that created the user
  *     users                 u64 version: counts the changes

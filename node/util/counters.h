@@ -9,6 +9,7 @@ struct core_stats {
     uint64_t forwarded_in_total, uncertain_total, parked_total, protocol_errors_total;
     uint64_t bytes_in_total, bytes_out_total, output_limit_closed, max_output_closed;
     uint64_t evicted_clients;
+    uint64_t keyspace_hits, keyspace_misses;
     uint64_t handoffs_total, handoff_commands_total;
     uint64_t blocks_written, blocks_read;
     uint64_t idle_closed, paused_total, links_refused, turns_total, reclaimed_total,

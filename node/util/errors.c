@@ -1,6 +1,6 @@
 #include "node/util/errors.h"
 
-#include "node/core_inner.h"
+#include "node/util/context.h"
 
 /* These codes get the first slots, so that codes invented by scripts cannot crowd them out. */
 static const struct {
@@ -67,8 +67,8 @@ void errors_note(struct core *core, const char *text, bool is_own)
 {
     struct errors *errors = &core->errors;
     /* The replies of an earlier attempt were discarded. */
-    if ((core->commandstats.seen & COMMANDSTATS_ERROR_REPLY) == 0) errors->noted.size = 0;
-    core->commandstats.seen |= COMMANDSTATS_ERROR_REPLY | (is_own ? COMMANDSTATS_FAILED : 0u);
+    if ((core->outcome & OUTCOME_ERROR_REPLY) == 0) errors->noted.size = 0;
+    core->outcome |= OUTCOME_ERROR_REPLY | (is_own ? OUTCOME_FAILED : 0u);
     buf_u8(&errors->noted, slot_of(errors, slice_text(text)));
 }
 

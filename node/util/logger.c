@@ -3,18 +3,18 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "node/net.h"
 #include "node/setup/config.h"
 #include "node/util/context.h"
+#include "node/util/net.h"
 
 __attribute__((format(printf, 3, 0))) static void
 write_line(struct core *core, struct net_line line, const char *format, va_list args)
 {
     char text[1024];
-    if (line.level < (int)context_config(core)->log_level) return;
+    if (line.level < (int)core->config->log_level) return;
     (void)vsnprintf(text, sizeof text, format, args);
     line.text = text;
-    context_net(core)->log(context_net(core)->context, &line);
+    core->net->log(core->net->context, &line);
 }
 
 void logger_write(struct core *core, int level, const char *event, const char *format, ...)

@@ -1,4 +1,4 @@
-/* sharding.h - the state of a core that exists only in a cluster with several shards. See context_sharding(). */
+/* sharding.h - the state of a core that exists only in a cluster with several shards. See ->sharding. */
 #ifndef KV_UTIL_SHARDING_H
 #define KV_UTIL_SHARDING_H
 

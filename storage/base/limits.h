@@ -41,7 +41,7 @@
 #define APPEND_SIZE_MAX                                                                            \
     (256u * KIB) /* entries in one AppendEntries frame; a bigger one has its own */
 #define APPEND_ENTRIES_MAX (4096u)
-#define SHIP_CHUNK_SIZE (256u * KIB)
+#define SNAPSHOT_CHUNK_SIZE (256u * KIB)
 #define FORWARD_SIZE_MAX (70u * MIB)       /* one command that travels to the leader */
 #define FORWARD_QUEUE_SIZE_MAX (72u * MIB) /* unanswered commands of one connection on their way */
 #define FORWARD_REPLY_SIZE_MAX (72u * MIB) /* one reply that travels back */

@@ -1,7 +1,7 @@
 #include "storage/index/due.h"
 
+#include "storage/format/reserved.h"
 #include "storage/index/keydir_entry.h"
-#include "storage/reserved.h"
 
 void due_changed(struct due *due, struct slice key, uint64_t expiry, int sign)
 {

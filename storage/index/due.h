@@ -6,8 +6,8 @@
 #define KV_INDEX_DUE_H
 
 #include "storage/base/bytes.h"
+#include "storage/format/moment.h"
 #include "storage/index/btree.h"
-#include "storage/moment.h"
 
 struct due {
     struct {

@@ -93,7 +93,7 @@ static struct hashdir_table table_open(struct hashdir *dir, uint64_t bucket_coun
     return table;
 }
 
-static void table_close(struct hashdir *dir, struct hashdir_table *table)
+static void close_table(struct hashdir *dir, struct hashdir_table *table)
 {
     if (table->segments == NULL) return;
     table_leave(dir, table, table->bucket_count);
@@ -316,7 +316,7 @@ static void grow(struct hashdir *dir)
         return;
     }
     move_bucket(dir);
-    if (dir->old_moved == dir->old.bucket_count) table_close(dir, &dir->old);
+    if (dir->old_moved == dir->old.bucket_count) close_table(dir, &dir->old);
 }
 
 /* ---- use ------------------------------------------------------------------------------------- */
@@ -329,27 +329,27 @@ void hashdir_init(struct hashdir *dir, struct slab *slab, uint64_t seed)
 }
 
 /* False: there was nothing to do. */
-static bool table_close_some(struct hashdir *dir, struct hashdir_table *table, uint32_t count)
+static bool close_table_some(struct hashdir *dir, struct hashdir_table *table, uint32_t count)
 {
     if (table->segments == NULL) return false;
     const uint64_t next = (table->segments_freed + count) * HASHDIR_SEGMENT_BUCKETS;
     if (next < table->bucket_count && table->segments_freed + count < table->segments_ready) {
         table_leave(dir, table, next);
     } else {
-        table_close(dir, table);
+        close_table(dir, table);
     }
     return true;
 }
 
 bool hashdir_close_some(struct hashdir *dir, uint32_t count)
 {
-    return table_close_some(dir, &dir->old, count) || table_close_some(dir, &dir->table, count);
+    return close_table_some(dir, &dir->old, count) || close_table_some(dir, &dir->table, count);
 }
 
 void hashdir_close(struct hashdir *dir)
 {
-    table_close(dir, &dir->old);
-    table_close(dir, &dir->table);
+    close_table(dir, &dir->old);
+    close_table(dir, &dir->table);
     CHECK(dir->memory == 0);
     *dir = (struct hashdir){.slab = dir->slab, .seed = dir->seed};
 }
@@ -487,7 +487,7 @@ static NOINLINE void shrink(struct hashdir *dir)
     }
     for (uint32_t i = 0; i < SHRINK_MOVES && dir->old.segments != NULL; i++) {
         move_bucket(dir);
-        if (dir->old_moved == dir->old.bucket_count) table_close(dir, &dir->old);
+        if (dir->old_moved == dir->old.bucket_count) close_table(dir, &dir->old);
     }
 }
 

@@ -6,7 +6,8 @@
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
+#include "storage/format/reserved.h"
 #include "storage/index/btree.h"
 #include "storage/index/due.h"
 #include "storage/index/hashdir.h"
@@ -14,8 +15,6 @@
 #include "storage/index/keydir_inner.h"
 #include "storage/index/keysort.h"
 #include "storage/index/slab.h"
-#include "storage/reserved.h"
-#include "storage/index/keydir_inner.h"
 
 /* An update leaves at most this much of an allocation unused before it makes a smaller one. */
 #define SLACK_MAX 4u

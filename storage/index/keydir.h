@@ -14,9 +14,9 @@
 #include <stdint.h>
 
 #include "storage/base/bytes.h"
+#include "storage/format/moment.h"
+#include "storage/format/space.h"
 #include "storage/index/keydir_entry.h"
-#include "storage/moment.h"
-#include "storage/space.h"
 
 #define PLACE_UNIT 8u
 

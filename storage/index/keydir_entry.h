@@ -20,7 +20,7 @@
 
 #include "storage/base/bytes.h"
 #include "storage/base/limits.h"
-#include "storage/space.h"
+#include "storage/format/space.h"
 
 #define KEYDIR_ENTRY_UNIT 8u /* That of slab.h. */
 

@@ -4,9 +4,9 @@
 #ifndef KV_INDEX_SPACES_H
 #define KV_INDEX_SPACES_H
 
-#include "storage/hint.h"
+#include "storage/format/hint_entry.h"
+#include "storage/format/space.h"
 #include "storage/index/keydir.h"
-#include "storage/space.h"
 
 struct spaces {
     struct keydir *keydirs[SPACE_COUNT]; /* NULL: not created. */

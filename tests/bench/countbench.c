@@ -287,7 +287,7 @@ int main(int argc, char **argv)
         member->net.peer_send = send_to_peer;
     }
     for (uint32_t i = 0; i < CLIENTS_MAX; i++) {
-        sessions[i] = core_client_open(trio.members[0].core, &connection, CORE_FACE_CLIENT,
+        sessions[i] = core_client_open(trio.members[0].core, &connection, CLIENT_MODE_STANDALONE,
                                        "127.0.0.1:1");
     }
     while (next < KEYS) run_round(&fill, &next);

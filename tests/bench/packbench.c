@@ -5,7 +5,7 @@
 #include <time.h>
 
 #include "storage/base/prng.h"
-#include "storage/compress.h"
+#include "storage/format/compress.h"
 
 #define POOL_SIZE (16u * 1024u * 1024u)
 #define ROUNDS 7u

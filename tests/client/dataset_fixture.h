@@ -2,9 +2,9 @@
 #ifndef KV_TESTS_CLIENT_DATASET_FIXTURE_H
 #define KV_TESTS_CLIENT_DATASET_FIXTURE_H
 
-#include "client/kvctl/export/journal.h"
+#include "client/kvctl/copy/journal.h"
 #include "raft/replica.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "tests/sim/sim_disk.h"
 
 #define FIXTURE_NOW_MS 1000u

@@ -8,7 +8,7 @@
 #include "client/kvctl/backup/archive_prune.h"
 #include "client/kvctl/backup/archive_snapshot.h"
 #include "client/kvctl/backup/source_archive.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "storage/offsets.h"
 #include "tests/test.h"
 

@@ -1,5 +1,5 @@
 /* The digests by which kvctl import verifies a copy: what counts as a difference, and what does not. */
-#include "client/kvctl/ctl_import_digest.h"
+#include "client/kvctl/copy/ctl_import_digest.h"
 
 #include "tests/test.h"
 

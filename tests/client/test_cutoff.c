@@ -3,8 +3,8 @@
 
 #include <ctype.h>
 
-#include "client/kvctl/backup/timestamp.h"
-#include "storage/effect.h"
+#include "client/kvctl/timestamp.h"
+#include "storage/format/effect.h"
 #include "storage/offsets.h"
 #include "tests/test.h"
 

@@ -1,5 +1,5 @@
 /* The logical view of a store in states that a running cluster leaves too quickly to test, and its journal. */
-#include "client/kvctl/export/encoder.h"
+#include "client/kvctl/copy/encoder.h"
 #include "storage/intent.h"
 #include "tests/client/dataset_fixture.h"
 #include "tests/test.h"

@@ -69,7 +69,7 @@ static int save(bool has_markers)
     struct backup backup;
     const char *reason = NULL;
     const int file = memfd_create("backup", 0);
-    store_ship_manifest(model.store, &data);
+    store_snapshot_manifest(model.store, &data);
     EXPECT_EQ(manifest_decode(buf_slice(&data), &manifest, &reason), OK);
     if (!has_markers) memset(manifest.markers, 0, sizeof manifest.markers);
     backup_init(&backup, NULL, -1);

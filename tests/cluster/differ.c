@@ -14,8 +14,8 @@
 #include <string.h>
 
 #include "storage/base/bytes.h"
-#include "storage/effect.h"
-#include "storage/record.h"
+#include "storage/format/effect.h"
+#include "storage/format/record.h"
 #include "storage/segment.h"
 
 static uint64_t value_offset = UINT64_MAX;

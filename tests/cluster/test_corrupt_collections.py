@@ -15,7 +15,7 @@ from sharding import PATIENT, ShardedCluster
 from test_damage import unsealed
 
 COUNT = 300
-ID_OFFSET = 12  # The last byte of the id in a collection's metadata (storage/metadata.h).
+ID_OFFSET = 12  # The last byte of the id in a collection's metadata (storage/format/metadata.h).
 KEYS = {"hash": "größe", "list": "queue", "set": os.fsdecode(b"tags\xff"), "zset": "points", "stream": "events"}
 DATABASES = {"hash": 0, "list": 0, "set": 0, "zset": 0, "stream": 3}
 

@@ -16,7 +16,7 @@ from harness import Cluster  # noqa: E402
 from reference import Redis  # noqa: E402
 from test_like_redis import Both  # noqa: E402
 
-REFERENCE = b"\xff\x00\xc1\xfeLN" + b"r" * 17  # With three digits, it looks like a reference (storage/long_name.h).
+REFERENCE = b"\xff\x00\xc1\xfeLN" + b"r" * 17  # With three digits, it looks like a reference (storage/format/long_name.h).
 STEMS = [b"", b"job:", b"job:\0", b"job:" + b"x" * 30, b"job:" + b"x" * 200, b"\xff" * 20, REFERENCE]
 # z has a few scores, l has only the score 0. m is a name, n a score, r a range of ranks and e a lexicographic bound.
 FORMS = """ZADD z n m n m, ZADD z n m, ZADD z GT CH n m, ZINCRBY z n m, ZREM z m m, ZSCORE z m, ZRANK z m, ZREVRANK z m,

@@ -1,7 +1,7 @@
 /* fuzz_block.c - the input is a size byte, a block's subkey and its value. Whatever decodes must encode to the same
  * bytes, and each entry must be found at its rank. */
 #include "storage/base/check.h"
-#include "storage/block.h"
+#include "storage/format/block.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -114,7 +114,7 @@ static void split(struct fixture *fixture)
 {
     struct ownership_record record = {.is_split = true, .released_to = 1};
     memset(record.slots, 0xFF, sizeof record.slots / 2);
-    ownership_put(&fixture->core->shard, 0, &record);
+    ownership_put(fixture->core->shard, 0, &record);
     fixture_run(fixture, 10);
 }
 
@@ -150,8 +150,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     bus_peer_lost(core, PEER_ID);
     fixture_run(&fixture, 10);
-    CHECK(core->upstream_count == 0);
-    CHECK(core->shard.jobs.distributed_count == 0);
+    CHECK(core->sessions->upstream_count == 0);
+    CHECK(core->shard->jobs.distributed_count == 0);
     fixture_close(&fixture);
     return 0;
 }

@@ -2,9 +2,9 @@
 #include <stddef.h>
 
 #include "client/kvctl/backup/cutoff.h"
-#include "client/kvctl/backup/timestamp.h"
+#include "client/kvctl/timestamp.h"
 #include "storage/base/check.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 #define YEAR_10000_MS UINT64_C(253402300800000)
 

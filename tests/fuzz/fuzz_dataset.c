@@ -2,8 +2,8 @@
  *
  * The input is a sequence of effects: u8 flags, u8 key size, u8 value size, key, value. An empty key starts the
  * journal, and the effects after it are also translated into commands. */
-#include "client/kvctl/export/encoder.h"
-#include "client/kvctl/export/patch.h"
+#include "client/kvctl/copy/encoder.h"
+#include "client/kvctl/copy/patch.h"
 #include "node/types/consistency.h"
 #include "tests/client/dataset_fixture.h"
 

@@ -1,5 +1,5 @@
 /* fuzz_eviction.c - any bytes as a TOUCHES frame, as stored eviction settings, and as the values of CONFIG SET. */
-#include "node/commands/server/cmd_quota.h"
+#include "node/commands/server/cmd_budget.h"
 #include "node/shard/eval.h"
 #include "tests/node/core_fixture.h"
 
@@ -15,19 +15,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         CHECK(fixture_say(&fixture, "KV.BUDGET 0 POLICY allkeys-lru")[0] == '+');
         CHECK(fixture_say(&fixture, "KV.BUDGET 1 POLICY allkeys-lfu")[0] == '+');
     }
-    struct shard *shard = &fixture.core->shard;
+    struct shard *shard = fixture.core->shard;
     const enum err err = touches_receive(shard, input);
     CHECK(err == OK || err == ERR_CORRUPT);
     if (err == OK) CHECK(size % TOUCHES_REPORT_SIZE == 0);
     fixture_run(&fixture, 1);
 
-    const struct quota quota = quota_decode(input);
-    CHECK(quota.policy < QUOTA_POLICIES);
-    CHECK(quota.size_max <= QUOTA_SIZE_MAX);
+    const struct budget quota = budget_decode(input);
+    CHECK(quota.policy < BUDGET_POLICIES);
+    CHECK(quota.size_max <= BUDGET_SIZE_MAX);
 
     const struct eval eval = eval_begin(shard, fixture_client(&fixture, 0)->session, NULL, NULL, 0);
-    const bool is_size = cmd_quota_check_option(&eval, slice_text("maxmemory"), input) == NULL;
-    const bool is_policy = cmd_quota_check_option(&eval, slice_text("maxmemory-policy"), input) ==
+    const bool is_size = cmd_budget_check_option(&eval, slice_text("maxmemory"), input) == NULL;
+    const bool is_policy = cmd_budget_check_option(&eval, slice_text("maxmemory-policy"), input) ==
                            NULL;
     if (is_size) CHECK(!is_policy);
     return 0;

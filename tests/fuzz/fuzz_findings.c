@@ -16,7 +16,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     static struct fixture fixture;
     fixture_open_sized(&fixture, 256 * KIB);
     struct core *core = fixture.core;
-    CHECK(peers_add(&core->peers, 2, "other", "127.0.0.1:2") == OK);
+    CHECK(peers_add(core->peers, 2, "other", "127.0.0.1:2") == OK);
     const enum err err = doctor_decode_report(core, 0, slice_of(data, size));
     CHECK(err == OK || err == ERR_CORRUPT);
     core->now_ms += 1000;

@@ -6,7 +6,7 @@
 #include "node/cluster/proxy.h"
 #include "node/core_inner.h"
 #include "node/monitoring/monitors.h"
-#include "storage/compress.h"
+#include "storage/format/compress.h"
 #include "storage/value_repair.h"
 #include "tests/node/core_fixture.h"
 
@@ -63,7 +63,7 @@ static void take_commands(struct fixture *fixture, struct slice bytes)
 static void take_relayed(struct fixture *fixture, struct slice bytes)
 {
     struct buf request = {0};
-    const struct blocking_order order = {.term = fixture->core->shard.term};
+    const struct blocking_order order = {.term = fixture->core->shard->term};
     struct slice args[12] = {slice_text("\r\nRELAY"), slice_of(&order, sizeof order)};
     uint32_t count = RELAY_WRAP_COUNT;
     struct reader reader = reader_of(bytes);
@@ -83,7 +83,7 @@ static void take_other(struct fixture *fixture, uint8_t what, struct slice body)
 {
     static const uint8_t types[] = {WIRE_CHECK_ASK, WIRE_CHECK_TELL, WIRE_VALUE_WANT,
                                     WIRE_VALUE_GIVE};
-    struct shard *shard = &fixture->core->shard;
+    struct shard *shard = fixture->core->shard;
     const struct wire_frame frame = {.type = types[what % 4], .from = 2, .body = body};
     const enum err err = what % 4 < 2 ? audit_receive(shard, &frame, fixture->now_ms)
                                       : repair_values_receive(shard, &frame);
@@ -100,7 +100,7 @@ static void take_value(struct fixture *fixture, struct slice bytes)
     const struct slice key = reader_bytes(&reader, key_size);
     const uint8_t is_packed = reader_u8(&reader);
     if (reader.bad) return;
-    (void)value_repair_ask(store_value_repair(fixture->core->shard.store), key, 7, &want);
+    (void)value_repair_ask(store_value_repair(fixture->core->shard->store), key, 7, &want);
     buf_u64(&body, 7);
     buf_u8(&body, 1);
     buf_u8(&body, is_packed);
@@ -119,9 +119,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct fixture fixture;
     struct reader reader = reader_of(slice_of(data, size));
     fixture_open_sized(&fixture, MIB);
-    fixture.core->pubsub.events = UINT32_MAX; /* Every change is told on channels. */
+    fixture.core->pubsub->events = UINT32_MAX; /* Every change is told on channels. */
     (void)fixture_say_as(&fixture, 6, "MONITOR");
-    CHECK(peers_add(&fixture.core->peers, 2, "other", "host:1") == OK);
+    CHECK(peers_add(fixture.core->peers, 2, "other", "host:1") == OK);
     for (int i = 0; i < STEPS_MAX && reader.at < reader.end; i++) {
         const uint8_t what = reader_u8(&reader);
         const uint64_t left = (uint64_t)(reader.end - reader.at);

@@ -21,7 +21,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (!is_stranger)
         CHECK(strcmp(fixture_say_as(&fixture, 1, "AUTH tenant " SECRET), "+OK\r\n") == 0);
     struct fixture_client *client = fixture_client(&fixture, 1);
-    const uint64_t effects = fixture.core->shard.effect_count;
+    const uint64_t effects = fixture.core->shard->effect_count;
     for (size_t at = 1; at < size && client->session != NULL && !client->is_paused; at += piece) {
         core_client_bytes(fixture.core, client->session, data + at,
                           size - at < piece ? size - at : piece);
@@ -30,9 +30,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         CHECK(client->session->user == NULL);
         CHECK(session_input(client->session) <= 32 * KIB + piece);
     }
-    if (is_stranger) CHECK(fixture.core->shard.effect_count == effects);
+    if (is_stranger) CHECK(fixture.core->shard->effect_count == effects);
     CHECK(strcmp(fixture_say(&fixture, "GETSET other " SECRET), "$16\r\n" SECRET "\r\n") == 0);
-    CHECK(fixture.core->users.version == 2);
+    CHECK(fixture.core->users->version == 2);
     CHECK(client->out.size == 0 || memmem(client->out.data, client->out.size, SECRET, 16) == NULL);
     fixture_close(&fixture);
     return 0;

@@ -47,7 +47,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct reader reader = reader_of(slice_of(data, size));
     fixture_open_sized(&fixture, MIB);
     struct core *core = fixture.core;
-    CHECK(peers_add(&core->peers, PEER_ID, "other", "host:1") == OK);
+    CHECK(peers_add(core->peers, PEER_ID, "other", "host:1") == OK);
     for (int i = 0; i < STEPS_MAX && reader.at < reader.end; i++) {
         const uint8_t what = reader_u8(&reader);
         const uint64_t want = reader_u8(&reader) % 64;
@@ -62,7 +62,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     for (int at = 0; at < 2; at++) (void)fixture_say_as(&fixture, at, "RESET");
     pubsub_peer_lost(core, PEER_ID);
     fixture_run(&fixture, 10);
-    CHECK(core->pubsub.size == 0);
+    CHECK(core->pubsub->size == 0);
     fixture_close(&fixture);
     return 0;
 }

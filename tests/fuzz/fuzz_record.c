@@ -5,9 +5,9 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
-#include "storage/compress.h"
-#include "storage/effect.h"
-#include "storage/record.h"
+#include "storage/format/compress.h"
+#include "storage/format/effect.h"
+#include "storage/format/record.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,7 +3,7 @@
 #include <stddef.h>
 
 #include "node/router/merge.h"
-#include "node/router/reply_scan.h"
+#include "node/util/reply_scan.h"
 #include "storage/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -17,7 +17,7 @@ static void plant(struct fixture *fixture, struct slice key, struct slice value)
     struct core *core = fixture->core;
     const struct slice args[] = {slice_text("SET")};
     struct buf out = {0};
-    struct eval eval = eval_begin(&core->shard, fixture_client(fixture, 0)->session,
+    struct eval eval = eval_begin(core->shard, fixture_client(fixture, 0)->session,
                                   command_find(args[0]), args, 1);
     eval.out = &out;
     eval.protocol = 2;

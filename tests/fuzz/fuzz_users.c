@@ -15,7 +15,7 @@ static void open_saved(struct fixture *fixture, struct slice body)
     buf_append(&file, body.data, body.size);
     sealed_end(&file);
     CHECK(disk->replace(disk->context, USERS_FILE, buf_slice(&file)) == OK);
-    users_init(&users, fixture->core->users.words);
+    users_init(&users, fixture->core->users->words);
     users_open(&users, disk);
     if (body.size < 8) CHECK(!users_are_open(&users));
     users_close(&users);
@@ -42,7 +42,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const struct wire_frame frame = {
         .type = WIRE_FORWARD_LOGIN, .from = 2, .body = slice_of(data, size)};
     fixture_open_sized(&fixture, 64 * KIB);
-    const struct users *users = &fixture.core->users;
+    const struct users *users = fixture.core->users;
     if (core_configure_users(fixture.core, frame.body, message) != OK) {
         CHECK(message[0] != 0);
         CHECK(users->configured.count == 0);

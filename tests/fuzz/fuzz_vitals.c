@@ -68,7 +68,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size == 0) return 0;
     if (fixture.core == NULL) {
         fixture_open_sized(&fixture, MIB);
-        CHECK(peers_add(&fixture.core->peers, 2, "other", "host:1") == OK);
+        CHECK(peers_add(fixture.core->peers, 2, "other", "host:1") == OK);
         /* The corpus has a report of this script. */
         CHECK(fixture_say(&fixture, "SCRIPT LOAD \"return 1\"")[0] == '$');
     }

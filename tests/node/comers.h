@@ -16,7 +16,7 @@ static inline struct core *core_at(const struct trio *trio, int at)
 
 static inline bool leads(const struct trio *trio, int at)
 {
-    return shard_ready(&core_at(trio, at)->shard);
+    return shard_ready(core_at(trio, at)->shard);
 }
 
 static inline void break_both_ends(struct trio *trio, int at, int other)
@@ -119,7 +119,7 @@ static inline void start_member(struct trio *trio, int at)
 /* Node @at gets the directory of a member that is to join: it knows the others, and is none of the first members. */
 static inline void write_joiner(struct trio *trio, int at)
 {
-    const struct identity *first = &core_at(trio, 0)->identity;
+    const struct identity *first = core_at(trio, 0)->identity;
     struct identity identity = *first;
     identity.node_id = UINT64_C(1000) + (uint64_t)at;
     identity.directory_id = UINT64_C(2000) + (uint64_t)at;
@@ -174,8 +174,8 @@ static inline enum err change(struct trio *trio, int at, int other, enum guard_r
 {
     struct guard_configuration next = {0};
     struct guard_configuration now;
-    struct replica *replica = core_at(trio, at)->shard.replica;
-    const uint64_t id = core_at(trio, other)->identity.node_id;
+    struct replica *replica = core_at(trio, at)->shard->replica;
+    const uint64_t id = core_at(trio, other)->identity->node_id;
     char address[32];
     bool is_found = false;
     (void)snprintf(address, sizeof address, "127.0.0.1:710%d", other + 1);
@@ -198,15 +198,15 @@ static inline void change_for_good(struct trio *trio, int at, int other, enum gu
 {
     EXPECT_EQ(change(trio, at, other, role), OK);
     trio_run(trio, 500);
-    EXPECT_EQ(core_at(trio, at)->shard.replica->raft.configuration_uncommitted_index, 0);
+    EXPECT_EQ(core_at(trio, at)->shard->replica->raft.configuration_uncommitted_index, 0);
 }
 
 static inline void let_join(struct trio *trio, int leader, int at)
 {
     change_for_good(trio, leader, at, GUARD_STANDBY);
     trio_run(trio, 1000);
-    const uint64_t last = store_last_index(core_at(trio, leader)->shard.store);
-    EXPECT_EQ(store_last_index(core_at(trio, at)->shard.store), last);
+    const uint64_t last = store_last_index(core_at(trio, leader)->shard->store);
+    EXPECT_EQ(store_last_index(core_at(trio, at)->shard->store), last);
     change_for_good(trio, leader, at, GUARD_VOTER);
 }
 
@@ -222,14 +222,14 @@ static inline void expect_kept(struct trio *trio, int at)
 
 static inline bool knows(struct trio *trio, int at, int other)
 {
-    return peers_find(&core_at(trio, at)->peers, core_at(trio, other)->identity.node_id) != NULL;
+    return peers_find(core_at(trio, at)->peers, core_at(trio, other)->identity->node_id) != NULL;
 }
 
 static inline void lose(struct trio *trio, int at)
 {
     struct damage_fault fault;
     damage_fault_set(&fault, DAMAGE_STATE, "memory", 0, "a test spoilt it");
-    loss_enter(&core_at(trio, at)->shard, &fault, trio->now_ms);
+    loss_enter(core_at(trio, at)->shard, &fault, trio->now_ms);
 }
 
 #endif

@@ -88,8 +88,8 @@ static inline void fixture_log(void *context, const struct net_line *line)
  * stays wrong until then. */
 static inline void fixture_check(const struct core *core)
 {
-    const struct store *store = core->shard.store;
-    const uint64_t keys = store != NULL ? spaces_sum(store_spaces(core->shard.store), keydir_count)
+    const struct store *store = core->shard->store;
+    const uint64_t keys = store != NULL ? spaces_sum(store_spaces(core->shard->store), keydir_count)
                                         : 0;
     if (core->stats.turns_total % (1 + keys / 4) == 0) core_check(core);
 }
@@ -184,7 +184,8 @@ static inline struct fixture_client *fixture_client(struct fixture *fixture, int
     struct fixture_client *client = &fixture->clients[at];
     if (client->session == NULL) {
         client->is_closed = false;
-        client->session = core_client_open(fixture->core, client, CORE_FACE_CLIENT, "127.0.0.1:1");
+        client->session = core_client_open(fixture->core, client, CLIENT_MODE_STANDALONE,
+                                           "127.0.0.1:1");
     }
     return client;
 }

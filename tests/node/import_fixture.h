@@ -13,7 +13,7 @@ struct import_fixture {
 
 static inline struct shard *import_shard(const struct import_fixture *fixture)
 {
-    return context_shard(fixture->node.core);
+    return fixture->node.core->shard;
 }
 
 static inline void import_open(struct import_fixture *fixture)
@@ -47,7 +47,7 @@ static inline struct migration_reply import_send(struct import_fixture *fixture,
     fixture->request.kind = kind;
     fixture->request.sequence += kind >= MIGRATION_CHUNK && kind <= MIGRATION_FINAL;
     migration_wire_encode_header(&fixture->request, &header);
-    const struct slice args[] = {slice_text(MIGRATION_IMPORT_COMMAND), buf_slice(&header),
+    const struct slice args[] = {slice_text(MIGRATION_INGEST_COMMAND), buf_slice(&header),
                                  buf_slice(&fixture->payload)};
     rpc_send(core, &rpc, bus_self(core), args, 3);
     for (int i = 0; i < 100 && rpc_poll(core, &rpc, UINT64_MAX, &bytes) == RPC_WAITING; i++)

@@ -5,8 +5,11 @@
 
 #include "node/clients/query.h"
 #include "node/commands/command.h"
+#include "node/gc/ownership_split.h"
+#include "node/runtime/shard_run.h"
 #include "node/shard/ownership.h"
 #include "node/shard/ownership_filter.h"
+#include "node/shard/session_head.h"
 #include "node/shard/view.h"
 #include "tests/node/turn_fixture.h"
 

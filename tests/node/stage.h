@@ -22,7 +22,7 @@ static inline void stage_open(struct stage *stage, int node)
         struct fixture_client *client = &stage->clients[i];
         struct core *core = stage->trio.members[node].core;
         client->take_max = UINT64_MAX;
-        client->session = core_client_open(core, client, CORE_FACE_CLIENT, "127.0.0.1:1");
+        client->session = core_client_open(core, client, CLIENT_MODE_STANDALONE, "127.0.0.1:1");
         core->config->park_ms = 5000; /* Node 1 may take two seconds to stand. */
     }
 }
@@ -105,7 +105,7 @@ static inline void play(const struct step *steps, uint64_t count)
 
 static inline void hand_over(struct trio *trio)
 {
-    shard_want_transfer(&trio->members[0].core->shard, trio->members[1].core->identity.node_id,
+    shard_want_transfer(trio->members[0].core->shard, trio->members[1].core->identity->node_id,
                         trio->now_ms);
 }
 

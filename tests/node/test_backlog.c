@@ -1,5 +1,6 @@
 /* Input behind a blocked command: it is read on, within a budget. */
 #include "node/backlog.h"
+#include "node/shard/session_head.h"
 #include "tests/node/stage.h"
 
 #define CHUNK_SIZE 60000u
@@ -39,7 +40,7 @@ TEST(backlog, a_blocked_client_is_read_on_and_does_not_crowd_others)
         trio_run(&stage.trio, 20);
         EXPECT_TEXT(ask(&stage, 0, "RPUSH q a\nLLEN q"), ":1 :1");
         EXPECT_TRUE(stage.clients[1].is_closed);
-        EXPECT_EQ(core->backlog_size, 0);
+        EXPECT_EQ(core->sessions->backlog_size, 0);
         stage_close(&stage);
     }
 }
@@ -54,7 +55,7 @@ TEST(backlog, a_short_wait_meets_backpressure_and_not_the_limit)
     EXPECT_TEXT(ask(&stage, 0, "RPUSH q a"), ":1");
     assert_memory_equal(got(&stage, 1), "*2 q a ", 7);
     EXPECT_TRUE(!stage.clients[1].is_paused && !stage.clients[1].is_closed);
-    EXPECT_EQ(core_of(&stage, 1)->backlog_size, 0);
+    EXPECT_EQ(core_of(&stage, 1)->sessions->backlog_size, 0);
     stage_close(&stage);
 }
 
@@ -114,7 +115,7 @@ TEST(backlog, only_a_lock_that_may_wait_is_abandoned_after_a_half_close)
 
 TEST(backlog, a_request_is_put_before_a_long_pipeline_without_copying_that)
 {
-    struct session *session = session_create(1, NULL, 0);
+    struct session *session = session_create(SESSION_PROXY, 1, NULL, 0);
     const uint8_t *end = NULL;
     memset(buf_extend(&session->in, MIB), 'x', MIB);
     for (int i = 0; i < 100; i++) {

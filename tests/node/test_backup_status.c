@@ -41,13 +41,13 @@ TEST(backup_status, an_archiver_causes_one_entry_a_minute)
     struct fixture f;
     fixture_open(&f);
     EXPECT_TEXT(fixture_say(&f, "KV.BACKUPDONE STREAM 1"), "+OK\r\n");
-    const uint64_t last = store_last_index(f.core->shard.store);
+    const uint64_t last = store_last_index(f.core->shard->store);
     for (int i = 0; i < 30; i++) {
         skip_ms(&f, 5000);
         EXPECT_TEXT(fixture_say(&f, "KV.BACKUPDONE STREAM 2"), "+OK\r\n");
         EXPECT_LT(backup_status_age_ms(f.core), 61000);
     }
-    EXPECT_EQ(store_last_index(f.core->shard.store), last + 2);
+    EXPECT_EQ(store_last_index(f.core->shard->store), last + 2);
     EXPECT_EQ(index_of(&f, BACKUP_KIND_STREAM), 2);
     fixture_close(&f);
 }
@@ -85,10 +85,10 @@ TEST(backup_status, is_recorded_when_the_disk_is_full)
     fixture_open_sized(&f, MIB);
     fixture_run(&f, 500);
     f.disk.capacity = sim_disk_used(&f.disk) + MIB / 2;
-    for (int i = 0; i < 300 && !store_nospace(f.core->shard.store); i++) {
+    for (int i = 0; i < 300 && !store_nospace(f.core->shard->store); i++) {
         for (size_t at = (size_t)snprintf(line, sizeof line, "SET k%d ", i); at < sizeof line - 3;
              at++)
-            line[at] = (char)('a' + shard_random(&f.core->shard) % 26);
+            line[at] = (char)('a' + shard_random(f.core->shard) % 26);
         memcpy(line + sizeof line - 3, "\r\n", 3);
         (void)fixture_ask_lines(&f, line);
     }

@@ -1,5 +1,5 @@
-/* Tests of node/shard/backups.c and the commands over it: KV.INDEX and KV.BACKUP. */
-#include "node/shard/backups.h"
+/* Tests of node/runtime/backups.c and the commands over it: KV.INDEX and KV.BACKUP. */
+#include "node/runtime/backups.h"
 
 #include "storage/backup.h"
 #include "tests/node/core_fixture.h"
@@ -178,7 +178,7 @@ TEST(backups, a_user_that_loses_the_permission_gets_no_further_piece)
         EXPECT_EQ(strncmp(fixture_ask_lines(&f, line), cases[i][1], 8), 0);
         /* It cannot end the backup either, so its files are released after the idle time. */
         fixture_run(&f, BACKUPS_IDLE_MS + 200);
-        EXPECT_TRUE(!backups_active(&f.core->backups));
+        EXPECT_TRUE(!backups_active(f.core->backups));
         manifest_close(&manifest);
         fixture_close(&f);
     }

@@ -1,4 +1,4 @@
-#include "node/shard/batch.h"
+#include "node/batch/batch.h"
 
 #include <stdio.h>
 
@@ -30,10 +30,10 @@ TEST(batch, newest_effect_in_flight_hides_older_ones)
     launch(&batches, 7);
     put(&batches, "k", "two");
     struct batch_hit hit = batches_find(&batches, 0, slice_text("k"));
-    EXPECT_TRUE(hit.is_flying);
+    EXPECT_TRUE(hit.is_in_flight);
     EXPECT_TRUE(slice_equal(hit.value, slice_text("two")));
     EXPECT_EQ(hit.number, 2);
-    EXPECT_FALSE(batches_find(&batches, 0, slice_text("other")).is_flying);
+    EXPECT_FALSE(batches_find(&batches, 0, slice_text("other")).is_in_flight);
     EXPECT_TRUE(batches_retire(&batches, 7));
     EXPECT_EQ(batches.retired_number, 1);
     hit = batches_find(&batches, 0, slice_text("k"));
@@ -41,7 +41,7 @@ TEST(batch, newest_effect_in_flight_hides_older_ones)
     launch(&batches, 8);
     EXPECT_FALSE(batches_retire(&batches, 7));
     EXPECT_TRUE(batches_retire(&batches, 8));
-    EXPECT_FALSE(batches_find(&batches, 0, slice_text("k")).is_flying);
+    EXPECT_FALSE(batches_find(&batches, 0, slice_text("k")).is_in_flight);
     batches_close(&batches);
 }
 
@@ -52,7 +52,7 @@ TEST(batch, expiry_alone_keeps_the_value)
     batches_add(&batches,
                 &(struct effect){.kind = EFFECT_EXPIRE_AT, .expiry_ms = 5, .key = slice_text("k")});
     struct batch_hit hit = batches_find(&batches, 0, slice_text("k"));
-    EXPECT_TRUE(hit.is_flying);
+    EXPECT_TRUE(hit.is_in_flight);
     EXPECT_TRUE(hit.is_expiry_only);
     EXPECT_EQ(hit.expiry_ms, 5);
     put(&batches, "j", "value");
@@ -97,7 +97,7 @@ TEST(batch, expiry_knows_the_value_as_long_as_that_is_in_flight)
     EXPECT_TRUE(batches_retire(&batches, 2));
     for (int i = 0; i < 100; i++) put(&batches, "another", "another");
     hit = batches_find(&batches, 0, slice_text("k"));
-    EXPECT_TRUE(hit.is_flying);
+    EXPECT_TRUE(hit.is_in_flight);
     EXPECT_TRUE(hit.is_expiry_only);
     EXPECT_EQ(hit.expiry_ms, 6);
     expire(&batches, "k", 8);
@@ -151,7 +151,7 @@ TEST(batch, flush_hides_everything_before_it)
     EXPECT_TRUE(batches_find(&batches, 0, slice_text("k")).is_hidden);
     EXPECT_TRUE(batches_find(&batches, 0, slice_text("only in the keydir")).is_hidden);
     put(&batches, "k", "two");
-    EXPECT_TRUE(batches_find(&batches, 0, slice_text("k")).is_flying);
+    EXPECT_TRUE(batches_find(&batches, 0, slice_text("k")).is_in_flight);
     launch(&batches, 4);
     EXPECT_TRUE(batches_retire(&batches, 4));
     EXPECT_FALSE(batches_find(&batches, 0, slice_text("other")).is_hidden);
@@ -170,8 +170,8 @@ TEST(batch, dropping_forgets_all_and_goes_on_counting)
     batches_check(&batches);
     EXPECT_EQ(batches.retired_number, 2);
     EXPECT_EQ(batches.open->number, 3);
-    EXPECT_FALSE(batches_find(&batches, 0, slice_text("a")).is_flying);
-    EXPECT_FALSE(batches_find(&batches, 0, slice_text("b")).is_flying);
+    EXPECT_FALSE(batches_find(&batches, 0, slice_text("a")).is_in_flight);
+    EXPECT_FALSE(batches_find(&batches, 0, slice_text("b")).is_in_flight);
     batches_close(&batches);
 }
 
@@ -191,7 +191,7 @@ TEST(batch, table_grows_and_keeps_the_order_of_a_key)
         put(&batches, key, "v");
     }
     EXPECT_TRUE(slice_equal(batches_find(&batches, 0, slice_text("k")).value, slice_text("new")));
-    EXPECT_TRUE(batches_find(&batches, 0, slice_text("key17")).is_flying);
+    EXPECT_TRUE(batches_find(&batches, 0, slice_text("key17")).is_in_flight);
     launch(&batches, 2);
     EXPECT_TRUE(batches_retire(&batches, 2));
     EXPECT_EQ(batches.node_count, 0);
@@ -233,15 +233,15 @@ TEST(batch, large_value_is_laid_out_and_given_away)
     buf_close(&batches.open->record); /* As the log does that takes it. */
     batches_launch(&batches, 9);
     batches_check(&batches);
-    EXPECT_EQ(batches.flying_size, size);
+    EXPECT_EQ(batches.in_flight_size, size);
     hit = batches_find(&batches, 0, key);
-    EXPECT_TRUE(hit.is_flying && hit.exists && hit.is_absent);
+    EXPECT_TRUE(hit.is_in_flight && hit.exists && hit.is_absent);
     EXPECT_EQ(hit.expiry_ms, 77);
-    EXPECT_FALSE(batches_find(&batches, 0, slice_text("larger")).is_flying);
+    EXPECT_FALSE(batches_find(&batches, 0, slice_text("larger")).is_in_flight);
     put(&batches, "large", "small");
     EXPECT_TRUE(slice_equal(batches_find(&batches, 0, key).value, slice_text("small")));
     EXPECT_TRUE(batches_retire(&batches, 9));
-    EXPECT_EQ(batches.flying_size, 0);
+    EXPECT_EQ(batches.in_flight_size, 0);
     launch(&batches, 10);
     EXPECT_TRUE(batches_retire(&batches, 10));
     batches_close(&batches);
@@ -257,7 +257,7 @@ static void erase(struct batches *batches, const char *key)
 static void expect_flying(const struct batches *batches, const char *key, const char *value)
 {
     const struct batch_hit hit = batches_find(batches, 0, slice_text(key));
-    EXPECT_TRUE(hit.is_flying);
+    EXPECT_TRUE(hit.is_in_flight);
     EXPECT_TRUE(hit.exists);
     EXPECT_TRUE(slice_equal(hit.value, slice_text(value)));
 }
@@ -284,7 +284,7 @@ TEST(batch, rollback_undoes_what_was_added_since_the_mark)
     expect_flying(&batches, "flying", "1");
     expect_flying(&batches, "open", "2");
     expect_flying(&batches, "both", "3");
-    EXPECT_FALSE(batches_find(&batches, 0, slice_text("new")).is_flying);
+    EXPECT_FALSE(batches_find(&batches, 0, slice_text("new")).is_in_flight);
     EXPECT_EQ(batches_open_size(&batches), size);
     EXPECT_EQ(batches.open->effect_count, 2);
     EXPECT_EQ(batches.node_count, 3);

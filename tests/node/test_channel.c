@@ -37,7 +37,7 @@ TEST(channel, a_half_close_gets_all_replies_before_the_session_ends)
     channel_shutdown(channel);
     EXPECT_TEXT(ask(&trio, channel, ""), "+OK\r\n$1\r\nv\r\n");
     EXPECT_EQ(channel_state(channel), CHANNEL_CLOSED);
-    EXPECT_EQ(core_at(&trio, TO)->upstream_count, 0);
+    EXPECT_EQ(core_at(&trio, TO)->sessions->upstream_count, 0);
     channel_close(channel);
     trio_close(&trio);
 }
@@ -64,7 +64,7 @@ TEST(channel, an_unread_channel_holds_one_window_and_does_not_delay_another)
     channel_close(slow);
     channel_close(other);
     trio_run(&trio, 10);
-    EXPECT_EQ(core_at(&trio, TO)->upstream_count, 0);
+    EXPECT_EQ(core_at(&trio, TO)->sessions->upstream_count, 0);
     trio_close(&trio);
 }
 

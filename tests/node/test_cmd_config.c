@@ -99,11 +99,11 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
         EXPECT_TEXT(value_of(&fixture, values[i][0]), values[i][1]);
     }
     /* Those of which others keep a copy. */
-    const struct store_config *store = &fixture.core->shard.store->config;
+    const struct store_config *store = &fixture.core->shard->store->config;
     EXPECT_EQ(store->retention_size, 64 * MIB);
     EXPECT_EQ(store->compaction_rate, 3 * MIB);
     EXPECT_EQ(store->scrub_rate, 2 * MIB);
-    EXPECT_TRUE(fixture.core->shard.integrity->audit.next_ms <= fixture.now_ms + 900);
+    EXPECT_TRUE(fixture.core->shard->integrity->audit.next_ms <= fixture.now_ms + 900);
     SAYS("CONFIG SET NOTIFY-KEYSPACE-EVENTS KEA log-level ERROR", "+OK\r\n");
     EXPECT_TEXT(value_of(&fixture, "notify-keyspace-events"), "AKE");
     EXPECT_TEXT(value_of(&fixture, "log-level"), "error");
@@ -123,7 +123,7 @@ TEST(cmd_config, what_is_set_is_in_force)
     EXPECT_TRUE(fixture.clients[0].is_closed);
     SAYS("CONFIG SET maxclients 1 timeout 0", "+OK\r\n");
     EXPECT_EQ(fixture.core->config->idle_timeout_ms, 0);
-    EXPECT_TRUE(core_client_open(fixture.core, &fixture.clients[1], CORE_FACE_CLIENT,
+    EXPECT_TRUE(core_client_open(fixture.core, &fixture.clients[1], CLIENT_MODE_STANDALONE,
                                  "127.0.0.1:2") == NULL);
     SAYS("CONFIG SET maxclients 2", "+OK\r\n");
     EXPECT_TEXT(fixture_ask(&fixture, 1, "PING\r\n", 6), "+PONG\r\n");
@@ -220,7 +220,7 @@ TEST(cmd_config, reading_the_options_again_changes_those_that_are_live)
     EXPECT_EQ(config_set(&fresh, "heartbeat", "77", message), OK);
     core_reload(fixture.core, &fresh);
     EXPECT_TEXT(value_of(&fixture, "park"), "123");
-    EXPECT_EQ(fixture.core->shard.store->config.scrub_rate, MIB);
+    EXPECT_EQ(fixture.core->shard->store->config.scrub_rate, MIB);
     EXPECT_TEXT(value_of(&fixture, "heartbeat"), "100");
     fixture_close(&fixture);
 }

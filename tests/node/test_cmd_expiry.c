@@ -20,7 +20,7 @@ static void load(struct fixture *fixture, const char *when)
 
 static uint64_t keys_of(const struct fixture *fixture)
 {
-    const struct keydir *keys = store_keys(fixture->core->shard.store);
+    const struct keydir *keys = store_keys(fixture->core->shard->store);
     return keydir_count(keys) - keydir_reserved(keys).count;
 }
 
@@ -40,10 +40,10 @@ TEST(cmd_expiry, clients_hardly_feel_the_sweeper)
         before = keys_of(&fixture);
     }
     EXPECT_TRUE(before > 0);
-    EXPECT_TRUE(expiry_lag(&fixture.core->shard) > 0);
+    EXPECT_TRUE(expiry_lag(fixture.core->shard) > 0);
     fixture_run(&fixture, 300); /* Nobody asks: it goes faster. */
     EXPECT_EQ(keys_of(&fixture), 0);
-    EXPECT_EQ(expiry_lag(&fixture.core->shard), 0);
+    EXPECT_EQ(expiry_lag(fixture.core->shard), 0);
     EXPECT_TRUE(strstr(fixture_say(&fixture, "INFO stats"), "expired_keys:12000\r") != NULL);
     EXPECT_TRUE(strstr((const char *)fixture.clients[0].out.data, "expired_lag_ms:0\r") != NULL);
     fixture_close(&fixture);
@@ -74,7 +74,7 @@ TEST(cmd_expiry, a_flush_gives_memory_back_little_by_little)
     struct fixture fixture;
     fixture_open(&fixture);
     load(&fixture, "1800000000000");
-    const struct keydir *keys = store_keys(fixture.core->shard.store);
+    const struct keydir *keys = store_keys(fixture.core->shard->store);
     const uint64_t full = keydir_memory(keys);
     core_client_bytes(fixture.core, fixture_client(&fixture, 0)->session,
                       (const uint8_t *)"FLUSHALL\r\nSET new v\r\n", 21);
@@ -175,7 +175,7 @@ TEST(cmd_expiry, what_was_gone_does_not_come_back_with_a_clock_that_is_put_back)
     }
     fixture.wall_ms += HOUR;
     fixture_run(&fixture, 1);
-    fixture.core->shard.expiry.sweep_ms = UINT64_MAX; /* Nobody sweeps. */
+    fixture.core->shard->expiry.sweep_ms = UINT64_MAX; /* Nobody sweeps. */
     SAYS("GET k7", "$-1\r\n");
     fixture.wall_ms -= HOUR;
     for (int i = 0; i < 1500; i += 100) {

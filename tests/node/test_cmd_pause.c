@@ -64,12 +64,12 @@ TEST(cmd_pause, a_paused_leader_serves_the_clients_of_others_and_pops_that_waite
     trio_open(&trio);
     struct core *core = trio.members[0].core;
     EXPECT_TEXT(trio_ask(&trio, 0, "BLPOP q 0\r\nPING\r\n", 50), "");
-    admin.session = core_client_open(core, &admin, CORE_FACE_CLIENT, "127.0.0.1:2");
+    admin.session = core_client_open(core, &admin, CLIENT_MODE_STANDALONE, "127.0.0.1:2");
     core_client_bytes(core, admin.session, (const uint8_t *)pause, strlen(pause));
     trio_run(&trio, 2000);
     EXPECT_TEXT(trio_ask(&trio, 1, "RPUSH q x\r\n", 100), ":1\r\n");
     EXPECT_TEXT(heard(&trio, 0), "*2\r\n$1\r\nq\r\n$1\r\nx\r\n");
-    EXPECT_TRUE(shard_ready(&core->shard));
+    EXPECT_TRUE(shard_ready(core->shard));
     trio_close(&trio);
     buf_close(&admin.out);
 }

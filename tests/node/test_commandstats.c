@@ -267,7 +267,7 @@ TEST(latency, the_last_samples_are_kept_and_the_longest_of_all)
         fixture.core->wall_ms += 1000;
         latency_monitor_add(fixture.core, SPIKE_DISK_SYNC, 1000 - i);
     }
-    const struct latency_series *series = &fixture.core->latency_monitor.series[SPIKE_DISK_SYNC];
+    const struct latency_series *series = &fixture.core->latency_monitor->series[SPIKE_DISK_SYNC];
     EXPECT_EQ(series->count, LATENCY_MONITOR_SAMPLES);
     EXPECT_EQ(series->max_ms, 1000);
     EXPECT_EQ(latency_monitor_at(series, 0)->ms, 1000 - 40);

@@ -60,7 +60,7 @@ static void fields(struct fixture *f, const char *command, uint32_t first, uint3
 
 static uint64_t revision_of_h(const struct fixture *f)
 {
-    return keydir_info(keydir_find(store_keydir(f->core->shard.store, 0), slice_text("h")))
+    return keydir_info(keydir_find(store_keydir(f->core->shard->store, 0), slice_text("h")))
         .revision;
 }
 
@@ -148,7 +148,7 @@ TEST(contents, every_revision_shows_whole_commands_also_while_a_stage_is_merged)
         {revision_of_h(&f) - 1, 500, 500},
         {revision_of_h(&f), 497, 503},
     };
-    f.core->shard.store->past_size_max = 256 * KIB; /* Several windows. */
+    f.core->shard->store->past_size_max = 256 * KIB; /* Several windows. */
     for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         const struct slice reply = get_at(&f, cases[i].revision);
         EXPECT_EQ(count_of(reply, "old"), cases[i].old_count);

@@ -451,7 +451,7 @@ TEST(core, stops_when_asked)
     core_turn(f.core, ++f.now_ms, ++f.wall_ms);
     core_stop(f.core, f.now_ms);
     fixture_run(&f, 1); /* There is nobody to hand over to. */
-    EXPECT_TRUE(core_client_open(f.core, &f.clients[1], CORE_FACE_CLIENT, "x") == NULL);
+    EXPECT_TRUE(core_client_open(f.core, &f.clients[1], CLIENT_MODE_STANDALONE, "x") == NULL);
     for (int i = 0; i < 5000 && !core_stopped(f.core); i++) fixture_run(&f, 1);
     EXPECT_TRUE(core_stopped(f.core));
     EXPECT_TRUE(client->is_closed);
@@ -532,7 +532,7 @@ TEST(core, cluster_clients_find_one_shard_that_owns_all_slots)
     (void)snprintf(f.config.advertise_cluster_client, sizeof f.config.advertise_cluster_client,
                    "127.0.0.1:7301");
     fixture_start(&f);
-    f.clients[0].session = core_client_open(f.core, &f.clients[0], CORE_FACE_CLUSTER, "x");
+    f.clients[0].session = core_client_open(f.core, &f.clients[0], CLIENT_MODE_CLUSTER, "x");
     const char *reply = fixture_say(&f, "CLUSTER MYID");
     EXPECT_TRUE(strncmp(reply, "$40\r\n", 5) == 0);
     (void)snprintf(id, sizeof id, "%.40s", reply + 5);

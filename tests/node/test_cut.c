@@ -117,7 +117,7 @@ TEST(slot_owners, only_a_complete_copy_of_released_slots_counts)
                                                           .id = 5,
                                                           .peer = 1,
                                                           .range.last = 63};
-        slot_owners_finish_handovers(owners);
+        slot_owners_finish_cutovers(owners);
         EXPECT_EQ(owners->ids[0][63], flaw == 0 ? 2 : SHARD_NONE);
         mem_free(owners);
     }

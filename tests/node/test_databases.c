@@ -149,7 +149,7 @@ TEST(databases, keys_expire_in_each_and_are_counted_by_its_name_after_a_start)
     fixture_power_cut(&f);
     EXPECT_TRUE(strstr(ask_alone(&f, 0, "INFO keyspace;"), " db4:keys=2,expires=1,") != NULL);
     fixture_run(&f, 500);
-    EXPECT_EQ(spaces_sum(store_spaces(f.core->shard.store), keydir_expiring), 0);
+    EXPECT_EQ(spaces_sum(store_spaces(f.core->shard->store), keydir_expiring), 0);
     EXPECT_TRUE(strstr(ask_alone(&f, 0, "INFO keyspace;"), "Keyspace db4:keys=1,expires=0,") !=
                 NULL);
     EXPECT_TEXT(ask_alone(&f, 1, "MULTI;SELECT 4;EXEC;"), "+OK *1 +OK ");
@@ -191,11 +191,11 @@ TEST(databases, options_and_the_cluster_face_bound_them)
     f.config.databases = 2;
     EXPECT_TEXT(ask_alone(&f, 0, "SELECT 2;SELECT 1;SET k 1;"),
                 "-" DATABASES_RANGE_TEXT " +OK +OK ");
-    f.clients[1].session = core_client_open(f.core, &f.clients[1], CORE_FACE_CLUSTER,
+    f.clients[1].session = core_client_open(f.core, &f.clients[1], CLIENT_MODE_CLUSTER,
                                             "127.0.0.1:1");
     EXPECT_TEXT(ask_alone(&f, 1, "SELECT 0;SWAPDB 0 1;"),
                 "+OK -ERR SWAPDB is not allowed in cluster mode ");
-    f.config.max_index_memory = spaces_sum(store_spaces(f.core->shard.store), keydir_used);
+    f.config.max_index_memory = spaces_sum(store_spaces(f.core->shard->store), keydir_used);
     EXPECT_TRUE(strstr(ask_alone(&f, 1, "SET k 0;"), "-OOM ") != NULL);
     EXPECT_TEXT(ask_alone(&f, 0, "FLUSHDB;"), "+OK ");
     EXPECT_TEXT(ask_alone(&f, 1, "SET k 0;"), "+OK ");

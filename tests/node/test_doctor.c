@@ -56,7 +56,7 @@ static void open_listed(struct trio *trio)
 {
     trio_open(trio);
     for (int at = 0; at < NODES; at++) {
-        struct peers *peers = &trio->members[at].core->peers;
+        struct peers *peers = trio->members[at].core->peers;
         trio->members[at].config.peer.port = (uint16_t)(7101 + at);
         (void)snprintf(peers->self.peer_address, sizeof peers->self.peer_address, "127.0.0.1:%d",
                        7101 + at);
@@ -275,7 +275,7 @@ TEST(doctor, leaders_that_fall_silent_are_frequent_elections)
         EXPECT_ALL_FOUND(&trio, "");
         struct core *next = trio.members[1 - i % 2].core;
         trio.members[i % 2].is_frozen = true;
-        for (int k = 0; k < 100 && !shard_ready(&next->shard); k++) run(&trio, 100);
+        for (int k = 0; k < 100 && !shard_ready(next->shard); k++) run(&trio, 100);
         trio.members[i % 2].is_frozen = false;
         run(&trio, 4000);
     }
@@ -293,7 +293,7 @@ TEST(doctor, a_member_behind_a_thin_line_lags_and_its_clock_is_not_blamed)
         int size = snprintf(command, sizeof command, "SET k ");
         for (uint32_t k = 0; k < 250; k++) {
             size += snprintf(command + size, sizeof command - (size_t)size, "%016llx",
-                             (unsigned long long)shard_random(&trio.members[1].core->shard));
+                             (unsigned long long)shard_random(trio.members[1].core->shard));
         }
         (void)snprintf(command + size, sizeof command - (size_t)size, "\r\n");
         (void)ask(&trio, 0, command, 200);
@@ -362,7 +362,7 @@ TEST(doctor, a_disk_fills_and_that_its_member_lags_is_not_told_as_well)
     EXPECT_ALL_FOUND(&trio, "disk_nearly_full:c");
     EXPECT_SAYS(trio.members[0].core, "512.0 KiB free");
     for (size_t i = 6; i < sizeof command - 3; i++) {
-        command[i] = (char)('a' + shard_random(&trio.members[1].core->shard) % 26);
+        command[i] = (char)('a' + shard_random(trio.members[1].core->shard) % 26);
     }
     memcpy(command + sizeof command - 3, "\r\n", 3);
     for (int i = 0; i < 100; i++) (void)ask(&trio, 0, command, 40);
@@ -681,7 +681,7 @@ TEST(doctor, stopped_archiver_is_reported_until_it_is_retired)
 /* Eleven seconds with these counts in each. */
 static void pass_crossing(struct fixture *fixture, uint64_t all, uint64_t crossing, uint64_t waits)
 {
-    struct shard *shard = &fixture->core->shard;
+    struct shard *shard = fixture->core->shard;
     for (int i = 0; i < 11; i++) {
         shard->write_count += all;
         shard->distributed.stats.write_count += crossing;
@@ -714,7 +714,7 @@ TEST(doctor, a_key_that_changed_under_a_transaction_is_reported)
     fixture_open(&fixture);
     EXPECT_TEXT(fixture_say(&fixture, "SET key 1"), "+OK\r\n");
     effect_encode(&(struct effect){.kind = EFFECT_PUT, .key = slice_text("new")}, &effects);
-    write_set_apply(&fixture.core->shard, buf_slice(&effects));
+    write_set_apply(fixture.core->shard, buf_slice(&effects));
     pass(&fixture, 3);
     EXPECT_FOUND(fixture.core, "");
     effects.size = 0;
@@ -722,7 +722,7 @@ TEST(doctor, a_key_that_changed_under_a_transaction_is_reported)
                                    .previous_revision = revision_of(1, 0),
                                    .key = slice_text("key")},
                   &effects);
-    write_set_apply(&fixture.core->shard, buf_slice(&effects));
+    write_set_apply(fixture.core->shard, buf_slice(&effects));
     pass(&fixture, 3);
     EXPECT_FOUND(fixture.core, "locked_key_changed:alone");
     EXPECT_ADVISES(fixture.core, "kvctl check");
@@ -737,7 +737,7 @@ TEST(doctor, only_an_intent_that_stays_is_reported)
     struct intent_id id = {{0}};
     struct buf record = {0};
     fixture_open(&fixture);
-    struct shard *shard = &fixture.core->shard;
+    struct shard *shard = fixture.core->shard;
     intent_encode(&intent, &record);
     for (uint64_t number = 0; number < 8; number++) {
         if (number > 0) intents_resolve(shard, &id, &intent, false);

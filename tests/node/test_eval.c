@@ -221,7 +221,7 @@ TEST(eval, a_set_that_it_does_not_ask_to_be_sorted_is_so_all_the_same)
 TEST(eval, the_cluster_face_holds_a_script_to_its_flags)
 {
     begin();
-    fixture_client(&fixture, 0)->session->face = CORE_FACE_CLUSTER;
+    fixture_client(&fixture, 0)->session->mode = CLIENT_MODE_CLUSTER;
     EXPECT_TEXT(run("return redis.call('exists', 'a', 'b')"), ":0 ");
     EXPECT_TEXT(run("#!lua\nreturn redis.call('exists', 'a{x}', 'b{x}')"), ":0 ");
     EXPECT_TEXT(run("#!lua\nreturn redis.call('exists', 'a', 'b')"), ":0 ");

@@ -1,6 +1,6 @@
 /* Budgets and eviction policies on one node. */
-#include "node/shard/pins.h"
-#include "node/shard/victims.h"
+#include "node/eviction/pins.h"
+#include "node/eviction/victims.h"
 #include "node/shard/view.h"
 #include "storage/base/hash.h"
 #include "tests/node/turn_fixture.h"
@@ -37,7 +37,7 @@ static uint32_t present(char prefix, uint32_t count)
 
 static uint64_t size_of(uint32_t database)
 {
-    return quota_usage(shard(), database).size;
+    return budget_usage(shard(), database).size;
 }
 
 #define DO(...) EXPECT_BEGINS(ask(__VA_ARGS__), "+OK")
@@ -61,13 +61,13 @@ TEST(eviction, usage_counts_keys_and_values_but_no_internal_keys)
 
 TEST(eviction, every_policy_keeps_the_limit_and_only_allkeys_evicts_persistent_keys)
 {
-    for (uint32_t policy = QUOTA_ALLKEYS_LRU; policy < QUOTA_POLICIES; policy++) {
+    for (uint32_t policy = BUDGET_ALLKEYS_LRU; policy < BUDGET_POLICIES; policy++) {
         begin();
-        DO("CONFIG SET maxmemory 50k maxmemory-policy %s", quota_policy_name(policy));
+        DO("CONFIG SET maxmemory 50k maxmemory-policy %s", budget_policy_name(policy));
         fill('p', 300, VALUE);
         fill('v', 3000, VALUE " EX 1000");
         assert_in_range(size_of(0), 49000, 50000);
-        EXPECT_EQ(present('p', 300) == 300, policy >= QUOTA_VOLATILE_LRU);
+        EXPECT_EQ(present('p', 300) == 300, policy >= BUDGET_VOLATILE_LRU);
         EXPECT_EQ(shard()->eviction.evicted_count, 3300 - size_of(0) / 50);
         end();
     }
@@ -149,7 +149,7 @@ TEST(eviction, locks_and_internal_keys_are_never_evicted)
     fill('k', 500, VALUE);
     DO("SET \"\\x00a\" 1"); /* This key sorts before the internal ones. */
     DO("CONFIG SET maxmemory 1");
-    UNTIL(eviction_is_full(shard(), 0))
+    UNTIL(eviction_is_full(&shard()->eviction, 0))
     EXPECT_HAS(ask("INFO keyspace"), "keys=2,");
     EXPECT_EQ(keydir_reserved(store_keys(shard()->store)).count, internal_count);
     EXPECT_BEGINS(ask("KV.RENEW late 900000 me"), ":1");
@@ -233,7 +233,7 @@ TEST(eviction, a_full_index_evicts_instead_of_rejecting)
     DO("CONFIG SET max-index-memory 1mb");
     DO("KV.BUDGET 1 POLICY allkeys-lru\r\nSELECT 1");
     fill('c', 25000, VALUE);
-    assert_in_range(quota_usage(shard(), 1).key_count, 6000, 12000);
+    assert_in_range(budget_usage(shard(), 1).key_count, 6000, 12000);
     DO("SELECT 0");
     fill('m', 2000, VALUE);
     EXPECT_EQ(present('j', 500), 500);
@@ -330,8 +330,8 @@ TEST(eviction, golden_settings)
         const struct keydir_entry *entry = keydir_find(store_keys(shard()->store),
                                                        slice_of(key, sizeof key - 1));
         EXPECT_TRUE(slice_equal(keydir_info(entry).inline_value, slice_of(golden, sizeof golden)));
-        const struct quota quota = quota_decode(slice_of(golden, sizeof golden));
-        EXPECT_TEXT(quota_policy_name(quota.policy), policies[i]);
+        const struct budget quota = budget_decode(slice_of(golden, sizeof golden));
+        EXPECT_TEXT(budget_policy_name(quota.policy), policies[i]);
         EXPECT_EQ(quota.size_max, UINT64_C(5) << 30);
     }
     EXPECT_EQ(EVENT_EVICTED, 52);
@@ -401,7 +401,7 @@ TEST(eviction, the_first_lock_of_a_new_cluster_protects_no_other_key)
     fill('k', 10, VALUE " EX 1000");
     EXPECT_BEGINS(ask("KV.LOCK l000000 900000 me"), ":1");
     DO("KV.BUDGET 0 MAXBYTES 1 POLICY allkeys-lru");
-    UNTIL(eviction_is_full(shard(), 0))
+    UNTIL(eviction_is_full(&shard()->eviction, 0))
     EXPECT_EQ(present('k', 10), 0);
     EXPECT_EQ(present('l', 1), 1);
     end();

@@ -265,14 +265,14 @@ TEST(feed, bad_requests_are_refused_with_reasons)
                 "-TOOBIG a connection must not exceed 100 watches ");
     EXPECT_TEXT(say_at(&fixture, FEED, "HELLO 2"),
                 "-ERR the protocol cannot change while the connection has watches ");
-    EXPECT_EQ(fixture.core->feeds.count, FEED_SESSION_MAX);
+    EXPECT_EQ(fixture.core->feeds->count, FEED_SESSION_MAX);
     EXPECT_TEXT(say_at(&fixture, FEED, "RESET"), "+RESET ");
-    EXPECT_EQ(fixture.core->feeds.count, 0);
+    EXPECT_EQ(fixture.core->feeds->count, 0);
     /* Reserved keys are told to nobody, and what a client leaves behind goes with it. */
     EXPECT_EQ(watch(&fixture, FEED, "KEY a"), 1);
     core_client_closed(fixture.core, fixture.clients[FEED].session);
     fixture.clients[FEED].session = NULL;
-    EXPECT_EQ(fixture.core->feeds.count, 0);
+    EXPECT_EQ(fixture.core->feeds->count, 0);
     fixture_close(&fixture);
 }
 
@@ -341,10 +341,10 @@ TEST(feed, long_transactions_are_made_whole_for_a_few_feeds_at_a_time)
     for (uint32_t i = 0; i < 400; i++) {
         fixture_run(&fixture, 1);
         if (mem_used() > before && mem_used() - before > peak) peak = mem_used() - before;
-        EXPECT_TRUE(fixture.core->feeds.makers <= FEED_MAKERS_MAX);
+        EXPECT_TRUE(fixture.core->feeds->makers <= FEED_MAKERS_MAX);
     }
     EXPECT_TRUE(peak < 8 * size); /* Not 40 of them, though the client reads nothing. */
-    EXPECT_EQ(fixture.core->feeds.makers, 0);
+    EXPECT_EQ(fixture.core->feeds->makers, 0);
     for (uint32_t i = 0; i < 1000 && told.messages < 40; i++) {
         client->take_max = UINT64_MAX;
         core_client_writable(fixture.core, client->session);
@@ -363,7 +363,7 @@ TEST(feed, long_transactions_are_made_whole_for_a_few_feeds_at_a_time)
         }
     }
     EXPECT_EQ(told.messages, 40);
-    EXPECT_EQ(fixture.core->feeds.makers, 0);
+    EXPECT_EQ(fixture.core->feeds->makers, 0);
     buf_close(&told.text);
     fixture_close(&fixture);
 }
@@ -410,7 +410,7 @@ TEST(feed, a_slow_reader_costs_no_memory_and_misses_nothing)
     const uint64_t held = session_end(client->session) - client->session->sent;
     EXPECT_TRUE(held < FEED_PAUSE_SIZE + 64 * KIB);
     EXPECT_TRUE(client->session->out.capacity < 2 * FEED_PAUSE_SIZE + MIB);
-    EXPECT_EQ(fixture.core->feeds.readers, 0); /* Its bytes from the disk are given back. */
+    EXPECT_EQ(fixture.core->feeds->readers, 0); /* Its bytes from the disk are given back. */
     drain(&fixture, &told, &keys);
     EXPECT_EQ(told.messages, 600);
     EXPECT_EQ(keys.size, 600 * 7);
@@ -419,7 +419,7 @@ TEST(feed, a_slow_reader_costs_no_memory_and_misses_nothing)
         (void)snprintf(key, sizeof key, "k%06u", i);
         EXPECT_BYTES(keys.data + 7 * i, key, 7);
     }
-    EXPECT_TRUE(fixture.core->feeds.disk_reads > 0);
+    EXPECT_TRUE(fixture.core->feeds->disk_reads > 0);
     EXPECT_EQ(told.oldest, 0);
     buf_close(&keys);
     buf_close(&told.text);
@@ -476,7 +476,7 @@ TEST(feed, values_before_several_entries_of_which_none_is_in_memory)
     fixture_run(&fixture, 300);
     EXPECT_TEXT(hear(&fixture, FEED, &told), "[delete a1 - first;][delete a2 - second;]");
     EXPECT_EQ(core_store(fixture.core)->past_count, 0);
-    EXPECT_EQ(fixture.core->feeds.readers, 0);
+    EXPECT_EQ(fixture.core->feeds->readers, 0);
     buf_close(&told.text);
     fixture_close(&fixture);
 }
@@ -499,7 +499,7 @@ TEST(feed, who_is_overtaken_by_retention_is_told_and_can_go_on)
     drain(&fixture, &told, &keys);
     EXPECT_TRUE(told.oldest > told.revision);
     EXPECT_TRUE(told.messages < 400);
-    EXPECT_EQ(fixture.core->feeds.count, 0);
+    EXPECT_EQ(fixture.core->feeds->count, 0);
     /* An earlier revision is refused at once, the one that was named is not. */
     (void)snprintf(words, sizeof words, "PREFIX k FROM %" PRIu64, told.oldest - 1);
     const char *error = watch_error(&fixture, words);
@@ -626,7 +626,7 @@ TEST(feed, many_feeds_share_a_turn_and_all_are_told)
         buf_close(&told[at - 1].text);
     }
     EXPECT_EQ(told_count, 4 * 40 * 3);
-    EXPECT_EQ(fixture.core->feeds.count, 240);
+    EXPECT_EQ(fixture.core->feeds->count, 240);
     fixture_close(&fixture);
 }
 
@@ -649,11 +649,11 @@ TEST(feed, values_before_large_transactions_are_found_at_once)
     fixture_put(&fixture, 1, "HELLO 3\r\nKV.WATCH PREFIX \"\" FROM 0 PREV\r\n");
     fixture_run(&fixture, 10);
     uint32_t turns = 0;
-    while (fixture.core->feeds.effects < 24000 && turns < 30000) {
+    while (fixture.core->feeds->effects < 24000 && turns < 30000) {
         fixture_run(&fixture, 1);
         turns++;
     }
-    EXPECT_EQ(fixture.core->feeds.effects, 24000);
+    EXPECT_EQ(fixture.core->feeds->effects, 24000);
     EXPECT_TRUE(turns < 100); /* 3000 units in each */
     const char *text = fixture_got_flat(&fixture, 1);
     EXPECT_TRUE(strstr(text, "$3 put $5 07919 $6 107919 ") != NULL);
@@ -683,8 +683,8 @@ TEST(feed, a_change_is_looked_at_once_however_many_feeds_there_are)
     (void)fixture_client(&fixture, 0);
     core_client_bytes(fixture.core, fixture.clients[0].session, line.data, line.size);
     uint32_t turns = 0;
-    for (; fixture.core->feeds.effects < 400 && turns < 1000; turns++) fixture_run(&fixture, 1);
-    EXPECT_EQ(fixture.core->feeds.effects, 400);
+    for (; fixture.core->feeds->effects < 400 && turns < 1000; turns++) fixture_run(&fixture, 1);
+    EXPECT_EQ(fixture.core->feeds->effects, 400);
     EXPECT_TRUE(turns < 20);
     /* What was not for them has passed, too: a mark says so. */
     for (int at = 1; at < 7; at++) (void)fixture_got(&fixture, at);
@@ -786,7 +786,7 @@ TEST(feed, each_hears_all_that_is_for_it_once_whatever_the_others_do)
         buf_close(&told[at].text);
         buf_close(&heard[at]);
     }
-    EXPECT_TRUE(fixture.core->feeds.disk_reads > 0);
+    EXPECT_TRUE(fixture.core->feeds->disk_reads > 0);
     for (int i = 0; i < 4; i++) buf_close(&expected[i]);
     fixture_close(&fixture);
 }

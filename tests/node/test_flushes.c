@@ -140,7 +140,7 @@ TEST(flushes, outcome_is_uncertain_if_a_snapshot_replaces_the_entry)
     EXPECT_TEXT(trio_ask(&trio, 0, "FLUSHALL\r\n", 100), "");
     trio_stop_first(&trio);
     EXPECT_TRUE(trio_second_leads(&trio));
-    struct shard *leader = &trio.members[1].core->shard;
+    struct shard *leader = trio.members[1].core->shard;
     for (size_t i = 6; i < sizeof line - 3; i++) line[i] = (char)('a' + shard_random(leader) % 26);
     memcpy(line + sizeof line - 3, "\r\n", 3);
     EXPECT_TEXT(trio_ask(&trio, 1, "CONFIG SET retention 1mb\r\n", 100), "+OK\r\n");

@@ -30,7 +30,7 @@ TEST(forward, every_log_tells_who_leads)
     said[0] = 0;
     for (int at = 0; at < NODES; at++) trio.members[at].net.log = note;
     say(&trio, 0, "KV.TRANSFER b\r\n");
-    for (int i = 0; i < 100 && !shard_ready(&trio.members[1].core->shard); i++) trio_run(&trio, 50);
+    for (int i = 0; i < 100 && !shard_ready(trio.members[1].core->shard); i++) trio_run(&trio, 50);
     trio_run(&trio, 500);
     EXPECT_TRUE(strstr(said, "a: no longer leading (term ") != NULL);
     EXPECT_TRUE(strstr(said, "a: b leads (term ") != NULL);
@@ -66,8 +66,8 @@ TEST(forward, an_answer_lost_in_a_half_dead_connection_is_noticed)
     const char *text = heard(&trio, 1);
     EXPECT_TRUE(strncmp(text, "-UNCERTAIN ", 11) == 0);
     EXPECT_TRUE(strstr(text, "\r\n$1\r\n1\r\n") != NULL);
-    EXPECT_EQ(trio.members[1].core->link_count, 2);
-    EXPECT_TRUE(trio.members[0].core->proxy_count <= 1);
+    EXPECT_EQ(trio.members[1].core->peering->link_count, 2);
+    EXPECT_TRUE(trio.members[0].core->proxies->count <= 1);
     trio_close(&trio);
 }
 
@@ -115,7 +115,7 @@ TEST(forward, what_waits_for_a_leader_does_not_overtake_what_was_sent)
     EXPECT_EQ(session->forward_count, 1);
     trio.members[0].is_frozen = true;
     trio.members[2].is_frozen = true;
-    for (int i = 0; i < 3000 && replica_leader(trio.members[1].core->shard.replica) != 0; i++)
+    for (int i = 0; i < 3000 && replica_leader(trio.members[1].core->shard->replica) != 0; i++)
         trio_run(&trio, 1);
     say(&trio, 1, "SET k w\r\n");
     for (int i = 0; i < 6000; i++) {
@@ -168,7 +168,7 @@ TEST(forward, a_new_process_does_not_get_the_answers_of_the_one_before)
     trio_open(&trio);
     struct core *leader = trio.members[0].core;
     struct core *origin = trio.members[1].core;
-    struct peer *peer = peers_find(&leader->peers, origin->identity.node_id);
+    struct peer *peer = peers_find(leader->peers, origin->identity->node_id);
     buf_u64(&body, 1); /* session */
     buf_u32(&body, 1); /* epoch */
     buf_u64(&body, 0); /* number */
@@ -177,15 +177,15 @@ TEST(forward, a_new_process_does_not_get_the_answers_of_the_one_before)
     buf_text(&body, "*2\r\n$3\r\nGET\r\n$4\r\nnone\r\n");
     for (int round = 0; round < 2; round++) {
         const struct wire_frame frame = {.type = WIRE_FORWARD,
-                                         .from = origin->identity.node_id,
+                                         .from = origin->identity->node_id,
                                          .incarnation = peer->identity.incarnation - 1 +
                                                         (uint64_t)round,
                                          .body = buf_slice(&body)};
         EXPECT_EQ(proxy_receive(leader, &frame), OK);
         core_turn(leader, trio.now_ms, 1700000000000 + trio.now_ms);
-        const struct session *proxy = LIST_ITEM(leader->proxies.next, struct session, all);
-        for (int i = 0; i < 200 && proxy->answered == 0; i++) trio_run(&trio, 1);
-        EXPECT_EQ(proxy->answered, 1);
+        const struct session *proxy = LIST_ITEM(leader->proxies->all.next, struct session, all);
+        for (int i = 0; i < 200 && proxy->proxy.answered == 0; i++) trio_run(&trio, 1);
+        EXPECT_EQ(proxy->proxy.answered, 1);
         EXPECT_EQ(trio.members[0].replies, round);
     }
     buf_close(&body);
@@ -201,8 +201,8 @@ TEST(forward, members_get_in_however_many_strangers_knock)
         strangers[i].link = core_link_open(trio.members[0].core, &strangers[i]);
         EXPECT_TRUE(strangers[i].link != NULL);
     }
-    EXPECT_TRUE(trio.members[0].core->link_count <= 60);
-    EXPECT_TRUE(peering_linked(trio.members[0].core, trio.members[1].core->identity.node_id));
+    EXPECT_TRUE(trio.members[0].core->peering->link_count <= 60);
+    EXPECT_TRUE(peering_linked(trio.members[0].core, trio.members[1].core->identity->node_id));
     cut_near(&trio, 1, 0);
     cut_far(&trio, 1, 0);
     EXPECT_TEXT(trio_ask(&trio, 1, "INCR n\r\n", 200), ":1\r\n");
@@ -217,7 +217,7 @@ TEST(forward, who_asks_for_a_transfer_is_not_told_that_it_failed_because_it_happ
         trio.members[2].is_frozen = true; /* The only one who could still confirm the old leader. */
         const char *line = asked == 0 ? "KV.TRANSFER b\r\n" : "KV.TRANSFER B\r\n";
         EXPECT_TEXT(trio_ask(&trio, asked, line, 500), "+OK\r\n");
-        EXPECT_TRUE(shard_ready(&trio.members[1].core->shard));
+        EXPECT_TRUE(shard_ready(trio.members[1].core->shard));
         trio_close(&trio);
     }
 }
@@ -231,7 +231,7 @@ TEST(forward, leader_that_stops_hands_over_to_a_follower_that_answers)
         trio_run(&trio, 300);
         core_stop(trio.members[0].core, trio.now_ms);
         trio_run(&trio, 100);
-        EXPECT_TRUE(shard_ready(&trio.members[NODES - down].core->shard));
+        EXPECT_TRUE(shard_ready(trio.members[NODES - down].core->shard));
         trio_close(&trio);
     }
 }
@@ -252,8 +252,8 @@ TEST(forward, many_modest_clients_of_one_follower_do_not_overfill_the_connection
     for (int i = 0; i < 20; i++) buf_text(&big, "*2\r\n$3\r\nGET\r\n$1\r\nk\r\n");
     for (int i = 0; i < 150; i++) {
         clients[i] = (struct fixture_client){.take_max = UINT64_MAX};
-        clients[i].session = core_client_open(trio.members[1].core, &clients[i], CORE_FACE_CLIENT,
-                                              "127.0.0.1:2");
+        clients[i].session = core_client_open(trio.members[1].core, &clients[i],
+                                              CLIENT_MODE_STANDALONE, "127.0.0.1:2");
         core_client_bytes(trio.members[1].core, clients[i].session, big.data, big.size);
     }
     trio.members[0].to[1].rate = 64 * KIB; /* Slower than the leader makes answers. */
@@ -263,8 +263,8 @@ TEST(forward, many_modest_clients_of_one_follower_do_not_overfill_the_connection
         trio_run(&trio, 1);
         struct core *leader = trio.members[0].core;
         uint64_t held = peer_queued(
-            peers_find(&leader->peers, trio.members[1].core->identity.node_id));
-        for (const struct list *at = leader->proxies.next; at != &leader->proxies; at = at->next) {
+            peers_find(leader->peers, trio.members[1].core->identity->node_id));
+        for (const struct list *at = leader->proxies->all.next; at != &leader->proxies->all; at = at->next) {
             const struct session *proxy = LIST_ITEM(at, const struct session, all);
             held += session_end(proxy) - proxy->sent;
         }
@@ -300,8 +300,8 @@ TEST(forward, f33_a_small_request_does_not_wait_for_a_large_reply_to_each_of_the
     for (int i = 0; i < 20; i++) buf_text(&big, "GET k\r\n");
     for (int i = 0; i < 60; i++) {
         clients[i] = (struct fixture_client){.take_max = UINT64_MAX};
-        clients[i].session = core_client_open(trio.members[1].core, &clients[i], CORE_FACE_CLIENT,
-                                              "127.0.0.1:2");
+        clients[i].session = core_client_open(trio.members[1].core, &clients[i],
+                                              CLIENT_MODE_STANDALONE, "127.0.0.1:2");
         core_client_bytes(trio.members[1].core, clients[i].session, big.data, big.size);
     }
     trio.members[0].to[1].rate = 256 * KIB; /* A reply to each takes 240 ms. */
@@ -324,7 +324,7 @@ TEST(forward, what_has_expired_for_the_leader_is_gone_for_who_asks_another_node)
     }
     trio_run(&trio, 10);
     EXPECT_TRUE(strncmp(trio_ask(&trio, 1, "KV.GET f\r\n", 100), "*3\r\n$1\r\n1\r\n:", 12) == 0);
-    trio.members[0].core->shard.expiry.sweep_ms = UINT64_MAX;
+    trio.members[0].core->shard->expiry.sweep_ms = UINT64_MAX;
     trio_run(&trio, 600);
     EXPECT_TEXT(trio_ask(&trio, 1, "KV.GET f\r\nKV.GET e\r\n", 400), "*-1\r\n*-1\r\n");
     EXPECT_TRUE(keydir_count(store_keys(core_store(trio.members[1].core))) > 0);
@@ -376,7 +376,7 @@ static uint64_t small_reads(struct trio *trio, uint64_t until)
     struct member *member = &trio->members[1];
     struct fixture_client other = {.take_max = UINT64_MAX};
     uint64_t slowest = 0;
-    other.session = core_client_open(member->core, &other, CORE_FACE_CLIENT, "127.0.0.1:3");
+    other.session = core_client_open(member->core, &other, CLIENT_MODE_STANDALONE, "127.0.0.1:3");
     const uint64_t end = trio->now_ms + 5000;
     while (member->client.out.size < until && trio->now_ms < end) {
         const uint64_t begin = trio->now_ms;
@@ -405,7 +405,7 @@ TEST(forward, small_commands_of_others_pass_big_requests_and_replies)
     EXPECT_LT(small_reads(&trio, BIG_SIZE), 100);
     EXPECT_TRUE(is_big_value(out));
     trio_run(&trio, 60);
-    EXPECT_EQ(trio.members[0].core->proxy_count, 1);
+    EXPECT_EQ(trio.members[0].core->proxies->count, 1);
     EXPECT_EQ(trio.closes, 0);
     trio_close(&trio);
 }
@@ -458,15 +458,15 @@ TEST(forward, who_goes_away_takes_its_big_request_and_its_big_reply_along)
         if (is_reply) say(&trio, 1, "GET big\r\n");
         if (is_reply) trio_run(&trio, 60);
         struct peer *peer = is_reply
-                                ? peers_find(&leader->core->peers, origin->core->identity.node_id)
-                                : peers_find(&origin->core->peers, leader->core->identity.node_id);
+                                ? peers_find(leader->core->peers, origin->core->identity->node_id)
+                                : peers_find(origin->core->peers, leader->core->identity->node_id);
         const uint8_t type = is_reply ? WIRE_FORWARD_REPLY : WIRE_FORWARD;
         EXPECT_TRUE(fragment_lane_busy(peer_lane(peer, type)));
         core_client_closed(origin->core, origin->client.session);
         origin->client.session = NULL;
         trio_run(&trio, 60);
         EXPECT_FALSE(fragment_lane_busy(peer_lane(peer, type)));
-        EXPECT_EQ(leader->core->proxy_count, 0);
+        EXPECT_EQ(leader->core->proxies->count, 0);
         EXPECT_TEXT(trio_ask(&trio, 1, "GET small\r\n", 100), "$1\r\ns\r\n");
         EXPECT_EQ(trio.closes, 0);
         trio_close(&trio);

@@ -11,7 +11,7 @@ static struct trio trio;
 
 static struct store *store_of(int at)
 {
-    return trio.members[at].core->shard.store;
+    return trio.members[at].core->shard->store;
 }
 
 /* Node @at waits for the write of a hint file. Stalling its disk would stop the log too. */
@@ -22,7 +22,7 @@ static void open_with_stalled_sealing(int at)
     EXPECT_EQ(store_of(at)->seal.state, STORE_SEAL_IDLE);
     store_of(at)->seal.state = STORE_SEAL_HINT;
     trio_run(&trio, 100);
-    EXPECT_EQ(trio.members[at].core->shard.memory.log_buffer_size, BUFFER_SIZE);
+    EXPECT_EQ(trio.members[at].core->shard->memory.log_buffer_size, BUFFER_SIZE);
 }
 
 static bool is_acknowledged(void)

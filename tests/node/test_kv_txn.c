@@ -59,11 +59,11 @@ TEST(kv_txn, all_is_one_entry_and_parts_see_each_other)
 {
     struct fixture f;
     fixture_open(&f);
-    const uint64_t batches = f.core->shard.batch_count;
+    const uint64_t batches = f.core->shard->batch_count;
     EXPECT_TEXT(fixture_say(&f, "KV.TXN THEN 5 3 SET a 1 2 INCR a 3 SET b x 2 INCR b 3 DEL a b"),
                 "*2\r\n:1\r\n*5\r\n+OK\r\n:2\r\n+OK\r\n"
                 "-ERR value is not an integer or out of range\r\n:2\r\n");
-    EXPECT_EQ(f.core->shard.batch_count, batches + 1);
+    EXPECT_EQ(f.core->shard->batch_count, batches + 1);
     EXPECT_TEXT(fixture_say(&f, "DBSIZE"), ":0\r\n");
     fixture_close(&f);
 }
@@ -73,7 +73,7 @@ TEST(kv_txn, an_expired_key_is_absent_and_stays_so)
     struct fixture f;
     fixture_open(&f);
     EXPECT_TEXT(fixture_say(&f, "SET k 1 PX 20"), "+OK\r\n");
-    f.core->shard.expiry.sweep_ms = UINT64_MAX;
+    f.core->shard->expiry.sweep_ms = UINT64_MAX;
     fixture_run(&f, 40);
     EXPECT_TEXT(fixture_say(&f, "KV.TXN IF 1 ABSENT k THEN 1 3 SET k new"),
                 "*2\r\n:1\r\n*1\r\n+OK\r\n");
@@ -162,7 +162,7 @@ TEST(kv_txn, values_that_are_not_in_memory_are_waited_for)
     }
     fixture_restart(&f);
     f.disk.cold_percent = 100;
-    const uint64_t before = f.core->shard.fetches.count;
+    const uint64_t before = f.core->shard->fetches.count;
     const struct slice args[] = {
         slice_text("KV.TXN"), slice_text("IF"),     slice_text("2"),       slice_text("VALUE"),
         slice_text("k1"),     slice_text("="),      slice_of(noise, 3000), slice_text("VALUE"),
@@ -174,7 +174,7 @@ TEST(kv_txn, values_that_are_not_in_memory_are_waited_for)
     resp_put_command(&command, args, sizeof args / sizeof args[0]);
     EXPECT_TEXT(fixture_ask(&f, 0, command.data, command.size),
                 "*2\r\n:1\r\n*3\r\n+OK\r\n:3000\r\n:3004\r\n");
-    EXPECT_EQ(f.core->shard.fetches.count - before, 4); /* k1 to k4, each once */
+    EXPECT_EQ(f.core->shard->fetches.count - before, 4); /* k1 to k4, each once */
     EXPECT_TEXT(fixture_say(&f, "GET k1"), "$3\r\nnew\r\n");
     buf_close(&command);
     fixture_close(&f);

@@ -50,13 +50,13 @@ TEST(large, all_clients_together_hold_a_bounded_amount_and_all_get_through)
             if (fixture_client(&f, (int)i)->is_paused) paused++;
         }
         fixture_run(&f, any ? 1 : 60);
-        if (f.core->request_size > most) most = f.core->request_size;
+        if (f.core->sessions->request_size > most) most = f.core->sessions->request_size;
         /* Small commands are not concerned. */
         if (round % 100 == 0) EXPECT_TEXT(fixture_ask(&f, 7, "PING\r\n", 6), "+PONG\r\n");
     }
     EXPECT_TRUE(paused > 0);
     EXPECT_TRUE(most <= f.config.max_inflight_size + size + 8 * (256 * KIB + PIECE_SIZE));
-    EXPECT_EQ(f.core->request_size, 0);
+    EXPECT_EQ(f.core->sessions->request_size, 0);
     for (uint32_t i = 0; i < 7; i++) {
         const struct fixture_client *client = fixture_client(&f, (int)i);
         EXPECT_EQ(client->out.size, 5);
@@ -81,7 +81,7 @@ TEST(large, a_command_above_the_bound_passes_alone)
     EXPECT_EQ(sender.sent, sender.command.size);
     fixture_run(&f, 200);
     EXPECT_EQ(fixture_client(&f, 1)->out.size, 5);
-    EXPECT_EQ(f.core->request_size, 0);
+    EXPECT_EQ(f.core->sessions->request_size, 0);
     buf_close(&sender.command);
     fixture_close(&f);
 }
@@ -123,7 +123,7 @@ TEST(large, a_slow_sender_of_a_command_above_the_bound_holds_nobody_up)
     sender_open(&slow, 1, 7 * MIB);
     sender_open(&other, 2, 2 * MIB);
     while (slow.sent < 5 * MIB && send_piece(&f, 1, &slow)) fixture_run(&f, 1);
-    EXPECT_TRUE(f.core->request_size > f.config.max_inflight_size);
+    EXPECT_TRUE(f.core->sessions->request_size > f.config.max_inflight_size);
     while (send_piece(&f, 2, &other)) fixture_run(&f, 1);
     fixture_run(&f, 200);
     EXPECT_EQ(other.sent, other.command.size);

@@ -61,7 +61,7 @@ static uint64_t count_of(const char *text, const char *part)
 
 static struct store *store(void)
 {
-    return fixture.core->shard.store;
+    return fixture.core->shard->store;
 }
 
 static void open_node(uint64_t segment_size)
@@ -222,12 +222,12 @@ TEST(large_history, feeds_take_turns_when_they_exceed_their_memory)
         if (i == 10 || i == 150) send_line(OTHER, "SET t:other %d", i);
         if (i == 160) send_line(OTHER, "MSET t:other 1 t:more 2");
         fixture_run(&fixture, 1);
-        const uint64_t size = fixture.core->feeds.gathered_size;
+        const uint64_t size = fixture.core->feeds->gathered_size;
         if (size > peak_size) peak_size = size;
     }
     fixture_run(&fixture, 500);
     EXPECT_TRUE(peak_size > MIB / 2 && peak_size < 2ull * MIB);
-    EXPECT_EQ(fixture.core->feeds.gathered_size, 0);
+    EXPECT_EQ(fixture.core->feeds->gathered_size, 0);
     for (int at = READER; at <= THIRD_FEED; at++) {
         const struct events events = events_of(at);
         EXPECT_TEXT(events.row_counts, "600 1 1 2 ");
@@ -351,7 +351,7 @@ TEST(large_history, a_waiting_query_fails_without_a_leader)
     trio_run(&trio, 2000);
     trio.members[0].config.entry_effects_max = 64;
     trio.members[1].config.reads = CONFIG_READS_LOCAL;
-    const struct store *follower = trio.members[1].core->shard.store;
+    const struct store *follower = trio.members[1].core->shard->store;
     say(&trio, 0, SCRIPT " new 1\r\n");
     for (int i = 0; i < TURNS_MAX && !store_has_commit_record(follower); i++) trio_run(&trio, 1);
     trio_stop_first(&trio);

@@ -63,7 +63,7 @@ TEST(list, sort_has_no_patterns_at_the_cluster_face)
 {
     struct stage stage;
     stage_open(&stage, 0);
-    stage.clients[0].session->face = CORE_FACE_CLUSTER;
+    stage.clients[0].session->mode = CLIENT_MODE_CLUSTER;
     EXPECT_TEXT(ask(&stage, 0, "SORT l BY none\nSORT l GET #"),
                 "*0 -ERR GET option of SORT denied in Cluster mode.");
     stage_close(&stage);
@@ -196,7 +196,7 @@ TEST(blocking, who_has_gone_is_not_counted_and_takes_nothing)
         core_client_closed(core_of(&stage, node), stage.clients[2].session);
         EXPECT_TEXT(ask(&stage, 0, "RPUSH q a\nLLEN q"), ":1 :1");
         EXPECT_TRUE(stage.clients[1].is_closed && stage.clients[3].is_closed);
-        EXPECT_EQ(core_of(&stage, 0)->blocking.place_count, 0);
+        EXPECT_EQ(core_of(&stage, 0)->blocking->place_count, 0);
         /* Who has only ended its side still gets what is there. */
         put(&stage, 0, "BLPOP q 0\n");
         core_client_eof(core_of(&stage, node), stage.clients[0].session);
@@ -214,13 +214,13 @@ TEST(blocking, sleepers_are_in_no_list_that_a_turn_walks_and_share_the_entry_of_
     for (int i = 1; i < 4; i++) EXPECT_TEXT(ask(&stage, i, "BLPOP q 0"), "");
     for (int node = 0; node < 2; node++) {
         const struct core *core = core_of(&stage, node);
-        EXPECT_TRUE(list_empty(&core->ready) && list_empty(&core->waiting) &&
-                    list_empty(&core->forwarding));
+        EXPECT_TRUE(list_empty(&core->sessions->ready) && list_empty(&core->sessions->waiting) &&
+                    list_empty(&core->forwarding->sessions));
     }
-    const uint64_t entries = leader->shard.batch_count;
+    const uint64_t entries = leader->shard->batch_count;
     EXPECT_TEXT(ask(&stage, 0, "RPUSH q a b"), ":2");
     EXPECT_TEXT(got(&stage, 2), "*2 q b");
-    EXPECT_EQ(leader->shard.batch_count, entries + 1);
+    EXPECT_EQ(leader->shard->batch_count, entries + 1);
     stage_close(&stage);
 }
 
@@ -311,7 +311,7 @@ TEST(blocking, nothing_is_taken_for_a_node_that_is_silent_or_stops)
     core_stop(core_of(&stage, 1), stage.trio.now_ms);
     trio_run(&stage.trio, core_of(&stage, 1)->config->drain_ms + 50);
     EXPECT_TRUE(core_stopped(core_of(&stage, 1)));
-    EXPECT_EQ(core_of(&stage, 0)->blocking.place_count, 0);
+    EXPECT_EQ(core_of(&stage, 0)->blocking->place_count, 0);
     stage_close(&stage);
 }
 
@@ -320,12 +320,12 @@ TEST(job, a_follower_does_not_take_a_long_command_for_a_lost_one)
     struct stage stage;
     stage_open(&stage, 1);
     EXPECT_TEXT(ask(&stage, 0, "sadd s a"), ":1");
-    const uint64_t losses = core_of(&stage, 1)->forward_losses;
+    const uint64_t losses = core_of(&stage, 1)->forwarding->losses;
     core_of(&stage, 1)->config->election_timeout_ms = 30; /* Its patience is five times that. */
     const uint64_t begun_ms = stage.trio.now_ms;
     put(&stage, 0, "srandmember s -1500000\n");
     assert_memory_equal(await(&stage, 0), "*1500000 a a", 12);
     EXPECT_TRUE(stage.trio.now_ms - begun_ms > 300);
-    EXPECT_EQ(core_of(&stage, 1)->forward_losses, losses);
+    EXPECT_EQ(core_of(&stage, 1)->forwarding->losses, losses);
     stage_close(&stage);
 }

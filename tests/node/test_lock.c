@@ -5,7 +5,7 @@
 
 static uint32_t waiting(const struct fixture *f)
 {
-    return f->core->kvlocks.count;
+    return f->core->kvlocks->count;
 }
 
 TEST(lock, a_lock_has_one_owner_and_tokens_grow)
@@ -126,19 +126,19 @@ TEST(lock, who_waits_through_another_node_is_asked_again_after_a_change_of_leade
     say(&trio, 2, "KV.LOCK l 30000 c WAIT 60000\r\n");
     trio_run(&trio, 100);
     EXPECT_TEXT(heard(&trio, 1), ":1\r\n");
-    EXPECT_EQ(core_of(&trio, 0)->kvlocks.count, 2);
+    EXPECT_EQ(core_of(&trio, 0)->kvlocks->count, 2);
     /* Longer than a leader may take for any other answer. */
     trio_run(&trio, 8000);
-    EXPECT_EQ(core_of(&trio, 0)->kvlocks.count, 2);
+    EXPECT_EQ(core_of(&trio, 0)->kvlocks->count, 2);
     EXPECT_EQ(trio.closes, 0);
     trio_stop_first(&trio);
-    for (int i = 0; i < 15000 && core_of(&trio, 1)->kvlocks.count < 2; i++) trio_run(&trio, 1);
-    EXPECT_EQ(core_of(&trio, 1)->kvlocks.count, 2);
+    for (int i = 0; i < 15000 && core_of(&trio, 1)->kvlocks->count < 2; i++) trio_run(&trio, 1);
+    EXPECT_EQ(core_of(&trio, 1)->kvlocks->count, 2);
     EXPECT_TEXT(heard(&trio, 1), "");
     EXPECT_TEXT(heard(&trio, 2), "");
     /* The lock of the first ends by itself; whoever of the two came first now has it. */
     trio_run(&trio, 25000);
-    EXPECT_EQ(core_of(&trio, 1)->kvlocks.count, 1);
+    EXPECT_EQ(core_of(&trio, 1)->kvlocks->count, 1);
     char all[64];
     (void)snprintf(all, sizeof all, "%s", heard(&trio, 1));
     (void)snprintf(all + strlen(all), sizeof all - strlen(all), "%s", heard(&trio, 2));
@@ -163,10 +163,10 @@ TEST(lock, a_client_that_goes_waits_no_more_through_another_node)
     say(&trio, 1, "KV.LOCK l 30000 a\r\n");
     say(&trio, 2, "KV.LOCK l 30000 b WAIT 60000\r\n");
     trio_run(&trio, 100);
-    EXPECT_EQ(core_of(&trio, 0)->kvlocks.count, 1);
+    EXPECT_EQ(core_of(&trio, 0)->kvlocks->count, 1);
     core_client_eof(core_of(&trio, 2), trio.members[2].client.session);
     trio_run(&trio, 2000);
-    EXPECT_EQ(core_of(&trio, 0)->kvlocks.count, 0);
+    EXPECT_EQ(core_of(&trio, 0)->kvlocks->count, 0);
     EXPECT_TEXT(trio_ask(&trio, 1, "KV.UNLOCK l a\r\nEXISTS l\r\n", 100), ":1\r\n:1\r\n:0\r\n");
     trio_close(&trio);
 }

@@ -1,5 +1,5 @@
 /* Long members and range tombstones of sorted sets. */
-#include "storage/long_name.h"
+#include "storage/format/long_name.h"
 #include "tests/node/turn_fixture.h"
 
 #define TIES 600u

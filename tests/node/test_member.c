@@ -1,5 +1,5 @@
 /* Tests of KV.MEMBER and KV.JOIN on three nodes: what is agreed comes true, and what is refused changes nothing. */
-#include "node/cluster/member_intent.h"
+#include "node/cluster/conf_change.h"
 #include "node/setup/removal.h"
 #include "node/shard/cluster_version.h"
 #include "tests/node/comers.h"
@@ -39,7 +39,7 @@ static void let_in(int leader, int at)
 
 static uint32_t count_voters(int at)
 {
-    return peers_voters(&core_at(&trio, at)->peers);
+    return peers_voters(core_at(&trio, at)->peers);
 }
 
 TEST(member, who_was_expected_joins_and_votes_by_itself)
@@ -68,12 +68,12 @@ TEST(member, who_was_expected_joins_and_votes_by_itself)
 
 TEST(member, who_is_expected_is_corrected_by_adding_it_again)
 {
-    struct member_intent rows[MEMBER_INTENT_MAX];
+    struct conf_change rows[CONF_CHANGE_MAX];
     open_one();
     expect_answer(0, "KV.MEMBER ADD B 127.0.0.1:7102", "B is expected");
     expect_answer(0, "KV.MEMBER PROMOTE b", "B has not joined yet: run `kvctl member add` again");
     expect_answer(0, "KV.MEMBER ADD b 127.0.0.1:7102", "b is expected");
-    EXPECT_EQ(member_intent_list(core_at(&trio, 0), rows), 1);
+    EXPECT_EQ(conf_change_list(core_at(&trio, 0), rows), 1);
     EXPECT_TEXT(rows[0].name, "b");
     trio_close(&trio);
 }
@@ -160,7 +160,7 @@ TEST(member, a_wish_is_logged_with_what_all_understand_whatever_comes_beside_it)
     const char *answer = ask(0, "KV.MEMBER ADD b 127.0.0.1:7102\r\n"
                                 "SET k v PXAT 99999999999999\r\n");
     EXPECT_TRUE(strstr(answer, "+OK") != NULL);
-    EXPECT_EQ(cluster_version_logged(&core_at(&trio, 0)->shard), WIRE_LEVEL_MEMBERS);
+    EXPECT_EQ(cluster_version_logged(core_at(&trio, 0)->shard), WIRE_LEVEL_MEMBERS);
     trio_close(&trio);
 }
 
@@ -171,7 +171,7 @@ TEST(member, of_two_joiners_of_one_name_that_ask_at_once_one_is_let_in)
     open_one();
     expect_answer(0, "KV.MEMBER ADD b 127.0.0.1:7102", "ok");
     struct session *session = core_client_open(core_at(&trio, 0), &trio.members[1].client,
-                                               CORE_FACE_CLIENT, "127.0.0.1:2");
+                                               CLIENT_MODE_STANDALONE, "127.0.0.1:2");
     say(&trio, 0, "SET k v\r\nKV.JOIN b 127.0.0.1:7102 77 2\r\n");
     core_client_bytes(core_at(&trio, 0), session, (const uint8_t *)second, strlen(second));
     trio_run(&trio, 300);
@@ -215,7 +215,7 @@ TEST(member, an_uncommitted_removal_is_not_listed_yet)
     trio_open(&trio);
     freeze(&trio, 2);
     trio_run(&trio, 500);
-    const struct replica *leader = core_at(&trio, 0)->shard.replica;
+    const struct replica *leader = core_at(&trio, 0)->shard->replica;
     say(&trio, 0, "KV.MEMBER REPLACE c\r\n");
     for (int i = 0; i < 300 && strstr(heard(&trio, 0), "ok") == NULL; i++) trio_run(&trio, 1);
     trio.members[0].to[1].is_swallowed = true;
@@ -285,8 +285,8 @@ TEST(member, another_address_is_in_the_log_and_dialled)
     expect_answer(1, "KV.MEMBER ADDRESS c 127.0.0.1:7109", "ok");
     trio_run(&trio, 500);
     for (int at = 0; at < 2; at++) {
-        const struct peer *peer = peers_find(&core_at(&trio, at)->peers,
-                                             core_at(&trio, 2)->identity.node_id);
+        const struct peer *peer = peers_find(core_at(&trio, at)->peers,
+                                             core_at(&trio, 2)->identity->node_id);
         EXPECT_TEXT(peer->listed_address, "127.0.0.1:7109");
     }
     trio_close(&trio);
@@ -353,17 +353,17 @@ TEST(member, who_slept_while_all_others_were_replaced_finds_the_new_ones)
 
 TEST(member, names_of_those_who_went_first_are_free_again)
 {
-    struct member_intent row = {.state = MEMBER_INTENT_GONE};
+    struct conf_change row = {.state = CONF_CHANGE_GONE};
     char line[64];
     trio_open(&trio);
     expect_answer(0, "KV.MEMBER ADD d 127.0.0.1:7104", "ok");
     expect_answer(0, "KV.MEMBER REMOVE d", "ok");
-    for (uint32_t i = 0; i < MEMBER_INTENT_GONE_MAX + 3; i++) {
+    for (uint32_t i = 0; i < CONF_CHANGE_GONE_MAX + 3; i++) {
         row.id = 100 + i;
         row.removed_ms = 1 + i;
         (void)snprintf(row.name, sizeof row.name, "old%u", i);
         (void)snprintf(row.address, sizeof row.address, "127.0.0.1:%u", 9000 + i);
-        member_intent_put(core_at(&trio, 0), &row);
+        conf_change_put(core_at(&trio, 0), &row);
     }
     trio_run(&trio, 1500);
     expect_answer(0, "KV.MEMBER ADD old2 127.0.0.1:7104", "ok");

@@ -10,10 +10,10 @@ static void trio_open_new(struct trio *trio)
 {
     trio_open(trio);
     for (int at = 0; at < NODES; at++) {
-        trio->members[at].core->peers.self_level = WIRE_LEVEL_MEMBERS;
+        trio->members[at].core->peers->self_level = WIRE_LEVEL_MEMBERS;
     }
     trio_run(trio, 200);
-    EXPECT_TRUE(cluster_version_has(&trio->members[0].core->shard, WIRE_LEVEL_MEMBERS));
+    EXPECT_TRUE(cluster_version_has(trio->members[0].core->shard, WIRE_LEVEL_MEMBERS));
     trio_run(trio, 500);
 }
 
@@ -23,7 +23,7 @@ static enum member_check_answer ask_removal(const struct trio *trio, int at, int
 {
     struct guard_configuration from;
     struct member_check_view view;
-    const uint64_t id = trio->members[other].core->identity.node_id;
+    const uint64_t id = trio->members[other].core->identity->node_id;
     member_check_collect(trio->members[at].core, &from, &view);
     struct guard_configuration to = {0};
     for (uint32_t i = 0; i < from.count; i++) {
@@ -52,9 +52,9 @@ TEST(member_check_collect, a_leader_knows_how_the_members_are)
     for (uint32_t i = 0; i < NODES; i++) {
         const struct core *core = trio.members[i].core;
         const struct member_check_node *node = &view.nodes[i];
-        EXPECT_EQ(members.members[i].id, core->identity.node_id);
+        EXPECT_EQ(members.members[i].id, core->identity->node_id);
         EXPECT_EQ(members.members[i].role, GUARD_VOTER);
-        EXPECT_EQ(node->id, core->identity.node_id);
+        EXPECT_EQ(node->id, core->identity->node_id);
         EXPECT_TEXT(node->name, core->config->name);
         EXPECT_TRUE(node->is_connected);
         EXPECT_LE(node->silent_ms, 2 * core->config->heartbeat_ms);
@@ -133,7 +133,7 @@ TEST(member_check_collect, a_leader_knows_who_lags_and_about_how_long)
 {
     struct trio trio;
     uint64_t behind = 0;
-    bool is_told = false;
+    bool is_known = false;
     trio_open_new(&trio);
     trio_run(&trio, MEMBER_CHECK_NEAR_MS);
     EXPECT_LE(MEMBER_CHECK_NEAR_MS, look_at_third(&trio, &behind).near_ms);
@@ -145,10 +145,10 @@ TEST(member_check_collect, a_leader_knows_who_lags_and_about_how_long)
     for (int i = 0; i < 600 && behind > 0; i++) {
         trio_run(&trio, 100);
         const uint64_t left_ms = look_at_third(&trio, &behind).left_ms;
-        is_told |= left_ms > 0;
+        is_known |= left_ms > 0;
         EXPECT_LT(left_ms, 60000);
     }
-    EXPECT_TRUE(is_told);
+    EXPECT_TRUE(is_known);
     EXPECT_EQ(behind, 0);
     trio_run(&trio, 100);
     EXPECT_LT(0, look_at_third(&trio, &behind).near_ms);
@@ -162,7 +162,7 @@ TEST(member_check_collect, who_lacks_only_what_is_on_its_way_is_near_however_muc
     trio_open_new(&trio);
     trio.members[0].config.election_timeout_ms = 1000 * MEMBER_CHECK_SAMPLES_PER_TIMEOUT;
     trio_run(&trio, MEMBER_CHECK_NEAR_MS);
-    const struct member_check_watch *watch = &trio.members[0].core->member_check;
+    const struct member_check_watch *watch = trio.members[0].core->member_check;
     trio_run(&trio, watch->look_ms - trio.now_ms);
     trio.members[0].to[2].rate = 1;
     for (int i = 0; i < 400; i++) (void)trio_ask(&trio, 0, "SET a 1\r\n", 2);

@@ -1,8 +1,8 @@
 /* A leader counts the other shards of every member's node toward the limits of the index. */
 #include "tests/node/trio.h"
 
-#include "node/util/context.h"
 #include "node/shard/shard.h"
+#include "node/util/context.h"
 
 static struct trio trio;
 
@@ -29,7 +29,7 @@ TEST(memory_shards, the_fullest_node_decides)
         const uint64_t limit = config_index_limit(trio.members[at].config.memory_size);
         EXPECT_EQ(set_beside(at, limit - 8 * MIB), ':');
         EXPECT_EQ(set_beside(at, limit), '-');
-        EXPECT_TRUE(memory_is_full(context_shard(trio.members[0].core)));
+        EXPECT_TRUE(memory_is_full(trio.members[0].core->shard));
         EXPECT_EQ(set_beside(at, 0), ':');
     }
     trio_close(&trio);

@@ -113,7 +113,7 @@ TEST(metrics, info_has_every_released_field)
     trio_open(&trio);
     for (int at = 0; at < 2; at++) trio.members[at].net.process = tell_process;
     trio.members[1].client.session = core_client_open(trio.members[1].core, &trio.members[1].client,
-                                                      CORE_FACE_CLUSTER, "127.0.0.1:1");
+                                                      CLIENT_MODE_CLUSTER, "127.0.0.1:1");
     EXPECT_TEXT(trio_ask(&trio, 0, "SET a 1\r\n", 200), "+OK\r\n");
     each(fields, sizeof fields / sizeof fields[0], &trio, expect_field);
     trio_close(&trio);

@@ -1,9 +1,9 @@
 /* The parts of a migration, and its target against a scripted source. tests/sim/scenario_handover.c has both sides. */
+#include "node/eviction/pins.h"
 #include "node/migration/migration_changes.h"
 #include "node/migration/migration_clock.h"
 #include "node/migration/migration_throttle.h"
 #include "node/shard/once_timed.h"
-#include "node/shard/pins.h"
 #include "tests/node/import_fixture.h"
 #include "tests/test.h"
 
@@ -101,7 +101,7 @@ TEST(migration, a_ready_copy_survives_a_restart_a_flush_of_reserved_keys_and_an_
     struct import_fixture fixture;
     begin_with_key(&fixture);
     EXPECT_ACCEPTED(&fixture, MIGRATION_FINAL);
-    context_config(fixture.node.core)->compress_above_size = 1;
+    fixture.node.core->config->compress_above_size = 1;
     EXPECT_REPLY(&fixture, "FLUSHDB", "+OK\r\n");
     fixture_power_cut(&fixture.node);
     fixture.request.record.id--;
@@ -184,7 +184,7 @@ static void export_after(struct import_fixture *fixture, const char *lines)
     fixture_open_sized(&source, MIB);
     EXPECT_TEXT(fixture_say(&source, "SELECT 1"), "+OK\r\n");
     EXPECT_TRUE(strchr(fixture_say(&source, lines), '-') == NULL);
-    struct migration *migration = migration_of(context_shard(source.core));
+    struct migration *migration = migration_of(source.core->shard);
     record.stored_database = 1;
     while (scan.stage != MIGRATION_SCAN_END)
         EXPECT_LE(
@@ -275,8 +275,8 @@ TEST(migration, the_dirty_set_sends_a_key_once_and_a_new_ttl_without_the_value)
     const uint16_t slot = (uint16_t)slot_of_key(slice_text("t"));
     const struct migration_record record = {.range = {0, slot, slot}};
     fixture_open_sized(&node, MIB);
-    struct shard *shard = context_shard(node.core);
-    context_config(node.core)->compress_above_size = 0;
+    struct shard *shard = node.core->shard;
+    node.core->config->compress_above_size = 0;
     EXPECT_TEXT(fixture_say(&node, "SETRANGE {t}b 4999 x\r\nINCR {t}c"), ":5000\r\n:1\r\n");
     migration_changes_init(&changes, shard);
     changes.scanned_index = changes.index;

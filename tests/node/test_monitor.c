@@ -34,7 +34,7 @@ static void guest_say(struct trio *trio, int at, struct fixture_client *guest, c
     struct core *core = trio->members[at].core;
     if (guest->session == NULL) {
         guest->take_max = UINT64_MAX;
-        guest->session = core_client_open(core, guest, CORE_FACE_CLIENT, "g:7");
+        guest->session = core_client_open(core, guest, CLIENT_MODE_STANDALONE, "g:7");
     }
     core_client_bytes(core, guest->session, (const uint8_t *)text, strlen(text));
     trio_run(trio, 100);
@@ -159,7 +159,7 @@ TEST(monitor, a_node_of_a_lower_level_is_sent_none_of_the_frames)
     struct trio trio;
     trio_open(&trio);
     struct core *core = trio.members[1].core;
-    peers_find(&core->peers, trio.members[2].core->identity.node_id)->level = WIRE_LEVEL_USERS;
+    peers_find(core->peers, trio.members[2].core->identity->node_id)->level = WIRE_LEVEL_USERS;
     say(&trio, 1, "MONITOR\r\n");
     core_turn(core, trio.now_ms, core->wall_ms);
     for (int to = 0; to < NODES; to += 2) carry(&trio, 1, to);
@@ -197,7 +197,7 @@ static void open_slow(struct trio *trio)
     trio_open(trio);
     for (int at = 0; at < NODES; at++) {
         trio->members[at].net.clock_ns = tell_clock;
-        commandstats_retime(&trio->members[at].core->commandstats);
+        commandstats_retime(trio->members[at].core->commandstats);
     }
     (void)trio_ask(trio, 1, "SET k 0\r\nCONFIG SET slowlog-log-slower-than 0\r\n", 50);
 }

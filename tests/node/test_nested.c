@@ -3,8 +3,8 @@
 #include "tests/test.h"
 
 #include "node/commands/command.h"
-#include "node/commands/eval_nested.h"
 #include "node/core_inner.h"
+#include "node/transactions/eval_nested.h"
 
 #define PARTS_MAX 8
 
@@ -18,12 +18,12 @@ struct world {
 /* As shard_evaluate would begin. */
 static void begin(struct world *w)
 {
-    struct shard *shard = &w->f.core->shard;
+    struct shard *shard = w->f.core->shard;
     const struct command *command = command_find(slice_text("mset"));
     w->out.size = 0;
     w->eval = eval_begin(shard, fixture_client(&w->f, 0)->session, command, NULL, 0);
     w->eval.out = &w->out;
-    shard->budget.value_left = UINT64_MAX;
+    shard->work.value_left = UINT64_MAX;
     eval_mark(&w->eval, &w->mark);
 }
 
@@ -67,7 +67,7 @@ TEST(nested, parts_see_each_other_and_share_one_entry)
 {
     struct world w;
     world_open(&w);
-    const uint64_t number = w.f.core->shard.batches.open->number;
+    const uint64_t number = w.f.core->shard->batches.open->number;
     EXPECT_TRUE(part(&w, "SET k 1"));
     EXPECT_TRUE(part(&w, "INCR k"));
     EXPECT_TRUE(part(&w, "GET k"));
@@ -77,7 +77,7 @@ TEST(nested, parts_see_each_other_and_share_one_entry)
     EXPECT_TEXT(text(&w), "+OK\r\n:2\r\n$1\r\n2\r\n:1\r\n:0\r\n+OK\r\n");
     EXPECT_TRUE(w.eval.wrote);
     EXPECT_EQ(w.eval.batch, number);
-    EXPECT_EQ(w.f.core->shard.batches.open->effect_count, 4);
+    EXPECT_EQ(w.f.core->shard->batches.open->effect_count, 4);
     fixture_run(&w.f, 20);
     EXPECT_TEXT(fixture_say(&w.f, "GET k"), "$4\r\nlast\r\n");
     world_close(&w);
@@ -97,7 +97,7 @@ TEST(nested, rollback_leaves_nothing)
     eval_rollback(&w.eval, &w.mark);
     EXPECT_FALSE(w.eval.wrote);
     EXPECT_EQ(w.eval.batch, 0);
-    EXPECT_TRUE(batches_open_empty(&w.f.core->shard.batches));
+    EXPECT_TRUE(batches_open_empty(&w.f.core->shard->batches));
     fixture_run(&w.f, 20);
     EXPECT_TEXT(fixture_say(&w.f, "MGET k j"), "*2\r\n$6\r\nbefore\r\n$-1\r\n");
     world_close(&w);
@@ -108,7 +108,7 @@ TEST(nested, parts_see_that_keys_expired)
     struct world w;
     world_open(&w);
     EXPECT_TEXT(fixture_say(&w.f, "SET k v PX 30"), "+OK\r\n");
-    w.f.core->shard.expiry.sweep_ms = UINT64_MAX; /* Nobody else notices. */
+    w.f.core->shard->expiry.sweep_ms = UINT64_MAX; /* Nobody else notices. */
     fixture_run(&w.f, 50);
     begin(&w);
     EXPECT_TRUE(part(&w, "EXISTS k"));
@@ -163,7 +163,7 @@ TEST(nested, too_many_changes_are_undone_and_need_a_job)
     eval_overflow(&w.eval);
     EXPECT_TRUE(w.eval.waits);
     EXPECT_TRUE(w.eval.session->head.task.is_long);
-    EXPECT_TRUE(batches_open_empty(&w.f.core->shard.batches));
+    EXPECT_TRUE(batches_open_empty(&w.f.core->shard->batches));
     world_close(&w);
 }
 
@@ -181,7 +181,7 @@ TEST(nested, too_many_bytes_are_refused_also_by_a_growing_value)
     EXPECT_FALSE(eval_nested(&w.eval, append, 3, &w.out));
     EXPECT_TRUE(w.eval.overflows);
     eval_rollback(&w.eval, &w.mark);
-    EXPECT_TRUE(batches_open_empty(&w.f.core->shard.batches));
+    EXPECT_TRUE(batches_open_empty(&w.f.core->shard->batches));
     w.eval.overflows = false;
     eval_mark(&w.eval, &w.mark);
     w.out.size = 0;
@@ -215,7 +215,7 @@ TEST(nested, parts_that_wait_for_values_ask_for_all_of_them)
     fixture_restart(&w.f);
     w.f.disk.cold_percent = 100;
     (void)fixture_client(&w.f, 0);
-    const uint64_t before = w.f.core->shard.fetches.count;
+    const uint64_t before = w.f.core->shard->fetches.count;
     begin(&w);
     EXPECT_TRUE(part(&w, "SET j 1"));
     EXPECT_FALSE(part(&w, "STRLEN a") && part(&w, "GET a"));
@@ -223,10 +223,10 @@ TEST(nested, parts_that_wait_for_values_ask_for_all_of_them)
     EXPECT_FALSE(part(&w, "APPEND b tail"));
     EXPECT_TRUE(part(&w, "SET b new")); /* Undone with the rest. */
     eval_rollback(&w.eval, &w.mark);
-    EXPECT_TRUE(batches_open_empty(&w.f.core->shard.batches));
+    EXPECT_TRUE(batches_open_empty(&w.f.core->shard->batches));
     struct session *session = w.eval.session;
     for (uint32_t i = 0; i < 100 && fetch_waits(session->head.fetch); i++) fixture_run(&w.f, 1);
-    EXPECT_EQ(w.f.core->shard.fetches.count - before, 2);
+    EXPECT_EQ(w.f.core->shard->fetches.count - before, 2);
     begin(&w);
     EXPECT_TRUE(part(&w, "SET j 1"));
     EXPECT_TRUE(part(&w, "GET a"));
@@ -276,7 +276,7 @@ TEST(nested, digests_of_a_transaction_are_sliced)
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
     EXPECT_EQ(reply.nodes[0].count, 40);
     EXPECT_EQ(reply.nodes[40].kind, RESP_BULK);
-    EXPECT_EQ(fixture.core->shard.jobs.ended_count, 1);
+    EXPECT_EQ(fixture.core->shard->jobs.ended_count, 1);
     resp_reply_close(&reply);
     buf_close(&line);
     fixture_close(&fixture);
@@ -309,7 +309,7 @@ TEST(nested, values_read_by_each_command_of_a_transaction_are_bounded)
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
     EXPECT_EQ(reply.nodes[0].count, 20);
     EXPECT_EQ(reply.nodes[20].kind, RESP_BULK);
-    EXPECT_EQ(fixture.core->shard.jobs.ended_count, 1);
+    EXPECT_EQ(fixture.core->shard->jobs.ended_count, 1);
     EXPECT_TEXT(fixture_say(&fixture, "GETRANGE big 1 2"), "$2\r\nvv\r\n");
     resp_reply_close(&reply);
     buf_close(&line);
@@ -331,7 +331,7 @@ TEST(nested, many_flushes_of_a_transaction_run_as_a_job)
     const struct buf *out = &fixture_client(&fixture, 0)->out;
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
     EXPECT_EQ(reply.nodes[0].count, 60);
-    EXPECT_TRUE(fixture.core->shard.jobs.ended_count > 0);
+    EXPECT_TRUE(fixture.core->shard->jobs.ended_count > 0);
     EXPECT_TEXT(fixture_say(&fixture, "EXISTS a\r\nEXISTS k"), ":0\r\n:0\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "FLUSHALL\r\nDBSIZE"), "+OK\r\n:0\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "KV.ONCE id 1 SET a 1\r\nDBSIZE"), "+OK\r\n:0\r\n");

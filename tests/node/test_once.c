@@ -5,8 +5,8 @@
 #include "tests/test.h"
 
 #include "node/core_inner.h"
+#include "storage/format/reserved.h"
 #include "storage/offsets.h"
-#include "storage/reserved.h"
 
 /* How many there are, without the one that says what time it is. */
 static uint64_t reserved(const struct fixture *f)
@@ -125,7 +125,7 @@ TEST(once, what_is_remembered_expires)
     struct fixture f;
     fixture_open(&f);
     f.config.once_retention_ms = 1000;
-    f.core->shard.expiry.sweep_ms = 0;
+    f.core->shard->expiry.sweep_ms = 0;
     EXPECT_TEXT(fixture_say(&f, "KV.ONCE c 1 INCR n"), ":1\r\n");
     EXPECT_EQ(reserved(&f), 1);
     fixture_run(&f, 1500);
@@ -252,7 +252,7 @@ TEST(once, what_is_forgotten_of_a_timed_client_is_never_carried_out_again)
     char line[160];
     fixture_open(&f);
     f.config.once_retention_ms = 1000;
-    f.core->shard.expiry.sweep_ms = 0;
+    f.core->shard->expiry.sweep_ms = 0;
     (void)snprintf(line, sizeof line, "KV.ONCE timed:c %" PRIu64 "000 INCR n", f.wall_ms);
     EXPECT_TEXT(fixture_say(&f, line), ":1\r\n");
     bool was_stale = false;
@@ -275,7 +275,7 @@ TEST(once, a_longer_retention_does_not_revive_what_a_shorter_one_forgot)
     char line[160];
     fixture_open(&f);
     f.config.once_retention_ms = 1000;
-    f.core->shard.expiry.sweep_ms = 0;
+    f.core->shard->expiry.sweep_ms = 0;
     (void)snprintf(line, sizeof line, "KV.ONCE timed:c %" PRIu64 "000 INCR n", f.wall_ms);
     EXPECT_TEXT(fixture_say(&f, line), ":1\r\n");
     fixture_run(&f, 1500);

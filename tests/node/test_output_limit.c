@@ -7,7 +7,8 @@
 
 static uint64_t all_unread(const struct fixture *fixture)
 {
-    return fixture->core->output_limits.size + fixture->core->output_limits.messages;
+    return fixture->core->sessions->output_limits.size +
+           fixture->core->sessions->output_limits.messages;
 }
 
 static char said[4096];
@@ -83,7 +84,7 @@ TEST(unread, a_pipeline_may_be_written_before_it_is_read)
     fixture_run(&f, 1000);
     EXPECT_TRUE(slice_equal(buf_slice(&client->out), buf_slice(&writer.want)));
     EXPECT_EQ(all_unread(&f), 0);
-    EXPECT_EQ(f.core->output_limits.reserved, 0);
+    EXPECT_EQ(f.core->sessions->output_limits.reserved, 0);
     writer_close(&writer);
     fixture_close(&f);
 }
@@ -123,11 +124,11 @@ TEST(unread, replies_to_a_pipeline_may_exceed_output_limit)
         client->take_max = 0;
         for (int i = 0; i < 5000 && !write_some(&writer, core, client); i++) trio_run(&trio, 1);
         EXPECT_EQ(writer.written, writer.text.size);
-        EXPECT_TRUE(core->output_limits.size < 4 * MIB);
+        EXPECT_TRUE(core->sessions->output_limits.size < 4 * MIB);
         begin_reading(core, client);
         trio_run(&trio, 3000);
         EXPECT_TRUE(slice_equal(buf_slice(&client->out), buf_slice(&writer.want)));
-        EXPECT_EQ(core->backlog_size, 0);
+        EXPECT_EQ(core->sessions->backlog_size, 0);
         writer_close(&writer);
         trio_close(&trio);
     }
@@ -149,7 +150,7 @@ TEST(unread, backlog_of_a_client_that_never_reads_is_bounded)
     }
     EXPECT_TRUE(writer.written > 4 * MIB && writer.written < 5 * MIB);
     EXPECT_EQ(f.core->stats.output_limit_closed, 1);
-    EXPECT_EQ(f.core->backlog_size, 0);
+    EXPECT_EQ(f.core->sessions->backlog_size, 0);
     writer_close(&writer);
     fixture_close(&f);
 }
@@ -305,7 +306,7 @@ TEST(unread, large_values_are_read_for_as_many_as_there_is_room_for)
     }
     for (int at = 0; at < 7; at++)
         EXPECT_EQ(f.clients[at].out.size, size + strlen("$3145728\r\n\r\n"));
-    EXPECT_EQ(f.core->output_limits.admitted, 0);
+    EXPECT_EQ(f.core->sessions->output_limits.admitted, 0);
     buf_close(&text);
     fixture_close(&f);
 }
@@ -337,7 +338,7 @@ TEST(unread, f33_replies_that_gather_behind_a_full_socket_are_counted)
     uint64_t waiting = 0;
     fixture_open(&f);
     never_read(&f, VALUE_SIZE);
-    LIST_EACH(const struct session, session, &f.core->sessions, all) {
+    LIST_EACH(const struct session, session, &f.core->sessions->all, all) {
         waiting += session_end(session) - session->sent;
     }
     EXPECT_EQ(all_unread(&f), waiting);

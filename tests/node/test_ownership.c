@@ -447,7 +447,7 @@ TEST(ownership, a_release_redirects_the_clients_that_wait_for_its_keys)
     release(UPPER);
     pass(2);
     for (int at = 1; at <= 4; at++) EXPECT_TRUE(is_redirected(at));
-    EXPECT_EQ(fixture.core->blocking.place_count, 1);
+    EXPECT_EQ(fixture.core->blocking->place_count, 1);
     EXPECT_TEXT(ask("rpush b x"), ":1 ");
     EXPECT_TEXT(answer(5), "*2 $1 b $1 x ");
     end();

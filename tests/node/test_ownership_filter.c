@@ -90,7 +90,7 @@ TEST(ownership_filter, eviction_takes_only_owned_keys_and_keeps_their_share_of_t
     repeat("b", 400, "r('set', '{b}' .. 100 + i, 1000)");
     split();
     release(UPPER);
-    EXPECT_EQ(quota_size(shard(), 0), 4000);
+    EXPECT_EQ(budget_size(shard(), 0), 4000);
     EXPECT_TEXT(ask("kv.budget 0 maxbytes 4000 policy allkeys-random"), "+OK ");
     expect_idle();
     assert_in_range(ownership_key_count(shard(), 0), 190, 200);

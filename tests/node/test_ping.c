@@ -5,13 +5,13 @@
 
 static struct peer *peer_at(struct trio *trio, int from, int to)
 {
-    return peers_find(&trio->members[from].core->peers, trio->members[to].core->identity.node_id);
+    return peers_find(trio->members[from].core->peers, trio->members[to].core->identity->node_id);
 }
 
 static uint64_t round_trip_us(struct trio *trio, int from, int to)
 {
     const struct core *core = trio->members[from].core;
-    return core->pings.rows[peer_at(trio, from, to) - core->peers.list].round_trip_us;
+    return core->pings->rows[peer_at(trio, from, to) - core->peers->list].round_trip_us;
 }
 
 TEST(ping, a_round_trip_is_measured_and_forgotten_with_its_connection)
@@ -21,7 +21,7 @@ TEST(ping, a_round_trip_is_measured_and_forgotten_with_its_connection)
     trio_run(&trio, 1100);
     EXPECT_EQ(round_trip_us(&trio, 1, 2) / 1000, 1); /* There and back, by the clocks of turns. */
     const struct core *core = trio.members[1].core;
-    const struct ping_row *row = &core->pings.rows[peer_at(&trio, 1, 2) - core->peers.list];
+    const struct ping_row *row = &core->pings->rows[peer_at(&trio, 1, 2) - core->peers->list];
     trio.members[2].is_frozen = true;
     for (int i = 0; i < 2000 && row->number == 0; i++) trio_run(&trio, 1);
     trio_run(&trio, 300);
@@ -93,7 +93,7 @@ TEST(ping, a_write_that_is_forwarded_to_a_leader_that_stops_is_not_uncertain)
     core_client_closed(trio.members[0].core, trio.members[0].client.session);
     core_stop(trio.members[0].core, trio.now_ms);
     (void)run_until_first_ends(&trio, 100);
-    EXPECT_TRUE(shard_ready(&trio.members[1].core->shard));
+    EXPECT_TRUE(shard_ready(trio.members[1].core->shard));
     EXPECT_FALSE(core_stopped(trio.members[0].core));
 
     trio.members[2].is_frozen = false;
@@ -125,9 +125,9 @@ TEST(ping, an_older_program_is_not_asked)
 {
     struct trio trio;
     trio_open(&trio);
-    trio.members[2].core->peers.self_level = WIRE_LEVEL_USERS;
+    trio.members[2].core->peers->self_level = WIRE_LEVEL_USERS;
     trio.members[0]
-        .core->pings.rows[peer_at(&trio, 0, 2) - trio.members[0].core->peers.list]
+        .core->pings->rows[peer_at(&trio, 0, 2) - trio.members[0].core->peers->list]
         .round_trip_us = 0;
     peer_at(&trio, 0, 2)->level = WIRE_LEVEL_USERS;
     trio_run(&trio, 3000);

@@ -1,5 +1,5 @@
 /* Effects of long entries, found by their numbers. */
-#include "node/shard/places.h"
+#include "node/batch/places.h"
 
 #include <stdio.h>
 

@@ -2,6 +2,7 @@
 #include "tests/test.h"
 
 #include "node/session/preparse.h"
+#include "node/shard/session_head.h"
 #include "tests/node/core_fixture.h"
 
 #define PING "*1\r\n$4\r\nPING\r\n"

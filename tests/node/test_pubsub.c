@@ -42,7 +42,7 @@ TEST(pubsub, resp2_shapes_and_words_are_those_of_redis)
     EXPECT_TEXT(ask(&fixture, 1, "RESET"), "+RESET ");
     EXPECT_TEXT(ask(&fixture, 1, "GET k"), "$-1 ");
     EXPECT_TEXT(ask(&fixture, 0, "PUBSUB NUMPAT"), ":0 ");
-    EXPECT_EQ(fixture.core->pubsub.subscription_count, 0);
+    EXPECT_EQ(fixture.core->pubsub->subscription_count, 0);
     fixture_close(&fixture);
 }
 
@@ -71,7 +71,7 @@ TEST(pubsub, what_is_too_much_is_refused)
     struct fixture fixture;
     struct buf line = {0};
     fixture_open(&fixture);
-    struct pubsub *pubsub = &fixture.core->pubsub;
+    struct pubsub *pubsub = fixture.core->pubsub;
     EXPECT_TEXT(ask(&fixture, 1, "SUBSCRIBE a"), "*3 $9 subscribe $1 a :1 ");
     pubsub->local_size += PUBSUB_SIZE_MAX;
     EXPECT_TEXT(ask(&fixture, 1, "SUBSCRIBE a b"),
@@ -97,7 +97,7 @@ TEST(pubsub, many_subscriptions_of_one_connection_come_and_go_in_slices)
     struct fixture fixture;
     struct buf line = {0};
     fixture_open(&fixture);
-    const struct pubsub *pubsub = &fixture.core->pubsub;
+    const struct pubsub *pubsub = fixture.core->pubsub;
     for (int at = 0; at < 3; at++) {
         line.size = 0;
         buf_printf(&line, "*30001\r\n$%zu\r\n%s\r\n", strlen(commands[at]), commands[at]);
@@ -137,7 +137,7 @@ TEST(pubsub, who_does_not_read_is_closed_at_the_output_limit)
         (void)fixture_ask(&fixture, 0, line.data, line.size);
     }
     EXPECT_TRUE(fixture.clients[1].is_closed);
-    EXPECT_EQ(fixture.core->pubsub.subscription_count, 0);
+    EXPECT_EQ(fixture.core->pubsub->subscription_count, 0);
     (void)fixture_ask(&fixture, 0, line.data, line.size);
     EXPECT_TEXT(fixture_got_flat(&fixture, 0), ":0 ");
     buf_close(&line);
@@ -206,7 +206,7 @@ TEST(pubsub, messages_reach_clients_of_all_nodes_and_changes_those_of_each)
     trio_run(&trio, 50);
     EXPECT_TEXT(heard(&trio, 0), "");
     EXPECT_TRUE(strstr(heard(&trio, 1), "lost") != NULL);
-    EXPECT_EQ(trio.members[2].core->pubsub.dropped, 1);
+    EXPECT_EQ(trio.members[2].core->pubsub->dropped, 1);
     trio_close(&trio);
 }
 
@@ -247,11 +247,11 @@ TEST(pubsub, messages_to_many_do_not_make_a_turn_long)
     fixture_client(&fixture, 0)->out.size = 0;
     core_client_bytes(fixture.core, fixture_client(&fixture, 0)->session, line.data, line.size);
     fixture_run(&fixture, 1);
-    EXPECT_TRUE(fixture.core->pubsub.published > 10);
-    EXPECT_TRUE(fixture.core->pubsub.published < 100);
+    EXPECT_TRUE(fixture.core->pubsub->published > 10);
+    EXPECT_TRUE(fixture.core->pubsub->published < 100);
     fixture_run(&fixture, 40); /* Without anything else that happens the rest follows. */
-    EXPECT_EQ(fixture.core->pubsub.published, 400);
-    EXPECT_EQ(fixture.core->pubsub.delivered, 2800);
+    EXPECT_EQ(fixture.core->pubsub->published, 400);
+    EXPECT_EQ(fixture.core->pubsub->delivered, 2800);
     buf_close(&line);
     fixture_close(&fixture);
 }
@@ -306,7 +306,7 @@ TEST(pubsub, hostile_patterns_do_not_make_a_turn_long)
                 ""); /* It waits for the number of those who got it. */
     EXPECT_TEXT(fixture_got_flat(&fixture, 2), "");
     uint32_t turns = 1;
-    for (; fixture.core->pubsub.queue_size > 0 && turns < 1000; turns++) {
+    for (; fixture.core->pubsub->queue_size > 0 && turns < 1000; turns++) {
         fixture_put(&fixture, 5, "PING\r\n");
         fixture_run(&fixture, 1);
         EXPECT_TEXT(fixture_got_flat(&fixture, 5), "+PONG ");
@@ -330,7 +330,7 @@ TEST(pubsub, hostile_patterns_do_not_make_a_turn_long)
     text = fixture_got_flat(&fixture, 6);
     EXPECT_EQ(count_of(text, "pmessage"), 1);
     EXPECT_EQ(count_of(text, "$6 second "), 1);
-    EXPECT_EQ(fixture.core->pubsub.delivered, 4);
+    EXPECT_EQ(fixture.core->pubsub->delivered, 4);
     publish_slowly(&fixture, 0, "third");
     fixture_run(&fixture, 100);
     EXPECT_EQ(count_of(fixture_got_flat(&fixture, 6), "$5 third "), 1);
@@ -349,7 +349,7 @@ TEST(pubsub, only_patterns_that_begin_as_the_channel_does_are_compared_with_it)
         fixture_put(&fixture, 1, line);
     }
     fixture_run(&fixture, 10);
-    EXPECT_EQ(fixture.core->pubsub.counts[PUBSUB_PATTERN], 4000);
+    EXPECT_EQ(fixture.core->pubsub->counts[PUBSUB_PATTERN], 4000);
     const struct session *session = fixture.clients[1].session;
     const struct pubsub_message channel = {.channel = slice_text("__keyspace@0__:user:0007:x")};
     EXPECT_EQ(pubsub_receivers(fixture.core, session, &channel, UINT64_MAX, &steps), 0);
@@ -387,20 +387,20 @@ TEST(pubsub, clients_that_go_while_a_message_is_told_are_passed_over)
             if (i % 2 == 1) fixture_run(&fixture, 1);
         }
         fixture_run(&fixture, 100);
-        EXPECT_EQ(fixture.core->pubsub.queue_size, 0);
+        EXPECT_EQ(fixture.core->pubsub->queue_size, 0);
         EXPECT_EQ(count_of(fixture_got_flat(&fixture, 4), ":"), 1);
         if (fixture.clients[3].session != NULL) {
             EXPECT_EQ(count_of(fixture_got_flat(&fixture, 3), "pmessage"), 2);
             core_client_closed(fixture.core, fixture.clients[3].session);
             fixture.clients[3].session = NULL;
         }
-        EXPECT_EQ(fixture.core->pubsub.subscription_count, 0);
+        EXPECT_EQ(fixture.core->pubsub->subscription_count, 0);
     }
     publish_slowly(&fixture, 0, "nobody");
     listen_slowly(&fixture, 1, 400);
     publish_slowly(&fixture, 0, "waits when the node ends");
     fixture_run(&fixture, 1);
-    EXPECT_TRUE(fixture.core->pubsub.queue_size > 0);
+    EXPECT_TRUE(fixture.core->pubsub->queue_size > 0);
     fixture_close(&fixture);
 }
 
@@ -411,7 +411,7 @@ TEST(pubsub, messages_of_other_nodes_do_not_make_a_turn_long)
     struct buf body = {0};
     fixture_open(&fixture);
     for (int at = 1; at < 8; at++) (void)ask(&fixture, at, "SUBSCRIBE ch");
-    const struct pubsub *pubsub = &fixture.core->pubsub;
+    const struct pubsub *pubsub = fixture.core->pubsub;
     buf_u32(&body, 2);
     buf_u32(&body, 60000);
     buf_text(&body, "ch");
@@ -451,12 +451,12 @@ TEST(pubsub, notifications_do_not_make_a_turn_long)
     core_client_bytes(fixture.core, fixture_client(&fixture, 0)->session, line.data, line.size);
     uint32_t turns = 0;
     uint64_t before = 0;
-    for (; turns < 1000 && fixture.core->pubsub.delivered < 40; turns++) {
+    for (; turns < 1000 && fixture.core->pubsub->delivered < 40; turns++) {
         fixture_run(&fixture, 1);
-        EXPECT_TRUE(fixture.core->pubsub.delivered - before < 10);
-        before = fixture.core->pubsub.delivered;
+        EXPECT_TRUE(fixture.core->pubsub->delivered - before < 10);
+        before = fixture.core->pubsub->delivered;
     }
-    EXPECT_EQ(fixture.core->pubsub.delivered, 40); /* "set" and "new" of each key, in order. */
+    EXPECT_EQ(fixture.core->pubsub->delivered, 40); /* "set" and "new" of each key, in order. */
     const char *text = fixture_got_flat(&fixture, 2);
     for (uint32_t i = 0; i < 20; i++) {
         const char end[] = {'z', (char)('a' + i), ' ', 0};
@@ -465,7 +465,7 @@ TEST(pubsub, notifications_do_not_make_a_turn_long)
         }
     }
     EXPECT_TRUE(text != NULL);
-    EXPECT_EQ(fixture.core->pubsub.missed, 0);
+    EXPECT_EQ(fixture.core->pubsub->missed, 0);
     buf_close(&line);
     fixture_close(&fixture);
 }
@@ -512,8 +512,8 @@ TEST(pubsub, what_a_transaction_publishes_goes_out_once_it_is_committed)
     EXPECT_TEXT(ask(&fixture, 0, "MULTI\r\nPUBLISH ch\r\nEXEC"),
                 "+OK -ERR wrong number of arguments for 'publish' command "
                 "-EXECABORT Transaction discarded because of previous errors. ");
-    EXPECT_EQ(fixture.core->pubsub.published, 7);
-    EXPECT_EQ(fixture.core->txn_size, 0);
+    EXPECT_EQ(fixture.core->pubsub->published, 7);
+    EXPECT_EQ(fixture.core->sessions->txn_size, 0);
     fixture_close(&fixture);
 }
 
@@ -531,7 +531,7 @@ TEST(pubsub, transactions_that_publish_much_do_so_in_slices)
     }
     buf_text(&line, "EXEC\r\nGET k\r\n");
     core_client_bytes(fixture.core, fixture_client(&fixture, 0)->session, line.data, line.size);
-    const struct pubsub *pubsub = &fixture.core->pubsub;
+    const struct pubsub *pubsub = fixture.core->pubsub;
     uint64_t before = 0;
     uint32_t turns = 0;
     for (; turns < 1000 && pubsub->delivered < 1400; turns++) {
@@ -571,10 +571,10 @@ TEST(pubsub, what_a_transaction_publishes_waits_for_a_majority)
         EXPECT_TEXT(heard(&trio, at), "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
         trio_run(&trio, 12000);
         EXPECT_TRUE(strncmp(heard(&trio, at), "-UNCERTAIN ", 11) == 0);
-        EXPECT_EQ(member->core->pubsub.published, 1);
+        EXPECT_EQ(member->core->pubsub->published, 1);
         for (int i = 0; i < NODES; i++) trio.members[i].is_frozen = false;
         trio_run(&trio, 3000);
-        EXPECT_EQ(member->core->pubsub.published, 1);
+        EXPECT_EQ(member->core->pubsub->published, 1);
         say(&trio, at, "MULTI\r\nSET k y\r\nPUBLISH ch again\r\nEXEC\r\n");
         trio_run(&trio, 1000);
         EXPECT_TRUE(strstr(heard(&trio, at), "again") != NULL);

@@ -4,7 +4,7 @@
 
 static struct pubsub *pubsub_at(struct trio *trio, int at)
 {
-    return &trio->members[at].core->pubsub;
+    return trio->members[at].core->pubsub;
 }
 
 static void open_large(struct trio *trio)
@@ -76,7 +76,7 @@ TEST(pubsub_peer, a_held_confirmation_survives_the_loss_of_leadership)
     trio_open(&trio);
     trio.members[1].is_frozen = trio.members[2].is_frozen = true;
     EXPECT_TEXT(trio_ask(&trio, 0, "SUBSCRIBE c\r\n", PUBSUB_STALL_MS - 10), "");
-    EXPECT_FALSE(shard_ready(&trio.members[0].core->shard));
+    EXPECT_FALSE(shard_ready(trio.members[0].core->shard));
     EXPECT_TEXT(trio_ask(&trio, 0, "", 20), "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
     trio_close(&trio);
 }
@@ -182,7 +182,7 @@ TEST(pubsub_peer, a_node_of_an_older_release_gets_only_the_old_frame)
 {
     struct trio trio;
     open_large(&trio);
-    trio.members[2].core->peers.self_level = WIRE_LEVEL_TYPES;
+    trio.members[2].core->peers->self_level = WIRE_LEVEL_TYPES;
     trio_run(&trio, 1200);
     (void)trio_ask(&trio, 2, "SUBSCRIBE c\r\n", 5);
     EXPECT_TRUE(*trio_ask(&trio, 1, "SUBSCRIBE c\r\n", 5) == '*');

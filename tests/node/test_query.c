@@ -306,10 +306,10 @@ TEST(query, what_the_log_has_is_told_without_hints)
         if (below(&world, 8) == 0) shoot(&world);
     }
     uint32_t sealed = 0;
-    const struct shelf *shelf = &store_of(&world)->shelf;
-    for (uint32_t i = 0; i < shelf->count; i++) {
-        if (shelf->files[i]->state != SHELF_SEALED) continue;
-        shelf->files[i]->hint_size = 0;
+    const struct file_catalog *catalog = &store_of(&world)->catalog;
+    for (uint32_t i = 0; i < catalog->count; i++) {
+        if (catalog->files[i]->state != FILE_SEALED) continue;
+        catalog->files[i]->hint_size = 0;
         sealed++;
     }
     EXPECT_TRUE(sealed > 2);

@@ -7,7 +7,7 @@
 
 static void set_levels(struct trio *trio, uint8_t level)
 {
-    for (int at = 0; at < NODES; at++) trio->members[at].core->peers.self_level = level;
+    for (int at = 0; at < NODES; at++) trio->members[at].core->peers->self_level = level;
     trio_run(trio, 500);
 }
 
@@ -15,11 +15,12 @@ static void set_levels(struct trio *trio, uint8_t level)
 static bool knows(const struct trio *trio, int at, int from, int to)
 {
     const struct core *core = trio->members[at].core;
-    for (uint32_t place = 0; place < core->peers.count; place++) {
-        if (core->peers.list[place].identity.node_id != trio->members[from].core->identity.node_id)
+    for (uint32_t place = 0; place < core->peers->count; place++) {
+        if (core->peers->list[place].identity.node_id !=
+            trio->members[from].core->identity->node_id)
             continue;
         const struct reach_row *row = reach_report(core, place);
-        return row != NULL && reach_has(row, trio->members[to].core->identity.node_id);
+        return row != NULL && reach_has(row, trio->members[to].core->identity->node_id);
     }
     return false;
 }
@@ -77,7 +78,7 @@ TEST(reach, who_is_to_vote_is_reached_by_every_voter)
     struct buf text = {0};
     trio_open(&trio);
     set_levels(&trio, WIRE_LEVEL_MEMBERS);
-    EXPECT_TRUE(cluster_version_has(&trio.members[0].core->shard, WIRE_LEVEL_MEMBERS));
+    EXPECT_TRUE(cluster_version_has(trio.members[0].core->shard, WIRE_LEVEL_MEMBERS));
     trio_run(&trio, MEMBER_CHECK_NEAR_MS);
     for (int is_cut = 0; is_cut < 2; is_cut++) {
         if (is_cut) hold(&trio, 1, 2, true);
@@ -101,7 +102,7 @@ TEST(reach, malformed_frames_are_corrupt)
     uint8_t body[8 + 8 * (PEERS_MAX + 1)] = {0};
     trio_open(&trio);
     struct core *core = trio.members[0].core;
-    struct wire_frame frame = {.type = WIRE_REACH, .from = trio.members[1].core->identity.node_id};
+    struct wire_frame frame = {.type = WIRE_REACH, .from = trio.members[1].core->identity->node_id};
     static const struct {
         uint8_t count;
         uint64_t size;

@@ -9,7 +9,7 @@ static struct core *core_at(struct trio *trio, int at)
 
 static uint64_t applied(struct trio *trio, int at)
 {
-    return store_applied_index(core_at(trio, at)->shard.store);
+    return store_applied_index(core_at(trio, at)->shard->store);
 }
 
 /* Lets time pass until the ticket is no more WAITS; at most @ms. */
@@ -30,7 +30,7 @@ TEST(readindex, tickets_that_come_together_share_a_round)
     uint64_t index = 0;
     trio_open(&trio);
     struct core *core = core_at(&trio, 1);
-    const uint64_t before = core->readindex.round_count;
+    const uint64_t before = core->readindex->round_count;
     EXPECT_EQ(readindex_deadline(core), UINT64_MAX);
     const uint64_t first = readindex_want(core);
     EXPECT_EQ(readindex_want(core), first);
@@ -44,7 +44,7 @@ TEST(readindex, tickets_that_come_together_share_a_round)
     EXPECT_EQ(readindex_want(core), second);
     EXPECT_EQ(settle(&trio, 1, second, 1000), READINDEX_OK);
     EXPECT_EQ(readindex_get(core, first, &index), READINDEX_OK);
-    EXPECT_EQ(core->readindex.round_count, before + 2);
+    EXPECT_EQ(core->readindex->round_count, before + 2);
     EXPECT_EQ(readindex_deadline(core), UINT64_MAX);
     trio_close(&trio);
 }
@@ -104,12 +104,12 @@ TEST(readindex, a_leader_that_goes_is_replaced_in_the_question)
     trio.members[0].is_frozen = true;
     const uint64_t ticket = readindex_want(core);
     trio_run(&trio, 5);
-    EXPECT_EQ(core->readindex.node, core_at(&trio, 0)->identity.node_id);
+    EXPECT_EQ(core->readindex->node, core_at(&trio, 0)->identity->node_id);
     trio_stop_first(&trio);
-    EXPECT_EQ(core->readindex.node, 0); /* The link broke: nobody is asked. */
+    EXPECT_EQ(core->readindex->node, 0); /* The link broke: nobody is asked. */
     EXPECT_TRUE(trio_second_leads(&trio));
     EXPECT_EQ(settle(&trio, 2, ticket, 5000), READINDEX_OK);
-    EXPECT_EQ(core->readindex.node, core_at(&trio, 1)->identity.node_id);
+    EXPECT_EQ(core->readindex->node, core_at(&trio, 1)->identity->node_id);
     EXPECT_EQ(readindex_get(core, ticket, &index), READINDEX_OK);
     EXPECT_TRUE(index >= acknowledged);
     trio_close(&trio);
@@ -121,15 +121,15 @@ TEST(readindex, a_lost_question_is_asked_again)
     trio_open(&trio);
     struct core *core = core_at(&trio, 1);
     core->config->election_timeout_ms = 300; /* So long it waits for an answer. */
-    const uint64_t rounds = core->readindex.round_count;
+    const uint64_t rounds = core->readindex->round_count;
     trio.members[1].to[0].is_swallowed = true;
     const uint64_t ticket = readindex_want(core);
     trio_run(&trio, 100);
-    EXPECT_EQ(core->readindex.round_count, rounds + 1);
+    EXPECT_EQ(core->readindex->round_count, rounds + 1);
     EXPECT_TRUE(readindex_deadline(core) <= core->now_ms + 300);
     trio.members[1].to[0].is_swallowed = false;
     EXPECT_EQ(settle(&trio, 1, ticket, 500), READINDEX_OK);
-    EXPECT_EQ(core->readindex.round_count, rounds + 2);
+    EXPECT_EQ(core->readindex->round_count, rounds + 2);
     trio_close(&trio);
 }
 
@@ -181,7 +181,7 @@ TEST(readindex, malformed_frames_are_corrupt)
     uint8_t body[32] = {0};
     trio_open(&trio);
     struct core *core = core_at(&trio, 1);
-    const uint64_t from = core_at(&trio, 0)->identity.node_id;
+    const uint64_t from = core_at(&trio, 0)->identity->node_id;
     EXPECT_EQ(receive(core, WIRE_READ_ASK, from, body, 8), ERR_CORRUPT); /* number 0 */
     body[0] = 1;
     EXPECT_EQ(receive(core, WIRE_READ_ASK, from, body, 7), ERR_CORRUPT);
@@ -206,15 +206,15 @@ TEST(readindex, only_the_answer_to_the_newest_question_counts)
     uint64_t index = 0;
     trio_open(&trio);
     struct core *core = core_at(&trio, 1);
-    const uint64_t leader = core_at(&trio, 0)->identity.node_id;
-    const uint64_t other = core_at(&trio, 2)->identity.node_id;
+    const uint64_t leader = core_at(&trio, 0)->identity->node_id;
+    const uint64_t other = core_at(&trio, 2)->identity->node_id;
     EXPECT_EQ(tell(core, leader, 1, 999, 1), OK); /* Nothing was asked. */
-    EXPECT_TRUE(core->readindex.index < 999);
+    EXPECT_TRUE(core->readindex->index < 999);
     trio.members[1].to[0].is_swallowed = true;
     const uint64_t ticket = readindex_want(core);
     trio_run(&trio, 5);
-    const uint64_t number = core->readindex.number;
-    EXPECT_TRUE(number >> 32 == core->identity.incarnation);
+    const uint64_t number = core->readindex->number;
+    EXPECT_TRUE(number >> 32 == core->identity->incarnation);
     EXPECT_EQ(tell(core, other, number, 999, 1), OK);
     EXPECT_EQ(tell(core, leader, number - 1, 999, 1), OK);
     EXPECT_EQ(tell(core, leader, number + 1, 999, 1), OK);
@@ -225,14 +225,14 @@ TEST(readindex, only_the_answer_to_the_newest_question_counts)
     EXPECT_EQ(readindex_get(core, ticket, &index), READINDEX_WAITS);
     EXPECT_TRUE(readindex_deadline(core) <= core->now_ms + 20);
     trio_run(&trio, 30);
-    EXPECT_TRUE(core->readindex.number > number);
-    EXPECT_EQ(tell(core, leader, core->readindex.number, 999, 1), OK);
+    EXPECT_TRUE(core->readindex->number > number);
+    EXPECT_EQ(tell(core, leader, core->readindex->number, 999, 1), OK);
     EXPECT_EQ(readindex_get(core, ticket, &index), READINDEX_OK);
     EXPECT_EQ(index, 999);
     /* A later answer with a smaller index takes nothing back. */
     const uint64_t next = readindex_want(core);
     trio_run(&trio, 5);
-    EXPECT_EQ(tell(core, leader, core->readindex.number, 7, 1), OK);
+    EXPECT_EQ(tell(core, leader, core->readindex->number, 7, 1), OK);
     EXPECT_EQ(readindex_get(core, next, &index), READINDEX_OK);
     EXPECT_EQ(index, 999);
     trio_close(&trio);
@@ -249,7 +249,7 @@ TEST(readindex, who_does_not_lead_says_so_at_once)
     put_u64(body, 77);
     const struct buf *there = &trio.members[2].to[1].there;
     const uint64_t begin = there->size;
-    const uint64_t asker = core_at(&trio, 1)->identity.node_id;
+    const uint64_t asker = core_at(&trio, 1)->identity->node_id;
     EXPECT_EQ(receive(core_at(&trio, 2), WIRE_READ_ASK, asker, body, sizeof body), OK);
     trio.members[2].is_frozen = true; /* What it sends now stays where a test can see it. */
     core_turn(core_at(&trio, 2), trio.now_ms, 1700000000000 + trio.now_ms);

@@ -1,4 +1,4 @@
-#include "node/router/reply_scan.h"
+#include "node/util/reply_scan.h"
 
 #include "tests/test.h"
 

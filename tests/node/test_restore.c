@@ -12,7 +12,7 @@
 #define KEYS 400 /* a multiple of 50 */
 
 static struct fixture f; /* too big for the stack */
-static struct sim_disk shelf;
+static struct sim_disk catalog;
 static struct sim_disk target;
 static struct config config;
 static struct restore restore;
@@ -76,7 +76,7 @@ static void read_file(struct store *store, const struct log_file *file, struct b
     store_piece_close(store, &piece);
 }
 
-/* A backup of the node in @f, on the shelf. */
+/* A backup of the node in @f, on the catalog. */
 static void save(void)
 {
     struct store *store = core_store(f.core);
@@ -88,10 +88,10 @@ static void save(void)
     const uint64_t index = store_applied_index(store);
     for (int i = 0; i < 1000 && !store_seal_upto(store, index); i++) fixture_run(&f, 1);
     EXPECT_TRUE(store_base(store).index >= index);
-    store_ship_manifest(store, &encoded);
+    store_snapshot_manifest(store, &encoded);
     EXPECT_EQ(manifest_decode(buf_slice(&encoded), &manifest, &wrong), OK);
-    sim_disk_init(&shelf, 3);
-    backup_init(&writer, &shelf.disk, -1);
+    sim_disk_init(&catalog, 3);
+    backup_init(&writer, &catalog.disk, -1);
     backup_put_header(&writer,
                       &(struct backup_header){.backup_id = 99, .storage_id = manifest.cluster_id},
                       &bytes);
@@ -103,7 +103,7 @@ static void save(void)
         buf_close(&data);
     }
     backup_put_end(&writer, &manifest, &bytes);
-    sim_disk_put(&shelf, "backup", buf_slice(&bytes));
+    sim_disk_put(&catalog, "backup", buf_slice(&bytes));
     backup_close(&writer);
     manifest_close(&manifest);
     buf_close(&encoded);
@@ -116,9 +116,9 @@ static void load(void)
     uint64_t size = 0;
     uint64_t at = 0;
     const char *wrong = NULL;
-    EXPECT_EQ(shelf.disk.open(shelf.disk.context, "backup", false, &file), OK);
-    EXPECT_EQ(shelf.disk.size(shelf.disk.context, file, &size), OK);
-    backup_init(&backup, &shelf.disk, file);
+    EXPECT_EQ(catalog.disk.open(catalog.disk.context, "backup", false, &file), OK);
+    EXPECT_EQ(catalog.disk.size(catalog.disk.context, file, &size), OK);
+    backup_init(&backup, &catalog.disk, file);
     EXPECT_EQ(backup_load(&backup, size, &wrong, &at), OK);
 }
 
@@ -187,8 +187,8 @@ static void switch_to(struct sim_disk *disk, const char *name)
 static void end(void)
 {
     backup_close(&backup);
-    sim_disk_crash(&shelf);
-    sim_disk_close(&shelf);
+    sim_disk_crash(&catalog);
+    sim_disk_close(&catalog);
     sim_disk_crash(&target);
     sim_disk_close(&target);
     fixture_close(&f);
@@ -395,7 +395,7 @@ TEST(rescue, F50_the_last_node_goes_on_alone_with_all_that_it_had)
     EXPECT_EQ(contents(), had);
     EXPECT_TEXT(fixture_say(&f, "SET key:0 again"), "+OK\r\n");
     EXPECT_TRUE(revision_of_key("key:0") > newest);
-    sim_disk_init(&shelf, 1);
+    sim_disk_init(&catalog, 1);
     end();
 }
 
@@ -464,7 +464,7 @@ TEST(rescue, a_node_in_quarantine_is_not_the_one_to_go_on_with)
     rescue_close(&rescue);
     EXPECT_EQ(quarantine_lift(&quarantine, &f.disk.disk, "shard-0000"), OK);
     fixture_start(&f);
-    sim_disk_init(&shelf, 1);
+    sim_disk_init(&catalog, 1);
     end();
 }
 
@@ -480,6 +480,6 @@ TEST(rescue, nothing_to_recover_is_said)
     EXPECT_EQ(rescue_open(&rescue, &target.disk, 1, message), ERR_NOT_FOUND);
     EXPECT_TRUE(strstr(message, "never held") != NULL);
     rescue_close(&rescue);
-    sim_disk_init(&shelf, 1);
+    sim_disk_init(&catalog, 1);
     end();
 }

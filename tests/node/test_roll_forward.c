@@ -17,12 +17,12 @@ static void begin_small(void)
 
 static uint64_t subkey_count(struct core *core)
 {
-    return keydir_count(store_keydir(core->shard.store, space_of_elements(0)));
+    return keydir_count(store_keydir(core->shard->store, space_of_elements(0)));
 }
 
 static bool is_applied(struct core *core, const char *key)
 {
-    return keydir_find(store_keys(core->shard.store), slice_text(key)) != NULL;
+    return keydir_find(store_keys(core->shard->store), slice_text(key)) != NULL;
 }
 
 /* Runs @script, which writes k1 first and k300 last, until only the former is applied. */
@@ -317,10 +317,10 @@ TEST(roll_forward, a_new_leader_whose_clock_is_behind_does_not_expire_a_locked_k
     (void)snprintf(line, sizeof line, "set lease x pxat %" PRIu64 "\r\n", first->wall_ms + 200);
     assert_string_equal(trio_ask(&trio, 0, line, 20), "+OK\r\n");
     say(&trio, 0, "eval \"" FILL "redis.call('persist', 'lease')\" 0\r\n");
-    for (int i = 0; i < 150 && !store_has_commit_record(first->shard.store); i++)
+    for (int i = 0; i < 150 && !store_has_commit_record(first->shard->store); i++)
         trio_run(&trio, 1);
-    assert_true(store_has_commit_record(first->shard.store));
-    assert_false(store_has_commit_record(trio.members[1].core->shard.store));
+    assert_true(store_has_commit_record(first->shard->store));
+    assert_false(store_has_commit_record(trio.members[1].core->shard->store));
     trio_stop_first(&trio);
     trio.members[1].ahead_ms = -60000;
     assert_true(trio_second_leads(&trio));
@@ -332,9 +332,9 @@ TEST(roll_forward, a_leader_that_steps_down_acknowledges_what_it_has_committed)
 {
     open_trio();
     run_until_partly_applied(0);
-    shard_want_transfer(&trio.members[0].core->shard, 0, trio.now_ms);
+    shard_want_transfer(trio.members[0].core->shard, 0, trio.now_ms);
     trio_run(&trio, 30);
-    assert_false(shard_ready(&trio.members[0].core->shard));
+    assert_false(shard_ready(trio.members[0].core->shard));
     assert_string_equal(heard(&trio, 0), "$-1\r\n");
     assert_string_equal(trio_ask(&trio, 0, "dbsize\r\n", 600), ":300\r\n");
     trio_close(&trio);
@@ -347,7 +347,7 @@ TEST(roll_forward, a_follower_waits_for_the_reply_however_long_it_takes)
     trio.members[1].config.election_timeout_ms = 100; /* Its patience is five times that. */
     say(&trio, 1, "eval \"for i = 1, 1500 do redis.call('set', 'k' .. i, i) end\" 0\r\n");
     trio_run(&trio, 700);
-    assert_true(trio.members[0].core->shard.roll_forward.holds_reply);
+    assert_true(trio.members[0].core->shard->roll_forward.holds_reply);
     trio_run(&trio, 3000);
     assert_string_equal(heard(&trio, 1), "$-1\r\n");
     trio_close(&trio);
@@ -380,7 +380,7 @@ TEST(roll_forward, it_is_rejected_while_a_member_is_too_old)
 {
     trio_open(&trio);
     trio.members[0].config.entry_effects_max = ENTRY_EFFECTS;
-    trio.members[2].core->peers.self_level = WIRE_LEVEL_TYPES;
+    trio.members[2].core->peers->self_level = WIRE_LEVEL_TYPES;
     trio_run(&trio, 200);
     EXPECT_BEGINS(trio_ask(&trio, 0, "eval \"" FILL "\" 0\r\n", 100),
                   "-TOOBIG more than 32768 changes or 15 MiB at once require that all members");

@@ -13,7 +13,7 @@ TEST(roster, of_three_that_became_two_the_one_in_quarantine_votes_for_the_other)
     freeze(&trio, 2);
     expect_set(&trio, 0);
     lose(&trio, 1);
-    replica_restart(core_at(&trio, 0)->shard.replica);
+    replica_restart(core_at(&trio, 0)->shard->replica);
     trio_run(&trio, 5);
     EXPECT_FALSE(leads(&trio, 0));
     EXPECT_TRUE(runs_until_it_leads(&trio, 0, 5000));
@@ -146,9 +146,9 @@ TEST(roster, learners_that_are_away_do_not_keep_the_voters_from_comparing_their_
     freeze(&trio, 1);
     freeze(&trio, 2);
     expect_set(&trio, 0);
-    EXPECT_TRUE(audit_begin(&core_at(&trio, 0)->shard, false, trio.now_ms));
+    EXPECT_TRUE(audit_begin(core_at(&trio, 0)->shard, false, trio.now_ms));
     trio_run(&trio, 10000);
-    const struct audit_round *round = &core_at(&trio, 0)->integrity.audit.round;
+    const struct audit_round *round = &core_at(&trio, 0)->integrity->audit.round;
     EXPECT_FALSE(round->is_running);
     EXPECT_TRUE(round->has_majority);
     trio_close(&trio);
@@ -158,8 +158,8 @@ TEST(roster, a_learner_does_not_make_a_voter_right)
 {
     trio_open(&trio);
     change_for_good(&trio, 0, 2, GUARD_STANDBY);
-    struct audit_round *round = &core_at(&trio, 0)->integrity.audit.round;
-    EXPECT_TRUE(audit_begin(&core_at(&trio, 0)->shard, false, trio.now_ms));
+    struct audit_round *round = &core_at(&trio, 0)->integrity->audit.round;
+    EXPECT_TRUE(audit_begin(core_at(&trio, 0)->shard, false, trio.now_ms));
     for (uint32_t i = 0; i < 2; i++) {
         round->answers[i].is_here = true;
         round->answers[i].is_known = true;
@@ -205,16 +205,16 @@ TEST(roster, what_a_member_that_joined_said_of_itself_is_known_after_a_start)
     freeze(&trio, 2);
     start_member(&trio, 1);
     const struct core *other = core_at(&trio, 2);
-    const struct peer *peer = peers_find(&core_at(&trio, 1)->peers, other->identity.node_id);
+    const struct peer *peer = peers_find(core_at(&trio, 1)->peers, other->identity->node_id);
     EXPECT_TRUE(peer != NULL);
     EXPECT_FALSE(peer->is_known);
-    EXPECT_EQ(peer->identity.directory_id, other->identity.directory_id);
-    EXPECT_EQ(peer->identity.start_id, other->identity.start_id);
+    EXPECT_EQ(peer->identity.directory_id, other->identity->directory_id);
+    EXPECT_EQ(peer->identity.start_id, other->identity->start_id);
     EXPECT_TEXT(peer->identity.name, "c");
     /* An earlier version of the program leaves out of `peers` who joined. A wiped directory is refused all the same. */
     EXPECT_EQ(restart(&trio, 1, drop_peers, message), OK);
-    peer = peers_find(&core_at(&trio, 1)->peers, other->identity.node_id);
-    EXPECT_EQ(peer->identity.directory_id, other->identity.directory_id);
+    peer = peers_find(core_at(&trio, 1)->peers, other->identity->node_id);
+    EXPECT_EQ(peer->identity.directory_id, other->identity->directory_id);
     EXPECT_EQ(peer->identity.start_id, 0);
     trio_close(&trio);
 }
@@ -227,13 +227,13 @@ TEST(roster, a_node_that_began_alone_and_has_others_announces_the_same_start_unt
     freeze(&trio, 1);
     freeze(&trio, 2);
     start_member(&trio, 0);
-    const uint64_t incarnation = core_at(&trio, 0)->identity.incarnation;
+    const uint64_t incarnation = core_at(&trio, 0)->identity->incarnation;
     start_member(&trio, 0);
-    EXPECT_EQ(core_at(&trio, 0)->identity.incarnation, incarnation);
+    EXPECT_EQ(core_at(&trio, 0)->identity->incarnation, incarnation);
     thaw(&trio, 1);
     trio_run(&trio, 500);
     start_member(&trio, 0);
-    EXPECT_EQ(core_at(&trio, 0)->identity.incarnation, incarnation + 1);
+    EXPECT_EQ(core_at(&trio, 0)->identity->incarnation, incarnation + 1);
     trio_close(&trio);
 }
 
@@ -241,20 +241,20 @@ TEST(roster, a_node_that_began_alone_and_has_others_announces_the_same_start_unt
 
 static void mark_places(struct core *core, uint32_t place)
 {
-    struct replica *replica = core->shard.replica;
-    core->integrity.loss.present[place].term = 7;
-    core->integrity.audit.asked[place].is_open = true;
-    core->integrity.records.peers[place].state = REPAIR_PEER_LED;
-    core->readindex.asks[place].number = 7;
-    core->outage.members[place].since_ms = 7;
-    core->link_said[place].text = 7;
-    core->dial_said[place].text = 7;
-    core->proxy_unread[place] = 7;
+    struct replica *replica = core->shard->replica;
+    core->integrity->loss.present[place].term = 7;
+    core->integrity->audit.asked[place].is_open = true;
+    core->integrity->records.peers[place].state = REPAIR_PEER_LED;
+    core->readindex->asks[place].number = 7;
+    core->outage->members[place].since_ms = 7;
+    core->peering->link_logged[place].text = 7;
+    core->peering->dial_logged[place].text = 7;
+    core->proxies->unread[place] = 7;
     replica->sent[place].term = 7;
     replica->retained[place].offered = 7;
     replica->bigs[place].term = 7;
     replica->told[place].term = 7;
-    replica->ship_out.list[place].count = 1;
+    replica->snapshot_out.list[place].count = 1;
 }
 
 /* The next one there would be taken for the one before: its acknowledgements, questions and files. */
@@ -262,9 +262,9 @@ TEST(roster, whatever_is_kept_of_a_member_by_its_place_goes_with_it)
 {
     trio_open(&trio);
     struct core *core = core_at(&trio, 0);
-    const struct replica *replica = core->shard.replica;
-    const struct peer *gone = peers_find(&core->peers, core_at(&trio, 1)->identity.node_id);
-    const uint32_t place = (uint32_t)(gone - core->peers.list);
+    const struct replica *replica = core->shard->replica;
+    const struct peer *gone = peers_find(core->peers, core_at(&trio, 1)->identity->node_id);
+    const uint32_t place = (uint32_t)(gone - core->peers->list);
     EXPECT_EQ(place, 0);
     freeze(&trio, 1);
     EXPECT_EQ(change(&trio, 0, 1, GUARD_NO_MEMBER), OK);
@@ -273,22 +273,22 @@ TEST(roster, whatever_is_kept_of_a_member_by_its_place_goes_with_it)
         trio_run(&trio, 1);
     }
     EXPECT_FALSE(peer_exists(gone));
-    EXPECT_EQ(core->integrity.loss.present[place].term, 0);
-    EXPECT_FALSE(core->integrity.audit.asked[place].is_open);
-    EXPECT_EQ(core->integrity.records.peers[place].state, REPAIR_PEER_UNKNOWN);
-    EXPECT_EQ(core->readindex.asks[place].number, 0);
-    EXPECT_EQ(core->outage.members[place].since_ms, 0);
-    EXPECT_EQ(core->link_said[place].text, 0);
-    EXPECT_EQ(core->dial_said[place].text, 0);
-    EXPECT_EQ(core->proxy_unread[place], 0);
+    EXPECT_EQ(core->integrity->loss.present[place].term, 0);
+    EXPECT_FALSE(core->integrity->audit.asked[place].is_open);
+    EXPECT_EQ(core->integrity->records.peers[place].state, REPAIR_PEER_UNKNOWN);
+    EXPECT_EQ(core->readindex->asks[place].number, 0);
+    EXPECT_EQ(core->outage->members[place].since_ms, 0);
+    EXPECT_EQ(core->peering->link_logged[place].text, 0);
+    EXPECT_EQ(core->peering->dial_logged[place].text, 0);
+    EXPECT_EQ(core->proxies->unread[place], 0);
     EXPECT_EQ(replica->sent[place].term, 0);
     EXPECT_EQ(replica->retained[place].offered, 0);
     EXPECT_EQ(replica->bigs[place].term, 0);
     EXPECT_EQ(replica->told[place].term, 0);
-    EXPECT_EQ(replica->ship_out.list[place].count, 0);
+    EXPECT_EQ(replica->snapshot_out.list[place].count, 0);
     /* The other one stays where it was, and the place serves again. */
-    EXPECT_TRUE(peers_find(&core->peers, core_at(&trio, 2)->identity.node_id) ==
-                &core->peers.list[1]);
+    EXPECT_TRUE(peers_find(core->peers, core_at(&trio, 2)->identity->node_id) ==
+                &core->peers->list[1]);
     thaw(&trio, 1);
     let_join(&trio, 0, 1);
     EXPECT_TRUE(peer_exists(gone));
@@ -301,7 +301,7 @@ TEST(roster, whatever_is_kept_of_a_member_by_its_place_goes_with_it)
 static struct roster *read_roster(int at, struct roster *roster)
 {
     char message[512] = "";
-    const enum err err = roster_read(&trio.members[at].disk.disk, &core_at(&trio, at)->identity,
+    const enum err err = roster_read(&trio.members[at].disk.disk, core_at(&trio, at)->identity,
                                      roster, message);
     if (err != OK) fail_msg("%s", message);
     return roster;
@@ -316,7 +316,7 @@ TEST(roster, the_file_is_there_once_the_members_are_others_than_the_first_ones)
     EXPECT_FALSE(sim_disk_exists(disk, ROSTER_FILE));
     EXPECT_EQ(read_roster(1, &roster)->newest.index, 0);
     EXPECT_EQ(roster.node_count, 2);
-    EXPECT_FALSE(roster_is_alone(&roster, core_at(&trio, 1)->identity.node_id));
+    EXPECT_FALSE(roster_is_alone(&roster, core_at(&trio, 1)->identity->node_id));
     roster_close(&roster);
     change_for_good(&trio, 0, 2, GUARD_STANDBY);
     const struct core *learner = core_at(&trio, 2);
@@ -358,7 +358,7 @@ TEST(roster, f11_a_change_is_not_acknowledged_while_the_disk_is_too_full_to_note
 {
     trio_open(&trio);
     struct disk *disk = &trio.members[1].disk.disk;
-    const struct raft *raft = &core_at(&trio, 0)->shard.replica->raft;
+    const struct raft *raft = &core_at(&trio, 0)->shard->replica->raft;
     replace = disk->replace;
     disk->replace = replace_unless_full;
     is_full = true;
@@ -443,8 +443,8 @@ TEST(roster, u8_a_node_starts_on_the_members_that_version_1_wrote)
     struct buf pack = {0};
     char message[512] = "";
     open_first(&trio, 2);
-    const uint64_t first = core_at(&trio, 0)->identity.node_id;
-    const uint64_t learner = core_at(&trio, 2)->identity.node_id;
+    const uint64_t first = core_at(&trio, 0)->identity->node_id;
+    const uint64_t learner = core_at(&trio, 2)->identity->node_id;
     trio_close(&trio);
     EXPECT_TRUE(golden_read(KV_GOLDEN_DIR "/../../node/golden/v1/changing.pack", &pack));
     open_first(&trio, 2);
@@ -454,15 +454,15 @@ TEST(roster, u8_a_node_starts_on_the_members_that_version_1_wrote)
     EXPECT_EQ(restart(&trio, 1, put_kept, message), OK);
     buf_close(&pack);
     const struct core *core = core_at(&trio, 1);
-    EXPECT_EQ(core->roster.newest.index, 5);
-    EXPECT_EQ(core->roster.committed.index, 3);
-    EXPECT_EQ(core->peers.list[0].identity.node_id, first);
-    EXPECT_EQ(core->peers.list[0].votes, PEER_VOTES_BOTH);
-    EXPECT_EQ(core->peers.list[1].identity.node_id, learner);
-    EXPECT_EQ(core->peers.list[1].votes, PEER_VOTES_NEWEST);
-    EXPECT_EQ(core->peers.list[1].identity.directory_id, 2002);
-    EXPECT_TEXT(core->peers.list[1].identity.name, "c");
-    EXPECT_EQ(peers_pair(&core->peers), 0);
+    EXPECT_EQ(core->roster->newest.index, 5);
+    EXPECT_EQ(core->roster->committed.index, 3);
+    EXPECT_EQ(core->peers->list[0].identity.node_id, first);
+    EXPECT_EQ(core->peers->list[0].votes, PEER_VOTES_BOTH);
+    EXPECT_EQ(core->peers->list[1].identity.node_id, learner);
+    EXPECT_EQ(core->peers->list[1].votes, PEER_VOTES_NEWEST);
+    EXPECT_EQ(core->peers->list[1].identity.directory_id, 2002);
+    EXPECT_TEXT(core->peers->list[1].identity.name, "c");
+    EXPECT_EQ(peers_pair(core->peers), 0);
     trio_close(&trio);
 }
 
@@ -479,12 +479,12 @@ TEST(roster, u8_a_node_that_had_just_joined_goes_on)
     EXPECT_EQ(restart(&trio, 1, put_kept, message), OK);
     buf_close(&pack);
     const struct core *core = core_at(&trio, 1);
-    EXPECT_EQ(core->identity.member_count, 0);
-    EXPECT_TRUE(core->identity.has_changed);
-    EXPECT_TRUE(store_blank(core->shard.store));
-    EXPECT_TEXT(core->peers.list[0].identity.name, "a");
-    EXPECT_EQ(core->peers.list[0].votes, PEER_VOTES_BOTH);
-    EXPECT_EQ(core->peers.self_votes, 0);
+    EXPECT_EQ(core->identity->member_count, 0);
+    EXPECT_TRUE(core->identity->has_changed);
+    EXPECT_TRUE(store_blank(core->shard->store));
+    EXPECT_TEXT(core->peers->list[0].identity.name, "a");
+    EXPECT_EQ(core->peers->list[0].votes, PEER_VOTES_BOTH);
+    EXPECT_EQ(core->peers->self_votes, 0);
     EXPECT_FALSE(runs_until_it_leads(&trio, 1, 5000));
     trio_close(&trio);
 }

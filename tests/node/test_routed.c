@@ -91,16 +91,16 @@ TEST(routed, only_shard_0_accepts_a_change_that_applies_to_all_shards)
 {
     static const char *const changes[] = {"KV.BUDGET 0 MAXBYTES 1", "SCRIPT LOAD x",
                                           "FUNCTION FLUSH", "KV.ONCE client 1 SCRIPT LOAD x"};
-    const struct session upstream = {.is_upstream = true};
+    const struct session upstream = {.kind = SESSION_UPSTREAM};
     struct trio trio;
     trio_open(&trio);
     struct core *core = trio.members[TO].core;
     for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) {
         EXPECT_TRUE(!is_refused(core, &upstream, changes[i]));
-        core->shard.id = 1;
+        core->shard->id = 1;
         EXPECT_TRUE(is_refused(core, &upstream, changes[i]));
         EXPECT_TRUE(!is_refused(core, &upstream, "SCRIPT EXISTS x"));
-        core->shard.id = 0;
+        core->shard->id = 0;
     }
     trio_close(&trio);
 }

@@ -60,7 +60,7 @@ static void begin(int node, uint64_t script_padding)
 /* The order in the log stays as it is: only the leader's memory knows of calls. */
 static void stop_sorting(void)
 {
-    core_of(&stage, 0)->scripts.sort_ms = UINT64_MAX;
+    core_of(&stage, 0)->scripts->sort_ms = UINT64_MAX;
 }
 
 TEST(scripts, the_least_recently_used_is_evicted_at_the_count_limit)
@@ -75,7 +75,7 @@ TEST(scripts, the_least_recently_used_is_evicted_at_the_count_limit)
         add(queue, SCRIPTS_COUNT_MAX, 2);
         EXPECT_TRUE(is_kept(0) && is_kept(1) && is_kept(3) && is_kept(5));
         EXPECT_TRUE(!is_kept(2) && !is_kept(4));
-        EXPECT_EQ(scripts_count(&core_of(&stage, 0)->shard), SCRIPTS_COUNT_MAX);
+        EXPECT_EQ(scripts_count(core_of(&stage, 0)->shard), SCRIPTS_COUNT_MAX);
         EXPECT_TEXT(ask(&stage, 0, "SCRIPT FLUSH"), "+OK");
         EXPECT_TRUE(!is_kept(0) && !is_kept(1) && !is_kept(3));
         stage_close(&stage);
@@ -119,9 +119,9 @@ TEST(scripts, the_next_leader_knows_what_was_used_and_further_calls_write_nothin
     begin(2, 0);
     add(SCRIPTS_SEEN, 0, SCRIPTS_COUNT_MAX);
     EXPECT_TEXT(ask_about("EVALSHA", 0, "0"), ":0");
-    const uint64_t effects = core_of(&stage, 0)->shard.effect_count;
+    const uint64_t effects = core_of(&stage, 0)->shard->effect_count;
     for (int i = 0; i < 5; i++) EXPECT_TEXT(ask_about("EVALSHA", 0, "0"), ":0");
-    EXPECT_EQ(core_of(&stage, 0)->shard.effect_count, effects);
+    EXPECT_EQ(core_of(&stage, 0)->shard->effect_count, effects);
     trio_stop_first(&stage.trio);
     EXPECT_TRUE(trio_second_leads(&stage.trio));
     add(SCRIPTS_SEEN, SCRIPTS_COUNT_MAX, 10);
@@ -138,7 +138,7 @@ TEST(scripts, only_a_well_formed_report_is_taken)
         const struct wire_frame frame = {.body = slice_of(body, size)};
         EXPECT_EQ(scripts_handle_report(core, &frame), size == 46);
     }
-    EXPECT_EQ(core->scripts.recency[SCRIPTS_LOADED].count, 0); /* No such script is kept. */
+    EXPECT_EQ(core->scripts->recency[SCRIPTS_LOADED].count, 0); /* No such script is kept. */
     body[0] = 2;
     EXPECT_TRUE(!scripts_handle_report(core, &(struct wire_frame){.body = slice_of(body, 46)}));
     stage_close(&stage);

@@ -1,5 +1,6 @@
 #include "node/session/session.h"
 
+#include "node/shard/session_head.h"
 #include "tests/test.h"
 
 static int connection;
@@ -19,7 +20,7 @@ static struct slice free_bytes(const struct session *session)
 
 TEST(session, replies_leave_in_order_when_what_they_promise_holds)
 {
-    struct session *session = session_create(1, &connection, 0);
+    struct session *session = session_create(SESSION_CLIENT, 1, &connection, 0);
     reply(session, "a", (struct session_wait){0});
     EXPECT_EQ(session->released - SESSION_OUT_START, 4);
     reply(session, "b", (struct session_wait){.batch = 5, .wrote = true});
@@ -39,7 +40,7 @@ TEST(session, replies_leave_in_order_when_what_they_promise_holds)
 
 TEST(session, lost_leadership_tells_unknown_from_not_done)
 {
-    struct session *session = session_create(1, &connection, 0);
+    struct session *session = session_create(SESSION_CLIENT, 1, &connection, 0);
     reply(session, "applied", (struct session_wait){.batch = 1, .wrote = true});
     reply(session, "proposed", (struct session_wait){.batch = 2, .wrote = true});
     reply(session, "read", (struct session_wait){.read = 8});
@@ -63,7 +64,7 @@ TEST(session, lost_leadership_tells_unknown_from_not_done)
 /* The origin repeats a moved request and everything behind it: no proposed write may be among that. */
 TEST(session, nothing_in_front_of_a_proposed_write_is_moved)
 {
-    struct session *proxy = session_create(1, NULL, 0);
+    struct session *proxy = session_create(SESSION_PROXY, 1, NULL, 0);
     reply(proxy, "read", (struct session_wait){.read = 8});
     reply(proxy, "proposed", (struct session_wait){.batch = 2, .wrote = true});
     reply(proxy, "read", (struct session_wait){.read = 8});
@@ -75,13 +76,13 @@ TEST(session, nothing_in_front_of_a_proposed_write_is_moved)
         const struct session_wait *wait = session_wait_at(proxy, 0) + i;
         EXPECT_EQ(wait->moved, i >= 2);
     }
-    EXPECT_TRUE(proxy->moved);
+    EXPECT_TRUE(proxy->proxy.moved);
     session_destroy(proxy);
 }
 
 TEST(session, many_waits_wrap_around)
 {
-    struct session *session = session_create(1, &connection, 0);
+    struct session *session = session_create(SESSION_CLIENT, 1, &connection, 0);
     uint64_t batch = 1;
     for (int round = 0; round < 50; round++) {
         for (int i = 0; i < 7 + round; i++)
@@ -98,7 +99,7 @@ TEST(session, many_waits_wrap_around)
 
 TEST(session, forwards_keep_their_bytes_in_order)
 {
-    struct session *session = session_create(1, &connection, 0);
+    struct session *session = session_create(SESSION_CLIENT, 1, &connection, 0);
     for (int round = 0; round < 20; round++) {
         session_add_forward(session, slice_text("aaaa"), true, SESSION_ASK);
         session_add_forward(session, slice_text("bb"), false, SESSION_ASK);
@@ -118,7 +119,7 @@ TEST(session, forwards_keep_their_bytes_in_order)
 
 TEST(session, input_is_consumed_without_losing_what_follows)
 {
-    struct session *session = session_create(1, &connection, 0);
+    struct session *session = session_create(SESSION_CLIENT, 1, &connection, 0);
     for (int i = 0; i < 100000; i++) buf_append(&session->in, "0123456789", 10);
     for (int i = 0; i < 99999; i++) session_consume(session, 10);
     EXPECT_EQ(session_input(session), 10);

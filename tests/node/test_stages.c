@@ -40,14 +40,14 @@ TEST(stages, slow_followers_show_in_replicate_and_a_slow_leader_in_commit_alone)
     EXPECT_TEXT(trio_ask(&trio, 0, "SET k v\r\n", 200), "+OK\r\n");
     EXPECT_EQ(last_ms(leader, STAGE_REPLICATE) / 10, 4);
     EXPECT_EQ(last_ms(leader, STAGE_COMMIT) / 10, 4);
-    EXPECT_EQ(leader->stages.requests[STAGES_WRITE].last_us / 10000, 4);
+    EXPECT_EQ(leader->stages->requests[STAGES_WRITE].last_us / 10000, 4);
     slow_down(&trio.members[0], 70);
     slow_down(&trio.members[1], 0);
     EXPECT_TEXT(trio_ask(&trio, 0, "SET k v\r\n", 200), "+OK\r\n");
     EXPECT_TRUE(last_ms(leader, STAGE_REPLICATE) < 10);
     EXPECT_EQ(last_ms(leader, STAGE_COMMIT) / 10, 7);
-    EXPECT_EQ(leader->stages.requests[STAGES_WRITE].count, 2);
-    EXPECT_EQ(leader->stages.requests[STAGES_READ].count, 0);
+    EXPECT_EQ(leader->stages->requests[STAGES_WRITE].count, 2);
+    EXPECT_EQ(leader->stages->requests[STAGES_READ].count, 0);
     EXPECT_TRUE(stages_of(leader, STAGE_APPLY)->count > 0);
     /* Two quick followers do without the leader's disk. */
     slow_down(&trio.members[2], 0);
@@ -61,8 +61,8 @@ TEST(stages, a_forwarded_request_is_timed_where_its_client_is_and_evaluated_at_t
 {
     struct trio trio;
     trio_open(&trio);
-    const struct stages *origin = &trio.members[1].core->stages;
-    const struct stages *leader = &trio.members[0].core->stages;
+    const struct stages *origin = trio.members[1].core->stages;
+    const struct stages *leader = trio.members[0].core->stages;
     for (int at = 0; at < NODES; at++) slow_down(&trio.members[at], 30);
     EXPECT_TEXT(trio_ask(&trio, 1, "SET k v\r\n", 200), "+OK\r\n");
     EXPECT_TEXT(trio_ask(&trio, 1, "GET k\r\n", 200), "$1\r\nv\r\n");
@@ -83,15 +83,15 @@ TEST(stages, a_command_in_slices_shows_in_evaluate_through_any_node)
     struct core *leader = trio.members[0].core;
     for (int at = 0; at < 2; at++) {
         const struct core *core = trio.members[at].core;
-        stages_reset(&leader->stages);
+        stages_reset(leader->stages);
         EXPECT_TEXT(trio_ask(&trio, at, "EVAL \"for i = 1, 1e7 do end return 1\" 0\r\n", 1500),
                     ":1\r\n");
-        const struct latency *requests = core->stages.requests;
+        const struct latency *requests = core->stages->requests;
         const uint64_t whole_us = requests[STAGES_READ].sum_us + requests[STAGES_WRITE].sum_us;
         EXPECT_LT(20000, whole_us);
         EXPECT_TRUE(stages_of(leader, STAGE_EVALUATE)->sum_us > whole_us / 10 * 7);
         EXPECT_LT(last_ms(core, STAGE_QUEUE), 2);
-        EXPECT_EQ(leader->stages.sampled_request_count, 0);
+        EXPECT_EQ(leader->stages->sampled_request_count, 0);
     }
     trio_close(&trio);
 }
@@ -113,7 +113,7 @@ TEST(stages, a_pause_shows_in_queue_and_a_full_socket_in_reply)
     core_client_writable(core, fixture.clients[2].session);
     fixture_run(&fixture, 1);
     EXPECT_EQ(last_ms(core, STAGE_REPLY) / 10, 20);
-    EXPECT_EQ(core->stages.sampled_request_count, 0);
+    EXPECT_EQ(core->stages->sampled_request_count, 0);
     fixture_close(&fixture);
 }
 
@@ -121,7 +121,7 @@ TEST(stages, what_blocks_or_is_never_finished_is_left_out)
 {
     struct fixture fixture;
     fixture_open(&fixture);
-    const struct stages *stages = &fixture.core->stages;
+    const struct stages *stages = fixture.core->stages;
     fixture_put(&fixture, 1, "BLPOP list 0.5\r\n");
     fixture_put(&fixture, 2, "*2\r\n$3\r\nGET\r\n");
     fixture_put(&fixture, 3, "SET k v\r\n");
@@ -151,7 +151,7 @@ TEST(stages, few_of_many_requests_are_timed_and_stand_for_all)
         for (int at = 0; at < 8; at++) fixture_put(&fixture, at, "GET k\r\n");
         fixture_run(&fixture, 1);
     }
-    const uint64_t count = fixture.core->stages.requests[STAGES_READ].count;
+    const uint64_t count = fixture.core->stages->requests[STAGES_READ].count;
     EXPECT_TRUE(count > 34000 && count < 46000);
     EXPECT_TRUE(clock_count < 3 * 8000 / 8); /* The meter of commands asks, too. */
     fixture_close(&fixture);

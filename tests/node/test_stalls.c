@@ -60,7 +60,7 @@ TEST(stalls, a_leader_that_hangs_is_missed_from_its_last_word_on)
     open_watched(&trio, 2);
     trio.members[2].config.stall_threshold_ms = 100;
     trio.members[0].is_frozen = true;
-    for (int i = 0; i < 200 && !shard_ready(&trio.members[1].core->shard); i++) trio_run(&trio, 50);
+    for (int i = 0; i < 200 && !shard_ready(trio.members[1].core->shard); i++) trio_run(&trio, 50);
     trio_run(&trio, 1500);
     expect_one_line("no_leader: stall: no contact with a leader for ", " for a leader (park)");
     EXPECT_EQ(trio.members[2].core->stalls->counts[STALL_NO_LEADER], 1);

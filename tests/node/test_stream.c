@@ -1,5 +1,5 @@
 /* Streams: what Redis cannot be asked for comparison, and readers that wait, also while nodes fail. */
-#include "storage/element.h"
+#include "storage/format/element.h"
 #include "tests/node/stage.h"
 
 #define ENTRY(id, value) "*2 " id " *2 f " value
@@ -110,12 +110,12 @@ TEST(stream, who_polls_in_vain_writes_next_to_nothing)
     stage_open(&stage, 0);
     EXPECT_TEXT(ask(&stage, 0, "XGROUP CREATE s g 0 MKSTREAM\nXGROUP CREATECONSUMER s g c"),
                 "+OK :1");
-    const uint64_t before = core_of(&stage, 0)->shard.effect_count;
+    const uint64_t before = core_of(&stage, 0)->shard->effect_count;
     for (int i = 0; i < 100; i++) {
         put(&stage, 0, "XREADGROUP GROUP g c STREAMS s >\n");
         trio_run(&stage.trio, 2);
     }
-    assert_in_range(core_of(&stage, 0)->shard.effect_count - before, 3, 6);
+    assert_in_range(core_of(&stage, 0)->shard->effect_count - before, 3, 6);
     stage_close(&stage);
 }
 
@@ -204,7 +204,7 @@ TEST(stream, a_dollar_means_the_same_entry_to_the_next_leader)
         EXPECT_TEXT(ask(&stage, 0, "XADD s 1 f a"), "1-0");
         EXPECT_TEXT(ask(&stage, 1, "XREAD BLOCK 0 STREAMS s $"), "");
         hand_over(&stage.trio);
-        for (int ms = 0; ms < 2000 && !shard_ready(&core_of(&stage, 1)->shard); ms++)
+        for (int ms = 0; ms < 2000 && !shard_ready(core_of(&stage, 1)->shard); ms++)
             trio_run(&stage.trio, 1);
         stage.trio.members[node].is_frozen = true;
         EXPECT_TEXT(trio_ask(&stage.trio, 1, "XADD s 2 f b\n", 80), "$3\r\n2-0\r\n");

@@ -51,7 +51,7 @@ TEST(subcommand, every_row_is_answered)
     struct fixture fixture;
     fixture_open(&fixture);
     fixture.clients[1].session = core_client_open(fixture.core, &fixture.clients[1],
-                                                  CORE_FACE_CLUSTER, "127.0.0.1:1");
+                                                  CLIENT_MODE_CLUSTER, "127.0.0.1:1");
     for (uint32_t i = 0; i < command_count(); i++) {
         const struct command *command = command_at(i);
         const struct subcommand *row = NULL;

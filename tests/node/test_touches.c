@@ -1,5 +1,5 @@
 /* Access tracking for eviction: the sketch, and the access reports between nodes. */
-#include "node/shard/sketch.h"
+#include "node/util/sketch.h"
 #include "storage/base/hash.h"
 #include "tests/node/stage.h"
 
@@ -82,7 +82,7 @@ TEST(touches, settings_and_database_rules_need_every_member_upgraded)
     for (int old = 0; old < NODES; old += 2) {
         struct stage stage;
         stage_open(&stage, 1);
-        core_of(&stage, old)->peers.self_level = WIRE_LEVEL_TYPES;
+        core_of(&stage, old)->peers->self_level = WIRE_LEVEL_TYPES;
         trio_run(&stage.trio, 500);
         EXPECT_TEXT(ask(&stage, 0, "CONFIG SET maxmemory 0 maxmemory-policy noeviction"), "+OK");
         EXPECT_TRUE(strstr(ask(&stage, 0, "CONFIG SET maxmemory 1mb"), "all members") != NULL);

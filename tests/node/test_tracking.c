@@ -46,7 +46,7 @@ TEST(tracking, a_key_is_told_once_for_each_time_that_it_was_read)
     does(&fixture, 1, "CLIENT TRACKING OFF");
     does(&fixture, 0, "DEL b");
     GOT(1, "");
-    EXPECT_EQ(fixture.core->tracking.size, 0);
+    EXPECT_EQ(fixture.core->tracking->size, 0);
     fixture_close(&fixture);
 }
 
@@ -123,7 +123,7 @@ TEST(tracking, a_flush_and_a_swap_drop_everything)
     does(&fixture, 1, "GET a");
     does(&fixture, 0, "SWAPDB 0 1");
     GOT(1, DROP_ALL);
-    EXPECT_EQ(fixture.core->tracking.keys.count, 0);
+    EXPECT_EQ(fixture.core->tracking->keys.count, 0);
     does(&fixture, 0, "FLUSHALL");
     GOT(1, DROP_ALL);
     fixture_close(&fixture);
@@ -139,7 +139,7 @@ TEST(tracking, prefixes_tell_what_the_user_may_read)
     does(&fixture, 0, "MSET a 1 ax 1 b 1 bx 1 c 1");
     GOT(1, INVALIDATE "*2\r\n$1\r\na\r\n$2\r\nax\r\n" DROP("b"));
     does(&fixture, 1, "GET a");
-    EXPECT_EQ(fixture.core->tracking.keys.count, 0);
+    EXPECT_EQ(fixture.core->tracking->keys.count, 0);
     does(&fixture, 0, "ACL SETUSER u resetkeys ~b");
     GOT(1, DROP_ALL);
     SAYS(1, "CLIENT TRACKING ON BCAST PREFIX ab",
@@ -170,13 +170,13 @@ TEST(tracking, the_oldest_keys_make_room_and_no_turn_frees_all)
 {
     struct fixture fixture;
     open_tracking(&fixture, "CLIENT TRACKING ON");
-    const struct tracking *tracking = &fixture.core->tracking;
+    const struct tracking *tracking = fixture.core->tracking;
     does(&fixture, 1, "MGET a b c\r\nGET a");
     does(&fixture, 0, "CONFIG SET tracking-table-max-keys 1");
     GOT(1, DROP("b") DROP("c"));
     does(&fixture, 0, "CONFIG SET tracking-table-max-keys 0");
     does(&fixture, 1, "EVAL \"for i=1,20000 do redis.call('get',i) end\" 0");
-    for (int i = 0; i < 1000 && fixture.core->shard.jobs.count > 0; i++) fixture_run(&fixture, 1);
+    for (int i = 0; i < 1000 && fixture.core->shard->jobs.count > 0; i++) fixture_run(&fixture, 1);
     fixture_run(&fixture, 20);
     (void)fixture_got(&fixture, 1);
     EXPECT_EQ(tracking->keys.count, 20001);
@@ -195,11 +195,11 @@ TEST(tracking, an_entry_that_only_the_disk_has_drops_everything)
     struct fixture fixture;
     fixture_open_sized(&fixture, MIB);
     does(&fixture, 0, "SET a 1");
-    const uint64_t index = store_applied_index(fixture.core->shard.store);
+    const uint64_t index = store_applied_index(fixture.core->shard->store);
     fixture_restart(&fixture);
     does(&fixture, 1, "HELLO 3\r\nCLIENT TRACKING ON\r\nGET b");
-    EXPECT_TRUE(!store_records_near(fixture.core->shard.store, index));
-    fixture.core->tracking.next = index; /* As if it had fallen so far behind. */
+    EXPECT_TRUE(!store_records_near(fixture.core->shard->store, index));
+    fixture.core->tracking->next = index; /* As if it had fallen so far behind. */
     fixture_run(&fixture, 1);
     GOT(1, DROP_ALL);
     fixture_close(&fixture);
@@ -297,7 +297,7 @@ TEST(tracking, an_own_write_is_invalidated_with_its_reply_and_before_the_next)
             trio_run(&trio, 5);
             EXPECT_TEXT(heard(&trio, at), "+PONG\r\n");
         }
-        EXPECT_EQ(core_at(&trio, at)->tracking.doubts_total, 0);
+        EXPECT_EQ(core_at(&trio, at)->tracking->doubts_total, 0);
         trio_close(&trio);
     }
 }
@@ -313,7 +313,7 @@ TEST(tracking, the_reply_to_another_connection_waits_for_the_invalidation)
         open_follower(&trio, redirects ? "CLIENT TRACKING OFF\r\n" : "CLIENT TRACKING ON\r\n");
         struct core *core = core_at(&trio, 1);
         (void)trio_ask(&trio, 1, "GET a\r\n", 50);
-        writer.session = core_client_open(core, &writer, CORE_FACE_CLIENT, "127.0.0.1:2");
+        writer.session = core_client_open(core, &writer, CLIENT_MODE_STANDALONE, "127.0.0.1:2");
         (void)snprintf(line, sizeof line, "CLIENT TRACKING ON REDIRECT %llu\r\nGET a\r\n",
                        (unsigned long long)trio.members[1].client.session->id);
         if (redirects) core_client_bytes(core, writer.session, (const uint8_t *)line, strlen(line));
@@ -337,10 +337,10 @@ TEST(tracking, a_held_reply_is_sent_with_a_full_invalidation_when_the_leader_is_
     struct trio trio;
     open_follower(&trio, "CLIENT TRACKING ON\r\n");
     /* Such a leader sends no index with its replies, so the follower needs a read index. */
-    core_at(&trio, 0)->peers.self_level = WIRE_LEVEL_TYPES;
+    core_at(&trio, 0)->peers->self_level = WIRE_LEVEL_TYPES;
     (void)trio_ask(&trio, 1, "GET a\r\n", 50);
     say(&trio, 1, "SET a 1\r\n");
-    for (int i = 0; i < 100 && core_at(&trio, 1)->tracking.holds.table.count == 0; i++)
+    for (int i = 0; i < 100 && core_at(&trio, 1)->sessions->reply_holds.table.count == 0; i++)
         trio_run(&trio, 1);
     trio_stop_first(&trio);
     trio_run(&trio, TRACKING_HOLD_TIMEOUT_MS + 10);
@@ -511,7 +511,7 @@ TEST(tracking, no_copy_stays_stale_whatever_happens_to_connections_and_leaders)
         memset(cache->values, 0xff, sizeof cache->values);
         cache->client.take_max = UINT64_MAX;
         cache->client.session = core_client_open(core_at(&trio, at % NODES), &cache->client,
-                                                 CORE_FACE_CLIENT, "127.0.0.1:2");
+                                                 CLIENT_MODE_STANDALONE, "127.0.0.1:2");
         cache_says(&trio, at % NODES, cache, "HELLO 3\r\nCLIENT TRACKING ON");
         cache_says(&trio, at % NODES, cache, at < NODES ? "\r\n" : " BCAST\r\n");
         trio_run(&trio, 2);

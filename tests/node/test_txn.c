@@ -23,10 +23,10 @@ TEST(txn, one_transaction_is_one_entry)
 {
     struct fixture f;
     fixture_open(&f);
-    const uint64_t batches = f.core->shard.batch_count;
+    const uint64_t batches = f.core->shard->batch_count;
     (void)fixture_ask_lines(
         &f, "MULTI\r\nSET a 1\r\nSET b 2\r\nDEL a\r\nFLUSHALL\r\nSET c 3\r\nEXEC\r\n");
-    EXPECT_EQ(f.core->shard.batch_count, batches + 1);
+    EXPECT_EQ(f.core->shard->batch_count, batches + 1);
     EXPECT_TEXT(fixture_say(&f, "DBSIZE"), ":1\r\n");
     fixture_close(&f);
 }
@@ -85,10 +85,10 @@ TEST(txn, discard_and_reset_and_a_closed_connection_forget_it)
                 "+OK\r\n+QUEUED\r\n+OK\r\n-ERR EXEC without MULTI\r\n$-1\r\n");
     EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nSET k 1\r\nRESET\r\nEXEC\r\nGET k\r\n"),
                 "+OK\r\n+QUEUED\r\n+RESET\r\n-ERR EXEC without MULTI\r\n$-1\r\n");
-    EXPECT_EQ(f.core->txn_size, 0);
+    EXPECT_EQ(f.core->sessions->txn_size, 0);
     EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nSET k 1\r\nQUIT\r\nEXEC\r\n"),
                 "+OK\r\n+QUEUED\r\n+OK\r\n");
-    EXPECT_EQ(f.core->txn_size, 0);
+    EXPECT_EQ(f.core->sessions->txn_size, 0);
     EXPECT_TEXT(fixture_say(&f, "GET k"), "$-1\r\n");
     fixture_close(&f);
 }
@@ -148,7 +148,7 @@ TEST(txn, a_watched_key_that_changed_stops_it)
                                         : "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n");
         EXPECT_TEXT(fixture_say(&f, "DEL done"), cases[i].is_changed ? ":0\r\n" : ":1\r\n");
     }
-    EXPECT_EQ(f.core->txn_size, 0);
+    EXPECT_EQ(f.core->sessions->txn_size, 0);
     fixture_close(&f);
 }
 
@@ -186,12 +186,12 @@ TEST(txn, a_key_that_expires_has_changed_unless_it_was_gone_before)
     struct fixture f;
     fixture_open(&f);
     EXPECT_TEXT(fixture_say(&f, "SET k 1 PX 30"), "+OK\r\n");
-    f.core->shard.expiry.sweep_ms = UINT64_MAX;
+    f.core->shard->expiry.sweep_ms = UINT64_MAX;
     EXPECT_TEXT(fixture_say(&f, "WATCH k"), "+OK\r\n");
     fixture_run(&f, 50);
     EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nPING\r\nEXEC\r\n"), "+OK\r\n+QUEUED\r\n*-1\r\n");
     EXPECT_TEXT(fixture_say(&f, "SET k 1 PX 30"), "+OK\r\n");
-    f.core->shard.expiry.sweep_ms = UINT64_MAX;
+    f.core->shard->expiry.sweep_ms = UINT64_MAX;
     fixture_run(&f, 50);
     EXPECT_TEXT(fixture_say(&f, "WATCH k"), "+OK\r\n");
     EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nPING\r\nEXEC\r\n"),
@@ -249,7 +249,7 @@ TEST(txn, what_it_may_hold_is_bounded)
     for (uint32_t i = 0; i <= TXN_WATCHES_MAX; i++) buf_printf(&text, "$5\r\n%05u\r\n", i);
     EXPECT_TEXT(fixture_ask(&f, 0, text.data, text.size),
                 "-TOOBIG a connection watches at most 50000 keys\r\n");
-    EXPECT_EQ(f.core->txn_size, 0);
+    EXPECT_EQ(f.core->sessions->txn_size, 0);
     buf_close(&text);
     fixture_close(&f);
 }
@@ -322,9 +322,9 @@ TEST(txn, what_is_noted_of_queued_commands_counts)
     (void)fixture_ask(&f, 0, text.data, text.size);
     fixture_run(&f, 100);
     EXPECT_EQ(txn_count(f.clients[0].session), 10000);
-    EXPECT_TRUE(f.core->txn_size >= 10000 * (strlen("$4\r\nPING\r\n") + 24));
+    EXPECT_TRUE(f.core->sessions->txn_size >= 10000 * (strlen("$4\r\nPING\r\n") + 24));
     EXPECT_TEXT(fixture_say(&f, "DISCARD"), "+OK\r\n");
-    EXPECT_EQ(f.core->txn_size, 0);
+    EXPECT_EQ(f.core->sessions->txn_size, 0);
     buf_close(&text);
     fixture_close(&f);
 }
@@ -346,7 +346,7 @@ TEST(txn, open_transactions_of_all_connections_are_bounded_together)
     EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nINCR n\r\nEXEC\r\n"),
                 "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n");
     EXPECT_TEXT(fixture_say_as(&f, 1, "EXEC"), "*1\r\n+OK\r\n");
-    EXPECT_EQ(f.core->txn_size, 0);
+    EXPECT_EQ(f.core->sessions->txn_size, 0);
     buf_close(&text);
     fixture_close(&f);
 }
@@ -431,7 +431,7 @@ TEST(txn, long_walks_run_as_jobs)
         (void)snprintf(line, sizeof line, "MULTI\r\n%s\r\nEXEC\r\n", walks[i]);
         const char *wanted = "+OK\r\n+QUEUED\r\n*1\r\n*11000\r\n";
         EXPECT_TRUE(strncmp(fixture_ask_lines(&f, line), wanted, strlen(wanted)) == 0);
-        EXPECT_EQ(f.core->shard.jobs.ended_count, i + 1);
+        EXPECT_EQ(f.core->shard->jobs.ended_count, i + 1);
     }
     EXPECT_TRUE(strncmp(fixture_ask_lines(&f, "KEYS *\r\n"), "*11000\r\n", 8) == 0);
     fixture_close(&f);
@@ -486,7 +486,7 @@ TEST(txn, on_a_node_that_does_not_lead_it_is_the_same)
     EXPECT_TEXT(
         trio_ask(&trio, 1, "WATCH k none\r\nGET k\r\nMULTI\r\nINCR k\r\nEXEC\r\nGET k\r\n", 50),
         "+OK\r\n$1\r\n6\r\n+OK\r\n+QUEUED\r\n*1\r\n:7\r\n$1\r\n7\r\n");
-    EXPECT_EQ(trio.members[1].core->txn_size, 0);
+    EXPECT_EQ(trio.members[1].core->sessions->txn_size, 0);
     EXPECT_TEXT(trio_ask(&trio, 1, "WATCH k none\r\n", 50), "+OK\r\n");
     EXPECT_EQ(txn_watches(trio.members[1].client.session), 2);
     say(&trio, 2, "SET none 1\r\n");
@@ -499,7 +499,7 @@ TEST(txn, on_a_node_that_does_not_lead_it_is_the_same)
 static int leader_of(struct trio *trio)
 {
     for (int i = 0; i < NODES; i++) {
-        if (!trio->members[i].is_frozen && shard_ready(&trio->members[i].core->shard)) return i;
+        if (!trio->members[i].is_frozen && shard_ready(trio->members[i].core->shard)) return i;
     }
     return -1;
 }
@@ -554,11 +554,11 @@ TEST(txn, on_the_cluster_face_a_node_that_does_not_lead_says_moved_when_queueing
     struct trio trio;
     trio_open(&trio);
     struct member *member = &trio.members[1];
-    struct peer *leader = peers_find(&member->core->peers, trio.members[0].core->identity.node_id);
+    struct peer *leader = peers_find(member->core->peers, trio.members[0].core->identity->node_id);
     (void)snprintf(leader->identity.cluster_client_address,
                    sizeof leader->identity.cluster_client_address, "127.0.0.1:7301");
     EXPECT_TEXT(trio_ask(&trio, 1, "PING\r\n", 5), "+PONG\r\n");
-    member->client.session->face = CORE_FACE_CLUSTER;
+    member->client.session->mode = CLIENT_MODE_CLUSTER;
     EXPECT_TEXT(
         trio_ask(&trio, 1, "WATCH k\r\nMULTI\r\nPING\r\nSET k 1\r\nEXEC\r\nMULTI\r\nEXEC\r\n", 50),
         "-MOVED 7629 127.0.0.1:7301\r\n+OK\r\n+QUEUED\r\n-MOVED 7629 127.0.0.1:7301\r\n"

@@ -371,14 +371,14 @@ static void expect_executed_once(struct trio *trio, int at)
     const char *all = heard(trio, at);
     EXPECT_BEGINS(all, "*33770\r\n:1\r\n:0\r\n");
     expect_end(all, ":0\r\n:2\r\n$1\r\n2\r\n");
-    EXPECT_EQ(trio->members[at].core->shard.jobs.queued_size, 0);
+    EXPECT_EQ(trio->members[at].core->shard->jobs.queued_size, 0);
 }
 
 TEST(txn_large, a_follower_uploads_again_if_the_leader_lacks_the_commands)
 {
     struct trio trio;
     trio_open(&trio);
-    struct jobs *jobs = &trio.members[0].core->shard.jobs;
+    struct jobs *jobs = &trio.members[0].core->shard->jobs;
     queue_on(&trio, 1);
     say(&trio, 1, "EXEC\r\nGET n\r\n");
     for (int i = 0; i < 2000 && jobs->uploads == NULL; i++) trio_run(&trio, 1);
@@ -397,7 +397,7 @@ TEST(txn_large, an_upload_survives_a_leader_change)
         trio.members[at].config.park_ms = 60000; /* longer than the election */
         queue_on(&trio, at);
         say(&trio, at, "EXEC\r\nGET n\r\n");
-        for (int i = 0; i < 2000 && trio.members[0].core->shard.jobs.uploads == NULL; i++)
+        for (int i = 0; i < 2000 && trio.members[0].core->shard->jobs.uploads == NULL; i++)
             trio_run(&trio, 1);
         trio_stop_first(&trio);
         EXPECT_TRUE(trio_second_leads(&trio));
@@ -417,7 +417,7 @@ TEST(txn_large, a_worker_keeps_its_connection_if_a_piece_is_lost)
         const struct session *session = trio.members[at].client.session;
         EXPECT_TRUE(session->client.is_worker);
         say(&trio, at, "EXEC\r\nGET n\r\n");
-        for (int i = 0; i < 2000 && trio.members[0].core->shard.jobs.uploads == NULL; i++)
+        for (int i = 0; i < 2000 && trio.members[0].core->shard->jobs.uploads == NULL; i++)
             trio_run(&trio, 1);
         trio_stop_first(&trio);
         EXPECT_TRUE(trio_second_leads(&trio));
@@ -443,9 +443,9 @@ TEST(txn_large, the_upload_of_an_earlier_transaction_is_not_executed)
     buf_close(&text);
     trio_run(&trio, 20);
     queue_on(&trio, 1);
-    const struct upload *upload = trio.members[0].core->shard.jobs.uploads;
+    const struct upload *upload = trio.members[0].core->shard->jobs.uploads;
     EXPECT_TRUE(upload != NULL && upload->bytes.size == upload->size);
-    struct peer *leader = peers_find(&origin->core->peers,
+    struct peer *leader = peers_find(origin->core->peers,
                                      leader_peer(origin->core)->identity.node_id);
     say(&trio, 1, "EXEC\r\nGET n\r\n");
     leader->is_connected = false;
@@ -461,7 +461,7 @@ TEST(txn_large, the_leader_bounds_and_drops_uploads)
 {
     struct trio trio;
     trio_open(&trio);
-    const struct jobs *jobs = &trio.members[0].core->shard.jobs;
+    const struct jobs *jobs = &trio.members[0].core->shard->jobs;
     trio.members[0].config.transaction_memory_size = 3 * MIB;
     queue_on(&trio, 1);
     EXPECT_TEXT(trio_ask(&trio, 1, "EXEC\r\nGET n\r\n", 1000), "-" TXN_OOM_TEXT "\r\n$-1\r\n");
@@ -483,7 +483,7 @@ TEST(txn_large, an_older_leader_gets_no_more_than_one_request)
     trio_open(&trio);
     queue_on(&trio, 1);
     struct core *core = trio.members[1].core;
-    struct peer *leader = peers_find(&core->peers, leader_peer(core)->identity.node_id);
+    struct peer *leader = peers_find(core->peers, leader_peer(core)->identity.node_id);
     leader->level = WIRE_LEVEL_LARGE - 1;
     say(&trio, 1, "EXEC\r\n");
     for (int i = 0; i < 200 && trio.members[1].client.session->txn != NULL; i++) {

@@ -91,8 +91,8 @@ TEST(users, failures_are_paced_and_hold_up_no_other_name)
     EXPECT_TEXT(fixture_say_as(&f, 2, "AUTH root"), "+OK\r\n");
     for (int i = 0; i < 100; i++) fixture_put(&f, 1, "AUTH app guess\r\n");
     fixture_run(&f, 2000);
-    EXPECT_LE(10, f.core->denials.totals[DENIAL_AUTH]);
-    EXPECT_LE(f.core->denials.totals[DENIAL_AUTH], 15);
+    EXPECT_LE(10, f.core->denials->totals[DENIAL_AUTH]);
+    EXPECT_LE(f.core->denials->totals[DENIAL_AUTH], 15);
     EXPECT_TEXT(fixture_say_as(&f, 3, "AUTH root"), "+OK\r\n");
     fixture_close(&f);
 }
@@ -118,7 +118,7 @@ TEST(users, many_log_ins_share_one_hash_and_keep_their_order)
     sim_hash(NULL, held_job);
     fixture_run(&f, 20);
     for (int i = 1; i < 8; i++) EXPECT_TEXT(fixture_got(&f, i), "+OK\r\n$-1\r\n");
-    EXPECT_EQ(f.core->passwords.hash_count, 1);
+    EXPECT_EQ(f.core->passwords->hash_count, 1);
     fixture_close(&f);
 }
 
@@ -129,7 +129,7 @@ TEST(users, queue_of_hashes_is_bounded)
     open_closed(&f);
     f.net.hash = hold_hash;
     for (uint32_t i = 0; i < PASSWORD_QUEUE_MAX; i++) {
-        EXPECT_EQ(passwords_hash(&f.core->passwords, slice_of(&i, sizeof i), f.now_ms, &password),
+        EXPECT_EQ(passwords_hash(f.core->passwords, slice_of(&i, sizeof i), f.now_ms, &password),
                   PASSWORDS_WAITS);
     }
     EXPECT_BEGINS(fixture_say_as(&f, 1, "AUTH nobody guess"), "-TRYAGAIN");
@@ -162,11 +162,12 @@ TEST(users, other_machines_need_a_password_unless_insecure)
     struct fixture f;
     fixture_open_sized(&f, MIB);
     f.config.public_listeners = 1u << CONFIG_CLIENT;
-    f.clients[1].session = core_client_open(f.core, &f.clients[1], CORE_FACE_CLIENT, "192.0.2.1:1");
+    f.clients[1].session = core_client_open(f.core, &f.clients[1], CLIENT_MODE_STANDALONE,
+                                            "192.0.2.1:1");
     EXPECT_TEXT(fixture_say_as(&f, 1, "PING"), NOAUTH);
     EXPECT_BEGINS(fixture_say_as(&f, 1, "AUTH default any"), "-WRONGPASS");
     EXPECT_TEXT(fixture_say(&f, "PING"), NOAUTH);
-    f.clients[2].session = core_client_open(f.core, &f.clients[2], CORE_FACE_CLUSTER,
+    f.clients[2].session = core_client_open(f.core, &f.clients[2], CLIENT_MODE_CLUSTER,
                                             "127.0.0.1:1");
     EXPECT_TEXT(fixture_say_as(&f, 2, "PING"), "+PONG\r\n");
     f.config.insecure = true;
@@ -183,11 +184,11 @@ TEST(users, leader_refuses_what_a_follower_with_old_rules_forwards)
     trio.members[0].to[1].rate = 1;
     EXPECT_TEXT(trio_ask(&trio, 0, "ACL SETUSER app resetkeys\r\n", 30), "+OK\r\n");
     EXPECT_TEXT(trio_ask(&trio, 1, "SET k 2\r\n", 10), "");
-    EXPECT_EQ(trio.members[1].core->users.version, 1);
+    EXPECT_EQ(trio.members[1].core->users->version, 1);
     trio.members[0].to[1].rate = MIB;
     trio_run(&trio, 100);
     EXPECT_TEXT(heard(&trio, 1), NOKEY);
-    EXPECT_EQ(trio.members[0].core->denials.totals[DENIAL_KEY], 1);
+    EXPECT_EQ(trio.members[0].core->denials->totals[DENIAL_KEY], 1);
     trio_close(&trio);
 }
 
@@ -237,13 +238,13 @@ TEST(users, followers_apply_a_change_before_the_next_heartbeat)
     struct trio trio;
     open_with_app(&trio);
     for (int i = 0; i < 4; i++) {
-        const uint64_t version = trio.members[0].core->users.version;
+        const uint64_t version = trio.members[0].core->users->version;
         say(&trio, 0, i % 2 == 0 ? "ACL SETUSER app off\r\n" : "ACL SETUSER app on\r\n");
-        for (int ms = 0; ms < 100 && trio.members[0].core->users.version == version; ms++)
+        for (int ms = 0; ms < 100 && trio.members[0].core->users->version == version; ms++)
             trio_run(&trio, 1);
         trio_run(&trio, 5);
-        EXPECT_EQ(trio.members[1].core->users.version, version + 1);
-        EXPECT_EQ(trio.members[2].core->users.version, version + 1);
+        EXPECT_EQ(trio.members[1].core->users->version, version + 1);
+        EXPECT_EQ(trio.members[2].core->users->version, version + 1);
     }
     trio_close(&trio);
 }
@@ -258,7 +259,7 @@ TEST(users, login_at_a_lagging_follower_waits_for_the_change)
         struct member *follower = &trio.members[1];
         trio.members[0].to[1].rate = 1;
         EXPECT_TEXT(trio_ask(&trio, 0, "ACL SETUSER app off\r\n", 100), "+OK\r\n");
-        EXPECT_EQ(follower->core->users.version, 1);
+        EXPECT_EQ(follower->core->users->version, 1);
         if (logins[i][0] == NULL)
             core_client_secure(follower->core, follower->client.session, "app");
         EXPECT_TEXT(trio_ask(&trio, 1, logins[i][0] != NULL ? logins[i][0] : "PING\r\n", 10), "");
@@ -312,7 +313,7 @@ static const char *keys_across(struct fixture *f, const char *change)
     struct buf request = {0};
     fixture_open_sized(f, MIB);
     buf_text(&request, "MSET a 1 z 1");
-    for (uint32_t i = 0; i < 20 * BUDGET_QUERY_UNITS; i++) {
+    for (uint32_t i = 0; i < 20 * WORK_QUERY_UNITS; i++) {
         buf_printf(&request, "%s k%u 1", i % 1000 == 0 ? "\r\nMSET" : "", i);
     }
     buf_text(&request, "\r\n");
@@ -346,7 +347,7 @@ TEST(users, keys_in_progress_goes_by_the_changed_user)
         struct fixture f;
         EXPECT_TEXT(keys_across(&f, cases[i][0]), cases[i][1]);
         EXPECT_EQ(f.clients[1].is_closed, cases[i][1][0] == 0);
-        EXPECT_EQ(f.core->query_count, 0);
+        EXPECT_EQ(f.core->queries->count, 0);
         fixture_close(&f);
     }
 }
@@ -371,7 +372,7 @@ TEST(users, rules_of_newer_servers_grant_no_more_than_they_say)
         (void)snprintf(line, sizeof line, "ACL SETUSER u %s", taken[i]);
         EXPECT_TEXT(fixture_say(&f, line), "+OK\r\n");
     }
-    const struct user *user = users_find(&f.core->users, slice_text("u"));
+    const struct user *user = users_find(f.core->users, slice_text("u"));
     for (uint32_t place = 0; place < USER_COMMANDS_MAX; place++)
         EXPECT_TRUE(!user_has_command(&user->selectors[0], place) &&
                     !user_has_command(&user->selectors[1], place));
@@ -402,7 +403,7 @@ TEST(users, flush_without_a_quorum_is_not_recorded_as_done)
     trio.members[0].to[1].is_swallowed = trio.members[0].to[2].is_swallowed = false;
     trio_run(&trio, 5000);
     EXPECT_EQ(audit_lines.size, 0); /* The new leader has discarded the entry. */
-    EXPECT_TRUE(list_empty(&trio.members[0].core->commandstats.flushes.confirmed));
+    EXPECT_TRUE(list_empty(&trio.members[0].core->flushes->confirmed));
     buf_close(&audit_lines);
     trio_close(&trio);
 }
@@ -428,7 +429,7 @@ TEST(users, password_that_two_nodes_salted_is_removed_whole)
     trio_open(&trio);
     say(&trio, 1, "ACL SETUSER app on >old\r\n");
     EXPECT_TEXT(trio_ask(&trio, 2, "ACL SETUSER app on >old\r\n", 200), "+OK\r\n");
-    EXPECT_EQ(users_find(&trio.members[0].core->users, slice_text("app"))->password_count, 2);
+    EXPECT_EQ(users_find(trio.members[0].core->users, slice_text("app"))->password_count, 2);
     EXPECT_BEGINS(trio_ask(&trio, 2, "ACL SETUSER app >new <old\r\nAUTH app old\r\n", 300),
                   "+OK\r\n-WRONGPASS");
     trio_close(&trio);
@@ -455,9 +456,9 @@ TEST(users, who_only_reads_puts_nothing_into_the_log)
 {
     struct fixture f;
     open_closed(&f);
-    const uint64_t effects = f.core->shard.effect_count;
+    const uint64_t effects = f.core->shard->effect_count;
     EXPECT_TEXT(fixture_say_as(&f, 1, "AUTH app pw\r\nKV.ONCE c 1 GET a:1"), "+OK\r\n$-1\r\n");
-    EXPECT_EQ(f.core->shard.effect_count, effects);
+    EXPECT_EQ(f.core->shard->effect_count, effects);
     fixture_close(&f);
 }
 
@@ -491,10 +492,10 @@ TEST(users, are_refused_while_a_member_would_not_know_them)
 {
     struct trio trio;
     trio_open(&trio);
-    trio.members[2].core->peers.self_level = WIRE_LEVEL_USERS - 1;
+    trio.members[2].core->peers->self_level = WIRE_LEVEL_USERS - 1;
     trio_run(&trio, 200);
     EXPECT_BEGINS(trio_ask(&trio, 1, "ACL SETUSER default off\r\n", 100),
                   "-ERR users require all members");
-    EXPECT_EQ(trio.members[0].core->users.version, 0);
+    EXPECT_EQ(trio.members[0].core->users->version, 0);
     trio_close(&trio);
 }

@@ -187,9 +187,9 @@ TEST(values, all_commands_wait_for_values_that_are_not_cached)
         "+OK\r\n");
     roll(&f);
     fixture_restart(&f);
-    const uint64_t before = f.core->shard.fetches.count;
+    const uint64_t before = f.core->shard->fetches.count;
     expect_get(&f, "text", buf_slice(&text));
-    EXPECT_EQ(f.core->shard.fetches.count, before + 1);
+    EXPECT_EQ(f.core->shard->fetches.count, before + 1);
     expect_get(&f, "noise", buf_slice(&noise));
     EXPECT_TEXT(fixture_say(&f, "STRLEN text"), ":5000\r\n");
     EXPECT_TEXT(fixture_say(&f, "STRLEN noise"), ":300\r\n");
@@ -209,7 +209,7 @@ TEST(values, all_commands_wait_for_values_that_are_not_cached)
     (void)fixture_say(&f, "GETDEL text");
     expect_bulk(&f.clients[0].out, 0, buf_slice(&text));
     EXPECT_TEXT(fixture_say(&f, "GET text"), "$-1\r\n");
-    EXPECT_EQ(f.core->shard.fetches.size, 0);
+    EXPECT_EQ(f.core->shard->fetches.size, 0);
     buf_close(&text);
     buf_close(&noise);
     fixture_close(&f);
@@ -248,13 +248,13 @@ TEST(values, a_key_that_changes_while_it_is_read_is_answered_as_it_is_then)
     const struct fixture_client *slow = fixture_client(&f, 1);
     fixture_put(&f, 1, "GET k\r\n");
     core_turn(f.core, f.now_ms, f.wall_ms);
-    EXPECT_EQ(f.core->shard.fetches.size > 0, true);
+    EXPECT_EQ(f.core->shard->fetches.size > 0, true);
     EXPECT_TEXT(fixture_say(&f, "SET k new"), "+OK\r\n");
     fixture_run(&f, 50);
     const bool is_old = slow->out.size > 100;
     if (is_old) expect_bulk(&slow->out, 0, buf_slice(&value));
     if (!is_old) EXPECT_BYTES(slow->out.data, "$3\r\nnew\r\n", 9);
-    EXPECT_EQ(f.core->shard.fetches.size, 0);
+    EXPECT_EQ(f.core->shard->fetches.size, 0);
     buf_close(&value);
     fixture_close(&f);
 }
@@ -271,9 +271,9 @@ TEST(values, a_client_may_leave_while_its_value_is_read)
     fixture_run(&f, 10);
     core_client_closed(f.core, client->session);
     client->session = NULL;
-    EXPECT_EQ(f.core->shard.fetches.size > 0, true);
+    EXPECT_EQ(f.core->shard->fetches.size > 0, true);
     fixture_run(&f, 200);
-    EXPECT_EQ(f.core->shard.fetches.size, 0);
+    EXPECT_EQ(f.core->shard->fetches.size, 0);
     /* And so may the whole node. */
     fixture_put(&f, 2, "GET k\r\n");
     fixture_run(&f, 1);
@@ -336,9 +336,9 @@ TEST(values, many_cold_values_are_read_in_bounded_steps)
     core_client_bytes(f.core, client->session, in.data, in.size);
     uint64_t ahead = 0;
     for (uint32_t i = 0; i < 400 && client->out.size == 0; i++) {
-        const uint64_t before = f.core->shard.fetches.count;
+        const uint64_t before = f.core->shard->fetches.count;
         fixture_run(&f, 1);
-        const uint64_t begun = (f.core->shard.fetches.count - before) * 500000;
+        const uint64_t begun = (f.core->shard->fetches.count - before) * 500000;
         if (begun > ahead) ahead = begun;
     }
     EXPECT_LT(0, ahead);
@@ -351,7 +351,7 @@ TEST(values, many_cold_values_are_read_in_bounded_steps)
     /* More than one client may have unread is refused, not gathered. */
     f.config.output_limit_size = 5 * MIB;
     EXPECT_BYTES(fixture_ask(&f, 0, in.data, in.size), "-TOOBIG", 7);
-    EXPECT_EQ(f.core->shard.fetches.size, 0);
+    EXPECT_EQ(f.core->shard->fetches.size, 0);
     buf_close(&in);
     buf_close(&value);
     fixture_close(&f);
@@ -433,7 +433,7 @@ TEST(values, none_is_lost_or_changed_where_the_handling_changes)
             }
         }
     }
-    EXPECT_EQ(f.core->shard.fetches.size, 0);
+    EXPECT_EQ(f.core->shard->fetches.size, 0);
     buf_close(&in);
     buf_close(&value);
     fixture_close(&f);
@@ -454,9 +454,10 @@ TEST(values, a_value_that_was_given_to_the_log_is_still_a_key)
                      3);
     struct fixture_client *client = fixture_client(&f, 0);
     core_client_bytes(f.core, client->session, in.data, in.size);
-    for (uint32_t i = 0; i < 20 && f.core->shard.batches.flying_count == 0; i++) fixture_run(&f, 1);
-    EXPECT_EQ(f.core->shard.batches.flying_count, 1);
-    EXPECT_LT(HUGE_NOISE, f.core->shard.batches.flying_size);
+    for (uint32_t i = 0; i < 20 && f.core->shard->batches.in_flight_count == 0; i++)
+        fixture_run(&f, 1);
+    EXPECT_EQ(f.core->shard->batches.in_flight_count, 1);
+    EXPECT_LT(HUGE_NOISE, f.core->shard->batches.in_flight_size);
     static const char more[] =
         "SET k v NX\r\nEXISTS k\r\nEXPIRE k 100\r\nSTRLEN k\r\nTTL k\r\nDEL k\r\nGET k\r\n";
     struct fixture_client *other = fixture_client(&f, 1);

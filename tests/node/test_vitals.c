@@ -45,7 +45,7 @@ static uint32_t count_events(const struct core *core, const char *member, const 
 static enum err hear(struct trio *trio, uint8_t type, const struct buf *body)
 {
     const struct wire_frame frame = {
-        .type = type, .from = core_of(trio, 1)->identity.node_id, .body = buf_slice(body)};
+        .type = type, .from = core_of(trio, 1)->identity->node_id, .body = buf_slice(body)};
     return vitals_receive(core_of(trio, 0), &frame);
 }
 
@@ -160,8 +160,8 @@ TEST(vitals, percentiles_of_the_cluster_weigh_members_by_their_commands)
     trio_open(&trio);
     /* Both have timed as many, but one has served a thousand times more. */
     for (int i = 0; i < 100; i++) {
-        latency_add(&core_of(&trio, 1)->stages.requests[STAGES_READ], 200);
-        latency_add(&core_of(&trio, 2)->stages.requests[STAGES_WRITE], 80000);
+        latency_add(&core_of(&trio, 1)->stages->requests[STAGES_READ], 200);
+        latency_add(&core_of(&trio, 2)->stages->requests[STAGES_WRITE], 80000);
     }
     core_of(&trio, 1)->stats.commands_total += 100000;
     core_of(&trio, 2)->stats.commands_total += 100;
@@ -193,7 +193,7 @@ TEST(vitals, an_older_release_is_sent_nothing_and_is_listed_as_old)
 {
     struct trio trio;
     trio_open(&trio);
-    core_of(&trio, 2)->peers.self_level = 0;
+    core_of(&trio, 2)->peers->self_level = 0;
     trio_run(&trio, 1200);
     const uint64_t count = core_of(&trio, 2)->events->count;
     events_add(core_of(&trio, 0), EVENT_STALL, "stood still");
@@ -203,7 +203,7 @@ TEST(vitals, an_older_release_is_sent_nothing_and_is_listed_as_old)
                "\"name\":\"c\",\"role\":\"follower\",\"voter\":true,\"state\":\"old\"");
     EXPECT_EQ(seen(&trio, 0, 2)->report.numbers.keys, VITALS_UNKNOWN);
     /* That it hangs a follower hears from the leader. */
-    peers_find(&core_of(&trio, 1)->peers, core_of(&trio, 2)->identity.node_id)->level = 0;
+    peers_find(core_of(&trio, 1)->peers, core_of(&trio, 2)->identity->node_id)->level = 0;
     EXPECT_EQ(seen(&trio, 1, 2)->state, VITALS_OLD);
     trio.members[2].is_frozen = true;
     trio_run(&trio, 11000);
@@ -220,11 +220,11 @@ TEST(vitals, the_leader_tells_of_members_that_come_and_go_and_a_place_forgets_it
     const struct vitals_member *members[VITALS_MEMBERS_MAX];
     fixture_open(&f);
     fixture_run(&f, 100);
-    EXPECT_EQ(peers_add(&f.core->peers, 77, "late", "host:1"), OK);
+    EXPECT_EQ(peers_add(f.core->peers, 77, "late", "host:1"), OK);
     EXPECT_EQ(vitals_members(f.core, members), 2);
-    peers_find(&f.core->peers, 77)->votes = PEER_VOTES_BOTH;
+    peers_find(f.core->peers, 77)->votes = PEER_VOTES_BOTH;
     EXPECT_EQ(vitals_members(f.core, members), 2);
-    peers_remove(&f.core->peers, peers_find(&f.core->peers, 77));
+    peers_remove(f.core->peers, peers_find(f.core->peers, 77));
     EXPECT_EQ(vitals_members(f.core, members), 1);
     EXPECT_EQ(count_events(f.core, "late", "joins as a learner"), 1);
     EXPECT_EQ(count_events(f.core, "late", "becomes a voter"), 1);

@@ -136,7 +136,7 @@ TEST(warm, whatever_is_guessed_the_same_key_is_found)
     enum { COUNT = sizeof keys / sizeof keys[0] };
     struct fixture fixture;
     fixture_open(&fixture);
-    struct shard *shard = &fixture.core->shard;
+    struct shard *shard = fixture.core->shard;
     for (uint32_t i = 0; i < 2 * (COUNT - 1); i++) {
         char line[64];
         (void)snprintf(line, sizeof line, "SELECT %u\r\nSET %s v", i % 2, keys[i / 2]);
@@ -175,7 +175,7 @@ TEST(warm, a_guess_gives_way_to_what_the_pipeline_changes_and_ends_with_its_turn
     add_command(&input, 2, (const char *[]){"GET", "b"});
     EXPECT_TEXT(fixture_ask(&fixture, 0, input.data, input.size),
                 "$1\r\n1\r\n+OK\r\n$-1\r\n+OK\r\n:1\r\n$-1\r\n+OK\r\n$1\r\n3\r\n");
-    EXPECT_TRUE(fixture.core->shard.guess == NULL);
+    EXPECT_TRUE(fixture.core->shard->guess == NULL);
     buf_close(&input);
     fixture_close(&fixture);
 }

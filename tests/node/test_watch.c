@@ -8,7 +8,7 @@
 /* The watching client is on node 2. Leadership moves between the other two. */
 static void transfer(struct trio *trio, int to)
 {
-    shard_want_transfer(&core_at(trio, 1 - to)->shard, core_at(trio, to)->identity.node_id,
+    shard_want_transfer(core_at(trio, 1 - to)->shard, core_at(trio, to)->identity->node_id,
                         trio->now_ms);
     EXPECT_TRUE(runs_until_it_leads(trio, to, 5000));
     trio_run(trio, 200);
@@ -31,7 +31,7 @@ static void write_other_keys(struct trio *trio)
     }
     say(trio, 0, "PING\r\n");
     for (int i = 0; i < 500 && strstr(heard(trio, 0), "PONG") == NULL; i++) trio_run(trio, 10);
-    EXPECT_TRUE(batches_touched(&core_at(trio, 0)->shard.batches, 0, slice_text("k"), 10, false));
+    EXPECT_TRUE(batches_touched(&core_at(trio, 0)->shard->batches, 0, slice_text("k"), 10, false));
 }
 
 TEST(watch, an_absent_key_is_changed_only_by_writes_across_leader_changes)
@@ -105,7 +105,7 @@ TEST(watch, a_restarted_leader_misses_no_delete)
         does(&trio, 2, "WATCH k\r\n");
         does(&trio, 0, i == 0 ? "SET other 1\r\nDEL other\r\n" : "SET k 1\r\nDEL k\r\n");
         if (i == 2) { /* The restart does not apply the delete again. */
-            struct store *store = core_at(&trio, 1)->shard.store;
+            struct store *store = core_at(&trio, 1)->shard->store;
             const uint64_t index = store_applied_index(store);
             for (int j = 0; j < 100 && !store_seal_upto(store, index); j++) trio_run(&trio, 10);
             EXPECT_TRUE(store_base(store).index >= index);

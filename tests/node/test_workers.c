@@ -154,7 +154,7 @@ TEST(workers, a_write_beside_a_tracking_client_needs_no_read_index)
     open_with_worker(&stage, 1);
     const struct core *core = core_of(&stage, 1);
     (void)ask(&stage, 2, "HELLO 3\nCLIENT TRACKING ON BCAST");
-    const uint64_t rounds = core->readindex.round_count;
+    const uint64_t rounds = core->readindex->round_count;
     const uint64_t begun_ms = stage.trio.now_ms;
     for (int i = 0; i < 20; i++) {
         put(&stage, i % 2, "SET n 1\n");
@@ -162,7 +162,7 @@ TEST(workers, a_write_beside_a_tracking_client_needs_no_read_index)
         EXPECT_TEXT(got(&stage, 2), ">2 invalidate *1 n");
     }
     EXPECT_TRUE(stage.trio.now_ms - begun_ms < TRACKING_PROBE_MS);
-    EXPECT_TRUE(core->readindex.round_count <= rounds + 1); /* One probe may be due. */
+    EXPECT_TRUE(core->readindex->round_count <= rounds + 1); /* One probe may be due. */
     stage_close(&stage);
 }
 
@@ -231,9 +231,9 @@ TEST(workers, an_element_popped_for_a_client_that_left_meanwhile_is_returned)
         const int node = i % 2;
         open_with_worker(&stage, node);
         EXPECT_TEXT(ask(&stage, 1, "RPUSH q a b c"), ":3");
-        const uint64_t writes = core_of(&stage, 0)->shard.write_count;
+        const uint64_t writes = core_of(&stage, 0)->shard->write_count;
         put(&stage, 0, i < 2 ? "BLPOP q 0\n" : "BRPOP q 0\n");
-        for (int ms = 0; ms < 20 && core_of(&stage, 0)->shard.write_count == writes; ms++)
+        for (int ms = 0; ms < 20 && core_of(&stage, 0)->shard->write_count == writes; ms++)
             trio_run(&stage.trio, 1);
         if (node != 0) trio_stop_first(&stage.trio);
         freeze_others(&stage, true);
@@ -251,10 +251,10 @@ TEST(workers, local_commands_do_not_drain_a_forwarded_pipeline)
 {
     struct stage stage;
     stage_open(&stage, 1);
-    const uint64_t entries = core_of(&stage, 0)->shard.batch_count;
+    const uint64_t entries = core_of(&stage, 0)->shard->batch_count;
     EXPECT_TEXT(ask(&stage, 0, "INCR n\nPING\nINCR n\nECHO e\nINCR n\nSELECT 0\nINCR n"),
                 ":1 +PONG :2 e :3 +OK :4");
-    EXPECT_EQ(core_of(&stage, 0)->shard.batch_count, entries + 1);
+    EXPECT_EQ(core_of(&stage, 0)->shard->batch_count, entries + 1);
     EXPECT_TEXT(ask(&stage, 0, "INCR n\nSELECT 1\nINCR n"), ":5 +OK :1");
     stage_close(&stage);
 }

@@ -54,7 +54,7 @@ static inline struct pipe *pipe_of(struct member *from, uint64_t node_id)
 {
     for (int to = 0; to < NODES; to++) {
         struct core *core = from->trio->members[to].core;
-        if (core != NULL && core->identity.node_id == node_id) return &from->to[to];
+        if (core != NULL && core->identity->node_id == node_id) return &from->to[to];
     }
     return NULL;
 }
@@ -91,7 +91,7 @@ static inline void cut_near(struct trio *trio, int from, int to)
     if (!pipe->is_up) return;
     pipe->is_up = false;
     pipe->there.size = 0;
-    core_peer_down(trio->members[from].core, trio->members[to].core->identity.node_id);
+    core_peer_down(trio->members[from].core, trio->members[to].core->identity->node_id);
 }
 
 /* The acceptor's end breaks. */
@@ -137,7 +137,7 @@ static inline bool is_listed(const struct trio *trio, int from, int to)
         uint64_t id = 0;
         const char *address = NULL;
         core_peer_get(core, i, &id, &address);
-        if (id == trio->members[to].core->identity.node_id) return true;
+        if (id == trio->members[to].core->identity->node_id) return true;
     }
     return false;
 }
@@ -157,7 +157,7 @@ static inline void dial(struct trio *trio, int from, int to)
     struct far_end *end = newest(pipe);
     end->back.size = 0;
     end->link = core_link_open(trio->members[to].core, end);
-    core_peer_up(trio->members[from].core, trio->members[to].core->identity.node_id);
+    core_peer_up(trio->members[from].core, trio->members[to].core->identity->node_id);
 }
 
 static inline void carry(struct trio *trio, int from, int to)
@@ -175,7 +175,7 @@ static inline void carry(struct trio *trio, int from, int to)
     if (end->back.size > 0 && !trio->members[from].is_frozen) {
         buf_append(&bytes, end->back.data, end->back.size);
         end->back.size = 0;
-        core_peer_bytes(trio->members[from].core, trio->members[to].core->identity.node_id,
+        core_peer_bytes(trio->members[from].core, trio->members[to].core->identity->node_id,
                         bytes.data, bytes.size);
     }
     buf_close(&bytes);
@@ -185,8 +185,8 @@ static inline void carry(struct trio *trio, int from, int to)
  * has asked again in between, whatever both have drawn. */
 static inline void let_second_stand_first(struct member *third)
 {
-    if (third->core->shard.replica == NULL) return;
-    struct raft *raft = &third->core->shard.replica->raft;
+    if (third->core->shard->replica == NULL) return;
+    struct raft *raft = &third->core->shard->replica->raft;
     raft->election_timeout = (unsigned)third->config.election_timeout_ms;
     if (raft->state != RAFT_FOLLOWER) return;
     raft->election_timeout *= 2;
@@ -264,7 +264,7 @@ static inline void trio_open_sized(struct trio *trio, const char *segment_size)
     }
     for (int i = 0; i < 100 && !core_serving(trio->members[1].core, NULL); i++) trio_run(trio, 50);
     trio_run(trio, 200);
-    CHECK(shard_ready(&trio->members[0].core->shard));
+    CHECK(shard_ready(trio->members[0].core->shard));
     CHECK(core_serving(trio->members[1].core, NULL));
 }
 
@@ -291,8 +291,8 @@ static inline void say_bytes(struct trio *trio, int at, const void *bytes, uint6
 {
     struct member *member = &trio->members[at];
     if (member->client.session == NULL) {
-        member->client.session = core_client_open(member->core, &member->client, CORE_FACE_CLIENT,
-                                                  "127.0.0.1:1");
+        member->client.session = core_client_open(member->core, &member->client,
+                                                  CLIENT_MODE_STANDALONE, "127.0.0.1:1");
     }
     core_client_bytes(member->core, member->client.session, bytes, size);
 }
@@ -348,8 +348,8 @@ static inline void trio_lose_answers(struct trio *trio, uint64_t count)
 /* Node 1 has become the leader. */
 static inline bool trio_second_leads(struct trio *trio)
 {
-    for (int i = 0; i < 600 && !shard_ready(&trio->members[1].core->shard); i++) trio_run(trio, 20);
-    return shard_ready(&trio->members[1].core->shard);
+    for (int i = 0; i < 600 && !shard_ready(trio->members[1].core->shard); i++) trio_run(trio, 20);
+    return shard_ready(trio->members[1].core->shard);
 }
 
 #endif

@@ -16,7 +16,7 @@ static struct fixture fixture;
 
 static inline struct shard *shard(void)
 {
-    return &fixture.core->shard;
+    return fixture.core->shard;
 }
 
 /* Without the checks of all keys that fixture_run() makes. */

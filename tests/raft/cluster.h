@@ -12,7 +12,7 @@
 #include "raft/replica_inner.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "tests/sim/sim_disk.h"
 
 #define CLUSTER_NODES_MAX 5u

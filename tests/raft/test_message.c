@@ -1,7 +1,7 @@
 #include "raft/message.h"
 
 #include "storage/base/limits.h"
-#include "storage/record.h"
+#include "storage/format/record.h"
 #include "tests/test.h"
 
 static const struct message examples[] = {

@@ -283,7 +283,7 @@ static bool lose_chunks(struct cluster *cluster, uint32_t from, uint32_t to,
     (void)cluster;
     (void)from;
     (void)to;
-    if (frame->type != WIRE_SHIP_CHUNK || chunks_to_lose == 0) return true;
+    if (frame->type != WIRE_SNAPSHOT_CHUNK || chunks_to_lose == 0) return true;
     chunks_to_lose--;
     return false;
 }

@@ -1,6 +1,6 @@
 /* The receiver of a base against whatever may come; transfers as a whole are in test_replica.c. */
 #include "storage/segment.h"
-#include "storage/store_ship.h"
+#include "storage/store_snapshot.h"
 #include "storage/store_space.h"
 #include "tests/raft/cluster.h"
 
@@ -9,8 +9,8 @@ struct pair {
     struct cluster *cluster;
     struct node *source;
     struct node *target;
-    struct ship_in in;
-    struct ship_out out;
+    struct snapshot_in in;
+    struct snapshot_out out;
 };
 
 static void pair_make(struct pair *pair, uint64_t scrub_rate)
@@ -27,10 +27,10 @@ static void pair_make(struct pair *pair, uint64_t scrub_rate)
     cluster_up(pair->cluster, 2);
     pair->source = &pair->cluster->nodes[leader];
     pair->target = &pair->cluster->nodes[2];
-    store_ship_manifest(pair->source->store, &manifest);
+    store_snapshot_manifest(pair->source->store, &manifest);
     EXPECT_EQ(store_install_begin(pair->target->store, buf_slice(&manifest)), OK);
     buf_close(&manifest);
-    ship_begin(&pair->in, pair->source->peers.self.node_id, 100, 1000, 0);
+    snapshot_begin(&pair->in, pair->source->peers.self.node_id, 100, 1000, 0);
 }
 
 static void pair_open(struct pair *pair)
@@ -40,14 +40,14 @@ static void pair_open(struct pair *pair)
 
 static void pair_close(struct pair *pair)
 {
-    ship_send_close(&pair->out, pair->source->store);
+    snapshot_send_close(&pair->out, pair->source->store);
     store_install_abort(pair->target->store);
     cluster_end(pair->cluster);
 }
 
-static enum ship_state turn(struct pair *pair, uint64_t leader, uint64_t now)
+static enum snapshot_state turn(struct pair *pair, uint64_t leader, uint64_t now)
 {
-    return ship_turn(&pair->in, pair->target->store, &pair->target->peers, leader, now);
+    return snapshot_turn(&pair->in, pair->target->store, &pair->target->peers, leader, now);
 }
 
 /* Takes the next frame of @type from @from's queue to @to; false when there is none. */
@@ -72,7 +72,7 @@ static bool take(struct node *from, uint64_t to, uint8_t type, struct buf *body)
 static void send(struct pair *pair, uint64_t now)
 {
     for (uint32_t i = 0; i < 100; i++) {
-        ship_send(&pair->out, pair->source->store, &pair->source->peers, now);
+        snapshot_send(&pair->out, pair->source->store, &pair->source->peers, now);
         if (!sim_disk_step(&pair->source->disk)) return;
     }
 }
@@ -89,18 +89,18 @@ TEST(ship, a_base_arrives_in_pieces_and_whole)
     pair_open(&pair);
     uint32_t chunks = 0;
     uint64_t now = 0;
-    while (turn(&pair, 0, ++now) == SHIP_BUSY && now < 5000) {
-        while (take(pair.target, source_id(&pair), WIRE_SHIP_WANT, &body)) {
-            EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 3, buf_slice(&body)), OK);
+    while (turn(&pair, 0, ++now) == SNAPSHOT_BUSY && now < 5000) {
+        while (take(pair.target, source_id(&pair), WIRE_SNAPSHOT_WANT, &body)) {
+            EXPECT_EQ(snapshot_ask(&pair.out, &pair.source->peers, 3, buf_slice(&body)), OK);
         }
         send(&pair, now);
-        while (take(pair.source, 3, WIRE_SHIP_CHUNK, &body)) {
-            EXPECT_EQ(ship_chunk(&pair.in, pair.target->store, buf_slice(&body), now), OK);
+        while (take(pair.source, 3, WIRE_SNAPSHOT_CHUNK, &body)) {
+            EXPECT_EQ(snapshot_chunk(&pair.in, pair.target->store, buf_slice(&body), now), OK);
             chunks++;
         }
         (void)sim_disk_step(&pair.target->disk);
     }
-    EXPECT_EQ(turn(&pair, 0, now), SHIP_COMPLETE);
+    EXPECT_EQ(turn(&pair, 0, now), SNAPSHOT_COMPLETE);
     EXPECT_LT(3, chunks);
     EXPECT_EQ(store_install_finish(pair.target->store), OK);
     buf_close(&body);
@@ -112,23 +112,23 @@ TEST(ship, damaged_repeated_and_foreign_chunks_are_not_taken)
     struct pair pair;
     struct buf body = {0};
     pair_open(&pair);
-    EXPECT_EQ(turn(&pair, 0, 1), SHIP_BUSY);
-    EXPECT_TRUE(take(pair.target, source_id(&pair), WIRE_SHIP_WANT, &body));
-    EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 3, buf_slice(&body)), OK);
+    EXPECT_EQ(turn(&pair, 0, 1), SNAPSHOT_BUSY);
+    EXPECT_TRUE(take(pair.target, source_id(&pair), WIRE_SNAPSHOT_WANT, &body));
+    EXPECT_EQ(snapshot_ask(&pair.out, &pair.source->peers, 3, buf_slice(&body)), OK);
     send(&pair, 1);
-    EXPECT_TRUE(take(pair.source, 3, WIRE_SHIP_CHUNK, &body));
+    EXPECT_TRUE(take(pair.source, 3, WIRE_SNAPSHOT_CHUNK, &body));
     for (uint64_t size = 0; size <= 24; size++) {
-        EXPECT_EQ(ship_chunk(&pair.in, pair.target->store, slice_of(body.data, size), 2),
+        EXPECT_EQ(snapshot_chunk(&pair.in, pair.target->store, slice_of(body.data, size), 2),
                   ERR_CORRUPT);
     }
     body.data[30] ^= 4;
-    EXPECT_EQ(ship_chunk(&pair.in, pair.target->store, buf_slice(&body), 2), ERR_CORRUPT);
+    EXPECT_EQ(snapshot_chunk(&pair.in, pair.target->store, buf_slice(&body), 2), ERR_CORRUPT);
     body.data[30] ^= 4;
     body.data[0] ^= 1; /* another file */
-    EXPECT_EQ(ship_chunk(&pair.in, pair.target->store, buf_slice(&body), 2), ERR_AGAIN);
+    EXPECT_EQ(snapshot_chunk(&pair.in, pair.target->store, buf_slice(&body), 2), ERR_AGAIN);
     body.data[0] ^= 1;
-    EXPECT_EQ(ship_chunk(&pair.in, pair.target->store, buf_slice(&body), 2), OK);
-    EXPECT_EQ(ship_chunk(&pair.in, pair.target->store, buf_slice(&body), 3), ERR_AGAIN);
+    EXPECT_EQ(snapshot_chunk(&pair.in, pair.target->store, buf_slice(&body), 2), OK);
+    EXPECT_EQ(snapshot_chunk(&pair.in, pair.target->store, buf_slice(&body), 3), ERR_AGAIN);
     EXPECT_EQ(pair.in.progress_ms, 2);
     buf_close(&body);
     pair_close(&pair);
@@ -143,17 +143,17 @@ TEST(ship, a_silent_source_is_asked_again_then_the_leader_then_given_up)
     uint32_t asked_source = 0;
     uint32_t asked_other = 0;
     uint64_t now = 0;
-    while (now < 5000 && turn(&pair, other, now) == SHIP_BUSY) {
-        while (take(pair.target, source_id(&pair), WIRE_SHIP_WANT, &body)) asked_source++;
-        while (take(pair.target, other, WIRE_SHIP_WANT, &body)) asked_other++;
-        EXPECT_LT(now, ship_deadline(&pair.in));
+    while (now < 5000 && turn(&pair, other, now) == SNAPSHOT_BUSY) {
+        while (take(pair.target, source_id(&pair), WIRE_SNAPSHOT_WANT, &body)) asked_source++;
+        while (take(pair.target, other, WIRE_SNAPSHOT_WANT, &body)) asked_other++;
+        EXPECT_LT(now, snapshot_deadline(&pair.in));
         now++;
     }
     EXPECT_EQ(now, 1000);
     EXPECT_LE(4, asked_source);
     EXPECT_LE(1, asked_other);
     EXPECT_LE(asked_source + asked_other, 11);
-    EXPECT_EQ(turn(&pair, other, now), SHIP_LOST);
+    EXPECT_EQ(turn(&pair, other, now), SNAPSHOT_LOST);
     buf_close(&body);
     pair_close(&pair);
 }
@@ -164,20 +164,21 @@ TEST(ship, a_source_without_the_file_says_so)
     struct buf body = {0};
     uint8_t want[24];
     pair_open(&pair);
-    EXPECT_EQ(turn(&pair, 0, 1), SHIP_BUSY);
+    EXPECT_EQ(turn(&pair, 0, 1), SNAPSHOT_BUSY);
     memset(want, 0, sizeof want);
     put_u64(want, 0xabcdef);
     put_u32(want + 16, 100);
-    EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 3, slice_of(want, sizeof want)), OK);
+    EXPECT_EQ(snapshot_ask(&pair.out, &pair.source->peers, 3, slice_of(want, sizeof want)), OK);
     send(&pair, 1);
-    EXPECT_TRUE(take(pair.source, 3, WIRE_SHIP_NONE, &body));
+    EXPECT_TRUE(take(pair.source, 3, WIRE_SNAPSHOT_NONE, &body));
     EXPECT_EQ(get_u64(body.data), 0xabcdef);
-    EXPECT_EQ(ship_none(&pair.in, source_id(&pair), buf_slice(&body)), ERR_AGAIN); /* not ours */
+    EXPECT_EQ(snapshot_none(&pair.in, source_id(&pair), buf_slice(&body)),
+              ERR_AGAIN); /* not ours */
     put_u64(body.data, pair.in.file_id);
-    EXPECT_EQ(ship_none(&pair.in, source_id(&pair), slice_of(body.data, 15)), ERR_CORRUPT);
-    EXPECT_EQ(turn(&pair, 0, 2), SHIP_BUSY);
-    EXPECT_EQ(ship_none(&pair.in, source_id(&pair), buf_slice(&body)), OK);
-    EXPECT_EQ(turn(&pair, 0, 3), SHIP_LOST);
+    EXPECT_EQ(snapshot_none(&pair.in, source_id(&pair), slice_of(body.data, 15)), ERR_CORRUPT);
+    EXPECT_EQ(turn(&pair, 0, 2), SNAPSHOT_BUSY);
+    EXPECT_EQ(snapshot_none(&pair.in, source_id(&pair), buf_slice(&body)), OK);
+    EXPECT_EQ(turn(&pair, 0, 3), SNAPSHOT_LOST);
     buf_close(&body);
     pair_close(&pair);
 }
@@ -188,25 +189,25 @@ TEST(ship, requests_are_bounded)
     uint8_t want[24];
     pair_open(&pair);
     memset(want, 0, sizeof want);
-    put_u32(want + 16, SHIP_WINDOW_SIZE + 1);
-    EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 3, slice_of(want, 24)), ERR_CORRUPT);
+    put_u32(want + 16, SNAPSHOT_WINDOW_SIZE + 1);
+    EXPECT_EQ(snapshot_ask(&pair.out, &pair.source->peers, 3, slice_of(want, 24)), ERR_CORRUPT);
     put_u32(want + 16, 0);
-    EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 3, slice_of(want, 24)), ERR_CORRUPT);
+    EXPECT_EQ(snapshot_ask(&pair.out, &pair.source->peers, 3, slice_of(want, 24)), ERR_CORRUPT);
     put_u32(want + 16, 100);
     put_u64(want + 8, UINT64_MAX);
-    EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 3, slice_of(want, 24)), ERR_CORRUPT);
-    EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 99, slice_of(want, 24)), ERR_CORRUPT);
+    EXPECT_EQ(snapshot_ask(&pair.out, &pair.source->peers, 3, slice_of(want, 24)), ERR_CORRUPT);
+    EXPECT_EQ(snapshot_ask(&pair.out, &pair.source->peers, 99, slice_of(want, 24)), ERR_CORRUPT);
     for (uint64_t i = 0; i < 100; i++) {
         put_u64(want + 8, 1000 * i);
-        EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 3, slice_of(want, 24)), OK);
+        EXPECT_EQ(snapshot_ask(&pair.out, &pair.source->peers, 3, slice_of(want, 24)), OK);
     }
     const uint64_t place = (uint64_t)(peers_find(&pair.source->peers, 3) - pair.source->peers.list);
-    EXPECT_EQ(pair.out.list[place].count, SHIP_WANTS_MAX);
+    EXPECT_EQ(pair.out.list[place].count, SNAPSHOT_WANTS_MAX);
     /* Nothing is read from the disk for a queue that is long enough. */
     struct peer *peer = peers_find(&pair.source->peers, 3);
-    memset(buf_extend(&peer->out, SHIP_QUEUE_SIZE + 1), 0, SHIP_QUEUE_SIZE + 1);
+    memset(buf_extend(&peer->out, SNAPSHOT_QUEUE_SIZE + 1), 0, SNAPSHOT_QUEUE_SIZE + 1);
     send(&pair, 1);
-    EXPECT_EQ(pair.out.list[place].count, SHIP_WANTS_MAX);
+    EXPECT_EQ(pair.out.list[place].count, SNAPSHOT_WANTS_MAX);
     peer->out_start = peer->out.size;
     send(&pair, 1);
     EXPECT_EQ(pair.out.list[place].count, 0);
@@ -219,19 +220,19 @@ TEST(ship, the_rate_bounds_what_is_sent)
     struct pair pair;
     struct buf body = {0};
     pair_open(&pair);
-    pair.out.rate = 2 * SHIP_CHUNK_SIZE;
+    pair.out.rate = 2 * SNAPSHOT_CHUNK_SIZE;
     uint64_t bytes = 0;
     uint64_t now = 0;
-    enum ship_state state = SHIP_BUSY;
-    while ((state = turn(&pair, 0, now)) == SHIP_BUSY && now < 60000) {
-        while (take(pair.target, source_id(&pair), WIRE_SHIP_WANT, &body)) {
-            EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 3, buf_slice(&body)), OK);
+    enum snapshot_state state = SNAPSHOT_BUSY;
+    while ((state = turn(&pair, 0, now)) == SNAPSHOT_BUSY && now < 60000) {
+        while (take(pair.target, source_id(&pair), WIRE_SNAPSHOT_WANT, &body)) {
+            EXPECT_EQ(snapshot_ask(&pair.out, &pair.source->peers, 3, buf_slice(&body)), OK);
         }
         send(&pair, now);
-        const uint64_t deadline = ship_send_deadline(&pair.out);
+        const uint64_t deadline = snapshot_send_deadline(&pair.out);
         if (deadline != UINT64_MAX) EXPECT_LT(now, deadline);
-        while (take(pair.source, 3, WIRE_SHIP_CHUNK, &body)) {
-            EXPECT_EQ(ship_chunk(&pair.in, pair.target->store, buf_slice(&body), now), OK);
+        while (take(pair.source, 3, WIRE_SNAPSHOT_CHUNK, &body)) {
+            EXPECT_EQ(snapshot_chunk(&pair.in, pair.target->store, buf_slice(&body), now), OK);
             bytes += body.size - 24;
         }
         /* A second's worth may have gathered before. */
@@ -240,7 +241,7 @@ TEST(ship, the_rate_bounds_what_is_sent)
         (void)sim_disk_step(&pair.target->disk);
         now += 10;
     }
-    EXPECT_EQ(state, SHIP_COMPLETE);
+    EXPECT_EQ(state, SNAPSHOT_COMPLETE);
     EXPECT_LT(1000, now);
     buf_close(&body);
     pair_close(&pair);
@@ -252,9 +253,9 @@ TEST(ship, a_low_rate_sends_little_and_often_also_after_a_pause)
     struct buf body = {0};
     pair_open(&pair);
     pair.out.rate = 64 * KIB;
-    EXPECT_EQ(turn(&pair, 0, 0), SHIP_BUSY);
-    EXPECT_TRUE(take(pair.target, source_id(&pair), WIRE_SHIP_WANT, &body));
-    EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 3, buf_slice(&body)), OK);
+    EXPECT_EQ(turn(&pair, 0, 0), SNAPSHOT_BUSY);
+    EXPECT_TRUE(take(pair.target, source_id(&pair), WIRE_SNAPSHOT_WANT, &body));
+    EXPECT_EQ(snapshot_ask(&pair.out, &pair.source->peers, 3, buf_slice(&body)), OK);
     for (uint64_t now = 60000; now < 60500; now += 100) {
         const uint64_t before = pair.out.sent;
         for (int i = 0; i < 20; i++) send(&pair, now);
@@ -277,13 +278,13 @@ TEST(ship, a_voter_is_served_before_a_learner)
     peers_find(peers, learner)->votes = 0;
     peers_find(peers, 3)->votes = PEER_VOTES_BOTH;
     pair.out.rate = 1000;
-    EXPECT_EQ(turn(&pair, 0, 0), SHIP_BUSY);
-    EXPECT_TRUE(take(pair.target, source_id(&pair), WIRE_SHIP_WANT, &body));
-    EXPECT_EQ(ship_ask(&pair.out, peers, learner, buf_slice(&body)), OK);
-    EXPECT_EQ(ship_ask(&pair.out, peers, 3, buf_slice(&body)), OK);
+    EXPECT_EQ(turn(&pair, 0, 0), SNAPSHOT_BUSY);
+    EXPECT_TRUE(take(pair.target, source_id(&pair), WIRE_SNAPSHOT_WANT, &body));
+    EXPECT_EQ(snapshot_ask(&pair.out, peers, learner, buf_slice(&body)), OK);
+    EXPECT_EQ(snapshot_ask(&pair.out, peers, 3, buf_slice(&body)), OK);
     for (uint64_t now = 0; pair.out.sent == 0 && now < 1000000; now += 100) send(&pair, now);
-    EXPECT_TRUE(take(pair.source, 3, WIRE_SHIP_CHUNK, &body));
-    EXPECT_FALSE(take(pair.source, learner, WIRE_SHIP_CHUNK, &body));
+    EXPECT_TRUE(take(pair.source, 3, WIRE_SNAPSHOT_CHUNK, &body));
+    EXPECT_FALSE(take(pair.source, learner, WIRE_SNAPSHOT_CHUNK, &body));
     buf_close(&body);
     pair_close(&pair);
 }
@@ -296,14 +297,15 @@ TEST(ship, a_slow_disk_of_the_receiver_holds_up_what_it_asks_for)
     uint64_t wanted = 0;
     uint64_t taken = 0;
     for (uint64_t now = 1; now < 900; now++) {
-        EXPECT_EQ(turn(&pair, 0, now), SHIP_BUSY);
-        while (take(pair.target, source_id(&pair), WIRE_SHIP_WANT, &body)) {
+        EXPECT_EQ(turn(&pair, 0, now), SNAPSHOT_BUSY);
+        while (take(pair.target, source_id(&pair), WIRE_SNAPSHOT_WANT, &body)) {
             wanted += get_u32(body.data + 16);
-            EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 3, buf_slice(&body)), OK);
+            EXPECT_EQ(snapshot_ask(&pair.out, &pair.source->peers, 3, buf_slice(&body)), OK);
         }
         send(&pair, now);
-        while (take(pair.source, 3, WIRE_SHIP_CHUNK, &body)) {
-            const enum err err = ship_chunk(&pair.in, pair.target->store, buf_slice(&body), now);
+        while (take(pair.source, 3, WIRE_SNAPSHOT_CHUNK, &body)) {
+            const enum err err = snapshot_chunk(&pair.in, pair.target->store, buf_slice(&body),
+                                                now);
             EXPECT_TRUE(err == OK || err == ERR_AGAIN);
             if (err == OK) taken += body.size - 24;
         }
@@ -317,7 +319,7 @@ TEST(ship, a_slow_disk_of_the_receiver_holds_up_what_it_asks_for)
         sim_disk_settle(&pair.target->disk);
     }
     EXPECT_FALSE(store_install_busy(pair.target->store));
-    EXPECT_TRUE(take(pair.target, source_id(&pair), WIRE_SHIP_WANT, &body));
+    EXPECT_TRUE(take(pair.target, source_id(&pair), WIRE_SNAPSHOT_WANT, &body));
     buf_close(&body);
     pair_close(&pair);
 }
@@ -363,7 +365,7 @@ static void ask_for(struct pair *pair, const struct store_file *file, uint64_t *
     uint8_t want[24] = {0};
     put_u64(want, file->file_id);
     put_u32(want + 16, 100);
-    EXPECT_EQ(ship_ask(&pair->out, &pair->source->peers, 3, slice_of(want, sizeof want)), OK);
+    EXPECT_EQ(snapshot_ask(&pair->out, &pair->source->peers, 3, slice_of(want, sizeof want)), OK);
     send(pair, *now);
     for (uint32_t i = 0; i < 200; i++) source_turn(pair, now);
 }

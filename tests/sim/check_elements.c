@@ -3,11 +3,11 @@
 #include <inttypes.h>
 
 #include "node/types/type.h"
-#include "storage/block.h"
-#include "storage/metadata.h"
+#include "storage/format/block.h"
+#include "storage/format/long_name.h"
+#include "storage/format/metadata.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"
-#include "storage/long_name.h"
 
 #define SWEEP_MS 10000u
 

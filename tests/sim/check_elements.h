@@ -5,7 +5,7 @@
 #ifndef KV_TESTS_SIM_CHECK_ELEMENTS_H
 #define KV_TESTS_SIM_CHECK_ELEMENTS_H
 
-#include "storage/element.h"
+#include "storage/format/element.h"
 
 struct sim;
 

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "storage/base/hash.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "tests/sim/sim.h"
 
 static bool is_in_range(const struct sim_feed_client *client, const struct effect *effect)

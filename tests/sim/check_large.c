@@ -2,8 +2,8 @@
 
 #include <inttypes.h>
 
-#include "storage/compress.h"
-#include "storage/metadata.h"
+#include "storage/format/compress.h"
+#include "storage/format/metadata.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"
 

@@ -6,8 +6,8 @@
 #ifndef KV_TESTS_SIM_CHECK_LARGE_H
 #define KV_TESTS_SIM_CHECK_LARGE_H
 
+#include "storage/format/record.h"
 #include "storage/prewrite.h"
-#include "storage/record.h"
 
 struct sim;
 struct sim_shard;

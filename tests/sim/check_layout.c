@@ -1,9 +1,10 @@
 #include "tests/sim/check_layout.h"
 
+#include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 #include "raft/replica.h"
-#include "storage/element.h"
+#include "storage/format/element.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"
 
@@ -53,7 +54,7 @@ static const char *check_replicas(struct sim *sim, const struct shard_entry *ent
     for (uint32_t i = 0; i < sim->node_count; i++) {
         const struct sim_node *node = sim_core(sim, id, i);
         if (node == NULL || !sim_member_is(sim, node->id)) continue;
-        const uint32_t at = shard_map_replica(entry, context_sharding(sim->nodes[i].core)->node_id);
+        const uint32_t at = shard_map_replica(entry, sim->nodes[i].core->sharding->node_id);
         if (at == entry->replica_count) return "the directory of a removed replica remains";
         count += node->core != NULL && entry->members[at].state == SHARD_REPLICA_VOTER;
     }
@@ -86,7 +87,7 @@ static const char *check_cluster(struct sim *sim, uint32_t *id)
     for (uint32_t i = 0; i < sim->node_count; i++) {
         if (!sim_member_is(sim, i)) continue;
         if (sim->nodes[i].core == NULL) return "a node is down";
-        const struct shard_map *own = context_sharding(sim->nodes[i].core)->map;
+        const struct shard_map *own = sim->nodes[i].core->sharding->map;
         if (own == NULL || own->version != map->version) return "a node has an old map";
     }
     for (; *id < SIM_SHARDS_MAX; ++*id) {

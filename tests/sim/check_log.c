@@ -2,11 +2,12 @@
 
 #include <string.h>
 
+#include "node/shard/shard.h"
 #include "raft/replica.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
-#include "storage/effect.h"
-#include "storage/record.h"
+#include "storage/format/effect.h"
+#include "storage/format/record.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"
 

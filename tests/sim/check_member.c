@@ -1,12 +1,13 @@
 #include "tests/sim/check_member.h"
 
 #include "node/setup/roster.h"
+#include "node/shard/shard.h"
 #include "raft/guard.h"
 #include "raft/message.h"
 #include "raft/replica.h"
 #include "raft/wire.h"
 #include "storage/base/hash.h"
-#include "storage/record.h"
+#include "storage/format/record.h"
 #include "tests/sim/sim.h"
 
 void check_member_close(struct check_member *member)

@@ -10,7 +10,7 @@
 
 #include "node/shard/migration_record.h"
 #include "node/shard/ownership_record.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 struct sim;
 struct sim_shard;

@@ -8,9 +8,9 @@
 #include "client/resp/resp.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
-#include "storage/compress.h"
+#include "storage/format/compress.h"
+#include "storage/format/reserved.h"
 #include "storage/index/keydir.h"
-#include "storage/reserved.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"
 

@@ -12,9 +12,9 @@
 #include <stdint.h>
 
 #include "storage/base/bytes.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
+#include "storage/format/record.h"
 #include "storage/offsets.h"
-#include "storage/record.h"
 #include "tests/sim/check_owner.h"
 
 struct keydir;

@@ -272,7 +272,7 @@ static const char *leftover_of(const struct sim_node *leader)
         if (intent_next(&subkeys)) return "an intent or its lock";
     }
     if (intent_next(&decisions)) return "a decision";
-    return context_shard(leader->core)->jobs.distributed_count > 0 ? "a distributed job" : NULL;
+    return leader->core->shard->jobs.distributed_count > 0 ? "a distributed job" : NULL;
 }
 
 static const struct sim_node *busy_leader(struct sim *sim)

@@ -7,7 +7,7 @@
 
 #include "storage/base/bytes.h"
 #include "storage/base/prng.h"
-#include "storage/space.h"
+#include "storage/format/space.h"
 
 /* Bits of the number of a key. */
 #define MODEL_NAME_BIT 1u

@@ -1,6 +1,6 @@
 /* KV.BACKUP LOG returns only committed records, whichever node serves it. */
 #include "storage/base/hash.h"
-#include "storage/record.h"
+#include "storage/format/record.h"
 #include "tests/sim/scenario.h"
 
 /* Reads from @index to the end of the node's log, and returns the next index. */

@@ -12,7 +12,7 @@ static uint64_t subkey_count(struct sim *sim, uint32_t node)
 
 static bool has_begun(struct sim *sim)
 {
-    return context_stats(sim->nodes[sim_leader(sim)].core)->blocks_written > 0;
+    return sim->nodes[sim_leader(sim)].core->stats.blocks_written > 0;
 }
 
 static bool has_finished(struct sim *sim)

@@ -11,7 +11,7 @@ static const struct shard_map *newest_map(struct sim *sim)
     const struct shard_map *newest = &none;
     for (uint32_t i = 0; i < sim->node_count; i++) {
         const struct core *core = sim->nodes[i].core;
-        const struct shard_map *map = core != NULL ? context_sharding(core)->map : NULL;
+        const struct shard_map *map = core != NULL ? core->sharding->map : NULL;
         if (map != NULL && map->version > newest->version) newest = map;
     }
     return newest;

@@ -491,7 +491,7 @@ TEST(damage, f07_a_large_value_for_a_damaged_file_travels_once_over_slow_links)
     sim->has_failed = false;
     EXPECT_TRUE(sim_run_until_true(sim, 60000, patient_is_repaired));
     for (uint32_t i = 0; i < 3; i++)
-        given += sim->nodes[i].core->shard.integrity->values.given_total;
+        given += sim->nodes[i].core->shard->integrity->values.given_total;
     EXPECT_EQ(given, store_value_repair(core_store(node->core))->given_total);
     sim->net.window = 256u * KIB;
     sim->net.delay_min = 100;
@@ -547,9 +547,9 @@ TEST(damage, what_a_peer_gives_for_a_damaged_file_is_no_value)
     buf_u32(&body, info.value_size);
     memset(buf_extend(&body, info.value_size), 0xa5, info.value_size);
     const struct wire_frame frame = {.type = WIRE_VALUE_GIVE,
-                                     .from = node->core->peers.list[0].identity.node_id,
+                                     .from = node->core->peers->list[0].identity.node_id,
                                      .body = buf_slice(&body)};
-    EXPECT_EQ(repair_values_receive(&node->core->shard, &frame), ERR_CORRUPT);
+    EXPECT_EQ(repair_values_receive(node->core->shard, &frame), ERR_CORRUPT);
     EXPECT_EQ(want->state, VALUE_REPAIR_OPEN);
     buf_close(&body);
     sim_run_for(sim, 1000);

@@ -38,10 +38,10 @@ static void disturb(struct sim *sim, enum key_state *states, uint32_t newest)
     const struct core *follower = sim->nodes[(leader + 1) % 3].core;
     char line[64];
     sim_run_for(sim, 100);
-    const uint64_t index = store_last_index(context_shard(follower)->store);
+    const uint64_t index = store_last_index(follower->shard->store);
     (void)snprintf(line, sizeof line, "SET x%04u hello EX 7200", newest);
     (void)sim_ask(sim, leader, 1, line);
-    for (int i = 0; i < 1000 && store_last_index(context_shard(follower)->store) == index; i++)
+    for (int i = 0; i < 1000 && store_last_index(follower->shard->store) == index; i++)
         sim_run_until(sim, sim->now + 20);
     scenario_isolate(sim, leader, true, false);
     sim_run_for(sim, 30);

@@ -2,7 +2,7 @@
 #include "tests/sim/scenario.h"
 
 #include "storage/manifest.h"
-#include "storage/store_ship.h"
+#include "storage/store_snapshot.h"
 #include "storage/store_space.h"
 
 #define NODES 3u
@@ -42,7 +42,7 @@ static bool can_rewind(struct sim *sim, uint32_t node, uint64_t index)
     struct manifest_range ranges[MANIFEST_RANGES_MAX];
     const char *reason = NULL;
     bool is_covered = false;
-    store_ship_manifest(store_of(sim, node), &bytes);
+    store_snapshot_manifest(store_of(sim, node), &bytes);
     EXPECT_EQ(manifest_decode(buf_slice(&bytes), &manifest, &reason), OK);
     for (uint32_t i = manifest_ranges(&manifest, ranges); i-- > 0;) {
         is_covered |= manifest_index_at(&manifest, ranges[i].begin) <= index &&

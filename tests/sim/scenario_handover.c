@@ -1,4 +1,5 @@
 /* scenario_handover.c - how long a migration makes writers wait, and how it copes with slow or full shards. */
+#include "node/session/session.h"
 #include "node/shard/migration_record.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
@@ -52,7 +53,7 @@ static struct shard *leader_of(struct sim *sim, uint32_t shard)
 {
     const struct sim_node *node = sim_shard_leader(sim, shard);
     CHECK(node != NULL);
-    return context_shard(node->core);
+    return node->core->shard;
 }
 
 static void set_latency(struct sim *sim, uint32_t shard, uint64_t ms)

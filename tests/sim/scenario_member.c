@@ -382,7 +382,7 @@ static uint32_t elected(const struct sim *sim, uint32_t first, uint64_t term)
     for (uint32_t i = 0; i < 4; i++) {
         uint32_t votes = 0;
         if (i == first) continue;
-        const uint64_t id = sim->nodes[i].core->identity.node_id;
+        const uint64_t id = sim->nodes[i].core->identity->node_id;
         for (uint32_t k = 0; k < 4; k++) {
             const struct store *store = core_store(sim->nodes[k].core);
             votes += k != first && store_term(store) > term && store_voted_for(store) == id;

@@ -105,8 +105,7 @@ static uint32_t find_copy(struct sim *sim)
 {
     for (uint32_t i = 0; i < sim->node_count; i++) {
         const struct core *core = sim_core(sim, SOURCE, i)->core;
-        if (i != SOURCE && core != NULL &&
-            keydir_visible(store_keys(context_shard(core)->store)) > 0)
+        if (i != SOURCE && core != NULL && keydir_visible(store_keys(core->shard->store)) > 0)
             return i;
     }
     return NOBODY;
@@ -144,8 +143,7 @@ static void return_without_quorum(struct sim *sim)
     EXPECT_TRUE(sim_start(sim, SOURCE));
     sim_run_for(sim, 10000);
     EXPECT_TRUE(sim_shard_leader(sim, SOURCE) != NULL);
-    EXPECT_TRUE(context_sharding(sim->nodes[SOURCE].core)->map->version <
-                sim_shard_map(sim)->version);
+    EXPECT_TRUE(sim->nodes[SOURCE].core->sharding->map->version < sim_shard_map(sim)->version);
 }
 
 TEST(shard_loss, node_with_an_old_map_serves_a_shard_that_the_newest_map_lists)

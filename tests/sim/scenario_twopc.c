@@ -270,7 +270,7 @@ TEST(twopc, large_commit_of_a_blocking_command_locks_its_keys)
     EXPECT_TEXT(scenario_call(writer, "XGROUP CREATE {p}s g $ MKSTREAM"), OK_REPLY);
     sim_shard_leader(sim, COORDINATOR)->config.entry_effects_max = 1;
     sim_session_send(reader, "XREADGROUP GROUP g new BLOCK 50 STREAMS {c}s {p}s > >");
-    RUN_UNTIL(sim, batches_find(&coordinator->batches, RESERVED_SPACE, prewrite_key()).is_flying)
+    RUN_UNTIL(sim, batches_find(&coordinator->batches, RESERVED_SPACE, prewrite_key()).is_in_flight)
     EXPECT_TEXT(scenario_call(writer, "XADD {c}s 1-1 f v"), "$3\r\n1-1\r\n");
     sim_run_for(sim, 200);
     EXPECT_TEXT(scenario_call(writer, "XLEN {c}s"), ":1\r\n");

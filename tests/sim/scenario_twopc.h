@@ -33,7 +33,7 @@ static inline struct shard *leader_of(struct sim *sim, uint32_t shard)
 {
     const struct sim_node *leader = sim_shard_leader(sim, shard);
     assert_non_null(leader);
-    return context_shard(leader->core);
+    return leader->core->shard;
 }
 
 static inline uint64_t last_index(struct sim *sim, uint32_t shard)

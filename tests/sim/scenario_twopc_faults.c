@@ -341,7 +341,7 @@ static void resume_with(struct sim *sim, struct sim_node *deposed, enum twopc_ty
     sim_schedule(sim, sim->now, SIM_EVENT_THAW, deposed->id, 0);
     sim_run_for(sim, PROMPT_MS);
     scenario_healthy(sim);
-    EXPECT_TRUE(shard_ready(context_shard(deposed->core)));
+    EXPECT_TRUE(shard_ready(deposed->core->shard));
     sim_net_heal(sim);
 }
 

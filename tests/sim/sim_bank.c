@@ -10,7 +10,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
-#include "storage/compress.h"
+#include "storage/format/compress.h"
 #include "tests/sim/sim.h"
 
 #define FIRST_NUMBER (SIM_CLIENT_LIMIT + 1) /* clients of sim_client.c come before */

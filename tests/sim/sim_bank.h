@@ -19,7 +19,7 @@
 
 #include "storage/base/bytes.h"
 #include "storage/base/prng.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 struct sim;
 struct sim_conn;

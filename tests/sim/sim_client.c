@@ -7,7 +7,7 @@
 
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "storage/compress.h"
+#include "storage/format/compress.h"
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_decay.h"
 #include "tests/sim/sim_value.h"

@@ -13,7 +13,7 @@
 #include <stdint.h>
 
 #include "storage/base/bytes.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "tests/sim/check_linear.h"
 #include "tests/sim/check_past.h"
 #include "tests/sim/sim_value.h"

@@ -249,15 +249,15 @@ static void bring_back(struct sim *sim, struct sim_node *node)
 /* Who never met a node, or not since it was started, cannot tell that another disk is in it. */
 static bool all_know(struct sim *sim, const struct sim_node *node)
 {
-    const uint64_t id = node->core->identity.node_id;
+    const uint64_t id = node->core->identity->node_id;
     for (uint32_t i = 0; i < sim->node_count; i++) {
         const struct sim_node *other = sim_core(sim, node->shard_id, i);
         if (other == node || !sim_member_is(sim, other->id)) continue;
         if (other->core == NULL) return false;
-        const struct peers *peers = &other->core->peers;
+        const struct peers *peers = other->core->peers;
         for (uint32_t k = 0; k < peers->count; k++) {
             const struct peer_identity *known = &peers->list[k].identity;
-            if (known->node_id == id && known->start_id != node->core->identity.start_id) {
+            if (known->node_id == id && known->start_id != node->core->identity->start_id) {
                 return false;
             }
         }
@@ -314,7 +314,7 @@ void sim_decay_replace(struct sim *sim)
             !may_replace(sim, &sim->nodes[id]))
             return;
     }
-    const uint64_t incarnation = node->core->identity.incarnation;
+    const uint64_t incarnation = node->core->identity->incarnation;
     sim_crash(sim, node->number, false);
     /* From a copy of this very start nothing but the others' memory, which may be gone, tells the right one. */
     const bool is_empty = !node->has_copy || node->copy_incarnation >= incarnation ||
@@ -419,7 +419,7 @@ static bool has_voted(const struct sim_node *node, uint64_t term, uint64_t voted
 static bool is_pair(const struct sim_node *node)
 {
     const struct sim *sim = node->sim;
-    return sim_node_is_dynamic(node) ? peers_pair(&node->core->peers) != 0 : sim->node_count <= 2;
+    return sim_node_is_dynamic(node) ? peers_pair(node->core->peers) != 0 : sim->node_count <= 2;
 }
 
 /* Quarantine sets the unreadable file aside, and a new file with the same name is readable. */

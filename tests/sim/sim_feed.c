@@ -7,7 +7,7 @@
 
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "tests/sim/sim.h"
 
 #define FIRST_NUMBER (SIM_CLIENT_LIMIT + 1 + SIM_BANK_CLIENTS)

@@ -5,7 +5,7 @@
 #ifndef KV_TESTS_SIM_SIM_HOST_H
 #define KV_TESTS_SIM_SIM_HOST_H
 
-#include "node/net.h"
+#include "node/util/net.h"
 #include "storage/base/bytes.h"
 
 struct sim;

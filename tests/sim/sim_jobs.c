@@ -87,7 +87,7 @@ static uint64_t epoch_now(struct sim *sim)
             leader = sim_shard_leader(sim, sim->shards[i].id);
     }
     if (leader == NULL) return 0;
-    const struct shard *shard = &leader->core->shard;
+    const struct shard *shard = leader->core->shard;
     /* A script that has waited for an intent restarts as a cross-shard transaction. */
     if (!shard_ready(shard) || (shard->intents.databases >> SIM_JOBS_DATABASE & 3) != 0) return 0;
     return hash64_seeded(&shard->expiry.offset_ms, sizeof(int64_t),

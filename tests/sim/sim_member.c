@@ -129,7 +129,7 @@ void sim_member_fail(struct sim *sim)
     }
     const uint32_t leader = sim_leader(sim);
     sim_fail(sim, "the members are not as agreed:%s held: %.120s", text,
-             leader == UINT32_MAX ? "no leader" : sim->nodes[leader].core->member_reconcile.why);
+             leader == UINT32_MAX ? "no leader" : sim->nodes[leader].core->member_reconcile->why);
 }
 
 /* ---- wishes -------------------------------------------------------------------------------------------------- */

@@ -75,7 +75,7 @@ static struct sim_conn *conn_new(struct sim *sim, enum sim_conn_kind kind, uint3
             pipe_clear(pipe);
             pipe->due_last = sim->now;
             pipe->is_scheduled = false;
-            pipe->is_clogged = false;
+            pipe->is_write_blocked = false;
             pipe->is_ending = false;
         }
         return conn;
@@ -213,7 +213,7 @@ uint64_t sim_net_send(struct sim *sim, struct sim_conn *conn, uint32_t end, cons
     } else {
         pipe_push(sim, pipe, slice_of(data, taken));
     }
-    if (taken < size) pipe->is_clogged = true;
+    if (taken < size) pipe->is_write_blocked = true;
     pipe_schedule(sim, conn, end);
     return taken;
 }
@@ -473,8 +473,8 @@ void sim_net_arrive(struct sim *sim, struct sim_conn *conn, uint32_t end)
     give_bytes(sim, conn, reader, slice_of(bytes, size));
     mem_free(bytes);
     if (conn->generation != generation || conn->kind == SIM_CONN_FREE) return;
-    if (pipe->is_clogged && conn->is_open[end]) {
-        pipe->is_clogged = false;
+    if (pipe->is_write_blocked && conn->is_open[end]) {
+        pipe->is_write_blocked = false;
         give_room(sim, conn, end);
     }
     pipe_schedule(sim, conn, end);
@@ -496,7 +496,7 @@ struct sim_conn *sim_net_dial_client(struct sim *sim, uint32_t client, uint32_t 
     if (conn == NULL) return NULL;
     (void)snprintf(address, sizeof address, "client-%u", client);
     sim->net.dials++;
-    conn->handle = core_client_open(target->core, conn, CORE_FACE_CLIENT, address);
+    conn->handle = core_client_open(target->core, conn, CLIENT_MODE_STANDALONE, address);
     sim_wake(sim, node);
     if (conn->handle != NULL) return conn;
     sim_net_end(sim, conn, 1);

@@ -14,7 +14,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/net.h"
+#include "node/util/net.h"
 #include "storage/base/bytes.h"
 
 #define SIM_NODES_MAX 9u
@@ -40,11 +40,11 @@ struct sim_pipe {
     uint32_t chunk_count; /* end of the used ones */
     uint32_t chunk_capacity;
     uint64_t due_last;
-    bool is_scheduled; /* an event for the first chunk is on its way */
-    bool is_clogged;   /* took less than was offered */
-    bool is_ending;    /* the writer closed: the reader sees the end after the last byte */
-    struct buf frame;  /* between peers: an incomplete frame */
-    struct buf late;   /* a whole frame that is held back */
+    bool is_scheduled;     /* an event for the first chunk is on its way */
+    bool is_write_blocked; /* took less than was offered */
+    bool is_ending;        /* the writer closed: the reader sees the end after the last byte */
+    struct buf frame;      /* between peers: an incomplete frame */
+    struct buf late;       /* a whole frame that is held back */
 };
 
 enum sim_conn_kind { SIM_CONN_FREE, SIM_CONN_PEER, SIM_CONN_CLIENT };

@@ -9,7 +9,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
-#include "storage/reserved.h"
+#include "storage/format/reserved.h"
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_decay.h"
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "node/setup/identity.h"
+#include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 #include "raft/replica.h"
@@ -12,7 +13,7 @@
 
 void sim_shard_attach(struct sim *sim, struct sim_node *node)
 {
-    const uint64_t cluster_id = context_identity(node->core)->cluster_id;
+    const uint64_t cluster_id = node->core->identity->cluster_id;
     for (uint32_t i = 1; i < sim->shard_count; i++) {
         node->shard = &sim->shards[i];
         if (node->shard->id == node->shard_id && node->shard->cluster_id == cluster_id) return;
@@ -56,7 +57,7 @@ const struct shard_map *sim_shard_map(const struct sim *sim)
     const struct shard_map *newest = NULL;
     for (uint32_t i = 0; i < sim->node_count; i++) {
         if (sim->nodes[i].core == NULL) continue;
-        const struct shard_map *map = context_sharding(sim->nodes[i].core)->map;
+        const struct shard_map *map = sim->nodes[i].core->sharding->map;
         if (map != NULL && (newest == NULL || map->version > newest->version)) newest = map;
     }
     return newest;

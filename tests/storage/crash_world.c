@@ -1,4 +1,4 @@
-#include "storage/store_ship.h"
+#include "storage/store_snapshot.h"
 #include "tests/storage/crash_world.h"
 
 #include <stdio.h>
@@ -6,8 +6,8 @@
 
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "storage/compress.h"
-#include "storage/effect.h"
+#include "storage/format/compress.h"
+#include "storage/format/effect.h"
 #include "storage/store_space.h"
 #include "tests/storage/some_spaces.h"
 #include "tests/test.h"
@@ -404,7 +404,7 @@ static enum err install_piece(struct world *world, struct world *source, uint64_
 bool world_install(struct world *world, struct world *source, uint64_t piece)
 {
     struct buf manifest = {0};
-    store_ship_manifest(source->store, &manifest);
+    store_snapshot_manifest(source->store, &manifest);
     enum err err = store_install_begin(world->store, buf_slice(&manifest));
     buf_close(&manifest);
     if (err != OK || !world_note(world)) return false;

@@ -4,7 +4,7 @@
 #ifndef KV_TESTS_STORAGE_SOME_SPACES_H
 #define KV_TESTS_STORAGE_SOME_SPACES_H
 
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 #define SOME_SPACES 3u
 

@@ -12,10 +12,10 @@
 
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "storage/compress.h"
-#include "storage/effect.h"
+#include "storage/format/compress.h"
+#include "storage/format/effect.h"
 #include "storage/store.h"
-#include "storage/store_ship.h"
+#include "storage/store_snapshot.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/storage/some_spaces.h"
 

@@ -1,6 +1,6 @@
 /* Tests of storage/backup.c: what is written is read again, and every flipped bit and every cut is noticed. */
 #include "storage/backup.h"
-#include "storage/store_ship.h"
+#include "storage/store_snapshot.h"
 
 #include "storage/base/hash.h"
 #include "tests/storage/store_model.h"
@@ -9,7 +9,7 @@
 #define PIECE 5000u
 
 static struct model model; /* too big for the stack */
-static struct sim_disk shelf;
+static struct sim_disk catalog;
 static struct backup writer;
 static struct buf bytes;
 static struct manifest manifest;
@@ -32,10 +32,10 @@ static void begin(uint32_t entries)
         sim_disk_settle(&model.disk);
     }
     EXPECT_EQ(store_base(model.store).index, model.applied_index);
-    store_ship_manifest(model.store, &encoded);
+    store_snapshot_manifest(model.store, &encoded);
     EXPECT_EQ(manifest_decode(buf_slice(&encoded), &manifest, &wrong), OK);
     buf_close(&encoded);
-    sim_disk_init(&shelf, 1);
+    sim_disk_init(&catalog, 1);
 }
 
 static void put_file(uint32_t at)
@@ -59,7 +59,7 @@ static void write_all(void)
                                          .cluster_id = 8,
                                          .node_id = 9,
                                          .made_ms = 10};
-    backup_init(&writer, &shelf.disk, -1);
+    backup_init(&writer, &catalog.disk, -1);
     backup_put_header(&writer, &header, &bytes);
     for (uint32_t i = 0; i < manifest.file_count; i++) put_file(i);
     backup_put_end(&writer, &manifest, &bytes);
@@ -71,13 +71,13 @@ static void end(void)
     backup_close(&writer);
     buf_close(&bytes);
     manifest_close(&manifest);
-    sim_disk_crash(&shelf);
-    sim_disk_close(&shelf);
+    sim_disk_crash(&catalog);
+    sim_disk_close(&catalog);
     store_close(model.store);
     model_close(&model);
 }
 
-/* Loads and verifies what lies on the shelf. */
+/* Loads and verifies what lies on the catalog. */
 static enum err verify(struct backup_facts *facts, uint64_t *file, uint64_t *offset)
 {
     struct backup backup;
@@ -85,14 +85,14 @@ static enum err verify(struct backup_facts *facts, uint64_t *file, uint64_t *off
     uint64_t size = 0;
     const char *wrong = NULL;
     *file = 0;
-    EXPECT_EQ(shelf.disk.open(shelf.disk.context, NAME, false, &handle), OK);
-    EXPECT_EQ(shelf.disk.size(shelf.disk.context, handle, &size), OK);
-    backup_init(&backup, &shelf.disk, handle);
+    EXPECT_EQ(catalog.disk.open(catalog.disk.context, NAME, false, &handle), OK);
+    EXPECT_EQ(catalog.disk.size(catalog.disk.context, handle, &size), OK);
+    backup_init(&backup, &catalog.disk, handle);
     enum err err = backup_load(&backup, size, &wrong, offset);
     if (err == OK) err = backup_verify(&backup, facts, &wrong, file, offset);
     EXPECT_TRUE(wrong != NULL);
     backup_close(&backup);
-    shelf.disk.close(shelf.disk.context, handle);
+    catalog.disk.close(catalog.disk.context, handle);
     return err;
 }
 
@@ -103,7 +103,7 @@ TEST(backup, what_was_written_is_verified_and_counted)
     uint64_t offset = 0;
     begin(400);
     write_all();
-    sim_disk_put(&shelf, NAME, buf_slice(&bytes));
+    sim_disk_put(&catalog, NAME, buf_slice(&bytes));
     EXPECT_EQ(verify(&facts, &file, &offset), OK);
     EXPECT_EQ(facts.index, model.applied_index);
     EXPECT_EQ(facts.keys, spaces_sum_keys(store_spaces(model.store), keydir_count));
@@ -119,8 +119,8 @@ TEST(backup, a_file_reads_the_same_at_any_place_and_size)
     struct buf whole = {0};
     begin(300);
     write_all();
-    sim_disk_put(&shelf, NAME, buf_slice(&bytes));
-    EXPECT_EQ(shelf.disk.open(shelf.disk.context, NAME, false, &writer.file), OK);
+    sim_disk_put(&catalog, NAME, buf_slice(&bytes));
+    EXPECT_EQ(catalog.disk.open(catalog.disk.context, NAME, false, &writer.file), OK);
     const struct log_file *file = &manifest.files[0];
     const disk_file handle = backup_handle(&writer, file->file_id);
     EXPECT_EQ(backup_handle(&writer, 12345), -1);
@@ -156,12 +156,12 @@ TEST(backup, every_flipped_byte_is_noticed)
         for (uint32_t bit = 0; bit < (frame ? 8 : 1); bit++) {
             const uint32_t flipped = frame ? bit : (uint32_t)prng_below(&prng, 8);
             bytes.data[at] ^= (uint8_t)(1u << flipped);
-            sim_disk_put(&shelf, NAME, buf_slice(&bytes));
+            sim_disk_put(&catalog, NAME, buf_slice(&bytes));
             EXPECT_EQ(verify(&facts, &file, &offset), ERR_CORRUPT);
             bytes.data[at] ^= (uint8_t)(1u << flipped);
         }
     }
-    sim_disk_put(&shelf, NAME, buf_slice(&bytes));
+    sim_disk_put(&catalog, NAME, buf_slice(&bytes));
     EXPECT_EQ(verify(&facts, &file, &offset), OK);
     end();
 }
@@ -174,11 +174,11 @@ TEST(backup, every_cut_is_noticed)
     begin(60);
     write_all();
     for (uint64_t size = 0; size < bytes.size; size += size < 300 ? 1 : 97) {
-        sim_disk_put(&shelf, NAME, slice_of(bytes.data, size));
+        sim_disk_put(&catalog, NAME, slice_of(bytes.data, size));
         EXPECT_EQ(verify(&facts, &file, &offset), ERR_CORRUPT);
     }
     buf_u64(&bytes, 0);
-    sim_disk_put(&shelf, NAME, buf_slice(&bytes));
+    sim_disk_put(&catalog, NAME, buf_slice(&bytes));
     EXPECT_EQ(verify(&facts, &file, &offset), ERR_CORRUPT);
     end();
 }
@@ -192,7 +192,7 @@ TEST(backup, a_later_version_is_newer_and_not_damage)
     write_all();
     put_u32(bytes.data + 8, BACKUP_VERSION + 1);
     put_u64(bytes.data + 56, hash64(bytes.data, 56));
-    sim_disk_put(&shelf, NAME, buf_slice(&bytes));
+    sim_disk_put(&catalog, NAME, buf_slice(&bytes));
     EXPECT_EQ(verify(&facts, &file, &offset), ERR_NEWER);
     end();
 }
@@ -207,7 +207,7 @@ TEST(backup, what_an_interrupted_save_left_in_it_does_no_harm_and_is_verified_to
     EXPECT_TRUE(manifest.file_count >= 2);
     struct backup_header ours = header;
     ours.storage_id = manifest.cluster_id;
-    backup_init(&writer, &shelf.disk, -1);
+    backup_init(&writer, &catalog.disk, -1);
     backup_put_header(&writer, &ours, &bytes);
     const uint64_t stray = bytes.size + BACKUP_PIECE_HEADER_SIZE;
     backup_put_piece(&writer, 4711, 0, slice_text("of a file that is gone"), &bytes);
@@ -215,11 +215,11 @@ TEST(backup, what_an_interrupted_save_left_in_it_does_no_harm_and_is_verified_to
     backup_put_piece(&writer, manifest.files[0].file_id, 0, slice_text("damaged"), &bytes);
     for (uint32_t i = 0; i < manifest.file_count; i++) put_file(i);
     backup_put_end(&writer, &manifest, &bytes);
-    sim_disk_put(&shelf, NAME, buf_slice(&bytes));
+    sim_disk_put(&catalog, NAME, buf_slice(&bytes));
     EXPECT_EQ(verify(&facts, &file, &offset), OK);
     EXPECT_EQ(facts.keys, spaces_sum_keys(store_spaces(model.store), keydir_count));
     bytes.data[stray] ^= 1;
-    sim_disk_put(&shelf, NAME, buf_slice(&bytes));
+    sim_disk_put(&catalog, NAME, buf_slice(&bytes));
     EXPECT_EQ(verify(&facts, &file, &offset), ERR_CORRUPT);
     EXPECT_EQ(offset, stray);
     end();
@@ -235,12 +235,12 @@ TEST(backup, a_damaged_file_of_the_source_is_named_while_the_backup_is_written)
     const struct log_file *second = &manifest.files[1];
     segment_name(name, model.config.folder, second->number);
     sim_disk_flip(&model.disk, name, (4096 + 100) * 8);
-    backup_init(&writer, &shelf.disk, -1);
+    backup_init(&writer, &catalog.disk, -1);
     backup_put_header(&writer, &header, &bytes);
     put_file(0);
     put_file(1);
-    sim_disk_put(&shelf, NAME, buf_slice(&bytes));
-    EXPECT_EQ(shelf.disk.open(shelf.disk.context, NAME, false, &writer.file), OK);
+    sim_disk_put(&catalog, NAME, buf_slice(&bytes));
+    EXPECT_EQ(catalog.disk.open(catalog.disk.context, NAME, false, &writer.file), OK);
     EXPECT_EQ(backup_verify_file(&writer, &manifest, 0, &wrong, &offset), OK);
     EXPECT_EQ(backup_verify_file(&writer, &manifest, 1, &wrong, &offset), ERR_CORRUPT);
     EXPECT_EQ(offset, 4096);

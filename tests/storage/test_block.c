@@ -1,5 +1,5 @@
 /* The stored form of blocks of list and stream entries. */
-#include "storage/block.h"
+#include "storage/format/block.h"
 #include "tests/test.h"
 
 #define VALUE "0000000b0000000c0000000f\1\0\0\0\2\0xyz"

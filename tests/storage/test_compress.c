@@ -1,10 +1,10 @@
-/* Tests of storage/compress.c: what is packed comes back, nothing that is not packed is believed. */
+/* Tests of storage/format/compress.c: what is packed comes back, nothing that is not packed is believed. */
 #include "tests/test.h"
 
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
-#include "storage/compress.h"
+#include "storage/format/compress.h"
 
 #define BLOCK COMPRESS_BLOCK_SIZE
 #define RAW_BIT 0x80000000u

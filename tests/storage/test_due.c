@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "storage/base/prng.h"
+#include "storage/format/reserved.h"
 #include "storage/index/keydir.h"
-#include "storage/reserved.h"
 
 /* The server's own are counted by nobody, whether a few or many keys fell due. */
 TEST(due, keys_that_are_due_are_counted_at_any_moment)

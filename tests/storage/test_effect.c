@@ -1,12 +1,12 @@
-/* Tests of storage/effect.c: what is written is read, everything else is refused. */
+/* Tests of storage/format/effect.c: what is written is read, everything else is refused. */
 #include "tests/test.h"
 
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
-#include "storage/compress.h"
-#include "storage/effect.h"
+#include "storage/format/compress.h"
+#include "storage/format/effect.h"
 
 static struct effect put_of(const char *key, const char *value)
 {

@@ -3,7 +3,7 @@
 #include <dirent.h>
 #include <stdio.h>
 
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "tests/storage/crash_world.h"
 #include "tests/storage/golden_pack.h"
 #include "tests/test.h"

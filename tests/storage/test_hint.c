@@ -4,7 +4,7 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 #include "storage/hint.h"
 #include "tests/sim/sim_disk.h"
 

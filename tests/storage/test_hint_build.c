@@ -1,5 +1,5 @@
 /* Tests of storage/hint_build.c: a segment is what the manifest says, or it has no hint. */
-#include "storage/store_ship.h"
+#include "storage/store_snapshot.h"
 #include "tests/storage/store_model.h"
 
 #include "storage/hint_build.h"
@@ -22,7 +22,7 @@ static void begin(void)
     model_idle(&model);
     struct buf bytes = {0};
     const char *wrong = NULL;
-    store_ship_manifest(model.store, &bytes);
+    store_snapshot_manifest(model.store, &bytes);
     EXPECT_EQ(manifest_decode(buf_slice(&bytes), &manifest, &wrong), OK);
     buf_close(&bytes);
     store_close(model.store);

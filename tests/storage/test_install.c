@@ -1,5 +1,5 @@
-/* Tests of the base on its way to another replica: storage/install.c and storage/store_ship.c. */
-#include "storage/store_ship.h"
+/* Tests of the base on its way to another replica: storage/install.c and storage/store_snapshot.c. */
+#include "storage/store_snapshot.h"
 #include "tests/storage/store_model.h"
 
 #include "storage/manifest.h"
@@ -66,14 +66,14 @@ static void follow_unsynced(void)
 static enum err install_begin(void)
 {
     struct buf manifest = {0};
-    store_ship_manifest(source.store, &manifest);
+    store_snapshot_manifest(source.store, &manifest);
     const enum err err = store_install_begin(target.store, buf_slice(&manifest));
     buf_close(&manifest);
     return err;
 }
 
 /* Moves one piece of at most @piece bytes. ERR_NOT_FOUND: nothing is wanted. */
-static enum err ship_one(uint64_t piece)
+static enum err snapshot_one(uint64_t piece)
 {
     uint64_t file_id;
     uint64_t offset;
@@ -91,10 +91,10 @@ static enum err ship_one(uint64_t piece)
     return err;
 }
 
-static enum err ship_all(uint64_t piece)
+static enum err snapshot_all(uint64_t piece)
 {
     enum err err;
-    while ((err = ship_one(piece)) == OK) {}
+    while ((err = snapshot_one(piece)) == OK) {}
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
@@ -168,7 +168,7 @@ TEST(install, a_blank_replica_becomes_what_the_source_is)
     begin(900);
     EXPECT_EQ(install_begin(), OK);
     EXPECT_EQ(store_install_finish(target.store), ERR_AGAIN);
-    EXPECT_EQ(ship_all(UINT64_MAX), OK);
+    EXPECT_EQ(snapshot_all(UINT64_MAX), OK);
     EXPECT_EQ(store_install_finish(target.store), OK);
     EXPECT_EQ(store_deadline(target.store), UINT64_MAX);
     reopen_target();
@@ -221,7 +221,7 @@ TEST(install, what_is_received_is_synced_bit_by_bit)
     submit = target.disk.disk.submit;
     target.disk.disk.submit = submit_counted;
     EXPECT_EQ(install_begin(), OK);
-    EXPECT_EQ(ship_all(256 * KIB), OK);
+    EXPECT_EQ(snapshot_all(256 * KIB), OK);
     EXPECT_EQ(store_install_finish(target.store), OK);
     EXPECT_TRUE(unsynced_peak > DISK_UNSYNCED_MAX / 2);
     EXPECT_TRUE(unsynced_peak <= DISK_UNSYNCED_MAX + MIB);
@@ -232,7 +232,7 @@ TEST(install, what_was_received_can_be_sent_on)
 {
     begin(700);
     EXPECT_EQ(install_begin(), OK);
-    EXPECT_EQ(ship_all(UINT64_MAX), OK);
+    EXPECT_EQ(snapshot_all(UINT64_MAX), OK);
     EXPECT_EQ(store_install_finish(target.store), OK);
     reopen_target();
     expect_installed();
@@ -250,7 +250,7 @@ TEST(install, what_was_received_can_be_sent_on)
     target.term = source.term;
     store_save_ballot(target.store, target.term, 0);
     EXPECT_EQ(install_begin(), OK);
-    EXPECT_EQ(ship_all(UINT64_MAX), OK);
+    EXPECT_EQ(snapshot_all(UINT64_MAX), OK);
     EXPECT_EQ(store_install_finish(target.store), OK);
     reopen_target();
     expect_installed();
@@ -266,7 +266,7 @@ TEST(install, a_lagging_replica_drops_its_own_log_and_files)
     sim_disk_put(&target.disk, "shard-0000/notes.txt", slice_text("not ours"));
     EXPECT_EQ(install_begin(), OK);
     sim_disk_put(&target.disk, "shard-0000/incoming/notes.txt", slice_text("not ours"));
-    EXPECT_EQ(ship_all(5000), OK);
+    EXPECT_EQ(snapshot_all(5000), OK);
     EXPECT_LT(before, files_in(&target, ".log"));
     model_compare(&target); /* until it is finished the old state is served */
     EXPECT_EQ(store_install_finish(target.store), OK);
@@ -287,7 +287,7 @@ TEST(install, goes_on_where_it_was_interrupted)
     uint64_t file_id;
     uint64_t offset;
     uint64_t size;
-    for (uint32_t i = 0; i < 11; i++) EXPECT_EQ(ship_one(20000), OK);
+    for (uint32_t i = 0; i < 11; i++) EXPECT_EQ(snapshot_one(20000), OK);
     EXPECT_TRUE(store_install_want(target.store, &file_id, &offset, &size));
     EXPECT_LT(0, offset);
     const uint64_t id = file_id;
@@ -306,7 +306,7 @@ TEST(install, goes_on_where_it_was_interrupted)
     EXPECT_TRUE(store_install_want(target.store, &file_id, &offset, &size));
     EXPECT_EQ(file_id, id);
     EXPECT_EQ(offset, at);
-    EXPECT_EQ(ship_all(20000), OK);
+    EXPECT_EQ(snapshot_all(20000), OK);
     EXPECT_EQ(store_install_finish(target.store), OK);
     reopen_target();
     expect_installed();
@@ -329,12 +329,12 @@ TEST(install, of_another_source_begins_anew)
 {
     begin(900);
     EXPECT_EQ(install_begin(), OK);
-    for (uint32_t i = 0; i < 11; i++) EXPECT_EQ(ship_one(20000), OK);
+    for (uint32_t i = 0; i < 11; i++) EXPECT_EQ(snapshot_one(20000), OK);
     EXPECT_LT(0, files_in(&target, "incoming/"));
     other_source();
     EXPECT_EQ(install_begin(), OK);
     EXPECT_EQ(files_in(&target, "incoming/"), 0);
-    EXPECT_EQ(ship_all(UINT64_MAX), OK);
+    EXPECT_EQ(snapshot_all(UINT64_MAX), OK);
     EXPECT_EQ(store_install_finish(target.store), OK);
     reopen_target();
     expect_installed();
@@ -358,19 +358,19 @@ TEST(install, what_an_earlier_attempt_left_gives_way_to_a_later_one)
     begin(900);
     struct buf manifest = {0};
     EXPECT_EQ(install_begin(), OK);
-    for (uint32_t i = 0; i < 11; i++) EXPECT_EQ(ship_one(20000), OK);
+    for (uint32_t i = 0; i < 11; i++) EXPECT_EQ(snapshot_one(20000), OK);
     store_install_abort(target.store);
     const uint64_t kept = files_in(&target, ".idx");
     EXPECT_LT(0, kept);
     /* The same base: that it does not fit is no reason to fetch again what is here. */
-    store_ship_manifest(source.store, &manifest);
+    store_snapshot_manifest(source.store, &manifest);
     target.disk.capacity = sim_disk_used(&target.disk);
     EXPECT_EQ(store_install_fits(target.store, buf_slice(&manifest)), ERR_NOSPACE);
     EXPECT_EQ(files_in(&target, ".idx"), kept);
     const uint64_t used = sim_disk_used(&target.disk);
     other_source();
     manifest.size = 0;
-    store_ship_manifest(source.store, &manifest);
+    store_snapshot_manifest(source.store, &manifest);
     const uint64_t size = base_size(buf_slice(&manifest));
     target.disk.capacity = used + MIB + size;
     EXPECT_EQ(store_install_fits(target.store, buf_slice(&manifest)), OK);
@@ -386,7 +386,7 @@ TEST(install, what_an_earlier_attempt_left_gives_way_to_a_later_one)
 }
 
 /* Bytes that are still to be sent. */
-static uint64_t ship_rest(uint64_t piece)
+static uint64_t snapshot_rest(uint64_t piece)
 {
     uint64_t sent = 0;
     uint64_t file_id;
@@ -394,7 +394,7 @@ static uint64_t ship_rest(uint64_t piece)
     uint64_t size;
     while (store_install_want(target.store, &file_id, &offset, &size)) {
         sent += size < piece ? size : piece;
-        EXPECT_EQ(ship_one(piece), OK);
+        EXPECT_EQ(snapshot_one(piece), OK);
     }
     return sent;
 }
@@ -403,17 +403,17 @@ TEST(install, complete_files_outlive_aborts_and_restarts)
 {
     begin(900);
     EXPECT_EQ(install_begin(), OK);
-    const uint64_t all = ship_rest(20000);
+    const uint64_t all = snapshot_rest(20000);
     store_install_abort(target.store);
     uint64_t unused;
     EXPECT_FALSE(store_install_want(target.store, &unused, &unused, &unused));
     EXPECT_EQ(store_install_finish(target.store), ERR_AGAIN);
     store_install_abort(target.store);
     EXPECT_EQ(install_begin(), OK);
-    EXPECT_EQ(ship_rest(20000), 0);
+    EXPECT_EQ(snapshot_rest(20000), 0);
     reopen_target();
     EXPECT_EQ(install_begin(), OK);
-    EXPECT_EQ(ship_rest(20000), 0);
+    EXPECT_EQ(snapshot_rest(20000), 0);
     /* A hint without its file, a file without its hint, a hint of something else: sent again. */
     store_close(target.store);
     struct buf names = {0};
@@ -430,7 +430,7 @@ TEST(install, complete_files_outlive_aborts_and_restarts)
     EXPECT_LT(7, count);
     model_open(&target);
     EXPECT_EQ(install_begin(), OK);
-    const uint64_t again = ship_rest(20000);
+    const uint64_t again = snapshot_rest(20000);
     EXPECT_LT(2 * 30000, again);
     EXPECT_LT(again, 3 * 80000);
     EXPECT_LT(again, all);
@@ -445,7 +445,7 @@ TEST(install, a_replica_that_catches_up_otherwise_forgets_what_it_received)
 {
     begin(900);
     EXPECT_EQ(install_begin(), OK);
-    (void)ship_rest(20000);
+    (void)snapshot_rest(20000);
     store_install_abort(target.store);
     reopen_target();
     const uint64_t kept = files_in(&target, "incoming/");
@@ -458,7 +458,7 @@ TEST(install, a_replica_that_catches_up_otherwise_forgets_what_it_received)
     EXPECT_EQ(files_in(&target, "incoming/"), 0);
     /* A full disk makes it forget at once. */
     EXPECT_EQ(install_begin(), OK);
-    (void)ship_rest(20000);
+    (void)snapshot_rest(20000);
     store_install_abort(target.store);
     EXPECT_LT(7, files_in(&target, "incoming/"));
     target.disk.capacity = 0;
@@ -515,7 +515,7 @@ TEST(install, pieces_that_are_not_wanted_are_ignored)
     uint64_t id;
     uint64_t offset;
     uint64_t size;
-    EXPECT_EQ(ship_one(1000), OK);
+    EXPECT_EQ(snapshot_one(1000), OK);
     EXPECT_TRUE(store_install_want(target.store, &id, &offset, &size));
     EXPECT_EQ(offset, 1000);
     EXPECT_EQ(store_install_chunk(target.store, id, 0, data), ERR_INVALID);
@@ -523,7 +523,7 @@ TEST(install, pieces_that_are_not_wanted_are_ignored)
     EXPECT_EQ(store_install_chunk(target.store, id + 1, 1000, data), ERR_INVALID);
     EXPECT_EQ(store_install_chunk(target.store, id, 1000, slice_of(bytes, 0)), ERR_INVALID);
     EXPECT_EQ(store_install_chunk(target.store, id, 1000, slice_of(bytes, size + 1)), ERR_INVALID);
-    EXPECT_EQ(ship_all(UINT64_MAX), OK);
+    EXPECT_EQ(snapshot_all(UINT64_MAX), OK);
     EXPECT_EQ(store_install_chunk(target.store, id, 1000, data), ERR_INVALID);
     struct buf out = {0};
     EXPECT_EQ(model_ship_read(&source, 12345, 0, 10, &out), ERR_NOT_FOUND);
@@ -539,7 +539,7 @@ TEST(install, manifests_that_do_not_fit_are_refused)
 {
     begin(700);
     struct buf manifest = {0};
-    store_ship_manifest(source.store, &manifest);
+    store_snapshot_manifest(source.store, &manifest);
     for (uint64_t bit = 0; bit < 8 * manifest.size; bit += 7) {
         manifest.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
         EXPECT_EQ(store_install_begin(target.store, buf_slice(&manifest)), ERR_CORRUPT);
@@ -583,23 +583,23 @@ TEST(install, waits_for_space)
     EXPECT_EQ(files_in(&target, "incoming/"), 0);
     target.disk.capacity = UINT64_MAX;
     EXPECT_EQ(install_begin(), OK);
-    EXPECT_EQ(ship_one(UINT64_MAX), OK);
+    EXPECT_EQ(snapshot_one(UINT64_MAX), OK);
     target.disk.capacity = sim_disk_used(&target.disk) + 65536;
     enum err err;
-    while ((err = ship_one(30000)) == OK) {}
+    while ((err = snapshot_one(30000)) == OK) {}
     EXPECT_EQ(err, ERR_NOSPACE);
     /* The file under way was dropped, and there is still no room for all of it. */
-    while ((err = ship_one(30000)) == OK) {}
+    while ((err = snapshot_one(30000)) == OK) {}
     EXPECT_EQ(err, ERR_NOSPACE);
     target.disk.capacity = UINT64_MAX;
-    EXPECT_EQ(ship_all(30000), OK);
+    EXPECT_EQ(snapshot_all(30000), OK);
     target.disk.capacity = 0;
     EXPECT_EQ(store_install_finish(target.store), ERR_NOSPACE);
     target.disk.capacity = UINT64_MAX;
     reopen_target(); /* the old state */
     EXPECT_EQ(store_last_index(target.store), 0);
     EXPECT_EQ(install_begin(), OK);
-    EXPECT_EQ(ship_all(UINT64_MAX), OK);
+    EXPECT_EQ(snapshot_all(UINT64_MAX), OK);
     EXPECT_EQ(store_install_finish(target.store), OK);
     reopen_target();
     expect_installed();
@@ -619,7 +619,7 @@ TEST(install, a_file_in_the_place_of_its_folder_is_known_before_it_begins)
     struct buf manifest = {0};
     struct disk *disk = &target.disk.disk;
     const struct disk sound = *disk;
-    store_ship_manifest(source.store, &manifest);
+    store_snapshot_manifest(source.store, &manifest);
     disk->make_folder = not_a_folder;
     EXPECT_EQ(store_install_fits(target.store, buf_slice(&manifest)), ERR_EXISTS);
     EXPECT_EQ(install_begin(), ERR_EXISTS);
@@ -634,7 +634,7 @@ TEST(install, f07_a_manifest_that_vanished_behind_an_install_is_damage)
 {
     begin(900);
     EXPECT_EQ(install_begin(), OK);
-    EXPECT_EQ(ship_all(UINT64_MAX), OK);
+    EXPECT_EQ(snapshot_all(UINT64_MAX), OK);
     EXPECT_EQ(store_install_finish(target.store), OK);
     reopen_target();
     store_close(target.store);
@@ -667,7 +667,7 @@ TEST(install, a_crash_at_any_step_leaves_the_old_or_the_new_state)
         model_open(&target);
         sim_disk_stop_after(&target.disk, n);
         EXPECT_EQ(install_begin(), OK);
-        EXPECT_EQ(ship_all(40000), OK);
+        EXPECT_EQ(snapshot_all(40000), OK);
         EXPECT_EQ(store_install_finish(target.store), OK);
         reopen_target(); /* the tidying can be interrupted as well */
         stopped = sim_disk_stopped(&target.disk);
@@ -682,7 +682,7 @@ TEST(install, a_crash_at_any_step_leaves_the_old_or_the_new_state)
             model_compare(&target);
             model_compare_log(&target);
             EXPECT_EQ(install_begin(), OK);
-            EXPECT_EQ(ship_all(UINT64_MAX), OK);
+            EXPECT_EQ(snapshot_all(UINT64_MAX), OK);
             EXPECT_EQ(store_install_finish(target.store), OK);
             reopen_target();
         } else {
@@ -728,12 +728,12 @@ TEST(install, a_crash_never_makes_a_partial_file_look_complete)
     model_settle(&other);
     model_idle(&other);
     struct buf manifest = {0};
-    store_ship_manifest(other.store, &manifest);
+    store_snapshot_manifest(other.store, &manifest);
     store_close(other.store);
     model_close(&other);
 
     EXPECT_EQ(install_begin(), OK);
-    EXPECT_EQ(ship_all(UINT64_MAX), OK);
+    EXPECT_EQ(snapshot_all(UINT64_MAX), OK);
     store_close(target.store);
     struct sim_image before;
     sim_disk_take_image(&target.disk, &before);
@@ -745,13 +745,13 @@ TEST(install, a_crash_never_makes_a_partial_file_look_complete)
         sim_disk_stop_after(&target.disk, n);
         EXPECT_EQ(store_install_begin(target.store, buf_slice(&manifest)), OK);
         EXPECT_EQ(install_begin(), OK);
-        for (uint32_t i = 0; i < 5 && ship_one(9000) == OK; i++) {}
+        for (uint32_t i = 0; i < 5 && snapshot_one(9000) == OK; i++) {}
         stopped = sim_disk_stopped(&target.disk);
         store_close(target.store);
         sim_disk_crash(&target.disk);
         model_open(&target);
         EXPECT_EQ(install_begin(), OK);
-        partial += ship_rest(UINT64_MAX) > 0;
+        partial += snapshot_rest(UINT64_MAX) > 0;
         EXPECT_EQ(store_install_finish(target.store), OK);
         target.config.retention_size = UINT64_MAX; /* every file is verified as a whole */
         reopen_target();

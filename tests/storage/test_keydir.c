@@ -8,8 +8,8 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
+#include "storage/format/reserved.h"
 #include "storage/index/keydir.h"
-#include "storage/reserved.h"
 
 /* ---- the reference --------------------------------------------------------------------------- */
 

@@ -1,6 +1,6 @@
 /* The stored form of long fields and members. */
-#include "storage/long_name.h"
 #include "storage/base/limits.h"
+#include "storage/format/long_name.h"
 #include "tests/test.h"
 
 static struct slice name_key(struct buf *key, uint64_t size)

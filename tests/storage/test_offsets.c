@@ -1,5 +1,5 @@
-/* Tests of storage/moment.h and storage/offsets.h. */
-#include "storage/moment.h"
+/* Tests of storage/format/moment.h and storage/offsets.h. */
+#include "storage/format/moment.h"
 #include "storage/offsets.h"
 
 #include "tests/test.h"

@@ -1,11 +1,11 @@
-/* Tests of storage/record.c: what is written is read, everything else is refused. */
+/* Tests of storage/format/record.c: what is written is read, everything else is refused. */
 #include "tests/test.h"
 
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
-#include "storage/record.h"
+#include "storage/format/record.h"
 
 static struct record sample(const char *payload)
 {

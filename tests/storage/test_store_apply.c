@@ -51,8 +51,8 @@ static void apply_all(void)
 static uint64_t accounted_size(void)
 {
     uint64_t size = 0;
-    for (uint32_t i = 0; i < model.store->shelf.count; i++)
-        size += model.store->shelf.files[i]->told;
+    for (uint32_t i = 0; i < model.store->catalog.count; i++)
+        size += model.store->catalog.files[i]->told;
     return size;
 }
 

@@ -2,7 +2,7 @@
  * who else needs files. (F05: what was written elsewhere; F10: what cannot be read; F11: a full disk.) */
 #include "tests/storage/store_model.h"
 
-#include "storage/store_ship.h"
+#include "storage/store_snapshot.h"
 #include "storage/store_space.h"
 #include "storage/table.h"
 

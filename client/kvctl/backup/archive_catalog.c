@@ -2,8 +2,8 @@
 
 #include <inttypes.h>
 
-#include "client/kvctl/backup/timestamp.h"
-#include "storage/effect.h"
+#include "client/kvctl/timestamp.h"
+#include "storage/format/effect.h"
 
 #define LISTINGS_MAX 3u
 

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "storage/base/hash.h"
-#include "storage/record.h"
+#include "storage/format/record.h"
 
 #define MAGIC UINT64_C(0x564948435241564b) /* "KVARCHIV" */
 #define VERSION 1u

@@ -4,9 +4,9 @@
 #include <stdio.h>
 
 #include "client/kvctl/backup/archive_cuts.h"
-#include "client/kvctl/backup/timestamp.h"
+#include "client/kvctl/timestamp.h"
 #include "storage/base/mem.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 static void print_point(const char *name, uint64_t index, uint64_t wall_ms)
 {

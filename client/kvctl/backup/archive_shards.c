@@ -5,8 +5,8 @@
 #include "client/kvctl/backup/archive_cuts.h"
 #include "client/kvctl/backup/archive_retry.h"
 #include "client/kvctl/backup/fetch_node.h"
-#include "client/kvctl/backup/timestamp.h"
 #include "client/kvctl/ctl_util.h"
+#include "client/kvctl/timestamp.h"
 #include "storage/base/mem.h"
 
 #define POLL_MS 50

@@ -1,6 +1,6 @@
 #include "client/kvctl/backup/backup_shards.h"
 
-#include "storage/record.h"
+#include "storage/format/record.h"
 
 #define BATCH_HEADER_SIZE 12u
 

@@ -7,8 +7,8 @@
 #define KV_KVCTL_BACKUP_COMMIT_STEPS_H
 
 #include "node/setup/shard_map.h"
+#include "storage/format/record.h"
 #include "storage/intent.h"
-#include "storage/record.h"
 
 /* The part of a shard's log that was read. All zero: the shard is absent. */
 struct commit_steps_log {

@@ -1,7 +1,7 @@
 #include "client/kvctl/backup/cutoff.h"
 
-#include "storage/effect.h"
-#include "storage/moment.h"
+#include "storage/format/effect.h"
+#include "storage/format/moment.h"
 #include "storage/offsets.h"
 
 /* The effects of one command, transaction or script. */

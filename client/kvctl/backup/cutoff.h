@@ -4,7 +4,7 @@
 #ifndef KV_KVCTL_BACKUP_CUTOFF_H
 #define KV_KVCTL_BACKUP_CUTOFF_H
 
-#include "storage/record.h"
+#include "storage/format/record.h"
 
 #define CUTOFF_ALL UINT32_MAX
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl_util.h"
-#include "storage/record.h"
+#include "storage/format/record.h"
 
 #define FAILOVER_MS 700
 #define REFRESH_MS 400

@@ -7,7 +7,7 @@
 
 #include "client/kvctl/backup/fetch_node.h"
 #include "storage/base/hash.h"
-#include "storage/record.h"
+#include "storage/format/record.h"
 
 /* Initialize node, and disconnect it at the end. */
 struct fetch_log {

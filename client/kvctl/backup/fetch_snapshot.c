@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl_util.h"
-#include "storage/moment.h"
+#include "storage/format/moment.h"
 
 #define ATTEMPTS_MAX 10u
 #define ATTEMPTS_PER_NODE 4u

@@ -8,9 +8,9 @@
 
 #include "client/kvctl/backup/cutoff.h"
 #include "client/kvctl/backup/temporary.h"
-#include "client/kvctl/backup/timestamp.h"
 #include "client/kvctl/ctl_files.h"
 #include "client/kvctl/ctl_util.h"
+#include "client/kvctl/timestamp.h"
 #include "node/setup/restore.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"

@@ -8,9 +8,9 @@
 #include "client/kvctl/backup/replay.h"
 #include "node/setup/restore.h"
 #include "node/setup/shard_store.h"
+#include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
-#include "storage/base/check.h"
 
 #define SHARDS_FOLDER "shards"
 #define REPLICAS_MIN 3u
@@ -153,7 +153,7 @@ static enum err write_map(struct restorer *restorer, char *message)
 {
     struct shard_map *map = &restorer->map;
     if (!restorer->set->is_consistent) {
-        slot_owners_finish_handovers(restorer->owners);
+        slot_owners_finish_cutovers(restorer->owners);
         const enum err err = source_set_check(restorer->set, restorer->first->store,
                                               restorer->owners, UINT32_MAX, message);
         if (err != OK) return err;

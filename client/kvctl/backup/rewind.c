@@ -2,10 +2,10 @@
 
 #include <inttypes.h>
 
-#include "client/kvctl/backup/timestamp.h"
+#include "client/kvctl/timestamp.h"
 #include "storage/base/mem.h"
-#include "storage/effect.h"
-#include "storage/moment.h"
+#include "storage/format/effect.h"
+#include "storage/format/moment.h"
 #include "storage/segment.h"
 
 /* The state after the first files of a backup. */

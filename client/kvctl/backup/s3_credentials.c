@@ -7,8 +7,8 @@
 #include "client/kvctl/backup/s3_profile.h"
 #include "client/kvctl/backup/s3_xml.h"
 #include "client/kvctl/backup/small_file.h"
-#include "client/kvctl/backup/timestamp.h"
 #include "client/kvctl/ctl_util.h"
+#include "client/kvctl/timestamp.h"
 #include "storage/base/input.h"
 
 #define ECS_AGENT "169.254.170.2"

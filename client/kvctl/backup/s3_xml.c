@@ -5,7 +5,7 @@
 
 #include "client/kvctl/backup/object_store.h"
 #include "client/kvctl/backup/s3_profile.h"
-#include "client/kvctl/backup/timestamp.h"
+#include "client/kvctl/timestamp.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 

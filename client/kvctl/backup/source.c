@@ -1,6 +1,6 @@
 #include "client/kvctl/backup/source.h"
 
-#include "client/kvctl/backup/timestamp.h"
+#include "client/kvctl/timestamp.h"
 
 /* Parses "SHARD:R,SHARD:R". */
 static bool parse_shard_revisions(const char *text, uint64_t *revisions)

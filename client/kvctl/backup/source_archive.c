@@ -4,10 +4,10 @@
 #include <inttypes.h>
 
 #include "client/kvctl/backup/archive_catalog.h"
-#include "client/kvctl/backup/timestamp.h"
 #include "client/kvctl/ctl_util.h"
+#include "client/kvctl/timestamp.h"
 #include "storage/base/mem.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 #define ATTEMPTS_MAX 3u
 #define LIST_INTERVAL_MS 10000

@@ -6,7 +6,7 @@
 #include "client/kvctl/backup/backup_shards.h"
 #include "client/kvctl/backup/rewind.h"
 #include "storage/base/mem.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 struct source_file {
     struct source source;

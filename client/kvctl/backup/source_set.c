@@ -3,9 +3,9 @@
 #include "client/kvctl/backup/backup_shards.h"
 #include "client/kvctl/backup/fetch_node.h"
 #include "client/kvctl/backup/source_archive.h"
-#include "client/kvctl/backup/timestamp.h"
+#include "client/kvctl/timestamp.h"
 #include "storage/base/mem.h"
-#include "storage/effect.h"
+#include "storage/format/effect.h"
 
 #define POLL_PATIENCE_MS 1000
 

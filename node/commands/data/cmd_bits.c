@@ -103,7 +103,7 @@ static struct span span_of(struct eval *eval, struct slice value, struct range r
 
 static void advance_to(struct eval *eval, struct span *span, uint64_t bit_offset)
 {
-    task_work(eval, (bit_offset - span->first) / 8 / BUDGET_BITMAP_BYTES_PER_UNIT);
+    task_work(eval, (bit_offset - span->first) / 8 / WORK_BITMAP_BYTES_PER_UNIT);
     span->first = bit_offset;
 }
 
@@ -187,7 +187,7 @@ static void combine(struct eval *eval, enum bitmap_op op, struct buf *result, st
         const uint64_t missing = at + piece.size - smaller(at + piece.size, result->size);
         memset(buf_extend(result, missing), 0, missing);
         bitmap_combine(op, result->data + at, piece);
-        task_work(eval, piece.size / BUDGET_BITMAP_BYTES_PER_UNIT);
+        task_work(eval, piece.size / WORK_BITMAP_BYTES_PER_UNIT);
     }
 }
 

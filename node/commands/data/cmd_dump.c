@@ -11,7 +11,7 @@
 
 static void charge_work(void *eval, uint64_t size)
 {
-    task_work(eval, 1 + size / BUDGET_RDB_BYTES_PER_UNIT);
+    task_work(eval, 1 + size / WORK_RDB_BYTES_PER_UNIT);
 }
 
 /* In a payload, the expiry of a field is a Unix time. A copy between shards must keep a relative TTL independent of

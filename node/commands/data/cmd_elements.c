@@ -142,7 +142,7 @@ static bool matches(struct eval *eval, struct slice pattern, struct slice name)
     for (struct glob_progress progress = {0};;) {
         uint64_t steps = 0;
         const bool is_match = glob_match_some(pattern, name, MATCH_WINDOW_SIZE, &progress, &steps);
-        task_work(eval, steps / BUDGET_STEPS_PER_UNIT);
+        task_work(eval, steps / WORK_STEPS_PER_UNIT);
         if (!progress.is_pending) return is_match;
     }
 }

@@ -8,8 +8,8 @@
 enum expiry_kind { EXPIRY_NONE, EXPIRY_EX, EXPIRY_PX, EXPIRY_EXAT, EXPIRY_PXAT };
 
 enum expiry_kind cmd_expiry_named(struct slice word);
-/* Parses argument @at as an expiry (storage/moment.h). Replies with an error and returns false if it is not an integer,
- * is below @min, or is later than Unix time @max_ms. */
+/* Parses argument @at as an expiry (storage/format/moment.h). Replies with an error and returns false if it is not an
+ * integer, is below @min, or is later than Unix time @max_ms. */
 bool cmd_expiry_read(struct eval *eval, uint32_t at, enum expiry_kind kind, int64_t min,
                      int64_t max_ms, uint64_t *expiry_ms);
 

@@ -122,7 +122,7 @@ static void transfer_collection(struct eval *eval, struct collection *from,
         collection_event(collection_rename(from, target->key), target->to_event);
         return;
     }
-    /* The owner of a foreign target has made the copy (node/twopc/planner_import.c). */
+    /* The owner of a foreign target has made the copy (node/transactions/planner_fetch.c). */
     if (!ownership_is_foreign(eval->shard, target->database, target->key))
         collection_event(collection_copy(from, target->database, target->key), target->to_event);
     if (leaves) collection_delete(from);

@@ -1,6 +1,7 @@
 /* cmd_keyspace.c - commands that look at all keys: evaluated on the applied state alone (CMD_APPLIED), but for those
  * that a script calls (node/shard/keys_in_flight.h). */
 #include "node/commands/flushes.h"
+#include "node/session/user.h"
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
@@ -11,11 +12,10 @@
 #include "node/shard/shard.h"
 #include "node/shard/task.h"
 #include "node/types/type.h"
-#include "node/users/user.h"
 #include "node/util/context.h"
 #include "node/util/glob.h"
 #include "storage/base/limits.h"
-#include "storage/reserved.h"
+#include "storage/format/reserved.h"
 
 #define SCAN_VISITS_MAX 1000u      /* keys that one SCAN looks at, whatever its COUNT */
 #define SCAN_SIZE_MAX (256u * KIB) /* bytes of keys after which it ends */
@@ -61,13 +61,13 @@ static bool scan_owned(struct owned *owned)
     slots->version = version;
     if (ownership_slot_count(eval->shard, eval->database) == 0) return true;
     slots->cursor = keydir_scan(eval_keys(eval), slots->cursor, OWNED_STEP, visit_owned, owned);
-    budget_charge(&eval->shard->budget, OWNED_STEP / BUDGET_KEYS_PER_COMMAND);
+    work_charge(&eval->shard->work, OWNED_STEP / WORK_KEYS_PER_COMMAND);
     owned->count += slots->count;
     eval->waits = slots->cursor != 0 && owned->random.size == 0;
     /* A command that has finished may still be rolled back, and then starts again. */
     slots->count = eval->waits ? owned->count : 0;
     if (eval->waits) {
-        context_wake(eval->core);
+        eval->core->more = true;
     } else {
         slots->cursor = 0;
     }
@@ -265,16 +265,16 @@ static void visit(void *context, const struct keydir_entry *entry)
 /* A walk that finds nothing has a short reply, and has taken its share of the turn all the same. */
 static void count_work(const struct found *found)
 {
-    struct budget *budget = &found->eval->shard->budget;
-    budget_charge(budget, found->visited / BUDGET_KEYS_PER_COMMAND +
-                              found->steps / BUDGET_STEPS_PER_COMMAND);
+    struct work_budget *budget = &found->eval->shard->work;
+    work_charge(budget,
+                found->visited / WORK_KEYS_PER_COMMAND + found->steps / WORK_STEPS_PER_COMMAND);
     if (found->eval->is_scripted) {
-        budget_charge_work(budget, found->steps / BUDGET_STEPS_PER_UNIT);
+        work_charge_units(budget, found->steps / WORK_STEPS_PER_UNIT);
         return;
     }
     /* In a transaction, keys that take long to compare count as several. */
-    const uint64_t keys = found->steps / BUDGET_STEPS_PER_KEY;
-    if (found->eval->whole != NULL && keys > found->visited) budget_drain(&budget->walk_left, keys);
+    const uint64_t keys = found->steps / WORK_STEPS_PER_KEY;
+    if (found->eval->whole != NULL && keys > found->visited) work_drain(&budget->walk_left, keys);
 }
 
 static bool scan_options(struct eval *eval, struct found *found, int64_t *count)
@@ -332,7 +332,7 @@ static void scan(struct eval *eval, struct buf *keys)
              found.visited < SCAN_VISITS_MAX && found.size < SCAN_SIZE_MAX &&
              found.steps < SCAN_STEPS_MAX);
     count_work(&found);
-    if (eval->task != NULL) task_work(eval, wanted + found.steps / BUDGET_STEPS_PER_UNIT);
+    if (eval->task != NULL) task_work(eval, wanted + found.steps / WORK_STEPS_PER_UNIT);
     resp_put_array(eval->out, 2);
     resp_put_decimal(eval->out, next);
     resp_put_array(eval->out, found.count);
@@ -359,7 +359,7 @@ void cmd_scan(struct eval *eval)
 static uint64_t scan_some(struct found *found, uint64_t cursor)
 {
     cursor = keydir_scan(eval_keys(found->eval), cursor, SCAN_STEP, visit, found);
-    task_work(found->eval, 1 + found->visited + found->steps / BUDGET_STEPS_PER_UNIT);
+    task_work(found->eval, 1 + found->visited + found->steps / WORK_STEPS_PER_UNIT);
     found->visited = found->steps = 0;
     return cursor;
 }

@@ -7,9 +7,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/eviction/pins.h"
 #include "node/shard/eval.h"
 #include "node/shard/kvlock.h"
-#include "node/shard/pins.h"
 #include "node/util/context.h"
 
 #define TTL_MS_MAX (365ull * 24 * 3600 * 1000)
@@ -79,12 +79,11 @@ static void wait_or_give_up(struct eval *eval, int64_t wait_ms)
 {
     struct session *session = eval->session;
     struct core *core = eval->core;
-    const bool is_over = session->head.lock != NULL
-                             ? context_now_ms(core) >= session->head.lock->until_ms
-                             : wait_ms == 0 || eval->whole != NULL;
+    const bool is_over = session->head.lock != NULL ? core->now_ms >= session->head.lock->until_ms
+                                                    : wait_ms == 0 || eval->whole != NULL;
     if (is_over) {
         resp_put_null(eval->out, eval->protocol);
-    } else if (kvlock_wait(eval, eval->args[1], context_now_ms(core) + (uint64_t)wait_ms)) {
+    } else if (kvlock_wait(eval, eval->args[1], core->now_ms + (uint64_t)wait_ms)) {
         eval->waits = true;
     } else {
         eval_error(eval, "TRYAGAIN too many clients wait for locks");

@@ -67,7 +67,7 @@ static bool add_section(struct estimate *estimate, const struct element_id *id, 
                                                             : estimate->run_length;
         uint64_t sampled = 0;
         if (count == 0) continue;
-        budget_charge_work(&eval->shard->budget, 2 + count);
+        work_charge_units(&eval->shard->work, 2 + count);
         order_list(&range, first, count, entries);
         for (uint32_t i = 0; i < count; i++) {
             const struct slice key = keydir_info(entries[i]).key;

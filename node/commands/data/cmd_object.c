@@ -51,14 +51,14 @@ static void encoding_of_collection(struct eval *eval)
 
 static void put_usage(struct eval *eval, const struct item *item, bool wants_counter)
 {
-    const enum quota_policy policy = quota_reported(eval->shard, eval->selected).policy;
-    if (wants_counter != quota_is_lfu(policy)) {
+    const enum budget_policy policy = budget_reported(eval->shard, eval->selected).policy;
+    if (wants_counter != budget_is_lfu(policy)) {
         eval_errorf(
             eval,
             "ERR An LFU maxmemory policy is %s not tracked. Please note that when switching "
             "between policies at runtime LRU and LFU data will take some time to adjust.",
             wants_counter ? "not selected, access frequency" : "selected, idle time");
-    } else if (policy == QUOTA_NOEVICTION) {
+    } else if (policy == BUDGET_NOEVICTION) {
         eval_error(eval, "ERR idle times of keys are not tracked without an eviction policy");
     } else {
         const struct touches_key use = touches_find(eval->shard, eval->database, eval->args[2],

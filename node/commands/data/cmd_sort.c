@@ -2,11 +2,11 @@
 #include <math.h>
 
 #include "node/commands/access.h"
-#include "node/core.h"
 #include "node/types/collection.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
-#include "storage/reserved.h"
+#include "node/util/context.h"
+#include "storage/format/reserved.h"
 
 /* A BY or GET pattern. It maps an element to the key @front + element + @back, or to a field of that key. */
 struct pattern {
@@ -52,7 +52,7 @@ static struct slice between(const uint8_t *from, const uint8_t *to)
 
 static struct pattern read_pattern(struct eval *eval, struct slice text)
 {
-    task_work(eval, 1 + text.size / BUDGET_BYTES_PER_UNIT);
+    task_work(eval, 1 + text.size / WORK_BYTES_PER_UNIT);
     /* Redis looks for #, * and -> only before the first zero byte. */
     const uint8_t *zero = text.data + strnlen((const char *)text.data, text.size);
     const uint8_t *end = text.data + text.size;
@@ -73,7 +73,7 @@ static struct pattern read_pattern(struct eval *eval, struct slice text)
 static void check_pattern_access(struct sort *sort, const char *option)
 {
     struct eval *eval = sort->eval;
-    const bool is_cluster = eval->session->face == CORE_FACE_CLUSTER;
+    const bool is_cluster = eval->session->mode == CLIENT_MODE_CLUSTER;
     if (!sort->may_look_up) sort->may_look_up = !is_cluster && access_reads_all(eval);
     if (sort->may_look_up) return;
     eval_errorf(eval, "ERR %s option of SORT denied %s.", option,
@@ -134,7 +134,7 @@ static bool look_up(const struct sort *sort, const struct pattern *pattern, stru
     struct eval *eval = sort->eval;
     struct element field;
     const uint64_t size = pattern->front.size + element.size + pattern->back.size;
-    task_work(eval, 1 + size / BUDGET_BYTES_PER_UNIT);
+    task_work(eval, 1 + size / WORK_BYTES_PER_UNIT);
     *value = element;
     if (pattern->is_element) return true;
     if (!pattern->has_star || size == 0 || size > KEY_SIZE_MAX) return false;

@@ -7,8 +7,10 @@
 #include "node/commands/access.h"
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
-#include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/users/login.h"
+#include "node/users/users.h"
+#include "node/util/context.h"
 
 #define GENPASS_BITS_MAX 4096
 #define SHOWN(text) (int)((text).size < 64 ? (text).size : 64), (const char *)(text).data
@@ -17,7 +19,7 @@ bool cmd_acl_is_ready(struct eval *eval)
 {
     eval->is_later = !access_catch_up(eval->core, eval->session);
     if (eval->is_later) return false;
-    return !users_are_unknown(&eval->core->users) || eval_error(eval, ACCESS_BEHIND_TEXT);
+    return !users_are_unknown(eval->core->users) || eval_error(eval, ACCESS_BEHIND_TEXT);
 }
 
 static bool has_at_most(struct eval *eval, uint32_t count)
@@ -51,7 +53,7 @@ void cmd_acl_whoami(struct eval *eval)
 /* LIST and USERS */
 void cmd_acl_list(struct eval *eval)
 {
-    const struct users *users = &eval->core->users;
+    const struct users *users = eval->core->users;
     const bool is_short = slice_equal_fold(eval->args[1], "users");
     struct buf items = {0};
     uint32_t count = 0;
@@ -87,7 +89,7 @@ static void put_selector(struct eval *eval, const struct user_selector *selector
 void cmd_acl_getuser(struct eval *eval)
 {
     if (!cmd_acl_is_ready(eval)) return;
-    const struct user *user = users_find(&eval->core->users, eval->args[2]);
+    const struct user *user = users_find(eval->core->users, eval->args[2]);
     if (user == NULL) {
         resp_put_null(eval->out, eval->protocol);
         return;
@@ -116,7 +118,7 @@ void cmd_acl_getuser(struct eval *eval)
 
 void cmd_acl_cat(struct eval *eval)
 {
-    const struct rules_commands *words = &eval->core->catalog.words;
+    const struct rules_commands *words = &eval->core->catalog->words;
     const uint32_t category = eval->count > 2 ? rules_category_bit(eval->args[2]) : 0;
     struct buf items = {0};
     uint32_t count = 0;
@@ -127,7 +129,7 @@ void cmd_acl_cat(struct eval *eval)
     }
     for (; category == 0 && rules_category(count) != NULL; count++)
         resp_put_text(&items, rules_category(count));
-    for (uint32_t at = 0; at < eval->core->catalog.database_place; at++) {
+    for (uint32_t at = 0; at < eval->core->catalog->database_place; at++) {
         if ((words->list[at].categories & category) == 0) continue;
         resp_put_text(&items, words->list[at].name);
         count++;
@@ -146,7 +148,7 @@ void cmd_acl_genpass(struct eval *eval)
         return;
     }
     const uint64_t size = ((uint64_t)bits + 3) / 4;
-    passwords_random(&eval->core->passwords, digits, size);
+    passwords_random(eval->core->passwords, digits, size);
     for (uint64_t i = 0; i < size; i++) digits[i] = (uint8_t)("0123456789abcdef"[digits[i] % 16]);
     resp_put_bulk(eval->out, slice_of(digits, size));
 }
@@ -171,7 +173,7 @@ void cmd_acl_dryrun(struct eval *eval)
     const struct slice *args = eval->args + 3;
     const uint32_t count = eval->count - 3;
     if (!cmd_acl_is_ready(eval)) return;
-    const struct user *user = users_find(&eval->core->users, eval->args[2]);
+    const struct user *user = users_find(eval->core->users, eval->args[2]);
     const struct command *command = command_find(args[0]);
     if (user == NULL) {
         eval_errorf(eval, "ERR User '%.*s' not found", SHOWN(eval->args[2]));
@@ -183,7 +185,7 @@ void cmd_acl_dryrun(struct eval *eval)
         eval_error(eval, text);
     } else {
         put_verdict(eval, user,
-                    access_check(&eval->core->catalog, user, eval->selected, command, args, count,
+                    access_check(eval->core->catalog, user, eval->selected, command, args, count,
                                  &(uint64_t){0}));
     }
 }
@@ -220,7 +222,7 @@ static void put_denial(struct eval *eval, const struct denial *denial)
 
 void cmd_acl_log(struct eval *eval)
 {
-    struct denials *denials = &eval->core->denials;
+    struct denials *denials = eval->core->denials;
     int64_t count = 10;
     if (!has_at_most(eval, 3)) return;
     if (eval->count > 2 && slice_equal_fold(eval->args[2], "reset")) {

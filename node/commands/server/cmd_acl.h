@@ -9,7 +9,6 @@
 
 #include "storage/base/bytes.h"
 
-#define ACL_CHANGE "\r\nacl"
 #define ACL_TOO_OLD_TEXT                                                                           \
     "ERR users require all members to run version 0.2 or newer, and to have connected since the "  \
     "upgrade: see kvctl status"

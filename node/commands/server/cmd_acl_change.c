@@ -1,11 +1,15 @@
 /* cmd_acl_change.c - ACL SETUSER, DELUSER, LOAD and SAVE. See cmd_acl.h. */
 #include "node/commands/access.h"
 #include "node/commands/barrier.h"
+#include "node/commands/command.h"
 #include "node/commands/server/cmd_acl.h"
 #include "node/commands/txn.h"
-#include "node/core_inner.h"
 #include "node/shard/cluster_version.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
+#include "node/users/login.h"
+#include "node/users/users.h"
+#include "node/util/context.h"
 #include "storage/base/mem.h"
 
 #define NAMES_MAX 1024u                    /* The most users in one DELUSER. */
@@ -15,7 +19,7 @@
 
 static bool may_change(struct eval *eval, struct slice name)
 {
-    const struct user *user = users_find(&eval->core->users, name);
+    const struct user *user = users_find(eval->core->users, name);
     if (user == NULL || !user->is_configured) return true;
     return eval_errorf(eval,
                        "ERR the user '%.64s' comes from the option requirepass or aclfile: change "
@@ -31,7 +35,7 @@ static bool is_plaintext(struct slice rule)
 /* Returns false after an error reply, or if the command will be retried. */
 static bool hash(struct eval *eval, struct slice plain, struct password *password)
 {
-    const enum passwords_state state = passwords_hash(&eval->core->passwords, plain,
+    const enum passwords_state state = passwords_hash(eval->core->passwords, plain,
                                                       eval->core->now_ms, password);
     eval->is_later = state == PASSWORDS_WAITS;
     return state == PASSWORDS_FULL ? eval_error(eval, PASSWORDS_FULL_TEXT)
@@ -70,7 +74,7 @@ static bool hash_rule(struct change *change, struct slice rule)
     struct password argon = {0};
     struct password sha;
     password_sha256(plain, &sha);
-    passwords_salt(&change->eval->core->passwords, change->name, argon.salt);
+    passwords_salt(change->eval->core->passwords, change->name, argon.salt);
     for (uint32_t i = 0; change->user != NULL && i < change->user->password_count; i++) {
         const struct password *has = &change->user->passwords[i];
         if (has->is_argon) argon = *has;
@@ -118,7 +122,7 @@ static void forward_to_leader(const struct change *change)
     args[1] = slice_text("SETUSER");
     args[2] = name;
     for (uint32_t i = 0; i < count; i++) args[3 + i] = reader_sized(&reader);
-    struct user *after = rules_apply(eval->core->users.words, name, change->user, args + 3, count,
+    struct user *after = rules_apply(eval->core->users->words, name, change->user, args + 3, count,
                                      message);
     if (after == NULL) {
         eval_errorf(eval, "ERR %s", message);
@@ -151,7 +155,7 @@ static void set_user(struct eval *eval, struct slice name, const struct slice *r
     }
     if (!is_ready(eval) || !may_change(eval, name)) return;
     struct change change = {
-        .eval = eval, .name = name, .user = users_find(&eval->core->users, name)};
+        .eval = eval, .name = name, .user = users_find(eval->core->users, name)};
     (void)buf_reserve(&change.rules, 1); /* Avoids a NULL buffer if there are no rules. */
     if (hash_rules(&change, rules, count)) forward_to_leader(&change);
     buf_close(&change.rules);
@@ -217,7 +221,7 @@ static bool cluster_supports_users(struct eval *eval)
 
 static void count_change(struct eval *eval)
 {
-    users_count_change(&eval->core->users, eval->shard);
+    users_count_change(eval->core->users, eval->shard);
     eval->wrote = true;
     eval->batch = eval->shard->batches.open->number;
 }
@@ -225,7 +229,7 @@ static void count_change(struct eval *eval)
 static void leader_setuser(struct eval *eval)
 {
     char message[RULES_MESSAGE_SIZE];
-    const struct users *users = &eval->core->users;
+    const struct users *users = eval->core->users;
     const struct user *before = users_find_replicated(users, eval->args[2]);
     struct user *after = rules_apply(users->words, eval->args[2], before, eval->args + 3,
                                      eval->count - 3, message);
@@ -248,7 +252,7 @@ static void leader_setuser(struct eval *eval)
 
 static void leader_deluser(struct eval *eval)
 {
-    const struct users *users = &eval->core->users;
+    const struct users *users = eval->core->users;
     const struct user *found[NAMES_MAX];
     uint32_t count = 0;
     if (eval->count - 2 > NAMES_MAX) {
@@ -273,7 +277,7 @@ static void leader_deluser(struct eval *eval)
 
 void cmd_acl_change(struct eval *eval)
 {
-    if (eval->core->users.is_ahead) {
+    if (eval->core->users->is_ahead) {
         eval_error(eval, ACCESS_BEHIND_TEXT);
     } else if (slice_equal_fold(eval->args[1], "setuser")) {
         leader_setuser(eval);

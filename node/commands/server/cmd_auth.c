@@ -8,10 +8,12 @@
 #include "node/commands/barrier.h"
 #include "node/commands/server/cmd_acl.h"
 #include "node/commands/txn.h"
-#include "node/core_inner.h"
 #include "node/shard/eval.h"
 #include "node/users/audit_log.h"
+#include "node/users/login.h"
 #include "node/users/throttle.h"
+#include "node/users/users.h"
+#include "node/util/context.h"
 #include "storage/base/hash.h"
 
 #define THROTTLE_WAIT_MS_MAX 3000u
@@ -70,7 +72,7 @@ static bool reject(const struct attempt *attempt)
     struct eval *eval = attempt->eval;
     struct core *core = eval->core;
     const struct access_verdict verdict = {.reason = DENIAL_AUTH, .object = slice_text("AUTH")};
-    if (attempt->user == NULL && users_are_unknown(&core->users))
+    if (attempt->user == NULL && users_are_unknown(core->users))
         return eval_error(eval, ACCESS_BEHIND_TEXT);
     access_log_denial(core, eval->session, verdict, "toplevel", attempt->name);
     audit_log_login(core, eval->session, attempt->name, "password", "WRONGPASS");
@@ -82,7 +84,7 @@ static bool is_verified(const struct attempt *attempt)
     const struct user *user = attempt->user;
     bool matches = false;
     for (uint32_t i = 0; user != NULL && i < user->password_count; i++) {
-        matches |= passwords_verify_fast(&attempt->eval->core->passwords, &user->passwords[i],
+        matches |= passwords_verify_fast(attempt->eval->core->passwords, &user->passwords[i],
                                          attempt->plain);
     }
     return matches;
@@ -98,14 +100,14 @@ static enum passwords_state verify_by_hash(const struct attempt *attempt)
     for (uint32_t i = 0; user != NULL && i < user->password_count; i++) {
         if (!user->passwords[i].is_argon) continue;
         given = user->passwords[i];
-        const enum passwords_state state = passwords_hash(&core->passwords, attempt->plain,
+        const enum passwords_state state = passwords_hash(core->passwords, attempt->plain,
                                                           core->now_ms, &given);
         if (state != PASSWORDS_DONE) return state;
         if (password_equal(&given, &user->passwords[i])) user->passwords[i] = given;
     }
     if (given.is_argon) return PASSWORDS_DONE;
-    passwords_salt(&core->passwords, attempt->name, given.salt);
-    return passwords_hash(&core->passwords, attempt->plain, core->now_ms, &given);
+    passwords_salt(core->passwords, attempt->name, given.salt);
+    return passwords_hash(core->passwords, attempt->plain, core->now_ms, &given);
 }
 
 /* Waits for recent changes to the user. Returns false if the command will be retried. */
@@ -123,15 +125,15 @@ bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
     if (name.size > USER_NAME_MAX) name.size = USER_NAME_MAX + 1;
     if (plain.size > RULES_SIZE_MAX) plain.size = RULES_SIZE_MAX + 1;
     const uint64_t host = session->login->host;
-    struct user *user = users_find(&core->users, name);
+    struct user *user = users_find(core->users, name);
     const struct attempt attempt = {
         .eval = eval,
         .name = name,
         .plain = plain,
         .user = user != NULL && user->is_on ? user : NULL,
         .throttles = {
-            &core->logins.failed_ms[0][hash64_seeded(name.data, name.size, host) % LOGIN_SLOTS],
-            &core->logins.failed_ms[1][host % LOGIN_SLOTS]}};
+            &core->logins->failed_ms[0][hash64_seeded(name.data, name.size, host) % LOGIN_SLOTS],
+            &core->logins->failed_ms[1][host % LOGIN_SLOTS]}};
     const bool is_open = attempt.user != NULL && login_is_open(core, session, user);
     if (is_open && !is_current(eval)) return false;
     if (is_open && user == session->user) return true;
@@ -156,7 +158,7 @@ bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
 void cmd_auth(struct eval *eval)
 {
     const struct slice name = eval->count == 2 ? slice_text(USER_DEFAULT) : eval->args[1];
-    const struct user *user = users_find(&eval->core->users, name);
+    const struct user *user = users_find(eval->core->users, name);
     const bool is_nopass = user != NULL && user->is_nopass;
     if (eval->count > 3) {
         eval_syntax_error(eval);

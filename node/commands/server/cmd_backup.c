@@ -2,11 +2,15 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/cluster/loss.h"
 #include "node/commands/server/shard_backup.h"
-#include "node/core_inner.h"
+#include "node/runtime/backups.h"
+#include "node/setup/identity.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
 #include "node/shard/slot_owners.h"
 #include "node/users/login.h"
+#include "node/util/context.h"
 
 /* The newest entry that the leader has applied. As a linearizable read: everything that was acknowledged before this
  * command came is in the log up to there. */
@@ -59,9 +63,9 @@ static void put_begun(struct eval *eval, const struct running_backup *backup)
     resp_put_map(eval->out, 9, eval->protocol);
     put_number(eval, "id", backup->id);
     resp_put_text(eval->out, "node");
-    resp_put_text(eval->out, core->identity.name);
-    put_hex(eval, "node_id", core->identity.node_id);
-    put_hex(eval, "cluster_id", core->identity.cluster_id);
+    resp_put_text(eval->out, core->identity->name);
+    put_hex(eval, "node_id", core->identity->node_id);
+    put_hex(eval, "cluster_id", core->identity->cluster_id);
     put_number(eval, "index", backup->manifest.base_index);
     put_number(eval, "stamp", backup->manifest.stamp_ms);
     put_number(eval, "size", manifest_files_size(&backup->manifest));
@@ -83,7 +87,7 @@ static void backup_begin(struct eval *eval)
     uint64_t index = 0;
     if (!eval_uint(eval, 2, &index)) return;
     if (!has_all_data(eval)) return;
-    const enum err err = backups_begin(&core->backups, eval->shard->store, eval->session->id, index,
+    const enum err err = backups_begin(core->backups, eval->shard->store, eval->session->id, index,
                                        core->now_ms, &backup);
     switch (err) {
     case OK: put_begun(eval, backup); return;
@@ -112,7 +116,7 @@ static void backup_read(struct eval *eval)
         eval_error(eval, "ERR a chunk must be 1 to 1048576 bytes");
         return;
     }
-    const enum err err = backups_read(&core->backups, eval->shard->store, id, file_id, offset, size,
+    const enum err err = backups_read(core->backups, eval->shard->store, id, file_id, offset, size,
                                       core->now_ms, &data);
     switch (err) {
     case OK: resp_put_bulk(eval->out, data); return;
@@ -132,11 +136,11 @@ static void put_log(struct eval *eval, uint64_t first, uint64_t last, struct sli
     uint64_t hash = 0;
     const bool has_hash = store_hash_at(store, last, &hash);
     resp_put_map(eval->out, has_hash ? 8 : 7, eval->protocol);
-    put_hex(eval, "cluster_id", eval->core->identity.cluster_id);
+    put_hex(eval, "cluster_id", eval->core->identity->cluster_id);
     resp_put_text(eval->out, "run_id");
     resp_put_text(eval->out, eval->core->run_id);
     put_number(eval, "leader",
-               replica_leader(eval->shard->replica) == eval->core->identity.node_id);
+               replica_leader(eval->shard->replica) == eval->core->identity->node_id);
     put_number(eval, "applied", store_applied_index(store));
     put_number(eval, "last", last);
     put_clock_offset(eval, first - 1);
@@ -155,7 +159,7 @@ static void backup_log(struct eval *eval)
     if (eval->count == 4 && !eval_uint(eval, 3, &position.offset)) return;
     if (!has_all_data(eval)) return;
     const uint64_t first = position.index;
-    const enum err err = backups_read_log(&core->backups, store, eval->session->id, core->now_ms,
+    const enum err err = backups_read_log(core->backups, store, eval->session->id, core->now_ms,
                                           &position, &records);
     switch (err) {
     case OK: put_log(eval, first, position.index - 1, buf_slice(&records)); break;
@@ -183,7 +187,7 @@ static void serve_replica(struct eval *eval)
         backup_log(eval);
     } else if (slice_equal_fold(what, "end") && eval->count == 3) {
         if (!eval_uint(eval, 2, &id)) return;
-        if (backups_end(&core->backups, eval->shard->store, id) == OK) {
+        if (backups_end(core->backups, eval->shard->store, id) == OK) {
             eval_ok(eval);
         } else {
             eval_error(eval, "NOBACKUP there is no such backup: it has ended");

@@ -36,7 +36,7 @@ static void put_node(struct eval *eval, const struct audit_round *round,
     char hash[20] = "";
     if (one->is_known) (void)snprintf(hash, sizeof hash, "%016" PRIx64, one->hash);
     resp_put_array(eval->out, 4);
-    resp_put_text(eval->out, peers_name(context_peers(eval->core), one->node_id));
+    resp_put_text(eval->out, peers_name(eval->core->peers, one->node_id));
     resp_put_text(eval->out, result_of_node(round, one));
     resp_put_text(eval->out, hash);
     resp_put_text(eval->out, recounts[one->recount]);
@@ -57,7 +57,7 @@ void cmd_kv_check(struct eval *eval)
         eval_error(eval, "ERR syntax error: KV.CHECK [START | COLLECTIONS cursor]");
         return;
     }
-    if (eval->count == 2) (void)audit_begin(shard, true, context_now_ms(eval->core));
+    if (eval->count == 2) (void)audit_begin(shard, true, eval->core->now_ms);
     eval->promises_nothing = true;
     resp_put_map(eval->out, 4, eval->protocol);
     resp_put_text(eval->out, "round");

@@ -3,12 +3,12 @@
  * forward: the scan stops before such a key, and the client repeats the call. */
 #include "node/commands/server/cmd_check_collections.h"
 
+#include "node/session/user.h"
 #include "node/shard/lock_manager.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/view.h"
 #include "node/types/consistency.h"
 #include "node/types/type.h"
-#include "node/users/user.h"
 #include "storage/prewrite.h"
 
 /* A cursor is a stored database and a position of keydir_scan(). SWAPDB therefore does not disturb the scan. */
@@ -47,7 +47,7 @@ static void report(struct scan *scan, const struct keydir_info *info, const char
     }
     resp_put_text(&scan->corrupt, type_table[info->type].name);
     resp_put_text(&scan->corrupt, error);
-    scan->units += steps / BUDGET_STEPS_PER_UNIT;
+    scan->units += steps / WORK_STEPS_PER_UNIT;
     scan->totals.corrupt_count++;
     scan->totals.corrupt_size = scan->corrupt.size;
 }
@@ -111,7 +111,7 @@ void cmd_check_collections(struct eval *eval)
     while (cursor != CURSOR_END && !scan.is_blocked && scan.units < CONFIG_SLICE_UNITS &&
            scan.corrupt.size < REPLY_SIZE_SOFT)
         cursor = step(&scan, cursor);
-    budget_charge(&eval->shard->budget, scan.units / BUDGET_UNITS_PER_COMMAND);
+    work_charge(&eval->shard->work, scan.units / WORK_UNITS_PER_COMMAND);
     resp_put_map(eval->out, 6, eval->protocol);
     eval_field_int(eval, "cursor", cursor % CURSOR_END);
     eval_field_int(eval, "done", cursor == CURSOR_END);

@@ -1,19 +1,24 @@
 /* cmd_client.c - CLIENT: the connections of this node, and what one wants to be different for it. */
 #include <inttypes.h>
 
+#include "node/bus/channel.h"
 #include "node/clients/push.h"
+#include "node/clients/query.h"
 #include "node/cluster/forward.h"
-#include "node/commands/server/cmd_face.h"
+#include "node/commands/cmd_client_info.h"
+#include "node/commands/server/cmd_discovery.h"
 #include "node/commands/txn.h"
-#include "node/core_inner.h"
 #include "node/router/handoff.h"
+#include "node/router/router.h"
+#include "node/session/sessions.h"
 #include "node/session/traceparent.h"
 #include "node/shard/eval.h"
+#include "node/shard/session_head.h"
+#include "node/shard/shard.h"
+#include "node/users/login.h"
+#include "node/users/users.h"
+#include "node/util/context.h"
 #include "storage/base/mem.h"
-#include "node/bus/channel.h"
-#include "node/router/router.h"
-
-#define FLAGS_SIZE 12u
 
 /* ---- names ---------------------------------------------------------------------------------------------- */
 
@@ -35,21 +40,11 @@ bool cmd_client_text_fits(struct eval *eval, struct slice value, const char *wha
     return eval_errorf(eval, "ERR %s cannot be longer than %u bytes", what, CLIENT_TEXT_SIZE_MAX);
 }
 
-void cmd_client_set_text(char **text, struct slice value)
-{
-    mem_free(*text);
-    *text = NULL;
-    if (value.size == 0) return;
-    *text = mem_alloc(value.size + 1);
-    memcpy(*text, value.data, value.size);
-    (*text)[value.size] = 0;
-}
-
 void cmd_client_setname(struct eval *eval)
 {
     if (!cmd_client_text_fits(eval, eval->args[2], "Client names")) return;
-    cmd_client_set_text(&eval->session->name, eval->args[2]);
-    eval->session->login->is_told = false; /* The leader learns the name with that. */
+    session_set_text(&eval->session->name, eval->args[2]);
+    eval->session->login->is_sent = false; /* The leader learns the name with that. */
     eval_ok(eval);
 }
 
@@ -64,7 +59,7 @@ void cmd_client_getname(struct eval *eval)
 
 static void set_trace(struct eval *eval)
 {
-    eval->session->login->is_told = false; /* Also by a wrong one the one before ends. */
+    eval->session->login->is_sent = false; /* Also by a wrong one the one before ends. */
     if (!traceparent_set(eval->session, eval->args[3], txn_is_open(eval->session))) {
         eval_error(eval, "ERR traceparent must be in W3C Trace Context format, such as "
                          "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01, or empty");
@@ -88,7 +83,7 @@ void cmd_client_setinfo(struct eval *eval)
         return;
     }
     if (!cmd_client_text_fits(eval, eval->args[3], is_name ? "lib-name" : "lib-ver")) return;
-    cmd_client_set_text(is_name ? &session->library : &session->library_version, eval->args[3]);
+    session_set_text(is_name ? &session->library : &session->library_version, eval->args[3]);
     eval_ok(eval);
 }
 
@@ -96,11 +91,11 @@ void cmd_client_setinfo(struct eval *eval)
 
 void cmd_client_gone(struct core *core, struct session *session)
 {
-    hashtable_remove(&core->session_table, &session->link);
-    core->session_count--;
-    core->upstream_count -= session->is_upstream;
-    core->request_size -= session->request_counted;
-    core->backlog_size -= session->backlog_size;
+    hashtable_remove(&core->sessions->table, &session->link);
+    core->sessions->count--;
+    core->sessions->upstream_count -= session_is_upstream(session);
+    core->sessions->request_size -= session->request_counted;
+    core->sessions->backlog_size -= session->backlog_size;
     forward_forget(core, session);
     if (session->route != NULL) router_drop(session);
     txn_drop(core, session);
@@ -113,7 +108,7 @@ void cmd_client_gone(struct core *core, struct session *session)
 
 void cmd_client_close(struct core *core, struct session *session)
 {
-    if (session->is_upstream) {
+    if (session_is_upstream(session)) {
         if (session->client.handoff != NULL) handoff_drop(core, session);
         channel_close(session->connection);
     } else {
@@ -134,16 +129,10 @@ struct chosen {
     bool skips_self;
 };
 
-static const char *listener_of(const struct core *core, const struct session *session)
-{
-    const bool is_cluster = session->face == CORE_FACE_CLUSTER;
-    return peer_client_address(&core->peers.self, is_cluster, session->is_tls);
-}
-
 static bool is_chosen(const struct core *core, const struct session *session,
                       const struct chosen *chosen)
 {
-    if (session->is_upstream && core->shard.id == 0) return false;
+    if (session_is_upstream(session) && core->shard->id == 0) return false;
     bool found = chosen->ids == NULL;
     for (uint32_t i = 0; i < chosen->id_count && !found; i++) {
         int64_t id = 0;
@@ -159,91 +148,17 @@ static bool is_chosen(const struct core *core, const struct session *session,
         return false;
     }
     if (chosen->listener.data != NULL &&
-        !slice_equal(chosen->listener, slice_text(listener_of(core, session)))) {
+        !slice_equal(chosen->listener, slice_text(cmd_client_listener(core, session)))) {
         return false;
     }
     return found && (chosen->user.data == NULL ||
                      slice_equal(chosen->user, slice_text(login_name(session))));
 }
 
-static const char *text_of(const char *text)
-{
-    return text != NULL ? text : "";
-}
-
-/* Redis' letters. */
-static void flags_of(const struct session *session, char flags[FLAGS_SIZE])
-{
-    const struct tracker *tracker = tracking_of(session);
-    char *at = flags;
-    if (push_is_monitor(session->push)) *at++ = 'O';
-    if (push_is_used(session)) *at++ = 'P';
-    if (txn_is_open(session)) *at++ = 'x';
-    if (blocking_is_blocked(session) || session->head.is_paused) *at++ = 'b';
-    if (tracker != NULL) *at++ = 't';
-    if (tracker != NULL && tracker->is_broken) *at++ = 'R';
-    if (tracker != NULL && (tracker->flags & TRACKING_BCAST) != 0) *at++ = 'B';
-    if (session->closing) *at++ = 'c';
-    if (session->is_readonly) *at++ = 'r';
-    if (session->no_evict) *at++ = 'e';
-    if (session->no_touch) *at++ = 'T';
-    if (at == flags) *at++ = 'N';
-    *at = 0;
-}
-
-/* From qbuf to events. */
-static void put_buffers(const struct session *session, struct buf *out)
-{
-    const struct push *push = session->push;
-    const struct resp_parser *parser = &session->parser;
-    const uint64_t unread = session_end(session) - session->sent + push_held_size(push);
-    const uint64_t all = sizeof *session + session->in.capacity + session->out.capacity +
-                         session->forwarded.capacity + parser->arg_capacity * sizeof *parser->args +
-                         session->preparse.words.capacity + txn_size(session) +
-                         push_held_size(push);
-    buf_printf(out,
-               " qbuf=%" PRIu64 " qbuf-free=%" PRIu64 " argv-mem=%" PRIu64 " multi-mem=%" PRIu64
-               " rbs=%" PRIu64 " rbp=%" PRIu64 " obl=%" PRIu64 " oll=%u omem=%" PRIu64
-               " tot-mem=%" PRIu64 " events=%s%s",
-               session_input(session), session->in.capacity - session->in.size, parser->bulk_total,
-               txn_size(session), session->out.capacity, session->out.size,
-               session->released - session->sent, push == NULL ? 0 : push->held_count, unread, all,
-               session->paused ? "" : "r", session->clogged ? "w" : "");
-}
-
-void cmd_client_describe(const struct core *core, const struct session *session, struct buf *out)
-{
-    const struct push *push = session->push;
-    const struct net *net = core->net;
-    const struct tracker *tracker = tracking_of(session);
-    const bool has_file = net->client_file != NULL && !session_is_proxy(session) &&
-                          !session->is_upstream;
-    char flags[FLAGS_SIZE];
-    flags_of(session, flags);
-    buf_printf(out,
-               "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRIu64 " idle=%" PRIu64
-               " flags=%s db=%u sub=%u psub=%u ssub=%u multi=%d",
-               session->id, session->address, listener_of(core, session),
-               has_file ? net->client_file(net->context, session->connection) : -1,
-               text_of(session->name), (core->now_ms - session->opened_ms) / 1000,
-               (core->now_ms - session->active_ms) / 1000, flags, session_database(session),
-               push == NULL ? 0 : push->counts[PUBSUB_CHANNEL],
-               push == NULL ? 0 : push->counts[PUBSUB_PATTERN],
-               push == NULL ? 0 : push->counts[PUBSUB_SHARD],
-               txn_is_open(session) ? (int)txn_count(session) : -1);
-    buf_printf(out, " watch=%" PRIu64, (uint64_t)txn_watches(session));
-    put_buffers(session, out);
-    buf_printf(out, " cmd=%s%s%s user=%s redir=%" PRId64 " resp=%u lib-name=%s lib-ver=%s\n",
-               session->last_command != NULL ? session->last_command : "NULL",
-               session->last_part != NULL ? "|" : "", text_of(session->last_part),
-               login_name(session), tracker != NULL ? (int64_t)tracker->redirect : -1,
-               session->protocol, text_of(session->library), text_of(session->library_version));
-}
-
 static void put_list(struct eval *eval, const struct chosen *chosen)
 {
     struct buf text = {0};
-    LIST_EACH(const struct session, session, &eval->core->sessions, all) {
+    LIST_EACH(const struct session, session, &eval->core->sessions->all, all) {
         if (is_chosen(eval->core, session, chosen)) cmd_client_describe(eval->core, session, &text);
     }
     eval_page(eval, &text);
@@ -325,7 +240,7 @@ static bool parse_filters(struct eval *eval, struct chosen *chosen)
             chosen->listener = value;
         } else if (slice_equal_fold(name, "user")) {
             chosen->user = value;
-            if (users_find(&eval->core->users, value) != NULL) continue;
+            if (users_find(eval->core->users, value) != NULL) continue;
             return eval_errorf(eval, "ERR No such user '%.*s'",
                                value.size < 32 ? (int)value.size : 32, (const char *)value.data);
         } else if (slice_equal_fold(name, "skipme") && slice_equal_fold(value, "yes")) {
@@ -350,7 +265,7 @@ void cmd_client_kill(struct eval *eval)
     } else if (!parse_filters(eval, &chosen)) {
         return;
     }
-    LIST_EACH(struct session, session, &core->sessions, all) {
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
         if (!is_chosen(core, session, &chosen)) continue;
         if (session == eval->session && chosen.skips_self) continue;
         killed++;
@@ -416,7 +331,7 @@ void cmd_client_switch(struct eval *eval)
     if (is_on || slice_equal_fold(eval->args[2], "off")) {
         *(slice_equal_fold(eval->args[1], "no-evict") ? &session->no_evict
                                                       : &session->no_touch) = is_on;
-        session->login->is_told = false; /* The leader gets NO-TOUCH with the login. */
+        session->login->is_sent = false; /* The leader gets NO-TOUCH with the login. */
         eval_ok(eval);
     } else {
         eval_syntax_error(eval);

@@ -7,9 +7,8 @@
 #include "node/bus/shard_status.h"
 #include "node/bus/topology.h"
 #include "node/cluster/leader.h"
-#include "node/commands/server/cmd_face.h"
+#include "node/commands/server/cmd_discovery.h"
 #include "node/commands/subcommand.h"
-#include "node/core.h"
 #include "node/setup/identity.h"
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
@@ -33,23 +32,21 @@ struct run {
 void cmd_node_id(const struct core *core, uint64_t node_id, char *text)
 {
     (void)snprintf(text, CMD_NODE_ID_SIZE, "%016" PRIx64 "%016" PRIx64 "%08x",
-                   context_identity(core)->cluster_id, node_id, 0u);
+                   core->identity->cluster_id, node_id, 0u);
 }
 
 bool cmd_node_at(const struct core *core, uint32_t at, struct advertise advertise,
                  struct cmd_node *node)
 {
     struct config_address address;
-    const struct peer *peer = at > 0 ? &context_peers(core)->list[at - 1] : NULL;
-    const struct peer_identity *identity = peer != NULL ? &peer->identity
-                                                        : &context_peers(core)->self;
+    const struct peer *peer = at > 0 ? &core->peers->list[at - 1] : NULL;
+    const struct peer_identity *identity = peer != NULL ? &peer->identity : &core->peers->self;
     if (peer != NULL && !peer->is_known) return false;
     if (!advertise_find(core, advertise, identity, &address)) return false;
     *node = (struct cmd_node){.identity = identity,
                               .port = address.port,
                               .is_up = peer == NULL || peer->is_connected,
-                              .leads = identity->node_id ==
-                                       replica_leader(context_shard(core)->replica)};
+                              .leads = identity->node_id == replica_leader(core->shard->replica)};
     (void)snprintf(node->host, sizeof node->host, "%s", address.host);
     cmd_node_id(core, identity->node_id, node->id);
     return true;
@@ -92,7 +89,7 @@ static struct view look(const struct eval *eval)
 {
     struct core *core = eval->core;
     struct view view = {.map = topology_map(core), .epoch = replica_term(eval->shard->replica)};
-    for (uint32_t i = 0; i <= context_peers(core)->count; i++) {
+    for (uint32_t i = 0; i <= core->peers->count; i++) {
         struct cmd_node *node = &view.nodes[view.count];
         if (!cmd_node_at(core, i, advertise_of(eval->session, true), node)) continue;
         if (node->leads) {
@@ -102,7 +99,7 @@ static struct view look(const struct eval *eval)
         }
         view.count++;
     }
-    view.self = index_of(&view, context_identity(core)->node_id, 0);
+    view.self = index_of(&view, core->identity->node_id, 0);
     if (view.map != NULL) {
         assign_roles(core, &view);
     } else if (!leader_in_reach(core)) {
@@ -290,7 +287,7 @@ bool cmd_cluster_wants_leaders(const struct eval *eval)
 void cmd_cluster_put_leaders(struct eval *eval)
 {
     const struct shard_map *map = topology_map(eval->core);
-    struct peers *peers = context_peers(eval->core);
+    struct peers *peers = eval->core->peers;
     struct buf rows = {0};
     uint32_t count = 0;
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
@@ -325,7 +322,7 @@ void cmd_cluster_keyslot(struct eval *eval)
 void cmd_cluster_myid(struct eval *eval)
 {
     char id[CMD_NODE_ID_SIZE];
-    cmd_node_id(eval->core, context_identity(eval->core)->node_id, id);
+    cmd_node_id(eval->core, eval->core->identity->node_id, id);
     resp_put_text(eval->out, id);
 }
 
@@ -340,8 +337,7 @@ void cmd_cluster_myshardid(struct eval *eval)
         shard = view.map->owners[0][run.first];
         break;
     }
-    (void)snprintf(id, sizeof id, "%016" PRIx64 "%024x", context_identity(eval->core)->cluster_id,
-                   shard);
+    (void)snprintf(id, sizeof id, "%016" PRIx64 "%024x", eval->core->identity->cluster_id, shard);
     resp_put_text(eval->out, id);
 }
 
@@ -363,7 +359,7 @@ void cmd_cluster_walk(struct eval *eval)
 
 void cmd_cluster(struct eval *eval)
 {
-    if (eval->session->face == CORE_FACE_CLUSTER) {
+    if (eval->session->mode == CLIENT_MODE_CLUSTER) {
         subcommand_run(eval);
     } else {
         eval_error(eval, "ERR This instance has cluster support disabled");

@@ -1,13 +1,14 @@
 /* cmd_command.c - COMMAND: what the command table and manual.h say of the commands, in the shapes of Redis 7.4. */
 #include <stdio.h>
 
+#include "node/commands/catalog.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/syntax.h"
-#include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/util/context.h"
 #include "node/util/glob.h"
 #include "storage/base/check.h"
 
@@ -81,7 +82,7 @@ static void put_flags(struct eval *eval, const struct command *command)
 static uint32_t categories_of(const struct eval *eval, const struct command *command,
                               const struct subcommand *part)
 {
-    return eval->core->catalog.words.list[catalog_index(command, part)].categories;
+    return eval->core->catalog->words.list[catalog_index(command, part)].categories;
 }
 
 static void put_categories(struct eval *eval, const struct command *command,

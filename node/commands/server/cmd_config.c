@@ -4,20 +4,24 @@
 #include <strings.h>
 
 #include "node/commands/server/cmd_acl.h"
-#include "node/commands/server/cmd_config.h"
-#include "node/commands/server/cmd_quota.h"
+#include "node/commands/server/cmd_budget.h"
 #include "node/commands/txn.h"
-#include "node/core_inner.h"
+#include "node/global/global.h"
+#include "node/global/global_options.h"
 #include "node/monitoring/metrics/shard_reports.h"
 #include "node/monitoring/stalls.h"
+#include "node/session/sessions.h"
+#include "node/setup/config.h"
+#include "node/shard/budget.h"
 #include "node/shard/eval.h"
+#include "node/util/context.h"
 #include "node/util/glob.h"
+#include "node/util/logger.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/store_space.h"
-#include "node/global/global.h"
 
 #define VALUE_SIZE 32u
 
@@ -108,10 +112,10 @@ void cmd_config_get(struct eval *eval)
     for (uint32_t i = 0; i < REDIS_OPTIONS; i++) {
         count += get_text(eval, &pairs, redis_options[i].name, slice_text(redis_options[i].value));
     }
-    const struct quota quota = quota_reported(eval->shard, eval->selected);
-    count += get_number(eval, &pairs, "maxmemory", quota.size_max);
+    const struct budget budget = budget_reported(eval->shard, eval->selected);
+    count += get_number(eval, &pairs, "maxmemory", budget.size_max);
     count += get_text(eval, &pairs, "maxmemory-policy",
-                      slice_text(quota_policy_name(quota.policy)));
+                      slice_text(budget_policy_name(budget.policy)));
     count += get_number(eval, &pairs, "maxclients", sessions_max(core));
     count += get_number(eval, &pairs, "timeout", core->config->idle_timeout_ms / 1000);
     for (uint32_t i = 0; i < LIMITS; i++) {
@@ -243,8 +247,8 @@ static bool set_one(struct eval *eval, struct slice name, struct slice value,
 {
     char room[VALUE_SIZE];
     bool ok = true;
-    if (cmd_quota_is_option(name)) {
-        const char *error = cmd_quota_check_option(eval, name, value);
+    if (budget_is_option(name)) {
+        const char *error = cmd_budget_check_option(eval, name, value);
         if (error != NULL) refuse(eval, name, error);
         return error == NULL;
     }
@@ -264,64 +268,17 @@ static bool has_room(struct eval *eval, const struct config *config)
 {
     char text[160];
     const struct core *core = eval->core;
-    if (config->max_connections <= core->connection_room) return true;
+    if (config->max_connections <= core->sessions->connection_room) return true;
     if (config->max_connections <= core->config->max_connections) return true;
     (void)snprintf(text, sizeof text, "the open file limit allows %" PRIu64 " connections",
-                   core->connection_room);
+                   core->sessions->connection_room);
     refuse(eval, slice_text("max-connections"), text);
     return false;
 }
 
-void cmd_config_apply(struct core *core, const struct config *fresh)
-{
-    const struct config *config = core->config;
-    struct shard *shard = &core->shard;
-    if ((fresh->allow_plain_clients && !config->allow_plain_clients) ||
-        (fresh->allow_plain_peers && !config->allow_plain_peers)) {
-        logger_write(core, CONFIG_WARN, "plain_allowed",
-                     "plaintext connections are accepted again: allow-plain-clients or "
-                     "allow-plain-peers was turned on");
-    }
-    config_take_live(core->config, fresh);
-    global_share_options(core);
-    const struct store_rates rates = {.retention_size = config->retention_size,
-                                      .compaction_rate = config->compaction_rate,
-                                      .scrub_rate = config->scrub_rate};
-    core->pubsub.events = config->notify_events;
-    commandstats_retime(&core->commandstats);
-    /* With their logins the leader learns what is slow for this node. */
-    LIST_EACH(struct session, session, &core->sessions, all) session->login->is_told = false;
-    slowlog_trim(&core->commandstats.slowlog, config->slowlog_max);
-    /* A store or replica that is opened later takes what is in force then. */
-    if (shard->store != NULL) store_set_rates(shard->store, &rates);
-    if (shard->store != NULL) store_set_flush_grace(shard->store, config->flush_grace_ms);
-    if (shard->replica != NULL) replica_set_ship_rate(shard->replica, config->ship_rate);
-    if (shard->replica != NULL) readindex_tick(core);
-    const uint64_t next_ms = core->now_ms + config->check_interval_ms;
-    if (shard->integrity->audit.next_ms > next_ms) shard->integrity->audit.next_ms = next_ms;
-    if (core->net->log_level != NULL) {
-        core->net->log_level(core->net->context, (int)config->log_level);
-    }
-}
-
-void cmd_config_reset_stats(struct core *core)
-{
-    core->stats = (struct core_stats){.turns_total = core->stats.turns_total};
-    core->rates = (struct core_rates){.at_ms = 0};
-    core->tls.handshakes_total = core->tls.refused_total = core->tls.reloads_total = 0;
-    core->rounds = (struct latency){.count = 0};
-    core->shard.expired_count = core->shard.eviction.evicted_count = 0;
-    core->tracking.evicted_total = core->tracking.doubts_total = 0;
-    errors_reset(&core->errors);
-    stages_reset(&core->stages);
-    commandstats_reset(&core->commandstats);
-    shard_reports_reset(core);
-    memset(core->stalls->counts, 0, sizeof core->stalls->counts);
-}
-
 void cmd_config_resetstat(struct eval *eval)
 {
-    cmd_config_reset_stats(eval->core);
+    global_options_reset_stats(eval->core);
     global_reset_stats(eval->core);
     eval_ok(eval);
 }
@@ -356,7 +313,7 @@ static bool are_different(struct eval *eval)
     return true;
 }
 
-/* All of the pairs or none. The change is this node's own and ends with it, except as in cmd_quota.h. */
+/* All of the pairs or none. The change is this node's own and ends with it, except as in cmd_budget.h. */
 void cmd_config_set(struct eval *eval)
 {
     struct core *core = eval->core;
@@ -381,9 +338,9 @@ void cmd_config_set(struct eval *eval)
         ok = false;
     }
     if (ok) {
-        cmd_config_apply(core, &settings->config);
+        global_options_apply(core, &settings->config);
         log_names(eval);
-        if (!cmd_quota_forward(eval, &core->successor)) eval_ok(eval);
+        if (!cmd_budget_forward(eval, &core->successor)) eval_ok(eval);
     }
     mem_free(settings);
 }

@@ -5,13 +5,15 @@
 #include "node/cluster/role.h"
 #include "node/commands/access.h"
 #include "node/commands/server/cmd_acl.h"
-#include "node/commands/server/cmd_face.h"
+#include "node/commands/server/cmd_discovery.h"
 #include "node/commands/txn.h"
-#include "node/core_inner.h"
 #include "node/session/traceparent.h"
+#include "node/setup/version.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
-#include "node/version.h"
+#include "node/users/login.h"
+#include "node/users/users.h"
+#include "node/util/context.h"
 
 void cmd_ping(struct eval *eval)
 {
@@ -39,7 +41,7 @@ static void reply_hello(struct eval *eval)
 {
     struct core *core = eval->core;
     struct session *session = eval->session;
-    const bool is_cluster = session->face == CORE_FACE_CLUSTER;
+    const bool is_cluster = session->mode == CLIENT_MODE_CLUSTER;
     resp_put_map(eval->out, 7, session->protocol);
     eval_field(eval, "server", "redis");
     eval_field(eval, "version", KV_REDIS_VERSION);
@@ -93,15 +95,15 @@ void cmd_hello(struct eval *eval)
     if (eval->session->user == NULL) {
         eval_error(
             eval,
-            users_are_unknown(&eval->core->users)
+            users_are_unknown(eval->core->users)
                 ? ACCESS_BEHIND_TEXT
                 : "NOAUTH HELLO must be called with the client already authenticated, otherwise "
                   "the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the "
                   "client and select the RESP protocol version at the same time");
         return;
     }
-    if (name.data != NULL) cmd_client_set_text(&eval->session->name, name);
-    eval->session->login->is_told = false;
+    if (name.data != NULL) session_set_text(&eval->session->name, name);
+    eval->session->login->is_sent = false;
     eval->session->protocol = (uint8_t)version;
     reply_hello(eval);
 }
@@ -123,10 +125,10 @@ void cmd_reset(struct eval *eval)
     push_drop(eval->core, eval->session);
     eval->session->protocol = 2;
     eval->session->database = 0;
-    cmd_client_set_text(&eval->session->name, slice_of("", 0));
+    session_set_text(&eval->session->name, slice_of("", 0));
     traceparent_drop(eval->session);
     eval->session->no_evict = eval->session->no_touch = false;
-    eval->session->login->is_told = false;
+    eval->session->login->is_sent = false;
     eval->session->is_readonly = false;
     eval->session->redirects = false;
     eval->session->debugs = false;

@@ -11,7 +11,7 @@
 
 static void put_report(struct eval *eval, struct cut_round_report report)
 {
-    report.cluster_id = context_identity(eval->core)->cluster_id;
+    report.cluster_id = eval->core->identity->cluster_id;
     report.term = eval->shard->term;
     resp_put_bulk(eval->out, slice_of(&report, sizeof report));
 }
@@ -33,9 +33,7 @@ void cmd_cut_probe(struct eval *eval)
 void cmd_cut_hold(struct eval *eval)
 {
     const bool holds = slice_equal_fold(eval->args[1], "on");
-    context_sharding(eval->core)->hold_until_ms = holds ? context_now_ms(eval->core) +
-                                                              CUT_ROUND_HOLD_MS
-                                                        : 0;
+    eval->core->sharding->hold_until_ms = holds ? eval->core->now_ms + CUT_ROUND_HOLD_MS : 0;
     eval->promises_nothing = true; /* The next probe confirms the leadership. */
     put_report(eval, (struct cut_round_report){.index = store_last_index(eval->shard->store)});
 }

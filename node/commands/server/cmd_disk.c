@@ -2,8 +2,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/setup/identity.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/store_space.h"
 
 static const char *state_name(enum store_file_state state)
@@ -60,7 +62,7 @@ void cmd_kv_disk(struct eval *eval)
     (void)snprintf(amplification, sizeof amplification, "%" PRIu64 ".%02u", hundredths / 100,
                    (unsigned)(hundredths % 100));
     resp_put_map(eval->out, 16, eval->protocol);
-    eval_field(eval, "node", core->identity.name);
+    eval_field(eval, "node", core->identity->name);
     eval_field_int(eval, "disk_bytes", store_stats(store).disk_size);
     eval_field_int(eval, "free_bytes", available);
     eval_field_int(eval, "live", compaction.live);

@@ -48,8 +48,8 @@ void cmd_kv_doctor(struct eval *eval)
     const struct findings *findings = doctor_findings(eval->core);
     const struct findings *unsettled = doctor_unfiltered(eval->core);
     resp_put_map(eval->out, 7, eval->protocol);
-    eval_field(eval, "node", context_identity(eval->core)->name);
-    eval_field_int(eval, "time_ms", context_wall_ms(eval->core));
+    eval_field(eval, "node", eval->core->identity->name);
+    eval_field_int(eval, "time_ms", eval->core->wall_ms);
     resp_put_text(eval->out, "findings");
     resp_put_array(eval->out, findings->count);
     for (uint32_t i = 0; i < findings->count; i++) put_finding(eval, &findings->list[i]);

@@ -48,7 +48,7 @@ static bool is_target(const struct failover *failover, const struct peer *peer)
 /* Sets *@target to the node id of the new leader, or to 0 for the most up-to-date voter. */
 static bool choose_target(struct eval *eval, const struct failover *failover, uint64_t *target)
 {
-    const struct peers *peers = context_peers(eval->core);
+    const struct peers *peers = eval->core->peers;
     const struct peer *named = NULL;
     bool has_voter = false;
     for (uint32_t i = 0; i < peers->count; i++) {
@@ -82,7 +82,7 @@ void cmd_failover(struct eval *eval)
         return;
     }
     if (!read_options(eval, &failover) || !choose_target(eval, &failover, &target)) return;
-    shard_want_transfer(eval->shard, target, context_now_ms(eval->core));
+    shard_want_transfer(eval->shard, target, eval->core->now_ms);
     /* As for KV.TRANSFER: a reply that waited for a quorum check would be retried on the next leader. */
     eval->promises_nothing = true;
     eval_ok(eval);

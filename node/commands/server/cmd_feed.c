@@ -3,12 +3,14 @@
 
 #include "node/clients/feed.h"
 #include "node/clients/token.h"
-#include "node/core_inner.h"
+#include "node/cluster/readindex.h"
 #include "node/shard/eval.h"
 #include "node/shard/migration_record.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/ownership_guard.h"
 #include "node/shard/ownership_record.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/mem.h"
 
 struct request {
@@ -91,7 +93,7 @@ static bool settle(struct eval *eval, struct request *request)
 {
     struct core *core = eval->core;
     struct feed_want *want = &request->want;
-    const struct store *store = core->shard.store;
+    const struct store *store = core->shard->store;
     if (!(want->is_key ? ownership_require_key(eval, want->from)
                        : ownership_require_database(eval))) {
         eval->is_later = eval->waits;
@@ -181,7 +183,7 @@ void cmd_kv_watch(struct eval *eval)
         eval_error(eval, "TOOBIG a connection must not exceed 100 watches");
         return;
     }
-    if (core->feeds.count >= FEED_MAX) {
+    if (core->feeds->count >= FEED_MAX) {
         eval_error(eval, "TRYAGAIN this node has reached its limit of 10000 watches");
         return;
     }

@@ -6,13 +6,15 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "node/cluster/member_reconcile.h"
 #include "node/cluster/member_reconcile_view.h"
 #include "node/cluster/member_shards.h"
-#include "node/core_inner.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/setup/admission.h"
 #include "node/shard/cluster_version.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "raft/guard.h"
 
 #define DAY_SIZE 11u
@@ -81,7 +83,7 @@ static void run(struct eval *eval, void (*handler)(struct request *request))
     member_reconcile_collect(core, &request.view);
     request.next = request.view.members;
     /* The level that all members now support is logged with the first change. */
-    request.view.member_check.level = peers_level(&core->peers, request.view.member_check.level, 0);
+    request.view.member_check.level = peers_level(core->peers, request.view.member_check.level, 0);
     handler(&request);
     buf_close(&request.text);
 }
@@ -96,8 +98,8 @@ static enum member_check_answer check_change(struct request *request)
 static void note_intent(struct request *request, uint64_t except_id)
 {
     for (uint32_t i = 0; i < request->view.count; i++) {
-        const struct member_intent *row = &request->view.rows[i];
-        if (row->state != MEMBER_INTENT_LEAVING || row->id == except_id) continue;
+        const struct conf_change *row = &request->view.rows[i];
+        if (row->state != CONF_CHANGE_LEAVING || row->id == except_id) continue;
         (void)snprintf(request->intent, sizeof request->intent, "%s is being removed", row->name);
         request->view.member_check.intent = request->intent;
     }
@@ -109,11 +111,11 @@ static bool reject(struct request *request, const char *code)
                        (const char *)request->text.data);
 }
 
-static void write_intent(struct request *request, const struct member_intent *row, enum write kind)
+static void write_intent(struct request *request, const struct conf_change *row, enum write kind)
 {
     struct buf key = {0};
     struct buf value = {0};
-    member_intent_encode(request->core, row, &key, &value);
+    conf_change_encode(request->core, row, &key, &value);
     const struct item before = eval_find(request->eval, buf_slice(&key));
     if (kind == PUT) eval_put(request->eval, buf_slice(&key), buf_slice(&value), 0, &before);
     if (kind == DELETE && before.exists) eval_delete(request->eval, buf_slice(&key), &before);
@@ -133,7 +135,7 @@ static void reply(struct request *request, enum member_check_answer answer)
 static bool may_write(struct request *request)
 {
     return !request->is_dry_run &&
-           cluster_version_has_without(&request->core->shard, WIRE_LEVEL_MEMBERS,
+           cluster_version_has_without(request->core->shard, WIRE_LEVEL_MEMBERS,
                                        request->leaving_id);
 }
 
@@ -194,11 +196,11 @@ static const char *name_of(const struct request *request, uint64_t id)
 }
 
 /* Returns the intent of a non-member with this name: the one in the earliest state, and of those the newest. */
-static const struct member_intent *find_non_member(const struct request *request, struct slice name)
+static const struct conf_change *find_non_member(const struct request *request, struct slice name)
 {
-    const struct member_intent *found = NULL;
+    const struct conf_change *found = NULL;
     for (uint32_t i = 0; i < request->view.count; i++) {
-        const struct member_intent *row = &request->view.rows[i];
+        const struct conf_change *row = &request->view.rows[i];
         if (guard_role(&request->view.members, row->id) != GUARD_NO_MEMBER) continue;
         if (!slice_equal_fold(name, row->name)) continue;
         const bool is_better = found == NULL || row->state < found->state ||
@@ -209,18 +211,17 @@ static const struct member_intent *find_non_member(const struct request *request
 }
 
 /* Returns whether @row describes a node that is to join but is not yet a member. */
-static bool is_joining(const struct request *request, const struct member_intent *row)
+static bool is_joining(const struct request *request, const struct conf_change *row)
 {
-    return (row->state == MEMBER_INTENT_EXPECTED || row->state == MEMBER_INTENT_MEMBER) &&
+    return (row->state == CONF_CHANGE_EXPECTED || row->state == CONF_CHANGE_MEMBER) &&
            guard_role(&request->view.members, row->id) == GUARD_NO_MEMBER;
 }
 
 /* Returns a member's intent. Founding members have no stored intent, so one is derived from the configuration. */
-static struct member_intent row_of(const struct request *request,
-                                   const struct member_check_node *node)
+static struct conf_change row_of(const struct request *request,
+                                 const struct member_check_node *node)
 {
-    struct member_intent row = {
-        .id = node->id, .state = MEMBER_INTENT_MEMBER, .level = node->level};
+    struct conf_change row = {.id = node->id, .state = CONF_CHANGE_MEMBER, .level = node->level};
     for (uint32_t i = 0; i < request->view.count; i++) {
         if (request->view.rows[i].id == node->id) return request->view.rows[i];
     }
@@ -243,10 +244,10 @@ static bool is_hung(const struct request *request, const struct member_check_nod
 
 static bool reject_unknown(struct request *request, struct slice name)
 {
-    const struct member_intent *row = find_non_member(request, name);
-    if (row != NULL && row->state == MEMBER_INTENT_GONE) {
+    const struct conf_change *row = find_non_member(request, name);
+    if (row != NULL && row->state == CONF_CHANGE_GONE) {
         buf_printf(&request->text, "%s was removed already", row->name);
-    } else if (row != NULL && row->state == MEMBER_INTENT_EXPECTED) {
+    } else if (row != NULL && row->state == CONF_CHANGE_EXPECTED) {
         buf_printf(
             &request->text,
             "%s has not joined yet: run `kvctl member add` again to change its address or role",
@@ -259,20 +260,20 @@ static bool reject_unknown(struct request *request, struct slice name)
 
 static uint64_t new_id(struct request *request)
 {
-    const uint64_t id = shard_random(&request->core->shard) & INT64_MAX; /* fits every client */
+    const uint64_t id = shard_random(request->core->shard) & INT64_MAX; /* fits every client */
     return id != 0 ? id : 1;
 }
 
 /* Records a leaving member at its current address. The address is part of the intent's key, which is not updated
  * when a member moves. */
-static void put_leaving(struct request *request, struct member_intent *row)
+static void put_leaving(struct request *request, struct conf_change *row)
 {
     const struct guard_member *member = member_reconcile_member(&request->view.members, row->id);
     if (strcmp(member->address, row->address) != 0) {
         write_intent(request, row, DELETE);
         (void)snprintf(row->address, sizeof row->address, "%s", member->address);
     }
-    row->state = MEMBER_INTENT_LEAVING;
+    row->state = CONF_CHANGE_LEAVING;
     write_intent(request, row, PUT);
 }
 
@@ -302,14 +303,14 @@ static bool is_permanent(enum member_check_answer answer)
     }
 }
 
-static enum member_check_answer check_add(struct request *request, const struct member_intent *row,
-                                          const struct member_intent *before)
+static enum member_check_answer check_add(struct request *request, const struct conf_change *row,
+                                          const struct conf_change *before)
 {
     member_reconcile_add_joiner(&request->view, row);
     struct member_check_node *node =
         &request->view.member_check.nodes[request->view.member_check.count - 1];
     node->level = WIRE_LEVEL_MEMBERS; /* The node reports its real level when it joins. */
-    if (before != NULL && before->state == MEMBER_INTENT_GONE) {
+    if (before != NULL && before->state == CONF_CHANGE_GONE) {
         node->removed = day_of(request, before->removed_ms);
     }
     request->next.members[request->next.count++] = (struct guard_member){
@@ -322,9 +323,9 @@ static bool has_room(struct request *request)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < request->view.count; i++) {
-        count += request->view.rows[i].state != MEMBER_INTENT_GONE;
+        count += request->view.rows[i].state != CONF_CHANGE_GONE;
     }
-    if (count + MEMBER_INTENT_GONE_MAX + 2 <= MEMBER_INTENT_MAX) return true;
+    if (count + CONF_CHANGE_GONE_MAX + 2 <= CONF_CHANGE_MAX) return true;
     request->text.size = 0;
     buf_text(&request->text, "too many nodes are waiting to join: remove one that will not join");
     return reject(request, member_check_code(MEMBER_CHECK_FULL));
@@ -338,7 +339,7 @@ static bool is_address_used(struct request *request, const struct config_member 
     const struct guard_member *owner = find_address(request, slice_text(member->address));
     const char *other = owner != NULL ? name_of(request, owner->id) : member->name;
     for (uint32_t i = 0; i < request->view.count && slice_equal_fold(name, other); i++) {
-        const struct member_intent *row = &request->view.rows[i];
+        const struct conf_change *row = &request->view.rows[i];
         if (is_joining(request, row) && strcmp(row->address, member->address) == 0)
             other = row->name;
     }
@@ -350,7 +351,7 @@ static bool is_address_used(struct request *request, const struct config_member 
     return true;
 }
 
-static void expect_node(struct request *request, const struct member_intent *row)
+static void expect_node(struct request *request, const struct conf_change *row)
 {
     if (request->text.size > 0) buf_text(&request->text, ". ");
     buf_printf(&request->text,
@@ -366,11 +367,10 @@ static void add(struct request *request)
     struct config_member member;
     if (!read_options(request, 4, true)) return;
     if (!read_member(eval, eval->args[2], eval->args[3], &member)) return;
-    const struct member_intent *before = find_non_member(request, slice_text(member.name));
-    const bool is_expected = before != NULL && before->state == MEMBER_INTENT_EXPECTED;
-    struct member_intent row = {.state = MEMBER_INTENT_EXPECTED,
-                                .auto_promote = !request->is_learner};
-    if (before != NULL && before->state == MEMBER_INTENT_MEMBER) {
+    const struct conf_change *before = find_non_member(request, slice_text(member.name));
+    const bool is_expected = before != NULL && before->state == CONF_CHANGE_EXPECTED;
+    struct conf_change row = {.state = CONF_CHANGE_EXPECTED, .auto_promote = !request->is_learner};
+    if (before != NULL && before->state == CONF_CHANGE_MEMBER) {
         buf_printf(&request->text, "%s has connected and is about to become a member",
                    before->name);
         reply(request, MEMBER_CHECK_OK);
@@ -405,18 +405,18 @@ void cmd_member_add(struct eval *eval)
 /* ---- KV.MEMBER REMOVE ------------------------------------------------------------------------------------ */
 
 /* Cancels a pending join. A node that was admitted but is not yet a member learns that it was removed. */
-static void cancel_join(struct request *request, const struct member_intent *row)
+static void cancel_join(struct request *request, const struct conf_change *row)
 {
-    struct member_intent leaving = *row;
-    leaving.state = MEMBER_INTENT_LEAVING;
-    if (row->state == MEMBER_INTENT_EXPECTED) write_intent(request, row, DELETE);
-    if (row->state == MEMBER_INTENT_MEMBER) write_intent(request, &leaving, PUT);
+    struct conf_change leaving = *row;
+    leaving.state = CONF_CHANGE_LEAVING;
+    if (row->state == CONF_CHANGE_EXPECTED) write_intent(request, row, DELETE);
+    if (row->state == CONF_CHANGE_MEMBER) write_intent(request, &leaving, PUT);
 }
 
 static void remove_expected(struct request *request, struct slice name)
 {
-    const struct member_intent *row = find_non_member(request, name);
-    if (row == NULL || row->state == MEMBER_INTENT_GONE) {
+    const struct conf_change *row = find_non_member(request, name);
+    if (row == NULL || row->state == CONF_CHANGE_GONE) {
         (void)reject_unknown(request, name);
         return;
     }
@@ -430,8 +430,8 @@ static enum member_check_answer check_remove(struct request *request, uint64_t i
 {
     const struct core *core = request->core;
     request->leaving_id = id;
-    request->view.member_check.level = peers_level(&core->peers,
-                                                   cluster_version_logged(&core->shard), id);
+    request->view.member_check.level = peers_level(core->peers, cluster_version_logged(core->shard),
+                                                   id);
     note_intent(request, id);
     member_reconcile_remove(&request->next, member_reconcile_member(&request->next, id));
     const enum member_check_answer answer = check_change(request);
@@ -448,7 +448,7 @@ static void remove_member(struct request *request)
         remove_expected(request, name);
         return;
     }
-    struct member_intent row = row_of(request, node);
+    struct conf_change row = row_of(request, node);
     const enum member_check_answer answer = check_remove(request, node->id);
     if (answer != MEMBER_CHECK_OK && answer != MEMBER_CHECK_TRANSFER) {
         (void)reject(request, member_check_code(answer));
@@ -456,7 +456,7 @@ static void remove_member(struct request *request)
     }
     if (reject_if_unsupported(request)) return;
     if (may_write(request)) put_leaving(request, &row);
-    const struct member_intent *successor = find_non_member(request, name); /* After REPLACE. */
+    const struct conf_change *successor = find_non_member(request, name); /* After REPLACE. */
     if (successor != NULL && strcmp(successor->name, row.name) == 0 && may_write(request))
         cancel_join(request, successor);
     reply(request, answer);
@@ -471,7 +471,7 @@ void cmd_member_remove(struct eval *eval)
 
 /* The replaced member is removed immediately. It no longer votes, so removing it costs no availability. */
 static bool remove_dead(struct request *request, const struct member_check_node *node,
-                        struct member_intent *gone)
+                        struct conf_change *gone)
 {
     if (is_hung(request, node)) {
         buf_printf(&request->text,
@@ -500,10 +500,10 @@ static void replace(struct request *request)
     if (!read_options(request, has_address ? 4 : 3, false)) return;
     const struct slice name = eval->args[2];
     struct slice address = has_address ? eval->args[3] : (struct slice){0};
-    struct member_intent gone = {0};
+    struct conf_change gone = {0};
     struct config_member member;
     const struct member_check_node *node = find_member(request, name);
-    const struct member_intent *other = find_non_member(request, name);
+    const struct conf_change *other = find_non_member(request, name);
     if (node != NULL) {
         if (!remove_dead(request, node, &gone)) return;
     } else if (other == NULL) {
@@ -519,10 +519,10 @@ static void replace(struct request *request)
     }
     if (!read_member(request->eval, slice_text(gone.name), address, &member)) return;
     if (is_address_used(request, &member)) return;
-    struct member_intent row = {.id = new_id(request),
-                                .state = MEMBER_INTENT_EXPECTED,
-                                .auto_promote = gone.auto_promote,
-                                .replaces = gone.id};
+    struct conf_change row = {.id = new_id(request),
+                              .state = CONF_CHANGE_EXPECTED,
+                              .auto_promote = gone.auto_promote,
+                              .replaces = gone.id};
     (void)snprintf(row.name, sizeof row.name, "%s", member.name);
     (void)snprintf(row.address, sizeof row.address, "%s", member.address);
     const bool writes = may_write(request);
@@ -550,8 +550,8 @@ static void promote(struct request *request)
         (void)reject_unknown(request, eval->args[2]);
         return;
     }
-    struct member_intent row = row_of(request, node);
-    if (row.state == MEMBER_INTENT_LEAVING) {
+    struct conf_change row = row_of(request, node);
+    if (row.state == CONF_CHANGE_LEAVING) {
         buf_printf(&request->text, "%s is being removed", row.name);
         (void)reject(request, member_check_code(MEMBER_CHECK_BUSY));
         return;
@@ -583,7 +583,7 @@ static void change_address(struct request *request)
     const struct member_check_node *node = find_member(request, eval->args[2]);
     if (node == NULL) {
         (void)reject_unknown(request, eval->args[2]);
-    } else if (row_of(request, node).state == MEMBER_INTENT_LEAVING) {
+    } else if (row_of(request, node).state == CONF_CHANGE_LEAVING) {
         buf_printf(&request->text, "%s is being removed or replaced: try again later", node->name);
         (void)reject(request, member_check_code(MEMBER_CHECK_BUSY));
     } else if (read_options(request, 4, false) &&
@@ -606,7 +606,7 @@ void cmd_member_address(struct eval *eval)
 
 /* ---- KV.MEMBER LIST -------------------------------------------------------------------------------------- */
 
-static void put_row(struct eval *eval, const struct member_intent *row, const char *client,
+static void put_row(struct eval *eval, const struct conf_change *row, const char *client,
                     const char *role, bool is_connected, const char *note)
 {
     char id[20];
@@ -635,14 +635,14 @@ static struct member_check_node node_of(const struct request *request,
 static void put_member(struct request *request, const struct guard_member *member)
 {
     struct core *core = request->core;
-    const struct peer *peer = peers_find(&core->peers, member->id);
-    const bool is_self = member->id == core->identity.node_id;
+    const struct peer *peer = peers_find(core->peers, member->id);
+    const bool is_self = member->id == core->identity->node_id;
     const struct member_check_node node = node_of(request, member);
-    struct member_intent row = row_of(request, &node);
+    struct conf_change row = row_of(request, &node);
     const char *note = member_reconcile_why(core, row.id);
     const char *client = peer != NULL ? status_client(&peer->identity, false) : "";
     char text[128];
-    if (row.state == MEMBER_INTENT_LEAVING && note[0] == 0)
+    if (row.state == CONF_CHANGE_LEAVING && note[0] == 0)
         note = member_shards_note(core, row.id, text, sizeof text);
     if (note[0] == 0 && is_hung(request, &node)) {
         (void)snprintf(text, sizeof text,
@@ -652,7 +652,7 @@ static void put_member(struct request *request, const struct guard_member *membe
         note = text;
     }
     (void)snprintf(row.address, sizeof row.address, "%s", member->address);
-    put_row(request->eval, &row, is_self ? status_client(&core->peers.self, false) : client,
+    put_row(request->eval, &row, is_self ? status_client(&core->peers->self, false) : client,
             member->role == GUARD_VOTER ? "voter" : "learner", node.is_connected, note);
 }
 
@@ -663,7 +663,7 @@ static void use_committed_members(struct request *request)
     struct replica_change committed;
     struct guard_configuration members;
     if (!request->view.member_check.is_changing) return;
-    if (!replica_changes(request->core->shard.replica, &newest, &committed)) return;
+    if (!replica_changes(request->core->shard->replica, &newest, &committed)) return;
     if (guard_decode_configuration(committed.payload, &members) == OK)
         request->view.members = members;
 }
@@ -680,7 +680,7 @@ static void list_members(struct request *request)
         put_member(request, &request->view.members.members[i]);
     }
     for (uint32_t i = 0; i < request->view.count; i++) {
-        const struct member_intent *row = &request->view.rows[i];
+        const struct conf_change *row = &request->view.rows[i];
         const char *note = member_reconcile_why(request->core, row->id);
         if (!is_joining(request, row)) continue;
         if (note[0] == 0) note = "start it with --join";
@@ -702,21 +702,21 @@ static void add_to_roster(struct roster *roster, const struct peer_identity *ide
 }
 
 /* Replies with the cluster's ids, the joining node's id and the roster. */
-static void admit(struct request *request, const struct member_intent *row)
+static void admit(struct request *request, const struct conf_change *row)
 {
     const struct core *core = request->core;
-    const struct roster_change *change = roster_committed(&core->roster);
+    const struct roster_change *change = roster_committed(core->roster);
     struct roster roster = {.is_kept = true};
     struct buf members = {0};
     struct buf bytes = {0};
     (void)roster_record_reported(&roster, change->index, buf_slice(&change->payload));
-    add_to_roster(&roster, &core->peers.self);
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        add_to_roster(&roster, &core->peers.list[i].identity);
+    add_to_roster(&roster, &core->peers->self);
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        add_to_roster(&roster, &core->peers->list[i].identity);
     }
-    roster_encode(core->identity.cluster_id, &roster, &members);
-    admission_encode(&(struct admission){.cluster_id = core->identity.cluster_id,
-                                         .storage_id = core->identity.storage_id,
+    roster_encode(core->identity->cluster_id, &roster, &members);
+    admission_encode(&(struct admission){.cluster_id = core->identity->cluster_id,
+                                         .storage_id = core->identity->storage_id,
                                          .node_id = row->id,
                                          .members = buf_slice(&members)},
                      &bytes);
@@ -728,18 +728,18 @@ static void admit(struct request *request, const struct member_intent *row)
 
 /* Replies with WAIT and the reason. The joining node retries until it is admitted. */
 static void reply_wait(struct request *request, struct slice name, struct slice address,
-                       const struct member_intent *row)
+                       const struct conf_change *row)
 {
     struct eval *eval = request->eval;
     const struct member_check_node *node = find_member(request, name);
     const struct guard_member *neighbour = find_address(request, address);
-    if (node != NULL || (row != NULL && row->state == MEMBER_INTENT_MEMBER)) {
+    if (node != NULL || (row != NULL && row->state == CONF_CHANGE_MEMBER)) {
         eval_errorf(eval,
                     "WAIT %.*s is a member with another data directory: if that is lost, run "
                     "`kvctl member replace %.*s`",
                     (int)name.size, (const char *)name.data, (int)name.size,
                     (const char *)name.data);
-    } else if (row != NULL && row->state == MEMBER_INTENT_GONE) {
+    } else if (row != NULL && row->state == CONF_CHANGE_GONE) {
         eval_errorf(eval,
                     "WAIT %s was removed on %s: run `kvctl member replace %s`, or give this node "
                     "another name",
@@ -769,27 +769,27 @@ static void join(struct request *request)
         return;
     }
     if (!member_shards_admit(eval, &request->view, directory_id, level)) return;
-    const struct member_intent *row = NULL;
+    const struct conf_change *row = NULL;
     for (uint32_t i = 0; i < request->view.count; i++) {
-        const struct member_intent *one = &request->view.rows[i];
-        const bool is_same_directory = one->state == MEMBER_INTENT_MEMBER &&
+        const struct conf_change *one = &request->view.rows[i];
+        const bool is_same_directory = one->state == CONF_CHANGE_MEMBER &&
                                        one->directory_id == directory_id;
         if (!slice_equal(name, slice_text(one->name))) continue;
-        if (is_same_directory || one->state == MEMBER_INTENT_EXPECTED) row = one;
+        if (is_same_directory || one->state == CONF_CHANGE_EXPECTED) row = one;
     }
     if (row == NULL) {
         reply_wait(request, name, address, find_non_member(request, name));
-    } else if (row->state == MEMBER_INTENT_EXPECTED && !may_write(request)) {
+    } else if (row->state == CONF_CHANGE_EXPECTED && !may_write(request)) {
         /* A claim is valid only if it can be written to the log. */
         (void)eval_error(
             eval, "WAIT a member has not yet reported whether it supports membership changes");
     } else {
-        struct member_intent claimed = *row;
-        claimed.state = MEMBER_INTENT_MEMBER;
+        struct conf_change claimed = *row;
+        claimed.state = CONF_CHANGE_MEMBER;
         claimed.directory_id = directory_id;
         claimed.level = (uint8_t)level;
         /* The claim admits only one of two nodes with the same name. */
-        if (row->state == MEMBER_INTENT_EXPECTED) write_intent(request, &claimed, PUT);
+        if (row->state == CONF_CHANGE_EXPECTED) write_intent(request, &claimed, PUT);
         admit(request, &claimed);
     }
 }

@@ -1,6 +1,7 @@
 /* cmd_memory.c - the subcommands of MEMORY that describe a node: STATS, MALLOC-STATS, DOCTOR and PURGE. */
 #include <inttypes.h>
 
+#include "node/eviction/eviction.h"
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/shard_view.h"
 #include "node/shard/eval.h"

@@ -1,17 +1,18 @@
 #include "node/commands/server/cmd_pause.h"
 
-#include "node/commands/cmd_txn.h"
+#include "node/commands/cmd_parts.h"
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
 #include "node/commands/within.h"
-#include "node/core_inner.h"
-#include "node/scripting/cmd_script.h"
+#include "node/session/sessions.h"
+#include "node/transactions/cmd_script.h"
+#include "node/util/context.h"
 
 void cmd_client_pause(struct eval *eval)
 {
     struct core *core = eval->core;
-    struct cmd_pause *pause = &core->pause;
+    struct cmd_pause *pause = core->pause;
     const bool is_all = eval->count == 3 || slice_equal_fold(eval->args[3], "all");
     int64_t ms = 0;
     if (eval->count > 4) {
@@ -35,9 +36,9 @@ void cmd_client_pause(struct eval *eval)
 
 static void end_pause(struct core *core)
 {
-    core->pause = (struct cmd_pause){0};
+    *core->pause = (struct cmd_pause){0};
     core->more = true;
-    LIST_EACH(struct session, session, &core->sessions, all) {
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
         if (!session->head.is_paused) continue;
         session->head.is_paused = false;
         session->active_ms = core->now_ms; /* Paused time is not idle time. */
@@ -53,8 +54,8 @@ void cmd_client_unpause(struct eval *eval)
 
 void cmd_pause_turn(struct core *core)
 {
-    if (core->pause.until_ms == 0) return;
-    if (core->now_ms >= core->pause.until_ms || core->stage != CORE_RUNNING) end_pause(core);
+    if (core->pause->until_ms == 0) return;
+    if (core->now_ms >= core->pause->until_ms || core->stage != CORE_RUNNING) end_pause(core);
 }
 
 /* A command in progress is never paused: others may be waiting for it or its resources. */
@@ -63,7 +64,7 @@ static bool has_begun(const struct head *head)
     return head->blocked != NULL || head->lock != NULL || head->query != NULL ||
            head->task.job != NULL || head->fetch != NULL || head->prepare != NULL ||
            head->acks.is_begun || head->read.ticket != 0 || head->publish.number != 0 ||
-           head->publish.is_told || head->publish.next > 0 || head->access.since_ms != 0;
+           head->publish.is_delivered || head->publish.next > 0 || head->access.since_ms != 0;
 }
 
 static bool writes(struct core *core, struct session *session, const struct command *command,
@@ -74,7 +75,7 @@ static bool writes(struct core *core, struct session *session, const struct comm
         return (subcommand_flags(command, part->args, part->count) & SUBCOMMAND_WRITES) != 0;
     if (!cmd_kv_txn_may_write(command, part->args, part->count)) return false;
     if (command->kind != COMMAND_SCRIPT) return true;
-    struct eval eval = eval_begin(&core->shard, session, command, part->args, part->count);
+    struct eval eval = eval_begin(core->shard, session, command, part->args, part->count);
     eval.is_local = true;
     return !cmd_script_has_no_writes(&eval);
 }
@@ -96,8 +97,8 @@ static bool any_writes(struct core *core, struct session *session, const struct 
 bool cmd_pause_delays(struct core *core, struct session *session, const struct command *command,
                       const struct slice *args, uint32_t count)
 {
-    const struct cmd_pause *pause = &core->pause;
-    if (session_is_proxy(session) || session->is_upstream || has_begun(&session->head))
+    const struct cmd_pause *pause = core->pause;
+    if (session_is_proxy(session) || session_is_upstream(session) || has_begun(&session->head))
         return false;
     if (core->stage != CORE_RUNNING || command->kind == COMMAND_ACL_CHANGE) return false;
     /* Exempt the internal commands for the pausing transaction: its EXEC and its publishes. */

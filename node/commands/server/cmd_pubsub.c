@@ -4,10 +4,11 @@
 #include "client/resp/slot.h"
 #include "node/clients/pubsub.h"
 #include "node/commands/access.h"
-#include "node/commands/server/cmd_push.h"
+#include "node/commands/cmd_push.h"
 #include "node/commands/txn.h"
-#include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 
 #define SLICE_COUNT 2048u /* subscriptions that one command changes per iteration */
 
@@ -22,7 +23,7 @@ static void confirm(struct eval *eval, struct slice name, uint32_t count)
         resp_put_null(eval->out, eval->protocol);
     }
     resp_put_int(eval->out, count);
-    budget_charge(&eval->shard->budget, 1);
+    work_charge(&eval->shard->work, 1);
 }
 
 /* As in Redis, shard channels are counted apart from channels and patterns. */
@@ -101,7 +102,7 @@ void cmd_psubscribe(struct eval *eval)
 void cmd_ssubscribe(struct eval *eval)
 {
     const struct session *session = eval->session;
-    if (session->face == CORE_FACE_CLUSTER && session->head.publish.next == 0) {
+    if (session->mode == CLIENT_MODE_CLUSTER && session->head.publish.next == 0) {
         const uint32_t slot = slot_of_key(eval->args[1]);
         for (uint32_t i = 2; i < eval->count; i++) {
             if (slot_of_key(eval->args[i]) == slot) continue;
@@ -127,29 +128,6 @@ void cmd_sunsubscribe(struct eval *eval)
     unsubscribe(eval, PUBSUB_SHARD);
 }
 
-/* Returns the error for a message that is too large, or NULL. */
-static const char *size_refusal(const struct core *core, const struct pubsub_message *message)
-{
-    if (message->channel.size > PUBSUB_CHANNEL_SIZE_MAX)
-        return "TOOBIG a channel name must not exceed 4096 bytes";
-    if (message->channel.size + message->text.size <= PUBLISH_LEGACY_SIZE_MAX) return NULL;
-    if (message->text.size > core->config->max_value_size)
-        return "TOOBIG the message is larger than max-value";
-    if (peers_level(&core->peers, WIRE_LEVEL, 0) >= WIRE_LEVEL_LARGE) return NULL;
-    return "TOOBIG a message and its channel name must not exceed 256 KiB until all nodes are "
-           "upgraded";
-}
-
-bool cmd_publish_parse(struct eval *eval, struct pubsub_message *message)
-{
-    const bool is_sharded = traits_has(eval->command, TRAIT_SHARD_CHANNEL);
-    *message = (struct pubsub_message){.kind = is_sharded ? PUBSUB_SHARD : PUBSUB_CHANNEL,
-                                       .channel = eval->args[1],
-                                       .text = eval->args[2]};
-    const char *refusal = size_refusal(eval->core, message);
-    return refusal == NULL || eval_error(eval, refusal);
-}
-
 void cmd_publish(struct eval *eval)
 {
     const struct head_publish *wait = &eval->session->head.publish;
@@ -157,7 +135,7 @@ void cmd_publish(struct eval *eval)
     uint64_t count = wait->count;
     if (!is_client(eval) || !cmd_publish_parse(eval, &message)) return;
     const bool is_first = wait->number == 0 && !pubsub_must_wait(eval->core, eval->session);
-    if (wait->is_told ||
+    if (wait->is_delivered ||
         (is_first && pubsub_publish(eval->core, eval->session, &message, &count))) {
         resp_put_int(eval->out, (int64_t)count);
     } else {
@@ -179,7 +157,7 @@ static bool may_publish(struct eval *eval, const struct pubsub_message *message)
     char text[ACCESS_TEXT_SIZE];
     const struct slice args[] = {slice_text(message->kind == PUBSUB_SHARD ? "spublish" : "publish"),
                                  message->channel, message->text};
-    return size_refusal(eval->core, message) == NULL &&
+    return cmd_publish_refusal(eval->core, message) == NULL &&
            access_check_part(eval->core, eval->session, eval->selected, args, 3, "multi", NULL,
                              text) == NULL;
 }
@@ -200,7 +178,7 @@ void cmd_publish_all(struct eval *eval)
         const struct pubsub_message message = {.kind = is_sharded ? PUBSUB_SHARD : PUBSUB_CHANNEL,
                                                .channel = eval->args[1 + 2 * *next],
                                                .text = eval->args[2 + 2 * *next]};
-        const bool is_spent = budget_pubsub_is_spent(&eval->shard->budget);
+        const bool is_spent = work_pubsub_is_spent(&eval->shard->work);
         if (is_spent || pubsub_must_wait(eval->core, eval->session)) {
             if (is_spent) eval->core->more = true;
             eval->is_later = true;

@@ -6,15 +6,18 @@
 #include <stdio.h>
 
 #include "node/clients/pubsub.h"
-#include "node/commands/server/cmd_face.h"
+#include "node/cluster/leader.h"
+#include "node/commands/server/cmd_discovery.h"
 #include "node/commands/subcommand.h"
-#include "node/core_inner.h"
+#include "node/setup/identity.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 
 static bool place_of_leader(const struct core *core, struct advertise advertise,
                             struct cmd_node *place)
 {
-    for (uint32_t i = 0; i <= core->peers.count; i++) {
+    for (uint32_t i = 0; i <= core->peers->count; i++) {
         if (cmd_node_at(core, i, advertise, place) && place->leads) return true;
     }
     return false;
@@ -23,7 +26,7 @@ static bool place_of_leader(const struct core *core, struct advertise advertise,
 static uint32_t count_others(const struct core *core)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < core->peers.count; i++) count += core->peers.list[i].is_known;
+    for (uint32_t i = 0; i < core->peers->count; i++) count += core->peers->list[i].is_known;
     return count;
 }
 
@@ -59,7 +62,7 @@ static void put_place(struct eval *eval, const char *name, const struct cmd_node
 
 static uint32_t quorum_of(const struct core *core)
 {
-    return peers_voters(&core->peers) / 2 + 1;
+    return peers_voters(core->peers) / 2 + 1;
 }
 
 void cmd_sentinel_master(struct eval *eval)
@@ -73,7 +76,7 @@ void cmd_sentinel_master(struct eval *eval)
     }
     resp_put_map(eval->out, PLACE_FIELDS + 5, eval->protocol);
     put_place(eval, core->config->sentinel_master, &leader, "master");
-    put_count(eval, "config-epoch", replica_term(core->shard.replica));
+    put_count(eval, "config-epoch", replica_term(core->shard->replica));
     put_count(eval, "num-slaves", count_others(core));
     put_count(eval, "num-other-sentinels", count_others(core));
     put_count(eval, "quorum", quorum_of(core));
@@ -106,11 +109,11 @@ void cmd_sentinel_replicas(struct eval *eval)
     struct cmd_node place;
     uint32_t count = 0;
     const bool has_leader = place_of_leader(core, advertise_of(eval->session, false), &leader);
-    for (uint32_t i = 0; i <= core->peers.count && has_leader; i++) {
+    for (uint32_t i = 0; i <= core->peers->count && has_leader; i++) {
         count += cmd_node_at(core, i, advertise, &place) && place.identity != leader.identity;
     }
     resp_put_array(eval->out, count);
-    for (uint32_t i = 0; i <= core->peers.count && has_leader; i++) {
+    for (uint32_t i = 0; i <= core->peers->count && has_leader; i++) {
         char name[ADDRESS_SIZE_MAX + 16];
         if (!cmd_node_at(core, i, advertise, &place) || place.identity == leader.identity) continue;
         const bool is_v6 = strchr(place.host, ':') != NULL;
@@ -122,7 +125,7 @@ void cmd_sentinel_replicas(struct eval *eval)
         eval_field(eval, "master-host", leader.host);
         put_count(eval, "master-port", leader.port);
         eval_field(eval, "slave-priority", "100");
-        put_count(eval, "slave-repl-offset", store_applied_index(core->shard.store));
+        put_count(eval, "slave-repl-offset", store_applied_index(core->shard->store));
     }
 }
 
@@ -133,10 +136,10 @@ void cmd_sentinel_sentinels(struct eval *eval)
     const struct advertise advertise = advertise_of(eval->session, false);
     struct cmd_node place;
     uint32_t count = 0;
-    for (uint32_t i = 1; i <= core->peers.count; i++)
+    for (uint32_t i = 1; i <= core->peers->count; i++)
         count += cmd_node_at(core, i, advertise, &place);
     resp_put_array(eval->out, count);
-    for (uint32_t i = 1; i <= core->peers.count; i++) {
+    for (uint32_t i = 1; i <= core->peers->count; i++) {
         if (!cmd_node_at(core, i, advertise, &place)) continue;
         resp_put_map(eval->out, PLACE_FIELDS, eval->protocol);
         put_place(eval, place.id, &place,
@@ -148,9 +151,9 @@ void cmd_sentinel_ckquorum(struct eval *eval)
 {
     struct core *core = eval->core;
     char text[160];
-    uint32_t up = (core->peers.self_votes & PEER_VOTES_NEWEST) != 0 ? 1 : 0;
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    uint32_t up = (core->peers->self_votes & PEER_VOTES_NEWEST) != 0 ? 1 : 0;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         up += peer->is_connected && (peer->votes & PEER_VOTES_NEWEST) != 0;
     }
     if (up >= quorum_of(core)) {
@@ -169,7 +172,7 @@ void cmd_sentinel_ckquorum(struct eval *eval)
 void cmd_sentinel_myid(struct eval *eval)
 {
     char id[CMD_NODE_ID_SIZE];
-    cmd_node_id(eval->core, eval->core->identity.node_id, id);
+    cmd_node_id(eval->core, eval->core->identity->node_id, id);
     resp_put_text(eval->out, id);
 }
 
@@ -199,9 +202,9 @@ static bool publish_switch(struct core *core, struct advertise advertise)
     struct cmd_node new;
     char text[NAME_SIZE_MAX + 2 * ADDRESS_SIZE_MAX + 32];
     if (!place_of_leader(core, advertise, &new)) return false;
-    for (uint32_t i = 0; i <= core->peers.count; i++) {
+    for (uint32_t i = 0; i <= core->peers->count; i++) {
         const bool is_known = cmd_node_at(core, i, advertise, &old);
-        if (is_known && old.identity->node_id == core->leader_told) break;
+        if (is_known && old.identity->node_id == core->pubsub->announced_leader) break;
         old.identity = NULL;
     }
     if (old.identity == NULL) return true;
@@ -214,11 +217,11 @@ static bool publish_switch(struct core *core, struct advertise advertise)
 
 void cmd_sentinel_turn(struct core *core)
 {
-    const uint64_t leader = replica_leader(core->shard.replica);
-    if (leader == 0 || leader == core->leader_told || !leader_in_reach(core)) return;
-    bool is_told = publish_switch(core, (struct advertise){.is_internal = false});
-    is_told |= publish_switch(core, (struct advertise){.is_internal = true});
-    is_told |= publish_switch(core, (struct advertise){.is_internal = false, .is_tls = true});
-    is_told |= publish_switch(core, (struct advertise){.is_internal = true, .is_tls = true});
-    if (is_told) core->leader_told = leader;
+    const uint64_t leader = replica_leader(core->shard->replica);
+    if (leader == 0 || leader == core->pubsub->announced_leader || !leader_in_reach(core)) return;
+    bool is_known = publish_switch(core, (struct advertise){.is_internal = false});
+    is_known |= publish_switch(core, (struct advertise){.is_internal = true});
+    is_known |= publish_switch(core, (struct advertise){.is_internal = false, .is_tls = true});
+    is_known |= publish_switch(core, (struct advertise){.is_internal = true, .is_tls = true});
+    if (is_known) core->pubsub->announced_leader = leader;
 }

@@ -57,9 +57,9 @@ static void put_member(struct eval *eval, const struct peer *peer, uint64_t offs
 void cmd_role(struct eval *eval)
 {
     struct core *core = eval->core;
-    const struct replica *replica = context_shard(core)->replica;
-    const struct peer *leader = peers_find(context_peers(core), role_master(core, eval->session));
-    const uint64_t applied = store_applied_index(context_shard(core)->store);
+    const struct replica *replica = core->shard->replica;
+    const struct peer *leader = peers_find(core->peers, role_master(core, eval->session));
+    const uint64_t applied = store_applied_index(core->shard->store);
     if (role_is_replica(core, eval->session)) {
         struct config_address client = {0};
         if (leader != NULL)
@@ -75,14 +75,14 @@ void cmd_role(struct eval *eval)
     }
     const bool leads = replica_role(replica) == REPLICA_LEADER;
     uint32_t known = 0;
-    for (uint32_t i = 0; leads && i < context_peers(core)->count; i++)
-        known += context_peers(core)->list[i].is_known;
+    for (uint32_t i = 0; leads && i < core->peers->count; i++)
+        known += core->peers->list[i].is_known;
     resp_put_array(eval->out, 3);
     resp_put_text(eval->out, "master");
     resp_put_int(eval->out, (int64_t)applied);
     resp_put_array(eval->out, known);
-    for (uint32_t i = 0; known > 0 && i < context_peers(core)->count; i++) {
-        const struct peer *peer = &context_peers(core)->list[i];
+    for (uint32_t i = 0; known > 0 && i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         if (peer->is_known) put_member(eval, peer, replica_match(replica, peer->identity.node_id));
     }
 }

@@ -1,7 +1,8 @@
 /* cmd_slowlog.c - SLOWLOG and KV.SLOWLOG: slow commands that ran on this node or came from its clients. */
-#include "node/core_inner.h"
 #include "node/monitoring/finding.h"
+#include "node/monitoring/metrics/commandstats.h"
 #include "node/shard/eval.h"
+#include "node/util/context.h"
 #include "storage/base/check.h"
 
 #define ENTRIES_DEFAULT 10
@@ -58,7 +59,7 @@ static void put_entry(struct eval *eval, const struct slowlog_entry *entry, bool
 /* Writes the newest entries. The optional argument @place limits their number. */
 static void put_entries(struct eval *eval, uint32_t place, bool is_named)
 {
-    const struct slowlog *slowlog = &eval->core->commandstats.slowlog;
+    const struct slowlog *slowlog = &eval->core->commandstats->slowlog;
     int64_t wanted = ENTRIES_DEFAULT;
     if (eval->count > place && (!slice_int64(eval->args[place], &wanted) || wanted < -1)) {
         eval_error(eval, "ERR count should be greater than or equal to -1");
@@ -96,11 +97,11 @@ void cmd_kv_slowlog(struct eval *eval)
 
 void cmd_slowlog_len(struct eval *eval)
 {
-    resp_put_int(eval->out, eval->core->commandstats.slowlog.count);
+    resp_put_int(eval->out, eval->core->commandstats->slowlog.count);
 }
 
 void cmd_slowlog_reset(struct eval *eval)
 {
-    slowlog_trim(&eval->core->commandstats.slowlog, 0);
+    slowlog_trim(&eval->core->commandstats->slowlog, 0);
     eval_ok(eval);
 }

@@ -9,8 +9,8 @@ static int64_t count_of(const struct eval *eval, uint64_t index)
 {
     const struct core *core = eval->core;
     int64_t count = 0;
-    for (uint32_t i = 0; i < context_peers(core)->count; i++) {
-        const uint64_t id = context_peers(core)->list[i].identity.node_id;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const uint64_t id = core->peers->list[i].identity.node_id;
         if (id == 0) continue;
         count += replica_match(eval->shard->replica, id) >= index;
     }
@@ -36,8 +36,7 @@ static bool is_over(struct eval *eval, int64_t wanted, int64_t timeout_ms, int64
         *acks = (struct head_acks){
             .is_begun = true,
             .batch = batches->open->number - (batches_open_empty(batches) ? 1 : 0),
-            .until_ms = timeout_ms > 0 ? context_now_ms(eval->core) + (uint64_t)timeout_ms
-                                       : UINT64_MAX,
+            .until_ms = timeout_ms > 0 ? eval->core->now_ms + (uint64_t)timeout_ms : UINT64_MAX,
         };
     }
     /* What this connection wrote so far is applied then, also what it wrote through another leader. */
@@ -45,7 +44,7 @@ static bool is_over(struct eval *eval, int64_t wanted, int64_t timeout_ms, int64
     *count = acks->index > 0 ? count_of(eval, acks->index) : 0;
     if (is_here != NULL) *is_here = acks->index > 0 && acks->index <= persisted;
     if (acks->index > 0 && *count >= wanted && (is_here == NULL || *is_here)) return true;
-    if (context_now_ms(eval->core) >= acks->until_ms) return true;
+    if (eval->core->now_ms >= acks->until_ms) return true;
     eval->waits = true;
     return false;
 }
@@ -56,7 +55,7 @@ static bool parse_timeout(struct eval *eval, uint32_t at, int64_t *timeout_ms)
         eval_error(eval, "ERR timeout is not an integer or out of range");
     } else if (*timeout_ms < 0) {
         eval_error(eval, "ERR timeout is negative");
-    } else if (*timeout_ms > INT64_MAX - (int64_t)context_wall_ms(eval->core)) {
+    } else if (*timeout_ms > INT64_MAX - (int64_t)eval->core->wall_ms) {
         eval_error(eval, "ERR timeout is out of range");
     } else {
         return true;

@@ -18,7 +18,7 @@ void cut_round_close(struct cut_round *round)
 /* A shard that is being deleted may never answer. If it still owns slots, their total reveals that. */
 static void list_shards(struct core *core, struct cut *cut)
 {
-    const struct shard_map *map = context_sharding(core)->map;
+    const struct shard_map *map = core->sharding->map;
     *cut = (struct cut){.count = 1};
     for (uint8_t id = 1; map != NULL && id < SHARDS_MAX; id++) {
         const enum shard_state state = map->shards[id].state;
@@ -42,7 +42,7 @@ static enum err begin_next_phase(struct core *core, struct cut_round *round, cha
         slice_text(is_probe ? CUT_ROUND_PROBE_COMMAND : CUT_ROUND_HOLD_COMMAND),
         slice_text(phase == CUT_ROUND_HOLD ? "on" : "off")};
     if (phase == CUT_ROUND_PROBE) list_shards(core, &round->cut);
-    if (phase == CUT_ROUND_RELEASE) round->cut.wall_ms = context_wall_ms(core);
+    if (phase == CUT_ROUND_RELEASE) round->cut.wall_ms = core->wall_ms;
     for (uint32_t i = 0; i < round->cut.count; i++) {
         const struct bus_address to = shard_status_address(core, round->cut.shards[i].id);
         if (to.node == 0) return unavailable(round->cut.shards[i].id, message);

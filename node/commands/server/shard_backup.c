@@ -2,8 +2,8 @@
 
 #include "node/bus/shard_status.h"
 #include "node/commands/server/cut_round.h"
+#include "node/runtime/backups.h"
 #include "node/session/session.h"
-#include "node/shard/backups.h"
 #include "node/shard/eval.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
@@ -52,15 +52,15 @@ static uint64_t expire_clients(struct shard_backup *backup, uint64_t now_ms)
 
 uint64_t shard_backup_turn(struct core *core)
 {
-    const struct sharding *sharding = context_sharding(core);
-    const uint64_t now_ms = context_now_ms(core);
+    const struct sharding *sharding = core->sharding;
+    const uint64_t now_ms = core->now_ms;
     return now_ms < sharding->hold_until_ms ? sharding->hold_until_ms
                                             : expire_clients(sharding->backup, now_ms);
 }
 
 void shard_backup_close(struct core *core)
 {
-    struct sharding *sharding = context_sharding(core);
+    struct sharding *sharding = core->sharding;
     (void)expire_clients(sharding->backup, UINT64_MAX); /* None is left. */
     mem_free(sharding->backup);
     sharding->backup = NULL;
@@ -82,7 +82,7 @@ static struct client *find_or_add(struct shard_backup *backup, uint64_t session_
 /* Returns NULL after replying with an error. */
 static struct client *client_of(struct eval *eval)
 {
-    struct sharding *sharding = context_sharding(eval->core);
+    struct sharding *sharding = eval->core->sharding;
     if (sharding->backup == NULL) {
         sharding->backup = mem_zero(sizeof *sharding->backup);
         list_init(&sharding->backup->clients);
@@ -98,7 +98,7 @@ static struct client *client_of(struct eval *eval)
                          (client->round != NULL && client->round->phase != CUT_ROUND_IDLE);
     if (is_busy && client->command_count != eval->session->command_count) disconnect(client);
     client->command_count = eval->session->command_count;
-    client->used_ms = context_now_ms(eval->core);
+    client->used_ms = eval->core->now_ms;
     list_remove(&client->node);
     list_append(&sharding->backup->clients, &client->node);
     return client;
@@ -123,7 +123,7 @@ void shard_backup_cut(struct eval *eval)
 /* Maps the name of each node with a replica that is up to its role. */
 static void put_replicas(struct eval *eval, uint8_t id)
 {
-    const struct shard_map *map = context_sharding(eval->core)->map;
+    const struct shard_map *map = eval->core->sharding->map;
     uint64_t nodes[SHARD_NODES_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; map != NULL && i < map->shards[id].replica_count; i++) {
@@ -132,7 +132,7 @@ static void put_replicas(struct eval *eval, uint8_t id)
     }
     resp_put_map(eval->out, count, eval->protocol);
     for (uint32_t i = 0; i < count; i++) {
-        resp_put_text(eval->out, peers_name(context_peers(eval->core), nodes[i]));
+        resp_put_text(eval->out, peers_name(eval->core->peers, nodes[i]));
         resp_put_text(eval->out,
                       nodes[i] == shard_status_leader(eval->core, id) ? "leader" : "follower");
     }

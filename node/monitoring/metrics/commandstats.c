@@ -3,9 +3,12 @@
 #include <stdio.h>
 
 #include "node/commands/command.h"
+#include "node/commands/flushes.h"
 #include "node/commands/subcommand.h"
-#include "node/core_inner.h"
+#include "node/monitoring/metrics/latency_monitor.h"
+#include "node/setup/config.h"
 #include "node/shard/ownership.h"
+#include "node/util/context.h"
 #include "storage/base/mem.h"
 
 #define LONG_CALL_NS 500000u /* Longer calls may have been descheduled; that time is subtracted. */
@@ -35,7 +38,6 @@ void commandstats_open(struct commandstats *commandstats)
     for (uint32_t i = 0; i < command_count_all(); i++)
         commandstats->rows[i].is_slow = is_slow(commandstats->first + i);
     slowlog_init(&commandstats->slowlog);
-    flushes_init(&commandstats->flushes);
     commandstats_retime(commandstats);
 }
 
@@ -51,15 +53,12 @@ void commandstats_reset(struct commandstats *commandstats)
         mem_free(row->counts);
         *row = (struct commandstats_row){.is_slow = row->is_slow, .left = 1};
     }
-    commandstats->hits = 0;
-    commandstats->misses = 0;
 }
 
 void commandstats_close(struct commandstats *commandstats)
 {
     commandstats_reset(commandstats);
     slowlog_trim(&commandstats->slowlog, 0);
-    flushes_close(&commandstats->flushes);
     mem_free(commandstats->rows);
     buf_close(&commandstats->parts);
 }
@@ -110,7 +109,7 @@ uint64_t commandstats_now(const struct core *core)
 
 static uint64_t spent_since(struct core *core, uint64_t begun_ns)
 {
-    struct commandstats *commandstats = &core->commandstats;
+    struct commandstats *commandstats = core->commandstats;
     if (begun_ns == 0) return 0;
     const uint64_t ns = commandstats_now(core) - begun_ns;
     if (ns < LONG_CALL_NS || core->net->busy_ns == NULL) return ns;
@@ -120,11 +119,12 @@ static uint64_t spent_since(struct core *core, uint64_t begun_ns)
     return cpu_ns < ns ? cpu_ns : ns;
 }
 
-void commandstats_part(struct commandstats *commandstats, const struct command *command,
-                       const struct slice *args, uint32_t count, bool has_failed)
+void commandstats_part(struct core *core, const struct command *command, const struct slice *args,
+                       uint32_t count, bool has_failed)
 {
-    if ((commandstats->seen & COMMANDSTATS_PARTS) == 0) commandstats->parts.size = 0;
-    commandstats->seen |= COMMANDSTATS_PARTS;
+    struct commandstats *commandstats = core->commandstats;
+    if ((core->outcome & OUTCOME_PARTS) == 0) commandstats->parts.size = 0;
+    core->outcome |= OUTCOME_PARTS;
     buf_u16(&commandstats->parts, (uint16_t)(row_index(commandstats, command, args, count) |
                                              (has_failed ? PART_FAILED : 0)));
 }
@@ -138,8 +138,8 @@ uint32_t commandstats_part_at(const struct commandstats *commandstats, uint32_t 
 
 void commandstats_drain(struct core *core, struct buf *out)
 {
-    for (uint32_t i = 0; i < core->commandstats.row_count; i++) {
-        struct commandstats_row *row = &core->commandstats.rows[i];
+    for (uint32_t i = 0; i < core->commandstats->row_count; i++) {
+        struct commandstats_row *row = &core->commandstats->rows[i];
         if (row->calls + row->rejected == 0) continue;
         uint64_t counts[HISTOGRAM_FINE_BUCKETS] = {0};
         (void)commandstats_counts(row, counts); /* They stay zero if no call was timed. */
@@ -166,8 +166,8 @@ void commandstats_merge(struct core *core, struct reader *reader)
 {
     for (uint32_t i = reader_u32(reader); i != UINT32_MAX; i = reader_u32(reader)) {
         CHECK(!reader->bad);
-        CHECK(i < core->commandstats.row_count);
-        struct commandstats_row *row = &core->commandstats.rows[i];
+        CHECK(i < core->commandstats->row_count);
+        struct commandstats_row *row = &core->commandstats->rows[i];
         const uint64_t calls = reader_u64(reader);
         row->calls += calls;
         row->accounted += calls;
@@ -210,10 +210,9 @@ void commandstats_tick(struct core *core)
 /* Returns true if the command replied with an error. */
 static bool count_errors(struct core *core, const struct session *session, uint64_t end)
 {
-    struct commandstats *commandstats = &core->commandstats;
-    if ((commandstats->seen & COMMANDSTATS_ERROR_REPLY) != 0) {
+    if ((core->outcome & OUTCOME_ERROR_REPLY) != 0) {
         errors_count_noted(core);
-        return (commandstats->seen & COMMANDSTATS_FAILED) != 0;
+        return (core->outcome & OUTCOME_FAILED) != 0;
     }
     if (session_end(session) == end) return false;
     const uint64_t at = end - session->out_base;
@@ -251,7 +250,7 @@ static void rearm(const struct core *core, struct commandstats_row *row)
     if (core->net->clock_ns == NULL) {
         row->left = UINT32_MAX;
     } else if (!row->is_slow && row->calls >= SAMPLES_FIRST &&
-               core->config->slowlog_us >= COMMANDSTATS_ALL_US) {
+               core->config->slowlog_us >= SESSION_FAST_US) {
         row->left = COMMANDSTATS_INTERVAL;
     }
 }
@@ -259,12 +258,11 @@ static void rearm(const struct core *core, struct commandstats_row *row)
 void commandstats_end(struct core *core, struct session *session,
                       const struct commandstats_call *call)
 {
-    struct commandstats *commandstats = &core->commandstats;
+    struct commandstats *commandstats = core->commandstats;
     const struct command *command = call->command;
     const uint64_t ns = spent_since(core, call->begun_ns);
     rearm(core, commandstats_row(commandstats, command));
-    if ((commandstats->seen & COMMANDSTATS_FLUSHED) != 0)
-        flushes_confirm(core, session, call->is_done);
+    if ((core->outcome & OUTCOME_FLUSHED) != 0) flushes_confirm(core, session, call->is_done);
     if (ns >= 1000000 && command != NULL)
         slowlog_record_stall(core, session, command, ns / 1000000);
     if (!call->is_done) {
@@ -277,19 +275,19 @@ void commandstats_end(struct core *core, struct session *session,
     const bool is_exact = session->work_ns != 0 || call->count > COMMANDSTATS_QUICK_ARGS ||
                           call->size > COMMANDSTATS_QUICK_SIZE;
     /* A nonzero value times the next command, as the threshold of the client's node requires. */
-    session->work_ns = session_is_proxy(session) && session->origin_slow_us < COMMANDSTATS_ALL_US;
+    session->work_ns = session_is_proxy(session) && session->proxy.origin_slow_us < SESSION_FAST_US;
     if (command != NULL && (command->flags & CMD_INTERNAL) != 0) return;
     const bool has_failed = count_errors(core, session, call->end);
     if (command == NULL) return;
     struct commandstats_row *row =
         &commandstats->rows[row_index(commandstats, command, call->args, call->count)];
-    if ((commandstats->seen & COMMANDSTATS_RAN) == 0) {
+    if ((core->outcome & OUTCOME_RAN) == 0) {
         row->rejected += has_failed;
         return;
     }
     row->calls++;
     row->failed += has_failed;
-    if ((commandstats->seen & COMMANDSTATS_PARTS) != 0) count_parts(commandstats);
+    if ((core->outcome & OUTCOME_PARTS) != 0) count_parts(commandstats);
     if (call->begun_ns == 0) return;
     record_time(row, work_ns, is_exact || row->is_slow);
     const bool is_fast = (command->flags & CMD_FAST) != 0;

@@ -4,7 +4,7 @@
  * the disk or another node, and time during which the thread was descheduled. Reading the clock for every command
  * would be too expensive, so fast commands are sampled, and each sample represents the calls since the previous one.
  * A command that may be slow because of its type, its size or time slicing is always timed. If
- * slowlog-log-slower-than is below COMMANDSTATS_ALL_US, every command is timed.
+ * slowlog-log-slower-than is below SESSION_FAST_US, every command is timed.
  *
  * A command counts on the node that executes it, not on a node that forwards it. */
 #ifndef KV_MONITORING_METRICS_COMMANDSTATS_H
@@ -13,14 +13,12 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/commands/flushes.h"
 #include "node/monitoring/metrics/slowlog.h"
 #include "node/session/session.h"
-#include "node/shard/traits.h"
+#include "node/session/traits.h"
 #include "storage/base/histogram.h"
 
 #define COMMANDSTATS_INTERVAL 64u      /* one in this many calls of a fast command is timed */
-#define COMMANDSTATS_ALL_US 1000u      /* fast commands are assumed to take less than this */
 #define COMMANDSTATS_QUICK_ARGS 64u    /* a call with more arguments is always timed */
 #define COMMANDSTATS_QUICK_SIZE 65536u /* a call with more bytes is always timed */
 
@@ -37,25 +35,13 @@ struct commandstats_row {
     bool is_slow;     /* The command may be slow with any arguments and is always timed. */
 };
 
-/* Flags that describe the outcome of the current command. */
-enum commandstats_seen {
-    COMMANDSTATS_RAN = 1,         /* The command's function ran to completion. */
-    COMMANDSTATS_ERROR_REPLY = 2, /* An error reply was written (node/util/errors.h). */
-    COMMANDSTATS_FAILED = 4,      /* The error came from the command itself, not a nested one. */
-    COMMANDSTATS_PARTS = 8,       /* The command ran nested commands (commandstats.parts). */
-    COMMANDSTATS_FLUSHED = 16,    /* The command or a nested one is in commandstats.flushes. */
-};
-
 struct commandstats {
     const struct command *first; /* row n is for first + n; subcommand rows follow */
     struct commandstats_row *rows;
     uint32_t row_count;
-    uint32_t seen; /* enum commandstats_seen */
     struct buf parts;
-    uint64_t hits, misses; /* key lookups */
-    uint64_t busy_ns;      /* thread CPU time at the end of the last event loop iteration */
+    uint64_t busy_ns; /* thread CPU time at the end of the last event loop iteration */
     struct slowlog slowlog;
-    struct flushes flushes;
 };
 
 void commandstats_open(struct commandstats *commandstats);
@@ -76,11 +62,9 @@ static inline struct commandstats_row *commandstats_row(const struct commandstat
 }
 
 /* Call before each command. Returns true if the caller must time it with commandstats_now() and commandstats_end(). */
-static inline bool commandstats_begin(struct commandstats *commandstats,
-                                      struct commandstats_row *row, const struct session *session,
+static inline bool commandstats_begin(struct commandstats_row *row, const struct session *session,
                                       uint32_t count, uint64_t size)
 {
-    commandstats->seen = 0;
     return --row->left == 0 || session->work_ns != 0 || count > COMMANDSTATS_QUICK_ARGS ||
            size > COMMANDSTATS_QUICK_SIZE;
 }
@@ -99,8 +83,8 @@ void commandstats_end(struct core *core, struct session *session,
                       const struct commandstats_call *call);
 
 /* Records the execution of a nested command. */
-void commandstats_part(struct commandstats *commandstats, const struct command *command,
-                       const struct slice *args, uint32_t count, bool has_failed);
+void commandstats_part(struct core *core, const struct command *command, const struct slice *args,
+                       uint32_t count, bool has_failed);
 
 /* Returns the row index of nested command number @at. */
 uint32_t commandstats_part_at(const struct commandstats *commandstats, uint32_t at);

@@ -1,7 +1,9 @@
 #include "node/monitoring/metrics/latency_monitor.h"
 
-#include "node/core_inner.h"
+#include "node/cluster/leader.h"
 #include "node/monitoring/stalls.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/check.h"
 #include "storage/store_disk.h"
 
@@ -46,7 +48,7 @@ const struct spike *latency_monitor_at(const struct latency_series *series, uint
 
 NOINLINE void latency_monitor_add(struct core *core, enum latency_event kind, uint64_t ms)
 {
-    struct latency_series *series = &core->latency_monitor.series[kind];
+    struct latency_series *series = &core->latency_monitor->series[kind];
     const uint64_t threshold_ms = core->config->latency_threshold_ms;
     const uint64_t wall_s = core->wall_ms / 1000;
     if (threshold_ms == 0 || ms < threshold_ms) return;
@@ -64,8 +66,8 @@ NOINLINE void latency_monitor_add(struct core *core, enum latency_event kind, ui
 
 void latency_monitor_turn(struct core *core)
 {
-    struct latency_monitor *latency_monitor = &core->latency_monitor;
-    const struct latency *writes = store_write_latency(core->shard.store);
+    struct latency_monitor *latency_monitor = core->latency_monitor;
+    const struct latency *writes = store_write_latency(core->shard->store);
     /* Only one log write is in progress at a time. */
     if (writes->count != latency_monitor->write_count) {
         latency_monitor->write_count = writes->count;

@@ -194,7 +194,7 @@ static void put_metric(struct metrics *metrics, const struct metric *row, struct
     const bool is_known = put_value(metrics, row, true, out);
     buf_text(out, "\n");
     if (!is_known) out->size = start;
-    if (row->old_metric == NULL || !context_config(metrics->core)->metrics_old_names) return;
+    if (row->old_metric == NULL || !metrics->core->config->metrics_old_names) return;
     put_header(out, "flashkv_", row->old_metric,
                "Old name of the preceding metric, in a different unit.", "gauge");
     buf_printf(out, "flashkv_%s ", row->old_metric);
@@ -206,7 +206,7 @@ void metrics_prometheus(struct core *core, struct buf *out)
 {
     struct metrics metrics = {.core = core};
     const struct metrics_section *section = NULL;
-    const bool has_store = !repair_records_active(context_shard(core));
+    const bool has_store = !repair_records_active(core->shard);
     for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++) {
         for (uint32_t i = 0; i < section->count; i++) {
             const struct metric *row = &section->rows[i];

@@ -38,7 +38,8 @@ enum metric_unit {
 
 /* Sources of values. A source is collected at most once per request, and only if a requested row needs it. */
 enum metric_part {
-    METRIC_OF_CORE, /* struct core; the others are parts of struct metrics */
+    METRIC_OF_CORE, /* struct core */
+    METRIC_OF_MODULE, /* A module that struct core points to. The others are parts of struct metrics. */
     METRIC_OF_NODE,
     METRIC_OF_STORE,
     METRIC_OF_PROCESS,
@@ -84,7 +85,8 @@ struct metric {
     enum metric_part part;
     enum metric_value value;
     uint32_t offset;
-    const char *text;                                 /* a constant value */
+    uint16_t module;  /* With METRIC_OF_MODULE: the offset of its pointer in struct core. */
+    const char *text; /* a constant value */
     void (*list)(struct core *core, struct buf *out); /* writes the lines of a METRIC_LIST */
     void (*client_list)(const struct metrics *metrics,
                         struct buf *out); /* if they depend on the client */

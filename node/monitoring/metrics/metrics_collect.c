@@ -1,32 +1,46 @@
 /* metrics_collect.c - computes the metrics that are not plain fields of struct core. */
 #include <stdio.h>
 
+#include "node/clients/feed.h"
 #include "node/clients/push.h"
+#include "node/cluster/leader.h"
+#include "node/cluster/loss.h"
+#include "node/cluster/outage.h"
+#include "node/cluster/peering.h"
+#include "node/cluster/repair_records.h"
 #include "node/cluster/role.h"
 #include "node/commands/txn.h"
-#include "node/core_inner.h"
+#include "node/eviction/eviction.h"
+#include "node/monitoring/metrics/commandstats.h"
+#include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/stalls.h"
-#include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/vitals.h"
 #include "node/scripting/scripts.h"
+#include "node/session/sessions.h"
 #include "node/setup/exposure.h"
+#include "node/shard/blocking.h"
 #include "node/shard/cluster_version.h"
+#include "node/shard/memory.h"
+#include "node/shard/shard.h"
+#include "node/shard/touches.h"
+#include "node/users/users.h"
+#include "node/util/context.h"
 #include "raft/lease.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
-#include "storage/store_ship.h"
+#include "storage/store_snapshot.h"
 
 static void collect_roles(struct core *core, const struct session *session, bool is_tls,
                           struct metrics_node *node)
 {
-    const struct peer *leader = peers_find(&core->peers, role_master(core, session));
+    const struct peer *leader = peers_find(core->peers, role_master(core, session));
     struct config_address master = {0};
     node->redis_role = "master";
     node->master_port = METRIC_UNKNOWN;
     node->replica_offset = METRIC_UNKNOWN;
-    for (uint32_t i = 0; node->is_leader && i < core->peers.count; i++) {
-        node->followers += core->peers.list[i].is_known && core->peers.list[i].is_connected;
+    for (uint32_t i = 0; node->is_leader && i < core->peers->count; i++) {
+        node->followers += core->peers->list[i].is_known && core->peers->list[i].is_connected;
     }
     if (!role_is_replica(core, session)) return;
     if (leader != NULL) {
@@ -72,10 +86,10 @@ static void collect_replica(const struct shard *shard, struct metrics_node *node
 static void collect_eviction(const struct shard *shard, const struct session *session,
                              struct metrics_node *node)
 {
-    const struct quota quota = quota_reported(shard,
-                                              session != NULL ? session->database : QUOTA_CLUSTER);
-    node->maxmemory = quota.size_max;
-    node->maxmemory_policy = quota_policy_name(quota.policy);
+    const struct budget budget = budget_reported(shard, session != NULL ? session->database
+                                                                        : BUDGET_CLUSTER);
+    node->maxmemory = budget.size_max;
+    node->maxmemory_policy = budget_policy_name(budget.policy);
     node->eviction_memory = touches_memory(&shard->touches);
 }
 
@@ -127,7 +141,7 @@ static void collect_node(struct metrics *metrics)
 {
     struct core *core = metrics->core;
     const struct config *config = core->config;
-    const struct shard *shard = &core->shard;
+    const struct shard *shard = core->shard;
     struct metrics_node *node = &metrics->node;
     uint32_t needed = 0;
     char reason[SHARD_VIEW_HEALTH_SIZE];
@@ -135,7 +149,7 @@ static void collect_node(struct metrics *metrics)
     node->is_repairing = repair_records_active(shard);
     if (shard->store == NULL || shard->replica == NULL) return;
     commandstats_tick(core);
-    node->is_cluster = metrics->session != NULL && metrics->session->face == CORE_FACE_CLUSTER;
+    node->is_cluster = metrics->session != NULL && metrics->session->mode == CLIENT_MODE_CLUSTER;
     node->disk_io = core->disk->io;
     node->socket_io = core->net->is_batching ? "uring" : "calls";
     node->is_polling = core->net->may_poll && config->busy_poll_us > 0;
@@ -153,24 +167,25 @@ static void collect_node(struct metrics *metrics)
     node->is_cpu_starved = stalls_is_cpu_starved(core);
     node->has_io_threads = core->config->io_threads > 1;
     node->io_threads = node->has_io_threads ? core->config->io_threads : 1;
-    node->clients = core->session_count - core->upstream_count;
+    node->clients = core->sessions->count - core->sessions->upstream_count;
     node->clients_max = sessions_max(core);
     node->commands_s = core->rates.commands_s;
     node->input_kib_s = core->rates.bytes_in_s * 100 / KIB;
     node->output_kib_s = core->rates.bytes_out_s * 100 / KIB;
-    node->output_limit_size = core->output_limits.size + core->output_limits.messages;
+    node->output_limit_size = core->sessions->output_limits.size +
+                              core->sessions->output_limits.messages;
     node->turns_over_5ms = latency_above(&core->rounds, 5000);
     node->turns_over_10ms = latency_above(&core->rounds, 10000);
     node->is_disk_hung = shard->stalled_ms > 0;
     node->is_quarantined = loss_quarantined(shard);
     node->refused_by = peering_refusal(core, node->refusal_text, sizeof node->refusal_text);
     node->refusal = node->refusal_text;
-    node->members = peers_others(&core->peers) + 1;
+    node->members = peers_others(core->peers) + 1;
     node->members_in_reach = outage_in_reach(core, &needed);
-    node->voters = peers_voters(&core->peers);
+    node->voters = peers_voters(core->peers);
     node->watch_lag = feeds_lag(core);
     node->level = cluster_version_logged(shard);
-    node->leader = peers_name(&core->peers, replica_leader(core->shard.replica));
+    node->leader = peers_name(core->peers, replica_leader(core->shard->replica));
     collect_replica(shard, node);
     collect_keys(shard, node);
     collect_eviction(shard, metrics->session, node);
@@ -178,13 +193,13 @@ static void collect_node(struct metrics *metrics)
     collect_tls(&core->tls, node);
     collect_backups(core, node);
     char warning[ERR_MESSAGE_SIZE];
-    node->is_open = users_are_open(&core->users);
+    node->is_open = users_are_open(core->users);
     node->is_insecure = exposure_warning(config, false, warning);
 }
 
 static void collect_store(struct metrics *metrics)
 {
-    struct store *store = metrics->core->shard.store;
+    struct store *store = metrics->core->shard->store;
     metrics->store.stats = store_stats(store);
     metrics->store.space = store_compaction(store);
     metrics->store.damage = *store_damage(store);
@@ -232,7 +247,7 @@ static void collect_memory(struct metrics *metrics)
 
 static void collect_clients(struct metrics *metrics)
 {
-    LIST_EACH(struct session, session, &metrics->core->sessions, all) {
+    LIST_EACH(struct session, session, &metrics->core->sessions->all, all) {
         if (session_is_proxy(session)) continue;
         metrics->clients.blocked += blocking_is_blocked(session) || session->head.is_paused;
         metrics->clients.listening += push_is_used(session);
@@ -271,6 +286,11 @@ void metrics_collect_part(struct metrics *metrics, enum metric_part part)
 const void *metrics_collect(struct metrics *metrics, const struct metric *row)
 {
     if (row->part == METRIC_OF_CORE) return (const uint8_t *)metrics->core + row->offset;
+    if (row->part == METRIC_OF_MODULE) {
+        const uint8_t *module = NULL;
+        memcpy(&module, (const uint8_t *)metrics->core + row->module, sizeof module);
+        return module + row->offset;
+    }
     metrics_collect_part(metrics, row->part);
     return (const uint8_t *)metrics + row->offset;
 }

@@ -1,13 +1,19 @@
 #include "node/monitoring/metrics/metrics_series.h"
 
+#include "node/cluster/peering.h"
+#include "node/cluster/ping.h"
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
-#include "node/core_inner.h"
 #include "node/lua/script.h"
 #include "node/monitoring/doctor.h"
+#include "node/monitoring/metrics/commandstats.h"
 #include "node/monitoring/overview.h"
+#include "node/monitoring/stages.h"
 #include "node/monitoring/stalls.h"
+#include "node/session/sessions.h"
 #include "node/shard/databases.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
 
@@ -19,7 +25,7 @@ bool metrics_of_requests(struct core *core, uint32_t at, struct metric_series *s
 {
     if (at >= STAGES_KINDS) return false;
     series->name = at == STAGES_WRITE ? "write" : "read";
-    metrics_histogram(&core->stages.requests[at], series);
+    metrics_histogram(&core->stages->requests[at], series);
     return true;
 }
 
@@ -73,7 +79,7 @@ bool metrics_of_family(struct core *core, uint32_t at, struct metric_series *ser
     struct family_sum sum = {.calls = 0};
     if (at >= sizeof families / sizeof families[0]) return false;
     series->name = families[at];
-    sum_family(&core->commandstats, families[at], &sum);
+    sum_family(core->commandstats, families[at], &sum);
     if (series->column != FAMILY_TIMES) {
         series->value = series->column == FAMILY_CALLS ? sum.calls : sum.errors;
         return true;
@@ -96,19 +102,19 @@ bool metrics_of_family(struct core *core, uint32_t at, struct metric_series *ser
 /* Only the leader knows the lag. A round-trip time is omitted until it has been measured. */
 bool metrics_of_member(struct core *core, uint32_t at, struct metric_series *series)
 {
-    if (at >= core->peers.count) return false;
-    const struct peer *peer = &core->peers.list[at];
+    if (at >= core->peers->count) return false;
+    const struct peer *peer = &core->peers->list[at];
     if (!peer_exists(peer) || peer->identity.name[0] == 0) return true;
     switch (series->column) {
     case PEER_METRIC_CONNECTED: series->value = peer->is_connected; break;
     case PEER_METRIC_SENT: series->value = peer->sent_size; break;
     case PEER_METRIC_RECEIVED: series->value = peer->received_size; break;
     case PEER_METRIC_ROUND_TRIP:
-        series->value = core->pings.rows[at].round_trip_us;
+        series->value = core->pings->rows[at].round_trip_us;
         if (series->value == 0) return true;
         break;
     default:
-        if (replica_role(core->shard.replica) != REPLICA_LEADER) return true;
+        if (replica_role(core->shard->replica) != REPLICA_LEADER) return true;
         series->value = series->column == PEER_METRIC_LAG_MS ? ping_lag_ms(core, peer)
                                                              : ping_lag_entries(core, peer);
     }
@@ -134,8 +140,8 @@ static uint64_t sessions_size(const struct list *sessions)
 static uint64_t peers_size(struct core *core)
 {
     uint64_t size = 0;
-    for (uint32_t i = 0; i < core->peers.count; i++) size += core->peers.list[i].out.capacity;
-    LIST_EACH(struct core_link, link, &core->links, all) size += link->link.in.capacity;
+    for (uint32_t i = 0; i < core->peers->count; i++) size += core->peers->list[i].out.capacity;
+    LIST_EACH(struct core_link, link, &core->peering->links, all) size += link->link.in.capacity;
     return size;
 }
 
@@ -144,15 +150,15 @@ static uint64_t owner_size(struct core *core, uint32_t owner)
 {
     switch (owner) {
     case OWNER_INDEX:
-        return spaces_sum(store_spaces(core->shard.store), keydir_memory) +
+        return spaces_sum(store_spaces(core->shard->store), keydir_memory) +
                core->config->other_index_size;
-    case OWNER_LOG_TAIL: return store_tail_size(core->shard.store);
+    case OWNER_LOG_TAIL: return store_tail_size(core->shard->store);
     case OWNER_CLIENTS:
-        return sessions_size(&core->sessions) + sessions_size(&core->proxies) + core->txn_size +
-               core->output_limits.messages;
+        return sessions_size(&core->sessions->all) + sessions_size(&core->proxies->all) +
+               core->sessions->txn_size + core->sessions->output_limits.messages;
     case OWNER_PEERS: return peers_size(core);
-    case OWNER_SCRIPTS: return core->shard.machine != NULL ? script_size(core->shard.machine) : 0;
-    case OWNER_IN_FLIGHT: return core->shard.batches.flying_size + core->shard.fetches.size;
+    case OWNER_SCRIPTS: return core->shard->machine != NULL ? script_size(core->shard->machine) : 0;
+    case OWNER_IN_FLIGHT: return core->shard->batches.in_flight_size + core->shard->fetches.size;
     default: return mem_used();
     }
 }
@@ -230,7 +236,7 @@ bool metrics_of_build(struct core *core, uint32_t at, struct metric_series *seri
 bool metrics_databases(struct core *core, uint32_t at, struct metric_series *series)
 {
     if (at >= SPACE_DATABASES) return false;
-    const struct quota_usage usage = overview_usage(&core->shard, at);
+    const struct budget_usage usage = overview_usage(core->shard, at);
     const uint64_t values[] = {[DATABASE_KEYS] = usage.key_count,
                                [DATABASE_SIZE] = usage.size,
                                [DATABASE_SIZE_MAX] = usage.size_max};

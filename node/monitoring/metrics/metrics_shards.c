@@ -4,11 +4,11 @@
 
 #include "node/bus/shard_status.h"
 #include "node/bus/topology.h"
-#include "node/core.h"
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/shard_view.h"
 #include "node/session/session.h"
-#include "node/users/user.h"
+#include "node/session/user.h"
+#include "node/util/context.h"
 
 static void set_series(struct metric_series *series, uint32_t shard, uint64_t value)
 {
@@ -102,7 +102,7 @@ static uint64_t visible_shards(const struct core *core, const struct session *se
 {
     const struct shard_map *map = topology_map(core);
     uint64_t shards = 0;
-    if (map == NULL || !map->is_split[0] || session == NULL || session->face != CORE_FACE_CLUSTER)
+    if (map == NULL || !map->is_split[0] || session == NULL || session->mode != CLIENT_MODE_CLUSTER)
         return UINT64_MAX;
     for (uint32_t id = 0; id < SHARDS_MAX; id++)
         shards |= (uint64_t)(shard_status_leader(core, id) == bus_self(core).node) << id;

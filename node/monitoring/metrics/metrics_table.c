@@ -2,13 +2,27 @@
 #include <inttypes.h>
 #include <stddef.h>
 
-#include "node/commands/server/cmd_latency.h"
-#include "node/core_inner.h"
+#include "node/clients/feed.h"
+#include "node/clients/pubsub.h"
+#include "node/clients/push.h"
+#include "node/clients/tracking.h"
+#include "node/cluster/integrity.h"
+#include "node/cluster/peering.h"
+#include "node/cluster/skew.h"
+#include "node/monitoring/metrics/cmd_latency.h"
 #include "node/monitoring/metrics/metrics.h"
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/monitoring/shard_view.h"
-#include "node/version.h"
+#include "node/session/password.h"
+#include "node/session/sessions.h"
+#include "node/setup/version.h"
+#include "node/shard/blocking.h"
+#include "node/shard/shard.h"
+#include "node/users/denials.h"
+#include "node/users/login.h"
+#include "node/users/users.h"
+#include "node/util/context.h"
 
 /* Rows are macro calls so that clang-format packs their fields into few lines. */
 #define GAUGE(...) .type = METRIC_GAUGE, __VA_ARGS__
@@ -32,6 +46,9 @@
 #define VALUE(from, type, field)                                                                   \
     .part = (from), .value = TYPE_OF(((type *)0)->field), .offset = offsetof(type, field)
 #define CORE(field) VALUE(METRIC_OF_CORE, struct core, field)
+#define MODULE(name, field)                                                                        \
+    VALUE(METRIC_OF_MODULE, __typeof__(*((struct core *)0)->name), field),                         \
+        .module = offsetof(struct core, name)
 #define NODE(field) VALUE(METRIC_OF_NODE, struct metrics, node.field)
 #define RAFT(field) NODE(raft.field)
 #define STORE(field) VALUE(METRIC_OF_STORE, struct metrics, store.field)
@@ -50,16 +67,16 @@
 
 static void put_followers(struct core *core, struct buf *out)
 {
-    const bool is_leader = replica_role(core->shard.replica) == REPLICA_LEADER;
+    const bool is_leader = replica_role(core->shard->replica) == REPLICA_LEADER;
     uint32_t count = 0;
-    for (uint32_t i = 0; is_leader && i < core->peers.count; i++) {
-        const struct peer *peer = &core->peers.list[i];
+    for (uint32_t i = 0; is_leader && i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
         struct config_address client = {0};
         if (!peer->is_known || !peer->is_connected) continue;
         (void)config_parse_address(status_client(&peer->identity, false), &client);
         buf_printf(out, "slave%u:ip=%s,port=%u,state=online,offset=%" PRIu64 "\r\n", count++,
                    client.host, client.port,
-                   replica_match(core->shard.replica, peer->identity.node_id));
+                   replica_match(core->shard->replica, peer->identity.node_id));
     }
 }
 
@@ -108,31 +125,7 @@ static const struct metric server[] = {
 };
 
 static const struct metric clients[] = {
-    {GAUGE(.info = "connected_clients", .metric = "connections", NODE(clients),
-           .help = "Open client connections.",
-           .act = "Keep it below `maxclients`; at that limit, new connections are rejected")},
-    {GAUGE(.info = "cluster_connections", CORE(link_count),
-           .help = "Incoming connections from other nodes.")},
-    {GAUGE(.info = "maxclients", NODE(clients_max),
-           .help = "Client limit: `max-connections`, or less if file descriptors are short.")},
-    {GAUGE(.info = "blocked_clients", CLIENTS(blocked),
-           .help = "Clients blocked in a pop or read, `WAIT`, `WAITAOF` or `KV.LOCK`, or by "
-                   "`CLIENT PAUSE`.")},
-    {GAUGE(.info = "total_blocking_keys", CORE(blocking.key_count),
-           .help = "On the leader: keys that clients of any node are blocked on.")},
-    {GAUGE(.info = "total_blocking_keys_on_nokey", CORE(blocking.grouped_count),
-           .help = "On the leader: streams that `XREADGROUP` is blocked on.")},
-    {GAUGE(.info = "tracking_clients", .metric = "tracking_clients", CORE(tracking.client_count),
-           .help = "Clients with `CLIENT TRACKING` enabled.")},
-    {GAUGE(.info = "pubsub_clients", CLIENTS(listening),
-           .help = "Clients with a subscription or a change feed.")},
-    {GAUGE(.info = "watching_clients", CLIENTS(watching),
-           .help = "Clients that watch keys with `WATCH`.")},
-    {GAUGE(.info = "total_watched_keys", CLIENTS(watched), .help = "Keys watched with `WATCH`.")},
-    {GAUGE(.info = "proxied_clients", CORE(proxy_count),
-           .help = "On the leader: clients whose commands other nodes forward to it.")},
-    {GAUGE(.metric = "request_bytes", BYTES, CORE(request_size),
-           .help = "Size of the client commands that await a reply.")},
+#include "node/monitoring/metrics/metrics_clients.def"
 };
 
 static const struct metric memory[] = {
@@ -159,7 +152,7 @@ static const struct metric memory[] = {
     {GAUGE(.info = "index_full", .metric = "index_full", NODE(is_index_full),
            .help = "1 while the key index is full and commands that may add keys are rejected.",
            .act = "If 1, delete keys, add memory, or raise `max-index-memory` if it is set")},
-    {COUNTER(.info = "index_refusals", .metric = "index_refusals_total", CORE(shard.oom_count),
+    {COUNTER(.info = "index_refusals", .metric = "index_refusals_total", MODULE(shard, oom_count),
              .help = "Commands rejected because the key index was full.")},
     {GAUGE(.info = "maxmemory", .metric = "maxmemory_bytes", BYTES, NODE(maxmemory),
            .help = "The limit on keys and values in all databases; 0 means none. `INFO` reports "
@@ -249,18 +242,18 @@ static const struct metric persistence[] = {
            .help = "Bytes written to disk per byte of keys and values. Typically 1.2 to 2.5; "
                    "higher at low write rates.")},
     {COUNTER(.info = "values_bytes_raw", .metric = "value_bytes_raw_total", BYTES,
-             CORE(shard.value_raw_size),
+             MODULE(shard, value_raw_size),
              .help = "Uncompressed size of the values written while this node was the leader.")},
     {COUNTER(.info = "values_bytes_stored", .metric = "value_bytes_stored_total", BYTES,
-             CORE(shard.value_stored_size),
+             MODULE(shard, value_stored_size),
              .help = "Size of the values in `values_bytes_raw` after compression.")},
     {COUNTER(.info = "values_compressed", .metric = "values_compressed_total",
-             CORE(shard.packed_count),
+             MODULE(shard, packed_count),
              .help = "Values compressed while this node was the leader.")},
     {GAUGE(.info = "values_compression_ratio", HUNDREDTHS, NODE(value_ratio),
            .help = "`values_bytes_raw` divided by `values_bytes_stored`.")},
     {COUNTER(.info = "value_reads_background", .metric = "value_reads_background_total",
-             CORE(shard.fetches.count),
+             MODULE(shard, fetches.count),
              .help = "Values read from disk in the background while the client waited.")},
     {GAUGE(.info = "disk_room_bytes", .metric = "disk_room_bytes", BYTES, NODE(room),
            .help = "Preallocated disk space that remains for the log.",
@@ -284,19 +277,19 @@ static const struct metric persistence[] = {
     {GAUGE(.metric = "disk_full", NODE(is_full),
            .help = "1 while writes are rejected because disks are full.",
            .act = "If 1, use `flashkv_disk_full_here` to find the full disks")},
-    {COUNTER(.metric = "disk_hangs_total", CORE(shard.stall_count),
+    {COUNTER(.metric = "disk_hangs_total", MODULE(shard, stall_count),
              .help = "Times `disk_hangs` changed to 1.",
              .act = "If it increases, check the disk and competing I/O")},
-    {GAUGE(.metric = "value_fetch_bytes", BYTES, CORE(shard.fetches.size),
+    {GAUGE(.metric = "value_fetch_bytes", BYTES, MODULE(shard, fetches.size),
            .help = "Size of the values being read from disk for clients.")},
-    {GAUGE(.metric = "inflight_bytes", BYTES, CORE(shard.batches.flying_size),
+    {GAUGE(.metric = "inflight_bytes", BYTES, MODULE(shard, batches.in_flight_size),
            .help = "Size of the writes that are in the log but not yet applied.")},
     {GAUGE(.metric = "repairing", .needs_no_store = true, NODE(is_repairing),
            .help = "1 while the node repairs its log from other members. It serves no clients "
                    "meanwhile.",
            .act = "If 1 for more than a minute, start the members that are down")},
     {COUNTER(.metric = "log_groups_repaired_total", .needs_no_store = true,
-             CORE(integrity.records.repaired_total),
+             MODULE(integrity, records.repaired_total),
              .help = "Corrupt parts of the log that were repaired.",
              .act = "If it increases, replace the disk")},
     {GAUGE(.metric = "quarantined", NODE(is_quarantined),
@@ -342,7 +335,7 @@ static const struct metric stats[] = {
              .help = "Bytes received from clients.")},
     {COUNTER(.info = "total_net_output_bytes", BYTES, CORE(stats.bytes_out_total),
              .help = "Bytes sent to clients.")},
-    {COUNTER(.info = "expired_keys", .metric = "expired_total", CORE(shard.expired_count),
+    {COUNTER(.info = "expired_keys", .metric = "expired_total", MODULE(shard, expired_count),
              .help = "Expired keys that this node deleted as leader.")},
     {GAUGE(.info = "elements", .metric = "elements", NODE(elements),
            .help = "Elements of large collections in the key index, including those awaiting "
@@ -359,9 +352,9 @@ static const struct metric stats[] = {
            .help = "On the leader: long commands that are running in steps between other "
                    "commands.")},
     {GAUGE(.info = "transaction_memory", .metric = "transaction_memory_bytes", BYTES,
-           CORE(shard.jobs.write_set_size),
+           MODULE(shard, jobs.write_set_size),
            .help = "Memory of uncommitted changes, limited by `transaction-memory-limit`.")},
-    {COUNTER(.info = "large_transactions", CORE(shard.roll_forward.count),
+    {COUNTER(.info = "large_transactions", MODULE(shard, roll_forward.count),
              .help = "Transactions spanning several log entries that this node completed as "
                      "leader.")},
 #include "node/monitoring/metrics/metrics_transactions.def"
@@ -369,60 +362,63 @@ static const struct metric stats[] = {
            .old_metric = "expired_lag_ms", MS, NODE(expiry_lag_ms),
            .help = "How long the oldest expired key has been waiting for deletion.",
            .act = "Above a minute, keys are expiring faster than they can be deleted")},
-    {COUNTER(.info = "evicted_keys", .metric = "evicted_total", CORE(shard.eviction.evicted_count),
+    {COUNTER(.info = "evicted_keys", .metric = "evicted_total",
+             MODULE(shard, eviction.evicted_count),
              .help = "Keys that this node evicted as leader.")},
-    {COUNTER(.info = "keyspace_hits", CORE(commandstats.hits), .help = "Successful key lookups.")},
-    {COUNTER(.info = "keyspace_misses", CORE(commandstats.misses), .help = "Failed key lookups.")},
+    {COUNTER(.info = "keyspace_hits", CORE(stats.keyspace_hits),
+             .help = "Successful key lookups.")},
+    {COUNTER(.info = "keyspace_misses", CORE(stats.keyspace_misses),
+             .help = "Failed key lookups.")},
     {COUNTER(.info = "total_error_replies", .metric = "errors_total", CORE(stats.errors_total),
              .help = "Error replies. The error of a forwarded command counts on the leader.")},
-    {GAUGE(.info = "pubsub_channels", CORE(pubsub.counts[PUBSUB_CHANNEL]),
+    {GAUGE(.info = "pubsub_channels", MODULE(pubsub, counts[PUBSUB_CHANNEL]),
            .help = "Channels that have subscribers.")},
-    {GAUGE(.info = "pubsub_patterns", CORE(pubsub.counts[PUBSUB_PATTERN]),
+    {GAUGE(.info = "pubsub_patterns", MODULE(pubsub, counts[PUBSUB_PATTERN]),
            .help = "Patterns that have subscribers.")},
-    {GAUGE(.info = "pubsubshard_channels", CORE(pubsub.counts[PUBSUB_SHARD]),
+    {GAUGE(.info = "pubsubshard_channels", MODULE(pubsub, counts[PUBSUB_SHARD]),
            .help = "Shard channels that have subscribers.")},
-    {GAUGE(.info = "pubsub_subscription_bytes", BYTES, CORE(pubsub.size),
+    {GAUGE(.info = "pubsub_subscription_bytes", BYTES, MODULE(pubsub, size),
            .help = "Memory for subscriptions, including other nodes' subscriber counts.")},
-    {GAUGE(.info = "pubsub_backlog_bytes", BYTES, CORE(pubsub.backlog_size),
+    {GAUGE(.info = "pubsub_backlog_bytes", BYTES, MODULE(pubsub, backlog_size),
            .help = "Messages waiting to be sent to other nodes.")},
-    {GAUGE(.metric = "pubsub_subscriptions", CORE(pubsub.subscription_count),
+    {GAUGE(.metric = "pubsub_subscriptions", MODULE(pubsub, subscription_count),
            .help = "Subscriptions to channels and patterns.")},
-    {COUNTER(.info = "pubsub_published", CORE(pubsub.published),
+    {COUNTER(.info = "pubsub_published", MODULE(pubsub, published),
              .help = "Messages published through this node.")},
-    {COUNTER(.info = "pubsub_delivered", .metric = "pubsub_delivered_total", CORE(pubsub.delivered),
-             .help = "Messages delivered to subscribers.")},
-    {COUNTER(.info = "pubsub_dropped", .metric = "pubsub_dropped_total", CORE(pubsub.dropped),
+    {COUNTER(.info = "pubsub_delivered", .metric = "pubsub_delivered_total",
+             MODULE(pubsub, delivered), .help = "Messages delivered to subscribers.")},
+    {COUNTER(.info = "pubsub_dropped", .metric = "pubsub_dropped_total", MODULE(pubsub, dropped),
              .help = "Messages dropped between two nodes because one was down or stalled.",
              .act = "If it increases, publish less or use `KV.WATCH`, which does not drop events")},
-    {COUNTER(.info = "notifications_missed", CORE(pubsub.missed),
+    {COUNTER(.info = "notifications_missed", MODULE(pubsub, missed),
              .help = "Log entries whose keyspace notifications were lost. A node creates "
                      "notifications from its cache of recent entries, and skips entries that "
                      "were evicted before it got to them.")},
-    {GAUGE(.info = "tracking_total_keys", .metric = "tracking_keys", CORE(tracking.keys.count),
+    {GAUGE(.info = "tracking_total_keys", .metric = "tracking_keys", MODULE(tracking, keys.count),
            .help = "Keys tracked for client-side caching.")},
-    {GAUGE(.info = "tracking_total_items", CORE(tracking.reads.count),
+    {GAUGE(.info = "tracking_total_items", MODULE(tracking, reads.count),
            .help = "Tracked keys, counted once per client that read them.")},
-    {GAUGE(.info = "tracking_total_prefixes", CORE(tracking.prefix_count),
+    {GAUGE(.info = "tracking_total_prefixes", MODULE(tracking, prefix_count),
            .help = "Prefixes tracked by all clients in `BCAST` mode.")},
     {COUNTER(.info = "tracking_evicted_keys", .metric = "tracking_evicted_total",
-             CORE(tracking.evicted_total),
+             MODULE(tracking, evicted_total),
              .help = "Keys invalidated because the tracking table was full.",
              .act = "If it increases, raise `tracking-table-max-keys`, or use `OPTIN` or `BCAST` "
                     "in clients")},
     {COUNTER(.info = "tracking_resets", .metric = "tracking_resets_total",
-             CORE(tracking.doubts_total),
+             MODULE(tracking, doubts_total),
              .help = "Times all client caches were invalidated because this node lagged or could "
                      "not reach a leader.")},
-    {GAUGE(.info = "watches", .metric = "watches", CORE(feeds.count),
+    {GAUGE(.info = "watches", .metric = "watches", MODULE(feeds, count),
            .help = "Open change feeds.")},
-    {COUNTER(.info = "watch_messages", CORE(feeds.messages),
+    {COUNTER(.info = "watch_messages", MODULE(feeds, messages),
              .help = "Messages sent to change feeds.")},
-    {COUNTER(.info = "watch_changes", .metric = "watch_changes_total", CORE(feeds.effects),
+    {COUNTER(.info = "watch_changes", .metric = "watch_changes_total", MODULE(feeds, effects),
              .help = "Changes delivered to change feeds.")},
-    {COUNTER(.info = "watch_disk_reads", CORE(feeds.disk_reads),
+    {COUNTER(.info = "watch_disk_reads", MODULE(feeds, disk_reads),
              .help = "Log entries that lagging change feeds read from disk.")},
     {COUNTER(.info = "watches_compacted", .metric = "watches_compacted_total",
-             CORE(feeds.compacted),
+             MODULE(feeds, compacted),
              .help = "Change feeds closed because their next change was no longer retained.",
              .act = "If it increases, consumers are slower than writers. Raise `retention`")},
     {COUNTER(.info = "commands_forwarded", .metric = "forwarded_total", CORE(stats.forwarded_total),
@@ -468,18 +464,18 @@ static const struct metric stats[] = {
     {COUNTER(.info = "peer_links_refused", CORE(stats.links_refused),
              .help = "Connections rejected by the `peer` listener.",
              .act = "If it increases, check the log for the source and the reason")},
-    {COUNTER(.info = "writes", CORE(shard.write_count),
+    {COUNTER(.info = "writes", MODULE(shard, write_count),
              .help = "Commands executed on this node that modified keys.")},
-    {COUNTER(.info = "reads", CORE(shard.read_count),
+    {COUNTER(.info = "reads", MODULE(shard, read_count),
              .help = "Commands executed on this node that modified no keys.")},
     {GAUGE(.info = "short_of_processors", NODE(is_cpu_starved),
            .help = "1 if the node is short of CPU: during some second of the last minute, it "
                    "waited for a CPU for 20 ms in total.")},
     {COUNTER(.info = "entries_gathered", .text = "0", .help = "Obsolete. Always 0.")},
     {COUNTER(.info = "entries_held", .text = "0", .help = "Obsolete. Always 0.")},
-    {COUNTER(.info = "entries_proposed", CORE(shard.batch_count),
+    {COUNTER(.info = "entries_proposed", MODULE(shard, batch_count),
              .help = "Log entries proposed by this leader. Concurrent writes share one entry.")},
-    {COUNTER(.info = "effects_proposed", CORE(shard.effect_count),
+    {COUNTER(.info = "effects_proposed", MODULE(shard, effect_count),
              .help = "Key changes in the proposed log entries.")},
     {COUNTER(.info = "turns", CORE(stats.turns_total),
              .help = "Event loop iterations. Each iteration serves all waiting clients.")},
@@ -584,7 +580,7 @@ static const struct metric raft[] = {
            .help = "Cluster version. It rises when a newer feature that all members support is "
                    "first used. Once it is 2 or higher, a node that does not support the current "
                    "version is rejected.")},
-    {GAUGE(.info = "clock_apart_ms", .metric = "clock_apart_seconds", MS, CORE(skew.apart_ms),
+    {GAUGE(.info = "clock_apart_ms", .metric = "clock_apart_seconds", MS, MODULE(skew, apart_ms),
            .help = "Clock skew between this host and the leader's.",
            .act = "Above 2 seconds, synchronize the clocks with NTP")},
     {GAUGE(.info = "raft_refused_by", .metric = "refused_by", NODE(refused_by),
@@ -676,29 +672,29 @@ static const struct metric security[] = {
            .help = "1 while the `default` user needs no password on this node.",
            .act =
                "If it differs between nodes, compare their `requirepass` and `aclfile` options")},
-    {GAUGE(.info = "acl_version", .metric = "acl_version", CORE(users.version),
+    {GAUGE(.info = "acl_version", .metric = "acl_version", MODULE(users, version),
            .help = "ACL changes that this node has applied.")},
     {COUNTER(.info = "acl_access_denied_auth", .metric = "acl_denied_auth_total",
-             CORE(denials.totals[DENIAL_AUTH]), .help = "Failed authentication attempts.")},
+             MODULE(denials, totals[DENIAL_AUTH]), .help = "Failed authentication attempts.")},
     {COUNTER(.info = "acl_access_denied_cmd", .metric = "acl_denied_command_total",
-             CORE(denials.totals[DENIAL_COMMAND]),
+             MODULE(denials, totals[DENIAL_COMMAND]),
              .help = "Commands denied because the user lacks permission for the command.")},
     {COUNTER(.info = "acl_access_denied_key", .metric = "acl_denied_key_total",
-             CORE(denials.totals[DENIAL_KEY]),
+             MODULE(denials, totals[DENIAL_KEY]),
              .help = "Commands denied because the user lacks permission for a key.")},
     {COUNTER(.info = "acl_access_denied_channel", .metric = "acl_denied_channel_total",
-             CORE(denials.totals[DENIAL_CHANNEL]),
+             MODULE(denials, totals[DENIAL_CHANNEL]),
              .help = "Commands denied because the user lacks permission for a channel.")},
     {COUNTER(.info = "acl_access_denied_db", .metric = "acl_denied_database_total",
-             CORE(denials.totals[DENIAL_DATABASE]),
+             MODULE(denials, totals[DENIAL_DATABASE]),
              .help = "Commands denied because the user lacks permission for a database.")},
     {COUNTER(.info = "password_hashes", .metric = "password_hashes_total",
-             CORE(passwords.hash_count), .help = "Passwords hashed with Argon2id.")},
+             MODULE(passwords, hash_count), .help = "Passwords hashed with Argon2id.")},
     {GAUGE(.info = "unauthenticated_clients", .metric = "unauthenticated_clients",
-           CORE(logins.unauthenticated_count),
+           MODULE(logins, unauthenticated_count),
            .help = "Connections that still have to authenticate.")},
     {COUNTER(.info = "unauthenticated_closed", .metric = "unauthenticated_closed_total",
-             CORE(logins.closed_count),
+             MODULE(logins, closed_count),
              .help =
                  "Unauthenticated connections closed because of a timeout or the limit on their "
                  "number.")},

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/bus/channel.h"
+#include "node/bus/report.h"
 #include "node/bus/shard_status.h"
 #include "node/cluster/leader.h"
 #include "node/commands/access.h"
@@ -27,8 +28,6 @@
     2000u /* A change is repeated for this time, in case a node was not connected yet. */
 #define REFRESH_MS 4000u /* between unchanged reports */
 #define IN_SYNC_LAG_MS 10000u
-
-enum kind { KIND_NUMBERS, KIND_HEALTH, KIND_STATISTICS, KIND_EVENT, KIND_SLOW, KIND_DENIAL };
 
 /* The metrics that cover all shards on the node, by their name in INFO, or else in /metrics. */
 #define RESET_COUNT 5u /* CONFIG RESETSTAT resets the first ones. */
@@ -88,7 +87,7 @@ struct shard_reports {
     uint64_t applied, event_number; /* As last reported. */
     uint64_t reads, writes;         /* At sent_ms. */
     uint64_t reads_s, writes_s;
-    uint64_t hashes[KIND_STATISTICS + 1]; /* Of the last report of each kind. */
+    uint64_t hashes[REPORT_STATISTICS + 1]; /* Of the last report of each kind. */
     uint64_t changed_ms, refreshed_ms;
     bool is_ready; /* As last reported. */
     /* Core 0: the sums of the reported increases. Other cores: the values as last reported. */
@@ -114,23 +113,23 @@ bool shard_reports_is_summed(const struct metric *row)
 
 static struct shard_reports *reports_of(struct core *core)
 {
-    struct shard_reports *reports = context_sharding(core)->reports;
+    struct shard_reports *reports = core->sharding->reports;
     if (reports != NULL) return reports;
-    const uint64_t shard_count = context_shard(core)->id == 0 ? SHARDS_MAX : 0;
+    const uint64_t shard_count = core->shard->id == 0 ? SHARDS_MAX : 0;
     reports = mem_zero(sizeof *reports + shard_count * sizeof reports->gauges[0]);
     const struct metrics_section *section = NULL;
     for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++)
         for (const struct metric *row = section->rows; row < section->rows + section->count; row++)
             if (shard_reports_is_summed(row)) reports->rows[summed_index(row)] = row;
     for (uint32_t i = 0; i < SUMMED_COUNT; i++) CHECK(reports->rows[i] != NULL);
-    context_sharding(core)->reports = reports;
+    core->sharding->reports = reports;
     return reports;
 }
 
 uint64_t shard_reports_sum(const struct core *core, const struct metric *row)
 {
-    const struct shard_reports *reports = context_sharding(core)->reports;
-    if (reports == NULL || context_shard(core)->id != 0) return 0;
+    const struct shard_reports *reports = core->sharding->reports;
+    if (reports == NULL || core->shard->id != 0) return 0;
     for (uint32_t i = 0; i < SUMMED_COUNT; i++) {
         if (reports->rows[i] != row) continue;
         uint64_t sum = reports->counters[i];
@@ -144,37 +143,30 @@ uint64_t shard_reports_sum(const struct core *core, const struct metric *row)
 
 void shard_reports_reset(struct core *core)
 {
-    struct shard_reports *reports = context_sharding(core)->reports;
+    struct shard_reports *reports = core->sharding->reports;
     for (uint32_t i = 0; reports != NULL && i < RESET_COUNT; i++) reports->counters[i] = 0;
 }
 
 void shard_reports_close(struct core *core)
 {
-    mem_free(context_sharding(core)->reports);
-    context_sharding(core)->reports = NULL;
+    mem_free(core->sharding->reports);
+    core->sharding->reports = NULL;
     shard_view_close(core);
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-/* Takes @body. */
-static void send_to(struct core *core, uint64_t node, struct buf *body)
-{
-    bus_send(core, (struct bus_address){.node = node}, BUS_REPORT, buf_slice(body));
-    buf_close(body);
-}
-
 static void send_local(struct core *core, struct buf *body)
 {
-    send_to(core, bus_self(core).node, body);
+    report_send(core, bus_self(core).node, body);
 }
 
 /* Frees @body if it need not be sent. A report wakes core 0, which is most of the cost of an idle shard. */
 static bool skip_unchanged(struct core *core, struct buf *body)
 {
     struct shard_reports *reports = reports_of(core);
-    const struct sharding *sharding = context_sharding(core);
-    const uint64_t now_ms = context_now_ms(core);
+    const struct sharding *sharding = core->sharding;
+    const uint64_t now_ms = core->now_ms;
     /* The map and the status change when a node joins or reconnects. */
     uint64_t hash = hash64_seeded(body->data, body->size, sharding->map->version);
     if (sharding->status != NULL)
@@ -195,7 +187,7 @@ static void sample_members(struct core *core, uint64_t numbers[SHARD_NUMBERS])
         const bool lags = member->lag_ms != VITALS_UNKNOWN && member->lag_ms >= IN_SYNC_LAG_MS;
         numbers[SHARD_VOTERS] += member->is_voter;
         numbers[SHARD_VOTERS_IN_SYNC] += member->is_voter && member->state == VITALS_UP && !lags;
-        if (member->id != context_peers(core)->self.node_id) continue;
+        if (member->id != core->peers->self.node_id) continue;
         numbers[SHARD_IS_READY] = member->is_voter && member->lag_ms == 0 &&
                                   leader_serves(core, NULL);
     }
@@ -203,8 +195,8 @@ static void sample_members(struct core *core, uint64_t numbers[SHARD_NUMBERS])
 
 static void send_numbers(struct core *core, struct shard_reports *reports)
 {
-    const struct shard *shard = context_shard(core);
-    const struct shard_map *map = context_sharding(core)->map;
+    const struct shard *shard = core->shard;
+    const struct shard_map *map = core->sharding->map;
     uint64_t numbers[SHARD_NUMBERS] = {[SHARD_GENERATION] = map->shards[shard->id].generation,
                                        [SHARD_TERM] = replica_term(shard->replica),
                                        [SHARD_IS_LEADER] = shard_ready(shard),
@@ -217,7 +209,7 @@ static void send_numbers(struct core *core, struct shard_reports *reports)
                                        [SHARD_INTENT_AGE_MS] = doctor_intent_age_ms(core)};
     sample_members(core, numbers);
     struct buf body = {0};
-    buf_u8(&body, KIND_NUMBERS);
+    buf_u8(&body, REPORT_NUMBERS);
     buf_u8(&body, SHARD_NUMBERS);
     (void)buf_extend(&body, sizeof numbers); /* Filled below. */
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
@@ -246,7 +238,7 @@ static void send_health(struct core *core)
     char health[VITALS_HEALTH_SIZE];
     struct buf body = {0};
     vitals_health(core, health);
-    buf_u8(&body, KIND_HEALTH);
+    buf_u8(&body, REPORT_HEALTH);
     buf_sized(&body, slice_text(health));
     findings_encode(doctor_own_findings(core), &body);
     if (!skip_unchanged(core, &body)) send_local(core, &body);
@@ -258,8 +250,8 @@ static void send_statistics(struct core *core, struct shard_reports *reports)
     struct buf body = {0};
     bool has_increases = false;
     struct distributed_hot_key hot_keys[DISTRIBUTED_HOT_KEYS];
-    shard_view_hot_keys(core, context_shard(core)->id, hot_keys);
-    buf_u8(&body, KIND_STATISTICS);
+    shard_view_hot_keys(core, core->shard->id, hot_keys);
+    buf_u8(&body, REPORT_STATISTICS);
     buf_sized(&body, slice_of(hot_keys, sizeof hot_keys)); /* The report stays in this process. */
     for (uint32_t i = 0; i < SUMMED_COUNT; i++) {
         const uint64_t value = metrics_number(&metrics, reports->rows[i]);
@@ -283,54 +275,30 @@ static void send_events(struct core *core, struct shard_reports *reports)
         if (event->kind == EVENT_LINK || event->kind == EVENT_START || event->kind == EVENT_MEMBER)
             continue;
         struct buf body = {0};
-        buf_u8(&body, KIND_EVENT);
+        buf_u8(&body, REPORT_EVENT);
         buf_u8(&body, (uint8_t)event->kind);
-        buf_u64(&body,
-                hash64_seeded(&event->id, sizeof event->id, context_identity(core)->cluster_id));
+        buf_u64(&body, hash64_seeded(&event->id, sizeof event->id, core->identity->cluster_id));
         buf_u64(&body, event->state);
         buf_sized(&body, slice_text(event->member));
-        buf_printf(&body, "(shard %u) %s", context_shard(core)->id, event->text);
+        buf_printf(&body, "(shard %u) %s", core->shard->id, event->text);
         send_local(core, &body);
     }
     reports->event_number = events->own_count;
 }
 
-uint64_t shard_reports_origin(const struct core *core, const struct session *session)
-{
-    const struct shard_map *map = context_sharding(core)->map;
-    const struct bus_address self = bus_self(core);
-    if (!session_is_proxy(session)) {
-        const uint64_t node = session->is_upstream ? channel_peer_node(session->connection) : 0;
-        return node != 0 ? node : self.node;
-    }
-    for (uint32_t i = 0; map != NULL && i < map->shards[self.shard].replica_count; i++) {
-        if (map->shards[self.shard].members[i].id == session->origin_node)
-            return map->shards[self.shard].replicas[i];
-    }
-    return self.node;
-}
-
-void shard_reports_send_denial(struct core *core, uint64_t node, const struct denial *denial)
-{
-    struct buf body = {0};
-    buf_u8(&body, KIND_DENIAL);
-    denials_encode(denial, &body);
-    send_to(core, node, &body);
-}
-
 void shard_reports_send_slow(struct core *core, uint64_t node, struct slice entry)
 {
     struct buf body = {0};
-    buf_u8(&body, KIND_SLOW);
+    buf_u8(&body, REPORT_SLOW);
     buf_append(&body, entry.data, entry.size);
-    send_to(core, node, &body);
+    report_send(core, node, &body);
 }
 
 /* The map is current only once this node is in it and has caught up with shard 0. */
 static void update_readiness(struct core *core)
 {
-    const struct shard *shard = context_shard(core);
-    const struct sharding *sharding = context_sharding(core);
+    const struct shard *shard = core->shard;
+    const struct sharding *sharding = core->sharding;
     char reason[SHARD_VIEW_HEALTH_SIZE];
     if (shard_map_node(sharding->map, sharding->node_id) != NULL && leader_serves(core, NULL) &&
         store_applied_index(shard->store) >= replica_committed(shard->replica))
@@ -349,10 +317,10 @@ static bool check_for_writes(struct shard_reports *reports, uint64_t applied)
 
 uint64_t shard_reports_turn(struct core *core)
 {
-    const struct shard *shard = context_shard(core);
-    if (context_sharding(core)->map == NULL) return UINT64_MAX;
+    const struct shard *shard = core->shard;
+    if (core->sharding->map == NULL) return UINT64_MAX;
     struct shard_reports *reports = reports_of(core);
-    const uint64_t now_ms = context_now_ms(core);
+    const uint64_t now_ms = core->now_ms;
     if (shard->id == 0 && !shard_view_get(core)->is_ready) update_readiness(core);
     if (now_ms < reports->checked_ms + CHANGED_MS) return UINT64_MAX;
     reports->checked_ms = now_ms;
@@ -382,7 +350,7 @@ uint64_t shard_reports_turn(struct core *core)
 static void receive_numbers(struct core *core, struct bus_address from, struct reader *reader)
 {
     struct shard_view_entry *entry = &shard_view_get(core)->shards[from.shard];
-    struct shard_report report = {.received_ms = context_now_ms(core)};
+    struct shard_report report = {.received_ms = core->now_ms};
     const uint32_t count = reader_u8(reader);
     for (uint32_t i = 0; i < count; i++) {
         const uint64_t number = reader_u64(reader);
@@ -440,21 +408,22 @@ static void receive_event(struct core *core, struct reader *reader)
 void shard_reports_receive(struct core *core, const struct bus_message *message)
 {
     struct reader reader = reader_of(message->body);
-    const enum kind kind = reader_u8(&reader);
-    if (context_shard(core)->id != 0) return;
-    const bool is_local_only = kind != KIND_NUMBERS && kind != KIND_SLOW && kind != KIND_DENIAL;
+    const enum report_kind kind = reader_u8(&reader);
+    if (core->shard->id != 0) return;
+    const bool is_local_only = kind != REPORT_NUMBERS && kind != REPORT_SLOW &&
+                               kind != REPORT_DENIAL;
     if (is_local_only && message->from.node != bus_self(core).node) return;
     struct shard_view_entry *entry = &shard_view_get(core)->shards[message->from.shard];
     switch (kind) {
-    case KIND_NUMBERS: receive_numbers(core, message->from, &reader); break;
-    case KIND_STATISTICS: receive_statistics(core, message->from.shard, &reader); break;
-    case KIND_EVENT: receive_event(core, &reader); break;
-    case KIND_SLOW: /* A malformed entry is dropped. */
+    case REPORT_NUMBERS: receive_numbers(core, message->from, &reader); break;
+    case REPORT_STATISTICS: receive_statistics(core, message->from.shard, &reader); break;
+    case REPORT_EVENT: receive_event(core, &reader); break;
+    case REPORT_SLOW: /* A malformed entry is dropped. */
         (void)slowlog_receive(
             core, &(struct wire_frame){.from = message->from.node, .body = rest_of(&reader)});
         break;
-    case KIND_DENIAL: access_receive_denial(core, rest_of(&reader)); break;
-    case KIND_HEALTH:
+    case REPORT_DENIAL: access_receive_denial(core, rest_of(&reader)); break;
+    case REPORT_HEALTH:
         finding_copy(entry->health, sizeof entry->health, reader_sized(&reader));
         CHECK(findings_decode(&entry->findings, &reader) == OK);
         break;

@@ -19,11 +19,8 @@ uint64_t shard_reports_turn(struct core *core);
 void shard_reports_receive(struct core *core, const struct bus_message *message);
 void shard_reports_close(struct core *core);
 
-/* Returns the node that sent the commands of @session to this core, by its id in shard 0. */
-uint64_t shard_reports_origin(const struct core *core, const struct session *session);
 /* These copy a log entry of a command that this core executed to core 0 of @node. */
 void shard_reports_send_slow(struct core *core, uint64_t node, struct slice entry);
-void shard_reports_send_denial(struct core *core, uint64_t node, const struct denial *denial);
 
 /* Returns true if the metric of @row covers all shards on the node. */
 bool shard_reports_is_summed(const struct metric *row);

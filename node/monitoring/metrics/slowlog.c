@@ -3,11 +3,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/bus/report.h"
 #include "node/commands/audited.h"
-#include "node/core_inner.h"
+#include "node/monitoring/metrics/commandstats.h"
 #include "node/monitoring/metrics/shard_reports.h"
 #include "node/monitoring/stalls.h"
+#include "node/session/sessions.h"
 #include "node/session/traceparent.h"
+#include "node/setup/identity.h"
+#include "node/shard/distributed.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/base/mem.h"
 
 #define BODY_SIZE_MAX (8u * KIB)
@@ -49,13 +55,6 @@ static void put_arg(struct buf *out, struct slice arg)
     buf_close(&text);
 }
 
-const char *slowlog_address(struct core *core, const struct session *session)
-{
-    if (!session_is_proxy(session) || session->address[0] != 0) return session->address;
-    const struct peer *peer = peers_find(&core->peers, session->origin_node);
-    return peer != NULL ? peer->identity.client_address : "";
-}
-
 static void put_client_and_args(struct core *core, struct buf *body, const struct session *session,
                                 const char *trace, const struct slice *args, uint32_t count)
 {
@@ -64,15 +63,15 @@ static void put_client_and_args(struct core *core, struct buf *body, const struc
     const char *name = session->name != NULL ? session->name : "";
     char more[48];
     if (session_is_proxy(session) && session->address[0] == 0)
-        name = peers_name(&core->peers, session->origin_node);
+        name = peers_name(core->peers, session->proxy.origin_node);
     buf_u32(body, shown + (is_long ? 1 : 0));
-    buf_sized(body, slice_text(slowlog_address(core, session)));
+    buf_sized(body, slice_text(sessions_address(core, session)));
     buf_sized(body, slice_text(name));
     buf_sized(body, slice_text(trace));
     const uint32_t tail = audited_secret_tail(args, shown);
     for (uint32_t i = 0; i < shown; i++) {
         const bool is_secret = i >= tail || audited_is_secret(args, i);
-        put_arg(body, is_secret ? slice_text(SLOWLOG_REDACTED) : args[i]);
+        put_arg(body, is_secret ? slice_text(AUDITED_REDACTED) : args[i]);
     }
     if (!is_long) return;
     (void)snprintf(more, sizeof more, "... (%u more arguments)", count - shown);
@@ -83,7 +82,7 @@ static void put_client_and_args(struct core *core, struct buf *body, const struc
 static void put_call(struct core *core, struct buf *body, const struct session *session,
                      const struct commandstats_call *call, uint64_t us)
 {
-    const struct commandstats *commandstats = &core->commandstats;
+    const struct commandstats *commandstats = core->commandstats;
     struct slice names[SLOWLOG_ARGS_MAX] = {slice_text("EXEC")};
     char texts[SLOWLOG_ARGS_MAX][48];
     const char *trace = traceparent_of(session, call->command);
@@ -95,7 +94,7 @@ static void put_call(struct core *core, struct buf *body, const struct session *
         memcpy(names + 1, call->args + 1, 2 * sizeof *names);
         put_client_and_args(core, body, session, trace, names, 3);
     } else if (traits_is_internal(call->command)) {
-        const uint32_t parts = (commandstats->seen & COMMANDSTATS_PARTS) != 0
+        const uint32_t parts = (core->outcome & OUTCOME_PARTS) != 0
                                    ? (uint32_t)commandstats->parts.size / 2
                                    : 0;
         for (uint32_t i = 0; i < parts && i + 1 < SLOWLOG_ARGS_MAX; i++) {
@@ -111,11 +110,11 @@ static void put_call(struct core *core, struct buf *body, const struct session *
 
 static void slowlog_add(struct core *core, struct slice body, uint64_t node)
 {
-    struct slowlog *slowlog = &core->commandstats.slowlog;
+    struct slowlog *slowlog = &core->commandstats->slowlog;
     struct slowlog_entry *entry = mem_zero(sizeof *entry);
     entry->id = slowlog->next_id++;
     entry->wall_s = core->wall_ms / 1000;
-    (void)snprintf(entry->node, sizeof entry->node, "%s", peers_name(&core->peers, node));
+    (void)snprintf(entry->node, sizeof entry->node, "%s", peers_name(core->peers, node));
     buf_append(&entry->body, body.data, body.size);
     list_append(&slowlog->entries, &entry->all);
     slowlog->count++;
@@ -127,7 +126,7 @@ void slowlog_record_stall(struct core *core, const struct session *session,
 {
     const struct stalls_command slow = {.name = traits_is_internal(command) ? command->public_name
                                                                             : command->name,
-                                        .client = slowlog_address(core, session),
+                                        .client = sessions_address(core, session),
                                         .client_name = session->name != NULL ? session->name : "",
                                         .trace = traceparent_of(session, command)};
     stalls_command(core, ms, &slow);
@@ -156,20 +155,21 @@ void slowlog_record(struct core *core, const struct session *session,
     if (since_ms != 0 && (core->now_ms - since_ms) * 1000 > us)
         us = (core->now_ms - since_ms) * 1000;
     const bool is_slow_here = us >= core->config->slowlog_us;
-    const bool is_slow_at_origin = session_is_proxy(session) && us >= session->origin_slow_us;
+    const bool is_slow_at_origin = session_is_proxy(session) && us >= session->proxy.origin_slow_us;
     if (!is_slow_here && !is_slow_at_origin) return;
     put_call(core, &body, session, call, us);
-    if (since_ms != 0) put_shards(&body, core->shard.id, session->head.task.restart);
-    if (is_slow_here) slowlog_add(core, buf_slice(&body), core->identity.node_id);
-    if (core->shard.id != 0) { /* Each node applies its own threshold. */
+    if (since_ms != 0) put_shards(&body, core->shard->id, session->head.task.restart);
+    if (is_slow_here) slowlog_add(core, buf_slice(&body), core->identity->node_id);
+    if (core->shard->id != 0) { /* Each node applies its own threshold. */
         const uint64_t self = bus_self(core).node;
-        const uint64_t origin = shard_reports_origin(core, session);
+        const uint64_t origin = report_origin(core, session);
         shard_reports_send_slow(core, self, buf_slice(&body));
         if (origin != self) shard_reports_send_slow(core, origin, buf_slice(&body));
     }
-    struct peer *peer = is_slow_at_origin ? peers_find(&core->peers, session->origin_node) : NULL;
+    struct peer *peer = is_slow_at_origin ? peers_find(core->peers, session->proxy.origin_node)
+                                          : NULL;
     if (peer != NULL && peer->level >= WIRE_LEVEL_TYPES && peer_queued(peer) < BACKLOG_SIZE) {
-        (void)peer_send(&core->peers, peer, WIRE_SLOW,
+        (void)peer_send(core->peers, peer, WIRE_SLOW,
                         buf_slice(&body)); /* On failure, that node's slow log misses the entry. */
     }
     buf_close(&body);

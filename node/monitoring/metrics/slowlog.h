@@ -21,7 +21,6 @@
 
 #define SLOWLOG_ARGS_MAX 32u
 #define SLOWLOG_ARG_SIZE_MAX 128u
-#define SLOWLOG_REDACTED "(redacted)"
 
 struct command;
 struct core;
@@ -69,7 +68,5 @@ void slowlog_record_stall(struct core *core, const struct session *session,
 enum err slowlog_receive(struct core *core, const struct wire_frame *frame);
 /* Returns false if @body is malformed. */
 bool slowlog_read(struct slice body, struct slowlog_fields *facts);
-/* Returns the client's address, or its node's address if that node runs a release that does not send the former. */
-const char *slowlog_address(struct core *core, const struct session *session);
 
 #endif

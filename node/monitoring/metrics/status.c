@@ -3,7 +3,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/leader.h"
+#include "node/cluster/outage.h"
+#include "node/cluster/repair_records.h"
 #include "node/monitoring/metrics/metrics.h"
 #include "node/monitoring/overview.h"
 #include "node/monitoring/page.h"
@@ -11,11 +13,15 @@
 #include "node/monitoring/vitals.h"
 #include "node/setup/exposure.h"
 #include "node/shard/cluster_version.h"
+#include "node/shard/shard.h"
+#include "node/users/login.h"
+#include "node/users/users.h"
+#include "node/util/context.h"
 
 static const char *role_of(const struct core *core)
 {
-    if (replica_role(core->shard.replica) == REPLICA_LEADER) return "leader";
-    return (core->peers.self_votes & PEER_VOTES_NEWEST) != 0 ? "follower" : "learner";
+    if (replica_role(core->shard->replica) == REPLICA_LEADER) return "leader";
+    return (core->peers->self_votes & PEER_VOTES_NEWEST) != 0 ? "follower" : "learner";
 }
 
 /* Ignores an empty @text. Sanitizes the text, which may contain a path and is embedded in JSON and HTML. */
@@ -34,7 +40,7 @@ static void add_warnings(const struct core *core, struct status *status)
 {
     const struct config *config = core->config;
     char text[ERR_MESSAGE_SIZE];
-    if (exposure_warning(config, users_are_open(&core->users), text)) warn(status, text);
+    if (exposure_warning(config, users_are_open(core->users), text)) warn(status, text);
     if (login_warning(core, text)) warn(status, text);
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
         warn(status, core->tls.sides[i].ending);
@@ -56,12 +62,12 @@ const char *status_client(const struct peer_identity *member, bool is_cluster)
 
 void status_of(struct core *core, struct status *status)
 {
-    const struct replica *replica = core->shard.replica;
-    struct store *store = core->shard.store;
+    const struct replica *replica = core->shard->replica;
+    struct store *store = core->shard->store;
     *status = (struct status){
-        .name = core->identity.name,
+        .name = core->identity->name,
         .role = role_of(core),
-        .leader = peers_name(&core->peers, replica_leader(replica)),
+        .leader = peers_name(core->peers, replica_leader(replica)),
         .term = replica_term(replica),
         .committed = replica_committed(replica),
         .applied = store_applied_index(store),
@@ -69,12 +75,12 @@ void status_of(struct core *core, struct status *status)
         .keys = shard_view_node_key_count(core),
         .disk_size = store_stats(store).disk_size + shard_view_local_sum(core, SHARD_DISK_SIZE),
         .version = KV_VERSION,
-        .client = status_client(&core->peers.self, false),
-        .peer = core->peers.self.peer_address,
+        .client = status_client(&core->peers->self, false),
+        .peer = core->peers->self.peer_address,
         .cluster = core->config->cluster_token,
-        .level = cluster_version_logged(&core->shard),
+        .level = cluster_version_logged(core->shard),
     };
-    (void)snprintf(status->id, sizeof status->id, "%016" PRIx64, core->identity.node_id);
+    (void)snprintf(status->id, sizeof status->id, "%016" PRIx64, core->identity->node_id);
     add_warnings(core, status);
     vitals_health(core, status->health);
 }
@@ -101,7 +107,7 @@ static void status_json(const struct core *core, const struct status *status, st
     json_text(&json, "peer", status->peer);
     json_text(&json, "cluster", status->cluster);
     json_number(&json, "level", status->level);
-    json_text(&json, "tls_client", core->peers.self.tls_client_address);
+    json_text(&json, "tls_client", core->peers->self.tls_client_address);
     json_list(&json, "warnings");
     for (uint32_t i = 0; i < status->warning_count; i++) {
         json_text(&json, NULL, status->warnings[i]);
@@ -114,9 +120,9 @@ static void status_json(const struct core *core, const struct status *status, st
 
 void status_deny_client(const struct core *core, const char *purpose, struct buf *out)
 {
-    const char *client = status_client(&core->peers.self, false);
+    const char *client = status_client(&core->peers->self, false);
     buf_printf(out, "-DENIED this port is for %s; clients are served at %s\r\n", purpose,
-               client[0] != 0 ? client : status_client(&core->peers.self, true));
+               client[0] != 0 ? client : status_client(&core->peers->self, true));
 }
 
 int status_http(struct core *core, const char *path, struct buf *body, const char **type)
@@ -133,8 +139,8 @@ int status_http(struct core *core, const char *path, struct buf *body, const cha
         return 400;
     }
     if (page_get(path, body, type)) return 200;
-    const bool is_repairing = repair_records_active(&core->shard);
-    if (!is_repairing && (core->shard.store == NULL || core->shard.replica == NULL)) {
+    const bool is_repairing = repair_records_active(core->shard);
+    if (!is_repairing && (core->shard->store == NULL || core->shard->replica == NULL)) {
         buf_text(body, "not started\n");
         return 503;
     }
@@ -154,7 +160,7 @@ int status_http(struct core *core, const char *path, struct buf *body, const cha
         return 200;
     }
     if (is_repairing) {
-        repair_records_describe(&core->shard, text, sizeof text);
+        repair_records_describe(core->shard, text, sizeof text);
         buf_printf(body, "%s\n", text);
         return 503;
     }

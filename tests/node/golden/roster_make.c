@@ -36,7 +36,7 @@ static int make_changing(const char *folder)
     expect_set(&trio, 0);
     freeze(&trio, 2); /* Or it is committed before b has it. */
     CHECK(change(&trio, 0, 2, GUARD_VOTER) == OK);
-    const struct roster *roster = &core_at(&trio, 1)->roster;
+    const struct roster *roster = core_at(&trio, 1)->roster;
     for (int i = 0; i < 100 && roster->newest.index == roster->committed.index; i++) {
         trio_run(&trio, 1);
     }

@@ -9,8 +9,8 @@
 #include "node/shard/shard.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
-#include "storage/long_name.h"
-#include "storage/metadata.h"
+#include "storage/format/long_name.h"
+#include "storage/format/metadata.h"
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define MARKER "op#"

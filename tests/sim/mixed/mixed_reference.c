@@ -1,10 +1,10 @@
 #include "tests/sim/mixed/mixed_reference.h"
 
 #include "node/commands/command.h"
-#include "node/commands/eval_nested.h"
 #include "node/core.h"
 #include "node/shard/databases.h"
 #include "node/shard/view.h"
+#include "node/transactions/eval_nested.h"
 #include "node/util/context.h"
 #include "storage/base/mem.h"
 #include "tests/sim/sim_disk.h"
@@ -62,13 +62,14 @@ struct mixed_reference *mixed_reference_create(void)
     reference->core = core_create(&reference->config, &reference->disk.disk, &reference->net, 1);
     CHECK(core_start(reference->core, reference->now_ms, WALL_START_MS + reference->now_ms, message,
                      &code) == OK);
-    reference->shard = context_shard(reference->core);
+    reference->shard = reference->core->shard;
     /* The clock stops at a full second, so that replies in seconds identify timers too. */
     while (!shard_ready(reference->shard) || reference->shard->now.wall_ms % 1000 != 0) {
         CHECK(reference->now_ms++ < TURNS_MAX);
         turn(reference);
     }
-    reference->session = core_client_open(reference->core, reference, CORE_FACE_CLIENT, "oracle:1");
+    reference->session = core_client_open(reference->core, reference, CLIENT_MODE_STANDALONE,
+                                          "oracle:1");
     reference->session->unread.admitted = 1;
     begin(reference);
     return reference;
@@ -97,8 +98,8 @@ const struct resp_node *mixed_reference_call(struct mixed_reference *reference,
     reference->out.size = 0;
     reference->whole.selected = caller->database;
     reference->whole.protocol = caller->is_resp3 ? 3 : 2;
-    budget_begin_transaction(&shard->budget);
-    shard->budget.value_left = shard_value_size_max(shard);
+    work_begin_transaction(&shard->work);
+    shard->work.value_left = shard_value_size_max(shard);
     struct eval part = eval_part(&reference->whole, command_find(args[0]), args, count,
                                  &reference->out);
     part.is_scripted = caller->is_script;
@@ -153,7 +154,7 @@ uint32_t mixed_reference_effect_count(const struct mixed_reference *reference)
 void mixed_reference_commit(struct mixed_reference *reference)
 {
     const struct batches *batches = &reference->shard->batches;
-    for (uint32_t i = 0; !batches_open_empty(batches) || batches->flying_count > 0; i++) {
+    for (uint32_t i = 0; !batches_open_empty(batches) || batches->in_flight_count > 0; i++) {
         CHECK(i < TURNS_MAX);
         turn(reference);
     }

@@ -1,0 +1,53 @@
+/* ctl_import_digest.h - digests with which kvctl import compares a source key to its copy in the cluster.
+ *
+ * A digest is a sum of hashes, one per element, so it depends on neither the encoding nor the read order. It omits the
+ * delivery and idle times of a stream, which the cluster tracks with a different clock.
+ *
+ * The source and the cluster are read at different times, and each expires data independently. Data that expires before
+ * the horizon may therefore be missing on one side although the copy was correct. */
+#ifndef KV_KVCTL_COPY_CTL_IMPORT_DIGEST_H
+#define KV_KVCTL_COPY_CTL_IMPORT_DIGEST_H
+
+#include "client/kvctl/copy/ctl_import.h"
+#include "node/types/rdb_stream.h"
+
+/* The digest of a missing key is zero except for the horizon. */
+struct ctl_digest {
+    uint64_t horizon_ms;      /* Unix time */
+    uint64_t expiry_ms;       /* of the key; 0: never */
+    uint64_t lasting;         /* sum over the elements that outlive the horizon */
+    uint64_t expiring;        /* sum over the elements that expire before it */
+    uint64_t counters;        /* sum over the counters of a stream */
+    bool lacks_counters;      /* Streams from before Redis 7 have no counters. */
+    uint64_t group, consumer; /* hashes of the most recently added names */
+};
+
+/* ---- ctl_import_digest.c --------------------------------------------------------------------- */
+
+/* Whether @expiry_ms is before the horizon. */
+bool ctl_digest_is_expiring(const struct ctl_digest *digest, uint64_t expiry_ms);
+/* @rank is the position in a list, and 0 for other types. */
+void ctl_digest_add(struct ctl_digest *digest, enum key_type type, const struct element *element,
+                    uint64_t rank);
+/* A consumer follows its group, and a pending entry its consumer. */
+void ctl_digest_add_item(struct ctl_digest *digest, const struct rdb_stream_item *item);
+/* Adds all of @value. Returns false if it cannot be decoded. */
+bool ctl_digest_add_value(struct ctl_digest *digest, struct ctl_import *import,
+                          const struct rdb_value *value);
+
+enum ctl_match {
+    CTL_MATCH_EQUAL,
+    CTL_MATCH_EXPIRING, /* The keys differ only in data that expires before the horizon. */
+    CTL_MATCH_DIFFERENT,
+};
+/* Both digests must have the same horizon. The expiry times of the keys may differ by @tolerance_ms. */
+enum ctl_match ctl_digest_compare(const struct ctl_digest *source, const struct ctl_digest *copy,
+                                  uint64_t tolerance_ms);
+
+/* ---- ctl_import_read.c ----------------------------------------------------------------------- */
+
+/* Computes the digest of @key at import.place by paging through its elements, because DUMP has a size limit. The import
+ * fails if the key cannot be read. */
+void ctl_digest_read(struct ctl_digest *digest, struct ctl_import *import, struct slice key);
+
+#endif

@@ -1,0 +1,329 @@
+/* kvctl import of an RDB file. The file is memory-mapped and fully verified before anything is written. Input from a
+ * pipe is first stored in a temporary file. */
+#include "client/kvctl/copy/ctl_import.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/kvctl/backup/age.h"
+#include "client/kvctl/backup/temporary.h"
+#include "client/kvctl/copy/mirror.h"
+#include "node/types/rdb_function.h"
+#include "storage/backup.h"
+
+#define RESIDENT_SIZE (8u * MIB) /* bytes read before the pages are released */
+#define CHUNK_SIZE (64u * KIB)
+#define POLL_MS 100
+
+struct input {
+    struct ctl_import *import;
+    const struct ctl_args *args;
+    const char *path;
+    uint8_t *bytes;
+    uint64_t size;
+    uint64_t read_size; /* bytes read so far, including rereads */
+    bool is_verified;
+    struct rdb_scratch room; /* for keys */
+    struct buf functions;    /* as in rdb_file.functions */
+};
+
+static void on_read(void *context, uint64_t size)
+{
+    struct input *source = context;
+    const uint64_t before = source->read_size;
+    source->read_size += size;
+    if (source->read_size / RESIDENT_SIZE == before / RESIDENT_SIZE) return;
+    (void)madvise(source->bytes, source->size, MADV_DONTNEED); /* A failure is harmless. */
+    if (source->is_verified) return;
+    ctl_progress_show(&source->import->progress, source->read_size / 2, source->size);
+}
+
+/* ---- rejected input -------------------------------------------------------------------------- */
+
+static void reject_aof(struct input *source, const char *what)
+{
+    ctl_import_fail(source->import, CTL_REFUSED, "file",
+                    "%s: %s; kvctl does not replay append-only files, so nothing was imported. "
+                    "Import the running server with redis://HOST:PORT, or the dump.rdb that SAVE "
+                    "writes. If the server is gone, start redis-server --appendonly yes on a copy "
+                    "of its directory first",
+                    source->path, what);
+}
+
+static void reject_content(struct input *source, const struct rdb_file *file, uint64_t valid_size)
+{
+    if (file->is_aof) reject_aof(source, file->wrong);
+    ctl_import_fail(source->import, CTL_REFUSED, "file",
+                    "%s: %s (read up to byte %" PRIu64 "); nothing was imported", source->path,
+                    file->wrong, valid_size);
+}
+
+static void reject_path(struct input *source, const char *wrong)
+{
+    ctl_import_fail(source->import, CTL_USAGE, "file",
+                    "%s: %s; give an RDB file, a backup, an archive or redis://HOST:PORT",
+                    source->path, wrong);
+}
+
+/* Recognizes a part of an append-only file by its name, because the content is not conclusive: an incremental file may
+ * be empty, and a replica may use the RDB file of a full synchronization as its base. */
+static const char *aof_part_of(const char *path)
+{
+    if (fnmatch("*.[0-9]*.base.rdb", basename(path), 0) == 0 ||
+        fnmatch("*.[0-9]*.base.aof", basename(path), 0) == 0) {
+        return "it is the base of an append-only file, and lacks the later writes";
+    }
+    if (fnmatch("*.[0-9]*.incr.aof", basename(path), 0) == 0)
+        return "it is an incremental part of an append-only file";
+    if (fnmatch("*.manifest", basename(path), 0) == 0)
+        return "it is the manifest of an append-only file";
+    return NULL;
+}
+
+static void open_directory(struct input *source)
+{
+    DIR *directory = opendir(source->path);
+    bool has_subdirectory = false;
+    for (struct dirent *entry; directory != NULL && (entry = readdir(directory)) != NULL;) {
+        const char *name = entry->d_name;
+        has_subdirectory |= name[0] != '.' && entry->d_type != DT_REG;
+        if (aof_part_of(name) != NULL || fnmatch("*.aof", name, 0) == 0 ||
+            strcmp(name, "appendonlydir") == 0) {
+            reject_aof(source, "it is a directory with an append-only file");
+        }
+    }
+    if (directory != NULL) (void)closedir(directory);
+    if (!has_subdirectory) reject_path(source, "it is a directory without an archive");
+    mirror_import(source->import, source->args, source->path, (struct slice){0});
+}
+
+/* ---- opening --------------------------------------------------------------------------------- */
+
+static bool is_backup(struct slice start)
+{
+    return backup_has_magic(start) || age_is_encrypted(start);
+}
+
+static bool is_backup_file(int fd)
+{
+    uint8_t start[64];
+    const ssize_t size = pread(fd, start, sizeof start, 0);
+    return size > 0 && is_backup(slice_of(start, (uint64_t)size));
+}
+
+/* Presents the pipe as standard input, because a named one cannot be opened again once its writer has finished. */
+static void import_piped_backup(struct input *source, int fd, struct slice consumed)
+{
+    const int saved = dup(STDIN_FILENO);
+    if (saved < 0 || fcntl(fd, F_SETFL, 0) != 0 || dup2(fd, STDIN_FILENO) < 0)
+        reject_path(source, strerror(errno));
+    mirror_import(source->import, source->args, "-", consumed);
+    if (saved < 0) return;
+    (void)dup2(saved, STDIN_FILENO); /* Both descriptors are open. */
+    (void)close(saved);
+}
+
+static void map(struct input *source, int fd)
+{
+    if (!ctl_import_accepts(source->import, source->args, CTL_IMPORT_RDB)) return;
+    source->bytes = mmap(NULL, source->size, PROT_READ, MAP_PRIVATE, fd, 0);
+    if (source->bytes != MAP_FAILED) return;
+    source->bytes = NULL;
+    reject_path(source, source->size == 0 ? "it is empty" : strerror(errno));
+}
+
+/* Fills @chunk, unless the input ends or a signal arrives first. Returns the number of bytes read. */
+static uint64_t read_chunk(struct input *source, int fd, uint8_t chunk[CHUNK_SIZE])
+{
+    uint64_t size = 0;
+    while (size < CHUNK_SIZE && ctl_import_is_running(source->import)) {
+        /* read() would report the end of a named pipe that no writer has opened yet. */
+        if (poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, POLL_MS) <= 0) continue;
+        const ssize_t count = read(fd, chunk + size, CHUNK_SIZE - size);
+        if (count == 0) break;
+        if (count > 0) size += (uint64_t)count;
+        if (count < 0 && errno != EAGAIN && errno != EINTR) reject_path(source, strerror(errno));
+    }
+    return size;
+}
+
+/* Copies the @size bytes in @chunk, then the rest of @fd, to @out. Returns false and sets errno if a write fails. */
+static bool spool(struct input *source, int fd, uint8_t chunk[CHUNK_SIZE], uint64_t size, FILE *out)
+{
+    for (; size > 0; size = read_chunk(source, fd, chunk)) {
+        source->size += size;
+        if (fwrite(chunk, 1, size, out) != size) return false;
+    }
+    return fflush(out) == 0;
+}
+
+static void map_pipe(struct input *source, int fd)
+{
+    uint8_t chunk[CHUNK_SIZE];
+    struct rdb_file file;
+    STATIC_CHECK(CHUNK_SIZE >= RDB_FILE_HEAD_SIZE, "the first chunk shows what it is");
+    const struct slice start = slice_of(chunk, read_chunk(source, fd, chunk));
+    if (is_backup(start)) {
+        import_piped_backup(source, fd, start);
+        return;
+    }
+    rdb_file_begin(&file, start);
+    if (start.size > 0 && file.wrong != NULL) reject_content(source, &file, 0);
+    FILE *out = ctl_import_temporary_file();
+    if (out == NULL || !spool(source, fd, chunk, start.size, out)) {
+        ctl_import_fail(source->import, CTL_REFUSED, "file",
+                        "%s: cannot store it in %s: %s; set TMPDIR to a writable directory with "
+                        "space for the whole file",
+                        source->path, temporary_root(), strerror(errno));
+    }
+    if (out == NULL) return;
+    map(source, fileno(out));
+    (void)fclose(out); /* The data is flushed, and the mapping keeps the file. */
+}
+
+/* Sets source.bytes for an RDB file. Imports a backup or an archive at once. */
+static void open_source(struct input *source, const char *path)
+{
+    struct stat status;
+    const bool is_stdin = strcmp(path, "-") == 0;
+    const int fd = is_stdin ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    source->path = is_stdin ? "standard input" : path;
+    if (fd < 0 || fstat(fd, &status) != 0) {
+        reject_path(source, strerror(errno));
+    } else if (S_ISREG(status.st_mode) && is_backup_file(fd)) {
+        mirror_import(source->import, source->args, path, (struct slice){0});
+    } else if (S_ISDIR(status.st_mode)) {
+        open_directory(source);
+    } else if (aof_part_of(path) != NULL) {
+        reject_aof(source, aof_part_of(path));
+    } else if (S_ISREG(status.st_mode)) {
+        source->size = (uint64_t)status.st_size;
+        map(source, fd);
+    } else if (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode)) {
+        map_pipe(source, fd);
+    } else {
+        reject_path(source, "it is neither a regular file nor a pipe");
+    }
+    if (fd >= 0 && !is_stdin) (void)close(fd);
+}
+
+/* ---- importing ------------------------------------------------------------------------------- */
+
+static uint64_t offset_of(const struct input *source, const struct rdb_file *file)
+{
+    return (uint64_t)(file->in.at - source->bytes);
+}
+
+/* Returns the checksum, which identifies the file. */
+static uint64_t verify(struct input *source)
+{
+    struct ctl_import *import = source->import;
+    struct rdb_file file;
+    struct rdb_entry entry;
+    uint64_t valid_size = 0;
+    uint64_t sum = 0;
+    rdb_file_begin(&file, slice_of(source->bytes, source->size));
+    file.functions = &source->functions;
+    while (rdb_file_next(&file, &source->room, &entry)) {
+        if (!ctl_import_is_running(import)) return 0;
+        on_read(source, entry.key.size);
+        valid_size = offset_of(source, &file);
+    }
+    if (file.wrong == NULL) {
+        const uint64_t size = offset_of(source, &file) - sizeof sum;
+        sum = rdb_checksum(slice_of(source->bytes, size), &source->room);
+        if (file.checksum != 0 && file.checksum != sum) file.wrong = "its checksum is wrong";
+    }
+    if (file.wrong != NULL) {
+        reject_content(source, &file, valid_size);
+        return 0;
+    }
+    if (file.checksum == 0) {
+        ctl_note(import->ctl, &import->progress,
+                 "%s has no checksum, so a corrupt value would go unnoticed", source->path);
+    }
+    return sum;
+}
+
+static void copy_libraries(struct input *source)
+{
+    struct ctl_import *import = source->import;
+    struct rdb_functions functions = {.in = reader_of(buf_slice(&source->functions))};
+    struct buf libraries = {0};
+    for (struct slice code; rdb_function_next(&functions, &import->room, &code);)
+        ctl_import_add_library(&libraries, rdb_function_name(code), code);
+    ctl_import_libraries(import, buf_slice(&libraries));
+    if (functions.error != NULL) {
+        ctl_import_skip_libraries(import, 1, "an unreadable function library and those after it",
+                                  functions.error);
+    }
+    buf_close(&libraries);
+}
+
+static void copy_key(struct ctl_import *import, uint64_t database, const struct rdb_entry *entry)
+{
+    const uint64_t target = ctl_import_target(import, database);
+    if (entry->expiry_ms != 0 && entry->expiry_ms <= (uint64_t)ctl_wall_ms()) {
+        import->expired_count++;
+        return;
+    }
+    const char *why = ctl_import_key_error(target, entry->key);
+    if (why == NULL && ctl_import_enter(import, target)) why = ctl_import_put(import, entry);
+    if (why != NULL) ctl_import_skip(import, database, entry->key, why);
+}
+
+static void copy(struct input *source)
+{
+    struct ctl_import *import = source->import;
+    struct rdb_file file;
+    struct rdb_entry entry;
+    rdb_file_begin(&file, slice_of(source->bytes, source->size));
+    while (ctl_import_is_running(import) && rdb_file_next(&file, &source->room, &entry)) {
+        on_read(source, entry.key.size);
+        if (offset_of(source, &file) <= import->bookmark.offset) continue;
+        if (ctl_import_includes(import, file.database, entry.key)) {
+            copy_key(import, file.database, &entry);
+        }
+        import->bookmark.offset = offset_of(source, &file);
+        if (ctl_import_is_save_due(import)) ctl_import_save(import);
+        ctl_progress_show(&import->progress, import->bookmark.offset, source->size);
+    }
+    if (file.wrong != NULL) {
+        ctl_import_fail(import, CTL_REFUSED, "file", "%s changed during the import", source->path);
+    }
+}
+
+void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
+{
+    struct buf key = {0};
+    struct input source = {.import = import, .args = args};
+    open_source(&source, args->words[0].data);
+    if (source.bytes == NULL) return;
+    import->room.work = on_read;
+    import->room.context = &source;
+    source.room = import->room;
+    source.room.name = &key;
+    ctl_progress_begin(&import->progress, import->ctl, "verifying");
+    const uint64_t identity = verify(&source);
+    source.is_verified = true;
+    ctl_progress_end(&import->progress);
+    ctl_progress_begin(&import->progress, import->ctl, "importing");
+    if (ctl_import_connect(import)) ctl_import_begin(import, identity);
+    ctl_import_save(import);
+    copy_libraries(&source);
+    copy(&source);
+    ctl_import_end(import);
+    import->room = (struct rdb_scratch){0};
+    buf_close(&key);
+    buf_close(&source.functions);
+    (void)munmap(source.bytes, source.size);
+}

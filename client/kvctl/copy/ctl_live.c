@@ -1,0 +1,383 @@
+#include "client/kvctl/copy/ctl_live.h"
+
+#include <inttypes.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "storage/base/hash.h"
+
+#define IDLE_MS 1000
+#define ROUND_MS 50 /* A key that changes constantly is copied once per round. */
+#define RETRY_MS 200
+#define FAILURES_MAX 5u        /* consecutive walks that reach neither following nor the end */
+#define STOP_MS 5000           /* Time for writers to stop when the import is due to end. */
+#define PASSES_MAX 3u          /* verification passes */
+#define INSPECT_MS 100         /* inspection interval during a pass */
+#define PROBED_COUNT_MAX 1024u /* databases */
+#define PAGE_COUNT "1000"
+#define CHANGED_SIZE_DUE (16u * MIB) /* A walk pauses at this size of changed keys. */
+
+/* ---- all keys -------------------------------------------------------------------------------- */
+
+static void process_page(struct ctl_live *live, struct ctl_keyset *page, enum ctl_live_mode mode)
+{
+    static const char *const labels[] = {"copying", "comparing", "looking for deleted keys"};
+    char text[CTL_IMPORT_TEXT_SIZE];
+    char size[CTL_SIZE_TEXT];
+    live->walked_count += page->count;
+    ctl_live_process(live, page, mode);
+    if (live->changed.size > CHANGED_SIZE_DUE)
+        ctl_live_process(live, &live->changed, CTL_LIVE_COPY);
+    if (live->is_verifying && ctl_now_ms() - live->inspected_ms >= INSPECT_MS)
+        ctl_live_catch_up(live);
+    (void)snprintf(text, sizeof text, "%s%s: %" PRIu64 " of about %" PRIu64 " keys, %s written",
+                   live->is_verifying ? "verifying, " : "", labels[mode], live->walked_count,
+                   live->total_count, ctl_size_text(live->import->copied_size, size));
+    ctl_progress_say(&live->import->progress, text);
+}
+
+static void walk_database(struct ctl_live *live, uint64_t database, enum ctl_live_mode mode)
+{
+    uint64_t cursor = 0;
+    do {
+        char words[64];
+        struct ctl_keyset page = {0};
+        (void)snprintf(words, sizeof words, "SCAN %" PRIu64 " COUNT " PAGE_COUNT, cursor);
+        ctl_live_select(live, database);
+        const struct resp_node *reply = ctl_redis_call(&live->data, words, CTL_NO_WORD);
+        if (reply->span < 3) {
+            ctl_redis_fail(&live->data, CTL_REDIS_REFUSED, "its reply to SCAN is malformed");
+            return;
+        }
+        cursor = ctl_live_number(reply[1].text);
+        for (uint32_t i = 3; i < reply->span; i++) {
+            if (!ctl_live_includes(live, database, reply[i].text)) continue;
+            (void)ctl_keyset_add(&page, database, reply[i].text);
+        }
+        process_page(live, &page, mode);
+    } while (cursor != 0 && ctl_live_is_healthy(live));
+}
+
+/* Adds the databases from 1 on that the server lets us select. */
+static void probe_databases(struct ctl_live *live, struct buf *databases)
+{
+    for (uint64_t database = 1; database < PROBED_COUNT_MAX; database++) {
+        char words[32];
+        (void)snprintf(words, sizeof words, "SELECT %" PRIu64, database);
+        ctl_redis_put(&live->data, words, CTL_NO_WORD);
+        if (ctl_redis_read(&live->data)->kind != RESP_SIMPLE) return;
+        live->selected = database;
+        buf_u64(databases, database);
+    }
+}
+
+/* INFO lists the databases that have keys. A proxy or a hosted server may list none: then all are walked. */
+static void walk(struct ctl_live *live, enum ctl_live_mode mode)
+{
+    const int64_t only = live->import->only_database;
+    const uint64_t first = only < 0 ? 0 : (uint64_t)only;
+    struct buf databases = {0};
+    ctl_redis_put(&live->data, "INFO keyspace", CTL_NO_WORD);
+    struct slice info = ctl_redis_read(&live->data)->text;
+    const bool is_listed = ctl_live_field(info, "\ndb").size > 0;
+    live->walked_count = 0;
+    live->total_count = 0;
+    buf_u64(&databases, first);
+    for (struct slice line; (line = ctl_live_next_database(&info)).size > 0;) {
+        const uint64_t database = ctl_live_number(line);
+        if (!ctl_import_includes(live->import, database, CTL_NO_WORD)) continue;
+        if (database != first) buf_u64(&databases, database);
+        live->total_count += ctl_live_number(ctl_live_field(line, "keys="));
+    }
+    if (!is_listed && only < 0) probe_databases(live, &databases);
+    for (uint64_t at = 0; at < databases.size && ctl_live_is_healthy(live);
+         at += sizeof(uint64_t)) {
+        walk_database(live, get_u64(databases.data + at), mode);
+    }
+    buf_close(&databases);
+}
+
+static void prune_database(struct ctl_live *live, uint64_t target)
+{
+    struct ctl_import *import = live->import;
+    const uint64_t database = import->only_database < 0 ? target : (uint64_t)import->only_database;
+    char cursor[RDB_DIGITS_SIZE] = "0";
+    while (ctl_live_is_healthy(live) && ctl_import_use(import, target)) {
+        const struct kv_bytes args[] = {kv_text("SSCAN"), kv_text(import->ledger), kv_text(cursor),
+                                        kv_text("COUNT"), kv_text(PAGE_COUNT)};
+        const struct kv_reply *reply = ctl_import_call(import, KV_READ, args, 5);
+        struct ctl_keyset page = {0};
+        if (reply->count != 2 || reply->items[0].type != KV_STRING) return;
+        (void)snprintf(cursor, sizeof cursor, "%s", reply->items[0].data);
+        for (size_t i = 0; i < reply->items[1].count; i++) {
+            const struct kv_reply *key = &reply->items[1].items[i];
+            (void)ctl_keyset_add(&page, database, slice_of(key->data, key->size));
+        }
+        process_page(live, &page, CTL_LIVE_PRUNE);
+        if (strcmp(cursor, "0") == 0) return;
+    }
+}
+
+static void prune(struct ctl_live *live)
+{
+    struct ctl_keyset skipped = {0};
+    live->walked_count = 0;
+    for (uint64_t target = 0; target < SPACE_DATABASES; target++) {
+        if ((live->import->bookmark.databases >> target & 1) != 0) prune_database(live, target);
+    }
+    ctl_keyset_add_all(&skipped, &live->skipped);
+    ctl_live_process(live, &skipped, CTL_LIVE_PRUNE);
+}
+
+/* Keys whose slot has moved since an earlier run belong to the import of another primary. */
+static void prune_after_gap(struct ctl_live *live)
+{
+    prune(live);
+    if (live->moved_count > 0) {
+        ctl_note(live->import->ctl, &live->import->progress,
+                 "%s: the slots of %" PRIu64 " imported keys have moved; these keys stay as they "
+                 "are until you import their new primaries",
+                 live->url.address, live->moved_count);
+    }
+    live->moved_count = 0;
+}
+
+/* ---- the changes ----------------------------------------------------------------------------- */
+
+/* Deliveries, claims and acknowledgements produce no notification. Finding them here saves a verification pass. */
+static void compare_streams(struct ctl_live *live)
+{
+    struct ctl_keyset streams = {0};
+    const uint64_t same_count = live->import->same_count;
+    ctl_keyset_add_all(&streams, &live->streams);
+    ctl_live_process(live, &streams, CTL_LIVE_COMPARE);
+    live->import->same_count = same_count; /* The walk has already counted these keys. */
+}
+
+/* Copies the keys that were notified before the call. */
+static void run_round(struct ctl_live *live)
+{
+    char text[CTL_IMPORT_TEXT_SIZE];
+    const int64_t begin_ms = ctl_now_ms();
+    ctl_live_catch_up(live);
+    const uint64_t count = live->changed.count;
+    ctl_live_process(live, &live->changed, CTL_LIVE_COPY);
+    if (ctl_import_is_save_due(live->import)) ctl_import_save(live->import);
+    if (!ctl_import_flush(live->import) || !live->listens) return;
+    (void)snprintf(text, sizeof text,
+                   "following: %" PRIu64 " keys in %" PRId64 " ms; the last write was %" PRId64
+                   " s ago",
+                   count, ctl_now_ms() - begin_ms, (ctl_now_ms() - live->written_ms) / 1000);
+    ctl_progress_say(&live->import->progress, text);
+}
+
+static void fail_as_busy(struct ctl_live *live)
+{
+    const bool has_gap = live->gap != NULL;
+    ctl_import_fail(
+        live->import, CTL_REFUSED, "busy",
+        "%s is still being written to%s%s%s, so the copy cannot be complete; stop its writers",
+        live->url.address, has_gap ? " (" : "", has_gap ? live->gap : "", has_gap ? ")" : "");
+}
+
+/* Follows until the signal, if the import waits for one, and until the source is idle. */
+static void await_idle(struct ctl_live *live)
+{
+    const bool waits_forever = live->listens && live->idle_ms >= 0;
+    const int64_t idle_ms = waits_forever ? live->idle_ms : IDLE_MS;
+    int64_t deadline_ms = INT64_MAX;
+    while (ctl_live_is_healthy(live)) {
+        const int64_t begin_ms = ctl_now_ms();
+        const bool may_end = !live->import->ends_at_signal || ctl_import_is_signalled();
+        run_round(live);
+        if (may_end && begin_ms - live->written_ms >= idle_ms) return;
+        if (may_end && !waits_forever && deadline_ms == INT64_MAX)
+            deadline_ms = ctl_now_ms() + STOP_MS;
+        if (live->written_ms > deadline_ms && ctl_live_is_healthy(live)) fail_as_busy(live);
+        (void)poll(NULL, 0, ROUND_MS);
+    }
+}
+
+/* ---- the verification ------------------------------------------------------------------------ */
+
+/* Runs one verification pass. Returns true if the cluster matches the source. */
+static bool verify(struct ctl_live *live)
+{
+    struct ctl_import *import = live->import;
+    const uint64_t write_count = live->write_count;
+    const bool is_last = ++live->pass_count >= PASSES_MAX;
+    ctl_note(import->ctl, &import->progress, "verifying all keys against %s", live->url.address);
+    import->verified_count = 0;
+    live->difference_count = 0;
+    live->reports_differences = is_last;
+    live->is_verifying = true;
+    walk(live, CTL_LIVE_COMPARE);
+    prune(live);
+    live->is_verifying = false;
+    ctl_live_copy_libraries(live);
+    run_round(live);
+    if (is_last && live->gap != NULL) fail_as_busy(live);
+    if (!ctl_live_is_healthy(live)) return false;
+    const bool was_written = live->write_count != write_count;
+    if (!was_written && live->difference_count == 0) return true;
+    if (!is_last) {
+        ctl_note(import->ctl, &import->progress, "%s%" PRIu64 " keys differed and were repaired",
+                 was_written ? "the source was written to during the verification; " : "",
+                 live->difference_count);
+    } else if (was_written) {
+        fail_as_busy(live);
+    } else {
+        ctl_import_fail(import, CTL_REFUSED, "unverified",
+                        "%" PRIu64 " keys differ from %s after %u verification passes; stop all "
+                        "writers of these keys on both sides, and check that the clocks agree",
+                        live->difference_count, live->url.address, PASSES_MAX);
+    }
+    return false;
+}
+
+/* Follows changes and verifies, after a walk. Returns with a verified copy, a gap or a failure. */
+static void finish(struct ctl_live *live)
+{
+    struct ctl_import *import = live->import;
+    if (!ctl_import_flush(import) || !ctl_live_is_healthy(live)) return;
+    import->ends_at_signal = live->idle_ms < 0;
+    if (live->listens) {
+        ctl_note(import->ctl, &import->progress, "all keys are copied; following changes until %s",
+                 import->ends_at_signal ? "Ctrl-C or SIGTERM" : "writes to the source stop");
+    }
+    do {
+        await_idle(live);
+        if (live->listens) compare_streams(live);
+    } while (ctl_live_is_healthy(live) && !verify(live));
+    /* A gap is repaired even after a signal. */
+    import->ends_at_signal = import->ends_at_signal && ctl_import_is_signalled();
+}
+
+/* ---- gaps ------------------------------------------------------------------------------------ */
+
+/* Returns the connection that has failed, or NULL. */
+static const struct ctl_redis *failed_connection(const struct ctl_live *live)
+{
+    if (live->data.state > CTL_REDIS_OPEN) return &live->data;
+    return live->events.state > CTL_REDIS_OPEN ? &live->events : NULL;
+}
+
+static void report_connection_error(struct ctl_live *live)
+{
+    const struct ctl_redis *failed = failed_connection(live);
+    if (failed == NULL) return;
+    const bool is_lost = failed->state == CTL_REDIS_LOST;
+    ctl_import_fail(live->import, is_lost ? CTL_NO_ANSWER : CTL_REFUSED, "source", "%s: %s%s",
+                    live->url.address, failed->why,
+                    is_lost && live->run_id == 0 ? "; check the address, and redis:// or rediss://"
+                                                 : "");
+}
+
+static void reconnect(struct ctl_live *live)
+{
+    struct ctl_import *import = live->import;
+    const struct ctl_redis *failed = failed_connection(live);
+    const int64_t end_ms = ctl_now_ms() + import->timeout_ms;
+    if (!ctl_import_is_running(import) || (failed != NULL && failed->state != CTL_REDIS_LOST))
+        return;
+    ctl_note(import->ctl, &import->progress, "%s: %s; comparing all keys", live->url.address,
+             failed != NULL ? failed->why : live->gap);
+    do {
+        (void)poll(NULL, 0, RETRY_MS);
+        ctl_live_connect(live);
+    } while (live->data.state == CTL_REDIS_LOST && ctl_now_ms() < end_ms &&
+             ctl_import_is_running(import));
+}
+
+static void run(struct ctl_live *live)
+{
+    struct ctl_import *import = live->import;
+    uint32_t failure_count = 0;
+    live->tolerates_moved = import->is_resumed;
+    for (bool has_gap = import->is_resumed; ctl_live_is_healthy(live); has_gap = true) {
+        ctl_keyset_close(&live->changed);
+        if (live->listens) ctl_live_listen(live);
+        /* Earlier events are not gaps, because a walk follows. */
+        live->counters = ctl_live_read_counters(live);
+        if (has_gap && ctl_live_is_healthy(live)) ctl_import_save(import);
+        ctl_live_copy_libraries(live);
+        walk(live, has_gap ? CTL_LIVE_COMPARE : CTL_LIVE_COPY);
+        if (has_gap) prune_after_gap(live);
+        live->tolerates_moved = false;
+        const bool follows = ctl_live_is_healthy(live) && live->listens &&
+                             !ctl_import_is_signalled();
+        failure_count = follows ? 0 : failure_count + 1;
+        finish(live);
+        if (ctl_live_is_healthy(live)) {
+            ctl_note(import->ctl, &import->progress, "verified: %" PRIu64 " keys are equal",
+                     import->verified_count);
+            return;
+        }
+        if (failure_count == FAILURES_MAX) break;
+        reconnect(live);
+    }
+    if (live->gap != NULL && failed_connection(live) == NULL) fail_as_busy(live);
+}
+
+/* ---- the command line ------------------------------------------------------------------------ */
+
+static const char *parse_source(struct ctl_live *live, const struct ctl_args *args)
+{
+    struct ctl_redis_url *url = &live->url;
+    const char *error = ctl_redis_url_from_args(args, false, url);
+    if (error != NULL) return error;
+    url->timeout_ms = live->import->timeout_ms;
+    if (url->database < 0) return NULL;
+    if (ctl_is_given(args, CTL_SOURCE_DB)) return "it names a database, and so does --source-db";
+    live->import->only_database = url->database;
+    return NULL;
+}
+
+static bool parse_options(struct ctl_live *live, const struct ctl_args *args)
+{
+    const bool has_idle = ctl_is_given(args, CTL_IDLE);
+    const bool is_endless = ctl_is_given(args, CTL_FOLLOW);
+    const char *error = parse_source(live, args);
+    live->listens = !ctl_is_given(args, CTL_NO_FOLLOW);
+    live->configures = !ctl_is_given(args, CTL_NOTIFIED);
+    live->idle_ms = is_endless ? -1 : IDLE_MS;
+    if (error != NULL) {
+        ctl_import_fail(live->import, CTL_USAGE, "usage", "the URL: %s", error);
+    } else if (has_idle + is_endless + !live->listens > 1) {
+        ctl_import_fail(live->import, CTL_USAGE, "usage",
+                        "--idle, --follow and --no-follow are mutually exclusive");
+    } else if (has_idle && !ctl_ms(args->options[CTL_IDLE], 1, INT64_MAX, &live->idle_ms)) {
+        ctl_import_fail(live->import, CTL_USAGE, "usage", "--idle takes 1 or more " CTL_MS_FORMS);
+    }
+    return live->import->exit == CTL_DONE;
+}
+
+void ctl_import_live(struct ctl_import *import, const struct ctl_args *args)
+{
+    struct ctl_live live = {.import = import, .written_ms = ctl_now_ms() - IDLE_MS};
+    if (parse_options(&live, args)) ctl_live_connect(&live);
+    if (ctl_live_is_healthy(&live)) {
+        if (ctl_import_connect(import))
+            ctl_import_begin(import, hash64(live.url.address, strlen(live.url.address)));
+        import->bookmark.skipped_count = 0; /* The walk counts skipped keys again. */
+        import->flushed = ctl_live_read_events;
+        import->context = &live;
+        run(&live);
+        import->flushed = NULL;
+        import->context = NULL;
+    }
+    report_connection_error(&live);
+    ctl_live_restore_config(&live);
+    if (ctl_is_given(args, CTL_KEEP)) {
+        ctl_import_save(import);
+    } else {
+        ctl_import_end(import);
+    }
+    ctl_redis_close(&live.data);
+    ctl_keyset_close(&live.changed);
+    ctl_keyset_close(&live.skipped);
+    ctl_keyset_close(&live.streams);
+    buf_close(&live.slots);
+    explicit_bzero(live.url.password, sizeof live.url.password);
+}

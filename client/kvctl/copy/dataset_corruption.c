@@ -1,0 +1,36 @@
+/* Applies the rules of node/types/consistency.h to a dataset. */
+#include "client/kvctl/backup/dataset.h"
+
+#include "client/kvctl/copy/entries.h"
+#include "node/types/consistency.h"
+
+static uint64_t count_section(const struct dataset_collection *collection, uint8_t section)
+{
+    struct dataset_cursor cursor = dataset_subkeys(collection, section, NULL);
+    cursor.bounds = NULL; /* Members under range tombstones still have both subkeys. */
+    return dataset_count(cursor);
+}
+
+/* A garbage mark does not matter while all elements can be read. */
+const char *dataset_corruption(struct dataset *dataset, uint32_t database,
+                               const struct dataset_item *item)
+{
+    struct dataset_collection collection;
+    struct consistency_counts counts = {0};
+    const enum key_type type = item->type;
+    /* The metadata of a collection with subkeys is in the index, so this spares the others a disk read. */
+    if (type == KEY_STRING || dataset_is_expired(dataset, item->expiry_ms) ||
+        item->entry->value_size > VALUE_INLINE_MAX ||
+        !dataset_collection(dataset, database, item, &collection) ||
+        (collection.metadata.flags & METADATA_SUBKEYS) == 0)
+        return NULL;
+    counts.live_min = counts.live_max = type == KEY_LIST || type == KEY_STREAM
+                                            ? entries_count(&collection)
+                                            : (int64_t)dataset_count(dataset_subkeys(
+                                                  &collection, element_section_of(type), NULL));
+    for (uint8_t at = ELEMENT_NAME; type == KEY_ZSET && at <= (uint8_t)ELEMENT_SCORE; at++)
+        counts.sections[at] = count_section(&collection, at);
+    for (uint8_t at = ELEMENT_NOTES; type == KEY_STREAM && at <= (uint8_t)ELEMENT_OWNED; at++)
+        counts.sections[at] = count_section(&collection, at);
+    return dataset->error == NULL ? consistency_error(type, &collection.metadata, &counts) : NULL;
+}

@@ -1,0 +1,267 @@
+#include "client/kvctl/copy/encoder.h"
+
+#include <errno.h>
+#include <sys/mman.h>
+
+#include "client/kvctl/copy/ctl_import.h"
+#include "client/kvctl/copy/entries.h"
+
+#define BUFFER_SIZE (4u * MIB)
+#define OPCODE_EXPIRY 252u
+#define BAD_STREAM "a stream is malformed"
+
+static const struct rdb_scratch no_scratch;
+
+void encoder_flush(struct encoder *encoder)
+{
+    const struct slice bytes = buf_slice(&encoder->out);
+    encoder->out.size = 0;
+    if (encoder->error != 0 || bytes.size == 0) return;
+    if (encoder->file == NULL) {
+        encoder->file = ctl_import_temporary_file();
+        encoder->owns_file = encoder->file != NULL;
+    }
+    if (encoder->file == NULL || fwrite(bytes.data, 1, bytes.size, encoder->file) != bytes.size ||
+        fflush(encoder->file) != 0)
+        encoder->error = errno;
+    if (!encoder->owns_file) encoder->checksum = rdb_checksum_update(encoder->checksum, bytes);
+    encoder->flushed_size += bytes.size;
+}
+
+static void flush_if_full(struct encoder *encoder)
+{
+    if (encoder->out.size >= BUFFER_SIZE) encoder_flush(encoder);
+}
+
+/* ---- streams --------------------------------------------------------------------------------- */
+
+struct stream {
+    struct encoder *encoder;
+    const struct dataset_collection *collection;
+    struct rdb_stream_writer writer;
+};
+
+static bool next_id(struct dataset_cursor *cursor, struct dataset_item *item, struct stream_id *id)
+{
+    if (!dataset_next(cursor, item)) return false;
+    const struct slice suffix = dataset_suffix(cursor, item);
+    if (!dataset_require(cursor->dataset, suffix.size == STREAM_ID_SIZE, BAD_STREAM)) return false;
+    *id = stream_id_at(suffix.data);
+    return true;
+}
+
+static bool inspect_entry(struct encoder *encoder, struct slice value)
+{
+    uint64_t count = 0;
+    if (!stream_read_count(&value, &count) || count == 0 || count % 2 != 0) return false;
+    for (struct slice string; stream_read_string(&value, &string);)
+        encoder->is_ambiguous |= string.size == 16378 || string.size == 2097146;
+    return true;
+}
+
+/* Writes the length of a list of subkeys, and returns their cursor. */
+static struct dataset_cursor begin_list(struct stream *stream, uint8_t section,
+                                        const uint64_t *number)
+{
+    const struct dataset_cursor cursor = dataset_subkeys(stream->collection, section, number);
+    rdb_stream_write_count(&stream->writer, dataset_count(cursor));
+    flush_if_full(stream->encoder);
+    return cursor;
+}
+
+static void write_pending(struct stream *stream, uint64_t group)
+{
+    struct dataset *dataset = stream->encoder->dataset;
+    struct dataset_cursor cursor = begin_list(stream, ELEMENT_PENDING, &group);
+    struct rdb_stream_item out = {.kind = RDB_STREAM_PENDING};
+    struct stream_pending pending;
+    struct dataset_item item;
+    while (next_id(&cursor, &item, &out.id) &&
+           dataset_record(dataset, &item, &pending, sizeof pending)) {
+        out.count = pending.delivery_count;
+        out.time_ms = dataset_stream_time(dataset, pending.delivered_ms);
+        rdb_stream_write(&stream->writer, &out);
+        flush_if_full(stream->encoder);
+    }
+}
+
+static void write_consumers(struct stream *stream, uint64_t group)
+{
+    struct dataset *dataset = stream->encoder->dataset;
+    struct dataset_cursor cursor = begin_list(stream, ELEMENT_CONSUMER, &group);
+    struct stream_consumer consumer;
+    struct dataset_item item;
+    while (dataset_next(&cursor, &item) &&
+           dataset_record(dataset, &item, &consumer, sizeof consumer)) {
+        const struct rdb_stream_item out = {
+            .kind = RDB_STREAM_CONSUMER,
+            .bytes = dataset_suffix(&cursor, &item),
+            .time_ms = dataset_stream_time(dataset, consumer.seen_ms),
+            .active_ms = dataset_stream_time(dataset, consumer.active_ms)};
+        rdb_stream_write(&stream->writer, &out);
+        struct dataset_cursor owned = begin_list(stream, ELEMENT_OWNED, &consumer.number);
+        for (struct stream_id id; next_id(&owned, &item, &id); flush_if_full(stream->encoder))
+            rdb_stream_write_id(&stream->writer, id);
+    }
+}
+
+static void write_groups(struct stream *stream)
+{
+    struct dataset_cursor cursor = begin_list(stream, ELEMENT_GROUP, NULL);
+    struct stream_group group;
+    struct dataset_item item;
+    while (dataset_next(&cursor, &item) &&
+           dataset_record(cursor.dataset, &item, &group, sizeof group)) {
+        const struct rdb_stream_item out = {.kind = RDB_STREAM_GROUP,
+                                            .bytes = dataset_suffix(&cursor, &item),
+                                            .id = group.last,
+                                            .count = (uint64_t)group.read_count};
+        rdb_stream_write(&stream->writer, &out);
+        write_pending(stream, group.number);
+        write_consumers(stream, group.number);
+    }
+}
+
+static void write_stream(struct encoder *encoder, const struct dataset_collection *collection,
+                         const struct rdb_writer *to)
+{
+    struct dataset *dataset = encoder->dataset;
+    const struct metadata *metadata = &collection->metadata;
+    struct stream stream = {encoder, collection, {.to = *to, .pack = &encoder->pack}};
+    struct entries_cursor cursor = entries_all(collection);
+    const struct rdb_stream_item head = {.id = metadata->last,
+                                         .count = metadata->added_count,
+                                         .deleted = dataset_deleted_id(collection)};
+    struct stream_id first = {0};
+    stream.writer.has_short_backlen = encoder->version >= RDB_VERSION_REDIS;
+    rdb_stream_write_begin(&stream.writer, metadata->count, encoder->version >= RDB_VERSION_7_2);
+    for (struct element entry; entries_next(&cursor, &entry); flush_if_full(encoder)) {
+        if (!dataset_require(dataset, entry.name.size == STREAM_ID_SIZE, BAD_STREAM)) return;
+        const struct stream_id id = stream_id_at(entry.name.data);
+        const bool is_valid = inspect_entry(encoder, entry.value) &&
+                              rdb_stream_write_entry(&stream.writer, id, entry.value);
+        if (!dataset_require(dataset, is_valid, BAD_STREAM) ||
+            !dataset_require(dataset, encoder->pack.size < INT32_MAX,
+                             "100 consecutive stream entries exceed 2 GiB"))
+            return;
+        if (stream_id_is_zero(first)) first = id;
+    }
+    if (dataset->error != NULL) return;
+    rdb_stream_write_head(&stream.writer, metadata->count, first, &head);
+    write_groups(&stream);
+}
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+uint16_t encoder_version_of(struct encoder *encoder, uint32_t database,
+                            const struct dataset_item *item)
+{
+    struct dataset *dataset = encoder->dataset;
+    struct dataset_collection collection;
+    uint64_t due_ms = 0;
+    encoder->is_ambiguous = false;
+    if (dataset_is_expired(dataset, item->expiry_ms) ||
+        (item->type != KEY_HASH && item->type != KEY_STREAM) ||
+        !dataset_collection(dataset, database, item, &collection))
+        return RDB_VERSION_2_6;
+    if (item->type == KEY_HASH)
+        return dataset_element_count(&collection, &due_ms) > 0 && due_ms != 0 ? RDB_VERSION_7_4
+                                                                              : RDB_VERSION_2_6;
+    struct entries_cursor cursor = entries_all(&collection);
+    for (struct element entry; entries_next(&cursor, &entry);)
+        (void)dataset_require(dataset, inspect_entry(encoder, entry.value), BAD_STREAM);
+    return RDB_VERSION_7_0;
+}
+
+static enum encoder_result encode(struct encoder *encoder, uint32_t database,
+                                  const struct dataset_item *item, bool has_key)
+{
+    struct dataset *dataset = encoder->dataset;
+    struct dataset_collection collection = {0};
+    struct rdb_writer writer = {.out = &encoder->out,
+                                .room = &no_scratch,
+                                .type = item->type,
+                                .key = has_key ? item->key : (struct slice){0},
+                                .is_valkey = encoder->version >= RDB_VERSION_VALKEY};
+    uint64_t count = 1;
+    encoder->is_ambiguous = false;
+    if (dataset_is_expired(dataset, item->expiry_ms)) return ENCODER_EXPIRED;
+    if (item->type != KEY_STRING && dataset_collection(dataset, database, item, &collection) &&
+        item->type != KEY_STREAM)
+        count = dataset_element_count(&collection, &writer.due_ms);
+    if (dataset->error != NULL) return ENCODER_FAILED;
+    if (count == 0) return ENCODER_EXPIRED;
+    if (writer.due_ms != 0 && encoder->version < RDB_VERSION_7_4) return ENCODER_FIELD_TTLS;
+    if (has_key && item->expiry_ms != 0) {
+        buf_u8(writer.out, OPCODE_EXPIRY);
+        buf_u64(writer.out, item->expiry_ms);
+    }
+    if (item->type == KEY_STREAM) {
+        write_stream(encoder, &collection, &writer);
+    } else if (item->type == KEY_STRING) {
+        rdb_write_begin(&writer, count);
+        rdb_write(&writer, &(struct element){.value = dataset_value(dataset, item)});
+    } else if (item->type == KEY_LIST && (collection.metadata.flags & METADATA_SUBKEYS) != 0) {
+        struct entries_cursor cursor = entries_all(&collection);
+        rdb_write_begin(&writer, count);
+        for (struct element entry; entries_next(&cursor, &entry); flush_if_full(encoder))
+            rdb_write(&writer, &entry);
+    } else {
+        struct dataset_elements elements = dataset_elements(&collection);
+        rdb_write_begin(&writer, count);
+        for (struct element element; dataset_next_element(&elements, &element);
+             flush_if_full(encoder))
+            rdb_write(&writer, &element);
+    }
+    return dataset->error == NULL && encoder->error == 0 ? ENCODER_OK : ENCODER_FAILED;
+}
+
+enum encoder_result encoder_append(struct encoder *encoder, uint32_t database,
+                                   const struct dataset_item *item)
+{
+    flush_if_full(encoder);
+    return encode(encoder, database, item, true);
+}
+
+static void release_entry(struct encoder *encoder)
+{
+    if (encoder->mapping != NULL) (void)munmap(encoder->mapping, encoder->flushed_size);
+    if (encoder->owns_file) (void)fclose(encoder->file); /* Its contents are obsolete. */
+    encoder->mapping = NULL;
+    encoder->file = NULL;
+    encoder->owns_file = false;
+    encoder->flushed_size = encoder->out.size = 0;
+}
+
+enum encoder_result encoder_entry(struct encoder *encoder, uint32_t database,
+                                  const struct dataset_item *item, struct rdb_entry *entry)
+{
+    release_entry(encoder);
+    const enum encoder_result result = encode(encoder, database, item, false);
+    if (result != ENCODER_OK) return result;
+    struct slice bytes = buf_slice(&encoder->out);
+    if (encoder->file != NULL) {
+        encoder_flush(encoder);
+        if (encoder->error != 0) return ENCODER_FAILED;
+        void *mapping = mmap(NULL, encoder->flushed_size, PROT_READ, MAP_PRIVATE,
+                             fileno(encoder->file), 0);
+        if (mapping == MAP_FAILED) {
+            encoder->error = errno;
+            return ENCODER_FAILED;
+        }
+        encoder->mapping = mapping;
+        bytes = slice_of(mapping, encoder->flushed_size);
+    }
+    *entry = (struct rdb_entry){
+        .key = item->key,
+        .expiry_ms = item->expiry_ms,
+        .value = {bytes.data[0], encoder->version, slice_of(bytes.data + 1, bytes.size - 1)}};
+    return ENCODER_OK;
+}
+
+void encoder_close(struct encoder *encoder)
+{
+    release_entry(encoder);
+    buf_close(&encoder->out);
+    buf_close(&encoder->pack);
+}

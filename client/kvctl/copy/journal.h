@@ -1,0 +1,86 @@
+/* journal.h - the keys and subkeys that some log entries have changed, each with its state before the first change.
+ *
+ * The store must be settled (dataset.h) where a journal begins and where it is read. The difference between those two
+ * states then consists of whole transactions, however they were spread over entries. Subkeys that belong to no key at
+ * the beginning, such as deltas and garbage, are not recorded.
+ *
+ * List and stream entries appear as if they were all loose, so a move into a block is not a change. The exception
+ * bounds the memory of a large trim: a deleted block may appear as one range instead of its entries. */
+#ifndef KV_KVCTL_COPY_JOURNAL_H
+#define KV_KVCTL_COPY_JOURNAL_H
+
+#include "client/kvctl/copy/entries.h"
+
+struct journal_key {
+    uint64_t expiry_ms;
+    struct stream_id last; /* Of a stream. */
+    struct element_id id;  /* None unless the key had subkeys. */
+    bool is_rewritten;     /* The value or metadata has since been put or deleted. */
+    bool is_written;       /* A client has since changed the key, which is more than expiry. */
+};
+
+struct journal_subkey {
+    struct slice suffix; /* After the cursor's prefix. */
+    struct slice key;
+    bool existed, exists;
+    uint64_t number;          /* That of a group or consumer, or an offset in journal.names. */
+    struct dataset_item item; /* If it exists, and is not a list or stream entry. */
+};
+
+/* A deleted block. Its entries are not among the subkeys that existed. */
+struct journal_range {
+    struct slice subkey;
+    struct block_key key;
+    uint32_t count; /* Of those entries. */
+};
+
+struct journal {
+    struct dataset *dataset;
+    struct keydir *changes[SPACE_COUNT]; /* NULL: none. */
+    /* A collection's id followed by its key. Changes to consumer groups name only the id. */
+    struct keydir *owners[SPACE_DATABASES];
+    uint8_t databases[SPACE_DATABASES]; /* store_databases() at the beginning. */
+    uint32_t flushed;                   /* Bit mask of stored databases. */
+    bool has_library_change;
+    uint64_t effect_count, size; /* Of the recorded entries. */
+    uint64_t expanded_count;     /* Deleted blocks that were recorded as entries. */
+    struct buf names;            /* The long names of changed subkeys, each with its size. */
+    struct buf scratch;
+    struct keydir *expected; /* Counts the effects of the intents in the view, by their digest. */
+    struct buf resolved;     /* Their keys in the last entry: u16 space, sized key. */
+};
+
+struct journal_cursor {
+    struct dataset *dataset;
+    uint16_t space;
+    uint8_t prefix[ELEMENT_PREFIX_SIZE + 8];
+    uint32_t prefix_size;
+    struct keydir_cursor cursor;
+    const struct keydir_entry *entry;
+};
+
+/* Keeps @dataset. */
+void journal_init(struct journal *journal, struct dataset *dataset);
+void journal_close(struct journal *journal);
+/* Call before @record is applied. */
+void journal_record(struct journal *journal, const struct record *record);
+/* Records the store's committed @intents, and adds them to the view. Their resolution is then no change. */
+void journal_record_intents(struct journal *journal, const struct dataset_intents *intents);
+/* Begins again at the store's current state. */
+void journal_reset(struct journal *journal);
+
+/* Both cursors are in key order. */
+struct journal_cursor journal_keys(const struct journal *journal, uint32_t database);
+bool journal_next_key(struct journal_cursor *cursor, struct slice *key, struct journal_key *before);
+/* The arguments are those of dataset_subkeys(). */
+struct journal_cursor journal_subkeys(const struct journal *journal,
+                                      const struct dataset_collection *collection, uint8_t section,
+                                      const uint64_t *number);
+bool journal_next_subkey(struct journal_cursor *cursor, struct journal_subkey *subkey);
+/* For a cursor over the section BLOCK. */
+bool journal_next_range(struct journal_cursor *cursor, struct journal_range *range);
+/* The field or member of a NAME subkey that existed. False if malformed. */
+bool journal_name(const struct journal *journal, const struct journal_subkey *subkey,
+                  struct slice *name);
+
+#endif

@@ -1,0 +1,291 @@
+#include "client/kvctl/copy/mirror.h"
+
+#include <inttypes.h>
+
+#include "client/kvctl/backup/object_store.h"
+#include "client/kvctl/ctl_util.h"
+#include "storage/base/hash.h"
+#include "storage/format/effect.h"
+
+#define RELOAD_MS 1000
+
+void mirror_init(struct mirror *mirror, struct ctl_import *import, const struct ctl_args *args)
+{
+    *mirror = (struct mirror){.import = import,
+                              .follows = ctl_is_given(args, CTL_FOLLOW),
+                              .prunes = ctl_is_given(args, CTL_PRUNE),
+                              .resumes_ttls = ctl_is_given(args, CTL_RESUME_TTLS),
+                              .skips_corrupt = ctl_is_given(args, CTL_SKIP_CORRUPT),
+                              .target.import = import};
+    import->is_from_flashkv = true;
+    if (import->only_database >= (int64_t)SPACE_DATABASES)
+        ctl_import_fail(import, CTL_USAGE, "usage", "--source-db takes a number from 0 to 15");
+    /* Later changes to a skipped key would have nothing to apply to. */
+    if (mirror->follows && mirror->skips_corrupt)
+        ctl_import_fail(import, CTL_USAGE, "usage",
+                        "--follow cannot skip keys; run `kvctl check --repair` on the source");
+}
+
+bool mirror_is_ok(struct mirror *mirror)
+{
+    for (uint32_t id = 0; id < mirror->shard_end; id++) {
+        const struct mirror_shard *shard = mirror->shards[id];
+        if (shard == NULL || shard->dataset.error == NULL) continue;
+        ctl_import_fail(mirror->import, CTL_REFUSED, "source",
+                        "cannot read the source's data: %s; check the source with kvctl %s",
+                        shard->dataset.error,
+                        mirror->options.location != NULL ? "backup verify" : "check");
+    }
+    if (mirror->encoder.error != 0) {
+        const bool is_output = mirror->encoder.file != NULL && !mirror->encoder.owns_file;
+        ctl_import_fail(mirror->import, CTL_REFUSED, "file", "cannot write %s: %s",
+                        is_output ? "the RDB file" : "a temporary file in TMPDIR",
+                        strerror(mirror->encoder.error));
+    }
+    return target_is_ok(&mirror->target);
+}
+
+void mirror_commit(struct mirror *mirror)
+{
+    const struct target_checkpoint checkpoint = mirror_checkpoint(mirror);
+    if (mirror_is_ok(mirror)) target_commit(&mirror->target, &checkpoint);
+    if (!mirror_is_ok(mirror)) return;
+    mirror->import->revision = replay_revision(mirror->shards[0]->replay);
+    mirror->import->time_ms = checkpoint.time_ms;
+}
+
+/* ---- the source ------------------------------------------------------------------------------ */
+
+void mirror_close(struct mirror *mirror)
+{
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) keydir_destroy(mirror->corrupt[i]);
+    encoder_close(&mirror->encoder);
+    target_close(&mirror->target);
+    mirror_unload(mirror);
+}
+
+/* Returns true after a pause if the attempt that gave @err should be repeated. Other errors fail the import. */
+static bool should_retry(struct mirror *mirror, enum err err, const char *message)
+{
+    struct ctl_import *import = mirror->import;
+    if (err == OK) return false;
+    mirror_unload(mirror);
+    /* After a gap, the archive's next snapshot may not be complete yet. */
+    const bool is_temporary = err == ERR_AGAIN || (err == ERR_NOT_FOUND && import->ends_at_signal);
+    if (!is_temporary || !mirror->follows || ctl_import_is_signalled()) {
+        ctl_import_fail(import, err == ERR_AGAIN ? CTL_NO_ANSWER : CTL_REFUSED, "source", "%s",
+                        message);
+        return false;
+    }
+    ctl_note(import->ctl, &import->progress, "the source is unreachable, retrying: %s", message);
+    ctl_sleep_ms(RELOAD_MS);
+    return true;
+}
+
+bool mirror_load(struct mirror *mirror)
+{
+    char message[ERR_MESSAGE_SIZE];
+    while (mirror->shards[0] == NULL && ctl_import_is_running(mirror->import)) {
+        const enum err err = mirror_open_shards(mirror, mirror->options.point, message);
+        if (err == ERR_MORE) {
+            mirror_unload(mirror);
+            ctl_sleep_ms(RELOAD_MS);
+        } else if (!should_retry(mirror, err, message)) {
+            break;
+        }
+    }
+    return mirror_is_ok(mirror);
+}
+
+/* Rebuilds the state that a standby already has, if the archive still covers it. */
+static bool resume(struct mirror *mirror, const struct target_checkpoint *checkpoint)
+{
+    char message[ERR_MESSAGE_SIZE];
+    const uint64_t revision = revision_of(checkpoint->index, UINT16_MAX);
+    const bool is_sharded = mirror->set->is_sharded;
+    const struct source_point point = {.revision = is_sharded ? 0 : revision,
+                                       .wall_ms = is_sharded ? checkpoint->time_ms : 0};
+    if (checkpoint->index > mirror->set->sources[0]->last_index ||
+        point.wall_ms > mirror->set->cut.wall_ms) {
+        ctl_import_fail(
+            mirror->import, CTL_REFUSED, "source",
+            "the standby is ahead of this archive; give --prune to discard its newer data");
+        return false;
+    }
+    mirror_unload(mirror);
+    enum err err = mirror_open_shards(mirror, point, message);
+    while (err == ERR_AGAIN && should_retry(mirror, err, message))
+        err = mirror_open_shards(mirror, point, message);
+    if (err != OK || mirror->set->is_consistent != is_sharded ||
+        mirror_checkpoint(mirror).index != checkpoint->index ||
+        mirror_checkpoint(mirror).state_hash != checkpoint->state_hash) {
+        if (mirror->import->exit == CTL_DONE)
+            ctl_note(mirror->import->ctl, &mirror->import->progress,
+                     "the archive does not have the standby's state; copying all keys again");
+        mirror_unload(mirror);
+        return false;
+    }
+    mirror->shards[0]->dataset.offset_ms = checkpoint->offset_ms;
+    mirror->import->is_resumed = true;
+    mirror->import->revision = revision;
+    mirror->import->time_ms = checkpoint->time_ms;
+    return true;
+}
+
+/* ---- the phases ------------------------------------------------------------------------------ */
+
+/* With --prune, a mistyped selection would delete keys and restore none. */
+static void require_selected_key(struct mirror *mirror)
+{
+    struct mirror_walk walk = {.mirror = mirror, .activity = "inspecting"};
+    if (mirror_selects_all(mirror) || mirror_next(&walk) || !mirror_is_ok(mirror)) return;
+    ctl_import_fail(mirror->import, CTL_REFUSED, "source",
+                    "no key matches at revision %" PRIu64
+                    ", so nothing was changed; check the point in time, "
+                    "--source-db and --prefix (a literal prefix, not a pattern)",
+                    replay_revision(mirror->shards[0]->replay));
+}
+
+/* Makes the target equal to some state of the source. */
+static void synchronize(struct mirror *mirror, bool is_first)
+{
+    struct target *target = &mirror->target;
+    struct target_checkpoint checkpoint;
+    /* Only a one-time import shares the selected keys with other data. */
+    const bool is_exclusive = mirror->follows || !target->is_cluster;
+    const bool has_marker = target_claim(target, &checkpoint);
+    const bool prunes = (mirror->prunes && is_first) || (is_exclusive && has_marker);
+    if (is_exclusive && !prunes) mirror_require_empty(mirror);
+    if (!mirror_is_ok(mirror)) return;
+    if (is_first && mirror->follows && target->is_cluster && !mirror->prunes &&
+        checkpoint.index != 0 && resume(mirror, &checkpoint))
+        return;
+    /* A follower may wait for its first key. */
+    if (mirror_load(mirror) && (!mirror->follows || (mirror->prunes && !has_marker && is_first)))
+        require_selected_key(mirror);
+    if (mirror_find_corrupt(mirror)) mirror_copy(mirror, prunes);
+}
+
+/* Returns true if all keys must be copied again. */
+static bool follow(struct mirror *mirror)
+{
+    struct ctl_import *import = mirror->import;
+    struct target *target = &mirror->target;
+    import->ends_at_signal = true;
+    ctl_note(import->ctl, &import->progress, "%s; following changes until Ctrl-C or SIGTERM",
+             import->copy_count > 0 ? "all keys are copied" : "resuming where the standby stopped");
+    if (!mirror_follow(mirror)) {
+        mirror_unload(mirror);
+        return true;
+    }
+    /* A standby's marker is deleted to promote it. */
+    if (target->diverged[0] == 0 || import->exit != CTL_DONE ||
+        (target->is_cluster && target->has_lost_data))
+        return false;
+    ctl_note(import->ctl, &import->progress, "%s; copying all keys again", target->diverged);
+    return true;
+}
+
+/* A cut-over is lossless only if the source has not changed since the verified state. */
+static void finish_export(struct mirror *mirror)
+{
+    const uint64_t write_count = mirror->write_count;
+    mirror_verify(mirror);
+    if (!mirror->follows || (mirror_follow(mirror) && mirror->write_count == write_count)) return;
+    ctl_import_fail(
+        mirror->import, CTL_REFUSED, "busy",
+        "the source is still being written to; stop all writers and run the command again");
+}
+
+/* The marker reveals neither evictions nor other writers, nor a command that failed in a transaction whose reply was
+ * lost. */
+static void finish_standby(struct mirror *mirror)
+{
+    struct ctl_import *import = mirror->import;
+    ctl_note(import->ctl, &import->progress,
+             "all changes up to revision %" PRIu64
+             " are applied; verifying the standby (repeat the signal to skip this)",
+             import->revision);
+    mirror_verify(mirror);
+}
+
+static void reject_own_archive(struct mirror *mirror)
+{
+    char message[ERR_MESSAGE_SIZE];
+    struct source_set *own = NULL;
+    if (source_set_open(mirror->import->ctl, &(struct source_options){0}, &own, message) != OK) {
+        ctl_import_fail(mirror->import, CTL_REFUSED, "target",
+                        "cannot read the standby's cluster id: %s", message);
+        return;
+    }
+    if (own->sources[0]->cluster_id == mirror->set->sources[0]->cluster_id) {
+        ctl_import_fail(mirror->import, CTL_REFUSED, "target",
+                        "this is the cluster's own archive (cluster id %016" PRIx64
+                        "); point --nodes at the standby, which needs a cluster-token of its own",
+                        own->sources[0]->cluster_id);
+    }
+    source_set_close(own);
+}
+
+static void name_marker(const struct mirror *mirror)
+{
+    struct ctl_import *import = mirror->import;
+    const uint64_t parts[] = {mirror->set->sources[0]->cluster_id, (uint64_t)import->only_database,
+                              hash64(import->prefix.data, import->prefix.size),
+                              mirror->follows && mirror->target.is_cluster};
+    (void)snprintf(import->name, sizeof import->name, CTL_IMPORT_PREFIX "%016" PRIx64,
+                   hash64(parts, sizeof parts));
+}
+
+void mirror_run(struct mirror *mirror)
+{
+    char message[ERR_MESSAGE_SIZE];
+    struct ctl_import *import = mirror->import;
+    struct target *target = &mirror->target;
+    const bool is_standby = mirror->follows && target->is_cluster;
+    if (!ctl_import_connect(import)) return;
+    while (
+        should_retry(mirror, mirror_open_source(mirror, mirror->options.point, message), message))
+        continue;
+    if (mirror->set == NULL) return;
+    name_marker(mirror);
+    if (is_standby) reject_own_archive(mirror);
+    if (import->exit != CTL_DONE || !target_open(target)) return;
+    mirror->encoder.version = target->version;
+    synchronize(mirror, true);
+    while (mirror->follows && mirror_is_ok(mirror) && follow(mirror)) synchronize(mirror, false);
+    if (!target->is_cluster && mirror_is_ok(mirror)) finish_export(mirror);
+    if (is_standby && mirror_is_ok(mirror)) finish_standby(mirror);
+    if (!is_standby && mirror_is_ok(mirror)) target_commit(target, NULL);
+    if (!mirror_is_ok(mirror))
+        ctl_import_fail(import, CTL_REFUSED, "target", "%s; the copy is incomplete",
+                        target->diverged);
+    if (target->is_cluster && !is_standby && import->exit != CTL_DONE && import->copy_count > 0)
+        ctl_note(import->ctl, &import->progress,
+                 "the import is incomplete and may have left keys that start with %s; run it "
+                 "again, or delete them",
+                 import->name);
+    if (is_standby && import->exit == CTL_DONE)
+        ctl_note(import->ctl, &import->progress, "to promote the standby, delete its key %s",
+                 import->name);
+}
+
+void mirror_import(struct ctl_import *import, const struct ctl_args *args, const char *location,
+                   struct slice consumed)
+{
+    struct mirror mirror;
+    if (!ctl_import_accepts(import, args, CTL_IMPORT_BACKUP)) return;
+    mirror_init(&mirror, import, args);
+    mirror.target.is_cluster = true;
+    if (mirror.follows && !object_store_is_url(location))
+        ctl_import_fail(import, CTL_USAGE, "usage", "--follow needs an archive, not a backup file");
+    if (mirror.follows &&
+        (mirror.resumes_ttls || ctl_is_given(args, CTL_AT) || ctl_is_given(args, CTL_REV)))
+        ctl_import_fail(import, CTL_USAGE, "usage",
+                        "--follow cannot be combined with --at, --rev or --resume-ttls");
+    if (import->exit == CTL_DONE)
+        import->exit = source_parse_options(import->ctl, args, location, &mirror.options);
+    mirror.options.consumed = consumed;
+    mirror_run(&mirror);
+    mirror_close(&mirror);
+}

@@ -1,0 +1,128 @@
+/* mirror.h - copies a struct source to a struct target, and keeps the copy current. This is both kvctl
+ * export to a server and kvctl import of a backup or archive (docs/internals/decisions/0027). */
+#ifndef KV_KVCTL_COPY_MIRROR_H
+#define KV_KVCTL_COPY_MIRROR_H
+
+#include "client/kvctl/backup/replay.h"
+#include "client/kvctl/backup/source_set.h"
+#include "client/kvctl/copy/encoder.h"
+#include "client/kvctl/copy/journal.h"
+#include "client/kvctl/copy/target.h"
+
+/* One shard of the source. An unsharded source has only shard 0. */
+struct mirror_shard {
+    struct mirror *mirror;
+    struct source *source;
+    struct source interruptible; /* Reads from the source until the import is interrupted. */
+    struct replay *replay;
+    struct dataset dataset;
+    struct journal journal;
+    uint64_t outcome_index; /* The last followed entry with commit_steps_has_outcome(). */
+};
+
+struct mirror {
+    struct ctl_import *import; /* The selection of keys, the totals and the sticky failure. */
+    struct source_options options;
+    bool follows, prunes, resumes_ttls, skips_corrupt;
+
+    struct source_set *set;
+    char cluster[17]; /* The source's id. An archive may later contain other clusters too. */
+    struct mirror_shard *shards[SHARDS_MAX]; /* By id; NULL: absent, or not loaded. */
+    uint32_t shard_end;                      /* Above the highest id. */
+    struct slot_owners *owners;
+    struct keydir *corrupt[SPACE_DATABASES]; /* The keys that walks omit; NULL: none. */
+    struct encoder encoder;
+    struct target target;
+    uint64_t libraries_hash; /* Of the function libraries last sent; 0: none were sent. */
+    uint64_t write_count;    /* Changes by clients that were forwarded. */
+};
+
+/* ---- mirror_source.c: the source's state ----------------------------------------------------- */
+
+/* Opens mirror.set unless it is open. */
+enum err mirror_open_source(struct mirror *mirror, struct source_point point, char *message);
+/* Also rebuilds the state of each shard. ERR_MORE: retry without a message. Call mirror_unload() after an error. */
+enum err mirror_open_shards(struct mirror *mirror, struct source_point point, char *message);
+void mirror_unload(struct mirror *mirror);
+/* Returns the shard with the slot of @key in the selected @database. Others may have a stale copy. */
+struct mirror_shard *mirror_owner(const struct mirror *mirror, uint32_t database, struct slice key);
+/* Returns false if shard @id no longer has the slots that it had when it was loaded. */
+bool mirror_has_same_slots(const struct mirror *mirror, uint32_t id);
+/* Adds the committed intents to the datasets and their journals. With mirror.follows, it returns false and changes
+ * nothing if the state at the current cut cannot be forwarded. */
+bool mirror_resolve(struct mirror *mirror);
+/* Identifies the current state. */
+struct target_checkpoint mirror_checkpoint(const struct mirror *mirror);
+
+/* ---- mirror.c: the phases -------------------------------------------------------------------- */
+
+void mirror_init(struct mirror *mirror, struct ctl_import *import, const struct ctl_args *args);
+/* Opens the source and rebuilds its state in mirror.shards. */
+bool mirror_load(struct mirror *mirror);
+/* Does the whole job, after the caller has described mirror.target. */
+void mirror_run(struct mirror *mirror);
+void mirror_close(struct mirror *mirror);
+/* Fails the import if the dataset or the encoder has an error. Then like target_is_ok(). */
+bool mirror_is_ok(struct mirror *mirror);
+/* Commits the batch, which makes the target equal to the dataset. */
+void mirror_commit(struct mirror *mirror);
+/* kvctl import of the backup or archive at @location. @consumed: as in struct source_options. */
+void mirror_import(struct ctl_import *import, const struct ctl_args *args, const char *location,
+                   struct slice consumed);
+
+/* ---- mirror_copy.c: whole keys --------------------------------------------------------------- */
+
+/* The selected keys of all databases. Zero-initialized but for the first two fields. */
+struct mirror_walk {
+    struct mirror *mirror;
+    const char *activity;       /* For the progress line. */
+    uint32_t next_part;         /* Counts through the shards of each database. */
+    struct mirror_shard *shard; /* NULL: the cursor is not open. */
+    uint32_t database,
+        stored; /* The current key's database as clients see it, and as it is stored. */
+    uint64_t count;
+    struct dataset_cursor cursor;
+    struct dataset_item item;
+};
+/* Also points the encoder at the key's shard. */
+bool mirror_next(struct mirror_walk *walk);
+/* Whether the source's @database is selected. */
+bool mirror_selects(const struct mirror *mirror, uint32_t database);
+/* Function libraries belong to no database or prefix. */
+bool mirror_selects_all(const struct mirror *mirror);
+/* Encodes a key of the source's @database. */
+enum encoder_result mirror_encode(struct mirror *mirror, uint32_t database,
+                                  const struct dataset_item *item, struct rdb_entry *entry);
+/* Queues the commands that replace a key of the source's @database. False: it has expired. */
+bool mirror_put(struct mirror *mirror, uint32_t database, const struct dataset_item *item);
+/* With @prunes, these delete what the source lacks. */
+void mirror_copy_libraries(struct mirror *mirror, bool prunes);
+void mirror_copy(struct mirror *mirror, bool prunes);
+
+/* ---- mirror_corrupt.c: corrupt collections (node/types/consistency.h) ------------------------ */
+
+/* Reports all selected keys that are corrupt, before anything is copied. With mirror.skips_corrupt, walks omit them
+ * from then on; otherwise the import fails. Then like mirror_is_ok(). */
+bool mirror_find_corrupt(struct mirror *mirror);
+/* Fails the import and returns false if a changed key of the source's @database has become corrupt. */
+bool mirror_require_intact(struct mirror *mirror, uint32_t database,
+                           const struct dataset_item *item);
+
+/* ---- mirror_compare.c: reading the target ---------------------------------------------------- */
+
+/* Each of these considers only the selected keys. */
+void mirror_require_empty(struct mirror *mirror);
+void mirror_prune(struct mirror *mirror);
+/* Fails the import unless the target equals the dataset. Repairs nothing. */
+void mirror_verify(struct mirror *mirror);
+
+/* ---- mirror_forward.c, mirror_follow.c: changes ---------------------------------------------- */
+
+/* Sends the journals' changes as one transaction, and resets them. */
+void mirror_forward(struct mirror *mirror);
+/* These return false if the source must be loaded again: it lacks the next entry, or slots have moved. */
+bool mirror_settle(struct mirror *mirror); /* Applies entries until mirror_resolve() succeeds. */
+/* Forwards changes until kvctl is signalled and has caught up, or the target diverges. */
+bool mirror_follow(struct mirror *mirror);
+
+#endif

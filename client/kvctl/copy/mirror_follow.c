@@ -1,0 +1,254 @@
+/* Reads the source's log, and decides when to forward the changes and when to stop. */
+#include "client/kvctl/copy/mirror.h"
+
+#include <inttypes.h>
+
+#include "client/kvctl/backup/commit_steps.h"
+#include "client/kvctl/backup/fetch_node.h"
+#include "client/kvctl/backup/source_archive.h"
+#include "client/kvctl/ctl_util.h"
+
+/* A transaction on the target ends at the first settled state after either limit. */
+#define BATCH_EFFECT_COUNT 2000u
+#define BATCH_SIZE MIB
+#define STEP_SIZE_MAX (256u * MIB) /* Of the log between two cuts. Bounds the journals. */
+#define POLL_CLUSTER_MS 10
+#define POLL_ARCHIVE_MS 250
+#define POLL_CUTS_MS 1000
+#define HEARTBEAT_MS 1000 /* An empty transaction detects a restarted target. */
+#define STATUS_MS 10000
+
+struct follower {
+    struct mirror *mirror;
+    char message[ERR_MESSAGE_SIZE];
+    bool is_unreachable;
+    uint64_t final_index; /* The source's last index after the signal; 0: not known yet. */
+    int64_t patient_ms;   /* The last time at which there was progress, or no signal. */
+    int64_t forwarded_ms, status_ms;
+    int64_t quiet_ms; /* Until then, no further outage is reported. */
+};
+
+/* Returns false, for a caller that gives up. */
+static bool request_reload(const struct mirror *mirror, const char *reason)
+{
+    ctl_note(mirror->import->ctl, &mirror->import->progress,
+             "%s; copying all keys again from a newer snapshot", reason);
+    return false;
+}
+
+/* Sleeps after @err, which is not OK. Returns false if waiting will not help. */
+static bool wait_for_source(struct follower *follower, enum err err)
+{
+    const struct mirror *mirror = follower->mirror;
+    struct ctl_import *import = mirror->import;
+    if (err == ERR_NOT_FOUND) return request_reload(mirror, follower->message);
+    if (err == FETCH_NODE_SHARDED) return request_reload(mirror, "the source now has shards");
+    if (err != ERR_MORE && err != ERR_AGAIN) {
+        ctl_import_fail(import, CTL_REFUSED, "source", "%s", follower->message);
+        return false;
+    }
+    if (err == ERR_AGAIN && !follower->is_unreachable && ctl_now_ms() >= follower->quiet_ms) {
+        follower->quiet_ms = ctl_now_ms() + STATUS_MS;
+        ctl_note(import->ctl, &import->progress, "the source is unreachable, retrying: %s",
+                 follower->message);
+    }
+    follower->is_unreachable = err == ERR_AGAIN;
+    if (!ctl_import_is_signalled() || follower->patient_ms == 0)
+        follower->patient_ms = ctl_now_ms();
+    if (ctl_now_ms() - follower->patient_ms > import->timeout_ms) {
+        ctl_import_fail(import, CTL_NO_ANSWER, "source",
+                        "cannot catch up: %s; the target has the state at revision %" PRIu64
+                        " and may lack later writes",
+                        err == ERR_AGAIN ? follower->message
+                                         : "the source's log ends inside a large change",
+                        import->revision);
+    }
+    ctl_sleep_ms(mirror->options.location != NULL ? POLL_ARCHIVE_MS : POLL_CLUSTER_MS);
+    return true;
+}
+
+/* FlashKV limits the size of a transaction with SWAPDB or FLUSHDB. */
+static bool is_batch_full(const struct journal *journal)
+{
+    return journal->effect_count >= BATCH_EFFECT_COUNT || journal->size >= BATCH_SIZE ||
+           journal->flushed != 0 ||
+           memcmp(journal->databases, store_databases(journal->dataset->store), SPACE_DATABASES) !=
+               0;
+}
+
+static enum err read_batch(struct follower *follower)
+{
+    struct mirror_shard *shard = follower->mirror->shards[0];
+    const int64_t begin_ms = ctl_now_ms();
+    struct record record;
+    do {
+        enum err err = replay_peek(shard->replay, &record, follower->message);
+        if (err != OK) return err;
+        journal_record(&shard->journal, &record);
+        err = replay_apply(shard->replay, follower->message);
+        if (err != OK) return err;
+        follower->patient_ms = ctl_now_ms();
+        follower->is_unreachable = false;
+    } while (!is_batch_full(&shard->journal) && follower->patient_ms - begin_ms < POLL_ARCHIVE_MS);
+    return OK;
+}
+
+/* The last time at which the target is known to have lacked nothing. An idle source writes no entries. */
+static uint64_t current_ms(const struct mirror *mirror, bool is_caught_up)
+{
+    const uint64_t entry_ms = mirror->import->time_ms;
+    if (!is_caught_up || mirror->set->is_sharded) return entry_ms;
+    const uint64_t idle_ms = mirror->options.location != NULL
+                                 ? source_archive_current_ms(mirror->set->sources[0])
+                                 : (uint64_t)ctl_wall_ms();
+    return idle_ms > entry_ms ? idle_ms : entry_ms;
+}
+
+static void show_status(struct follower *follower, enum err err)
+{
+    struct ctl_import *import = follower->mirror->import;
+    const bool is_caught_up = err == ERR_MORE && follower->mirror->shards[0]->journal.size == 0;
+    const char *state = is_caught_up ? "caught up" : "catching up";
+    if (follower->status_ms != 0 && ctl_now_ms() - follower->status_ms < STATUS_MS) return;
+    follower->status_ms = ctl_now_ms();
+    const double lag_s = ((double)ctl_wall_ms() -
+                          (double)current_ms(follower->mirror, is_caught_up)) /
+                         1000;
+    ctl_note(
+        import->ctl, &import->progress, "%s: the target is at revision %" PRIu64 ", lag %.1f s",
+        err == ERR_AGAIN ? "source unreachable" : state, import->revision, lag_s > 0 ? lag_s : 0);
+}
+
+static bool follow_log(struct mirror *mirror)
+{
+    struct mirror_shard *shard = mirror->shards[0];
+    struct follower follower = {.mirror = mirror};
+    struct store *store = shard->dataset.store;
+    while (mirror_is_ok(mirror)) {
+        enum err err = OK;
+        if (ctl_import_is_signalled() && follower.final_index == 0) {
+            err = shard->source->refresh(shard->source, follower.message);
+            if (err == OK) follower.final_index = shard->source->last_index;
+        }
+        if (err == OK) err = read_batch(&follower);
+        if (slot_owners_is_sharded(store)) err = FETCH_NODE_SHARDED;
+        if ((err == OK || err == ERR_MORE || err == ERR_AGAIN) && dataset_is_settled(store)) {
+            const bool is_done = follower.final_index != 0 &&
+                                 store_applied_index(store) >= follower.final_index;
+            if (is_done || shard->journal.size > 0 ||
+                ctl_now_ms() - follower.forwarded_ms >= HEARTBEAT_MS) {
+                mirror_forward(mirror);
+                follower.forwarded_ms = ctl_now_ms();
+            }
+            if (is_done || !mirror_is_ok(mirror)) break;
+        }
+        show_status(&follower, err);
+        if (err != OK && !wait_for_source(&follower, err)) return false;
+    }
+    return true;
+}
+
+/* ---- a sharded source: one transaction for each consistent cut ------------------------------- */
+
+/* Reads a shard's log up to @goal, and beyond it to the end of a large change. @size is that of the other journals. */
+static bool read_shard(struct follower *follower, const struct cut_shard *goal, uint64_t size)
+{
+    struct mirror *mirror = follower->mirror;
+    struct mirror_shard *shard = mirror->shards[goal->id];
+    struct store *store = shard->dataset.store;
+    struct record record;
+    while (store_applied_index(store) < goal->index || !dataset_is_settled(store)) {
+        if (!ctl_import_is_running(mirror->import)) return false;
+        if (size + shard->journal.size > STEP_SIZE_MAX)
+            return request_reload(mirror, "too much has changed between two cuts");
+        enum err err = replay_peek(shard->replay, &record, follower->message);
+        if (err == OK) {
+            if (shard->journal.dataset != NULL) {
+                journal_record(&shard->journal, &record);
+            } else {
+                ctl_progress_say(&mirror->import->progress,
+                                 "waiting for the rest of a large change");
+            }
+            if (record.index > goal->index && commit_steps_has_outcome(&record))
+                shard->outcome_index = record.index;
+            err = replay_apply(shard->replay, follower->message);
+            follower->patient_ms = ctl_now_ms();
+        }
+        if (err != OK && !wait_for_source(follower, err)) return false;
+    }
+    return store_applied_index(store) == goal->index || mirror_has_same_slots(mirror, goal->id) ||
+           request_reload(mirror, "slots have moved between the source's shards");
+}
+
+static bool read_to_cut(struct follower *follower, const struct cut *cut)
+{
+    struct mirror *mirror = follower->mirror;
+    uint64_t size = 0;
+    for (const struct cut_shard *goal = cut->shards; goal < cut->shards + cut->count; goal++) {
+        if (cut->ownership_hash != mirror->set->cut.ownership_hash ||
+            mirror->shards[goal->id] == NULL)
+            return request_reload(mirror, "the source's shards or their slots have changed");
+        if (!read_shard(follower, goal, size)) return false;
+        size += mirror->shards[goal->id]->journal.size;
+    }
+    mirror->set->cut = *cut;
+    return true;
+}
+
+/* Reads to @cut, and then to later cuts until one can be forwarded. */
+static bool advance(struct follower *follower, struct cut cut)
+{
+    struct mirror *mirror = follower->mirror;
+    while (read_to_cut(follower, &cut)) {
+        if (mirror_resolve(mirror)) return true;
+        for (enum err err = ERR_MORE; err != OK;) {
+            if (!ctl_import_is_running(mirror->import) || !wait_for_source(follower, err))
+                return false;
+            err = source_set_poll(mirror->set, false, &cut, follower->message);
+            if (err == OK && !cut_follows(&cut, &mirror->set->cut)) err = ERR_MORE;
+        }
+    }
+    return false;
+}
+
+bool mirror_settle(struct mirror *mirror)
+{
+    /* The archive may lack the cut at which a standby has stopped. */
+    if (mirror->set->is_sharded && !mirror->set->is_consistent) return false;
+    struct cut cut = mirror->set->cut;
+    if (!mirror->set->is_sharded)
+        cut.shards[0].index = store_applied_index(mirror->shards[0]->dataset.store);
+    return advance(&(struct follower){.mirror = mirror}, cut);
+}
+
+static bool follow_cuts(struct mirror *mirror)
+{
+    struct follower follower = {.mirror = mirror};
+    struct source_set *set = mirror->set;
+    struct cut final = {0}; /* The newest cut after the signal. */
+    struct cut cut;
+    while (mirror_is_ok(mirror) && (final.count == 0 || cut_follows(&final, &set->cut))) {
+        const bool wants_final = ctl_import_is_signalled() && final.count == 0;
+        const enum err err = source_set_poll(set, wants_final, &cut, follower.message);
+        if (err != OK) {
+            show_status(&follower, err);
+            if (!wait_for_source(&follower, err)) return false;
+        } else if (wants_final) {
+            final = cut;
+        } else {
+            const bool is_behind = cut_follows(&cut, &set->cut);
+            if (!cut_follows(&set->cut, &cut) && !advance(&follower, cut)) return false;
+            mirror_forward(mirror);
+            follower.patient_ms = ctl_now_ms();
+            show_status(&follower, is_behind ? OK : ERR_MORE);
+            if (mirror->options.location == NULL) ctl_sleep_ms(POLL_CUTS_MS / 4);
+            if (mirror->options.location != NULL && !is_behind) ctl_sleep_ms(POLL_CUTS_MS);
+        }
+    }
+    return true;
+}
+
+bool mirror_follow(struct mirror *mirror)
+{
+    return mirror->set->is_sharded ? follow_cuts(mirror) : follow_log(mirror);
+}

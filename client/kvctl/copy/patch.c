@@ -1,0 +1,198 @@
+#include "client/kvctl/copy/patch.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+/* The target searches the list for each insertion or removal in its middle. */
+#define SEARCH_COUNT_MAX 256u
+
+struct slice patch_number(int64_t number, char text[RDB_DIGITS_SIZE])
+{
+    (void)snprintf(text, RDB_DIGITS_SIZE, "%" PRId64, number);
+    return slice_text(text);
+}
+
+/* ---- sets, sorted sets and hashes ------------------------------------------------------------ */
+
+static void patch_names(const struct patch *patch)
+{
+    static const char *const removals[KEY_TYPES] = {
+        [KEY_SET] = "SREM", [KEY_ZSET] = "ZREM", [KEY_HASH] = "HDEL"};
+    const enum key_type type = patch->collection.type;
+    const struct journal_cursor start = patch_changes(patch, ELEMENT_NAME, NULL);
+    struct journal_subkey change;
+    struct element element;
+    /* Removals come first, because a name that changes its stored form is both removed and added. */
+    for (struct journal_cursor cursor = start; journal_next_subkey(&cursor, &change);) {
+        if (!change.exists && change.existed &&
+            journal_name(patch->journal, &change, &element.name))
+            target_add(patch->target,
+                       TARGET_ARGS(slice_text(removals[type]), patch->key, element.name));
+    }
+    for (struct journal_cursor cursor = start; journal_next_subkey(&cursor, &change);) {
+        if (change.exists && dataset_element(&patch->collection, &change.item, &element))
+            target_add_element(patch->target, patch->key, type, &element);
+    }
+}
+
+/* ---- lists ----------------------------------------------------------------------------------- */
+
+/* Where a change lies in relation to the elements that have not changed. */
+enum part { PART_HEAD, PART_MIDDLE, PART_TAIL, PART_COUNT };
+
+struct list_walk {
+    const struct patch *patch;
+    struct journal_cursor cursor;
+    struct entries_ranker ranker;
+    uint64_t unchanged_count;
+    uint64_t passed_count; /* Changed elements so far that exist. */
+    /* The current change. */
+    struct journal_subkey change;
+    uint64_t rank;
+    enum part part;
+    bool has_change; /* For skip_to(), which reads one change ahead. */
+};
+
+static struct list_walk walk_list(const struct patch *patch)
+{
+    struct list_walk walk = {.patch = patch,
+                             .cursor = patch_changes(patch, ELEMENT_POSITION, NULL),
+                             .unchanged_count = patch->collection.metadata.count};
+    walk.ranker = (struct entries_ranker){.dataset = walk.cursor.dataset,
+                                          .space = walk.cursor.space};
+    for (struct journal_cursor cursor = walk.cursor; journal_next_subkey(&cursor, &walk.change);)
+        walk.unchanged_count -= walk.change.exists;
+    return walk;
+}
+
+static bool next_change(struct list_walk *walk)
+{
+    if (!journal_next_subkey(&walk->cursor, &walk->change)) return false;
+    walk->rank = entries_rank(&walk->ranker, walk->change.key);
+    const uint64_t unchanged_before = walk->rank - walk->passed_count;
+    walk->passed_count += walk->change.exists;
+    walk->part = unchanged_before == walk->unchanged_count ? PART_TAIL : PART_MIDDLE;
+    if (unchanged_before == 0) walk->part = PART_HEAD;
+    return true;
+}
+
+/* Advances @walk to the position @subkey, and returns the number of unchanged elements before it. */
+static uint64_t skip_to(struct list_walk *walk, struct slice subkey)
+{
+    while (walk->has_change && slice_compare(walk->change.key, subkey) < 0) {
+        walk->passed_count += walk->change.exists;
+        walk->has_change = journal_next_subkey(&walk->cursor, &walk->change);
+    }
+    return entries_rank(&walk->ranker, subkey) - walk->passed_count;
+}
+
+/* Adds the elements of deleted blocks to @counts. False if any may have been in the middle. */
+static bool count_ranges(struct list_walk walk, int64_t counts[PART_COUNT])
+{
+    struct journal_cursor cursor = patch_changes(walk.patch, ELEMENT_BLOCK, NULL);
+    struct buf key = {0};
+    bool is_at_end = true;
+    walk.has_change = journal_next_subkey(&walk.cursor, &walk.change);
+    for (struct journal_range range; is_at_end && journal_next_range(&cursor, &range);) {
+        const bool is_tail = skip_to(&walk,
+                                     entries_subkey(&key, range.subkey, block_first(&range.key))) ==
+                             walk.unchanged_count;
+        is_at_end = is_tail ||
+                    skip_to(&walk, entries_subkey(&key, range.subkey, block_last(&range.key))) == 0;
+        counts[is_tail ? PART_TAIL : PART_HEAD] += range.count;
+    }
+    buf_close(&key);
+    return is_at_end;
+}
+
+static struct slice value_of(const struct list_walk *walk)
+{
+    return entries_value(walk->cursor.dataset, walk->cursor.space, walk->change.key);
+}
+
+static void push_head(struct list_walk walk)
+{
+    struct slice *subkey = &walk.change.key;
+    struct buf stack = {0};
+    while (next_change(&walk) && walk.part == PART_HEAD) {
+        if (walk.change.exists) buf_append(&stack, subkey, sizeof *subkey);
+    }
+    for (uint64_t end = stack.size; end > 0; end -= sizeof *subkey) {
+        memcpy(subkey, stack.data + end - sizeof *subkey, sizeof *subkey);
+        target_add(walk.patch->target,
+                   TARGET_ARGS(slice_text("LPUSH"), walk.patch->key, value_of(&walk)));
+    }
+    buf_close(&stack);
+}
+
+static void set_at(const struct patch *patch, uint64_t rank, struct slice value)
+{
+    target_add(patch->target,
+               TARGET_ARGS(slice_text("LSET"), patch->key, PATCH_NUMBER(rank), value));
+}
+
+/* The elements before the change are final. Redis inserts and removes only by value, so a sentinel marks the place. */
+static void patch_middle(const struct list_walk *walk)
+{
+    const struct patch *patch = walk->patch;
+    const struct slice sentinel = slice_text(patch->target->sentinel);
+    const uint64_t rank = walk->rank;
+    if (walk->change.existed && walk->change.exists) {
+        set_at(patch, rank, value_of(walk));
+    } else if (walk->change.existed) {
+        const bool is_near_head = rank < patch->collection.metadata.count / 2;
+        set_at(patch, rank, sentinel);
+        target_add(patch->target, TARGET_ARGS(slice_text("LREM"), patch->key,
+                                              slice_text(is_near_head ? "1" : "-1"), sentinel));
+    } else if (walk->change.exists) {
+        set_at(patch, rank - 1, sentinel);
+        target_add(patch->target, TARGET_ARGS(slice_text("LINSERT"), patch->key,
+                                              slice_text("AFTER"), sentinel, value_of(walk)));
+        set_at(patch, rank - 1,
+               entries_value_before(walk->cursor.dataset, walk->cursor.space, walk->change.key));
+    }
+}
+
+static bool is_in_overlay(const struct patch *patch)
+{
+    const struct dataset_collection *list = &patch->collection;
+    const struct keydir *keys = list->dataset->overlay[space_of_keys(list->database)];
+    return keys != NULL && keydir_find(keys, patch->key) != NULL;
+}
+
+static bool patch_list(const struct patch *patch)
+{
+    const struct list_walk start = walk_list(patch);
+    int64_t old_counts[PART_COUNT] = {0};
+    uint64_t search_count = 0;
+    for (struct list_walk walk = start; next_change(&walk);) {
+        /* An insertion needs entries_value_before(). */
+        if (walk.part == PART_MIDDLE && !walk.change.existed && is_in_overlay(patch)) return false;
+        old_counts[walk.part] += walk.change.existed;
+        search_count += walk.part == PART_MIDDLE && walk.change.existed != walk.change.exists;
+    }
+    if (start.unchanged_count == 0 || search_count > SEARCH_COUNT_MAX ||
+        !count_ranges(start, old_counts))
+        return false;
+    if (old_counts[PART_HEAD] + old_counts[PART_TAIL] > 0) {
+        target_add(patch->target,
+                   TARGET_ARGS(slice_text("LTRIM"), patch->key, PATCH_NUMBER(old_counts[PART_HEAD]),
+                               PATCH_NUMBER(-1 - old_counts[PART_TAIL])));
+    }
+    push_head(start);
+    for (struct list_walk walk = start; next_change(&walk);) {
+        if (walk.part == PART_MIDDLE) patch_middle(&walk);
+        if (walk.part == PART_TAIL && walk.change.exists)
+            target_add(patch->target,
+                       TARGET_ARGS(slice_text("RPUSH"), patch->key, value_of(&walk)));
+    }
+    return true;
+}
+
+bool patch_collection(const struct patch *patch)
+{
+    if (patch->collection.type == KEY_STREAM) return patch_stream(patch);
+    if (patch->collection.type == KEY_LIST) return patch_list(patch);
+    patch_names(patch);
+    return true;
+}

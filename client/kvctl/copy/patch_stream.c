@@ -1,0 +1,263 @@
+/* Translates the changes to a stream. XCLAIM creates a pending entry only for an entry that exists, so entries are
+ * added first and deleted last. A placeholder stands in for an entry that was both added and deleted. */
+#include "client/kvctl/copy/patch.h"
+
+#define ID_TEXT(id) stream_id_text(id, (char[STREAM_ID_TEXT_SIZE]){0})
+#define BAD_STREAM "a stream is malformed"
+
+struct group {
+    struct slice name;
+    struct stream_group state;
+};
+
+static bool next_id(struct journal_cursor *cursor, struct journal_subkey *change,
+                    struct stream_id *id)
+{
+    if (!journal_next_subkey(cursor, change) ||
+        !dataset_require(cursor->dataset, change->suffix.size == STREAM_ID_SIZE, BAD_STREAM))
+        return false;
+    *id = stream_id_at(change->suffix.data);
+    return true;
+}
+
+static bool next_group(struct dataset_cursor *cursor, struct group *group)
+{
+    struct dataset_item item;
+    if (!dataset_next(cursor, &item)) return false;
+    group->name = dataset_suffix(cursor, &item);
+    return dataset_record(cursor->dataset, &item, &group->state, sizeof group->state);
+}
+
+/* ---- what commands can express --------------------------------------------------------------- */
+
+/* Whether the target has the entry @id once the new entries are added. */
+static bool is_claimable(const struct patch *patch, struct stream_id id)
+{
+    const uint16_t space = space_of_elements(patch->collection.database);
+    uint8_t bytes[ELEMENT_PREFIX_SIZE + STREAM_ID_SIZE];
+    memcpy(bytes, patch->before.id.bytes, ELEMENT_ID_SIZE);
+    bytes[ELEMENT_ID_SIZE] = ELEMENT_ENTRY;
+    stream_id_put(bytes + ELEMENT_PREFIX_SIZE, id);
+    const struct slice key = slice_of(bytes, sizeof bytes);
+    return entries_exists(patch->collection.dataset, space, key) ||
+           keydir_find(patch->journal->changes[space], key) != NULL;
+}
+
+/* Zero if the stream is empty. */
+static struct stream_id first_id(const struct patch *patch)
+{
+    struct entries_cursor entries = entries_all(&patch->collection);
+    struct element first;
+    const bool exists = entries_next(&entries, &first) &&
+                        dataset_require(patch->collection.dataset,
+                                        first.name.size == STREAM_ID_SIZE, BAD_STREAM);
+    return exists ? stream_id_at(first.name.data) : (struct stream_id){0};
+}
+
+static bool precedes_all_entries(struct stream_id id, struct stream_id first)
+{
+    return stream_id_is_zero(first) || stream_id_compare(id, first) < 0;
+}
+
+/* The ids within a range are unknown, so only a trim can delete them. */
+static bool are_ranges_trimmed(const struct patch *patch, struct stream_id first)
+{
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_BLOCK, NULL);
+    for (struct journal_range range; journal_next_range(&cursor, &range);) {
+        if (!precedes_all_entries(stream_id_at(range.key.last), first)) return false;
+    }
+    return true;
+}
+
+/* XSETID can move the last id back, and leave counters that the target's commands reject. */
+static bool is_patchable(const struct patch *patch, struct stream_id first)
+{
+    const struct metadata *metadata = &patch->collection.metadata;
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_ENTRY, NULL);
+    struct dataset_cursor groups = dataset_subkeys(&patch->collection, ELEMENT_GROUP, NULL);
+    struct journal_subkey change;
+    struct stream_id id;
+    const struct stream_id deleted = dataset_deleted_id(&patch->collection);
+    if (stream_id_compare(metadata->last, patch->before.last) < 0 ||
+        stream_id_compare(metadata->last, deleted) < 0 || metadata->added_count < metadata->count)
+        return false;
+    while (next_id(&cursor, &change, &id)) {
+        /* XTRIM ACKED leaves holes without a deleted id, and XSETID cannot reset the one that XDEL records. */
+        if (!change.exists && stream_id_is_zero(deleted) && !precedes_all_entries(id, first))
+            return false;
+        if (change.existed && !change.exists) continue;
+        if (stream_id_compare(id, patch->before.last) <= 0 ||
+            stream_id_compare(id, metadata->last) > 0)
+            return false;
+    }
+    for (struct group group; next_group(&groups, &group);) {
+        if (group.state.read_count > (int64_t)metadata->added_count) return false;
+        cursor = patch_changes(patch, ELEMENT_PENDING, &group.state.number);
+        while (next_id(&cursor, &change, &id)) {
+            if (change.exists && !is_claimable(patch, id)) return false;
+        }
+    }
+    return true;
+}
+
+/* ---- entries --------------------------------------------------------------------------------- */
+
+static void add_entry(const struct patch *patch, struct stream_id id, struct slice value)
+{
+    struct dataset *dataset = patch->collection.dataset;
+    struct slice string = {0};
+    uint64_t count = 0;
+    if (!dataset_require(dataset, stream_read_count(&value, &count) && count <= value.size,
+                         BAD_STREAM))
+        return;
+    struct buf *out = target_begin_command(patch->target, 3 + count);
+    resp_put_text(out, "XADD");
+    resp_put_bulk(out, patch->key);
+    resp_put_bulk(out, ID_TEXT(id));
+    for (; count > 0 && dataset_require(dataset, stream_read_string(&value, &string), BAD_STREAM);
+         count--)
+        resp_put_bulk(out, string);
+}
+
+static void add_entries(const struct patch *patch)
+{
+    static const uint8_t placeholder[] = {2, 1, '-', 1, '-'};
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_ENTRY, NULL);
+    struct journal_subkey change;
+    for (struct stream_id id; next_id(&cursor, &change, &id);) {
+        if (change.existed) continue;
+        add_entry(patch, id,
+                  change.exists ? entries_value(cursor.dataset, cursor.space, change.key)
+                                : slice_of(placeholder, sizeof placeholder));
+    }
+}
+
+/* Entries before the first one are trimmed, because XDEL would record a deletion that the source may not have. */
+static void delete_entries(const struct patch *patch, struct stream_id first)
+{
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_ENTRY, NULL);
+    struct journal_subkey change;
+    struct journal_cursor ranges = patch_changes(patch, ELEMENT_BLOCK, NULL);
+    struct journal_range range;
+    bool is_trimmed = journal_next_range(&ranges, &range);
+    for (struct stream_id id; next_id(&cursor, &change, &id);) {
+        if (change.exists) continue;
+        if (precedes_all_entries(id, first)) {
+            is_trimmed = true;
+        } else {
+            target_add(patch->target, TARGET_ARGS(slice_text("XDEL"), patch->key, ID_TEXT(id)));
+        }
+    }
+    if (!is_trimmed) return;
+    target_add(patch->target, TARGET_ARGS(slice_text("XTRIM"), patch->key, slice_text("MAXLEN"),
+                                          PATCH_NUMBER(patch->collection.metadata.count)));
+}
+
+/* ---- groups ---------------------------------------------------------------------------------- */
+
+/* Whether the group or consumer is the same one as before, and not a new one of the same name. */
+static bool has_survived(struct dataset *dataset, const struct journal_subkey *change)
+{
+    if (!change->existed || !change->exists) return false;
+    struct reader value = reader_of(dataset_value(dataset, &change->item));
+    return reader_u64(&value) == change->number;
+}
+
+static void create_groups(const struct patch *patch)
+{
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_GROUP, NULL);
+    const struct slice command = slice_text("XGROUP");
+    for (struct journal_subkey change; journal_next_subkey(&cursor, &change);) {
+        if (has_survived(cursor.dataset, &change)) continue;
+        if (change.existed)
+            target_add(patch->target,
+                       TARGET_ARGS(command, slice_text("DESTROY"), patch->key, change.suffix));
+        if (change.exists)
+            target_add(patch->target, TARGET_ARGS(command, slice_text("CREATE"), patch->key,
+                                                  change.suffix, slice_text("0")));
+    }
+}
+
+static void create_consumers(const struct patch *patch, const struct group *group)
+{
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_CONSUMER, &group->state.number);
+    const struct slice command = slice_text("XGROUP");
+    for (struct journal_subkey change; journal_next_subkey(&cursor, &change);) {
+        if (has_survived(cursor.dataset, &change)) continue;
+        if (change.existed)
+            target_add(patch->target, TARGET_ARGS(command, slice_text("DELCONSUMER"), patch->key,
+                                                  group->name, change.suffix));
+        if (change.exists)
+            target_add(patch->target, TARGET_ARGS(command, slice_text("CREATECONSUMER"), patch->key,
+                                                  group->name, change.suffix));
+    }
+}
+
+static void claim(const struct patch *patch, const struct group *group, struct stream_id id,
+                  const struct stream_pending *pending)
+{
+    struct dataset *dataset = patch->collection.dataset;
+    struct dataset_cursor aliases = dataset_subkeys(&patch->collection, ELEMENT_ALIAS,
+                                                    &pending->consumer);
+    struct dataset_item alias;
+    if (!dataset_require(dataset, dataset_next(&aliases, &alias), BAD_STREAM)) return;
+    const int64_t time_ms = dataset_stream_time(dataset, pending->delivered_ms);
+    target_add(patch->target,
+               TARGET_ARGS(slice_text("XCLAIM"), patch->key, group->name,
+                           dataset_value(dataset, &alias), slice_text("0"), ID_TEXT(id),
+                           slice_text("TIME"), PATCH_NUMBER(time_ms), slice_text("RETRYCOUNT"),
+                           PATCH_NUMBER(pending->delivery_count), slice_text("FORCE"),
+                           slice_text("JUSTID")));
+}
+
+static void update_pending(const struct patch *patch, const struct group *group)
+{
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_PENDING, &group->state.number);
+    struct journal_subkey change;
+    struct stream_pending pending;
+    for (struct stream_id id; next_id(&cursor, &change, &id);) {
+        if (change.exists &&
+            dataset_record(cursor.dataset, &change.item, &pending, sizeof pending)) {
+            claim(patch, group, id, &pending);
+        } else if (change.existed) {
+            target_add(patch->target,
+                       TARGET_ARGS(slice_text("XACK"), patch->key, group->name, ID_TEXT(id)));
+        }
+    }
+}
+
+static void set_ids(const struct patch *patch)
+{
+    const struct metadata *metadata = &patch->collection.metadata;
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_GROUP, NULL);
+    struct stream_group group;
+    target_add(patch->target,
+               TARGET_ARGS(slice_text("XSETID"), patch->key, ID_TEXT(metadata->last),
+                           slice_text("ENTRIESADDED"), PATCH_NUMBER(metadata->added_count),
+                           slice_text("MAXDELETEDID"),
+                           ID_TEXT(dataset_deleted_id(&patch->collection))));
+    for (struct journal_subkey change; journal_next_subkey(&cursor, &change);) {
+        if (!change.exists || !dataset_record(cursor.dataset, &change.item, &group, sizeof group))
+            continue;
+        target_add(patch->target,
+                   TARGET_ARGS(slice_text("XGROUP"), slice_text("SETID"), patch->key, change.suffix,
+                               ID_TEXT(group.last), slice_text("ENTRIESREAD"),
+                               PATCH_NUMBER(group.read_count)));
+    }
+}
+
+bool patch_stream(const struct patch *patch)
+{
+    struct dataset_cursor groups = dataset_subkeys(&patch->collection, ELEMENT_GROUP, NULL);
+    const struct stream_id first = first_id(patch);
+    if (!are_ranges_trimmed(patch, first) || !is_patchable(patch, first)) return false;
+    add_entries(patch);
+    create_groups(patch);
+    for (struct group group; next_group(&groups, &group);) {
+        create_consumers(patch, &group);
+        update_pending(patch, &group);
+    }
+    delete_entries(patch, first);
+    set_ids(patch);
+    return true;
+}

@@ -1,0 +1,238 @@
+/* The connection to a target: what kind of server it is, and reconnecting. */
+#include "client/kvctl/copy/target.h"
+
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "client/kvctl/backup/dataset.h"
+#include "client/kvctl/copy/ctl_live.h"
+#include "client/kvctl/ctl_util.h"
+
+#define RETRY_MS 100
+#define SKEW_NOTED_MS 5000
+
+bool target_is_unavailable(struct target *target, const struct resp_node *reply)
+{
+    static const char *const codes[] = {"LOADING ", "BUSY ", "TRYAGAIN ", "CLUSTERDOWN ",
+                                        "UNCERTAIN "};
+    for (size_t i = 0; reply->kind == RESP_ERROR && i < sizeof codes / sizeof codes[0]; i++) {
+        if (!dataset_has_prefix(reply->text, slice_text(codes[i]))) continue;
+        ctl_redis_fail(&target->redis, CTL_REDIS_LOST, "%.*s", (int)reply->text.size,
+                       (const char *)reply->text.data);
+        return true;
+    }
+    return false;
+}
+
+const struct resp_node *target_expect(struct target *target, const char *name)
+{
+    const struct resp_node *reply = ctl_redis_read(&target->redis);
+    (void)target_is_unavailable(target, reply); /* The connection keeps its first failure. */
+    return ctl_redis_check(&target->redis, reply, name);
+}
+
+void target_put_select(struct buf *out, uint64_t database)
+{
+    resp_put_array(out, 2);
+    resp_put_text(out, "SELECT");
+    resp_put_decimal(out, database);
+}
+
+uint64_t target_now_ms(const struct target *target)
+{
+    return (uint64_t)(ctl_wall_ms() + target->skew_ms);
+}
+
+/* ---- inspection ------------------------------------------------------------------------------ */
+
+static uint64_t info_number(struct slice info, const char *name)
+{
+    return ctl_live_number(ctl_live_field(info, name));
+}
+
+/* Returns 0 for a release before Redis 7.0. */
+static uint16_t version_of(struct slice info)
+{
+    const uint64_t major = info_number(info, "\nredis_version:");
+    const uint64_t minor = info_number(info, "\nredis_version:7.");
+    if (info_number(info, "\nvalkey_version:") >= 9) return RDB_VERSION_VALKEY;
+    if (major > 7 || minor >= 4) return RDB_VERSION_7_4;
+    if (major < 7) return 0;
+    return minor >= 2 ? RDB_VERSION_7_2 : RDB_VERSION_7_0;
+}
+
+static const char *objection_to(struct slice info)
+{
+    if (ctl_live_field(info, "\nflashkv_version:").size > 0)
+        return "it is a FlashKV node, possibly of the source itself; to copy between clusters, use "
+               "kvctl backup save and kvctl import";
+    if (version_of(info) == 0) return "it is older than Redis 7.0; export to a file instead";
+    if (info_number(info, "\ncluster_enabled:") != 0)
+        return "it is in cluster mode, which has no transactions across slots; export to a "
+               "standalone server, then use redis-cli --cluster import";
+    if (!slice_equal_fold(ctl_live_field(info, "\nrole:"), "master"))
+        return "it is a replica; give the address of its primary";
+    if (info_number(info, "\nmaxmemory:") != 0 &&
+        !slice_equal_fold(ctl_live_field(info, "\nmaxmemory_policy:"), "noeviction"))
+        return "it may evict keys; set its maxmemory-policy to noeviction until the export has "
+               "finished";
+    return NULL;
+}
+
+static void inspect_redis(struct target *target)
+{
+    ctl_redis_put(&target->redis, "INFO", CTL_NO_WORD);
+    const struct slice info = target_expect(target, "INFO")->text;
+    const char *objection = objection_to(info);
+    if (objection != NULL) ctl_redis_fail(&target->redis, CTL_REDIS_REFUSED, "%s", objection);
+    if (objection == NULL) target->version = version_of(info);
+}
+
+/* A SELECT that fails inside MULTI would send the commands after it to the wrong database. */
+static void count_databases(struct target *target)
+{
+    uint64_t count = 0;
+    for (uint64_t i = 0; i < SPACE_DATABASES; i++) target_put_select(&target->redis.out, i);
+    for (uint64_t i = 0; i < SPACE_DATABASES; i++) {
+        const struct resp_node *reply = i == 0 ? target_expect(target, "SELECT")
+                                               : ctl_redis_read(&target->redis);
+        if (!target_is_unavailable(target, reply) && reply->kind == RESP_SIMPLE && count == i)
+            count++;
+    }
+    if (count < target->database_count)
+        ctl_redis_fail(&target->redis, CTL_REDIS_REFUSED, "it has fewer databases than before");
+    if (target->redis.state == CTL_REDIS_OPEN) target->database_count = count;
+}
+
+/* The estimate is never behind the target's clock. */
+static void measure_skew(struct target *target)
+{
+    const int64_t before_ms = ctl_wall_ms();
+    ctl_redis_put(&target->redis, "TIME", CTL_NO_WORD);
+    const struct resp_node *reply = target_expect(target, "TIME");
+    if (reply->span != 3) return;
+    const uint64_t now_ms = ctl_live_number(reply[1].text) * 1000 +
+                            ctl_live_number(reply[2].text) / 1000;
+    if (now_ms < INT64_MAX / 2) target->skew_ms = (int64_t)now_ms - before_ms;
+}
+
+/* ---- connecting ------------------------------------------------------------------------------ */
+
+/* Points the URL at the node that libkvclient has chosen, with kvctl's TLS and user options. */
+static void locate_leader(struct target *target)
+{
+    struct ctl *ctl = target->import->ctl;
+    struct ctl_redis_url *url = &target->url;
+    const struct kv_options access = ctl_access_options(ctl, NULL);
+    char text[2 * CTL_HOST_SIZE];
+    if (ctl_query(ctl->kv, "EXISTS", target->import->name, NULL) != KV_OK &&
+        kv_address(ctl->kv)[0] == 0)
+        return;
+    (void)snprintf(text, sizeof text, "redis://%s", kv_address(ctl->kv));
+    if (ctl_redis_url_parse(text, url) != NULL) return;
+    url->ca_file = access.tls_ca_file;
+    url->cert_file = access.tls_cert_file;
+    url->key_file = access.tls_key_file;
+    url->server_name = access.tls_server_name;
+    url->has_tls = access.tls != 0 || url->ca_file != NULL || url->cert_file != NULL ||
+                   url->server_name != NULL;
+    if (access.user != NULL) (void)snprintf(url->user, sizeof url->user, "%s", access.user);
+    if (access.password != NULL)
+        (void)snprintf(url->password, sizeof url->password, "%s", access.password);
+    const int fd = access.password_file != NULL ? open(access.password_file, O_RDONLY | O_CLOEXEC)
+                                                : -1;
+    if (fd < 0) return;
+    (void)ctl_secret_read(fd, url->password); /* On an error, authentication fails. */
+    (void)close(fd);
+}
+
+static void reconnect(struct target *target)
+{
+    if (target->is_cluster) locate_leader(target);
+    target->url.is_target = true;
+    target->url.timeout_ms = target->import->timeout_ms;
+    ctl_redis_open(&target->redis, &target->url);
+    if (!target->is_cluster) inspect_redis(target);
+    count_databases(target);
+    measure_skew(target);
+}
+
+static bool fail(struct target *target)
+{
+    const bool is_lost = target->redis.state == CTL_REDIS_LOST;
+    ctl_import_fail(target->import, is_lost ? CTL_NO_ANSWER : CTL_REFUSED, "target",
+                    "the target %s: %s", target->url.address, target->redis.why);
+    return false;
+}
+
+/* While kvctl follows a source, it waits for the target until it is signalled. */
+bool target_retry(struct target *target, int64_t *since_ms)
+{
+    struct ctl_import *import = target->import;
+    if (target->redis.state == CTL_REDIS_OPEN) return false;
+    if (*since_ms == 0 && target->redis.state == CTL_REDIS_LOST && import->exit == CTL_DONE) {
+        *since_ms = ctl_now_ms();
+        ctl_note(import->ctl, &import->progress, "the target %s: %s; reconnecting",
+                 target->url.address, target->redis.why);
+    }
+    while (target->redis.state == CTL_REDIS_LOST && ctl_import_is_running(import)) {
+        const bool is_patient = import->ends_at_signal && !ctl_import_is_signalled();
+        if (!is_patient && ctl_now_ms() - *since_ms > import->timeout_ms) break;
+        ctl_sleep_ms(RETRY_MS);
+        reconnect(target);
+    }
+    return target->redis.state == CTL_REDIS_OPEN || fail(target);
+}
+
+const struct resp_node *target_call(struct target *target, uint64_t database,
+                                    const struct slice *args, uint32_t count)
+{
+    static const struct resp_node null = {.kind = RESP_NULL, .span = 1};
+    char name[CTL_IMPORT_TEXT_SIZE];
+    for (int64_t since_ms = 0; target->import->exit == CTL_DONE;) {
+        target_put_select(&target->redis.out, database);
+        resp_put_command(&target->redis.out, args, count);
+        (void)target_expect(target, "SELECT");
+        const struct resp_node *reply = target_expect(target, ctl_import_key_text(args[0], name));
+        if (!target_retry(target, &since_ms)) return reply;
+    }
+    return &null;
+}
+
+bool target_open(struct target *target)
+{
+    struct ctl_import *import = target->import;
+    int64_t since_ms = 0;
+    if (!ctl_random(&target->run)) {
+        ctl_import_fail(import, CTL_REFUSED, "failed", "the kernel provides no random numbers");
+        return false;
+    }
+    target->run >>= 1;
+    (void)snprintf(target->sentinel, sizeof target->sentinel, "kvctl-sentinel:%" PRIx64,
+                   target->run);
+    target->version = RDB_VERSION_7_4;
+    reconnect(target);
+    if (target->is_cluster) (void)target_retry(target, &since_ms);
+    if (target->redis.state != CTL_REDIS_OPEN) return fail(target);
+    if (imaxabs(target->skew_ms) > SKEW_NOTED_MS) {
+        ctl_note(import->ctl, &import->progress,
+                 "the target's clock differs from this machine's by %" PRId64
+                 " s; expiry times are copied as absolute times",
+                 target->skew_ms / 1000);
+    }
+    import->value_size_max = target->is_cluster ? ctl_import_value_size_max(import->ctl->kv)
+                                                : RESP_BULK_MAX;
+    import->target = target;
+    return target_use(target, ctl_import_state_database(import));
+}
+
+void target_close(struct target *target)
+{
+    target->import->target = NULL;
+    ctl_redis_close(&target->redis);
+    buf_close(&target->batch.commands);
+    buf_close(&target->staging.commands);
+    explicit_bzero(target->url.password, sizeof target->url.password);
+}

@@ -1,0 +1,154 @@
+#include "node/commands/server/cmd_budget.h"
+
+#include "node/cluster/leader.h"
+#include "node/commands/audited.h"
+#include "node/commands/barrier.h"
+#include "node/commands/command.h"
+#include "node/commands/txn.h"
+#include "node/eviction/eviction.h"
+#include "node/monitoring/overview.h"
+#include "node/shard/cluster_version.h"
+#include "node/shard/databases.h"
+#include "node/shard/shard.h"
+
+#define TOO_OLD_TEXT                                                                               \
+    "budgets and eviction require that all members run a version that supports them: see kvctl "   \
+    "status"
+#define SIZE_TEXT "argument must be a memory value"
+#define POLICY_TEXT                                                                                \
+    "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, "      \
+    "volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction"
+
+static struct budget applied(const struct eval *eval, uint32_t scope)
+{
+    struct budgets budgets;
+    (void)budget_load(eval->shard, &budgets); /* The defaults are valid settings. */
+    return budgets.scopes[scope];
+}
+
+static bool is_applied(const struct eval *eval, uint32_t scope, struct budget budget)
+{
+    const struct budget before = applied(eval, scope);
+    return before.policy == budget.policy && before.size_max == budget.size_max;
+}
+
+static void change(struct eval *eval, uint32_t scope, struct budget budget)
+{
+    if (is_applied(eval, scope, budget)) {
+        eval_ok(eval);
+    } else if (!cluster_version_has(eval->shard, WIRE_LEVEL_LARGE)) {
+        eval_error(eval, "ERR " TOO_OLD_TEXT);
+    } else {
+        budget_store(eval, scope, budget);
+        eviction_note_change(eval->shard);
+        eval_ok(eval);
+    }
+}
+
+/* ---- CONFIG SET ------------------------------------------------------------------------------ */
+
+/* In Redis, k, m and g without a b are powers of 1000. */
+static bool parse_maxmemory(struct slice text, uint64_t *size)
+{
+    int64_t number = 0;
+    if (!budget_parse_size(text, size)) return false;
+    if (!slice_int64(slice_of(text.data, text.size - 1), &number)) return true;
+    const int unit = text.data[text.size - 1] | 0x20;
+    if (unit == 'k') *size = (uint64_t)number * 1000;
+    if (unit == 'm') *size = (uint64_t)number * 1000000;
+    if (unit == 'g') *size = (uint64_t)number * 1000000000;
+    return true;
+}
+
+static const char *parse_option(struct slice name, struct slice value, struct budget *budget)
+{
+    if (slice_equal_fold(name, "maxmemory"))
+        return parse_maxmemory(value, &budget->size_max) ? NULL : SIZE_TEXT;
+    if (!budget_parse_policy(value, &budget->policy) || budget->policy == BUDGET_DEFAULT)
+        return POLICY_TEXT;
+    if (budget->policy == BUDGET_NOEVICTION) budget->policy = BUDGET_DEFAULT;
+    return NULL;
+}
+
+/* Returns why this command cannot continue on the leader, or NULL. */
+static const char *forward_error(const struct eval *eval)
+{
+    if (txn_is_open(eval->session) || session_is_proxy(eval->session))
+        return "a replicated option cannot change inside a transaction";
+    const struct peer *leader = leader_peer(eval->core);
+    return leader != NULL && leader->level < WIRE_LEVEL_LARGE ? TOO_OLD_TEXT : NULL;
+}
+
+const char *cmd_budget_check_option(const struct eval *eval, struct slice name, struct slice value)
+{
+    struct budget budget = applied(eval, BUDGET_CLUSTER);
+    const char *error = parse_option(name, value, &budget);
+    return error != NULL || is_applied(eval, BUDGET_CLUSTER, budget) ? error : forward_error(eval);
+}
+
+bool cmd_budget_forward(struct eval *eval, struct buf *successor)
+{
+    struct slice args[6] = {slice_text(CONFIG_CHANGE), slice_text("SET")};
+    uint32_t count = 2;
+    for (uint32_t at = 2; at < eval->count && count < sizeof args / sizeof args[0]; at += 2) {
+        if (!budget_is_option(eval->args[at])) continue;
+        args[count++] = eval->args[at];
+        args[count++] = eval->args[at + 1];
+    }
+    if (count == 2 || forward_error(eval) != NULL) return false;
+    /* The audit record of the internal command lacks the local options. */
+    if (count < eval->count)
+        audited_note(eval->core, eval->session, eval->args, eval->count, slice_text(""));
+    resp_put_command(successor, args, count);
+    barrier_add(eval->session, successor);
+    return true;
+}
+
+void cmd_budget_change(struct eval *eval)
+{
+    struct budget budget = applied(eval, BUDGET_CLUSTER);
+    bool is_valid = eval->count % 2 == 0 && slice_equal_fold(eval->args[1], "set");
+    for (uint32_t at = 2; is_valid && at < eval->count; at += 2) {
+        is_valid = budget_is_option(eval->args[at]) &&
+                   parse_option(eval->args[at], eval->args[at + 1], &budget) == NULL;
+    }
+    if (is_valid) {
+        change(eval, BUDGET_CLUSTER, budget);
+    } else {
+        eval_syntax_error(eval);
+    }
+}
+
+/* ---- KV.BUDGET and KV.DATABASES -------------------------------------------------------------- */
+
+static bool read_setting(struct eval *eval, uint32_t at, struct budget *budget)
+{
+    if (at + 1 == eval->count) return eval_syntax_error(eval);
+    const struct slice value = eval->args[at + 1];
+    if (slice_equal_fold(eval->args[at], "maxbytes"))
+        return budget_parse_size(value, &budget->size_max) ||
+               eval_error(eval, "ERR MAXBYTES " SIZE_TEXT);
+    if (!slice_equal_fold(eval->args[at], "policy")) return eval_syntax_error(eval);
+    return budget_parse_policy(value, &budget->policy) ||
+           eval_error(eval, "ERR POLICY " POLICY_TEXT ", default");
+}
+
+void cmd_kv_budget(struct eval *eval)
+{
+    uint8_t name = 0;
+    if (!databases_read_name(eval, 1, "A database other than 0", &name)) return;
+    struct budget budget = applied(eval, name);
+    for (uint32_t at = 2; at < eval->count; at += 2) {
+        if (!read_setting(eval, at, &budget)) return;
+    }
+    change(eval, name, budget);
+}
+
+void cmd_kv_databases(struct eval *eval)
+{
+    struct json json = {.out = eval->out,
+                        .form = eval->protocol == 3 ? JSON_AS_RESP3 : JSON_AS_RESP2};
+    json_map(&json, NULL);
+    overview_put_databases(eval->shard, &json);
+    json_end(&json);
+}

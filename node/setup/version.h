@@ -1,0 +1,9 @@
+/* version.h - what this program calls itself, and which Redis it answers as.
+ *
+ * Clients choose commands by the Redis version: from 8.0 on they expect JSON, search and other modules. */
+#ifndef KV_SETUP_VERSION_H
+#define KV_SETUP_VERSION_H
+
+#define KV_REDIS_VERSION "7.4.7"
+
+#endif

@@ -1,0 +1,396 @@
+/* cmd_txn.c - MULTI and what EXEC becomes. See txn.h. */
+#include "node/transactions/cmd_txn.h"
+
+#include "node/commands/access.h"
+#include "node/commands/cmd_monitor.h"
+#include "node/commands/command.h"
+#include "node/commands/txn.h"
+#include "node/session/traceparent.h"
+#include "node/shard/databases.h"
+#include "node/shard/shard.h"
+#include "node/shard/task.h"
+#include "node/shard/uploads.h"
+#include "node/transactions/cmd_watch.h"
+#include "node/transactions/eval_job.h"
+#include "node/transactions/eval_nested.h"
+#include "node/transactions/planner.h"
+#include "node/types/number.h"
+#include "node/users/login.h"
+#include "node/util/context.h"
+#include "storage/base/check.h"
+#include "storage/base/hash.h"
+#include "storage/base/limits.h"
+
+#define INLINE_PARTS_MAX 8192u /* Several milliseconds. */
+
+void cmd_multi(struct eval *eval)
+{
+    if (txn_is_open(eval->session)) {
+        eval_error(eval, "ERR MULTI calls can not be nested");
+        return;
+    }
+    if (session_is_proxy(eval->session)) { /* Its node keeps what is queued. */
+        eval_error(eval, "ERR malformed transaction");
+        return;
+    }
+    if (eval->session->is_trace_for_exec) { /* That was the transaction before. */
+        traceparent_drop(eval->session);
+        eval->session->login->is_sent = false;
+    }
+    txn_open(eval->session);
+    eval_ok(eval);
+}
+
+void cmd_discard(struct eval *eval)
+{
+    if (!txn_is_open(eval->session)) {
+        eval_error(eval, "ERR DISCARD without MULTI");
+        return;
+    }
+    txn_drop(eval->core, eval->session);
+    eval_ok(eval);
+}
+
+void cmd_unwatch(struct eval *eval)
+{
+    /* In a transaction it means nothing: EXEC looks at the keys, and then none is watched. */
+    if (!txn_is_open(eval->session)) txn_drop(eval->core, eval->session);
+    eval_ok(eval);
+}
+
+/* A client's EXEC becomes cmd_exec_parts before it gets here (txn.h). */
+void cmd_exec(struct eval *eval)
+{
+    eval_error(eval, "ERR EXEC without MULTI");
+}
+
+/* ---- EXEC --------------------------------------------------------------------------------------------- */
+
+/* The position of a part is the number of an argument, or an offset in the staged bytes. */
+static uint64_t begin_of(const struct cmd_parts *parts)
+{
+    return parts->staged.data != NULL ? 0 : parts->first;
+}
+
+static uint64_t end_of(const struct cmd_parts *parts)
+{
+    return parts->staged.data != NULL ? parts->staged.size : parts->end;
+}
+
+/* The arguments of @part last until the next call. */
+static NOINLINE bool next_staged(const struct eval *eval, struct slice staged, uint64_t *at,
+                                 struct cmd_part *part)
+{
+    const struct resp_limits limits = {.args_max = COMMAND_ARGS_MAX + 1,
+                                       .bulk_max = REQUEST_SIZE_MAX,
+                                       .request_max = REQUEST_SIZE_MAX + KIB,
+                                       .inline_max = COMMAND_INLINE_SIZE_MAX};
+    struct resp_parser *parser = &eval_job_of(eval)->parser;
+    uint32_t next = 0;
+    resp_parser_next(parser);
+    if (staged.data[*at] != '*' ||
+        resp_parse(parser, &limits, slice_of(staged.data + *at, staged.size - *at)) != RESP_OK ||
+        parser->too_big || parser->arg_count == 0)
+        return false;
+    *at += parser->position;
+    return cmd_parts_next(&(struct eval){.args = parser->args},
+                          &(struct cmd_parts){.end = parser->arg_count}, &next, part) &&
+           next == parser->arg_count;
+}
+
+static bool next_part(const struct eval *eval, const struct cmd_parts *parts, uint64_t *at,
+                      struct cmd_part *part)
+{
+    if (parts->staged.data != NULL) return next_staged(eval, parts->staged, at, part);
+    uint32_t next = (uint32_t)*at;
+    const bool ok = cmd_parts_next(eval, parts, &next, part);
+    *at = next;
+    return ok;
+}
+
+static uint64_t id_of(struct slice marker)
+{
+    return hash64(marker.data + 1, marker.size - 1);
+}
+
+/* The staged commands of the session. Data is NULL after an error reply. */
+static struct slice find_staged(struct eval *eval)
+{
+    struct slice staged = txn_large_parts(eval->session);
+    const struct upload *upload = uploads_find(&eval->shard->jobs, eval->session->id);
+    if (upload != NULL && upload->id != id_of(eval->args[eval->count - 1])) upload = NULL;
+    if (upload != NULL && upload->bytes.size == upload->size) staged = buf_slice(&upload->bytes);
+    if (staged.size > 0) return staged;
+    eval_error(eval, upload != NULL && upload->is_refused ? TXN_OOM_TEXT : TXN_MISSING_TEXT);
+    eval->session->head.is_shown = true; /* Nothing has run that monitors should see. */
+    return (struct slice){0};
+}
+
+static void receive_upload(struct eval *eval)
+{
+    int64_t offset = 0;
+    int64_t size = 0;
+    if (!slice_int64(eval->args[4], &offset) || !slice_int64(eval->args[5], &size) || offset < 0 ||
+        offset >= size) {
+        eval_error(eval, "ERR malformed transaction");
+        return;
+    }
+    /* A node that has become the leader reads its own client's commands in place. */
+    const bool is_remote = session_is_proxy(eval->session) || eval->session->client.is_routed;
+    for (uint32_t at = 6; at < eval->count && is_remote; at++) {
+        uploads_add(eval->shard, eval->session->id, id_of(eval->args[3]), (uint64_t)offset,
+                    (uint64_t)size, eval->args[at]);
+        offset += offset < size - (int64_t)eval->args[at].size ? (int64_t)eval->args[at].size
+                                                               : size - offset;
+    }
+    eval->session->head.is_shown = eval->promises_nothing = true;
+    eval_ok(eval);
+}
+
+bool cmd_parts_fit(struct eval *eval, uint64_t count)
+{
+    if (count <= INLINE_PARTS_MAX || !write_set_may_promote(eval)) return true;
+    eval->overflows = true;
+    eval_overflow(eval);
+    return false;
+}
+
+void cmd_parts_show(struct core *core, struct monitors_lines *lines)
+{
+    if (core->monitors != NULL) monitors_move(&core->monitors->within, lines);
+}
+
+/* Charges a job for looking at a part, and may pause. */
+static void charge(struct eval *eval, uint64_t units)
+{
+    if (eval->write_set != NULL) write_set_work(eval, units);
+}
+
+const char *cmd_parts_refusal(struct eval *eval, const struct cmd_parts *parts)
+{
+    const char *text = NULL;
+    const struct command *before = NULL;
+    for (uint64_t at = begin_of(parts); at < end_of(parts) && text == NULL;) {
+        struct cmd_part part;
+        CHECK(next_part(eval, parts, &at, &part));
+        charge(eval, 1 + part.count / WORK_ELEMENTS_PER_UNIT);
+        if (part.count == 0) continue;
+        const struct command *command = command_find_again(part.args[0], before);
+        if (command == NULL || command == before) continue; /* The same answer as before. */
+        text = shard_refusal(eval->shard, command->flags);
+        before = command;
+    }
+    return text;
+}
+
+static uint64_t reply_max(const struct eval *eval)
+{
+    const uint64_t limit = shard_reply_limit(eval->shard);
+    const uint64_t forward_max = shard_forward_reply_size_max(eval->shard, eval->session);
+    return limit < forward_max ? limit : forward_max;
+}
+
+void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t begin)
+{
+    struct eval_mark mark;
+    bool is_long = false;
+    eval_mark_transaction(eval, &mark);
+    resp_put_array(eval->out, parts->count);
+    for (uint64_t at = begin_of(parts); at < end_of(parts) && !is_long;) {
+        struct cmd_part part;
+        CHECK(next_part(eval, parts, &at, &part));
+        struct monitors *monitors = eval->core->monitors;
+        if (monitors != NULL && part.count > 0 && eval->command->kind == COMMAND_TRANSACTION)
+            cmd_monitor_part(
+                eval->core, eval->write_set != NULL ? &eval_job_of(eval)->lines : &monitors->within,
+                eval->session, eval->selected, part.args, part.count);
+        if (part.count == 0) {
+            if (part.selects) databases_select(eval, part.database);
+            buf_append(eval->out, part.args[0].data, part.args[0].size);
+        } else if (!eval_nested(eval, part.args, part.count, eval->out)) {
+            if (eval->overflows || !eval_wants_more(eval)) break;
+        }
+        is_long = eval->out->size - begin > reply_max(eval);
+        if (eval->write_set != NULL && eval_is_split(eval)) break;
+    }
+    if (planner_is_active(eval) && eval->command->kind == COMMAND_TRANSACTION && !eval->overflows &&
+        !is_long) {
+        planner_complete_exec(eval);
+        is_long = eval->out->size - begin > reply_max(eval);
+    }
+    const bool is_split = eval_is_split(eval);
+    if (!eval->waits && !eval->overflows && !is_long && !is_split) return;
+    eval_rollback(eval, &mark);
+    if (eval->waits) return;
+    eval->out->size = begin;
+    if (eval->overflows) {
+        eval_overflow(eval);
+    } else if (is_split) {
+        eval_error_split(eval);
+    } else {
+        eval_error(eval, "TOOBIG the replies of the transaction would be longer than output-limit: "
+                         "nothing was executed");
+    }
+}
+
+/* Where a transaction has its parts, when they are staged or packed. */
+struct unpacked {
+    struct slice staged;
+    struct buf *bytes;
+    struct resp_parser *parser;
+};
+
+/* Looks at the whole command before anything of it is carried out: another node sent it. */
+static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *unpacked,
+                         struct cmd_parts *parts)
+{
+    int64_t count = 0;
+    if (!slice_int64(eval->args[2], &count) || count < 0) return false;
+    if (count > ((int64_t)eval->count - 3) / 2) return false;
+    *watches = (uint32_t)count;
+    *parts = (struct cmd_parts){.first = 3 + 2 * *watches, .end = eval->count};
+    const struct command *command = NULL;
+    for (uint32_t i = 0; i < *watches; i++) {
+        struct txn_token token;
+        const struct slice key = eval->args[3 + 2 * i];
+        if (key.size == 0 || key.size > KEY_SIZE_MAX) return false;
+        if (!txn_token_get(eval->args[4 + 2 * i], &token)) return false;
+    }
+    parts->staged = unpacked->staged;
+    if (!cmd_parts_unpack(eval, unpacked->bytes, unpacked->parser, parts)) return false;
+    for (uint64_t at = begin_of(parts); at < end_of(parts); parts->count++) {
+        struct cmd_part part;
+        if (!next_part(eval, parts, &at, &part)) return false;
+        charge(eval, 1 + part.count / WORK_ELEMENTS_PER_UNIT);
+        if (part.selects && eval->session->mode == CLIENT_MODE_CLUSTER) return false;
+        if (part.count == 0) continue;
+        command = command_find_again(part.args[0], command);
+        if (command == NULL || !cmd_kv_txn_may_write(command, part.args, part.count)) continue;
+        if ((eval->command->flags & CMD_WRITE) == 0) return false;
+    }
+    return true;
+}
+
+/* The rules may have changed since its commands were queued. Then none of them is executed. */
+static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t watches,
+                       const struct cmd_parts *parts)
+{
+    char text[ACCESS_TEXT_SIZE];
+    const char *refusal = NULL;
+    uint64_t steps = 0;
+    uint32_t database = eval->selected;
+    if (eval->session->is_unrestricted) return true;
+    for (uint32_t i = 0; i < watches && refusal == NULL; i++) {
+        const struct slice watch[] = {slice_text("watch"), watched[2 * i]};
+        struct txn_token token;
+        if (!txn_token_get(watched[2 * i + 1], &token)) token.database = eval->selected;
+        refusal = access_check_part(eval->core, eval->session, token.database, watch, 2, "multi",
+                                    &steps, text);
+    }
+    for (uint64_t at = begin_of(parts); at < end_of(parts) && refusal == NULL;) {
+        struct cmd_part part;
+        CHECK(next_part(eval, parts, &at, &part));
+        charge(eval, part.count);
+        if (eval->write_set != NULL) steps = 0; /* The limit is for one iteration. */
+        if (part.selects) { /* A client can spell the name of the internal command, too. */
+            char number[NUMBER_INT_SIZE];
+            const struct slice select[] = {slice_text("select"),
+                                           number_int_text(part.database, number)};
+            database = part.database;
+            refusal = access_check_part(eval->core, eval->session, database, select, 2, "multi",
+                                        &steps, text);
+        }
+        if (part.count == 0) continue;
+        refusal = access_check_part(eval->core, eval->session, database, part.args, part.count,
+                                    "multi", &steps, text);
+    }
+    return refusal == NULL ||
+           eval_errorf(eval, "EXECABORT Transaction discarded because of: %s", refusal);
+}
+
+static bool are_unchanged(struct eval *eval, const struct slice *watched, uint32_t count)
+{
+    const uint8_t selected = eval->selected;
+    bool holds = true;
+    for (uint32_t i = 0; i < count && holds; i++) {
+        struct txn_token token;
+        CHECK(txn_token_get(watched[2 * i + 1], &token));
+        if (eval->job != NULL) task_work(eval, 4);
+        holds = cmd_watch_is_unchanged(eval, watched[2 * i], &token);
+    }
+    databases_select(eval, selected);
+    return holds;
+}
+
+/* A job compares the keys with the shared batches. It thereby locks them, so they stay unchanged until its commit. */
+static bool watches_hold(struct eval *eval, const struct slice *watched, uint32_t count)
+{
+    struct write_set *write_set = eval->write_set;
+    if (count == 0) return true;
+    if (write_set == NULL) return are_unchanged(eval, watched, count);
+    if (planner_is_active(eval)) return planner_check_watches(eval, watched, count);
+    write_set_leave(write_set);
+    const bool holds = are_unchanged(write_set->job, watched, count);
+    job_await_applied(write_set->job->job);
+    write_set_enter(write_set);
+    return holds;
+}
+
+static void exec_parts(struct eval *eval, struct unpacked *unpacked)
+{
+    struct cmd_parts parts;
+    uint32_t watches = 0;
+    const uint64_t begin = eval->out->size;
+    const struct slice *watched = eval->args + 3;
+    if (!read_outline(eval, &watches, unpacked, &parts)) {
+        eval_error(eval, "ERR malformed transaction");
+        return;
+    }
+    if (!cmd_parts_fit(eval, parts.count) || !is_allowed(eval, watched, watches, &parts)) return;
+    if (!watches_hold(eval, watched, watches)) {
+        resp_put_null_array(eval->out, eval->protocol);
+        return;
+    }
+    const char *refusal = cmd_parts_refusal(eval, &parts);
+    if (refusal != NULL) {
+        eval_errorf(eval, "EXECABORT Transaction discarded because of: %s", refusal);
+        return;
+    }
+    cmd_parts_run(eval, &parts, begin);
+}
+
+static void run_exec(struct eval *eval)
+{
+    struct buf bytes = {0};
+    struct resp_parser parser;
+    struct slice staged = {0};
+    if (cmd_parts_are_staged(eval->args, eval->count)) {
+        staged = find_staged(eval);
+        if (staged.data == NULL) return;
+        eval->session->head.task.is_oversized = true;
+        if (eval->write_set == NULL) {
+            write_set_promote(eval);
+            return;
+        }
+    }
+    resp_parser_init(&parser);
+    struct unpacked unpacked = {.staged = staged,
+                                .bytes = eval_job_buf(eval, &bytes),
+                                .parser = eval->write_set != NULL ? &eval_job_of(eval)->parser
+                                                                  : &parser};
+    exec_parts(eval, &unpacked);
+    resp_parser_close(&parser);
+    eval_job_buf_close(eval, unpacked.bytes);
+}
+
+void cmd_exec_parts(struct eval *eval)
+{
+    if (eval->count > 6 && cmd_parts_is_marker(eval->args[3], TXN_UPLOAD) &&
+        slice_equal(eval->args[2], slice_text("0"))) {
+        receive_upload(eval);
+        return;
+    }
+    if (!eval_job_resume(eval)) run_exec(eval);
+    if (eval->shard->jobs.uploads != NULL && eval->write_set == NULL && !eval->waits)
+        uploads_drop(&eval->shard->jobs, eval->session->id);
+}

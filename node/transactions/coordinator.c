@@ -1,0 +1,351 @@
+#include "node/transactions/coordinator.h"
+
+#include "node/shard/blocking.h"
+#include "node/shard/databases.h"
+#include "node/shard/ownership.h"
+#include "node/shard/ownership_filter.h"
+#include "node/shard/task_run.h"
+#include "node/transactions/operation_run.h"
+#include "node/transactions/twopc.h"
+#include "node/twopc/decisions.h"
+#include "node/util/context.h"
+#include "node/util/sharding.h"
+#include "storage/base/check.h"
+
+#define ERROR_SIZE_MAX 256u
+/* An iteration starts only a few transactions, so that participants work while this shard starts the next ones. */
+#define START_COMMANDS (WORK_COMMANDS / 32)
+#define UNREAD_SIZE_MAX (1024u * MIB)
+#define UNREAD_TEXT                                                                                \
+    "OOM the replies of the shards exceed transaction-memory-limit or 1 GiB: nothing was changed"
+
+static struct head_task *head_of(const struct coordinator *coordinator)
+{
+    return &coordinator->job->session->head.task;
+}
+
+static const struct shard_map *map_of(const struct coordinator *coordinator)
+{
+    const struct shard_map *map = coordinator->job->core->sharding->map;
+    if (map == NULL) operation_give_up(coordinator->job, 0);
+    return map;
+}
+
+static uint64_t last_batch_of(const struct session *session)
+{
+    for (uint32_t i = session->wait_count; i > 0; i--) {
+        const uint64_t batch = session_wait_at(session, i - 1)->batch;
+        if (batch != 0) return batch;
+    }
+    return 0;
+}
+
+void coordinator_init(struct coordinator *coordinator, struct write_set *write_set)
+{
+    struct eval *job = write_set->job;
+    struct shard *shard = job->shard;
+    struct twopc *twopc = twopc_of(job->core);
+    const struct shard_map *map = job->core->sharding->map;
+    const struct intent_id id = intent_id_make(shard->id, map != NULL ? map->version : 0,
+                                               twopc->term, ++twopc->last_number);
+    *coordinator = (struct coordinator){.twopc = twopc,
+                                        .write_set = write_set,
+                                        .job = job,
+                                        .local = shard->id,
+                                        .earlier_batch = last_batch_of(job->session)};
+    twopc_insert(&twopc->coordinators, &coordinator->entry, &id);
+    twopc->is_active = true;
+    work_charge(&shard->work, START_COMMANDS);
+    shard->distributed.coordinator_count++;
+    shard->distributed.stats.restart_count += head_of(coordinator)->restart->attempt_count++ > 0;
+    head_of(coordinator)->restart->shards = 0;
+}
+
+void coordinator_close(struct coordinator *coordinator)
+{
+    struct twopc *twopc = coordinator->twopc;
+    const uint64_t locking = coordinator->prepared |
+                             (coordinator->participants & ~coordinator->voted);
+    TWOPC_EACH(shard, coordinator->participants | TWOPC_BIT(twopc->shard->id)) {
+        struct twopc_link *link = coordinator->links[shard];
+        if (link == NULL) continue;
+        if (!coordinator->is_decided && (locking & TWOPC_BIT(shard)) != 0 && link->sent > 0)
+            twopc_link_abort(link);
+        twopc_link_close(link);
+    }
+    buf_close(&coordinator->error);
+    twopc_remove(&twopc->coordinators, &coordinator->entry);
+    twopc->shard->distributed.coordinator_count--;
+    distributed_admit_next(twopc->shard);
+}
+
+/* ---- owners ---------------------------------------------------------------------------------- */
+
+uint64_t coordinator_owner(struct coordinator *coordinator, uint32_t database, struct slice key)
+{
+    struct shard *shard = coordinator->job->shard;
+    const uint32_t slot = slot_of_key(key);
+    coordinator->databases |= 1u << database;
+    if (ownership_owns(shard, database, slot)) return shard->id;
+    const struct shard_migration *migration = &map_of(coordinator)->migration;
+    if (migration->id != 0 && migration->id == coordinator->twopc->completed_migration_id &&
+        migration->range.database == database && migration->range.first <= slot &&
+        slot <= migration->range.last && migration->target != shard->id)
+        return migration->target;
+    const uint8_t owner = ownership_hint(shard, database, slot);
+    if (owner >= SHARDS_MAX || owner == shard->id) operation_give_up(coordinator->job, shard->id);
+    return owner;
+}
+
+uint64_t coordinator_owners(struct coordinator *coordinator, uint32_t databases)
+{
+    const struct shard *shard = coordinator->job->shard;
+    uint64_t shards = 0;
+    TWOPC_EACH(database, databases) {
+        const uint32_t count = ownership_slot_count(shard,
+                                                    databases_stored(shard, (uint32_t)database));
+        if (count > 0) shards |= TWOPC_BIT(shard->id);
+        if (count == SLOT_COUNT) continue;
+        const struct shard_map *map = map_of(coordinator);
+        for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
+            shards |= TWOPC_BIT(map->owners[database][slot]);
+        if (map->migration.id != 0 && map->migration.range.database == database)
+            shards |= TWOPC_BIT(map->migration.target);
+    }
+    return shards;
+}
+
+/* The map names the source of a migration until some time after the handover. So the two shards are tried in turn. */
+static void note_unavailable(const struct coordinator *coordinator, uint64_t shard)
+{
+    struct twopc *twopc = coordinator->twopc;
+    const struct shard_map *map = twopc->core->sharding->map;
+    if (map == NULL) return;
+    if (shard == map->migration.source) twopc->completed_migration_id = map->migration.id;
+    if (shard == map->migration.target) twopc->completed_migration_id = 0;
+}
+
+/* ---- operations ------------------------------------------------------------------------------ */
+
+static void open_link(struct coordinator *coordinator, uint64_t shard)
+{
+    struct eval *job = coordinator->job;
+    const struct head_task *head = head_of(coordinator);
+    const struct bus_address leader = twopc_leader(coordinator->twopc, shard);
+    /* By the map version in the id, a shard that is missing from a later map has been removed. */
+    if (shard != coordinator->local &&
+        (leader.node == 0 || map_of(coordinator)->shards[shard].state == SHARD_ABSENT)) {
+        note_unavailable(coordinator, shard);
+        operation_give_up(job, shard);
+    }
+    struct twopc_link *link = task_alloc(job, sizeof *link);
+    twopc_link_init(link, job->core, &coordinator->entry.id, leader, TWOPC_REQUEST);
+    coordinator->links[shard] = link;
+    if (shard == coordinator->local) return;
+    coordinator->participants |= TWOPC_BIT(shard);
+    head->restart->shards = coordinator->participants & ~TWOPC_BIT(job->shard->id);
+    if (map_of(coordinator)->version != intent_id_map_version(link->id)) task_exit(job, TASK_WAITS);
+    const int flags = (head->restart->is_shared ? OPERATION_SHARED : 0) |
+                      (head->pauses_expiry ? OPERATION_PAUSES_EXPIRY : 0) |
+                      (job->session->no_touch ? OPERATION_NO_TOUCH : 0) |
+                      (job->session->mode == CLIENT_MODE_CLUSTER ? OPERATION_CLUSTER_MODE : 0);
+    operation_encode(&(struct operation){.kind = OPERATION_BEGIN,
+                                         .flags = (uint8_t)flags,
+                                         .number = head->restart->priority},
+                     &link->out);
+}
+
+/* Results pile up while the job sends more operations, or waits for another shard. */
+static bool is_overfull(const struct shard *shard, const struct twopc_link *link)
+{
+    const uint64_t size = link->in.size - link->in_start;
+    return size > shard_reply_limit(shard) &&
+           (size > UNREAD_SIZE_MAX || !write_set_has_memory(shard, size));
+}
+
+void coordinator_send(struct coordinator *coordinator, uint64_t shard,
+                      const struct operation *operation)
+{
+    CHECK((coordinator->asked & TWOPC_BIT(shard)) == 0);
+    if (coordinator->links[shard] == NULL) open_link(coordinator, shard);
+    struct twopc_link *link = coordinator->links[shard];
+    if (shard == coordinator->local) {
+        operation_run(coordinator->write_set, operation, &link->in);
+        if (is_overfull(coordinator->job->shard, link)) task_fail(coordinator->job, UNREAD_TEXT);
+    } else {
+        link->is_corked = true;
+        operation_encode(operation, &link->out);
+    }
+}
+
+static void await_message(struct coordinator *coordinator)
+{
+    if (coordinator->error.size > 0) {
+        growth_reject(coordinator->job, (const char *)coordinator->error.data);
+        task_abort(coordinator->job);
+    }
+    TWOPC_EACH(shard, coordinator->participants & ~coordinator->voted) {
+        coordinator->links[shard]->is_corked = false;
+        twopc_link_flush(coordinator->links[shard]);
+    }
+    coordinator->twopc->contacted |= coordinator->participants;
+    job_sleep(coordinator->job->job);
+}
+
+struct operation_result coordinator_receive(struct coordinator *coordinator, uint64_t shard)
+{
+    struct operation_result result;
+    struct slice frame;
+    while (!twopc_link_read(coordinator->links[shard], &frame)) {
+        CHECK(shard != coordinator->local);
+        if ((coordinator->voted & TWOPC_BIT(shard)) != 0)
+            operation_give_up(coordinator->job, shard);
+        await_message(coordinator);
+    }
+    if (!operation_decode_result(frame, &result)) operation_give_up(coordinator->job, shard);
+    coordinator->removes |= (result.flags & OPERATION_REMOVES) != 0;
+    task_work(coordinator->job, 1 + frame.size / KIB);
+    return result;
+}
+
+/* ---- commit ---------------------------------------------------------------------------------- */
+
+/* A removal lets the other shards exceed their limits too, but not the budget of another database. */
+static uint8_t growth_flags(const struct coordinator *coordinator)
+{
+    if (!coordinator->removes && !coordinator->write_set->growth.removes) return 0;
+    return __builtin_popcount(coordinator->databases) == 1 ? OPERATION_REMOVES | OPERATION_DRAINS
+                                                           : OPERATION_REMOVES;
+}
+
+static void ask_for_votes(struct coordinator *coordinator, enum operation_kind kind)
+{
+    const struct operation operation = {.kind = kind, .flags = growth_flags(coordinator)};
+    TWOPC_EACH(shard, coordinator->participants & ~coordinator->asked)
+        coordinator_send(coordinator, shard, &operation);
+    coordinator->asked = coordinator->participants;
+}
+
+static bool is_ahead(const struct coordinator *coordinator)
+{
+    return coordinator->earlier_batch > coordinator->job->shard->batches.retired_number;
+}
+
+/* A transaction without effects has no place in the log. It follows the earlier commands of its connection only if it
+ * holds its locks until they are committed. */
+static void await_earlier_commands(const struct coordinator *coordinator)
+{
+    while (is_ahead(coordinator)) job_pause(coordinator->job->job, true);
+    if (coordinator->has_asked_ahead) task_exit(coordinator->job, TASK_WAITS);
+}
+
+/* Of several participants, one may wait long for a lock. Meanwhile the intents of the others would make their keys
+ * unreadable, or they would have released their read locks too early. */
+void coordinator_finish_early(struct coordinator *coordinator)
+{
+    const bool is_shared = head_of(coordinator)->restart->is_shared;
+    if (__builtin_popcountll(coordinator->participants) != 1 ||
+        (is_shared && is_ahead(coordinator)))
+        return;
+    coordinator->has_asked_ahead = is_ahead(coordinator);
+    ask_for_votes(coordinator, is_shared ? OPERATION_VALIDATE : OPERATION_PREPARE);
+}
+
+void coordinator_prepare(struct coordinator *coordinator)
+{
+    struct write_set *write_set = coordinator->write_set;
+    job_stop_timer(coordinator->job->job);
+    if (!write_set->whole.wrote) await_earlier_commands(coordinator);
+    ask_for_votes(coordinator, write_set->whole.wrote ? OPERATION_PREPARE : OPERATION_VALIDATE);
+    while (coordinator->voted != coordinator->participants) await_message(coordinator);
+    write_set->growth.removes |= coordinator->removes;
+    write_set->growth.drains_full |= (growth_flags(coordinator) & OPERATION_DRAINS) != 0;
+    if (write_set->whole.wrote && !shard_may_delete(coordinator->job->shard))
+        task_fail(coordinator->job, "NOSPACE the disk is full: nothing was changed");
+}
+
+void coordinator_commit(struct coordinator *coordinator)
+{
+    struct eval *job = coordinator->job;
+    struct distributed_stats *stats = &job->shard->distributed.stats;
+    const bool wrote = coordinator->write_set->whole.wrote;
+    if (head_of(coordinator)->restart->shards != 0)
+        ++*(wrote ? &stats->write_count : &stats->read_count);
+    if (!wrote || coordinator->prepared == 0) return;
+    decisions_add(coordinator->twopc, &coordinator->entry.id, coordinator->prepared);
+    coordinator->is_decided = job->wrote = true;
+    job->batch = job->shard->batches.open->number;
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+/* Frees @coordinator. */
+static void restart(struct coordinator *coordinator, uint64_t shard, enum twopc_failure failure)
+{
+    const struct eval *job = coordinator->job;
+    if (failure == TWOPC_EXPIRED) {
+        head_of(coordinator)->pauses_expiry = true;
+    } else if (failure != TWOPC_CONFLICT) {
+        note_unavailable(coordinator, shard);
+        distributed_back_off(job->shard, job->session, (uint8_t)shard);
+    }
+    job_drop(job->job);
+}
+
+void coordinator_deliver(struct twopc *twopc, const struct twopc_message *message)
+{
+    struct coordinator *coordinator = twopc_find(&twopc->coordinators, &message->id);
+    const uint64_t shard = message->peer.shard;
+    const uint64_t bit = TWOPC_BIT(shard);
+    if (coordinator == NULL || (coordinator->participants & ~coordinator->voted & bit) == 0 ||
+        coordinator->error.size > 0)
+        return;
+    const bool is_heartbeat = message->type == TWOPC_RESULTS && message->data.size == 0;
+    if (!is_heartbeat) job_wake(coordinator->job->job);
+    if (message->type == TWOPC_FAILED && message->code == TWOPC_REJECTED) {
+        buf_append(&coordinator->error, message->data.data,
+                   message->data.size < ERROR_SIZE_MAX ? message->data.size : ERROR_SIZE_MAX);
+        buf_u8(&coordinator->error, 0);
+    } else if (message->type == TWOPC_FAILED) {
+        restart(coordinator, shard, (enum twopc_failure)message->code);
+    } else if (!twopc_link_accept(coordinator->links[shard], message)) {
+        restart(coordinator, shard, TWOPC_UNAVAILABLE);
+    } else if (is_overfull(twopc->shard, coordinator->links[shard])) {
+        buf_append(&coordinator->error, UNREAD_TEXT, sizeof UNREAD_TEXT);
+    } else if (message->type != TWOPC_RESULTS) {
+        coordinator->voted |= bit & coordinator->asked;
+        if (message->type == TWOPC_PREPARED) coordinator->prepared |= bit;
+    }
+}
+
+void coordinator_cancel(struct twopc *twopc, const struct intent_id *id)
+{
+    struct coordinator *coordinator = twopc_find(&twopc->coordinators, id);
+    if (coordinator != NULL) job_drop(coordinator->job->job);
+}
+
+static void tick(struct coordinator *coordinator, uint64_t lost_node)
+{
+    const uint64_t running = coordinator->participants & ~coordinator->voted;
+    if (coordinator->lock_deadline_ms != 0 &&
+        coordinator->job->core->now_ms >= coordinator->lock_deadline_ms) {
+        head_of(coordinator)->restart->long_wait_count++;
+        head_of(coordinator)->restart->slow_shard = TWOPC_BIT(coordinator->locking_shard);
+        job_drop(coordinator->job->job);
+        return;
+    }
+    TWOPC_EACH(shard, running | coordinator->prepared) {
+        if ((running & TWOPC_BIT(shard)) != 0 &&
+            twopc_link_is_lost(coordinator->links[shard], lost_node)) {
+            restart(coordinator, shard, TWOPC_UNAVAILABLE);
+            return;
+        }
+        twopc_link_flush(coordinator->links[shard]);
+    }
+}
+
+void coordinator_tick_all(struct twopc *twopc, uint64_t lost_node)
+{
+    LIST_EACH(struct coordinator, coordinator, &twopc->coordinators.all, entry.all)
+        tick(coordinator, lost_node);
+}

@@ -1,0 +1,41 @@
+/* space.h - key spaces and key types.
+ *
+ * A space is one keydir. Each database has two: one for its keys and one for the elements of its collections
+ * (element.h). Effects and hints store the space as a u16. It contains the stored database number, which SWAPDB does
+ * not change. */
+#ifndef KV_FORMAT_SPACE_H
+#define KV_FORMAT_SPACE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define SPACE_DATABASES 16u
+#define SPACE_COUNT (2u * SPACE_DATABASES)
+
+static inline uint16_t space_of_keys(uint32_t database)
+{
+    return (uint16_t)(2u * database);
+}
+static inline uint16_t space_of_elements(uint32_t database)
+{
+    return (uint16_t)(2u * database + 1u);
+}
+static inline uint32_t space_database(uint16_t space)
+{
+    return space / 2u;
+}
+static inline bool space_has_elements(uint16_t space)
+{
+    return space % 2u == 1;
+}
+
+/* Stored in three bits of an effect's flags. For every type except strings, the value is metadata (metadata.h). */
+enum key_type { KEY_STRING, KEY_LIST, KEY_SET, KEY_ZSET, KEY_HASH, KEY_STREAM, KEY_TYPES };
+/* The type of a subkey that release 0.2 would misread. That release rejects a file with this type as too new. */
+#define KEY_NEWER_SUBKEY 6u
+static inline bool space_knows_type(uint16_t space, uint32_t type)
+{
+    return type < KEY_TYPES || (type == KEY_NEWER_SUBKEY && space_has_elements(space));
+}
+
+#endif
