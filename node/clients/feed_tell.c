@@ -208,7 +208,7 @@ bool feed_ends_search(const struct migration_record *record, uint64_t id)
 }
 
 /* True if @effect changes the slots of a subfeed, or ends its search. */
-static bool is_handover(const struct feed *feed, const struct effect *effect)
+static bool is_cutover(const struct feed *feed, const struct effect *effect)
 {
     struct migration_record record;
     if (!feed_is_migration(effect) || !migration_record_decode(effect->value, &record))
@@ -219,13 +219,13 @@ static bool is_handover(const struct feed *feed, const struct effect *effect)
            record.state == (is_owned ? MIGRATION_RELEASED : MIGRATION_OWNED);
 }
 
-/* Sends @effect as a message of its own if it is a handover, and returns true in that case. */
+/* Sends @effect as a message of its own if it is a cutover, and returns true in that case. */
 static bool pass_cutover(struct core *core, struct feed *feed, const struct effect *effect,
                          uint64_t revision)
 {
     if (effect->kind == EFFECT_FLUSH && effect->space == RESERVED_SPACE)
         feed->rewrite_index = revision_index(revision);
-    if (!is_handover(feed, effect)) return false;
+    if (!is_cutover(feed, effect)) return false;
     if (feed->row_count > 0) tell_rows(core, feed);
     if (feed->gather.reread != 0) return false;
     /* A search that finds a copy of the record has missed the original. */

@@ -114,7 +114,7 @@ COLD void loss_enter(struct shard *shard, const struct damage_fault *fault, uint
     enum err err = peering_reincarnate(shard->core);
     if (err == OK) err = note(shard, fault);
     if (err != OK) fatal(EXIT_DISK, FOLDER "/QUARANTINE: cannot be written: %s", err_name(err));
-    shard->integrity->loss.handover_ms = now_ms;
+    shard->integrity->loss.transfer_ms = now_ms;
     replica_restart(shard->replica);
 }
 
@@ -317,8 +317,8 @@ static void give_way(struct shard *shard, uint64_t now_ms)
     struct loss *loss = &shard->integrity->loss;
     const bool is_deaf = replica_has_regressed(shard->replica) && any_quarantined(shard);
     const bool is_damaged = shard->peers->self_damaged;
-    if (now_ms < loss->handover_ms || (!is_deaf && !is_damaged)) return;
-    loss->handover_ms = now_ms + 5 * shard->config->election_timeout_ms;
+    if (now_ms < loss->transfer_ms || (!is_deaf && !is_damaged)) return;
+    loss->transfer_ms = now_ms + 5 * shard->config->election_timeout_ms;
     if (is_deaf && has_heir(shard, false)) {
         logger_write(shard->core, CONFIG_INFO, "transfer_for_recovery",
                      "transferring leadership, so that a node that lost its state can resync");

@@ -33,7 +33,7 @@ struct loss {
         uint64_t incarnation;
         uint64_t ms;
     } present[PEERS_MAX];
-    uint64_t handover_ms; /* no other attempt before */
+    uint64_t transfer_ms; /* no other attempt before */
 };
 
 /* This node is in quarantine: it serves nothing of its own. */

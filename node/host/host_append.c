@@ -6,7 +6,7 @@
 
 #include "storage/base/check.h"
 
-bool host_append_should_prewrite(int folder)
+bool host_append_should_prezero(int folder)
 {
     struct statfs status;
     if (fstatfs(folder, &status) != 0) return false;

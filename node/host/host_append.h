@@ -10,8 +10,8 @@
 #ifndef KV_HOST_HOST_APPEND_H
 #define KV_HOST_HOST_APPEND_H
 
-#include "storage/disk.h"
 #include "storage/base/limits.h"
+#include "storage/disk.h"
 
 /* The group that carries the zeros waits for them. 1 MiB would save 5 % more, but double the p99 of a single client. */
 #define HOST_APPEND_ZEROS_SIZE (128u * KIB)
@@ -26,7 +26,7 @@ struct host_append {
 };
 
 /* True if prewriting helps on the file system of @folder. It does not help where every write goes to new blocks. */
-bool host_append_should_prewrite(int folder);
+bool host_append_should_prezero(int folder);
 void host_append_init(struct host_append *append, bool is_prewriting);
 /* Returns how many zeros to write with @op, the next operation of the log. */
 uint64_t host_append_plan(struct host_append *append, const struct disk_op *op);

@@ -302,7 +302,7 @@ enum err host_core_open_disk(struct host_core *host, char *message, int *exit_co
         disk->maps.size_max = shared->map_size_max;
         disk->watch.parent = shared->watchdog;
     }
-    if (host_disk_start(disk, &host->loop, host->config->prewrite) == OK) return OK;
+    if (host_disk_start(disk, &host->loop, host->config->prezero) == OK) return OK;
     *exit_code = EXIT_BAD_CONFIG;
     return err_say(ERR_IO, message, "cannot start the disk's threads: %s", strerror(errno));
 }

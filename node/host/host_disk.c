@@ -641,12 +641,12 @@ enum err host_disk_open(struct host_disk *disk, const char *path, char *message)
     return err;
 }
 
-enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, bool prewrite)
+enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, bool prezero)
 {
     CHECK(!disk->is_running);
     disk->disk.io = "thread";
     if (!host_lanes_start(&disk->lanes, loop, &disk->watch, run_in_lane, disk)) return ERR_IO;
-    host_append_init(&disk->append, prewrite && host_append_should_prewrite(disk->folder));
+    host_append_init(&disk->append, prezero && host_append_should_prezero(disk->folder));
     disk->is_running = true;
     return host_watchdog_start(&disk->watch, disk->path) ? OK : ERR_IO;
 }

@@ -45,7 +45,7 @@ struct host_disk {
 /* Opens the data directory @path as host_folder_open() does, with its errors and its @message (512 bytes). */
 enum err host_disk_open(struct host_disk *disk, const char *path, char *message);
 /* Starts the lanes; completions are reported by @loop. ERR_IO: no threads; see errno. */
-enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, bool prewrite);
+enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, bool prezero);
 /* Finishes what was submitted (reporting it), ends the threads, gives up the lock. If started the loop has to run once
  * more before it is closed. */
 void host_disk_close(struct host_disk *disk);

@@ -77,6 +77,8 @@ static enum err load_environment(struct config *config, char *message)
     for (uint32_t at = 0; option != NULL; option = config_option(++at)) {
         char reason[CONFIG_MESSAGE_SIZE];
         const char *value = from_environment(option->name);
+        if (value == NULL && config_find(slice_text(CONFIG_PREZERO_ALIAS)) == at)
+            value = from_environment(CONFIG_PREZERO_ALIAS);
         if (value == NULL) continue;
         if (config_set(config, option->name, value, reason) == OK) continue;
         SAY("environment: %s", reason);

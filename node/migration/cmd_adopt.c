@@ -2,7 +2,7 @@
  *
  *   "\r\nadopt" id   -> the same reply as to "\r\nmigrate"
  *
- * The slots start empty unless the handover was complete. Even a READY copy is discarded, because only COMMIT carries
+ * The slots start empty unless the cutover was complete. Even a READY copy is discarded, because only COMMIT carries
  * the bound on its collection ids. */
 #include "node/migration/migration_inner.h"
 #include "node/setup/shard_loss.h"

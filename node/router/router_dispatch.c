@@ -31,7 +31,7 @@ static COLD enum router_result reject(struct session *session, const char *text)
 
 /* ---- Cluster clients -------------------------------------------------------------------------- */
 
-/* Nodes learn of a handover at different times, and would redirect a client to each other. */
+/* Nodes learn of a cutover at different times, and would redirect a client to each other. */
 static bool is_migrating(const struct router *router, struct target target)
 {
     const struct shard_map *map = router->core->sharding->map;

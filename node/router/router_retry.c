@@ -8,9 +8,9 @@
 #include "node/util/sharding.h"
 
 #define DELAY_MS_MAX 50u
-#define FORGET_MS 1000u /* Failures that are further apart are unrelated. */
-#define SEARCH_MS 200u  /* After this time, all shards are asked: the map may be far behind. */
-#define HANDOVER_MS_MIN 1000u /* A short option park must not fail commands during a handover. */
+#define FORGET_MS 1000u      /* Failures that are further apart are unrelated. */
+#define SEARCH_MS 200u       /* After this time, all shards are asked: the map may be far behind. */
+#define CUTOVER_MS_MIN 1000u /* A short option park must not fail commands during a cutover. */
 
 static void note_failure(struct router_backoff *backoff, uint64_t now_ms)
 {
@@ -27,7 +27,7 @@ NOINLINE bool router_backoff(struct router_client *client, struct router_backoff
     if (session->client.is_worker && !session->is_eof) park_ms *= WORKERS_PARK_FACTOR;
     note_failure(backoff, now_ms);
     const uint64_t waited_ms = now_ms - backoff->first_ms;
-    if (waited_ms >= park_ms && waited_ms >= HANDOVER_MS_MIN) return false;
+    if (waited_ms >= park_ms && waited_ms >= CUTOVER_MS_MIN) return false;
     backoff->retry_ms = now_ms + (waited_ms / 8 < DELAY_MS_MAX ? 1 + waited_ms / 8 : DELAY_MS_MAX);
     return true;
 }
@@ -76,7 +76,7 @@ static void survey(struct router_client *client, const struct router_request *re
     const struct shard_map *map = client->router->core->sharding->map;
     const struct shard_migration *migration = &map->migration;
     struct router_detour *detour = &client->detour;
-    /* A blocked command may go through many handovers, which are not one outage. */
+    /* A blocked command may go through many cutovers, which are not one outage. */
     if (detour->candidates != 0 && detour->version != client->router->version)
         client->backoff.last_ms = 0;
     detour->version = client->router->version;

@@ -4,10 +4,10 @@
 #include <stdio.h>
 
 #include "node/setup/config_inner.h"
-#include "storage/base/check.h"
-#include "storage/base/input.h"
 #include "node/setup/config_memory.h"
 #include "node/setup/config_share.h"
+#include "storage/base/check.h"
+#include "storage/base/input.h"
 
 /* Both travel in one text of a node's greeting (raft/handshake.h). */
 #define ADVERTISE_TLS_SIZE_MAX (ADDRESS_SIZE_MAX - 15u)
@@ -297,6 +297,8 @@ uint32_t config_find(struct slice name)
         const char byte = (char)name.data[i];
         folded[i] = byte == '_' || byte == ' ' ? '-' : byte;
     }
+    if (slice_equal_fold(slice_text(folded), CONFIG_PREZERO_ALIAS))
+        memcpy(folded, "prezero", sizeof "prezero");
     uint32_t at = 0;
     while (at < config_row_count &&
            !slice_equal_fold(slice_text(folded), config_rows[at].option.name))

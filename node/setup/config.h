@@ -14,6 +14,7 @@
 #include "storage/base/err.h"
 #include "storage/base/limits.h"
 
+#define CONFIG_PREZERO_ALIAS "prewrite" /* The name of the option prezero up to version 0.3. */
 #define CONFIG_PATH_MAX 1024u
 #define CONFIG_SECRET_MAX 512u
 #define CONFIG_HIDDEN "(hidden)"             /* what is shown of a secret */
@@ -130,7 +131,7 @@ struct config {
     uint64_t check_interval_ms;
     bool keep_damaged;
     enum config_disk_io disk_io;
-    bool prewrite;
+    bool prezero;
     bool batch_sockets;
     uint64_t busy_poll_us;
     uint64_t handoff_count;

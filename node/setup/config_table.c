@@ -198,7 +198,7 @@ const struct row config_rows[] = {
         .max = 16384ull * 1024 * MIB),
     ROW(disk_io, KIND_WORD, "disk-io", "auto", "obsolete; has no effect", "auto, thread or uring",
         .words = {"auto", "thread", "uring"}),
-    ROW(prewrite, KIND_FLAG, "prewrite", "yes",
+    ROW(prezero, KIND_FLAG, "prezero", "yes",
         "write zeros ahead of small log writes, which makes their fsync cheaper", "yes or no"),
     LIVE(scrub_rate, KIND_SIZE, "scrub-rate", "5mb",
          "bytes per second for reading and verifying sealed files; 0: off", "0 to 1gb",

@@ -1,7 +1,7 @@
 /* lock_queue.h - the locks of distributed jobs, which wait for a lock instead of restarting (job.h).
  *
  * Each key has a queue in the order of age, and so has each database. Only the head of a queue checks whether the lock
- * is free. The others sleep, so a handover costs the same for any number of waiters.
+ * is free. The others sleep, so passing a lock on costs the same for any number of waiters.
  *
  * Wound-wait prevents deadlock and starvation: a job aborts any younger holder, and waits for an older one. A restarted
  * command keeps its age. Ordinary jobs count as the oldest. */

@@ -115,7 +115,7 @@ uint64_t coordinator_owners(struct coordinator *coordinator, uint32_t databases)
     return shards;
 }
 
-/* The map names the source of a migration until some time after the handover. So the two shards are tried in turn. */
+/* The map names the source of a migration until some time after the cutover. So the two shards are tried in turn. */
 static void note_unavailable(const struct coordinator *coordinator, uint64_t shard)
 {
     struct twopc *twopc = coordinator->twopc;

@@ -87,7 +87,7 @@ static void lock_databases(struct planner *planner, uint32_t databases, enum ope
     planner->coordinator.lock_deadline_ms = planner->job->core->now_ms + timeout_ms;
     slot_count += lock_shards(planner, shards & ~slow, operation);
     planner->coordinator.lock_deadline_ms = 0;
-    /* During a handover, no shard owns the slots. */
+    /* During a cutover, no shard owns the slots. */
     if (slot_count != (uint64_t)__builtin_popcount(databases) * SLOT_COUNT)
         operation_give_up(planner->job, planner->job->shard->id);
 }

@@ -43,6 +43,16 @@ TEST(cmd_config, capitals_make_no_difference_in_names_and_patterns)
     fixture_close(&fixture);
 }
 
+TEST(cmd_config, prezero_keeps_its_former_name)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    EXPECT_EQ(config_find(slice_text("PreWrite")), config_find(slice_text("prezero")));
+    SAYS("CONFIG GET prewrite", "*2\r\n$8\r\nprewrite\r\n$3\r\nyes\r\n");
+    SAYS("CONFIG GET prezero", "*2\r\n$7\r\nprezero\r\n$3\r\nyes\r\n");
+    fixture_close(&fixture);
+}
+
 TEST(cmd_config, every_live_option_is_set_and_shown)
 {
     static const char *const values[][2] = {{"reads", "local"},

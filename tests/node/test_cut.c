@@ -73,7 +73,7 @@ TEST(cut, a_round_needs_an_instant_at_which_no_log_grew)
     }
 }
 
-TEST(cut, a_round_fails_during_a_handover)
+TEST(cut, a_round_fails_during_a_cutover)
 {
     report_of(CUT_ROUND_CONFIRM)->slot_count--;
     EXPECT_EQ(cut_round_conclude(&attempt, message), ERR_AGAIN);

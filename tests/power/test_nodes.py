@@ -36,7 +36,7 @@ def cut_power(path):
 
 def way(round_):
     """Options of a start: the rounds share the ways to the disk."""
-    return {"prewrite": "no" if round_ % 3 == 2 else "yes"}
+    return {"prezero": "no" if round_ % 3 == 2 else "yes"}
 
 
 class Power(unittest.TestCase):

@@ -118,6 +118,8 @@ void cmd_config_get(struct eval *eval)
                       slice_text(budget_policy_name(budget.policy)));
     count += get_number(eval, &pairs, "maxclients", sessions_max(core));
     count += get_number(eval, &pairs, "timeout", core->config->idle_timeout_ms / 1000);
+    count += get_text(eval, &pairs, CONFIG_PREZERO_ALIAS,
+                      slice_text(core->config->prezero ? "yes" : "no"));
     for (uint32_t i = 0; i < LIMITS; i++) {
         count += get_number(eval, &pairs, limits[i].name, limits[i].value);
     }
