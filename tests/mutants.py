@@ -275,7 +275,7 @@ MUTANTS = [
     (
         "jobs: it sees keys that were changed after its time",
         "node/shard/job_isolation.c",
-        "    if (!job->is_time_fixed || reserved_key(key) || job_is_distributed(job)) return;\n",
+        "    if (!job->is_time_fixed || reserved_key(key) || !is_ordered(job)) return;\n",
         "    if (key.size > 0) return;\n",
         ["sim --jobs"],
     ),

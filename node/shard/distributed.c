@@ -78,7 +78,7 @@ COLD void distributed_promote(struct eval *eval)
     }
     head->is_unsliced = head->is_large = head->needs_write_set = false;
     head->ended_count = head->dropped_count = 0;
-    head->held_databases = 0;
+    head->held_databases = restart->held_databases;
     write_set_promote(eval);
     if (eval->is_local) return; /* The command now goes to the leader. */
     restart->is_distributed = true;
@@ -199,6 +199,7 @@ void distributed_back_off(struct shard *shard, struct session *session, uint8_t 
     restart->last_failure_ms = now_ms;
     restart->retry_ms = now_ms + (delay_ms < DELAY_MS_MAX ? delay_ms : DELAY_MS_MAX);
     restart->failed_shard = failed_shard;
+    restart->timed_shards = 0; /* One of them may have been removed. */
 }
 
 /* The Misra-Gries algorithm: a count is never too high. */

@@ -28,7 +28,7 @@ struct shard;
 
 /* What a command has learned from its earlier attempts. */
 struct head_restart {
-    struct buf contended; /* Keys that its jobs found locked: u8 database, sized key. */
+    struct buf contended; /* Keys that its next job locks first: u8 stored database, sized key. */
     bool is_distributed;
     bool is_shared;              /* Its distributed job only reads. */
     bool is_starved;             /* It was promoted only to queue for a lock. */
@@ -48,6 +48,12 @@ struct head_restart {
     uint64_t slow_shard;
     /* For a participant, the list to which its session returns when it is unparked. */
     struct list *run_queue;
+    bool runs_script; /* It may call TIME, so its time is ordered like that of an ordinary job. */
+    /* Its job locks the contended keys, and then fixes the time in all shards at once (node/transactions/coordinator.h). */
+    bool is_synchronized;
+    uint8_t stale_count;     /* Attempts that met a key which was used after their time. */
+    uint16_t held_databases; /* As in head_task, for its distributed jobs. */
+    uint64_t timed_shards;   /* The other shards in which it has read the clock. */
 };
 
 /* A key for which transactions have waited. The name may be truncated. */

@@ -26,8 +26,10 @@
 
 static void job_function(struct eval *eval)
 {
-    /* A script locks its declared keys first, and then calls job_prepare() itself. */
-    if (eval->command->kind != COMMAND_SCRIPT) job_prepare(eval->job);
+    const bool is_synchronized = job_is_distributed(eval->job) &&
+                                 eval->session->head.task.restart->is_synchronized;
+    /* These lock keys first, and then call job_prepare() themselves. */
+    if (eval->command->kind != COMMAND_SCRIPT && !is_synchronized) job_prepare(eval->job);
     eval->job->function(eval);
 }
 

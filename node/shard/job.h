@@ -18,8 +18,8 @@
  * changed key or a flush, it locks that whole database from the start. docs/internals/decisions/0018 gives the
  * reasons.
  *
- * A distributed job is one shard's part of a transaction across shards (distributed.h). It waits for locks, shares
- * them with other readers if it only reads, and may access keys that changed after its time was fixed. */
+ * A distributed job is one shard's part of a transaction across shards (distributed.h). It waits for locks, and shares
+ * them with other readers if it only reads. Unless it runs a script, it may access keys that changed after its time. */
 #ifndef KV_SHARD_JOB_H
 #define KV_SHARD_JOB_H
 
@@ -123,12 +123,15 @@ void jobs_check(const struct shard *shard); /* Call between event loop iteration
 
 /* ---- job_isolation.c: what a job observes. Call while the shard has its shared batches ------- */
 
-/* Excludes the causes of earlier conflicts, and may pause. A script calls this before it runs. */
+/* Excludes the causes of earlier conflicts, and may pause. A job that locks keys first calls this itself. */
 void job_prepare(struct job *job);
 /* Locks @key before the job reads it. False if the job is aborted. */
 bool job_lock_key(struct job *job, uint32_t database, struct slice key);
-/* Locks @key ahead of its use. The job depends on the key's expiry only once it reads the key. */
+/* Locks @key ahead of its use. The job depends on the key's expiry only once it reads the key. A distributed job
+ * pauses until it has the lock, and ignores a key of another shard. */
 void job_declare(struct job *job, uint32_t database, struct slice key);
+/* Makes the next job of the command lock @key first. False if there are too many such keys. */
+bool job_add_contended(struct job *job, uint32_t database, struct slice key);
 /* The keys that the job has locked one by one; NULL: none. */
 const struct keydir *job_locked_keys(const struct job *job, uint32_t database);
 uint32_t job_locked_databases(const struct job *job); /* Those that it has locked as a whole. */
@@ -143,6 +146,13 @@ bool job_lock_database(struct job *job, uint32_t database);
 void job_observe_all(struct job *job, uint32_t database);
 /* The job has read the clock. Unlike the others, this function may be called at any point. */
 void job_fix_time(struct job *job);
+/* The monotonic time that corresponds to the job's time; 0: it has not read the clock. */
+uint64_t job_clock_read_ms(const struct job *job);
+/* Call before a distributed job runs a script. Aborts it if it is too late to order its time. */
+void job_order_time(struct job *job);
+/* Aborts a script that has called TIME if a later one of this shard has used one of its @keys in another shard. Call
+ * when it holds all its locks. @keys: as head_restart.contended; NULL: too many to list. */
+void job_order_foreign_keys(struct job *job, const struct buf *keys);
 /* An aborted job has no effect. job_exit_if_aborted() ends its task. */
 void job_abort(struct job *job); /* Its command runs again, inline at first. */
 bool job_is_aborted(const struct job *job);

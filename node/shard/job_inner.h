@@ -33,8 +33,10 @@ struct job {
     uint64_t expiries[2];
     /* batches.change_count when the job started, and when its time last advanced. */
     uint64_t change_count, time_change_count;
+    uint64_t time_ms; /* The monotonic time of that advance. */
     uint64_t rules_hash;
-    bool is_time_fixed;
+    bool has_read_clock;
+    bool is_time_fixed; /* It has read the clock or pauses expiry, and later changes are tracked. */
     bool has_called_time;
     bool pauses_expiry;
 
@@ -42,7 +44,7 @@ struct job {
     bool is_asleep, is_complete;
     /* The remaining fields are for distributed jobs. */
     uint64_t priority; /* 0: an ordinary job. */
-    bool is_shared, uses_table, has_read_clock;
+    bool is_shared, uses_table;
     bool has_waiter; /* A command that does not queue waits for one of its locks. */
     struct job_lock *locks;
     uint64_t locks_size;

@@ -4,12 +4,14 @@
 #include "node/shard/job_inner.h"
 #include "node/shard/lock_manager.h"
 #include "node/shard/lock_queue.h"
+#include "node/shard/ownership_filter.h"
 #include "node/shard/view.h"
 #include "node/util/context.h"
 #include "storage/base/hash.h"
 
 #define CONTENDED_SIZE_MAX (4u * KIB) /* No key is added to a longer head_restart.contended. */
 #define EARLY_RESTART_MS 1000u        /* See restart_before_expiry(). */
+#define STALE_COUNT_MAX 3u            /* See time_conflict(). */
 
 static bool has_bit(uint32_t databases, uint32_t database)
 {
@@ -46,6 +48,44 @@ static void database_conflict(struct job *job, uint32_t database)
 {
     job->eval.session->head.task.held_databases |= (uint16_t)(1u << database);
     abort_as(job, TASK_CONFLICT);
+}
+
+static bool is_contended(const struct job *job, uint32_t database, struct slice key)
+{
+    const struct buf *contended = &job->eval.session->head.task.restart->contended;
+    if (contended->size == 0) return false;
+    for (struct reader reader = reader_of(buf_slice(contended)); reader.at != reader.end;) {
+        const uint32_t known = reader_u8(&reader);
+        if (slice_equal(reader_sized(&reader), key) && known == database) return true;
+    }
+    return false;
+}
+
+bool job_add_contended(struct job *job, uint32_t database, struct slice key)
+{
+    struct buf *contended = &distributed_restart_of(job->eval.session)->contended;
+    if (contended->size > CONTENDED_SIZE_MAX) return false;
+    if (is_contended(job, database, key)) return true;
+    buf_u8(contended, (uint8_t)database);
+    buf_sized(contended, key);
+    return true;
+}
+
+/* @key, which is empty for any key, was used after the job's time. A distributed job would keep a database locked
+ * while it waits for other shards, so it first tries to do with locks on such keys. */
+static void time_conflict(struct job *job, uint32_t database, struct slice key)
+{
+    struct head_restart *restart = job->eval.session->head.task.restart;
+    if (!job_is_distributed(job)) {
+        database_conflict(job, database);
+        return;
+    }
+    restart->is_synchronized = true;
+    if (!job_is_aborted(job) && restart->stale_count < STALE_COUNT_MAX) restart->stale_count++;
+    if (key.size == 0 || !job_add_contended(job, database, key) ||
+        restart->stale_count == STALE_COUNT_MAX)
+        restart->held_databases |= (uint16_t)(1u << database | 1u << job->eval.database);
+    job_abort(job);
 }
 
 void job_abort(struct job *job)
@@ -112,6 +152,7 @@ void job_validate(struct job *job)
     if (job->is_time_fixed || job->has_read_clock) return;
     job->eval.now = job->eval.gone = shard->now;
     job->time_change_count = batches->change_count;
+    job->time_ms = shard->core->now_ms;
 }
 
 void jobs_abort_timed(struct jobs *jobs)
@@ -163,13 +204,34 @@ void job_prepare(struct job *job)
     }
 }
 
+static void note_uses(struct shard *shard, const struct buf *keys)
+{
+    if (keys->size == 0) return;
+    for (struct reader reader = reader_of(buf_slice(keys)); reader.at != reader.end;) {
+        const uint32_t database = reader_u8(&reader);
+        jobs_note_use(shard, database, reader_sized(&reader));
+    }
+}
+
+/* As jobs_order_reads(). Keys that are not in the lock table may be too many for one event loop iteration. */
+static void note_locked_keys(const struct job *job)
+{
+    struct batches *batches = &job->eval.shard->batches;
+    struct buf keys = {0};
+    if (job->held_all == 0 && lock_queue_list(job, &keys)) {
+        note_uses(job->eval.shard, &keys);
+    } else {
+        recent_keys_add_all(batches->recent, ++batches->change_count);
+    }
+    buf_close(&keys);
+}
+
 void job_isolation_close(struct job *job)
 {
     struct jobs *jobs = &job->eval.shard->jobs;
     struct batches *batches = &job->eval.shard->batches;
     bool is_any_fixed = false;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) jobs_discard_keydir(jobs, job->held[i]);
-    lock_queue_release(job);
     jobs->paused_ms = 0;
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         const struct job *other = jobs->list[i];
@@ -182,9 +244,9 @@ void job_isolation_close(struct job *job)
         recent_keys_destroy(batches->recent);
         batches->recent = NULL;
     } else if (job->has_called_time && !job_is_aborted(job)) {
-        /* As in jobs_order_reads(), but the job may have too many keys for one event loop iteration. */
-        recent_keys_add_all(batches->recent, ++batches->change_count);
+        note_locked_keys(job);
     }
+    lock_queue_release(job);
 }
 
 /* ---- keys ------------------------------------------------------------------------------------------------ */
@@ -203,35 +265,41 @@ static bool is_flushed_after_job_time(const struct job *job, uint32_t database)
     return job->eval.shard->batches.flushes[database].change > job->time_change_count;
 }
 
+/* Only a script can store the time, and a participant never runs one. */
+static bool is_ordered(const struct job *job)
+{
+    return !job_is_distributed(job) || job->eval.session->head.task.restart->runs_script;
+}
+
 /* The job does not hold @key yet. */
 static void check_unchanged(struct job *job, uint32_t database, struct slice key)
 {
     const struct recent_keys *recent = job->eval.shard->batches.recent;
     /* The only reserved keys that jobs read are scripts and libraries, which do not depend on time. */
-    if (!job->is_time_fixed || reserved_key(key) || job_is_distributed(job)) return;
+    if (!job->is_time_fixed || reserved_key(key) || !is_ordered(job)) return;
     if (!has_bit(job->held_all, database)) {
         if (recent_keys_has(recent, database, key, job->time_change_count) ||
             is_flushed_after_job_time(job, database))
-            database_conflict(job, database);
+            time_conflict(job, database, key);
     } else if (!job->pauses_expiry &&
                recent_keys_has(recent, database, key, job->time_change_count)) {
         expiry_conflict(job); /* Only expiry changes a locked database. */
     }
 }
 
+static void check_all_unchanged(struct job *job, uint32_t database)
+{
+    if (job->is_time_fixed && is_ordered(job) &&
+        (recent_keys_has_any(job->eval.shard->batches.recent, database, job->time_change_count) ||
+         is_flushed_after_job_time(job, database)))
+        time_conflict(job, database, (struct slice){0});
+}
+
 static COLD void lock_conflict(struct job *job, uint32_t database, struct slice key)
 {
-    struct buf *contended = &distributed_restart_of(job->eval.session)->contended;
     if (job_is_aborted(job)) return;
     abort_as(job, TASK_LOCKED);
-    (void)buf_reserve(contended, 1);
-    if (contended->size > CONTENDED_SIZE_MAX) return;
-    for (struct reader reader = reader_of(buf_slice(contended)); reader.at != reader.end;) {
-        const uint32_t known = reader_u8(&reader);
-        if (slice_equal(reader_sized(&reader), key) && known == database) return;
-    }
-    buf_u8(contended, (uint8_t)database);
-    buf_sized(contended, key);
+    (void)job_add_contended(job, database, key); /* The list only saves work. */
 }
 
 void job_hold(struct job *job, uint32_t database, struct slice key)
@@ -252,6 +320,8 @@ bool job_lock_key(struct job *job, uint32_t database, struct slice key)
     job->task.units -= 2;
     const struct keydir_entry *entry = held != NULL ? keydir_find(held, key) : NULL;
     if (job->uses_table) {
+        if (job->is_time_fixed && !lock_queue_holds(job, database, key))
+            check_unchanged(job, database, key);
         lock_queue_grant(job, database, key);
     } else if (entry != NULL) {
         /* A declared key may have been deleted, although it is alive at the job's time. */
@@ -265,9 +335,20 @@ bool job_lock_key(struct job *job, uint32_t database, struct slice key)
 
 void job_declare(struct job *job, uint32_t database, struct slice key)
 {
-    if (key.size == 0 || key.size > KEY_SIZE_MAX || !job_lock_key(job, database, key)) return;
+    const bool is_distributed = job_is_distributed(job);
+    if (key.size == 0 || key.size > KEY_SIZE_MAX) return;
+    if (is_distributed &&
+        (reserved_key(key) || ownership_is_foreign(job->eval.shard, database, key)))
+        return;
+    while (is_distributed && !lock_queue_request(job, database, key)) {
+        job_exit_if_aborted(job);
+        job_pause(job, true);
+    }
+    if (!job_lock_key(job, database, key)) return;
     const struct item item = view_find(job->eval.shard, space_of_keys(database), key, false);
-    if (item.expiry_ms == 0) return;
+    /* The groups of a stream may be in flight without its key. */
+    if (is_distributed && item.type == KEY_STREAM) job_await_applied(job);
+    if (item.expiry_ms == 0 || job->uses_table) return;
     keydir_put(job->held[database], key, (struct slice){0}, 0, 0, item.expiry_ms, (struct place){0},
                NULL);
 }
@@ -297,7 +378,12 @@ bool job_lock_database(struct job *job, uint32_t database)
     const struct jobs *jobs = &job->eval.shard->jobs;
     bool is_shared = false;
     bool is_other_waiting = false;
-    if (job_is_distributed(job)) return lock_queue_request_database(job, database);
+    if (job_is_distributed(job)) {
+        if (has_bit(job->held_all, database)) return true;
+        if (!lock_queue_request_database(job, database)) return false;
+        check_all_unchanged(job, database);
+        return true;
+    }
     for (uint32_t i = 0; i < jobs->count; i++) {
         struct job *other = jobs->list[i];
         if (other == job || (has_bit(job->held_all, database) && job_is_distributed(other)))
@@ -318,10 +404,7 @@ bool job_lock_database(struct job *job, uint32_t database)
     if (job_is_aborted(job)) return false;
     job->wanted_all |= 1u << database;
     if (is_shared) return false;
-    if (!has_bit(job->held_all, database) && job->is_time_fixed &&
-        (recent_keys_has_any(job->eval.shard->batches.recent, database, job->time_change_count) ||
-         is_flushed_after_job_time(job, database)))
-        database_conflict(job, database);
+    if (!has_bit(job->held_all, database)) check_all_unchanged(job, database);
     job->held_all |= 1u << database;
     job->held_some |= 1u << database;
     return !job_is_aborted(job);
@@ -361,7 +444,48 @@ void job_observe_all(struct job *job, uint32_t database)
 
 void job_fix_time(struct job *job)
 {
-    *(job_is_distributed(job) ? &job->has_read_clock : &job->is_time_fixed) = true;
+    job->has_read_clock = true;
+    if (job->is_time_fixed || !is_ordered(job)) return;
+    job->is_time_fixed = true;
+    job_make_scanned(job);
+}
+
+uint64_t job_clock_read_ms(const struct job *job)
+{
+    return job->has_read_clock ? job->time_ms : 0;
+}
+
+void job_order_time(struct job *job)
+{
+    if (is_ordered(job)) return;
+    job->eval.session->head.task.restart->runs_script = true;
+    if (job->has_read_clock || job->is_time_fixed) job_abort(job);
+}
+
+/* The clocks of two shards differ, so only this shard can compare the times of its scripts. */
+void job_order_foreign_keys(struct job *job, const struct buf *keys)
+{
+    struct shard *shard = job->eval.shard;
+    struct recent_keys *recent = shard->batches.recent;
+    const struct head_restart *restart = job->eval.session->head.task.restart;
+    /* A lock from the start on the database of its first key has kept the other scripts out. */
+    const bool is_alone = has_bit(restart->held_databases, job->eval.database);
+    const bool has_declared = restart->is_synchronized;
+    if (!job->has_called_time || recent == NULL || (keys != NULL && keys->size == 0)) return;
+    if (keys == NULL) {
+        if (!is_alone) check_all_unchanged(job, job->eval.database);
+        if (!job_is_aborted(job)) recent_keys_add_all(recent, ++shard->batches.change_count);
+        return;
+    }
+    for (struct reader reader = reader_of(buf_slice(keys)); reader.at != reader.end && !is_alone;) {
+        const uint32_t database = reader_u8(&reader);
+        const struct slice key = reader_sized(&reader);
+        if (ownership_is_foreign(shard, database, key) &&
+            recent_keys_has(recent, database, key, job->time_change_count) &&
+            !(has_declared && is_contended(job, database, key)))
+            time_conflict(job, database, key);
+    }
+    if (!job_is_aborted(job)) note_uses(shard, keys);
 }
 
 void job_track_changes(struct job *job)

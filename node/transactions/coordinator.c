@@ -15,6 +15,9 @@
 #define ERROR_SIZE_MAX 256u
 /* An iteration starts only a few transactions, so that participants work while this shard starts the next ones. */
 #define START_COMMANDS (WORK_COMMANDS / 32)
+#define KEYS_SIZE_MAX (256u * KIB)
+#define LOCAL_KEYS_SIZE_MAX                                                                        \
+    (4u * KIB) /* They are listed only to be locked first after a restart. */
 #define UNREAD_SIZE_MAX (1024u * MIB)
 #define UNREAD_TEXT                                                                                \
     "OOM the replies of the shards exceed transaction-memory-limit or 1 GiB: nothing was changed"
@@ -74,6 +77,7 @@ void coordinator_close(struct coordinator *coordinator)
         twopc_link_close(link);
     }
     buf_close(&coordinator->error);
+    buf_close(&coordinator->keys);
     twopc_remove(&twopc->coordinators, &coordinator->entry);
     twopc->shard->distributed.coordinator_count--;
     distributed_admit_next(twopc->shard);
@@ -81,12 +85,25 @@ void coordinator_close(struct coordinator *coordinator)
 
 /* ---- owners ---------------------------------------------------------------------------------- */
 
+static void note_key(struct coordinator *coordinator, uint32_t database, struct slice key,
+                     uint64_t size_max)
+{
+    const struct eval *job = coordinator->job;
+    if (job->command->kind == COMMAND_ORDINARY || coordinator->keys.size > size_max ||
+        key.size == 0 || key.size > KEY_SIZE_MAX)
+        return;
+    buf_u8(&coordinator->keys, databases_stored(job->shard, database));
+    buf_sized(&coordinator->keys, key);
+}
+
 uint64_t coordinator_owner(struct coordinator *coordinator, uint32_t database, struct slice key)
 {
     struct shard *shard = coordinator->job->shard;
     const uint32_t slot = slot_of_key(key);
     coordinator->databases |= 1u << database;
-    if (ownership_owns(shard, database, slot)) return shard->id;
+    const bool is_local = ownership_owns(shard, database, slot);
+    note_key(coordinator, database, key, is_local ? LOCAL_KEYS_SIZE_MAX : KEYS_SIZE_MAX);
+    if (is_local) return shard->id;
     const struct shard_migration *migration = &map_of(coordinator)->migration;
     if (migration->id != 0 && migration->id == coordinator->twopc->completed_migration_id &&
         migration->range.database == database && migration->range.first <= slot &&
@@ -147,6 +164,7 @@ static void open_link(struct coordinator *coordinator, uint64_t shard)
     if (map_of(coordinator)->version != intent_id_map_version(link->id)) task_exit(job, TASK_WAITS);
     const int flags = (head->restart->is_shared ? OPERATION_SHARED : 0) |
                       (head->pauses_expiry ? OPERATION_PAUSES_EXPIRY : 0) |
+                      (coordinator->is_synchronizing ? OPERATION_SYNCHRONIZED : 0) |
                       (job->session->no_touch ? OPERATION_NO_TOUCH : 0) |
                       (job->session->mode == CLIENT_MODE_CLUSTER ? OPERATION_CLUSTER_MODE : 0);
     operation_encode(&(struct operation){.kind = OPERATION_BEGIN,
@@ -204,8 +222,92 @@ struct operation_result coordinator_receive(struct coordinator *coordinator, uin
     }
     if (!operation_decode_result(frame, &result)) operation_give_up(coordinator->job, shard);
     coordinator->removes |= (result.flags & OPERATION_REMOVES) != 0;
+    if (shard != coordinator->local) {
+        if ((result.flags & OPERATION_TIMED) != 0) coordinator->timed |= TWOPC_BIT(shard);
+        if ((result.flags & OPERATION_LATE) != 0) coordinator->late |= TWOPC_BIT(shard);
+    }
     task_work(coordinator->job, 1 + frame.size / KIB);
     return result;
+}
+
+/* ---- time ------------------------------------------------------------------------------------ */
+
+/* Locks the contended keys, its own ones first. */
+static void declare_contended(struct coordinator *coordinator)
+{
+    struct eval *job = coordinator->job;
+    const struct buf *contended = &head_of(coordinator)->restart->contended;
+    const struct slice keys = task_copy(job, buf_slice(contended));
+    uint32_t counts[SHARDS_MAX] = {0};
+    if (keys.size == 0) return;
+    for (struct reader reader = reader_of(keys); reader.at != reader.end;) {
+        const uint32_t stored = reader_u8(&reader);
+        struct operation declare = {
+            .kind = OPERATION_WATCH, .number = 1, .data = reader_sized(&reader)};
+        while (databases_stored(job->shard, declare.database) != stored) declare.database++;
+        if (reserved_key(declare.data)) continue;
+        const uint64_t shard = coordinator_owner(coordinator, declare.database, declare.data);
+        if (shard == coordinator->local) {
+            job_declare(job->job, stored, declare.data);
+            job_exit_if_aborted(job->job);
+        } else {
+            coordinator_send(coordinator, shard, &declare);
+            counts[shard]++;
+        }
+    }
+    TWOPC_EACH(shard, coordinator->participants) {
+        while (counts[shard]-- > 0) (void)coordinator_receive(coordinator, shard); /* Always OK. */
+    }
+}
+
+void coordinator_synchronize(struct coordinator *coordinator)
+{
+    struct job *job = coordinator->job->job;
+    coordinator->is_synchronizing = true;
+    declare_contended(coordinator);
+    job_prepare(job);
+    job_fix_time(job);
+    coordinator->synchronized = coordinator->participants |
+                                head_of(coordinator)->restart->timed_shards;
+    TWOPC_EACH(shard, coordinator->synchronized)
+        coordinator_send(coordinator, shard,
+                         &(struct operation){.kind = OPERATION_CONFIRM, .number = 1});
+    coordinator->is_synchronizing = false;
+    TWOPC_EACH(shard, coordinator->synchronized)
+        (void)coordinator_receive(coordinator, shard); /* It is always OK. */
+}
+
+/* Compares only durations, because the clocks of the shards need not agree. */
+static bool has_one_time(const struct coordinator *coordinator)
+{
+    uint64_t last_ms = job_clock_read_ms(coordinator->job->job);
+    uint64_t first_ms = last_ms != 0 ? last_ms : UINT64_MAX;
+    if ((last_ms != 0) + __builtin_popcountll(coordinator->timed) < 2) return true;
+    TWOPC_EACH(shard, coordinator->timed & ~coordinator->synchronized) {
+        const uint64_t sent_ms = coordinator->links[shard]->first_sent_ms;
+        if ((coordinator->late & TWOPC_BIT(shard)) != 0) return false;
+        if (sent_ms < first_ms) first_ms = sent_ms;
+        if (sent_ms > last_ms) last_ms = sent_ms;
+    }
+    return last_ms - first_ms <= OPERATION_SIMULTANEOUS_MS;
+}
+
+static void check_time(struct coordinator *coordinator)
+{
+    struct eval *job = coordinator->job;
+    struct head_restart *restart = head_of(coordinator)->restart;
+    const struct buf *keys = &coordinator->keys;
+    if (keys->size > 0 && !has_one_time(coordinator)) {
+        restart->is_synchronized = true;
+        restart->timed_shards |= coordinator->timed;
+        for (struct reader reader = reader_of(buf_slice(keys)); reader.at != reader.end;) {
+            const uint32_t database = reader_u8(&reader);
+            if (!job_add_contended(job->job, database, reader_sized(&reader))) break;
+        }
+        task_exit(job, TASK_WAITS);
+    }
+    job_order_foreign_keys(job->job, keys->size <= KEYS_SIZE_MAX ? keys : NULL);
+    job_exit_if_aborted(job->job);
 }
 
 /* ---- commit ---------------------------------------------------------------------------------- */
@@ -254,6 +356,7 @@ void coordinator_finish_early(struct coordinator *coordinator)
 void coordinator_prepare(struct coordinator *coordinator)
 {
     struct write_set *write_set = coordinator->write_set;
+    check_time(coordinator);
     job_stop_timer(coordinator->job->job);
     if (!write_set->whole.wrote) await_earlier_commands(coordinator);
     ask_for_votes(coordinator, write_set->whole.wrote ? OPERATION_PREPARE : OPERATION_VALIDATE);
@@ -330,6 +433,7 @@ static void tick(struct coordinator *coordinator, uint64_t lost_node)
     if (coordinator->lock_deadline_ms != 0 &&
         coordinator->job->core->now_ms >= coordinator->lock_deadline_ms) {
         head_of(coordinator)->restart->long_wait_count++;
+        head_of(coordinator)->restart->held_databases = 0; /* Not held during the next wait. */
         head_of(coordinator)->restart->slow_shard = TWOPC_BIT(coordinator->locking_shard);
         job_drop(coordinator->job->job);
         return;

@@ -4,6 +4,9 @@
  * shard are executed at once. The others leave when it first waits, so it holds its own keys before it locks any
  * elsewhere. If a participant fails, the job is dropped, and the command starts again.
  *
+ * Each shard fixes its time when it first reads its clock. If several do so at different times, the transaction
+ * restarts synchronized: it first locks the keys that it has used, and then fixes the time in all those shards at once.
+ *
  * The functions for the job may pause or end it. Its write set must not be entered. */
 #ifndef KV_TRANSACTIONS_COORDINATOR_H
 #define KV_TRANSACTIONS_COORDINATOR_H
@@ -21,6 +24,10 @@ struct coordinator {
     struct twopc_link *links[SHARDS_MAX];
     /* Sets of shards: all participants, those asked for their vote, those that voted, and those with an intent. */
     uint64_t participants, asked, voted, prepared;
+    /* Participants that have read the clock, those that did so late, and those that were told when. */
+    uint64_t timed, late, synchronized;
+    bool is_synchronizing;
+    struct buf keys; /* Those of a command with parts, up to a limit. As head_restart.contended. */
     uint32_t databases; /* Those of its keys. */
     bool removes;       /* As growth.removes, in any shard. */
     bool is_decided;
@@ -43,6 +50,8 @@ uint64_t coordinator_owner(struct coordinator *coordinator, uint32_t database, s
 /* The shards that may own slots of the @databases, a bit for each. */
 uint64_t coordinator_owners(struct coordinator *coordinator, uint32_t databases);
 
+/* Replaces job_prepare() if head_restart.is_synchronized. */
+void coordinator_synchronize(struct coordinator *coordinator);
 void coordinator_send(struct coordinator *coordinator, uint64_t shard,
                       const struct operation *operation);
 /* Optional: no more keys will be locked, and no more operations sent to participants. Saves a round trip. */

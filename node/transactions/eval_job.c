@@ -216,6 +216,11 @@ static void run_job(struct eval *job)
     struct eval_job *state = eval_job_open(job);
     if (job_is_distributed(job->job)) state->planner = planner_open(&state->write_set);
     if (kind == COMMAND_SCRIPT) eval_script_open_job(state);
+    if (state->planner != NULL && job->session->head.task.restart->is_synchronized) {
+        planner_synchronize(state->planner);
+    } else if (kind == COMMAND_SCRIPT) {
+        job_prepare(job->job);
+    }
     if (!write_set_execute(&state->write_set,
                            has_parts ? job->command->function : planner_run_command))
         return;

@@ -10,8 +10,6 @@
 #include "node/scripting/libraries.h"
 #include "node/scripting/scripts.h"
 #include "node/session/sessions.h"
-#include "node/shard/lock_queue.h"
-#include "node/shard/ownership_filter.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 #include "node/shard/write_set.h"
@@ -331,6 +329,7 @@ static struct eval_script_job *scripts_of(struct eval_job *state)
     job->shard->jobs.script_count++;
     job->shard->distributed.script_count += state->planner != NULL;
     state->scripts = scripts;
+    job_order_time(job->job);
     return scripts;
 }
 
@@ -353,22 +352,6 @@ void eval_script_close_job(struct eval_job *state, bool is_final)
     jobs->script_count--;
 }
 
-/* Keys of other shards are locked when they are used. */
-static void declare_distributed(struct eval *job, struct slice key)
-{
-    if (key.size == 0 || key.size > KEY_SIZE_MAX || reserved_key(key) ||
-        ownership_is_foreign(job->shard, job->database, key))
-        return;
-    while (!lock_queue_request(job->job, job->database, key)) {
-        job_exit_if_aborted(job->job);
-        job_pause(job->job, true);
-    }
-    /* The groups of a stream may be in flight without its key. */
-    if (job_lock_key(job->job, job->database, key) &&
-        view_find(job->shard, space_of_keys(job->database), key, false).type == KEY_STREAM)
-        job_await_applied(job->job);
-}
-
 void eval_script_open_job(struct eval_job *state)
 {
     struct eval *job = state->write_set.job;
@@ -379,15 +362,10 @@ void eval_script_open_job(struct eval_job *state)
     /* Locking the declared keys from the start spares most scripts a conflict. It also orders the script's time after
      * all changes of these keys. */
     for (int64_t i = 0; i < key_count; i++) {
-        if (state->planner != NULL) {
-            declare_distributed(job, job->args[3 + i]);
-        } else {
-            job_declare(job->job, job->database, job->args[3 + i]);
-        }
+        job_declare(job->job, job->database, job->args[3 + i]);
         job_exit_if_aborted(job->job);
         task_work(job, 1);
     }
-    job_prepare(job->job);
 }
 
 static struct used_script *used_at(const struct eval_script_job *scripts, uint64_t at)

@@ -85,12 +85,14 @@ static void call_copying(struct eval *part)
     part->write_set->is_copying = false;
 }
 
-/* Each shard has its own log time, so a TTL travels as the time that is left. */
+/* Each shard has its own log time, so a TTL travels as the time that is left. Both sides go by their shard's time and
+ * not by that of their job, which may be in the past: the TTL then grows by the duration of the copy. */
 static void reply_export(struct eval *part)
 {
     const uint64_t expiry_ms = eval_peek(part, part->args[1]).expiry_ms;
     const bool is_absolute = (expiry_ms & EXPIRY_WALL) != 0;
-    const int64_t left_ms = expiry_ms != 0 ? moment_left(part->now, expiry_ms) : 0;
+    int64_t left_ms = expiry_ms != 0 ? moment_left(part->shard->now, expiry_ms) : 0;
+    if (expiry_ms != 0 && left_ms < 1) left_ms = 1; /* The key is alive at the job's time. */
     resp_put_array(part->out, 3);
     resp_put_int(part->out, is_absolute);
     resp_put_int(part->out, is_absolute ? (int64_t)(expiry_ms & ~EXPIRY_WALL) : left_ms);
@@ -276,6 +278,12 @@ static void confirm_leadership(const struct run *run)
     while (shard->confirmed_seen < round) job_pause(run->job->job, true);
 }
 
+static void fix_time(const struct run *run)
+{
+    job_prepare(run->job->job);
+    job_fix_time(run->job->job);
+}
+
 static void lock_databases(const struct run *run)
 {
     struct job *job = run->job->job;
@@ -334,14 +342,28 @@ static void execute(struct run *run)
         require(run, operation->count == 1);
         restore(run, operation->data, operation->args[0]);
         break;
-    case OPERATION_WATCH: run_on_key(run, "watch", operation->data, reply_revision); break;
+    case OPERATION_WATCH:
+        if (operation->number != 0) {
+            job_declare(run->job->job, run->whole.database, operation->data);
+        } else {
+            run_on_key(run, "watch", operation->data, reply_revision);
+        }
+        break;
     case OPERATION_UNCHANGED: compare_watched(run); break;
     case OPERATION_LIST: write_set_run(begin_part(run, &keys, 1), reply_keys); break;
-    case OPERATION_CONFIRM: confirm_leadership(run); break;
+    case OPERATION_CONFIRM: (operation->number != 0 ? fix_time : confirm_leadership)(run); break;
     case OPERATION_LOCK:
     case OPERATION_FLUSH: lock_databases(run); break;
     default: require(run, false);
     }
+}
+
+static int time_flags(const struct eval *job)
+{
+    const uint64_t read_ms = job_clock_read_ms(job->job);
+    const uint64_t begun_ms = job->session->head.task.restart->promoted_ms;
+    if (read_ms == 0) return 0;
+    return OPERATION_TIMED | (read_ms > begun_ms + OPERATION_SIMULTANEOUS_MS ? OPERATION_LATE : 0);
 }
 
 void operation_run(struct write_set *write_set, const struct operation *operation, struct buf *out)
@@ -362,7 +384,8 @@ void operation_run(struct write_set *write_set, const struct operation *operatio
     if (run.reply->size == 0) resp_put_simple(run.reply, "OK");
     const struct operation_result result = {
         .flags = (uint8_t)((run.part.wrote ? OPERATION_WROTE : 0) |
-                           (write_set->growth.removes ? OPERATION_REMOVES : 0)),
+                           (write_set->growth.removes ? OPERATION_REMOVES : 0) |
+                           time_flags(run.job)),
         .failure = run.part.failure,
         .hits = run.part.hits,
         .misses = run.part.misses,

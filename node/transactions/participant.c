@@ -192,6 +192,8 @@ static bool begin(struct participant *participant)
     restart->priority = operation.number;
     restart->is_shared = (operation.flags & OPERATION_SHARED) != 0;
     session->head.task.pauses_expiry = (operation.flags & OPERATION_PAUSES_EXPIRY) != 0;
+    restart->is_synchronized = (operation.flags & OPERATION_SYNCHRONIZED) != 0;
+    restart->promoted_ms = participant->twopc->core->now_ms;
     session->no_touch = (operation.flags & OPERATION_NO_TOUCH) != 0;
     if ((operation.flags & OPERATION_CLUSTER_MODE) != 0) session->mode = CLIENT_MODE_CLUSTER;
     participant->twopc->busy_ms = participant->twopc->core->now_ms;

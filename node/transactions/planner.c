@@ -68,6 +68,11 @@ bool planner_is_active(const struct eval *eval)
            eval_job_of(eval)->planner != NULL;
 }
 
+void planner_synchronize(struct planner *planner)
+{
+    coordinator_synchronize(&planner->coordinator);
+}
+
 void planner_prepare(struct planner *planner)
 {
     coordinator_prepare(&planner->coordinator);

@@ -12,6 +12,7 @@ struct planner;
 /* ---- for the coordinator's job (node/transactions/eval_job.h), in this order ---------------------- */
 
 struct planner *planner_open(struct write_set *write_set);
+void planner_synchronize(struct planner *planner); /* As coordinator_synchronize(). */
 /* Replaces the function of a command that has no parts, and makes it its own only part. */
 void planner_run_command(struct eval *whole);
 /* False if @part needs only this shard, and is left to the caller. The write set is not entered. */

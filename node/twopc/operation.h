@@ -8,6 +8,9 @@
 
 #include "node/shard/write_set.h"
 
+/* Shards that read their clocks within this time count as having read them at once. */
+#define OPERATION_SIMULTANEOUS_MS 10u
+
 enum operation_kind {
     /* These have a result. */
     OPERATION_CALL, /* The arguments are a command. */
@@ -17,11 +20,13 @@ enum operation_kind {
     /* Returns the value and the expiry of the key in the data. If a collection has more elements than a nonzero
      * number, returns their count instead. Release 0.3 ignores the number. */
     OPERATION_EXPORT,
-    OPERATION_RESTORE,   /* Creates that key. The argument is the reply to an EXPORT. */
-    OPERATION_WATCH,     /* Returns the revision for a token of that key. */
+    OPERATION_RESTORE, /* Creates that key. The argument is the reply to an EXPORT. */
+    /* Returns the revision for a token of that key. With a nonzero number, which 0.3 ignores, only locks the key. */
+    OPERATION_WATCH,
     OPERATION_UNCHANGED, /* Compares that key with the token in the argument. */
     OPERATION_LIST,      /* Returns the keys of a locked database, and possibly deleted ones. */
-    OPERATION_CONFIRM,   /* Waits for a read round. */
+    /* Waits for a read round. With a nonzero number, which 0.3 ignores, fixes the job's time instead. */
+    OPERATION_CONFIRM,
     /* Locks the databases in the mask `number`. Returns the owned slots, the revision and the ownership version.
      * For a flush or a SWAPDB, the arguments are the command, the user and the address to report. */
     OPERATION_LOCK,
@@ -42,11 +47,18 @@ enum operation_flag {
     OPERATION_DRAINS = 64,    /* Of PREPARE: as growth.drains_full. */
 };
 
+/* Further flags of a result. Release 0.3 neither sets nor reads them. */
+enum operation_result_flag {
+    OPERATION_TIMED = 1, /* The job has read the clock, */
+    OPERATION_LATE = 2,  /* and not simultaneously with the arrival of OPERATION_BEGIN. */
+};
+
 enum operation_begin_flag {
     OPERATION_SHARED = 1,
     OPERATION_PAUSES_EXPIRY = 2,
     OPERATION_NO_TOUCH = 4,
     OPERATION_CLUSTER_MODE = 8,
+    OPERATION_SYNCHRONIZED = 16, /* An OPERATION_CONFIRM will fix its time. */
 };
 
 struct operation {

@@ -95,7 +95,7 @@ static void send_chunk(struct twopc_link *link, uint64_t size)
     if (size > 0) message.data = slice_of(link->out.data + link->out_start, size);
     link->is_direct = transmit(link->core, &message, link->is_direct);
     link->sent_ms = link->core->now_ms;
-    if (is_unused(link)) link->heard_ms = link->sent_ms;
+    if (is_unused(link)) link->heard_ms = link->first_sent_ms = link->sent_ms;
     link->reported = link->received;
     link->sent += size;
     link->out_start += size;

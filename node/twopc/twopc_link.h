@@ -62,7 +62,8 @@ struct twopc_link {
     uint64_t in_start, out_start;
     uint64_t sent, acknowledged, received, reported; /* Stream offsets. */
     uint64_t heard_ms, sent_ms;
-    struct buf frame; /* The one that was read last. */
+    uint64_t first_sent_ms; /* Of a coordinator's link. */
+    struct buf frame;       /* The one that was read last. */
 };
 
 /* @link keeps @id. */

@@ -57,8 +57,6 @@ static void add_intent(struct sim *sim, struct sim_shard *shard, const struct in
                                     .id = *id,
                                     .database = space_database(effect->space)};
     sim->twopc.intents = intent;
-    sim->jobs.intent_count += intent->database == SIM_JOBS_DATABASE ||
-                              intent->database == SIM_JOBS_DATABASE + 1;
     buf_append(&intent->record, effect->value.data, effect->value.size);
     CHECK(intent_decode(buf_slice(&intent->record), &intent->left));
     note(sim, id, "is prepared");

@@ -88,11 +88,9 @@ static uint64_t epoch_now(struct sim *sim)
     }
     if (leader == NULL) return 0;
     const struct shard *shard = leader->core->shard;
-    /* A script that has waited for an intent restarts as a cross-shard transaction. */
-    if (!shard_ready(shard) || (shard->intents.databases >> SIM_JOBS_DATABASE & 3) != 0) return 0;
+    if (!shard_ready(shard)) return 0;
     return hash64_seeded(&shard->expiry.offset_ms, sizeof(int64_t),
-                         shard->term + (sim->counts.migrations << 32) +
-                             (sim->jobs.intent_count << 44));
+                         shard->term + (sim->counts.migrations << 32));
 }
 
 /* ---- requests -------------------------------------------------------------------------------------------- */

@@ -43,7 +43,6 @@ struct sim_jobs {
     struct prng prng;
     struct check_jobs model;
     uint64_t acknowledged[SIM_JOBS_SLOTS]; /* The last fact of each slot; 0: none. */
-    uint64_t intent_count;                 /* Those that were prepared in its two databases. */
     bool is_on;
     bool is_healed; /* Every operation must be answered. */
     bool is_final;  /* No further one begins. */

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "node/shard/shard.h"
 #include "node/shard/write_set.h"
 #include "node/types/collection.h"
 #include "node/types/type.h"
@@ -15,10 +16,16 @@ static void charge_work(void *eval, uint64_t size)
 }
 
 /* In a payload, the expiry of a field is a Unix time. A copy between shards must keep a relative TTL independent of
- * the wall clocks, so it has twice the time that is left, or twice the Unix time plus 1. */
+ * the wall clocks, so it has twice the time that is left, or twice the Unix time plus 1. The time that is left counts
+ * from the shard's time: from that of a job, which may be in the past, the copy would expire early. */
 static bool is_copy(const struct eval *eval)
 {
     return eval->write_set != NULL && eval->write_set->is_copying;
+}
+
+static struct moment now_for_ttls(const struct eval *eval)
+{
+    return is_copy(eval) ? eval->shard->now : eval_now(eval);
 }
 
 static uint64_t encode_expiry(const struct eval *eval, struct moment now, uint64_t expiry)
@@ -34,7 +41,7 @@ static uint64_t encode_expiry(const struct eval *eval, struct moment now, uint64
 static uint64_t decode_expiry(struct eval *eval, uint64_t number)
 {
     if (!is_copy(eval)) return eval_expiry_at(eval, number);
-    const struct moment now = eval_now(eval);
+    const struct moment now = now_for_ttls(eval);
     if (number % 2 == 0) return now.log_ms + number / 2;
     /* The field is alive by the clock of its owner, which may be behind. */
     return eval_expiry_at(eval, number / 2 > now.wall_ms ? number / 2 : now.wall_ms + 1);
@@ -65,7 +72,7 @@ static bool dump_collection(struct eval *eval, struct rdb_writer *writer)
 {
     struct collection *collection = collection_open(eval, eval->args[1], writer->type);
     const uint64_t count = collection_count(collection);
-    const struct moment now = eval->now;
+    const struct moment now = is_copy(eval) ? eval->shard->now : eval->now;
     struct element element;
     if (count == 0) return false;
     if (type_table[writer->type].has_expiry)
@@ -154,7 +161,7 @@ static uint64_t expiry_of(struct eval *eval, bool is_absolute)
     int64_t when = number_at(eval, 2, INT64_MAX, "ERR Invalid TTL value, must be >= 0");
     if (when == 0) return 0;
     if (is_absolute) return eval_expiry_at(eval, (uint64_t)when);
-    if (__builtin_add_overflow(when, eval_now(eval).log_ms, &when)) {
+    if (__builtin_add_overflow(when, now_for_ttls(eval).log_ms, &when)) {
         task_fail(eval, "ERR invalid expire time in 'restore' command");
     }
     return (uint64_t)when;

@@ -1,0 +1,133 @@
+/* A cross-shard transaction has one time: for its TTLs, for the keys that it copies, and for TIME. */
+#include "tests/sim/scenario_twopc.h"
+
+#define COUNT(items) (sizeof(items) / sizeof((items)[0]))
+#define HOUR_MS 3600000
+#define TOGETHER_MS 25 /* Includes the time between two reads. */
+#define NOW "local time = redis.call('time') local now = time[1] * 1000 + time[2] / 1000 "
+
+/* The script holds the key {@tag}n for about a second. */
+static struct sim_session *hold(struct sim *sim, uint32_t shard)
+{
+    struct sim_session *script = scenario_connect(sim, shard);
+    sim_shard_leader(sim, shard)->config.slice_units = 64;
+    sim->slice_time = 1000;
+    sim_session_send(script, "EVAL \"for _ = 1, 2500000 do end\" 1 {%c}n", "bcp"[shard]);
+    sim_run_for(sim, 20);
+    return script;
+}
+
+static void await_holder(struct sim_session *script)
+{
+    EXPECT_TEXT(sim_session_receive(script, 300), "");
+    EXPECT_TEXT(receive(script), NIL);
+}
+
+static int64_t call_number(struct sim_session *client, const char *line)
+{
+    EXPECT_NE(scenario_call(client, line)[0], '-');
+    return client->reply.nodes[client->reply.count - 1].integer;
+}
+
+/* The simulated time at which the TTL that @line reads runs out, at the latest. */
+static int64_t expiry_of(struct sim_session *client, const char *line)
+{
+    const int64_t left_ms = call_number(client, line);
+    EXPECT_LT(0, left_ms);
+    return left_ms + (int64_t)(client->sim->now / SIM_MS);
+}
+
+TEST(twopc_time, equal_ttls_expire_together_and_begin_after_the_wait)
+{
+    static const struct {
+        uint32_t holder, reply_count;
+        const char *line, *first, *second;
+    } cases[] = {{PARTICIPANT, 5, "MULTI\r\nSET c 1 EX 60\r\nINCR {p}n\r\nSET p 1 EX 60\r\nEXEC",
+                  "PTTL c", "PTTL p"},
+                 {COORDINATOR, 6,
+                  "MULTI\r\nSET c 1 EX 60\r\nSET p 1 EX 60\r\nINCR {c}n\r\nINCR {c}n\r\nEXEC",
+                  "PTTL c", "PTTL p"},
+                 {PARTICIPANT, 6,
+                  "MULTI\r\nGET c\r\nSET b 1 EX 60\r\nINCR {p}n\r\nEXPIRE p 60\r\nEXEC", "PTTL b",
+                  "PTTL p"},
+                 {BYSTANDER, 1,
+                  "EVAL \"redis.call('set', 'c', 1, 'ex', 60) redis.call('incr', '{b}n') "
+                  "redis.call('hsetex', '{p}h', 'ex', 60, 'fields', 1, 'f', 1)\" 1 c",
+                  "PTTL c", "HPTTL {p}h FIELDS 1 f"}};
+    for (uint32_t i = 0; i < COUNT(cases); i++) {
+        struct sim *sim = begin(60 + i);
+        struct sim_session *client = scenario_connect(sim, 0);
+        sim->nodes[PARTICIPANT].wall_offset_ms = HOUR_MS; /* Relative TTLs ignore wall clocks. */
+        sim_run_for(sim, 1500);
+        struct sim_session *holder = hold(sim, cases[i].holder);
+        sim_session_send(client, "%s", cases[i].line);
+        await_holder(holder);
+        const int64_t expected = (int64_t)(sim->now / SIM_MS) + 60000;
+        for (uint32_t k = 0; k < cases[i].reply_count; k++) EXPECT_NE(receive(client)[0], '-');
+        const int64_t first = expiry_of(client, cases[i].first);
+        assert_in_range(first, expected - TOGETHER_MS, expected + 200);
+        assert_in_range(expiry_of(client, cases[i].second), first - TOGETHER_MS,
+                        first + TOGETHER_MS);
+        scenario_end(sim);
+    }
+}
+
+TEST(twopc_time, transaction_that_does_not_wait_sets_its_ttls_in_one_attempt)
+{
+    struct sim *sim = begin(64);
+    struct sim_session *client = scenario_connect(sim, 0);
+    const uint64_t count = leader_of(sim, COORDINATOR)->distributed.stats.restart_count;
+    sim_session_send(client, "MULTI\r\nSETEX c 9 1\r\nSETEX p 9 1\r\nSETEX b 9 1\r\nEXEC");
+    for (uint32_t k = 0; k < 5; k++) EXPECT_NE(receive(client)[0], '-');
+    EXPECT_EQ(leader_of(sim, COORDINATOR)->distributed.stats.restart_count, count);
+    scenario_end(sim);
+}
+
+/* The destination's shard has read its clock long before the copy. */
+TEST(twopc_time, copy_does_not_shorten_a_ttl)
+{
+    static const char *const copies[] = {"'rename', '{p}h', '{c}h'", "'copy', '{p}h', '{c}h'"};
+    for (uint32_t i = 0; i < COUNT(copies); i++) {
+        struct sim *sim = begin(65);
+        struct sim_session *client = scenario_connect(sim, 0);
+        EXPECT_EQ(call_number(client, "HSETEX {p}h EX 30 FIELDS 1 f 1"), 1);
+        EXPECT_EQ(call_number(client, "EXPIRE {p}h 60"), 1);
+        const int64_t key = expiry_of(client, "PTTL {p}h");
+        const int64_t field = expiry_of(client, "HPTTL {p}h FIELDS 1 f");
+        struct sim_session *holder = hold(sim, BYSTANDER);
+        sim_session_send(client, "EVAL \"" NOW "redis.call('incr', '{b}n') redis.call(%s)\" 1 c",
+                         copies[i]);
+        await_holder(holder);
+        EXPECT_TEXT(receive(client), NIL);
+        assert_in_range(expiry_of(client, "PTTL {c}h"), key - TOGETHER_MS, key + 100);
+        assert_in_range(expiry_of(client, "HPTTL {c}h FIELDS 1 f"), field - TOGETHER_MS,
+                        field + 100);
+        scenario_end(sim);
+    }
+}
+
+/* The first script reads the clock and waits. The second one, with another first key, overtakes it. */
+TEST(twopc_time, time_does_not_go_back_for_an_undeclared_key)
+{
+    static const char *const keys[] = {"{c}time", "{p}time"};
+    static const char *const script = "EVAL \"" NOW "redis.call('incr', ARGV[2]) "
+                                      "return now >= tonumber(redis.call('set', ARGV[1], "
+                                      "string.format('%d', now), 'get') or 0)\"";
+    for (uint32_t i = 0; i < 2 * COUNT(keys); i++) {
+        struct sim *sim = begin(66);
+        struct sim_session *first = scenario_connect(sim, 0);
+        struct sim_session *second = scenario_connect(sim, 0);
+        struct sim_session *holder = hold(sim, BYSTANDER);
+        const bool is_in_exec = i >= COUNT(keys);
+        sim_session_send(first, "%s%s 1 {c}1 %s {b}n%s",
+                         is_in_exec ? "MULTI\r\nSETEX c 9 1\r\n" : "", script, keys[i % 2],
+                         is_in_exec ? "\r\nEXEC" : "");
+        sim_run_for(sim, 50);
+        sim_session_send(second, "%s 1 {c}2 %s {c}2", script, keys[i % 2]);
+        EXPECT_TEXT(receive(second), ":1\r\n");
+        await_holder(holder);
+        for (uint32_t k = 0; is_in_exec && k < 3; k++) EXPECT_EQ(receive(first)[0], '+');
+        EXPECT_TEXT(receive(first), is_in_exec ? "*2\r\n" OK_REPLY ":1\r\n" : ":1\r\n");
+        scenario_end(sim);
+    }
+}
