@@ -3,7 +3,7 @@
 import binascii
 import itertools
 import unittest
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import harness
 from harness import Client, ReplyError, wait_until
@@ -179,6 +179,81 @@ class CrossShard(unittest.TestCase):
         self.assertEqual([500, 2], self.client.pipeline([("LLEN", B), ("DBSIZE",)]))
         self.call("SELECT", 0)
         self.assertEqual([2**42, b"v", 2], self.client.pipeline([("PEXPIRETIME", B), ("HGET", C, "f"), ("DBSIZE",)]))
+
+    def hold(self, key):
+        """Locks the key with an endless script. Returns a function that ends it after a second."""
+        pins = (self.enterContext(self.cluster.route(shard)) for shard in range(3))
+        owner = next(pin for pin in pins if not isinstance(pin.pipeline([("EXISTS", key)])[0], ReplyError))
+        script = self.pool.submit(self.connect().call, "EVAL", "while true do end", 1, key)
+        writer = self.connect()
+        wait_until("the script has the key", lambda: wait([self.pool.submit(writer.call, "SET", key, 0)], 0.3).not_done)
+
+        def release():
+            self.assertRaises(TimeoutError, script.result, 1)
+            # On another connection, this would also end the scripts that wait in other shards.
+            wait_until("the script is killed", lambda: owner.pipeline([("SCRIPT", "KILL")]) and script.done())
+
+        return release
+
+    def test_equal_ttls_expire_together_after_a_wait(self):
+        counter = b"{%s}n" % B
+        release = self.hold(counter)
+        commands = [("MULTI",), ("SET", A, 1, "EX", 600), ("INCR", counter), ("SET", B, 1, "EX", 600), ("EXEC",)]
+        replies = self.pool.submit(self.connect().pipeline, commands)
+        release()
+        self.assertEqual(3, len(replies.result()[-1]))
+        self.assertAlmostEqual(self.call("PEXPIRETIME", A), self.call("PEXPIRETIME", B), delta=700)
+
+    def test_a_rename_after_a_wait_does_not_shorten_the_ttl(self):
+        self.call("SET", B, 1, "EX", 600)
+        before = self.call("PEXPIRETIME", B)
+        release = self.hold(C)
+        script = "redis.call('TIME') redis.call('INCR', ARGV[1]) return redis.call('RENAME', ARGV[2], KEYS[1])"
+        reply = self.pool.submit(self.connect().call, "EVAL", script, 1, A, C, B)
+        release()
+        reply.result()
+        self.assertGreater(self.call("PEXPIRETIME", A), before - 300)  # The wall clocks of shards differ a little.
+
+    def test_time_does_not_go_back_for_undeclared_keys(self):
+        script = """local time = redis.call('TIME') local now = time[1] * 1000 + math.floor(time[2] / 1000)
+                    redis.call('INCR', ARGV[2])
+                    return now - (redis.call('SET', ARGV[1], string.format('%d', now), 'GET') or 0)"""
+        for key in b"{%s}time" % A, B:
+            release = self.hold(C)
+            first = self.pool.submit(self.connect().call, "EVAL", script, 1, A, key, C)
+            self.assertRaises(TimeoutError, first.result, 0.3)
+            self.call("EVAL", script, 1, b"{%s}2" % A, key, b"{%s}2" % A)
+            release()
+            self.assertGreaterEqual(first.result(), 0)
+
+    def test_a_small_result_does_not_copy_a_large_source(self):
+        out, few = b"{%s}out" % A, b"{%s}few" % A
+        self.call("EVAL", "for i = 1, 3000 do local name = i < 9 and i or string.rep(i, 200) "
+                          "redis.call('ZADD', KEYS[1], i, name) redis.call('SADD', KEYS[2], name) end",
+                  2, B, b"{%s}set" % B)
+        self.client.pipeline([("ZADD", few, 0, 1, 0, 2), ("SADD", C, 1, 2, "x")])
+        for node in self.cluster.nodes:  # A copy of a large source now fails.
+            for name, value in ("transaction-memory-limit", "1mb"), ("notify-keyspace-events", "KA"):
+                self.addCleanup(node.call, "CONFIG", "SET", name, node.call("CONFIG", "GET", name)[1])
+                node.call("CONFIG", "SET", name, value)
+        events = self.connect()
+        events.call("PSUBSCRIBE", "__keyspace@0__:*")
+        self.assertEqual([b"1", b"2"], self.call("ZINTER", 2, few, B))
+        self.assertEqual(2, self.call("SINTERCARD", 2, C, b"{%s}set" % B))
+        self.assertEqual(2, self.call("ZRANGESTORE", out, B, 1, 2))
+        self.assertEqual(2, self.call("ZINTERSTORE", out, 2, out, B, "WEIGHTS", 1, 2))
+        self.assertEqual([b"2", b"6", b"3", b"9"], self.call("ZRANGE", out, 0, -1, "WITHSCORES"))
+        self.assertEqual(0, self.call("ZDIFFSTORE", out, 2, few, B))
+        self.assertEqual(1, self.call("SDIFFSTORE", out, C, b"{%s}set" % B))
+        self.assertEqual("OOM", self.client.pipeline([("ZUNIONSTORE", out, 2, few, B)])[0].code)
+        self.call("MSET", b"{%s}end" % A, 1, b"{%s}end" % B, 1)
+        heard, end_count = [], 0
+        while end_count < 2:
+            _, _, channel, event = events.read()
+            end_count += channel.endswith(b"end")
+            if event not in (b"set", b"zadd", b"sadd"):  # Those of the preparation may arrive late.
+                heard.append((channel.split(b":")[1], event))
+        self.assertEqual([(out, event) for event in (b"zrangestore", b"zinterstore", b"del", b"sdiffstore")], heard)
 
     def test_large_transactions(self):
         self.call("ZADD", A, *(word for i in range(20000) for word in (i, f"member{i}")))

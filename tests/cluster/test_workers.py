@@ -4,7 +4,8 @@
 import unittest
 
 import harness
-from harness import Cluster, ReplyError, wait_until
+from harness import Cluster, Lost, ReplyError, wait_until
+from sharding import ShardedCluster
 
 
 class Outage(unittest.TestCase):
@@ -39,6 +40,30 @@ class Outage(unittest.TestCase):
 
     def test_on_the_leader(self):
         self.check(lambda cluster: cluster.leader())
+
+
+class ShardOutage(unittest.TestCase):
+    def test_a_worker_is_disconnected_if_the_shard_of_a_later_key_is_down(self):
+        with ShardedCluster(3, shards=1, election_timeout=3000) as cluster:
+            victim = cluster.followers()[0]
+            cluster.add_shard(victim)
+            cluster.run("SPLIT", 0)
+            keys = [b"a", b"b"]  # One in each half of the slots.
+            with cluster.route(0) as pinned:
+                keys.sort(key=lambda key: isinstance(pinned.pipeline([("LLEN", key)])[0], ReplyError))
+            others = [node for node in cluster.nodes if node is not victim]
+            workers = [self.enterContext(node.client(60)) for node in others]
+            for worker in workers:
+                self.assertIsNone(worker.call("BRPOP", *keys, "0.01"))
+            for node in others:
+                node.call("CONFIG", "SET", "park", 100, timeout=60)
+            victim.kill()
+            for worker in workers:
+                worker.send("BRPOP", *keys, 0)
+            with others[0].client(60) as plain:
+                self.assertEqual("CLUSTERDOWN", plain.pipeline([("MGET", *keys)])[0].code)
+            for worker in workers:
+                self.assertRaisesRegex(Lost, "closed|reset", worker.read)
 
 
 if __name__ == "__main__":
