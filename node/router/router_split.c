@@ -206,8 +206,8 @@ NOINLINE void router_split_end(struct router_client *client)
     buf_close(&client->split->request);
     mem_free(client->split);
     client->split = NULL;
-    client->is_exclusive = false;
-    client->route.pending_count--;
+    /* Any other commands were returned along with this one, and are not sent yet. */
+    client->is_exclusive = --client->route.pending_count > 0;
 }
 
 static enum split_step advance(struct router_client *client)
@@ -281,6 +281,45 @@ static bool parse(struct router_split *split, struct eval *eval, struct slice re
            eval_error(eval, TOKEN_INVALID_TEXT);
 }
 
+static void begin(struct router_client *client, const struct call *call, uint8_t database,
+                  bool is_mute)
+{
+    struct core *core = client->router->core;
+    struct session *session = client->session;
+    struct router_split *split = mem_zero(sizeof *split);
+    struct eval eval = eval_begin(core->shard, session, call->command, call->args, call->count);
+    eval.out = &split->reply;
+    split->kind = call->command->query;
+    split->options.limit = UINT64_MAX;
+    split->token.database = eval.selected = database;
+    split->is_mute = is_mute;
+    buf_append(&split->request, call->request.data, call->request.size);
+    client->split = split;
+    client->is_exclusive = true;
+    client->route.pending_count++;
+    session->indexed_size = 0;
+    if (parse(split, &eval, router_split_revision(call))) {
+        sessions_mark_ready(core, session);
+        core->more = true;
+    } else {
+        flush(client, true);
+        router_split_end(client);
+    }
+}
+
+COLD bool router_split_take_over(struct router_client *client, struct slice bytes, uint8_t database,
+                                 bool is_mute)
+{
+    if (!client->detour.is_active || !map_of(client->router)->is_split[database]) return false;
+    struct resp_parser parser;
+    struct call call = router_parse(&parser, bytes);
+    call.command = command_find(call.args[0]);
+    const bool is_range = call.command != NULL && call.command->query == QUERY_RANGE;
+    if (is_range) begin(client, &call, database, is_mute);
+    resp_parser_close(&parser);
+    return is_range;
+}
+
 NOINLINE enum router_result router_split_dispatch(struct router *router, struct session *session,
                                                   const struct call *call)
 {
@@ -291,25 +330,7 @@ NOINLINE enum router_result router_split_dispatch(struct router *router, struct 
     if (!token_is_text(revision) && (is_key || !map_of(router)->is_split[session->database]))
         return ROUTER_DIRECT;
     if (session_awaits_replies(session) || session->wait_count > 0) return ROUTER_LATER;
-    struct router_client *client = router_client_of(router, session);
-    struct router_split *split = mem_zero(sizeof *split);
-    struct eval eval = eval_begin(router->core->shard, session, call->command, call->args,
-                                  call->count);
-    split->kind = kind;
-    split->options.limit = UINT64_MAX;
-    split->token.database = session->database;
-    split->is_mute = session->mute != SESSION_REPLIES;
-    buf_append(&split->request, call->request.data, call->request.size);
-    client->split = split;
-    client->is_exclusive = true;
-    client->route.pending_count++;
-    session->indexed_size = 0;
-    if (parse(split, &eval, revision)) {
-        sessions_mark_ready(router->core, session);
-        router->core->more = true;
-    } else {
-        session_add_wait(session, (struct session_wait){0});
-        router_split_end(client);
-    }
+    begin(router_client_of(router, session), call, session->database,
+          session->mute != SESSION_REPLIES);
     return ROUTER_DONE;
 }

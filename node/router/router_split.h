@@ -55,6 +55,10 @@ struct router_split {
 /* router_split.c. The first takes KV.RANGE, KV.WATCH and KV.GET with options. ROUTER_DIRECT: it is routed as usual. */
 enum router_result router_split_dispatch(struct router *router, struct session *session,
                                          const struct call *call);
+/* If the first request of the queue, @bytes, is a KV.RANGE that a shard has returned because @database is split by now,
+ * makes it the pending command. True: the caller removes it from the queue. */
+bool router_split_take_over(struct router_client *client, struct slice bytes, uint8_t database,
+                            bool is_mute);
 void router_split_serve(struct router_client *client);
 void router_split_end(struct router_client *client);
 /* The value of AT or FROM. Its data is NULL if there is none. */
