@@ -1,8 +1,11 @@
 /* router.h - routes the commands of clients to the shards that own their keys. It runs in core 0.
  *
- * A client has one upstream session for each shard that it uses (routed.h). Its commands run in parallel, and replies
- * are read from the channels in the order of the requests, so the others wait under flow control. A command that core 0
- * executes directly waits until all routed ones are answered, and vice versa.
+ * A client has one upstream session for each shard that it uses (routed.h). Replies are read from the channels in the
+ * order of the requests, so the others wait under flow control. A command that core 0 executes directly waits until all
+ * routed ones are answered, and vice versa.
+ *
+ * With pipeline-order = connection, a command for another shard waits until the earlier ones are answered. With key, and
+ * on the Cluster port, commands for different shards run in parallel, unless one of them may use several.
  *
  * All pending commands on one slot are in the same upstream session. This keeps their order: a shard returns a command
  * together with all later ones, and a client uses a new routing table only when it has nothing pending. The loss of an

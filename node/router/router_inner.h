@@ -67,7 +67,8 @@ struct router_request {
     uint8_t database;
     uint8_t kind;          /* enum router_request_kind */
     uint8_t answer, retry; /* enum session_answer, enum session_retry */
-    bool is_write, is_mute, is_postponed, is_multi_key, is_pin;
+    bool is_write, is_mute, is_postponed, is_pin;
+    bool is_ordered;   /* It may not run in parallel with a request for another shard. */
     bool has_caching;  /* CLIENT CACHING applies to it. */
     bool may_have_run; /* A retryable write was lost. */
 };
@@ -99,7 +100,7 @@ struct router_client {
     struct router_split *split; /* Likewise (router_split.h). */
     uint64_t version;           /* The routing table by which they were sent. */
     bool is_exclusive;          /* No command may join them. */
-    bool may_span; /* One may use other shards, so only commands for the same shard may join. */
+    bool is_ordered;            /* They may be in only one upstream session at a time. */
     bool is_stopping, is_recalled;
     enum blocking_cancel cancel;
     struct buf marks; /* Of the pending pop (node/shard/blocking.h). */

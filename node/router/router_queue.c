@@ -9,6 +9,7 @@
 #include "node/router/router_inner.h"
 #include "node/router/txn_large.h"
 #include "node/session/sessions.h"
+#include "node/setup/config.h"
 #include "node/shard/kvlock.h"
 #include "node/util/context.h"
 #include "node/util/counters.h"
@@ -205,6 +206,12 @@ static bool can_join(const struct router_client *client, uint64_t size)
             !sessions_crowd(client->router->core, client->session));
 }
 
+static bool has_connection_order(const struct router_client *client)
+{
+    return client->session->mode != CLIENT_MODE_CLUSTER &&
+           client->router->core->config->pipeline_order == CONFIG_ORDER_CONNECTION;
+}
+
 bool router_queue_add(struct router_client *client, const struct call *call, struct target target)
 {
     struct router *router = client->router;
@@ -220,10 +227,10 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
                                        router_pin_shard(client, target.database, target.slot));
     if (upstream == NULL && !is_first) return false;
     const uint8_t *owners = router->owners[target.database];
-    const bool may_span = (!is_first && client->may_span) ||
-                          target_may_span(call, owners, owners[target.slot]);
-    if (may_span && !is_first && upstream->pending_count != client->count) return false;
-    client->may_span = may_span;
+    const bool is_ordered = (!is_first && client->is_ordered) || has_connection_order(client) ||
+                            target_may_span(call, owners, owners[target.slot]);
+    if (is_ordered && !is_first && upstream->pending_count != client->count) return false;
+    client->is_ordered = is_ordered;
 
     struct router_request *request = push(client);
     request->upstream = upstream;
@@ -233,7 +240,7 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
     request->kind = (uint8_t)kind;
     request->is_write = cmd_kv_txn_may_write(call->command, call->args, call->count);
     request->retry = (uint8_t)forward_retry_of(call->command);
-    request->is_multi_key = may_span || call->command->key_last != 1;
+    request->is_ordered = is_ordered || call->command->key_last != 1;
     request->has_caching = has_caching(session, kind);
     if (kind == REQUEST_EXEC && txn_large_is_uploading(session)) {
         request->kind = REQUEST_PLAIN;

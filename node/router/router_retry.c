@@ -188,7 +188,7 @@ static uint8_t shard_of(const struct router_client *client, const struct router_
 NOINLINE bool router_retry_send(struct router_client *client)
 {
     struct router_upstream *upstreams[SHARDS_MAX] = {0};
-    bool is_multi_key = false;
+    bool is_ordered = false;
     bool is_mixed = false;
     if (!router_backoff_is_over(client, &client->backoff)) return false;
     const uint8_t first_shard = shard_of(client, router_request_at(client, 0));
@@ -205,10 +205,9 @@ NOINLINE bool router_retry_send(struct router_client *client)
         struct router_request *request = router_request_at(client, i);
         if (request->upstream != NULL || request->answer != SESSION_ASK) continue;
         const uint8_t shard = shard_of(client, request);
-        /* The keys of a request may have several owners by now. */
-        is_multi_key |= request->is_multi_key;
+        is_ordered |= request->is_ordered;
         is_mixed |= shard != first_shard;
-        if (is_multi_key && is_mixed) break;
+        if (is_ordered && is_mixed) break;
         if (upstreams[shard] == NULL) upstreams[shard] = unused_upstream(client, request, shard);
         request->upstream = upstreams[shard];
         if (request->upstream != NULL)

@@ -104,6 +104,10 @@ const struct row config_rows[] = {
         reads, KIND_WORD, "reads", "quorum",
         "quorum: linearizable; lease: the same, faster, relies on clock rates; local: may be stale",
         "quorum, lease or local", .words = {"quorum", "local", "lease"}),
+    LIVE(pipeline_order, KIND_WORD, "pipeline-order", "connection",
+         "connection: pipelined commands take effect in the order sent, also across shards; key: "
+         "only those on the same key, which is faster",
+         "connection or key", .words = {"connection", "key"}),
     LIVE(park_ms, KIND_MS, "park", "2000",
          "milliseconds that commands wait for a leader before CLUSTERDOWN", "0 to 60000",
          .max = 60000),

@@ -56,6 +56,7 @@ TEST(cmd_config, prezero_keeps_its_former_name)
 TEST(cmd_config, every_live_option_is_set_and_shown)
 {
     static const char *const values[][2] = {{"reads", "local"},
+                                            {"pipeline-order", "key"},
                                             {"park", "500"},
                                             {"drain", "0"},
                                             {"busy-poll", "50"},
