@@ -24,9 +24,9 @@ static bool is_blocked(const struct core *core, const struct session *session, u
         *waited_ms = UINT64_MAX;
         return true;
     }
-    if (session->forward_count == session->forward_unsent) return false;
-    const struct session_forward *first = session_forward_at(session, 0);
-    *waited_ms = core->now_ms - session->forward_moved_ms;
+    if (session->forward.queue.count == session->forward.unsent) return false;
+    const struct pending_request *first = pending_at(&session->forward.queue, 0);
+    *waited_ms = core->now_ms - session->forward.moved_ms;
     return first->may_block && first->is_write; /* KV.LOCK with WAIT */
 }
 

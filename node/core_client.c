@@ -248,18 +248,18 @@ static COLD void refuse_big(struct core *core, struct session *session)
     const enum session_answer answer = answers[session->parser.too_big];
     const uint64_t end = session_end(session);
     const uint32_t waits = session->wait_count;
-    const uint32_t forwards = session->forward_count;
+    const uint32_t forwards = session->forward.queue.count;
     txn_break(session);
-    if (session->forward_count > 0) {
-        (void)session_add_forward(session, (struct slice){0}, false, answer);
+    if (session_is_forwarding(session)) {
+        forward_refuse(session, answer);
     } else if (session_is_routing(session)) {
         router_refuse(session, answer);
     } else if (session->user == NULL) {
         core_reply_error(session,
                          users_are_unknown(core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT);
     } else {
-        core_reply_error(session, forward_answer(answer));
-        errors_count(core, slice_text(forward_answer(answer)));
+        core_reply_error(session, pending_answer_text(answer));
+        errors_count(core, slice_text(pending_answer_text(answer)));
     }
     if (session->mute != SESSION_REPLIES) core_drop_replies(session, end, waits, forwards);
     if (session->mute == SESSION_SKIPS_NEXT) session->mute = SESSION_REPLIES;
@@ -390,9 +390,10 @@ static bool is_short_of_memory(const struct core *core)
 static void count_requests(struct core *core, struct session *session)
 {
     /* Bytes of commands that were taken from the socket and are not answered, or not even whole. */
-    uint64_t size = session_input(session) + session->forwarded.size - session->forwarded_start -
+    uint64_t size = session_input(session) + pending_size(&session->forward.queue) -
                     session->backlog_size;
-    if (session->route != NULL && session->route->wait == ROUTE_RUNS) size += session->route->size;
+    if (session->route != NULL && session->route->wait == ROUTE_RUNS)
+        size += pending_size(&session->route->queue);
     core->sessions->request_size += size - session->request_counted;
     session->request_counted = size;
     /* Nobody waits for one that waits until its client reads. */
@@ -451,7 +452,7 @@ static NOINLINE void regulate(struct core *core, struct session *session)
     STATIC_CHECK(SESSIONS_CROWDED_SIZE <= UNAUTHENTICATED_SIZE,
                  "less input than this never pauses");
     if (session_is_proxy(session)) return;
-    const uint64_t size = session_input(session) + session->forwarded.size;
+    const uint64_t size = session_input(session) + session->forward.queue.bytes.size;
     if (size < SESSIONS_CROWDED_SIZE && session->backlog_size == 0 && !session->paused) {
         count_requests(core, session);
     } else {
@@ -618,7 +619,7 @@ static bool is_overdue(const struct core *core, const struct session *session)
     if (!list_empty(&session->ready) && shard_works_long(core->shard)) return false;
     /* It waits to be told something. */
     if (push_is_used(session) || push_is_monitor(session->push)) return false;
-    if (config->idle_timeout_ms == 0 || session->wait_count > 0 || session->forward_count > 0 ||
+    if (config->idle_timeout_ms == 0 || session->wait_count > 0 || session_is_forwarding(session) ||
         blocking_is_blocked(session)) {
         return false;
     }

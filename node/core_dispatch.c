@@ -118,16 +118,14 @@ static COLD enum core_result park(struct core *core, struct session *session,
         core->stats.parked_total++;
     }
     /* The pop's timeout runs from now on, and nothing is popped if its client leaves meanwhile. */
-    if (session->forward_count == 0 && call_is_blocking_pop(call))
+    if (!session_is_forwarding(session) && call_is_blocking_pop(call))
         blocking_begin(core, session)->has_waited = true;
     const uint64_t waited_ms = core->now_ms - session->parked_ms;
     if (waited_ms < core->config->park_ms) return CORE_LATER;
     if ((call->command->flags & CMD_TOPOLOGY) != 0 ||
         !workers_include(&core->relay->workers, session))
         return fail(session, FORWARD_NO_LEADER_TEXT);
-    /* A client that has timed out may send the command again on another connection. */
-    if (session->is_eof || waited_ms >= workers_park_ms(core, &core->relay->workers, session))
-        workers_disconnect(core, session);
+    if (waited_ms >= pending_timeout_ms(core, session)) pending_disconnect(core, session);
     return CORE_LATER;
 }
 
@@ -138,7 +136,7 @@ static NOINLINE bool is_relayed_write(struct core *core, struct session *session
     const struct command *command = call->command;
     const bool is_exec = command->kind == COMMAND_TRANSACTION;
     if (session->head.blocked != NULL) return session->head.blocked->is_ordinary;
-    if (session->forward_count > 0 || call->request.size > RELAYED_WRITE_SIZE_MAX) return false;
+    if (session_is_forwarding(session) || call->request.size > RELAYED_WRITE_SIZE_MAX) return false;
     if (txn_large_is_running(session)) return false; /* It handles the leader's replies itself. */
     if (session_is_upstream(session) && merge_kind_of(command) != MERGE_NONE) return false;
     if (!is_exec) {
@@ -155,7 +153,7 @@ static NOINLINE bool is_relayed_write(struct core *core, struct session *session
 static enum core_result relay(struct core *core, struct session *session, const struct call *call,
                               const struct peer *leader, bool is_ordinary)
 {
-    if (session->forward_count > 0) return CORE_LATER;
+    if (session_is_forwarding(session)) return CORE_LATER;
     struct blocked *blocked = blocking_begin(core, session);
     blocked->is_read = !is_ordinary && (call->command->flags & CMD_WRITE) == 0;
     blocked->is_ordinary = is_ordinary;
@@ -174,7 +172,7 @@ static NOINLINE enum core_result forward_or_redirect(struct core *core, struct s
     if (session->wait_count > 0) return CORE_LATER; /* Local commands complete first. */
     session->parked_ms = 0;
     if (is_redirect) {
-        if (session->forward_count > 0) return CORE_LATER;
+        if (session_is_forwarding(session)) return CORE_LATER;
         core_reply_elsewhere(core, session, call->command, call->args, call->count, leader);
         return CORE_DONE;
     }
@@ -184,13 +182,12 @@ static NOINLINE enum core_result forward_or_redirect(struct core *core, struct s
         return fail(session, ACL_TOO_OLD_TEXT);
     }
     if (!forward_knows_database(leader, session)) return fail(session, DATABASES_TOO_OLD_TEXT);
-    if (session->forward_count >= FORWARD_COUNT_MAX) return CORE_LATER;
+    if (session->forward.queue.count >= FORWARD_COUNT_MAX) return CORE_LATER;
     if (request.size > FORWARD_SIZE_MAX) {
         return fail(session,
                     "TOOBIG the command is too long to forward to the leader: it was not executed");
     }
-    if (session->forwarded.size - session->forwarded_start + request.size >
-        FORWARD_QUEUE_SIZE_MAX) {
+    if (pending_size(&session->forward.queue) + request.size > FORWARD_QUEUE_SIZE_MAX) {
         return CORE_LATER;
     }
     if (leader->level >= WIRE_LEVEL_TYPES) {
@@ -214,9 +211,9 @@ static NOINLINE enum core_result forward_or_redirect(struct core *core, struct s
     /* A command that cannot block still owes its reply to a client that half-closes. */
     if (is_sent && (call->command->flags & CMD_BLOCKS) != 0 &&
         !getkeys_may_block(call->command, call->args, call->count))
-        session_last_forward(session)->may_block = false;
+        pending_last(&session->forward.queue)->may_block = false;
     if (is_sent && call->command->kind != COMMAND_ORDINARY) {
-        struct session_forward *forward = session_last_forward(session);
+        struct pending_request *forward = pending_last(&session->forward.queue);
         if (call->command->kind == COMMAND_WATCH && !session->client.is_routed)
             forward->take = txn_watched;
         if (call->command->kind == COMMAND_ACL_CHANGE) forward->take = barrier_hold_reply;
@@ -343,7 +340,7 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
 /* Returns a forwarded request that this node cannot execute to its origin, along with all later requests. */
 static COLD enum core_result return_to_origin(struct session *session)
 {
-    if (session->forward_count > 0) return CORE_LATER;
+    if (session_is_forwarding(session)) return CORE_LATER;
     routed_return(session, session->head.is_wrong_shard ? ROUTED_WRONG_SHARD : ROUTED_CANCELLED);
     return CORE_DONE;
 }
@@ -358,7 +355,8 @@ static NOINLINE enum core_result follow_forwarded(struct core *core, struct sess
                                                   const struct call *call)
 {
     /* Behind a command that blocks, the input is better kept here (node/backlog.h). */
-    if (session_first_forward(session)->may_block || session_last_forward(session)->may_block)
+    if (pending_at(&session->forward.queue, 0)->may_block ||
+        pending_last(&session->forward.queue)->may_block)
         return CORE_LATER;
     if (!call_is_same_on_leader(session, call) || leader_peer(core) == NULL ||
         call->request.size > FORWARD_FRAME_SIZE_MAX)
@@ -373,7 +371,7 @@ static enum core_result execute(struct core *core, struct session *session, cons
         global_change_matches(core, session, call->command, call->args, call->count))
         return done_if(global_change_run(core, session, call->args, call->count));
     const enum where where = where_of(core, shard, session, call);
-    if (where <= WHERE_INDEXED && session->forward_count > 0)
+    if (where <= WHERE_INDEXED && session_is_forwarding(session))
         return follow_forwarded(core, session, call);
     switch (where) {
     case WHERE_LOCAL: return run_local(shard, session, call);
@@ -457,7 +455,7 @@ static NOINLINE enum core_result in_transaction(struct core *core, struct sessio
 {
     const struct command *command = call->command;
     /* The watch and transaction state is known only after earlier commands are answered. */
-    if (session->forward_count > 0) return CORE_LATER;
+    if (session_is_forwarding(session)) return CORE_LATER;
     if (command->kind == COMMAND_EXEC) return exec(core, session);
     if (command->kind == COMMAND_WATCH) {
         const char *refusal = txn_watch_refusal(core, session, call->args, call->count);
@@ -493,7 +491,7 @@ static bool is_http(struct slice name)
 static COLD enum core_result reject_unknown(struct core *core, struct session *session,
                                             const struct call *call)
 {
-    const char *known = forward_known_answer(call->args[0]);
+    const char *known = pending_placeholder_text(call->args[0]);
     if (known != NULL) return fail(session, known);
     if (barrier_is_next(session, call->args[0])) return done_if(barrier_run(core, session));
     if (relay_is_recall(session, call->args[0]))
@@ -586,7 +584,7 @@ static enum core_result run_direct(struct core *core, struct session *session,
     if ((command->flags & CMD_BLOCKS) != 0) note_worker(core, session, call);
     if (subcommand == NULL || (subcommand->flags & SUBCOMMAND_LOCAL) == 0)
         return execute(core, session, call);
-    return session->forward_count > 0 ? CORE_LATER : run_local(group_of(core), session, call);
+    return session_is_forwarding(session) ? CORE_LATER : run_local(group_of(core), session, call);
 }
 
 static enum router_result route(struct core *core, struct session *session, const struct call *call)
@@ -644,9 +642,11 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
     if (result == CORE_LATER) result = start_distributed(core, session, call, subcommand);
     if (step == ROUTED_PROVES) routed_prove(core, session, end);
     if (result != CORE_LATER) {
-        if (is_client && (command->flags & CMD_LOCAL) != 0)
+        if (is_client && (command->flags & CMD_LOCAL) != 0) {
             router_note_local(core, session, call, end);
-        if (is_client && session->client.is_worker) router_filter_reply(core, session, call, end);
+        } else if (is_client && session->client.is_worker) {
+            (void)pending_withhold_output(core, session, end); /* The command is over anyway. */
+        }
     } else if (ownership_take_redirect(session, &redirect)) {
         head->is_wrong_shard = true;
         head->shard_hint = redirect.hint;
@@ -765,7 +765,8 @@ static FLATTEN NOINLINE enum core_result run_with_stats(struct core *core, struc
 void core_drop_replies(struct session *session, uint64_t end, uint32_t waits, uint32_t forwards)
 {
     session_drop_replies(session, end, waits);
-    if (session->forward_count > forwards) session_last_forward(session)->is_mute = true;
+    if (session->forward.queue.count > forwards)
+        pending_last(&session->forward.queue)->is_mute = true;
 }
 
 static bool has_flag(struct slice name, enum command_flag flag)
@@ -780,7 +781,7 @@ static NOINLINE enum core_result run_muted(struct core *core, struct session *se
 {
     const uint64_t end = session_end(session);
     const uint32_t waits = session->wait_count;
-    const uint32_t forwards = session->forward_count;
+    const uint32_t forwards = session->forward.queue.count;
     const bool skips = session->mute == SESSION_SKIPS_NEXT;
     if (skips) session->mute = SESSION_SKIPS_THIS;
     const enum core_result result = run_with_stats(core, session, args, count, request);

@@ -173,7 +173,7 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
             sessions_mark_ready(core, session);
             core->more = true;
         }
-        if (session->forward_bytes > 0) forward_credit(core, session);
+        if (session->forward.bytes > 0) forward_credit(core, session);
         buffers_after_replies(session, core->sessions->count);
     } else if (session->write_blocked) {
         output_limit_count(core, session, 0); /* Replies accumulate while the socket is full. */

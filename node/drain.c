@@ -54,7 +54,7 @@ static void return_commands(struct core *core, struct session *session)
     if (session->closing) return;
     /* The router retries a lock that is awaited at the leader, and WAIT. */
     const bool is_waiting = blocked == NULL && blocking_is_blocked(session) &&
-                            session->forward_count > 0;
+                            session_is_forwarding(session);
     if (is_waiting && session->sent == session_end(session)) {
         cmd_client_close(core, session);
         return;

@@ -154,7 +154,7 @@ static enum query_result wait_for_state(struct query *query, struct eval *eval)
 {
     struct core *core = eval->core;
     struct session *session = eval->session;
-    if (session->forward_count > 0 || session->wait_count > 0) return QUERY_MORE;
+    if (session_is_forwarding(session) || session->wait_count > 0) return QUERY_MORE;
     const bool is_recent = query->part != NULL
                                ? query->part->revision <= store_newest_revision(core->shard->store)
                                : readindex_is_spared(core);
@@ -725,7 +725,7 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     struct core *core = shard->core;
     struct eval eval = eval_begin(shard, session, command, args, count);
     eval.is_local = true;
-    if (session->forward_count > 0) return false; /* Forwarded commands complete first. */
+    if (session_is_forwarding(session)) return false; /* Forwarded commands complete first. */
     if (session->head.query == NULL) session->head.query = query_begin(&eval);
     struct query *query = session->head.query;
     if (query == NULL) {

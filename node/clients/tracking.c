@@ -105,7 +105,7 @@ uint64_t tracking_number(const struct session *session)
 static uint64_t answered_number(const struct session *session)
 {
     /* A request forwarded for a blocking pop represents the head command (node/cluster/relay.h). */
-    const uint64_t forwarded = session->head.blocked != NULL ? 0 : session->forward_count;
+    const uint64_t forwarded = session->head.blocked != NULL ? 0 : session->forward.queue.count;
     const uint64_t open = 1 + forwarded + session->wait_count;
     return tracking_number(session) > open ? tracking_number(session) - open : 0;
 }

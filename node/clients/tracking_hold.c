@@ -13,7 +13,7 @@ bool tracking_hold_delays(const struct core *core, struct tracker *tracker, bool
     const struct reply_hold *hold = reply_holds_find(&core->sessions->reply_holds,
                                                      tracker->session);
     if (hold != NULL) return !is_write || hold->first.batch != open_batch;
-    if (tracker->session->forward_count > 0) return !is_write;
+    if (session_is_forwarding(tracker->session)) return !is_write;
     if (tracker->write_number < tracking_number(tracker->session)) tracker->write_number = 0;
     return false;
 }

@@ -7,9 +7,8 @@
  *
  * The origin numbers a session's requests from 0 within an epoch; the leader answers in order. Status 1 says that the
  * request was not executed, and so were none behind it of that epoch: the origin begins a new epoch and sends them
- * again, in order, to whoever leads then. When a connection breaks, writes that were sent and not answered are
- * UNCERTAIN; reads are sent again. Answers to an old epoch are ignored. A worker (workers.h) is disconnected
- * instead of getting such an error. */
+ * again, in order, to whoever leads then. Answers to an old epoch are ignored. node/session/pending.h says what
+ * happens when a connection breaks. */
 #ifndef KV_CLUSTER_FORWARD_H
 #define KV_CLUSTER_FORWARD_H
 
@@ -70,29 +69,15 @@ enum forward_status { FORWARD_DONE = 0, FORWARD_MOVED = 1 };
 #define FORWARD_DROPPED_PREFIX "-CLUSTERDOWN leadership was lost"
 bool forward_reply_begins(struct slice reply, const char *prefix);
 
-/* A request that never came from a client: it stands in a session's input in the place of a command whose answer is
- * known already, so that the answer leaves in its turn. The error text, or NULL: @name is an ordinary command. */
-const char *forward_known_answer(struct slice name);
-/* The error text of an answer that is not asked of the leader. */
-const char *forward_answer(enum session_answer answer);
-
-enum session_retry forward_retry_of(const struct command *command);
-/* The lost requests after the current one. Zero-initialized. */
-struct forward_loss {
-    bool has_write, has_key_write, has_uncertain;
-};
-/* Returns the answer to a request whose reply is lost; SESSION_ASK: retry it. Call from the last request to the first.
- * Commands take effect in order, so none is retried if it could observe a later write. */
-enum session_answer forward_resolve_lost(struct forward_loss *later, bool is_write,
-                                         enum session_retry retry);
-
 /* Sends @request of @session, which is @command and may change something or not, to the leader @node (queued until
  * forward_flush). False: not now. */
 bool forward_send(struct core *core, struct session *session, uint64_t node, struct slice request,
                   const struct command *command, bool is_write);
 /* The same without a bound, for one that is nothing special until its sender says so. Valid until the next one. */
-struct session_forward *forward_add(struct core *core, struct session *session, uint64_t node,
+struct pending_request *forward_add(struct core *core, struct session *session, uint64_t node,
                                     struct slice request);
+/* Queues the error @answer behind the forwarded requests. */
+void forward_refuse(struct session *session, enum session_answer answer);
 /* Sends what was queued, and what is due to be sent again. */
 void forward_flush(struct core *core);
 /* The user of @session has changed while requests are outstanding: the leader is sent its login again. */

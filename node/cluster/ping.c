@@ -106,7 +106,7 @@ void ping_tick(struct core *core)
 static bool forwards_nothing_to(const struct core *core, uint64_t node_id)
 {
     LIST_EACH(const struct session, session, &core->forwarding->sessions, waiting) {
-        if (session->forward_node == node_id && session->retry_ms == 0) return false;
+        if (session->forward.node == node_id && session->forward.retry_ms == 0) return false;
     }
     return replica_leader(core->shard->replica) != node_id;
 }

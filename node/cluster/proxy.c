@@ -132,8 +132,8 @@ static enum err receive_requests(struct core *core, const struct wire_frame *fra
     struct session *proxy = find_or_create(core, frame, id, epoch,
                                            sends_logins ? UINT64_MAX : number);
     if (proxy == NULL) return OK;
-    if (number != proxy->forward_number) return ERR_CORRUPT;
-    proxy->forward_number += count;
+    if (number != proxy->proxy.received) return ERR_CORRUPT;
+    proxy->proxy.received += count;
     proxy->protocol = protocol;
     proxy->proxy.origin_term = term;
     proxy->proxy.wants_index = (mode & FORWARD_WANTS_INDEX) != 0;

@@ -77,9 +77,9 @@ static bool handle_recall_reply(struct core *core, struct session *session, stru
 }
 
 /* Takes @request. */
-static struct session_forward *send(struct blocked *blocked, uint64_t node, struct buf *request)
+static struct pending_request *send(struct blocked *blocked, uint64_t node, struct buf *request)
 {
-    struct session_forward *forward = forward_add(blocked->core, blocked->session, node,
+    struct pending_request *forward = forward_add(blocked->core, blocked->session, node,
                                                   buf_slice(request));
     buf_close(request);
     blocked->away.again_ms = blocked->core->now_ms + RETRY_MS;
@@ -98,13 +98,13 @@ static void send_recall(struct blocked *blocked, uint64_t node)
 static void recall(struct blocked *blocked)
 {
     struct session *session = blocked->session;
-    struct session_forward *command = session_first_forward(session);
-    if (command == NULL || !command->may_block) return;
-    command->may_block = false;
-    session->forward_moved_ms = blocked->core->now_ms;
+    if (!session_is_forwarding(session) || !pending_at(&session->forward.queue, 0)->may_block)
+        return;
+    pending_at(&session->forward.queue, 0)->may_block = false;
+    session->forward.moved_ms = blocked->core->now_ms;
     list_remove(&session->waiting);
     list_append(&blocked->core->forwarding->sessions, &session->waiting);
-    send_recall(blocked, session->forward_node);
+    send_recall(blocked, session->forward.node);
 }
 
 void relay_recall_all(struct core *core)
@@ -130,7 +130,7 @@ void relay_forward(struct core *core, struct session *session, uint64_t node,
 {
     struct buf request = {0};
     struct blocked *blocked = blocking_begin(core, session);
-    CHECK(session->forward_count == 0);
+    CHECK(!session_is_forwarding(session));
     blocked->has_waited = true;
     blocked->order = (struct blocking_order){
         .ticket = {.run = hash64(core->run_id, sizeof core->run_id),
@@ -146,7 +146,7 @@ void relay_forward(struct core *core, struct session *session, uint64_t node,
     const struct slice marks = buf_slice(&blocked->marks.bytes);
     relay_put_request(&blocked->order, blocked->marks.is_sure ? marks : slice_text(""), args, count,
                       &request);
-    struct session_forward *forward = send(blocked, node, &request);
+    struct pending_request *forward = send(blocked, node, &request);
     forward->take = handle_reply;
     forward->is_write = true;
     forward->is_exec = blocked->is_exec;
@@ -243,11 +243,9 @@ static enum blocking_step reply_from_receipt(struct blocked *blocked)
         buf_append(&session->out, blocked->reply.data, blocked->reply.size);
         if (blocked->is_exec) session_note_exec(session, buf_slice(&blocked->reply), NULL);
     } else {
-        if (session->client.is_worker) {
-            workers_disconnect(blocked->core, session);
-        } else {
-            resp_put_error(&session->out, forward_answer(SESSION_UNCERTAIN));
-        }
+        const uint64_t begin = session_end(session);
+        resp_put_error(&session->out, pending_answer_text(SESSION_UNCERTAIN));
+        (void)pending_withhold_output(blocked->core, session, begin); /* The command ends anyway. */
         blocked->core->stats.uncertain_total++;
     }
     session_add_wait(session, (struct session_wait){0});
@@ -306,7 +304,7 @@ static enum blocking_step resolve_outcome(struct blocked *blocked)
 
 static enum blocking_step resume_origin(struct blocked *blocked)
 {
-    if (blocked->session->forward_count > 0) {
+    if (session_is_forwarding(blocked->session)) {
         if (blocking_is_cancelled(blocked)) recall(blocked);
         return BLOCKING_WAITS;
     }
@@ -507,7 +505,7 @@ void relay_deposed(struct core *core, struct session *session, uint64_t retired_
     if (can_take_back(session) && (!wait->wrote || wait->batch > retired_batch)) {
         take_back(core, session);
     } else {
-        workers_disconnect(core, session);
+        pending_disconnect(core, session);
     }
     session_drop_replies(session, session->released, 0);
 }

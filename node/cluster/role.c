@@ -59,11 +59,11 @@ static bool take_answer(struct core *core, struct session *session, struct slice
 
 void role_probe(struct core *core, struct session *session)
 {
-    if (session->forward_count > 0 || session->wait_count > 0) return;
+    if (session_is_forwarding(session) || session->wait_count > 0) return;
     struct buf request = {0};
     const struct slice args[] = {slice_text(PROBE_NAME), workers_host(session)};
     resp_put_command(&request, args, 2);
-    struct session_forward *forward = forward_add(
+    struct pending_request *forward = forward_add(
         core, session, leader_peer(core)->identity.node_id, buf_slice(&request));
     forward->take = take_answer;
     forward->is_mute = true; /* The client must not see an error if the probe fails. */

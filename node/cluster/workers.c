@@ -1,7 +1,5 @@
 #include "node/cluster/workers.h"
 
-#include "node/cluster/forward.h"
-#include "node/session/sessions.h"
 #include "node/setup/config.h"
 #include "node/util/context.h"
 #include "storage/base/hash.h"
@@ -65,18 +63,6 @@ bool workers_include(const struct workers *workers, struct session *session)
 uint64_t workers_park_ms(const struct core *core, const struct workers *workers,
                          struct session *session)
 {
-    const uint64_t factor = workers_include(workers, session) ? WORKERS_PARK_FACTOR : 1;
+    const uint64_t factor = workers_include(workers, session) ? PENDING_WORKER_FACTOR : 1;
     return factor * core->config->park_ms;
-}
-
-bool workers_must_disconnect(const struct session *session, struct slice reply)
-{
-    return session->client.is_worker && (forward_reply_begins(reply, "-CLUSTERDOWN ") ||
-                                         forward_reply_begins(reply, "-UNCERTAIN "));
-}
-
-void workers_disconnect(struct core *core, struct session *session)
-{
-    session->closing = true;
-    sessions_mark_dirty(core, session);
 }

@@ -14,7 +14,6 @@
 
 #define WORKERS_SET_COUNT 512u
 #define WORKERS_SET_SIZE 8u
-#define WORKERS_PARK_FACTOR 15u /* A worker waits this many times the option park for a leader. */
 
 /* Hashes of host and library, in a set-associative cache. Each set begins with its most recent one; 0: unused. */
 struct workers {
@@ -30,12 +29,8 @@ void workers_add(struct workers *workers, struct session *session);
 void workers_note_names(struct workers *workers, struct session *session);
 /* True if @session belongs to a worker. */
 bool workers_include(const struct workers *workers, struct session *session);
-/* Milliseconds for which a command of @session waits for a leader. */
+/* Like pending_timeout_ms(), but also after a half-close: for the outcome of a command that may have run. */
 uint64_t workers_park_ms(const struct core *core, const struct workers *workers,
                          struct session *session);
-/* True if @reply reports an outage to a known worker. The caller then disconnects @session instead. */
-bool workers_must_disconnect(const struct session *session, struct slice reply);
-/* Closes the connection once the replies so far are sent. The other commands get no reply. */
-void workers_disconnect(struct core *core, struct session *session);
 
 #endif

@@ -380,7 +380,7 @@ bool access_catch_up(struct core *core, struct session *session)
 {
     struct head_access *head = &session->head.access;
     if (head->is_caught_up) return true;
-    if (session->wait_count > 0 || session->forward_count > 0)
+    if (session->wait_count > 0 || session_is_forwarding(session))
         return false; /* A pending command may be an ACL change. */
     /* A new leader has not applied what its predecessor committed last. */
     const bool is_new_leader = replica_role(core->shard->replica) == REPLICA_LEADER &&
@@ -466,5 +466,5 @@ void access_follow_user(struct core *core, struct session *session, uint64_t rul
     /* KEYS has collected names under the old rules. */
     if (!query_has_begun(session)) query_drop(session);
     /* The leader holds only a copy of a user from this node's options, and a command may block there for hours. */
-    if (session->forward_count > 0) forward_update_login(core, session);
+    if (session_is_forwarding(session)) forward_update_login(core, session);
 }

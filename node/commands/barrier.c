@@ -49,7 +49,7 @@ bool barrier_hold_reply(struct core *core, struct session *session, struct slice
     (void)request;
     const bool is_error = reply.size == 0 || reply.data[0] == '-';
     const bool is_held = session->login->has_barrier && !is_error && !session->closing &&
-                         !session_first_forward(session)->is_mute;
+                         !pending_at(&session->forward.queue, 0)->is_mute;
     buf_append(is_held ? &session->login->held_reply : out, reply.data, reply.size);
     return true;
 }
@@ -71,7 +71,7 @@ bool barrier_is_next(const struct session *session, struct slice name)
 bool barrier_run(struct core *core, struct session *session)
 {
     struct login *login = session->login;
-    if (session->forward_count > 0) return false;
+    if (session_is_forwarding(session)) return false;
     if (login->is_delayed) {
         if (!barrier_login(core, session)) return false;
         login->is_delayed = false;

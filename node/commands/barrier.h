@@ -25,7 +25,7 @@ void barrier_delay_certificate(struct core *core, struct session *session);
 
 /* Appends the barrier that follows an ACL change to @requests. */
 void barrier_add(struct session *session, struct buf *requests);
-/* The `take` callback of struct session_forward for an ACL change. */
+/* The `take` callback of struct pending_request for an ACL change. */
 bool barrier_hold_reply(struct core *core, struct session *session, struct slice request,
                         struct slice reply, struct buf *out);
 /* Sends the held reply, if there is one. */

@@ -100,7 +100,8 @@ static bool has_reply(struct core *core, const struct session *session, struct c
         slice_equal(reply, slice_text("-ERR Library not found\r\n")))
         reply = slice_text("+OK\r\n");
     if (result == RPC_REPLY) buf_append(&change->reply, reply.data, reply.size);
-    if (result == RPC_FAILED) resp_put_error(&change->reply, forward_answer(SESSION_UNCERTAIN));
+    if (result == RPC_FAILED)
+        resp_put_error(&change->reply, pending_answer_text(SESSION_UNCERTAIN));
     return result != RPC_WAITING;
 }
 
@@ -122,7 +123,7 @@ static enum readindex_state copy_state(struct core *core, struct session *sessio
 bool global_change_run(struct core *core, struct session *session, const struct slice *args,
                        uint32_t count)
 {
-    if (session->forward_count > 0) return false;
+    if (session_is_forwarding(session)) return false;
     struct change *change = find_or_start(core, session, args, count);
     if (!has_reply(core, session, change)) return false;
     const enum readindex_state state = change->reply.data[0] == '-'

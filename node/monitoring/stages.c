@@ -127,10 +127,11 @@ static void leave_queue(struct stages *stages, struct stages_request *request,
 {
     if (request->phase_ns != 0) begun_ns = request->phase_ns;
     add(&stages->of[STAGE_QUEUE], request->arrived_ns, begun_ns, request->weight);
-    if (session->forward_count > 0) {
+    if (session_is_forwarding(session)) {
         request->phase = STAGES_FORWARDED;
         request->mark = accepted_count(session);
-        request->kind = session_last_forward(session)->is_write ? STAGES_WRITE : STAGES_READ;
+        request->kind = pending_last(&session->forward.queue)->is_write ? STAGES_WRITE
+                                                                        : STAGES_READ;
         return;
     }
     add(&stages->of[STAGE_EVALUATE], begun_ns, now_ns, request->weight);
@@ -143,7 +144,7 @@ static void leave_queue(struct stages *stages, struct stages_request *request,
 static bool is_blocked(struct session *session)
 {
     return blocking_is_blocked(session) ||
-           (session->forward_count > 0 && session_last_forward(session)->may_block);
+           (session_is_forwarding(session) && pending_last(&session->forward.queue)->may_block);
 }
 
 /* The session's first command runs over several event loop iterations. */
@@ -211,7 +212,7 @@ static bool advance_request(struct core *core, struct stages_request *request,
 {
     struct stages *stages = core->stages;
     if (request->phase == STAGES_FORWARDED &&
-        accepted_count(session) - session->forward_count >= request->mark) {
+        accepted_count(session) - session->forward.queue.count >= request->mark) {
         request->phase = STAGES_HELD;
         request->mark = session_end(session);
     }

@@ -221,7 +221,7 @@ enum routed_step routed_admit(struct core *core, struct session *session,
     struct shard *shard = core->shard;
     struct slot_range range;
     session->head.slots.is_partial = routed_is_gather(session) || routed_is_pipe(session);
-    if (session->forward_count > 0 || query_has_begun(session)) return ROUTED_RUNS;
+    if (session_is_forwarding(session) || query_has_begun(session)) return ROUTED_RUNS;
     if (!routed_is_gather(session)) {
         if (shard->id == 0 && !session_is_upstream(session) &&
             !merge_is_flush(merge_kind_of(command)) &&

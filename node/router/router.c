@@ -2,7 +2,6 @@
 #include "node/router/router.h"
 
 #include "node/clients/tracking.h"
-#include "node/cluster/workers.h"
 #include "node/router/router_split.h"
 #include "node/session/sessions.h"
 #include "node/shard/shard.h"
@@ -83,29 +82,14 @@ static void close_all(struct router_client *client)
 void router_disconnect(struct router_client *client)
 {
     close_all(client);
-    client->session->closing = true;
-    sessions_mark_dirty(client->router->core, client->session);
+    pending_disconnect(client->router->core, client->session);
 }
 
 COLD bool router_withholds(struct router_client *client, struct slice reply)
 {
-    if (!workers_must_disconnect(client->session, reply)) return false;
-    router_disconnect(client);
+    if (!pending_withhold(client->router->core, client->session, reply)) return false;
+    close_all(client);
     return true;
-}
-
-NOINLINE void router_filter_reply(struct core *core, struct session *session,
-                                  const struct call *call, uint64_t begin)
-{
-    const uint64_t size = session_end(session) - begin;
-    uint32_t wait_count = session->wait_count;
-    if (size == 0 || (call->command->flags & (CMD_LOCAL | CMD_TOPOLOGY)) != 0 ||
-        !workers_must_disconnect(session,
-                                 slice_of(session->out.data + (begin - session->out_base), size)))
-        return;
-    while (wait_count > 0 && session_wait_at(session, wait_count - 1)->end > begin) wait_count--;
-    session_drop_replies(session, begin, wait_count);
-    workers_disconnect(core, session);
 }
 
 void router_drop(struct session *session)
@@ -174,8 +158,8 @@ NOINLINE FLATTEN void router_serve(struct session *session)
     const bool was_pending = client->route.pending_count > 0;
     client->route.is_stalled = false;
     if (client->handoff.state != HANDOFF_NONE) router_handoff_serve(client);
-    if ((client->route.pending_count == client->count || serve_unqueued(client)) &&
-        client->count > 0)
+    if ((client->route.pending_count == client->route.queue.count || serve_unqueued(client)) &&
+        client->route.queue.count > 0)
         router_queue_serve(client);
     if (client->pin.node != 0) router_pin_watch(client);
     if (client->tracker_serial != 0) serve_invalidations(client);

@@ -9,7 +9,7 @@
  *
  * All pending commands on one slot are in the same upstream session. This keeps their order: a shard returns a command
  * together with all later ones, and a client uses a new routing table only when it has nothing pending. The loss of an
- * upstream session is handled like the loss of a leader (node/cluster/forward.h). */
+ * upstream session is handled like the loss of a leader (node/session/pending.h). */
 #ifndef KV_ROUTER_ROUTER_H
 #define KV_ROUTER_ROUTER_H
 
@@ -38,9 +38,6 @@ enum router_result router_dispatch(struct core *core, struct session *session,
 /* Call after a local command, whose reply starts at output position @begin. */
 void router_note_local(struct core *core, struct session *session, const struct call *call,
                        uint64_t begin);
-/* Call after core 0 has executed a worker's command. Disconnects the worker if the reply reports an outage. */
-void router_filter_reply(struct core *core, struct session *session, const struct call *call,
-                         uint64_t begin);
 /* True if @database is whole in shard 0, as in a cluster without shards. */
 bool router_is_home(const struct core *core, uint32_t database);
 /* True if the large transaction of @session must be uploaded to another shard. */

@@ -115,7 +115,7 @@ static NOINLINE enum router_result to_node(struct router *router, struct session
     if (call_has(call, SUBCOMMAND_FLUSHES_SCRIPTS)) router_scripts_forget(router);
     /* See router_note_local(). */
     if (session->wait_count > 0 && call_has(call, SUBCOMMAND_TRACKS)) return ROUTER_LATER;
-    if (session->route == NULL || session->forward_count > 0 ||
+    if (session->route == NULL || session_is_forwarding(session) ||
         call->command->routing != ROUTING_END_FEED)
         return ROUTER_DIRECT;
     return router_feed_unwatch(router_client_of(router, session), call->args[1]) ? ROUTER_DONE
@@ -139,7 +139,7 @@ static enum router_result to_owner(struct router *router, struct session *sessio
     const uint8_t shard = router->owners[target.database][target.slot];
     if (shard == 0 && !session->head.is_wrong_shard && prefers_direct(router, session, call))
         return direct(session);
-    if (session->forward_count > 0 || session->wait_count > 0) return ROUTER_LATER;
+    if (session_is_forwarding(session) || session->wait_count > 0) return ROUTER_LATER;
     struct router_client *client = router_client_of(router, session);
     if (router_handoff_takes(client, call, shard)) return ROUTER_LATER;
     return router_queue_add(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
@@ -159,7 +159,7 @@ static NOINLINE enum router_result to_pin(struct router *router, struct session 
         router_note_local(router->core, session, call, session_end(session));
     if (stays(router->core, session, call, target)) return direct(session);
     if (!router_pin_takes(call)) return to_node(router, session, call);
-    if (session->forward_count > 0 || session->wait_count > 0) return ROUTER_LATER;
+    if (session_is_forwarding(session) || session->wait_count > 0) return ROUTER_LATER;
     return router_pin_send(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
 }
 

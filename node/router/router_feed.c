@@ -67,7 +67,7 @@ static void start(struct router_client *client, struct router_upstream *upstream
     resp_parser_close(&parser);
 }
 
-NOINLINE void router_feed_send(struct router_client *client, const struct router_request *request,
+NOINLINE void router_feed_send(struct router_client *client, const struct pending_request *request,
                                struct slice bytes)
 {
     const uint64_t id = push_of(client->session)->last_watch + 1;
@@ -75,7 +75,7 @@ NOINLINE void router_feed_send(struct router_client *client, const struct router
     start(client, request->upstream, request->database, id, bytes, NULL);
 }
 
-void router_feed_adopt(struct router_client *client, struct router_request *request,
+void router_feed_adopt(struct router_client *client, struct pending_request *request,
                        struct slice bytes, struct slice reply)
 {
     struct reader reader = reader_of(reply);

@@ -191,7 +191,7 @@ static bool receive(struct router_client *client)
         router_upstream_close(client, upstream);
         gather->unsent |= ROUTER_BIT(shard);
         if (input == INPUT_LOST && merge_is_flush(merge->kind))
-            fail(merge, forward_answer(SESSION_UNCERTAIN));
+            fail(merge, pending_answer_text(SESSION_UNCERTAIN));
     }
     return merge->kind != MERGE_KEYS ||
            size + merge->keys.size <= shard_reply_limit(client->router->core->shard);

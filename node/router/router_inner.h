@@ -60,19 +60,6 @@ struct router_upstream {
 
 enum router_request_kind { REQUEST_PLAIN, REQUEST_WATCH, REQUEST_EXEC, REQUEST_FEED, REQUEST_POP };
 
-struct router_request {
-    struct router_upstream *upstream; /* NULL: it is not sent. */
-    uint32_t size;                    /* Of its bytes in router_client.bytes. */
-    uint16_t slot;
-    uint8_t database;
-    uint8_t kind;          /* enum router_request_kind */
-    uint8_t answer, retry; /* enum session_answer, enum session_retry */
-    bool is_write, is_mute, is_postponed, is_pin;
-    bool is_ordered;   /* It may not run in parallel with a request for another shard. */
-    bool has_caching;  /* CLIENT CACHING applies to it. */
-    bool may_have_run; /* A retryable write was lost. */
-};
-
 /* Consecutive failures. They delay the next attempt, and end with an error after the option park. */
 struct router_backoff {
     uint64_t first_ms, last_ms, retry_ms;
@@ -92,10 +79,7 @@ struct router_client {
     struct router *router;
     struct session *session;
     struct list all;
-    /* The pending commands: a ring of requests, which a gather precedes if there is one. */
-    struct router_request *requests;
-    uint32_t capacity, first, count;
-    struct buf bytes; /* Its last route.size bytes are the requests. */
+    /* Precedes the commands in route.queue, if there is one. */
     struct router_gather *gather;
     struct router_split *split; /* Likewise (router_split.h). */
     uint64_t version;           /* The routing table by which they were sent. */
@@ -125,10 +109,10 @@ struct router_client {
     uint64_t script_ticket; /* The distribution that the head command waits for; 0: none. */
 };
 
-static inline struct router_request *router_request_at(const struct router_client *client,
-                                                       uint32_t at)
+static inline struct pending_request *router_request_at(const struct router_client *client,
+                                                        uint32_t at)
 {
-    return &client->requests[(client->first + at) & (client->capacity - 1)];
+    return pending_at(&client->route.queue, at);
 }
 
 /* router.c. The first returns NULL in other cores, and while the node has no shard map. */
@@ -136,7 +120,7 @@ struct router *router_of(struct core *core);
 struct router_client *router_client_of(struct router *router, struct session *session);
 /* Drops all pending commands, and closes the connection after the output so far. */
 void router_disconnect(struct router_client *client);
-/* Disconnects a worker, and returns true, if it must not get @reply (node/cluster/workers.h). */
+/* Disconnects a worker, and returns true, if it must not get @reply (pending_withhold()). */
 bool router_withholds(struct router_client *client, struct slice reply);
 /* True if the client must read before it gets more output. */
 bool router_is_stalled(struct router_client *client, uint64_t room);
@@ -183,11 +167,10 @@ void router_upstream_consume(struct router_upstream *upstream);
 
 /* router_queue.c. Returns false if the command must wait. */
 bool router_queue_add(struct router_client *client, const struct call *call, struct target target);
-void router_queue_send(struct router_client *client, struct router_request *request,
+void router_queue_send(struct router_client *client, struct pending_request *request,
                        struct slice bytes);
-/* These reply to the first request with an error. The second may disconnect a worker instead. */
+/* Ends the first request as pending_fail() does. */
 void router_queue_reject(struct router_client *client, const char *error);
-void router_queue_fail(struct router_client *client, const char *error);
 void router_queue_serve(struct router_client *client);
 void router_queue_clear(struct router_client *client);
 /* Parses a stored request. The result borrows from @parser, which the caller closes. */
@@ -198,6 +181,9 @@ bool router_backoff(struct router_client *client, struct router_backoff *backoff
 /* If it returns false, the client is served again in time. */
 bool router_backoff_is_over(struct router_client *client, const struct router_backoff *backoff);
 void router_retry_elsewhere(struct router_client *client, uint8_t shard, uint8_t hint);
+/* Makes the requests in @upstream unsent. @is_lost: they may have been executed. */
+void router_retry_take_back(struct router_client *client, struct router_upstream *upstream,
+                            bool is_lost);
 /* The upstream session of the first request has ended with @input. */
 void router_retry_after(struct router_client *client, enum router_input input, struct slice bytes);
 /* Sends all unsent requests. Returns false if the first one must wait. */
@@ -213,10 +199,10 @@ void router_gather_serve(struct router_client *client);
 void router_gather_end(struct router_client *client);
 
 /* router_feed.c */
-void router_feed_send(struct router_client *client, const struct router_request *request,
+void router_feed_send(struct router_client *client, const struct pending_request *request,
                       struct slice bytes);
 /* If @reply has started a feed, takes the request's upstream session. */
-void router_feed_adopt(struct router_client *client, struct router_request *request,
+void router_feed_adopt(struct router_client *client, struct pending_request *request,
                        struct slice bytes, struct slice reply);
 bool router_feed_unwatch(struct router_client *client, struct slice id);
 void router_feeds_serve(struct router_client *client);

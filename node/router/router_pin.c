@@ -152,7 +152,7 @@ void router_pin_reject(struct router_client *client, uint8_t hint)
 
 void router_pin_lose(struct router_client *client)
 {
-    if (client->count > 0 && router_request_at(client, 0)->is_pin)
+    if (client->route.queue.count > 0 && router_request_at(client, 0)->is_pin)
         router_queue_reject(client, DOWN_TEXT);
     router_disconnect(client);
 }

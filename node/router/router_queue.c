@@ -12,37 +12,24 @@
 #include "node/setup/config.h"
 #include "node/shard/kvlock.h"
 #include "node/util/context.h"
-#include "node/util/counters.h"
 #include "node/util/errors.h"
 #include "storage/base/check.h"
-#include "storage/base/mem.h"
 
 #define QUEUE_COUNT_MAX 4096u
 #define QUEUE_SIZE_MAX (4u * MIB) /* A single request may be larger. */
-#define KEPT_SIZE (64u * KIB)
-#define LOCK_WAIT_AT 5u /* KV.LOCK key ttl owner WAIT ms */
+#define LOCK_WAIT_AT 5u           /* KV.LOCK key ttl owner WAIT ms */
 
-/* ---- the ring --------------------------------------------------------------------------------- */
+/* ---- the queue -------------------------------------------------------------------------------- */
 
-static struct router_request *push(struct router_client *client)
+static struct pending_request *push(struct router_client *client, struct slice bytes)
 {
-    if (client->count == client->capacity) {
-        client->requests = mem_ring_grow(client->requests, &client->capacity, &client->first,
-                                         sizeof *client->requests);
-    }
+    struct pending_request *request = pending_push(&client->route.queue, bytes);
+    request->is_mute = client->session->mute != SESSION_REPLIES;
     client->route.pending_count++;
-    struct router_request *request = router_request_at(client, client->count++);
-    *request = (struct router_request){.is_mute = client->session->mute != SESSION_REPLIES};
     return request;
 }
 
-static struct slice first_bytes(const struct router_client *client)
-{
-    return slice_of(client->bytes.data + client->bytes.size - client->route.size,
-                    router_request_at(client, 0)->size);
-}
-
-static void detach(struct router_client *client, struct router_request *request)
+static void detach(struct router_client *client, struct pending_request *request)
 {
     struct router_upstream *upstream = request->upstream;
     request->upstream = NULL;
@@ -57,32 +44,21 @@ static NOINLINE void end_special(struct router_client *client)
     client->cancel = BLOCKING_NOT_CANCELLED;
     client->is_recalled = client->detour.is_active = false;
     buf_close(&client->marks);
-    if (client->count == 0) client->is_exclusive = false;
+    if (client->route.queue.count == 0) client->is_exclusive = false;
 }
 
 static void pop(struct router_client *client)
 {
-    struct router_request *request = router_request_at(client, 0);
-    detach(client, request);
-    client->route.size -= request->size;
-    client->first = (client->first + 1) & (client->capacity - 1);
+    detach(client, router_request_at(client, 0));
+    pending_pop(&client->route.queue);
     client->route.pending_count--;
-    if (--client->count == 0) {
-        client->bytes.size = 0;
-        buf_trim(&client->bytes, KEPT_SIZE);
-    } else if (client->bytes.size > 2 * client->route.size + KEPT_SIZE / 2) {
-        buf_shift(&client->bytes, client->bytes.size - client->route.size);
-    }
     if (client->is_exclusive) end_special(client);
 }
 
 NOINLINE void router_queue_clear(struct router_client *client)
 {
-    while (client->count > 0) pop(client);
-    buf_close(&client->bytes);
-    mem_free(client->requests);
-    client->requests = NULL;
-    client->capacity = client->first = 0;
+    while (client->route.queue.count > 0) pop(client);
+    pending_close(&client->route.queue);
 }
 
 NOINLINE struct call router_parse(struct resp_parser *parser, struct slice request)
@@ -131,7 +107,7 @@ static NOINLINE void send_blocking(struct router_client *client, struct channel 
     resp_parser_close(&parser);
 }
 
-void router_queue_send(struct router_client *client, struct router_request *request,
+void router_queue_send(struct router_client *client, struct pending_request *request,
                        struct slice bytes)
 {
     struct router_upstream *upstream = request->upstream;
@@ -200,8 +176,8 @@ static bool can_join(const struct router_client *client, uint64_t size)
 {
     if (client->is_exclusive || client->gather != NULL) return false;
     if (client->version != client->router->version) return false;
-    size += client->route.size;
-    return client->count < QUEUE_COUNT_MAX && size <= QUEUE_SIZE_MAX &&
+    size += pending_size(&client->route.queue);
+    return client->route.queue.count < QUEUE_COUNT_MAX && size <= QUEUE_SIZE_MAX &&
            (size <= SESSIONS_CROWDED_SIZE ||
             !sessions_crowd(client->router->core, client->session));
 }
@@ -229,25 +205,23 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
     const uint8_t *owners = router->owners[target.database];
     const bool is_ordered = (!is_first && client->is_ordered) || has_connection_order(client) ||
                             target_may_span(call, owners, owners[target.slot]);
-    if (is_ordered && !is_first && upstream->pending_count != client->count) return false;
+    if (is_ordered && !is_first && upstream->pending_count != client->route.queue.count)
+        return false;
     client->is_ordered = is_ordered;
 
-    struct router_request *request = push(client);
+    struct pending_request *request = push(client, call->request);
     request->upstream = upstream;
-    request->size = (uint32_t)call->request.size;
     request->slot = target.slot;
     request->database = target.database;
     request->kind = (uint8_t)kind;
     request->is_write = cmd_kv_txn_may_write(call->command, call->args, call->count);
-    request->retry = (uint8_t)forward_retry_of(call->command);
+    request->retry = (uint8_t)pending_retry_of(call->command);
     request->is_ordered = is_ordered || call->command->key_last != 1;
     request->has_caching = has_caching(session, kind);
     if (kind == REQUEST_EXEC && txn_large_is_uploading(session)) {
         request->kind = REQUEST_PLAIN;
         request->is_write = false;
     }
-    buf_append(&client->bytes, call->request.data, call->request.size);
-    client->route.size += call->request.size;
     client->version = router->version;
     client->is_exclusive = is_exclusive || upstream == NULL;
     session->indexed_size = 0; /* A later read in shard 0 must see what this command does. */
@@ -263,31 +237,18 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
 
 void router_refuse(struct session *session, enum session_answer answer)
 {
-    push((struct router_client *)session->route)->answer = (uint8_t)answer;
+    push((struct router_client *)session->route, (struct slice){0})->answer = (uint8_t)answer;
 }
 
 /* ---- replies ---------------------------------------------------------------------------------- */
 
 COLD void router_queue_reject(struct router_client *client, const char *error)
 {
-    struct session *session = client->session;
-    if (!router_request_at(client, 0)->is_mute) resp_put_error(&session->out, error);
-    session_add_wait(session, (struct session_wait){0});
-    errors_count(client->router->core, slice_text(error));
-    pop(client);
-}
-
-COLD void router_queue_fail(struct router_client *client, const char *error)
-{
-    struct session *session = client->session;
-    struct core *core = client->router->core;
-    const struct router_request *request = router_request_at(client, 0);
-    if (request->answer == SESSION_UNCERTAIN) core->stats.uncertain_total++;
-    if (session->client.is_worker && request->answer <= SESSION_TRY_AGAIN) {
+    if (pending_fail(client->router->core, client->session, router_request_at(client, 0), error)) {
+        pop(client);
+    } else {
         router_disconnect(client);
-        return;
     }
-    router_queue_reject(client, error);
 }
 
 static bool is_cancelled(const struct router_client *client)
@@ -298,7 +259,7 @@ static bool is_cancelled(const struct router_client *client)
 
 /* After a half-close, the shard either delivers an element that it has popped, or returns the command. Returns true
  * if the command is over. */
-static COLD bool cancel_pop(struct router_client *client, const struct router_request *request)
+static COLD bool cancel_pop(struct router_client *client, const struct pending_request *request)
 {
     struct session *session = client->session;
     if (request->upstream != NULL) {
@@ -321,7 +282,7 @@ static COLD bool cancel_pop(struct router_client *client, const struct router_re
 }
 
 /* The router keeps the ids that $ stands for, so that they survive the shard's replica. */
-static NOINLINE void take_marks(struct router_client *client, struct router_request *request,
+static NOINLINE void take_marks(struct router_client *client, struct pending_request *request,
                                 struct slice reply)
 {
     struct reader reader = reader_of(reply);
@@ -334,18 +295,19 @@ static NOINLINE void take_marks(struct router_client *client, struct router_requ
 }
 
 /* Handles the beginning of a reply that changes the connection's state. */
-static NOINLINE void put_special(struct router_client *client, struct router_request *request,
+static NOINLINE void put_special(struct router_client *client, struct pending_request *request,
                                  struct slice reply)
 {
     struct session *session = client->session;
     struct core *core = client->router->core;
     if (request->kind == REQUEST_WATCH) {
-        if (!txn_watched(core, session, first_bytes(client), reply, &session->out))
+        if (!txn_watched(core, session, pending_bytes(&client->route.queue, 0), reply,
+                         &session->out))
             session->closing = true;
         return;
     }
     if (request->kind == REQUEST_FEED)
-        router_feed_adopt(client, request, first_bytes(client), reply);
+        router_feed_adopt(client, request, pending_bytes(&client->route.queue, 0), reply);
     if (request->kind == REQUEST_EXEC) session_note_exec(session, reply, NULL);
     if (request->kind == REQUEST_EXEC && txn_large_is_running(session)) {
         if (txn_large_retries(session, reply)) return;
@@ -355,7 +317,7 @@ static NOINLINE void put_special(struct router_client *client, struct router_req
     buf_append(&session->out, reply.data, reply.size);
 }
 
-static void deliver(struct router_client *client, struct router_request *request,
+static void deliver(struct router_client *client, struct pending_request *request,
                     struct slice bytes, bool is_last)
 {
     struct session *session = client->session;
@@ -378,7 +340,7 @@ static void deliver(struct router_client *client, struct router_request *request
     if (is_last) pop(client);
 }
 
-static enum router_read mode_of(const struct router_request *request)
+static enum router_read mode_of(const struct pending_request *request)
 {
     return request->kind == REQUEST_PLAIN || request->kind == REQUEST_EXEC ? READ_PIECES
                                                                            : READ_WHOLE;
@@ -391,8 +353,8 @@ static NOINLINE bool should_abandon(struct router_client *client,
     if (client->route.is_streaming || client->route.wait != ROUTE_RUNS ||
         !router_upstream_is_superseded(client, upstream))
         return false;
-    for (uint32_t i = 0; i < client->count; i++) {
-        const struct router_request *request = router_request_at(client, i);
+    for (uint32_t i = 0; i < client->route.queue.count; i++) {
+        const struct pending_request *request = router_request_at(client, i);
         if (request->upstream == upstream && request->is_write) return false;
     }
     return !txn_large_is_running(client->session);
@@ -401,10 +363,10 @@ static NOINLINE bool should_abandon(struct router_client *client,
 /* Returns false if the first request must wait. */
 static bool advance(struct router_client *client)
 {
-    struct router_request *request = router_request_at(client, 0);
+    struct pending_request *request = router_request_at(client, 0);
     struct slice bytes;
     if (request->answer != SESSION_ASK) {
-        router_queue_fail(client, forward_answer(request->answer));
+        router_queue_reject(client, NULL);
         return true;
     }
     if (request->kind == REQUEST_POP && is_cancelled(client) && cancel_pop(client, request))
@@ -433,5 +395,5 @@ static bool advance(struct router_client *client)
 
 void router_queue_serve(struct router_client *client)
 {
-    while (client->count > 0 && advance(client)) continue;
+    while (client->route.queue.count > 0 && advance(client)) continue;
 }

@@ -1,9 +1,7 @@
 /* router_retry.c - resends commands that a shard has returned, or whose upstream session was lost. */
 #include "node/cluster/forward.h"
-#include "node/cluster/workers.h"
 #include "node/router/router_inner.h"
 #include "node/session/sessions.h"
-#include "node/setup/config.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 
@@ -21,13 +19,11 @@ static void note_failure(struct router_backoff *backoff, uint64_t now_ms)
 NOINLINE bool router_backoff(struct router_client *client, struct router_backoff *backoff)
 {
     const struct core *core = client->router->core;
-    const struct session *session = client->session;
     const uint64_t now_ms = core->now_ms;
-    uint64_t park_ms = core->config->park_ms;
-    if (session->client.is_worker && !session->is_eof) park_ms *= WORKERS_PARK_FACTOR;
     note_failure(backoff, now_ms);
     const uint64_t waited_ms = now_ms - backoff->first_ms;
-    if (waited_ms >= park_ms && waited_ms >= CUTOVER_MS_MIN) return false;
+    if (waited_ms >= pending_timeout_ms(core, client->session) && waited_ms >= CUTOVER_MS_MIN)
+        return false;
     backoff->retry_ms = now_ms + (waited_ms / 8 < DELAY_MS_MAX ? 1 + waited_ms / 8 : DELAY_MS_MAX);
     return true;
 }
@@ -42,7 +38,7 @@ bool router_backoff_is_over(struct router_client *client, const struct router_ba
     return false;
 }
 
-static uint8_t owner_of(const struct router_client *client, const struct router_request *request)
+static uint8_t owner_of(const struct router_client *client, const struct pending_request *request)
 {
     return router_pin_shard(client, request->database, request->slot);
 }
@@ -50,28 +46,23 @@ static uint8_t owner_of(const struct router_client *client, const struct router_
 /* Delays the first request, or fails it. As without shards, the commands of a connection wait for an outage once. */
 static void postpone(struct router_client *client)
 {
-    struct router_request *request = router_request_at(client, 0);
+    struct pending_request *request = router_request_at(client, 0);
     if (client->backoff_shard != owner_of(client, request)) client->backoff.last_ms = 0;
     client->backoff_shard = owner_of(client, request);
     request->is_postponed = true;
-    if (router_backoff(client, &client->backoff)) return;
-    if (request->may_have_run) {
-        request->answer = SESSION_UNCERTAIN;
-    } else {
-        router_queue_fail(client, ROUTER_DOWN_TEXT);
-    }
+    if (!router_backoff(client, &client->backoff)) router_queue_reject(client, ROUTER_DOWN_TEXT);
 }
 
 /* ---- the search for the owner ----------------------------------------------------------------- */
 
-static bool covers(struct slot_range range, const struct router_request *request)
+static bool covers(struct slot_range range, const struct pending_request *request)
 {
     return range.database == request->database && range.first <= request->slot &&
            request->slot <= range.last;
 }
 
 /* Determines the slots that have moved along with that of @request, and where they may be. */
-static void survey(struct router_client *client, const struct router_request *request)
+static void survey(struct router_client *client, const struct pending_request *request)
 {
     const struct shard_map *map = client->router->core->sharding->map;
     const struct shard_migration *migration = &map->migration;
@@ -115,7 +106,7 @@ NOINLINE void router_retry_succeeded(struct router_client *client, struct slice 
 {
     const struct router_detour *detour = &client->detour;
     if (forward_reply_begins(reply, "-CLUSTERDOWN")) return;
-    const struct router_request *request = router_request_at(client, 0);
+    const struct pending_request *request = router_request_at(client, 0);
     if (request->is_postponed || owner_of(client, request) == client->backoff_shard)
         client->backoff = (struct router_backoff){0};
     if (detour->is_active && detour->version == client->router->version)
@@ -124,24 +115,21 @@ NOINLINE void router_retry_succeeded(struct router_client *client, struct slice 
 
 /* ---- resending -------------------------------------------------------------------------------- */
 
-static void take_back(struct router_client *client, const struct router_upstream *upstream,
-                      bool is_lost)
+void router_retry_take_back(struct router_client *client, struct router_upstream *upstream,
+                            bool is_lost)
 {
-    struct forward_loss later = {0};
-    for (uint32_t i = client->count; i > 0; i--) {
-        struct router_request *request = router_request_at(client, i - 1);
-        if (request->upstream != upstream) continue;
-        request->upstream = NULL;
-        if (!is_lost) continue;
-        request->may_have_run = request->is_write;
-        request->answer = (uint8_t)forward_resolve_lost(&later, request->is_write, request->retry);
+    struct pending_queue *queue = &client->route.queue;
+    if (is_lost) (void)pending_lose(queue, queue->count, upstream); /* They fail in turn. */
+    for (uint32_t i = 0; i < queue->count; i++) {
+        if (pending_at(queue, i)->upstream == upstream) pending_at(queue, i)->upstream = NULL;
     }
+    upstream->pending_count = 0;
 }
 
 COLD void router_retry_after(struct router_client *client, enum router_input input,
                              struct slice bytes)
 {
-    const struct router_request *first = router_request_at(client, 0);
+    const struct pending_request *first = router_request_at(client, 0);
     struct router_upstream *upstream = first->upstream;
     const uint8_t shard = upstream->to.shard;
     const uint8_t hint = input == INPUT_WRONG_SHARD ? bytes.data[0] : SHARD_NONE;
@@ -149,7 +137,7 @@ COLD void router_retry_after(struct router_client *client, enum router_input inp
         router_disconnect(client);
         return;
     }
-    take_back(client, upstream, input == INPUT_LOST);
+    router_retry_take_back(client, upstream, input == INPUT_LOST);
     router_upstream_close(client, upstream);
     client->is_exclusive = true;
     if (client->pin.node != 0 && input == INPUT_WRONG_SHARD) {
@@ -170,7 +158,7 @@ COLD void router_retry_after(struct router_client *client, enum router_input inp
 
 /* Replies are read in the order of the requests, so a request cannot follow later ones in the same session. */
 static struct router_upstream *unused_upstream(struct router_client *client,
-                                               const struct router_request *request, uint8_t shard)
+                                               const struct pending_request *request, uint8_t shard)
 {
     const struct router_upstream *current = client->upstreams[shard];
     if (request->kind == REQUEST_FEED || (current != NULL && current->pending_count > 0))
@@ -178,7 +166,7 @@ static struct router_upstream *unused_upstream(struct router_client *client,
     return router_upstream_get(client, shard);
 }
 
-static uint8_t shard_of(const struct router_client *client, const struct router_request *request)
+static uint8_t shard_of(const struct router_client *client, const struct pending_request *request)
 {
     const struct router_detour *detour = &client->detour;
     return detour->is_active && covers(detour->range, request) ? detour->shard
@@ -200,9 +188,10 @@ NOINLINE bool router_retry_send(struct router_client *client)
         }
         return true;
     }
-    const uint8_t *bytes = client->bytes.data + client->bytes.size - client->route.size;
-    for (uint32_t i = 0; i < client->count; bytes += router_request_at(client, i++)->size) {
-        struct router_request *request = router_request_at(client, i);
+    const uint8_t *bytes = pending_bytes(&client->route.queue, 0).data;
+    for (uint32_t i = 0; i < client->route.queue.count;
+         bytes += router_request_at(client, i++)->size) {
+        struct pending_request *request = router_request_at(client, i);
         if (request->upstream != NULL || request->answer != SESSION_ASK) continue;
         const uint8_t shard = shard_of(client, request);
         is_ordered |= request->is_ordered;

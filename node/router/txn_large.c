@@ -280,7 +280,7 @@ enum txn_step txn_large_step(struct shard *shard, struct session *session)
 {
     struct txn *txn = session->txn;
     if (session->closing || session_is_routing(session)) return TXN_STEP_WAITS;
-    if (session->forward_count > 0 && session->head.blocked == NULL) return TXN_STEP_WAITS;
+    if (session_is_forwarding(session) && session->head.blocked == NULL) return TXN_STEP_WAITS;
     if (txn->returned_count != session->returned_count) {
         /* This node leads now, and has put the forwarded request back into the input. */
         txn->returned_count = session->returned_count;
@@ -307,10 +307,11 @@ void txn_large_ran(struct core *core, struct session *session)
     if (txn->stage == TXN_SENDS_PIECE) {
         session->command_count--; /* Tracking has numbered the transaction's reads already. */
         /* A lost piece has changed nothing, and is no reason to disconnect a worker. */
-        if (session->forward_count > 0) session_last_forward(session)->is_write = false;
+        if (session_is_forwarding(session)) pending_last(&session->forward.queue)->is_write = false;
         txn->stage = TXN_UPLOADS;
     } else if (txn->stage == TXN_EXECUTES) {
-        if (session->forward_count > 0) session_last_forward(session)->take = take_reply;
+        if (session_is_forwarding(session))
+            pending_last(&session->forward.queue)->take = take_reply;
         if (txn->published_size == 0) (void)unread_messages(session);
         txn->stage = TXN_EXECUTED;
     } else if (!unread_messages(session)) {

@@ -20,5 +20,8 @@ static inline void buffers_after_replies(struct session *session, uint64_t sessi
 }
 /* The memory of those buffers. */
 uint64_t buffers_size(const struct session *session);
+/* Drops the first @size bytes of @requests, and shrinks it: under a flood it never becomes empty, and would stay as
+ * large as it ever was. */
+void buffers_shift(struct buf *requests, uint64_t size);
 
 #endif

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/session/buffers.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -166,59 +167,6 @@ void session_fail_waits(struct session *session, uint64_t retired_batch, uint64_
     buf_close(&tail);
 }
 
-struct session_forward *session_add_forward(struct session *session, struct slice request,
-                                            bool is_write, enum session_answer answer)
-{
-    if (session->forward_count == session->forward_capacity) {
-        session->forwards = mem_ring_grow(session->forwards, &session->forward_capacity,
-                                          &session->forward_first, sizeof *session->forwards);
-    }
-    buf_append(&session->forwarded, request.data, request.size);
-    struct session_forward *forward = session_forward_at(session, session->forward_count++);
-    *forward = (struct session_forward){
-        .size = request.size, .is_write = is_write, .answer = (uint8_t)answer};
-    session->indexed_size = 0; /* What follows it must see what it does. */
-    session->forward_unsent++;
-    return forward;
-}
-
-struct session_forward *session_first_forward(struct session *session)
-{
-    return session->forward_count > 0 ? session_forward_at(session, 0) : NULL;
-}
-
-struct session_forward *session_last_forward(struct session *session)
-{
-    CHECK(session->forward_count > 0);
-    return session_forward_at(session, session->forward_count - 1);
-}
-
-/* Drops the first @size bytes. Under a flood a buffer never becomes empty, and would stay as large as it ever was. */
-NOINLINE void session_shift_requests(struct buf *requests, uint64_t size)
-{
-    buf_shift(requests, size);
-    if (requests->capacity <= 64 * KIB || requests->size > requests->capacity / 8) return;
-    struct buf smaller = {0};
-    buf_append(&smaller, requests->data, requests->size);
-    buf_close(requests);
-    *requests = smaller;
-}
-
-void session_drop_forward(struct session *session)
-{
-    CHECK(session->forward_count > 0);
-    session->forwarded_start += session->forwards[session->forward_first].size;
-    if (session->forwarded_start * 2 > session->forwarded.size) {
-        session_shift_requests(&session->forwarded, session->forwarded_start);
-        session->forwarded_start = 0;
-    }
-    session->forward_first = (session->forward_first + 1) & (session->forward_capacity - 1);
-    session->forward_count--;
-    if (session->forward_unsent > session->forward_count) {
-        session->forward_unsent = session->forward_count;
-    }
-}
-
 /* Each EXEC comes here, so a copy of all the input would make a long pipeline of transactions quadratic. */
 static void prepend_in_place(struct session *session, struct slice requests)
 {
@@ -266,7 +214,6 @@ void session_sent(struct session *session, uint64_t size)
 void session_check(const struct session *session)
 {
     uint64_t end = session->released;
-    uint64_t forwarded = 0;
     CHECK(session->out_base <= session->sent);
     CHECK(session->sent <= session->released);
     for (uint32_t i = 0; i < session->wait_count; i++) {
@@ -274,13 +221,10 @@ void session_check(const struct session *session)
         end = session_wait_at(session, i)->end;
     }
     CHECK(end == session_end(session));
-    for (uint32_t i = 0; i < session->forward_count; i++) {
-        forwarded += session_forward_at(session, i)->size;
-    }
-    CHECK(forwarded == session->forwarded.size - session->forwarded_start);
-    CHECK(session->forward_unsent <= session->forward_count);
+    pending_check(&session->forward.queue);
+    CHECK(session->forward.unsent <= session->forward.queue.count);
     CHECK(session->in_start <= session->in.size);
-    if (session->forward_count > 0) CHECK(session->wait_count == 0);
+    if (session_is_forwarding(session)) CHECK(session->wait_count == 0);
 }
 
 void session_free(struct session *session)
@@ -295,7 +239,7 @@ void session_free(struct session *session)
     buf_close(&session->in);
     buf_close(&session->preparse.words);
     buf_close(&session->out);
-    buf_close(&session->forwarded);
+    pending_close(&session->forward.queue);
     buf_close(&session->client.retained.request);
     CHECK(session->txn == NULL);
     CHECK(session->push == NULL);
@@ -305,7 +249,6 @@ void session_free(struct session *session)
     mem_free(session->library);
     mem_free(session->library_version);
     mem_free(session->waits);
-    mem_free(session->forwards);
     mem_free(session);
 }
 

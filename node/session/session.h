@@ -65,6 +65,7 @@ struct session_proxy {
     uint32_t origin_epoch;
     bool moved; /* A request of this epoch was not executed, so neither are the following ones. */
     bool wants_index;        /* FORWARD_WANTS_INDEX (node/cluster/forward.h). */
+    uint64_t received; /* Requests of this epoch that have arrived. */
     uint64_t answered;       /* Replies of this epoch that were sent back. */
     uint64_t answered_bytes; /* Their size. */
     uint64_t credit;         /* How many of those bytes the client has read. */
@@ -140,22 +141,7 @@ struct session {
     uint64_t parked_ms;    /* Since when its commands wait for a leader; 0: not. */
     struct session_client client;
 
-    /* Forwarding, the origin's side. */
-    struct buf forwarded;             /* Bytes of the requests not answered yet, in order, */
-    uint64_t forwarded_start;         /* from here on. */
-    struct session_forward *forwards; /* A ring, as waits. */
-    uint32_t forward_capacity, forward_first, forward_count;
-    uint32_t forward_unsent;   /* The last so many of them are not sent yet. */
-    uint32_t forward_epoch;    /* Grows with every retry: answers to an older one are ignored. */
-    uint64_t forward_number;   /* Of the next request to send in this epoch. */
-    uint64_t forward_answered; /* Number of the next answer expected in this epoch. */
-    uint64_t forward_node;     /* Where they went. */
-    uint64_t forward_moved_ms; /* When the first of them was sent, or the last answer came. */
-    uint64_t forward_lost_ms;  /* That node is not the leader any more since then; 0: it is. */
-    uint64_t forward_losses;   /* core.forward_losses when this epoch began. */
-    uint64_t forward_bytes;    /* Replies received in this epoch. */
-    uint64_t forward_credit;   /* Of those, what the leader was told that the client has taken. */
-    uint64_t retry_ms;         /* Not before then are they sent again; 0: at once. */
+    struct session_forwarding forward;
     struct session_proxy proxy;
 };
 
@@ -184,10 +170,10 @@ static inline struct slice session_input_bytes(const struct session *session)
     if (size == 0) return slice_of("", 0);
     return slice_of(session->in.data + session->in_start, size);
 }
-/* A request that went to another node and is not answered: 0 is the first. */
-static inline struct session_forward *session_forward_at(const struct session *session, uint32_t at)
+/* True while a forwarded request is not answered. */
+static inline bool session_is_forwarding(const struct session *session)
 {
-    return &session->forwards[(session->forward_first + at) & (session->forward_capacity - 1)];
+    return session->forward.queue.count > 0;
 }
 /* That of its next command. */
 static inline uint8_t session_database(const struct session *session)
@@ -223,14 +209,6 @@ bool session_release(struct session *session, uint64_t retired_batch, uint64_t c
 void session_fail_waits(struct session *session, uint64_t retired_batch, uint64_t confirmed_read,
                         uint64_t open_batch);
 
-/* Remembers a request that goes to another node. The result is valid until the next call. */
-struct session_forward *session_add_forward(struct session *session, struct slice request,
-                                            bool is_write, enum session_answer answer);
-struct session_forward *session_first_forward(struct session *session);
-struct session_forward *session_last_forward(struct session *session); /* there is one */
-void session_drop_forward(struct session *session);                    /* the first */
-/* Removes the first @size bytes of @requests, and shrinks the buffer. */
-void session_shift_requests(struct buf *requests, uint64_t size);
 /* Puts @requests (taken, empty afterwards) in front of the input. */
 void session_unread(struct session *session, struct buf *requests);
 /* The host took @size more bytes of what is released. */

@@ -1,45 +1,27 @@
-/* session_forward.h - a session's record of a request forwarded to the leader (node/cluster/forward.h). */
+/* session_forward.h - a session's state for forwarding requests to the leader (node/cluster/forward.h). */
 #ifndef KV_SESSION_SESSION_FORWARD_H
 #define KV_SESSION_SESSION_FORWARD_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/session/pending.h"
 #include "storage/base/bytes.h"
 
-struct core;
-struct session;
-
-enum session_answer {
-    SESSION_ASK,       /* Use the leader's reply. */
-    SESSION_UNCERTAIN, /* A write was sent, and then the connection broke. */
-    SESSION_TRY_AGAIN, /* A read sent before such a write: a retry could observe that write. */
-    SESSION_LONG_ARG,  /* The command exceeded a limit and was discarded: enum resp_too_big. */
-    SESSION_MANY_ARGS,
-    SESSION_LONG_REQUEST,
-};
-
-/* What decides whether a command is retried if its reply is lost. */
-enum session_retry {
-    SESSION_RETRY_READS,   /* It is retried only if it is a read. */
-    SESSION_RETRY_KEYED,   /* A write that is retried: KV.LOCK. */
-    SESSION_RETRY_SCRIPTS, /* It uses the script cache, and changes nothing else. */
-};
-
-/* A request that was forwarded and not answered yet. */
-struct session_forward {
-    uint64_t size; /* Size of the request in session.forwarded. */
-    /* Converts the leader's @reply to @request and appends the client's reply to @out. Returns false if @reply is
-     * malformed. NULL: the reply is passed on unchanged. */
-    bool (*take)(struct core *core, struct session *session, struct slice request,
-                 struct slice reply, struct buf *out);
-    bool is_write;
-    bool is_exec;   /* The leader's reply decides which messages are published. */
-    uint8_t retry;  /* enum session_retry */
-    bool may_block; /* A command that may block for a long time (CMD_BLOCKS). */
-    bool is_mute;   /* CLIENT REPLY: the leader's reply is not sent to the client. */
-    /* enum session_answer: the reply given, in order, instead of sending the request. */
-    uint8_t answer;
+struct session_forwarding {
+    struct pending_queue queue;
+    uint32_t unsent;     /* So many requests at the end of the queue are not sent yet. */
+    uint32_t epoch;      /* Grows with every retry: replies of an older one are ignored. */
+    uint64_t number;     /* Of the next request to send in this epoch. */
+    uint64_t answered;   /* Number of the next reply expected in this epoch. */
+    uint64_t node;       /* Where the requests went. */
+    uint64_t moved_ms;   /* When the first of them was sent, or the last reply came. */
+    uint64_t lost_ms;    /* Since when that node is not the leader; 0: it is. */
+    uint64_t losses;     /* core.forward_losses when this epoch began. */
+    uint64_t bytes;      /* Size of the replies received in this epoch. */
+    uint64_t credit;     /* How much of that the leader knows the client to have taken. */
+    uint64_t retry_ms;   /* The requests are not sent again before then; 0: no retry is due. */
+    uint64_t failing_ms; /* Since when the leader rejects the first request; 0: it does not. */
 };
 
 /* A worker's latest request that this node executed as the leader, kept in case the node is deposed before it replies

@@ -8,10 +8,10 @@
 enum route_wait { ROUTE_RUNS, ROUTE_POPS, ROUTE_LOCKS, ROUTE_REPLICATES };
 
 struct route {
+    struct pending_queue queue; /* The commands that each go to one shard. */
     uint32_t pending_count; /* Routed commands without a complete reply. A handoff counts as one. */
     enum route_wait wait;
     uint64_t since_ms; /* When that wait began. */
-    uint64_t size;     /* Bytes of the pending requests. */
     bool is_streaming; /* The output ends within a reply, so push messages must be held. */
     bool is_stalled;   /* The router waits for the client to read its output. */
     bool is_pipe;      /* During a handoff, this core parses no input. */
@@ -25,7 +25,7 @@ static inline bool session_is_routing(const struct session *session)
 /* True while a reply from another node or shard must precede any that this core makes. */
 static inline bool session_awaits_replies(const struct session *session)
 {
-    return session->forward_count > 0 || session_is_routing(session);
+    return session_is_forwarding(session) || session_is_routing(session);
 }
 
 static inline enum route_wait session_route_wait(const struct session *session)

@@ -76,6 +76,7 @@ enum command_trait {
     TRAIT_MAY_BE_SLOW = 1 << 12,     /* Although it is simple, and its arguments are small. */
     TRAIT_PAUSED_AS_WRITE = 1 << 13, /* By CLIENT PAUSE WRITE. */
     TRAIT_KEEPS_CACHING = 1 << 14,   /* A preceding CLIENT CACHING applies to the next command. */
+    TRAIT_BATCH = 1 << 21, /* A transaction that a router has made of pipelined commands. */
     /* ACL categories and permissions. */
     /* Only in @admin and @dangerous, so that no category of an application grants it. */
     TRAIT_OPERATOR = 1 << 15,

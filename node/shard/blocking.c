@@ -327,7 +327,7 @@ void blocking_wait(struct eval *eval, const struct blocking_request *request)
 bool blocking_sleeps(const struct session *session)
 {
     const struct blocked *blocked = session->head.blocked;
-    return blocked != NULL && (blocked->is_asleep || session->forward_count > 0);
+    return blocked != NULL && (blocked->is_asleep || session_is_forwarding(session));
 }
 
 bool blocking_is_blocked(const struct session *session)
@@ -336,7 +336,7 @@ bool blocking_is_blocked(const struct session *session)
     if (head->blocked != NULL) return !head->blocked->is_ordinary;
     if (head->lock != NULL || head->acks.is_begun) return true;
     if (session_route_wait(session) != ROUTE_RUNS) return true;
-    return session->forward_count > 0 && session_forward_at(session, 0)->may_block;
+    return session_is_forwarding(session) && pending_at(&session->forward.queue, 0)->may_block;
 }
 
 bool blocking_is_cancelled(const struct blocked *blocked)

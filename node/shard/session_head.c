@@ -45,7 +45,7 @@ void session_consume(struct session *session, uint64_t size)
         session->in.size = 0;
         buf_trim(&session->in, 64 * KIB);
     } else if (session->in_start > 8 * KIB && session->in_start > session->in.size / 2) {
-        session_shift_requests(&session->in, session->in_start);
+        buffers_shift(&session->in, session->in_start);
         session->in_start = 0;
     }
 }

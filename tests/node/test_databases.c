@@ -63,8 +63,8 @@ static void tell(struct trio *trio, int at, const char *commands, uint64_t size)
 {
     say(trio, at, lines_of(commands, size));
     const struct session *session = trio->members[at].client.session;
-    for (int i = 0;
-         i < 20000 && session_input(session) + session->wait_count + session->forward_count > 0;
+    for (int i = 0; i < 20000 &&
+                    session_input(session) + session->wait_count + session->forward.queue.count > 0;
          i++) {
         trio_run(trio, 1);
     }

@@ -63,7 +63,7 @@ TEST(dismiss, a_forwarded_acl_change_is_answered_although_no_command_is_served_a
     stage_open(&stage, 1);
     stop_until_closing(&stage, 40);
     put(&stage, 0, "ACL SETUSER app on\n");
-    for (int i = 0; i < 20 && stage.clients[0].session->forward_count == 0; i++)
+    for (int i = 0; i < 20 && stage.clients[0].session->forward.queue.count == 0; i++)
         trio_run(&stage.trio, 1);
     stage.trio.members[0].is_frozen = true;
     trio_run(&stage.trio, 50);

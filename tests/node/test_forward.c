@@ -112,7 +112,7 @@ TEST(forward, what_waits_for_a_leader_does_not_overtake_what_was_sent)
     trio.now_ms++;
     core_turn(trio.members[1].core, trio.now_ms, 1700000000000 + trio.now_ms);
     struct session *session = trio.members[1].client.session;
-    EXPECT_EQ(session->forward_count, 1);
+    EXPECT_EQ(session->forward.queue.count, 1);
     trio.members[0].is_frozen = true;
     trio.members[2].is_frozen = true;
     for (int i = 0; i < 3000 && replica_leader(trio.members[1].core->shard->replica) != 0; i++)
@@ -122,7 +122,7 @@ TEST(forward, what_waits_for_a_leader_does_not_overtake_what_was_sent)
         trio_run(&trio, 1);
         if (trio.members[1].client.out.size > 0) break;
     }
-    EXPECT_EQ(session->forward_count, 0);
+    EXPECT_EQ(session->forward.queue.count, 0);
     trio_run(&trio, 4000);
     const char *text = heard(&trio, 1);
     EXPECT_TRUE(strncmp(text, "-CLUSTERDOWN ", 13) == 0);
@@ -435,8 +435,8 @@ TEST(forward, a_large_request_is_queued_without_a_copy_and_the_pipeline_after_it
     say(&trio, 1, "STRLEN big\r\nINC");
     const uint8_t *input = session->in.data;
     trio_run(&trio, 1);
-    EXPECT_TRUE(session->forward_count > 0);
-    EXPECT_TRUE(session->forwarded.data == input);
+    EXPECT_TRUE(session->forward.queue.count > 0);
+    EXPECT_TRUE(session->forward.queue.bytes.data == input);
     say(&trio, 1, "R n\r\n");
     trio_run(&trio, 3000);
     EXPECT_TEXT(heard(&trio, 1), "+OK\r\n:2097152\r\n:1\r\n");
@@ -501,17 +501,17 @@ TEST(forward, an_answer_to_what_was_not_asked_yet_closes_the_link)
     trio_run(&trio, 60);
     struct core *origin = trio.members[1].core;
     const struct session *session = trio.members[1].client.session;
-    EXPECT_EQ(session->forward_count, 1);
+    EXPECT_EQ(session->forward.queue.count, 1);
     for (uint8_t status = 0; status < 2; status++) {
         body.size = 0;
         buf_u64(&body, session->id);
-        buf_u32(&body, session->forward_epoch);
-        buf_u64(&body, session->forward_answered);
+        buf_u32(&body, session->forward.epoch);
+        buf_u64(&body, session->forward.answered);
         buf_u32(&body, 1);
         buf_u8(&body, status);
         buf_sized(&body, slice_text("+OK\r\n"));
         const struct wire_frame frame = {
-            .type = WIRE_FORWARD_REPLY, .from = session->forward_node, .body = buf_slice(&body)};
+            .type = WIRE_FORWARD_REPLY, .from = session->forward.node, .body = buf_slice(&body)};
         EXPECT_EQ(forward_receive(origin, &frame), ERR_CORRUPT);
     }
     trio_run(&trio, 2000);
@@ -575,11 +575,11 @@ TEST(forward, errors_of_commands_that_are_not_to_be_answered_are_not_told)
     say(&trio, 1, "CLIENT REPLY OFF\r\nGET n\r\nINCR n\r\nGET n\r\n");
     trio.now_ms++;
     core_turn(trio.members[1].core, trio.now_ms, 1700000000000 + trio.now_ms);
-    EXPECT_EQ(trio.members[1].client.session->forward_count, 3);
+    EXPECT_EQ(trio.members[1].client.session->forward.queue.count, 3);
     trio.members[0].is_frozen = true;
     trio.members[2].is_frozen = true;
     trio_run(&trio, 12000);
-    EXPECT_EQ(trio.members[1].client.session->forward_count, 0);
+    EXPECT_EQ(trio.members[1].client.session->forward.queue.count, 0);
     EXPECT_TEXT(heard(&trio, 1), "");
     EXPECT_TEXT(trio_ask(&trio, 1, "CLIENT REPLY ON\r\n", 20), "+OK\r\n");
     trio_close(&trio);

@@ -42,7 +42,7 @@ static void add(enum scripts_queue queue, uint32_t first, uint32_t count)
     }
     core_client_bytes(core_of(&stage, stage.node), session, commands.data, commands.size);
     buf_close(&commands);
-    for (int i = 0; session_input(session) + session->wait_count + session->forward_count > 0;
+    for (int i = 0; session_input(session) + session->wait_count + session->forward.queue.count > 0;
          i++) {
         assert_true(i < 20000);
         trio_run(&stage.trio, 1);

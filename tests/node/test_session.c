@@ -100,19 +100,18 @@ TEST(session, many_waits_wrap_around)
 TEST(session, forwards_keep_their_bytes_in_order)
 {
     struct session *session = session_create(SESSION_CLIENT, 1, &connection, 0);
+    struct pending_queue *queue = &session->forward.queue;
     for (int round = 0; round < 20; round++) {
-        session_add_forward(session, slice_text("aaaa"), true, SESSION_ASK);
-        session_add_forward(session, slice_text("bb"), false, SESSION_ASK);
+        pending_push(queue, slice_text("aaaa"));
+        pending_push(queue, slice_text("bb"));
         session_check(session);
-        EXPECT_EQ(session_first_forward(session)->size, round % 2 == 0 ? 4 : 2);
-        session_drop_forward(session);
+        EXPECT_EQ(pending_at(queue, 0)->size, round % 2 == 0 ? 4 : 2);
+        pending_pop(queue);
         session_check(session);
-        const uint8_t first = session->forwarded.data[session->forwarded_start];
-        EXPECT_EQ(first, round % 2 == 0 ? 'b' : 'a');
-        if (round % 2 == 1) continue;
+        EXPECT_EQ(pending_bytes(queue, 0).data[0], round % 2 == 0 ? 'b' : 'a');
     }
-    while (session->forward_count > 0) session_drop_forward(session);
-    EXPECT_EQ(session->forwarded.size - session->forwarded_start, 0);
+    while (queue->count > 0) pending_pop(queue);
+    EXPECT_EQ(pending_size(queue), 0);
     session_check(session);
     session_destroy(session);
 }

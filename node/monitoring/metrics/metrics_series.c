@@ -130,9 +130,8 @@ static uint64_t sessions_size(const struct list *sessions)
     for (const struct list *at = sessions->next; at != sessions; at = at->next) {
         const struct session *session = LIST_ITEM(at, const struct session, all);
         size += sizeof *session + session->in.capacity + session->out.capacity +
-                session->preparse.words.capacity + session->forwarded.capacity +
-                session->wait_capacity * sizeof *session->waits +
-                session->forward_capacity * sizeof *session->forwards;
+                session->preparse.words.capacity + session->wait_capacity * sizeof *session->waits +
+                pending_memory(&session->forward.queue);
     }
     return size;
 }
