@@ -642,11 +642,10 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
     if (result == CORE_LATER) result = start_distributed(core, session, call, subcommand);
     if (step == ROUTED_PROVES) routed_prove(core, session, end);
     if (result != CORE_LATER) {
-        if (is_client && (command->flags & CMD_LOCAL) != 0) {
-            router_note_local(core, session, call, end);
-        } else if (is_client && session->client.is_worker) {
+        const bool is_local = (command->flags & CMD_LOCAL) != 0;
+        if (is_client && is_local) router_note_local(core, session, call, end);
+        if (is_client && !is_local && session->client.is_worker)
             (void)pending_withhold_output(core, session, end); /* The command is over anyway. */
-        }
     } else if (ownership_take_redirect(session, &redirect)) {
         head->is_wrong_shard = true;
         head->shard_hint = redirect.hint;
@@ -676,7 +675,7 @@ static enum core_result dispatch(struct core *core, struct session *session,
     if (!traits_is_internal(command)) {
         session->last_command = command->name;
         session->last_part = NULL;
-    } else if ((command->flags & CMD_INTERNAL) != 0 && session->login->way != LOGIN_SYSTEM) {
+    } else if (!call_may_be_internal(session, call)) {
         return reject_unknown(core, session, call);
     }
     if ((command->flags & CMD_SUBCOMMANDS) != 0) {

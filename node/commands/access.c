@@ -211,7 +211,8 @@ static struct access_verdict check_one(const struct catalog *catalog, const stru
                                        const struct slice *args, uint32_t count, uint64_t *steps)
 {
     /* An internal command needs the permissions of the command that it replaces. */
-    if (command->kind == COMMAND_TRANSACTION) command = command_find(slice_text("exec"));
+    if (command->kind == COMMAND_TRANSACTION && !traits_has(command, TRAIT_BATCH))
+        command = command_find(slice_text("exec"));
     if (command->kind == COMMAND_ACL_CHANGE)
         command = command_find(slice_text(command->public_name));
     const uint32_t place = catalog_index(command,

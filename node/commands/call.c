@@ -6,6 +6,7 @@
 #include "node/shard/blocking.h"
 #include "node/clients/push.h"
 #include "node/session/session.h"
+#include "node/users/login.h"
 
 bool call_is_blocking_pop(const struct call *call)
 {
@@ -29,4 +30,11 @@ bool call_is_same_on_leader(const struct session *session, const struct call *ca
 bool call_has(const struct call *call, uint32_t flags)
 {
     return (subcommand_flags(call->command, call->args, call->count) & flags) != 0;
+}
+
+bool call_may_be_internal(const struct session *session, const struct call *call)
+{
+    if (traits_has(call->command, TRAIT_BATCH))
+        return session->client.is_routed || session_is_proxy(session);
+    return (call->command->flags & CMD_INTERNAL) == 0 || session->login->way == LOGIN_SYSTEM;
 }

@@ -18,6 +18,8 @@ struct call {
 bool call_is_blocking_pop(const struct call *call);
 /* Returns true if the leader gives the same reply to this local command, and it changes nothing here. */
 bool call_is_same_on_leader(const struct session *session, const struct call *call);
+/* True if @session may send this internal command. */
+bool call_may_be_internal(const struct session *session, const struct call *call);
 /* True if @call names a subcommand with one of the @flags (enum subcommand_flag). */
 bool call_has(const struct call *call, uint32_t flags);
 

@@ -72,8 +72,9 @@ void cmd_monitor_note(struct core *core, struct session *session, const struct c
         const bool is_exec = command->kind == COMMAND_TRANSACTION;
         session->head.is_shown = true;
         if (is_exec) monitors_publish(core, within);
-        cmd_monitor_part(core, &lines, session, session->database, is_exec ? &exec : args,
-                         is_exec ? 1 : count);
+        if (!traits_has(command, TRAIT_BATCH))
+            cmd_monitor_part(core, &lines, session, session->database, is_exec ? &exec : args,
+                             is_exec ? 1 : count);
         monitors_move(&lines, within);
         monitors_publish(core, &lines);
     }

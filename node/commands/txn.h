@@ -39,6 +39,9 @@ struct shard;
 #define TXN_EXEC_READ "\r\nexec.r"  /* changes nothing */
 #define TXN_EXEC_WALK "\r\nexec.a"  /* changes nothing and looks at all keys */
 #define TXN_EXEC_WRITE "\r\nexec.w" /* may write */
+/* The same for a batch of pipelined commands (node/router/router_batch.c). */
+#define TXN_BATCH_READ "\r\nbatch.r"
+#define TXN_BATCH_WRITE "\r\nbatch.w"
 
 /* What stands behind EXEC when PUBLISH was among the commands: channel and message of each. They go out once the
  * transaction is committed, or not at all. */

@@ -4,8 +4,9 @@
  * order of the requests, so the others wait under flow control. A command that core 0 executes directly waits until all
  * routed ones are answered, and vice versa.
  *
- * With pipeline-order = connection, a command for another shard waits until the earlier ones are answered. With key, and
- * on the Cluster port, commands for different shards run in parallel, unless one of them may use several.
+ * With pipeline-order = connection, a command for another shard is held until the earlier ones are answered, and held
+ * commands run as one transaction where possible (router_batch.c). With key, and on the Cluster port, commands for
+ * different shards run in parallel, unless one of them may use several.
  *
  * All pending commands on one slot are in the same upstream session. This keeps their order: a shard returns a command
  * together with all later ones, and a client uses a new routing table only when it has nothing pending. The loss of an

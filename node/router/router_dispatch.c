@@ -102,7 +102,10 @@ static bool prefers_direct(const struct router *router, const struct session *se
         tracking_of(session) != NULL)
         return true;
     if (session_is_routing(session)) return false;
-    return session->mode == CLIENT_MODE_CLUSTER || session_input(session) == call->request.size ||
+    /* A direct command without a reply leaves nothing that a later routed one could wait for. */
+    const bool is_alone = session_input(session) == call->request.size &&
+                          session->mute == SESSION_REPLIES;
+    return session->mode == CLIENT_MODE_CLUSTER || is_alone ||
            router->shards_of[session->database] == ROUTER_BIT(0);
 }
 

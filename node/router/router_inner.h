@@ -49,6 +49,7 @@ struct router_upstream {
     struct channel *channel;
     struct bus_address to;
     uint32_t pending_count;
+    uint32_t batch_count;   /* Requests of a batch whose reply has not begun. */
     uint32_t state_version; /* The last client state that it was sent. */
     bool is_feed;
     /* The message that is being read. */
@@ -59,6 +60,9 @@ struct router_upstream {
 };
 
 enum router_request_kind { REQUEST_PLAIN, REQUEST_WATCH, REQUEST_EXEC, REQUEST_FEED, REQUEST_POP };
+
+/* Whether a request may be part of a batch, and what it does there. */
+enum router_batching { BATCHING_NEVER, BATCHING_READS, BATCHING_ADDS, BATCHING_REMOVES };
 
 /* Consecutive failures. They delay the next attempt, and end with an error after the option park. */
 struct router_backoff {
@@ -150,7 +154,8 @@ void router_upstream_message(struct router_client *client, struct router_upstrea
 /* Sends the client's connection state if that has changed. */
 void router_upstream_sync(struct router_client *client, struct router_upstream *upstream);
 
-enum router_read { READ_PUSHES, READ_WHOLE, READ_PIECES };
+/* READ_HEADER is like READ_WHOLE, but takes only the first line of an array. */
+enum router_read { READ_PUSHES, READ_WHOLE, READ_PIECES, READ_HEADER };
 enum router_input {
     INPUT_NONE,
     INPUT_PIECE,
@@ -181,14 +186,19 @@ bool router_backoff(struct router_client *client, struct router_backoff *backoff
 /* If it returns false, the client is served again in time. */
 bool router_backoff_is_over(struct router_client *client, const struct router_backoff *backoff);
 void router_retry_elsewhere(struct router_client *client, uint8_t shard, uint8_t hint);
-/* Makes the requests in @upstream unsent. @is_lost: they may have been executed. */
-void router_retry_take_back(struct router_client *client, struct router_upstream *upstream,
-                            bool is_lost);
 /* The upstream session of the first request has ended with @input. */
 void router_retry_after(struct router_client *client, enum router_input input, struct slice bytes);
 /* Sends all unsent requests. Returns false if the first one must wait. */
 bool router_retry_send(struct router_client *client);
 void router_retry_succeeded(struct router_client *client, struct slice reply);
+
+/* router_batch.c. The keys of @call must be in one shard. */
+enum router_batching router_batch_classify(const struct router_client *client,
+                                           const struct call *call);
+/* Requires that no request is sent. Returns false if the first ones do not form a batch. */
+bool router_batch_send(struct router_client *client);
+/* Takes the header of the batch's reply, or its error. */
+void router_batch_receive(struct router_client *client, struct slice reply);
 
 /* router_gather.c. The first returns the shards that a command goes to. */
 uint64_t router_gather_shards(const struct router *router, const struct session *session,

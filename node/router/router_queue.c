@@ -12,7 +12,6 @@
 #include "node/setup/config.h"
 #include "node/shard/kvlock.h"
 #include "node/util/context.h"
-#include "node/util/errors.h"
 #include "storage/base/check.h"
 
 #define QUEUE_COUNT_MAX 4096u
@@ -188,6 +187,42 @@ static bool has_connection_order(const struct router_client *client)
            client->router->core->config->pipeline_order == CONFIG_ORDER_CONNECTION;
 }
 
+/* How a command gets behind the pending ones. */
+struct placement {
+    struct router_upstream *upstream; /* NULL: it is sent when it is the first. */
+    enum router_batching batching;
+    bool is_ordered;
+    bool is_held; /* It is unsent only to keep the order, or to wait for the rest of a batch. */
+};
+
+/* Returns false if the command must stay in the input. */
+static bool place(struct router_client *client, const struct call *call, struct target target,
+                  struct placement *placement)
+{
+    const struct session *session = client->session;
+    const struct pending_queue *queue = &client->route.queue;
+    const bool is_first = client->route.pending_count == 0;
+    const uint8_t *owners = client->router->owners[target.database];
+    const uint64_t shards = client->router->shards_of[target.database];
+    const bool may_span = target_may_span(call, owners, owners[target.slot]);
+    const bool keeps_order = has_connection_order(client);
+    placement->is_ordered = keeps_order || may_span || (!is_first && client->is_ordered);
+    if (target.is_feed || session->head.is_wrong_shard) return is_first;
+    struct router_upstream *upstream = router_upstream_get(
+        client, router_pin_shard(client, target.database, target.slot));
+    const bool is_next = upstream != NULL &&
+                         (is_first || !placement->is_ordered ||
+                          (upstream->pending_count == queue->count && upstream->batch_count == 0));
+    if (keeps_order && (shards & (shards - 1)) != 0 && client->pin.node == 0) {
+        if (!may_span) placement->batching = router_batch_classify(client, call);
+        placement->is_held = is_first ? placement->batching != BATCHING_NEVER &&
+                                            session_input(session) > call->request.size
+                                      : !is_next;
+    }
+    if (is_next && !placement->is_held) placement->upstream = upstream;
+    return is_first || is_next || placement->is_held;
+}
+
 bool router_queue_add(struct router_client *client, const struct call *call, struct target target)
 {
     struct router *router = client->router;
@@ -196,18 +231,11 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
     const enum router_request_kind kind = kind_of(call, target, wait);
     const bool is_exclusive = wait != ROUTE_RUNS || kind == REQUEST_WATCH;
     const bool is_first = client->route.pending_count == 0;
+    struct placement placement = {0};
     if (!is_first && (is_exclusive || !can_join(client, call->request.size))) return false;
-    struct router_upstream *upstream = NULL;
-    if (kind != REQUEST_FEED && !session->head.is_wrong_shard)
-        upstream = router_upstream_get(client,
-                                       router_pin_shard(client, target.database, target.slot));
-    if (upstream == NULL && !is_first) return false;
-    const uint8_t *owners = router->owners[target.database];
-    const bool is_ordered = (!is_first && client->is_ordered) || has_connection_order(client) ||
-                            target_may_span(call, owners, owners[target.slot]);
-    if (is_ordered && !is_first && upstream->pending_count != client->route.queue.count)
-        return false;
-    client->is_ordered = is_ordered;
+    if (!place(client, call, target, &placement)) return false;
+    struct router_upstream *upstream = placement.upstream;
+    client->is_ordered = placement.is_ordered;
 
     struct pending_request *request = push(client, call->request);
     request->upstream = upstream;
@@ -216,19 +244,20 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
     request->kind = (uint8_t)kind;
     request->is_write = cmd_kv_txn_may_write(call->command, call->args, call->count);
     request->retry = (uint8_t)pending_retry_of(call->command);
-    request->is_ordered = is_ordered || call->command->key_last != 1;
+    request->is_ordered = placement.is_ordered || call->command->key_last != 1;
+    request->batching = (uint8_t)placement.batching;
     request->has_caching = has_caching(session, kind);
     if (kind == REQUEST_EXEC && txn_large_is_uploading(session)) {
         request->kind = REQUEST_PLAIN;
         request->is_write = false;
     }
     client->version = router->version;
-    client->is_exclusive = is_exclusive || upstream == NULL;
+    client->is_exclusive = is_exclusive || (upstream == NULL && !placement.is_held);
     session->indexed_size = 0; /* A later read in shard 0 must see what this command does. */
     if (wait != ROUTE_RUNS) begin_wait(client, call, wait);
     if (upstream != NULL) router_queue_send(client, request, call->request);
     if (session->head.is_wrong_shard) router_retry_elsewhere(client, 0, session->head.shard_hint);
-    if (upstream == NULL || session->is_eof) {
+    if ((upstream == NULL && is_first) || session->is_eof) {
         sessions_mark_ready(router->core, session);
         router->core->more = true;
     }
@@ -342,6 +371,7 @@ static void deliver(struct router_client *client, struct pending_request *reques
 
 static enum router_read mode_of(const struct pending_request *request)
 {
+    if (request->upstream->batch_count > 0) return READ_HEADER;
     return request->kind == REQUEST_PLAIN || request->kind == REQUEST_EXEC ? READ_PIECES
                                                                            : READ_WHOLE;
 }
@@ -380,6 +410,8 @@ static bool advance(struct router_client *client)
         router_retry_after(client, INPUT_LOST, bytes);
     } else if (input > INPUT_REPLY) {
         router_retry_after(client, input, bytes);
+    } else if (request->upstream->batch_count > 0) {
+        router_batch_receive(client, bytes);
     } else if (request->may_have_run && !client->route.is_streaming &&
                forward_reply_begins(bytes, "-CLUSTERDOWN")) {
         /* That error applies only to the last attempt. */

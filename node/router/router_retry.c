@@ -1,4 +1,4 @@
-/* router_retry.c - resends commands that a shard has returned, or whose upstream session was lost. */
+/* router_retry.c - sends commands that were held, that a shard has returned, or whose upstream session was lost. */
 #include "node/cluster/forward.h"
 #include "node/router/router_inner.h"
 #include "node/session/sessions.h"
@@ -49,7 +49,7 @@ static void postpone(struct router_client *client)
     struct pending_request *request = router_request_at(client, 0);
     if (client->backoff_shard != owner_of(client, request)) client->backoff.last_ms = 0;
     client->backoff_shard = owner_of(client, request);
-    request->is_postponed = true;
+    request->is_postponed = client->is_exclusive = true;
     if (!router_backoff(client, &client->backoff)) router_queue_reject(client, ROUTER_DOWN_TEXT);
 }
 
@@ -115,15 +115,14 @@ NOINLINE void router_retry_succeeded(struct router_client *client, struct slice 
 
 /* ---- resending -------------------------------------------------------------------------------- */
 
-void router_retry_take_back(struct router_client *client, struct router_upstream *upstream,
-                            bool is_lost)
+static void take_back(struct router_client *client, const struct router_upstream *upstream,
+                      bool is_lost)
 {
     struct pending_queue *queue = &client->route.queue;
     if (is_lost) (void)pending_lose(queue, queue->count, upstream); /* They fail in turn. */
     for (uint32_t i = 0; i < queue->count; i++) {
         if (pending_at(queue, i)->upstream == upstream) pending_at(queue, i)->upstream = NULL;
     }
-    upstream->pending_count = 0;
 }
 
 COLD void router_retry_after(struct router_client *client, enum router_input input,
@@ -137,7 +136,7 @@ COLD void router_retry_after(struct router_client *client, enum router_input inp
         router_disconnect(client);
         return;
     }
-    router_retry_take_back(client, upstream, input == INPUT_LOST);
+    take_back(client, upstream, input == INPUT_LOST);
     router_upstream_close(client, upstream);
     client->is_exclusive = true;
     if (client->pin.node != 0 && input == INPUT_WRONG_SHARD) {
@@ -188,6 +187,7 @@ NOINLINE bool router_retry_send(struct router_client *client)
         }
         return true;
     }
+    if (router_batch_send(client)) return true;
     const uint8_t *bytes = pending_bytes(&client->route.queue, 0).data;
     for (uint32_t i = 0; i < client->route.queue.count;
          bytes += router_request_at(client, i++)->size) {

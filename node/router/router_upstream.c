@@ -180,6 +180,15 @@ static enum router_input at_end(struct router_client *client,
     return state == CHANNEL_REFUSED ? INPUT_RETURNED : INPUT_LOST;
 }
 
+static enum router_input read_header(struct router_client *client, struct router_upstream *upstream,
+                                     struct slice *bytes)
+{
+    const uint8_t *end = memchr(bytes->data, '\n', bytes->size);
+    if (end == NULL) return at_end(client, upstream);
+    upstream->taken_size = bytes->size = (uint64_t)(end + 1 - bytes->data);
+    return INPUT_REPLY;
+}
+
 enum router_input router_upstream_read(struct router_client *client,
                                        struct router_upstream *upstream, enum router_read mode,
                                        struct slice *bytes)
@@ -190,6 +199,7 @@ enum router_input router_upstream_read(struct router_client *client,
         const uint8_t kind = upstream->kind != 0 ? upstream->kind : bytes->data[0];
         const bool is_push = kind == RESP_PUSH && !upstream->is_feed;
         if (mode == READ_PUSHES && !is_push) return INPUT_NONE;
+        if (mode == READ_HEADER && kind == RESP_ARRAY) return read_header(client, upstream, bytes);
         const enum resp_status status = reply_scan(&upstream->scan, *bytes, &bytes->size);
         if (status == RESP_BAD) return INPUT_LOST;
         upstream->kind = status == RESP_OK ? 0 : kind;

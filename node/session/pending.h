@@ -122,7 +122,7 @@ bool pending_fail(struct core *core, struct session *session, const struct pendi
 
 /* The error text of @answer. */
 const char *pending_answer_text(enum session_answer answer);
-/* The name of a command that stands for a request with @answer in a session's input, so that its reply keeps its turn. */
+/* The command that stands for a request with @answer in a session's input, so that its reply keeps its turn. */
 const char *pending_placeholder(enum session_answer answer);
 /* The error text for such a @name, or NULL. */
 const char *pending_placeholder_text(struct slice name);

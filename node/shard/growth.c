@@ -48,7 +48,8 @@ bool growth_uses_job_credit(const struct eval *eval, int64_t size)
     const struct command *command = eval->command;
     uint32_t *credit = &eval->session->client.job_credit;
     if (eval->is_scripted && (command->flags & CMD_POPS) != 0) *credit = JOB_CREDIT_SIZE;
-    if (eval->whole == NULL || eval->whole->command->kind == COMMAND_KV_ONCE || size <= 0)
+    if (eval->whole == NULL || eval->whole->command->kind == COMMAND_KV_ONCE ||
+        traits_has(eval->whole->command, TRAIT_BATCH) || size <= 0)
         return false;
     *credit -= size < *credit ? (uint32_t)size : *credit;
     return *credit > 0;

@@ -233,6 +233,7 @@ TEST(reshard, command_does_not_overtake_one_for_the_previous_owner)
     struct sim *sim = begin(15);
     const uint32_t follower = (sim_shard_leader(sim, 1)->number + 1) % sim->node_count;
     struct sim_session *client = scenario_connect(sim, follower);
+    EXPECT_TEXT(scenario_call(client, "CONFIG SET pipeline-order key"), "+OK\r\n");
     sim_freeze(sim, sim_core(sim, 1, follower)->id, 1500);
     sim_session_send(client, "INCR key");
     scenario_shard_run(sim, "MOVE 0 2");

@@ -49,8 +49,10 @@ static void expect_changes(struct follower *follower, uint32_t count)
     }
 }
 
+/* A batch of pipelined commands would be one message. */
 static void increment_all(struct sim_session *writer)
 {
+    EXPECT_TEXT(scenario_call(writer, "CONFIG SET pipeline-order key"), "+OK\r\n");
     for (uint32_t i = 0; i < KEYS; i++) sim_session_send(writer, "INCR k%u", i);
     for (uint32_t i = 0; i < KEYS; i++)
         EXPECT_EQ(sim_session_receive(writer, SCENARIO_REPLY_MS)[0], ':');

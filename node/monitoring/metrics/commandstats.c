@@ -7,8 +7,11 @@
 #include "node/commands/subcommand.h"
 #include "node/monitoring/metrics/latency_monitor.h"
 #include "node/setup/config.h"
+#include "node/shard/eval.h"
 #include "node/shard/ownership.h"
+#include "node/transactions/cmd_txn.h"
 #include "node/util/context.h"
+#include "node/util/reply_scan.h"
 #include "storage/base/mem.h"
 
 #define LONG_CALL_NS 500000u /* Longer calls may have been descheduled; that time is subtracted. */
@@ -233,6 +236,32 @@ static void count_parts(struct commandstats *commandstats)
     }
 }
 
+/* Counts the commands of a router's batch and their errors, unless it was rejected: the router then repeats them. */
+static NOINLINE void count_batch(struct core *core, const struct session *session,
+                                 const struct commandstats_call *call)
+{
+    const struct eval exec = {.args = call->args, .count = call->count};
+    const struct cmd_parts parts = {.first = 3, .end = call->count};
+    struct cmd_part part;
+    if (session_end(session) == call->end) return;
+    struct reader replies = reader_of(slice_of(session->out.data + (call->end - session->out_base),
+                                               session_end(session) - call->end));
+    (void)reply_read_number(&replies, RESP_ARRAY); /* One reply for each part. */
+    for (uint32_t at = parts.first;
+         !replies.bad && at < parts.end && cmd_parts_next(&exec, &parts, &at, &part);) {
+        const struct command *command = command_find(part.args[0]);
+        struct slice reply = slice_of(replies.at, (uint64_t)(replies.end - replies.at));
+        if (command == NULL || reply_scan(&(struct reply_scan){0}, reply, &reply.size) != RESP_OK)
+            return;
+        replies.at += reply.size;
+        struct commandstats_row *row = commandstats_row(core->commandstats, command);
+        row->calls++; /* It is assumed to take as long as the last one that was timed. */
+        if (reply.data[0] != RESP_ERROR) continue;
+        row->failed++;
+        errors_count(core, slice_of(reply.data + 1, reply.size - 1));
+    }
+}
+
 static void record_time(struct commandstats_row *row, uint64_t ns, bool is_exact)
 {
     const uint64_t weight = is_exact ? 1 : row->calls - row->accounted;
@@ -277,6 +306,10 @@ void commandstats_end(struct core *core, struct session *session,
     /* A nonzero value times the next command, as the threshold of the client's node requires. */
     session->work_ns = session_is_proxy(session) && session->proxy.origin_slow_us < SESSION_FAST_US;
     if (command != NULL && (command->flags & CMD_INTERNAL) != 0) return;
+    if (command != NULL && traits_has(command, TRAIT_BATCH)) {
+        count_batch(core, session, call);
+        return;
+    }
     const bool has_failed = count_errors(core, session, call->end);
     if (command == NULL) return;
     struct commandstats_row *row =

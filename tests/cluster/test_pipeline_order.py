@@ -1,0 +1,81 @@
+"""test_pipeline_order.py - pipelined commands take effect in the order sent, and their batches are invisible."""
+
+import re
+import unittest
+
+import harness
+from harness import Client, wait_until
+from sharding import PATIENT, ShardedCluster
+
+PATIENCE = 60.0
+KEYS = ("{b}", "{c}", "{p}")  # Hash tags of the shards 0, 1 and 2.
+
+
+def codes(replies):
+    return [getattr(reply, "code", reply) for reply in replies]
+
+
+class Order(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(ShardedCluster(1, shards=3, split=[0], **PATIENT))
+        cls.node = cls.cluster.nodes[0]
+
+    def connect(self):
+        return self.enterContext(Client(self.node.client_port, PATIENCE))
+
+    def keys(self):
+        return [tag + self._testMethodName for tag in KEYS]
+
+    def info(self):
+        return self.node.call("INFO", "everything", timeout=PATIENCE)
+
+    def test_a_job_does_not_arrive_before_its_data(self):
+        producer, consumer = self.connect(), self.connect()
+        _, data, queue = self.keys()
+        for size in (10, 1 << 20) * 5:
+            consumer.send("BRPOP", queue, 0)
+            producer.send_raw(producer.encode(("SET", data, "x" * size)) + producer.encode(("LPUSH", queue, size)))
+            self.assertEqual(int(consumer.read()[1]), consumer.call("STRLEN", data))
+            self.assertEqual([producer.read(), producer.read()], ["OK", 1])
+
+    def test_a_long_pipeline_needs_few_transactions(self):
+        before, keys = self.cluster.cross_shard_writes(), self.keys()
+        replies = self.connect().pipeline([("INCR", key) for _ in range(1000) for key in keys])
+        self.assertEqual(replies, [count for count in range(1, 1001) for _ in keys])
+        wait_until("the batches are counted", lambda: self.cluster.cross_shard_writes() >= before + 5, PATIENCE)
+        self.assertLess(self.cluster.cross_shard_writes(), before + 300)
+
+    def test_a_batch_is_not_shown_as_a_transaction(self):
+        monitor, client, keys = self.connect(), self.connect(), self.keys()
+        client.call("ACL", "SETUSER", "plain", "on", "nopass", "~*", "+append", "+hset", "+echo")
+        client.call("AUTH", "plain", "any")
+        monitor.call("MONITOR")
+        before = self.cluster.cross_shard_writes()
+        replies = client.pipeline([("APPEND", key, "x") for key in keys] + [("HSET", keys[1], "f", 1), ("GET", keys[2])])
+        self.assertEqual(codes(replies), [1, 1, 1, "WRONGTYPE", "NOPERM"])
+        wait_until("the batch is counted", lambda: self.cluster.cross_shard_writes() == before + 1, PATIENCE)
+        wait_until("its commands are counted", lambda: b"cmdstat_append:calls=3," in self.info(), PATIENCE)
+        self.assertIn(b"errorstat_WRONGTYPE:count=1\r", self.info())
+        self.assertIsNone(re.search(rb"cmdstat_(exec|multi|pipeline|\r)|EXECABORT", self.info()))
+        client.call("APPEND", keys[0], "last")
+        shown = []
+        while len(shown) < 5:
+            name = monitor.read().split('"')[1]
+            shown += [name] if name != "INFO" else []
+        self.assertEqual(sorted(shown), ["APPEND"] * 4 + ["HSET"])
+        self.assertEqual(codes(self.connect().pipeline([("\r\nbatch.w", "", 0, 2, "DEL", keys[0])])), ["ERR"])
+
+    def test_commands_of_a_rejected_batch_get_their_own_errors(self):
+        client, keys = self.connect(), self.keys()
+        client.pipeline([("SET", key, "x" * 1000) for key in keys])
+        client.call("CONFIG", "SET", "maxmemory", 1)
+        self.addCleanup(client.call, "CONFIG", "SET", "maxmemory", 0)
+        wait_until("all shards are full", lambda: all(
+            codes(client.pipeline([("SET", key + "+", "x" * 1000)])) == ["OOM"] for key in keys), PATIENCE)
+        commands = [("STRLEN", keys[0]), ("SET", keys[1] + "new", "x" * 1000), ("DEL", keys[2]), ("STRLEN", keys[1])]
+        self.assertEqual(codes(client.pipeline(commands)), [1000, "OOM", 1, 1000])
+
+
+if __name__ == "__main__":
+    harness.main()
