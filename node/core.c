@@ -55,6 +55,7 @@ static COLD void lose_leadership(struct core *core)
     const uint64_t retired = shard->batches.retired_number;
     const uint64_t confirmed = shard->confirmed_seen;
     const uint64_t open = shard->batches.open->number;
+    pubsub_release_scripts(core, shard->outbox.sealed_count); /* The outbox is dropped. */
     for (struct list *at = core->sessions->waiting.next, *next; at != &core->sessions->waiting;
          at = next) {
         next = at->next;

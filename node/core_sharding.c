@@ -2,6 +2,7 @@
 
 #include "node/bus/channel.h"
 #include "node/clients/pubsub_shards.h"
+#include "node/clients/slot_share.h"
 #include "node/commands/server/shard_backup.h"
 #include "node/control/control.h"
 #include "node/core.h"
@@ -38,6 +39,7 @@ static void dispatch(struct core *core, const struct bus_message *message)
     case BUS_CONTROL: control_receive(core, message); break;
     case BUS_GLOBAL: global_receive(core, message); break;
     case BUS_PUBSUB: pubsub_shards_receive(core, message); break;
+    case BUS_TOPOLOGY: slot_share_receive(core, message); break;
     case BUS_RECALL: handoff_end_all(core); break;
     case BUS_REPORT: shard_reports_receive(core, message); break;
     }
@@ -92,6 +94,7 @@ void core_sharding_close(struct core *core)
     shard_backup_close(core);
     shard_reports_close(core);
     pubsub_shards_close(core);
+    slot_share_close(core);
     global_close(core);
     migration_close(core);
     control_close(core);

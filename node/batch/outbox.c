@@ -19,6 +19,7 @@ void outbox_seal(struct outbox *outbox, uint64_t batch, uint64_t round)
         put_u64(at + 8, round);
         const uint64_t channel_size = get_u32(at + 16);
         outbox->sealed += 25 + channel_size + get_u32(at + 20 + channel_size);
+        outbox->sealed_count++;
     }
 }
 
@@ -39,11 +40,13 @@ bool outbox_pop(struct outbox *outbox, uint64_t batch, uint64_t round,
     message->text = reader_sized(&reader);
     message->is_sharded = reader_u8(&reader) != 0;
     outbox->start = (uint64_t)(reader.at - outbox->bytes.data);
+    outbox->taken_count++;
     return true;
 }
 
 void outbox_close(struct outbox *outbox)
 {
     buf_close(&outbox->bytes);
-    *outbox = (struct outbox){0};
+    *outbox = (struct outbox){.sealed_count = outbox->sealed_count,
+                              .taken_count = outbox->sealed_count};
 }

@@ -18,6 +18,7 @@ struct outbox {
         bytes; /* For each message: u64 batch, u64 round, sized channel, sized text, u8 is_sharded. */
     uint64_t start;  /* Messages before this offset have been delivered. */
     uint64_t sealed; /* Messages after this offset belong to the current command. */
+    uint32_t sealed_count, taken_count; /* Messages so far. Both wrap around. */
 };
 
 /* Bytes of the messages that wait. */
@@ -32,6 +33,6 @@ void outbox_seal(struct outbox *outbox, uint64_t batch, uint64_t round);
 /* Removes the first message if @batch and @round satisfy it. The slices are borrowed until the next call. */
 bool outbox_pop(struct outbox *outbox, uint64_t batch, uint64_t round,
                 struct outbox_message *message);
-void outbox_close(struct outbox *outbox); /* Resets @outbox to its initial state. */
+void outbox_close(struct outbox *outbox); /* Drops all messages. */
 
 #endif

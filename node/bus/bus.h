@@ -31,7 +31,8 @@ enum bus_type {
     BUS_REPORT,
     BUS_PUBSUB,
     BUS_RECALL,
-    BUS_TWOPC
+    BUS_TWOPC,
+    BUS_TOPOLOGY
 };
 
 struct bus_message {

@@ -218,12 +218,12 @@ void pubsub_hold_replies(struct core *core, struct session *session)
 }
 
 /* Returns true if a reply of @session waited for a change up to @change. */
-static bool confirm_waits(const struct session *session, uint32_t change)
+static bool confirm_waits(const struct session *session, bool publishes, uint32_t change)
 {
     bool any = false;
     for (uint32_t i = 0; i < session->wait_count; i++) {
         struct session_wait *wait = session_wait_at(session, i);
-        if (wait->change == 0) continue;
+        if (wait->change == 0 || wait->publishes != publishes) continue;
         if (change - wait->change > INT32_MAX) break; /* The numbers wrap around. */
         wait->change = 0;
         any = true;
@@ -231,17 +231,30 @@ static bool confirm_waits(const struct session *session, uint32_t change)
     return any;
 }
 
-void pubsub_release_replies(struct core *core)
+static void release(struct core *core, bool publishes, uint32_t confirmed)
 {
-    const uint32_t confirmed = (uint32_t)core->pubsub->confirmed_sequence;
     LIST_EACH(struct session, session, &core->sessions->waiting, waiting) {
-        if (session_is_proxy(session) || !confirm_waits(session, confirmed)) continue;
+        if (!confirm_waits(session, publishes, confirmed)) continue;
+        if (session_is_proxy(session)) {
+            core->proxies->replies_wait = core->more = true;
+            continue;
+        }
         if (!session_release(session, core->shard->retired_seen, core->shard->confirmed_seen))
             continue;
         if (session->wait_count == 0) list_remove(&session->waiting);
         sessions_mark_dirty(core, session);
         if (session_input(session) > 0) core->more = true;
     }
+}
+
+void pubsub_release_replies(struct core *core)
+{
+    release(core, false, (uint32_t)core->pubsub->confirmed_sequence);
+}
+
+void pubsub_release_scripts(struct core *core, uint32_t count)
+{
+    release(core, true, count);
 }
 
 struct slice pubsub_first(const struct push *push, enum pubsub_kind kind)

@@ -52,6 +52,8 @@ struct pubsub {
     uint64_t position;                  /* in it, as in effect_walk; */
     uint32_t ordinal;                   /* 0: at its beginning */
     uint8_t databases[SPACE_DATABASES]; /* store_databases(), as it was there */
+    uint64_t led_term;                  /* The last term in which this replica was the leader. */
+    bool is_own_entry;                  /* The entry is of that term. */
     uint64_t published, delivered, dropped, taken, missed;
     /* Subscriber counts (pubsub_sync.c). */
     struct list changes;
@@ -84,6 +86,8 @@ const char *pubsub_add(struct core *core, struct push *push, struct slice name,
 void pubsub_remove(struct core *core, struct push *push, struct slice name, enum pubsub_kind kind);
 /* Holds the replies just added to @session until the peers count its subscriptions. */
 void pubsub_hold_replies(struct core *core, struct session *session);
+/* Releases the replies of scripts that wait for the messages up to outbox.sealed_count @count. */
+void pubsub_release_scripts(struct core *core, uint32_t count);
 /* The name of the first one, borrowed; data is NULL when there is none. */
 struct slice pubsub_first(const struct push *push, enum pubsub_kind kind);
 void pubsub_drop_all(struct core *core, struct push *push);
@@ -107,6 +111,9 @@ enum pubsub_audience {
 enum pubsub_audience pubsub_audience_of(bool is_internal, bool is_tls);
 void pubsub_deliver_to(struct core *core, struct slice channel, struct slice text,
                        enum pubsub_audience audience);
+/* The same for a keyspace notification. Subscribers on the Cluster port get it only if it @is_in_share. */
+void pubsub_deliver_event(struct core *core, struct slice channel, struct slice text,
+                          enum pubsub_audience audience, bool is_in_share);
 /* Publishes to the subscribers of all nodes. Returns true if local delivery is complete, and sets @count to the number
  * of receivers. Returns false if delivery is pending; head.publish of @session then receives the count later. @session
  * is NULL if the caller does not need that count. */

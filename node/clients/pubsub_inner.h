@@ -80,6 +80,8 @@ void pubsub_peers_close(struct pubsub *pubsub);
 
 /* ---- pubsub_sync.c ---- */
 
+/* Returns a new sequence number, which the peers acknowledge while pubsub.is_due is set. */
+uint64_t pubsub_sync_next_sequence(struct pubsub *pubsub);
 /* Call after the number of local subscribers of @channel has changed. May free @channel. */
 void pubsub_sync_note(struct pubsub *pubsub, struct channel *channel);
 /* Sends changed counts and releases replies. Returns true if anything remains. */

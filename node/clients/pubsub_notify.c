@@ -1,4 +1,5 @@
 /* pubsub_notify.c - keyspace notifications: what applied entries did, as messages on channels with Redis' names. */
+#include "node/bus/topology.h"
 #include "node/clients/pubsub.h"
 #include "node/clients/pubsub_shards.h"
 #include "node/setup/config.h"
@@ -12,13 +13,16 @@
 
 #define TURN_EFFECTS_MAX 2000 /* looked at in one turn */
 
-static void publish(struct core *core, enum pubsub_audience way, uint32_t database,
-                    struct slice name, struct slice message)
+static void publish(struct core *core, enum pubsub_audience way, const struct pubsub_event *event)
 {
+    const bool is_keyspace = way == PUBSUB_KEYSPACE;
+    const struct slice name = is_keyspace ? event->key : event->name;
+    const struct shard_map *map = topology_map(core);
     struct buf channel = {0};
-    buf_printf(&channel, "__key%s@%u__:", way == PUBSUB_KEYSPACE ? "space" : "event", database);
+    buf_printf(&channel, "__key%s@%u__:", is_keyspace ? "space" : "event", event->database);
     buf_append(&channel, name.data, name.size);
-    pubsub_deliver_to(core, buf_slice(&channel), message, way);
+    pubsub_deliver_event(core, buf_slice(&channel), is_keyspace ? event->name : event->key, way,
+                         event->is_own || map == NULL || !map->is_split[0]);
     buf_close(&channel);
 }
 
@@ -33,10 +37,8 @@ void pubsub_notify_event(struct core *core, const struct pubsub_event *event)
 {
     const uint32_t events = core->pubsub->events;
     if ((events & event->class) == 0) return;
-    if ((events & CONFIG_EVENT_KEYSPACE) != 0)
-        publish(core, PUBSUB_KEYSPACE, event->database, event->key, event->name);
-    if ((events & CONFIG_EVENT_KEYEVENT) != 0)
-        publish(core, PUBSUB_KEYEVENT, event->database, event->name, event->key);
+    if ((events & CONFIG_EVENT_KEYSPACE) != 0) publish(core, PUBSUB_KEYSPACE, event);
+    if ((events & CONFIG_EVENT_KEYEVENT) != 0) publish(core, PUBSUB_KEYEVENT, event);
 }
 
 static void tell(struct core *core, uint32_t class, const char *name, const struct effect *effect)
@@ -45,6 +47,7 @@ static void tell(struct core *core, uint32_t class, const char *name, const stru
     const struct pubsub_event event = {
         .class = class,
         .database = (uint8_t)name_of(core->pubsub, space_database(effect->space)),
+        .is_own = core->pubsub->is_own_entry,
         .name = slice_text(name),
         .key = effect->key};
     if (core->shard->id == 0) {
@@ -137,6 +140,7 @@ static bool tell_entry(struct core *core, const struct record *record, int64_t *
     struct effect_walk walk;
     struct effect effect;
     if (record->type != RECORD_COMMAND) return true;
+    pubsub->is_own_entry = record->term == pubsub->led_term;
     effect_walk_resume(&walk, record->payload, pubsub->position, pubsub->ordinal);
     while (effect_walk_next(&walk, &effect) == OK) {
         if (!ownership_hides(core->shard, &effect, record->index)) tell_effect(core, &effect);
@@ -154,6 +158,7 @@ static NOINLINE void notify(struct core *core, uint64_t applied)
     struct pubsub *pubsub = core->pubsub;
     struct store *store = core->shard->store;
     int64_t budget = TURN_EFFECTS_MAX;
+    if (core->shard->is_sharded && shard_ready(core->shard)) pubsub->led_term = core->shard->term;
     if (!list_empty(&pubsub->queue)) return; /* The next turn comes at once. */
     for (; pubsub->next <= applied; pubsub->next++, pubsub->ordinal = 0) {
         struct record record;

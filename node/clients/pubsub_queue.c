@@ -27,6 +27,7 @@ struct message {
     uint64_t serial;  /* Of the newest subscription that it is for. */
     uint64_t count;   /* Clients that got it. */
     bool is_begun;
+    bool skips_cluster_port;
     bool counts_remote; /* `count` includes the subscribers of other nodes. */
     enum pubsub_kind kind;
     enum pubsub_audience audience;
@@ -118,6 +119,7 @@ static uint32_t database_of(const struct message *message)
 
 static bool is_for(const struct message *message, const struct session *session, uint64_t *steps)
 {
+    if (message->skips_cluster_port && session->mode == CLIENT_MODE_CLUSTER) return false;
     if (message->audience == PUBSUB_KEYEVENT)
         return user_sees_key(session->user, database_of(message), message->text, steps);
     if (message->audience == PUBSUB_KEYSPACE) {
@@ -267,11 +269,18 @@ static bool tell(struct core *core, struct message *message, struct buf *owner)
     return false;
 }
 
+void pubsub_deliver_event(struct core *core, struct slice channel, struct slice text,
+                          enum pubsub_audience audience, bool is_in_share)
+{
+    struct message message = {
+        .channel = channel, .text = text, .audience = audience, .skips_cluster_port = !is_in_share};
+    (void)tell(core, &message, NULL); /* Nobody waits for it. */
+}
+
 void pubsub_deliver_to(struct core *core, struct slice channel, struct slice text,
                        enum pubsub_audience audience)
 {
-    struct message message = {.channel = channel, .text = text, .audience = audience};
-    (void)tell(core, &message, NULL); /* Nobody waits for it. */
+    pubsub_deliver_event(core, channel, text, audience, true);
 }
 
 void pubsub_tell(struct core *core, struct slice channel, struct slice text)
@@ -298,21 +307,26 @@ static bool is_full(struct core *core)
 static bool take_outbox(struct core *core)
 {
     struct shard *shard = core->shard;
+    const uint32_t taken_count = shard->outbox.taken_count;
     struct outbox_message next;
     uint64_t count = 0;
+    bool is_done = false;
     while (!is_full(core)) {
-        if (!outbox_pop(&shard->outbox, shard->retired_seen, shard->confirmed_seen, &next))
-            return true;
+        is_done = !outbox_pop(&shard->outbox, shard->retired_seen, shard->confirmed_seen, &next);
+        if (is_done) break;
         const struct pubsub_message message = {.kind = next.is_sharded ? PUBSUB_SHARD
                                                                        : PUBSUB_CHANNEL,
                                                .channel = next.channel,
                                                .text = next.text};
+        if (shard->is_sharded && shard->id == 0) pubsub_shards_note_message(core, &message);
         (void)pubsub_publish(core, NULL, &message, &count); /* In its time. */
         if (work_pubsub_left(&shard->work) > 0) continue;
         core->more = true;
         break;
     }
-    return false;
+    if (shard->is_sharded && shard->outbox.taken_count != taken_count)
+        pubsub_shards_request_barrier(core);
+    return is_done;
 }
 
 static void take_queue(struct core *core)
@@ -340,7 +354,8 @@ NOINLINE void pubsub_work(struct core *core)
     pubsub_reap(core);
     const bool has_messages = pubsub_peers_turn(core);
     const bool has_changes = pubsub_sync_turn(core);
-    pubsub->is_due = has_messages || has_changes || !list_empty(&pubsub->closed);
+    const bool has_barrier = core->shard->is_sharded && pubsub_shards_serve_barrier(core);
+    pubsub->is_due = has_messages || has_changes || has_barrier || !list_empty(&pubsub->closed);
 }
 
 /* ---- across nodes --------------------------------------------------------------------------------------------- */

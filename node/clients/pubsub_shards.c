@@ -2,7 +2,11 @@
 
 #include "node/bus/shard_status.h"
 #include "node/clients/pubsub_inner.h"
+#include "node/clients/slot_share.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
 #include "node/setup/shard_map.h"
+#include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 #include "storage/base/mem.h"
@@ -11,8 +15,17 @@
 #define EVENTS_SIZE (64u * KIB) /* Per message, plus one event. */
 #define RENEW_MS 500u
 #define HOLD_MS 10000u
+#define CLASS_OWN (1u << 31) /* Release 0.3 ignores it. */
+#define NOTIFICATION_PREFIX "__key"
 
-enum kind { KIND_MESSAGE = 1, KIND_ACK, KIND_SUBSCRIBE, KIND_EVENTS };
+enum kind { KIND_MESSAGE = 1, KIND_ACK, KIND_SUBSCRIBE, KIND_EVENTS, KIND_BARRIER, KIND_CONFIRMED };
+
+/* The messages that a barrier covers. */
+struct barrier_batch {
+    uint64_t shards;
+    uint32_t counts[SHARDS_MAX]; /* outbox.taken_count of each. */
+    bool has_subscribers;        /* Otherwise no peer need confirm them. */
+};
 
 struct event_subscriber {
     uint64_t node, until_ms;
@@ -26,6 +39,10 @@ struct pubsub_shards {
     uint64_t delivered_sizes[SHARDS_MAX];
     uint64_t owed_acks; /* A bit for each shard. */
     uint64_t renew_ms, map_version;
+    uint64_t new_master_ms;                  /* Of the share, when subscribers were last checked. */
+    struct barrier_batch requested, awaited; /* One barrier is pending at a time. */
+    uint64_t awaited_costs[PEERS_MAX]; /* pubsub_sender.sent_cost after the awaited messages. */
+    uint64_t awaited_sequence;         /* 0: they are not all sent. */
     /* Other cores. */
     uint64_t unacknowledged_size;
     struct event_subscriber subscribers[SHARD_NODES_MAX];
@@ -67,6 +84,7 @@ static void receive_message(struct core *core, const struct bus_message *message
                                                                       : PUBSUB_CHANNEL};
     published.channel = reader_sized(reader);
     published.text = reader_sized(reader);
+    pubsub_shards_note_message(core, &published);
     (void)pubsub_publish(core, NULL, &published, &count); /* Nobody waits for the count. */
     state->delivered_sizes[message->from.shard] += message->body.size;
     if (state->delivered_sizes[message->from.shard] >= WINDOW_SIZE / 4)
@@ -93,6 +111,85 @@ static void receive_ack(struct pubsub_shards *state, uint64_t size)
                                                                     : state->unacknowledged_size;
 }
 
+/* ---- the barrier ------------------------------------------------------------------------------ */
+
+static void send_count(struct core *core, uint8_t shard, enum kind kind, uint32_t count)
+{
+    uint8_t body[5] = {(uint8_t)kind};
+    put_u32(body + 1, count);
+    bus_send(core, (struct bus_address){.node = bus_self(core).node, .shard = shard}, BUS_PUBSUB,
+             slice_of(body, sizeof body));
+}
+
+static void receive_barrier(struct core *core, uint8_t shard, uint32_t count)
+{
+    struct barrier_batch *requested = &state_of(core)->requested;
+    requested->shards |= 1ull << shard;
+    requested->counts[shard] = count;
+    pubsub_of(core)->is_due = true;
+}
+
+void pubsub_shards_request_barrier(struct core *core)
+{
+    const uint32_t count = core->shard->outbox.taken_count;
+    if (bus_self(core).shard == 0) {
+        receive_barrier(core, 0, count);
+    } else {
+        send_count(core, 0, KIND_BARRIER, count);
+    }
+}
+
+void pubsub_shards_note_message(struct core *core, const struct pubsub_message *message)
+{
+    const struct pubsub *pubsub = pubsub_of(core);
+    if (pubsub_find(pubsub, message->channel, message->kind) != NULL ||
+        spans_first(&pubsub->patterns, message->channel) != NULL)
+        state_of(core)->requested.has_subscribers = true;
+}
+
+/* A peer acknowledges a sequence number after the messages that were sent before it, but not those in the backlog. */
+static bool is_confirmed(struct core *core, struct pubsub_shards *state)
+{
+    struct pubsub *pubsub = pubsub_of(core);
+    if (state->awaited_sequence != 0) return pubsub->confirmed_sequence >= state->awaited_sequence;
+    for (uint32_t place = 0; place < PEERS_MAX; place++) {
+        const struct pubsub_sender *sender = &pubsub->senders[place];
+        /* The cost of a large message is added when its first fragment is sent. */
+        if (sender->count > 0 && !sender->is_stalled &&
+            sender->sent_cost <= state->awaited_costs[place])
+            return false;
+    }
+    state->awaited_sequence = pubsub_sync_next_sequence(pubsub);
+    core->more = true;
+    return false;
+}
+
+bool pubsub_shards_serve_barrier(struct core *core)
+{
+    struct pubsub_shards *state = state_of(core);
+    const struct pubsub_sender *senders = pubsub_of(core)->senders;
+    while ((state->awaited.shards | state->requested.shards) != 0) {
+        if (state->awaited.shards == 0) {
+            state->awaited = state->requested;
+            state->requested = (struct barrier_batch){0};
+            state->awaited_sequence = 0;
+            for (uint32_t place = 0; place < PEERS_MAX; place++)
+                state->awaited_costs[place] = senders[place].sent_cost +
+                                              senders[place].backlog_size;
+        }
+        if (state->awaited.has_subscribers && !is_confirmed(core, state)) return true;
+        for (; state->awaited.shards != 0; state->awaited.shards &= state->awaited.shards - 1) {
+            const uint8_t shard = (uint8_t)__builtin_ctzll(state->awaited.shards);
+            if (shard == 0) {
+                pubsub_release_scripts(core, state->awaited.counts[0]);
+            } else {
+                send_count(core, shard, KIND_CONFIRMED, state->awaited.counts[shard]);
+            }
+        }
+    }
+    return false;
+}
+
 /* ---- keyspace notifications ------------------------------------------------------------------- */
 
 uint32_t pubsub_shards_classes(struct core *core)
@@ -115,7 +212,7 @@ void pubsub_shards_add_event(struct core *core, const struct pubsub_event *event
 {
     struct buf *events = &state_of(core)->events;
     if (events->size == 0) buf_u8(events, KIND_EVENTS);
-    buf_u32(events, event->class);
+    buf_u32(events, event->class | (event->is_own ? CLASS_OWN : 0));
     buf_u8(events, event->database);
     buf_sized(events, event->name);
     buf_sized(events, event->key);
@@ -124,6 +221,7 @@ void pubsub_shards_add_event(struct core *core, const struct pubsub_event *event
 
 static void receive_events(struct core *core, struct bus_address from, struct reader *reader)
 {
+    const uint64_t self = bus_self(core).node;
     if (state_of(core)->sources[from.shard] != from.node) return;
     if (pubsub_of(core)->queue_size >= 2 * PUBLISH_QUEUE_SIZE) {
         pubsub_of(core)->missed++;
@@ -131,6 +229,10 @@ static void receive_events(struct core *core, struct bus_address from, struct re
     }
     while (reader->at != reader->end) {
         struct pubsub_event event = {.class = reader_u32(reader)};
+        /* A remote source does not know which entries this node's replica has written. */
+        event.is_own = from.node == self ? (event.class & CLASS_OWN) != 0
+                                         : shard_status_leader(core, from.shard) == self;
+        event.class &= ~CLASS_OWN;
         event.database = reader_u8(reader);
         event.name = reader_sized(reader);
         event.key = reader_sized(reader);
@@ -176,6 +278,32 @@ static void subscribe(struct core *core, struct pubsub_shards *state, uint8_t sh
     if (state->classes == 0) *source = 0;
 }
 
+static bool excludes_notifications(const struct user *user, struct slice name,
+                                   enum pubsub_kind kind)
+{
+    (void)user;
+    const uint64_t size = strlen(NOTIFICATION_PREFIX);
+    if (kind == PUBSUB_SHARD) return true;
+    return name.size < size || memcmp(name.data, NOTIFICATION_PREFIX, size) != 0;
+}
+
+/* A client that has subscribed on every master would miss the notifications of a new one. A subscriber cannot be sent
+ * an error, so it is disconnected. */
+static void disconnect_stale_subscribers(struct core *core, struct pubsub_shards *state)
+{
+    const uint64_t changed_ms = slot_share_get(core).new_master_ms;
+    if (changed_ms == state->new_master_ms) return;
+    state->new_master_ms = changed_ms;
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
+        if (session->mode != CLIENT_MODE_CLUSTER || session->push == NULL ||
+            session->opened_ms >= changed_ms ||
+            pubsub_all_pass(session->push, excludes_notifications))
+            continue;
+        session->closing = true;
+        sessions_mark_dirty(core, session);
+    }
+}
+
 void pubsub_shards_turn(struct core *core)
 {
     struct pubsub_shards *state = state_of(core);
@@ -190,6 +318,8 @@ void pubsub_shards_turn(struct core *core)
     if (map == NULL || (classes | state->classes) == 0) return;
     if (classes == state->classes && now_ms < state->renew_ms && map->version == state->map_version)
         return;
+    if (state->classes == 0) state->new_master_ms = slot_share_get(core).new_master_ms;
+    disconnect_stale_subscribers(core, state);
     state->classes = classes;
     state->renew_ms = now_ms + RENEW_MS;
     state->map_version = map->version;
@@ -205,9 +335,12 @@ void pubsub_shards_receive(struct core *core, const struct bus_message *message)
     const bool is_local = message->from.node == message->to.node;
     if (message->to.shard == 0) {
         if (kind == KIND_MESSAGE && is_local) receive_message(core, message, &reader);
+        if (kind == KIND_BARRIER && is_local)
+            receive_barrier(core, message->from.shard, reader_u32(&reader));
         if (kind == KIND_EVENTS) receive_events(core, message->from, &reader);
     } else {
         if (kind == KIND_ACK && is_local) receive_ack(state_of(core), reader_u64(&reader));
+        if (kind == KIND_CONFIRMED && is_local) pubsub_release_scripts(core, reader_u32(&reader));
         if (kind == KIND_SUBSCRIBE)
             receive_subscription(core, message->from.node, reader_u32(&reader));
     }

@@ -28,13 +28,18 @@ static void unlist(struct pubsub *pubsub, struct channel *channel)
     list_remove(node);
 }
 
+uint64_t pubsub_sync_next_sequence(struct pubsub *pubsub)
+{
+    /* A session_wait holds the low half, where 0 means none. */
+    if ((uint32_t)++pubsub->sequence == 0) pubsub->sequence++;
+    return pubsub->sequence;
+}
+
 void pubsub_sync_note(struct pubsub *pubsub, struct channel *channel)
 {
     bool has_peers = false;
     unlist(pubsub, channel);
-    /* A session_wait holds the low half, where 0 means none. */
-    if ((uint32_t)++pubsub->sequence == 0) pubsub->sequence++;
-    channel->sequence = pubsub->sequence;
+    channel->sequence = pubsub_sync_next_sequence(pubsub);
     for (uint32_t place = 0; place < PEERS_MAX; place++) {
         struct pubsub_sender *sender = &pubsub->senders[place];
         if (sender->next_change == &pubsub->changes) sender->next_change = &channel->change;

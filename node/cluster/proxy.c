@@ -184,7 +184,7 @@ static uint32_t releasable(const struct session *proxy, uint64_t retired, uint64
     uint32_t count = 0;
     while (count < proxy->wait_count && count < REPLIES_COUNT_MAX) {
         const struct session_wait *wait = session_wait_at(proxy, count);
-        if (wait->batch > retired || wait->read > confirmed) break;
+        if (wait->batch > retired || wait->read > confirmed || wait->change != 0) break;
         if (count > 0 && wait->end - proxy->released > FORWARD_FRAME_SIZE_MAX) break;
         count++;
     }

@@ -128,7 +128,7 @@ static void put_scan(const struct merge *merge, struct buf *out)
         count++;
     }
     resp_put_array(out, 2);
-    resp_put_decimal(out, cursor == CURSOR_END ? 0 : cursor);
+    resp_put_decimal(out, cursor == CURSOR_END ? 0 : cursor | merge->cursor_tag);
     resp_put_array(out, count);
     buf_append(out, keys.data, keys.size);
     buf_close(&keys);
@@ -176,5 +176,8 @@ void merge_reset(struct merge *merge)
 {
     buf_close(&merge->keys);
     buf_close(&merge->error);
-    *merge = (struct merge){.kind = merge->kind, .database = merge->database, .seed = merge->seed};
+    *merge = (struct merge){.kind = merge->kind,
+                            .database = merge->database,
+                            .cursor_tag = merge->cursor_tag,
+                            .seed = merge->seed};
 }

@@ -11,11 +11,12 @@
 #include "node/router/coverage.h"
 #include "node/session/traits.h"
 
-/* Zero-initialized, apart from the first three fields. */
+/* Zero-initialized, apart from the first four fields. */
 struct merge {
     enum merge_kind kind;
     uint8_t database;
-    uint64_t seed; /* SCAN: the hash seed of the keydirs. RANDOMKEY: a random number. */
+    uint16_t cursor_tag; /* SCAN: replaces the low 16 bits of the next cursor, which are zero. */
+    uint64_t seed;       /* SCAN: the hash seed of the keydirs. RANDOMKEY: a random number. */
     uint64_t missing[SPACE_DATABASES][COVERAGE_WORDS]; /* Slots that no reply has covered. */
     uint32_t missing_count;
     uint32_t reply_count; /* Replies that have contributed. */

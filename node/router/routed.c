@@ -210,6 +210,14 @@ bool routed_is_gather(const struct session *session)
            slice_equal(session->parser.args[0], slice_text(GATHER_NAME));
 }
 
+void routed_limit_script(struct session *session)
+{
+    if (!routed_is_gather(session)) return;
+    struct reader shards = reader_of(session->parser.args[1]);
+    session->head.slots.skipped_shards = reader_u64(&shards);
+    session->head.slots.has_no_share = shards.bad;
+}
+
 bool routed_is_pipe(const struct session *session)
 {
     return session_is_upstream(session) && !session->client.is_routed;

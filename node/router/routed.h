@@ -7,6 +7,8 @@
  *   "\r\nGATHER" slots command...    a command on all keys. Unless it fails, the reply is [owned slots, reply], or
  *                                    an empty array if the shard owns none of `slots` (coverage.h). With empty
  *                                    `slots`, the reply is plain.
+ *   "\r\nGATHER" shards script...    a script without keys, whose commands on all keys skip the u64 `shards`, or
+ *                                    fail if that argument is empty. The reply is plain.
  *
  * The session replies to WATCH, and returns the marks of XREAD, as a proxy does. Invalidations are RESP3 pushes in both
  * protocols. A session that cannot execute a command returns it, along with all later ones, and closes. It does so
@@ -52,6 +54,8 @@ void routed_return(struct session *session, enum routed_reason reason);
 
 /* True if the request at the head of the input is a GATHER. */
 bool routed_is_gather(const struct session *session);
+/* Call before each attempt to execute a script. Copies what a GATHER says about it to head.slots. */
+void routed_limit_script(struct session *session);
 /* True if @session has addressed this shard itself. */
 bool routed_is_pipe(const struct session *session);
 /* Returns the error if only the client's own session may execute @call, and not the upstream or proxy session @session.

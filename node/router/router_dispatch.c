@@ -148,6 +148,14 @@ static enum router_result to_owner(struct router *router, struct session *sessio
     return router_queue_add(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
 }
 
+static NOINLINE enum router_result to_share(struct router *router, struct session *session,
+                                            const struct call *call, struct target target)
+{
+    if (session->forward.queue.count > 0 || session->wait_count > 0) return ROUTER_LATER;
+    struct router_client *client = router_client_of(router, session);
+    return router_scripts_send_keyless(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
+}
+
 static NOINLINE enum router_result to_pin(struct router *router, struct session *session,
                                           const struct call *call)
 {
@@ -197,6 +205,9 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
             return direct(session);
         if (target.kind == TARGET_NODE) return to_node(router, session, call);
     }
+    if (target.kind == TARGET_DATABASE && command->kind == COMMAND_SCRIPT &&
+        session->mode == CLIENT_MODE_CLUSTER && core->sharding->map->is_split[0])
+        return to_share(router, session, call, target);
     if (target.kind >= TARGET_SHARDS) {
         if (target.kind == TARGET_SHARDS) return to_shards(router, session, call, target.merge);
         const enum router_result result = router_split_dispatch(router, session, call);

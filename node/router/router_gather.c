@@ -1,6 +1,6 @@
 /* router_gather.c - scatter-gather: sends a command to several shards, in rounds until their replies cover all slots
  * (merge.h). */
-#include "node/bus/topology.h"
+#include "node/clients/slot_share.h"
 #include "node/cluster/forward.h"
 #include "node/router/router_inner.h"
 #include "node/session/sessions.h"
@@ -10,6 +10,8 @@
 #include "storage/base/mem.h"
 
 #define TOO_LONG_TEXT "TOOBIG the reply would be longer than output-limit: use SCAN"
+/* A client may get here before the news that it has loaded the topology from another node. */
+#define STALE_WAIT_MS 50u
 
 struct router_gather {
     struct merge merge;
@@ -17,17 +19,16 @@ struct router_gather {
     uint64_t unsent, pending; /* Shards. */
     bool is_begun, is_mute;
     struct router_backoff backoff;
+    uint64_t begun_ms;
+    /* For a command on this node's share. */
+    uint64_t share_hash;
+    bool has_stale_cursor;
 };
 
-/* Cluster clients send these commands to every master, and combine the replies themselves. */
-static bool is_partial(const struct router *router, const struct session *session,
-                       enum merge_kind kind)
+/* True if the command covers only this node's share of the slots (slot_share.h). */
+static bool is_on_share(const struct session *session, enum merge_kind kind)
 {
-    if (session->mode != CLIENT_MODE_CLUSTER || kind > MERGE_FLUSHDB || kind == MERGE_RANDOMKEY)
-        return false;
-    /* For the other commands, covering a slot twice is safer than missing it. */
-    return router->core->sharding->map->is_split[session->database] ||
-           (kind == MERGE_DBSIZE && router_stale_missed_merge(router, session));
+    return session->mode == CLIENT_MODE_CLUSTER && kind <= MERGE_FLUSHDB && kind != MERGE_RANDOMKEY;
 }
 
 uint64_t router_gather_shards(const struct router *router, const struct session *session,
@@ -38,13 +39,10 @@ uint64_t router_gather_shards(const struct router *router, const struct session 
     if (kind == MERGE_KILL) return router->shards;
     if (kind == MERGE_SYNC) return router->shards & ~ROUTER_BIT(0);
     if (!merge_has_coverage(kind) && client != NULL) shards |= client->written & router->shards;
-    if (!is_partial(router, session, kind)) return shards;
-    const uint64_t self = bus_self(router->core).node;
-    ROUTER_EACH(shard, shards) {
-        if (topology_shard_master(router->core, (uint32_t)shard) != self)
-            shards &= ~ROUTER_BIT(shard);
-    }
-    return shards;
+    if (!is_on_share(session, kind)) return shards;
+    if (slot_share_is_stale(router->core, session)) return 0;
+    const struct slot_share share = slot_share_get(router->core);
+    return share.is_partial ? share.shards : shards;
 }
 
 static uint64_t reachable(struct router *router, uint64_t shards)
@@ -65,20 +63,53 @@ static void want_slots_of(struct merge *merge, const uint8_t *owners, uint64_t s
     }
 }
 
+static void fail(struct merge *merge, const char *error)
+{
+    merge->error.size = 0;
+    resp_put_error(&merge->error, error);
+}
+
+/* Returns false if the command must wait, or has failed. */
+static bool admit_to_share(struct router_client *client, struct slot_share share)
+{
+    struct core *core = client->router->core;
+    struct router_gather *gather = client->gather;
+    const char *error = SLOT_SHARE_STALE_TEXT;
+    if (share.is_partial && share.shards == 0 && gather->merge.kind != MERGE_DBSIZE) {
+        error = SLOT_SHARE_REPLICA_TEXT;
+    } else if (share.hash == gather->share_hash && !gather->has_stale_cursor) {
+        if (!slot_share_is_stale(core, client->session)) return true;
+        if (core->now_ms - gather->begun_ms < STALE_WAIT_MS) return false;
+    }
+    slot_share_note_error(core, client->session);
+    fail(&gather->merge, error);
+    return false;
+}
+
 /* A flush should not begin if it cannot be completed, so the first round waits until all its shards are up. */
 static void plan(struct router_client *client)
 {
     struct router *router = client->router;
     struct router_gather *gather = client->gather;
     struct merge *merge = &gather->merge;
-    const uint64_t shards = router_gather_shards(router, client->session, merge->kind);
+    const struct slot_range all = {.database = merge->database, .last = SLOT_COUNT - 1};
+    struct slot_share share = {0};
     merge_reset(merge);
+    if (is_on_share(client->session, merge->kind)) {
+        share = slot_share_get(router->core);
+        gather->is_begun = admit_to_share(client, share);
+        if (!gather->is_begun) {
+            merge_want(merge, all);
+            return;
+        }
+    }
+    const uint64_t shards = router_gather_shards(router, client->session, merge->kind);
     gather->unsent = merge->kind >= MERGE_KILL ? reachable(router, shards) : shards;
     gather->is_begun = reachable(router, shards) == gather->unsent;
-    if (is_partial(router, client->session, merge->kind)) {
-        want_slots_of(merge, router->owners[merge->database], shards);
+    if (share.is_partial) {
+        want_slots_of(merge, router->core->sharding->map->owners[merge->database], shards);
     } else if (merge_has_coverage(merge->kind)) {
-        merge_want(merge, (struct slot_range){.database = merge->database, .last = SLOT_COUNT - 1});
+        merge_want(merge, all);
     }
 }
 
@@ -123,6 +154,22 @@ static void send_round(struct router_client *client)
     buf_close(&request);
 }
 
+/* The calls of one scan may use different connections, so the cursor names the share for which it is valid. Stores
+ * the request without that tag. */
+static void take_cursor(struct router_gather *gather, const struct call *call)
+{
+    int64_t cursor = 0;
+    const uint64_t hash = gather->share_hash;
+    gather->merge.cursor_tag = hash == 0 ? 0 : (uint16_t)(1 + hash % UINT16_MAX);
+    if (!slice_int64(call->args[1], &cursor) || cursor <= 0) return;
+    gather->has_stale_cursor = (uint16_t)cursor != gather->merge.cursor_tag;
+    gather->request.size = 0;
+    resp_put_array(&gather->request, call->count);
+    resp_put_bulk(&gather->request, call->args[0]);
+    resp_put_decimal(&gather->request, (uint64_t)cursor - (uint16_t)cursor);
+    for (uint32_t i = 2; i < call->count; i++) resp_put_bulk(&gather->request, call->args[i]);
+}
+
 void router_gather_begin(struct router_client *client, const struct call *call,
                          enum merge_kind kind)
 {
@@ -137,6 +184,11 @@ void router_gather_begin(struct router_client *client, const struct call *call,
         routed_put_message(slice_of(&(uint8_t){ROUTED_SYNC}, 1), &gather->request);
     } else {
         buf_append(&gather->request, call->request.data, call->request.size);
+    }
+    gather->begun_ms = core->now_ms;
+    if (is_on_share(client->session, kind)) {
+        gather->share_hash = slot_share_get(core).hash;
+        if (kind == MERGE_SCAN) take_cursor(gather, call);
     }
     client->gather = gather;
     client->is_subscribing = kind == MERGE_SYNC;
@@ -158,12 +210,6 @@ NOINLINE void router_gather_end(struct router_client *client)
     client->is_subscribing = false;
     client->route.pending_count--;
     client->route.wait = ROUTE_RUNS;
-}
-
-static void fail(struct merge *merge, const char *error)
-{
-    merge->error.size = 0;
-    resp_put_error(&merge->error, error);
 }
 
 /* Returns false if the replies are too long. */

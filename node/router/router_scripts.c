@@ -4,6 +4,7 @@
  * text again. */
 #include "node/bus/rpc.h"
 #include "node/bus/shard_status.h"
+#include "node/clients/slot_share.h"
 #include "node/router/router_inner.h"
 #include "node/scripting/scripts.h"
 #include "node/shard/shard.h"
@@ -143,4 +144,24 @@ void router_scripts_close(struct router *router)
     if (router->scripts == NULL) return;
     ROUTER_EACH(shard, router->scripts->pending) rpc_close(&router->scripts->rpcs[shard]);
     mem_free(router->scripts);
+}
+
+/* Most scripts without keys use no command on all keys, so only those that do are rejected, by their shard. */
+bool router_scripts_send_keyless(struct router_client *client, const struct call *call,
+                                 struct target target)
+{
+    struct router *router = client->router;
+    struct buf skipped = {0};
+    struct buf request = {0};
+    const struct slot_share share = slot_share_get(router->core);
+    if (share.shards != 0 && !slot_share_is_stale(router->core, client->session))
+        buf_u64(&skipped, router->shards_of[target.database] & ~share.shards);
+    routed_put_gather(buf_slice(&skipped), call, &request);
+    struct call wrapped = *call;
+    wrapped.request = buf_slice(&request);
+    const bool is_sent = router_queue_add(client, &wrapped, target);
+    if (is_sent && skipped.size == 0) slot_share_note_error(router->core, client->session);
+    buf_close(&skipped);
+    buf_close(&request);
+    return is_sent;
 }

@@ -8,6 +8,7 @@
 #include "node/router/router_stale.h"
 
 #include "node/bus/shard_status.h"
+#include "node/clients/slot_share.h"
 #include "node/router/router_inner.h"
 #include "node/session/sessions.h"
 #include "node/util/context.h"
@@ -33,19 +34,11 @@ void router_stale_note_map(struct router *router, const struct shard_map *map)
         if (known != NULL) members[i] = *known;
     }
     memcpy(changes->members, members, sizeof members);
-    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
-        struct router_merged *merged = &changes->merged[database];
-        if (map->is_split[database]) {
-            *merged = (struct router_merged){.at_ms = UINT64_MAX};
-        } else if (merged->at_ms == UINT64_MAX) {
-            merged->at_ms = now_ms;
-            merged->leader = shard_status_leader(router->core, map->owners[database][0]);
-        }
-    }
 }
 
 void router_stale_note_leaders(struct router *router)
 {
+    (void)slot_share_get(router->core); /* It notes the time of a change. */
     ROUTER_EACH(shard, router->shards) {
         const uint64_t leader = shard_status_leader(router->core, (uint32_t)shard);
         if (router->changes.leaders[shard] == leader) continue;
@@ -80,13 +73,4 @@ bool router_has_stale_clients(struct core *core)
             return true;
     }
     return false;
-}
-
-/* After a later leader change, the client may instead take this node for the only master. */
-bool router_stale_missed_merge(const struct router *router, const struct session *session)
-{
-    const struct router_merged *merged = &router->changes.merged[session->database];
-    return session->opened_ms < merged->at_ms && merged->leader != 0 &&
-           merged->leader ==
-               shard_status_leader(router->core, router->owners[session->database][0]);
 }

@@ -463,8 +463,11 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     const bool needs_round = eval.batch != batches->open->number && !eval.promises_nothing &&
                              !is_confirmed_by_origin(&eval);
     if (needs_round) wait.read = shard->read_awaited = replica_read_request(shard->replica);
-    if (shard->outbox.sealed < shard->outbox.bytes.size)
+    if (shard->outbox.sealed < shard->outbox.bytes.size) {
         outbox_seal(&shard->outbox, wait.batch, wait.read);
+        wait.publishes = shard->is_sharded; /* See node/clients/pubsub_shards.h. */
+        if (wait.publishes) wait.change = shard->outbox.sealed_count;
+    }
     if (is_own && eval.wrote) {
         shard->own_number = eval.batch;
         if (command->kind == COMMAND_ACL_CHANGE) shard->acl_number = eval.batch;

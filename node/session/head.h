@@ -64,7 +64,10 @@ struct head_slots {
     uint8_t database, hint; /* Of a redirect. */
     bool is_sampled, has_sample, is_crossing; /* For the count of cross-slot commands. */
     bool is_partial;                          /* A flush applies only to the slots of this shard. */
-    uint64_t until_ms; /* End of the wait for a slot that is about to arrive. */
+    /* For a script without keys on the Cluster port (node/clients/slot_share.h). */
+    bool has_no_share;       /* It fails if it uses a command on all keys. */
+    uint64_t skipped_shards; /* Such commands skip these. */
+    uint64_t until_ms;       /* End of the wait for a slot that is about to arrive. */
     /* Progress of a scan for the owned keys, and the ownership version at which it began. */
     uint64_t cursor, count, version;
 };

@@ -30,6 +30,7 @@ struct session_wait {
     uint64_t read;   /* Read round that must be confirmed; 0: none. */
     bool wrote;      /* It put something into that batch: lost leadership makes it UNCERTAIN. */
     bool moved;      /* Proxy only: not executed here, the origin must take it elsewhere. */
+    bool publishes;  /* `change` is instead outbox.sealed_count after the messages of a script. */
     uint32_t change; /* Subscription change that the peers must acknowledge; 0: none. */
 };
 

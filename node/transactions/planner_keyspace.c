@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "node/clients/query.h"
+#include "node/clients/slot_share.h"
 #include "node/commands/manual.h"
 #include "node/monitoring/metrics/slowlog.h"
 #include "node/session/sessions.h"
@@ -92,11 +93,16 @@ static void lock_databases(struct planner *planner, uint32_t databases, enum ope
         operation_give_up(planner->job, planner->job->shard->id);
 }
 
-/* Sends the part to all owners. Only the form for scripts sees a write set. */
+/* Sends the part to all owners, or to those in a Cluster client's share. Only the form for scripts sees a write set. */
 static void broadcast(struct planner *planner, uint32_t databases)
 {
     const struct eval *part = planner->part;
+    const struct head_slots *slots = &planner->job->session->head.slots;
+    const enum merge_kind merge = part->command->merge;
+    const bool is_on_share = merge != MERGE_NONE && merge != MERGE_FLUSHALL;
+    if (is_on_share && slots->has_no_share) task_fail(planner->job, SLOT_SHARE_STALE_TEXT);
     lock_databases(planner, databases, OPERATION_LOCK);
+    if (is_on_share) planner->shards &= ~slots->skipped_shards;
     planner->items.size = 0;
     TWOPC_EACH(shard, planner->shards) {
         planner_add_args(planner, part->args, part->count);

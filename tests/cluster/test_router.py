@@ -344,8 +344,11 @@ class Commands(Base):
             key = self.key(shard)
             self.assertIn(key.encode(), clients[3].call("CLUSTER", "GETKEYSINSLOT", slot_of(key), 99))
         keys = self.scan(self.connect())
+
+        def masters():
+            return [clients[self.ports.index(port)] for port in {row[2][1] for row in clients[0].call("CLUSTER", "SLOTS")}]
         wait_until("each key is on one master",
-                   lambda: sorted(key for each in clients for key in self.scan(each)) == keys)
+                   lambda: sorted(key for each in masters() for key in self.scan(each)) == keys)
 
     def test_route_rejects_an_unknown_shard(self):
         self.assertRaisesRegex(ReplyError, "no shard 9", self.connect().call, "KV.ROUTE", 9)

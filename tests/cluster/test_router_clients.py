@@ -100,8 +100,11 @@ class StaleClients(Base):
         self.run_everywhere("SPLIT", 0, "SHARDS", "1,2")
         self.enterContext(old.client(PATIENCE)).pipeline([("SET", i, i) for i in range(20)])
         masters = [self.connect(node, "test") for node in (old, new)]
+        wait_until("each key is counted once", lambda: sum(each.call("DBSIZE") for each in masters) == 20, PATIENCE)
         self.run_everywhere("MERGE", 0, 2)
-        wait_until("each key is counted once", lambda: [each.call("DBSIZE") for each in masters] == [0, 20], PATIENCE)
+        for each in masters:  # Both would now count all keys.
+            self.assertRaisesRegex(ReplyError, "^CLUSTERDOWN .* reload the topology", each.call, "DBSIZE")
+            self.assertEqual(each.call("DBSIZE"), 20)
         self.assertEqual(self.connect(old, "test").call("DBSIZE"), 20)
 
         def has_grace():

@@ -6,6 +6,7 @@
 #include "client/resp/slot.h"
 #include "node/bus/shard_status.h"
 #include "node/bus/topology.h"
+#include "node/clients/slot_share.h"
 #include "node/cluster/leader.h"
 #include "node/commands/server/cmd_discovery.h"
 #include "node/commands/subcommand.h"
@@ -146,6 +147,7 @@ void cmd_cluster_slots(struct eval *eval)
 {
     const struct view view = look(eval);
     uint32_t run_count = 0;
+    slot_share_note_topology(eval->core, eval->session);
     RUNS_EACH(run, &view) run_count++;
     resp_put_array(eval->out, run_count);
     RUNS_EACH(run, &view)
@@ -201,6 +203,7 @@ static void put_shard(struct eval *eval, const struct view *view, uint32_t maste
 void cmd_cluster_shards(struct eval *eval)
 {
     const struct view view = look(eval);
+    slot_share_note_topology(eval->core, eval->session);
     resp_put_array(eval->out, master_count(&view));
     for (uint32_t i = 0; i < view.count; i++)
         if (view.node_masters[i] == i) put_shard(eval, &view, i);
@@ -227,6 +230,7 @@ void cmd_cluster_nodes(struct eval *eval)
 {
     const struct view view = look(eval);
     struct buf text = {0};
+    slot_share_note_topology(eval->core, eval->session);
     for (uint32_t i = 0; i < view.count; i++) {
         describe_node(&view, i, &text);
         buf_text(&text, "\n");

@@ -4,6 +4,7 @@
 
 #include "node/bus/shard_status.h"
 #include "node/bus/topology.h"
+#include "node/clients/slot_share.h"
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/shard_view.h"
 #include "node/session/session.h"
@@ -97,16 +98,12 @@ void metrics_list_contended_keys(const struct metrics *metrics, struct buf *out)
     }
 }
 
-/* Cluster clients add up the masters' numbers, so they see only the shards that this node leads, as with DBSIZE. */
-static uint64_t visible_shards(const struct core *core, const struct session *session)
+/* Cluster clients add up the masters' numbers, so they see only this node's share, as with DBSIZE. */
+static uint64_t visible_shards(struct core *core, const struct session *session)
 {
-    const struct shard_map *map = topology_map(core);
-    uint64_t shards = 0;
-    if (map == NULL || !map->is_split[0] || session == NULL || session->mode != CLIENT_MODE_CLUSTER)
-        return UINT64_MAX;
-    for (uint32_t id = 0; id < SHARDS_MAX; id++)
-        shards |= (uint64_t)(shard_status_leader(core, id) == bus_self(core).node) << id;
-    return shards;
+    if (session == NULL || session->mode != CLIENT_MODE_CLUSTER) return UINT64_MAX;
+    const struct slot_share share = slot_share_get(core);
+    return share.is_partial ? share.shards : UINT64_MAX;
 }
 
 void metrics_list_databases(const struct metrics *metrics, struct buf *out)

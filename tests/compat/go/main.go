@@ -1,6 +1,6 @@
 // go-redis, as clients.py starts it:
 //
-//	driver go-redis check|load|counters standalone|sentinel|cluster PORT,PORT,... [SECONDS]
+//	driver go-redis check|load|counters|every-master standalone|sentinel|cluster PORT,PORT,... [SECONDS]
 package main
 
 import (
@@ -192,6 +192,10 @@ func main() {
 	}
 	if mode == "counters" {
 		counters(client)
+	}
+	if mode == "every-master" {
+		everyMaster(client.(*redis.ClusterClient))
+		return
 	}
 	if mode == "check" {
 		check(client, face)

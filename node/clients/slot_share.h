@@ -1,0 +1,48 @@
+/* slot_share.h - the slots that a node answers for on the Cluster port.
+ *
+ * Cluster clients send a command without keys to every master that they know, subscribe to keyspace notifications on
+ * each, and combine the results. A node's share is therefore the slots that the topology lists for it (topology.h), or
+ * all slots unless database 0 is split. The shares cover each slot once only if the client's topology is current, so a
+ * node rejects such a command:
+ *
+ *   - while the topology that the client's host loaded last, from any node, gave this node another share;
+ *   - once on each connection that is older than the share, since a host may run several clients.
+ *
+ * The node that serves a topology sends each node a BUS_TOPOLOGY message: u64 hash of the client's host, u64 hash of
+ * that node's share. Nodes of release 0.3 ignore it. All functions do nothing outside core 0 of a sharded cluster. */
+#ifndef KV_CLIENTS_SLOT_SHARE_H
+#define KV_CLIENTS_SLOT_SHARE_H
+
+#include "node/bus/bus.h"
+
+/* Clients reload the topology after CLUSTERDOWN. After MOVED, they would repeat the command on one node only. */
+#define SLOT_SHARE_STALE_TEXT                                                                      \
+    "CLUSTERDOWN the slots of this node have changed: the command was not executed, reload the "   \
+    "topology with CLUSTER SLOTS and start again on every master"
+#define SLOT_SHARE_REPLICA_TEXT                                                                    \
+    "CLUSTERDOWN this node is not a master: the command was not executed, reload the topology "    \
+    "with CLUSTER SLOTS and start again on every master"
+
+struct session;
+
+struct slot_share {
+    bool is_partial; /* Database 0 is split. */
+    uint64_t
+        shards; /* If so, a bit for each shard whose slots in the shard map belong to the share. */
+    uint64_t hash;          /* Of the slots outside the share; 0: none. */
+    uint64_t new_master_ms; /* When a node last became a master of a split database. */
+};
+
+/* Returns the current share. Call it periodically, so that a change gets the right time. */
+struct slot_share slot_share_get(struct core *core);
+/* Call when @session has been sent the topology. */
+void slot_share_note_topology(struct core *core, const struct session *session);
+/* True if the client of @session may assume another share. */
+bool slot_share_is_stale(struct core *core, const struct session *session);
+/* Call when @session has been sent one of the errors above. */
+void slot_share_note_error(struct core *core, const struct session *session);
+
+void slot_share_receive(struct core *core, const struct bus_message *message);
+void slot_share_close(struct core *core);
+
+#endif

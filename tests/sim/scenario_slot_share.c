@@ -1,0 +1,187 @@
+/* scenario_slot_share.c - commands and subscriptions on every master while leaders move, and messages of scripts. */
+#include "node/session/session.h"
+#include "tests/sim/scenario_shard.h"
+
+#define NODES 3u
+#define KEY_COUNT 60u
+#define STALE "-CLUSTERDOWN the slots of this node have changed"
+#define REPLICA "-CLUSTERDOWN this node is not a master"
+#define COUNT_SCRIPT "EVAL \"return #redis.call('KEYS', '*')\" 0"
+
+static bool begins(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+static void transfer(struct sim *sim, uint32_t shard, uint32_t node)
+{
+    struct sim_session *session = scenario_connect(sim, node);
+    sim_session_send(session, "KV.ROUTE %u", shard);
+    EXPECT_TEXT(sim_session_receive(session, SCENARIO_REPLY_MS), "+OK\r\n");
+    for (uint32_t i = 0; i < 20; i++) {
+        const struct sim_node *leader = sim_shard_leader(sim, shard);
+        if (leader != NULL && leader->number == node) break;
+        sim_session_send(session, "KV.TRANSFER n%u", node + 1);
+        (void)sim_session_receive(session, SCENARIO_REPLY_MS); /* The loop checks the outcome. */
+        sim_run_for(sim, 100);
+    }
+    EXPECT_EQ(sim_shard_leader(sim, shard)->number, node);
+    sim_session_close(session);
+    sim_run_for(sim, 1000);
+}
+
+/* Node 0 leads the shards 0 and 1, and node 1 leads shard 2. */
+static struct sim *begin(uint64_t seed)
+{
+    struct sim *sim = scenario_shard_begin(NODES, 3, seed);
+    scenario_shard_run(sim, "SPLIT 0");
+    for (uint32_t shard = 0; shard < 3; shard++) transfer(sim, shard, shard / 2);
+    return sim;
+}
+
+static void fill(struct sim *sim)
+{
+    char key[16];
+    for (uint32_t i = 0; i < KEY_COUNT; i++) {
+        (void)snprintf(key, sizeof key, "key%u", i);
+        scenario_set(sim, NOBODY, key, i);
+    }
+}
+
+static struct sim_session *connect_cluster(struct sim *sim, uint32_t node)
+{
+    struct sim_session *session = scenario_connect(sim, node);
+    ((struct session *)session->conn->handle)->face = CLIENT_MODE_CLUSTER;
+    return session;
+}
+
+static uint64_t sum_of(struct sim_session *const *sessions, const char *line)
+{
+    uint64_t sum = 0;
+    for (uint32_t node = 0; node < NODES; node++) {
+        const char *reply = scenario_call(sessions[node], line);
+        EXPECT_TRUE(reply[0] == ':' || reply[0] == '*');
+        sum += strtoull(reply + 1, NULL, 10);
+    }
+    return sum;
+}
+
+TEST(slot_share, commands_fail_until_the_host_has_loaded_the_topology)
+{
+    struct sim *sim = begin(1);
+    struct sim_session *nodes[NODES];
+    char scan[64];
+    fill(sim);
+    for (uint32_t node = 0; node < NODES; node++) nodes[node] = connect_cluster(sim, node);
+    struct sim_session *idle = connect_cluster(sim, 0);
+    EXPECT_TRUE(begins(scenario_call(nodes[1], "CLUSTER NODES"), "$"));
+    EXPECT_EQ(sum_of(nodes, "DBSIZE"), KEY_COUNT);
+    EXPECT_TRUE(begins(scenario_call(nodes[2], "FLUSHDB"), REPLICA));
+    const char *page = strchr(scenario_call(nodes[0], "SCAN 0 COUNT 1") + strlen("*2\r\n"), '\n');
+    (void)snprintf(scan, sizeof scan, "SCAN %llu", strtoull(page + 1, NULL, 10));
+    EXPECT_TRUE(begins(scenario_call(nodes[0], scan), "*2"));
+
+    transfer(sim, 1, 2);
+    EXPECT_TRUE(begins(scenario_call(nodes[0], "FLUSHDB"), STALE));
+    EXPECT_TRUE(begins(scenario_call(nodes[0], "FLUSHDB"), STALE));
+    EXPECT_TRUE(begins(scenario_call(connect_cluster(sim, 0), "KEYS *"), STALE));
+    EXPECT_TRUE(begins(scenario_call(nodes[2], "DBSIZE"), STALE));
+    EXPECT_TRUE(begins(scenario_call(nodes[1], "DBSIZE"), ":"));
+
+    EXPECT_TRUE(begins(scenario_call(nodes[1], "CLUSTER NODES"), "$"));
+    EXPECT_EQ(sum_of(nodes, "KEYS *"), KEY_COUNT);
+    EXPECT_TRUE(begins(scenario_call(nodes[0], scan), STALE));
+    /* This connection may belong to another client on the same host. */
+    EXPECT_TRUE(begins(scenario_call(idle, "DBSIZE"), STALE));
+    EXPECT_TRUE(begins(scenario_call(idle, "DBSIZE"), ":"));
+    for (uint32_t node = 0; node < NODES; node++)
+        EXPECT_TEXT(scenario_call(nodes[node], "FLUSHDB"), "+OK\r\n");
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "DBSIZE"), ":0\r\n");
+    scenario_end(sim);
+}
+
+TEST(slot_share, scripts_without_keys_cover_the_share)
+{
+    struct sim *sim = begin(2);
+    struct sim_session *nodes[NODES];
+    fill(sim);
+    for (uint32_t node = 0; node < NODES; node++) nodes[node] = connect_cluster(sim, node);
+    EXPECT_TRUE(begins(scenario_call(nodes[1], "CLUSTER NODES"), "$"));
+    EXPECT_TEXT(scenario_call(nodes[2], "EVAL \"return 1\" 0"), ":1\r\n");
+    transfer(sim, 1, 2);
+    /* Clients retry after this error, so the script must have no effect. */
+    EXPECT_TRUE(
+        begins(scenario_call(nodes[0], "EVAL \"redis.call('INCR', 'n') redis.pcall('DBSIZE')\" 0"),
+               STALE));
+    EXPECT_TRUE(begins(scenario_call(nodes[2], COUNT_SCRIPT), STALE));
+    EXPECT_TRUE(begins(scenario_call(nodes[1], "CLUSTER NODES"), "$"));
+    sim_run_for(sim, 100);
+    EXPECT_EQ(sum_of(nodes, COUNT_SCRIPT), KEY_COUNT);
+    const uint64_t count = strtoull(scenario_call(nodes[1], "DBSIZE") + 1, NULL, 10);
+    EXPECT_TEXT(scenario_call(nodes[1], "EVAL \"return redis.call('FLUSHDB')\" 0"), "+OK\r\n");
+    EXPECT_EQ(sum_of(nodes, "DBSIZE"), KEY_COUNT - count);
+    scenario_end(sim);
+}
+
+static uint32_t count_messages(struct sim_session *session)
+{
+    uint32_t count = 0;
+    while (sim_session_receive(session, 200)[0] != 0) count++;
+    return count;
+}
+
+TEST(slot_share, each_event_comes_from_one_master)
+{
+    struct sim *sim = begin(3);
+    struct sim_session *subscribers[3] = {connect_cluster(sim, 0), connect_cluster(sim, 1),
+                                          scenario_connect(sim, 0)};
+    struct sim_session *writer = scenario_connect(sim, 2);
+    for (uint32_t i = 0; i < 3; i++) {
+        EXPECT_TEXT(scenario_call(subscribers[i], "CONFIG SET notify-keyspace-events E$"),
+                    "+OK\r\n");
+        EXPECT_TRUE(begins(scenario_call(subscribers[i], "SUBSCRIBE __keyevent@0__:set"), "*3"));
+    }
+    sim_run_for(sim, 100);
+    /* The writes are under way while shard 1 moves between the two masters. */
+    struct sim_session *admin = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(admin, "KV.ROUTE 1"), "+OK\r\n");
+    for (uint32_t i = 0; i < 4 * KEY_COUNT; i++) {
+        if (i == KEY_COUNT) sim_session_send(admin, "KV.TRANSFER n2");
+        sim_session_send(writer, "SET key%u 1", i);
+        sim_run_for(sim, 1);
+    }
+    sim_run_for(sim, 2000);
+    EXPECT_EQ(sim_shard_leader(sim, 1)->number, 1);
+    const uint32_t total = count_messages(subscribers[2]);
+    EXPECT_LT(3 * KEY_COUNT, total);
+    EXPECT_EQ(count_messages(subscribers[0]) + count_messages(subscribers[1]), total);
+
+    /* They would miss the events of a third master. */
+    transfer(sim, 1, 2);
+    EXPECT_TRUE(subscribers[0]->conn == NULL && subscribers[1]->conn == NULL);
+    EXPECT_TRUE(subscribers[2]->conn != NULL);
+    scenario_end(sim);
+}
+
+TEST(slot_share, a_script_replies_when_all_nodes_have_its_messages)
+{
+    struct sim *sim = begin(4);
+    struct sim_session *subscriber = scenario_connect(sim, 2);
+    EXPECT_TRUE(begins(scenario_call(subscriber, "SUBSCRIBE c"), "*3"));
+    /* The keys are in the shards 0, 1 and 2, and each is used on its leader and on a follower. */
+    for (uint32_t i = 0; i < 6; i++) {
+        struct sim_session *client = scenario_connect(sim, i / 3);
+        char line[64];
+        (void)snprintf(line, sizeof line, "EVAL \"redis.call('PUBLISH', 'c', 1)\" 1 %c",
+                       "bca"[i % 3]);
+        EXPECT_TEXT(scenario_call(client, line), "$-1\r\n");
+        /* The last time, the node is stalled, and the reply does not wait for it. */
+        sim_freeze(sim, 2, i < 5 ? 200 : 2500);
+        sim_session_send(client, "%s", line);
+        EXPECT_TEXT(sim_session_receive(client, 150), "");
+        EXPECT_TEXT(sim_session_receive(client, 2000), "$-1\r\n");
+        sim_run_for(sim, 2000);
+        EXPECT_EQ(count_messages(subscriber), 2);
+    }
+    scenario_end(sim);
+}
