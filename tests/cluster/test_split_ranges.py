@@ -107,7 +107,8 @@ class SplitRanges(unittest.TestCase):
         client = self.connect()
         keys = [f"k{i:02}" for i in range(70)]
         start = client.call("KV.RANGE", "k", "l", "REVISION")[0].decode()
-        client.pipeline([("HSET", key, "field", "old") for key in keys])
+        for key in keys:  # A pipeline would be one transaction, within which a feed cannot resume.
+            client.call("HSET", key, "field", "old")
         first = self.kvctl("watch", "k", "--from", start, "--limit", "30")
         token = first[-1]["transaction"]
         rest = self.kvctl("watch", "k", "--from", token, "--limit", "40")
@@ -156,12 +157,12 @@ class SplitRanges(unittest.TestCase):
         replay.call("KV.WATCH", "PREFIX", "r", "FROM", token)
         for feed in (live, replay):
             counts = dict.fromkeys(keys, 0)
-            for _ in range(sum(totals.values())):
+            while sum(counts.values()) < sum(totals.values()):
                 message = feed.read()
                 self.assertEqual(b"kv.watch", message[0], message)
-                [[kind, key, value, *_]] = message[3]
-                counts[key] += 1
-                self.assertEqual((b"put", b"%d" % counts[key]), (kind, value))
+                for kind, key, value, *_ in message[3]:
+                    counts[key] += 1
+                    self.assertEqual((b"put", b"%d" % counts[key]), (kind, value))
             self.assertEqual(totals, counts)
 
 
