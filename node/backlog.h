@@ -4,7 +4,7 @@
  * blocked and could be given an element or a lock. So the node keeps reading from a blocked session. Input buffered
  * beyond SESSIONS_CROWDED_SIZE is the session's backlog until it has been executed.
  *
- * Backlogs do not count towards core.request_size: they may last for hours and must not slow down other clients. They
+ * Backlogs do not count towards sessions.request_size: they may last for hours and must not slow down other clients. They
  * have their own budget, max-inflight for all sessions together. Above it, the sessions with the largest backlogs are
  * disconnected.
  *

@@ -52,8 +52,8 @@ bool core_closing(const struct core *core);
 /* Returns true once the core executes no more commands. After core_stop(), the host then stops the other cores. Core 0
  * passes on their last replies until config.other_shard_count is 0. */
 bool core_drained(const struct core *core);
-bool core_stopped(
-    const struct core *core); /* all done (or `drain` is over): destroy it and exit 0 */
+/* All done (or `drain` is over): destroy it and exit 0 */
+bool core_stopped(const struct core *core);
 /* It stopped because it is no member any more: what it has is to be set aside (node/setup/removal.h). */
 bool core_removed(const struct core *core);
 /* Non-zero: the core cannot go on (damage found while running): log line was given, exit with this code. */

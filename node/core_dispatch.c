@@ -31,9 +31,7 @@
 #include "node/where.h"
 #include "storage/base/limits.h"
 
-#define FORWARD_COUNT_MAX 2048u
 #define REFUSAL_SIZE_MAX 192u
-#define RELAYED_WRITE_SIZE_MAX (256u * KIB)
 
 /* Returns the Raft group of this core. Commands for other ones go through node/router/router.h. */
 static struct shard *group_of(struct core *core)
@@ -46,19 +44,11 @@ static enum core_result done_if(bool is_done)
     return is_done ? CORE_DONE : CORE_LATER;
 }
 
-/* Replies with an error, once all forwarded commands are answered. */
-static COLD enum core_result fail(struct session *session, const char *text)
-{
-    if (session_awaits_replies(session)) return CORE_LATER;
-    core_reply_error(session, text);
-    return CORE_DONE;
-}
-
-/* Like fail(), and also aborts an open transaction. */
+/* Like core_fail(), and also aborts an open transaction. */
 static COLD enum core_result fail_txn(struct session *session, const char *text)
 {
     txn_break(session);
-    return fail(session, text);
+    return core_fail(session, text);
 }
 
 /* ---- where a command runs ---------------------------------------------------------------------------- */
@@ -108,119 +98,6 @@ static NOINLINE void note_worker(struct core *core, struct session *session,
         workers_add(&core->relay->workers, session);
 }
 
-/* Holds the command while there is no leader, up to the time in the option park. A worker waits longer. */
-static COLD enum core_result park(struct core *core, struct session *session,
-                                  const struct call *call)
-{
-    session->head.applied_batch = 0;
-    if (session->parked_ms == 0) {
-        session->parked_ms = core->now_ms;
-        core->stats.parked_total++;
-    }
-    /* The pop's timeout runs from now on, and nothing is popped if its client leaves meanwhile. */
-    if (!session_is_forwarding(session) && call_is_blocking_pop(call))
-        blocking_begin(core, session)->has_waited = true;
-    const uint64_t waited_ms = core->now_ms - session->parked_ms;
-    if (waited_ms < core->config->park_ms) return CORE_LATER;
-    if ((call->command->flags & CMD_TOPOLOGY) != 0 ||
-        !workers_include(&core->relay->workers, session))
-        return fail(session, FORWARD_NO_LEADER_TEXT);
-    if (waited_ms >= pending_timeout_ms(core, session)) pending_disconnect(core, session);
-    return CORE_LATER;
-}
-
-/* Returns true for a worker's write whose outcome the log can establish (relay.h) without holding up a pipeline. */
-static NOINLINE bool is_relayed_write(struct core *core, struct session *session,
-                                      const struct call *call)
-{
-    const struct command *command = call->command;
-    const bool is_exec = command->kind == COMMAND_TRANSACTION;
-    if (session->head.blocked != NULL) return session->head.blocked->is_ordinary;
-    if (session_is_forwarding(session) || call->request.size > RELAYED_WRITE_SIZE_MAX) return false;
-    if (txn_large_is_running(session)) return false; /* It handles the leader's replies itself. */
-    if (session_is_upstream(session) && merge_kind_of(command) != MERGE_NONE) return false;
-    if (!is_exec) {
-        if (command->kind != COMMAND_ORDINARY && command->kind != COMMAND_SCRIPT) return false;
-        if ((command->flags & (CMD_ALONE | CMD_BLOCKS | CMD_APPLIED | CMD_RETRYABLE)) != 0 &&
-            !blocking_is_pop(command))
-            return false;
-        if (session_input(session) > call->request.size) return false;
-    }
-    return cmd_kv_txn_may_write(command, call->args, call->count) &&
-           workers_include(&core->relay->workers, session);
-}
-
-static enum core_result relay(struct core *core, struct session *session, const struct call *call,
-                              const struct peer *leader, bool is_ordinary)
-{
-    if (session_is_forwarding(session)) return CORE_LATER;
-    struct blocked *blocked = blocking_begin(core, session);
-    blocked->is_read = !is_ordinary && (call->command->flags & CMD_WRITE) == 0;
-    blocked->is_ordinary = is_ordinary;
-    blocked->is_exec = call->command->kind == COMMAND_TRANSACTION;
-    relay_forward(core, session, leader->identity.node_id, call->args, call->count);
-    return CORE_LATER;
-}
-
-/* Forwards the command to the leader, or redirects the client there. */
-static NOINLINE enum core_result forward_or_redirect(struct core *core, struct session *session,
-                                                     const struct call *call, bool is_redirect)
-{
-    const struct peer *leader = leader_peer(core);
-    struct slice request = call->request;
-    session->head.applied_batch = 0;
-    if (session->wait_count > 0) return CORE_LATER; /* Local commands complete first. */
-    session->parked_ms = 0;
-    if (is_redirect) {
-        if (session_is_forwarding(session)) return CORE_LATER;
-        core_reply_elsewhere(core, session, call->command, call->args, call->count, leader);
-        return CORE_DONE;
-    }
-    /* A leader without ACL support would run the command as the unrestricted user default. */
-    if (leader->level < WIRE_LEVEL_USERS &&
-        (!session->is_unrestricted || session->login->name != NULL)) {
-        return fail(session, ACL_TOO_OLD_TEXT);
-    }
-    if (!forward_knows_database(leader, session)) return fail(session, DATABASES_TOO_OLD_TEXT);
-    if (session->forward.queue.count >= FORWARD_COUNT_MAX) return CORE_LATER;
-    if (request.size > FORWARD_SIZE_MAX) {
-        return fail(session,
-                    "TOOBIG the command is too long to forward to the leader: it was not executed");
-    }
-    if (pending_size(&session->forward.queue) + request.size > FORWARD_QUEUE_SIZE_MAX) {
-        return CORE_LATER;
-    }
-    if (leader->level >= WIRE_LEVEL_TYPES) {
-        if (call_is_blocking_pop(call)) return relay(core, session, call, leader, false);
-        if (session->client.may_be_worker && is_relayed_write(core, session, call))
-            return relay(core, session, call, leader, true);
-    }
-    struct buf encoded = {0};
-    if (routed_is_pipe(session) && merge_kind_of(call->command) != MERGE_NONE &&
-        !routed_is_gather(session)) {
-        routed_put_gather(slice_text(""), call, &encoded); /* KV.ROUTE wants this shard's keys. */
-        request = buf_slice(&encoded);
-    } else if (request.data[0] != '*') { /* An inline command is forwarded as an array. */
-        resp_put_command(&encoded, call->args, call->count);
-        request = buf_slice(&encoded);
-    }
-    const bool is_write = cmd_kv_txn_may_write(call->command, call->args, call->count);
-    const bool is_sent = forward_send(core, session, leader->identity.node_id, request,
-                                      call->command, is_write);
-    buf_close(&encoded);
-    /* A command that cannot block still owes its reply to a client that half-closes. */
-    if (is_sent && (call->command->flags & CMD_BLOCKS) != 0 &&
-        !getkeys_may_block(call->command, call->args, call->count))
-        pending_last(&session->forward.queue)->may_block = false;
-    if (is_sent && call->command->kind != COMMAND_ORDINARY) {
-        struct pending_request *forward = pending_last(&session->forward.queue);
-        if (call->command->kind == COMMAND_WATCH && !session->client.is_routed)
-            forward->take = txn_watched;
-        if (call->command->kind == COMMAND_ACL_CHANGE) forward->take = barrier_hold_reply;
-    }
-    return done_if(is_sent);
-}
-
 static NOINLINE enum core_result run_local(struct shard *shard, struct session *session,
                                            const struct call *call)
 {
@@ -266,14 +143,14 @@ static NOINLINE enum core_result run_applied(struct shard *shard, struct session
         if (state == READINDEX_WAITS) return CORE_LATER;
         if (state == READINDEX_FAILED && session->client.is_worker &&
             leader_peer(shard->core) == NULL)
-            return park(shard->core, session, call);
-        if (state == READINDEX_FAILED) return fail(session, READINDEX_FAILED_TEXT);
+            return core_park(shard->core, session, call);
+        if (state == READINDEX_FAILED) return core_fail(session, READINDEX_FAILED_TEXT);
     }
     if (shard_evaluate_local(shard, session, call->command, call->args, call->count, is_indexed))
         return CORE_DONE;
     /* Only a leader can complete the large transaction that the command waits for. */
     const bool is_stuck = shard->jobs.roll_forward != NULL && !leader_in_reach(shard->core);
-    return is_stuck ? park(shard->core, session, call) : CORE_LATER;
+    return is_stuck ? core_park(shard->core, session, call) : CORE_LATER;
 }
 
 /* Compresses the command's large values before it is evaluated (prepare.h). Returns false if that must continue in
@@ -361,7 +238,7 @@ static NOINLINE enum core_result follow_forwarded(struct core *core, struct sess
     if (!call_is_same_on_leader(session, call) || leader_peer(core) == NULL ||
         call->request.size > FORWARD_FRAME_SIZE_MAX)
         return CORE_LATER;
-    return forward_or_redirect(core, session, call, false);
+    return core_forward_or_redirect(core, session, call, false);
 }
 
 static enum core_result execute(struct core *core, struct session *session, const struct call *call)
@@ -380,12 +257,12 @@ static enum core_result execute(struct core *core, struct session *session, cons
     case WHERE_LEADER: return run_on_leader(shard, session, call);
     case WHERE_APPLIED: return run_applied(shard, session, call, false);
     case WHERE_INDEXED: return run_applied(shard, session, call, true);
-    case WHERE_FORWARDED: return forward_or_redirect(core, session, call, false);
-    case WHERE_REDIRECTED: return forward_or_redirect(core, session, call, true);
+    case WHERE_FORWARDED: return core_forward_or_redirect(core, session, call, false);
+    case WHERE_REDIRECTED: return core_forward_or_redirect(core, session, call, true);
     case WHERE_RETURNED: return return_to_origin(session);
     case WHERE_PARKED: break;
     }
-    return park(core, session, call);
+    return core_park(core, session, call);
 }
 
 /* ---- transactions --------------------------------------------------------------------------------------- */
@@ -430,7 +307,7 @@ static enum core_result queue(struct core *core, struct session *session, const 
 static enum core_result exec(struct core *core, struct session *session)
 {
     core->outcome |= OUTCOME_RAN;
-    if (!txn_is_open(session)) return fail(session, "ERR EXEC without MULTI");
+    if (!txn_is_open(session)) return core_fail(session, "ERR EXEC without MULTI");
     char text[ACCESS_TEXT_SIZE];
     const char *denial = txn_denial(core, session, text);
     if (denial == NULL && !txn_is_broken(session) && txn_count(session) + txn_watches(session) > 0)
@@ -459,7 +336,7 @@ static NOINLINE enum core_result in_transaction(struct core *core, struct sessio
     if (command->kind == COMMAND_EXEC) return exec(core, session);
     if (command->kind == COMMAND_WATCH) {
         const char *refusal = txn_watch_refusal(core, session, call->args, call->count);
-        return refusal != NULL ? fail(session, refusal) : execute(core, session, call);
+        return refusal != NULL ? core_fail(session, refusal) : execute(core, session, call);
     }
     if ((command->flags & CMD_NOT_QUEUED) != 0) return run_local(group_of(core), session, call);
     return queue(core, session, call);
@@ -492,7 +369,7 @@ static COLD enum core_result reject_unknown(struct core *core, struct session *s
                                             const struct call *call)
 {
     const char *known = pending_placeholder_text(call->args[0]);
-    if (known != NULL) return fail(session, known);
+    if (known != NULL) return core_fail(session, known);
     if (barrier_is_next(session, call->args[0])) return done_if(barrier_run(core, session));
     if (relay_is_recall(session, call->args[0]))
         return result_of(session, relay_answer_recall(core, session));
@@ -506,7 +383,7 @@ static COLD enum core_result reject_unknown(struct core *core, struct session *s
     if (is_http(call->args[0])) {
         core->stats.protocol_errors_total++;
         session->closing = true;
-        return fail(session, "ERR this port serves the Redis protocol, not HTTP");
+        return core_fail(session, "ERR this port serves the Redis protocol, not HTTP");
     }
     txn_break(session);
     core_unknown_command(session, call->args, call->count);
@@ -570,7 +447,7 @@ static enum core_result run_direct(struct core *core, struct session *session,
     const struct command *command = call->command;
     if (session->push != NULL) {
         const char *refusal = push_refusal(session, command, text);
-        if (refusal != NULL) return fail(session, refusal);
+        if (refusal != NULL) return core_fail(session, refusal);
         if (session->push->tracker != NULL) {
             const bool is_forwarded = where_of(core, group_of(core), session, call) ==
                                       WHERE_FORWARDED;
@@ -633,7 +510,7 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
         if (command->kind == COMMAND_SCRIPT) routed_limit_script(session);
     }
     if (head->is_wrong_shard)
-        return is_client ? park(core, session, call) : return_to_origin(session);
+        return is_client ? core_park(core, session, call) : return_to_origin(session);
     if (merge_kind_of(command) != MERGE_NONE && !txn_is_open(session))
         step = routed_admit(core, session, command);
     if (step == ROUTED_ANSWERED) return CORE_DONE;

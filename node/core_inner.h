@@ -50,7 +50,7 @@
 #include "raft/peer.h"
 #include "storage/latency.h"
 
-struct command;
+struct call;
 /* The modules whose state is allocated with the core. */
 #define CORE_MODULES                                                                               \
     MODULE(peers, peers)                                                                           \
@@ -131,6 +131,14 @@ enum core_result core_run(struct core *core, struct session *session, const stru
                           uint32_t count, struct slice request);
 /* Discards the replies added since the given positions, for CLIENT REPLY. */
 void core_drop_replies(struct session *session, uint64_t end, uint32_t waits, uint32_t forwards);
+/* core_forward.c */
+/* Replies with an error, once all forwarded commands are answered. */
+enum core_result core_fail(struct session *session, const char *text);
+/* Holds the command while there is no leader, up to the time in the option park. A worker waits longer. */
+enum core_result core_park(struct core *core, struct session *session, const struct call *call);
+/* Forwards the command to the leader, or redirects the client there. */
+enum core_result core_forward_or_redirect(struct core *core, struct session *session,
+                                          const struct call *call, bool is_redirect);
 /* core.c: writes the send queue and the lanes of @peer until the socket buffer is full. */
 void core_flush_peer(struct core *core, struct peer *peer);
 /* core_peer.c */

@@ -91,8 +91,8 @@ struct peer {
     struct peer_identity
         identity; /* id, name, peer address from the membership; then from its HELLO or WELCOME */
     char listed_address[ADDRESS_SIZE_MAX + 1]; /* the peer address from the membership */
-    char refusal
-        [256]; /* why it does not talk to us, in its own words; empty: it does, or was never met */
+    /* Why it does not talk to us, in its own words; empty: it does, or was never met */
+    char refusal[256];
 };
 
 /* A change of the members that is committed. */
@@ -109,8 +109,8 @@ struct peers {
     bool self_quarantined;
     bool self_damaged;
     uint8_t self_level; /* WIRE_LEVEL; tests play an older program */
-    bool
-        self_refused; /* somebody takes our directory for an older copy: we elect nobody (guard.h) */
+    /* Somebody takes our directory for an older copy: we elect nobody (guard.h) */
+    bool self_refused;
     struct peer_promise self_promise;    /* goes into HELLO and WELCOME, and so do */
     uint64_t self_past[PEER_STARTS_MAX]; /* ids of the starts before this one, the newest first */
     uint32_t self_past_count;
@@ -156,8 +156,8 @@ uint32_t peers_voters(const struct peers *peers);
 bool peers_suffice(const struct peers *peers, uint32_t places);
 
 struct peer *peers_find(struct peers *peers, uint64_t node_id); /* NULL: not one of the others */
-const char *peers_name(const struct peers *peers,
-                       uint64_t node_id); /* our own, too; "" when unknown */
+/* Our own, too; "" when unknown */
+const char *peers_name(const struct peers *peers, uint64_t node_id);
 
 /* What all members understand: the lowest level (wire.h). Who was not heard of since our start counts as @unknown.
  * @leaver does not count; 0: everybody does. */

@@ -37,8 +37,8 @@ struct readgate {
     struct readgate_ground ground;
     uint64_t committed; /* what must be applied, as of the launch */
     uint64_t sent_ms;
-    uint64_t
-        patience_ms; /* until the probes are sent again; doubles, for links slower than a heartbeat */
+    /* Until the probes are sent again; doubles, for links slower than a heartbeat */
+    uint64_t patience_ms;
     uint64_t answered[GUARD_MEMBERS_MAX]; /* ids that said ok */
     uint32_t answered_count;
     uint64_t round_count;

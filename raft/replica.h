@@ -34,8 +34,8 @@ struct replica_config {
     uint64_t ship_rate;          /* bytes of files a second that are sent to peers; 0: no limit */
     const uint64_t *buffer_size; /* of entries that wait for the disk or a peer; keeps; NULL: any */
     uint32_t random_seed;
-    bool
-        has_lost; /* entries that it may have acknowledged: it elects nobody until replica_end_quarantine() */
+    /* Entries that it may have acknowledged: it elects nobody until replica_end_quarantine() */
+    bool has_lost;
     bool notes_changes; /* the owner notes changes of membership: replica_changes_noted() */
     uint32_t guards; /* GUARD_ALL; a test switches one bit (1u << n for Wn) off to see the fault */
     uint16_t shard;
@@ -55,8 +55,8 @@ struct replica_member {
 /* An entry of the log that says who the members are. */
 struct replica_change {
     uint64_t index; /* 0: there is none */
-    struct slice
-        payload; /* for guard_decode_configuration(); borrowed until the replica is called again */
+    /* For guard_decode_configuration(); borrowed until the replica is called again */
+    struct slice payload;
 };
 
 /* Once per process, before the first replica: does the library own memory as we believe (it changed
@@ -102,8 +102,8 @@ enum err replica_submit_change(struct replica *replica,
 enum err replica_turn(struct replica *replica, uint64_t now_ms);
 /* In place of the second replica_turn() of a turn. False: there is something to give out, so call that. */
 bool replica_skip_turn(struct replica *replica);
-uint64_t
-replica_deadline(const struct replica *replica); /* when replica_turn wants to run at the latest */
+/* When replica_turn wants to run at the latest */
+uint64_t replica_deadline(const struct replica *replica);
 
 /* Gives the piece of an entry that peer_pump() asks for, of type WIRE_APPEND. */
 void replica_give(struct replica *replica, struct peer *peer, const struct fragment_piece *piece);
@@ -113,8 +113,8 @@ void replica_give(struct replica *replica, struct peer *peer, const struct fragm
 struct clock *replica_clock(struct replica *replica);
 enum replica_role replica_role(const struct replica *replica);
 uint64_t replica_term(const struct replica *replica);
-uint64_t
-replica_leader(const struct replica *replica); /* node id, 0 unknown; ourselves when leader */
+/* Node id, 0 unknown; ourselves when leader */
+uint64_t replica_leader(const struct replica *replica);
 uint64_t replica_committed(const struct replica *replica); /* never goes back */
 /* Leader of this term, and an entry of this term is committed and applied: may evaluate and read. */
 bool replica_ready(const struct replica *replica);
@@ -141,8 +141,8 @@ bool replica_has_noted(const struct replica *replica); /* nothing has changed si
 void replica_forget(struct replica *replica, const struct peer *peer);
 /* A change of the members is not committed yet: there is one at a time. */
 bool replica_is_changing(const struct replica *replica);
-uint64_t replica_match(const struct replica *replica,
-                       uint64_t id); /* leader: acknowledged index; else 0 */
+/* leader: acknowledged index; else 0 */
+uint64_t replica_match(const struct replica *replica, uint64_t id);
 
 /* Linearizable reads. A read that arrives now waits until replica_read_confirmed() >= the number that
  * replica_read_request() returns; numbers grow for ever within one replica. Leader only: 0 otherwise. A
@@ -184,7 +184,7 @@ struct replica_stats replica_stats(const struct replica *replica);
 /* @past and @stats together: a node counts on when its replica is started again. */
 struct replica_stats replica_stats_sum(const struct replica_stats *past,
                                        const struct replica_stats *stats);
-void replica_check(
-    const struct replica *replica); /* every invariant; for tests and the simulator */
+/* Every invariant; for tests and the simulator */
+void replica_check(const struct replica *replica);
 
 #endif

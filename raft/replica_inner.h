@@ -84,8 +84,8 @@ struct replica_retained {
     uint64_t ms;      /* last sign of progress */
     uint64_t pin;     /* keeps the files that it was offered */
     uint64_t offered; /* the base of the last offer; 0: none since the peer had one */
-    uint64_t
-        taken; /* the base at which it is at work, as it says, which may be an older one; 0: none */
+    /* The base at which it is at work, as it says, which may be an older one; 0: none */
+    uint64_t taken;
     uint64_t offer_ms; /* when that was */
     uint64_t awaited;  /* the base at which the library believes the peer to be at work */
     bool is_abandoned; /* nothing came of it: nothing is held until the peer begins */
@@ -105,8 +105,8 @@ struct replica {
     uint64_t contact_ms; /* last append or install of a current leader */
     bool has_contact;
     uint64_t leader; /* sender of the last valid append or install, */
-    uint64_t
-        leader_term; /* whose term this was: the library forgets no leader when a term passes */
+    /* Whose term this was: the library forgets no leader when a term passes */
+    uint64_t leader_term;
     uint64_t fired_ms;
     uint64_t proposed_ms;
     uint64_t timer_ms;
@@ -139,8 +139,8 @@ struct replica {
     struct replica_retained retained[PEERS_MAX]; /* likewise */
     struct replica_big bigs[PEERS_MAX];          /* likewise */
     struct replica_clock_sent told[PEERS_MAX];   /* likewise */
-    uint64_t
-        part_ms; /* last time that a piece of a leader's message was taken for a sign of life */
+    /* Last time that a piece of a leader's message was taken for a sign of life */
+    uint64_t part_ms;
     uint64_t transfer_to; /* 0: none */
     uint64_t transfer_ms;
     bool transfer_begun; /* the library knows */

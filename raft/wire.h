@@ -121,8 +121,8 @@ struct wire_frame {
     uint64_t to;
     uint64_t incarnation;
     struct slice body; /* Borrows. */
-    struct buf
-        *owner; /* Of the body if it came in fragments: who wants may take its memory; else NULL. */
+    /* Of the body if it came in fragments: who wants may take its memory; else NULL. */
+    struct buf *owner;
 };
 
 /* Begins a frame at the end of @out and returns where; append the body to @out, then call wire_end. */

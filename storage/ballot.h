@@ -24,8 +24,8 @@
 #define BALLOT_NAME_SIZE 160u
 
 struct ballot {
-    uint64_t
-        version; /* Grows by one per save, from 1. The larger valid copy wins. 0: never saved. */
+    /* Grows by one per save, from 1. The larger valid copy wins. 0: never saved. */
+    uint64_t version;
     uint64_t term;
     uint64_t voted_for; /* Replica id, or 0 when no vote was cast in this term. */
     uint32_t lease_ms;  /* See store_lease.h. */

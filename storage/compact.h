@@ -51,8 +51,8 @@ struct compact_run {
 struct compact_figures {
     uint64_t used;
     uint64_t garbage;
-    uint64_t
-        deletes;  /* that stay until the garbage of older files is gone, or are not worth a check */
+    /* That stay until the garbage of older files is gone, or are not worth a check */
+    uint64_t deletes;
     bool is_over; /* the bound */
 };
 

@@ -66,8 +66,8 @@ struct disk_op {
     void *into;
     enum err result;     /* Valid when done is called; NOSPACE: try later. And so is: */
     uint64_t elapsed_us; /* how long the disk took, without what waited before it, */
-    uint64_t
-        sync_us; /* and how much of that for the sync of a write: all, if both were one call. */
+    /* And how much of that for the sync of a write: all, if both were one call. */
+    uint64_t sync_us;
     void (*done)(struct disk_op *op); /* Only records; on the loop's thread, between turns. */
     void *owner;                      /* The submitter's. */
     struct disk_op *next;             /* The disk's while the operation is under way, */

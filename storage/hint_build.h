@@ -45,8 +45,8 @@ struct hint_build {
     uint64_t count;       /* Entries that stand now. */
     struct buf marks;     /* struct hint_mark before each of them. */
 };
-void hint_build_open(struct hint_build *build,
-                     const struct hint_source *source); /* no disk needed */
+/* No disk needed */
+void hint_build_open(struct hint_build *build, const struct hint_source *source);
 /* The next bytes of the file, from 0 to its used size. ERR_CORRUPT ERR_FOREIGN ERR_NEWER: close it. */
 enum err hint_build_feed(struct hint_build *build, struct slice data);
 /* All bytes were fed. OK: it is the file that the manifest names, and build->hint is finished. */

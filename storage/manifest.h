@@ -60,8 +60,8 @@ struct manifest {
 
 /* All zero is a valid empty manifest. */
 void manifest_close(struct manifest *manifest);
-void manifest_copy(struct manifest *to,
-                   const struct manifest *from); /* @to is empty or closed first */
+/* @to is empty or closed first */
+void manifest_copy(struct manifest *to, const struct manifest *from);
 void manifest_add(struct manifest *manifest, const struct log_file *file);
 /* Sum of the used sizes. */
 uint64_t manifest_files_size(const struct manifest *manifest);

@@ -32,8 +32,8 @@ struct past {
     bool is_reverse;   /* It is walked from the end. */
     bool is_last;      /* Nobody comes back to keys that were passed. */
     struct keydir *undo;
-    struct keydir *
-        puts; /* Of keys whose place is not known: the newest put seen that is older; NULL: none, */
+    /* Of keys whose place is not known: the newest put seen that is older; NULL: none, */
+    struct keydir *puts;
     struct keydir *moves; /* and those whose revision is a change of the expiry alone. */
     uint64_t wanting;     /* Entries of undo of which the place is not known, */
     uint64_t wanted_max;  /* and a revision that is not below that of any of them. */

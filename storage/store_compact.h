@@ -88,8 +88,8 @@ struct store_compact {
     uint32_t older_count;
     bool is_oldest; /* There are none. */
     bool checks_deletes;
-    bool
-        keeps_deletes; /* A hint of an older file is damaged: it cannot be told which are needed. */
+    /* A hint of an older file is damaged: it cannot be told which are needed. */
+    bool keeps_deletes;
     struct keyset deletes; /* of the run; marked: an older file holds the key */
     uint64_t decided_index;
 
@@ -129,8 +129,8 @@ struct store_compact {
     uint64_t credit_ms;
     uint64_t log_written; /* as of credit_ms */
     bool is_forced;       /* store_compact() was called and is not done */
-    uint64_t
-        debt; /* Log bytes written while there is much garbage, and not yet matched by steps. */
+    /* Log bytes written while there is much garbage, and not yet matched by steps. */
+    uint64_t debt;
     bool is_urgent; /* space runs away */
 
     /* Figures since the start. */

@@ -44,8 +44,8 @@ enum store_seal_state {
 struct store_seal {
     enum store_seal_state state;
     bool is_done; /* The operation is complete; store_turn() looks at its result. */
-    uint64_t
-        retry_ms; /* A full disk refused: not before. UINT64_MAX: as soon as the time is known. */
+    /* A full disk refused: not before. UINT64_MAX: as soon as the time is known. */
+    uint64_t retry_ms;
     bool is_refused; /* A full disk refused. */
     struct disk_op op;
     char name[STORE_NAME_SIZE];
@@ -70,8 +70,8 @@ struct store_tidy {
     uint64_t retired;  /* count of retirements */
     disk_file opened;  /* for a trim; -1: none */
     uint32_t chores;   /* files to be trimmed or removed */
-    uint32_t
-        held; /* retired files that wait for the log to forget what died before they were retired */
+    /* Retired files that wait for the log to forget what died before they were retired */
+    uint32_t held;
     uint64_t request_size;
     uint64_t looked_index; /* the first entry of the log when they were looked at last */
 };
@@ -121,8 +121,8 @@ struct store {
     uint64_t swap_revisions[SPACE_DATABASES];  /* store_swap_revision() */
     struct install install;
     uint64_t retained_index; /* See store_retain(). */
-    uint64_t
-        padding_allowance; /* What the window may take beyond the retention: what was free on the disk. */
+    /* What the window may take beyond the retention: what was free on the disk. */
+    uint64_t padding_allowance;
     bool is_released;       /* Nothing is held any more, and files that were kept are to go. */
     bool is_replaced;       /* A received base is the state on disk: only closing makes sense. */
     struct buf scratch;     /* The put that was read last, for a value. */
@@ -134,8 +134,8 @@ struct store {
     uint64_t past_passes;   /* times that the log was gone through for one, */
     uint64_t past_lookups;  /* and the files for values */
     struct list chunks;     /* struct store_chunk: parts of files read for them. */
-    uint64_t
-        removed_index; /* Changes up to it may have been of values that are gone from the disk. */
+    /* Changes up to it may have been of values that are gone from the disk. */
+    uint64_t removed_index;
     uint64_t tail_hits;
     uint64_t tail_misses;
 };

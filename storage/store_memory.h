@@ -8,8 +8,8 @@
 /* store_open() returns ERR_TOO_BIG, and changes nothing, if loading the index would take more than size_max bytes. */
 struct store_startup {
     uint64_t size_max;
-    uint64_t
-        index_size; /* Set with that error: the index at its largest, estimated from a sample of the keys. */
+    /* Set with that error: the index at its largest, estimated from a sample of the keys. */
+    uint64_t index_size;
 };
 
 /* A position in a defragmentation pass; all zero at the start. */

@@ -49,8 +49,8 @@ struct batches {
     struct batch *spare;     /* One retired batch, kept for its buffer. */
     struct hashtable view;   /* The effects in flight, the newest of a key first. */
     uint32_t node_count;
-    uint32_t
-        reserved_count; /* Of them, changes of the server's own keys (storage/format/reserved.h), */
+    /* Of them, changes of the server's own keys (storage/format/reserved.h), */
+    uint32_t reserved_count;
     uint32_t wall_count; /* and such that let a key expire by the wall clock. */
     struct batch_node *free_nodes;
     struct batch_node_pool *pools; /* They own the nodes, unless there is an arena. */
@@ -74,8 +74,8 @@ struct batch_hit {
     bool is_hidden;    /* Not in_flight, but a FLUSH in flight removed whatever the keydir has. */
     bool exists;
     uint8_t type; /* enum key_type; the keydir has it when it has the value. */
-    bool
-        is_expiry_only; /* The newest effects only change the expiry: the value is in the keydir. */
+    /* The newest effects only change the expiry: the value is in the keydir. */
+    bool is_expiry_only;
     bool is_packed;     /* The value is as stored: packed. */
     bool is_absent;     /* The value is in the log only: wait for the batch. */
     struct slice value; /* Borrows until the next batch_add. */

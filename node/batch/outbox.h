@@ -14,8 +14,8 @@ struct outbox_message {
 
 /* Zero-initialized. */
 struct outbox {
-    struct buf
-        bytes; /* For each message: u64 batch, u64 round, sized channel, sized text, u8 is_sharded. */
+    /* For each message: u64 batch, u64 round, sized channel, sized text, u8 is_sharded. */
+    struct buf bytes;
     uint64_t start;  /* Messages before this offset have been delivered. */
     uint64_t sealed; /* Messages after this offset belong to the current command. */
     uint32_t sealed_count, taken_count; /* Messages so far. Both wrap around. */

@@ -20,8 +20,8 @@ struct prepare; /* The large values of one command. */
 
 struct prepare_rules {
     uint64_t pack_above; /* Size above which values are packed; 0: none. */
-    uint32_t
-        value_arg; /* The argument that becomes the value of the key args[1], and the only one; 0: none. */
+    /* The argument that becomes the value of the key args[1], and the only one; 0: none. */
+    uint32_t value_arg;
 };
 
 /* A value that was prepared. */

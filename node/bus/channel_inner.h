@@ -49,8 +49,8 @@ struct channel {
     struct session *session;
     bool is_accepted; /* This is the far end. */
     bool is_eof;      /* A half-close is to be sent, or was received. */
-    uint8_t
-        last_record; /* The owner has closed it: it is freed after sending this kind of record. */
+    /* The owner has closed it: it is freed after sending this kind of record. */
+    uint8_t last_record;
     struct channel_options options;
     uint64_t open_sequence; /* The message that opened it; UINT64_MAX: not sent yet. */
     uint64_t rules_hash;    /* Of the user in the last login. */

@@ -69,8 +69,8 @@ struct feeds {
     uint32_t readers;       /* of them have bytes from the disk */
     uint32_t makers;        /* of them hold a long message that is not whole yet */
     uint64_t gathered_size; /* Bytes that all feeds hold for large transactions. */
-    const struct feed
-        *gatherer; /* The one feed that may exceed the limit on those bytes, or NULL. */
+    /* The one feed that may exceed the limit on those bytes, or NULL. */
+    const struct feed *gatherer;
     struct places places;
     struct chains chains; /* for histories, too */
     uint64_t messages, effects, compacted, disk_reads;

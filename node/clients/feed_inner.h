@@ -27,8 +27,8 @@ struct feed_gather {
     /* Messages of other commands, to be sent later: u64 revision, u32 row count, u64 size, u64 log time, rows. */
     struct buf deferred;
     uint64_t deferred_offset; /* Of the first message that is not sent yet. */
-    uint64_t
-        reread; /* Other commands after this revision did not fit and are read again; 0: all fit. */
+    /* Other commands after this revision did not fit and are read again; 0: all fit. */
+    uint64_t reread;
     uint64_t size;    /* The share of feeds.gathered_size. */
     bool is_complete; /* The roll forward has ended, and the messages are being sent. */
 };
@@ -89,8 +89,8 @@ struct feed {
     bool is_builder;    /* Counted in feeds.makers. */
     bool wants_builder; /* The message is long and waits for a free slot in feeds.makers. */
     struct feed_gather gather;
-    bool
-        wants_gatherer; /* The feed had to discard a large transaction and waits to become feeds.gatherer. */
+    /* The feed had to discard a large transaction and waits to become feeds.gatherer. */
+    bool wants_gatherer;
 };
 
 /* The result of one time slice. */

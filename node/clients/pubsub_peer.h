@@ -46,8 +46,8 @@ struct pubsub_sender {
     struct list *next_change; /* In pubsub.changes; its head if all are sent. */
     uint64_t sent_sequence, acked_sequence;
     uint64_t sent_ms; /* When counts were last sent. */
-    uint64_t awaited_sequence,
-        awaited_ms;   /* The peer is stalled if it leaves this unacknowledged. */
+    /* The peer is stalled if it leaves this unacknowledged. */
+    uint64_t awaited_sequence, awaited_ms;
     bool needs_reset; /* The peer missed a removal, and gets all counts again. */
 };
 

@@ -48,8 +48,8 @@ struct push {
     uint32_t held_count;
     uint64_t held_size;  /* and its bytes. */
     struct list monitor; /* In monitors.clients after MONITOR. */
-    struct list
-        holding;  /* In core.holding when the held messages are ready to send, or is_over is set. */
+    /* In sessions.holding when the held messages are ready to send, or is_over is set. */
+    struct list holding;
     bool is_over; /* They are too many: the connection is closed. */
 };
 

@@ -71,8 +71,8 @@ struct query {
     bool is_blocked; /* A value is being read from disk. */
     bool has_awaited_intents;
     bool has_begun; /* Part of the range has been sent. */
-    uint64_t
-        reply_begin; /* In eval.out, if none of the reply precedes this slice; otherwise UINT64_MAX. */
+    /* In eval.out, if none of the reply precedes this slice; otherwise UINT64_MAX. */
+    uint64_t reply_begin;
     bool has_sent;       /* Output was sent in this slice. */
     uint64_t count;      /* Elements in the range, once counted. */
     uint64_t done;       /* Elements sent so far. */

@@ -27,8 +27,8 @@ struct session;
 
 struct slot_share {
     bool is_partial; /* Database 0 is split. */
-    uint64_t
-        shards; /* If so, a bit for each shard whose slots in the shard map belong to the share. */
+    /* If so, a bit for each shard whose slots in the shard map belong to the share. */
+    uint64_t shards;
     uint64_t hash;          /* Of the slots outside the share; 0: none. */
     uint64_t new_master_ms; /* When a node last became a master of a split database. */
 };

@@ -1,11 +1,11 @@
 #include "node/commands/call.h"
 
+#include "node/clients/push.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/subcommand.h"
-#include "node/shard/blocking.h"
-#include "node/clients/push.h"
 #include "node/session/session.h"
+#include "node/shard/blocking.h"
 #include "node/users/login.h"
 
 bool call_is_blocking_pop(const struct call *call)

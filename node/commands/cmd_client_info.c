@@ -51,7 +51,8 @@ static void put_buffers(const struct session *session, struct buf *out)
     const struct resp_parser *parser = &session->parser;
     const uint64_t unread = session_end(session) - session->sent + push_held_size(push);
     const uint64_t all = sizeof *session + session->in.capacity + session->out.capacity +
-                         session->forward.queue.bytes.capacity + parser->arg_capacity * sizeof *parser->args +
+                         session->forward.queue.bytes.capacity +
+                         parser->arg_capacity * sizeof *parser->args +
                          session->preparse.words.capacity + txn_size(session) +
                          push_held_size(push);
     buf_printf(out,

@@ -17,8 +17,8 @@ struct cmd_part {
 /* Those from argument @first to before @end, @count of them. */
 struct cmd_parts {
     uint32_t first, end, count;
-    struct slice
-        staged; /* If it has data, they are here instead (txn.h), and only a job reads them. */
+    /* If it has data, they are here instead (txn.h), and only a job reads them. */
+    struct slice staged;
 };
 /* Finds those of what EXEC becomes, without their count. Packed ones become the arguments of @eval, which then lie in
  * @bytes and @parser. False: nonsense. */

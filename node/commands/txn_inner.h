@@ -58,7 +58,7 @@ struct txn {
     uint32_t watch_count;
     struct buf watched;                /* Key and token of each, as bulk strings. */
     uint64_t recent[TXN_RECENT_COUNT]; /* Their hashes, the last ones. */
-    uint64_t counted;                  /* What it has in core.txn_size. */
+    uint64_t counted;                  /* What it has in sessions.txn_size. */
 
     /* A large transaction, from its EXEC on. */
     enum txn_stage stage;

@@ -32,8 +32,8 @@ struct placement_shard {
 
 struct placement_database {
     bool is_split;
-    uint64_t
-        size; /* Of a whole database, in any one unit. 0: empty, so a rebalance leaves it in place. */
+    /* Of a whole database, in any one unit. 0: empty, so a rebalance leaves it in place. */
+    uint64_t size;
     uint16_t owners[SLOT_COUNT];
 };
 

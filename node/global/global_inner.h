@@ -15,8 +15,8 @@ struct global_target {
     bool is_installing; /* Otherwise the pending call is the export. */
     uint64_t generation;
     uint64_t round, index; /* Of the copy in progress. */
-    uint64_t synced_round,
-        synced_index; /* Of the last completed copy; the index is that of shard 0. */
+    /* Of the last completed copy; the index is that of shard 0. */
+    uint64_t synced_round, synced_index;
     uint64_t retry_ms;
 };
 
@@ -31,8 +31,8 @@ struct global {
     /* The leader's check for changes. */
     uint64_t check_ms, repeat_ms, term, digest;
     struct list changes; /* Commands in progress. */
-    uint64_t
-        monitor_ms; /* When the other cores are next asked for MONITOR lines; 0: there is no monitor. */
+    /* When the other cores are next asked for MONITOR lines; 0: there is no monitor. */
+    uint64_t monitor_ms;
 };
 
 struct global *global_of(struct core *core);

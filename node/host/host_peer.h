@@ -49,8 +49,8 @@ struct host_peer {
 
 struct host_peers {
     struct host_peer list[PEERS_MAX];
-    struct host_peer
-        *members[PEERS_MAX]; /* those of list that are in use, in the order of the core */
+    /* Those of list that are in use, in the order of the core */
+    struct host_peer *members[PEERS_MAX];
     uint32_t member_count;
     struct prng prng;
     uint32_t lookup_count; /* under way, also of peers that are gone */

@@ -29,9 +29,9 @@ struct host_socket {
     struct host_tls *tls; /* NULL: plaintext. Set by the owner, then owned by the socket. */
     struct buf deferred;  /* TLS protocol output queued after the copy */
     bool is_finishing;    /* send a FIN after the copy */
-    bool
-        is_write_blocked; /* output was not accepted: notify the owner when the socket is writable */
-    bool is_broken;       /* a send failed; further output is accepted and dropped */
+    /* Output was not accepted: notify the owner when the socket is writable */
+    bool is_write_blocked;
+    bool is_broken; /* a send failed; further output is accepted and dropped */
     /* Called when the copy was sent, or dropped because the socket broke. Not called while the socket is closing. */
     void (*written)(struct host_socket *socket);
 };

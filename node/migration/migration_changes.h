@@ -11,9 +11,9 @@
 struct migration_changes {
     uint64_t index;         /* The last entry examined. */
     uint64_t scanned_index; /* The applied index when the scan ended; UINT64_MAX before. */
-    uint64_t
-        paused_index; /* Later KV.ONCE records concern other slots; UINT64_MAX if not paused. */
-    uint64_t cost;    /* Of sending the set; 0 only if it is empty. */
+    /* Later KV.ONCE records concern other slots; UINT64_MAX if not paused. */
+    uint64_t paused_index;
+    uint64_t cost;          /* Of sending the set; 0 only if it is empty. */
     struct keydir *keys[2]; /* Keys and subkeys. The revision of an entry holds its cost. */
     uint32_t current;       /* The keydir in which sending resumes. */
     struct buf next;        /* The key at which it resumes. */

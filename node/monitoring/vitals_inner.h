@@ -3,6 +3,7 @@
 #define KV_MONITORING_VITALS_INNER_H
 
 #include "node/monitoring/vitals.h"
+#include "storage/latency.h"
 
 #define VITALS_SELF PEERS_MAX /* this node's slot; peers are indexed like core->peers */
 

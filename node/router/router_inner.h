@@ -108,8 +108,8 @@ struct router_client {
     bool is_state_stale, is_worker;
     uint8_t database;
     uint64_t tracker_serial; /* 0: the client gets no invalidations. */
-    bool
-        is_subscribing; /* CLIENT TRACKING waits for the shards, so no broadcast has been missed. */
+    /* CLIENT TRACKING waits for the shards, so no broadcast has been missed. */
+    bool is_subscribing;
     uint64_t script_ticket; /* The distribution that the head command waits for; 0: none. */
 };
 

@@ -1,10 +1,9 @@
-/* session.h - one client connection: bytes in, replies out in the order of the requests.
+/* session.h - one client connection: requests come in, and replies go out in the same order.
  *
- * A reply's bytes are made when its command is evaluated, but they may leave only when what they
- * promise holds: the batch they wait for is applied, and a read round that began after the command arrived has
- * confirmed our leadership. Each such reply is a wait; waits are released strictly in order. A session runs
- * its commands either here (we lead) or at the leader (forwarded), never both at once: it changes over only
- * when nothing is outstanding. */
+ * A reply is built when its command is evaluated, but may be sent only once its batch is applied and a quorum check
+ * that began after the command arrived has confirmed the leadership. Each such reply is a wait, and waits are released
+ * in order. A session runs its commands either here or elsewhere (pending.h). It switches only when nothing is
+ * outstanding, because the replies would otherwise be reordered. */
 #ifndef KV_SESSION_SESSION_H
 #define KV_SESSION_SESSION_H
 
@@ -34,18 +33,18 @@ struct session_wait {
     uint32_t change; /* Subscription change that the peers must acknowledge; 0: none. */
 };
 
-/* What came of the last EXEC: what it was to publish waits for that. */
+/* The outcome of the last EXEC, for which its messages wait. */
 struct session_exec {
-    bool is_done;   /* It answered what its commands did, once */
-    uint64_t batch; /* this batch is applied */
-    uint64_t read;  /* and this read round is confirmed. */
+    bool is_done;   /* Its commands were executed. */
+    uint64_t batch; /* The batch that must be applied first. */
+    uint64_t read;  /* The quorum check that must complete first. */
 };
 
 /* CLIENT REPLY */
 enum session_mute {
     SESSION_REPLIES,
-    SESSION_SKIPS_NEXT, /* not the next one, */
-    SESSION_SKIPS_THIS, /* which is being carried out */
+    SESSION_SKIPS_NEXT, /* The next command gets no reply. */
+    SESSION_SKIPS_THIS, /* That command is being executed. */
     SESSION_MUTE,
 };
 
@@ -66,7 +65,7 @@ struct session_proxy {
     uint32_t origin_epoch;
     bool moved; /* A request of this epoch was not executed, so neither are the following ones. */
     bool wants_index;        /* FORWARD_WANTS_INDEX (node/cluster/forward.h). */
-    uint64_t received; /* Requests of this epoch that have arrived. */
+    uint64_t received;       /* Requests of this epoch that have arrived. */
     uint64_t answered;       /* Replies of this epoch that were sent back. */
     uint64_t answered_bytes; /* Their size. */
     uint64_t credit;         /* How many of those bytes the client has read. */
@@ -74,72 +73,77 @@ struct session_proxy {
 };
 
 struct session {
-    struct list all;     /* In core.sessions, or the proxies of a peer. */
-    struct list ready;   /* In core.ready while it has something to do. */
-    struct list dirty;   /* In core.dirty while replies can leave. */
-    struct list waiting; /* In core.waiting while waits is not empty, or core.forwarding. */
-    struct list
-        large_input;      /* In sessions.large_inputs while it holds much of what clients sent. */
-    struct unread unread; /* What its client has not taken. */
-    struct hashtable_node link; /* In core.session_table or core.proxy_table. */
+    /* Membership in the lists of node/session/sessions.h. */
+    struct list all;
+    struct list ready; /* With is_parked, the list is one of sessions_park() instead. */
+    struct list dirty;
+    struct list waiting; /* Or in forwarding.sessions, since a session never does both. */
+    struct list large_input;
+    struct unread unread; /* Output that the client has not read. */
+    struct hashtable_node link;
+
     uint64_t id;
     void *connection; /* The host's socket, a channel or a participant, by kind. */
     char address[64]; /* Of the client, as text. */
-    char *name, *library, *library_version;     /* CLIENT SETNAME, SETINFO; NULL: not said */
-    char *trace;                                /* CLIENT SETINFO TRACEPARENT; NULL: none. */
-    bool is_trace_for_exec, no_evict, no_touch; /* That ends with a transaction; CLIENT NO-*. */
-    char *certified;         /* The name in its verified certificate (owned); NULL: none. */
-    struct login *login;     /* node/users/login.h */
-    const struct user *user; /* NULL: not authenticated */
-    bool is_unrestricted;    /* as its user is */
+    char *name, *library, *library_version; /* CLIENT SETNAME and SETINFO; NULL: not set. */
+    char *trace;                            /* CLIENT SETINFO TRACEPARENT; NULL: none. */
+    bool is_trace_for_exec;                 /* The trace ends with the transaction. */
+    bool no_evict, no_touch;                /* CLIENT NO-EVICT and NO-TOUCH */
+    char *certified;                        /* The name in its verified certificate; NULL: none. */
+    struct login *login;                    /* node/users/login.h */
+    const struct user *user;                /* NULL: not authenticated. */
+    bool is_unrestricted; /* A copy of the user's flag, which every command reads. */
     bool is_tls;
-    uint8_t kind;       /* enum session_kind */
-    bool is_followed;   /* One of its requests is timed (node/monitoring/stages.h). */
-    bool is_internal;   /* It stands where members reach each other (node/clients/advertise.h). */
-    uint8_t protocol;   /* 2 or 3 */
-    uint8_t database;   /* SELECT: as the client names it (databases.h) */
-    uint8_t mode;       /* enum client_mode */
-    uint8_t mute;       /* enum session_mute */
-    bool is_readonly;   /* READONLY: a node that does not lead reads for it. */
-    bool debugs;        /* SCRIPT DEBUG: it expects that scripts change nothing. */
-    bool redirects;     /* CLIENT CAPA redirect: it would rather be sent to the leader. */
-    bool closing;       /* Close once everything is sent; no more commands. */
-    bool is_eof;        /* The client sends nothing more: close once all is answered. */
-    bool is_parked;     /* Its ready node is in a list of sessions_park(). */
-    bool write_blocked; /* The socket took less than offered. */
-    bool paused;        /* We asked the host to stop reading. */
-    uint64_t opened_ms, active_ms; /* Since when; last byte in or out. */
-    const struct command *guess;   /* What came last, for command_find_again(). */
+    uint8_t kind;     /* enum session_kind */
+    bool is_followed; /* One of its requests is timed (node/monitoring/stages.h). */
+    bool is_internal; /* The client is on the members' network (node/clients/advertise.h). */
+    uint8_t protocol; /* RESP version: 2 or 3. */
+    uint8_t database; /* As the client names it (node/shard/databases.h). */
+    uint8_t mode;     /* enum client_mode */
+    uint8_t mute;     /* enum session_mute */
+    bool is_readonly; /* READONLY: a follower serves its reads. */
+    bool debugs;      /* SCRIPT DEBUG: the client expects that scripts change nothing. */
+    bool redirects;   /* CLIENT CAPA redirect: it prefers a redirect to forwarding. */
+    bool closing;     /* It runs no more commands, and closes once all output is sent. */
+    bool is_eof;      /* The client has half-closed: close once all commands are answered. */
+    bool is_parked;
+    bool write_blocked; /* The socket accepted less than was offered. */
+    bool paused;        /* The host has stopped reading from the socket. */
+    uint64_t opened_ms;
+    uint64_t active_ms;          /* The last byte in or out. */
+    const struct command *guess; /* The previous command, for command_find_again(). */
     uint64_t command_count;
-    uint64_t returned_count; /* Of those, forwarded ones that were put back into the input. */
-    uint64_t work_ns; /* What the head command took in former turns (commandstats.h); 0: none. */
-    const char *last_command, *last_part; /* Its name, and its subcommand's; NULL: none. */
+    uint64_t returned_count; /* Forwarded commands that were put back into the input. */
+    uint64_t work_ns;        /* Time that the head command took in earlier iterations. */
+    const char *last_command, *last_part; /* The command and subcommand, for CLIENT LIST. */
 
-    struct push *push;   /* What it is told unasked (node/clients/push.h); NULL: nothing */
-    struct txn *txn;     /* MULTI and WATCH (node/commands/txn.h); NULL: neither */
+    struct push *push;   /* Push messages (node/clients/push.h); NULL: none. */
+    struct txn *txn;     /* MULTI and WATCH (node/commands/txn.h); NULL: neither. */
     struct route *route; /* node/router/router.h; NULL: it uses only shard 0, directly. */
-    /* In. */
+
+    /* Input. */
     struct buf in;
-    uint64_t in_start;                      /* Where the next request begins. */
-    uint64_t request_counted, backlog_size; /* Its part of core.request_size; of backlog_size. */
-    uint64_t begun_ms;                      /* Since when an incomplete request waits; 0: none. */
+    uint64_t in_start;        /* Where the next request begins. */
+    uint64_t request_counted; /* Its share of sessions.request_size. */
+    uint64_t backlog_size;    /* Its share of sessions.backlog_size. */
+    uint64_t begun_ms;        /* When an incomplete request began to arrive; 0: none. */
     struct resp_parser parser;
     struct preparse preparse;
 
-    /* Out: out.data[0] is position out_base; up to `released` may leave. */
+    /* Output. Positions count the bytes since the connection opened, so that they stay valid when `out` shifts. */
     struct buf out;
-    uint64_t out_base;
-    uint64_t sent; /* Up to here the host took them. */
-    uint64_t released;
-    struct session_wait *waits; /* A ring. */
+    uint64_t out_base;          /* The position of out.data[0]. */
+    uint64_t sent;              /* The host has accepted the bytes before this position. */
+    uint64_t released;          /* The bytes before this position may be sent. */
+    struct session_wait *waits; /* A ring buffer. */
     uint32_t wait_capacity, wait_first, wait_count;
     struct head head; /* What the first command waits for. */
     struct session_exec exec;
-    bool exec_selects; /* That EXEC had a SELECT, which holds if it is done: */
-    uint8_t exec_database;
-    uint64_t indexed; /* What was applied here when a read last waited for that: it will do for */
-    uint64_t indexed_size; /* so many bytes of input, which had come before it began. */
-    uint64_t parked_ms;    /* Since when its commands wait for a leader; 0: not. */
+    bool exec_selects;     /* The last EXEC had a SELECT, which takes effect if it commits. */
+    uint8_t exec_database; /* The database that it selects. */
+    uint64_t indexed;      /* The applied index when a read index was last reached. */
+    uint64_t indexed_size; /* Input that arrived before that was requested, and can share it. */
+    uint64_t parked_ms;    /* Since when its commands wait for a leader; 0: they do not. */
     struct session_client client;
 
     struct session_forwarding forward;

@@ -17,7 +17,7 @@ struct session_forwarding {
     uint64_t node;       /* Where the requests went. */
     uint64_t moved_ms;   /* When the first of them was sent, or the last reply came. */
     uint64_t lost_ms;    /* Since when that node is not the leader; 0: it is. */
-    uint64_t losses;     /* core.forward_losses when this epoch began. */
+    uint64_t losses;     /* forwarding.losses when this epoch began. */
     uint64_t bytes;      /* Size of the replies received in this epoch. */
     uint64_t credit;     /* How much of that the leader knows the client to have taken. */
     uint64_t retry_ms;   /* The requests are not sent again before then; 0: no retry is due. */

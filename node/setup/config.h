@@ -55,8 +55,8 @@ struct config {
     struct config_address tls_client, tls_cluster_client, tls_http; /* default off */
     char advertise_tls_client[ADDRESS_SIZE_MAX + 1];
     char advertise_tls_cluster_client[ADDRESS_SIZE_MAX + 1];
-    char advertise_client[ADDRESS_SIZE_MAX +
-                          1]; /* host:port; filled from the listener when not given */
+    /* host:port; filled from the listener when not given */
+    char advertise_client[ADDRESS_SIZE_MAX + 1];
     char advertise_cluster_client[ADDRESS_SIZE_MAX + 1];
     char advertise_peer[ADDRESS_SIZE_MAX + 1];
     char internal_clients[CONFIG_PATH_MAX];      /* networks; empty: none */
@@ -116,10 +116,10 @@ struct config {
     uint64_t ship_rate;
     uint64_t compaction_rate;
     uint64_t segment_size; /* segment-size, default 32mb */
-    uint64_t
-        idle_timeout_ms; /* idle-timeout, 0: never; a client that neither asks nor waits is closed */
-    uint64_t
-        handshake_timeout_ms; /* handshake-timeout: for a peer's HELLO, and the rest of a begun command */
+    /* idle-timeout, 0: never; a client that neither asks nor waits is closed */
+    uint64_t idle_timeout_ms;
+    /* handshake-timeout: for a peer's HELLO, and the rest of a begun command */
+    uint64_t handshake_timeout_ms;
     uint64_t slowlog_us; /* UINT64_MAX: none */
     uint64_t slowlog_max;
     uint64_t tracking_keys_max;  /* 0: no limit */

@@ -54,15 +54,15 @@ struct identity {
     uint64_t past[PEER_STARTS_MAX]; /* of the starts before it, the newest first */
     uint32_t past_count;
     char name[NAME_SIZE_MAX + 1];
-    struct identity_member
-        members[PEERS_MAX + 1]; /* the first members, sorted by name, ourselves included; */
-    uint32_t member_count;      /* 0: this node came later */
-    bool has_changed;           /* the file `members` says who they are */
+    /* The first members, sorted by name, ourselves included; */
+    struct identity_member members[PEERS_MAX + 1];
+    uint32_t member_count; /* 0: this node came later */
+    bool has_changed;      /* the file `members` says who they are */
     bool is_sharded;
     bool is_new;   /* made by this start */
     bool is_begun; /* the shard's folder held a log: without one this node has lost its promises */
-    bool
-        is_outdated; /* a peer remembers more of this node than this directory does: it elects nobody */
+    /* A peer remembers more of this node than this directory does: it elects nobody */
+    bool is_outdated;
     bool is_accepted;   /* a peer knows this start, so that the next one is another */
     bool is_unfinished; /* a rescue was interrupted: it has to be run again before anything else */
 };

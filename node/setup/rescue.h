@@ -18,8 +18,8 @@ struct rescue {
     struct disk *disk;
     struct identity identity;
     struct store *store;
-    struct identity_member
-        self; /* The only member afterwards. The caller may change its name and address. */
+    /* The only member afterwards. The caller may change its name and address. */
+    struct identity_member self;
     /* What there is. */
     uint64_t last_index;
     uint64_t last_term;

@@ -36,8 +36,8 @@ enum shard_replica_state {
 struct shard_replica {
     enum shard_replica_state state;
     uint64_t id; /* The Raft id within the shard; never reused. 0 while pending. */
-    uint64_t
-        run_id; /* Only this run of the node's process may create the directory, and only once. */
+    /* Only this run of the node's process may create the directory, and only once. */
+    uint64_t run_id;
     uint64_t replaces;  /* The node whose replica leaves when this one votes, or 0. */
     uint64_t successor; /* The node that gets a replica when this one has left, or 0. */
 };
@@ -94,8 +94,8 @@ struct shard_map {
     uint8_t owners[SPACE_DATABASES][SLOT_COUNT];
     struct shard_migration migration;
     struct shard_operation operation; /* The running or the last one. */
-    uint64_t
-        cluster_id; /* Of shard 0. A map from before a restore or forced recovery has another one. */
+    /* Of shard 0. A map from before a restore or forced recovery has another one. */
+    uint64_t cluster_id;
     uint32_t node_count;
     struct shard_node nodes[SHARD_MAP_NODES_MAX];
 };

@@ -68,8 +68,8 @@ struct blocking_remote {
     enum blocking_outcome fate;
     uint64_t gap_count;     /* relay.gap_count at the time of the request. */
     uint64_t settled_index; /* No receipt can follow this index; UINT64_MAX: unknown. */
-    uint64_t
-        own_index; /* The entry in which this node, now deposed, proposed the command; 0: none. */
+    /* The entry in which this node, now deposed, proposed the command; 0: none. */
+    uint64_t own_index;
     uint64_t lost_ms;  /* When the reply became known to be lost; 0: not lost. */
     uint64_t again_ms; /* Earliest time of the next request. */
 };

@@ -29,8 +29,8 @@ struct growth {
     int64_t index_size; /* Bytes of index. */
     bool is_staged;     /* The growth is a shadow collection or a prewrite. */
     bool removes;       /* It has popped, moved, acknowledged or deleted something. */
-    int64_t
-        full_size; /* The part of data_size in databases that are over their budget (eviction_is_full()). */
+    /* The part of data_size in databases that are over their budget (eviction_is_full()). */
+    int64_t full_size;
     bool drains_full; /* It removes something from such a database. */
 };
 

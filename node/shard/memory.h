@@ -21,14 +21,14 @@ struct memory {
     uint64_t least_size;     /* The lowest config_usable_memory() among the voters. */
     uint64_t least_id;       /* The voter that has it. */
     uint64_t index_size_max; /* config_index_limit() of that limit. */
-    uint64_t
-        reserve_size; /* Beyond index_size_max, for consumers that write while they drain a queue. */
+    /* Beyond index_size_max, for consumers that write while they drain a queue. */
+    uint64_t reserve_size;
     uint64_t slack_size; /* Fragmentation that does not count toward index_size_max. */
-    uint64_t
-        watch_size; /* From this size of the index on, the growth of each command is measured. */
+    /* From this size of the index on, the growth of each command is measured. */
+    uint64_t watch_size;
     uint64_t value_size_max; /* Stands in for the max-value of a voter that has much less memory. */
-    uint64_t
-        other_size; /* What other shards take of index_size_max, on the fullest remote voter. */
+    /* What other shards take of index_size_max, on the fullest remote voter. */
+    uint64_t other_size;
     uint64_t other_size_max;   /* The largest config.other_index_size among the remote voters. */
     uint64_t inflight_size;    /* This shard's part of max-inflight. */
     uint64_t log_buffer_size;  /* replica_config.buffer_size */

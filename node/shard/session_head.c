@@ -2,6 +2,7 @@
 
 #include "node/batch/fetch.h"
 #include "node/batch/prepare.h"
+#include "node/session/buffers.h"
 #include "node/shard/blocking.h"
 #include "node/shard/distributed.h"
 #include "node/shard/job.h"

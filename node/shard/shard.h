@@ -82,44 +82,47 @@ struct shard {
     struct growth growth; /* Of the current command, unless it has a write set. */
     struct memory memory;
 
-    bool was_ready; /* Evaluated commands in term. */
+    bool was_ready; /* This replica has evaluated commands in `term`. */
     uint64_t term;
     uint64_t leaderless_ms; /* Since when no leader is known; 0: one is. */
-    struct moment now;      /* What time it is in this turn. */
-    struct clock clock;     /* As the replica had it when it was closed. */
+    struct moment now;      /* The time of this iteration. */
+    struct clock clock; /* Saved while the replica is closed, so that log time never goes back. */
     struct expiry expiry;
     struct touches touches;
     struct eviction eviction;
-    uint8_t level;             /* All members had it, as the log says; may be too low. */
-    uint8_t level_wanted;      /* To be logged; 0: nothing. */
-    struct replica_stats past; /* Of replicas before this one. */
-    bool logged_disk_full;     /* The log says that the disk is full, */
-    bool logged_index_full;    /* and that the keydir is. */
-    uint64_t logged_leader;    /* The node that leads according to the log, 0 at first, */
-    uint64_t logged_term;      /* and its term. */
-    uint64_t no_room_ms;       /* When it was last said that a base has no room here; 0: never. */
-    uint64_t no_room_count;    /* Offers of a base refused for that, as last seen. */
-    uint64_t stalled_ms;       /* How long the disk has hung, as last seen; 0: it does not. */
-    uint64_t stall_count;
-    uint64_t full_ms;     /* Not before: the next attempt to hand over because of a full disk. */
-    bool transfer_wanted; /* Evaluation stopped; hand over once nothing is in flight. */
-    uint64_t transfer_target;
-    uint64_t read_awaited; /* The last round that a reply waits for: that is in flight, too. */
-    uint64_t swap_number;  /* Of the newest batch that may have a SWAPDB. */
-    uint64_t acl_number;   /* Of the newest batch that has an ACL change; 0: it is long applied. */
-    uint64_t acl_turn;     /* No further ACL change is evaluated before this turn. */
-    uint64_t large_number; /* Of the batch that waited a turn because it is large. */
-    uint64_t
-        own_number; /* Of the newest batch with keys that commands look for among the applied ones. */
-    uint64_t transfer_until_ms; /* Give up then. */
-    bool lost; /* Set by shard_begin: leadership was lost: resolve replies, then batches_drop. */
-    uint64_t retired_seen; /* What sessions were last released for. */
-    uint64_t confirmed_seen;
-    uint64_t retired_effects; /* In this turn: it was work to apply them. */
+    uint8_t level;             /* The cluster version according to the log; may be too low. */
+    uint8_t level_wanted;      /* A cluster version to be logged; 0: none. */
+    struct replica_stats past; /* Counters of the replicas before the last restart of the store. */
 
-    uint64_t value_raw_size, value_stored_size,
-        packed_count;   /* Of values put by this node as leader. */
-    uint64_t oom_count; /* commands refused because the index is full */
+    /* What the server log has last reported. */
+    bool logged_disk_full;
+    bool logged_index_full;
+    uint64_t logged_leader, logged_term;
+    uint64_t no_room_ms;    /* When a snapshot did not fit on the disk; 0: never. */
+    uint64_t no_room_count; /* Snapshots rejected for that reason. */
+    uint64_t stalled_ms;    /* How long the disk has stalled; 0: it does not. */
+    uint64_t stall_count;
+
+    uint64_t full_ms; /* The earliest next leadership transfer because of a full disk. */
+    bool
+        transfer_wanted; /* Evaluation has stopped, so that nothing is in flight at the transfer. */
+    uint64_t transfer_target;
+    uint64_t read_awaited; /* The last quorum check that a reply waits for. */
+    uint64_t swap_number;  /* The newest batch that may have a SWAPDB. */
+    uint64_t acl_number;   /* The newest batch with an ACL change; 0: it is applied. */
+    uint64_t acl_turn;     /* No further ACL change is evaluated before this iteration. */
+    uint64_t large_number; /* The batch that waited an iteration because it is large. */
+    /* The newest batch with internal keys, which commands read only from the applied state. */
+    uint64_t own_number;
+    uint64_t transfer_until_ms; /* The deadline of the transfer. */
+    bool lost; /* Leadership was lost: the core fails the replies, then drops the batches. */
+    uint64_t retired_seen;    /* The last batch whose replies were released. */
+    uint64_t confirmed_seen;  /* The last quorum check whose replies were released. */
+    uint64_t retired_effects; /* Applied in this iteration, which counts as work. */
+
+    /* Of the values that this node has written as the leader. */
+    uint64_t value_raw_size, value_stored_size, packed_count;
+    uint64_t oom_count; /* Commands rejected because the index is full. */
     uint64_t expired_count, write_count, read_count, uncertain_count, batch_count, effect_count;
     struct intents intents;
     struct distributed distributed;

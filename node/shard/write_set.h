@@ -44,8 +44,8 @@ struct write_set {
     /* The current part must be discarded: it has to see the shared batch due_batch, or wait for other jobs. */
     bool is_stale;
     uint64_t due_batch;
-    bool
-        needs_ids; /* The part is stale because the collection ids of this log index are used up. */
+    /* The part is stale because the collection ids of this log index are used up. */
+    bool needs_ids;
     struct arena arena;
     uint64_t memory_size;              /* Its share of jobs.write_set_size. */
     const char *error;                 /* Why it cannot grow; NULL: it can. */

@@ -31,8 +31,8 @@ struct coordinator {
     uint32_t databases; /* Those of its keys. */
     bool removes;       /* As growth.removes, in any shard. */
     bool is_decided;
-    uint64_t
-        earlier_batch;    /* The last batch that an earlier command of its connection depends on. */
+    /* The last batch that an earlier command of its connection depends on. */
+    uint64_t earlier_batch;
     bool has_asked_ahead; /* It asked for a vote before that batch was applied. */
     /* If nonzero, the transaction restarts at this time, unless locking_shard has granted its database lock. */
     uint64_t lock_deadline_ms, locking_shard;

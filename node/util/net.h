@@ -119,8 +119,8 @@ enum core_side { CORE_SIDE_CLIENTS, CORE_SIDE_PEERS, CORE_SIDE_COUNT };
 /* Written by the host, reported by status and metrics. */
 struct core_tls {
     struct {
-        uint64_t
-            end_s; /* of the certificate or CA that expires first, since the epoch; 0: no TLS */
+        /* Of the certificate or CA that expires first, since the epoch; 0: no TLS */
+        uint64_t end_s;
         char ending[ERR_MESSAGE_SIZE]; /* a warning that this is soon; empty: it is not */
         char stale[ERR_MESSAGE_SIZE];  /* why the files are not in force; empty: they are */
     } sides[CORE_SIDE_COUNT];

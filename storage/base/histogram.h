@@ -14,8 +14,8 @@
 struct histogram_layout {
     uint32_t count;
     uint8_t firsts[64]; /* The search for a value of at least 2^n starts at bucket firsts[n]. */
-    uint64_t
-        bounds[HISTOGRAM_FINE_BUCKETS]; /* inclusive; the last bucket also counts larger values */
+    /* inclusive; the last bucket also counts larger values */
+    uint64_t bounds[HISTOGRAM_FINE_BUCKETS];
 };
 
 /* In microseconds, with an unbounded last bucket. Prometheus metrics and the VITALS frame expose these bounds. */

@@ -201,8 +201,8 @@ const struct keydir_entry *keydir_expired_next(const struct keydir *keydir, stru
                                                struct keydir_cursor *cursor);
 /* The smallest expiry by the log's time, or by the wall clock; 0 when no key has such a one. */
 uint64_t keydir_expiry_first(const struct keydir *keydir, bool by_wall);
-uint64_t keydir_expiry_after(const struct keydir *keydir,
-                             uint64_t expiry); /* The next of its kind. */
+/* The next of its kind. */
+uint64_t keydir_expiry_after(const struct keydir *keydir, uint64_t expiry);
 
 /* A random entry, each as likely as another; NULL when empty. @random: any number. */
 const struct keydir_entry *keydir_random(const struct keydir *keydir, uint64_t random);

@@ -264,7 +264,8 @@ TEST(forward, many_modest_clients_of_one_follower_do_not_overfill_the_connection
         struct core *leader = trio.members[0].core;
         uint64_t held = peer_queued(
             peers_find(leader->peers, trio.members[1].core->identity->node_id));
-        for (const struct list *at = leader->proxies->all.next; at != &leader->proxies->all; at = at->next) {
+        for (const struct list *at = leader->proxies->all.next; at != &leader->proxies->all;
+             at = at->next) {
             const struct session *proxy = LIST_ITEM(at, const struct session, all);
             held += session_end(proxy) - proxy->sent;
         }

@@ -51,7 +51,7 @@ static void fill(struct sim *sim)
 static struct sim_session *connect_cluster(struct sim *sim, uint32_t node)
 {
     struct sim_session *session = scenario_connect(sim, node);
-    ((struct session *)session->conn->handle)->face = CLIENT_MODE_CLUSTER;
+    ((struct session *)session->conn->handle)->mode = CLIENT_MODE_CLUSTER;
     return session;
 }
 

@@ -88,8 +88,8 @@ struct metric {
     uint16_t module;  /* With METRIC_OF_MODULE: the offset of its pointer in struct core. */
     const char *text; /* a constant value */
     void (*list)(struct core *core, struct buf *out); /* writes the lines of a METRIC_LIST */
-    void (*client_list)(const struct metrics *metrics,
-                        struct buf *out); /* if they depend on the client */
+    /* If they depend on the client */
+    void (*client_list)(const struct metrics *metrics, struct buf *out);
     /* For a labelled metric, series() fills @series number @at, or returns false if @at is past the end. */
     const char *label;
     uint32_t column; /* selects the value if several rows share series() */
@@ -155,8 +155,8 @@ struct metrics_memory {
     uint64_t used, peak, owners[OWNER_COUNT];
     uint64_t overhead;    /* allocated, but not for the index */
     uint64_t unallocated; /* resident, but not allocated */
-    uint64_t index_share,
-        peak_share;         /* index of used, and used of peak, in hundredths of a percent */
+    /* Index of used, and used of peak, in hundredths of a percent */
+    uint64_t index_share, peak_share;
     uint64_t fragmentation; /* resident divided by used, in hundredths */
 };
 

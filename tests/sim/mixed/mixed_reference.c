@@ -55,7 +55,7 @@ struct mixed_reference *mixed_reference_create(void)
     config_defaults(&reference->config, "reference");
     reference->config.block_entry_count = 0;
     reference->config.segment_size = MIB;
-    reference->config.prewrite = false;
+    reference->config.prezero = false;
     CHECK(config_finish(&reference->config, message) == OK);
     reference->net.log = ignore_log;
     reference->now_ms = 1000;
