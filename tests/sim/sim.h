@@ -159,6 +159,8 @@ struct sim_counts {
     /* The mixed workload. */
     uint64_t mixed_writes, mixed_reads, mixed_expiries, mixed_field_expiries, mixed_evictions;
     uint64_t mixed_ooms, mixed_denials, mixed_blocks, mixed_jobs;
+    uint64_t mixed_messages, mixed_times, mixed_stalls, mixed_foreign_onces, mixed_workers_closed;
+    uint64_t mixed_sweeps;
     uint64_t
         mixed_commands[SIM_COMMANDS_MAX]; /* Successful calls, by place in the command table. */
 };

@@ -46,6 +46,8 @@ static void choose_features(struct mixed *mixed)
                                         .has_drift = options->leases};
     features->migrates = options->shards && one_in(mixed, 2);
     features->has_index_limit = one_in(mixed, 6);
+    features->is_ordered = !one_in(mixed, 3) || !options->shards;
+    features->publishes = !features->has_faults && one_in(mixed, 2);
     features->families = 1u << FAMILY_KEY | 1u << CHOOSE(mixed, FAMILY_STRING, FAMILY_LIST,
                                                          FAMILY_HASH, FAMILY_SET, FAMILY_ZSET,
                                                          FAMILY_STREAM);
@@ -72,7 +74,11 @@ static void choose_thresholds(struct mixed *mixed)
     struct sim *sim = mixed->sim;
     struct config chosen = sim->nodes[0].config;
     if (!one_in(mixed, 3)) chosen.entry_effects_max = CHOOSE(mixed, 1, 1, 1, 4, 20);
-    if (one_in(mixed, 2)) chosen.slice_units = CHOOSE(mixed, 8, 40, 200);
+    if (one_in(mixed, 2)) {
+        chosen.slice_units = CHOOSE(mixed, 8, 40, 200);
+        /* An endless script is cheap only in short slices. */
+        mixed->features.stalls = !mixed->features.has_faults && !mixed->features.migrates;
+    }
     if (one_in(mixed, 2)) chosen.task_effects_max = CHOOSE(mixed, 24, 60);
     if (one_in(mixed, 2)) chosen.sweep_interval_ms = 1;
     if (one_in(mixed, 2)) chosen.index_name_size = CHOOSE(mixed, 8, 40);
@@ -101,14 +107,15 @@ static void choose_thresholds(struct mixed *mixed)
         config->memory_size = chosen.memory_size;
         config->max_value_size = MIB;
         config->once_retention_ms = 1000;
+        config->script_time_ms = 3600000;
         if (!mixed->features.has_drift) sim->nodes[i].mono_drift_ppm = 0;
     }
     sim_note(sim,
              "faults %u, migrations %u, families %x; entry effects %u, slice %u, task effects %u, "
-             "index limit %" PRIu64 ", budgets %x",
+             "index limit %" PRIu64 ", budgets %x, connection order %u",
              mixed->features.has_faults, mixed->features.migrates, mixed->features.families,
              chosen.entry_effects_max, chosen.slice_units, chosen.task_effects_max,
-             chosen.max_index_memory, mixed->features.budgeted);
+             chosen.max_index_memory, mixed->features.budgeted, mixed->features.is_ordered);
 }
 
 /* ---- the run --------------------------------------------------------------------------------- */
@@ -182,7 +189,12 @@ static void run_workload(struct mixed *mixed)
 {
     struct sim *sim = mixed->sim;
     const uint64_t end_ms = mixed_now_ms(mixed) + sim->options.time_ms;
+    if (mixed->features.publishes) mixed_message_subscribe(mixed);
     mixed_client_start_all(mixed);
+    if (mixed->features.stalls) {
+        sim_run_for(sim, STEP_MS);
+        mixed_stall_run(mixed);
+    }
     if (mixed->features.has_faults) {
         sim_fault_start(sim);
         sim_fault_omit_corruption(sim);
@@ -200,6 +212,7 @@ static void run_workload(struct mixed *mixed)
 static void destroy(struct mixed *mixed)
 {
     mixed_order_close(mixed);
+    mixed_message_close(mixed);
     for (uint32_t i = 0; i < mixed->client_count; i++) {
         if (mixed->clients[i].session != NULL) sim_session_close(mixed->clients[i].session);
         buf_close(&mixed->clients[i].out);
@@ -226,6 +239,7 @@ bool mixed_run(struct sim *sim)
     start_cluster(mixed);
     if (!sim->has_failed) run_workload(mixed);
     if (!sim->has_failed) mixed_oracle_check(mixed);
+    if (!sim->has_failed) mixed_message_check(mixed);
     if (sim->counts.mixed_writes + sim->counts.mixed_reads < OPS_MIN)
         sim_fail(sim, "too few operations succeeded: the run proves nothing");
     destroy(mixed);
@@ -239,20 +253,26 @@ void mixed_print_counts(const struct sim_counts *counts)
     printf("%" PRIu64 " writes and %" PRIu64 " reads verified, of which %" PRIu64
            " ran as jobs and %" PRIu64 " blocked until their timeout; %" PRIu64 " keys and %" PRIu64
            " fields expired, %" PRIu64 " keys evicted; %" PRIu64 " OOM errors, %" PRIu64
-           " denials; %" PRIu64 " large transactions; %" PRIu64 " faults\n",
+           " denials; %" PRIu64 " large transactions; %" PRIu64 " messages, %" PRIu64
+           " times of scripts, %" PRIu64 " stalls; %" PRIu64 " faults\n",
            counts->mixed_writes, counts->mixed_reads, counts->mixed_jobs, counts->mixed_blocks,
            counts->mixed_expiries, counts->mixed_field_expiries, counts->mixed_evictions,
-           counts->mixed_ooms, counts->mixed_denials, counts->large_committed, counts->faults);
+           counts->mixed_ooms, counts->mixed_denials, counts->large_committed,
+           counts->mixed_messages, counts->mixed_times, counts->mixed_stalls, counts->faults);
 }
 
 bool mixed_has_all_happened(const struct sim_counts *counts)
 {
-    const uint64_t floors[] = {
-        counts->mixed_jobs,      counts->mixed_blocks,    counts->mixed_expiries,
-        counts->mixed_ooms,      counts->mixed_evictions, counts->mixed_field_expiries,
-        counts->mixed_denials,   counts->large_committed, counts->intents_large,
-        counts->intents_aborted, counts->migrations,      counts->crashes,
-        counts->partitions,      counts->jumps,           counts->lease_turns};
+    const uint64_t floors[] = {counts->mixed_jobs,          counts->mixed_blocks,
+                               counts->mixed_expiries,      counts->mixed_ooms,
+                               counts->mixed_evictions,     counts->mixed_field_expiries,
+                               counts->mixed_denials,       counts->large_committed,
+                               counts->intents_large,       counts->intents_aborted,
+                               counts->migrations,          counts->crashes,
+                               counts->partitions,          counts->jumps,
+                               counts->lease_turns,         counts->mixed_messages,
+                               counts->mixed_times,         counts->mixed_stalls,
+                               counts->mixed_foreign_onces, counts->mixed_workers_closed};
     bool has_all = true;
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) has_all &= floors[i] > 0;
     for (uint32_t i = 0; i < command_count(); i++) {

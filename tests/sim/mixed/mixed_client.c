@@ -62,14 +62,17 @@ static void flush(struct mixed_client *client)
     sim_session_wake_in(session, client->out.size > 0 ? 1 : client->due_ms - now_ms);
 }
 
+uint64_t mixed_client_patience_ms(const struct mixed *mixed)
+{
+    return HEALTHY_PATIENCE_MS + HEALTHY_PATIENCE_READS * mixed->sim->disk_latency_max / 2 / SIM_MS;
+}
+
 static void begin_pipeline(struct mixed_client *client)
 {
     struct mixed *mixed = client->mixed;
     client->next = client->end = mixed_op_count(mixed);
-    const uint64_t healthy_ms = HEALTHY_PATIENCE_MS +
-                                HEALTHY_PATIENCE_READS * mixed->sim->disk_latency_max / 2 / SIM_MS;
     client->due_ms = mixed_now_ms(mixed) +
-                     (mixed->sim->has_faults ? FAULT_PATIENCE_MS : healthy_ms);
+                     (mixed->sim->has_faults ? FAULT_PATIENCE_MS : mixed_client_patience_ms(mixed));
 }
 
 static void select_database(struct mixed_client *client, uint32_t database)
@@ -83,6 +86,10 @@ static void select_database(struct mixed_client *client, uint32_t database)
 static void set_up_connection(struct mixed_client *client)
 {
     struct mixed *mixed = client->mixed;
+    client->connection = mixed_op_count(mixed);
+    client->is_worker = mixed_below(mixed, 4) == 0;
+    if (client->is_worker)
+        (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "CLIENT SETNAME bull:queue", 0);
     client->protocol = mixed_below(mixed, 4) == 0 ? 3 : 2;
     client->is_restricted = (mixed->features.families >> FAMILY_ACL & 1) != 0 &&
                             mixed_below(mixed, 3) == 0;
@@ -94,6 +101,18 @@ static void set_up_connection(struct mixed_client *client)
     /* Most clients meet in database 0. */
     select_database(client,
                     mixed_below(mixed, 2) * mixed_below(mixed, mixed->features.database_count));
+}
+
+static void add_pipeline(struct mixed_client *client)
+{
+    char text[MIXED_MESSAGE_SIZE];
+    struct mixed *mixed = client->mixed;
+    uint32_t left = mixed_below(mixed, 4) == 0 ? 2 + mixed_below(mixed, PIPELINE_MAX - 1) : 1;
+    while (left-- > 0 && mixed_request_random(client)->parts[0].check != CHECK_LAST) {
+        if (!mixed->features.publishes || mixed_below(mixed, 10) > 0) continue;
+        mixed_message_form(mixed, 0, text);
+        (void)mixed_request_fixed(client, CHECK_SUCCEEDS, text, 0);
+    }
 }
 
 static void send_next(struct mixed_client *client)
@@ -112,10 +131,23 @@ static void send_next(struct mixed_client *client)
     } else if (client->watch == NULL && mixed_below(mixed, 30) == 0) {
         client->watch = mixed_request_fixed(client, CHECK_SUCCEEDS, "WATCH $K ($K|)", 0);
     } else {
-        uint32_t left = mixed_below(mixed, 4) == 0 ? 2 + mixed_below(mixed, PIPELINE_MAX - 1) : 1;
-        while (left-- > 0 && mixed_request_random(client)->parts[0].check != CHECK_LAST) continue;
+        add_pipeline(client);
     }
     flush(client);
+}
+
+/* A node disconnects a worker instead of reporting an outage to it. */
+static void check_worker(struct mixed_client *client, const struct mixed_op *op)
+{
+    const struct resp_node *reply = client->session->reply.nodes;
+    const bool pops = op->wrapper == MIXED_ALONE && op->parts[0].may_block && op->keys != 0;
+    if (reply->kind != RESP_ERROR) {
+        client->is_worker |= pops;
+    } else if ((client->is_worker || pops) && op->keys != 0 &&
+               (has_word(reply->text, "CLUSTERDOWN") || has_word(reply->text, "UNCERTAIN"))) {
+        sim_fail(client->mixed->sim, "a worker's operation %u (%s) gets %.*s", op->id,
+                 op->parts[0].command->name, (int)reply->text.size, (const char *)reply->text.data);
+    }
 }
 
 /* Returns false if the connection must be closed. */
@@ -129,6 +161,7 @@ static bool take_reply(struct mixed_client *client)
     const bool is_last = ++client->reply_count == (is_queued ? op->part_count + 3 : 1);
     /* The error of a command that was not queued says more than the EXECABORT that follows. */
     const bool is_explained = is_error && has_word(session->reply.nodes->text, "previous errors");
+    check_worker(client, op);
     if ((is_last || is_error) && !is_explained) {
         op->reply.size = 0;
         buf_append(&op->reply, session->text.data, session->reply.size);
@@ -169,6 +202,7 @@ static void wake(struct sim_session *session, bool is_timer)
     if (client->next == client->end) {
         if (is_timer && !mixed->is_stopping) send_next(client);
     } else if (session->conn == NULL) {
+        mixed->sim->counts.mixed_workers_closed += client->is_worker;
         give_up(client, "loses its connection");
     } else if (mixed_now_ms(mixed) >= client->due_ms) {
         give_up(client, "gets no reply");
@@ -186,6 +220,20 @@ void mixed_client_start_all(struct mixed *mixed)
         client->session->context = client;
         pause_for(client, i);
     }
+}
+
+bool mixed_client_are_idle(const struct mixed *mixed)
+{
+    for (uint32_t i = 0; i < mixed->client_count; i++) {
+        if (mixed->clients[i].next < mixed->clients[i].end) return false;
+    }
+    return true;
+}
+
+void mixed_client_resume_all(struct mixed *mixed)
+{
+    mixed->is_stopping = false;
+    for (uint32_t i = 0; i < mixed->client_count; i++) pause_for(&mixed->clients[i], i);
 }
 
 /* ---- the end of a run ------------------------------------------------------------------------ */
@@ -242,7 +290,7 @@ void mixed_client_finish_all(struct mixed *mixed)
     for (uint32_t i = 0; i < mixed->client_count; i++) await_replies(&mixed->clients[i]);
     for (uint32_t i = 0; i < mixed->client_count; i++) disconnect(&mixed->clients[i]);
     reader->protocol = 2;
-    reader->is_restricted = false;
+    reader->is_restricted = reader->is_worker = false;
     if (!sim_session_connect(reader->session, mixed_below(mixed, mixed->sim->node_count)))
         sim_fail(mixed->sim, "a node accepts no connection after the faults have ended");
     for (uint32_t i = 0; i < MIXED_DATABASES && !mixed->sim->has_failed; i++)

@@ -334,6 +334,15 @@ static bool is_right_after_blocking(struct trial *trial, const struct resp_node 
     return is_same(trial, actual, call(trial));
 }
 
+static bool is_foreign_once(const struct trial *trial, const struct resp_node *actual)
+{
+    struct sim *sim = trial->mixed->sim;
+    const bool is_foreign = sim->options.shards && actual->kind == RESP_ERROR &&
+                            mixed_has_text(actual->text, "ERR KV.ONCE inside a transaction");
+    sim->counts.mixed_foreign_onces += is_foreign;
+    return is_foreign;
+}
+
 static void set_timer(struct trial *trial, char *text, size_t size)
 {
     const struct mixed_part *part = trial->part;
@@ -372,6 +381,8 @@ static bool is_right_part(struct trial *trial, const struct resp_node *actual)
         return is_same(trial, actual, call(trial));
     case CHECK_LISTING: return is_right_listing(trial, actual);
     case CHECK_COUNT: return is_right_count(trial, actual);
+    case CHECK_ONCE: return is_foreign_once(trial, actual) || is_same(trial, actual, call(trial));
+    case CHECK_TIME:
     case CHECK_SUCCEEDS: return actual->kind != RESP_ERROR;
     default:
         return trial->part->may_block ? is_right_after_blocking(trial, actual)

@@ -62,8 +62,10 @@ enum mixed_check {
     CHECK_DEADLINE_MS,
     CHECK_LISTING, /* Keys of the database. */
     CHECK_COUNT,   /* Their number. */
+    CHECK_ONCE, /* KV.ONCE inside MULTI: exactly, unless it is rejected because its key is in another shard. */
     /* The reference does not execute the following. */
     CHECK_SUCCEEDS, /* The reply is no error. */
+    CHECK_TIME,     /* Likewise. A script's time does not go back for its first key. */
     CHECK_GRANT,    /* Likewise. It changes the permissions of the restricted user. */
     CHECK_REVOKE,
     CHECK_ANY,      /* Any reply. */

@@ -13,7 +13,10 @@
 /* What a seed has chosen. */
 struct mixed_features {
     bool has_faults, migrates, has_drift, has_index_limit;
-    uint32_t families;                     /* A bit for each enum mixed_family. */
+    bool is_ordered;   /* A pipeline takes effect in the order sent, and not only on each key. */
+    bool publishes;    /* See mixed_message.c. */
+    bool stalls;       /* See mixed_stall.c. */
+    uint32_t families; /* A bit for each enum mixed_family. */
     uint32_t database_count;               /* Clients use the databases below this number. */
     uint32_t member_count;                 /* Of different fields and members. */
     uint32_t padding;                      /* The length of long members. */
@@ -30,6 +33,7 @@ enum mixed_wrapper { MIXED_ALONE, MIXED_ONCE, MIXED_MULTI, MIXED_DISCARD, MIXED_
 struct mixed_op {
     uint32_t id;
     uint32_t pipeline_first; /* The first operation that was sent together with this one. */
+    uint32_t connection;     /* The first operation of its connection. */
     enum mixed_wrapper wrapper;
     struct mixed_part *parts;
     uint32_t part_count;
@@ -37,11 +41,13 @@ struct mixed_op {
     bool is_restricted; /* It was sent as the user whose permissions change. */
     bool is_setup;      /* The commands that follow it depend on its success. */
     uint64_t keys;
+    uint64_t first_key;           /* The bit of the first key that its script declares; 0: none. */
     const struct mixed_op *watch; /* The WATCH before it; NULL: none. */
     uint64_t identity;            /* See mixed_order.c. */
     uint64_t sent_ms, sent_position;
     uint64_t answered_ms, answered_position; /* MIXED_NEVER: no reply arrived. */
     uint64_t committed_ms;                   /* MIXED_NEVER: it has committed nothing. */
+    uint64_t executed_at; /* When a leader executed what it has committed, in microseconds. */
     struct buf reply;
     bool is_uncertain; /* The reply leaves open whether it was executed. */
     /* The oracle's state. */
@@ -70,6 +76,8 @@ struct mixed_client {
     struct sim_session *session;
     uint8_t database, protocol;
     bool is_restricted;
+    bool is_worker; /* Its node must know that by now. */
+    uint32_t connection;
     struct buf out;       /* Not yet sent. */
     uint32_t next, end;   /* The operations that await their replies. */
     uint32_t reply_count; /* Received so far for the first of them. */
@@ -87,8 +95,11 @@ struct mixed {
     struct mixed_client clients[MIXED_CLIENTS_MAX];
     uint32_t client_count;
     bool is_stopping;
-    struct buf ops;    /* Pointers, in the order of sending. */
-    struct buf events; /* struct mixed_event, in commit order. */
+    bool is_stalled; /* A script is running that would delay a lock on a database. */
+    struct sim_session *subscriber;
+    struct buf deliveries; /* mixed_message.c */
+    struct buf ops;        /* Pointers, in the order of sending. */
+    struct buf events;     /* struct mixed_event, in commit order. */
     struct buf
         copies; /* Pointers to the committed transactions that may have copied a TTL to another shard. */
     /* mixed_order.c */
@@ -153,9 +164,31 @@ enum mixed_refusal {
     MIXED_TOO_BIG,
 };
 enum mixed_refusal mixed_client_refusal(const struct resp_node *reply);
+/* Returns how long a reply may take in a healthy cluster. */
+uint64_t mixed_client_patience_ms(const struct mixed *mixed);
 void mixed_client_start_all(struct mixed *mixed);
+/* Returns true if no client awaits a reply. */
+bool mixed_client_are_idle(const struct mixed *mixed);
+/* Undoes mixed.is_stopping. The clients must be idle. */
+void mixed_client_resume_all(struct mixed *mixed);
 /* Lets the clients finish their requests, and then reads all keys. */
 void mixed_client_finish_all(struct mixed *mixed);
+
+/* ---- mixed_message.c ------------------------------------------------------------------------- */
+
+#define MIXED_MESSAGE_SIZE 48u
+
+void mixed_message_subscribe(struct mixed *mixed);
+/* Sets @text to the form that publishes the message of @part of the next operation. */
+void mixed_message_form(const struct mixed *mixed, uint32_t part, char text[MIXED_MESSAGE_SIZE]);
+/* Fails the run if a message has overtaken a write. Call it at the end. */
+void mixed_message_check(struct mixed *mixed);
+void mixed_message_close(struct mixed *mixed);
+
+/* ---- mixed_stall.c --------------------------------------------------------------------------- */
+
+/* Runs the clients next to an endless script. */
+void mixed_stall_run(struct mixed *mixed);
 
 /* ---- mixed_order.c --------------------------------------------------------------------------- */
 

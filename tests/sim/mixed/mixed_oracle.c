@@ -25,6 +25,8 @@ struct oracle {
     uint64_t touched[MIXED_KEYS]; /* and after the last write that may have changed it. */
     uint64_t locks;               /* The keys that KV.LOCK has written last. */
     uint64_t expired;             /* The keys whose fields have expired within the last write. */
+    uint64_t times_us
+        [MIXED_KEYS]; /* The TIME of the last script that had each key first and changed it. */
     struct resp_reply reply;
 };
 
@@ -166,16 +168,17 @@ static bool is_scan_of_shards(const struct oracle *oracle, const struct mixed_op
            (op->parts[0].command->flags & CMD_SCANS) != 0;
 }
 
-/* Returns an earlier operation of the same pipeline that must take effect first and has not, or NULL. Across shards,
- * that holds only for operations on the same key. */
+/* Returns an earlier operation of the same pipeline that must take effect first and has not, or NULL. With
+ * `pipeline-order = key`, that holds across shards only for operations on the same key. */
 static const struct mixed_op *blocker_of(const struct oracle *oracle, const struct mixed_op *op)
 {
     for (uint32_t id = op->pipeline_first; id < op->id; id++) {
         const struct mixed_op *earlier = mixed_op_at(oracle->mixed, id);
         /* After UNCERTAIN, a write may still be on its way. */
-        if (earlier->is_uncertain) continue;
-        if (!earlier->is_placed &&
-            ((earlier->keys & op->keys) != 0 || !oracle->mixed->sim->options.shards))
+        if (earlier->is_uncertain || earlier->is_placed) continue;
+        if ((earlier->keys & op->keys) != 0 || !oracle->mixed->sim->options.shards) return earlier;
+        /* A reply that was lost may have been UNCERTAIN. */
+        if (oracle->mixed->features.is_ordered && earlier->answered_ms != MIXED_NEVER)
             return earlier;
     }
     return NULL;
@@ -411,6 +414,29 @@ static void check_reply(struct oracle *oracle, const struct mixed_event *event)
         fail(oracle, op, buf_slice(&op->reply), "a write is committed with another reply");
 }
 
+/* Checks the times in the reply of a script that has changed the keys @changed. A clock fault may set them back. */
+static void check_times(struct oracle *oracle, const struct mixed_event *event, uint64_t changed)
+{
+    const struct mixed_features *features = &oracle->mixed->features;
+    const struct mixed_op *op = event->op;
+    if ((op->first_key & changed) == 0 || features->has_faults || features->has_drift ||
+        oracle->mixed->sim->has_failed)
+        return;
+    uint64_t *last_us = &oracle->times_us[__builtin_ctzll(op->first_key)];
+    const struct resp_node *reply = parse(oracle, &event->reply) + 1;
+    for (uint32_t i = 0; i < op->part_count; i++, reply += reply->span) {
+        int64_t seconds = 0;
+        int64_t micros = 0;
+        if (op->parts[i].check != CHECK_TIME) continue;
+        CHECK(slice_int64(reply[1].text, &seconds));
+        CHECK(slice_int64(reply[2].text, &micros));
+        const uint64_t time_us = (uint64_t)(seconds * SIM_SECOND + micros);
+        if (time_us < *last_us) fail(oracle, op, buf_slice(&event->reply), "TIME goes back");
+        oracle->mixed->sim->counts.mixed_times += *last_us != 0;
+        *last_us = time_us;
+    }
+}
+
 static void replay_write(struct oracle *oracle, const struct mixed_event *event)
 {
     struct mixed_op *op = event->op;
@@ -430,6 +456,7 @@ static void replay_write(struct oracle *oracle, const struct mixed_event *event)
     op->is_placed = true;
     oracle->expired = comparison.expired;
     const uint64_t changed = commit(oracle, op->keys, !has_check(op, CHECK_FLUSH));
+    check_times(oracle, event, changed);
     if (changed != 0 && op->is_restricted && !may_apply(oracle, CHECK_GRANT, op))
         fail(oracle, op, reply, "a user writes without permission");
     if (op->part_count == 1 && strcmp(op->parts[0].command->name, "kv.lock") == 0)

@@ -20,7 +20,7 @@ struct execution {
     struct mixed_op *op;
     const struct sim_node *node;
     const struct sim_shard *group;
-    uint64_t life, term, batch;
+    uint64_t life, term, batch, time;
     uint64_t index; /* 0: the batch is still open. */
     uint32_t begin; /* Its effects begin at this ordinal, */
     uint32_t end;   /* and precede this one. */
@@ -102,6 +102,7 @@ static void add_execution(struct mixed *mixed, const struct shard *shard, struct
                                   .group = node->shard,
                                   .life = node->life,
                                   .term = shard->term,
+                                  .time = mixed->sim->now,
                                   .batch = shard->batches.open->number,
                                   .begin = begin,
                                   .end = shard->batches.open->effect_count};
@@ -195,6 +196,7 @@ static bool commit_executions(struct mixed *mixed, const struct sim_shard *group
         } else if (execution.group == group && execution.term == record->term &&
                    execution.index == record->index && execution.end <= end) {
             execution.op->committed_ms = mixed_now_ms(mixed);
+            execution.op->executed_at = execution.time;
             if (mixed->sim->options.shards && is_copying_transaction(execution.op))
                 buf_append(&mixed->copies, &execution.op, sizeof(void *));
             add_event(mixed, (struct mixed_event){.kind = MIXED_WRITE,

@@ -30,6 +30,13 @@ static bool is_named(const struct command *command, const char *name)
     return strcmp(command->name, name) == 0;
 }
 
+static bool locks_database(const struct command *command, enum mixed_check check,
+                           enum mixed_wrapper wrapper)
+{
+    return check == CHECK_FLUSH || command->query == QUERY_RANGE ||
+           ((command->flags & CMD_SCANS) != 0 && wrapper != MIXED_ALONE);
+}
+
 static bool fits(const struct command *command, enum mixed_check check, const void *context)
 {
     const struct request *request = context;
@@ -38,6 +45,7 @@ static bool fits(const struct command *command, enum mixed_check check, const vo
     /* KV.REPAIR is for operators, and in no category that the restricted user loses. */
     if (check == CHECK_GRANT || check == CHECK_REVOKE || is_named(command, "kv.repair"))
         return wrapper == MIXED_ALONE && !request->client->is_restricted;
+    if (request->client->mixed->is_stalled && locks_database(command, check, wrapper)) return false;
     if (wrapper == MIXED_ALONE) return true;
     if (check >= CHECK_SUCCEEDS || (command->flags & CMD_ALONE) != 0) return false;
     /* The commit order names an expired key by its database after the swap. */
@@ -55,6 +63,7 @@ static struct mixed_op *create(struct mixed_client *client, enum mixed_wrapper w
     struct mixed_op *op = mem_alloc(sizeof *op);
     *op = (struct mixed_op){.id = mixed_op_count(mixed),
                             .pipeline_first = client->next,
+                            .connection = client->connection,
                             .wrapper = wrapper,
                             .database = client->database,
                             .protocol = client->protocol,
@@ -83,13 +92,39 @@ static struct mixed_part *add_part(struct mixed_op *op, uint32_t database)
     return &op->parts[op->part_count++];
 }
 
+static void add_fixed(struct mixed *mixed, struct mixed_op *op, uint32_t database,
+                      enum mixed_check check, const char *text)
+{
+    struct mixed_part *part = add_part(op, database);
+    part->check = check;
+    mixed_form_expand(mixed, part, text, 0);
+    op->keys |= part->keys;
+}
+
 static void add_select(struct mixed *mixed, struct mixed_op *op, uint32_t database)
 {
     char text[24];
-    struct mixed_part *part = add_part(op, database);
     (void)snprintf(text, sizeof text, "SELECT %u", database);
-    part->check = CHECK_SUCCEEDS;
-    mixed_form_expand(mixed, part, text, 0);
+    add_fixed(mixed, op, database, CHECK_SUCCEEDS, text);
+}
+
+/* Now and then, adds a command to a transaction or script that has a guarantee of its own there. */
+static void add_special(const struct request *request, uint32_t database)
+{
+    char text[MIXED_MESSAGE_SIZE];
+    struct mixed *mixed = request->client->mixed;
+    struct mixed_op *op = request->op;
+    const uint32_t roll = mixed_below(mixed, 100);
+    if (request->only_reads) return;
+    if (roll < 10 && mixed->features.publishes) {
+        mixed_message_form(mixed, op->part_count, text);
+        add_fixed(mixed, op, database, CHECK_SUCCEEDS, text);
+    } else if (roll >= 60 && op->wrapper == MIXED_SCRIPT) {
+        add_fixed(mixed, op, database, CHECK_TIME, "TIME");
+    } else if (roll >= 98) {
+        (void)snprintf(text, sizeof text, "KV.ONCE part%u.%u 1 INCR $N", op->id, op->part_count);
+        add_fixed(mixed, op, database, CHECK_ONCE, text);
+    }
 }
 
 static void choose_parts(struct request *request)
@@ -104,6 +139,7 @@ static void choose_parts(struct request *request)
             database = mixed_below(mixed, mixed->features.database_count);
             add_select(mixed, op, database);
         }
+        if (may_select) add_special(request, database);
         struct mixed_part *part = add_part(op, database);
         request->is_last = left == 1;
         mixed_form_choose(mixed, part, fits, request);
@@ -156,7 +192,10 @@ static void wrap_in_script(struct request *request)
     add_number(whole, "", (uint64_t)__builtin_popcountll(declared));
     for (uint32_t i = 0, first = mixed_below(mixed, MIXED_NAMES); i < MIXED_NAMES; i++) {
         const uint32_t name = (first + i) % MIXED_NAMES;
-        if ((declared >> name & 1) != 0) add_arg(whole, slice_text(mixed->generator.names[name]));
+        if ((declared >> name & 1) == 0) continue;
+        add_arg(whole, slice_text(mixed->generator.names[name]));
+        if (request->op->first_key == 0)
+            request->op->first_key = UINT64_C(1) << (request->op->database * MIXED_NAMES + name);
     }
     add_number(whole, "op#", request->op->id);
     add_number(whole, "", mixed_below(mixed, 10) == 0 ? mixed_below(mixed, SPIN_MAX) : 0);

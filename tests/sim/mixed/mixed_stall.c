@@ -1,0 +1,185 @@
+/* mixed_stall.c - a slow command and a hot key delay only those who need that key.
+ *
+ * An endless script holds a key that the clients do not use. Transactions and a KV.RANGE queue behind it. Meanwhile the
+ * clients continue, without the commands that lock a database, and must get all their replies before the script is
+ * killed. Then the waiters must succeed. Each has set two equal TTLs, one before its wait and one after it, which must
+ * end together. The oracle never sees these keys: they exist only while the clients pause. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "tests/sim/mixed/mixed_inner.h"
+
+#define WAITERS 6u
+#define WAITER_REPLIES 5u
+#define SETTLE_MS 50u
+#define STALL_MS 250u
+/* Longer than a command waits for a shard that is unavailable. */
+#define LONG_STALL_MS 2500u
+#define TTL_SLACK_MS 60 /* By this much, a replica's clock may differ from its leader's. */
+
+struct stall {
+    struct mixed *mixed;
+    struct sim_session *script, *range, *prober;
+    struct sim_session *waiters[WAITERS];
+    uint32_t salt; /* It varies the slots. */
+};
+
+static struct sim_session *open_session(struct mixed *mixed)
+{
+    struct sim_session *session = sim_session_create(mixed->sim);
+    if (!sim_session_connect(session, mixed_below(mixed, mixed->sim->node_count)))
+        sim_fail(mixed->sim, "a healthy node accepts no connection");
+    return session;
+}
+
+/* The core of the script rightly never sleeps. */
+static void run_for(struct sim *sim, uint64_t ms)
+{
+    for (uint32_t i = 0; i < sim->core_count; i++) sim->nodes[i].spin_count = 0;
+    sim_run_for(sim, ms);
+}
+
+/* Returns the next reply of @session, which may be an error only because of a memory limit. */
+static const char *receive(const struct stall *stall, struct sim_session *session, const char *what)
+{
+    struct sim *sim = stall->mixed->sim;
+    const uint64_t end_ms = mixed_now_ms(stall->mixed) + mixed_client_patience_ms(stall->mixed);
+    const char *reply = sim_session_receive(session, 0);
+    while (reply[0] == 0 && mixed_now_ms(stall->mixed) < end_ms && !sim->has_failed) {
+        run_for(sim, 1);
+        reply = sim_session_receive(session, 0);
+    }
+    if (reply[0] == 0 ||
+        (reply[0] == '-' && session != stall->script && strstr(reply, "OOM ") == NULL &&
+         strstr(reply, "previous errors") == NULL))
+        sim_fail(sim, "a slow script makes %s fail: %s", what, reply[0] == 0 ? "no reply" : reply);
+    return reply;
+}
+
+static void pause_clients(struct mixed *mixed)
+{
+    mixed->is_stopping = true;
+    while (!mixed_client_are_idle(mixed) && !mixed->sim->has_failed) run_for(mixed->sim, 1);
+}
+
+static bool has_job(struct sim *sim)
+{
+    for (uint32_t i = 0; i < sim->core_count; i++) {
+        if (sim->nodes[i].core != NULL && sim->nodes[i].core->shard->jobs.count > 0) return true;
+    }
+    return false;
+}
+
+static void start_script(struct stall *stall)
+{
+    char sha[MIXED_SHA_SIZE] = "";
+    struct sim *sim = stall->mixed->sim;
+    sim_session_send(stall->script, "SCRIPT LOAD \"redis.call('get', KEYS[1]) while true do end\"");
+    (void)sscanf(receive(stall, stall->script, "SCRIPT LOAD"), "$40\r\n%40s", sha);
+    for (uint64_t ms = 0; has_job(sim) && ms < mixed_client_patience_ms(stall->mixed); ms++)
+        run_for(sim, 1);
+    sim_session_send(stall->script, "EVALSHA %s 1 hot%u", sha, stall->salt);
+    if (!sim_run_until_true(sim, mixed_client_patience_ms(stall->mixed), has_job))
+        sim_fail(sim, "an endless script does not run: %s", sim_session_receive(stall->script, 0));
+    run_for(sim, SETTLE_MS);
+}
+
+static void start_waiters(struct stall *stall)
+{
+    for (uint32_t i = 0; i < WAITERS; i++) {
+        const uint32_t id = stall->salt + i;
+        stall->waiters[i] = open_session(stall->mixed);
+        /* The last command also writes to the waiter's own shards, which could then prepare early. */
+        sim_session_send(
+            stall->waiters[i],
+            i % 2 == 0 ? "MULTI\r\nSET a%u 1 EX 1000\r\nINCR hot%u\r\nSET b%u 1 EX 1000\r\nEXEC"
+                       : "MULTI\r\nPING\r\nPING\r\nMSETEX 3 a%u 1 hot%u 1 b%u 1 EX 1000\r\nEXEC",
+            id, stall->salt, id);
+    }
+    sim_session_send(stall->range, "KV.RANGE hot hou KEYS");
+}
+
+static void read_waiting_keys(const struct stall *stall)
+{
+    for (uint32_t i = 0; i < 2 * WAITERS; i++)
+        sim_session_send(stall->prober, "GET %c%u", "ab"[i % 2], stall -> salt + i / 2);
+    for (uint32_t i = 0; i < 2 * WAITERS; i++)
+        (void)receive(stall, stall->prober, "a read of a waiting transaction's key");
+}
+
+/* Narrows the range from @first_ms to @last_ms to when the key expires. A key that was evicted narrows nothing. */
+static void narrow_deadline(const struct stall *stall, char letter, uint32_t id, int64_t *first_ms,
+                            int64_t *last_ms)
+{
+    const int64_t sent_ms = (int64_t)mixed_now_ms(stall->mixed);
+    sim_session_send(stall->prober, "PTTL %c%u", letter, id);
+    const char *reply = receive(stall, stall->prober, "PTTL");
+    const int64_t ttl_ms = reply[0] == ':' ? strtoll(reply + 1, NULL, 10) : -1;
+    const int64_t answered_ms = (int64_t)mixed_now_ms(stall->mixed);
+    if (ttl_ms >= 0 && sent_ms + ttl_ms > *first_ms) *first_ms = sent_ms + ttl_ms;
+    if (ttl_ms >= 0 && answered_ms + ttl_ms < *last_ms) *last_ms = answered_ms + ttl_ms;
+}
+
+static void finish_waiter(const struct stall *stall, uint32_t number)
+{
+    struct mixed *mixed = stall->mixed;
+    const uint32_t id = stall->salt + number;
+    int64_t first_ms = 0;
+    int64_t last_ms = INT64_MAX;
+    for (uint32_t i = 0; i < WAITER_REPLIES; i++)
+        (void)receive(stall, stall->waiters[number], "a waiting transaction");
+    narrow_deadline(stall, 'a', id, &first_ms, &last_ms);
+    narrow_deadline(stall, 'b', id, &first_ms, &last_ms);
+    if (first_ms - last_ms > TTL_SLACK_MS && !mixed->features.has_drift)
+        sim_fail(mixed->sim, "equal TTLs of one transaction end %lld ms apart",
+                 (long long)(first_ms - last_ms));
+    sim_session_send(stall->prober, "DEL a%u b%u", id, id);
+    (void)receive(stall, stall->prober, "DEL");
+    sim_session_close(stall->waiters[number]);
+}
+
+static void finish(const struct stall *stall)
+{
+    struct sim *sim = stall->mixed->sim;
+    if (stall->script->in.size > 0 || stall->script->conn == NULL)
+        sim_fail(sim, "an endless script ends: %s", sim_session_receive(stall->script, 0));
+    sim_session_send(stall->prober, "SCRIPT KILL");
+    (void)receive(stall, stall->prober, "SCRIPT KILL");
+    (void)receive(stall, stall->script, "its own client");
+    (void)receive(stall, stall->range, "KV.RANGE");
+    for (uint32_t i = 0; i < WAITERS; i++) finish_waiter(stall, i);
+    sim_session_send(stall->prober, "DEL hot%u", stall->salt);
+    (void)receive(stall, stall->prober, "DEL");
+    sim_session_close(stall->script);
+    sim_session_close(stall->range);
+    sim_session_close(stall->prober);
+}
+
+void mixed_stall_run(struct mixed *mixed)
+{
+    struct sim *sim = mixed->sim;
+    const uint64_t slice_time = sim->slice_time;
+    struct stall stall = {.mixed = mixed, .salt = mixed_below(mixed, 1000)};
+    pause_clients(mixed);
+    stall.script = open_session(mixed);
+    stall.range = open_session(mixed);
+    stall.prober = open_session(mixed);
+    sim->slice_time = SIM_MS;
+    start_script(&stall);
+    start_waiters(&stall);
+    sim_note(sim, "the stall begins");
+    mixed->is_stalled = true;
+    mixed_client_resume_all(mixed);
+    run_for(sim, STALL_MS);
+    pause_clients(mixed);
+    if (mixed_below(mixed, 4) == 0) run_for(sim, LONG_STALL_MS);
+    read_waiting_keys(&stall);
+    sim_note(sim, "the stall ends");
+    mixed->is_stalled = false;
+    finish(&stall);
+    sim->slice_time = slice_time;
+    mixed_client_resume_all(mixed);
+    sim->counts.mixed_stalls++;
+}
