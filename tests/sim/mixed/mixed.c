@@ -107,6 +107,7 @@ static void choose_thresholds(struct mixed *mixed)
         config->memory_size = chosen.memory_size;
         config->max_value_size = MIB;
         config->once_retention_ms = 1000;
+        if (!mixed->features.is_ordered) config->pipeline_order = CONFIG_ORDER_KEY;
         config->script_time_ms = 3600000;
         if (!mixed->features.has_drift) sim->nodes[i].mono_drift_ppm = 0;
     }
