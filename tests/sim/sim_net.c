@@ -496,7 +496,9 @@ struct sim_conn *sim_net_dial_client(struct sim *sim, uint32_t client, uint32_t 
     if (conn == NULL) return NULL;
     (void)snprintf(address, sizeof address, "client-%u", client);
     sim->net.dials++;
-    conn->handle = core_client_open(target->core, conn, CLIENT_MODE_STANDALONE, address);
+    const bool is_cluster = sim_session_uses_cluster_port(sim, client);
+    conn->handle = core_client_open(
+        target->core, conn, is_cluster ? CLIENT_MODE_CLUSTER : CLIENT_MODE_STANDALONE, address);
     sim_wake(sim, node);
     if (conn->handle != NULL) return conn;
     sim_net_end(sim, conn, 1);

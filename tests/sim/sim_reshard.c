@@ -180,7 +180,8 @@ void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes)
     static const char *const errors[] = {"-WRONGSHARD", "-CROSSSLOT", "-CLUSTERDOWN",
                                          "-TRYAGAIN",   "-UNCERTAIN", "-LOADING"};
     const struct sim_reshard *reshard = &sim->reshard;
-    if (reshard->session == NULL ||
+    /* An error makes a Cluster client reload the topology. */
+    if (reshard->session == NULL || sim_session_uses_cluster_port(sim, client) ||
         client == SIM_SESSIONS_FIRST + (uint32_t)(reshard->session - sim->sessions))
         return;
     for (uint32_t i = 0;

@@ -83,6 +83,12 @@ void sim_session_wake_in(struct sim_session *session, uint64_t ms)
                  ++session->step);
 }
 
+bool sim_session_uses_cluster_port(const struct sim *sim, uint32_t client)
+{
+    return client >= SIM_SESSIONS_FIRST &&
+           sim->sessions[client - SIM_SESSIONS_FIRST].uses_cluster_port;
+}
+
 void sim_session_step(struct sim *sim, uint32_t client, uint64_t step)
 {
     struct sim_session *session = &sim->sessions[client - SIM_SESSIONS_FIRST];

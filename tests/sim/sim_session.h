@@ -15,6 +15,7 @@ struct sim_session {
     struct buf text;         /* The last reply, followed by a zero byte. */
     struct resp_reply reply; /* The same, parsed. */
     uint64_t step;
+    bool uses_cluster_port; /* Set it before connecting. */
     /* A workload sets this. It is called for input, for a lost connection and for the timer. */
     void (*wake)(struct sim_session *session, bool is_timer);
     void *context;
@@ -35,6 +36,8 @@ const char *sim_session_receive(struct sim_session *session, uint64_t ms);
 /* Replaces the timer. */
 void sim_session_wake_in(struct sim_session *session, uint64_t ms);
 
+/* @client is the number of any client. */
+bool sim_session_uses_cluster_port(const struct sim *sim, uint32_t client);
 void sim_session_step(struct sim *sim, uint32_t client, uint64_t step);
 void sim_session_bytes(struct sim *sim, uint32_t client, struct slice bytes);
 void sim_session_lost(struct sim *sim, uint32_t client);

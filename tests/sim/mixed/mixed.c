@@ -47,6 +47,7 @@ static void choose_features(struct mixed *mixed)
     features->migrates = options->shards && one_in(mixed, 2);
     features->has_index_limit = one_in(mixed, 6);
     features->is_ordered = !one_in(mixed, 3) || !options->shards;
+    features->sweeps = options->shards && (features->has_faults || features->migrates);
     features->publishes = !features->has_faults && one_in(mixed, 2);
     features->families = 1u << FAMILY_KEY | 1u << CHOOSE(mixed, FAMILY_STRING, FAMILY_LIST,
                                                          FAMILY_HASH, FAMILY_SET, FAMILY_ZSET,
@@ -107,6 +108,7 @@ static void choose_thresholds(struct mixed *mixed)
         config->memory_size = chosen.memory_size;
         config->max_value_size = MIB;
         config->once_retention_ms = 1000;
+        mixed_sweep_configure(&sim->nodes[i]);
         if (!mixed->features.is_ordered) config->pipeline_order = CONFIG_ORDER_KEY;
         config->script_time_ms = 3600000;
         if (!mixed->features.has_drift) sim->nodes[i].mono_drift_ppm = 0;
@@ -191,6 +193,7 @@ static void run_workload(struct mixed *mixed)
     struct sim *sim = mixed->sim;
     const uint64_t end_ms = mixed_now_ms(mixed) + sim->options.time_ms;
     if (mixed->features.publishes) mixed_message_subscribe(mixed);
+    if (mixed->features.sweeps) mixed_sweep_start(mixed);
     mixed_client_start_all(mixed);
     if (mixed->features.stalls) {
         sim_run_for(sim, STEP_MS);
@@ -214,6 +217,7 @@ static void destroy(struct mixed *mixed)
 {
     mixed_order_close(mixed);
     mixed_message_close(mixed);
+    mixed_sweep_close(mixed);
     for (uint32_t i = 0; i < mixed->client_count; i++) {
         if (mixed->clients[i].session != NULL) sim_session_close(mixed->clients[i].session);
         buf_close(&mixed->clients[i].out);
@@ -255,11 +259,13 @@ void mixed_print_counts(const struct sim_counts *counts)
            " ran as jobs and %" PRIu64 " blocked until their timeout; %" PRIu64 " keys and %" PRIu64
            " fields expired, %" PRIu64 " keys evicted; %" PRIu64 " OOM errors, %" PRIu64
            " denials; %" PRIu64 " large transactions; %" PRIu64 " messages, %" PRIu64
-           " times of scripts, %" PRIu64 " stalls; %" PRIu64 " faults\n",
+           " times of scripts, %" PRIu64 " stalls, %" PRIu64 " scans of several masters; %" PRIu64
+           " faults\n",
            counts->mixed_writes, counts->mixed_reads, counts->mixed_jobs, counts->mixed_blocks,
            counts->mixed_expiries, counts->mixed_field_expiries, counts->mixed_evictions,
            counts->mixed_ooms, counts->mixed_denials, counts->large_committed,
-           counts->mixed_messages, counts->mixed_times, counts->mixed_stalls, counts->faults);
+           counts->mixed_messages, counts->mixed_times, counts->mixed_stalls, counts->mixed_sweeps,
+           counts->faults);
 }
 
 bool mixed_has_all_happened(const struct sim_counts *counts)
@@ -273,7 +279,8 @@ bool mixed_has_all_happened(const struct sim_counts *counts)
                                counts->partitions,          counts->jumps,
                                counts->lease_turns,         counts->mixed_messages,
                                counts->mixed_times,         counts->mixed_stalls,
-                               counts->mixed_foreign_onces, counts->mixed_workers_closed};
+                               counts->mixed_foreign_onces, counts->mixed_workers_closed,
+                               counts->mixed_sweeps};
     bool has_all = true;
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) has_all &= floors[i] > 0;
     for (uint32_t i = 0; i < command_count(); i++) {

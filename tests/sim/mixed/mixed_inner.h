@@ -16,6 +16,7 @@ struct mixed_features {
     bool is_ordered;   /* A pipeline takes effect in the order sent, and not only on each key. */
     bool publishes;    /* See mixed_message.c. */
     bool stalls;       /* See mixed_stall.c. */
+    bool sweeps;       /* See mixed_sweep.c. */
     uint32_t families; /* A bit for each enum mixed_family. */
     uint32_t database_count;               /* Clients use the databases below this number. */
     uint32_t member_count;                 /* Of different fields and members. */
@@ -96,6 +97,7 @@ struct mixed {
     uint32_t client_count;
     bool is_stopping;
     bool is_stalled; /* A script is running that would delay a lock on a database. */
+    struct mixed_sweep *sweep;
     struct sim_session *subscriber;
     struct buf deliveries; /* mixed_message.c */
     struct buf ops;        /* Pointers, in the order of sending. */
@@ -189,6 +191,13 @@ void mixed_message_close(struct mixed *mixed);
 
 /* Runs the clients next to an endless script. */
 void mixed_stall_run(struct mixed *mixed);
+
+/* ---- mixed_sweep.c --------------------------------------------------------------------------- */
+
+/* Gives @node an address for Cluster clients. Call it before the node starts. */
+void mixed_sweep_configure(struct sim_node *node);
+void mixed_sweep_start(struct mixed *mixed);
+void mixed_sweep_close(struct mixed *mixed);
 
 /* ---- mixed_order.c --------------------------------------------------------------------------- */
 
