@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 
-#include "node/cluster/forward.h"
 #include "storage/base/hash.h"
 #include "tests/sim/sim.h"
 
@@ -190,8 +189,6 @@ void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes)
         const uint8_t *error = memmem(bytes.data, bytes.size, errors[i], strlen(errors[i]));
         if (error == NULL) continue;
         const struct slice text = slice_of(error, (uint64_t)(bytes.data + bytes.size - error));
-        if (reshard->database_count > 0 && forward_reply_begins(text, "-" SIM_SPLIT_ERROR))
-            continue; /* The oracle of the mixed workload checks this one. */
         sim_fail(sim, "client %u receives %.*s", client, (int)text.size, (const char *)text.data);
     }
 }

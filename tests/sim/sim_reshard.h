@@ -8,10 +8,6 @@
 #include "storage/base/bytes.h"
 #include "storage/base/prng.h"
 
-/* A KV.RANGE gets this error if its database is split after the router has sent it to one shard. It is accepted until
- * the router can plan a pending request again (issue 44). */
-#define SIM_SPLIT_ERROR "TRYAGAIN the database is split"
-
 struct sim;
 
 struct sim_reshard {

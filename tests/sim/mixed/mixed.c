@@ -225,7 +225,6 @@ static void destroy(struct mixed *mixed)
     for (uint32_t id = 0; id < mixed_op_count(mixed); id++)
         mixed_request_close(mixed_op_at(mixed, id));
     buf_close(&mixed->ops);
-    buf_close(&mixed->copies);
     mixed_form_close(&mixed->generator);
     mixed_reference_destroy(mixed->reference);
     mem_free(mixed);

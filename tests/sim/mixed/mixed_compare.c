@@ -34,19 +34,6 @@ static const struct mixed_timer *timer_of(const struct mixed *mixed, int64_t ttl
     return mixed_form_timer(mixed, (uint32_t)(ttl_ms / 1000 - MIXED_TIMER_FIRST_S));
 }
 
-/* Each shard of a transaction has a time of its own, so a copy between them can shorten a TTL by the transaction's
- * duration. Remove this allowance with issue 44. */
-static int64_t copying_ms(const struct mixed *mixed, uint64_t from_ms, uint64_t to_ms)
-{
-    struct mixed_op *const *copies = (struct mixed_op *const *)mixed->copies.data;
-    uint64_t sum_ms = 0;
-    for (uint64_t i = 0; i < mixed->copies.size / sizeof(void *); i++) {
-        if (copies[i]->committed_ms >= from_ms && copies[i]->sent_ms <= to_ms)
-            sum_ms += copies[i]->committed_ms - copies[i]->sent_ms;
-    }
-    return (int64_t)sum_ms;
-}
-
 static int64_t earliest_ms(const struct mixed *mixed, const struct mixed_timer *timer)
 {
     const struct mixed_features *features = &mixed->features;
@@ -54,8 +41,7 @@ static int64_t earliest_ms(const struct mixed *mixed, const struct mixed_timer *
     if (timer->unit == 'a')
         return features->has_faults ? 0 : (int64_t)timer->ms - WALL_CLOCK_MS - drift_ms;
     const uint64_t set_ms = mixed_op_at(mixed, timer->op)->sent_ms;
-    return (int64_t)(set_ms + timer->ms) - ROUNDING_MS - drift_ms -
-           copying_ms(mixed, set_ms, set_ms + timer->ms);
+    return (int64_t)(set_ms + timer->ms) - ROUNDING_MS - drift_ms;
 }
 
 /* An outage extends a TTL by any amount. */

@@ -65,7 +65,7 @@ enum mixed_check {
     CHECK_ONCE, /* KV.ONCE inside MULTI: exactly, unless it is rejected because its key is in another shard. */
     /* The reference does not execute the following. */
     CHECK_SUCCEEDS, /* The reply is no error. */
-    CHECK_TIME,     /* Likewise. A script's time does not go back for its first key. */
+    CHECK_TIME,     /* Likewise. A script's time does not go back for a key. */
     CHECK_GRANT,    /* Likewise. It changes the permissions of the restricted user. */
     CHECK_REVOKE,
     CHECK_ANY,      /* Any reply. */

@@ -102,8 +102,6 @@ struct mixed {
     struct buf deliveries; /* mixed_message.c */
     struct buf ops;        /* Pointers, in the order of sending. */
     struct buf events;     /* struct mixed_event, in commit order. */
-    struct buf
-        copies; /* Pointers to the committed transactions that may have copied a TTL to another shard. */
     /* mixed_order.c */
     struct buf candidates; /* Pointers to the operations that may still be executed. */
     struct buf executions;

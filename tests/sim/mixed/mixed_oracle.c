@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "client/resp/slot.h"
 #include "storage/base/check.h"
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/mixed/mixed_reference.h"
@@ -25,8 +26,8 @@ struct oracle {
     uint64_t touched[MIXED_KEYS]; /* and after the last write that may have changed it. */
     uint64_t locks;               /* The keys that KV.LOCK has written last. */
     uint64_t expired;             /* The keys whose fields have expired within the last write. */
-    uint64_t times_us
-        [MIXED_KEYS]; /* The TIME of the last script that had each key first and changed it. */
+    /* The TIME of the last script that has changed each key, by the clock that it has used. */
+    uint64_t times_us[SIM_SHARDS_MAX][MIXED_KEYS];
     struct resp_reply reply;
 };
 
@@ -130,13 +131,6 @@ static bool may_be_too_big(const struct mixed *mixed, const struct mixed_op *op,
            (op->wrapper == MIXED_ONCE && (can_block || mixed_has_text(error, "for KV.ONCE")));
 }
 
-static bool is_range_during_split(const struct oracle *oracle, const struct mixed_op *op,
-                                  struct slice error)
-{
-    return oracle->mixed->features.migrates && op->wrapper == MIXED_ALONE &&
-           op->parts[0].command->query == QUERY_RANGE && mixed_has_text(error, SIM_SPLIT_ERROR);
-}
-
 /* Checks the errors in @reply that Redis would not have given. */
 static void check_refusals(struct oracle *oracle, const struct mixed_op *op,
                            const struct buf *reply)
@@ -148,8 +142,7 @@ static void check_refusals(struct oracle *oracle, const struct mixed_op *op,
         const enum mixed_refusal refusal = mixed_client_refusal(&nodes[i]);
         counts->mixed_ooms += refusal == MIXED_OOM;
         counts->mixed_denials += refusal == MIXED_DENIED;
-        if ((refusal == MIXED_UNCERTAIN || refusal == MIXED_UNAVAILABLE) && !features->has_faults &&
-            !is_range_during_split(oracle, op, nodes[i].text))
+        if ((refusal == MIXED_UNCERTAIN || refusal == MIXED_UNAVAILABLE) && !features->has_faults)
             fail(oracle, op, buf_slice(reply), "an availability error in a healthy cluster");
         if (refusal == MIXED_OOM && features->budgeted == 0 && !features->has_index_limit)
             fail(oracle, op, buf_slice(reply), "OOM without a limit");
@@ -414,25 +407,43 @@ static void check_reply(struct oracle *oracle, const struct mixed_event *event)
         fail(oracle, op, buf_slice(&op->reply), "a write is committed with another reply");
 }
 
-/* Checks the times in the reply of a script that has changed the keys @changed. A clock fault may set them back. */
-static void check_times(struct oracle *oracle, const struct mixed_event *event, uint64_t changed)
+/* Returns the last TIME in @reply, which is that of the script @op; 0: none. */
+static uint64_t time_of(const struct mixed_op *op, const struct resp_node *reply)
 {
-    const struct mixed_features *features = &oracle->mixed->features;
-    const struct mixed_op *op = event->op;
-    if ((op->first_key & changed) == 0 || features->has_faults || features->has_drift ||
-        oracle->mixed->sim->has_failed)
-        return;
-    uint64_t *last_us = &oracle->times_us[__builtin_ctzll(op->first_key)];
-    const struct resp_node *reply = parse(oracle, &event->reply) + 1;
+    int64_t seconds = 0;
+    int64_t micros = 0;
+    reply++;
     for (uint32_t i = 0; i < op->part_count; i++, reply += reply->span) {
-        int64_t seconds = 0;
-        int64_t micros = 0;
         if (op->parts[i].check != CHECK_TIME) continue;
         CHECK(slice_int64(reply[1].text, &seconds));
         CHECK(slice_int64(reply[2].text, &micros));
-        const uint64_t time_us = (uint64_t)(seconds * SIM_SECOND + micros);
+    }
+    return (uint64_t)(seconds * SIM_SECOND + micros);
+}
+
+/* A script uses the clock of its first key's shard, which only a clock fault sets back. While slots move, only that key
+ * is known to have one clock. */
+static void check_time(struct oracle *oracle, const struct mixed_event *event, uint64_t changed)
+{
+    struct sim *sim = oracle->mixed->sim;
+    const struct mixed_features *features = &oracle->mixed->features;
+    const struct mixed_op *op = event->op;
+    if (op->first_key == 0 || features->has_faults || features->has_drift || sim->has_failed)
+        return;
+    const uint64_t time_us = time_of(op, parse(oracle, &event->reply));
+    if (time_us == 0) return;
+    uint32_t shard = 0;
+    if (features->migrates) {
+        changed &= op->first_key;
+    } else if (sim->options.shards) {
+        const struct slice first = name_of(oracle, (uint64_t)__builtin_ctzll(op->first_key));
+        shard = sim_shard_map(sim)->owners[op->database][slot_of_key(first)];
+    }
+    EACH_KEY(key, changed)
+    {
+        uint64_t *last_us = &oracle->times_us[shard][key];
         if (time_us < *last_us) fail(oracle, op, buf_slice(&event->reply), "TIME goes back");
-        oracle->mixed->sim->counts.mixed_times += *last_us != 0;
+        sim->counts.mixed_times += *last_us != 0;
         *last_us = time_us;
     }
 }
@@ -456,7 +467,7 @@ static void replay_write(struct oracle *oracle, const struct mixed_event *event)
     op->is_placed = true;
     oracle->expired = comparison.expired;
     const uint64_t changed = commit(oracle, op->keys, !has_check(op, CHECK_FLUSH));
-    check_times(oracle, event, changed);
+    check_time(oracle, event, changed);
     if (changed != 0 && op->is_restricted && !may_apply(oracle, CHECK_GRANT, op))
         fail(oracle, op, reply, "a user writes without permission");
     if (op->part_count == 1 && strcmp(op->parts[0].command->name, "kv.lock") == 0)

@@ -169,19 +169,6 @@ static void add_event(struct mixed *mixed, struct mixed_event event)
     buf_append(event.is_inner ? &mixed->inner_events : &mixed->events, &event, sizeof event);
 }
 
-static bool is_copying_transaction(const struct mixed_op *op)
-{
-    for (uint32_t i = 0; i < op->part_count; i++) {
-        const struct slice name = slice_text(op->parts[i].command->name);
-        if (slice_equal_fold(name, "swapdb")) return true;
-        if (op->part_count > 1 &&
-            (slice_equal_fold(name, "copy") || slice_equal_fold(name, "move") ||
-             mixed_has_text(name, "rename")))
-            return true;
-    }
-    return false;
-}
-
 /* Commits the executions of @record whose effects end at or before @end. Those of an earlier term are lost.
  * Returns true if the effect at @end is one of a transaction. */
 static bool commit_executions(struct mixed *mixed, const struct sim_shard *group,
@@ -197,8 +184,6 @@ static bool commit_executions(struct mixed *mixed, const struct sim_shard *group
                    execution.index == record->index && execution.end <= end) {
             execution.op->committed_ms = mixed_now_ms(mixed);
             execution.op->executed_at = execution.time;
-            if (mixed->sim->options.shards && is_copying_transaction(execution.op))
-                buf_append(&mixed->copies, &execution.op, sizeof(void *));
             add_event(mixed, (struct mixed_event){.kind = MIXED_WRITE,
                                                   .op = execution.op,
                                                   .reply = execution.reply});

@@ -2,8 +2,8 @@
  *
  * An endless script holds a key that the clients do not use. Transactions and a KV.RANGE queue behind it. Meanwhile the
  * clients continue, without the commands that lock a database, and must get all their replies before the script is
- * killed. Then the waiters must succeed. Each has set two equal TTLs, one before its wait and one after it, which must
- * end together. The oracle never sees these keys: they exist only while the clients pause. */
+ * killed. Then the waiters must succeed. Each sets a TTL before its wait, and repeats or copies it afterwards. Both
+ * must end together. The oracle never sees these keys: they exist only while the clients pause. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -86,17 +86,22 @@ static void start_script(struct stall *stall)
     run_for(sim, SETTLE_MS);
 }
 
+/* Each form gives the keys a and b the same TTL, and uses the hot key in between. */
+static void send_transaction(struct sim_session *session, uint32_t form, uint32_t id, uint32_t hot)
+{
+    sim_session_send(session, "MULTI\r\nSET a%u 1 EX 1000\r\nINCR hot%u", id, hot);
+    if (form == 0) sim_session_send(session, "SET b%u 1 EX 1000", id);
+    if (form == 1) sim_session_send(session, "COPY a%u b%u", id, id);
+    if (form == 2) sim_session_send(session, "MSETEX 2 b%u 1 hot%u 1 EX 1000", id, hot);
+    sim_session_send(session, "EXEC");
+}
+
 static void start_waiters(struct stall *stall)
 {
     for (uint32_t i = 0; i < WAITERS; i++) {
         const uint32_t id = stall->salt + i;
         stall->waiters[i] = open_session(stall->mixed);
-        /* The last command also writes to the waiter's own shards, which could then prepare early. */
-        sim_session_send(
-            stall->waiters[i],
-            i % 2 == 0 ? "MULTI\r\nSET a%u 1 EX 1000\r\nINCR hot%u\r\nSET b%u 1 EX 1000\r\nEXEC"
-                       : "MULTI\r\nPING\r\nPING\r\nMSETEX 3 a%u 1 hot%u 1 b%u 1 EX 1000\r\nEXEC",
-            id, stall->salt, id);
+        send_transaction(stall->waiters[i], i % 3, id, stall->salt);
     }
     sim_session_send(stall->range, "KV.RANGE hot hou KEYS");
 }
