@@ -184,7 +184,7 @@ static void wrap_in_script(struct request *request)
     const uint32_t form = mixed_below(mixed, 3);
     uint64_t declared = request->op->keys >> request->op->database * MIXED_NAMES &
                         mixed_form_database_keys(0);
-    if (mixed_below(mixed, 2) == 0) declared &= prng_next(&mixed->prng);
+    if (!mixed->is_stalled && mixed_below(mixed, 2) == 0) declared &= prng_next(&mixed->prng);
     if (form == 0) buf_printf(&text, "return (%s)(KEYS, ARGV)", mixed_request_script);
     if (form > 0) buf_text(&text, form == 1 ? mixed->sha : request->only_reads ? "read" : "write");
     add_arg(whole, slice_text(names[2 * form + request->only_reads]));
@@ -317,7 +317,10 @@ struct mixed_op *mixed_request_random(struct mixed_client *client)
         op->watch = client->watch;
         client->watch = NULL;
         choose_parts(&request);
-        if (submit(&request)) return op;
+        /* A conflict on an undeclared key makes a script lock its database (docs/using/scripting.md). */
+        const bool may_lock = op->wrapper == MIXED_SCRIPT &&
+                              (op->keys & ~mixed_form_database_keys(op->database)) != 0;
+        if (!(may_lock && mixed->is_stalled) && submit(&request)) return op;
         mixed_request_close(op);
     }
 }
