@@ -1,9 +1,9 @@
 /* mixed_stall.c - a slow command and a hot key delay only those who need that key.
  *
- * An endless script holds a key that the clients do not use. Transactions and a KV.RANGE queue behind it. Meanwhile the
- * clients continue, without the commands that lock a database, and must get all their replies before the script is
- * killed. Then the waiters must succeed. Each sets a TTL before its wait, and repeats or copies it afterwards. Both
- * must end together. The oracle never sees these keys: they exist only while the clients pause. */
+ * An endless script holds a key that the clients do not use. Transactions, a script and a KV.RANGE queue behind it.
+ * Meanwhile the clients continue, without the commands that lock a database, and must get all their replies before the
+ * endless script is aborted. Then the waiters must succeed, each with one time although it has waited halfway through.
+ * The oracle never sees these keys: they exist only while the clients pause. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -21,9 +21,10 @@
 
 struct stall {
     struct mixed *mixed;
-    struct sim_session *script, *range, *prober;
+    struct sim_session *script, *range, *stamper, *prober;
     struct sim_session *waiters[WAITERS];
-    uint32_t salt; /* It varies the slots. */
+    struct sim_node *core; /* It runs the script. */
+    uint32_t salt;         /* It varies the slots. */
 };
 
 static struct sim_session *open_session(struct mixed *mixed)
@@ -64,12 +65,19 @@ static void pause_clients(struct mixed *mixed)
     while (!mixed_client_are_idle(mixed) && !mixed->sim->has_failed) run_for(mixed->sim, 1);
 }
 
+/* Returns a core that runs a job within its shard, or NULL. */
+static struct sim_node *busy_core(struct sim *sim)
+{
+    for (struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        const struct jobs *jobs = node->core != NULL ? &node->core->shard->jobs : NULL;
+        if (jobs != NULL && jobs->count > jobs->distributed_count) return node;
+    }
+    return NULL;
+}
+
 static bool has_job(struct sim *sim)
 {
-    for (uint32_t i = 0; i < sim->core_count; i++) {
-        if (sim->nodes[i].core != NULL && sim->nodes[i].core->shard->jobs.count > 0) return true;
-    }
-    return false;
+    return busy_core(sim) != NULL;
 }
 
 static void start_script(struct stall *stall)
@@ -84,6 +92,7 @@ static void start_script(struct stall *stall)
     if (!sim_run_until_true(sim, mixed_client_patience_ms(stall->mixed), has_job))
         sim_fail(sim, "an endless script does not run: %s", sim_session_receive(stall->script, 0));
     run_for(sim, SETTLE_MS);
+    stall->core = busy_core(sim);
 }
 
 /* Each form gives the keys a and b the same TTL, and uses the hot key in between. */
@@ -96,8 +105,23 @@ static void send_transaction(struct sim_session *session, uint32_t form, uint32_
     sim_session_send(session, "EXEC");
 }
 
+/* The script reads the clock, optionally waits for the hot key, and then stores its time in an undeclared key. */
+static void send_stamp(const struct stall *stall, struct sim_session *session, bool waits)
+{
+    sim_session_send(
+        session,
+        "EVAL \"local time = redis.call('time') local now = time[1] * 1000 + time[2] / 1000 "
+        "if ARGV[2] == '1' then redis.call('incr', 'hot' .. ARGV[1]) end "
+        "local last = redis.call('set', 'stamp{' .. ARGV[1] .. '}', now, 'get') "
+        "return now - (last or now)\" 1 first%u{%u} %u %u",
+        waits, stall->salt, stall->salt, waits);
+}
+
 static void start_waiters(struct stall *stall)
 {
+    /* As the oldest waiter, the script is not restarted by the others, which would give it a new time. */
+    send_stamp(stall, stall->stamper, true);
+    run_for(stall->mixed->sim, SETTLE_MS);
     for (uint32_t i = 0; i < WAITERS; i++) {
         const uint32_t id = stall->salt + i;
         stall->waiters[i] = open_session(stall->mixed);
@@ -145,20 +169,36 @@ static void finish_waiter(const struct stall *stall, uint32_t number)
     sim_session_close(stall->waiters[number]);
 }
 
+/* SCRIPT KILL would also end the script that waits. */
+static void end_script(const struct stall *stall)
+{
+    struct sim *sim = stall->mixed->sim;
+    if (stall->script->in.size > 0 || stall->core == NULL) {
+        sim_fail(sim, "an endless script ends: %s", sim_session_receive(stall->script, 0));
+        return;
+    }
+    const uint64_t limit_ms = stall->core->config.script_time_ms;
+    stall->core->config.script_time_ms = STALL_MS;
+    (void)receive(stall, stall->script, "its own client");
+    stall->core->config.script_time_ms = limit_ms;
+}
+
 static void finish(const struct stall *stall)
 {
     struct sim *sim = stall->mixed->sim;
-    if (stall->script->in.size > 0 || stall->script->conn == NULL)
-        sim_fail(sim, "an endless script ends: %s", sim_session_receive(stall->script, 0));
-    sim_session_send(stall->prober, "SCRIPT KILL");
-    (void)receive(stall, stall->prober, "SCRIPT KILL");
-    (void)receive(stall, stall->script, "its own client");
+    send_stamp(stall, stall->prober, false);
+    (void)receive(stall, stall->prober, "a script on other keys");
+    end_script(stall);
+    const char *elapsed = receive(stall, stall->stamper, "a waiting script");
+    if (strncmp(elapsed, ":-", 2) == 0 && !stall->mixed->features.has_drift)
+        sim_fail(sim, "TIME goes back by %ld ms for a key", strtol(elapsed + 2, NULL, 10));
     (void)receive(stall, stall->range, "KV.RANGE");
     for (uint32_t i = 0; i < WAITERS; i++) finish_waiter(stall, i);
-    sim_session_send(stall->prober, "DEL hot%u", stall->salt);
+    sim_session_send(stall->prober, "DEL hot%u stamp{%u}", stall->salt, stall->salt);
     (void)receive(stall, stall->prober, "DEL");
     sim_session_close(stall->script);
     sim_session_close(stall->range);
+    sim_session_close(stall->stamper);
     sim_session_close(stall->prober);
 }
 
@@ -170,6 +210,7 @@ void mixed_stall_run(struct mixed *mixed)
     pause_clients(mixed);
     stall.script = open_session(mixed);
     stall.range = open_session(mixed);
+    stall.stamper = open_session(mixed);
     stall.prober = open_session(mixed);
     sim->slice_time = SIM_MS;
     start_script(&stall);
