@@ -14,6 +14,7 @@
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define MARKER "op#"
+#define PIPELINE_FIRST_ARG 3u /* After the name, the slot key and the number of watched keys. */
 
 /* A write that a leader has executed, and that is not yet committed. */
 struct execution {
@@ -117,6 +118,40 @@ static bool is_timeout(const struct mixed_op *op, struct slice reply)
            reply.data[1] == '-';
 }
 
+/* A request that has added effects to the open batch, from the ordinal @begin on. */
+struct evaluation {
+    const struct shard *shard;
+    uint32_t database, begin;
+};
+
+static void take_command(const struct evaluation *evaluation, const struct slice *args,
+                         uint32_t count, struct slice reply)
+{
+    struct mixed_op **op = find_candidate(observed,
+                                          mixed_order_identity(evaluation->database, args, count));
+    if (op != NULL && !is_timeout(*op, reply))
+        add_execution(observed, evaluation->shard, *op, evaluation->begin, reply);
+}
+
+/* A router has combined pipelined commands into one transaction (node/router/router_batch.c). Each of them that may
+ * write becomes an event, in their order. */
+static void take_pipeline(const struct evaluation *evaluation, const struct slice *args,
+                          uint32_t count, struct slice replies)
+{
+    CHECK(replies.data[0] == '*');
+    const uint8_t *next = (const uint8_t *)memchr(replies.data, '\n', replies.size) + 1;
+    for (uint32_t at = PIPELINE_FIRST_ARG; at < count;) {
+        int64_t arg_count = 0;
+        uint64_t size = 0;
+        CHECK(slice_int64(args[at], &arg_count));
+        CHECK(resp_skip(slice_of(next, (uint64_t)(replies.data + replies.size - next)), &size) ==
+              RESP_OK);
+        take_command(evaluation, args + at + 1, (uint32_t)arg_count, slice_of(next, size));
+        at += 1 + (uint32_t)arg_count;
+        next += size;
+    }
+}
+
 /* NOLINTBEGIN(bugprone-reserved-identifier, cert-dcl37-c, cert-dcl51-cpp): the linker defines these names. */
 bool __real_shard_evaluate(struct shard *shard, struct session *session,
                            const struct command *command, const struct slice *args, uint32_t count);
@@ -136,12 +171,13 @@ bool __wrap_shard_evaluate(struct shard *shard, struct session *session,
     if (shard->write_count == write_count || (command->flags & CMD_INTERNAL) != 0 ||
         (after.number == before.number && after.effect_count == before.effect_count))
         return true;
-    struct mixed_op **op = find_candidate(observed,
-                                          mixed_order_identity(session->database, args, count));
+    const struct evaluation evaluation = {
+        .shard = shard,
+        .database = session->database,
+        .begin = after.number == before.number ? before.effect_count : 0};
     const struct slice reply = slice_of(session->out.data + begin, session->out.size - begin);
-    if (op != NULL && !is_timeout(*op, reply))
-        add_execution(observed, shard, *op, after.number == before.number ? before.effect_count : 0,
-                      reply);
+    (traits_has(command, TRAIT_BATCH) ? take_pipeline : take_command)(&evaluation, args, count,
+                                                                      reply);
     return true;
 }
 
