@@ -304,6 +304,15 @@ static enum mixed_wrapper choose_wrapper(const struct mixed_client *client)
     return roll < 60 ? MIXED_MULTI : MIXED_SCRIPT;
 }
 
+/* A job that has read the clock, and then finds that a further key has changed, restarts with a lock on the database
+ * (node/shard/job.h). Only a script can lock its keys first, and only those of its own database. */
+static bool may_lock_database(const struct mixed_op *op)
+{
+    if (op->wrapper == MIXED_SCRIPT)
+        return (op->keys & ~mixed_form_database_keys(op->database)) != 0;
+    return op->wrapper != MIXED_ALONE && __builtin_popcountll(op->keys) > 1;
+}
+
 struct mixed_op *mixed_request_random(struct mixed_client *client)
 {
     struct mixed *mixed = client->mixed;
@@ -315,12 +324,11 @@ struct mixed_op *mixed_request_random(struct mixed_client *client)
                                   .only_reads = op->wrapper > MIXED_ONCE &&
                                                 mixed_below(mixed, 5) == 0};
         op->watch = client->watch;
-        client->watch = NULL;
         choose_parts(&request);
-        /* A conflict on an undeclared key makes a script lock its database (docs/using/scripting.md). */
-        const bool may_lock = op->wrapper == MIXED_SCRIPT &&
-                              (op->keys & ~mixed_form_database_keys(op->database)) != 0;
-        if (!(may_lock && mixed->is_stalled) && submit(&request)) return op;
+        if (!(mixed->is_stalled && may_lock_database(op)) && submit(&request)) {
+            client->watch = NULL;
+            return op;
+        }
         mixed_request_close(op);
     }
 }

@@ -130,12 +130,13 @@ static void start_waiters(struct stall *stall)
     sim_session_send(stall->range, "KV.RANGE hot hou KEYS");
 }
 
+/* Pipelined reads could run as one transaction, which would queue for these keys. */
 static void read_waiting_keys(const struct stall *stall)
 {
-    for (uint32_t i = 0; i < 2 * WAITERS; i++)
-        sim_session_send(stall->prober, "GET %c%u", "ab"[i % 2], stall -> salt + i / 2);
-    for (uint32_t i = 0; i < 2 * WAITERS; i++)
+    for (uint32_t i = 0; i < 2 * WAITERS; i++) {
+        sim_session_send(stall->prober, "GET %c%u", i % 2 == 0 ? 'a' : 'b', stall->salt + i / 2);
         (void)receive(stall, stall->prober, "a read of a waiting transaction's key");
+    }
 }
 
 /* Narrows the range from @first_ms to @last_ms to when the key expires. A key that was evicted narrows nothing. */
