@@ -4,9 +4,9 @@
  * blocked and could be given an element or a lock. So the node keeps reading from a blocked session. Input buffered
  * beyond SESSIONS_CROWDED_SIZE is the session's backlog until it has been executed.
  *
- * Backlogs do not count towards sessions.request_size: they may last for hours and must not slow down other clients. They
- * have their own budget, max-inflight for all sessions together. Above it, the sessions with the largest backlogs are
- * disconnected.
+ * Backlogs do not count towards sessions.request_size: they may last for hours and must not slow down other clients.
+ * They have their own budget, max-inflight for all sessions together. Above it, the sessions with the largest backlogs
+ * are disconnected.
  *
  * On a follower, every blocking command looks blocked for one round trip. A bulk pipeline of such commands must meet
  * backpressure rather than the limit, so a wait may use more than a quarter of the budget only after

@@ -6,7 +6,7 @@
 #include "node/commands/cmd_parts.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/txn.h"
-#include "node/router/router_inner.h"
+#include "node/router/router_split.h"
 #include "node/router/txn_large.h"
 #include "node/session/sessions.h"
 #include "node/setup/config.h"
@@ -401,6 +401,13 @@ static bool advance(struct router_client *client)
     }
     if (request->kind == REQUEST_POP && is_cancelled(client) && cancel_pop(client, request))
         return true;
+    if (request->upstream == NULL &&
+        router_split_take_over(client, pending_bytes(&client->route.queue, 0), request->database,
+                               request->is_mute)) {
+        pop(client);
+        client->is_exclusive |= client->split != NULL;
+        return client->split == NULL;
+    }
     if (request->upstream == NULL) return router_retry_send(client);
     if (router_is_stalled(client, client->session->unread.room)) return false;
     const enum router_input input = router_upstream_read(client, request->upstream,

@@ -49,7 +49,8 @@ struct head_restart {
     /* For a participant, the list to which its session returns when it is unparked. */
     struct list *run_queue;
     bool runs_script; /* It may call TIME, so its time is ordered like that of an ordinary job. */
-    /* Its job locks the contended keys, and then fixes the time in all shards at once (node/transactions/coordinator.h). */
+    /* Its job locks the contended keys, and then fixes the time in all shards at once
+     * (node/transactions/coordinator.h). */
     bool is_synchronized;
     uint8_t stale_count;     /* Attempts that met a key which was used after their time. */
     uint16_t held_databases; /* As in head_task, for its distributed jobs. */

@@ -445,8 +445,10 @@ bool ownership_await_intents(struct eval *eval, const struct slice *range)
 static bool access_unsplit(const struct eval *eval, const struct ownership_state *state)
 {
     if (state->slot_count == 0) return refuse_foreign(eval, state->database, 0);
-    return ownership_state_is_whole(state) ? access_whole(eval, state->database)
-                                           : refuse(eval, VERDICT_ALL_KEYS);
+    if (ownership_state_is_whole(state)) return access_whole(eval, state->database);
+    /* A range is returned to the router, which sends it to all shards once its map has the split. */
+    return eval->command->query == QUERY_RANGE ? refuse_foreign(eval, state->database, 0)
+                                               : refuse(eval, VERDICT_ALL_KEYS);
 }
 
 /* @key is NULL for all keys. */

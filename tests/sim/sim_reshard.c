@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/session/session.h"
 #include "storage/base/hash.h"
 #include "tests/sim/sim.h"
 

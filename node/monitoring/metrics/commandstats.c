@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/commands/cmd_parts.h"
 #include "node/commands/command.h"
 #include "node/commands/flushes.h"
 #include "node/commands/subcommand.h"
@@ -9,7 +10,6 @@
 #include "node/setup/config.h"
 #include "node/shard/eval.h"
 #include "node/shard/ownership.h"
-#include "node/transactions/cmd_txn.h"
 #include "node/util/context.h"
 #include "node/util/reply_scan.h"
 #include "storage/base/mem.h"
