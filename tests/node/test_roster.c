@@ -323,9 +323,9 @@ TEST(roster, the_file_is_there_once_the_members_are_others_than_the_first_ones)
     EXPECT_TRUE(read_roster(1, &roster)->newest.index > 1);
     EXPECT_EQ(roster.committed.index, roster.newest.index);
     EXPECT_EQ(roster.node_count, 3);
-    EXPECT_TEXT(roster_find(&roster, learner->identity.node_id)->name, "c");
-    EXPECT_EQ(roster_find(&roster, learner->identity.node_id)->directory_id,
-              learner->identity.directory_id);
+    EXPECT_TEXT(roster_find(&roster, learner->identity->node_id)->name, "c");
+    EXPECT_EQ(roster_find(&roster, learner->identity->node_id)->directory_id,
+              learner->identity->directory_id);
     roster_close(&roster);
     /* Of another cluster, as after a recovery by force with an earlier version of the program. */
     struct identity identity = core_at(&trio, 1)->identity;
