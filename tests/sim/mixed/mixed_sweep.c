@@ -1,7 +1,10 @@
-/* mixed_sweep.c - a Cluster client that sends SCAN or DBSIZE to every master, while slots and leaders move.
+/* mixed_sweep.c - a Cluster client that sends SCAN or DBSIZE to every master, while slots and replicas move.
  *
  * Like real clients, it reloads the topology only after an error. If no master reports one, the replies are combined
- * into that of a single operation, which the oracle checks like any other scan. */
+ * into that of a single operation, which the oracle checks like any other scan.
+ *
+ * Runs with faults omit it: a node that has restarted, or missed the message about a topology, cannot tell that a new
+ * connection assumes another share (node/clients/slot_share.h). */
 #include <stdio.h>
 
 #include "storage/base/mem.h"
@@ -146,8 +149,7 @@ static void wake(struct sim_session *session, bool is_timer)
             return;
         }
         sim_note(session->sim, "sweep: %s", (const char *)session->text.data);
-        if (!sweep->client.mixed->features.has_faults &&
-            !mixed_has_text(reply->text, "reload the topology"))
+        if (!mixed_has_text(reply->text, "reload the topology"))
             sim_fail(session->sim, "a Cluster client gets %s", (const char *)session->text.data);
         abandon(sweep);
     }
