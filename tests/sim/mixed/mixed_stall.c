@@ -11,6 +11,7 @@
 #include "node/util/context.h"
 #include "tests/sim/mixed/mixed_inner.h"
 
+#define RANGE_REQUEST "KV.RANGE hot hou KEYS"
 #define WAITERS 6u
 #define WAITER_REPLIES 5u
 #define SETTLE_MS 50u
@@ -119,7 +120,10 @@ static void send_stamp(const struct stall *stall, struct sim_session *session, b
 
 static void start_waiters(struct stall *stall)
 {
-    /* As the oldest waiter, the script is not restarted by the others, which would give it a new time. */
+    /* Only the oldest waiter gets its other locks at once, and is never restarted with a new time. */
+    const bool is_range_first = mixed_below(stall->mixed, 2) == 0;
+    if (is_range_first) sim_session_send(stall->range, RANGE_REQUEST);
+    run_for(stall->mixed->sim, SETTLE_MS);
     send_stamp(stall, stall->stamper, true);
     run_for(stall->mixed->sim, SETTLE_MS);
     for (uint32_t i = 0; i < WAITERS; i++) {
@@ -127,7 +131,7 @@ static void start_waiters(struct stall *stall)
         stall->waiters[i] = open_session(stall->mixed);
         send_transaction(stall->waiters[i], i % 3, id, stall->salt);
     }
-    sim_session_send(stall->range, "KV.RANGE hot hou KEYS");
+    if (!is_range_first) sim_session_send(stall->range, RANGE_REQUEST);
 }
 
 /* Pipelined reads could run as one transaction, which would queue for these keys. */
