@@ -76,6 +76,11 @@ COLD void distributed_promote(struct eval *eval)
                     restart->failed_shard);
         return;
     }
+    if (restart->long_wait_count > 0 && traits_has(eval->command, TRAIT_BATCH)) {
+        eval->waits = false;
+        eval_error(eval, "TRYAGAIN the keys are locked: send the commands one by one");
+        return;
+    }
     head->is_unsliced = head->is_large = head->needs_write_set = false;
     head->ended_count = head->dropped_count = 0;
     head->held_databases = restart->held_databases;

@@ -56,6 +56,9 @@ void coordinator_init(struct coordinator *coordinator, struct write_set *write_s
                                         .job = job,
                                         .local = shard->id,
                                         .earlier_batch = last_batch_of(job->session)};
+    /* Single reads do not queue behind a transaction that waits, so pipelined ones give up their batch. */
+    if (traits_has(job->command, TRAIT_BATCH) && (job->command->flags & CMD_WRITE) == 0)
+        coordinator->lock_deadline_ms = job->core->now_ms + DISTRIBUTED_LONG_WAIT_MS;
     twopc_insert(&twopc->coordinators, &coordinator->entry, &id);
     twopc->is_active = true;
     work_charge(&shard->work, START_COMMANDS);

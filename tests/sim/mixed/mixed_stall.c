@@ -134,13 +134,12 @@ static void start_waiters(struct stall *stall)
     if (!is_range_first) sim_session_send(stall->range, RANGE_REQUEST);
 }
 
-/* Pipelined reads could run as one transaction, which would queue for these keys. */
 static void read_waiting_keys(const struct stall *stall)
 {
-    for (uint32_t i = 0; i < 2 * WAITERS; i++) {
+    for (uint32_t i = 0; i < 2 * WAITERS; i++)
         sim_session_send(stall->prober, "GET %c%u", i % 2 == 0 ? 'a' : 'b', stall->salt + i / 2);
+    for (uint32_t i = 0; i < 2 * WAITERS; i++)
         (void)receive(stall, stall->prober, "a read of a waiting transaction's key");
-    }
 }
 
 /* Narrows the range from @first_ms to @last_ms to when the key expires. A key that was evicted narrows nothing. */
