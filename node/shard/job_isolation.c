@@ -77,7 +77,13 @@ static void time_conflict(struct job *job, uint32_t database, struct slice key)
 {
     struct head_restart *restart = job->eval.session->head.task.restart;
     if (!job_is_distributed(job)) {
-        database_conflict(job, database);
+        /* A lock on the database would wait for any long command. Only a script has keys without end. */
+        if (job->eval.command->kind != COMMAND_SCRIPT && key.size > 0 &&
+            job_add_contended(job, database, key)) {
+            abort_as(job, TASK_CONFLICT);
+        } else {
+            database_conflict(job, database);
+        }
         return;
     }
     restart->is_synchronized = true;

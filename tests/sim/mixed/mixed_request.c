@@ -304,13 +304,11 @@ static enum mixed_wrapper choose_wrapper(const struct mixed_client *client)
     return roll < 60 ? MIXED_MULTI : MIXED_SCRIPT;
 }
 
-/* A job that has read the clock, and then finds that a further key has changed, restarts with a lock on the database
- * (node/shard/job.h). Only a script can lock its keys first, and only those of its own database. */
+/* A script that has read the clock, and then finds that an undeclared key has changed, restarts with a lock on the
+ * database (node/shard/job.h). It cannot declare the keys of other databases. */
 static bool may_lock_database(const struct mixed_op *op)
 {
-    if (op->wrapper == MIXED_SCRIPT)
-        return (op->keys & ~mixed_form_database_keys(op->database)) != 0;
-    return op->wrapper != MIXED_ALONE && __builtin_popcountll(op->keys) > 1;
+    return op->wrapper == MIXED_SCRIPT && (op->keys & ~mixed_form_database_keys(op->database)) != 0;
 }
 
 struct mixed_op *mixed_request_random(struct mixed_client *client)
