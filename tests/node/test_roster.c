@@ -328,7 +328,7 @@ TEST(roster, the_file_is_there_once_the_members_are_others_than_the_first_ones)
               learner->identity->directory_id);
     roster_close(&roster);
     /* Of another cluster, as after a recovery by force with an earlier version of the program. */
-    struct identity identity = core_at(&trio, 1)->identity;
+    struct identity identity = *core_at(&trio, 1)->identity;
     identity.cluster_id++;
     EXPECT_EQ(roster_read(&disk->disk, &identity, &roster, message), OK);
     EXPECT_EQ(roster.node_count, 2);
