@@ -154,7 +154,7 @@ static uint64_t send_output(struct core *core, struct session *session, struct s
                                            : channel_offer(session->connection, bytes);
 }
 
-static FLATTEN NOINLINE void flush_session(struct core *core, struct session *session)
+static void flush_session(struct core *core, struct session *session)
 {
     const uint64_t size = core->sessions->reply_holds.table.count > 0
                               ? reply_holds_sendable(&core->sessions->reply_holds, session)
@@ -183,6 +183,7 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
         cmd_client_close(core, session);
         return;
     }
+    if (session->sent == session_end(session)) return;
     const uint64_t limit = 2 * shard_reply_limit(core->shard) + core->config->max_value_size;
     if (session_end(session) - session->sent > limit) {
         core->stats.output_limit_closed++;
@@ -193,9 +194,8 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
     }
 }
 
-void core_flush_clients(struct core *core)
+static FLATTEN NOINLINE void flush_dirty(struct core *core)
 {
-    if (list_empty(&core->sessions->dirty)) return;
     const uint64_t end = core->stats.bytes_out_total + TURN_SENT_SIZE;
     if (core->stage >= CORE_DISMISSING) drain_with_replies(core);
     while (!list_empty(&core->sessions->dirty)) {
@@ -207,4 +207,9 @@ void core_flush_clients(struct core *core)
         list_remove(&session->dirty);
         flush_session(core, session);
     }
+}
+
+void core_flush_clients(struct core *core)
+{
+    if (!list_empty(&core->sessions->dirty)) flush_dirty(core);
 }

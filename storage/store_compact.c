@@ -434,11 +434,9 @@ static NOINLINE void work(struct store *store)
     if (err != OK) job_fail(store, err);
 }
 
-void store_compact_turn(struct store *store, uint64_t now_ms)
+static NOINLINE void advance(struct store *store, uint64_t now_ms)
 {
     struct store_compact *job = &store->compact;
-    job->now_ms = now_ms;
-    credit_grow(store, now_ms);
     if (job->retry_ms == UINT64_MAX) job->retry_ms = now_ms + COMPACT_RETRY_MS;
     if (job->op_kind != COMPACT_OP_NONE) {
         if (!job->op_is_done) return;
@@ -457,6 +455,16 @@ void store_compact_turn(struct store *store, uint64_t now_ms)
     } else if (!is_limited(store) && now_ms >= job->repair_ms) {
         work(store);
     }
+}
+
+void store_compact_turn(struct store *store, uint64_t now_ms)
+{
+    struct store_compact *job = &store->compact;
+    job->now_ms = now_ms;
+    credit_grow(store, now_ms);
+    if (job->state != COMPACT_IDLE || job->op_kind != COMPACT_OP_NONE ||
+        job->retry_ms == UINT64_MAX || now_ms >= look_due(store))
+        advance(store, now_ms);
 }
 
 uint64_t store_compact_deadline(const struct store *store)

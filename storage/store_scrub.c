@@ -166,7 +166,7 @@ static const struct log_file *next_file(const struct store *store)
     return best;
 }
 
-static void result(struct store *store)
+static NOINLINE void result(struct store *store)
 {
     struct store_scrub *scrub = &store->scrub;
     scrub->is_busy = false;
@@ -207,13 +207,9 @@ static bool choose(struct store *store, uint64_t now_ms)
     return true;
 }
 
-void store_scrub_turn(struct store *store, uint64_t now_ms)
+static NOINLINE void read_next(struct store *store, uint64_t now_ms)
 {
     struct store_scrub *scrub = &store->scrub;
-    if (scrub->is_busy && !scrub->is_done) return;
-    if (scrub->is_busy) result(store);
-    if (scrub->is_busy || store->config.scrub_rate == 0) return;
-    if (now_ms < scrub->next_ms && !is_doubting(scrub)) return;
     if (scrub->state == SCRUB_IDLE && !choose(store, now_ms)) return;
     if (scrub->state == SCRUB_HINT) {
         piece_read(store, -1, scrub->build.hint.bytes.size, now_ms);
@@ -227,6 +223,15 @@ void store_scrub_turn(struct store *store, uint64_t now_ms)
         return;
     }
     piece_read(store, handle, scrub->file.used, now_ms);
+}
+
+void store_scrub_turn(struct store *store, uint64_t now_ms)
+{
+    const struct store_scrub *scrub = &store->scrub;
+    if (scrub->is_busy && !scrub->is_done) return;
+    if (scrub->is_busy) result(store);
+    if (scrub->is_busy || store->config.scrub_rate == 0) return;
+    if (now_ms >= scrub->next_ms || is_doubting(scrub)) read_next(store, now_ms);
 }
 
 uint64_t store_scrub_deadline(const struct store *store)

@@ -104,10 +104,14 @@ static NOINLINE void answer(struct core *core)
 {
     struct readindex *reads = core->readindex;
     const bool is_valid = is_leading(core) && core->shard->term == reads->asks_term;
+    reads->has_asks = false;
     for (uint32_t i = 0; i < core->peers->count; i++) {
         struct readindex_ask *ask = &reads->asks[i];
         if (ask->number == 0) continue;
-        if (is_valid && !is_settled(core, ask->read, ask->batch)) continue;
+        if (is_valid && !is_settled(core, ask->read, ask->batch)) {
+            reads->has_asks = true;
+            continue;
+        }
         const uint64_t index = is_valid ? store_applied_index(core->shard->store) : 0;
         /* It waits until it has applied that much. */
         const uint64_t id = core->peers->list[i].identity.node_id;
@@ -133,6 +137,7 @@ static enum err take_ask(struct core *core, const struct wire_frame *frame)
     reads->asks_term = core->shard->term;
     struct readindex_ask *ask = &reads->asks[peer - core->peers->list];
     ask->number = number;
+    reads->has_asks = true;
     begin(core, &ask->read, &ask->batch);
     return OK;
 }
@@ -229,9 +234,7 @@ static NOINLINE void advance(struct core *core)
 void readindex_turn(struct core *core)
 {
     const struct readindex *reads = core->readindex;
-    bool is_asked = false;
-    for (uint32_t i = 0; i < core->peers->count; i++) is_asked |= reads->asks[i].number != 0;
-    if (is_asked) answer(core);
+    if (reads->has_asks) answer(core);
     if (reads->is_in_flight || reads->wanted != reads->launched) advance(core);
 }
 

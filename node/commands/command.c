@@ -97,7 +97,8 @@ NOINLINE const struct command *command_find(struct slice name)
 static bool equals_letters(struct slice name, const char *text)
 {
     for (uint64_t i = 0; i < name.size; i++) {
-        if ((name.data[i] | 0x20) != text[i] || text[i] < 'a') return false;
+        const uint8_t letter = (uint8_t)text[i];
+        if ((uint8_t)(name.data[i] | 0x20) != letter || letter < 'a') return false;
     }
     return text[name.size] == 0;
 }

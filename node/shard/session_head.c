@@ -26,8 +26,9 @@ static void end_head(struct session *session)
 {
     struct head *head = &session->head;
     CHECK(head->query == NULL);
-    if (head->task.job != NULL || head->fetch != NULL || head->prepare != NULL ||
-        head->lock != NULL || head->blocked != NULL || head->task.restart != NULL)
+    /* One branch instead of six, since this runs for every command. */
+    if (((uintptr_t)head->task.job | (uintptr_t)head->fetch | (uintptr_t)head->prepare |
+         (uintptr_t)head->lock | (uintptr_t)head->blocked | (uintptr_t)head->task.restart) != 0)
         release_head(head);
     /* The compiler clears these two parts inline, but would call memset() for the whole. */
     STATIC_CHECK(offsetof(struct head, slots) + sizeof head->slots == sizeof *head, "it is last");

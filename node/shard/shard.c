@@ -62,6 +62,7 @@ bool shard_keys_fit(struct eval *eval)
 {
     const struct command *command = eval->command;
     if (command->key_first == 0) return true;
+    if (command->key_last == 1) return eval->count < 2 || eval_key_fits(eval, eval->args[1]);
     const int64_t count = eval->count;
     const int64_t last = command->key_last < 0 ? count + command->key_last : command->key_last;
     for (int64_t at = command->key_first; at <= last && at < count; at += command->key_step) {
