@@ -8,8 +8,8 @@
 #include "node/commands/txn.h"
 #include "node/router/router_inner.h"
 #include "node/setup/config.h"
-#include "node/shard/shard.h"
 #include "node/util/context.h"
+#include "node/util/reply_scan.h"
 #include "storage/base/check.h"
 
 /* A batch locks its keys until it commits, and its reply is built without flow control. */
@@ -26,20 +26,10 @@ enum router_batching router_batch_classify(const struct router_client *client,
         return BATCHING_NEVER;
     /* Only the upstream session of a key's own shard can track it. */
     if (tracking_of(client->session) != NULL) return BATCHING_NEVER;
-    if ((command->flags & CMD_WRITE) != 0)
-        return (command->flags & (CMD_FREES | CMD_MOVES)) != 0 ? BATCHING_REMOVES : BATCHING_ADDS;
+    if ((command->flags & CMD_WRITE) != 0) return BATCHING_ALLOWED;
     /* A local read must not come to depend on a quorum. */
     return client->router->core->config->reads == CONFIG_READS_LOCAL ? BATCHING_NEVER
-                                                                     : BATCHING_READS;
-}
-
-/* A removal exempts its whole transaction from OOM (node/shard/growth.h), so it must not share a batch with other
- * writes if a limit may be near. The shards' own usage is unknown here. */
-static bool may_be_full(const struct router *router)
-{
-    const struct shard *shard = router->core->shard;
-    return shard->eviction.is_enabled ||
-           memory_index_size(shard) > shard->memory.index_size_max / 2;
+                                                                     : BATCHING_ALLOWED;
 }
 
 /* Returns the number of leading requests that form a batch, or 0 if they need only one shard. */
@@ -48,16 +38,10 @@ static uint32_t batch_count(struct router_client *client)
     uint64_t shards = 0;
     uint64_t size = 0;
     uint32_t count = 0;
-    bool adds = false;
-    bool removes = false;
-    const bool may_mix = !may_be_full(client->router);
     for (; count < client->route.queue.count && count < ROUTER_BATCH_COUNT_MAX; count++) {
         const struct pending_request *request = router_request_at(client, count);
         const uint8_t shard = client->router->owners[request->database][request->slot];
         size += request->size;
-        adds |= request->batching == BATCHING_ADDS;
-        removes |= request->batching == BATCHING_REMOVES;
-        if (adds && removes && !may_mix) break;
         if (request->batching == BATCHING_NEVER || request->answer != SESSION_ASK ||
             request->is_postponed || size > ROUTER_BATCH_SIZE_MAX)
             break;
@@ -72,6 +56,14 @@ static uint32_t batch_count(struct router_client *client)
 static uint32_t put_part(struct slice bytes, struct buf *out)
 {
     struct resp_parser parser;
+    struct reader reader = reader_of(bytes);
+    const uint64_t count = reply_read_number(&reader, RESP_ARRAY);
+    if (count > 0) { /* Unless the command is inline, its arguments are encoded already. */
+        resp_put_bulk(
+            out, slice_of(bytes.data + 1, (uint64_t)(reader.at - bytes.data) - strlen("*\r\n")));
+        buf_append(out, reader.at, (uint64_t)(reader.end - reader.at));
+        return 1 + (uint32_t)count;
+    }
     const struct call call = router_parse(&parser, bytes);
     resp_put_decimal(out, call.count);
     for (uint32_t i = 0; i < call.count; i++) resp_put_bulk(out, call.args[i]);

@@ -61,8 +61,8 @@ struct router_upstream {
 
 enum router_request_kind { REQUEST_PLAIN, REQUEST_WATCH, REQUEST_EXEC, REQUEST_FEED, REQUEST_POP };
 
-/* Whether a request may be part of a batch, and what it does there. */
-enum router_batching { BATCHING_NEVER, BATCHING_READS, BATCHING_ADDS, BATCHING_REMOVES };
+/* Whether a request may be part of a batch. */
+enum router_batching { BATCHING_NEVER, BATCHING_ALLOWED };
 
 /* Consecutive failures. They delay the next attempt, and end with an error after the option park. */
 struct router_backoff {

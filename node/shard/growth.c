@@ -38,8 +38,13 @@ static struct footprint footprint_before(const struct shard *shard, const struct
                                                                : item.value.size};
 }
 
-static bool is_removal(const struct command *command)
+/* The commands of a router's batch are unrelated, so none may exempt another. If the batch is rejected, the router
+ * sends them one by one. */
+static bool is_removal(const struct eval *eval)
 {
+    const struct command *command = eval->command;
+    if (eval->write_set != NULL && traits_has(eval->write_set->job->command, TRAIT_BATCH))
+        return false;
     return (command->flags & (CMD_FREES | CMD_MOVES)) != 0 && command->kind == COMMAND_ORDINARY;
 }
 
@@ -60,7 +65,7 @@ NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
     struct shard *shard = eval->shard;
     struct growth *growth = eval->write_set != NULL ? &eval->write_set->growth : &shard->growth;
     if (effect_is_internal(effect)) return; /* Those keys have limits of their own. */
-    growth->removes |= is_removal(eval->command);
+    growth->removes |= is_removal(eval);
     if (effect->kind == EFFECT_FLUSH) return;
     const struct footprint before = footprint_before(shard, effect);
     struct footprint after = before;
@@ -76,7 +81,7 @@ NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
         after.value_size = before.value_size;
     const int64_t size = size_of(effect->key, &after, true) - size_of(effect->key, &before, true);
     const uint8_t database = (uint8_t)space_database(effect->space);
-    const bool drains = growth_uses_job_credit(eval, size) || is_removal(eval->command);
+    const bool drains = growth_uses_job_credit(eval, size) || is_removal(eval);
     growth->removes |= drains;
     if (eviction_is_full(&shard->eviction, database)) {
         growth->full_size += size;

@@ -7,6 +7,7 @@
 #include "node/commands/txn.h"
 #include "node/session/traceparent.h"
 #include "node/shard/databases.h"
+#include "node/shard/ownership_guard.h"
 #include "node/shard/shard.h"
 #include "node/shard/task.h"
 #include "node/shard/uploads.h"
@@ -211,7 +212,9 @@ void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t be
             if (eval->overflows || !eval_wants_more(eval)) break;
         }
         is_long = eval->out->size - begin > reply_max(eval);
-        if (eval->write_set != NULL && eval_is_split(eval)) break;
+        if (eval->write_set == NULL) continue;
+        if (eval_is_split(eval)) break;
+        eval_job_of(eval)->part_number++;
     }
     if (planner_is_active(eval) && eval->command->kind == COMMAND_TRANSACTION && !eval->overflows &&
         !is_long) {
@@ -390,7 +393,13 @@ void cmd_exec_parts(struct eval *eval)
         receive_upload(eval);
         return;
     }
-    if (!eval_job_resume(eval)) run_exec(eval);
+    /* A router's batch has keys of several shards, so an inline attempt would only be rolled back. */
+    if (traits_has(eval->command, TRAIT_BATCH) && eval->shard->ownership != NULL &&
+        !distributed_is_promoted(&eval->session->head)) {
+        ownership_distribute(eval);
+    } else if (!eval_job_resume(eval)) {
+        run_exec(eval);
+    }
     if (eval->shard->jobs.uploads != NULL && eval->write_set == NULL && !eval->waits)
         uploads_drop(&eval->shard->jobs, eval->session->id);
 }

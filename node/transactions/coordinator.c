@@ -168,6 +168,7 @@ static void open_link(struct coordinator *coordinator, uint64_t shard)
     const int flags = (head->restart->is_shared ? OPERATION_SHARED : 0) |
                       (head->pauses_expiry ? OPERATION_PAUSES_EXPIRY : 0) |
                       (coordinator->is_synchronizing ? OPERATION_SYNCHRONIZED : 0) |
+                      (traits_has(job->command, TRAIT_BATCH) ? OPERATION_BATCH : 0) |
                       (job->session->no_touch ? OPERATION_NO_TOUCH : 0) |
                       (job->session->mode == CLIENT_MODE_CLUSTER ? OPERATION_CLUSTER_MODE : 0);
     operation_encode(&(struct operation){.kind = OPERATION_BEGIN,
@@ -318,7 +319,10 @@ static void check_time(struct coordinator *coordinator)
 /* A removal lets the other shards exceed their limits too, but not the budget of another database. */
 static uint8_t growth_flags(const struct coordinator *coordinator)
 {
-    if (!coordinator->removes && !coordinator->write_set->growth.removes) return 0;
+    /* A participant of release 0.3 reports the removals of a batch too. */
+    if (traits_has(coordinator->job->command, TRAIT_BATCH) ||
+        (!coordinator->removes && !coordinator->write_set->growth.removes))
+        return 0;
     return __builtin_popcount(coordinator->databases) == 1 ? OPERATION_REMOVES | OPERATION_DRAINS
                                                            : OPERATION_REMOVES;
 }
@@ -364,7 +368,7 @@ void coordinator_prepare(struct coordinator *coordinator)
     if (!write_set->whole.wrote) await_earlier_commands(coordinator);
     ask_for_votes(coordinator, write_set->whole.wrote ? OPERATION_PREPARE : OPERATION_VALIDATE);
     while (coordinator->voted != coordinator->participants) await_message(coordinator);
-    write_set->growth.removes |= coordinator->removes;
+    write_set->growth.removes |= (growth_flags(coordinator) & OPERATION_REMOVES) != 0;
     write_set->growth.drains_full |= (growth_flags(coordinator) & OPERATION_DRAINS) != 0;
     if (write_set->whole.wrote && !shard_may_delete(coordinator->job->shard))
         task_fail(coordinator->job, "NOSPACE the disk is full: nothing was changed");

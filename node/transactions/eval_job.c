@@ -2,6 +2,7 @@
 
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
+#include "node/monitoring/metrics/commandstats.h"
 #include "node/shard/blocking.h"
 #include "node/shard/keys_in_flight.h"
 #include "node/shard/ownership_filter.h"
@@ -12,6 +13,7 @@
 #include "node/transactions/eval_nested.h"
 #include "node/transactions/eval_script.h"
 #include "node/transactions/planner.h"
+#include "node/util/context.h"
 
 #define PART_UNITS 4u
 #define FLUSH_STEP 64u
@@ -170,14 +172,33 @@ void eval_job_run_local(struct eval *part)
     }
 }
 
+void eval_job_set_part_time(struct eval_job *state, uint32_t number, uint64_t ns)
+{
+    if (ns == 0) return;
+    while (state->part_times.size <= number * sizeof ns) buf_u64(&state->part_times, 0);
+    put_u64(state->part_times.data + number * sizeof ns, ns);
+}
+
+bool eval_job_times_part(const struct eval *part)
+{
+    return traits_has(part->write_set->job->command, TRAIT_BATCH) &&
+           commandstats_times_part(part->core, part->session, part->command, part->args,
+                                   part->count);
+}
+
 void eval_job_run_part(struct eval *part)
 {
-    if (eval_job_of(part)->planner != NULL) {
+    struct eval_job *state = eval_job_of(part);
+    if (state->planner != NULL) {
         if (planner_run_part(part)) return;
     } else if (part->shard->ownership != NULL && !ownership_admits(part)) {
         job_exit_if_aborted(part->write_set->job->job);
     }
+    const struct commandstats_timer timer = commandstats_timer_start(part->core, part->session,
+                                                                     eval_job_times_part(part));
     eval_job_run_local(part);
+    eval_job_set_part_time(state, state->part_number,
+                           commandstats_timer_read(part->core, part->session, timer));
 }
 
 /* ---- the job --------------------------------------------------------------------------------- */
@@ -196,6 +217,7 @@ static void close_job(void *context)
     resp_parser_close(&state->parser);
     buf_close(&state->lines.text);
     buf_close(&state->messages);
+    buf_close(&state->part_times);
 }
 
 struct eval_job *eval_job_open(struct eval *job)
@@ -236,11 +258,14 @@ static void run_job(struct eval *job)
     flushes_confirm_job(job, state->flushes, ordinal);
     buf_append(&outbox->bytes, state->messages.data, state->messages.size);
     eval_script_store_all(state);
+    buf_append(&job->core->commandstats->part_times, state->part_times.data,
+               state->part_times.size);
 }
 
 bool eval_job_resume(struct eval *eval)
 {
     if (!write_set_is_promoted(eval)) return false;
+    if (traits_has(eval->command, TRAIT_BATCH)) commandstats_slice_begin(eval->core);
     write_set_run_job(eval, run_job);
     return true;
 }

@@ -21,8 +21,10 @@ struct eval_job {
     struct resp_parser parser;       /* For the commands of an EXEC. */
     struct eval_script_job *scripts; /* NULL: no script has run. */
     struct planner *planner;         /* NULL unless it coordinates a transaction across shards. */
+    struct buf part_times;           /* Of a router's batch, as commandstats.part_times. */
     struct buf *bufs[10];            /* See eval_job_buf(). */
     uint32_t buf_count;
+    uint32_t part_number;          /* Of the current part of an EXEC, from 0. */
     struct flushes_by_key flushes; /* Reported after the commit. */
 };
 
@@ -32,6 +34,10 @@ static inline struct eval_job *eval_job_of(const struct eval *eval)
     return (struct eval_job *)eval->write_set;
 }
 
+/* True if @part of a job belongs to a router's batch and must be timed for the slow log. */
+bool eval_job_times_part(const struct eval *part);
+/* Sets the execution time of part @number of a router's batch. 0: it was not timed. */
+void eval_job_set_part_time(struct eval_job *state, uint32_t number, uint64_t ns);
 /* The command's function calls this first. True if the command runs as a job, which calls that function again. */
 bool eval_job_resume(struct eval *eval);
 /* Evaluates @part of a job. The write set is not entered. */

@@ -4,6 +4,7 @@
 #include "node/commands/data/cmd_stream.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/txn.h"
+#include "node/monitoring/metrics/commandstats.h"
 #include "node/shard/databases.h"
 #include "node/shard/keys_in_flight.h"
 #include "node/shard/lock_queue.h"
@@ -31,6 +32,9 @@
 
 const struct command operation_command = {.name = "a cross-shard transaction",
                                           .flags = CMD_WRITE | CMD_ALONE | CMD_NO_TOUCH};
+const struct command operation_batch_command = {.name = "a cross-shard transaction",
+                                                .flags = CMD_WRITE | CMD_ALONE | CMD_NO_TOUCH,
+                                                .traits = TRAIT_BATCH};
 
 struct run {
     struct write_set *write_set;
@@ -377,6 +381,9 @@ void operation_run(struct write_set *write_set, const struct operation *operatio
     run.whole.command = &operation_command;
     databases_select(&run.whole, operation->database);
     if (operation->kind == OPERATION_CALL_WITH) write_set->missing = missing;
+    const bool is_measured = operation->kind == OPERATION_CALL && operation->number != 0;
+    const struct commandstats_timer timer = commandstats_timer_start(run.job->core,
+                                                                     run.job->session, is_measured);
     execute(&run);
     write_set->missing = NULL;
     job_exit_if_aborted(run.job->job);
@@ -385,10 +392,11 @@ void operation_run(struct write_set *write_set, const struct operation *operatio
     const struct operation_result result = {
         .flags = (uint8_t)((run.part.wrote ? OPERATION_WROTE : 0) |
                            (write_set->growth.removes ? OPERATION_REMOVES : 0) |
-                           time_flags(run.job)),
+                           (is_measured ? OPERATION_MEASURED : 0) | time_flags(run.job)),
         .failure = run.part.failure,
         .hits = run.part.hits,
         .misses = run.part.misses,
+        .work_ns = commandstats_timer_read(run.job->core, run.job->session, timer),
         .missing = buf_slice(missing),
         .reply = buf_slice(run.reply)};
     operation_encode_result(&result, out);

@@ -3,6 +3,7 @@
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/monitoring/finding.h"
+#include "node/monitoring/metrics/commandstats.h"
 #include "node/session/user.h"
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
@@ -43,7 +44,7 @@ struct participant {
     struct buf args;
     uint64_t due_ms;               /* The next step of its stage. */
     uint64_t due_batch, due_round; /* What its vote or its acknowledgment waits for. */
-    bool is_voting, has_reported_contention;
+    bool is_batch, is_voting, has_reported_contention;
     struct audit_log_flush flush; /* Who flushes. A new leader does not know. */
 };
 
@@ -194,6 +195,7 @@ static bool begin(struct participant *participant)
     session->head.task.pauses_expiry = (operation.flags & OPERATION_PAUSES_EXPIRY) != 0;
     restart->is_synchronized = (operation.flags & OPERATION_SYNCHRONIZED) != 0;
     restart->promoted_ms = participant->twopc->core->now_ms;
+    participant->is_batch = (operation.flags & OPERATION_BATCH) != 0;
     session->no_touch = (operation.flags & OPERATION_NO_TOUCH) != 0;
     if ((operation.flags & OPERATION_CLUSTER_MODE) != 0) session->mode = CLIENT_MODE_CLUSTER;
     participant->twopc->busy_ms = participant->twopc->core->now_ms;
@@ -338,7 +340,8 @@ static void run_job(struct eval *job)
 static struct eval eval_of(const struct participant *participant)
 {
     static const struct slice name = {(const uint8_t *)"exec", sizeof "exec" - 1};
-    return eval_begin(participant->twopc->shard, participant->session, &operation_command, &name,
+    return eval_begin(participant->twopc->shard, participant->session,
+                      participant->is_batch ? &operation_batch_command : &operation_command, &name,
                       1);
 }
 
@@ -382,7 +385,9 @@ static void run(struct participant *participant)
         struct eval eval = eval_of(participant);
         participant->stage = STAGE_RUNNING;
         participant->session->head.task.restart->is_distributed = true;
+        if (participant->is_batch) commandstats_slice_begin(shard->core);
         job_run(&eval, run_job);
+        if (participant->is_batch) commandstats_slice_end(shard->core, participant->session);
         shard->jobs.is_hit = false;
         if (participant->is_voting) distributed_unpark(shard->core, participant->session);
         if (job_of(participant) != NULL) return;

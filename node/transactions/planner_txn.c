@@ -9,6 +9,7 @@
 struct deferred {
     uint64_t offset; /* Where its reply belongs in the output of EXEC. */
     uint64_t size;
+    uint32_t number; /* As eval_job.part_number. */
     uint8_t shard;
     bool is_write;
 };
@@ -80,6 +81,7 @@ void planner_settle(struct planner *planner)
                                                                    deferred->shard);
         planner_account(exec, &result);
         exec->has_failed_write |= deferred->is_write && result.failure != EVAL_NO_FAILURE;
+        eval_job_set_part_time(eval_job_of(exec), deferred->number, result.work_ns);
         deferred->size = result.reply.size;
         planner_check_reply_size(planner, planner->replies.size + deferred->size);
         buf_append(&planner->replies, result.reply.data, deferred->size);
@@ -90,10 +92,13 @@ void planner_defer(struct planner *planner, uint64_t shard)
 {
     const struct eval *part = planner->part;
     const struct deferred deferred = {.offset = planner->begin,
+                                      .number = eval_job_of(part)->part_number,
                                       .shard = (uint8_t)shard,
                                       .is_write = (part->command->flags & CMD_WRITE) != 0};
     planner_add_args(planner, part->args, part->count);
-    planner_call(planner, shard);
+    planner_send(
+        planner, shard,
+        (struct operation){.database = part->selected, .number = eval_job_times_part(part)});
     planner->pending[shard]--;
     buf_append(&planner->deferred, &deferred, sizeof deferred);
     if (deferred_count(planner) - planner->settled_count >= UNSETTLED_COUNT_MAX ||

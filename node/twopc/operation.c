@@ -2,27 +2,37 @@
 
 #include "node/util/reply_scan.h"
 
-static uint64_t begin_frame(struct buf *out)
+#define OPERATION_HEAD_SIZE 11u
+#define RESULT_HEAD_SIZE 10u
+
+/* Appends a frame of @size bytes, and returns them for the caller to fill. */
+static uint8_t *add_frame(struct buf *out, uint64_t size)
 {
-    buf_u32(out, 0);
-    return out->size;
+    uint8_t *at = buf_extend(out, sizeof(uint32_t) + size);
+    put_u32(at, (uint32_t)size);
+    return at + sizeof(uint32_t);
 }
 
-static void end_frame(struct buf *out, uint64_t begin)
+/* Like buf_sized(). Returns the end. */
+static uint8_t *put_sized(uint8_t *at, struct slice bytes)
 {
-    put_u32(out->data + begin - sizeof(uint32_t), (uint32_t)(out->size - begin));
+    put_u32(at, (uint32_t)bytes.size);
+    if (bytes.size > 0) memcpy(at + sizeof(uint32_t), bytes.data, bytes.size);
+    return at + sizeof(uint32_t) + bytes.size;
 }
 
 void operation_encode(const struct operation *operation, struct buf *out)
 {
-    const uint64_t begin = begin_frame(out);
-    buf_u8(out, (uint8_t)operation->kind);
-    buf_u8(out, operation->flags);
-    buf_u8(out, operation->database);
-    buf_u64(out, operation->number);
-    buf_sized(out, operation->data);
-    for (uint32_t i = 0; i < operation->count; i++) buf_sized(out, operation->args[i]);
-    end_frame(out, begin);
+    uint64_t size = OPERATION_HEAD_SIZE + sizeof(uint32_t) + operation->data.size;
+    for (uint32_t i = 0; i < operation->count; i++)
+        size += sizeof(uint32_t) + operation->args[i].size;
+    uint8_t *at = add_frame(out, size);
+    at[0] = (uint8_t)operation->kind;
+    at[1] = operation->flags;
+    at[2] = operation->database;
+    put_u64(at + 3, operation->number);
+    at = put_sized(at + OPERATION_HEAD_SIZE, operation->data);
+    for (uint32_t i = 0; i < operation->count; i++) at = put_sized(at, operation->args[i]);
 }
 
 bool operation_decode(struct slice frame, struct buf *args, struct operation *operation)
@@ -44,14 +54,16 @@ bool operation_decode(struct slice frame, struct buf *args, struct operation *op
 
 void operation_encode_result(const struct operation_result *result, struct buf *out)
 {
-    const uint64_t begin = begin_frame(out);
-    buf_u8(out, result->flags);
-    buf_u8(out, result->failure);
-    buf_u32(out, result->hits);
-    buf_u32(out, result->misses);
-    buf_sized(out, result->missing);
-    buf_append(out, result->reply.data, result->reply.size);
-    end_frame(out, begin);
+    const uint64_t time_size = (result->flags & OPERATION_MEASURED) != 0 ? sizeof(uint64_t) : 0;
+    uint8_t *at = add_frame(out, RESULT_HEAD_SIZE + sizeof(uint32_t) + result->missing.size +
+                                     time_size + result->reply.size);
+    at[0] = result->flags;
+    at[1] = result->failure;
+    put_u32(at + 2, result->hits);
+    put_u32(at + 6, result->misses);
+    at = put_sized(at + RESULT_HEAD_SIZE, result->missing);
+    if (time_size > 0) put_u64(at, result->work_ns);
+    if (result->reply.size > 0) memcpy(at + time_size, result->reply.data, result->reply.size);
 }
 
 bool operation_decode_result(struct slice frame, struct operation_result *result)
@@ -64,6 +76,7 @@ bool operation_decode_result(struct slice frame, struct operation_result *result
     result->hits = reader_u32(&reader);
     result->misses = reader_u32(&reader);
     result->missing = reader_sized(&reader);
+    result->work_ns = (result->flags & OPERATION_MEASURED) != 0 ? reader_u64(&reader) : 0;
     result->reply = slice_of(reader.at, (uint64_t)(reader.end - reader.at));
     return !reader.bad && result->failure <= EVAL_BROKEN && result->reply.size >= strlen("_\r\n") &&
            reply_scan(&scan, result->reply, &size) == RESP_OK && size == result->reply.size;

@@ -1,7 +1,8 @@
 /* operation.h - what a coordinator has a shard do, which may be its own. Databases are numbered as clients name them.
  *
  *   operation   u8 kind   u8 flags   u8 database   u64 number   sized data   sized arguments...
- *   result      u8 flags   u8 enum eval_failure   u32 hits   u32 misses   sized missing keys   one RESP reply
+ *   result      u8 flags   u8 enum eval_failure   u32 hits   u32 misses   sized missing keys
+ *               u64 nanoseconds, only with OPERATION_MEASURED   one RESP reply
  *   import      u8 database   sized key   sized reply to its EXPORT, or nothing for an absent key */
 #ifndef KV_TWOPC_OPERATION_H
 #define KV_TWOPC_OPERATION_H
@@ -13,7 +14,8 @@
 
 enum operation_kind {
     /* These have a result. */
-    OPERATION_CALL, /* The arguments are a command. */
+    /* The arguments are a command. A nonzero number, which 0.3 ignores, requests its execution time. */
+    OPERATION_CALL,
     /* The same, with the imports in the data. If the number is nonzero, returns the EXPORT of its first key. */
     OPERATION_CALL_WITH,
     OPERATION_STREAM_START, /* Checks an XREAD or XREADGROUP of one stream, and returns its start id. */
@@ -49,8 +51,9 @@ enum operation_flag {
 
 /* Further flags of a result. Release 0.3 neither sets nor reads them. */
 enum operation_result_flag {
-    OPERATION_TIMED = 1, /* The job has read the clock, */
-    OPERATION_LATE = 2,  /* and not simultaneously with the arrival of OPERATION_BEGIN. */
+    OPERATION_TIMED = 1,    /* The job has read the clock, */
+    OPERATION_LATE = 2,     /* and not simultaneously with the arrival of OPERATION_BEGIN. */
+    OPERATION_MEASURED = 4, /* It has the execution time that the operation requested. */
 };
 
 enum operation_begin_flag {
@@ -59,6 +62,7 @@ enum operation_begin_flag {
     OPERATION_NO_TOUCH = 4,
     OPERATION_CLUSTER_MODE = 8,
     OPERATION_SYNCHRONIZED = 16, /* An OPERATION_CONFIRM will fix its time. */
+    OPERATION_BATCH = 32, /* The client's command has TRAIT_BATCH. Release 0.3 ignores this. */
 };
 
 struct operation {
@@ -73,6 +77,7 @@ struct operation {
 struct operation_result {
     uint8_t flags, failure;
     uint32_t hits, misses;
+    uint64_t work_ns;     /* 0 without OPERATION_MEASURED. */
     struct slice missing; /* As write_set.missing. If there are any, the call was rolled back. */
     struct slice reply;
 };
@@ -86,7 +91,7 @@ bool operation_decode_result(struct slice frame, struct operation_result *result
 
 /* ---- operation_run.c ------------------------------------------------------------------------- */
 
-/* Stands for the client's command, of which each operation is a part. */
-extern const struct command operation_command;
+/* These stand for the client's command, of which each operation is a part. */
+extern const struct command operation_command, operation_batch_command;
 
 #endif

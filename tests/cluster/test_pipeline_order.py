@@ -66,6 +66,39 @@ class Order(unittest.TestCase):
         self.assertEqual(sorted(shown), ["APPEND"] * 4 + ["HSET"])
         self.assertEqual(codes(self.connect().pipeline([("\r\nbatch.w", "", 0, 2, "DEL", keys[0])])), ["ERR"])
 
+    def slow_entries(self, commands, threshold):
+        """Sends one batch. Returns the microseconds of the slow log's entries for each command."""
+        client = self.connect()
+        client.call("CLIENT", "SETNAME", self._testMethodName)
+        client.call("CONFIG", "SET", "slowlog-log-slower-than", threshold)
+        self.addCleanup(client.call, "CONFIG", "SET", "slowlog-log-slower-than", 10000)
+
+        def logged():
+            entries = [entry for entry in client.call("SLOWLOG", "GET", -1) if entry[5].decode() == self._testMethodName]
+            return [[entry[2] for entry in entries if entry[3] == [word.encode() for word in command]]
+                    for command in commands]
+        before = self.cluster.cross_shard_writes()
+        client.pipeline(commands)
+        wait_until("the batch is counted", lambda: self.cluster.cross_shard_writes() > before, PATIENCE)
+        wait_until("the last command is logged", lambda: logged()[-1], PATIENCE)
+        return logged()
+
+    def test_the_slow_log_has_the_slow_commands_of_a_batch(self):
+        keys = self.keys()
+        for key in keys:
+            self.connect().call("MSET", key + "1", "ab" * 1500, key + "2", "ba" * 1500)
+        commands = [command for key in keys for command in (("INCR", key), ("LCS", key + "1", key + "2", "LEN"))]
+        self.assertEqual([len(times) for times in self.slow_entries(commands, 2000)], [0, 1] * 3)
+
+    def test_the_slow_log_can_have_all_commands_of_a_batch(self):
+        commands = [("SET", key, "x") for key in self.keys()]
+        self.assertEqual([len(times) for times in self.slow_entries(commands, 0)], [1] * 3)
+
+    def test_inline_commands_can_be_batched(self):
+        client, keys = self.connect(), self.keys()
+        client.send_raw(f'SET {keys[0]} "a b"\r\n'.encode() + client.encode(("INCR", keys[1])) + f"GET {keys[0]}\n".encode())
+        self.assertEqual([client.read() for _ in range(3)], ["OK", 1, b"a b"])
+
     def test_commands_of_a_rejected_batch_get_their_own_errors(self):
         client, keys = self.connect(), self.keys()
         client.pipeline([("SET", key, "x" * 1000) for key in keys])

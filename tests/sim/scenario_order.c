@@ -73,6 +73,35 @@ TEST(order, a_pipeline_is_one_transaction_with_separate_replies)
     scenario_end(sim);
 }
 
+/* Only the participant is full, which the router cannot know. */
+TEST(order, a_removal_does_not_exempt_the_other_writes_of_its_batch)
+{
+    struct sim *sim = begin(6);
+    struct sim_session *client = scenario_connect(sim, 0);
+    uint32_t count = 0;
+    for (uint32_t node = 0; node < sim->node_count; node++)
+        sim_core(sim, PARTICIPANT, node)->config.memory_size = 2 * MIB;
+    sim_run_for(sim, 2500);
+    do {
+        EXPECT_LT(count, 1000);
+        sim_session_send(client, "SET {p}%0900u v", count++);
+    } while (receive(client)[0] == '+');
+    sim_session_send(client, "DEL c\r\nSET {p}new 1");
+    EXPECT_REPLY(client, ":1");
+    EXPECT_REPLY(client, "-OOM");
+    sim_session_send(client, "GET c\r\nDEL p\r\nMSET {p}x 1 {p}y 1");
+    EXPECT_REPLY(client, "$-1");
+    EXPECT_REPLY(client, ":1");
+    EXPECT_REPLY(client, "-OOM");
+    /* In a real transaction it does. */
+    sim_session_send(client, "MULTI\r\nDEL b\r\nSET {p}new 1\r\nEXEC");
+    EXPECT_REPLY(client, "+OK");
+    EXPECT_REPLY(client, "+QUEUED");
+    EXPECT_REPLY(client, "+QUEUED");
+    EXPECT_REPLY(client, "*2\r\n:1\r\n+OK");
+    scenario_end(sim);
+}
+
 TEST(order, commands_ahead_of_one_for_an_unavailable_shard_complete)
 {
     struct sim *sim = begin(3);

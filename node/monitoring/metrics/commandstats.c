@@ -64,6 +64,7 @@ void commandstats_close(struct commandstats *commandstats)
     slowlog_trim(&commandstats->slowlog, 0);
     mem_free(commandstats->rows);
     buf_close(&commandstats->parts);
+    buf_close(&commandstats->part_times);
 }
 
 /* Returns the row of the command or its subcommand, or row_count for an unknown subcommand. The internal forms of
@@ -110,16 +111,70 @@ uint64_t commandstats_now(const struct core *core)
     return core->net->clock_ns == NULL ? 0 : core->net->clock_ns(core->net->context);
 }
 
-static uint64_t spent_since(struct core *core, uint64_t begun_ns)
+/* @since_busy_ns is the thread's CPU time at some point before @begun_ns, and may be advanced. */
+static uint64_t measure(const struct core *core, uint64_t begun_ns, uint64_t *since_busy_ns)
 {
-    struct commandstats *commandstats = core->commandstats;
     if (begun_ns == 0) return 0;
     const uint64_t ns = commandstats_now(core) - begun_ns;
     if (ns < LONG_CALL_NS || core->net->busy_ns == NULL) return ns;
     const uint64_t busy_ns = core->net->busy_ns(core->net->context);
-    const uint64_t cpu_ns = busy_ns - commandstats->busy_ns;
-    commandstats->busy_ns = busy_ns;
+    const uint64_t cpu_ns = busy_ns - *since_busy_ns;
+    *since_busy_ns = busy_ns;
     return cpu_ns < ns ? cpu_ns : ns;
+}
+
+static uint64_t spent_since(struct core *core, uint64_t begun_ns)
+{
+    return measure(core, begun_ns, &core->commandstats->busy_ns);
+}
+
+static bool origin_times_all(const struct session *session)
+{
+    return session_is_proxy(session) && session->proxy.origin_slow_us < SESSION_FAST_US;
+}
+
+bool commandstats_times_part(const struct core *core, const struct session *session,
+                             const struct command *command, const struct slice *args,
+                             uint32_t count)
+{
+    uint64_t size = 0;
+    if (commandstats_row(core->commandstats, command)->is_slow || count > COMMANDSTATS_QUICK_ARGS ||
+        core->config->slowlog_us < SESSION_FAST_US || origin_times_all(session))
+        return true;
+    for (uint32_t i = 0; i < count; i++) size += args[i].size;
+    return size > COMMANDSTATS_QUICK_SIZE;
+}
+
+void commandstats_slice_begin(struct core *core)
+{
+    core->commandstats->slice_begun_ns = commandstats_now(core);
+}
+
+void commandstats_slice_end(struct core *core, struct session *session)
+{
+    session->work_ns += spent_since(core, core->commandstats->slice_begun_ns) + 1;
+}
+
+struct commandstats_timer commandstats_timer_start(const struct core *core,
+                                                   const struct session *session, bool runs)
+{
+    if (!runs) return (struct commandstats_timer){0};
+    return (struct commandstats_timer){.begun_ns = commandstats_now(core),
+                                       .slice_begun_ns = core->commandstats->slice_begun_ns,
+                                       .work_ns = session->work_ns};
+}
+
+uint64_t commandstats_timer_read(const struct core *core, const struct session *session,
+                                 struct commandstats_timer timer)
+{
+    uint64_t busy_ns = core->commandstats->busy_ns; /* The slice is still charged as a whole. */
+    if (timer.begun_ns == 0) return 0;
+    if (session->work_ns == timer.work_ns) return 1 + measure(core, timer.begun_ns, &busy_ns);
+    /* The job has paused. Its first slice began with other parts. */
+    const uint64_t slices_ns = session->work_ns - timer.work_ns;
+    const uint64_t others_ns = timer.begun_ns - timer.slice_begun_ns;
+    return 1 + (slices_ns > others_ns ? slices_ns - others_ns : 0) +
+           measure(core, core->commandstats->slice_begun_ns, &busy_ns);
 }
 
 void commandstats_part(struct core *core, const struct command *command, const struct slice *args,
@@ -236,32 +291,6 @@ static void count_parts(struct commandstats *commandstats)
     }
 }
 
-/* Counts the commands of a router's batch and their errors, unless it was rejected: the router then repeats them. */
-static NOINLINE void count_batch(struct core *core, const struct session *session,
-                                 const struct commandstats_call *call)
-{
-    const struct eval exec = {.args = call->args, .count = call->count};
-    const struct cmd_parts parts = {.first = 3, .end = call->count};
-    struct cmd_part part;
-    if (session_end(session) == call->end) return;
-    struct reader replies = reader_of(slice_of(session->out.data + (call->end - session->out_base),
-                                               session_end(session) - call->end));
-    (void)reply_read_number(&replies, RESP_ARRAY); /* One reply for each part. */
-    for (uint32_t at = parts.first;
-         !replies.bad && at < parts.end && cmd_parts_next(&exec, &parts, &at, &part);) {
-        const struct command *command = command_find(part.args[0]);
-        struct slice reply = slice_of(replies.at, (uint64_t)(replies.end - replies.at));
-        if (command == NULL || reply_scan(&(struct reply_scan){0}, reply, &reply.size) != RESP_OK)
-            return;
-        replies.at += reply.size;
-        struct commandstats_row *row = commandstats_row(core->commandstats, command);
-        row->calls++; /* It is assumed to take as long as the last one that was timed. */
-        if (reply.data[0] != RESP_ERROR) continue;
-        row->failed++;
-        errors_count(core, slice_of(reply.data + 1, reply.size - 1));
-    }
-}
-
 static void record_time(struct commandstats_row *row, uint64_t ns, bool is_exact)
 {
     const uint64_t weight = is_exact ? 1 : row->calls - row->accounted;
@@ -270,6 +299,51 @@ static void record_time(struct commandstats_row *row, uint64_t ns, bool is_exact
     row->accounted += weight;
     row->sum_ns += ns * weight;
     row->counts[histogram_bucket(&histogram_fine, ns)] += weight;
+}
+
+static void report_time(struct core *core, const struct session *session,
+                        const struct commandstats_call *call, uint64_t ns)
+{
+    const bool is_fast = (call->command->flags & CMD_FAST) != 0;
+    latency_monitor_add(core, is_fast ? SPIKE_FAST_COMMAND : SPIKE_COMMAND, ns / 1000000);
+    slowlog_record(core, session, call, ns / 1000);
+}
+
+/* Counts the commands of a router's batch and their errors, unless it was rejected: the router then repeats them. */
+static NOINLINE void count_batch(struct core *core, const struct session *session,
+                                 const struct commandstats_call *call)
+{
+    const struct eval exec = {.args = call->args, .count = call->count};
+    const struct cmd_parts parts = {.first = 3, .end = call->count};
+    struct reader times = reader_of(buf_slice(&core->commandstats->part_times));
+    const struct command *command = NULL;
+    struct cmd_part part;
+    if (session_end(session) == call->end) return;
+    struct reader replies = reader_of(slice_of(session->out.data + (call->end - session->out_base),
+                                               session_end(session) - call->end));
+    (void)reply_read_number(&replies, RESP_ARRAY); /* One reply for each part. */
+    for (uint32_t at = parts.first;
+         !replies.bad && at < parts.end && cmd_parts_next(&exec, &parts, &at, &part);) {
+        command = command_find_again(part.args[0], command);
+        struct slice reply = slice_of(replies.at, (uint64_t)(replies.end - replies.at));
+        if (command == NULL || reply_scan(&(struct reply_scan){0}, reply, &reply.size) != RESP_OK)
+            return;
+        replies.at += reply.size;
+        struct commandstats_row *row = commandstats_row(core->commandstats, command);
+        const uint64_t ns = times.at != times.end ? reader_u64(&times) : 0;
+        row->calls++; /* Unless timed, it is assumed to take as long as the last one that was. */
+        if (ns != 0) {
+            record_time(row, ns, true);
+            report_time(
+                core, session,
+                &(struct commandstats_call){
+                    .command = command, .args = part.args, .count = part.count, .is_batched = true},
+                ns);
+        }
+        if (reply.data[0] != RESP_ERROR) continue;
+        row->failed++;
+        errors_count(core, slice_of(reply.data + 1, reply.size - 1));
+    }
 }
 
 static void rearm(const struct core *core, struct commandstats_row *row)
@@ -304,10 +378,11 @@ void commandstats_end(struct core *core, struct session *session,
     const bool is_exact = session->work_ns != 0 || call->count > COMMANDSTATS_QUICK_ARGS ||
                           call->size > COMMANDSTATS_QUICK_SIZE;
     /* A nonzero value times the next command, as the threshold of the client's node requires. */
-    session->work_ns = session_is_proxy(session) && session->proxy.origin_slow_us < SESSION_FAST_US;
+    session->work_ns = origin_times_all(session);
     if (command != NULL && (command->flags & CMD_INTERNAL) != 0) return;
     if (command != NULL && traits_has(command, TRAIT_BATCH)) {
         count_batch(core, session, call);
+        commandstats->part_times.size = 0;
         return;
     }
     const bool has_failed = count_errors(core, session, call->end);
@@ -323,7 +398,5 @@ void commandstats_end(struct core *core, struct session *session,
     if ((core->outcome & OUTCOME_PARTS) != 0) count_parts(commandstats);
     if (call->begun_ns == 0) return;
     record_time(row, work_ns, is_exact || row->is_slow);
-    const bool is_fast = (command->flags & CMD_FAST) != 0;
-    latency_monitor_add(core, is_fast ? SPIKE_FAST_COMMAND : SPIKE_COMMAND, work_ns / 1000000);
-    slowlog_record(core, session, call, work_ns / 1000);
+    report_time(core, session, call, work_ns);
 }

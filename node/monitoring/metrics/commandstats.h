@@ -40,7 +40,10 @@ struct commandstats {
     struct commandstats_row *rows;
     uint32_t row_count;
     struct buf parts;
-    uint64_t busy_ns; /* thread CPU time at the end of the last event loop iteration */
+    /* For each command of the router's batch that has just committed, u64 nanoseconds. 0 or missing: not timed. */
+    struct buf part_times;
+    uint64_t slice_begun_ns; /* see commandstats_slice_begin() */
+    uint64_t busy_ns;        /* thread CPU time at the end of the last event loop iteration */
     struct slowlog slowlog;
 };
 
@@ -77,6 +80,7 @@ struct commandstats_call {
     uint64_t end;      /* offset in the session's output at which the reply starts */
     uint64_t begun_ns; /* commandstats_now(); 0: it is not timed */
     bool is_done;      /* false: continues in a later iteration, or became another command */
+    bool is_batched;   /* a command of a router's batch */
 };
 uint64_t commandstats_now(const struct core *core);
 void commandstats_end(struct core *core, struct session *session,
@@ -88,6 +92,29 @@ void commandstats_part(struct core *core, const struct command *command, const s
 
 /* Returns the row index of nested command number @at. */
 uint32_t commandstats_part_at(const struct commandstats *commandstats, uint32_t at);
+
+/* ---- the commands of a router's batch, which are parts of a job and may pause ----------------------------- */
+
+/* Like commandstats_begin(), but without sampling. */
+bool commandstats_times_part(const struct core *core, const struct session *session,
+                             const struct command *command, const struct slice *args,
+                             uint32_t count);
+/* Call before the job is resumed. */
+void commandstats_slice_begin(struct core *core);
+/* Call afterwards, unless commandstats_end() follows. Adds the slice to session.work_ns. */
+void commandstats_slice_end(struct core *core, struct session *session);
+
+struct commandstats_timer {
+    uint64_t begun_ns;                /* 0: it does not run */
+    uint64_t slice_begun_ns, work_ns; /* those of commandstats and the session at that time */
+};
+struct commandstats_timer commandstats_timer_start(const struct core *core,
+                                                   const struct session *session, bool runs);
+/* Returns the job's execution time since the start, which is nonzero if @timer runs. */
+uint64_t commandstats_timer_read(const struct core *core, const struct session *session,
+                                 struct commandstats_timer timer);
+
+/* ---- shards ------------------------------------------------------------------------------------------------ */
 
 /* These move the statistics of commands and errors from a shard's core to core 0, which reports them. */
 void commandstats_drain(struct core *core, struct buf *out);

@@ -151,7 +151,8 @@ void slowlog_record(struct core *core, const struct session *session,
                     const struct commandstats_call *call, uint64_t us)
 {
     struct buf body = {0};
-    const uint64_t since_ms = slowlog_cross_shard_ms(session);
+    /* Outside its batch, a command would not have waited for other shards. */
+    const uint64_t since_ms = call->is_batched ? 0 : slowlog_cross_shard_ms(session);
     if (since_ms != 0 && (core->now_ms - since_ms) * 1000 > us)
         us = (core->now_ms - since_ms) * 1000;
     const bool is_slow_here = us >= core->config->slowlog_us;
