@@ -12,6 +12,7 @@
 #include "node/util/sharding.h"
 #include "storage/base/check.h"
 
+#define BATCH_WRITE_MS 500u /* Far more than the commits of a batch take on a loaded disk. */
 #define ERROR_SIZE_MAX 256u
 /* An iteration starts only a few transactions, so that participants work while this shard starts the next ones. */
 #define START_COMMANDS (WORK_COMMANDS / 32)
@@ -56,9 +57,14 @@ void coordinator_init(struct coordinator *coordinator, struct write_set *write_s
                                         .job = job,
                                         .local = shard->id,
                                         .earlier_batch = last_batch_of(job->session)};
-    /* Single reads do not queue behind a transaction that waits, so pipelined ones give up their batch. */
-    if (traits_has(job->command, TRAIT_BATCH) && (job->command->flags & CMD_WRITE) == 0)
-        coordinator->lock_deadline_ms = job->core->now_ms + DISTRIBUTED_LONG_WAIT_MS;
+    /* A pipeline did not ask for atomicity, so a batch that waits gives up, and its commands are sent one by one.
+     * Single reads do not queue behind a waiting transaction, and single writes do not hold each other's keys
+     * meanwhile. */
+    if (traits_has(job->command, TRAIT_BATCH)) {
+        const bool is_write = (job->command->flags & CMD_WRITE) != 0;
+        coordinator->lock_deadline_ms = job->core->now_ms +
+                                        (is_write ? BATCH_WRITE_MS : DISTRIBUTED_LONG_WAIT_MS);
+    }
     twopc_insert(&twopc->coordinators, &coordinator->entry, &id);
     twopc->is_active = true;
     work_charge(&shard->work, START_COMMANDS);
@@ -368,6 +374,7 @@ void coordinator_prepare(struct coordinator *coordinator)
     if (!write_set->whole.wrote) await_earlier_commands(coordinator);
     ask_for_votes(coordinator, write_set->whole.wrote ? OPERATION_PREPARE : OPERATION_VALIDATE);
     while (coordinator->voted != coordinator->participants) await_message(coordinator);
+    coordinator->lock_deadline_ms = 0; /* From here on it may commit, and must not be sent again. */
     write_set->growth.removes |= (growth_flags(coordinator) & OPERATION_REMOVES) != 0;
     write_set->growth.drains_full |= (growth_flags(coordinator) & OPERATION_DRAINS) != 0;
     if (write_set->whole.wrote && !shard_may_delete(coordinator->job->shard))

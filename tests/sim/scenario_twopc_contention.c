@@ -69,6 +69,22 @@ TEST(twopc_contention, transaction_that_waits_leaves_its_keys_readable)
     scenario_end(sim);
 }
 
+TEST(twopc_contention, pipeline_that_waits_releases_its_other_keys)
+{
+    struct sim *sim = begin(58);
+    struct sim_session *pipeline = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 0);
+    struct sim_session *script = begin_script(sim);
+    sim->slice_time = 4000;
+    sim_session_send(pipeline, "INCR c\r\nINCR b\r\nINCR p");
+    sim_run_for(sim, 700);
+    expect_promptly(writer, "INCR b", ":2\r\n");
+    expect_promptly(writer, "INCR c", ":2\r\n");
+    end_script(script);
+    for (uint32_t i = 0; i < 3; i++) EXPECT_TEXT(receive(pipeline), ":1\r\n");
+    scenario_end(sim);
+}
+
 TEST(twopc_contention, waiter_does_not_pile_up_disk_reads)
 {
     struct sim *sim = begin(57);
