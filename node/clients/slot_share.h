@@ -8,12 +8,17 @@
  *   - while the topology that the client's host loaded last, from any node, gave this node another share;
  *   - once on each connection that is older than the share, since a host may run several clients.
  *
- * The node that serves a topology sends each node a BUS_TOPOLOGY message: u64 hash of the client's host, u64 hash of
- * that node's share. Nodes of release 0.3 ignore it. All functions do nothing outside core 0 of a sharded cluster. */
+ * Every node keeps a record of each host's last topology: u64 hash of the host, u64 version, u64 share hash of the
+ * nodes that are not listed, and for each master {u64 node, u64 share hash}. The nodes exchange the records in
+ * BUS_TOPOLOGY messages (docs/internals/peer-protocol.md). They are not stored on disk, so a node cannot detect an old
+ * topology on a new connection if no node that it can reach has the record.
+ *
+ * All functions do nothing outside core 0 of a sharded cluster. */
 #ifndef KV_CLIENTS_SLOT_SHARE_H
 #define KV_CLIENTS_SLOT_SHARE_H
 
 #include "node/bus/bus.h"
+#include "node/setup/shard_map.h"
 
 /* Clients reload the topology after CLUSTERDOWN. After MOVED, they would repeat the command on one node only. */
 #define SLOT_SHARE_STALE_TEXT                                                                      \
@@ -35,8 +40,14 @@ struct slot_share {
 
 /* Returns the current share. Call it periodically, so that a change gets the right time. */
 struct slot_share slot_share_get(struct core *core);
-/* Call when @session has been sent the topology. */
-void slot_share_note_topology(struct core *core, const struct session *session);
+/* Call when @session has been sent a topology. @masters has the node that it lists for each shard, or 0. */
+void slot_share_note_topology(struct core *core, const struct session *session,
+                              const uint64_t masters[SHARDS_MAX]);
+/* True while this node, after a restart or a lost connection, fetches the records that it may have missed. The next
+ * two functions are reliable only afterwards. */
+bool slot_share_must_wait(struct core *core);
+/* True if the last topology of the host of @session gave this node a share with another hash than @hash. */
+bool slot_share_host_differs(struct core *core, const struct session *session, uint64_t hash);
 /* True if the client of @session may assume another share. */
 bool slot_share_is_stale(struct core *core, const struct session *session);
 /* Call when @session has been sent one of the errors above. */

@@ -40,7 +40,7 @@ uint64_t router_gather_shards(const struct router *router, const struct session 
     if (kind == MERGE_SYNC) return router->shards & ~ROUTER_BIT(0);
     if (!merge_has_coverage(kind) && client != NULL) shards |= client->written & router->shards;
     if (!is_on_share(session, kind)) return shards;
-    if (slot_share_is_stale(router->core, session)) return 0;
+    if (slot_share_must_wait(router->core) || slot_share_is_stale(router->core, session)) return 0;
     const struct slot_share share = slot_share_get(router->core);
     return share.is_partial ? share.shards : shards;
 }
@@ -78,6 +78,7 @@ static bool admit_to_share(struct router_client *client, struct slot_share share
     if (share.is_partial && share.shards == 0 && gather->merge.kind != MERGE_DBSIZE) {
         error = SLOT_SHARE_REPLICA_TEXT;
     } else if (share.hash == gather->share_hash && !gather->has_stale_cursor) {
+        if (slot_share_must_wait(core)) return false;
         if (!slot_share_is_stale(core, client->session)) return true;
         if (core->now_ms - gather->begun_ms < STALE_WAIT_MS) return false;
     }
@@ -251,6 +252,18 @@ static bool is_complete(const struct router_gather *gather)
     return merge->missing_count == 0 && !merge->must_restart;
 }
 
+/* A node that was cut off when it admitted a read learns only later which topology the client has loaded. */
+static bool must_readmit(const struct router_client *client)
+{
+    struct core *core = client->router->core;
+    const struct router_gather *gather = client->gather;
+    const struct merge *merge = &gather->merge;
+    return is_on_share(client->session, merge->kind) && !merge_is_flush(merge->kind) &&
+           merge->error.size == 0 &&
+           (slot_share_must_wait(core) ||
+            slot_share_host_differs(core, client->session, gather->share_hash));
+}
+
 static void finish(struct router_client *client, bool fits)
 {
     struct session *session = client->session;
@@ -273,6 +286,7 @@ NOINLINE void router_gather_serve(struct router_client *client)
         if (gather->pending == 0) send_round(client);
         const bool fits = receive(client);
         if (fits && gather->pending != 0) return;
+        gather->merge.must_restart |= fits && is_complete(gather) && must_readmit(client);
         if (fits && !is_complete(gather)) {
             if (router_backoff(client, &gather->backoff)) continue;
             fail(&gather->merge, ROUTER_DOWN_TEXT);

@@ -19,6 +19,7 @@
 #define SET_COUNT 256u
 #define SET_SIZE 8u
 #define TIMEOUT_MS_MIN 1000u
+#define SHARE_POLL_MS 10u
 #define RETRY_MS 10000u /* For a script that shard 0 has not stored. */
 
 struct shared_script {
@@ -153,6 +154,11 @@ bool router_scripts_send_keyless(struct router_client *client, const struct call
     struct router *router = client->router;
     struct buf skipped = {0};
     struct buf request = {0};
+    if (slot_share_must_wait(router->core)) {
+        const struct router_backoff backoff = {.retry_ms = router->core->now_ms + SHARE_POLL_MS};
+        (void)router_backoff_is_over(client, &backoff); /* It schedules the next attempt. */
+        return false;
+    }
     const struct slot_share share = slot_share_get(router->core);
     if (share.shards != 0 && !slot_share_is_stale(router->core, client->session))
         buf_u64(&skipped, router->shards_of[target.database] & ~share.shards);

@@ -123,6 +123,110 @@ TEST(slot_share, scripts_without_keys_cover_the_share)
     scenario_end(sim);
 }
 
+/* Uses a new connection, for which only the host's topology counts. */
+static bool replies(struct sim *sim, uint32_t node, const char *line, const char *prefix)
+{
+    struct sim_session *session = connect_cluster(sim, node);
+    const bool matches = begins(scenario_call(session, line), prefix);
+    sim_session_close(session);
+    return matches;
+}
+
+/* The host's topology lists node 1 as the master of shard 2, which has moved since. Node 1 is down. */
+static struct sim *begin_with_crashed_master(uint64_t seed)
+{
+    struct sim *sim = begin(seed);
+    fill(sim);
+    EXPECT_TRUE(replies(sim, 1, "CLUSTER NODES", "$"));
+    transfer(sim, 2, 2);
+    sim_crash(sim, 1, false);
+    sim_run_for(sim, 1000);
+    return sim;
+}
+
+TEST(slot_share, a_restarted_node_gets_the_topology_of_the_host_from_its_peers)
+{
+    struct sim *sim = begin_with_crashed_master(5);
+    EXPECT_TRUE(sim_start(sim, 1));
+    for (uint32_t i = 0; i < 50; i++) {
+        EXPECT_TRUE(replies(sim, 1, "DBSIZE", STALE));
+        sim_run_for(sim, 10);
+    }
+    EXPECT_TRUE(replies(sim, 0, "CLUSTER NODES", "$"));
+    EXPECT_TRUE(replies(sim, 1, "DBSIZE", ":0"));
+    scenario_end(sim);
+}
+
+TEST(slot_share, a_read_that_began_in_isolation_is_checked_again)
+{
+    struct sim *sim = begin_with_crashed_master(6);
+    scenario_isolate(sim, 1, true, true);
+    EXPECT_TRUE(sim_start(sim, 1));
+    sim_run_for(sim, 10000); /* The node now stands in for all leaders. */
+    struct sim_session *session = connect_cluster(sim, 1);
+    sim_session_send(session, "DBSIZE");
+    EXPECT_TEXT(sim_session_receive(session, 50), "");
+    sim_net_heal(sim);
+    EXPECT_TRUE(begins(sim_session_receive(session, SCENARIO_REPLY_MS), "-CLUSTERDOWN"));
+    scenario_end(sim);
+}
+
+TEST(slot_share, a_node_that_was_cut_off_gets_the_newer_topology)
+{
+    struct sim *sim = begin(7);
+    EXPECT_TRUE(replies(sim, 0, "CLUSTER NODES", "$"));
+    sim_run_for(sim, 100);
+    scenario_isolate(sim, 1, true, true);
+    sim_run_for(sim, 10000);
+    EXPECT_TRUE(replies(sim, 0, "CLUSTER NODES", "$"));
+    sim_net_heal(sim);
+    sim_run_for(sim, 3000);
+    transfer(sim, 2, 1); /* The share matches the first topology again. */
+    EXPECT_TRUE(replies(sim, 1, "DBSIZE", STALE));
+    scenario_end(sim);
+}
+
+TEST(slot_share, a_third_node_relays_the_topology)
+{
+    struct sim *sim = begin(8);
+    EXPECT_TRUE(replies(sim, 0, "CLUSTER NODES", "$"));
+    transfer(sim, 1, 2);
+    EXPECT_TRUE(replies(sim, 2, "DBSIZE", STALE));
+    sim->net.is_blocked[0][2] = true; /* sim_net_block() may also reset the connection. */
+    EXPECT_TRUE(replies(sim, 0, "CLUSTER NODES", "$"));
+    EXPECT_TRUE(replies(sim, 2, "DBSIZE", ":"));
+    sim_net_heal(sim);
+    scenario_end(sim);
+}
+
+/* A node that knows no address of a leader lists itself instead, but does not cover those slots. */
+TEST(slot_share, a_topology_without_one_of_the_leaders_is_not_current)
+{
+    struct sim *sim = begin(9);
+    struct config *config = &sim->nodes[2].config;
+    (void)snprintf(config->advertise_cluster_client, sizeof config->advertise_cluster_client,
+                   "n3:7002");
+    sim_crash(sim, 2, false);
+    EXPECT_TRUE(sim_start(sim, 2));
+    sim_run_for(sim, 3000);
+    struct sim_session *session = connect_cluster(sim, 2);
+    EXPECT_TRUE(strstr(scenario_call(session, "CLUSTER NODES"), " 0-16383") != NULL);
+    EXPECT_TRUE(begins(scenario_call(session, "DBSIZE"), STALE));
+    scenario_end(sim);
+}
+
+TEST(slot_share, a_host_without_a_topology_gets_no_error_after_a_restart)
+{
+    struct sim *sim = begin(10);
+    fill(sim);
+    sim_crash(sim, 2, false);
+    EXPECT_TRUE(sim_start(sim, 2));
+    sim_run_for(sim, 3000);
+    EXPECT_TRUE(replies(sim, 0, COUNT_SCRIPT, ":"));
+    for (uint32_t node = 0; node < NODES; node++) EXPECT_TRUE(replies(sim, node, "DBSIZE", ":"));
+    scenario_end(sim);
+}
+
 static uint32_t count_messages(struct sim_session *session)
 {
     uint32_t count = 0;

@@ -21,7 +21,8 @@ struct view {
     struct cmd_node nodes[PEERS_MAX + 1]; /* the leader of shard 0 first */
     uint32_t count, self;
     uint8_t node_masters[PEERS_MAX + 1], shard_masters[SHARDS_MAX];
-    uint32_t failed_count; /* slots without a leader */
+    uint64_t master_ids[SHARDS_MAX]; /* 0 for a shard without slots */
+    uint32_t failed_count;           /* slots without a leader */
     uint64_t epoch;
 };
 
@@ -75,6 +76,8 @@ static void assign_roles(const struct core *core, struct view *view)
         /* This node forwards to a leader that has no listener for the client. */
         const uint8_t master = index_of(view, topology.masters[id], view->self);
         view->shard_masters[id] = view->node_masters[master] = master;
+        view->master_ids[id] = view->count > 0 ? view->nodes[master].identity->node_id
+                                               : topology.masters[id];
         view->nodes[master].leads = true;
         if (shard_status_leader(core, id) == 0) view->failed_count += topology.slot_counts[id];
     }
@@ -147,7 +150,7 @@ void cmd_cluster_slots(struct eval *eval)
 {
     const struct view view = look(eval);
     uint32_t run_count = 0;
-    slot_share_note_topology(eval->core, eval->session);
+    slot_share_note_topology(eval->core, eval->session, view.master_ids);
     RUNS_EACH(run, &view) run_count++;
     resp_put_array(eval->out, run_count);
     RUNS_EACH(run, &view)
@@ -203,7 +206,7 @@ static void put_shard(struct eval *eval, const struct view *view, uint32_t maste
 void cmd_cluster_shards(struct eval *eval)
 {
     const struct view view = look(eval);
-    slot_share_note_topology(eval->core, eval->session);
+    slot_share_note_topology(eval->core, eval->session, view.master_ids);
     resp_put_array(eval->out, master_count(&view));
     for (uint32_t i = 0; i < view.count; i++)
         if (view.node_masters[i] == i) put_shard(eval, &view, i);
@@ -230,7 +233,7 @@ void cmd_cluster_nodes(struct eval *eval)
 {
     const struct view view = look(eval);
     struct buf text = {0};
-    slot_share_note_topology(eval->core, eval->session);
+    slot_share_note_topology(eval->core, eval->session, view.master_ids);
     for (uint32_t i = 0; i < view.count; i++) {
         describe_node(&view, i, &text);
         buf_text(&text, "\n");

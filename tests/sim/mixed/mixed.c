@@ -47,7 +47,7 @@ static void choose_features(struct mixed *mixed)
     features->migrates = options->shards && one_in(mixed, 2);
     features->has_index_limit = one_in(mixed, 6);
     features->is_ordered = !one_in(mixed, 3) || !options->shards;
-    features->sweeps = features->migrates && !features->has_faults;
+    features->sweeps = options->shards && (features->has_faults || features->migrates);
     features->publishes = !features->has_faults && one_in(mixed, 2);
     features->families = 1u << FAMILY_KEY | 1u << CHOOSE(mixed, FAMILY_STRING, FAMILY_LIST,
                                                          FAMILY_HASH, FAMILY_SET, FAMILY_ZSET,

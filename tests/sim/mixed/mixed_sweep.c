@@ -1,10 +1,7 @@
-/* mixed_sweep.c - a Cluster client that sends SCAN or DBSIZE to every master, while slots and replicas move.
+/* mixed_sweep.c - a Cluster client that sends SCAN or DBSIZE to every master, while slots and leaders move.
  *
  * Like real clients, it reloads the topology only after an error. If no master reports one, the replies are combined
- * into that of a single operation, which the oracle checks like any other scan.
- *
- * Runs with faults omit it: a node that has restarted, or missed the message about a topology, cannot tell that a new
- * connection assumes another share (node/clients/slot_share.h). */
+ * into that of a single operation, which the oracle checks like any other scan. */
 #include <stdio.h>
 
 #include "storage/base/mem.h"
@@ -149,7 +146,8 @@ static void wake(struct sim_session *session, bool is_timer)
             return;
         }
         sim_note(session->sim, "sweep: %s", (const char *)session->text.data);
-        if (!mixed_has_text(reply->text, "reload the topology"))
+        if (!sweep->client.mixed->features.has_faults &&
+            !mixed_has_text(reply->text, "reload the topology"))
             sim_fail(session->sim, "a Cluster client gets %s", (const char *)session->text.data);
         abandon(sweep);
     }
