@@ -177,6 +177,10 @@ TEST(slot_share, a_node_that_was_cut_off_gets_the_newer_topology)
     EXPECT_TRUE(replies(sim, 0, "CLUSTER NODES", "$"));
     sim_run_for(sim, 100);
     scenario_isolate(sim, 1, true, true);
+    /* A connection that survives would deliver the record late. */
+    for (struct sim_conn *conn = sim->net.conns; conn < sim->net.conns + SIM_CONNS_MAX; conn++)
+        if (conn->kind == SIM_CONN_PEER && (conn->from == 1 || conn->to == 1))
+            sim_net_reset(sim, conn);
     sim_run_for(sim, 10000);
     EXPECT_TRUE(replies(sim, 0, "CLUSTER NODES", "$"));
     sim_net_heal(sim);

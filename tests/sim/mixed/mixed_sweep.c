@@ -17,6 +17,7 @@ struct mixed_sweep {
     struct sim_session *asked;                   /* NULL: no reply is due. */
     uint32_t masters;                            /* A bit for each; 0: the topology is unknown. */
     uint32_t left;                               /* Those that have not finished the operation. */
+    uint64_t lives[SIM_NODES_MAX];               /* When the topology was loaded. */
     struct mixed_op *op;
     struct buf keys;
     uint64_t key_count;
@@ -80,10 +81,23 @@ static void begin(struct mixed_sweep *sweep)
     ask_next_master(sweep, slice_text("0"));
 }
 
+/* Nodes keep a host's topology only in memory (node/clients/slot_share.h). */
+static bool have_all_restarted(const struct mixed_sweep *sweep)
+{
+    const struct sim *sim = sweep->client.mixed->sim;
+    for (uint32_t i = 0; i < sim->node_count; i++)
+        if (sim->nodes[i].core != NULL && sim->nodes[i].life == sweep->lives[i]) return false;
+    return true;
+}
+
 static void finish(struct mixed_sweep *sweep)
 {
     struct mixed *mixed = sweep->client.mixed;
     struct mixed_op *op = sweep->op;
+    if (have_all_restarted(sweep)) {
+        pause_sweep(sweep); /* The operation stays without a reply. */
+        return;
+    }
     if (op->parts[0].check == CHECK_COUNT) {
         resp_put_int(&op->reply, (int64_t)sweep->key_count);
     } else {
@@ -112,6 +126,7 @@ static void take_topology(struct mixed_sweep *sweep, const struct resp_node *rep
         }
         sweep->masters |= 1u << node;
     }
+    for (uint32_t i = 0; i < sim->node_count; i++) sweep->lives[i] = sim->nodes[i].life;
     sim_note(sim, "sweep: masters %x", sweep->masters);
     pause_sweep(sweep);
 }
