@@ -37,6 +37,7 @@
 #define TICK_MS 50u
 #define IDLE_AFTER_MS 1000u
 #define IDLE_TICK_MS 400u
+#define LEAVING_GRACE_MS 5000u /* Ends before the leader removes the replica without its consent. */
 #define CLOSING_MS 2000u
 #define PARTING_MS 1000u /* after it has led, in which the others may still forward to a node */
 #define FLUSHES_MAX 8u /* offers to the socket of one peer in one turn, so that none holds it up */
@@ -213,6 +214,20 @@ static bool awaits_clients(struct core *core)
            router_has_stale_clients(core);
 }
 
+/* A replica that moves to another node is no outage, so a slow write that it has forwarded must not end as
+ * UNCERTAIN. */
+static bool awaits_forwarded_write(const struct core *core)
+{
+    if (!core->is_leaving || core->shard->id == 0 ||
+        core->now_ms >= core_state_of(core)->stage_ms + LEAVING_GRACE_MS)
+        return false;
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
+        const struct pending_queue *queue = &session->forward.queue;
+        if (pending_has_write(queue) && !pending_at(queue, 0)->may_block) return true;
+    }
+    return false;
+}
+
 /* Hand leadership over, go on forwarding for `drain`, finish what was accepted, close. */
 static COLD void advance_stop(struct core *core)
 {
@@ -252,7 +267,8 @@ static COLD void advance_stop(struct core *core)
     }
     if (core->stage == CORE_CLOSING) drain_idle(core);
     if (core->stage == CORE_CLOSING &&
-        (all_answered(core) || core->now_ms >= core_state_of(core)->stage_ms)) {
+        (all_answered(core) ||
+         (core->now_ms >= core_state_of(core)->stage_ms && !awaits_forwarded_write(core)))) {
         for (struct list *at = core->sessions->all.next, *next; at != &core->sessions->all;
              at = next) {
             next = at->next;

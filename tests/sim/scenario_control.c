@@ -130,6 +130,28 @@ TEST(control, a_new_leader_is_known_at_once_and_a_rebalance_spreads_leaders)
     scenario_end(sim);
 }
 
+TEST(control, a_replica_that_moves_away_completes_a_slow_write)
+{
+    char line[96];
+    struct sim *sim = scenario_shard_begin(5, 1, 1);
+    add_shard(sim, 2, 3, 4);
+    scenario_shard_run(sim, "MOVE 0 1");
+    struct sim_node *leader = sim_shard_leader(sim, 1);
+    const uint32_t node = leader->number == 4 ? 3 : 4;
+    struct sim_session *client = scenario_connect(sim, node);
+    leader->config.slice_units = 64;
+    sim->slice_time = 4000;
+    sim_session_send(client,
+                     "EVAL \"redis.call('incr', 'k') for _ = 1, 8000000 do end return 7\" 1 k");
+    sim_run_for(sim, 20);
+    (void)snprintf(line, sizeof line, "KV.MEMBER REMOVE %s", sim->nodes[node].config.name);
+    EXPECT_EQ(sim_ask(sim, 0, 1000, line)[0], '*');
+    EXPECT_TEXT(sim_session_receive(client, 3500), "");
+    EXPECT_TEXT(sim_session_receive(client, 5000), ":7\r\n");
+    scenario_healthy(sim);
+    sim_destroy(sim);
+}
+
 TEST(control, a_member_is_not_removed_while_one_of_its_shards_has_no_quorum)
 {
     char line[96];
