@@ -38,7 +38,8 @@ struct peer_sync {
 
 struct slot_shares {
     struct slot_share own;
-    uint64_t changed_ms; /* When own.hash last changed; 0: never. */
+    uint64_t topology_hash; /* Of the master of each slot. */
+    uint64_t changed_ms;    /* When that last changed; 0: never. */
     uint64_t map_version;
     uint64_t shards;                  /* Those with slots of database 0. */
     uint64_t slot_hashes[SHARDS_MAX]; /* The sum over the shard's slots. */
@@ -142,11 +143,14 @@ static struct slot_shares *state_of(struct core *core)
         sharding->shares->map_version = UINT64_MAX;
     }
     struct slot_shares *state = sharding->shares;
-    const uint64_t hash = state->own.hash;
+    const uint64_t hash = state->topology_hash;
     if (state->map_version != map->version) load_map(state, map);
     load_masters(core, state);
     state->own = share_of(state, state->masters, bus_self(core).node);
-    if (state->own.hash != hash) {
+    state->topology_hash = 0;
+    for (uint32_t shard = 0; shard < SHARDS_MAX; shard++)
+        state->topology_hash += state->slot_hashes[shard] * state->masters[shard];
+    if (state->topology_hash != hash) {
         state->changed_ms = core->now_ms;
         memset(state->informed, 0, sizeof state->informed);
     }

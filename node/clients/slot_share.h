@@ -6,7 +6,8 @@
  * node rejects such a command:
  *
  *   - while the topology that the client's host loaded last, from any node, gave this node another share;
- *   - once on each connection that is older than the share, since a host may run several clients.
+ *   - once on each connection that is older than the topology, since a host may run several clients. This includes
+ *     nodes whose own share is unchanged, because a client may have no connection yet to the others.
  *
  * Every node keeps a record of each host's last topology: u64 hash of the host, u64 version, u64 share hash of the
  * nodes that are not listed, and for each master {u64 node, u64 share hash}. The nodes exchange the records in

@@ -86,6 +86,8 @@ TEST(slot_share, commands_fail_until_the_host_has_loaded_the_topology)
     EXPECT_TRUE(begins(scenario_call(nodes[0], "FLUSHDB"), STALE));
     EXPECT_TRUE(begins(scenario_call(connect_cluster(sim, 0), "KEYS *"), STALE));
     EXPECT_TRUE(begins(scenario_call(nodes[2], "DBSIZE"), STALE));
+    /* This share is unchanged, but the connection may be the only one of an outdated client. */
+    EXPECT_TRUE(begins(scenario_call(nodes[1], "DBSIZE"), STALE));
     EXPECT_TRUE(begins(scenario_call(nodes[1], "DBSIZE"), ":"));
 
     EXPECT_TRUE(begins(scenario_call(nodes[1], "CLUSTER NODES"), "$"));
