@@ -87,15 +87,17 @@ class Scripts(unittest.TestCase):
             with node.client(PATIENCE) as client:
                 return client.pipeline([("MULTI",), ("EVAL", "while true do end", 0), ("EXEC",)])[-1]
 
-        with concurrent.futures.ThreadPoolExecutor(6) as pool, Cluster(script_time_limit=1000) as cluster:
+        with concurrent.futures.ThreadPoolExecutor(6) as pool, Cluster(script_time_limit=600000) as cluster:
             leader, follower = cluster.leader(), cluster.followers()[0]
             term = leader.status()["term"]
             calls = [pool.submit(endless, follower) for _ in range(6)]
-            count = 0
-            while not all(call.done() for call in calls):
+            harness.wait_until("the scripts", lambda: long_commands(leader) == len(calls), PATIENCE)
+            count, until = 0, time.monotonic() + 1  # an election timeout
+            while count <= 20 or time.monotonic() < until:
                 count = follower.call("INCR", "n", timeout=PATIENCE)
+            self.assertFalse(any(call.done() for call in calls))
+            leader.call("CONFIG", "SET", "script-time-limit", 200)
             self.assertEqual(["EXECABORT"] * 6, [call.result().code for call in calls])
-            self.assertGreater(count, 20)
             self.assertEqual(term, leader.status()["term"])
 
     def test_a_script_that_loses_its_leader_runs_once_at_the_next_one(self):
