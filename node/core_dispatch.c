@@ -241,6 +241,20 @@ static NOINLINE enum core_result follow_forwarded(struct core *core, struct sess
     return core_forward_or_redirect(core, session, call, false);
 }
 
+/* Such a read fails while the node has no leader or lags, which a worker must not see. */
+static NOINLINE enum core_result read_locally(struct shard *shard, struct session *session,
+                                              const struct call *call, enum where where)
+{
+    const uint64_t end = session_end(session);
+    const enum core_result result = where == WHERE_SLICES
+                                        ? done_if(query_run(shard, session, call->command,
+                                                            call->args, call->count))
+                                        : run_applied(shard, session, call, where == WHERE_INDEXED);
+    if (result == CORE_DONE && session->client.is_worker && session->kind == SESSION_CLIENT)
+        (void)pending_withhold_output(shard->core, session, end); /* The command is over anyway. */
+    return result;
+}
+
 static enum core_result execute(struct core *core, struct session *session, const struct call *call)
 {
     struct shard *shard = group_of(core);
@@ -252,11 +266,10 @@ static enum core_result execute(struct core *core, struct session *session, cons
         return follow_forwarded(core, session, call);
     switch (where) {
     case WHERE_LOCAL: return run_local(shard, session, call);
-    case WHERE_SLICES:
-        return done_if(query_run(shard, session, call->command, call->args, call->count));
     case WHERE_LEADER: return run_on_leader(shard, session, call);
-    case WHERE_APPLIED: return run_applied(shard, session, call, false);
-    case WHERE_INDEXED: return run_applied(shard, session, call, true);
+    case WHERE_SLICES:
+    case WHERE_APPLIED:
+    case WHERE_INDEXED: return read_locally(shard, session, call, where);
     case WHERE_FORWARDED: return core_forward_or_redirect(core, session, call, false);
     case WHERE_REDIRECTED: return core_forward_or_redirect(core, session, call, true);
     case WHERE_RETURNED: return return_to_origin(session);
