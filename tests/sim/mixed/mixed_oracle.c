@@ -186,6 +186,16 @@ static bool is_watch_broken(const uint64_t *positions, const struct mixed_op *op
     return false;
 }
 
+/* The earliest position after which @event may have changed a key. A blocking XREADGROUP creates its consumer when it
+ * begins to wait, but is replayed when it completes. */
+static uint64_t change_position(const struct oracle *oracle, const struct mixed_event *event)
+{
+    const struct mixed_op *op = event->op;
+    const bool waits = event->kind == MIXED_WRITE && op->wrapper == MIXED_ALONE &&
+                       op->parts[0].may_block && op->parts[0].command->plan == PLAN_XREAD;
+    return waits ? op->sent_position : oracle->position + 1;
+}
+
 /* As in Redis, a field may also expire within EXEC, after the watched keys were compared. */
 static bool must_abort(const struct oracle *oracle, const struct mixed_op *op)
 {
@@ -377,9 +387,10 @@ static uint64_t commit(struct oracle *oracle, uint64_t keys, bool finds_keys)
         oracle->touched[key] = oracle->position + 1;
         if (revision == oracle->revisions[key]) continue;
         oracle->revisions[key] = revision;
-        oracle->changed[key] = oracle->position + 1;
-        if (events[oracle->position].kind != MIXED_FIELD_EXPIRY)
-            oracle->written[key] = oracle->position + 1;
+        const uint64_t position = change_position(oracle, &events[oracle->position]);
+        if (position > oracle->changed[key]) oracle->changed[key] = position;
+        if (events[oracle->position].kind != MIXED_FIELD_EXPIRY && position > oracle->written[key])
+            oracle->written[key] = position;
         changed |= UINT64_C(1) << key;
     }
     EACH_OP(op, &oracle->reads)
