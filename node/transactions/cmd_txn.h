@@ -17,10 +17,10 @@ struct resp_parser;
 bool cmd_parts_fit(struct eval *eval, uint64_t count);
 /* Gives monitors the @lines of a job's parts along with the current command. */
 void cmd_parts_show(struct core *core, struct monitors_lines *lines);
-/* Why a part would be refused now for want of room, hence the whole is; NULL: none. */
+/* The OOM or NOSPACE error that rejects a part now, and thus the transaction; NULL: none. */
 const char *cmd_parts_refusal(struct eval *eval, const struct cmd_parts *parts);
-/* Carries them out, at one moment or not at all, and appends the array of their replies. When that cannot be, an
- * error stands in out from @begin on, or nothing: the whole is evaluated anew. */
+/* Executes @parts atomically, and appends the array of their replies. On failure, the output from @begin on is an
+ * error, or is empty if the transaction must be executed again. */
 void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t begin);
 
 #endif
