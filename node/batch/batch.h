@@ -71,7 +71,7 @@ struct batches {
 /* What the view knows of a key. */
 struct batch_hit {
     bool is_in_flight; /* The rest is valid only then; else the keydir decides (unless hidden). */
-    bool is_hidden;    /* Not in_flight, but a FLUSH in flight removed whatever the keydir has. */
+    bool is_hidden;    /* Not in flight, but a FLUSH in flight removed whatever the keydir has. */
     bool exists;
     uint8_t type; /* enum key_type; the keydir has it when it has the value. */
     /* The newest effects only change the expiry: the value is in the keydir. */

@@ -1,5 +1,7 @@
 #include "node/commands/audited.h"
 
+#include <ctype.h>
+
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
 #include "node/session/session.h"
@@ -10,9 +12,6 @@
 #include "storage/base/mem.h"
 
 #define ARGS_MAX (RULES_COUNT_MAX + 3)
-/* Commands whose arguments may be other commands, or scripts. */
-#define CONTAINER_COMMANDS                                                                         \
-    "command eval eval_ro evalsha evalsha_ro fcall fcall_ro function kv.once kv.txn script"
 #define BEFORE_SCRIPTS "eval eval_ro load replace"
 
 static bool is_secret_option(struct slice option)
@@ -23,20 +22,29 @@ static bool is_secret_option(struct slice option)
     return false;
 }
 
-bool audited_is_secret(const struct slice *args, uint32_t at)
+static bool is_hello_secret(const struct slice *args, uint32_t at)
 {
-    if (at == 0) return false;
-    if (slice_equal_fold(args[0], "auth")) return true;
-    if (slice_equal_fold(args[0], "acl"))
-        return (at > 2 && !slice_equal_fold(args[1], "deluser")) || rules_is_secret(args[at]);
-    if (slice_equal_fold(args[0], ACL_CHANGE))
-        return at > 2 && slice_equal_fold(args[1], "setuser") && rules_is_secret(args[at]);
-    if (manual_lists("config sentinel", args[0])) return at > 2 && is_secret_option(args[at - 1]);
-    if (!slice_equal_fold(args[0], "hello") || at == 1) return false;
     if (slice_equal_fold(args[at - 1], "auth") || slice_equal_fold(args[at - 2], "auth"))
         return true;
     /* Credentials whose AUTH was forgotten or misspelled. */
     return !manual_lists("auth setname", args[at]) && !slice_equal_fold(args[at - 1], "setname");
+}
+
+bool audited_is_secret(const struct slice *args, uint32_t at)
+{
+    const struct command *command = at > 0 ? command_find(args[0]) : NULL;
+    switch (command != NULL ? command->secrets : SECRETS_NONE) {
+    case SECRETS_ALL: return true;
+    case SECRETS_HELLO: return at > 1 && is_hello_secret(args, at);
+    case SECRETS_RULES:
+        return (at > 2 && !slice_equal_fold(args[1], "deluser")) || rules_is_secret(args[at]);
+    case SECRETS_HASHED_RULES:
+        return at > 2 && slice_equal_fold(args[1], "setuser") && rules_is_secret(args[at]);
+    case SECRETS_OPTIONS: return at > 2 && is_secret_option(args[at - 1]);
+    case SECRETS_NONE:
+    case SECRETS_NESTED: break;
+    }
+    return false;
 }
 
 /* True if @script has a call or pcall with the literal name of a command that accepts passwords. Scripts may not
@@ -72,7 +80,8 @@ static bool precedes_secret(const struct slice *args, uint32_t at)
 
 uint32_t audited_secret_tail(const struct slice *args, uint32_t count)
 {
-    if (!manual_lists(CONTAINER_COMMANDS, args[0]) && command_find(args[0]) != NULL) return count;
+    const struct command *command = command_find(args[0]);
+    if (command != NULL && command->secrets != SECRETS_NESTED) return count;
     /* Arguments are searched, not parsed, because a malformed command may also contain a password. */
     for (uint32_t at = 1; at < count; at++) {
         if (manual_lists(BEFORE_SCRIPTS, args[at - 1]) && calls_with_secret(args[at])) return at;
@@ -88,36 +97,20 @@ void audited_wipe(const struct slice *args, uint32_t count)
     }
 }
 
-/* Returns the audit event of a command, or NULL if the command changes nothing. */
-static const char *event_of(const struct slice *args, uint32_t count)
+static bool has_event(const struct command *command, const struct slice *args, uint32_t count)
 {
-    static const struct {
-        const char *commands, *parts, *event;
-    } events[] = {
-        {"acl " ACL_CHANGE, "setuser deluser load", "users"},
-        {"config " CONFIG_CHANGE, "set resetstat", "config"},
-        {"kv.budget", NULL, "config"},
-        {"kv.member", "add address promote remove replace", "members"},
-        {"kv.shard", "add cancel merge move rebalance remove split", "members"},
-        {"failover kv.join kv.transfer", NULL, "members"},
-        {"kv.backup", "begin end", "backup"},
-        {"kv.backupdone", "clear save", "backup"},
-        {"client", "kill pause unpause", "clients"},
-    };
-    for (uint32_t i = 0; i < sizeof events / sizeof events[0]; i++) {
-        if (!manual_lists(events[i].commands, args[0])) continue;
-        if (events[i].parts == NULL || (count > 1 && manual_lists(events[i].parts, args[1])))
-            return events[i].event;
-    }
-    return NULL;
+    const char *subcommands = command->audit.subcommands;
+    return command->audit.event != NULL &&
+           (subcommands == NULL || (count > 1 && manual_lists(subcommands, args[1])));
 }
 
 void audited_note(struct core *core, const struct session *session, const struct slice *args,
                   uint32_t count, struct slice reply)
 {
-    const char *event = core->net->audit_log != NULL ? event_of(args, count) : NULL;
+    const struct command *command = core->net->audit_log != NULL ? command_find(args[0]) : NULL;
     struct slice outcome = slice_text(reply.size == 0 ? "forwarded" : "ok");
-    if (event == NULL || slice_equal(reply, slice_text("+QUEUED\r\n"))) return;
+    if (command == NULL || !has_event(command, args, count)) return;
+    if (slice_equal(reply, slice_text("+QUEUED\r\n"))) return;
     if (reply.size > 0 && reply.data[0] == '-') {
         struct slice rest = slice_of(reply.data + 1, reply.size - 1);
         (void)rules_next(&rest, &outcome); /* Only the error code: the rest may echo arguments. */
@@ -129,8 +122,12 @@ void audited_note(struct core *core, const struct session *session, const struct
     for (uint32_t at = 0; at < count; at++) {
         if (audited_is_secret(args, at)) shown[at] = slice_text(AUDIT_LOG_HIDDEN);
     }
-    if (slice_equal_fold(args[0], ACL_CHANGE)) shown[0] = slice_text("ACL");
-    if (slice_equal_fold(args[0], CONFIG_CHANGE)) shown[0] = slice_text("CONFIG");
-    audit_log_command(core, session, event, shown, count, outcome);
+    uint8_t name[16];
+    if (traits_is_internal(command)) {
+        shown[0] = slice_of(name, strnlen(command->public_name, sizeof name));
+        for (uint32_t at = 0; at < shown[0].size; at++)
+            name[at] = (uint8_t)toupper(command->public_name[at]);
+    }
+    audit_log_command(core, session, command->audit.event, shown, count, outcome);
     mem_free(shown);
 }

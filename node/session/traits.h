@@ -178,6 +178,17 @@ enum command_kind {
     COMMAND_ACL_CHANGE,
 };
 
+/* Which arguments may be passwords (node/commands/audited.h). */
+enum command_secrets {
+    SECRETS_NONE,
+    SECRETS_ALL,
+    SECRETS_HELLO,
+    SECRETS_RULES,        /* ACL rules as the client sent them, */
+    SECRETS_HASHED_RULES, /* and as they are replicated. */
+    SECRETS_OPTIONS,      /* The values of some options. */
+    SECRETS_NESTED,       /* The arguments may be other commands, or scripts. */
+};
+
 struct command {
     const char *name; /* lower case */
     void (*function)(struct eval *eval);
@@ -207,6 +218,11 @@ struct command {
     enum command_scope scope;
     enum command_databases databases;
     enum command_open open;
+    enum command_secrets secrets;
+    /* The event in the audit log, or NULL, and the subcommands that cause it; NULL: all. */
+    struct {
+        const char *event, *subcommands;
+    } audit;
     /* ACL categories, separated by spaces, instead of that of its group. */
     const char *categories;
     /* Redis' flags for the first key. NULL: "RW access update" for a write, "RO access" for a read. */

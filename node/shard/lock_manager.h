@@ -9,7 +9,11 @@
  *   roll forward    yes     yes                       yes      It is committed, and partly applied (roll_forward.h).
  *   merge           yes     yes                       yes      Only the elements of a collection (gc.h).
  *
- * Short commands take no locks. Jobs take them through job.h, and distributed jobs queue for them (lock_queue.h). */
+ * Short commands take no locks. Jobs take them through job.h.
+ *
+ * One rule prevents deadlock: a job that holds locks waits only for older jobs. Distributed jobs have the age of their
+ * first attempt, and queue (lock_queue.h). Ordinary jobs count as the oldest, so one that meets a lock releases its own
+ * and restarts. Between the two ranks the single ordinary job that may wait for a whole database. */
 #ifndef KV_SHARD_LOCK_MANAGER_H
 #define KV_SHARD_LOCK_MANAGER_H
 

@@ -2,7 +2,7 @@
  * (node/host/host_net.c), the simulator to virtual connections (tests/sim/sim_net.c).
  *
  * Connections are named by the host's own pointer, given to the core when they open and back by it here.
- * Sending takes a copy of what it accepts. When it accepts less than was offered the connection is write_blocked
+ * Sending takes a copy of what it accepts. When it accepts less than was offered the connection is blocked
  * and the host calls core_client_writable() or core_peer_writable() once there is room. */
 #ifndef KV_UTIL_NET_H
 #define KV_UTIL_NET_H
