@@ -70,6 +70,9 @@ struct mixed_event {
     uint32_t key, member;
     /* As in Redis, fields also expire in the middle of a transaction. Such an event follows that of its write. */
     bool is_inner;
+    /* The write is that of a blocking XREADGROUP that finds no entry and creates its consumer. It has no reply, and the
+     * operation goes on: it blocks, or has already used up its timeout. */
+    bool blocks;
 };
 
 struct mixed_client {

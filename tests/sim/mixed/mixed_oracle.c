@@ -186,16 +186,6 @@ static bool is_watch_broken(const uint64_t *positions, const struct mixed_op *op
     return false;
 }
 
-/* The earliest position after which @event may have changed a key. A blocking XREADGROUP creates its consumer when it
- * begins to wait, but is replayed when it completes. */
-static uint64_t change_position(const struct oracle *oracle, const struct mixed_event *event)
-{
-    const struct mixed_op *op = event->op;
-    const bool waits = event->kind == MIXED_WRITE && op->wrapper == MIXED_ALONE &&
-                       op->parts[0].may_block && op->parts[0].command->plan == PLAN_XREAD;
-    return waits ? op->sent_position : oracle->position + 1;
-}
-
 /* As in Redis, a field may also expire within EXEC, after the watched keys were compared. */
 static bool must_abort(const struct oracle *oracle, const struct mixed_op *op)
 {
@@ -387,10 +377,9 @@ static uint64_t commit(struct oracle *oracle, uint64_t keys, bool finds_keys)
         oracle->touched[key] = oracle->position + 1;
         if (revision == oracle->revisions[key]) continue;
         oracle->revisions[key] = revision;
-        const uint64_t position = change_position(oracle, &events[oracle->position]);
-        if (position > oracle->changed[key]) oracle->changed[key] = position;
-        if (events[oracle->position].kind != MIXED_FIELD_EXPIRY && position > oracle->written[key])
-            oracle->written[key] = position;
+        oracle->changed[key] = oracle->position + 1;
+        if (events[oracle->position].kind != MIXED_FIELD_EXPIRY)
+            oracle->written[key] = oracle->position + 1;
         changed |= UINT64_C(1) << key;
     }
     EACH_OP(op, &oracle->reads)
@@ -486,6 +475,19 @@ static void replay_write(struct oracle *oracle, const struct mixed_event *event)
     oracle->mixed->sim->counts.mixed_writes++;
 }
 
+/* The consumer stays, however its XREADGROUP ends. Without it, the reference would take a later read for its creation,
+ * which is a change for WATCH. */
+static void replay_block(struct oracle *oracle, const struct mixed_event *event)
+{
+    const struct slice null = slice_text(event->op->protocol == 3 ? "_\r\n" : "*-1\r\n");
+    struct mixed_comparison comparison = {0};
+    CHECK(resp_read(&oracle->reply, null) == RESP_OK);
+    if (!mixed_compare_op(oracle->mixed, event->op, oracle->reply.nodes, &comparison))
+        fail(oracle, event->op, null, "a read blocks although it has a reply");
+    note(oracle, event->op, slice_text("(blocks)"));
+    (void)commit(oracle, event->op->keys, true);
+}
+
 static bool may_evict(const struct oracle *oracle, uint32_t key)
 {
     const char *policy = oracle->mixed->features.policies[key / MIXED_NAMES];
@@ -536,7 +538,11 @@ void mixed_oracle_check(struct mixed *mixed)
         try_reads(&oracle);
         if (mixed->sim->has_failed || oracle.position == mixed_position(mixed)) break;
         const struct mixed_event *event = &events[oracle.position];
-        (event->kind == MIXED_WRITE ? replay_write : replay_removal)(&oracle, event);
+        if (event->kind == MIXED_WRITE) {
+            (event->blocks ? replay_block : replay_write)(&oracle, event);
+        } else {
+            replay_removal(&oracle, event);
+        }
     }
     buf_close(&oracle.reads);
     buf_close(&oracle.changes);

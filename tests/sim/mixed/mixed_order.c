@@ -6,6 +6,8 @@
 #include <sodium.h>
 
 #include "node/session/session.h"
+#include "node/shard/blocking.h"
+#include "node/shard/eval.h"
 #include "node/shard/shard.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
@@ -26,6 +28,7 @@ struct execution {
     uint32_t begin; /* Its effects begin at this ordinal, */
     uint32_t end;   /* and precede this one. */
     struct buf reply;
+    bool blocks; /* See struct mixed_event. */
 };
 
 static struct mixed *observed;
@@ -93,6 +96,7 @@ void mixed_order_answered(struct mixed *mixed, const struct mixed_op *op)
 
 /* ---- the leaders ----------------------------------------------------------------------------- */
 
+/* @reply is empty if @op has blocked. */
 static void add_execution(struct mixed *mixed, const struct shard *shard, struct mixed_op *op,
                           uint32_t begin, struct slice reply)
 {
@@ -106,9 +110,15 @@ static void add_execution(struct mixed *mixed, const struct shard *shard, struct
                                   .time = mixed->sim->now,
                                   .batch = shard->batches.open->number,
                                   .begin = begin,
-                                  .end = shard->batches.open->effect_count};
+                                  .end = shard->batches.open->effect_count,
+                                  .blocks = reply.size == 0};
     buf_append(&execution.reply, reply.data, reply.size);
     buf_append(&mixed->executions, &execution, sizeof execution);
+}
+
+static bool is_null(struct slice reply)
+{
+    return slice_equal(reply, slice_text("*-1\r\n")) || slice_equal(reply, slice_text("_\r\n"));
 }
 
 /* KV.ONCE stores the timeout of a blocked command without looking at its keys again. */
@@ -131,6 +141,22 @@ static void take_command(const struct evaluation *evaluation, const struct slice
                                           mixed_order_identity(evaluation->database, args, count));
     if (op != NULL && !is_timeout(*op, reply))
         add_execution(observed, evaluation->shard, *op, evaluation->begin, reply);
+}
+
+/* The server does not count the creation of a consumer as a write if the read finds no entry. */
+static void take_blocked(const struct evaluation *evaluation, const struct slice *args,
+                         uint32_t count)
+{
+    struct mixed_op **op = find_candidate(observed,
+                                          mixed_order_identity(evaluation->database, args, count));
+    if (op != NULL && (*op)->wrapper == MIXED_ALONE && (*op)->parts[0].may_block &&
+        (*op)->parts[0].check == CHECK_UPKEEP)
+        add_execution(observed, evaluation->shard, *op, evaluation->begin, (struct slice){0});
+}
+
+static bool is_blocked(struct shard *shard, struct session *session)
+{
+    return blocking_is_queued(&(struct eval){.shard = shard, .session = session});
 }
 
 /* A router has combined pipelined commands into one transaction (node/router/router_batch.c). Each of them that may
@@ -164,18 +190,24 @@ bool __wrap_shard_evaluate(struct shard *shard, struct session *session,
     const struct batches_mark before = batches_mark(&shard->batches);
     const uint64_t begin = session->out.size;
     const bool was_job = session->head.task.job != NULL;
-    if (!__real_shard_evaluate(shard, session, command, args, count)) return false;
-    if (observed == NULL) return true;
+    const bool was_blocked = is_blocked(shard, session);
+    const bool is_done = __real_shard_evaluate(shard, session, command, args, count);
+    if (observed == NULL) return is_done;
     const struct batches_mark after = batches_mark(&shard->batches);
-    observed->sim->counts.mixed_jobs += was_job;
-    if (shard->write_count == write_count || (command->flags & CMD_INTERNAL) != 0 ||
+    observed->sim->counts.mixed_jobs += was_job && is_done;
+    if ((command->flags & CMD_INTERNAL) != 0 ||
         (after.number == before.number && after.effect_count == before.effect_count))
-        return true;
+        return is_done;
     const struct evaluation evaluation = {
         .shard = shard,
         .database = session->database,
         .begin = after.number == before.number ? before.effect_count : 0};
     const struct slice reply = slice_of(session->out.data + begin, session->out.size - begin);
+    if (!is_done || shard->write_count == write_count) {
+        if (!was_blocked && (is_done ? is_null(reply) : is_blocked(shard, session)))
+            take_blocked(&evaluation, args, count);
+        return is_done;
+    }
     (traits_has(command, TRAIT_BATCH) ? take_pipeline : take_command)(&evaluation, args, count,
                                                                       reply);
     return true;
@@ -218,11 +250,14 @@ static bool commit_executions(struct mixed *mixed, const struct sim_shard *group
             buf_close(&execution.reply);
         } else if (execution.group == group && execution.term == record->term &&
                    execution.index == record->index && execution.end <= end) {
-            execution.op->committed_ms = mixed_now_ms(mixed);
-            execution.op->executed_at = execution.time;
+            if (!execution.blocks) {
+                execution.op->committed_ms = mixed_now_ms(mixed);
+                execution.op->executed_at = execution.time;
+            }
             add_event(mixed, (struct mixed_event){.kind = MIXED_WRITE,
                                                   .op = execution.op,
-                                                  .reply = execution.reply});
+                                                  .reply = execution.reply,
+                                                  .blocks = execution.blocks});
             buf_append(&mixed->events, mixed->inner_events.data, mixed->inner_events.size);
             mixed->inner_events.size = 0;
         } else {
