@@ -121,6 +121,28 @@ class Refused(unittest.TestCase):
         seen = {name: node.call("CONFIG", "GET", name)[1] for name in ("park", "drain", "heartbeat")}
         self.assertEqual({"park": b"13", "drain": b"23", "heartbeat": b"33"}, seen)
 
+    def test_prezero_accepts_its_former_name(self):
+        path = os.path.join(self.directory, "former.conf")
+        with open(path, "w", encoding="ascii") as file:
+            file.write("prewrite = no\n")
+        cases = [
+            ({}, {}, b"yes"),
+            ({"prewrite": "no"}, {}, b"no"),
+            ({"config": path}, {}, b"no"),
+            ({}, {"KVNODE_PREWRITE": "no"}, b"no"),
+            ({"config": path}, {"KVNODE_PREWRITE": "yes"}, b"yes"),
+            ({}, {"KVNODE_PREWRITE": "yes", "KVNODE_PREZERO": "no"}, b"no"),
+        ]
+        for options, environment, expected in cases:
+            with self.subTest(options=options, environment=environment):
+                self.node = Node("node1", self.directory, options, environment=environment)
+                try:
+                    self.node.start().wait_serving()
+                    for name in ("prezero", "prewrite"):
+                        self.assertEqual([name.encode(), expected], self.node.call("CONFIG", "GET", name))
+                finally:
+                    self.node.kill()
+
     def test_options_are_read_again(self):
         path = os.path.join(self.directory, "again.conf")
 
