@@ -218,6 +218,10 @@ static enum split_step advance(struct router_client *client, struct router_feed 
     const enum router_input input = router_upstream_read(client, feed->upstream, READ_WHOLE,
                                                          &bytes);
     if (input == INPUT_NONE) return SPLIT_WAITS;
+    /* No shard can resume it from an integer revision. */
+    if (input == INPUT_WRONG_SHARD &&
+        router_split_spans_shards(client->router, buf_slice(&feed->request), feed->database))
+        return SPLIT_FAILS;
     if (input != INPUT_REPLY) {
         suspend(client, feed);
         return router_backoff(client, &feed->backoff) ? SPLIT_CONTINUES : SPLIT_FAILS;

@@ -307,27 +307,43 @@ static void begin(struct router_client *client, const struct call *call, uint8_t
     }
 }
 
-COLD bool router_split_take_over(struct router_client *client, struct slice bytes, uint8_t database,
-                                 bool is_mute)
+static bool spans_keys(const struct call *call)
 {
-    if (!client->detour.is_active || !map_of(client->router)->is_split[database]) return false;
+    return call->command->query == QUERY_RANGE ||
+           (call->command->routing == ROUTING_FEED && !slice_equal_fold(call->args[1], "key"));
+}
+
+COLD bool router_split_spans_shards(const struct router *router, struct slice bytes,
+                                    uint8_t database)
+{
+    if (!map_of(router)->is_split[database]) return false;
     struct resp_parser parser;
     struct call call = router_parse(&parser, bytes);
     call.command = command_find(call.args[0]);
-    const bool is_range = call.command != NULL && call.command->query == QUERY_RANGE;
-    if (is_range) begin(client, &call, database, is_mute);
+    const bool spans = call.command != NULL && spans_keys(&call);
     resp_parser_close(&parser);
-    return is_range;
+    return spans;
+}
+
+COLD bool router_split_take_over(struct router_client *client, struct slice bytes, uint8_t database,
+                                 bool is_mute)
+{
+    if (!client->detour.is_active || !router_split_spans_shards(client->router, bytes, database))
+        return false;
+    struct resp_parser parser;
+    struct call call = router_parse(&parser, bytes);
+    call.command = command_find(call.args[0]);
+    begin(client, &call, database, is_mute);
+    resp_parser_close(&parser);
+    return true;
 }
 
 NOINLINE enum router_result router_split_dispatch(struct router *router, struct session *session,
                                                   const struct call *call)
 {
-    const enum command_query kind = call->command->query;
     const struct slice revision = router_split_revision(call);
-    const bool is_key = kind == QUERY_POINT ||
-                        (kind == QUERY_NONE && slice_equal_fold(call->args[1], "key"));
-    if (!token_is_text(revision) && (is_key || !map_of(router)->is_split[session->database]))
+    if (!token_is_text(revision) &&
+        (!spans_keys(call) || !map_of(router)->is_split[session->database]))
         return ROUTER_DIRECT;
     if (session_awaits_replies(session) || session->wait_count > 0) return ROUTER_LATER;
     begin(router_client_of(router, session), call, session->database,

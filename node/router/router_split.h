@@ -55,7 +55,9 @@ struct router_split {
 /* router_split.c. The first takes KV.RANGE, KV.WATCH and KV.GET with options. ROUTER_DIRECT: it is routed as usual. */
 enum router_result router_split_dispatch(struct router *router, struct session *session,
                                          const struct call *call);
-/* If the first request of the queue, @bytes, is a KV.RANGE that a shard has returned because @database is split by now,
+/* True if @database is split, and the request @bytes is a KV.RANGE or a KV.WATCH of more than one key. */
+bool router_split_spans_shards(const struct router *router, struct slice bytes, uint8_t database);
+/* If a shard has returned the first request of the queue, @bytes, because it spans shards by now,
  * makes it the pending command. True: the caller removes it from the queue. */
 bool router_split_take_over(struct router_client *client, struct slice bytes, uint8_t database,
                             bool is_mute);

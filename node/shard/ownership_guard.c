@@ -22,7 +22,6 @@ enum verdict {
     VERDICT_DISTRIBUTED, /* It needs keys of other shards too. */
     VERDICT_LOCKED,      /* By a running transaction. */
     VERDICT_IN_DOUBT,    /* By an intent whose coordinator may be unavailable. */
-    VERDICT_ALL_KEYS,
 };
 
 /* ---- accesses -------------------------------------------------------------------------------- */
@@ -376,13 +375,10 @@ static COLD void deliver_verdict(struct eval *eval)
     struct head *head = &eval->session->head;
     struct head_slots *slots = &head->slots;
     if (slots->verdict == VERDICT_REDIRECT && awaits_arrival(eval)) slots->verdict = VERDICT_WAIT;
-    eval->waits = slots->verdict != VERDICT_ALL_KEYS;
+    eval->waits = true;
     if (slots->verdict == VERDICT_DISTRIBUTED) distributed_promote(eval);
     if (slots->verdict == VERDICT_LOCKED || slots->verdict == VERDICT_IN_DOUBT)
         distributed_wait(eval, slots->verdict == VERDICT_IN_DOUBT);
-    if (slots->verdict == VERDICT_ALL_KEYS)
-        eval_error(eval,
-                   "TRYAGAIN the database is split, and this shard has only some of its keys");
     if (eval->waits && slots->verdict != VERDICT_REDIRECT) return;
     if (eval->shard->jobs.uploads != NULL) uploads_drop(&eval->shard->jobs, eval->session->id);
     if (slots->verdict != VERDICT_REDIRECT) return;
@@ -444,11 +440,10 @@ bool ownership_await_intents(struct eval *eval, const struct slice *range)
 /* A shard without slots may still have is_split after the database was merged elsewhere. */
 static bool access_unsplit(const struct eval *eval, const struct ownership_state *state)
 {
-    if (state->slot_count == 0) return refuse_foreign(eval, state->database, 0);
-    if (ownership_state_is_whole(state)) return access_whole(eval, state->database);
-    /* A range is returned to the router, which sends it to all shards once its map has the split. */
-    return eval->command->query == QUERY_RANGE ? refuse_foreign(eval, state->database, 0)
-                                               : refuse(eval, VERDICT_ALL_KEYS);
+    if (state->slot_count != 0 && ownership_state_is_whole(state))
+        return access_whole(eval, state->database);
+    /* The router sends the command to the new owner, or to all shards once its map has the split. */
+    return refuse_foreign(eval, state->database, 0);
 }
 
 /* @key is NULL for all keys. */

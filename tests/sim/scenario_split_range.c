@@ -1,4 +1,4 @@
-/* A KV.RANGE that is on its way to one shard while its database is split. */
+/* A KV.RANGE or KV.WATCH that is on its way to one shard while its database is split. */
 #include "tests/sim/scenario_shard.h"
 
 #define STALL_MS 1000u
@@ -35,4 +35,29 @@ TEST(split_range, range_that_races_a_split_is_retried_in_its_place)
         scenario_shard_wait(sim, operation);
         scenario_end(sim);
     }
+}
+
+/* The feed waits for a replica that lags. The second write, which it needs, is applied together with the split. */
+TEST(split_range, feed_that_races_a_split_is_retried)
+{
+    struct sim *sim = scenario_shard_begin(3, 2, 71);
+    scenario_shard_run(sim, "MOVE 0 1");
+    sim_run_for(sim, 500);
+    const uint32_t node = follower(sim);
+    struct sim_session *client = scenario_connect(sim, node);
+    struct sim_session *admin = scenario_connect(sim, sim_shard_leader(sim, 0)->number);
+    sim_core(sim, 1, node)->disk.stalled_until = sim->now + STALL_MS * SIM_MS;
+    EXPECT_TEXT(scenario_call(admin, "SET x 1"), "+OK\r\n");
+    sim_run_for(sim, 10);
+    EXPECT_TEXT(scenario_call(admin, "SET x 2"), "+OK\r\n");
+    sim_session_send(client, "KV.WATCH PREFIX k");
+    sim_run_for(sim, 10);
+    scenario_shard_run(sim, "SPLIT 0");
+    const char *reply = sim_session_receive(client, SCENARIO_REPLY_MS);
+    if (strstr(reply, "*2\r\n:1\r\n$") != reply) EXPECT_TEXT(reply, "an id and a token");
+    EXPECT_TEXT(scenario_call(admin, "SET k{a} 1"), "+OK\r\n");
+    EXPECT_TRUE(strstr(sim_session_receive(client, SCENARIO_REPLY_MS), "k{a}") != NULL);
+    EXPECT_TEXT(scenario_call(admin, "SET k{b} 1"), "+OK\r\n");
+    EXPECT_TRUE(strstr(sim_session_receive(client, SCENARIO_REPLY_MS), "k{b}") != NULL);
+    scenario_end(sim);
 }
