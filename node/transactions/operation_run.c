@@ -233,10 +233,12 @@ static void call(struct run *run)
 static void call_and_export(struct run *run)
 {
     const struct growth growth = run->write_set->growth;
-    require(run, run->operation->count > 1);
+    require(run, run->operation->number < run->operation->count);
+    run->write_set->is_copying = true;
     call(run);
+    run->write_set->is_copying = false;
     run->write_set->growth = growth;
-    if (!has_failed(run)) export_key(run, run->operation->args[1], 0);
+    if (!has_failed(run)) export_key(run, run->operation->args[run->operation->number], 0);
 }
 
 static void reply_revision(struct eval *part)

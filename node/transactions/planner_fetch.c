@@ -2,6 +2,7 @@
  * Changes of a copy are discarded, so the owner of the key which the command writes runs it last. See planner.h. */
 #include "node/commands/access.h"
 #include "node/commands/getkeys.h"
+#include "node/commands/manual.h"
 #include "node/transactions/operation_run.h"
 #include "node/transactions/planner_inner.h"
 
@@ -61,9 +62,9 @@ bool planner_export(struct planner *planner, struct slice keys)
 }
 
 /* Runs the command @args on the owner of @target, with the imports in planner.data and those of the keys in
- * planner.items. With @exports, the reply is the EXPORT of its first key. */
+ * planner.items. If @export_at is not 0, the reply is the EXPORT of the key at that position. */
 static void call_with_fetched(struct planner *planner, struct location target,
-                              const struct slice *args, uint32_t count, bool exports)
+                              const struct slice *args, uint32_t count, uint32_t export_at)
 {
     struct eval *part = planner->part;
     const bool is_restricted = part->command->plan == PLAN_SORT && !access_reads_all(part);
@@ -78,7 +79,7 @@ static void call_with_fetched(struct planner *planner, struct location target,
                      (struct operation){.kind = OPERATION_CALL_WITH,
                                         .flags = is_restricted ? OPERATION_RESTRICTED : 0,
                                         .database = part->selected,
-                                        .number = exports,
+                                        .number = export_at,
                                         .data = buf_slice(&planner->data)});
         (void)planner_receive(planner, target.shard); /* The revision is not needed. */
         const struct operation_result result = planner_receive(planner, target.shard);
@@ -94,7 +95,7 @@ static void call_with_fetched(struct planner *planner, struct location target,
 
 static void run_with_fetched(struct planner *planner, struct location target)
 {
-    call_with_fetched(planner, target, planner->part->args, planner->part->count, false);
+    call_with_fetched(planner, target, planner->part->args, planner->part->count, 0);
 }
 
 static struct location location_of(const struct planner *planner, uint32_t i)
@@ -138,8 +139,8 @@ static uint32_t find_largest(const struct planner *planner)
 static void store_result(struct planner *planner, struct location source)
 {
     struct eval *part = planner->part;
-    struct slice args[5] = {part->args[0], part->args[1]};
-    uint32_t count = 2;
+    const struct command *command = part->command;
+    const struct location target = location_of(planner, 0);
     const struct slice result = slice_of(part->out->data + planner->begin,
                                          part->out->size - planner->begin);
     if (result.data[0] == RESP_ERROR) return;
@@ -148,13 +149,24 @@ static void store_result(struct planner *planner, struct location source)
     put_key(&planner->data, source.database, source.key);
     buf_sized(&planner->data, result);
     part->out->size = planner->begin;
-    if (part->command->key_count_arg != 0) args[count++] = slice_text("1");
+    struct slice args[6] = {part->args[0], target.key};
+    uint32_t count = 2;
+    if (command->key_count_arg != 0) args[count++] = slice_text("1");
     args[count++] = source.key;
-    if (part->command->plan == PLAN_RANGE_STORE) {
+    if (command->plan == PLAN_RANGE_STORE) {
         args[count++] = slice_text("0");
         args[count++] = slice_text("-1");
+    } else if (command->plan == PLAN_SORT) {
+        args[1] = source.key;
+        args[2] = slice_text("by");
+        args[count++] = slice_text("nosort");
+        args[count++] = slice_text("store");
+        args[count++] = target.key;
+    } else if (command->key_count_arg == 0 && planner->key_count == 2) {
+        run_with_fetched(planner, target); /* A geospatial search needs its options (cmd_geo.c). */
+        return;
     }
-    call_with_fetched(planner, location_of(planner, 0), args, count, false);
+    call_with_fetched(planner, target, args, count, 0);
 }
 
 /* Runs the part on the owner of its largest source, unless all foreign ones are small. */
@@ -184,20 +196,40 @@ static void compute_at_largest(struct planner *planner, bool stores)
         buf_sized(&planner->data, (struct slice){0});
     }
     list_foreign_keys(planner, first, largest.shard);
-    call_with_fetched(planner, largest, part->args, part->count, moves_result);
+    call_with_fetched(planner, largest, part->args, part->count,
+                      moves_result ? planner->keys[0].at : 0);
     if (moves_result) store_result(planner, largest);
+}
+
+/* True for a SORT that stores a part of its source, and reads no other key. */
+static bool is_limited_sort(const struct planner *planner)
+{
+    const struct eval *part = planner->part;
+    bool has_limit = false;
+    if (part->command->plan != PLAN_SORT || planner->key_count != 2) return false;
+    for (uint32_t at = 2; at < part->count; at++) {
+        if (at == planner->keys[0].at) continue;
+        if (manual_lists("by get", part->args[at])) return false;
+        has_limit |= slice_equal_fold(part->args[at], "limit");
+    }
+    return has_limit;
 }
 
 void planner_compute(struct planner *planner)
 {
     const struct command *command = planner->part->command;
+    if (getkeys_stores(command)) { /* The destination comes first, as in the other commands. */
+        const struct planner_key source = planner->keys[0];
+        planner->keys[0] = planner->keys[planner->key_count - 1];
+        planner->keys[planner->key_count - 1] = source;
+    }
     const bool is_read = (command->flags & CMD_WRITE) == 0 && command->plan == PLAN_COMPUTE;
-    if (is_read || command->plan == PLAN_FILTER_STORE || command->plan == PLAN_RANGE_STORE) {
+    if (is_read || command->plan == PLAN_FILTER_STORE || command->plan == PLAN_RANGE_STORE ||
+        is_limited_sort(planner)) {
         compute_at_largest(planner, !is_read);
         return;
     }
-    const struct location target = location_of(
-        planner, getkeys_stores(command) ? planner->key_count - 1 : 0);
+    const struct location target = location_of(planner, 0);
     list_foreign_keys(planner, 0, target.shard);
     run_with_fetched(planner, target);
 }

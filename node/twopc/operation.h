@@ -16,7 +16,7 @@ enum operation_kind {
     /* These have a result. */
     /* The arguments are a command. A nonzero number, which 0.3 ignores, requests its execution time. */
     OPERATION_CALL,
-    /* The same, with the imports in the data. If the number is nonzero, returns the EXPORT of its first key. */
+    /* The same, with the imports in the data. A nonzero number is the position of a key whose EXPORT it returns. */
     OPERATION_CALL_WITH,
     OPERATION_STREAM_START, /* Checks an XREAD or XREADGROUP of one stream, and returns its start id. */
     /* Returns the value and the expiry of the key in the data. If a collection has more elements than a nonzero

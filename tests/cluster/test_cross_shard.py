@@ -226,16 +226,19 @@ class CrossShard(unittest.TestCase):
             release()
             self.assertGreaterEqual(first.result(), 0)
 
+    def reject_large_copies_and_notify(self):
+        for node in self.cluster.nodes:
+            for name, value in ("transaction-memory-limit", "1mb"), ("notify-keyspace-events", "KA"):
+                self.addCleanup(node.call, "CONFIG", "SET", name, node.call("CONFIG", "GET", name)[1])
+                node.call("CONFIG", "SET", name, value)
+
     def test_a_small_result_does_not_copy_a_large_source(self):
         out, few = b"{%s}out" % A, b"{%s}few" % A
         self.call("EVAL", "for i = 1, 3000 do local name = i < 9 and i or string.rep(i, 200) "
                           "redis.call('ZADD', KEYS[1], i, name) redis.call('SADD', KEYS[2], name) end",
                   2, B, b"{%s}set" % B)
         self.client.pipeline([("ZADD", few, 0, 1, 0, 2), ("SADD", C, 1, 2, "x")])
-        for node in self.cluster.nodes:  # A copy of a large source now fails.
-            for name, value in ("transaction-memory-limit", "1mb"), ("notify-keyspace-events", "KA"):
-                self.addCleanup(node.call, "CONFIG", "SET", name, node.call("CONFIG", "GET", name)[1])
-                node.call("CONFIG", "SET", name, value)
+        self.reject_large_copies_and_notify()
         events = self.connect()
         events.call("PSUBSCRIBE", "__keyspace@0__:*")
         self.assertEqual([b"1", b"2"], self.call("ZINTER", 2, few, B))
@@ -254,6 +257,44 @@ class CrossShard(unittest.TestCase):
             if event not in (b"set", b"zadd", b"sadd"):  # Those of the preparation may arrive late.
                 heard.append((channel.split(b":")[1], event))
         self.assertEqual([(out, event) for event in (b"zrangestore", b"zinterstore", b"del", b"sdiffstore")], heard)
+
+    def test_sorts_and_searches_of_a_large_source_store_the_same_as_in_a_whole_database(self):
+        lines = ["SORT {source} ALPHA LIMIT 2 5 DESC STORE {out}",
+                 "SORT {source} STORE {other} ALPHA LIMIT 0 3 STORE {out}",
+                 "SORT {source} ALPHA LIMIT 9000 1 STORE {out}",
+                 "SORT {source} LIMIT 0 1 STORE {out}",  # Not numbers.
+                 "GEOSEARCHSTORE {out} {source} FROMLONLAT 1 1 BYBOX 90 90 km",
+                 "GEOSEARCHSTORE {out} {source} FROMMEMBER 1 FROMMEMBER 7 BYRADIUS 90 km DESC COUNT 3 STOREDIST",
+                 "GEOSEARCHSTORE {out} {source} FROMMEMBER nobody BYRADIUS 1 km",
+                 "GEOSEARCHSTORE {out} {source} FROMLONLAT 180 0 BYRADIUS 1 km",  # Its score has over 52 bits.
+                 "GEORADIUS {source} 2 2 900 mi COUNT 4 ANY STOREDIST {out}",
+                 "GEORADIUS {source} -90 0 1 m STORE {out}",
+                 "GEORADIUS {source} 2 2 1 km WITHDIST STORE {out}",
+                 "GEORADIUSBYMEMBER {source} 5 50 km COUNT 2 DESC STORE {out}",
+                 "GEORADIUSBYMEMBER {source} twin 1 m COUNT 1 STORE {out}"]  # A tie with another member.
+        keys = {"source": B.decode(), "out": A.decode(), "other": C.decode()}
+        clients = [self.connect(), self.connect()]
+        for database, client in enumerate(clients):
+            client.call("SELECT", database)
+            client.call("GEOADD", B, 180, 0, "edge", "0.5", 0, "twin", *(
+                str(word) for i in range(3000) for word in (i % 50 / 10, i // 50 / 10, i if i < 9 else f"{i:x<800}")))
+        self.reject_large_copies_and_notify()
+
+        def observe(database, client):
+            events, seen = self.connect(), []
+            events.call("SUBSCRIBE", b"__keyspace@%d__:%s" % (database, A))
+            for line, is_queued in itertools.product(lines, (False, True)):
+                command = line.format(**keys).split()
+                read = ("LRANGE", A, 0, -1) if command[0] == "SORT" else ("ZRANGE", A, 0, -1, "WITHSCORES")
+                client.call("SET", A, "old", "EX", 6000)
+                steps = [command, read, ("EXISTS", C), ("ZCARD", B)]
+                replies = (client.pipeline([("MULTI",), *steps, ("EXEC",)]) if is_queued
+                           else [client.pipeline([step])[0] for step in steps])
+                seen.append((line, repr(replies), client.call("TTL", A) > 0))
+            client.call("RENAME", A, b"{%s}end" % A)
+            return seen + list(iter(lambda: events.read()[2], b"rename_from"))
+        self.assertEqual(observe(1, clients[1]), observe(0, clients[0]))
+        self.assertEqual("OOM", self.client.pipeline([("SORT", B, "BY", "w*", "LIMIT", 0, 1, "STORE", A)])[0].code)
 
     def test_large_transactions(self):
         self.call("ZADD", A, *(word for i in range(20000) for word in (i, f"member{i}")))

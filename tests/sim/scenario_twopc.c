@@ -164,7 +164,6 @@ TEST(twopc, renamed_key_keeps_its_relative_and_absolute_ttls)
     scenario_end(sim);
 }
 
-/* A key expires during the first attempt, and the second one pauses expiry. */
 /* Copying a large source would exceed the memory limit of the transaction. */
 TEST(twopc, small_result_does_not_copy_a_large_source)
 {
@@ -181,7 +180,15 @@ TEST(twopc, small_result_does_not_copy_a_large_source)
         {"SDIFFSTORE {c}out {b}few {p}set", ":1\r\n"},
         {"SMEMBERS {c}out", "*1\r\n" ONE(x)},
         {"SINTERSTORE {c}out {p}zset {b}few", "-WRONGTYPE"},
-        {"SCARD {c}out", ":1\r\n"}};
+        {"SCARD {c}out", ":1\r\n"},
+        {"SORT {p}set ALPHA LIMIT 0 1 STORE {c}out", ":1\r\n"},
+        {"LRANGE {c}out 0 -1", "*1\r\n" ONE(1)},
+        {"GEOSEARCHSTORE {c}out {p}zset FROMMEMBER 1 BYRADIUS 1 km COUNT 2 ANY", ":2\r\n"},
+        {"ZRANGE {c}out 0 -1", TWO(1, 2)},
+        {"GEORADIUSBYMEMBER {p}zset 3 1 km COUNT 1 STOREDIST {c}out", ":1\r\n"},
+        {"ZSCORE {c}out 3", ONE(0)},
+        {"GEORADIUS {p}zset 0 0 1 km STORE {c}out", ":0\r\n"},
+        {"EXISTS {c}out", ":0\r\n"}};
     struct sim *sim = begin(16);
     struct sim_session *client = scenario_connect(sim, 0);
     EXPECT_TEXT(

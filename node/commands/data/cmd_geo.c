@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/commands/data/cmd_zset.h"
+#include "node/shard/write_set.h"
 #include "node/types/geo.h"
 #include "node/types/score.h"
 #include "node/types/zrange.h"
@@ -341,17 +342,25 @@ static void reply_hits(const struct search *search, const struct hit *hits, uint
     }
 }
 
+/* If the destination is in another shard, its owner repeats the search on a copy of what is stored here. Any subset of
+ * the source gives the same result if it has the hits and the members that the arguments name. */
 static void store_hits(const struct search *search, const struct hit *hits, uint64_t count)
 {
     struct eval *eval = search->eval;
     const bool is_radius = has(search, STORE_KEY | STOREDIST_KEY);
-    const bool stores_distance = has(search, STOREDIST | STOREDIST_KEY);
+    const bool is_copied = eval->write_set != NULL && eval->write_set->is_copying;
+    const bool stores_distance = !is_copied && has(search, STOREDIST | STOREDIST_KEY);
     struct collection *destination = cmd_zset_destination(eval, eval->args[search->destination_arg],
                                                           is_radius ? EVENT_GEORADIUSSTORE
                                                                     : EVENT_GEOSEARCHSTORE);
     for (uint64_t i = 0; i < count; i++) {
         const double score = stores_distance ? hits[i].distance / search->unit : hits[i].score;
         cmd_zset_put(destination, hits[i].name, score);
+    }
+    for (uint32_t at = 2; is_copied && at < eval->count; at++) {
+        struct element member;
+        if (collection_has(search->zset, eval->args[at], &member))
+            cmd_zset_put(destination, eval->args[at], member.score);
     }
     resp_put_int(eval->out, (int64_t)count);
 }
