@@ -106,7 +106,7 @@ enum command_routing {
 enum command_plan {
     /* On the owner of its destination, with copies of the other keys. A pop has its plan from CMD_POPS instead. */
     PLAN_COMPUTE,
-    /* The same, but the stored result can be much smaller than a source: an intersection or difference, or a range. */
+    /* The same, but the result can be much smaller than a source: an intersection, difference, search or range. */
     PLAN_FILTER_STORE,
     PLAN_RANGE_STORE,
     /* Divided by owner. */
