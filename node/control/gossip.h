@@ -17,7 +17,9 @@
 enum gossip_flag {
     GOSSIP_UP = 1, /* See shard_status_is_up(). */
     GOSSIP_LEADER = 2,
-    GOSSIP_MISSING = 4, /* The replica's directory is lost. */
+    GOSSIP_MISSING = 4,  /* The replica's directory is lost. */
+    GOSSIP_YIELDED = 8,  /* An operator transferred its leadership, which began the current term. */
+    GOSSIP_NO_ROOM = 16, /* The replica is stopped, because it has outgrown its node. */
 };
 
 struct gossip_replica {

@@ -79,6 +79,9 @@ static void share_files(struct host *host)
     const uint64_t kept = data > host->reserved ? data : host->reserved;
     const uint64_t room = host->file_limit > kept ? host->file_limit - kept : 1;
     core_set_room(host->first.core, room);
+    const uint64_t taken = data +
+                           host->file_limit / 4; /* Replicas leave a quarter to the clients. */
+    host->first.net.net.spare_file_count = host->file_limit > taken ? host->file_limit - taken : 1;
 }
 
 static void after_turn(struct host_core *first, uint64_t now_ms)

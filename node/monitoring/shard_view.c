@@ -83,6 +83,35 @@ const char *shard_view_leader_name(const struct core *core, uint32_t shard)
     return leader != 0 ? peers_name(core->peers, leader) : NULL;
 }
 
+static bool votes_in(const struct core *core, const struct shard_entry *entry, uint32_t shard,
+                     uint32_t at)
+{
+    if (shard != 0) return entry->members[at].state == SHARD_REPLICA_VOTER;
+    const struct peer *peer = peers_find(core->peers, entry->replicas[at]);
+    const uint32_t own = entry->replicas[at] == core->peers->self.node_id ? core->peers->self_votes
+                                                                          : 0;
+    return ((peer != NULL ? peer->votes : own) & PEER_VOTES_NEWEST) != 0;
+}
+
+int32_t shard_view_fault_tolerance(const struct core *core)
+{
+    const struct shard_map *map = topology_map(core);
+    int32_t least = INT32_MAX;
+    for (uint32_t id = 0; map != NULL && id < SHARDS_MAX; id++) {
+        const struct shard_entry *entry = &map->shards[id];
+        int32_t voters = 0;
+        int32_t up = 0;
+        if (entry->state != SHARD_ACTIVE) continue;
+        for (uint32_t i = 0; i < entry->replica_count; i++) {
+            if (!votes_in(core, entry, id, i)) continue;
+            voters++;
+            up += shard_status_is_up(core, id, entry->replicas[i]);
+        }
+        if (up - (voters / 2 + 1) < least) least = up - (voters / 2 + 1);
+    }
+    return least < 0 ? -1 : least;
+}
+
 uint64_t shard_view_local_sum(const struct core *core, enum shard_number number)
 {
     uint64_t sum = 0;

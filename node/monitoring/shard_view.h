@@ -29,6 +29,9 @@ enum shard_number {
     SHARD_READS_S,
     SHARD_WRITES_S,
     SHARD_INTENT_AGE_MS,
+    SHARD_INDEX_SIZE,
+    SHARD_CPU_PERCENT, /* Of the replica's thread, in steps of 5. */
+    SHARD_SYNC_P99_US, /* 0: no recent fsync. */
     SHARD_NUMBERS
 };
 
@@ -50,6 +53,9 @@ struct shard_view {
         struct distributed_hot_key hot_keys[DISTRIBUTED_HOT_KEYS]; /* See shard_view_hot_keys(). */
     } shards[SHARDS_MAX];
     bool is_ready; /* See shard_view_is_ready(). */
+    /* From the controller, for doctor: a node whose replicas would not fit elsewhere, and why; or empty. */
+    char irreplaceable[SHARD_TEXT_SIZE];
+    bool is_autopilot_paused;
 };
 
 /* Creates the view on first use. */
@@ -62,6 +68,8 @@ const struct shard_view_entry *shard_view_local(const struct core *core, uint32_
 const struct shard_report *shard_view_leader(const struct core *core, uint32_t shard);
 /* Returns NULL if the shard has no leader. */
 const char *shard_view_leader_name(const struct core *core, uint32_t shard);
+/* Returns how many more nodes may fail, whichever they are, before some shard has no quorum; -1 if one has none. */
+int32_t shard_view_fault_tolerance(const struct core *core);
 /* Sums a number over this node's replicas of the shards other than shard 0. */
 uint64_t shard_view_local_sum(const struct core *core, enum shard_number number);
 /* Copies the recently contended keys of this node's replica of @shard, with their databases as clients name them.

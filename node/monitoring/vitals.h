@@ -1,5 +1,5 @@
 /* vitals.h - the status that each member broadcasts once per second, so that every node has a view of the whole
- * cluster even without a leader. Apart from the memory limit (node/shard/memory.h), vitals only serve monitoring.
+ * cluster even without a leader. Besides monitoring, vitals serve the memory limit and the placement of replicas.
  *
  *   VITALS   a sequence of fields, each: u16 tag, u32 size, bytes. A receiver skips unknown tags and unknown trailing
  *            bytes of a field. docs/internals/peer-protocol.md lists the fields. */
@@ -36,7 +36,7 @@ struct vitals_numbers {
     uint64_t commands_s;        /* from the member's own clients */
     uint64_t reads_s, writes_s; /* executed by the member, including forwarded commands */
     uint64_t errors_s;
-    uint64_t sync_p99_us; /* over the last HISTOGRAM_SECONDS */
+    uint64_t sync_p99_us; /* of the slowest replica, over the last HISTOGRAM_SECONDS */
     uint64_t cpu_percent; /* 100 is one CPU core */
     uint64_t disk_size, disk_free_size, disk_total_size;
     uint64_t memory_size, index_size, index_size_max;
@@ -45,6 +45,10 @@ struct vitals_numbers {
     uint64_t memory_size_max;  /* memory-limit */
     uint64_t usable_size;      /* config_usable_memory() */
     uint64_t other_index_size; /* of the member's other shards */
+    uint64_t unsharded_size;   /* config_unsharded_memory() */
+    uint64_t replica_size;     /* config_replica_memory() */
+    uint64_t max_index_memory; /* the option; 0: not set */
+    uint64_t spare_file_count; /* for further replicas */
 };
 
 /* A member's latest report. Texts are not sanitized and may contain any byte except zero. */

@@ -13,6 +13,7 @@
 #include "node/monitoring/stages.h"
 #include "node/monitoring/vitals_inner.h"
 #include "node/session/sessions.h"
+#include "node/setup/config_shards.h"
 #include "node/shard/memory.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
@@ -144,6 +145,13 @@ static void sample_rates(struct core *core, const struct net_process *process,
     syncs = (struct histogram){.counts = {0}};
     histogram_add_window(&syncs, &vitals->syncs);
     numbers->sync_p99_us = histogram_percentile_us(&syncs, 99);
+    for (uint32_t id = 1; core->shard->id == 0 && core->shard->is_sharded && id < SHARDS_MAX;
+         id++) {
+        const struct shard_view_entry *entry = shard_view_local(core, id);
+        const uint64_t us = entry != NULL ? entry->local.numbers[SHARD_SYNC_P99_US] : 0;
+        if (us != 0 && (numbers->sync_p99_us == VITALS_UNKNOWN || us > numbers->sync_p99_us))
+            numbers->sync_p99_us = us;
+    }
 }
 
 static void sample_shard(const struct shard *shard, struct vitals_numbers *numbers)
@@ -223,6 +231,11 @@ void vitals_sample(struct core *core)
     numbers->index_size_max = memory_index_limit(core->shard);
     numbers->memory_size_max = core->config->memory_size;
     numbers->usable_size = config_usable_memory(core->config);
+    numbers->unsharded_size = config_unsharded_memory(core->config);
+    numbers->replica_size = config_replica_memory(core->config);
+    numbers->max_index_memory = core->config->max_index_memory;
+    numbers->spare_file_count = core->net->spare_file_count != 0 ? core->net->spare_file_count
+                                                                 : VITALS_UNKNOWN;
     numbers->history_steps = core->history->count;
     vitals_disk_space(core->disk, &numbers->disk_free_size, &numbers->disk_total_size);
     (void)snprintf(self->report.version, sizeof self->report.version, "%s", KV_VERSION);

@@ -38,6 +38,7 @@ struct config_member {
 
 enum config_reads { CONFIG_READS_QUORUM, CONFIG_READS_LOCAL, CONFIG_READS_LEASE };
 enum config_pipeline_order { CONFIG_ORDER_CONNECTION, CONFIG_ORDER_KEY };
+enum config_autopilot { CONFIG_AUTOPILOT_ON, CONFIG_AUTOPILOT_OFF };
 enum config_certify { CONFIG_CERTIFY_NO, CONFIG_CERTIFY_OPTIONAL, CONFIG_CERTIFY_YES };
 enum config_log_level { CONFIG_DEBUG, CONFIG_INFO, CONFIG_WARN, CONFIG_ERROR };
 enum config_log_format { CONFIG_TEXT, CONFIG_JSON };
@@ -83,6 +84,8 @@ struct config {
     char sentinel_master[NAME_SIZE_MAX + 1];
     enum config_reads reads;
     enum config_pipeline_order pipeline_order;
+    enum config_autopilot autopilot;
+    uint64_t dead_after_ms;
     uint32_t notify_events; /* enum config_event, and those that never happen here */
     uint64_t databases;
     uint64_t park_ms;

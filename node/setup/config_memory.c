@@ -58,10 +58,9 @@ void config_refit_memory(struct config *config, uint64_t limit)
 
 uint64_t config_usable_memory(const struct config *config)
 {
-    const uint64_t extra = 4 * (config->segment_size -
-                                config_buffer_limit(config, config->segment_size)) +
-                           config_shards_memory(config);
-    return extra < config->memory_size / 2 ? config->memory_size - extra : config->memory_size / 2;
+    const uint64_t size = config_unsharded_memory(config), least = config->memory_size / 2;
+    return config_shards_memory(config) < size - least ? size - config_shards_memory(config)
+                                                       : least;
 }
 
 uint64_t config_index_limit(uint64_t limit)

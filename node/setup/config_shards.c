@@ -11,9 +11,21 @@ uint64_t config_shard_segment_size(const struct config *config)
     return config->segment_size == usual ? usual / 4 : config->segment_size;
 }
 
+uint64_t config_replica_memory(const struct config *config)
+{
+    return SHARD_MEMORY_SIZE + 2 * config_shard_segment_size(config);
+}
+
 uint64_t config_shards_memory(const struct config *config)
 {
-    return config->other_shard_count * (SHARD_MEMORY_SIZE + 2 * config_shard_segment_size(config));
+    return config->other_shard_count * config_replica_memory(config);
+}
+
+uint64_t config_unsharded_memory(const struct config *config)
+{
+    const uint64_t hints = 4 * (config->segment_size -
+                                config_buffer_limit(config, config->segment_size));
+    return hints < config->memory_size / 2 ? config->memory_size - hints : config->memory_size / 2;
 }
 
 uint64_t config_shard_idle_heartbeat_ms(const struct config *config)

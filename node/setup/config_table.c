@@ -108,6 +108,12 @@ const struct row config_rows[] = {
          "connection: pipelined commands take effect in the order sent, also across shards; key: "
          "only those on the same key, which is faster",
          "connection or key", .words = {"connection", "key"}),
+    LIVE(autopilot, KIND_WORD, "autopilot", "on",
+         "rebuild lost replicas, and spread replicas and leaders; off on any node stops it",
+         "on or off", .words = {"on", "off"}),
+    LIVE(dead_after_ms, KIND_MS, "dead-after", "300000",
+         "milliseconds that a node is unreachable before its replicas are rebuilt elsewhere",
+         "1000 to 2592000000", .min = 1000, .max = 2592000000),
     LIVE(park_ms, KIND_MS, "park", "2000",
          "milliseconds that commands wait for a leader before CLUSTERDOWN", "0 to 60000",
          .max = 60000),

@@ -107,6 +107,8 @@ struct shard {
     bool
         transfer_wanted; /* Evaluation has stopped, so that nothing is in flight at the transfer. */
     uint64_t transfer_target;
+    uint64_t
+        yielded_term; /* In which an operator last asked this replica to transfer leadership. */
     uint64_t read_awaited; /* The last quorum check that a reply waits for. */
     uint64_t swap_number;  /* The newest batch that may have a SWAPDB. */
     uint64_t acl_number;   /* The newest batch with an ACL change; 0: it is applied. */

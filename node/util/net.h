@@ -57,6 +57,8 @@ struct net {
     bool is_batching;   /* The sockets of several clients share a system call. */
     bool may_poll;      /* The host has a CPU to spare for `busy-poll`. */
     uint64_t polled_us; /* CPU time spent polling for events instead of sleeping. */
+    /* File descriptors that further replicas may take. 0: unknown. */
+    uint64_t spare_file_count;
     /* Clients. */
     uint64_t (*client_send)(void *context, void *connection, const uint8_t *data, uint64_t size);
     void (*client_pause)(void *context, void *connection, bool paused); /* stop or go on reading */

@@ -83,6 +83,7 @@ void cmd_failover(struct eval *eval)
     }
     if (!read_options(eval, &failover) || !choose_target(eval, &failover, &target)) return;
     shard_want_transfer(eval->shard, target, eval->core->now_ms);
+    eval->shard->yielded_term = eval->shard->term;
     /* As for KV.TRANSFER: a reply that waited for a quorum check would be retried on the next leader. */
     eval->promises_nothing = true;
     eval_ok(eval);

@@ -332,6 +332,7 @@ void cmd_kv_transfer(struct eval *eval)
         return;
     }
     shard_want_transfer(eval->shard, target, core->now_ms);
+    eval->shard->yielded_term = eval->shard->term;
     /* Who waited for a read round would, more often than not, be told that leadership was lost and nothing happened,
      * and a follower would ask the next leader to hand over as well. */
     eval->promises_nothing = true;

@@ -87,6 +87,7 @@ struct shard_reports {
     uint64_t applied, event_number; /* As last reported. */
     uint64_t reads, writes;         /* At sent_ms. */
     uint64_t reads_s, writes_s;
+    uint64_t cpu_us, cpu_percent;           /* At sent_ms, and in the period before. */
     uint64_t hashes[REPORT_STATISTICS + 1]; /* Of the last report of each kind. */
     uint64_t changed_ms, refreshed_ms;
     bool is_ready; /* As last reported. */
@@ -188,6 +189,8 @@ static void sample_members(struct core *core, uint64_t numbers[SHARD_NUMBERS])
         numbers[SHARD_VOTERS] += member->is_voter;
         numbers[SHARD_VOTERS_IN_SYNC] += member->is_voter && member->state == VITALS_UP && !lags;
         if (member->id != core->peers->self.node_id) continue;
+        const uint64_t sync_us = member->report.numbers.sync_p99_us;
+        if (core->shard->id != 0 && sync_us != VITALS_UNKNOWN) numbers[SHARD_SYNC_P99_US] = sync_us;
         numbers[SHARD_IS_READY] = member->is_voter && member->lag_ms == 0 &&
                                   leader_serves(core, NULL);
     }
@@ -206,7 +209,9 @@ static void send_numbers(struct core *core, struct shard_reports *reports)
                                        [SHARD_WRITES] = shard->write_count,
                                        [SHARD_READS_S] = reports->reads_s,
                                        [SHARD_WRITES_S] = reports->writes_s,
-                                       [SHARD_INTENT_AGE_MS] = doctor_intent_age_ms(core)};
+                                       [SHARD_INTENT_AGE_MS] = doctor_intent_age_ms(core),
+                                       [SHARD_INDEX_SIZE] = store_memory(shard->store)->used_size,
+                                       [SHARD_CPU_PERCENT] = reports->cpu_percent};
     sample_members(core, numbers);
     struct buf body = {0};
     buf_u8(&body, REPORT_NUMBERS);
@@ -315,6 +320,16 @@ static bool check_for_writes(struct shard_reports *reports, uint64_t applied)
     return applied != reports->applied && !(was_writing && reports->was_writing);
 }
 
+/* Rounded down, so that the reports of an idle shard do not change. */
+static void sample_cpu(const struct net *net, struct shard_reports *reports, uint64_t elapsed_ms)
+{
+    const uint64_t busy_us = net->busy_ns != NULL ? net->busy_ns(net->context) / 1000 : 0;
+    const uint64_t work_us = busy_us > net->polled_us ? busy_us - net->polled_us : 0;
+    const uint64_t spent_us = work_us > reports->cpu_us ? work_us - reports->cpu_us : 0;
+    reports->cpu_percent = spent_us / 10 / elapsed_ms / 5 * 5;
+    reports->cpu_us = work_us;
+}
+
 uint64_t shard_reports_turn(struct core *core)
 {
     const struct shard *shard = core->shard;
@@ -334,6 +349,7 @@ uint64_t shard_reports_turn(struct core *core)
                            elapsed_ms;
         reports->writes_s = vitals_counter_delta(shard->write_count, &reports->writes) * 1000 /
                             elapsed_ms;
+        sample_cpu(core->net, reports, elapsed_ms);
         reports->sent_ms = now_ms;
         if (now_ms >= reports->refreshed_ms + REFRESH_MS) reports->refreshed_ms = now_ms;
     }
