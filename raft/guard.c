@@ -452,6 +452,13 @@ bool guard_w22_probes(const struct guard_view *view, uint64_t idle_ms, uint64_t 
     return 2 * idle_ms >= heartbeat_ms && guard_on(view, 22);
 }
 
+/* A voter that alone has its demotion no longer campaigns, yet denies its vote to every shorter log. If the leader
+ * fails then, the old quorum is two voters short. A removed voter does not get its removal either. */
+bool guard_demotion_waits(const struct guard_view *view, uint64_t end, uint64_t change)
+{
+    return guard_on(view, GUARD_DEMOTION) && end >= change;
+}
+
 /* W14: a leader that removes or demotes itself leaves servers that are no voters by their
  * newest, still uncommitted configuration; none of them campaigns. It hands leadership
  * over first. */

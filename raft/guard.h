@@ -30,6 +30,7 @@ enum guard_bit {
     GUARD_HELD = 25,      /* A follower whose base was overtaken is heard. */
     GUARD_LOSS = 26,      /* Who has lost what it may have acknowledged elects nobody. */
     GUARD_REFUSED = 27,   /* Nor does who runs on an older copy of its data directory. */
+    GUARD_DEMOTION = 28,  /* A voter learns of its demotion only once that is committed. */
 };
 
 /* ---- configurations ------------------------------------------------------------------------------ */
@@ -136,6 +137,8 @@ bool guard_w13_votes(const struct guard_view *view, enum guard_role role);
 uint64_t guard_w03_last_index(const struct guard_view *view, bool is_stale, uint64_t last_index);
 /* W4: the term of a vote result. */
 uint64_t guard_w04_term(const struct guard_view *view, const struct message *result);
+/* Must an append up to @end be withheld from a voter that the uncommitted change at @change demotes? */
+bool guard_demotion_waits(const struct guard_view *view, uint64_t end, uint64_t change);
 /* W18, rule B: must everything be on disk before the messages of this update leave? */
 bool guard_w18_waits(const struct guard_view *view, bool has_change);
 bool guard_rule_b_waits(const struct guard_view *view, uint64_t end, uint64_t persisted);

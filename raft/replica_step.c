@@ -151,6 +151,26 @@ static bool must_wait(struct replica *replica, const struct raft_update *update,
     return false;
 }
 
+static bool votes_in(const struct raft_configuration *configuration, uint64_t id)
+{
+    for (uint32_t i = 0; i < configuration->n; i++)
+        if (configuration->servers[i].id == id) return configuration->servers[i].role == RAFT_VOTER;
+    return false;
+}
+
+/* The library repeats an append that is not sent. */
+static COLD bool reveals_demotion(const struct replica *replica, const struct raft_message *message)
+{
+    const struct raft *raft = &replica->raft;
+    const struct raft_append_entries *append = &message->append_entries;
+    const struct guard_view view = replica_view(replica);
+    return message->type == RAFT_APPEND_ENTRIES &&
+           votes_in(&raft->configuration_committed, message->server_id) &&
+           !votes_in(&raft->configuration, message->server_id) &&
+           guard_demotion_waits(&view, append->prev_log_index + append->n_entries,
+                                raft->configuration_uncommitted_index);
+}
+
 static void advance_commit(struct replica *replica)
 {
     const uint64_t committed = replica->raft.commit_index;
@@ -278,6 +298,8 @@ FLATTEN NOINLINE int replica_step(struct replica *replica, struct raft_event *ev
         for (uint32_t i = 0; i < update.messages.n; i++) {
             const struct raft_message *message = &update.messages.batch[i];
             if (is_held && message->type == RAFT_APPEND_ENTRIES) continue;
+            if (raft->configuration_uncommitted_index != 0 && reveals_demotion(replica, message))
+                continue;
             replica_send(replica, message, source);
         }
     }

@@ -1,6 +1,7 @@
 /* kvctl doctor: prints the findings as text or JSON. */
 #include "client/kvctl/ctl_doctor.h"
 
+#include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -135,6 +136,10 @@ static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
                    doctor->cluster, doctor->leader[0] != 0 ? doctor->leader : no_leader,
                    reply_count, doctor->member_count);
     put_words(doctor->member_count > 0 ? line : "no member could be queried", 0);
+    const int64_t tolerance = ctl_doctor_fault_tolerance(doctor);
+    if (tolerance >= 0)
+        (void)printf("fault tolerance over all shards: %" PRId64 " node%s\n", tolerance,
+                     tolerance == 1 ? "" : "s");
     put_backups(backups_of(doctor));
     for (uint32_t i = 0; i < doctor->findings.count; i++) {
         counts[doctor->findings.list[i].severity] += put_finding(ctl, &doctor->findings, i);
@@ -202,6 +207,8 @@ static void put_json(const struct ctl_doctor *doctor)
         ctl_json_end();
     }
     ctl_json_end();
+    if (ctl_doctor_fault_tolerance(doctor) >= 0)
+        ctl_json_int("fault_tolerance", ctl_doctor_fault_tolerance(doctor));
     put_json_backups(backups_of(doctor));
     ctl_json_end_line();
 }

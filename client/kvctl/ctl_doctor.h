@@ -60,6 +60,8 @@ struct ctl_doctor_probe {
     bool is_forbidden;        /* The user may not run KV.DOCTOR. */
     struct findings findings; /* with times converted to kvctl's clock */
     struct ctl_doctor_backups backups;
+    bool has_shards;
+    int64_t fault_tolerance; /* With shards: how many nodes may fail, whichever they are. */
 };
 
 struct ctl_doctor_member {
@@ -89,6 +91,8 @@ enum ctl_exit ctl_doctor_ask(const struct ctl *ctl, struct ctl_doctor *doctor);
 void ctl_doctor_query_again(struct ctl_doctor *doctor); /* queries the nodes that answered */
 void ctl_doctor_close(struct ctl_doctor *doctor);
 
+/* Returns the fault tolerance of a sharded cluster, preferably as its leader reports it; negative: unknown. */
+int64_t ctl_doctor_fault_tolerance(const struct ctl_doctor *doctor);
 /* Fills leader and findings. Returns false if an election may be in progress, so that a later query could find more. */
 bool ctl_doctor_judge(struct ctl_doctor *doctor);
 

@@ -170,6 +170,8 @@ static enum kv_err query_node(struct ctl_doctor_probe *probe)
     if (err == KV_OK) read_findings(probe, reply, "findings");
     if (err == KV_OK) read_findings(probe, reply, "consequences");
     if (err == KV_OK) read_backups(&probe->backups, reply);
+    probe->has_shards = err == KV_OK && ctl_field(reply, "fault_tolerance")->type == KV_INTEGER;
+    if (probe->has_shards) probe->fault_tolerance = ctl_field(reply, "fault_tolerance")->integer;
     return err == KV_ERR_FAILED ? KV_OK : err; /* Release 0.1 does not have this command. */
 }
 

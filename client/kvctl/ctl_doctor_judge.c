@@ -495,6 +495,18 @@ static bool diagnose_leaderless(struct ctl_doctor *doctor, uint32_t voters)
     return false;
 }
 
+int64_t ctl_doctor_fault_tolerance(const struct ctl_doctor *doctor)
+{
+    int64_t tolerance = -1;
+    for (uint32_t i = 0; i < doctor->member_count; i++) {
+        const struct ctl_doctor_probe *answer = doctor->members[i].answer;
+        if (answer != NULL && answer->has_shards &&
+            (tolerance < 0 || streq(answer->name, doctor->leader)))
+            tolerance = answer->fault_tolerance;
+    }
+    return tolerance;
+}
+
 /* Reports mixed versions and an even number of voters. Older members do not report these, and newer ones only after
  * some seconds. */
 static void diagnose_membership(struct ctl_doctor *doctor, uint32_t voters)
@@ -520,7 +532,8 @@ static void diagnose_membership(struct ctl_doctor *doctor, uint32_t voters)
                (const char *)versions.data);
     }
     buf_close(&versions);
-    if (voters == 0 || voters % 2 != 0) return;
+    if (voters == 0 || voters % 2 != 0 || (voters > 2 && ctl_doctor_fault_tolerance(doctor) >= 0))
+        return;
     for (uint32_t i = 0; i < doctor->findings.count; i++) {
         if (streq(doctor->findings.list[i].code, "member_expected")) return;
     }

@@ -183,6 +183,7 @@ struct change {
     bool is_dry_run;
     bool is_learner; /* add as a non-voter */
     bool is_awaited;
+    bool is_quiet;
     bool is_removal;  /* the step of a replacement in which the old member is removed */
     int64_t until_ms; /* deadline for waiting; INT64_MAX: none */
     struct member before;
@@ -237,7 +238,10 @@ static bool is_done(const struct members *members, const struct change *change)
     if (streq(change->verb, "REMOVE") || change->is_removal) return member == NULL;
     if (member == NULL) return false;
     if (streq(change->verb, "ADDRESS")) return streq(member->peer, change->address);
-    return streq(member->role, "voter") || (change->is_learner && streq(member->role, "learner"));
+    /* A standby is a full member, whose vote the autopilot does not need. */
+    const bool may_follow = change->is_learner || (!streq(change->verb, "PROMOTE") &&
+                                                   strncmp(member->note, "standby", 7) == 0);
+    return streq(member->role, "voter") || (may_follow && streq(member->role, "learner"));
 }
 
 const char *ctl_parse_rejection(const char *message, char code[CTL_CODE_SIZE])
@@ -516,6 +520,7 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct ch
     if (change->is_awaited) exit = await(ctl, change, &members);
     if (exit != CTL_DONE) return exit;
     if (!change->is_dry_run) await_followers(ctl);
+    if (change->is_quiet) return CTL_DONE;
     if (ctl->json) {
         put_change_json(change);
     } else if (change->is_awaited) {
@@ -539,11 +544,23 @@ enum ctl_exit ctl_member_promote(struct ctl *ctl, const struct ctl_args *args)
     return run(ctl, args, &change);
 }
 
+static enum ctl_exit remove_member(struct ctl *ctl, const struct ctl_args *args, bool is_quiet)
+{
+    struct change change = {.verb = "REMOVE",
+                            .dry_run_text = "be removed",
+                            .pending_text = "is still a member",
+                            .is_quiet = is_quiet};
+    return run(ctl, args, &change);
+}
+
 enum ctl_exit ctl_member_remove(struct ctl *ctl, const struct ctl_args *args)
 {
-    struct change change = {
-        .verb = "REMOVE", .dry_run_text = "be removed", .pending_text = "is still a member"};
-    return run(ctl, args, &change);
+    return remove_member(ctl, args, false);
+}
+
+enum ctl_exit ctl_member_remove_quietly(struct ctl *ctl, const char *name)
+{
+    return remove_member(ctl, &(struct ctl_args){.words = {kv_text(name)}, .count = 1}, true);
 }
 
 enum ctl_exit ctl_member_replace(struct ctl *ctl, const struct ctl_args *args)

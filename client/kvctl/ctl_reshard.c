@@ -13,11 +13,12 @@
 #include "storage/format/space.h"
 
 #define POLL_MS 100
+#define NAMES_MAX 16u    /* Of nodes or databases. */
 #define SILENCE_MS 60000 /* kvctl stops waiting after this long without a leader. */
 #define CONTINUES "The operation continues in the cluster: `kvctl shard list` shows its progress"
 
 struct request {
-    struct kv_bytes words[6];
+    struct kv_bytes words[NAMES_MAX + 3];
     size_t count;
     bool is_idempotent;
     char done[96]; /* What to print after success. */
@@ -296,4 +297,71 @@ enum ctl_exit ctl_reshard_cancel(struct ctl *ctl, const struct ctl_args *args)
     if (list == NULL) return CTL_UNKNOWN;
     json_decref(list);
     return ctl_put_outcome(ctl, KV_OK);
+}
+
+/* ---- growing and shrinking: the cluster plans the commands, and kvctl sends them in turn ------ */
+
+static enum ctl_exit execute(struct ctl *ctl, const char *command)
+{
+    static const char removal[] = "KV.MEMBER REMOVE ";
+    if (strncmp(command, removal, sizeof removal - 1) == 0)
+        return ctl_member_remove_quietly(ctl, command + sizeof removal - 1);
+    struct request request = {0};
+    const struct kv_reply *reply = NULL;
+    for (const char *at = command; *at != 0 && request.count < NAMES_MAX; at += strspn(at, " ")) {
+        request.words[request.count++] = (struct kv_bytes){at, strcspn(at, " ")};
+        at += strcspn(at, " ");
+    }
+    const enum kv_err err = submit(ctl, &request, &reply);
+    json_t *accepted = err == KV_OK ? ctl_shard_parse(reply) : NULL;
+    if (accepted == NULL) return ctl_shard_failed(ctl, err);
+    const uint64_t id = ctl_shard_number(accepted, "operation");
+    json_decref(accepted);
+    return id != 0 ? await_success(ctl, id) : CTL_DONE;
+}
+
+static enum ctl_exit resize(struct ctl *ctl, const struct ctl_args *args, const char *verb,
+                            const char *done)
+{
+    struct request request = {.words = {kv_text("KV.SHARD"), kv_text("PLAN"), kv_text(verb)},
+                              .count = 3,
+                              .is_idempotent = true};
+    const struct kv_reply *reply = NULL;
+    const bool is_dry_run = ctl_is_given(args, CTL_DRY_RUN);
+    for (size_t i = 0; i < args->count && i < NAMES_MAX; i++)
+        request.words[request.count++] = args->words[i];
+    const enum kv_err err = submit(ctl, &request, &reply);
+    json_t *plan = err == KV_OK ? ctl_shard_parse(reply) : NULL;
+    if (plan == NULL) return ctl_shard_failed(ctl, err);
+    if (!ctl->json) {
+        put_lines("- ", json_object_get(plan, "steps"));
+        put_lines("warning: ", json_object_get(plan, "warnings"));
+    }
+    const json_t *commands = json_object_get(plan, "commands");
+    enum ctl_exit exit = CTL_DONE;
+    for (size_t i = 0; !is_dry_run && exit == CTL_DONE && i < json_array_size(commands); i++) {
+        const char *command = json_string_value(json_array_get(commands, i));
+        exit = command != NULL ? execute(ctl, command) : ctl_shard_failed(ctl, KV_OK);
+    }
+    if (exit != CTL_DONE && !ctl->json) (void)fputs("repeat the command to continue\n", stderr);
+    if (exit == CTL_DONE && ctl->json) put_outcome(ctl, &request, plan, is_dry_run);
+    if (exit == CTL_DONE && !ctl->json)
+        (void)puts(is_dry_run ? "dry run: nothing was changed" : done);
+    json_decref(plan);
+    return exit;
+}
+
+enum ctl_exit ctl_reshard_grow(struct ctl *ctl, const struct ctl_args *args)
+{
+    int64_t database = 0;
+    for (size_t i = 0; i < args->count; i++)
+        if (!ctl_number(args->words[i], 0, SPACE_DATABASES - 1, &database))
+            return ctl_complain(ctl, CTL_USAGE, "usage", "DB must be a number from 0 to 15");
+    return resize(ctl, args, "GROW", "the data is spread over all members");
+}
+
+enum ctl_exit ctl_reshard_shrink(struct ctl *ctl, const struct ctl_args *args)
+{
+    return resize(ctl, args, "SHRINK",
+                  "the members are removed; their nodes set their data aside and exit");
 }

@@ -45,6 +45,12 @@ const char *ctl_shard_text(const json_t *object, const char *name)
     return text_of(json_object_get(object, name));
 }
 
+enum ctl_exit ctl_shard_too_old(const struct ctl *ctl)
+{
+    return ctl_complain(ctl, CTL_REFUSED, "too_old",
+                        "a member runs a version without this command: upgrade all members");
+}
+
 enum ctl_exit ctl_shard_failed(const struct ctl *ctl, enum kv_err err)
 {
     char code[CTL_CODE_SIZE];
@@ -54,6 +60,7 @@ enum ctl_exit ctl_shard_failed(const struct ctl *ctl, enum kv_err err)
     if (text != NULL)
         return ctl_complain(ctl, streq(code, "no_leader") ? CTL_NO_ANSWER : CTL_REFUSED, code, "%s",
                             text);
+    if (strstr(kv_message(ctl->kv), "unknown subcommand") != NULL) return ctl_shard_too_old(ctl);
     if (strstr(kv_message(ctl->kv), "unknown command") == NULL) return ctl_failed(ctl, err);
     return ctl_complain(ctl, CTL_REFUSED, "too_old",
                         "%s runs a version without shards: upgrade all members",

@@ -16,6 +16,7 @@ uint64_t ctl_shard_number(const struct json_t *object, const char *name);
 const char *ctl_shard_text(const struct json_t *object, const char *name);
 /* Reports a failed KV.SHARD command, or a malformed reply if @err is KV_OK. */
 enum ctl_exit ctl_shard_failed(const struct ctl *ctl, enum kv_err err);
+enum ctl_exit ctl_shard_too_old(const struct ctl *ctl);
 
 /* Prints the shards of @list as a table, or as a field of the open JSON object. */
 void ctl_shard_put(const struct ctl *ctl, const struct json_t *list);
@@ -46,7 +47,16 @@ enum ctl_exit ctl_reshard_split(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_reshard_merge(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_reshard_rebalance(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_reshard_cancel(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit ctl_reshard_grow(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit ctl_reshard_shrink(struct ctl *ctl, const struct ctl_args *args);
 
+/* ctl_autopilot.c */
+enum ctl_exit ctl_autopilot_status(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit ctl_autopilot_pause(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit ctl_autopilot_resume(struct ctl *ctl, const struct ctl_args *args);
+
+/* ctl_member.c: as `member remove`, but prints only progress and errors. */
+enum ctl_exit ctl_member_remove_quietly(struct ctl *ctl, const char *name);
 /* ctl_member.c: splits "REFUSED busy node3 is being removed" into its code and its text. Returns NULL for any other
  * message. */
 #define CTL_CODE_SIZE 32u

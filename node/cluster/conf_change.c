@@ -11,6 +11,8 @@
 #define FORMAT 1u
 #define VALUE_SIZE 36u
 
+enum { VOTE_WANTED = 1, VOTE_STANDBY = 2, VOTE_CHOSEN = 4 };
+
 static bool copy_text(const uint8_t *from, uint64_t size, char *to, uint64_t to_size)
 {
     if (size >= to_size) return false;
@@ -43,7 +45,10 @@ static bool decode(const struct core *core, const struct keydir_entry *entry,
     const uint8_t state = reader_u8(&reader);
     if (state == CONF_CHANGE_NONE || state > CONF_CHANGE_GONE) return false;
     row->state = (enum conf_change_state)state;
-    row->auto_promote = reader_u8(&reader) != 0;
+    const uint8_t vote = reader_u8(&reader);
+    row->auto_promote = vote != 0;
+    row->is_standby = (vote & VOTE_STANDBY) != 0;
+    row->is_chosen = (vote & VOTE_CHOSEN) != 0;
     row->level = reader_u8(&reader);
     const uint64_t cluster_id = reader_u64(&reader);
     row->directory_id = reader_u64(&reader);
@@ -96,7 +101,9 @@ void conf_change_encode(const struct core *core, const struct conf_change *row, 
     encode_key(row, key);
     buf_u8(value, FORMAT);
     buf_u8(value, (uint8_t)row->state);
-    buf_u8(value, row->auto_promote ? 1 : 0);
+    const uint8_t vote = VOTE_WANTED | (row->is_standby ? VOTE_STANDBY : 0) |
+                         (row->is_chosen ? VOTE_CHOSEN : 0);
+    buf_u8(value, row->auto_promote ? vote : 0);
     buf_u8(value, row->level);
     buf_u64(value, core->identity->cluster_id);
     buf_u64(value, row->directory_id);

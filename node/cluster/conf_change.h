@@ -5,10 +5,11 @@
  * member_reconcile.h changes the membership to match. A row fits in the index, so reading it needs no disk I/O:
  *
  *   key    the prefix, "member:", u64 node id, name, a zero byte, peer address
- *   value   0 u8 format (1)   1 u8 state   2 u8 shall vote   3 u8 supported cluster version (raft/wire.h)
+ *   value   0 u8 format (1)   1 u8 state   2 u8 vote   3 u8 supported cluster version (raft/wire.h)
  *           4 u64 cluster id   12 u64 directory id   20 u64 id of the replaced member
  *          28 u64 time of removal, in milliseconds since the epoch
  *
+ * The bits of the vote are 1: shall vote, 2: standby, 4: chosen. Release 0.3 takes any of them for the first.
  * Rows with another cluster id come from a backup or a forced recovery and are ignored. */
 #ifndef KV_CLUSTER_CONF_CHANGE_H
 #define KV_CLUSTER_CONF_CHANGE_H
@@ -40,6 +41,8 @@ struct conf_change {
     char address[ADDRESS_SIZE_MAX + 1];
     enum conf_change_state state;
     bool auto_promote; /* promote the node automatically */
+    bool is_standby;   /* but not now: the autopilot has enough voters */
+    bool is_chosen;    /* an operator has promoted it, so it becomes a standby only if it dies */
     uint8_t level;
     uint64_t directory_id; /* 0: unknown */
     uint64_t replaces;     /* id of the replaced member; 0: none */

@@ -5,7 +5,7 @@
 #include "raft/wire.h"
 
 /* The difference between the two configurations. */
-enum step { STEP_NONE, STEP_ADD, STEP_REMOVE, STEP_PROMOTE, STEP_MOVE, STEP_OTHER };
+enum step { STEP_NONE, STEP_ADD, STEP_REMOVE, STEP_PROMOTE, STEP_DEMOTE, STEP_MOVE, STEP_OTHER };
 
 struct proposal {
     const struct member_check_view *view;
@@ -269,7 +269,9 @@ static void find_step(struct proposal *proposal)
             proposal->step = STEP_ADD;
         } else if (before->role != after->role) {
             const bool is_promoted = before->role == GUARD_STANDBY && is_voter(after);
-            proposal->step = is_promoted ? STEP_PROMOTE : STEP_OTHER;
+            const bool is_demoted = after->role == GUARD_STANDBY &&
+                                    node_of(proposal->view, after->id)->is_standby;
+            proposal->step = is_promoted ? STEP_PROMOTE : is_demoted ? STEP_DEMOTE : STEP_OTHER;
         } else if (strcmp(before->address, after->address) != 0) {
             proposal->step = STEP_MOVE;
         }
@@ -316,8 +318,8 @@ static enum member_check_answer check_name(const struct proposal *proposal)
     return MEMBER_CHECK_NAME_USED;
 }
 
-/* True if the step is safe for the consensus library and the other members. A voter is never demoted to learner:
- * with the longest log it could block every election without being a candidate itself. The spare role is not used. */
+/* True if the step is safe for the consensus library and the other members. Only a standby is demoted to
+ * learner, which relies on GUARD_DEMOTION (raft/guard.h). The spare role is not used. */
 static bool is_valid_step(const struct proposal *proposal)
 {
     struct buf payload = {0};

@@ -56,6 +56,7 @@ struct member_check_node {
     bool has_reported_reach; /* the node has reported its connections */
     uint32_t reach;          /* connected nodes, one bit per index in member_check_view.nodes */
     bool auto_promote;       /* the node is a learner that is promoted automatically */
+    bool is_standby;         /* the node is to be a learner for now (conf_change.h) */
     uint64_t replaces;       /* id of the member whose name the node takes over; 0: none */
     const char *removed;     /* date on which a node with the same name was removed; NULL: none */
 };

@@ -12,6 +12,7 @@
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "node/util/logger.h"
+#include "node/util/sharding.h"
 #include "raft/guard.h"
 
 #define INTERVAL_MS 100u
@@ -27,6 +28,7 @@ static void add_row(struct member_reconcile_view *view, const struct conf_change
         struct member_check_node *node = &member_check->nodes[i];
         if (node->id != row->id) continue;
         node->auto_promote = row->auto_promote;
+        node->is_standby = row->is_standby;
         /* No handshake with the node has happened yet. */
         if (strcmp(node->name, row->address) == 0 || node->name[0] == 0) node->name = row->name;
     }
@@ -76,8 +78,9 @@ static bool next_step(const struct member_reconcile_view *view, const struct con
             .id = row->id, .address = row->address, .role = GUARD_STANDBY};
         return true;
     }
-    if (member->role == GUARD_VOTER || !row->auto_promote) return false;
-    member->role = GUARD_VOTER;
+    const uint8_t role = row->is_standby ? GUARD_STANDBY : GUARD_VOTER;
+    if (member->role == role || !row->auto_promote) return false;
+    member->role = role;
     return true;
 }
 
@@ -159,6 +162,14 @@ static bool advance(struct core *core, struct member_reconcile_view *view,
                     const struct conf_change *row)
 {
     struct guard_configuration next;
+    const struct shard_map *map = core->sharding->map;
+    /* With one shard, no autopilot promotes a standby when it is needed. */
+    if (row->is_standby && map != NULL && !member_shards_exist(map)) {
+        struct conf_change voter = *row;
+        voter.is_standby = false;
+        conf_change_put(core, &voter);
+        return true;
+    }
     if (next_step(view, row, &next)) {
         core->member_reconcile->is_busy = true;
         if (row->state == CONF_CHANGE_LEAVING && !is_drained(core, view, row)) return false;

@@ -10,6 +10,13 @@
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 
+bool member_shards_exist(const struct shard_map *map)
+{
+    for (uint32_t id = 1; map != NULL && id < SHARDS_MAX; id++)
+        if (map->shards[id].state == SHARD_ACTIVE) return true;
+    return false;
+}
+
 bool member_shards_retain(const struct core *core, uint64_t node)
 {
     const struct shard_map *map = core->sharding->map;

@@ -7,7 +7,10 @@
 struct core;
 struct eval;
 struct member_reconcile_view;
+struct shard_map;
 
+/* True if @map, which may be NULL, has an active shard other than shard 0. */
+bool member_shards_exist(const struct shard_map *map);
 /* Shard 0: true until the controller has moved all replicas off the leaving @node and dropped it from the map. */
 bool member_shards_retain(const struct core *core, uint64_t node);
 /* True if this core's shard is being created, and therefore has no data. */

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/cluster/autopilot_state.h"
 #include "node/cluster/member_reconcile_view.h"
 #include "node/control/control_inner.h"
 #include "node/setup/identity.h"
@@ -101,13 +102,15 @@ static bool read_targets(struct request *request, struct slice list)
     return true;
 }
 
-/* An exact match takes precedence over one that ignores case. */
-static const struct shard_node *find_member(const struct shard_map *map, struct slice name)
+const struct shard_node *cmd_shard_find_node(const struct shard_map *map, struct slice name,
+                                             bool may_drain)
 {
     const struct shard_node *found = NULL;
     for (uint32_t i = 0; i < map->shards[0].replica_count; i++) {
         const struct shard_node *node = shard_map_node(map, map->shards[0].replicas[i]);
-        if (node == NULL || node->is_draining || !slice_equal_fold(name, node->name)) continue;
+        if (node == NULL || (node->is_draining && !may_drain) ||
+            !slice_equal_fold(name, node->name))
+            continue;
         if (found == NULL || slice_equal(name, slice_text(node->name))) found = node;
     }
     return found;
@@ -119,7 +122,7 @@ static bool read_replicas(struct request *request, struct slice list)
     uint32_t count = 0;
     do {
         const struct slice name = input_trim(input_item(&list));
-        const struct shard_node *node = find_member(request->map, name);
+        const struct shard_node *node = cmd_shard_find_node(request->map, name, false);
         if (node == NULL)
             return eval_errorf(request->eval,
                                "REFUSED not_found '%.*s' is not a member, or is being removed: see "
@@ -213,6 +216,8 @@ static bool plan_add(struct request *request, const struct placement *placement)
     const bool is_placed = placement_new_shard(placement, &step);
     if (step.shard == 0)
         return eval_errorf(eval, "REFUSED full a cluster cannot exceed %u shards", SHARDS_MAX);
+    if (!is_placed && nodes[0] == 0 && step.shortage.amount != 0)
+        return control_capacity_reject(eval, map, &step);
     if (!is_placed && nodes[0] == 0)
         return eval_error(eval, "REFUSED unreachable too few nodes are up for a new shard: start "
                                 "them, or name its replicas");
@@ -228,6 +233,10 @@ static bool plan_add(struct request *request, const struct placement *placement)
         if (!control_status_is_up(eval->core, nodes[i]))
             return eval_errorf(
                 eval, "REFUSED unreachable %s is down: start it, or name another node", name);
+        step.replica_count = 1;
+        step.replicas[0] = control_plan_node(map, nodes[i]);
+        step.shortage = placement_check(placement, &step);
+        if (step.shortage.amount != 0) return control_capacity_reject(eval, map, &step);
         buf_printf(&request->steps, "%s%s", i == 0 ? " on " : ", ", name);
     }
     buf_u8(&request->steps, 0);
@@ -237,21 +246,29 @@ static bool plan_add(struct request *request, const struct placement *placement)
     return true;
 }
 
-static void list_steps(struct request *request, struct placement *placement)
+bool cmd_shard_simulate(struct eval *eval, const struct shard_map *map, struct placement *placement,
+                        const struct shard_operation *operation, struct buf *steps,
+                        struct buf *warnings)
 {
     struct placement_step step;
     for (uint32_t count = 0; count < STEPS_MAX; count++) {
-        const enum placement_result result = control_plan_next(placement, &request->operation,
-                                                               &step);
+        const enum placement_result result = control_plan_next(placement, operation, &step);
         if (result == PLACEMENT_BLOCKED)
-            buf_printf(&request->steps, "wait until %s is drained%c",
-                       request->map->nodes[step.from].name, 0);
-        if (result != PLACEMENT_STEP) return;
-        control_plan_describe(request->map, &step, &request->steps);
-        buf_u8(&request->steps, 0);
+            buf_printf(steps, "wait until %s is drained%c", map->nodes[step.from].name, 0);
+        if (result == PLACEMENT_DONE || result == PLACEMENT_BLOCKED) return true;
+        /* The slots of a lost shard move without keys. */
+        const bool is_lost = operation->kind == SHARD_OPERATION_REMOVE &&
+                             shard_loss_is_declared(map, operation->shard);
+        if (result == PLACEMENT_STEP)
+            step.shortage = is_lost ? (struct placement_shortage){0}
+                                    : placement_check(placement, &step);
+        if (step.shortage.amount != 0) return control_capacity_reject(eval, map, &step);
+        control_plan_describe(map, &step, steps);
+        buf_u8(steps, 0);
         placement_apply(placement, &step);
     }
-    warn(request, "only the first steps are listed");
+    buf_printf(warnings, "only the first steps are listed and checked%c", 0);
+    return true;
 }
 
 static void list_obstacles(struct request *request)
@@ -262,8 +279,7 @@ static void list_obstacles(struct request *request)
     for (uint32_t id = 1; id < SHARDS_MAX; id++) {
         if (map->shards[id].state != SHARD_ACTIVE) continue;
         has_shards = true;
-        if (shard_status_leader(core, id) == 0 ||
-            control_topology_is_moving(core, &map->shards[id]))
+        if (shard_status_leader(core, id) == 0 || control_topology_is_moving(core, map, id))
             buf_printf(&request->steps, "wait for the replicas of shard %u%c", id, 0);
     }
     if (!has_shards)
@@ -375,7 +391,9 @@ static bool plan(struct request *request, struct placement *placement)
                            operation->database);
     if (request->is_forced && !plan_forced_removal(request, placement)) return false;
     if (kind == SHARD_OPERATION_REBALANCE) list_obstacles(request);
-    list_steps(request, placement);
+    if (!cmd_shard_simulate(request->eval, map, placement, operation, &request->steps,
+                            &request->warnings))
+        return false;
     if (kind == SHARD_OPERATION_REMOVE)
         buf_printf(&request->steps, "delete shard %u%c", operation->shard, 0);
     if (kind == SHARD_OPERATION_MERGE && is_split)
@@ -387,11 +405,26 @@ static bool plan(struct request *request, struct placement *placement)
 
 /* ---- commands -------------------------------------------------------------------------------------------- */
 
+/* The reply waits for what the command has added to the open batch, if anything. */
+static void await_write(struct eval *eval)
+{
+    if (eval->shard->own_number != eval->shard->batches.open->number) return;
+    eval->wrote = true;
+    eval->batch = eval->shard->own_number;
+}
+
 static void write_map(struct eval *eval, struct shard_map *map)
 {
     control_map_propose(eval->core, map);
-    eval->wrote = true;
-    eval->batch = eval->shard->batches.open->number;
+    await_write(eval);
+}
+
+/* A rebalance overrides the operator's earlier choices, so the autopilot need not keep them either. */
+static void release_choices(struct eval *eval, const struct shard_map *map)
+{
+    for (uint32_t id = 1; id < SHARDS_MAX; id++)
+        if (map->shards[id].state == SHARD_ACTIVE) autopilot_release(eval->core, map, id);
+    await_write(eval);
 }
 
 /* A client that lost the reply may repeat its command. */
@@ -426,7 +459,9 @@ static bool submit(struct request *request)
     control_plan_init(request->eval->core, map, SPACE_DATABASES, &placement);
     const bool is_valid = plan(request, &placement);
     placement_close(&placement);
-    if (!is_valid || request->is_dry_run || request->steps.size == 0) return is_valid;
+    if (!is_valid || request->is_dry_run) return is_valid;
+    if (request->operation.kind == SHARD_OPERATION_REBALANCE) release_choices(request->eval, map);
+    if (request->steps.size == 0) return true;
     /* Logs the cluster version, which plan_add() has checked. Older releases are then rejected as peers. */
     (void)cluster_version_has(request->eval->shard, WIRE_LEVEL_LARGE);
     request->operation.id = map->operation.id + 1;
@@ -437,7 +472,7 @@ static bool submit(struct request *request)
     return true;
 }
 
-static void put_texts(struct json *json, const char *name, const struct buf *texts)
+void cmd_shard_put_texts(struct json *json, const char *name, const struct buf *texts)
 {
     json_list(json, name);
     for (uint64_t at = 0; at < texts->size; at += strlen((const char *)texts->data + at) + 1)
@@ -463,8 +498,8 @@ void cmd_shard_submit(struct eval *eval)
         json_map(&json, NULL);
         json_number(&json, "operation", request.operation.id);
         if (kind == SHARD_OPERATION_ADD) json_number(&json, "shard", request.operation.shard);
-        put_texts(&json, "steps", &request.steps);
-        put_texts(&json, "warnings", &request.warnings);
+        cmd_shard_put_texts(&json, "steps", &request.steps);
+        cmd_shard_put_texts(&json, "warnings", &request.warnings);
         cmd_shard_reply(eval, &json);
     }
     buf_close(&request.steps);
@@ -490,4 +525,19 @@ void cmd_shard_cancel(struct eval *eval)
         eval_ok(eval);
     }
     mem_free(map);
+}
+
+void cmd_shard_pause(struct eval *eval)
+{
+    struct shard_map *map = cmd_shard_copy_map(eval);
+    if (map == NULL) return;
+    mem_free(map);
+    const bool pauses = slice_equal_fold(eval->args[1], "pause");
+    if (pauses != autopilot_state_is_paused(eval->core)) {
+        autopilot_state_pause(eval->core, pauses);
+        autopilot_record(eval->core, "%s, because an operator asked for it",
+                         pauses ? "pause" : "resume");
+        await_write(eval);
+    }
+    eval_ok(eval);
 }

@@ -6,11 +6,22 @@
 #include "storage/base/json.h"
 
 struct eval;
+struct placement;
 
 /* Gives a copy of the applied map, or the map of a cluster with only shard 0. Returns NULL after an error reply. */
 struct shard_map *cmd_shard_copy_map(struct eval *eval);
 /* Returns false while the command has to wait for the current usage of the shards. */
 bool cmd_shard_has_usage(struct eval *eval);
+/* Finds a member. An exact match takes precedence over one that ignores case. */
+const struct shard_node *cmd_shard_find_node(const struct shard_map *map, struct slice name,
+                                             bool may_drain);
+/* Applies the steps of @operation to @placement, and appends their texts, each with a zero byte. Returns false after an
+ * error reply if one does not fit. */
+bool cmd_shard_simulate(struct eval *eval, const struct shard_map *map, struct placement *placement,
+                        const struct shard_operation *operation, struct buf *steps,
+                        struct buf *warnings);
+/* Writes such @texts as a list. */
+void cmd_shard_put_texts(struct json *json, const char *name, const struct buf *texts);
 /* Closes the outermost map of @json, replies with the text, and frees it. */
 void cmd_shard_reply(struct eval *eval, struct json *json);
 

@@ -1,7 +1,10 @@
 /* cmd_shard_list.c - KV.SHARD LIST: the shards, nodes and operation as this node knows them. It needs no quorum. */
 #include "node/control/cmd_shard.h"
 #include "node/control/control_inner.h"
+#include "node/monitoring/autopilot_view.h"
 #include "node/monitoring/metrics/status.h"
+#include "node/monitoring/shard_view.h"
+#include "node/monitoring/vitals.h"
 #include "node/shard/eval.h"
 #include "storage/base/mem.h"
 
@@ -75,8 +78,13 @@ static void put_shard(struct json *json, struct core *core, const struct shard_m
     json_end(json);
 }
 
-static void put_node(struct json *json, struct core *core, const struct shard_node *node)
+static void put_node(struct json *json, struct core *core, const struct shard_map *map,
+                     const struct placement *placement, uint32_t at)
 {
+    const struct shard_node *node = &map->nodes[at];
+    const struct vitals_report *vitals = control_capacity_vitals(core, node->id);
+    const int64_t memory = placement_free_memory(placement, at);
+    const bool is_known = placement->nodes[at].capacity.memory_size != 0;
     struct peers *peers = core->peers;
     const struct peer *peer = peers_find(peers, node->id);
     const char *client = peer != NULL ? status_client(&peer->identity, false) : "";
@@ -87,6 +95,10 @@ static void put_node(struct json *json, struct core *core, const struct shard_no
               node->id == peers->self.node_id ? status_client(&peers->self, false) : client);
     json_bool(json, "up", control_status_is_up(core, node->id));
     json_bool(json, "draining", node->is_draining);
+    json_number(json, "memory_free",
+                is_known ? (uint64_t)(memory > 0 ? memory : 0) : VITALS_UNKNOWN);
+    json_number(json, "disk_free",
+                vitals != NULL ? vitals->numbers.disk_free_size : VITALS_UNKNOWN);
     json_end(json);
 }
 
@@ -115,6 +127,7 @@ void cmd_shard_list(struct eval *eval)
 {
     struct buf text = {0};
     struct json json = {.out = &text};
+    struct placement placement;
     eval->is_later = !cmd_shard_has_usage(eval);
     struct shard_map *map = eval->is_later ? NULL : cmd_shard_copy_map(eval);
     if (map == NULL) return;
@@ -125,8 +138,14 @@ void cmd_shard_list(struct eval *eval)
         if (map->shards[id].state != SHARD_ABSENT) put_shard(&json, eval->core, map, id);
     json_end(&json);
     json_list(&json, "nodes");
-    for (uint32_t i = 0; i < map->node_count; i++) put_node(&json, eval->core, &map->nodes[i]);
+    control_plan_init(eval->core, map, 0, &placement);
+    for (uint32_t i = 0; i < map->node_count; i++) put_node(&json, eval->core, map, &placement, i);
+    placement_close(&placement);
     json_end(&json);
+    const int32_t tolerance = map->version > 0 ? shard_view_fault_tolerance(eval->core) : -1;
+    if (map->version > 0)
+        json_number(&json, "fault_tolerance", tolerance > 0 ? (uint64_t)tolerance : 0);
+    autopilot_view_json(eval->core, &json);
     json_list(&json, "split");
     for (uint32_t database = 0; database < SPACE_DATABASES; database++)
         if (map->is_split[database]) json_number(&json, NULL, database);

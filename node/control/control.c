@@ -12,6 +12,7 @@ static struct control_root *create_root(struct core *core)
     const uint64_t entropy[] = {core->wall_ms, core->identity->start_id};
     self->id = bus_self(core).node;
     self->is_up = true;
+    self->changed_ms = core->now_ms;
     self->report.run_id = hash64_seeded(entropy, sizeof entropy, shard_random(core->shard)) | 1;
     memcpy(self->report.zone, core->config->zone, sizeof self->report.zone);
     root->save_ms = UINT64_MAX;
@@ -126,6 +127,8 @@ void control_receive(struct core *core, const struct bus_message *message)
     const bool is_local = message->from.node == bus_self(core).node;
     if (type == CONTROL_USAGE_REQUEST) {
         control_usage_reply(core, message->from, reader_u64(&reader));
+    } else if (type == CONTROL_TRANSFER) {
+        transfer_leadership(core, reader_u64(&reader));
     } else if (control_of(core)->root != NULL) {
         if (type == CONTROL_REPLICA && is_local) receive_replica(core, message->from, &reader);
         if (type == CONTROL_NODE) control_status_receive(core, message->from.node, &reader);
@@ -133,6 +136,5 @@ void control_receive(struct core *core, const struct bus_message *message)
     } else {
         if (type == CONTROL_MAP && is_local) control_map_receive(core, body);
         if (type == CONTROL_STATUS && is_local) control_status_install(core, body);
-        if (type == CONTROL_TRANSFER) transfer_leadership(core, reader_u64(&reader));
     }
 }

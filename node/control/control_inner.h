@@ -8,6 +8,7 @@
 
 #include "node/bus/rpc.h"
 #include "node/bus/shard_status.h"
+#include "node/control/autopilot.h"
 #include "node/control/control.h"
 #include "node/control/gossip.h"
 #include "node/control/placement.h"
@@ -19,7 +20,9 @@
 #define CONTROL_POLL_MS 50u /* While a change is in progress. */
 #define CONTROL_RPC_TIMEOUT_MS 5000u
 
+struct eval;
 struct member_reconcile_view;
+struct vitals_report;
 
 /* The first byte of a BUS_CONTROL message. The first three types stay within a node. */
 enum control_message {
@@ -28,16 +31,25 @@ enum control_message {
     CONTROL_REPLICA,       /* gossip.h */
     CONTROL_NODE,          /* gossip.h */
     CONTROL_USAGE_REQUEST, /* u64 round */
-    CONTROL_USAGE,         /* u64 round; by database u64 keys, bytes, cross-slot commands */
-    CONTROL_TRANSFER,      /* u64 id of the replica that is to lead */
+    CONTROL_USAGE, /* u64 round; by database u64 keys, bytes, cross-slot commands; after 0.3, by database u64 index size */
+    CONTROL_TRANSFER, /* u64 id of the replica that is to lead */
 };
 
 struct control_node {
     uint64_t id; /* 0: the slot is unused. */
     bool is_up;
-    uint32_t link_count; /* Of the connection on which the node has our report; 0: none. */
-    uint64_t heard_ms;   /* Its last report, or when the slot was assigned. */
+    uint32_t link_count;     /* Of the connection on which the node has our report; 0: none. */
+    uint64_t heard_ms;       /* Its last report, or when the slot was assigned. */
+    uint64_t changed_ms;     /* When it last went up or down, or restarted. */
+    bool is_slow;            /* Its fsync latency is persistently high. */
+    uint32_t contrary_count; /* Consecutive samples that contradict is_slow. */
     struct gossip_node report;
+};
+
+/* Of a shard's leader. */
+struct control_load {
+    uint32_t cpu_sum; /* Of the recent samples, in percent. */
+    uint32_t weight;  /* placement_shard.weight */
 };
 
 /* A replica on this node. */
@@ -49,7 +61,7 @@ struct control_replica {
 
 struct control_usage {
     uint64_t round;
-    uint64_t key_counts[SPACE_DATABASES], sizes[SPACE_DATABASES];
+    uint64_t key_counts[SPACE_DATABASES], sizes[SPACE_DATABASES], index_sizes[SPACE_DATABASES];
     uint64_t cross_slot_counts[SPACE_DATABASES]; /* Of recent commands. */
 };
 
@@ -68,7 +80,9 @@ struct control_leader {
     uint64_t transfer_node;  /* The target of the last leadership transfer, */
     uint32_t transfer_shard; /* and its shard. */
     uint8_t transfer_counts[SHARDS_MAX]; /* In this operation. */
-    struct shard_map next;               /* The version being prepared. */
+    uint64_t review_ms;                  /* The next control_capacity_review(). */
+    struct autopilot autopilot;
+    struct shard_map next; /* The version being prepared. */
 };
 
 /* Exists only in core 0. */
@@ -89,6 +103,8 @@ struct control_root {
     uint64_t replicas_ms;
     uint64_t usage_round;
     struct control_usage usage[SHARDS_MAX];
+    uint64_t sample_ms; /* The next control_load_sample(). */
+    struct control_load loads[SHARDS_MAX];
     struct control_leader *leader;
 };
 
@@ -133,6 +149,8 @@ void control_status_set(struct core *core, uint32_t shard, struct gossip_replica
 void control_status_receive(struct core *core, uint64_t node, struct reader *reader);
 uint64_t control_status_turn(struct core *core);
 void control_status_install(struct core *core, struct slice bytes);
+/* Returns NULL for an unknown node. */
+const struct control_node *control_status_node(const struct core *core, uint64_t id);
 /* Returns the report of @node, or NULL if it is down. */
 const struct gossip_node *control_status_of(const struct core *core, uint64_t node);
 /* Also works before the first shard is added. */
@@ -153,7 +171,30 @@ bool control_usage_refresh(struct core *core, uint64_t *round, uint64_t *until_m
 uint64_t control_replicas_turn(struct core *core);
 uint64_t control_members_turn(struct core *core);
 
+/* control_load.c */
+void control_load_sample(struct core *core);
+
+/* control_capacity.c */
+/* Returns the last vitals of @node, however old, or NULL. */
+const struct vitals_report *control_capacity_vitals(struct core *core, uint64_t node);
+void control_capacity_fill(struct core *core, const struct shard_map *map,
+                           struct placement *placement);
+/* True if @node has room for its pending replica of @shard. No replica of an active shard is created otherwise. */
+bool control_capacity_admits(struct core *core, const struct shard_map *map, uint32_t shard,
+                             uint64_t node);
+/* Tells doctor if the loss of a node could not be absorbed. */
+void control_capacity_review(struct core *core, const struct shard_map *map);
+void control_capacity_describe(const struct shard_map *map, struct placement_shortage shortage,
+                               struct buf *text);
+/* These say why @step, which has a shortage, does not fit. The second replies with that, and returns false. */
+void control_capacity_explain(const struct shard_map *map, const struct placement_step *step,
+                              struct buf *text);
+bool control_capacity_reject(struct eval *eval, const struct shard_map *map,
+                             const struct placement_step *step);
+
 /* control_plan.c */
+/* Returns the planner's index of the node @id, or PLACEMENT_NONE. */
+uint32_t control_plan_node(const struct shard_map *map, uint64_t id);
 /* Describes the nodes and the active shards, as they are once all replicas have moved. */
 void control_plan_init(struct core *core, const struct shard_map *map, uint32_t database_count,
                        struct placement *placement);
@@ -171,7 +212,10 @@ void control_topology_nodes(struct core *core, const struct member_reconcile_vie
                             struct shard_map *map);
 /* Advances replicas according to the reports, and drains nodes. */
 void control_topology_advance(struct core *core, struct shard_map *map);
-bool control_topology_is_moving(struct core *core, const struct shard_entry *entry);
+/* True if the replica of @shard at @at has been waiting for room on its node for a while. */
+bool control_topology_is_stuck(struct core *core, const struct shard_map *map, uint32_t shard,
+                               uint32_t at);
+bool control_topology_is_moving(struct core *core, const struct shard_map *map, uint32_t shard);
 void control_topology_move(struct shard_map *map, const struct placement_step *step);
 /* Starts a new generation of @entry on @nodes, which are up. The first of them bootstraps it. */
 void control_topology_found(struct core *core, struct shard_entry *entry, const uint64_t *nodes,
@@ -184,6 +228,10 @@ void control_leader_close(struct control_root *root);
 void control_leader_progress(struct core *core, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 void control_operation_advance(struct core *core, struct control_leader *leader);
+/* Returns true, and publishes the reason, if @shard has no leader or a replica that does not vote. */
+bool control_operation_awaits(struct core *core, const struct shard_map *map, uint32_t shard);
+/* Asks the shard's leader to execute the transfer @step. */
+void control_operation_transfer(struct core *core, const struct placement_step *step);
 const char *control_operation_name(enum shard_operation_kind kind);
 /* Returns the shard without a leader that the migration @step waits for, or SHARD_NONE. */
 uint32_t control_migration_awaited(const struct core *core, const struct shard_map *map,

@@ -6,6 +6,7 @@
 #include "storage/base/mem.h"
 
 #define IDLE_MS 250u
+#define REVIEW_MS 3000u
 #define MIGRATION_POLL_MS 20u
 
 void control_leader_close(struct control_root *root)
@@ -41,7 +42,12 @@ static void run_pass(struct core *core, struct control_leader *leader)
         control_operation_advance(core, leader);
     } else {
         rpc_close(&leader->rpc);
-        control_leader_progress(core, "%s", "");
+        autopilot_advance(core, &leader->autopilot, map);
+    }
+    autopilot_note_choices(core, map);
+    if (core->now_ms >= leader->review_ms) {
+        leader->review_ms = core->now_ms + REVIEW_MS;
+        control_capacity_review(core, map);
     }
     control_map_propose(core, map);
 }

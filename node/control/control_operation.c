@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/cluster/autopilot_state.h"
 #include "node/control/control_inner.h"
 #include "node/global/global.h"
 #include "node/util/logger.h"
@@ -60,8 +61,7 @@ static uint32_t planned_nodes(struct core *core, const struct shard_map *map, ui
     return count;
 }
 
-/* Returns true, and publishes the reason, if @shard has no leader or a replica that does not vote. */
-static bool waits_for_shard(struct core *core, const struct shard_map *map, uint32_t shard)
+bool control_operation_awaits(struct core *core, const struct shard_map *map, uint32_t shard)
 {
     const struct shard_entry *entry = &map->shards[shard];
     if (shard_status_leader(core, shard) == 0) {
@@ -92,15 +92,28 @@ static void advance_creation(struct core *core, struct shard_map *map, uint32_t 
         const uint32_t count = map->operation.nodes[0] != 0 ? requested_nodes(core, map, nodes)
                                                             : planned_nodes(core, map, nodes);
         control_leader_progress(core, "create shard %u%s", shard,
-                                count == 0 ? ": too few nodes are up" : "");
+                                count == 0 ? ": too few nodes are up and have room" : "");
         if (count > 0) control_topology_found(core, entry, nodes, count);
-    } else if (!waits_for_shard(core, map, shard)) {
+    } else if (!control_operation_awaits(core, map, shard)) {
         control_leader_progress(core, "copy users and scripts to shard %u", shard);
-        if (global_is_synced(core, shard)) entry->state = SHARD_ACTIVE;
+        if (!global_is_synced(core, shard)) return;
+        entry->state = SHARD_ACTIVE;
+        autopilot_state_put_shard(
+            core, map, shard, (struct autopilot_shard){.is_managed = map->operation.nodes[0] == 0});
     }
 }
 
 /* ---- steps ----------------------------------------------------------------------------------------------- */
+
+void control_operation_transfer(struct core *core, const struct placement_step *step)
+{
+    const struct shard_map *map = &control_of(core)->root->leader->next;
+    const struct shard_entry *entry = &map->shards[step->shard];
+    const uint32_t at = shard_map_replica(entry, map->nodes[step->to].id);
+    if (at < entry->replica_count)
+        control_send_number(core, shard_status_address(core, step->shard), CONTROL_TRANSFER,
+                            entry->members[at].id);
+}
 
 static void transfer(struct core *core, struct control_leader *leader,
                      const struct placement_step *step)
@@ -116,8 +129,7 @@ static void transfer(struct core *core, struct control_leader *leader,
                        step->shard, node->name);
         return;
     }
-    control_send_number(core, shard_status_address(core, step->shard), CONTROL_TRANSFER,
-                        entry->members[at].id);
+    control_operation_transfer(core, step);
     leader->transfer_shard = step->shard;
     leader->transfer_node = node->id;
     leader->retry_ms = core->now_ms + 1000 + 4 * core->config->election_timeout_ms;
@@ -168,9 +180,8 @@ static bool may_rebalance(struct core *core, struct control_leader *leader)
     const struct shard_map *map = &leader->next;
     for (uint32_t id = 1; id < SHARDS_MAX; id++) {
         if (map->shards[id].state != SHARD_ACTIVE) continue;
-        if (shard_status_leader(core, id) == 0 ||
-            control_topology_is_moving(core, &map->shards[id]))
-            return !waits_for_shard(core, map, id);
+        if (shard_status_leader(core, id) == 0 || control_topology_is_moving(core, map, id))
+            return !control_operation_awaits(core, map, id);
     }
     return control_usage_refresh(core, &leader->usage_round, &leader->usage_until_ms);
 }
@@ -203,6 +214,13 @@ static bool plan(struct core *core, struct control_leader *leader)
     if (result == PLACEMENT_BLOCKED)
         control_leader_progress(core, "wait for a node to take the replica of shard %u from %s",
                                 step.shard, map->nodes[step.from].name);
+    if (result == PLACEMENT_NO_ROOM) {
+        struct buf text = {0};
+        control_capacity_explain(map, &step, &text);
+        (void)snprintf(map->operation.error, sizeof map->operation.error, "%.*s", (int)text.size,
+                       (const char *)text.data);
+        buf_close(&text);
+    }
     return result == PLACEMENT_DONE;
 }
 

@@ -2,7 +2,7 @@
 #include "node/control/control_inner.h"
 #include "storage/base/hash.h"
 
-static uint32_t index_of(const struct shard_map *map, uint64_t id)
+uint32_t control_plan_node(const struct shard_map *map, uint64_t id)
 {
     const struct shard_node *node = shard_map_node(map, id);
     return node != NULL ? (uint32_t)(node - map->nodes) : PLACEMENT_NONE;
@@ -13,10 +13,24 @@ static void list_replicas(const struct shard_map *map, const struct shard_entry 
 {
     for (uint32_t i = 0; i < entry->replica_count; i++) {
         const struct shard_replica *replica = &entry->members[i];
-        const uint32_t node = index_of(
+        const uint32_t node = control_plan_node(
             map, replica->state == SHARD_REPLICA_LEAVING ? replica->successor : entry->replicas[i]);
         if (node != PLACEMENT_NONE && !shard_map_is_replaced(entry, entry->replicas[i]))
             shard->replicas[shard->replica_count++] = node;
+    }
+}
+
+static void add_usage(struct core *core, struct placement *placement)
+{
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        if (!placement->shards[id].exists) continue;
+        const struct control_usage usage = core->sharding->map != NULL
+                                               ? control_of(core)->root->usage[id]
+                                               : control_usage_measure(core);
+        for (uint32_t i = 0; i < placement->database_count; i++) {
+            placement->databases[i].index_size += usage.index_sizes[i];
+            placement->databases[i].data_size += usage.sizes[i];
+        }
     }
 }
 
@@ -27,18 +41,24 @@ void control_plan_init(struct core *core, const struct shard_map *map, uint32_t 
     placement_init(placement, map->node_count, SHARDS_MAX, database_count);
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct shard_node *node = &map->nodes[i];
+        const struct control_node *status = control_status_node(core, node->id);
         placement->nodes[i] = (struct placement_node){
             .zone = node->zone[0] != 0 ? hash64(node->zone, strlen(node->zone)) : 0,
             .is_up = control_status_is_up(core, node->id),
-            .is_draining = node->is_draining};
+            .is_draining = node->is_draining,
+            .is_slow = status != NULL && status->is_slow};
     }
-    placement->shards[0].leader = index_of(map, bus_self(core).node);
+    placement->shards[0].leader = control_plan_node(map, bus_self(core).node);
     for (uint32_t id = 1; id < SHARDS_MAX; id++) {
         if (map->shards[id].state != SHARD_ACTIVE) continue;
         placement->shards[id].exists = true;
-        placement->shards[id].leader = index_of(map, shard_status_leader(core, id));
+        placement->shards[id].leader = control_plan_node(map, shard_status_leader(core, id));
         list_replicas(map, &map->shards[id], &placement->shards[id]);
     }
+    for (uint32_t id = 0; control != NULL && id < SHARDS_MAX; id++)
+        placement->shards[id].weight = control->root->loads[id].weight;
+    control_capacity_fill(core, map, placement);
+    if (database_count > 0) add_usage(core, placement);
     for (uint32_t i = 0; i < database_count; i++) {
         struct placement_database *database = &placement->databases[i];
         database->is_split = map->is_split[i];

@@ -1,6 +1,7 @@
 /* control_status.c - exchanges the reports of gossip.h, and derives the leader and live replicas of each shard. */
 #include "node/cluster/follow.h"
 #include "node/control/control_inner.h"
+#include "node/monitoring/shard_view.h"
 #include "storage/base/mem.h"
 
 #define HEARTBEAT_MS 1000u
@@ -26,6 +27,9 @@ void control_status_report(struct core *core)
         .id = peers->self.node_id, .cluster_id = peers->cluster_id, .term = shard->term};
     if (follow_is_active(core) && (shard->id == 0 || peers->self_votes != 0))
         report.flags |= GOSSIP_UP;
+    if (shard->yielded_term != 0 && shard->term == shard->yielded_term + 1)
+        report.flags |= shard->transfer_target != 0 ? GOSSIP_YIELDED | GOSSIP_CHOSEN
+                                                    : GOSSIP_YIELDED;
     if (shard->was_ready) {
         report.flags |= GOSSIP_LEADER;
         report.promoted_id = control->promoted_id;
@@ -49,7 +53,8 @@ static struct control_node *slot_of(struct core *core, const struct peer *peer)
     struct control_root *root = control_of(core)->root;
     struct control_node *node = &root->nodes[1 + (peer - core->peers->list)];
     if (node->id == peer->identity.node_id) return node;
-    *node = (struct control_node){.id = peer->identity.node_id, .heard_ms = core->now_ms};
+    *node = (struct control_node){
+        .id = peer->identity.node_id, .heard_ms = core->now_ms, .changed_ms = core->now_ms};
     root->has_change = true;
     return node;
 }
@@ -60,6 +65,7 @@ void control_status_receive(struct core *core, uint64_t node, struct reader *rea
     const struct peer *peer = peers_find(core->peers, node);
     if (peer == NULL || !gossip_decode_node(reader, &report)) return;
     struct control_node *slot = slot_of(core, peer);
+    if (slot->report.run_id != report.run_id) slot->changed_ms = core->now_ms;
     slot->report = report;
     slot->heard_ms = core->now_ms;
     control_of(core)->root->has_change = true;
@@ -123,6 +129,22 @@ static const struct gossip_node *report_with_newest_map(const struct control_roo
     return newest;
 }
 
+/* Monitoring is in a lower layer, so it gets a copy. */
+static void publish_controller(struct core *core, const struct control_root *root,
+                               const struct gossip_node *leader)
+{
+    struct shard_view *view = shard_view_get(core);
+    const struct gossip_progress progress = leader != NULL ? leader->progress
+                                                           : (struct gossip_progress){0};
+    memcpy(view->controller_step, progress.step, sizeof view->controller_step);
+    view->copied_count = progress.copied_count;
+    view->total_count = progress.total_count;
+    view->is_autopilot_off = false;
+    for (uint32_t i = 1; i < SHARD_NODES_MAX; i++)
+        view->is_autopilot_off |= root->nodes[i].is_up &&
+                                  (root->nodes[i].report.flags & GOSSIP_AUTOPILOT_OFF) != 0;
+}
+
 static void summarize(struct core *core, struct control_root *root)
 {
     const struct sharding *sharding = core->sharding;
@@ -130,6 +152,7 @@ static void summarize(struct core *core, struct control_root *root)
     for (uint32_t i = 0; i < SHARD_NODES_MAX; i++) status.nodes[i] = root->nodes[i].id;
     summarize_shard(root, sharding->map, 0, &status);
     const struct gossip_node *leader = control_status_of(core, status.leaders[0]);
+    publish_controller(core, root, leader);
     root->is_confirmed |= leader != NULL && leader->map_version <= sharding->map->version;
     root->is_trusted = root->is_confirmed || may_trust_map(core, root);
     /* Without a quorum of shard 0, a node cannot get a newer map. It serves the shards that are still in that map. */
@@ -143,6 +166,17 @@ static void summarize(struct core *core, struct control_root *root)
     if (sharding->status != NULL && memcmp(&status, sharding->status, sizeof status) == 0) return;
     control_status_install(core, slice_of(&status, sizeof status));
     control_send_local(core, CONTROL_STATUS, slice_of(&status, sizeof status));
+}
+
+/* Changes of these fields wait for the next report. */
+static void refresh_own_report(const struct core *core, struct control_root *root)
+{
+    struct gossip_node *report = &root->nodes[0].report;
+    report->flags = GOSSIP_HAS_AUTOPILOT |
+                    (core->config->autopilot == CONFIG_AUTOPILOT_OFF ? GOSSIP_AUTOPILOT_OFF : 0);
+    report->reached_count = 0;
+    for (uint32_t i = 1; i < SHARD_NODES_MAX; i++)
+        if (root->nodes[i].is_up) report->reached[report->reached_count++] = root->nodes[i].id;
 }
 
 uint64_t control_status_turn(struct core *core)
@@ -159,13 +193,18 @@ uint64_t control_status_turn(struct core *core)
         const bool is_up = peer->is_connected && node->report.run_id != 0 &&
                            now_ms - node->heard_ms < silence_ms;
         root->has_change |= is_up != node->is_up;
+        if (is_up != node->is_up) node->changed_ms = now_ms;
         node->is_up = is_up;
         if (!peer->is_connected || (!is_due && node->link_count == peer->link_count)) continue;
         node->link_count = peer->link_count;
-        if (body.size == 0) gossip_encode_node(&root->nodes[0].report, &body);
+        if (body.size == 0) {
+            refresh_own_report(core, root);
+            gossip_encode_node(&root->nodes[0].report, &body);
+        }
         control_send(core, (struct bus_address){.node = node->id}, CONTROL_NODE, buf_slice(&body));
     }
     buf_close(&body);
+    if (now_ms >= root->sample_ms) control_load_sample(core);
     if (is_due) root->heartbeat_ms = now_ms + HEARTBEAT_MS;
     if (root->has_change || root->has_own_change || (is_due && !root->is_trusted))
         summarize(core, root);
@@ -176,7 +215,7 @@ uint64_t control_status_turn(struct core *core)
 
 /* ---- the status of the nodes ----------------------------------------------------------------------------- */
 
-static const struct control_node *find_node(const struct core *core, uint64_t id)
+const struct control_node *control_status_node(const struct core *core, uint64_t id)
 {
     const struct control *control = core->sharding->control;
     for (uint32_t i = 0; control != NULL && id != 0 && i < SHARD_NODES_MAX; i++)
@@ -186,7 +225,7 @@ static const struct control_node *find_node(const struct core *core, uint64_t id
 
 const struct gossip_node *control_status_of(const struct core *core, uint64_t node)
 {
-    const struct control_node *found = find_node(core, node);
+    const struct control_node *found = control_status_node(core, node);
     return found != NULL && found->is_up ? &found->report : NULL;
 }
 
@@ -199,8 +238,10 @@ bool control_status_is_up(const struct core *core, uint64_t node)
 
 bool control_status_is_dead(struct core *core, uint64_t node)
 {
-    const struct control_node *found = find_node(core, node);
-    return found == NULL || (!found->is_up && core->now_ms - found->heard_ms >= DEAD_MS);
+    const struct control_node *found = control_status_node(core, node);
+    return found == NULL ||
+           (!found->is_up && core->now_ms - found->heard_ms >=
+                                 control_earlier(DEAD_MS, core->config->dead_after_ms));
 }
 
 bool control_status_has_spread(struct core *core)

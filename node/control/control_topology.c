@@ -8,6 +8,7 @@
 #include "node/control/control_inner.h"
 #include "node/util/logger.h"
 
+#define REPORT_MS 5000u    /* After this long, the sizes of a node and a shard are known. */
 #define DRAIN_MOVES_MAX 4u /* Shards that copy a replica at the same time. */
 
 /* ---- nodes ----------------------------------------------------------------------------------------------- */
@@ -144,14 +145,16 @@ void control_topology_move(struct shard_map *map, const struct placement_step *s
 }
 
 /* Records what the shard's @leader has committed. */
-static void advance_replica(struct core *core, struct shard_entry *entry, uint32_t at,
+static void advance_replica(struct core *core, struct shard_map *map, uint32_t shard, uint32_t at,
                             const struct gossip_replica *leader)
 {
+    struct shard_entry *entry = &map->shards[shard];
     struct shard_replica *replica = &entry->members[at];
     if (replica->state == SHARD_REPLICA_LEAVING) {
         if (replica->id == 0 || replica->id == leader->removed_id) drop_replica(entry, at);
     } else if (replica->state == SHARD_REPLICA_PENDING) {
-        if (control_status_is_up(core, entry->replicas[at]))
+        if (control_status_is_up(core, entry->replicas[at]) &&
+            control_capacity_admits(core, map, shard, entry->replicas[at]))
             grant(core, entry, at, SHARD_REPLICA_JOINING);
     } else if (replica->state != SHARD_REPLICA_VOTER && replica->id == leader->promoted_id) {
         retire_replica(entry, replica->replaces, 0);
@@ -172,12 +175,14 @@ static void repair_replica(struct core *core, const struct member_reconcile_view
                                               ? &status->replicas[shard]
                                               : NULL;
     const bool is_missing = report != NULL && (report->flags & GOSSIP_MISSING) != 0;
+    const bool has_no_room = report != NULL && (report->flags & GOSSIP_NO_ROOM) != 0;
     const bool is_draining = intent_of(view, node) >= CONF_CHANGE_LEAVING;
     if (entry->state == SHARD_CREATING) {
         /* The shard has no data yet, so it starts over as a new generation. */
         if (is_missing || is_draining || control_status_is_dead(core, node))
             *entry = (struct shard_entry){.state = SHARD_CREATING};
-    } else if (report != NULL && !is_missing && report->cluster_id != entry->cluster_id) {
+    } else if (report != NULL && !is_missing && !has_no_room &&
+               report->cluster_id != entry->cluster_id) {
         logger_write(core, CONFIG_WARN, "shard_recovered",
                      "shard %u was recovered on %s, now its only replica: run `kvctl rebalance`",
                      shard, peers_name(core->peers, node));
@@ -193,16 +198,35 @@ static void repair_replica(struct core *core, const struct member_reconcile_view
             retire_replica(entry, node, successor);
     } else if (is_missing && shard_status_leader(core, shard) != 0) {
         retire_replica(entry, node, node);
-    } else if (replica.replaces != 0 && control_status_is_dead(core, node)) {
+    } else if (has_no_room && replica.state != SHARD_REPLICA_VOTER) {
+        retire_replica(entry, node, replica.replaces != 0 ? 0 : node);
+    } else if (replica.replaces != 0 && (control_status_is_dead(core, node) ||
+                                         control_topology_is_stuck(core, map, shard, at))) {
         retire_replica(entry, node, 0);
     }
 }
 
-bool control_topology_is_moving(struct core *core, const struct shard_entry *entry)
+bool control_topology_is_stuck(struct core *core, const struct shard_map *map, uint32_t shard,
+                               uint32_t at)
 {
+    const struct shard_entry *entry = &map->shards[shard];
+    if (entry->members[at].state != SHARD_REPLICA_PENDING) return false;
+    /* A replica that this pass has added is not in the logged map yet. */
+    const struct shard_entry *logged = &core->sharding->map->shards[shard];
+    const struct control_node *node = control_status_node(core, entry->replicas[at]);
+    return shard_map_replica(logged, entry->replicas[at]) < logged->replica_count && node != NULL &&
+           node->is_up && core->now_ms - node->changed_ms >= REPORT_MS &&
+           core->now_ms - control_of(core)->root->map_ms >= REPORT_MS &&
+           !control_capacity_admits(core, map, shard, entry->replicas[at]);
+}
+
+bool control_topology_is_moving(struct core *core, const struct shard_map *map, uint32_t shard)
+{
+    const struct shard_entry *entry = &map->shards[shard];
     for (uint32_t i = 0; i < entry->replica_count; i++) {
         const struct shard_replica *replica = &entry->members[i];
-        if (replica->state == SHARD_REPLICA_VOTER) continue;
+        if (replica->state == SHARD_REPLICA_VOTER || control_topology_is_stuck(core, map, shard, i))
+            continue;
         if (replica->state == SHARD_REPLICA_LEAVING ||
             !control_status_is_dead(core, entry->replicas[i]))
             return true;
@@ -219,19 +243,21 @@ static void drain(struct core *core, struct shard_map *map)
     for (uint32_t i = 0; i < map->node_count; i++) has_draining |= map->nodes[i].is_draining;
     if (!has_draining) return;
     for (uint32_t id = 1; id < SHARDS_MAX; id++)
-        moving_count += control_topology_is_moving(core, &map->shards[id]);
+        moving_count += control_topology_is_moving(core, map, id);
     if (moving_count >= DRAIN_MOVES_MAX) return;
     control_plan_init(core, map, 0, &placement);
     /* Members are removed one at a time, so waiting for a dead node would also block its own removal. */
     const enum placement_result result = placement_next(
         &placement, &(struct placement_goal){.kind = PLACEMENT_DRAIN}, &step);
     bool may_move = result == PLACEMENT_STEP;
-    if (result == PLACEMENT_BLOCKED) {
+    /* For lack of room, a shard gives up only a replica that is lost anyway. */
+    if (result == PLACEMENT_BLOCKED ||
+        (result == PLACEMENT_NO_ROOM && !placement.nodes[step.from].is_up)) {
         may_move = map->shards[step.shard].replica_count > 1;
         for (uint32_t i = 0; i < map->node_count; i++)
             may_move &= placement.nodes[i].is_up || control_status_is_dead(core, map->nodes[i].id);
     }
-    if (may_move && !control_topology_is_moving(core, &map->shards[step.shard]))
+    if (may_move && !control_topology_is_moving(core, map, step.shard))
         control_topology_move(map, &step);
     placement_close(&placement);
 }
@@ -246,7 +272,7 @@ void control_topology_advance(struct core *core, struct shard_map *map)
         struct shard_entry *entry = &map->shards[id];
         const struct gossip_node *leader = control_status_of(core, shard_status_leader(core, id));
         for (uint32_t i = 0; leader != NULL && i < entry->replica_count; i++)
-            advance_replica(core, entry, i, &leader->replicas[id]);
+            advance_replica(core, map, id, i, &leader->replicas[id]);
         for (uint32_t i = 0; i < entry->replica_count; i++) repair_replica(core, &view, map, id, i);
     }
     drain(core, map);

@@ -1,9 +1,19 @@
 /* control_usage.c - collects the keys and bytes of each shard and database on demand, so idle shards send nothing. */
 #include "node/control/control_inner.h"
 #include "node/shard/budget.h"
+#include "node/shard/databases.h"
 #include "node/shard/ownership.h"
 
 #define TIMEOUT_MS 1000u /* A shard that does not reply keeps its last known usage. */
+
+static uint64_t index_size(const struct shard *shard, uint32_t database)
+{
+    const struct spaces *spaces = store_spaces(shard->store);
+    const uint32_t stored = databases_stored(shard, database);
+    const struct keydir *keys = spaces->keydirs[space_of_keys(stored)];
+    const struct keydir *elements = spaces->keydirs[space_of_elements(stored)];
+    return (keys != NULL ? keydir_used(keys) : 0) + (elements != NULL ? keydir_used(elements) : 0);
+}
 
 struct control_usage control_usage_measure(struct core *core)
 {
@@ -12,6 +22,7 @@ struct control_usage control_usage_measure(struct core *core)
         const struct budget_usage used = budget_usage(core->shard, database);
         usage.key_counts[database] = used.key_count;
         usage.sizes[database] = used.key_count > 0 ? used.size : 0;
+        if (used.key_count > 0) usage.index_sizes[database] = index_size(core->shard, database);
     }
     return usage;
 }
@@ -26,6 +37,8 @@ void control_usage_reply(struct core *core, struct bus_address to, uint64_t roun
         buf_u64(&body, usage.sizes[database]);
         buf_u64(&body, ownership_cross_slot_count(core->shard, database));
     }
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++)
+        buf_u64(&body, usage.index_sizes[database]);
     control_send(core, to, CONTROL_USAGE, buf_slice(&body));
     buf_close(&body);
 }
@@ -39,6 +52,8 @@ void control_usage_receive(struct core *core, uint32_t shard, struct reader *rea
         usage.sizes[database] = reader_u64(reader);
         usage.cross_slot_counts[database] = reader_u64(reader);
     }
+    for (uint32_t database = 0; reader->at < reader->end && database < SPACE_DATABASES; database++)
+        usage.index_sizes[database] = reader_u64(reader);
     if (!reader->bad && usage.round > root->usage[shard].round && usage.round <= root->usage_round)
         root->usage[shard] = usage;
 }

@@ -2,6 +2,13 @@
 
 #include "node/setup/sealed.h"
 
+bool gossip_reaches(const struct gossip_node *node, uint64_t id)
+{
+    for (uint32_t i = 0; i < node->reached_count; i++)
+        if (node->reached[i] == id) return true;
+    return false;
+}
+
 bool gossip_replica_equal(const struct gossip_replica *a, const struct gossip_replica *b)
 {
     return a->id == b->id && a->cluster_id == b->cluster_id && a->term == b->term &&
@@ -61,6 +68,9 @@ void gossip_encode_node(const struct gossip_node *node, struct buf *out)
         gossip_encode_replica(&node->replicas[shard], out);
     }
     encode_cluster_ids(node, out);
+    buf_u8(out, node->flags);
+    buf_u8(out, node->reached_count);
+    for (uint32_t i = 0; i < node->reached_count; i++) buf_u64(out, node->reached[i]);
 }
 
 bool gossip_decode_node(struct reader *reader, struct gossip_node *node)
@@ -82,5 +92,10 @@ bool gossip_decode_node(struct reader *reader, struct gossip_node *node)
         if (shard >= SHARDS_MAX) return false;
         node->cluster_ids[shard] = reader_u64(reader);
     }
+    if (reader->at == reader->end) return !reader->bad;
+    node->flags = reader_u8(reader);
+    node->reached_count = reader_u8(reader);
+    if (node->reached_count > SHARD_NODES_MAX) return false;
+    for (uint32_t i = 0; i < node->reached_count; i++) node->reached[i] = reader_u64(reader);
     return !reader->bad;
 }

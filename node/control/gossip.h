@@ -6,7 +6,8 @@
  *   replica   u8 flags, u64 id, u64 cluster id, u64 term; a leader adds u64 promoted id, u64 removed id
  *   node      u64 run id, u64 map version, sized zone, sized step, u64 keys copied, u64 keys total,
  *             u8 count of replicas, each {u8 shard, replica},
- *             u8 count of the shards in its map, each {u8 shard, u64 cluster id}
+ *             u8 count of the shards in its map, each {u8 shard, u64 cluster id};
+ *             after release 0.3: u8 flags, u8 count of the other nodes that it reaches, each {u64 id}
  *
  * Later versions may append fields to a node's report. */
 #ifndef KV_CONTROL_GOSSIP_H
@@ -20,7 +21,10 @@ enum gossip_flag {
     GOSSIP_MISSING = 4,  /* The replica's directory is lost. */
     GOSSIP_YIELDED = 8,  /* An operator transferred its leadership, which began the current term. */
     GOSSIP_NO_ROOM = 16, /* The replica is stopped, because it has outgrown its node. */
+    GOSSIP_CHOSEN = 32,  /* As GOSSIP_YIELDED, and the operator named the new leader. */
 };
+
+enum gossip_node_flag { GOSSIP_HAS_AUTOPILOT = 1, GOSSIP_AUTOPILOT_OFF = 2 };
 
 struct gossip_replica {
     uint64_t id; /* 0: the node reports no replica of this shard. */
@@ -43,8 +47,12 @@ struct gossip_node {
     struct gossip_progress progress; /* Only the leader of shard 0 reports any. */
     struct gossip_replica replicas[SHARDS_MAX];
     uint64_t cluster_ids[SHARDS_MAX]; /* Of the shards in its map; 0: absent or lost. */
+    uint8_t flags;                    /* enum gossip_node_flag */
+    uint8_t reached_count;
+    uint64_t reached[SHARD_NODES_MAX];
 };
 
+bool gossip_reaches(const struct gossip_node *node, uint64_t id);
 bool gossip_replica_equal(const struct gossip_replica *a, const struct gossip_replica *b);
 void gossip_encode_replica(const struct gossip_replica *replica, struct buf *out);
 struct gossip_replica gossip_decode_replica(struct reader *reader);

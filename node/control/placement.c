@@ -107,6 +107,10 @@ enum placement_result placement_next(const struct placement *placement,
     switch (goal->kind) {
     case PLACEMENT_DRAIN: break;
     case PLACEMENT_REBALANCE: has_step = rebalance(placement, targets, step); break;
+    case PLACEMENT_SPREAD:
+        has_step = placement_balance_replicas(placement, step) ||
+                   placement_balance_leaders(placement, step);
+        break;
     case PLACEMENT_VACATE: has_step = balance_data(placement, goal->shard, targets, step); break;
     case PLACEMENT_SPLIT:
         for (uint32_t id = 0; id < placement->shard_count; id++)
@@ -156,4 +160,13 @@ void placement_apply(struct placement *placement, const struct placement_step *s
             placement->databases[step->database].owners[slot] = (uint16_t)step->to;
         break;
     }
+    placement_charge(placement, step);
+}
+
+bool placement_can_drain(struct placement *placement, struct placement_step *step)
+{
+    enum placement_result result;
+    while ((result = placement_drain(placement, step)) == PLACEMENT_STEP)
+        placement_apply(placement, step);
+    return result != PLACEMENT_NO_ROOM;
 }

@@ -13,6 +13,14 @@ static inline bool placement_is_usable(const struct placement *placement, uint32
 /* Counts the nodes that are not draining, whether up or down. */
 uint32_t placement_staying_count(const struct placement *placement);
 
+/* Shard 0 has one on every node. */
+bool placement_has_replica(const struct placement *placement, uint32_t shard, uint32_t node);
+/* Returns what @node lacks for a replica of @shard, which is empty if it does not exist. */
+struct placement_shortage placement_check_replica(const struct placement *placement, uint32_t shard,
+                                                  uint32_t node);
+/* Updates the sizes and capacities for @step. */
+void placement_charge(struct placement *placement, const struct placement_step *step);
+
 enum placement_result placement_drain(const struct placement *placement,
                                       struct placement_step *step);
 bool placement_balance_replicas(const struct placement *placement, struct placement_step *step);

@@ -43,10 +43,13 @@ static int32_t zone_conflicts(const struct placement *placement,
     return count;
 }
 
-/* Returns the best node for a replica that replaces the one on @leaving (if any), or PLACEMENT_NONE. */
-static uint32_t best_node(const struct placement *placement, const struct load *loads,
-                          const struct placement_shard *shard, uint32_t leaving)
+/* Plans a replica of the shard @id that replaces the one on @leaving (if any). Its target is the best node with room,
+ * or PLACEMENT_NONE. @shard has the present replicas. */
+static struct placement_step best_step(const struct placement *placement, const struct load *loads,
+                                       uint32_t id, const struct placement_shard *shard,
+                                       uint32_t leaving)
 {
+    struct placement_shortage least = {0};
     uint32_t best = PLACEMENT_NONE;
     int32_t best_conflicts = INT32_MAX;
     for (uint32_t node = 0; node < placement->node_count; node++) {
@@ -54,18 +57,37 @@ static uint32_t best_node(const struct placement *placement, const struct load *
         if (!is_lighter && best_conflicts == 0) continue;
         if (!placement_is_usable(placement, node) || has_replica(shard, node)) continue;
         int32_t conflicts = zone_conflicts(placement, shard, node, leaving);
-        if (conflicts < best_conflicts || (conflicts == best_conflicts && is_lighter)) {
+        if (conflicts > best_conflicts || (conflicts == best_conflicts && !is_lighter)) continue;
+        const struct placement_shortage shortage = placement_check_replica(placement, id, node);
+        if (shortage.amount == 0) {
             best = node;
             best_conflicts = conflicts;
+        } else if (least.amount == 0 ||
+                   (shortage.resource == least.resource && shortage.amount < least.amount)) {
+            least = shortage;
         }
     }
-    return best;
+    return (struct placement_step){
+        .kind = PLACEMENT_MOVE_REPLICA,
+        .shard = id,
+        .from = leaving,
+        .to = best,
+        .shortage = best == PLACEMENT_NONE ? least : (struct placement_shortage){0}};
 }
 
-static struct placement_step replica_step(uint32_t shard, uint32_t from, uint32_t to)
+static enum placement_result result_of(const struct placement_step *step)
 {
-    return (struct placement_step){
-        .kind = PLACEMENT_MOVE_REPLICA, .shard = shard, .from = from, .to = to};
+    if (step->to != PLACEMENT_NONE) return PLACEMENT_STEP;
+    return step->shortage.amount != 0 ? PLACEMENT_NO_ROOM : PLACEMENT_BLOCKED;
+}
+
+enum placement_result placement_replace(const struct placement *placement, uint32_t shard,
+                                        uint32_t from, struct placement_step *step)
+{
+    struct load *loads = count_loads(placement);
+    *step = best_step(placement, loads, shard, &placement->shards[shard], from);
+    mem_free(loads);
+    return result_of(step);
 }
 
 bool placement_new_shard(const struct placement *placement, struct placement_step *step)
@@ -77,7 +99,8 @@ bool placement_new_shard(const struct placement *placement, struct placement_ste
     struct placement_shard shard = {0};
     uint32_t leader = 0;
     while (shard.replica_count < PLACEMENT_REPLICAS) {
-        uint32_t node = best_node(placement, loads, &shard, PLACEMENT_NONE);
+        *step = best_step(placement, loads, id, &shard, PLACEMENT_NONE);
+        const uint32_t node = step->to;
         if (node == PLACEMENT_NONE) break;
         shard.replicas[shard.replica_count] = node;
         if (loads[node].leaders < loads[shard.replicas[leader]].leaders)
@@ -85,9 +108,11 @@ bool placement_new_shard(const struct placement *placement, struct placement_ste
         shard.replica_count++;
     }
     mem_free(loads);
+    const struct placement_shortage shortage = step->shortage;
     uint32_t count = shard.replica_count;
     *step = (struct placement_step){
         .kind = PLACEMENT_ADD_SHARD, .shard = id, .replica_count = count};
+    if (count < PLACEMENT_REPLICAS) step->shortage = shortage;
     for (uint32_t i = 0; i < count; i++) step->replicas[i] = shard.replicas[(leader + i) % count];
     return count == PLACEMENT_REPLICAS ||
            (count > 0 && count == placement_staying_count(placement));
@@ -110,9 +135,13 @@ enum placement_result placement_drain(const struct placement *placement,
                 from = shard->replicas[i];
         }
         if (from == PLACEMENT_NONE) continue;
-        *step = replica_step(id, from, best_node(placement, loads, shard, from));
-        bool may_shrink = staying_count > 0 && staying_count == placement_staying_count(placement);
-        result = step->to != PLACEMENT_NONE || may_shrink ? PLACEMENT_STEP : PLACEMENT_BLOCKED;
+        const struct placement_step next = best_step(placement, loads, id, shard, from);
+        const bool may_shrink = staying_count > 0 &&
+                                staying_count == placement_staying_count(placement);
+        /* A shortage must not be hidden by a later shard that merely waits for a node. */
+        if (result == PLACEMENT_NO_ROOM && !may_shrink && next.to == PLACEMENT_NONE) continue;
+        *step = next;
+        result = may_shrink ? PLACEMENT_STEP : result_of(step);
     }
     mem_free(loads);
     return result;
@@ -123,9 +152,10 @@ static bool add_missing_replica(const struct placement *placement, const struct 
 {
     for (uint32_t id = 1; id < placement->shard_count; id++) {
         const struct placement_shard *shard = &placement->shards[id];
-        if (!shard->exists || shard->replica_count >= PLACEMENT_REPLICAS) continue;
-        *step = replica_step(id, PLACEMENT_NONE,
-                             best_node(placement, loads, shard, PLACEMENT_NONE));
+        if (!shard->exists || shard->are_replicas_pinned ||
+            shard->replica_count >= PLACEMENT_REPLICAS)
+            continue;
+        *step = best_step(placement, loads, id, shard, PLACEMENT_NONE);
         if (step->to != PLACEMENT_NONE) return true;
     }
     return false;
@@ -136,7 +166,7 @@ static bool is_movable(const struct placement *placement, const struct placement
 {
     for (uint32_t i = 0; i < shard->replica_count; i++)
         if (!placement->nodes[shard->replicas[i]].is_up) return false;
-    return shard->exists;
+    return shard->exists && !shard->are_replicas_pinned;
 }
 
 /* Ranks a move: first by whether it separates zones, then by the difference in load. Followers win ties. */
@@ -163,14 +193,15 @@ static bool best_move(const struct placement *placement, const struct load *load
             int32_t before = zone_conflicts(placement, shard, from, from);
             if (move_score(before > 0, loads[from].replicas - lightest, is_leader) <= best)
                 continue;
-            uint32_t to = best_node(placement, loads, shard, from);
+            const struct placement_step move = best_step(placement, loads, id, shard, from);
+            const uint32_t to = move.to;
             if (to == PLACEMENT_NONE) break;
             int32_t after = zone_conflicts(placement, shard, to, from);
             int64_t score = move_score(after < before, loads[from].replicas - loads[to].replicas,
                                        is_leader);
             if (after > before || score <= best) continue;
             best = score;
-            *step = replica_step(id, from, to);
+            *step = move;
         }
     }
     return best > useless;

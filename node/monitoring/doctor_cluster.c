@@ -2,12 +2,15 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/bus/topology.h"
 #include "node/cluster/conf_change.h"
 #include "node/cluster/leader.h"
+#include "node/cluster/member_shards.h"
 #include "node/cluster/outage.h"
 #include "node/cluster/peering.h"
 #include "node/cluster/skew.h"
 #include "node/monitoring/doctor_inner.h"
+#include "node/monitoring/shard_view.h"
 #include "node/setup/identity.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
@@ -24,6 +27,11 @@
 static bool is_voter(const struct peer *peer)
 {
     return (peer->votes & PEER_VOTES_NEWEST) != 0;
+}
+
+static bool is_controlling_shards(const struct core *core)
+{
+    return core->shard->id == 0 && member_shards_exist(topology_map(core));
 }
 
 static bool is_linked(const struct core *core, const struct peer *peer)
@@ -151,15 +159,24 @@ static void report_unreachable(struct core *core, uint32_t slot, uint32_t spare)
     if (leader_in_reach(core)) { /* Membership changes need a leader. */
         const size_t size = strlen(advice);
         (void)snprintf(advice + size, sizeof advice - size,
-                       " If its disk is lost: `kvctl member replace %s`.", name);
+                       " If its disk is lost: `kvctl member replace %s`.%s", name,
+                       is_controlling_shards(core)
+                           ? " If it is gone for good, use `member remove` instead."
+                           : "");
     }
-    const bool is_joining = !is_voter(peer) &&
-                            !state->was_reachable; /* Added, and not started yet. */
-    doctor_observe(
-        core, DOCTOR_UNREACHABLE, is_joining ? FINDING_NOTE : FINDING_WARNING, name, age_ms, advice,
-        "%s cannot reach this member: %s.%s", self, unreachable_reason(core, slot),
-        is_voter(peer) && spare == 0 ? " If one more voter fails, the cluster loses its quorum."
-                                     : "");
+    struct conf_change row = {0};
+    (void)conf_change_find(core, peer->identity.node_id, &row); /* A founder may have none. */
+    if (row.state >= CONF_CHANGE_LEAVING) return;
+    /* Added, and not started yet. */
+    const bool is_joining = !is_voter(peer) && !state->was_reachable && !row.is_standby;
+    const char *risk = "";
+    if (is_controlling_shards(core) && shard_view_fault_tolerance(core) == 0)
+        risk = " If one more node fails, a shard may lose its quorum.";
+    if (is_voter(peer) && spare == 0)
+        risk = " If one more voter fails, the cluster loses its quorum.";
+    doctor_observe(core, DOCTOR_UNREACHABLE, is_joining ? FINDING_NOTE : FINDING_WARNING, name,
+                   age_ms, advice, "%s cannot reach this member: %s.%s", self,
+                   unreachable_reason(core, slot), risk);
 }
 
 /* A member that a working cluster rejects cannot report the rejection: no member connects to it, and without the
@@ -365,7 +382,8 @@ static void check_voters(struct core *core)
 {
     const uint32_t count = peers_voters(core->peers);
     char text[FINDING_TEXT_SIZE];
-    if (count == 0 || count % 2 != 0) return;
+    /* With shards, the added ones limit the tolerance, and the autopilot adjusts the voters. */
+    if (count == 0 || count % 2 != 0 || (count > 2 && is_controlling_shards(core))) return;
     const bool has_lasted = doctor_open_ms(core, DOCTOR_EVEN_VOTERS, "") > EVEN_MS;
     doctor_observe(core, DOCTOR_EVEN_VOTERS, has_lasted ? FINDING_WARNING : FINDING_NOTE, "", 0,
                    "Add a member (`kvctl member add`), or remove one "

@@ -2,8 +2,11 @@
 #include "node/monitoring/doctor_inner.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "node/bus/topology.h"
+#include "node/cluster/member_shards.h"
+#include "node/monitoring/autopilot_view.h"
 #include "node/monitoring/shard_view.h"
 #include "node/setup/shard_loss.h"
 #include "node/shard/shard.h"
@@ -68,6 +71,7 @@ static void observe(struct core *core, enum doctor_kind kind, enum finding_sever
 
 static void check_replicas(struct core *core, const struct shard_map *map)
 {
+    char advice[FINDING_TEXT_SIZE];
     uint64_t leaderless = 0;
     uint64_t under_replicated = 0;
     uint64_t sharing = 0;
@@ -83,10 +87,14 @@ static void check_replicas(struct core *core, const struct shard_map *map)
             "no leader, so commands on those slots fail.",
             "A shard needs more than half of the replicas in `kvctl shard list`: " SHARD_LOSS_ADVICE
             ".");
+    (void)snprintf(advice, sizeof advice,
+                   "`kvctl status --shard %d` shows each replica, and `kvctl autopilot status` "
+                   "whether they are being rebuilt. "
+                   "Start or remove the nodes that are down. If a shard has fewer than three "
+                   "replicas, run `kvctl rebalance`.",
+                   __builtin_ctzll(under_replicated | 1ull << (SHARDS_MAX - 1)));
     observe(core, DOCTOR_SHARD_REPLICAS, FINDING_WARNING, under_replicated,
-            "too few replicas in sync. Another failure may cost the quorum.",
-            "`kvctl status --shard ID` shows each replica. Start or replace the nodes that are "
-            "down. If a shard has fewer than three replicas, run `kvctl rebalance`.");
+            "too few replicas in sync. Another failure may cost the quorum.", advice);
     observe(core, DOCTOR_SHARD_ZONES, FINDING_WARNING, sharing,
             "several replicas in one zone and none in another.",
             "Run `kvctl rebalance`, so that the loss of a zone costs as few replicas as possible.");
@@ -119,9 +127,7 @@ static void check_operation(struct core *core, struct doctor *doctor, const stru
 static void check_shard_0(struct core *core, const struct shard_map *map)
 {
     const struct shard_view_entry *own = shard_view_local(core, 0);
-    bool has_other = false;
-    for (uint32_t id = 1; id < SHARDS_MAX; id++) has_other |= map->shards[id].state == SHARD_ACTIVE;
-    if (!has_other || map->node_count <= REPLICAS_WANTED || own == NULL ||
+    if (!member_shards_exist(map) || map->node_count <= REPLICAS_WANTED || own == NULL ||
         own->local.numbers[SHARD_KEYS] == 0)
         return;
     doctor_observe(core, DOCTOR_SHARD_0_DATA, FINDING_NOTE, "", 0,
@@ -131,11 +137,26 @@ static void check_shard_0(struct core *core, const struct shard_map *map)
                    own->local.numbers[SHARD_KEYS], map->node_count);
 }
 
+static void check_resilience(struct core *core, const struct shard_map *map)
+{
+    const char *irreplaceable = shard_view_get(core)->irreplaceable;
+    if (irreplaceable[0] != 0)
+        doctor_observe(core, DOCTOR_NO_SPARE_ROOM, FINDING_WARNING, "", 0,
+                       "Add a node, or give the nodes more room. Otherwise the shard keeps too few "
+                       "replicas after such a loss.",
+                       "The cluster could not absorb the loss of a node. %s.", irreplaceable);
+    if (member_shards_exist(map) && autopilot_view_mode(core) == AUTOPILOT_PAUSED)
+        doctor_observe(core, DOCTOR_AUTOPILOT_PAUSED, FINDING_NOTE, "", 0,
+                       "Run `kvctl autopilot resume` when the maintenance is over.",
+                       "The autopilot is paused, so the replicas of a dead node are not rebuilt.");
+}
+
 void doctor_check_shards(struct core *core, struct doctor *doctor)
 {
     const struct shard_map *map = topology_map(core);
     if (map == NULL || !shard_ready(core->shard)) return;
     check_replicas(core, map);
+    check_resilience(core, map);
     if (map->operation.is_running) {
         check_operation(core, doctor, map);
     } else {

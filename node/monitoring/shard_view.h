@@ -55,7 +55,10 @@ struct shard_view {
     bool is_ready; /* See shard_view_is_ready(). */
     /* From the controller, for doctor: a node whose replicas would not fit elsewhere, and why; or empty. */
     char irreplaceable[SHARD_TEXT_SIZE];
-    bool is_autopilot_paused;
+    /* What the controller is doing for the running operation, or else for the autopilot. */
+    char controller_step[SHARD_TEXT_SIZE];
+    uint64_t copied_count, total_count; /* Keys of a migration. */
+    bool is_autopilot_off;              /* On another node. */
 };
 
 /* Creates the view on first use. */

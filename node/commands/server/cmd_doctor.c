@@ -1,9 +1,13 @@
 /* cmd_doctor.c - KV.DOCTOR: the findings of this node and of the members that it hears from. */
+#include "node/bus/topology.h"
+#include "node/cluster/member_shards.h"
 #include "node/monitoring/backup_status.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
+#include "node/monitoring/shard_view.h"
 #include "node/setup/identity.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
 #include "node/util/context.h"
 
 static void put_finding(struct eval *eval, const struct finding *finding)
@@ -47,7 +51,8 @@ void cmd_kv_doctor(struct eval *eval)
 {
     const struct findings *findings = doctor_findings(eval->core);
     const struct findings *unsettled = doctor_unfiltered(eval->core);
-    resp_put_map(eval->out, 7, eval->protocol);
+    const bool has_shards = eval->shard->id == 0 && member_shards_exist(topology_map(eval->core));
+    resp_put_map(eval->out, 7 + has_shards, eval->protocol);
     eval_field(eval, "node", eval->core->identity->name);
     eval_field_int(eval, "time_ms", eval->core->wall_ms);
     resp_put_text(eval->out, "findings");
@@ -62,4 +67,7 @@ void cmd_kv_doctor(struct eval *eval)
     }
     put_backup_status(eval);
     put_flushes(eval);
+    if (!has_shards) return;
+    const int32_t tolerance = shard_view_fault_tolerance(eval->core);
+    eval_field_int(eval, "fault_tolerance", tolerance > 0 ? (uint64_t)tolerance : 0);
 }

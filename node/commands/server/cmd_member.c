@@ -9,6 +9,7 @@
 #include "node/cluster/member_reconcile.h"
 #include "node/cluster/member_reconcile_view.h"
 #include "node/cluster/member_shards.h"
+#include "node/control/control_capacity.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/setup/admission.h"
 #include "node/shard/cluster_version.h"
@@ -264,6 +265,20 @@ static uint64_t new_id(struct request *request)
     return id != 0 ? id : 1;
 }
 
+/* A standby takes the place of the voter @id, also if the autopilot is paused. */
+static void recall_standby(struct request *request, uint64_t id)
+{
+    const struct member_check_view *view = &request->view.member_check;
+    for (uint32_t i = 0; i < view->count; i++) {
+        const struct member_check_node *node = &view->nodes[i];
+        if (!node->is_standby || !node->is_connected || node->id == id) continue;
+        struct conf_change row = row_of(request, node);
+        row.is_standby = false;
+        write_intent(request, &row, PUT);
+        return;
+    }
+}
+
 /* Records a leaving member at its current address. The address is part of the intent's key, which is not updated
  * when a member moves. */
 static void put_leaving(struct request *request, struct conf_change *row)
@@ -273,6 +288,8 @@ static void put_leaving(struct request *request, struct conf_change *row)
         write_intent(request, row, DELETE);
         (void)snprintf(row->address, sizeof row->address, "%s", member->address);
     }
+    if (row->state != CONF_CHANGE_LEAVING && member->role == GUARD_VOTER)
+        recall_standby(request, row->id);
     row->state = CONF_CHANGE_LEAVING;
     write_intent(request, row, PUT);
 }
@@ -454,6 +471,11 @@ static void remove_member(struct request *request)
         (void)reject(request, member_check_code(answer));
         return;
     }
+    if (row.state != CONF_CHANGE_LEAVING &&
+        !control_capacity_may_remove(request->core, row.id, &request->text)) {
+        (void)reject(request, "no_room");
+        return;
+    }
     if (reject_if_unsupported(request)) return;
     if (may_write(request)) put_leaving(request, &row);
     const struct conf_change *successor = find_non_member(request, name); /* After REPLACE. */
@@ -556,7 +578,8 @@ static void promote(struct request *request)
         (void)reject(request, member_check_code(MEMBER_CHECK_BUSY));
         return;
     }
-    row.auto_promote = true;
+    row.auto_promote = row.is_chosen = true;
+    row.is_standby = false;
     for (uint32_t i = 0; i < request->view.member_check.count; i++) {
         if (request->view.member_check.nodes[i].id == row.id)
             request->view.member_check.nodes[i].auto_promote = true;
@@ -651,6 +674,8 @@ static void put_member(struct request *request, const struct guard_member *membe
                        node.silent_ms / 1000);
         note = text;
     }
+    if (note[0] == 0 && row.is_standby)
+        note = "standby: the autopilot promotes it when shard 0 needs another voter";
     (void)snprintf(row.address, sizeof row.address, "%s", member->address);
     put_row(request->eval, &row, is_self ? status_client(&core->peers->self, false) : client,
             member->role == GUARD_VOTER ? "voter" : "learner", node.is_connected, note);
