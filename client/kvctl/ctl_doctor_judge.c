@@ -532,8 +532,12 @@ static void diagnose_membership(struct ctl_doctor *doctor, uint32_t voters)
                (const char *)versions.data);
     }
     buf_close(&versions);
-    if (voters == 0 || voters % 2 != 0 || (voters > 2 && ctl_doctor_fault_tolerance(doctor) >= 0))
+    if (voters == 0 || voters % 2 != 0) return;
+    if (voters > 2 && ctl_doctor_fault_tolerance(doctor) >= 0) {
+        (void)remove_finding(doctor, "even_voters",
+                             ""); /* It may be from before the first shard. */
         return;
+    }
     for (uint32_t i = 0; i < doctor->findings.count; i++) {
         if (streq(doctor->findings.list[i].code, "member_expected")) return;
     }

@@ -15,8 +15,11 @@
 #include "node/util/logger.h"
 
 #define IDLE_MS 1000u
+/* Balancing waits until no node has started, stopped or joined for this many election timeouts. */
+#define SETTLE_TIMEOUTS 10u
 /* A new controller's reports may be from before a partition. */
-#define WARM_UP_MS 3000u
+#define WARM_UP_TIMEOUTS 3u
+#define TIMEOUT_MS_MAX 1000u
 /* For this long after a restart, balancing waits for all replicas instead of working around those that lag. */
 #define CATCH_UP_MS 120000u
 #define BACKOFF_MS 10000u
@@ -31,6 +34,11 @@ struct pass {
     struct placement placement;
     uint64_t changed_ms; /* When a node last started, stopped or joined. */
 };
+
+static uint64_t timeouts_ms(const struct core *core, uint32_t count)
+{
+    return count * control_earlier(core->config->election_timeout_ms, TIMEOUT_MS_MAX);
+}
 
 void autopilot_record(struct core *core, const char *format, ...)
 {
@@ -168,7 +176,7 @@ static bool is_changing(struct pass *pass)
 
 static bool is_unsettled(const struct pass *pass)
 {
-    return pass->core->now_ms - pass->changed_ms < AUTOPILOT_SETTLE_MS;
+    return pass->core->now_ms - pass->changed_ms < timeouts_ms(pass->core, SETTLE_TIMEOUTS);
 }
 
 static bool awaits_node(struct pass *pass)
@@ -211,7 +219,9 @@ static bool track_deaths(struct pass *pass)
         if (node == NULL || node->is_up != is_dead) continue;
         if (!is_dead && may_be_recovering(pass)) continue;
         const uint64_t elapsed_ms = core->now_ms - (is_dead ? node->changed_ms : node->heard_ms);
-        if (elapsed_ms < (is_dead ? AUTOPILOT_SETTLE_MS : core->config->dead_after_ms)) continue;
+        if (elapsed_ms <
+            (is_dead ? timeouts_ms(core, SETTLE_TIMEOUTS) : core->config->dead_after_ms))
+            continue;
         autopilot_state_put_dead(core, id, !is_dead);
         autopilot_record(core,
                          is_dead ? "use %s again, because it has been reachable for %" PRIu64 " s"
@@ -405,7 +415,7 @@ void autopilot_advance(struct core *core, struct autopilot *autopilot, struct sh
     if (now_ms < autopilot->pass_ms) return;
     autopilot->pass_ms = now_ms + IDLE_MS;
     if (!member_shards_exist(map) || autopilot_view_mode(core) != AUTOPILOT_ON ||
-        now_ms - autopilot->start_ms < WARM_UP_MS) {
+        now_ms - autopilot->start_ms < timeouts_ms(core, WARM_UP_TIMEOUTS)) {
         control_leader_progress(core, "wait for the reports of the nodes");
         return;
     }

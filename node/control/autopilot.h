@@ -8,9 +8,6 @@
 
 #include "node/setup/shard_map.h"
 
-/* Balancing waits until no node has started, stopped or joined for this long. */
-#define AUTOPILOT_SETTLE_MS 10000u
-
 struct core;
 struct member_reconcile_view;
 

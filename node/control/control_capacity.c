@@ -29,14 +29,20 @@ static uint64_t known_or(uint64_t number, uint64_t otherwise)
     return number != VITALS_UNKNOWN ? number : otherwise;
 }
 
+/* An unknown amount is unlimited. */
+static int64_t bounded(uint64_t amount)
+{
+    return amount < UNLIMITED ? (int64_t)amount : UNLIMITED;
+}
+
 static struct placement_capacity capacity_of(const struct vitals_numbers *numbers)
 {
     return (struct placement_capacity){
         .memory_size = known_or(numbers->unsharded_size, known_or(numbers->memory_size_max, 0)),
         .replica_size = known_or(numbers->replica_size, 0),
         .index_size_max = known_or(numbers->max_index_memory, 0),
-        .disk_size = (int64_t)known_or(numbers->disk_free_size, UNLIMITED),
-        .file_count = (int64_t)known_or(numbers->spare_file_count, UNLIMITED)};
+        .disk_size = bounded(numbers->disk_free_size),
+        .file_count = bounded(numbers->spare_file_count)};
 }
 
 void control_capacity_fill(struct core *core, const struct shard_map *map,

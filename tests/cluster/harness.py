@@ -299,6 +299,8 @@ class Node:
             "http": f"{self.host}:{self.http_port}",
             **self.options, **(more or {}),
         }
+        if self.bin:  # An earlier release.
+            options.pop("autopilot", None)
         arguments = [*self.prefix, os.path.join(self.bin or BIN, "kvnode")]
         for option, value in options.items():
             if value is not None:

@@ -18,10 +18,11 @@ PATIENT = {"election_timeout": 3000, "park": 60000}
 
 
 class ShardedCluster(harness.Cluster):
-    """`shards` includes shard 0. The databases in `split` are split over all shards."""
+    """`shards` includes shard 0. The databases in `split` are split over all shards. The autopilot is off by
+    default, because most tests place the leaders and replicas themselves."""
 
     def __init__(self, count: int = 3, shards: int = 2, split: Iterable[int] = (), **options: Any) -> None:
-        super().__init__(count, **{"segment_size": "1mb", **options})
+        super().__init__(count, **{"segment_size": "1mb", "autopilot": "off", **options})
         self.initial: tuple[int, Iterable[int]] | None = (shards, split)
 
     def start(self) -> "ShardedCluster":

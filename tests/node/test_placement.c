@@ -1,5 +1,6 @@
 #include "node/control/placement.h"
 
+#include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
 #include "tests/test.h"
@@ -272,4 +273,89 @@ TEST(placement, random_clusters_converge_without_moving_back)
         if (!is_one_down && zone_count <= 1) EXPECT_LE(spread(&cluster, false), 1);
         placement_close(&cluster);
     }
+}
+
+static const struct placement_goal balance = {.kind = PLACEMENT_SPREAD};
+
+/* Nodes with 1 GiB, of which the index may use 712 MiB. */
+static void open_limited(struct placement *cluster, uint32_t node_count, uint32_t shard_count)
+{
+    placement_init(cluster, node_count, shard_count + 2, 1);
+    start_nodes(cluster, node_count, 0);
+    add_shards(cluster, shard_count);
+    for (uint32_t node = 0; node < node_count; node++)
+        cluster->nodes[node].capacity = (struct placement_capacity){
+            .memory_size = 1024 * MIB, .disk_size = 1000 * MIB, .file_count = 100};
+}
+
+TEST(placement, busy_leaders_part_and_none_stays_on_a_slow_node)
+{
+    struct placement cluster;
+    open_limited(&cluster, 3, 5);
+    for (uint32_t id = 1; id <= 5; id++) cluster.shards[id].leader = (id + 1) / 3;
+    cluster.shards[2].weight = cluster.shards[3].weight = 40;
+    EXPECT_TRUE(execute(&cluster, balance).leaders > 0);
+    EXPECT_NE(cluster.shards[2].leader, cluster.shards[3].leader);
+    cluster.shards[2].weight = 45;
+    EXPECT_EQ(execute(&cluster, balance).steps, 0);
+    const uint32_t slow = cluster.shards[2].leader;
+    cluster.nodes[slow].is_slow = cluster.shards[2].is_leader_pinned = true;
+    (void)execute(&cluster, balance);
+    EXPECT_EQ(cluster.shards[2].leader, slow);
+    cluster.shards[2].is_leader_pinned = false;
+    (void)execute(&cluster, balance);
+    for (uint32_t id = 1; id <= 5; id++) EXPECT_NE(cluster.shards[id].leader, slow);
+    placement_close(&cluster);
+}
+
+TEST(placement, a_replica_goes_only_where_it_fits)
+{
+    struct placement cluster;
+    struct placement_step step;
+    open_limited(&cluster, 6, 2);
+    const uint32_t from = cluster.shards[1].replicas[0];
+    const uint32_t to = cluster.shards[2].replicas[1];
+    cluster.shards[1].index_size = cluster.shards[2].index_size = 400 * MIB;
+    cluster.shards[1].disk_size = 1100 * MIB;
+    EXPECT_EQ(placement_replace(&cluster, 1, from, &step), PLACEMENT_NO_ROOM);
+    EXPECT_EQ(step.shortage.resource, PLACEMENT_INDEX);
+    EXPECT_EQ(step.shortage.amount / MIB, 132);
+    cluster.shards[2].index_size = 200 * MIB;
+    EXPECT_EQ(placement_replace(&cluster, 1, from, &step), PLACEMENT_NO_ROOM);
+    EXPECT_EQ(step.shortage.resource, PLACEMENT_DISK);
+    EXPECT_EQ(step.shortage.amount, 100 * MIB);
+    cluster.nodes[to].capacity.disk_size = 1100 * MIB;
+    EXPECT_EQ(placement_replace(&cluster, 1, from, &step), PLACEMENT_STEP);
+    EXPECT_EQ(step.to, to);
+    cluster.is_optional = true;
+    EXPECT_EQ(placement_replace(&cluster, 1, from, &step), PLACEMENT_NO_ROOM);
+    placement_close(&cluster);
+}
+
+TEST(placement, a_full_cache_is_rebuilt_on_an_equal_empty_node)
+{
+    struct placement cluster;
+    struct placement_step step;
+    open_limited(&cluster, 4, 1);
+    cluster.shards[1].index_size = 715 * MIB;
+    EXPECT_EQ(placement_replace(&cluster, 1, cluster.shards[1].replicas[0], &step), PLACEMENT_STEP);
+    cluster.nodes[step.to].capacity.memory_size = 1000 * MIB;
+    EXPECT_EQ(placement_replace(&cluster, 1, cluster.shards[1].replicas[0], &step),
+              PLACEMENT_NO_ROOM);
+    placement_close(&cluster);
+}
+
+TEST(placement, a_node_with_both_shards_holds_a_whole_database_twice_but_slots_only_in_transit)
+{
+    struct placement cluster;
+    struct placement_step step = {.kind = PLACEMENT_MOVE_DATABASE, .to = 1, .last = SLOT_COUNT - 1};
+    open_limited(&cluster, 3, 1);
+    cluster.shards[0].index_size = cluster.databases[0].index_size = 500 * MIB;
+    EXPECT_EQ(placement_check(&cluster, &step).amount / MIB, 332);
+    step.kind = PLACEMENT_MOVE_SLOTS;
+    EXPECT_EQ(placement_check(&cluster, &step).amount, 0);
+    placement_apply(&cluster, &step);
+    EXPECT_EQ(cluster.shards[0].index_size, 0);
+    EXPECT_EQ(cluster.shards[1].index_size, 500 * MIB);
+    placement_close(&cluster);
 }

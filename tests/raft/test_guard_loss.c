@@ -116,3 +116,27 @@ TEST(guard, nothing_from_a_change_on_is_acknowledged_before_its_owner_has_noted_
     EXPECT_EQ(replica_committed(cluster->nodes[leader].replica), before + 1);
     cluster_end(cluster);
 }
+
+/* The leader of four voters demotes one, reaches only that one, and fails for good. Is there a leader afterwards? */
+static bool elects_after_demotion(bool is_guarded)
+{
+    struct cluster *cluster = cluster_start(4, 4, 78);
+    const uint32_t leader = cluster_elect(cluster);
+    cluster_write(cluster, leader, 5, 100);
+    EXPECT_TRUE(cluster_converge(cluster, 2000));
+    if (!is_guarded) cluster->nodes[leader].replica->config.guards &= ~(1u << GUARD_DEMOTION);
+    cluster->cut[leader][(leader + 2) % 4] = cluster->cut[leader][(leader + 3) % 4] = true;
+    EXPECT_EQ(cluster_change(cluster, leader, (leader + 1) % 4, GUARD_STANDBY), OK);
+    cluster_run(cluster, 100);
+    cluster_down(cluster, leader, false);
+    cluster_run(cluster, 5000);
+    const bool has_leader = cluster_has_ready(cluster);
+    cluster_end(cluster);
+    return has_leader;
+}
+
+TEST(guard, an_uncommitted_demotion_blocks_no_election)
+{
+    EXPECT_TRUE(elects_after_demotion(true));
+    EXPECT_FALSE(elects_after_demotion(false));
+}

@@ -160,7 +160,7 @@ struct sim_counts {
     uint64_t mixed_writes, mixed_reads, mixed_expiries, mixed_field_expiries, mixed_evictions;
     uint64_t mixed_ooms, mixed_denials, mixed_blocks, mixed_jobs;
     uint64_t mixed_messages, mixed_times, mixed_stalls, mixed_foreign_onces, mixed_workers_closed;
-    uint64_t mixed_sweeps;
+    uint64_t mixed_sweeps, autopilot_actions;
     uint64_t
         mixed_commands[SIM_COMMANDS_MAX]; /* Successful calls, by place in the command table. */
 };
@@ -255,7 +255,8 @@ void sim_end_core(struct sim *sim, struct sim_node *node, bool power);
 /* Returns true if the members of its shard can change in this run. */
 static inline bool sim_node_is_dynamic(const struct sim_node *node)
 {
-    return node->sim->members.is_on || node->shard_id > 0;
+    return node->sim->members.is_on || node->shard_id > 0 ||
+           node->config.autopilot == CONFIG_AUTOPILOT_ON;
 }
 uint64_t sim_node_now_ms(const struct sim_node *node);
 uint64_t sim_node_wall_ms(const struct sim_node *node);

@@ -498,6 +498,8 @@ static void check_unused(const struct sim_file *file, const struct disk_op *op)
 static void lane_complete(struct sim_disk *disk, struct sim_lane *lane)
 {
     struct disk_op *op = lane->first;
+    op->elapsed_us = op->sync_us =
+        disk->latency_min; /* Enough to tell a slow disk from the others. */
     struct sim_file *made = NULL;
     if (op->kind == DISK_READ) {
         op->result = read_op(disk, op);

@@ -330,6 +330,7 @@ static void do_log(void *context, const struct net_line *line)
 {
     struct sim_node *node = context;
     if (strstr(line->text, "torn tail") != NULL) node->sim->counts.torn_tails++;
+    if (strcmp(line->event, "autopilot") == 0) node->sim->counts.autopilot_actions++;
     if (strstr(line->text, "state reopened") != NULL) {
         /* An install, or one that was given up: the state begins again at its base, as after a start. */
         node->sim->counts.reopens++;

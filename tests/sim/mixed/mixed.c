@@ -109,6 +109,10 @@ static void choose_thresholds(struct mixed *mixed)
         config->max_value_size = MIB;
         config->once_retention_ms = 1000;
         mixed_sweep_configure(&sim->nodes[i]);
+        /* Crashes and partitions are short, so a node soon counts as dead. */
+        if (sim->options.shards && mixed->features.has_faults)
+            config->autopilot = CONFIG_AUTOPILOT_ON;
+        config->dead_after_ms = 1000;
         if (!mixed->features.is_ordered) config->pipeline_order = CONFIG_ORDER_KEY;
         config->script_time_ms = 3600000;
         if (!mixed->features.has_drift) sim->nodes[i].mono_drift_ppm = 0;
@@ -259,12 +263,12 @@ void mixed_print_counts(const struct sim_counts *counts)
            " fields expired, %" PRIu64 " keys evicted; %" PRIu64 " OOM errors, %" PRIu64
            " denials; %" PRIu64 " large transactions; %" PRIu64 " messages, %" PRIu64
            " times of scripts, %" PRIu64 " stalls, %" PRIu64 " scans of several masters; %" PRIu64
-           " faults\n",
+           " faults, %" PRIu64 " actions of the autopilot\n",
            counts->mixed_writes, counts->mixed_reads, counts->mixed_jobs, counts->mixed_blocks,
            counts->mixed_expiries, counts->mixed_field_expiries, counts->mixed_evictions,
            counts->mixed_ooms, counts->mixed_denials, counts->large_committed,
            counts->mixed_messages, counts->mixed_times, counts->mixed_stalls, counts->mixed_sweeps,
-           counts->faults);
+           counts->faults, counts->autopilot_actions);
 }
 
 bool mixed_has_all_happened(const struct sim_counts *counts)
@@ -279,7 +283,7 @@ bool mixed_has_all_happened(const struct sim_counts *counts)
                                counts->lease_turns,         counts->mixed_messages,
                                counts->mixed_times,         counts->mixed_stalls,
                                counts->mixed_foreign_onces, counts->mixed_workers_closed,
-                               counts->mixed_sweeps};
+                               counts->mixed_sweeps,        counts->autopilot_actions};
     bool has_all = true;
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) has_all &= floors[i] > 0;
     for (uint32_t i = 0; i < command_count(); i++) {

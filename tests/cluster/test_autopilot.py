@@ -1,0 +1,105 @@
+"""The autopilot, capacity checks, and kvctl grow and shrink, with real processes."""
+
+import json
+import unittest
+
+import harness
+from harness import wait_until
+from sharding import ShardedCluster
+
+KEYS = 200
+
+
+def fill(node):
+    with node.client() as client:
+        for number in range(KEYS):
+            client.call("SET", f"key:{number}", number)
+
+
+class Autopilot(unittest.TestCase):
+    def kvctl(self, cluster, *words, code=0):
+        done = cluster.kvctl(*words, timeout=180)
+        self.assertEqual(done.returncode, code, done.stdout + done.stderr)
+        return done.stdout + done.stderr
+
+    def status(self, cluster):
+        return json.loads(self.kvctl(cluster, "-o", "json", "autopilot", "status"))
+
+    def roles(self, cluster):
+        members = json.loads(self.kvctl(cluster, "-o", "json", "member", "list"))["members"]
+        return {member["name"]: member["role"] for member in members}
+
+    def expect_keys(self, node):
+        keys = [f"key:{number}" for number in range(KEYS)]
+        values = wait_until("the keys are readable", lambda: node.call("MGET", *keys, timeout=30), 60)
+        self.assertEqual([int(value) for value in values], list(range(KEYS)))
+
+    def test_a_dead_node_is_replaced_and_used_again(self):
+        with ShardedCluster(4, shards=3, autopilot="on", dead_after=3000) as cluster:
+            cluster.run("SPLIT", 0, "SHARDS", "1,2")
+            fill(cluster.nodes[0])
+            wait_until("one member is a standby", lambda: list(self.roles(cluster).values()).count("voter") == 3, 90)
+            self.assertIn("standby", self.kvctl(cluster, "member", "list"))
+            victim = next(node for node in cluster.nodes if self.roles(cluster)[node.name] == "voter")
+            others = [node.name for node in cluster.nodes if node is not victim]
+            self.kvctl(cluster, "autopilot", "pause")
+            victim.kill()
+            wait_until("the pause outlasts the node", lambda: cluster.listing()["autopilot"]["state"] == "paused")
+            wait_until("there is a leader", lambda: cluster.kvctl("autopilot", "resume").returncode == 0, 60)
+            for shard in (1, 2):
+                cluster.wait_replicas(shard, *others)
+            wait_until("the standby votes", lambda: all(self.roles(cluster)[name] == "voter" for name in others), 90)
+            wait_until("doctor sees the repair", lambda: "fault tolerance over all shards: 1 node\n" in cluster.kvctl("doctor").stdout, 60)
+            self.assertRegex(self.kvctl(cluster, "autopilot", "status"),
+                             rf"move a replica of shard \d from {victim.name} to node\d, because {victim.name} is dead")
+            self.expect_keys(cluster.alive()[0])
+            victim.start()
+            wait_until("it is used again", lambda: f"use {victim.name} again" in str(self.status(cluster)["actions"]), 90, 0.5)
+            wait_until("it has a replica again",
+                       lambda: any(victim.name in cluster.shards()[shard]["replicas"] for shard in (1, 2)), 120, 0.5)
+            self.expect_keys(victim)
+
+    def test_grow_and_shrink_take_one_command_each(self):
+        with ShardedCluster(3, shards=1, autopilot="on") as cluster:
+            fill(cluster.nodes[0])
+            self.assertIn("add more with `kvctl member add`", self.kvctl(cluster, "grow", code=1))
+            for name in ("node4", "node5", "node6"):
+                node = cluster.joiner(name)
+                self.kvctl(cluster, "member", "add", name, f"{node.host}:{node.peer_port}")
+                node.start()
+            wait_until("all have joined", lambda: list(self.roles(cluster).values()) == ["voter"] * 6, 120, 0.5)
+            self.assertIn("create shard 2", self.kvctl(cluster, "grow", "--dry-run"))
+            self.assertEqual(list(cluster.shards()), [0])
+            self.kvctl(cluster, "grow")
+            shards = cluster.shards()
+            self.assertEqual(sorted(shards[1]["replicas"] + shards[2]["replicas"]), [node.name for node in cluster.nodes])
+            self.assertEqual((shards[0]["keys"], shards[1]["keys"] + shards[2]["keys"]), (0, KEYS))
+            self.assertNotIn("even_voters", self.kvctl(cluster, "doctor"))
+            self.assertIn("'nobody' is not a member", self.kvctl(cluster, "shrink", "node1", "nobody", code=1))
+            leaving = ("node1", "node5", "node6")
+            self.assertTrue(json.loads(cluster.kvctl("-o", "json", "shrink", *leaving, timeout=180).stdout)["ok"])
+            wait_until("they exit", lambda: len(cluster.alive()) == 3, 60)
+            wait_until("the others vote", lambda: self.roles(cluster) == {f"node{i}": "voter" for i in (2, 3, 4)}, 60)
+            self.assertEqual((list(cluster.shards()), cluster.listing()["split"]), ([0], []))
+            self.expect_keys(cluster.node("node2"))
+            self.kvctl(cluster, "shrink", *leaving)
+
+    def test_a_removal_that_does_not_fit_is_refused(self):
+        with ShardedCluster(4, shards=1, memory_limit="128mb") as cluster:
+            cluster.add_shard(*cluster.nodes[:3])
+            cluster.add_shard(cluster.nodes[3])
+            for database in (1, 2):
+                cluster.run("MOVE", database, database)
+                with cluster.nodes[0].client() as client:
+                    client.call("SELECT", database)
+                    for number in range(400):
+                        client.call("SET", f"{number:050000}", 1)
+            wait_until("doctor warns", lambda: "no_spare_capacity" in cluster.kvctl("doctor").stdout, 60, 0.5)
+            for words in (("member", "remove", "node3", "--dry-run"), ("member", "remove", "node3"), ("database", "move", "1", "2")):
+                self.assertRegex(self.kvctl(cluster, *words, code=1), r"node4 lacks \d+ MiB of memory for its index")
+            self.assertEqual(len(self.roles(cluster)), 4)
+            self.assertEqual(cluster.nodes[3].call("SET", "a", 1), "OK")
+
+
+if __name__ == "__main__":
+    harness.main()
