@@ -31,7 +31,7 @@ enum control_message {
     CONTROL_REPLICA,       /* gossip.h */
     CONTROL_NODE,          /* gossip.h */
     CONTROL_USAGE_REQUEST, /* u64 round */
-    CONTROL_USAGE, /* u64 round; by database u64 keys, bytes, cross-slot commands; after 0.3, by database u64 index size */
+    CONTROL_USAGE, /* u64 round; by database u64 keys, bytes, cross-slot commands; by database u64 index */
     CONTROL_TRANSFER, /* u64 id of the replica that is to lead */
 };
 

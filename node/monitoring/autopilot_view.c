@@ -16,7 +16,7 @@ enum autopilot_mode autopilot_view_mode(const struct core *core)
     return autopilot_state_is_paused(core) ? AUTOPILOT_PAUSED : AUTOPILOT_ON;
 }
 
-static const char *status_of(const struct core *core, enum autopilot_mode mode)
+static const char *activity_of(const struct core *core, enum autopilot_mode mode)
 {
     const struct shard_map *map = topology_map(core);
     const struct shard_view *view = core->sharding->view;
@@ -37,7 +37,7 @@ void autopilot_view_json(const struct core *core, struct json *json)
     const enum autopilot_mode mode = autopilot_view_mode(core);
     json_map(json, "autopilot");
     json_text(json, "state", modes[mode]);
-    json_text(json, "status", status_of(core, mode));
+    json_text(json, "status", activity_of(core, mode));
     json_list(json, "actions");
     for (uint32_t i = 0; i < count; i++) {
         json_map(json, NULL);

@@ -299,7 +299,7 @@ class Node:
             "http": f"{self.host}:{self.http_port}",
             **self.options, **(more or {}),
         }
-        if self.bin:  # An earlier release.
+        if self.bin not in (None, BIN):  # An earlier release.
             options.pop("autopilot", None)
         arguments = [*self.prefix, os.path.join(self.bin or BIN, "kvnode")]
         for option, value in options.items():

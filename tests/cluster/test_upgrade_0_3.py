@@ -77,6 +77,19 @@ class Sharded(unittest.TestCase):
             self.expect_transactions()
             load.check(nodes)
 
+    def test_the_autopilot_waits_for_the_upgrade(self):
+        old, new, other = self.start(RELEASE_0_3, TODAY, TODAY)
+        for node in (new, other):
+            node.call("CONFIG", "SET", "autopilot", "on")
+        self.lead(new, new)
+        wait_until("it waits", lambda: f"{old.name} runs another version" in self.cluster.listing(other)["autopilot"]["status"], 60)
+        for verb in ("PAUSE", "RESUME"):
+            self.assertEqual("OK", new.call("KV.SHARD", verb, timeout=30))
+        self.expect_transactions()
+        replace(old, TODAY)
+        old.call("CONFIG", "SET", "autopilot", "on")
+        wait_until("the leaders part", lambda: len({row["leader"] for row in self.cluster.shards(other).values()} - {None}) == 2, 90)
+
     def test_databases_users_and_scripts_pass_between_the_releases(self):
         old, new, _ = nodes = self.start(RELEASE_0_3, TODAY, TODAY)
         for database, leaders in enumerate(((old, new), (new, old)), 1):

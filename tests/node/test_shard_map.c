@@ -111,12 +111,16 @@ TEST(gossip, a_report_may_be_extended_but_not_truncated)
     node.replicas[0] = (struct gossip_replica){.id = 1, .term = 2, .flags = GOSSIP_UP};
     node.replicas[63] = (struct gossip_replica){
         .id = 3, .promoted_id = 4, .removed_id = 5, .flags = GOSSIP_LEADER};
+    node.reached[node.reached_count++] = 6;
     gossip_encode_node(&node, &bytes);
+    const uint64_t size_0_3 = bytes.size - 10; /* Without flags and reached nodes. */
     buf_u8(&bytes, 9);
     for (uint64_t size = 0; size <= bytes.size; size++) {
         struct reader reader = reader_of(slice_of(bytes.data, size));
-        EXPECT_EQ(gossip_decode_node(&reader, &decoded), size + 1 >= bytes.size);
+        EXPECT_EQ(gossip_decode_node(&reader, &decoded),
+                  size == size_0_3 || size + 1 >= bytes.size);
     }
+    EXPECT_TRUE(gossip_reaches(&decoded, 6));
     for (uint32_t id = 0; id < SHARDS_MAX; id++)
         EXPECT_TRUE(gossip_replica_equal(&node.replicas[id], &decoded.replicas[id]));
     buf_close(&bytes);

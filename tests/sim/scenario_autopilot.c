@@ -57,6 +57,11 @@ static void await_text(struct sim *sim, const char *text)
         EXPECT_TEXT(strstr(scenario_ask(sim, NOBODY, "KV.SHARD LIST"), "\"autopilot\""), text);
 }
 
+static bool has_finding(struct sim *sim, const char *code)
+{
+    return strstr(sim_ask(sim, sim_leader(sim), 2000, "KV.DOCTOR"), code) != NULL;
+}
+
 static void await_idle(struct sim *sim)
 {
     sim_run_for(sim, 2500);
@@ -292,6 +297,7 @@ TEST(autopilot, it_stays_still_in_a_mass_failure_a_partition_and_a_pause)
     sim_crash(sim, old, false); /* The pause is replicated. */
     sim_run_for(sim, 2000);
     expect_still(sim);
+    EXPECT_TRUE(has_finding(sim, "autopilot_paused"));
     EXPECT_TEXT(scenario_ask(sim, NOBODY, "KV.SHARD RESUME"), "+OK\r\n");
     await_text(sim, "as dead");
     EXPECT_TRUE(sim_start(sim, old));
@@ -347,10 +353,10 @@ TEST(capacity, plans_that_do_not_fit_are_rejected_with_the_shortage)
     sim_run_for(sim, 4000);
     EXPECT_TRUE(strstr(sim_ask(sim, leader, 2000, "KV.SHARD ADD REPLICAS n4"),
                        "n4 lacks 20 file descriptors") != NULL);
-    EXPECT_TRUE(strstr(sim_ask(sim, leader, 2000, "KV.DOCTOR"), "no_spare_capacity") != NULL);
+    EXPECT_TRUE(has_finding(sim, "no_spare_capacity"));
     sim->nodes[4].config.max_index_memory = 0;
     sim_run_for(sim, 6000);
-    EXPECT_TRUE(strstr(sim_ask(sim, leader, 2000, "KV.DOCTOR"), "no_spare_capacity") == NULL);
+    EXPECT_FALSE(has_finding(sim, "no_spare_capacity"));
     EXPECT_EQ(ask(sim, "KV.MEMBER REMOVE", 2)[0], '*');
     sim_run_for(sim, STILL_MS);
     EXPECT_EQ(replica_count(sim, 3), 0);

@@ -6,12 +6,13 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "node/cluster/member_admission.h"
 #include "node/cluster/member_reconcile.h"
 #include "node/cluster/member_reconcile_view.h"
 #include "node/cluster/member_shards.h"
 #include "node/control/control_capacity.h"
 #include "node/monitoring/metrics/status.h"
-#include "node/setup/admission.h"
+#include "node/setup/identity.h"
 #include "node/shard/cluster_version.h"
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
@@ -720,37 +721,6 @@ void cmd_member_list(struct eval *eval)
 
 /* ---- KV.JOIN --------------------------------------------------------------------------------------------- */
 
-static void add_to_roster(struct roster *roster, const struct peer_identity *identity)
-{
-    if (identity->node_id == 0) return;
-    (void)roster_record_node(roster, identity->node_id, identity->directory_id, identity->name);
-}
-
-/* Replies with the cluster's ids, the joining node's id and the roster. */
-static void admit(struct request *request, const struct conf_change *row)
-{
-    const struct core *core = request->core;
-    const struct roster_change *change = roster_committed(core->roster);
-    struct roster roster = {.is_kept = true};
-    struct buf members = {0};
-    struct buf bytes = {0};
-    (void)roster_record_reported(&roster, change->index, buf_slice(&change->payload));
-    add_to_roster(&roster, &core->peers->self);
-    for (uint32_t i = 0; i < core->peers->count; i++) {
-        add_to_roster(&roster, &core->peers->list[i].identity);
-    }
-    roster_encode(core->identity->cluster_id, &roster, &members);
-    admission_encode(&(struct admission){.cluster_id = core->identity->cluster_id,
-                                         .storage_id = core->identity->storage_id,
-                                         .node_id = row->id,
-                                         .members = buf_slice(&members)},
-                     &bytes);
-    resp_put_bulk(request->eval->out, buf_slice(&bytes));
-    buf_close(&members);
-    buf_close(&bytes);
-    roster_close(&roster);
-}
-
 /* Replies with WAIT and the reason. The joining node retries until it is admitted. */
 static void reply_wait(struct request *request, struct slice name, struct slice address,
                        const struct conf_change *row)
@@ -815,7 +785,7 @@ static void join(struct request *request)
         claimed.level = (uint8_t)level;
         /* The claim admits only one of two nodes with the same name. */
         if (row->state == CONF_CHANGE_EXPECTED) write_intent(request, &claimed, PUT);
-        admit(request, &claimed);
+        member_admission_reply(eval, claimed.id);
     }
 }
 
