@@ -19,6 +19,7 @@
 #include "node/global/global_options.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/metrics/status.h"
+#include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/monitors.h"
 #include "node/monitoring/stalls.h"
 #include "node/monitoring/vitals.h"
@@ -378,6 +379,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     core_access_tick(core);
     core_tick_links(core);
     commandstats_tick(core);
+    workload_tick(core);
     stages_tick(core);
     ping_tick(core);
     doctor_tick(core);
@@ -599,9 +601,10 @@ bool core_removed(const struct core *core)
     return core->stage == CORE_STOPPED && core->peers->self_removed;
 }
 
-int core_http(struct core *core, const char *path, struct buf *body, const char **type)
+int core_http(struct core *core, const struct user *user, const char *path, struct buf *body,
+              const char **type)
 {
-    return status_http(core, path, body, type);
+    return status_http(core, user, path, body, type);
 }
 
 int core_failed(const struct core *core)

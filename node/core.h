@@ -19,6 +19,7 @@
 struct core;
 struct session;
 struct link;
+struct user;
 
 /* ---- life ---------------------------------------------------------------------------------------- */
 
@@ -141,8 +142,10 @@ void core_set_room(struct core *core, uint64_t connections);
 /* The options that may change while the node runs become those of @fresh. */
 void core_reload(struct core *core, const struct config *fresh);
 /* Answers GET @path of the HTTP port: appends the body, names its type, returns the status. The path "*" stands for a
- * client of the Redis protocol, which gets the body alone. */
-int core_http(struct core *core, const char *path, struct buf *body, const char **type);
+ * client of the Redis protocol, which gets the body alone. The body has only keys that @user, which may be NULL, may
+ * see. */
+int core_http(struct core *core, const struct user *user, const char *path, struct buf *body,
+              const char **type);
 /* The host's processor was busy for @us with a round of its loop: input, turn and output. */
 void core_note_busy(struct core *core, uint64_t us);
 /* The main thread stalled for @ms while it had work: it waited for the disk or the kernel, or got no CPU time. */

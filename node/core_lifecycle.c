@@ -10,6 +10,7 @@
 #include "node/core_inner.h"
 #include "node/core_sharding.h"
 #include "node/monitoring/doctor.h"
+#include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/monitors.h"
 #include "node/monitoring/stalls.h"
 #include "node/monitoring/vitals.h"
@@ -250,6 +251,7 @@ void core_destroy(struct core *core)
     doctor_destroy(core->doctor);
     core_access_close(core);
     flushes_close(core->flushes);
+    workload_close(core);
     commandstats_close(core->commandstats);
     monitors_close(core);
     stalls_destroy(core->stalls);

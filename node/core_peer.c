@@ -8,6 +8,7 @@
 #include "node/cluster/proxy.h"
 #include "node/core_inner.h"
 #include "node/monitoring/metrics/status.h"
+#include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/monitors.h"
 #include "node/monitoring/vitals.h"
 #include "raft/handshake.h"
@@ -287,6 +288,7 @@ static enum err take_probe(struct core *core, const struct wire_frame *frame)
 static NOINLINE enum err take_vitals(struct core *core, const struct wire_frame *frame)
 {
     if (frame->type == WIRE_VITALS && scripts_handle_report(core, frame)) return OK;
+    if (frame->type == WIRE_VITALS && workload_receive_peer(core, frame)) return OK;
     return vitals_receive(core, frame);
 }
 

@@ -112,6 +112,25 @@ static void put_status_row(struct ctl_table *table, const struct kv_node *node)
     ctl_table_cell(table, 9, CTL_PLAIN, "%s", node->version);
 }
 
+/* With shards, the role and the lag of the row's node cover all its replicas. */
+static void put_replication(struct ctl_table *table, const struct kv_node *node,
+                            const struct kv_reply *members)
+{
+    for (size_t i = 0; has_answered(node) && i < ctl_count_of(members, SIZE_MAX); i++) {
+        const struct kv_reply *member = &members->items[i];
+        const uint64_t lag = ctl_field_number(member, "lag_entries");
+        const uint64_t count = ctl_field_number(member, "leads");
+        if (!streq(ctl_field_text(member, "name"), node->name) ||
+            ctl_field(member, "leads")->type != KV_INTEGER)
+            continue;
+        ctl_table_cell(table, 1, count > 0 ? CTL_GREEN : CTL_PLAIN, "leads %" PRIu64 "/%" PRIu64,
+                       count, ctl_field_number(member, "replicas"));
+        /* Entries that are merely in flight are no lag. */
+        if (lag > node->lag && ctl_field_number(member, "lag_ms") > 0)
+            ctl_table_cell(table, 6, CTL_PLAIN, "%" PRIu64, lag);
+    }
+}
+
 static void put_warnings(const struct ctl *ctl, const struct kv_cluster *cluster)
 {
     for (size_t i = 0; i < cluster->node_count; i++) {
@@ -125,18 +144,26 @@ static void put_warnings(const struct ctl *ctl, const struct kv_cluster *cluster
     }
 }
 
-static void put_status_text(const struct ctl *ctl, const struct kv_cluster *cluster, uint64_t level)
+static void put_status_text(const struct ctl *ctl, const struct kv_cluster *cluster, uint64_t level,
+                            bool has_shards)
 {
+    const struct kv_reply *overview = NULL;
+    const bool has_overview = has_shards &&
+                              ctl_query(ctl->kv, "KV.OVERVIEW", NULL, &overview) == KV_OK;
     static const char *const names[] = {"NAME", "ROLE", "CLIENT", "TERM",    "COMMITTED", "APPLIED",
                                         "LAG",  "KEYS", "DISK",   "VERSION", "HEALTH"};
     static struct ctl_table table;
     ctl_table_head(&table, names, sizeof names / sizeof names[0]);
     table.right = 0x1f8; /* the numbers */
-    for (size_t i = 0; i < cluster->node_count; i++) put_status_row(&table, &cluster->nodes[i]);
+    for (size_t i = 0; i < cluster->node_count; i++) {
+        put_status_row(&table, &cluster->nodes[i]);
+        if (has_overview)
+            put_replication(&table, &cluster->nodes[i], ctl_field(overview, "members"));
+    }
     (void)printf("cluster %s, leader %s", cluster->cluster,
                  cluster->leader[0] != 0 ? cluster->leader : "none");
     if (level > 0) (void)printf(", level %" PRIu64, level);
-    (void)fputc('\n', stdout);
+    (void)puts(has_shards ? " (leader, term and indexes of shard 0)" : "");
     ctl_table_print(&table, ctl->colour);
     put_warnings(ctl, cluster);
 }
@@ -201,7 +228,7 @@ enum ctl_exit ctl_status(struct ctl *ctl, const struct ctl_args *args)
     if (ctl->json) {
         put_status_json(ctl, &cluster, level, shards);
     } else {
-        put_status_text(ctl, &cluster, level);
+        put_status_text(ctl, &cluster, level, shards != NULL);
         if (shards != NULL) {
             (void)fputc('\n', stdout);
             ctl_shard_put(ctl, shards);

@@ -17,7 +17,8 @@
 #define PAUSE_MS 200         /* before trying the next node */
 #define HISTORY_MS 2500      /* The history is large, and gains a point only every five seconds. */
 #define NOTICE_MS 15000
-#define LEADER_PAUSE_MS 10000 /* backoff after the leader returned no command statistics */
+#define SAMPLED_MS 4000      /* The workload is printed once it has been sampled for this long. */
+#define WORKLOAD_MS_MAX 5000 /* The nodes stop sampling if they get no request for longer. */
 #define ADDRESSES_MAX (64u + CTL_TOP_MEMBERS_MAX + 1u)
 
 struct top {
@@ -28,15 +29,13 @@ struct top {
     size_t given_count, count;
     size_t next;
     char current[CTL_TOP_ADDRESS_SIZE];
-    size_t failures;   /* consecutive failures */
-    char why[512];     /* reason for the last failure */
-    bool is_rejected;  /* The first failure was an error reply or a TLS failure, not a timeout. */
-    struct buf json;   /* the last overview */
-    struct kv *leader; /* NULL: not connected */
-    char leader_name[CTL_TOP_NAME_SIZE];
-    int64_t reply_ms;              /* monotonic time of the last overview */
-    int64_t history_ms, leader_ms; /* monotonic times of the next queries */
-    int64_t notice_ms;             /* monotonic time at which the notice expires */
+    size_t failures;    /* consecutive failures */
+    char why[512];      /* reason for the last failure */
+    bool is_rejected;   /* The first failure was an error reply or a TLS failure, not a timeout. */
+    struct buf json;    /* the last overview */
+    int64_t reply_ms;   /* monotonic time of the last overview */
+    int64_t history_ms; /* monotonic time of the next query */
+    int64_t notice_ms;  /* monotonic time at which the notice expires */
 };
 
 /* ---- node selection -------------------------------------------------------------------------- */
@@ -96,6 +95,25 @@ static void describe_error(struct top *top, enum kv_err err)
     (void)snprintf(top->why, sizeof top->why, "%.100s: %.300s%.100s", top->current, message, hint);
 }
 
+/* A failure leaves the overview valid. */
+static void query_workload(struct top *top)
+{
+    struct ctl_top_workload *workload = &top->view.workload;
+    const struct kv_reply *reply = NULL;
+    if (ctl_query(top->ctl->kv, "KV.OVERVIEW", "WORKLOAD", &reply) == KV_OK) {
+        ctl_top_load_workload(&top->view, reply);
+        top->json.size = 0;
+        ctl_top_json(reply, &top->json);
+        return;
+    }
+    const char *message = kv_message(top->ctl->kv);
+    *workload = (struct ctl_top_workload){0};
+    ctl_top_copy(workload->error, sizeof workload->error,
+                 strncmp(message, "ERR syntax", 10) == 0
+                     ? "this node's version does not sample the workload: upgrade it"
+                     : message);
+}
+
 static enum kv_err query_overview(struct top *top, int64_t node_timeout_ms)
 {
     struct ctl_top_view *view = &top->view;
@@ -116,7 +134,9 @@ static enum kv_err query_overview(struct top *top, int64_t node_timeout_ms)
         add_address(top, slice_text(view->members[i].client));
     }
     if (top->count == 0) add_address(top, slice_text(top->current));
-    if (top->ctl->json) {
+    if (view->page == CTL_TOP_WORKLOAD) {
+        query_workload(top);
+    } else if (top->ctl->json) {
         top->json.size = 0;
         ctl_top_json(reply, &top->json);
     } else if (top->reply_ms >= top->history_ms &&
@@ -151,46 +171,6 @@ static enum ctl_exit query_any(struct top *top)
     if (rejection[0] != 0) return ctl_complain(top->ctl, CTL_REFUSED, "failed", "%s", rejection);
     return ctl_complain(top->ctl, ctl_exit_of(err), kv_err_name(err),
                         "no node returned an overview; %s", top->why);
-}
-
-static void drop_leader(struct top *top, int64_t until_ms)
-{
-    kv_close(top->leader);
-    top->leader = NULL;
-    top->leader_ms = until_ms;
-    top->view.command_count = 0;
-    top->view.commands_node[0] = 0;
-}
-
-/* Command statistics are optional: the user may lack permission for INFO, for example. */
-static void query_commands(struct top *top)
-{
-    struct ctl_top_view *view = &top->view;
-    const struct kv_reply *reply = NULL;
-    const char *address = "";
-    for (size_t i = 0; i < view->member_count; i++) {
-        if (strcmp(view->members[i].name, view->leader) == 0) address = view->members[i].client;
-    }
-    if (strcmp(view->leader, top->leader_name) != 0) {
-        memcpy(top->leader_name, view->leader, sizeof top->leader_name);
-        drop_leader(top, 0);
-    }
-    if (address[0] == 0 || ctl_now_ms() < top->leader_ms) return;
-    const bool is_current = strcmp(view->leader, view->node) == 0;
-    enum kv_err err = KV_OK;
-    if (!is_current && top->leader == NULL) {
-        struct kv_options options = ctl_access_options(top->ctl, address);
-        options.timeout_ms = NODE_TIMEOUT_MS;
-        err = kv_connect(&options, &top->leader);
-        if (err == KV_OK) err = kv_stay(top->leader, address);
-    }
-    if (err == KV_OK)
-        err = ctl_query(is_current ? top->ctl->kv : top->leader, "INFO", "commandstats", &reply);
-    if (err == KV_OK && reply->type == KV_STRING) {
-        ctl_top_load_commands(view, view->leader, reply->data, ctl_now_ms());
-        return;
-    }
-    drop_leader(top, ctl_now_ms() + LEADER_PAUSE_MS);
 }
 
 /* ---- display --------------------------------------------------------------------------------- */
@@ -229,21 +209,26 @@ static void refresh(struct top *top)
     }
 }
 
-/* Returns false if the user quits. */
+/* Returns false if the user quits. Returns early if the user selects another page. */
 static bool wait_until(struct top *top, int64_t until_ms)
 {
-    enum ctl_top_event event = ctl_top_wait(until_ms);
-    for (; event == CTL_TOP_REDRAW; event = ctl_top_wait(until_ms)) show(top);
+    const enum ctl_top_page page = top->view.page;
+    enum ctl_top_event event = ctl_top_wait(until_ms, &top->view.page);
+    for (; event == CTL_TOP_REDRAW; event = ctl_top_wait(until_ms, &top->view.page)) {
+        show(top);
+        if (top->view.page != page) return true;
+    }
     return event != CTL_TOP_QUIT;
 }
 
 static void show_live(struct top *top, int64_t interval_ms)
 {
     ctl_top_enter(top->ctl);
-    while (wait_until(top, 0)) {
-        if (!top->view.is_stale) query_commands(top);
-        const int64_t due_ms = top->view.is_stale ? ctl_now_ms() + PAUSE_MS
-                                                  : top->reply_ms + interval_ms;
+    for (;;) {
+        const bool is_capped = top->view.page == CTL_TOP_WORKLOAD && interval_ms > WORKLOAD_MS_MAX;
+        const int64_t due_ms = top->view.is_stale
+                                   ? ctl_now_ms() + PAUSE_MS
+                                   : top->reply_ms + (is_capped ? WORKLOAD_MS_MAX : interval_ms);
         if (!wait_until(top, due_ms)) break;
         refresh(top);
         show(top);
@@ -251,11 +236,27 @@ static void show_live(struct top *top, int64_t interval_ms)
     ctl_top_leave();
 }
 
+/* The nodes begin to sample when they get the first request. */
+static enum ctl_exit await_workload(struct top *top)
+{
+    const struct ctl_top_workload *workload = &top->view.workload;
+    const int64_t until_ms = ctl_now_ms() + SAMPLED_MS;
+    while (workload->error[0] == 0 && workload->sampled_ms < SAMPLED_MS &&
+           ctl_now_ms() < until_ms) {
+        ctl_sleep_ms(INTERVAL_MS);
+        query_workload(top);
+    }
+    if (workload->error[0] == 0) return CTL_DONE;
+    return ctl_complain(top->ctl, CTL_REFUSED, "failed", "%s: %s", top->current, workload->error);
+}
+
 /* Prints the overview every @interval_ms, or once if that is 0. */
 static enum ctl_exit print(struct top *top, int64_t interval_ms)
 {
     for (;;) {
         struct buf lines = {0};
+        if (top->view.page == CTL_TOP_WORKLOAD && await_workload(top) != CTL_DONE)
+            return CTL_REFUSED;
         if (!top->ctl->json) ctl_top_draw(&top->view, ctl_top_viewport(top->ctl, false), &lines);
         if (!top->ctl->json && interval_ms > 0) buf_u8(&lines, '\n');
         const struct buf *out = top->ctl->json ? &top->json : &lines;
@@ -287,6 +288,7 @@ enum ctl_exit ctl_top(struct ctl *ctl, const struct ctl_args *args)
     if (exit != CTL_DONE) return exit;
     struct top *top = mem_zero(sizeof *top);
     top->ctl = ctl;
+    top->view.page = args->options[CTL_KEYS].data != NULL ? CTL_TOP_WORKLOAD : CTL_TOP_CLUSTER;
     find_addresses(top);
     exit = top->count > 0 ? query_any(top) : ctl_failed(ctl, KV_ERR_REFUSED);
     if (exit == CTL_DONE && !is_once && !ctl->json && !ctl->is_script && ctl_top_has_screen()) {
@@ -294,7 +296,6 @@ enum ctl_exit ctl_top(struct ctl *ctl, const struct ctl_args *args)
     } else if (exit == CTL_DONE) {
         exit = print(top, interval_ms);
     }
-    kv_close(top->leader);
     buf_close(&top->json);
     mem_free(top);
     /* The handle is pinned to one node, so the shell's next command needs a new handle. */

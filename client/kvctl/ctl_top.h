@@ -15,7 +15,7 @@
 #define CTL_TOP_SHARDS_MAX 64u
 #define CTL_TOP_NOTES_MAX 100u
 #define CTL_TOP_POINTS_MAX 720u
-#define CTL_TOP_COMMANDS_MAX 1024u
+#define CTL_TOP_RANKED_MAX 10u
 
 /* ---- ctl_top_view.c: the data model ---------------------------------------------------------- */
 
@@ -47,15 +47,20 @@ struct ctl_top_member {
     char health[400];
     char client[CTL_TOP_ADDRESS_SIZE];
     uint64_t state_ms;
+    uint64_t led_count; /* shards that it leads; unknown in a cluster without shards */
     uint64_t metrics[CTL_TOP_METRICS];
 };
 
 struct ctl_top_shard {
     char leader[CTL_TOP_NAME_SIZE];
+    char data[96];                   /* its databases and slots */
+    char marks[CTL_TOP_MEMBERS_MAX]; /* the state of its replica on each member; 0: none */
     uint64_t id, voters, in_sync, keys, size, reads_s, writes_s;
+    uint64_t lag_entries; /* of its slowest replica */
+    bool has_trouble;
 };
 
-/* A finding or an event. */
+/* A finding, an event, or an action of the autopilot. */
 struct ctl_top_note {
     char kind[16]; /* the severity, for a finding */
     char member[CTL_TOP_NAME_SIZE];
@@ -63,11 +68,30 @@ struct ctl_top_note {
     uint64_t time_ms;
 };
 
-struct ctl_top_command {
-    char name[48];
-    uint64_t calls, us;        /* since the node's start */
-    uint64_t calls_s, each_us; /* between the last two samples */
+/* The lists of KV.OVERVIEW WORKLOAD. */
+enum ctl_top_ranking {
+    CTL_TOP_HOT,
+    CTL_TOP_LARGE,
+    CTL_TOP_SLOW,
+    CTL_TOP_BUSIEST,
+    CTL_TOP_RANKINGS
 };
+
+struct ctl_top_workload {
+    struct ctl_top_ranked {
+        char text[600];                 /* the key, or the command with its arguments */
+        char detail[CTL_TOP_NAME_SIZE]; /* the type of a large key, or the node of a slow command */
+        uint64_t value;                 /* accesses/s, bytes, microseconds or calls/s */
+        uint64_t extra;                 /* none, elements, the time, or microseconds per call */
+        uint64_t database, shard;
+    } lists[CTL_TOP_RANKINGS][CTL_TOP_RANKED_MAX];
+    size_t counts[CTL_TOP_RANKINGS];
+    uint64_t node_count, sampled_ms, hits_s, misses_s, examined_percent;
+    char visible_keys[8];
+    char error[200]; /* why there is no data */
+};
+
+enum ctl_top_page { CTL_TOP_CLUSTER, CTL_TOP_SHARDS, CTL_TOP_WORKLOAD, CTL_TOP_PAGES };
 
 /* All zero: no data yet. */
 struct ctl_top_view {
@@ -79,7 +103,12 @@ struct ctl_top_view {
     size_t member_count, finding_count, event_count;
     struct ctl_top_shard shards[CTL_TOP_SHARDS_MAX];
     size_t shard_count;
-    char migration[96];
+    uint64_t fault_tolerance;
+    struct ctl_top_note moves[CTL_TOP_NOTES_MAX]; /* the running operation and joining replicas */
+    size_t move_count;
+    char autopilot[16], autopilot_status[256];
+    struct ctl_top_note actions[CTL_TOP_NOTES_MAX]; /* the oldest first */
+    size_t action_count;
 
     uint64_t step_ms;
     struct ctl_top_points {
@@ -87,24 +116,20 @@ struct ctl_top_view {
         size_t count;
     } throughput, latency;
 
-    struct ctl_top_command commands[CTL_TOP_COMMANDS_MAX]; /* the busiest first */
-    size_t command_count;
-    char commands_node[CTL_TOP_NAME_SIZE];
-    int64_t commands_ms; /* monotonic */
+    struct ctl_top_workload workload;
 
+    enum ctl_top_page page;
     char notice[400]; /* kvctl's own status message; may be empty */
     bool is_stale;    /* The last query got no reply. */
 };
 
 /* Copies as much of @text as fits, with '?' for each character that is not printable ASCII. */
 void ctl_top_copy(char *to, size_t size, const char *text);
-/* Load the replies to KV.OVERVIEW and KV.OVERVIEW HISTORY, which may have any shape. If a reply is not an overview, the
- * first function returns false and changes nothing. */
+/* Load the replies to the forms of KV.OVERVIEW, which may have any shape. If a reply is not an overview, the first
+ * function returns false and changes nothing. */
 bool ctl_top_load_overview(struct ctl_top_view *view, const struct kv_reply *reply);
 void ctl_top_load_history(struct ctl_top_view *view, const struct kv_reply *reply);
-/* Loads INFO commandstats of @node. Rates are available from the node's second sample on. */
-void ctl_top_load_commands(struct ctl_top_view *view, const char *node, const char *info,
-                           int64_t now_ms);
+void ctl_top_load_workload(struct ctl_top_view *view, const struct kv_reply *reply);
 /* Formats any reply as one line of JSON. */
 void ctl_top_json(const struct kv_reply *reply, struct buf *out);
 
@@ -128,8 +153,8 @@ struct ctl_top_viewport ctl_top_viewport(const struct ctl *ctl, bool is_live);
 void ctl_top_enter(const struct ctl *ctl);
 void ctl_top_show(struct slice lines);
 enum ctl_top_event { CTL_TOP_CONTINUE, CTL_TOP_REDRAW, CTL_TOP_QUIT };
-/* Waits until the monotonic time @until_ms, or until a key press or signal needs handling. */
-enum ctl_top_event ctl_top_wait(int64_t until_ms);
+/* Waits until the monotonic time @until_ms, or until a key press or signal needs handling. A digit selects *@page. */
+enum ctl_top_event ctl_top_wait(int64_t until_ms, enum ctl_top_page *page);
 void ctl_top_leave(void);
 
 #endif

@@ -153,6 +153,21 @@ static const char *clock_of(uint64_t time_ms, uint64_t now_ms, char text[NUMBER_
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
+static void draw_leadership(struct canvas *canvas, const struct ctl_top_view *view)
+{
+    size_t leaderless = 0;
+    for (size_t i = 0; i < view->shard_count; i++) leaderless += view->shards[i].leader[0] == 0;
+    if (leaderless > 0) {
+        put(canvas, RED, "  NO LEADER in %zu of %zu shards", leaderless, view->shard_count);
+    } else if (view->leader[0] == 0) {
+        put(canvas, RED, "  NO LEADER");
+    } else if (view->shard_count > 1) {
+        put(canvas, PLAIN, "  %zu shards", view->shard_count);
+    } else {
+        put(canvas, PLAIN, "  leader %s", view->leader);
+    }
+}
+
 static void draw_head(struct canvas *canvas, const struct ctl_top_view *view)
 {
     char text[NUMBER_SIZE];
@@ -166,10 +181,12 @@ static void draw_head(struct canvas *canvas, const struct ctl_top_view *view)
     }
     (void)snprintf(up, sizeof up, "%zu of %zu", reached, view->member_count);
     put(canvas, BOLD, "%.*s", (int)(canvas->viewport.columns / 4), view->cluster);
-    if (view->leader[0] == 0) put(canvas, RED, "  NO LEADER");
-    if (view->leader[0] != 0) put(canvas, PLAIN, "  leader %s", view->leader);
+    draw_leadership(canvas, view);
     put_part(canvas, reached < view->member_count ? RED : PLAIN, up, word);
-    put_part(canvas, PLAIN, "term", text_of(view->term, COUNT, text));
+    if (view->shard_count == 0) put_part(canvas, PLAIN, "term", text_of(view->term, COUNT, text));
+    if (view->shard_count > 0 && view->fault_tolerance != CTL_TOP_UNKNOWN)
+        put_part(canvas, view->fault_tolerance == 0 ? YELLOW : PLAIN, "may lose",
+                 text_of(view->fault_tolerance, COUNT, text));
     put_part(canvas, PLAIN, "keys", text_of(view->total[CTL_TOP_KEYS], COUNT, text));
     const size_t size = strlen("  00:00:00 from ") + strlen(view->node);
     if (size <= columns_left(canvas)) {
@@ -233,21 +250,40 @@ static bool is_unhealthy(const struct ctl_top_member *member)
     return streq(member->state, "up") && member->health[0] != 0 && !streq(member->health, "ok");
 }
 
+static size_t name_width_of(const struct canvas *canvas, const struct ctl_top_view *view)
+{
+    size_t width = strlen("NAME");
+    for (size_t i = 0; i < view->member_count; i++) {
+        if (strlen(view->members[i].name) > width) width = strlen(view->members[i].name);
+    }
+    return min_size(width, min_size(NAME_WIDTH_MAX, 4 + canvas->viewport.columns / 6));
+}
+
+static void draw_name(struct canvas *canvas, const struct ctl_top_member *member, int width)
+{
+    const int cut = (int)strlen(member->name) - width;
+    /* Names of one cluster mostly differ at their ends. */
+    put(canvas, is_unhealthy(member) ? YELLOW : PLAIN, "%s%-*s ", cut > 0 ? "~" : "",
+        width - (cut > 0), member->name + (cut > 0 ? cut + 1 : 0));
+}
+
 static void draw_member(struct canvas *canvas, const struct ctl_top_member *member, int name_width,
                         int rank)
 {
     char text[NUMBER_SIZE];
-    const int cut = (int)strlen(member->name) - name_width;
-    /* Names of one cluster mostly differ at their ends. */
-    put(canvas, is_unhealthy(member) ? YELLOW : PLAIN, "%s%-*s ", cut > 0 ? "~" : "",
-        name_width - (cut > 0), member->name + (cut > 0 ? cut + 1 : 0));
+    draw_name(canvas, member, name_width);
     if (streq(member->state, "unreachable")) {
         put(canvas, RED, "unreachable for %s", text_of(member->state_ms / 1000, SECONDS, text));
         end_line(canvas);
         return;
     }
-    put(canvas, streq(member->role, "leader") ? GREEN : PLAIN, "%-*.*s", ROLE_WIDTH, ROLE_WIDTH,
-        member->role);
+    if (member->led_count == CTL_TOP_UNKNOWN) {
+        put(canvas, streq(member->role, "leader") ? GREEN : PLAIN, "%-*.*s", ROLE_WIDTH, ROLE_WIDTH,
+            member->role);
+    } else {
+        put(canvas, member->led_count > 0 ? GREEN : PLAIN, "leads %-3.3s",
+            text_of(member->led_count, COUNT, text));
+    }
     if (streq(member->state, "old")) {
         put(canvas, YELLOW, " connected; its version reports no metrics or health");
         end_line(canvas);
@@ -265,11 +301,7 @@ static void draw_member(struct canvas *canvas, const struct ctl_top_member *memb
 
 static void draw_members(struct canvas *canvas, const struct ctl_top_view *view)
 {
-    size_t width = strlen("NAME");
-    for (size_t i = 0; i < view->member_count; i++) {
-        if (strlen(view->members[i].name) > width) width = strlen(view->members[i].name);
-    }
-    width = min_size(width, min_size(NAME_WIDTH_MAX, 4 + canvas->viewport.columns / 6));
+    const size_t width = name_width_of(canvas, view);
     if (rows_left(canvas) > view->member_count + 1) end_line(canvas);
     const size_t taken = min_size(width + 1 + ROLE_WIDTH, canvas->viewport.columns);
     const int rank = rank_that_fits(canvas->viewport.columns - taken);
@@ -295,29 +327,99 @@ static void draw_members(struct canvas *canvas, const struct ctl_top_view *view)
 
 /* ---- shards ---------------------------------------------------------------------------------- */
 
+static const char *style_of(char mark)
+{
+    return mark == 'L'   ? GREEN
+           : mark == 'X' ? RED
+           : mark == '!' ? YELLOW
+           : mark == 'o' ? PLAIN
+                         : CYAN;
+}
+
+/* One row per member and one column per shard. 64 shards fit into 80 columns. */
+static void draw_grid(struct canvas *canvas, const struct ctl_top_view *view, size_t lines)
+{
+    char text[NUMBER_SIZE];
+    const size_t left = name_width_of(canvas, view) + 1;
+    const size_t room = canvas->viewport.columns > left ? canvas->viewport.columns - left : 0;
+    const size_t cell = room >= 3 * view->shard_count ? 3 : room >= 2 * view->shard_count ? 2 : 1;
+    end_line(canvas);
+    put(canvas, BOLD, "%.*s", (int)left - 1, left > 5 ? "SHARD" : "ID");
+    for (size_t i = 0; i < view->shard_count; i += cell == 3 ? 1 : 5) {
+        move_to(canvas, left + i * cell);
+        put(canvas, BOLD, "%s", text_of(view->shards[i].id, COUNT, text));
+    }
+    end_line(canvas);
+    for (size_t at = 0; at < view->member_count && at + 1 < lines; at++) {
+        draw_name(canvas, &view->members[at], (int)left - 1);
+        for (size_t i = 0; i < view->shard_count; i++) {
+            const char mark = view->shards[i].marks[at];
+            put(canvas, mark != 0 ? style_of(mark) : PLAIN, "%-*c", (int)cell,
+                mark != 0 ? mark : '.');
+        }
+        end_line(canvas);
+    }
+    if (lines <= view->member_count)
+        put(canvas, PLAIN, "and %zu more; ", view->member_count + 1 - lines);
+    put(canvas, PLAIN, "L leader  o follower  ! lagging  X down  + joining  - leaving");
+    end_line(canvas);
+}
+
+static void draw_shard(struct canvas *canvas, const struct ctl_top_shard *shard, int name_width)
+{
+    char texts[8][NUMBER_SIZE];
+    const bool has_leader = shard->leader[0] != 0;
+    put(canvas,
+        !has_leader          ? RED
+        : shard->has_trouble ? YELLOW
+                             : PLAIN,
+        "%-5s %4s/%-2s %5s %5s %6s %7s %5s  %-*s %s", text_of(shard->id, COUNT, texts[0]),
+        text_of(shard->in_sync, COUNT, texts[1]), text_of(shard->voters, COUNT, texts[2]),
+        text_of(shard->keys, COUNT, texts[3]), text_of(shard->size, BYTES, texts[4]),
+        text_of(shard->reads_s, COUNT, texts[5]), text_of(shard->writes_s, COUNT, texts[6]),
+        text_of(shard->lag_entries, COUNT, texts[7]), name_width,
+        has_leader ? shard->leader : "NO LEADER", shard->data);
+    end_line(canvas);
+}
+
+/* If the shards do not all fit, those in trouble come first. */
 static void draw_shards(struct canvas *canvas, const struct ctl_top_view *view, size_t lines)
 {
-    char texts[7][NUMBER_SIZE];
+    const bool fits = lines >= view->shard_count;
+    const size_t count = fits ? view->shard_count : lines - 1;
+    const size_t name_width = name_width_of(canvas, view);
+    const int width = name_width > strlen("NO LEADER") ? (int)name_width : (int)strlen("NO LEADER");
     end_line(canvas);
-    put(canvas, BOLD, "SHARD IN SYNC  KEYS  SIZE READ/S WRITE/S  LEADER");
+    put(canvas, BOLD, "SHARD IN SYNC  KEYS  SIZE READ/S WRITE/S   LAG  %-*s DATA", width, "LEADER");
+    end_line(canvas);
+    for (size_t i = 0, drawn = 0; drawn < count; i++) {
+        const struct ctl_top_shard *shard = &view->shards[i % view->shard_count];
+        if (!fits && shard->has_trouble != (i < view->shard_count)) continue;
+        draw_shard(canvas, shard, width);
+        drawn++;
+    }
+    if (fits) return;
+    put(canvas, PLAIN, "and %zu more", view->shard_count - count);
+    end_line(canvas);
+}
+
+/* The moves in progress, then the autopilot's actions, newest first. */
+static void draw_autopilot(struct canvas *canvas, const struct ctl_top_view *view, size_t lines)
+{
+    char text[NUMBER_SIZE];
+    end_line(canvas);
+    put(canvas, BOLD, view->autopilot[0] != 0 ? "AUTOPILOT " : "MOVES");
+    put(canvas, streq(view->autopilot, "on") ? GREEN : YELLOW, "%s", view->autopilot);
+    if (view->autopilot_status[0] != 0) put(canvas, PLAIN, ": %s", view->autopilot_status);
     end_line(canvas);
     for (size_t i = 0; i < lines; i++) {
-        const struct ctl_top_shard *shard = view->shards + i;
-        if (i == view->shard_count) {
-            put(canvas, CYAN, "%s", view->migration);
-        } else if (i + 1 == lines && lines < view->shard_count) {
-            put(canvas, PLAIN, "and %zu more", view->shard_count - i);
+        if (i < view->move_count) {
+            put(canvas, CYAN, "%-8s %s", "now", view->moves[i].text);
         } else {
-            const bool has_leader = shard->leader[0] != 0;
-            put(canvas,
-                !has_leader                      ? RED
-                : shard->in_sync < shard->voters ? YELLOW
-                                                 : PLAIN,
-                "%-5s %4s/%-2s %5s %5s %6s %7s  %s", text_of(shard->id, COUNT, texts[0]),
-                text_of(shard->in_sync, COUNT, texts[1]), text_of(shard->voters, COUNT, texts[2]),
-                text_of(shard->keys, COUNT, texts[3]), text_of(shard->size, BYTES, texts[4]),
-                text_of(shard->reads_s, COUNT, texts[5]), text_of(shard->writes_s, COUNT, texts[6]),
-                has_leader ? shard->leader : "NO LEADER");
+            const struct ctl_top_note *action =
+                &view->actions[view->action_count - 1 - (i - view->move_count)];
+            put(canvas, PLAIN, "%-8s %s", clock_of(action->time_ms, view->time_ms, text),
+                action->text);
         }
         end_line(canvas);
     }
@@ -382,7 +484,7 @@ static void draw_charts(struct canvas *canvas, const struct ctl_top_view *view, 
     }
 }
 
-/* ---- findings, events, commands -------------------------------------------------------------- */
+/* ---- findings and events --------------------------------------------------------------------- */
 
 static void draw_finding(struct canvas *canvas, const struct ctl_top_note *finding, size_t lines)
 {
@@ -436,44 +538,129 @@ static void draw_events(struct canvas *canvas, const struct ctl_top_view *view, 
     }
 }
 
-static void draw_commands(struct canvas *canvas, const struct ctl_top_view *view, size_t lines)
+/* ---- workload -------------------------------------------------------------------------------- */
+
+static void draw_sampling(struct canvas *canvas, const struct ctl_top_view *view)
 {
-    char calls[NUMBER_SIZE];
-    char each[NUMBER_SIZE];
-    end_line(canvas);
-    put(canvas, BOLD, "%-24s %7s %7s", "BUSIEST COMMANDS", "CALLS/S", "EACH");
-    put_part(canvas, PLAIN, "executed by", view->commands_node);
-    end_line(canvas);
-    for (size_t i = 0; i < lines; i++) {
-        const struct ctl_top_command *command = &view->commands[i];
-        put(canvas, PLAIN, "%-24.24s %7s %7s", command->name,
-            text_of(command->calls_s, COUNT, calls), text_of(command->each_us, MICROS, each));
-        end_line(canvas);
+    const struct ctl_top_workload *workload = &view->workload;
+    const double lookups = (double)workload->hits_s + (double)workload->misses_s;
+    if (workload->error[0] != 0) {
+        put(canvas, RED, "%s", workload->error);
+    } else {
+        put(canvas, PLAIN, "sampling %" PRIu64 " of %zu nodes", workload->node_count,
+            view->member_count);
     }
+    if (lookups > 0)
+        put(canvas, PLAIN, "  hit ratio %.1f%%", 100 * (double)workload->hits_s / lookups);
+    if (workload->examined_percent < 100 && workload->node_count > 0)
+        put(canvas, PLAIN, "  %" PRIu64 "%% of keys measured", workload->examined_percent);
+    end_line(canvas);
+    if (workload->visible_keys[0] == 0 || streq(workload->visible_keys, "all")) return;
+    put(canvas, YELLOW, "keys are shown only if this user may SCAN and read them");
+    end_line(canvas);
+}
+
+static void draw_ranked(struct canvas *canvas, const struct ctl_top_view *view,
+                        enum ctl_top_ranking kind, const struct ctl_top_ranked *row)
+{
+    static const enum unit units[CTL_TOP_RANKINGS] = {[CTL_TOP_HOT] = COUNT,
+                                                      [CTL_TOP_LARGE] = BYTES,
+                                                      [CTL_TOP_SLOW] = MICROS,
+                                                      [CTL_TOP_BUSIEST] = COUNT};
+    char texts[2][NUMBER_SIZE];
+    put(canvas, PLAIN, "%10s ", text_of(row->value, units[kind], texts[0]));
+    if (kind == CTL_TOP_BUSIEST) {
+        put(canvas, PLAIN, "%8s ", text_of(row->extra, MICROS, texts[0]));
+    } else if (kind == CTL_TOP_SLOW) {
+        put(canvas, PLAIN, "%8s %-*s ", clock_of(row->extra, view->time_ms, texts[0]),
+            (int)name_width_of(canvas, view), row->detail);
+    } else {
+        put(canvas, PLAIN, "%2s %5s ", text_of(row->database, COUNT, texts[0]),
+            text_of(row->shard, COUNT, texts[1]));
+    }
+    if (kind == CTL_TOP_LARGE)
+        put(canvas, PLAIN, "%-6s %8s ", row->detail, text_of(row->extra, COUNT, texts[0]));
+    put(canvas, PLAIN, " %s", row->text);
+    end_line(canvas);
+}
+
+static void draw_ranking(struct canvas *canvas, const struct ctl_top_view *view,
+                         enum ctl_top_ranking kind, size_t lines)
+{
+    static const char *const titles[CTL_TOP_RANKINGS] = {
+        [CTL_TOP_HOT] = "ACCESSES/S DB SHARD  HOTTEST KEYS",
+        [CTL_TOP_LARGE] = "      SIZE DB SHARD TYPE   ELEMENTS  LARGEST KEYS",
+        [CTL_TOP_SLOW] = "      TOOK     TIME NODE",
+        [CTL_TOP_BUSIEST] = "   CALLS/S     EACH  BUSIEST COMMANDS"};
+    end_line(canvas);
+    put(canvas, BOLD, "%s", titles[kind]);
+    if (kind == CTL_TOP_SLOW)
+        put(canvas, BOLD, "%*s", (int)name_width_of(canvas, view) + 6, "SLOW LOG");
+    if (lines == 0) put(canvas, PLAIN, ": none");
+    end_line(canvas);
+    for (size_t i = 0; i < lines; i++)
+        draw_ranked(canvas, view, kind, &view->workload.lists[kind][i]);
 }
 
 /* ---- layout ---------------------------------------------------------------------------------- */
 
-enum section { FINDINGS, SHARDS, CHARTS, EVENTS, COMMANDS, SECTIONS };
-#define TITLE_ROWS 2u /* including the blank line above the title */
+/* The first sections are the rankings. */
+enum section { FINDINGS = CTL_TOP_RANKINGS, GRID, SHARDS, AUTOPILOT, CHARTS, EVENTS, SECTIONS };
+#define TITLE_ROWS 2u     /* including the blank line above the title */
+#define OMITTED SIZE_MAX  /* in place of a section's number of lines */
+#define MENU_ROWS_MIN 12u /* A lower terminal has no menu. */
 
-/* Each section gets some lines before any gets many. SIZE_MAX in @lines means that the section is omitted. */
+static size_t unless_empty(size_t lines)
+{
+    return lines > 0 ? lines : OMITTED;
+}
+
+static void want_rows(const struct ctl_top_view *view, const struct canvas *canvas,
+                      size_t wanted[SECTIONS])
+{
+    const bool is_live = canvas->viewport.rows != 0;
+    const size_t move_count = view->move_count + view->action_count;
+    bool has_grid = false;
+    for (size_t i = 0; i < SECTIONS; i++) wanted[i] = OMITTED;
+    if (view->page == CTL_TOP_WORKLOAD) {
+        memcpy(wanted, view->workload.counts, sizeof view->workload.counts);
+        return;
+    }
+    for (size_t i = 0; view->shard_count > 0 && i < view->member_count; i++)
+        has_grid |= view->shards[0].marks[i] != 0;
+    /* The first page has the whole grid or none of it. */
+    if (has_grid && (view->page == CTL_TOP_SHARDS || rows_left(canvas) >= view->member_count + 12))
+        wanted[GRID] = view->member_count + 1;
+    wanted[SHARDS] = unless_empty(view->shard_count);
+    wanted[AUTOPILOT] = view->autopilot[0] != 0 ? move_count : unless_empty(move_count);
+    if (view->page == CTL_TOP_SHARDS) return;
+    wanted[FINDINGS] = finding_lines(view, canvas->viewport);
+    if (view->throughput.count > 0) wanted[CHARTS] = is_live ? 10 : 3;
+    wanted[EVENTS] = unless_empty(is_live ? view->event_count
+                                          : min_size(view->event_count, PRINTED_EVENTS));
+}
+
+/* Each section gets some lines before any gets many. */
 static void allocate_rows(const size_t wanted[SECTIONS], size_t rows, size_t lines[SECTIONS])
 {
     static const struct {
-        enum section section;
+        uint32_t section;
         size_t up_to;
     } steps[] = {
-        {FINDINGS, 4}, {SHARDS, 5},   {CHARTS, 2},  {EVENTS, 3},      {FINDINGS, 12},
-        {CHARTS, 3},   {COMMANDS, 3}, {EVENTS, 6},  {FINDINGS, 1000}, {SHARDS, 1000},
-        {CHARTS, 6},   {COMMANDS, 8}, {EVENTS, 12}, {CHARTS, 10},     {EVENTS, 1000},
+        {FINDINGS, 4},  {GRID, 1000},   {SHARDS, 5}, {AUTOPILOT, 2}, {CHARTS, 2},
+        {EVENTS, 3},    {FINDINGS, 12}, {CHARTS, 3}, {EVENTS, 6},    {FINDINGS, 1000},
+        {AUTOPILOT, 5}, {SHARDS, 1000}, {CHARTS, 6}, {EVENTS, 12},   {AUTOPILOT, 1000},
+        {CHARTS, 10},   {EVENTS, 1000},
     };
-    for (size_t i = 0; i < SECTIONS; i++) lines[i] = SIZE_MAX;
-    for (size_t i = 0; i < sizeof steps / sizeof steps[0]; i++) {
-        const enum section section = steps[i].section;
-        const size_t goal = min_size(wanted[section], steps[i].up_to);
-        if (lines[section] == SIZE_MAX) {
-            if ((goal == 0 && section != FINDINGS) || rows < TITLE_ROWS + (goal > 0)) continue;
+    const size_t count = sizeof steps / sizeof steps[0];
+    for (size_t i = 0; i < SECTIONS; i++) lines[i] = OMITTED;
+    /* After these steps, the rankings get one line each in turn. */
+    for (size_t i = 0; i < count + (size_t)CTL_TOP_RANKINGS * CTL_TOP_RANKED_MAX; i++) {
+        const size_t section = i < count ? steps[i].section : (i - count) % CTL_TOP_RANKINGS;
+        const size_t goal = min_size(
+            wanted[section], i < count ? steps[i].up_to : (i - count) / CTL_TOP_RANKINGS + 1);
+        if (lines[section] == OMITTED) {
+            if (wanted[section] == OMITTED || rows < TITLE_ROWS + (goal > 0)) continue;
             rows -= TITLE_ROWS;
             lines[section] = 0;
         }
@@ -483,30 +670,43 @@ static void allocate_rows(const size_t wanted[SECTIONS], size_t rows, size_t lin
     }
 }
 
+static void draw_menu(struct canvas *canvas, enum ctl_top_page page)
+{
+    static const char *const names[CTL_TOP_PAGES] = {"cluster", "shards", "workload"};
+    while (rows_left(canvas) > 1) end_line(canvas);
+    for (uint32_t i = 0; i < CTL_TOP_PAGES; i++)
+        put(canvas, i == page ? BOLD : PLAIN, i == page ? "[%u %s] " : " %u %s  ", i + 1, names[i]);
+    put(canvas, PLAIN, " q quit");
+    end_line(canvas);
+}
+
 void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_viewport viewport,
                   struct buf *out)
 {
     struct canvas canvas = {.out = out, .viewport = viewport};
-    const bool is_live = viewport.rows != 0;
+    const bool has_menu = viewport.rows >= MENU_ROWS_MIN;
+    size_t wanted[SECTIONS];
     size_t lines[SECTIONS];
-    size_t wanted[SECTIONS] = {
-        [FINDINGS] = finding_lines(view, viewport),
-        [SHARDS] = view->shard_count + (view->migration[0] != 0),
-        [CHARTS] = view->throughput.count == 0 ? 0
-                   : is_live                   ? 10
-                                               : 3,
-        [EVENTS] = is_live ? view->event_count : min_size(view->event_count, PRINTED_EVENTS),
-    };
-    while (wanted[COMMANDS] < view->command_count && view->commands[wanted[COMMANDS]].calls_s > 0) {
-        wanted[COMMANDS]++;
-    }
+    canvas.viewport.rows -= has_menu;
     draw_head(&canvas, view);
-    if (rows_left(&canvas) > view->member_count + 1) draw_total(&canvas, view->total);
-    draw_members(&canvas, view);
+    if (view->page == CTL_TOP_CLUSTER) {
+        if (rows_left(&canvas) > view->member_count + 1) draw_total(&canvas, view->total);
+        draw_members(&canvas, view);
+    } else if (view->page == CTL_TOP_WORKLOAD) {
+        draw_sampling(&canvas, view);
+    } else if (view->shard_count == 0) {
+        put_wrapped(&canvas, PLAIN, "This cluster has one shard, which is on every member.", 0, 2);
+    }
+    want_rows(view, &canvas, wanted);
     allocate_rows(wanted, rows_left(&canvas), lines);
-    if (lines[SHARDS] != SIZE_MAX) draw_shards(&canvas, view, lines[SHARDS]);
-    if (lines[CHARTS] != SIZE_MAX) draw_charts(&canvas, view, lines[CHARTS]);
-    if (lines[FINDINGS] != SIZE_MAX) draw_findings(&canvas, view, lines[FINDINGS]);
-    if (lines[EVENTS] != SIZE_MAX) draw_events(&canvas, view, lines[EVENTS]);
-    if (lines[COMMANDS] != SIZE_MAX) draw_commands(&canvas, view, lines[COMMANDS]);
+    for (enum ctl_top_ranking kind = 0; kind < CTL_TOP_RANKINGS; kind++)
+        if (lines[kind] != OMITTED) draw_ranking(&canvas, view, kind, lines[kind]);
+    if (lines[GRID] != OMITTED) draw_grid(&canvas, view, lines[GRID]);
+    if (lines[SHARDS] != OMITTED) draw_shards(&canvas, view, lines[SHARDS]);
+    if (lines[AUTOPILOT] != OMITTED) draw_autopilot(&canvas, view, lines[AUTOPILOT]);
+    if (lines[CHARTS] != OMITTED) draw_charts(&canvas, view, lines[CHARTS]);
+    if (lines[FINDINGS] != OMITTED) draw_findings(&canvas, view, lines[FINDINGS]);
+    if (lines[EVENTS] != OMITTED) draw_events(&canvas, view, lines[EVENTS]);
+    canvas.viewport.rows += has_menu;
+    if (has_menu) draw_menu(&canvas, view->page);
 }

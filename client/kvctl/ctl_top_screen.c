@@ -177,7 +177,7 @@ void ctl_top_show(struct slice lines)
     buf_close(&out);
 }
 
-static void read_keys(void)
+static void read_keys(enum ctl_top_page *page)
 {
     char keys[64];
     const ssize_t count = read(STDIN_FILENO, keys, sizeof keys);
@@ -185,10 +185,13 @@ static void read_keys(void)
     for (ssize_t i = 0; i < count; i++) {
         if (keys[i] == 'q' || keys[i] == 'Q') wants_quit = 1;
         if (keys[i] == '\f') wants_redraw = 1;
+        if (keys[i] < '1' || keys[i] >= '1' + CTL_TOP_PAGES) continue;
+        *page = (enum ctl_top_page)(keys[i] - '1');
+        wants_redraw = 1;
     }
 }
 
-enum ctl_top_event ctl_top_wait(int64_t until_ms)
+enum ctl_top_event ctl_top_wait(int64_t until_ms, enum ctl_top_page *page)
 {
     sigset_t before;
     (void)sigprocmask(SIG_BLOCK, &caught, &before);
@@ -198,7 +201,7 @@ enum ctl_top_event ctl_top_wait(int64_t until_ms)
                                                                              : 0;
         const struct timespec time = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
         struct pollfd keys = {.fd = has_keys && is_acquired ? STDIN_FILENO : -1, .events = POLLIN};
-        if (ppoll(&keys, 1, &time, &before) > 0) read_keys();
+        if (ppoll(&keys, 1, &time, &before) > 0) read_keys(page);
     } while (!wants_quit && !wants_redraw && ctl_now_ms() < until_ms);
     const enum ctl_top_event event = wants_quit     ? CTL_TOP_QUIT
                                      : wants_redraw ? CTL_TOP_REDRAW

@@ -1,12 +1,14 @@
 /* kvctl top: converts replies into the data model. */
 #include "client/kvctl/ctl_top.h"
 
-#include <stdlib.h>
+#include <inttypes.h>
+#include <stdio.h>
 
 #include "client/kvctl/ctl_util.h"
+#include "client/resp/slot.h"
 #include "storage/base/json.h"
 
-#define NESTING_MAX 4u /* deeper maps and lists are printed as null */
+#define NESTING_MAX 6u /* deeper maps and lists are printed as null */
 #define COPY(to, map, name) ctl_top_copy(to, sizeof(to), ctl_field_text(map, name))
 
 void ctl_top_copy(char *to, size_t size, const char *text)
@@ -62,20 +64,102 @@ static size_t parse_notes(struct ctl_top_note *notes, const struct kv_reply *lis
     return count;
 }
 
+/* Writes "db 0 (5461 slots), db 2-15". */
+static void parse_slots(struct ctl_top_shard *shard, const struct kv_reply *list)
+{
+    const size_t count = ctl_count_of(list, 16);
+    struct buf text = {0};
+    for (size_t i = 0; i < count; i++) {
+        const uint64_t first = ctl_field_number(&list->items[i], "db");
+        const uint64_t slots = ctl_field_number(&list->items[i], "count");
+        uint64_t last = first;
+        while (slots == SLOT_COUNT && i + 1 < count &&
+               ctl_field_number(&list->items[i + 1], "db") == last + 1 &&
+               ctl_field_number(&list->items[i + 1], "count") == SLOT_COUNT)
+            last = ctl_field_number(&list->items[++i], "db");
+        buf_printf(&text, "%sdb %" PRIu64, text.size > 0 ? ", " : "", first);
+        if (last > first) buf_printf(&text, "-%" PRIu64, last);
+        if (slots != SLOT_COUNT) buf_printf(&text, " (%" PRIu64 " slots)", slots);
+    }
+    buf_u8(&text, 0);
+    ctl_top_copy(shard->data, sizeof shard->data, (const char *)text.data);
+    buf_close(&text);
+}
+
+/* Takes @text. */
+static void add_move(struct ctl_top_view *view, struct buf *text)
+{
+    buf_u8(text, 0);
+    if (view->move_count < CTL_TOP_NOTES_MAX)
+        ctl_top_copy(view->moves[view->move_count++].text, sizeof view->moves[0].text,
+                     (const char *)text->data);
+    buf_close(text);
+}
+
+static void parse_replica(struct ctl_top_view *view, struct ctl_top_shard *shard,
+                          const struct kv_reply *replica)
+{
+    static const char *const states[] = {"leader", "follower", "lagging",
+                                         "down",   "joining",  "leaving"};
+    const char *state = ctl_field_text(replica, "state");
+    const char *replaces = ctl_field_text(replica, "replaces");
+    const uint64_t lag = number_of(ctl_field(replica, "lag_entries"));
+    char name[CTL_TOP_NAME_SIZE];
+    char mark = '?';
+    COPY(name, replica, "member");
+    for (size_t i = 0; i < sizeof states / sizeof states[0]; i++)
+        if (streq(state, states[i])) mark = "Lo!X+-"[i];
+    for (size_t i = 0; i < view->member_count; i++)
+        if (streq(view->members[i].name, name)) shard->marks[i] = mark;
+    shard->has_trouble |= mark == '!' || mark == 'X';
+    if (lag != CTL_TOP_UNKNOWN &&
+        (shard->lag_entries == CTL_TOP_UNKNOWN || lag > shard->lag_entries))
+        shard->lag_entries = lag;
+    if (mark != '+') return;
+    struct buf text = {0};
+    buf_printf(&text, "shard %" PRIu64 ": copying a replica to %s", shard->id, name);
+    if (replaces[0] != 0) buf_printf(&text, ", to replace %s", replaces);
+    if (lag != CTL_TOP_UNKNOWN) buf_printf(&text, "; %" PRIu64 " entries behind", lag);
+    add_move(view, &text);
+}
+
+static void parse_operation(struct ctl_top_view *view, const struct kv_reply *reply)
+{
+    const struct kv_reply *operation = ctl_field(reply, "operation");
+    const uint64_t total = ctl_field_number(operation, "keys_total");
+    struct buf text = {0};
+    view->move_count = 0;
+    buf_text(&text, ctl_field_text(operation, "kind"));
+    if (total > 0)
+        buf_printf(&text, ", %" PRIu64 " of %" PRIu64 " keys",
+                   ctl_field_number(operation, "keys_copied"), total);
+    if (text.size > 0) buf_printf(&text, ": %s", ctl_field_text(operation, "step"));
+    /* Version 0.3 reports only this. */
+    if (text.size == 0) buf_text(&text, ctl_field_text(reply, "migration"));
+    if (text.size > 0) add_move(view, &text);
+    buf_close(&text);
+}
+
 static void parse_shards(struct ctl_top_view *view, const struct kv_reply *list)
 {
     view->shard_count = ctl_count_of(list, CTL_TOP_SHARDS_MAX);
     for (size_t i = 0; i < view->shard_count; i++) {
         const struct kv_reply *item = &list->items[i];
-        view->shards[i] = (struct ctl_top_shard){
-            .id = number_of(ctl_field(item, "id")),
-            .voters = number_of(ctl_field(item, "voters")),
-            .in_sync = number_of(ctl_field(item, "in_sync")),
-            .keys = number_of(ctl_field(item, "keys")),
-            .size = number_of(ctl_field(item, "bytes")),
-            .reads_s = number_of(ctl_field(item, "reads_s")),
-            .writes_s = number_of(ctl_field(item, "writes_s"))};
-        COPY(view->shards[i].leader, item, "leader");
+        view->shards[i] = (struct ctl_top_shard){.id = number_of(ctl_field(item, "id")),
+                                                 .voters = number_of(ctl_field(item, "voters")),
+                                                 .in_sync = number_of(ctl_field(item, "in_sync")),
+                                                 .keys = number_of(ctl_field(item, "keys")),
+                                                 .size = number_of(ctl_field(item, "bytes")),
+                                                 .reads_s = number_of(ctl_field(item, "reads_s")),
+                                                 .writes_s = number_of(ctl_field(item, "writes_s")),
+                                                 .lag_entries = CTL_TOP_UNKNOWN};
+        struct ctl_top_shard *shard = &view->shards[i];
+        const struct kv_reply *replicas = ctl_field(item, "replicas");
+        COPY(shard->leader, item, "leader");
+        shard->has_trouble = shard->leader[0] == 0 || shard->in_sync < shard->voters;
+        parse_slots(shard, ctl_field(item, "slots"));
+        for (size_t at = 0; at < ctl_count_of(replicas, CTL_TOP_MEMBERS_MAX); at++)
+            parse_replica(view, shard, &replicas->items[at]);
     }
 }
 
@@ -89,8 +173,6 @@ bool ctl_top_load_overview(struct ctl_top_view *view, const struct kv_reply *rep
     view->term = number_of(ctl_field(reply, "term"));
     view->time_ms = ctl_field_number(reply, "time_ms");
     parse_metrics(view->total, ctl_field(reply, "total"));
-    parse_shards(view, ctl_field(reply, "shards"));
-    COPY(view->migration, reply, "migration");
     view->member_count = ctl_count_of(members, CTL_TOP_MEMBERS_MAX);
     for (size_t i = 0; i < view->member_count; i++) {
         const struct kv_reply *item = &members->items[i];
@@ -105,8 +187,17 @@ bool ctl_top_load_overview(struct ctl_top_view *view, const struct kv_reply *rep
         /* A hung node was silent for some time before it counted as unreachable. */
         const uint64_t heard_ms = ctl_field_number(item, "heard_ms");
         if (heard_ms > member->state_ms) member->state_ms = heard_ms;
+        member->led_count = number_of(ctl_field(item, "leads"));
         parse_metrics(member->metrics, item);
     }
+    const struct kv_reply *autopilot = ctl_field(reply, "autopilot");
+    view->fault_tolerance = number_of(ctl_field(reply, "fault_tolerance"));
+    parse_operation(view, reply);
+    parse_shards(view, ctl_field(reply, "shards"));
+    COPY(view->autopilot, autopilot, "state");
+    COPY(view->autopilot_status, autopilot, "status");
+    view->action_count = parse_notes(view->actions, ctl_field(autopilot, "actions"), "kind", "text",
+                                     "time_ms");
     view->finding_count = parse_notes(view->findings, ctl_field(reply, "findings"), "severity",
                                       "what", "since_ms");
     view->event_count = parse_notes(view->events, ctl_field(reply, "events"), "kind", "text",
@@ -129,64 +220,42 @@ void ctl_top_load_history(struct ctl_top_view *view, const struct kv_reply *repl
     parse_points(&view->latency, ctl_field(reply, "p99_us"));
 }
 
-/* ---- the busiest commands -------------------------------------------------------------------- */
-
-static int compare_commands(const void *a, const void *b)
+void ctl_top_load_workload(struct ctl_top_view *view, const struct kv_reply *reply)
 {
-    const struct ctl_top_command *first = a;
-    const struct ctl_top_command *second = b;
-    if (first->calls_s != second->calls_s) return first->calls_s > second->calls_s ? -1 : 1;
-    return strcmp(first->name, second->name);
-}
-
-/* Returns NULL if the table is full. */
-static struct ctl_top_command *command_named(struct ctl_top_view *view, const char *name)
-{
-    for (size_t i = 0; i < view->command_count; i++) {
-        if (strcmp(view->commands[i].name, name) == 0) return &view->commands[i];
+    static const struct {
+        const char *list, *text, *detail, *value, *extra;
+    } fields[CTL_TOP_RANKINGS] = {
+        [CTL_TOP_HOT] = {"hot_keys", "key", "type", "accesses_s", "elements"},
+        [CTL_TOP_LARGE] = {"large_keys", "key", "type", "bytes", "elements"},
+        [CTL_TOP_SLOW] = {"slow_log", "command", "node", "duration_us", "time_ms"},
+        [CTL_TOP_BUSIEST] = {"commands", "command", "node", "calls_s", "mean_us"}};
+    struct ctl_top_workload *workload = &view->workload;
+    workload->error[0] = 0;
+    workload->node_count = ctl_field_number(reply, "nodes");
+    workload->sampled_ms = ctl_field_number(reply, "sampled_ms");
+    workload->hits_s = ctl_field_number(reply, "hits_s");
+    workload->misses_s = ctl_field_number(reply, "misses_s");
+    workload->examined_percent = number_of(ctl_field(reply, "examined_percent"));
+    COPY(workload->visible_keys, reply, "visible_keys");
+    for (size_t kind = 0; kind < CTL_TOP_RANKINGS; kind++) {
+        const struct kv_reply *list = ctl_field(reply, fields[kind].list);
+        workload->counts[kind] = ctl_count_of(list, CTL_TOP_RANKED_MAX);
+        for (size_t i = 0; i < workload->counts[kind]; i++) {
+            const struct kv_reply *item = &list->items[i];
+            struct ctl_top_ranked *row = &workload->lists[kind][i];
+            const char *arguments = ctl_field_text(item, "arguments");
+            char text[sizeof row->text];
+            (void)snprintf(text, sizeof text, "%s%s%s%s", ctl_field_text(item, fields[kind].text),
+                           arguments[0] != 0 ? " " : "", arguments,
+                           ctl_field(item, "truncated")->integer != 0 ? "..." : "");
+            ctl_top_copy(row->text, sizeof row->text, text);
+            COPY(row->detail, item, fields[kind].detail);
+            row->value = number_of(ctl_field(item, fields[kind].value));
+            row->extra = number_of(ctl_field(item, fields[kind].extra));
+            row->database = number_of(ctl_field(item, "db"));
+            row->shard = number_of(ctl_field(item, "shard"));
+        }
     }
-    if (view->command_count == CTL_TOP_COMMANDS_MAX) return NULL;
-    struct ctl_top_command *command = &view->commands[view->command_count++];
-    *command = (struct ctl_top_command){.calls = 0};
-    ctl_top_copy(command->name, sizeof command->name, name);
-    return command;
-}
-
-/* Parses @line, such as "get:calls=5,usec=20,…". @passed_ms is 0 for the first sample. */
-static void parse_command(struct ctl_top_view *view, const char *line, uint64_t passed_ms)
-{
-    char name[sizeof view->commands[0].name];
-    char *end = NULL;
-    const size_t size = strcspn(line, ":\n");
-    if (size >= sizeof name || strncmp(line + size, ":calls=", 7) != 0) return;
-    ctl_top_copy(name, size + 1, line);
-    const uint64_t calls = strtoull(line + size + 7, &end, 10);
-    struct ctl_top_command *command = command_named(view, name);
-    if (command == NULL || strncmp(end, ",usec=", 6) != 0) return;
-    const uint64_t us = strtoull(end + 6, NULL, 10);
-    if (passed_ms > 0 && calls > command->calls) {
-        const uint64_t more = calls - command->calls;
-        command->calls_s = (more * 1000 + passed_ms / 2) / passed_ms;
-        command->each_us = us >= command->us ? (us - command->us) / more : CTL_TOP_UNKNOWN;
-    }
-    command->calls = calls;
-    command->us = us;
-}
-
-void ctl_top_load_commands(struct ctl_top_view *view, const char *node, const char *info,
-                           int64_t now_ms)
-{
-    static const char head[] = "\ncmdstat_";
-    const bool is_next = strcmp(view->commands_node, node) == 0 && now_ms > view->commands_ms;
-    if (!is_next) view->command_count = 0;
-    for (size_t i = 0; i < view->command_count; i++) view->commands[i].calls_s = 0;
-    for (const char *at = strstr(info, head); at != NULL; at = strstr(at + 1, head)) {
-        parse_command(view, at + sizeof head - 1,
-                      is_next ? (uint64_t)(now_ms - view->commands_ms) : 0);
-    }
-    qsort(view->commands, view->command_count, sizeof view->commands[0], compare_commands);
-    ctl_top_copy(view->commands_node, sizeof view->commands_node, node);
-    view->commands_ms = now_ms;
 }
 
 /* ---- JSON ------------------------------------------------------------------------------------ */

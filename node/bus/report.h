@@ -14,7 +14,8 @@ enum report_kind {
     REPORT_STATISTICS,
     REPORT_EVENT,
     REPORT_SLOW,
-    REPORT_DENIAL
+    REPORT_DENIAL,
+    REPORT_WORKLOAD
 };
 
 /* Returns the node that sent the commands of @session to this core, by its id in shard 0. */

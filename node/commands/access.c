@@ -469,3 +469,35 @@ void access_follow_user(struct core *core, struct session *session, uint64_t rul
     /* The leader holds only a copy of a user from this node's options, and a command may block there for hours. */
     if (session_is_forwarding(session)) forward_update_login(core, session);
 }
+
+/* ---- keys and arguments in diagnostics ------------------------------------------------------- */
+
+bool access_may_list(const struct user *user, uint32_t database, struct slice key, bool is_prefix,
+                     uint64_t *steps)
+{
+    for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
+        const struct user_selector *selector = &user->selectors[i];
+        if (*steps > ACCESS_STEPS_MAX) return false;
+        if (!has_command(selector, "scan") || !user_has_database(selector, database)) continue;
+        if (is_prefix ? user_has_prefix(selector, key, USER_READ)
+                      : user_has_key(selector, key, USER_READ, steps))
+            return true;
+    }
+    return false;
+}
+
+enum access_keys access_listed_keys(const struct user *user)
+{
+    bool has_all = true;
+    bool has_some = false;
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++)
+        has_all &= access_may_list(user, database, slice_text(""), true, &(uint64_t){0});
+    for (uint32_t i = 0; user != NULL && i < user->selector_count; i++)
+        has_some |= has_command(&user->selectors[i], "scan") && user->selectors[i].key_count > 0;
+    return has_all ? ACCESS_ALL_KEYS : has_some ? ACCESS_SOME_KEYS : ACCESS_NO_KEYS;
+}
+
+bool access_sees_arguments(const struct user *user)
+{
+    return may_call(user, "slowlog", "get", 0) && access_listed_keys(user) == ACCESS_ALL_KEYS;
+}

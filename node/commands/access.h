@@ -33,6 +33,14 @@ struct access_verdict access_check(const struct catalog *catalog, const struct u
 /* Returns whether a selector that allows this command can read every key. The command may then derive key names from
  * data, as SORT does. */
 bool access_reads_all(const struct eval *eval);
+/* Which keys @user could find with SCAN. A NULL @user finds none. */
+enum access_keys { ACCESS_NO_KEYS, ACCESS_SOME_KEYS, ACCESS_ALL_KEYS };
+enum access_keys access_listed_keys(const struct user *user);
+/* Returns whether @key is one of them, or if @is_prefix, whether all keys that begin with it are. */
+bool access_may_list(const struct user *user, uint32_t database, struct slice key, bool is_prefix,
+                     uint64_t *steps);
+/* Returns whether @user may see the arguments of other users' commands: it may read the slow log and every key. */
+bool access_sees_arguments(const struct user *user);
 /* Records the denial for ACL LOG and returns the error message, which may be stored in @text. */
 const char *access_deny(struct core *core, const struct session *session,
                         struct access_verdict verdict, const char *context, char *text);

@@ -1,6 +1,7 @@
 /* control_status.c - exchanges the reports of gossip.h, and derives the leader and live replicas of each shard. */
 #include "node/cluster/follow.h"
 #include "node/control/control_inner.h"
+#include "node/monitoring/shard_view.h"
 #include "storage/base/mem.h"
 
 #define HEARTBEAT_MS 1000u
@@ -145,6 +146,20 @@ static void summarize(struct core *core, struct control_root *root)
     control_send_local(core, CONTROL_STATUS, slice_of(&status, sizeof status));
 }
 
+/* Hands the progress of the running operation down to the overview. */
+static void publish_progress(struct core *core)
+{
+    const struct shard_operation *operation = &core->sharding->map->operation;
+    const struct gossip_node *leader = control_status_of(core, shard_status_leader(core, 0));
+    struct shard_view_operation *view = &shard_view_get(core)->operation;
+    *view = (struct shard_view_operation){
+        .kind = operation->is_running ? control_operation_name(operation->kind) : NULL};
+    if (leader == NULL) return;
+    memcpy(view->step, leader->progress.step, sizeof view->step);
+    view->copied_count = leader->progress.copied_count;
+    view->total_count = leader->progress.total_count;
+}
+
 uint64_t control_status_turn(struct core *core)
 {
     struct control_root *root = control_of(core)->root;
@@ -169,6 +184,7 @@ uint64_t control_status_turn(struct core *core)
     if (is_due) root->heartbeat_ms = now_ms + HEARTBEAT_MS;
     if (root->has_change || root->has_own_change || (is_due && !root->is_trusted))
         summarize(core, root);
+    if (is_due || root->has_change) publish_progress(core);
     root->has_change = false;
     root->has_own_change = false;
     return root->heartbeat_ms;

@@ -55,6 +55,15 @@ static void add_subkeys(struct eviction_cost *cost, const struct keydir *subkeys
     add_range(cost, subkeys, locks, section_rank(subkeys, id, UINT8_MAX) - locks, weight);
 }
 
+struct eviction_cost victims_subkeys(const struct shard *shard, uint32_t database,
+                                     const uint8_t *id)
+{
+    struct eviction_cost cost = {0};
+    const struct keydir *subkeys = store_spaces(shard->store)->keydirs[space_of_elements(database)];
+    if (subkeys != NULL) add_subkeys(&cost, subkeys, id, 1);
+    return cost;
+}
+
 /* Estimates the garbage from a sample of all subkeys, which cannot miss one huge collection among many small ones. */
 static struct eviction_cost garbage_by_subkeys(const struct keydir *subkeys)
 {

@@ -20,6 +20,9 @@ uint64_t victims_population(const struct shard *shard, uint32_t database);
 uint32_t victims_choose(struct shard *shard, uint32_t databases, struct victim *victims);
 /* Adds the deletion of @victim to the open batch. */
 struct eviction_cost victims_evict(struct shard *shard, const struct victim *victim);
+/* Estimates the subkeys of the collection @id. */
+struct eviction_cost victims_subkeys(const struct shard *shard, uint32_t database,
+                                     const uint8_t *id);
 /* Estimates the subkeys in @database that await garbage collection. */
 struct eviction_cost victims_garbage(const struct shard *shard, uint32_t database);
 

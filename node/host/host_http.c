@@ -266,6 +266,17 @@ static int authorize(const struct http_connection *connection,
     return status;
 }
 
+/* Returns the user that the visitor would be on the client port. http-password is no credential there. */
+static const struct user *user_of(const struct http_connection *connection)
+{
+    const struct core *core = connection->http->core;
+    const struct host_tls *tls = connection->socket.tls;
+    if (core == NULL) return NULL;
+    if (tls != NULL && tls->is_certified && tls->names != NULL)
+        return host_tls_is_revoked(tls) ? NULL : login_find_enabled(core, tls->names);
+    return login_find_anonymous(core, host_socket_is_loopback(&connection->socket));
+}
+
 static void answer(struct http_connection *connection, const struct host_http_request *request)
 {
     struct host_http *http = connection->http;
@@ -274,7 +285,7 @@ static void answer(struct http_connection *connection, const struct host_http_re
     const char *why = "";
     int status = authorize(connection, request, &why);
     if (status == 200) {
-        status = http->answer(http->context, request->path, &body, &type);
+        status = http->answer(http->context, user_of(connection), request->path, &body, &type);
     } else {
         buf_printf(&body, "%s\n", why);
     }
@@ -297,7 +308,7 @@ static void turn_away_client(struct http_connection *connection)
     const char *type = "";
     struct host_http *http = connection->http;
     connection->is_answered = true;
-    (void)http->answer(http->context, "*", &connection->out, &type);
+    (void)http->answer(http->context, NULL, "*", &connection->out, &type);
     send_more(connection);
 }
 

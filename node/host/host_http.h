@@ -14,6 +14,8 @@
 #include "storage/base/bytes.h"
 #include "storage/base/list.h"
 
+struct user;
+
 #define HOST_HTTP_REQUEST_MAX 8192u
 #define HOST_HTTP_PATH_MAX 255u
 #define HOST_HTTP_CONNECTIONS_MAX 64u
@@ -50,8 +52,10 @@ struct host_http {
     uint32_t count_max;
     uv_timer_t timer;
     /* Fills @body (empty) and @type with what @path shows; returns the HTTP status, 404 for no such page. The path "*"
-     * stands for a client of the Redis protocol: the body alone is sent. */
-    int (*answer)(void *context, const char *path, struct buf *body, const char **type);
+     * stands for a client of the Redis protocol: the body alone is sent. The visitor may see the keys of @user, or none
+     * if that is NULL. */
+    int (*answer)(void *context, const struct user *user, const char *path, struct buf *body,
+                  const char **type);
     void *context;
     const struct core *core; /* for the users that certificates name */
     /* Wrong passwords by address (node/users/throttle.h). A scraper has a throttle of its own, which guesses from other

@@ -116,10 +116,11 @@ static enum net_shard_state net_shard_state(void *context, uint8_t id)
     return host_shards_state(&host->shards, id);
 }
 
-static int answer_http(void *context, const char *path, struct buf *body, const char **type)
+static int answer_http(void *context, const struct user *user, const char *path, struct buf *body,
+                       const char **type)
 {
     struct host *host = context;
-    return core_http(host->first.core, path, body, type);
+    return core_http(host->first.core, user, path, body, type);
 }
 
 /* ---- signals -------------------------------------------------------------------------------------------- */

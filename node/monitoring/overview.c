@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/bus/shard_status.h"
 #include "node/bus/topology.h"
 #include "node/clients/advertise.h"
 #include "node/monitoring/backup_status.h"
@@ -12,6 +13,9 @@
 #include "node/monitoring/vitals.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
+#include "node/util/sharding.h"
+
+#define LAGGING_MS 1000u
 
 static const char *or_null(const char *text)
 {
@@ -35,6 +39,38 @@ static void put_percentiles(struct json *json, const struct histogram *requests)
 {
     json_number(json, "p50_us", histogram_percentile_us(requests, 50));
     json_number(json, "p99_us", histogram_percentile_us(requests, 99));
+}
+
+static uint64_t max_known(uint64_t a, uint64_t b)
+{
+    return a == VITALS_UNKNOWN || (b != VITALS_UNKNOWN && b > a) ? b : a;
+}
+
+/* Writes the lag of the member's slowest replica, and in a sharded cluster how many replicas it has and leads. */
+static void put_replication(const struct core *core, struct json *json,
+                            const struct vitals_member *member)
+{
+    const struct shard_map *map = topology_map(core);
+    struct shard_lag worst = {member->lag_entries, member->lag_ms};
+    uint64_t replica_count = 0;
+    uint64_t led_count = 0;
+    for (uint32_t id = 0; map != NULL && id < SHARDS_MAX; id++) {
+        const struct shard_entry *entry = &map->shards[id];
+        const uint32_t at = shard_map_replica(entry, member->id);
+        if (entry->state == SHARD_ABSENT || at == entry->replica_count) continue;
+        const struct shard_lag lag = shard_view_lag(core, id, at);
+        worst.entry_count = max_known(worst.entry_count, lag.entry_count);
+        worst.ms = max_known(worst.ms, lag.ms);
+        replica_count++;
+        led_count += shard_status_leader(core, id) == member->id;
+    }
+    json_number(json, "lag_entries", worst.entry_count);
+    json_number(json, "lag_ms", worst.ms);
+    if (map == NULL) return;
+    const struct shard_node *node = shard_map_node(map, member->id);
+    json_number(json, "replicas", replica_count);
+    json_number(json, "leads", led_count);
+    json_text(json, "zone", node != NULL ? or_null(node->zone) : NULL);
 }
 
 static void put_member(const struct core *core, const struct session *session, struct json *json,
@@ -67,8 +103,7 @@ static void put_member(const struct core *core, const struct session *session, s
     json_bool(json, "https", numbers->is_https == 1);
     json_number(json, "uptime_s", numbers->uptime_s);
     json_number(json, "applied", numbers->applied);
-    json_number(json, "lag_entries", member->lag_entries);
-    json_number(json, "lag_ms", member->lag_ms);
+    put_replication(core, json, member);
     json_number(json, "round_trip_us", member->round_trip_us);
     json_number(json, "clients", numbers->clients);
     json_number(json, "keys", numbers->keys);
@@ -136,8 +171,76 @@ static void put_events(const struct events *events, struct json *json)
     json_end(json);
 }
 
-static void put_shard(const struct core *core, uint32_t id, struct json *json)
+static const char *replica_state(const struct core *core, const struct shard_entry *entry,
+                                 uint32_t id, uint32_t at)
 {
+    const uint64_t lag_ms = shard_view_lag(core, id, at).ms;
+    if (shard_status_leader(core, id) == entry->replicas[at]) return "leader";
+    if (entry->members[at].state == SHARD_REPLICA_LEAVING) return "leaving";
+    if (entry->members[at].state != SHARD_REPLICA_VOTER) return "joining";
+    if (!shard_status_is_up(core, id, entry->replicas[at])) return "down";
+    return lag_ms != VITALS_UNKNOWN && lag_ms >= LAGGING_MS ? "lagging" : "follower";
+}
+
+static const char *node_name(const struct shard_map *map, uint64_t id)
+{
+    const struct shard_node *node = shard_map_node(map, id);
+    return node != NULL ? node->name : NULL;
+}
+
+static void put_replicas(const struct core *core, const struct shard_map *map, uint32_t id,
+                         struct json *json)
+{
+    const struct shard_entry *entry = &map->shards[id];
+    json_list(json, "replicas");
+    for (uint32_t at = 0; at < entry->replica_count; at++) {
+        const struct shard_lag lag = shard_view_lag(core, id, at);
+        json_map(json, NULL);
+        json_text(json, "member", node_name(map, entry->replicas[at]));
+        json_text(json, "state", replica_state(core, entry, id, at));
+        json_number(json, "lag_entries", lag.entry_count);
+        json_number(json, "lag_ms", lag.ms);
+        json_text(json, "replaces", node_name(map, entry->members[at].replaces));
+        json_end(json);
+    }
+    json_end(json);
+}
+
+/* The slots that each shard has of each database. */
+struct slot_counts {
+    uint16_t of[SHARDS_MAX][SPACE_DATABASES];
+};
+
+static void count_slots(const struct shard_map *map, struct slot_counts *counts)
+{
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        for (uint32_t first = 0, last; first < SLOT_COUNT; first = last + 1) {
+            const uint32_t owner = map->owners[database][first];
+            last = map->is_split[database] ? shard_map_run_end(map, database, first)
+                                           : SLOT_COUNT - 1;
+            if (owner < SHARDS_MAX) counts->of[owner][database] += (uint16_t)(last - first + 1);
+        }
+    }
+}
+
+static void put_slots(const struct core *core, const uint16_t *counts, struct json *json)
+{
+    json_list(json, "slots");
+    for (uint32_t database = 0; database < core->config->databases; database++) {
+        if (counts[database] == 0) continue;
+        json_map(json, NULL);
+        json_number(json, "db", database);
+        json_number(json, "count", counts[database]);
+        json_end(json);
+    }
+    json_end(json);
+}
+
+static void put_shard(const struct core *core, uint32_t id, const uint16_t *slot_counts,
+                      struct json *json)
+{
+    static const char *const states[] = {
+        [SHARD_CREATING] = "creating", [SHARD_ACTIVE] = "active", [SHARD_REMOVING] = "removing"};
     static const struct {
         const char *name;
         enum shard_number number;
@@ -155,6 +258,9 @@ static void put_shard(const struct core *core, uint32_t id, struct json *json)
         json_number(json, fields[i].name,
                     is_known ? report->numbers[fields[i].number] : VITALS_UNKNOWN);
     }
+    json_text(json, "state", states[topology_map(core)->shards[id].state]);
+    put_replicas(core, topology_map(core), id, json);
+    put_slots(core, slot_counts, json);
     json_end(json);
 }
 
@@ -162,9 +268,11 @@ void overview_put_shards(const struct core *core, struct json *json)
 {
     const struct shard_map *map = topology_map(core);
     if (map == NULL) return;
+    struct slot_counts counts = {0};
+    count_slots(map, &counts);
     json_list(json, "shards");
     for (uint32_t id = 0; id < SHARDS_MAX; id++)
-        if (map->shards[id].state != SHARD_ABSENT) put_shard(core, id, json);
+        if (map->shards[id].state != SHARD_ABSENT) put_shard(core, id, counts.of[id], json);
     json_end(json);
     const struct shard_migration *migration = &map->migration;
     char text[96];
@@ -172,6 +280,24 @@ void overview_put_shards(const struct core *core, struct json *json)
                    migration->range.first, migration->range.last, migration->range.database,
                    migration->source, migration->target);
     json_text(json, "migration", migration->id != 0 ? text : NULL);
+}
+
+static void put_control(const struct core *core, struct json *json)
+{
+    const struct shard_view *view = core->sharding->view;
+    if (topology_map(core) == NULL || view == NULL) return;
+    const int32_t tolerance = shard_view_fault_tolerance(core);
+    json_number(json, "fault_tolerance", tolerance >= 0 ? (uint64_t)tolerance : VITALS_UNKNOWN);
+    if (view->operation.kind == NULL) {
+        json_text(json, "operation", NULL);
+        return;
+    }
+    json_map(json, "operation");
+    json_text(json, "kind", view->operation.kind);
+    json_text(json, "step", view->operation.step);
+    json_number(json, "keys_copied", view->operation.copied_count);
+    json_number(json, "keys_total", view->operation.total_count);
+    json_end(json);
 }
 
 struct budget_usage overview_usage(const struct shard *shard, uint32_t name)
@@ -223,6 +349,7 @@ void overview_put(struct core *core, const struct session *session, enum json_fo
     put_total(core, &json);
     overview_put_databases(core->shard, &json);
     overview_put_shards(core, &json);
+    put_control(core, &json);
     json_number(&json, "backup_age_ms", backup_status_age_ms(core));
     put_findings(core, &json);
     put_events(core->events, &json);

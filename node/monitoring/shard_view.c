@@ -13,6 +13,7 @@
 
 #define REPORT_TTL_MS 10000u
 #define HOT_KEY_TTL_MS 60000u
+#define HEALTH_SIZE_MAX 180u
 
 struct shard_view *shard_view_get(struct core *core)
 {
@@ -81,6 +82,21 @@ const char *shard_view_leader_name(const struct core *core, uint32_t shard)
 {
     const uint64_t leader = shard_status_leader(core, shard);
     return leader != 0 ? peers_name(core->peers, leader) : NULL;
+}
+
+uint64_t shard_view_pack_lag(struct shard_lag lag)
+{
+    return (lag.entry_count < UINT32_MAX ? lag.entry_count + 1 : UINT32_MAX) << 32 |
+           (lag.ms < UINT32_MAX ? lag.ms : UINT32_MAX);
+}
+
+struct shard_lag shard_view_lag(const struct core *core, uint32_t shard, uint32_t at)
+{
+    const struct shard_report *report = shard_view_leader(core, shard);
+    const uint64_t packed = report != NULL ? report->numbers[SHARD_LAGS + at] : 0;
+    if (packed >> 32 == 0 || shard_status_leader(core, shard) == 0)
+        return (struct shard_lag){UINT64_MAX, UINT64_MAX};
+    return (struct shard_lag){(packed >> 32) - 1, packed & UINT32_MAX};
 }
 
 static bool votes_in(const struct core *core, const struct shard_entry *entry, uint32_t shard,
@@ -199,8 +215,11 @@ static bool find_problem(const struct core *core, bool must_be_ready, char *reas
         const bool is_healthy = strcmp(health, "ok") == 0;
         if (must_be_ready ? entry != NULL && entry->local.numbers[SHARD_IS_READY] != 0 : is_healthy)
             continue;
-        (void)snprintf(reason, SHARD_VIEW_HEALTH_SIZE, "shard %u: %.180s", id,
-                       is_healthy ? "the replica is catching up" : health);
+        if (is_healthy) health = "the replica is catching up";
+        /* A text that does not fit ends after its first clause, not within a word. */
+        const size_t size = strlen(health) > HEALTH_SIZE_MAX ? strcspn(health, ";") : SIZE_MAX;
+        (void)snprintf(reason, SHARD_VIEW_HEALTH_SIZE, "shard %u: %.*s", id,
+                       (int)(size < HEALTH_SIZE_MAX ? size : HEALTH_SIZE_MAX), health);
         return true;
     }
     return false;

@@ -32,7 +32,15 @@ enum shard_number {
     SHARD_INDEX_SIZE,
     SHARD_CPU_PERCENT, /* Of the replica's thread, in steps of 5. */
     SHARD_SYNC_P99_US, /* 0: no recent fsync. */
+    /* From a leader, one for each index of shard_entry.replicas: see shard_view_pack_lag(). */
+    SHARD_LAGS,
+    SHARD_LAGS_LAST = SHARD_LAGS + SHARD_NODES_MAX - 1,
     SHARD_NUMBERS
+};
+
+/* How far a replica is behind its leader. UINT64_MAX: unknown. */
+struct shard_lag {
+    uint64_t entry_count, ms;
 };
 
 struct shard_usage {
@@ -53,6 +61,12 @@ struct shard_view {
         struct distributed_hot_key hot_keys[DISTRIBUTED_HOT_KEYS]; /* See shard_view_hot_keys(). */
     } shards[SHARDS_MAX];
     bool is_ready; /* See shard_view_is_ready(). */
+    /* The running operation, as the controller reports it. */
+    struct shard_view_operation {
+        const char *kind; /* NULL: none is running. */
+        char step[SHARD_TEXT_SIZE];
+        uint64_t copied_count, total_count;
+    } operation;
     /* From the controller, for doctor: a node whose replicas would not fit elsewhere, and why; or empty. */
     char irreplaceable[SHARD_TEXT_SIZE];
     bool is_autopilot_paused;
@@ -68,6 +82,10 @@ const struct shard_view_entry *shard_view_local(const struct core *core, uint32_
 const struct shard_report *shard_view_leader(const struct core *core, uint32_t shard);
 /* Returns NULL if the shard has no leader. */
 const char *shard_view_leader_name(const struct core *core, uint32_t shard);
+/* Encodes a known lag as one nonzero number: the entries plus 1 in the upper 32 bits, and the milliseconds. */
+uint64_t shard_view_pack_lag(struct shard_lag lag);
+/* Returns the lag of the replica at index @at of @shard. */
+struct shard_lag shard_view_lag(const struct core *core, uint32_t shard, uint32_t at);
 /* Returns how many more nodes may fail, whichever they are, before some shard has no quorum; -1 if one has none. */
 int32_t shard_view_fault_tolerance(const struct core *core);
 /* Sums a number over this node's replicas of the shards other than shard 0. */

@@ -1,6 +1,7 @@
 #include "node/shard/touches.h"
 
 #include "node/shard/eval.h"
+#include "node/shard/hot_keys.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "node/util/sketch.h"
@@ -153,6 +154,9 @@ NOINLINE void touches_record(const struct eval *eval, struct slice key)
 {
     struct touches *touches = &eval->shard->touches;
     struct touches_state *state = touches->state;
+    if (eval->core->hot_keys != NULL)
+        hot_keys_record(eval, key, state != NULL ? state->interval : 0);
+    if (state == NULL) return;
     struct sketch *sketch = state->sketches[eval->database];
     /* The distance is random, because a fixed one would always miss the same keys of a periodic workload. */
     touches->countdown = state->interval == 1

@@ -109,6 +109,17 @@ const struct user *login_find_enabled(const struct core *core, const char *name)
     return user != NULL && user->is_on ? user : NULL;
 }
 
+const struct user *login_find_anonymous(const struct core *core, bool is_local)
+{
+    const struct config *config = core->config;
+    const bool is_tls = !config_takes_plain(config, CONFIG_CLIENT);
+    const enum config_listener listener = config_listener_for(config, false, is_tls);
+    const bool is_public = (config->public_listeners >> listener & 1) != 0;
+    if (!users_are_open(core->users) || (is_public ? !config->insecure : !is_local)) return NULL;
+    if (is_tls && config->tls_auth_clients == CONFIG_CERTIFY_YES) return NULL;
+    return login_find_enabled(core, USER_DEFAULT);
+}
+
 static void authenticate_certificate(struct core *core, struct session *session)
 {
     const struct user *user = login_find_enabled(core, session->certified);

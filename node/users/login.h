@@ -76,6 +76,10 @@ bool login_is_open(const struct core *core, const struct session *session, const
 /* Returns the user that a certificate with @name authenticates as, or NULL if that user is off or does not exist. */
 const struct user *login_find_enabled(const struct core *core, const char *name);
 
+/* Returns the default user if a client could connect as that user without any credentials, from this machine if
+ * @is_local and otherwise from another one. Returns NULL if it could not. */
+const struct user *login_find_anonymous(const struct core *core, bool is_local);
+
 /* Returns true, with a message in @text, if another node recently forwarded commands for a client that this node would
  * have rejected. */
 bool login_warning(const struct core *core, char *text);

@@ -66,6 +66,7 @@ struct core {
     struct kvlocks *kvlocks;
     struct blocking *blocking;
     struct backups *backups;
+    struct hot_keys *hot_keys; /* NULL while nobody watches them. */
     struct users *users;
     struct logins *logins;
     struct passwords *passwords;
@@ -97,6 +98,7 @@ struct core {
     struct scripts *scripts;
     struct commandstats *commandstats;
     struct latency_monitor *latency_monitor;
+    struct workload *workload; /* NULL while nobody requests it. */
     struct cmd_pause *pause;
 
     /* Statistics. */

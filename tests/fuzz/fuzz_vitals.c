@@ -4,6 +4,7 @@
 #include "client/kvctl/ctl_top.h"
 #include "node/core_inner.h"
 #include "node/monitoring/doctor.h"
+#include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/overview.h"
 #include "node/monitoring/vitals.h"
 #include "tests/node/core_fixture.h"

@@ -681,7 +681,7 @@ TEST(core, busy_rounds_of_the_loop_are_told)
         strstr(info, "turns_over_5ms:2\r\nturns_over_10ms:1\r\nturn_longest_us:12345\r\n") != NULL);
     struct buf body = {0};
     const char *type = NULL;
-    EXPECT_EQ(core_http(f.core, "/metrics", &body, &type), 200);
+    EXPECT_EQ(core_http(f.core, NULL, "/metrics", &body, &type), 200);
     buf_u8(&body, 0);
     const char *text = (const char *)body.data;
     EXPECT_TRUE(strstr(text, "\nflashkv_turn_max_seconds 0.012345\n") != NULL);

@@ -175,7 +175,7 @@ TEST(doctor, a_member_that_hangs_is_one_finding_with_one_time_and_two_lines)
     EXPECT_TRUE(strstr(ask(&trio, 1, "KV.OVERVIEW\r\n", STEP_MS), "member_unreachable") != NULL);
     struct buf metrics = {0};
     const char *type = NULL;
-    EXPECT_EQ(core_http(core, "/metrics", &metrics, &type), 200);
+    EXPECT_EQ(core_http(core, NULL, "/metrics", &metrics, &type), 200);
     buf_u8(&metrics, 0);
     EXPECT_TRUE(strstr((char *)metrics.data, "_findings{severity=\"warning\"} 1\n") != NULL);
     EXPECT_TRUE(strstr((char *)metrics.data, "_findings{severity=\"critical\"} 0\n") != NULL);

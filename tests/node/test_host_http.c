@@ -78,8 +78,10 @@ struct fixture {
 
 static char message[512];
 
-static int answer(void *context, const char *path, struct buf *body, const char **type)
+static int answer(void *context, const struct user *user, const char *path, struct buf *body,
+                  const char **type)
 {
+    (void)user;
     (void)context;
     if (strcmp(path, "/big") == 0) {
         memset(buf_extend(body, 8 * MIB), 'b', 8 * MIB);

@@ -95,7 +95,7 @@ TEST(info, what_the_system_says_is_told_only_if_it_says_it)
 static const char *page_of(struct fixture *fixture, const char *path, struct buf *body)
 {
     const char *type = NULL;
-    EXPECT_EQ(core_http(fixture->core, path, body, &type), 200);
+    EXPECT_EQ(core_http(fixture->core, NULL, path, body, &type), 200);
     buf_u8(body, 0);
     return (const char *)body->data;
 }
@@ -110,9 +110,9 @@ TEST(info, the_page_for_people_is_in_the_program_with_its_files)
     EXPECT_TRUE(strstr(text, "<!doctype html>") == text);
     EXPECT_TRUE(strstr(text, "<a href=\"status\">") != NULL);
     EXPECT_TRUE(strstr(text, "</html>\n") != NULL);
-    EXPECT_EQ(core_http(fixture.core, "/page.js", &body, &type), 200);
+    EXPECT_EQ(core_http(fixture.core, NULL, "/page.js", &body, &type), 200);
     EXPECT_TRUE(strcmp(type, "text/javascript; charset=utf-8") == 0);
-    EXPECT_EQ(core_http(fixture.core, "/page.j", &body, &type), 404);
+    EXPECT_EQ(core_http(fixture.core, NULL, "/page.j", &body, &type), 404);
     buf_close(&body);
     fixture_close(&fixture);
 }

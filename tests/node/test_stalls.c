@@ -123,8 +123,8 @@ TEST(stalls, the_cause_is_what_explains_the_other_signs)
         "timeout is 1 s\n"
         "disk: stall: the disk took 3 s for an fsync, the election timeout is 1 s\n"
         "work: stall: one event loop iteration ran for 700 ms, the election timeout is 1 s\n");
-    EXPECT_EQ(core_http(f.core, "/metrics", &page, &type), 200);
-    EXPECT_EQ(core_http(f.core, "/overview", &page, &type), 200);
+    EXPECT_EQ(core_http(f.core, NULL, "/metrics", &page, &type), 200);
+    EXPECT_EQ(core_http(f.core, NULL, "/overview", &page, &type), 200);
     buf_u8(&page, 0);
     EXPECT_TRUE(strstr((const char *)page.data, "flashkv_stalls_total{cause=\"disk\"} 1\n") !=
                 NULL);

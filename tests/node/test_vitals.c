@@ -23,7 +23,7 @@ static const char *page(struct core *core, const char *path)
     static char text[65536];
     struct buf body = {0};
     const char *type = NULL;
-    EXPECT_EQ(core_http(core, path, &body, &type), 200);
+    EXPECT_EQ(core_http(core, NULL, path, &body, &type), 200);
     EXPECT_TEXT(type, "application/json");
     (void)snprintf(text, sizeof text, "%.*s", (int)body.size, (const char *)body.data);
     buf_close(&body);

@@ -120,7 +120,7 @@ static bool says(const struct sim_node *node, const char *path, const char *word
 {
     struct buf body = {0};
     const char *type = NULL;
-    (void)core_http(node->core, path, &body, &type);
+    (void)core_http(node->core, NULL, path, &body, &type);
     buf_u8(&body, 0);
     const bool found = strstr((const char *)body.data, word) != NULL;
     if (!found) print_error("%s: %s\n", path, (const char *)body.data);

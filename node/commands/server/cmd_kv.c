@@ -7,6 +7,7 @@
 #include "node/clients/query.h"
 #include "node/commands/server/cmd_discovery.h"
 #include "node/monitoring/metrics/status.h"
+#include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/overview.h"
 #include "node/setup/identity.h"
 #include "node/setup/roster.h"
@@ -222,6 +223,14 @@ void cmd_kv_overview(struct eval *eval)
         overview_put(eval->core, eval->session, form, eval->out);
     } else if (eval->count == 2 && slice_equal_fold(eval->args[1], "history")) {
         overview_put_history(eval->core, form, eval->out);
+    } else if (eval->count == 2 && slice_equal_fold(eval->args[1], "workload")) {
+        if (eval->shard->id == 0) {
+            workload_put(eval->core, eval->session->user, form, eval->out);
+        } else {
+            eval_error(
+                eval,
+                "ERR the workload covers all shards: request it on a connection without KV.ROUTE");
+        }
     } else {
         (void)eval_syntax_error(eval);
     }

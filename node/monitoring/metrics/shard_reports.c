@@ -11,6 +11,7 @@
 #include "node/monitoring/events.h"
 #include "node/monitoring/metrics/commandstats.h"
 #include "node/monitoring/metrics/metrics.h"
+#include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
 #include "node/session/session.h"
@@ -179,6 +180,19 @@ static bool skip_unchanged(struct core *core, struct buf *body)
     return true;
 }
 
+/* The lag of a member that is down is left out, because it would change the report every second. */
+static void sample_lag(const struct core *core, const struct vitals_member *member,
+                       uint64_t numbers[SHARD_NUMBERS])
+{
+    const uint32_t shard = core->shard->id;
+    const struct shard_entry *entry = &core->sharding->map->shards[shard];
+    if (member->state != VITALS_UP || member->lag_ms == VITALS_UNKNOWN) return;
+    for (uint32_t i = 0; i < entry->replica_count; i++)
+        if ((shard == 0 ? entry->replicas[i] : entry->members[i].id) == member->id)
+            numbers[SHARD_LAGS + i] = shard_view_pack_lag(
+                (struct shard_lag){member->lag_entries, member->lag_ms});
+}
+
 static void sample_members(struct core *core, uint64_t numbers[SHARD_NUMBERS])
 {
     const struct vitals_member *members[VITALS_MEMBERS_MAX];
@@ -188,6 +202,7 @@ static void sample_members(struct core *core, uint64_t numbers[SHARD_NUMBERS])
         const bool lags = member->lag_ms != VITALS_UNKNOWN && member->lag_ms >= IN_SYNC_LAG_MS;
         numbers[SHARD_VOTERS] += member->is_voter;
         numbers[SHARD_VOTERS_IN_SYNC] += member->is_voter && member->state == VITALS_UP && !lags;
+        if (numbers[SHARD_IS_LEADER] != 0) sample_lag(core, member, numbers);
         if (member->id != core->peers->self.node_id) continue;
         const uint64_t sync_us = member->report.numbers.sync_p99_us;
         if (core->shard->id != 0 && sync_us != VITALS_UNKNOWN) numbers[SHARD_SYNC_P99_US] = sync_us;
@@ -425,10 +440,14 @@ void shard_reports_receive(struct core *core, const struct bus_message *message)
 {
     struct reader reader = reader_of(message->body);
     const enum report_kind kind = reader_u8(&reader);
-    if (core->shard->id != 0) return;
     const bool is_local_only = kind != REPORT_NUMBERS && kind != REPORT_SLOW &&
                                kind != REPORT_DENIAL;
     if (is_local_only && message->from.node != bus_self(core).node) return;
+    if (kind == REPORT_WORKLOAD) {
+        workload_receive_local(core, message->from.shard, rest_of(&reader));
+        return;
+    }
+    if (core->shard->id != 0) return;
     struct shard_view_entry *entry = &shard_view_get(core)->shards[message->from.shard];
     switch (kind) {
     case REPORT_NUMBERS: receive_numbers(core, message->from, &reader); break;
@@ -439,6 +458,7 @@ void shard_reports_receive(struct core *core, const struct bus_message *message)
             core, &(struct wire_frame){.from = message->from.node, .body = rest_of(&reader)});
         break;
     case REPORT_DENIAL: access_receive_denial(core, rest_of(&reader)); break;
+    case REPORT_WORKLOAD: break;
     case REPORT_HEALTH:
         finding_copy(entry->health, sizeof entry->health, reader_sized(&reader));
         CHECK(findings_decode(&entry->findings, &reader) == OK);

@@ -7,6 +7,7 @@
 #include "node/cluster/outage.h"
 #include "node/cluster/repair_records.h"
 #include "node/monitoring/metrics/metrics.h"
+#include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/overview.h"
 #include "node/monitoring/page.h"
 #include "node/monitoring/shard_view.h"
@@ -125,7 +126,8 @@ void status_deny_client(const struct core *core, const char *purpose, struct buf
                client[0] != 0 ? client : status_client(&core->peers->self, true));
 }
 
-int status_http(struct core *core, const char *path, struct buf *body, const char **type)
+int status_http(struct core *core, const struct user *user, const char *path, struct buf *body,
+                const char **type)
 {
     struct status status;
     char text[400];
@@ -159,6 +161,11 @@ int status_http(struct core *core, const char *path, struct buf *body, const cha
         overview_put_history(core, JSON_AS_TEXT, body);
         return 200;
     }
+    if (strcmp(path, "/overview/workload") == 0) {
+        *type = "application/json";
+        workload_put(core, user, JSON_AS_TEXT, body);
+        return 200;
+    }
     if (is_repairing) {
         repair_records_describe(core->shard, text, sizeof text);
         buf_printf(body, "%s\n", text);
@@ -176,6 +183,6 @@ int status_http(struct core *core, const char *path, struct buf *body, const cha
         return 200;
     }
     buf_text(body, "not found; available paths: / /healthz /readyz /metrics /status /overview "
-                   "/overview/history\n");
+                   "/overview/history /overview/workload\n");
     return 404;
 }

@@ -11,6 +11,7 @@
 struct buf;
 struct core;
 struct peer_identity;
+struct user;
 
 struct status {
     const char *name;
@@ -35,6 +36,7 @@ const char *status_client(const struct peer_identity *member, bool is_cluster);
 /* What a client of the Redis protocol hears at a port that is for @whose use: where clients are served. */
 void status_deny_client(const struct core *core, const char *whose, struct buf *out);
 /* core_http() of core.h. */
-int status_http(struct core *core, const char *path, struct buf *body, const char **type);
+int status_http(struct core *core, const struct user *user, const char *path, struct buf *body,
+                const char **type);
 
 #endif
