@@ -129,11 +129,10 @@ static void parse_operation(struct ctl_top_view *view, const struct kv_reply *re
     const uint64_t total = ctl_field_number(operation, "keys_total");
     struct buf text = {0};
     view->move_count = 0;
-    buf_text(&text, ctl_field_text(operation, "kind"));
     if (total > 0)
-        buf_printf(&text, ", %" PRIu64 " of %" PRIu64 " keys",
+        buf_printf(&text, "%" PRIu64 " of %" PRIu64 " keys: ",
                    ctl_field_number(operation, "keys_copied"), total);
-    if (text.size > 0) buf_printf(&text, ": %s", ctl_field_text(operation, "step"));
+    buf_text(&text, ctl_field_text(operation, "step"));
     /* Version 0.3 reports only this. */
     if (text.size == 0) buf_text(&text, ctl_field_text(reply, "migration"));
     if (text.size > 0) add_move(view, &text);

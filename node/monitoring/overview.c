@@ -5,6 +5,7 @@
 #include "node/bus/shard_status.h"
 #include "node/bus/topology.h"
 #include "node/clients/advertise.h"
+#include "node/monitoring/autopilot_view.h"
 #include "node/monitoring/backup_status.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
@@ -288,15 +289,15 @@ static void put_control(const struct core *core, struct json *json)
     if (topology_map(core) == NULL || view == NULL) return;
     const int32_t tolerance = shard_view_fault_tolerance(core);
     json_number(json, "fault_tolerance", tolerance >= 0 ? (uint64_t)tolerance : VITALS_UNKNOWN);
-    if (view->operation.kind == NULL) {
+    autopilot_view_json(core, json);
+    if (!topology_map(core)->operation.is_running) {
         json_text(json, "operation", NULL);
         return;
     }
     json_map(json, "operation");
-    json_text(json, "kind", view->operation.kind);
-    json_text(json, "step", view->operation.step);
-    json_number(json, "keys_copied", view->operation.copied_count);
-    json_number(json, "keys_total", view->operation.total_count);
+    json_text(json, "step", view->controller_step);
+    json_number(json, "keys_copied", view->copied_count);
+    json_number(json, "keys_total", view->total_count);
     json_end(json);
 }
 
