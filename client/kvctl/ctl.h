@@ -63,7 +63,6 @@ const char *ctl_option_name(enum ctl_option option);
 bool ctl_takes_value(const char *word); /* Is it an option behind which a value follows? */
 enum ctl_exit ctl_run_line(struct ctl *ctl, struct kv_bytes *words, size_t count);
 enum ctl_exit ctl_set_database(struct ctl *ctl, const char *number); /* complains */
-void ctl_help(const char *name); /* of one command; NULL: of all */
 
 /* ctl_connect.c */
 enum ctl_exit ctl_connect(struct ctl *ctl);   /* if it is not connected; complains */

@@ -149,7 +149,10 @@ static void complete_arguments(struct ctl *ctl, struct ctl_candidates *candidate
             complete_shards(ctl, candidates, text);
         if (text[0] != '-' && takes_user(command, second)) complete_users(ctl, candidates, text);
     }
-    if (strcasecmp(name, "help") == 0) complete_commands(ctl, candidates, text);
+    if (strcasecmp(name, "help") != 0 || second[0] != 0) return;
+    complete_commands(ctl, candidates, text);
+    add_candidate(candidates, text, "options");
+    add_candidate(candidates, text, "all");
 }
 
 void ctl_complete_word(struct ctl *ctl, struct ctl_candidates *candidates, const char *text,

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_help.h"
 
 #ifdef KV_LIBEDIT
 #include <editline/readline.h>
@@ -58,11 +59,7 @@ static enum ctl_exit run_line(struct ctl *ctl, const char *line, bool *over)
     } else if (strcasecmp(first, "exit") == 0 || strcasecmp(first, "quit") == 0) {
         *over = true;
     } else if (strcasecmp(first, "help") == 0 || strcmp(first, "?") == 0) {
-        if (count > 1) {
-            ctl_help(words[1].data);
-        } else {
-            shell_help();
-        }
+        if (count == 1 || !ctl_help(words[1].data, count > 2 ? words[2].data : NULL)) shell_help();
     } else if (strcasecmp(first, "shell") == 0) {
         exit = ctl_complain(ctl, CTL_USAGE, "usage", "the shell is already running");
     } else if (ctl->is_script && count == 1 && is_txn_section(first)) {

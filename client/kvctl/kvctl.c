@@ -13,13 +13,12 @@
 #include "client/kvctl/ctl_database.h"
 #include "client/kvctl/ctl_doctor.h"
 #include "client/kvctl/ctl_foreign.h"
+#include "client/kvctl/ctl_help.h"
 #include "client/kvctl/ctl_shard.h"
-#include "storage/base/check.h"
 #include "storage/base/input.h"
 #include "storage/format/space.h"
 
 #define TIMEOUT_MAX_MS 86400000
-#define HELP_INDENT 30
 #define NAME_SIZE 32u /* of a command */
 
 #define BIT(option) (UINT64_C(1) << (option))
@@ -34,11 +33,12 @@ static const struct ctl_command commands[] = {
      "diagnose the cluster: list problems with severity, start time and advice; exit code 1 if "
      "there is a problem, 3 without a leader; see docs/operating/troubleshooting.md",
      0, 0, 0, ctl_doctor, true},
-    {"top", NULL, "[--once | --interval TIME]",
-     "show a live view of members, rates, latency, findings and events; q quits; with --once, or "
-     "into a pipe, print once and exit; --interval sets the refresh interval (1s) and keeps "
-     "printing into a pipe; see docs/operating/monitoring.md",
-     0, 0, BIT(CTL_ONCE) | BIT(CTL_INTERVAL), ctl_top, true},
+    {"top", NULL, "[--keys] [--once | --interval TIME]",
+     "show a live view of members, shards, the autopilot, findings and events; 1 to 3 select a "
+     "page, and q quits; --keys: show the hottest and largest keys, the slow log and the busiest "
+     "commands; with --once, or into a pipe, print once and exit; --interval sets the refresh "
+     "interval (1s) and keeps printing into a pipe; see docs/operating/monitoring.md",
+     0, 0, BIT(CTL_KEYS) | BIT(CTL_ONCE) | BIT(CTL_INTERVAL), ctl_top, true},
     {"get", NULL, "KEY [--raw] [--rev R]",
      "print the value or elements of a key; --rev: as of that revision; --raw: only the bytes of a "
      "string",
@@ -138,7 +138,8 @@ static const struct ctl_command commands[] = {
     {"dump", NULL, "FILE... [--values]",
      "decode files of a data directory or a backup, even corrupt ones", 1, CTL_WORDS_MAX,
      BIT(CTL_VALUES), ctl_dump, true},
-    {"help", NULL, "[COMMAND]", "show this text, or help for one command", 0, 1, 0, help, true},
+    {"help", NULL, "[COMMAND | options | all]",
+     "list the commands, or describe one command, the options or everything", 0, 2, 0, help, true},
     {"shell", NULL, "", "start an interactive shell, with history and completion on a terminal", 0,
      0, 0, ctl_shell, false},
     {"complete", NULL, "-- WORD...",
@@ -242,69 +243,6 @@ bool ctl_takes_value(const char *word)
 
 /* ---- help ------------------------------------------------------------------------------------ */
 
-static void put_usage(const struct ctl_command *command)
-{
-    char left[512];
-    const int size = snprintf(left, sizeof left, "%s%s%s %s", command->name,
-                              command->second != NULL ? " " : "",
-                              command->second != NULL ? command->second : "", command->usage);
-    CHECK(size < (int)sizeof left);
-    if (size > HELP_INDENT - 4) {
-        (void)fputs("  ", stdout);
-        ctl_put_wrapped(left, 2, HELP_INDENT / 5);
-        (void)printf("%*s", HELP_INDENT, "");
-    } else {
-        (void)printf("  %-*s", HELP_INDENT - 2, left);
-    }
-    ctl_put_wrapped(command->summary, HELP_INDENT, HELP_INDENT);
-}
-
-void ctl_help(const char *name)
-{
-    if (name == NULL) {
-        (void)puts(
-            "usage: kvctl [--nodes HOST:PORT,...] [-o text|json] [--timeout TIME] COMMAND ...\n"
-            "\n"
-            "Commands:");
-    }
-    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
-        if (name == NULL || strcasecmp(commands[i].name, name) == 0) put_usage(&commands[i]);
-    }
-    if (name != NULL) return;
-    (void)puts("\n"
-               "Options:\n"
-               "  --nodes HOST:PORT,...       any nodes of the cluster, one is enough; default:\n"
-               "                              KVCTL_NODES, then 127.0.0.1:6379 and\n"
-               "                              127.0.0.1:7001 to 7003\n"
-               "  -n, --db N                  the database, 0 to 15; default 0\n"
-               "  -o text|json                output format\n"
-               "  --timeout TIME              time limit for a command, in ms or as 10s;\n"
-               "                              default 5000; for a membership change 60s;\n"
-               "                              for check 10m; none for moving data;\n"
-               "                              for each step of an import 30s;\n"
-               "                              per node 3s for doctor and 1.5s for top\n"
-               "  --help, --version\n"
-               "  --                          end of options\n"
-               "\n"
-               "TLS and users:\n"
-               "  --tls                       use TLS; implied by the next four options\n"
-               "  --cacert FILE               CAs to trust; default: the system's\n"
-               "  --cert FILE                 client certificate\n"
-               "  --key FILE                  private key of the client certificate\n"
-               "  --sni NAME                  name to verify in the nodes' certificates;\n"
-               "                              default: the host of each address\n"
-               "  --user NAME                 authenticate as this user; default: default;\n"
-               "                              a terminal prompts for a missing password\n"
-               "  --pass-file FILE            read the password from a file\n"
-               "  --pass PASSWORD             the password; ps shows it until kvctl has started\n"
-               "\n"
-               "Their defaults come from the environment: KVCTL_TLS (yes or no), KVCTL_CACERT,\n"
-               "KVCTL_CERT, KVCTL_KEY, KVCTL_SNI, KVCTL_USER, KVCTL_PASS_FILE and KVCTL_PASS.\n"
-               "\n"
-               "Exit codes: 0 success, 1 rejected or not found, 2 usage, 3 no leader or no\n"
-               "answer, 4 outcome unknown: a write that may have happened.");
-}
-
 static enum ctl_exit complain_of_command(const struct ctl *ctl, const char *name,
                                          const char *second)
 {
@@ -325,13 +263,8 @@ static enum ctl_exit complain_of_command(const struct ctl *ctl, const char *name
 static enum ctl_exit help(struct ctl *ctl, const struct ctl_args *args)
 {
     const char *name = args->count > 0 ? args->words[0].data : NULL;
-    for (size_t i = 0; name != NULL && i < sizeof commands / sizeof commands[0]; i++) {
-        if (strcasecmp(commands[i].name, name) == 0) break;
-        if (i + 1 < sizeof commands / sizeof commands[0]) continue;
-        return complain_of_command(ctl, name, "");
-    }
-    ctl_help(name);
-    return CTL_DONE;
+    const char *second = args->count > 1 ? args->words[1].data : NULL;
+    return ctl_help(name, second) ? CTL_DONE : complain_of_command(ctl, name, "");
 }
 
 /* ---- arguments ------------------------------------------------------------------------------- */
@@ -654,17 +587,19 @@ static bool wants_colour(void)
 static bool answer_questions(int argc, char **argv)
 {
     const char *command = NULL;
+    const char *second = NULL;
     for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++) {
         if (strcmp(argv[i], "--version") == 0) {
             (void)printf("kvctl %s\n", kv_version());
             return true;
         }
         if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
-            ctl_help(command);
-            return true;
+            return ctl_help(command, second);
         }
         for (size_t j = 0; j < sizeof commands / sizeof commands[0] && command == NULL; j++) {
-            if (strcasecmp(argv[i], commands[j].name) == 0) command = argv[i];
+            if (strcasecmp(argv[i], commands[j].name) != 0) continue;
+            command = argv[i];
+            second = argv[i + 1];
         }
     }
     return false;

@@ -8,7 +8,7 @@
 
 #include "tests/client/kv_tools.h"
 
-#define OUTPUT_SIZE 16384
+#define OUTPUT_SIZE 32768
 
 struct result {
     int code;

@@ -10,6 +10,9 @@ TEST(kvctl, help_and_version_need_no_cluster)
     EXPECT_EQ(strncmp(result.out, "kvctl ", 6), 0);
     result = run(NULL, NULL, (const char *[]){"--help", NULL});
     EXPECT_EQ(result.code, 0);
+    EXPECT_TRUE(strstr(result.out, "kvctl help all") != NULL);
+    result = run(NULL, NULL, (const char *[]){"help", "all", NULL});
+    EXPECT_EQ(result.code, 0);
     const char *words[] = {"status",        "get",     "set",      "del",    "incr",
                            "ttl",           "scan",    "leader",   "member", "shell",
                            "--if-revision", "--nodes", "4 outcome"};

@@ -20,6 +20,7 @@ import harness
 from browser import Browser, Tab
 from certs import Certs
 from harness import SMALL, Cluster, Lost, Unsent
+from sharding import ShardedCluster
 from test_damage import SIZE, flip, inside, unsealed
 
 PICTURES = None
@@ -65,6 +66,12 @@ def row(tab, node):
     return next((text for text in rows if text.split()[0] == node.name), "")
 
 
+def grid(tab):
+    """The symbols of each member's replicas, with a space where it has none."""
+    return tab.run("""Object.fromEntries([...document.querySelectorAll('#grid-rows tr')].map(({ cells: [name, ...rest] }) =>
+        [name.textContent, rest.map((cell) => cell.textContent || ' ').join('')]))""")
+
+
 def links(tab):
     return tab.run("[...document.querySelectorAll('#elsewhere:not([hidden]) a')].map((link) => link.href)")
 
@@ -107,12 +114,12 @@ class Load:
             thread.join()
 
     def work(self, node):
-        size, pause = (40, 0.02) if PICTURES else (4, 0.1)
+        size, pause = (40, 0.1) if PICTURES else (4, 0.1)
         while not self.over.wait(0.2):
             try:
                 with node.client() as client:
                     while not self.over.wait(pause):
-                        keys = [f"k{random.randrange(50000)}" for _ in range(size)]
+                        keys = [f"user:{int(20000 ** random.random())}" for _ in range(size)]
                         client.pipeline([("SET", key, "v" * 100) for key in keys[:size // 4]] +
                                         [("GET", key) for key in keys[size // 4:]])
             except (Lost, Unsent):
@@ -185,7 +192,6 @@ class Live(Checks):
             tab.run(LISTEN)
             tab.wait("it shows the load", lambda: tab.text("[data-total=commands_s]") not in ("0", "–"))
             tab.wait("it draws the load", lambda: tab.run("document.querySelector('.plot .line')?.getAttribute('d')"))
-            time.sleep(215 if PICTURES else 0)
 
             def other_leader():
                 """A busy machine may have made the page's node the leader."""
@@ -203,16 +209,9 @@ class Live(Checks):
             tab.wait("it shows what doctor finds", lambda: killed.name in tab.run(
                 "[...document.querySelectorAll('#findings .who')].map((who) => who.innerText)"))
             self.assertNotEqual("Healthy", tab.text("#headline"))
-            time.sleep(25 if PICTURES else 0)
-            picture(tab, "dark", "dark", 1280)
-            picture(tab, "phone", "light", 360, 780, 1.5)
 
             killed.start()
             tab.wait_text("#detail", "3 of 3 members reachable")
-            if PICTURES:
-                time.sleep(50)
-                tab.wait_text("#headline", "Healthy")
-            picture(tab, "light", "light", 1280)
 
             others = [address(node) for node in cluster.nodes if node is not own]
             for stop, go_on in [(own.pause, own.resume)] * harness.LONG + [(own.kill, own.start)]:
@@ -223,6 +222,39 @@ class Live(Checks):
                 go_on()
                 tab.wait("it is live again", lambda: tab.text("#source").startswith("Live") and not tab.text("#membership .age"))
             self.assertTrue(tab.run("'said' in window"), "the page was loaded again")
+            self.expect_clean(tab, address(own))
+
+    def test_shards_and_keys_while_a_node_dies(self):
+        nodes, shards = (6, 5) if PICTURES else (3, 2)
+        options = {"election_timeout": 3000, "dead_after": "30s", "segment_size": "16mb"} if PICTURES else {}
+        with ShardedCluster(nodes, shards, **options) as cluster, Tab(browser) as tab:
+            cluster.run("SPLIT", 0, "SHARDS", ",".join(map(str, range(1, shards))))
+            own = cluster.nodes[0]
+            tab.wait("it has a large key", lambda: own.call("HSET", "catalog", *range(2000), timeout=60) >= 0)
+            with Load(cluster.nodes):
+                tab.open(address(own))
+                tab.wait_text("#detail", f"{shards} shards, tolerates the loss of 1 node")
+                tab.wait("each shard has a leader", lambda: "".join(grid(tab).values()).count("L") == shards)
+                tab.wait_text("#autopilot-state", "on")
+                tab.wait_text("#shards", "db 1–15")
+                self.assertRegex(row(tab, own), r"Leads \d\s+of \d replicas")
+                time.sleep(230 if PICTURES else 0)
+                picture(tab, "light", "light", 1280)
+
+                self.assertEqual([], [request for request in tab.requests() if "workload" in request["url"]])
+                tab.run("document.querySelector('#workload summary').click()")
+                tab.wait_text("#large-keys", "hash of 1k")
+                tab.wait_text("#hot-keys", "user:1")
+                tab.wait_text("#commands", "get")
+                victim = cluster.nodes[-1]
+                victim.kill()
+                tab.wait("its replicas are down", lambda: set(grid(tab)[victim.name]) <= set("× "))
+                tab.wait_text("#detail", "cannot lose another node")
+                picture(tab, "phone", "light", 360, 780, 1.5)
+                if PICTURES:
+                    tab.wait_text("#actions", victim.name)
+                    time.sleep(5)
+                picture(tab, "dark", "dark", 1280)
             self.expect_clean(tab, address(own))
 
     def test_a_node_that_repairs_its_log_and_one_without_a_leader_say_so(self):
@@ -295,14 +327,65 @@ class Shown(Checks):
         self.tab.resize(320, 600, 1)
         self.assertLessEqual(self.tab.run("document.documentElement.scrollWidth"), 320)
 
-    def test_shards(self):
+    def test_shards_of_version_0_3(self):
         self.overview["shards"] = [{"id": 1, "leader": "node2", "voters": 3, "in_sync": 2, "keys": 1500, "bytes": 1 << 29,
                                     "reads_s": 7, "writes_s": None}]
         self.overview["migration"] = "moving slots 0-99 of database 0 from shard 0 to shard 1"
-        self.tab.wait_text("#migration", "moving slots 0-99")
-        self.assertRegex(self.tab.run("shards.innerText"), r"1\s+node2\s+2 of 3\s+1,500\s+512 MiB\s+7")
+        self.tab.wait_text("#moves", "moving slots 0-99")
+        self.assertRegex(self.tab.run("shards.innerText"), r"1\s+node2\s+2 of 3\s+–\s+1,500\s+512 MiB\s+7")
         self.tab.resize(320, 600, 1)
         self.assertLessEqual(self.tab.run("document.documentElement.scrollWidth"), 320)
+
+    def test_the_largest_cluster_and_its_trouble_fit_a_screen_and_a_phone(self):
+        tab, names = self.tab, [f"node{number}" for number in range(1, 17)]
+        members = [{**self.overview["members"][0], "name": name, "leads": 4, "replicas": 13} for name in names]
+        members[15]["health"] = "shard 63: no leader is known: 1 of 3 nodes reachable, 2 needed" + "; more" * 50
+        shards = [{"id": at, "state": "active", "leader": names[at % 16], "voters": 3, "in_sync": 3, "keys": 1, "bytes": 1,
+                   "slots": [{"db": 0, "count": 256}],
+                   "replicas": [{"member": names[(at + step) % 16], "state": "follower" if step else "leader",
+                                 "lag_entries": 0, "lag_ms": 0} for step in range(3)]} for at in range(64)]
+        shards[63].update(leader=None, in_sync=None)
+        for replica, state in zip(shards[63]["replicas"], ("follower", "down", "down"), strict=True):
+            replica["state"] = state
+        shards[16]["replicas"][1].update(state="lagging", lag_entries=5000, lag_ms=2000)
+        shards[32]["replicas"][1].update(state="joining", replaces="node9", lag_entries=70)
+        shards[48]["replicas"][1].update(state="leaving")
+        self.overview.update(
+            members=members, shards=shards, fault_tolerance=None, operation={"step": MARKUP, "keys_copied": 25, "keys_total": 100},
+            autopilot={"state": "paused", "status": MARKUP,
+                       "actions": [{"time_ms": NOW_MS, "text": "older"}, {"time_ms": NOW_MS, "text": MARKUP}]})
+        tab.wait_text("#headline", "Shard 63 has no leader")
+        self.assertEqual("•L              !L              +L              −L             ×", grid(tab)["node2"])
+        self.assertRegex(tab.text("#shards"), r"\A63\s+No leader.*\n16\s+node1\s+3 of 3\s+5k.*db 0: 256 slots")
+        self.assertIn(("cell", "Shard 16 on node2: lagging, 5k entries and 2 s behind"), tab.accessible())
+        self.assertRegex(tab.text("#members tr:last-child"), r"Up\s+shard 63 has no leader\s")
+        self.assertIn(f"{MARKUP} (25 %, 25 of 100 keys)", tab.text("#moves"))
+        self.assertIn("Shard 32: copying a replica to node2 to replace node9, 70 entries behind", tab.text("#moves"))
+        self.assertIn(MARKUP, tab.text("#actions li"))
+        self.assertEqual(0, tab.run("document.querySelectorAll('#planted, main img').length"))
+        self.expect_legible(tab)
+        self.assertTrue(tab.run("grid.scrollWidth <= grid.clientWidth && grid.getBoundingClientRect().bottom < 800"))
+        tab.resize(360, 780)
+        self.assertLess(tab.run("document.documentElement.scrollHeight"), 2400)
+
+    def test_keys_and_arguments_stay_text(self):
+        tab, key = self.tab, {"key": MARKUP + "x" * 400, "truncated": True, "db": 0, "shard": 0}
+        workload = self.proxy.answers["/overview/workload"] = {
+            "nodes": 2, "sampled_ms": 9000, "hits_s": 3, "misses_s": 1, "visible_keys": "all", "examined_percent": 40,
+            "hot_keys": [{**key, "accesses_s": 5}], "large_keys": [{**key, "bytes": 5, "type": MARKUP[:9]}],
+            "commands": [{"command": MARKUP, "calls_s": 1, "mean_us": 1}],
+            "slow_log": [{"command": "SET", "arguments": MARKUP, "node": "node1", "time_ms": NOW_MS, "duration_us": 20000}]}
+        tab.open(self.proxy.url + "?again#workload")
+        for selector in ("#hot-keys", "#large-keys", "#commands", "#slow-log"):
+            tab.wait_text(selector, MARKUP)
+        self.assertEqual("sampling 2 of 2 nodes · hit ratio 75.0 % · 40 % of the keys measured", tab.text("#sampling"))
+        self.assertEqual(0, tab.run("document.querySelectorAll('#planted, main img').length"))
+        self.expect_legible(tab)
+        workload.update(visible_keys="none", hot_keys=[], large_keys=[])
+        tab.wait_text("#visibility", "kvctl top --keys")
+        self.proxy.answers["/overview/workload"] = 502
+        tab.wait_text("#sampling", "Stale data")
+        self.expect_clean(tab, self.proxy.url)
 
     def test_keyboard_pointer_and_screen_reader(self):
         tab = self.tab

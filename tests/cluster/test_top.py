@@ -14,7 +14,9 @@ import termios
 import unittest
 
 import harness
+from certs import Certs
 from harness import Cluster, wait_until
+from sharding import PATIENT, ShardedCluster
 
 SEQUENCE = re.compile(r"\x1b\[(\??)([0-9;]*)([A-Za-z])")
 
@@ -134,8 +136,7 @@ class Top(unittest.TestCase):
                               rf"from (?!{old.name})node\d$")
                 self.assertIn(" did not answer: now asking node", terminal.output)
                 terminal.resize(160, 200)
-                terminal.wait(r"RTT .*VERSION", rf"{old.name}: is unreachable", r"node\d: leads in term",
-                              r"^BUSIEST COMMANDS.*\n(.*\n)*info +\d")
+                terminal.wait(r"RTT .*VERSION", rf"{old.name}: is unreachable", r"node\d: leads in term")
 
                 # It finds the last node past one that hangs, and that tells its state without a leader.
                 asked = re.search(r"from (node\d)$", terminal.wait(r"from node\d$"), re.M)[1]
@@ -201,6 +202,60 @@ class Top(unittest.TestCase):
             self.assertIn("needs the rule +kv.overview", done.stderr)
             node.call("ACL", "SETUSER", "app", "+kv.overview", timeout=30)
             self.assertIn("1 of 1 up", cluster.kvctl(*as_app).stdout)
+
+
+class Shards(unittest.TestCase):
+    def test_replicas_keys_and_trouble_of_shards_on_other_nodes(self):
+        with ShardedCluster(4, shards=1, **PATIENT) as cluster:
+            asked = cluster.nodes[0]
+            cluster.add_shard(*cluster.nodes[1:])
+            cluster.run("MOVE", 0, 1)
+            asked.call("MSET", "hot\x1b[2J", "v", "large", os.urandom(50000), timeout=60)
+            for node in cluster.nodes:
+                node.call("CONFIG", "SET", "slowlog-log-slower-than", 0, timeout=30)
+            with Terminal(top(asked, "--interval", "200ms"), 100, 40) as terminal, asked.client(60) as client:
+                terminal.wait(r"2 shards  4 of 4 up  may lose 1", r"^node[234] +leads [12] ", r"^node1 +[Lo] +\.$",
+                              r"^node[234] +[Lo] +L$", r"^1 +3/3 +2 .* node[234] +db 0$", r"^0 .* db 1-15$", "^AUTOPILOT on")
+                self.assertRegex(cluster.kvctl("status", timeout=60).stdout, r"\nnode[234] +leads [12]/2 ")
+                terminal.type("3")
+                wait_until("the key is hot", lambda: client.pipeline([("GET", "hot\x1b[2J")] * 20) and re.search(
+                    r"HOTTEST KEYS\n +\S+ +0 +1  hot\\x1b\[2J\n", terminal.screen()), 60, 0.1)
+                terminal.wait("sampling 4 of 4 nodes +hit ratio 100", r"LARGEST KEYS\n +4\d.\dK +0 +1 string +- +large$",
+                              r"SLOW LOG\n.* node\d +\w", r"BUSIEST COMMANDS\n(.*\n)*.*  get$")
+                printed = json.loads(cluster.kvctl("-o", "json", "top", "--keys", nodes=[asked], timeout=60).stdout)
+                self.assertEqual("large", printed["large_keys"][0]["key"])
+
+                terminal.type("2")
+                leader = cluster.shard_leader(1)
+                victim = next(node for node in cluster.nodes[1:] if node not in (leader, cluster.leader()))
+                victim.kill()
+                terminal.wait(rf"^{victim.name} +X +X$", r"^1 +2/3 ", "may lose 0")
+                replicas = overview(asked)["shards"][1]["replicas"]
+                self.assertEqual({node.name: node is not victim for node in cluster.nodes[1:]},
+                                 {replica["member"]: replica["lag_entries"] is not None for replica in replicas})
+
+    def test_http_shows_keys_only_for_a_certificate_once_the_cluster_has_passwords(self):
+        certs = Certs("node1", "--user", "app")
+        with certs.cluster(1, tls_auth_clients="optional", http_password="sesame") as cluster:
+            node = cluster.nodes[0]
+            node.tls = certs.context()
+
+            def workload():
+                return json.loads(node.http("/overview/workload", 30, "Authorization: Bearer sesame\r\n")[1])
+
+            def keys():
+                return sorted(row["key"] for row in workload()["large_keys"])
+            node.call("ACL", "SETUSER", "app", "on", "~app:*", "+@read", timeout=30)
+            node.call("CONFIG", "SET", "slowlog-log-slower-than", 0, timeout=30)
+            node.call("MSET", "app:1", "v", "secret", "v", timeout=30)
+            wait_until("an open cluster shows its keys", lambda: keys() == ["app:1", "secret"], 60)
+            node.call("ACL", "SETUSER", "default", ">password", timeout=60)
+            wait_until("the HTTP password is not enough", lambda: workload()["visible_keys"] == "none", 60)
+            self.assertIn("MSET", str(workload()))
+            self.assertNotRegex(str(workload()), "secret|app:1")
+            node.tls = certs.context(certs / "app")
+            wait_until("the certificate's user sees its keys", lambda: keys() == ["app:1"], 60)
+            self.assertNotIn("secret", str(workload()))
 
 
 if __name__ == "__main__":

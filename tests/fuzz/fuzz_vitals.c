@@ -1,12 +1,13 @@
 /* fuzz_vitals.c - a node that is told VITALS and HISTORY of any content still gives an overview that is one reply, and
- * JSON without a raw control byte; kvctl top takes the same bytes for INFO. Each input is tried as a whole body, and
- * behind its first byte as the field of that tag. A follower's report of a script call is such a body, too. */
+ * JSON without a raw control byte; kvctl top takes the same bytes for a text. Each input is tried as a whole body, and
+ * behind its first byte as the field of that tag. Reports of script calls and of the workload are such bodies, too. */
 #include "client/kvctl/ctl_top.h"
 #include "node/core_inner.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/overview.h"
 #include "node/monitoring/vitals.h"
+#include "node/users/users.h"
 #include "tests/node/core_fixture.h"
 
 #define REPORT_SIZE 46u
@@ -22,6 +23,7 @@ static void hear(struct core *core, struct slice body)
             CHECK(body.size == REPORT_SIZE);
             continue;
         }
+        if (frame.type == WIRE_VITALS && workload_receive_peer(core, &frame)) continue;
         const enum err err = vitals_receive(core, &frame);
         CHECK(err == OK || err == ERR_CORRUPT);
     }
@@ -37,6 +39,8 @@ static void check_overview(struct core *core)
     out.size = 0;
     overview_put_history(core, JSON_AS_TEXT, &out);
     out.size--;
+    workload_put(core, core->users->open, JSON_AS_TEXT, &out);
+    out.size--;
     overview_put(core, NULL, JSON_AS_TEXT, &out);
     for (uint64_t i = 0; i + 1 < out.size; i++) CHECK(out.data[i] >= ' ');
     buf_close(&out);
@@ -47,11 +51,8 @@ static void check_top(struct slice bytes)
     static struct ctl_top_view view;
     struct buf text = {0};
     struct buf picture = {0};
-    buf_text(&text, "\ncmdstat_");
     buf_append(&text, bytes.data, bytes.size);
     buf_u8(&text, 0);
-    ctl_top_load_commands(&view, "a", "", 1);
-    ctl_top_load_commands(&view, "a", (const char *)text.data, 1000);
     ctl_top_copy(view.notice, sizeof view.notice, (const char *)text.data);
     ctl_top_draw(&view, (struct ctl_top_viewport){.columns = 1 + bytes.size % 100}, &picture);
     for (uint64_t i = 0; i < picture.size; i++) {
@@ -73,9 +74,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         /* The corpus has a report of this script. */
         CHECK(fixture_say(&fixture, "SCRIPT LOAD \"return 1\"")[0] == '$');
     }
+    workload_close(fixture.core);
     vitals_close(fixture.core);
     vitals_open(fixture.core);
-    buf_u16(&field, data[0] % 12u);
+    buf_u16(&field, data[0] % 13u);
     buf_sized(&field, slice_of(data + 1, size - 1));
     hear(fixture.core, slice_of(data, size));
     hear(fixture.core, buf_slice(&field));

@@ -1,6 +1,6 @@
 // The table of databases: usage, budget and eviction policy.
 
-import { byId, copyOf, setList, setText } from "./dom.js";
+import { byId, copyOf, setCells, setList, setText } from "./dom.js";
 import { bytes, count, percent } from "./units.js";
 
 function showDatabase(row, database) {
@@ -12,7 +12,7 @@ function showDatabase(row, database) {
     budget > 0 ? `${percent((100 * database.bytes) / budget)} of ${bytes(budget)}` : "none",
     database.policy,
   ];
-  texts.forEach((text, at) => setText(row.children[at], text));
+  setCells(row, texts);
 }
 
 // The table is hidden while it would only repeat the totals.

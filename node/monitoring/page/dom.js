@@ -15,6 +15,8 @@ export function setProse(element, text) {
   element.replaceChildren(...parts.map((part, at) => (at % 2 === 1 ? html("code", {}, part) : part)));
 }
 
+export const setCells = (row, texts) => texts.forEach((text, at) => setText(row.children[at], text));
+
 // null removes the attribute.
 export function setAttribute(element, name, value) {
   if (value === null) element.removeAttribute(name);

@@ -1,7 +1,7 @@
 // The members table, and links to each member's web UI.
 
 import { byId, html, setAttribute, setLevel, setList, setText, svg } from "./dom.js";
-import { brief, bytes, count, duration, isKnown, micros, percent, plural, UNKNOWN } from "./units.js";
+import { bytes, count, duration, entries, isKnown, micros, percent, plural, UNKNOWN } from "./units.js";
 import { isUnhealthy } from "./verdict.js";
 
 const isLoopback = (host) => /^(localhost|127\.[\d.]+|\[::1\])$/.test(host);
@@ -24,19 +24,23 @@ function stateOf(member) {
     return { level: "critical", main: "Unreachable", sub: ifKnown(member.heard_ms, `data ${duration(member.heard_ms)} old`) };
   }
   if (member.state === "old") return { level: "note", main: "Connected", sub: "older release, no metrics" };
-  if (isUnhealthy(member)) return { level: "warning", main: "Unhealthy", sub: member.health };
+  // A node whose shard has lost its quorum is itself sound.
+  const leaderless = /^(shard \d+): no leader is known/.exec(member.health ?? "");
+  if (leaderless) return { level: "warning", main: "Up", sub: `${leaderless[1]} has no leader`, title: member.health };
+  if (isUnhealthy(member)) return { level: "warning", main: "Unhealthy", sub: member.health, title: member.health };
   return { level: "ok", main: "Up", sub: ifKnown(member.uptime_s, `for ${duration(member.uptime_s * 1000)}`) };
 }
 
 function roleOf(member) {
+  if (isKnown(member.leads)) return { main: `Leads ${member.leads}`, sub: `of ${plural(member.replicas, "replica")}` };
   const isKnownRole = member.state !== "unreachable" && member.role !== "unknown";
   return { main: isKnownRole ? capital(member.role) : UNKNOWN, sub: member.voter ? "voter" : "non-voter" };
 }
 
-function lagOf({ lag_entries: entries, lag_ms: ms }) {
-  if (!isKnown(entries)) return { main: UNKNOWN };
-  if (entries === 0) return { main: "none" };
-  return { main: entries === 1 ? "1 entry" : `${brief(entries)} entries`, sub: ms > 0 ? micros(ms * 1000) : "" };
+function lagOf({ lag_entries: lag, lag_ms: ms }) {
+  if (!isKnown(lag)) return { main: UNKNOWN };
+  if (lag === 0) return { main: "none" };
+  return { main: entries(lag), sub: ms > 0 ? micros(ms * 1000) : "" };
 }
 
 function memoryOf({ memory_bytes: size, memory_limit_bytes: total, index_bytes: index, index_max_bytes: limit }) {
@@ -54,7 +58,7 @@ function diskOf({ disk_bytes: size, disk_free_bytes: free, disk_total_bytes: tot
 const COLUMNS = [
   ["Member", "name", (m, overview) => ({
     main: m.name,
-    sub: [m.version, m.name === overview.node && "this node"].filter(Boolean).join(" · "),
+    sub: [m.version, m.zone, m.name === overview.node && "this node"].filter(Boolean).join(" · "),
     link: webUiUrl(m, overview),
   })],
   ["Role", "role", roleOf],
@@ -69,36 +73,36 @@ const COLUMNS = [
   ["Disk", "number wide", diskOf],
 ];
 
-function createCell([title, kind]) {
+function createCell([, kind]) {
   const isHead = kind === "name";
   const main = html("div", { class: "main" }, html(isHead ? "a" : "span", { class: "value" }));
   if (kind === "state") main.prepend(svg("svg", { class: "icon", "aria-hidden": true }, svg("use")));
   const sub = html("div", { class: "sub" }, html("span"));
   if (kind === "number wide") sub.prepend(html("span", { class: "bar" }, html("i")));
-  const attributes = isHead ? { role: "rowheader", scope: "row" } : { role: "cell", "data-title": title };
-  return html(isHead ? "th" : "td", { class: kind, ...attributes }, main, sub);
+  return isHead ? html("th", { class: kind, scope: "row" }, main, sub) : html("td", { class: kind }, main, sub);
 }
 
-function updateCell(cell, { main, sub = "", level, link, share }) {
+function updateCell(cell, { main, sub = "", title = null, level, link, share }) {
   const [value, bar] = [cell.querySelector(".value"), cell.querySelector(".bar")];
   setText(value, main);
   setText(cell.querySelector(".sub").lastChild, sub);
   setAttribute(value, "href", link ?? null);
+  setAttribute(cell, "title", title);
   if (level) setLevel(cell, level);
   if (bar) bar.hidden = !isKnown(share);
   if (isKnown(share)) bar.firstChild.style.width = `${Math.round(100 * Math.min(1, share))}%`;
 }
 
-byId("columns").append(...COLUMNS.map(([title, kind]) => html("th", { role: "columnheader", scope: "col", class: kind }, title)));
+byId("columns").append(...COLUMNS.map(([title, kind]) => html("th", { scope: "col", class: kind }, title)));
 
 // Rows are ordered by name, so that no row moves when roles change.
 export const sorted = (members) => [...members].sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
 
 export function showMembers(overview) {
-  const create = () => html("tr", { role: "row" }, ...COLUMNS.map(createCell));
+  const create = () => html("tr", {}, ...COLUMNS.map(createCell));
   setList(byId("members"), sorted(overview.members), (member) => member.name, create, (row, member) => {
     setAttribute(row, "data-state", member.state);
-    setAttribute(row, "data-role", member.state === "unreachable" ? null : member.role);
+    setAttribute(row, "data-role", (member.leads ?? Number(member.role === "leader")) > 0 && member.state !== "unreachable" ? "leader" : null);
     COLUMNS.forEach(([, , of], at) => updateCell(row.children[at], of(member, overview)));
   });
 }

@@ -7,6 +7,7 @@ import { webUiUrl, showMembers, sorted } from "./members.js";
 import { showShards } from "./shards.js";
 import { clock, count, duration, isKnown, micros, moment, zone } from "./units.js";
 import { verdictOf, verdictOfFailure } from "./verdict.js";
+import { showWorkload, showWorkloadFailure } from "./workload.js";
 
 const POLL_INTERVAL_MS = 1000;
 const TIMEOUT_MS = 4000; // a hung node keeps its connections open
@@ -49,7 +50,7 @@ function showEvent(item, event) {
 
 function showOverview() {
   const { cluster, total, findings, events } = overview;
-  for (const id of ["totals", "membership", "past", "hint"]) byId(id).hidden = false;
+  for (const id of ["totals", "membership", "past", "workload", "hint"]) byId(id).hidden = false;
   setText(byId("cluster"), cluster);
   for (const cell of document.querySelectorAll("[data-total]")) {
     setText(cell, (cell.dataset.total === "p99_us" ? micros : count)(total[cell.dataset.total]));
@@ -75,7 +76,7 @@ function showOthers(isWanted) {
 
 // Announces only changes to screen readers: a new verdict, leader or finding.
 function announce(headline, isLive) {
-  const verdict = isLive && overview.leader ? `${headline}. ${overview.leader} leads.` : `${headline}.`;
+  const verdict = isLive && overview.leader && !(overview.shards?.length > 1) ? `${headline}. ${overview.leader} leads.` : `${headline}.`;
   const findings = overview?.findings.filter((finding) => finding.severity !== "note") ?? [];
   const news = findings.filter((finding) => !announced.findings.has(keyOfFinding(finding)))
     .map((finding) => `${SEVERITIES[finding.severity]}, ${finding.member || "cluster"}: ${finding.what}`);
@@ -161,6 +162,12 @@ function acceptHistory({ value }) {
   showCharts(history, spanMs(), overview.events);
 }
 
+function acceptWorkload(result) {
+  const { hot_keys: hot, large_keys: large, commands, slow_log: slow } = result.value ?? {};
+  if ([hot, large, commands, slow].every(Array.isArray)) showWorkload(result.value, overview);
+  else showWorkloadFailure(result);
+}
+
 const isHistoryDue = () => !failure && (!history || Math.abs(Date.now() - historyAt) >= history.step_ms);
 
 async function poll() {
@@ -170,6 +177,12 @@ async function poll() {
     if (inFlight !== own) return;
     acceptOverview(result);
     showState();
+    // The nodes sample the workload only while somebody requests it.
+    if (!failure && byId("workload").open) {
+      const workload = await get("overview/workload", own);
+      if (inFlight !== own) return;
+      acceptWorkload(workload);
+    }
     if (!isHistoryDue()) return;
     const past = await get("overview/history", own);
     if (inFlight === own) acceptHistory(past);
@@ -192,6 +205,8 @@ byId("pause").addEventListener("click", () => {
   restart();
 });
 byId("range").addEventListener("change", () => history && showCharts(history, spanMs(), overview.events));
+byId("workload").open = location.hash === "#workload";
+byId("workload").addEventListener("toggle", () => byId("workload").open && restart());
 document.addEventListener("visibilitychange", restart);
 setText(byId("zone"), `Times are ${zone()}.`);
 restart();

@@ -18,6 +18,7 @@ export const bytes = known((value) => scaled(value, 1024, [" B", " KiB", " MiB",
 export const micros = known((value) => scaled(value, 1000, [" µs", " ms", " s"]));
 export const percent = known((value) => `${Math.round(value)} %`);
 export const plural = (number, one, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;
+export const entries = (number) => (number === 1 ? "1 entry" : `${brief(number)} entries`);
 
 export const duration = known((ms) => {
   const seconds = Math.max(0, Math.floor(ms / 1000));

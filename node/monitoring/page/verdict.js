@@ -1,11 +1,16 @@
 // The status summary at the top of the web UI: a severity level, a short headline and a detail sentence.
 
-import { plural } from "./units.js";
+import { isKnown, plural } from "./units.js";
 
 const isUnreachable = (member) => member.state === "unreachable";
 export const isUnhealthy = (member) => member.state === "up" && Boolean(member.health) && member.health !== "ok";
 
-export function verdictOf({ node, leader, term, members, findings }) {
+function redundancyOf(shards, tolerance) {
+  const loss = tolerance > 0 ? `tolerates the loss of ${plural(tolerance, "node")}` : "cannot lose another node";
+  return `${plural(shards.length, "shard")}${isKnown(tolerance) ? `, ${loss}` : ""}`;
+}
+
+export function verdictOf({ node, leader, term, members, findings, shards = [], fault_tolerance: tolerance }) {
   const unreachable = members.filter(isUnreachable);
   const reach = `${members.length - unreachable.length} of ${plural(members.length, "member")} reachable`;
   const health = members.find((member) => member.name === node)?.health ?? "";
@@ -13,12 +18,18 @@ export function verdictOf({ node, leader, term, members, findings }) {
     const detail = `It cannot serve requests until the repair is complete. Health: ${health}`;
     return { level: "critical", headline: `${node} is repairing its log`, detail, suggestOthers: true };
   }
+  const leaderless = shards.filter((shard) => !shard.leader && (shard.state ?? "active") === "active");
+  if (leaderless.length > 0 && leaderless.length < shards.length) {
+    const headline = leaderless.length === 1 ? `Shard ${leaderless[0].id} has no leader` : `${leaderless.length} shards have no leader`;
+    const detail = `${reach}. Only the keys of ${shards.length - leaderless.length} of ${plural(shards.length, "shard")} are available.`;
+    return { level: "critical", headline, detail, suggestOthers: !leader };
+  }
   // The other members may still have a leader if this node is the one that is partitioned.
   if (!leader || unreachable.some((member) => member.name === leader)) {
     const detail = `${reach}. ${node} cannot reach a leader, so it cannot serve reads or writes.`;
     return { level: "critical", headline: "No leader", detail, suggestOthers: true };
   }
-  const detail = `${reach}, ${leader} leads in term ${term}.`;
+  const detail = `${reach}, ${shards.length > 1 ? redundancyOf(shards, tolerance) : `${leader} leads in term ${term}`}.`;
   const countOf = (severity) => findings.filter((finding) => finding.severity === severity).length;
   const warning = (headline) => ({ level: "warning", headline, detail });
   const unhealthy = members.find(isUnhealthy);
