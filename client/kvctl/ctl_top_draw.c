@@ -354,8 +354,8 @@ static void draw_grid(struct canvas *canvas, const struct ctl_top_view *view, si
         draw_name(canvas, &view->members[at], (int)left - 1);
         for (size_t i = 0; i < view->shard_count; i++) {
             const char mark = view->shards[i].marks[at];
-            put(canvas, mark != 0 ? style_of(mark) : PLAIN, "%-*c", (int)cell,
-                mark != 0 ? mark : '.');
+            move_to(canvas, left + i * cell);
+            put(canvas, mark != 0 ? style_of(mark) : PLAIN, "%c", mark != 0 ? mark : '.');
         }
         end_line(canvas);
     }

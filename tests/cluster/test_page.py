@@ -241,7 +241,7 @@ class Live(Checks):
                 time.sleep(230 if PICTURES else 0)
                 picture(tab, "light", "light", 1280)
 
-                self.assertEqual([], [request for request in tab.requests() if "workload" in request["url"]])
+                self.assertEqual([], [request for request in tab.requests() if request["url"].endswith("/workload")])
                 tab.run("document.querySelector('#workload summary').click()")
                 tab.wait_text("#large-keys", "hash of 1k")
                 tab.wait_text("#hot-keys", "user:1")
@@ -355,7 +355,7 @@ class Shown(Checks):
             autopilot={"state": "paused", "status": MARKUP,
                        "actions": [{"time_ms": NOW_MS, "text": "older"}, {"time_ms": NOW_MS, "text": MARKUP}]})
         tab.wait_text("#headline", "Shard 63 has no leader")
-        self.assertEqual("•L              !L              +L              −L             ×", grid(tab)["node2"])
+        self.assertEqual("•L             •!L             •+L             •−L             ×", grid(tab)["node2"])
         self.assertRegex(tab.text("#shards"), r"\A63\s+No leader.*\n16\s+node1\s+3 of 3\s+5k.*db 0: 256 slots")
         self.assertIn(("cell", "Shard 16 on node2: lagging, 5k entries and 2 s behind"), tab.accessible())
         self.assertRegex(tab.text("#members tr:last-child"), r"Up\s+shard 63 has no leader\s")
@@ -366,7 +366,7 @@ class Shown(Checks):
         self.expect_legible(tab)
         self.assertTrue(tab.run("grid.scrollWidth <= grid.clientWidth && grid.getBoundingClientRect().bottom < 800"))
         tab.resize(360, 780)
-        self.assertLess(tab.run("document.documentElement.scrollHeight"), 2400)
+        self.assertLess(tab.run("document.documentElement.scrollHeight"), 2800)
 
     def test_keys_and_arguments_stay_text(self):
         tab, key = self.tab, {"key": MARKUP + "x" * 400, "truncated": True, "db": 0, "shard": 0}

@@ -253,7 +253,7 @@ class Shards(unittest.TestCase):
             wait_until("the HTTP password is not enough", lambda: workload()["visible_keys"] == "none", 60)
             self.assertIn("MSET", str(workload()))
             self.assertNotRegex(str(workload()), "secret|app:1")
-            node.tls = certs.context(certs / "app")
+            node.tls = certs.context(certs / "user-app")
             wait_until("the certificate's user sees its keys", lambda: keys() == ["app:1"], 60)
             self.assertNotIn("secret", str(workload()))
 

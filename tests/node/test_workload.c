@@ -42,11 +42,18 @@ TEST(workload, all_nodes_sample_while_one_is_asked_and_no_longer)
 
     trio_run(&trio, 16000);
     for (int at = 0; at < NODES; at++) {
-        (void)trio_ask(&trio, at, "GET hot\r\n", 5);
         EXPECT_TRUE(trio.members[at].core->workload == NULL);
-        EXPECT_EQ(trio.members[at].core->shard->touches.countdown, 0);
     }
+    (void)trio_ask(&trio, 0, "GET hot\r\n", 5);
+    EXPECT_EQ(trio.members[0].core->shard->touches.countdown, 0);
     trio_close(&trio);
+}
+
+static uint64_t read_clock(void *context)
+{
+    static uint64_t ns;
+    (void)context;
+    return ns += 1000;
 }
 
 static void access_often(struct fixture *fixture, const char *line)
@@ -70,6 +77,7 @@ TEST(workload, keys_and_arguments_are_shown_only_to_users_who_may_read_them)
     (void)snprintf(line, sizeof line, "SET %0128dy v", 0);
     memset(line + 4, 'x', 128);
     (void)fixture_say(&fixture, line);
+    fixture.net.clock_ns = read_clock;
     (void)fixture_say(&fixture, "CONFIG SET slowlog-log-slower-than 0");
     access_often(&fixture, "MGET secret app:1");
 

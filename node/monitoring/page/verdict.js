@@ -21,7 +21,7 @@ export function verdictOf({ node, leader, term, members, findings, shards = [], 
   const leaderless = shards.filter((shard) => !shard.leader && (shard.state ?? "active") === "active");
   if (leaderless.length > 0 && leaderless.length < shards.length) {
     const headline = leaderless.length === 1 ? `Shard ${leaderless[0].id} has no leader` : `${leaderless.length} shards have no leader`;
-    const detail = `${reach}. Only the keys of ${shards.length - leaderless.length} of ${plural(shards.length, "shard")} are available.`;
+    const detail = `${reach}. ${shards.length - leaderless.length} of ${plural(shards.length, "shard")} are serving.`;
     return { level: "critical", headline, detail, suggestOthers: !leader };
   }
   // The other members may still have a leader if this node is the one that is partitioned.
