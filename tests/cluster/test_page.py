@@ -252,8 +252,7 @@ class Live(Checks):
                 tab.wait_text("#detail", "cannot lose another node")
                 picture(tab, "phone", "light", 360, 780, 1.5)
                 if PICTURES:
-                    tab.wait_text("#actions", victim.name)
-                    time.sleep(5)
+                    tab.wait_text("#findings", "too few replicas")
                 picture(tab, "dark", "dark", 1280)
             self.expect_clean(tab, address(own))
 
