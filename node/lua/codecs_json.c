@@ -82,7 +82,9 @@ static int json_set(lua_State *lua)
     return setter->count;
 }
 
-static const char settings_key; /* Its address is the registry key of the `cjson` settings. */
+/* The registry key of the `cjson` settings, which luaL_ref() never returns. An address as a key would make the order of
+ * garbage collection, and so the points at which a script pauses, differ from one process to the next. */
+#define SETTINGS_KEY (-1)
 
 /* Pushes the settings of a new instance, then its table, and returns the table. */
 static int json_new(lua_State *lua)
@@ -114,16 +116,14 @@ static int json_new(lua_State *lua)
 
 void codecs_json_open(lua_State *lua)
 {
-    lua_pushlightuserdata(lua, (void *)&settings_key);
     (void)json_new(lua); /* Pushes two values. */
-    lua_insert(lua, -3);
-    lua_rawset(lua, LUA_REGISTRYINDEX);
+    lua_insert(lua, -2);
+    lua_rawseti(lua, LUA_REGISTRYINDEX, SETTINGS_KEY);
 }
 
 void codecs_reset(lua_State *lua)
 {
-    lua_pushlightuserdata(lua, (void *)&settings_key);
-    lua_rawget(lua, LUA_REGISTRYINDEX);
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, SETTINGS_KEY);
     *(struct json_settings *)lua_touserdata(lua, -1) = defaults;
     lua_pop(lua, 1);
 }

@@ -1,5 +1,6 @@
 /* cjson, cmsgpack, struct and bit: their guards and bounds, and a sample of their results.
  * tests/compat/test_scripts_like_redis.py compares many more with Redis. */
+#include "node/lua/script_inner.h"
 #include "tests/node/script_fixture.h"
 
 #define HEX                                                                                        \
@@ -27,6 +28,17 @@ static void expect_errors(const char *const cases[][2], size_t count)
     expect(cases, sizeof cases / sizeof cases[0])
 
 /* ---- cjson ---------------------------------------------------------------------------------------------- */
+
+/* Lua hashes other keys by their address, which would make the garbage collector's order differ between processes. */
+TEST(json, no_key_of_the_registry_is_an_address)
+{
+    bench_open();
+    EXPECT_TEXT(eval_text("return cjson.encode(1)"), "1");
+    lua_State *lua = sandbox_state(bench.machine->sandbox);
+    for (lua_pushnil(lua); lua_next(lua, LUA_REGISTRYINDEX) != 0; lua_pop(lua, 1))
+        EXPECT_TRUE(lua_isstring(lua, -2));
+    bench_close();
+}
 
 TEST(json, values_go_there_and_back)
 {
