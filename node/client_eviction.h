@@ -6,8 +6,12 @@
 #include "storage/base/list.h"
 
 struct core;
+struct session;
 
 /* Call at the end of an event loop iteration if mem_used() exceeds config.heap_size_max. */
 void client_eviction_run(struct core *core, struct list *sessions, struct list *proxies);
+
+/* Closes a client because of its buffers, and discards what the kernel holds for it. */
+void client_eviction_close(struct core *core, struct session *session);
 
 #endif

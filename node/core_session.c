@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "node/bus/channel.h"
+#include "node/client_eviction.h"
 #include "node/clients/advertise.h"
 #include "node/clients/push.h"
 #include "node/cluster/forward.h"
@@ -190,7 +191,7 @@ static void flush_session(struct core *core, struct session *session)
         logger_write(core, CONFIG_WARN, "client_closed",
                      "client %s does not read its replies: closed at output-limit",
                      session->address);
-        cmd_client_close(core, session);
+        client_eviction_close(core, session);
     }
 }
 

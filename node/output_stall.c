@@ -2,9 +2,9 @@
 
 #include <inttypes.h>
 
+#include "node/client_eviction.h"
 #include "node/clients/push.h"
 #include "node/cluster/forward.h"
-#include "node/commands/server/cmd_discovery.h"
 #include "node/core_inner.h"
 #include "storage/base/check.h"
 
@@ -34,7 +34,7 @@ static void close_stalled(struct core *core, struct session *session)
                  "client %s keeps sending commands and does not read its replies, of which %" PRIu64
                  " bytes are pending: closed at output-limit",
                  session->address, session_end(session) - session->sent);
-    cmd_client_close(core, session);
+    client_eviction_close(core, session);
 }
 
 void output_stall_close_over(struct core *core)
@@ -45,7 +45,7 @@ void output_stall_close_over(struct core *core)
         logger_write(core, CONFIG_WARN, "client_closed",
                      "client %s does not read its messages: closed at output-limit%s",
                      push->session->address, list_empty(&push->monitor) ? "" : " (MONITOR)");
-        cmd_client_close(core, push->session);
+        client_eviction_close(core, push->session);
     }
 }
 
@@ -120,6 +120,6 @@ void output_stall_turn(struct core *core)
                      "client %s has not read for %" PRIu64 " ms and leaves %" PRIu64
                      " bytes unread: closed to free output buffer space (max-output)",
                      session->address, core->now_ms - session->unread.taken_ms, size);
-        cmd_client_close(core, session);
+        client_eviction_close(core, session);
     }
 }

@@ -60,6 +60,9 @@ void host_connection_drop(struct host_connection *connection)
     /* The other descriptor would keep the connection open. */
     if (connection->is_lent || (connection->is_borrowed && connection->socket.is_broken))
         (void)shutdown(host_socket_handle(&connection->socket), SHUT_RDWR);
+    if (!list_empty(&connection->buffers.all) && connection->remote.handle == NULL)
+        host_buffers_abandon(host_socket_handle(&connection->socket), connection->is_discarded);
+    host_buffers_remove(connection);
     if (connection->linger_ms != 0) net->closing_count--;
     host_tls_accept_remove(&connection->caller);
     list_remove(&connection->all);
@@ -145,7 +148,7 @@ static void close_gracefully(struct host_connection *connection)
     connection->session = NULL;
     flush_batched(connection);
     /* Discarding the input of a lent socket would leave gaps in the requests that the shard reads. */
-    if (connection->socket.is_broken || connection->is_lent ||
+    if (connection->socket.is_broken || connection->is_lent || connection->is_discarded ||
         net->closing_count >= net->closing_max) {
         host_connection_drop(connection);
         return;
@@ -463,12 +466,30 @@ static uint64_t net_send(void *context, void *pointer, const uint8_t *data, uint
     return taken;
 }
 
+int host_connection_file(const struct host_connection *connection)
+{
+    if (connection->remote.handle != NULL) return connection->remote.file;
+    return host_socket_handle(&connection->socket);
+}
+
 static int net_file(void *context, void *pointer)
+{
+    (void)context;
+    return host_connection_file(pointer);
+}
+
+static uint64_t net_kernel_size(void *context, void *pointer)
 {
     const struct host_connection *connection = pointer;
     (void)context;
-    if (connection->remote.handle != NULL) return connection->remote.file;
-    return host_socket_handle(&connection->socket);
+    return connection->buffers.size;
+}
+
+static void net_discard(void *context, void *pointer)
+{
+    struct host_connection *connection = pointer;
+    (void)context;
+    connection->is_discarded = true;
 }
 
 static void net_pause(void *context, void *pointer, bool paused)
@@ -568,6 +589,8 @@ void host_connection_bind(struct net *net)
     net->client_close = net->link_close = net_close;
     net->client_pause = net_pause;
     net->client_cork = net_cork;
+    net->client_discard = net_discard;
+    net->client_kernel_size = net_kernel_size;
     net->client_file = net_file;
     net->client_lend = net_lend;
     net->client_reclaim = net_reclaim;
@@ -584,6 +607,7 @@ static struct host_connection *create(struct host_net *net, enum host_port port_
     connection->port_kind = port_kind;
     list_init(&connection->all);
     list_init(&connection->broken);
+    list_init(&connection->buffers.all);
     list_init(&connection->remote.all);
     connection->ref_count = 1;
     if (host_socket_init(&connection->socket, net->loop, on_written) != 0) {
@@ -600,6 +624,7 @@ static void begin(struct host_connection *connection, enum config_listener kind,
     host_socket_options(&connection->socket, KEEPALIVE_S,
                         connection->port_kind == HOST_PORT_LINK ? HOST_PEER_GIVE_UP_MS : 0);
     list_append(&connection->net->open, &connection->all);
+    if (connection->port_kind != HOST_PORT_LINK) host_buffers_add(connection);
     host_socket_save_remote(&connection->socket);
     start_reading(connection);
     connection->caller = (struct host_tls_pending){.socket = &connection->socket, .listener = kind};

@@ -10,7 +10,7 @@
  * Closing is graceful, so that the last reply (usually an error) arrives even if the client has sent unread data.
  * The node sends all accepted output and a FIN, then discards input until the client closes. This lingering ends
  * after HOST_LINGER_MS. A client that has sent its own FIN gets up to HOST_LINGER_COUNT_MAX extensions of that time,
- * until the kernel has all its replies. */
+ * until the kernel has all its replies. A client that is closed because of its buffers is reset instead. */
 #ifndef KV_HOST_HOST_CONNECTION_H
 #define KV_HOST_HOST_CONNECTION_H
 
@@ -43,6 +43,8 @@ struct host_connection {
     /* During a handoff (node/router/handoff.h), two threads each have a descriptor of the socket. */
     bool is_lent, is_borrowed;
     bool is_dropped;
+    bool is_discarded; /* closing resets the connection */
+    struct host_buffers_entry buffers;
     uint8_t ref_count; /* references: the libuv handle and an I/O thread */
 };
 
@@ -59,6 +61,8 @@ void host_connection_borrow(struct host_net *net, int file, uint64_t ticket, str
 /* Both functions run and empty net->batch. The read passes the input to the core; the write never calls the core. */
 void host_connection_read_batch(struct host_net *net);
 void host_connection_write_batch(struct host_net *net);
+/* The descriptor of the socket, which may belong to an I/O thread. */
+int host_connection_file(const struct host_connection *connection);
 /* The expel callback of struct host_tls_accept_setup. */
 void host_connection_evict(struct host_socket *socket, bool is_plain);
 /* Both functions close the connection at once. The first also notifies the core, unless the core already knows. */

@@ -1,6 +1,7 @@
 #include "node/host/host_http.h"
 
 #include "node/host/host_access.h"
+#include "node/host/host_buffers.h"
 #include "node/users/login.h"
 #include "node/users/throttle.h"
 #include "storage/base/check.h"
@@ -139,6 +140,7 @@ static void close_now(struct http_connection *connection)
     list_remove(&connection->all);
     host_tls_accept_remove(&connection->caller);
     connection->http->count--;
+    host_buffers_abandon(host_socket_handle(&connection->socket), false);
     uv_close((uv_handle_t *)&connection->socket.tcp, on_closed);
 }
 
@@ -415,6 +417,7 @@ static void accept_one(struct host_listener *listener)
         return;
     }
     const enum config_listener kind = listener == &http->listener ? CONFIG_HTTP : CONFIG_TLS_HTTP;
+    host_buffers_limit(host_socket_handle(&connection->socket), HOST_BUFFERS_TIGHT_SIZE);
     host_socket_save_remote(&connection->socket);
     connection->origin = host_socket_origin(&connection->socket);
     connection->caller = (struct host_tls_pending){.socket = &connection->socket, .listener = kind};
@@ -474,6 +477,14 @@ void host_http_turn(struct host_http *http)
     host_tls_accept_listen(config_takes_tls(http->config, CONFIG_HTTP) ? &http->tls_accept : NULL,
                            &http->listener);
     host_tls_accept_listen(&http->tls_accept, &http->tls_listener);
+}
+
+uint64_t host_http_kernel_size(const struct host_http *http)
+{
+    uint64_t size = 0;
+    LIST_EACH(const struct http_connection, connection, &http->connections, all)
+        size += host_buffers_measure(host_socket_handle(&connection->socket));
+    return size;
 }
 
 void host_http_close(struct host_http *http)

@@ -71,6 +71,7 @@ enum err host_http_listen(struct host_http *http, struct config *config, char *m
 void host_http_secure(struct host_http *http, const struct host_trust *trust,
                       struct core_tls *stats);
 void host_http_turn(struct host_http *http); /* after each turn: accepts who waits */
+uint64_t host_http_kernel_size(const struct host_http *http); /* the memory of its socket buffers */
 void host_http_close(struct host_http *http);
 
 #endif

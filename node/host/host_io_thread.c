@@ -22,6 +22,7 @@ struct host_client {
     bool is_eof;        /* the socket has no more input */
     bool is_tls_closed; /* the end of TLS was reported */
     bool is_finishing;  /* HOST_IO_REQUEST_FINISH */
+    bool is_discarded;  /* closing resets the connection */
     struct list all;
     struct list stalled;
     uint64_t read_end;   /* the thread's read_size after this client's last input */
@@ -72,6 +73,7 @@ static void drop(struct host_client *client)
 {
     if (is_closed(client)) return;
     list_remove(&client->stalled);
+    host_buffers_abandon(host_socket_handle(&client->socket), client->is_discarded);
     uv_close((uv_handle_t *)&client->socket.tcp, on_closed);
 }
 
@@ -262,11 +264,14 @@ static void handle_client_request(struct host_client *client, const struct host_
         update_reading(client);
     } else if (request->kind == HOST_IO_REQUEST_CORK) {
         host_socket_cork(&client->socket);
+    } else if (request->kind == HOST_IO_REQUEST_LIMIT) {
+        host_buffers_limit(host_socket_handle(&client->socket), (uint32_t)request->number);
     } else if (request->kind == HOST_IO_REQUEST_FINISH) {
         client->is_finishing = true;
         update_output(client);
     } else {
         CHECK(request->kind == HOST_IO_REQUEST_DROP);
+        client->is_discarded = request->number != 0;
         drop(client);
     }
 }

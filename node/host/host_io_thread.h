@@ -29,9 +29,10 @@ enum host_io_request {
     HOST_IO_REQUEST_SEND,  /* send the message's bytes */
     HOST_IO_REQUEST_PAUSE, /* number: 1 pauses reading, 0 resumes it */
     HOST_IO_REQUEST_CORK,  /* call host_socket_cork() */
+    HOST_IO_REQUEST_LIMIT, /* call host_buffers_limit() with the number */
     /* Send the remaining output and a FIN, then discard input until the client closes. */
     HOST_IO_REQUEST_FINISH,
-    HOST_IO_REQUEST_DROP,   /* close at once */
+    HOST_IO_REQUEST_DROP,   /* close at once; number: 1 resets the connection */
     HOST_IO_REQUEST_FORGET, /* reply to HOST_IO_EVENT_CLOSED; the last message about the client */
     HOST_IO_REQUEST_ACK,    /* number: total bytes of HOST_IO_EVENT_BYTES processed so far */
     HOST_IO_REQUEST_END,

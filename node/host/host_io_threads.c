@@ -131,7 +131,8 @@ void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connec
         return;
     }
     io_threads->dropped_count++;
-    send_request(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_DROP});
+    send_request(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_DROP,
+                                                  .number = connection->is_discarded});
 }
 
 /* Call when the I/O thread has closed the client and the main thread has dropped it. */

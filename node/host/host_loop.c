@@ -44,6 +44,7 @@ struct host {
     uint32_t reserved;    /* of them not for clients, at least */
     uint32_t beside_data; /* of those not for files of the data */
     struct host_memory memory;
+    uint64_t socket_size; /* Of the clients, at the last check of the memory. */
 };
 
 static int fail_start(int code, const char *message)
@@ -88,7 +89,11 @@ static void after_turn(struct host_core *first, uint64_t now_ms)
 {
     struct host *host = (void *)first;
     share_files(host);
-    if (now_ms >= host->memory.check_ms || host->shards.is_starting) {
+    const uint64_t socket_size = host_buffers_sweep(&first->net, now_ms);
+    if (now_ms >= host->memory.check_ms || host->shards.is_starting ||
+        socket_size / MIB != host->socket_size / MIB) {
+        host->socket_size = socket_size;
+        host->memory.client_socket_size = socket_size + host_http_kernel_size(&host->http);
         host_memory_check(&host->memory, host->config, "", now_ms);
         host_shared_publish_limits(&host->shared, host->config);
         host_shards_tick(&host->shards);

@@ -144,6 +144,7 @@ void host_memory_check(struct host_memory *memory, struct config *config, const 
         host_memory_trim();
         excess = memory->excess_size = excess_size();
     }
-    excess += memory->socket_size;
+    excess += memory->socket_size > memory->client_socket_size ? memory->socket_size
+                                                               : memory->client_socket_size;
     config->heap_size_max = excess < limit ? limit - excess : 0;
 }

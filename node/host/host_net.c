@@ -132,6 +132,7 @@ void host_net_init(struct host_net *net, uv_loop_t *loop, uint64_t seed)
     list_init(&net->open);
     list_init(&net->closing);
     list_init(&net->broken);
+    list_init(&net->buffers.entries);
     net->read_buffer = mem_alloc(HOST_READ_SIZE);
     CHECK(uv_timer_init(loop, &net->linger_timer) == 0);
     net->linger_timer.data = net;

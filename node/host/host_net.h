@@ -7,6 +7,7 @@
 
 #include "node/core.h"
 #include "node/host/host_batch.h"
+#include "node/host/host_buffers.h"
 #include "node/host/host_certs.h"
 #include "node/host/host_hash.h"
 #include "node/host/host_listen.h"
@@ -53,6 +54,7 @@ struct host_net {
     struct list open;
     struct list closing;
     struct list broken;
+    struct host_buffers buffers;
     uint32_t borrowed_count; /* client sockets that core 0 has lent */
     bool wants_batch;        /* the first of those opens the batch */
     uint32_t closing_count;

@@ -17,6 +17,7 @@ struct router_gather {
     struct merge merge;
     struct buf request;
     uint64_t unsent, pending; /* Shards. */
+    uint64_t queued;          /* Those whose turn in this round has not come. */
     bool is_begun, is_mute;
     struct router_backoff backoff;
     uint64_t begun_ms;
@@ -130,10 +131,37 @@ static void put_request(const struct router_gather *gather, struct buf *out)
     buf_close(&slots);
 }
 
-static void send_round(struct router_client *client)
+/* A key takes more in the index than in a reply. If the lists of all shards together might take more memory than one
+ * reply, the shards build them one after another. */
+static bool is_serial(const struct router_client *client)
+{
+    const struct shard *shard = client->router->core->shard;
+    return client->gather->merge.kind == MERGE_KEYS &&
+           memory_index_size(shard) > shard_reply_limit(shard) / 2;
+}
+
+static void send_queued(struct router_client *client)
 {
     struct router_gather *gather = client->gather;
     struct buf request = {0};
+    put_request(gather, &request);
+    ROUTER_EACH(shard, gather->queued) {
+        gather->queued &= ~ROUTER_BIT(shard);
+        struct router_upstream *upstream = router_upstream_get(client, shard);
+        if (upstream == NULL) continue;
+        router_upstream_sync(client, upstream);
+        channel_write(upstream->channel, buf_slice(&request));
+        upstream->pending_count++;
+        gather->pending |= ROUTER_BIT(shard);
+        if (is_serial(client)) break;
+    }
+    gather->unsent &= ~gather->pending;
+    buf_close(&request);
+}
+
+static void send_round(struct router_client *client)
+{
+    struct router_gather *gather = client->gather;
     if (!gather->is_begun || gather->merge.must_restart) {
         plan(client);
     } else if (merge_has_coverage(gather->merge.kind)) {
@@ -141,18 +169,8 @@ static void send_round(struct router_client *client)
     } else {
         gather->unsent &= client->router->shards;
     }
-    if (!gather->is_begun) return;
-    put_request(gather, &request);
-    ROUTER_EACH(shard, gather->unsent) {
-        struct router_upstream *upstream = router_upstream_get(client, shard);
-        if (upstream == NULL) continue;
-        router_upstream_sync(client, upstream);
-        channel_write(upstream->channel, buf_slice(&request));
-        upstream->pending_count++;
-        gather->pending |= ROUTER_BIT(shard);
-    }
-    gather->unsent &= ~gather->pending;
-    buf_close(&request);
+    gather->queued = gather->is_begun ? gather->unsent : 0;
+    if (gather->is_begun) send_queued(client);
 }
 
 /* The calls of one scan may use different connections, so the cursor names the share for which it is valid. Stores
@@ -285,6 +303,9 @@ NOINLINE void router_gather_serve(struct router_client *client)
     while (gather->pending != 0 || router_backoff_is_over(client, &gather->backoff)) {
         if (gather->pending == 0) send_round(client);
         const bool fits = receive(client);
+        if (fits && gather->pending == 0 && gather->queued != 0 && !is_complete(gather) &&
+            !gather->merge.must_restart)
+            send_queued(client);
         if (fits && gather->pending != 0) return;
         gather->merge.must_restart |= fits && is_complete(gather) && must_readmit(client);
         if (fits && !is_complete(gather)) {

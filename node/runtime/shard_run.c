@@ -409,6 +409,20 @@ static bool is_confirmed_by_origin(const struct eval *eval)
                                    session->proxy.origin_term);
 }
 
+/* Chooses the batch that must be applied before a command reads only applied keys. */
+static void choose_applied_batch(const struct shard *shard, struct head *head)
+{
+    const struct batches *batches = &shard->batches;
+    /* A command that comes back with its values has waited for this already. */
+    if (head->applied_batch == 0 && head->fetch == NULL) {
+        head->applied_batch = batches->open->number - (batches_open_empty(batches) ? 1 : 0);
+        head->applied_ms = shard->now.log_ms;
+    }
+    /* A job that paused expiry has run at an earlier time, and may have renewed keys that now seem expired. */
+    if (head->applied_batch < shard->jobs.paused_batch)
+        head->applied_batch = shard->jobs.paused_batch;
+}
+
 /* A command that reads only applied keys is ordered before the writes in flight, so no key that one of them has found
  * alive may have expired for it. They were all executed after it arrived, and after the last applied entry. */
 static void read_applied(struct eval *eval)
@@ -427,12 +441,7 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
                     const struct slice *args, uint32_t count)
 {
     struct batches *batches = &shard->batches;
-    /* A command that comes back with its values has waited for this already. */
-    if ((command->flags & CMD_APPLIED) != 0 && session->head.applied_batch == 0 &&
-        session->head.fetch == NULL) {
-        session->head.applied_batch = batches->open->number - (batches_open_empty(batches) ? 1 : 0);
-        session->head.applied_ms = shard->now.log_ms;
-    }
+    if ((command->flags & CMD_APPLIED) != 0) choose_applied_batch(shard, &session->head);
     /* It writes what the next one of its kind has to see, though both came together. */
     const bool is_own = (command->flags & CMD_APPLIED) != 0 && (command->flags & CMD_WRITE) != 0;
     if (is_own && session->head.applied_batch < shard->own_number) {

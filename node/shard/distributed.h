@@ -55,6 +55,7 @@ struct head_restart {
     uint8_t stale_count;     /* Attempts that met a key which was used after their time. */
     uint16_t held_databases; /* As in head_task, for its distributed jobs. */
     uint64_t timed_shards;   /* The other shards in which it has read the clock. */
+    bool is_serial; /* Its replies are large, so the shards build them one after another. */
 };
 
 /* A key for which transactions have waited. The name may be truncated. */

@@ -364,6 +364,17 @@ void jobs_discard_keydir(struct jobs *jobs, struct keydir *keys)
     }
 }
 
+void job_limit_replies(struct job *job, uint64_t size)
+{
+    job->reply_size_max = size;
+}
+
+uint64_t job_reply_limit(const struct job *job, uint64_t shard_limit)
+{
+    const uint64_t size = job->reply_size_max;
+    return size != 0 && size < shard_limit ? size : shard_limit;
+}
+
 void jobs_discard_buf(struct jobs *jobs, struct buf *buf)
 {
     struct arena arena = {0};

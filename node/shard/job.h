@@ -66,6 +66,7 @@ struct jobs {
     uint64_t kill_count;      /* Number of requests to kill their scripts. */
     /* The log's time of the oldest job that pauses expiry; 0: none does. */
     uint64_t paused_ms;
+    uint64_t paused_batch; /* The newest batch to which such a job may have committed. */
     /* A script of the current command has called TIME. */
     bool has_called_time;
     /* Keys read by scripts of the current command: u8 database, sized key. An empty key means all keys. */
@@ -103,6 +104,9 @@ void job_await_applied(struct job *job);
 /* Registers @close, which is called with @context when the job is dropped, before the task's memory is freed. */
 void job_set_cleanup(struct job *job, void (*close)(void *context), void *context);
 void job_add_shadow(struct job *job, const struct element_id *id);
+/* Lowers shard_reply_limit() to @size while the job runs; 0 restores it. */
+void job_limit_replies(struct job *job, uint64_t size);
+uint64_t job_reply_limit(const struct job *job, uint64_t shard_limit);
 
 /* True if a job is writing the shadow collection @id. */
 bool jobs_shadow(const struct jobs *jobs, const struct element_id *id);

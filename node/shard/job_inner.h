@@ -55,6 +55,7 @@ struct job {
     /* It waits for a lock until jobs.dropped_count differs from this, or until poll_ms. */
     uint64_t dropped_count, poll_ms;
     uint64_t in_doubt_ms;
+    uint64_t reply_size_max; /* See job_limit_replies(). */
 };
 
 /* True if a lock of @holder excludes @job, which is NULL for any other command. */

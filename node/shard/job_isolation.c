@@ -238,6 +238,7 @@ void job_isolation_close(struct job *job)
     struct batches *batches = &job->eval.shard->batches;
     bool is_any_fixed = false;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) jobs_discard_keydir(jobs, job->held[i]);
+    if (job->pauses_expiry) jobs->paused_batch = view_newest_batch(job->eval.shard);
     jobs->paused_ms = 0;
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         const struct job *other = jobs->list[i];

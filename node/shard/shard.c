@@ -39,14 +39,20 @@ bool shard_is_full(const struct shard *shard)
     return size >= shard->config->max_inflight_size || size >= shard->memory.inflight_size;
 }
 
-uint64_t shard_reply_limit(const struct shard *shard)
+static uint64_t whole_reply_limit(const struct shard *shard)
 {
     return shard->config->output_limit_size + shard->memory.reply_extra_size;
 }
 
+uint64_t shard_reply_limit(const struct shard *shard)
+{
+    const struct job *job = shard->jobs.running;
+    return job != NULL ? job_reply_limit(job, whole_reply_limit(shard)) : whole_reply_limit(shard);
+}
+
 uint64_t shard_value_size_max(const struct shard *shard)
 {
-    return shard_reply_limit(shard) + VALUE_SPARE_SIZE;
+    return whole_reply_limit(shard) + VALUE_SPARE_SIZE;
 }
 
 uint64_t shard_forward_reply_size_max(const struct shard *shard, const struct session *session)

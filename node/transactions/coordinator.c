@@ -1,5 +1,6 @@
 #include "node/transactions/coordinator.h"
 
+#include "node/cluster/forward.h"
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
 #include "node/shard/ownership.h"
@@ -183,27 +184,45 @@ static void open_link(struct coordinator *coordinator, uint64_t shard)
                      &link->out);
 }
 
-/* Results pile up while the job sends more operations, or waits for another shard. */
-static bool is_overfull(const struct shard *shard, const struct twopc_link *link)
+bool coordinator_is_serial(const struct coordinator *coordinator)
 {
-    const uint64_t size = link->in.size - link->in_start;
-    return size > shard_reply_limit(shard) &&
-           (size > UNREAD_SIZE_MAX || !write_set_has_memory(shard, size));
+    return head_of(coordinator)->restart->is_serial;
 }
 
-void coordinator_send(struct coordinator *coordinator, uint64_t shard,
-                      const struct operation *operation)
+static uint64_t linked_shards(const struct coordinator *coordinator)
 {
-    CHECK((coordinator->asked & TWOPC_BIT(shard)) == 0);
-    if (coordinator->links[shard] == NULL) open_link(coordinator, shard);
-    struct twopc_link *link = coordinator->links[shard];
-    if (shard == coordinator->local) {
-        operation_run(coordinator->write_set, operation, &link->in);
-        if (is_overfull(coordinator->job->shard, link)) task_fail(coordinator->job, UNREAD_TEXT);
-    } else {
-        link->is_corked = true;
-        operation_encode(operation, &link->out);
-    }
+    const uint64_t own = coordinator->job->shard->id;
+    return coordinator->participants | (coordinator->links[own] != NULL ? TWOPC_BIT(own) : 0);
+}
+
+uint64_t coordinator_unread_size(const struct coordinator *coordinator)
+{
+    uint64_t size = 0;
+    TWOPC_EACH(shard, linked_shards(coordinator))
+        size += coordinator->links[shard]->in.size - coordinator->links[shard]->in_start;
+    return size;
+}
+
+void coordinator_release(struct coordinator *coordinator)
+{
+    TWOPC_EACH(shard, linked_shards(coordinator)) twopc_link_release(coordinator->links[shard]);
+}
+
+/* Results pile up while the job sends more operations, or waits for another shard. Those of a serial transaction may
+ * exceed the reply limit if they are copies of keys, or go to a script. */
+static bool is_overfull(const struct coordinator *coordinator)
+{
+    const struct shard *shard = coordinator->job->shard;
+    const uint64_t size = coordinator_unread_size(coordinator);
+    return size > MEMORY_SMALL_SIZE && size > shard_reply_limit(shard) &&
+           (!coordinator_is_serial(coordinator) || size > UNREAD_SIZE_MAX ||
+            !write_set_has_memory(shard, size));
+}
+
+static _Noreturn void restart_serial(const struct coordinator *coordinator)
+{
+    head_of(coordinator)->restart->is_serial = true;
+    task_exit(coordinator->job, TASK_WAITS);
 }
 
 static void await_message(struct coordinator *coordinator)
@@ -220,6 +239,30 @@ static void await_message(struct coordinator *coordinator)
     job_sleep(coordinator->job->job);
 }
 
+void coordinator_send(struct coordinator *coordinator, uint64_t shard,
+                      const struct operation *operation)
+{
+    CHECK((coordinator->asked & TWOPC_BIT(shard)) == 0);
+    if (coordinator->links[shard] == NULL) open_link(coordinator, shard);
+    struct twopc_link *link = coordinator->links[shard];
+    if (shard == coordinator->local) {
+        operation_run(coordinator->write_set, operation, &link->in);
+        if (!is_overfull(coordinator)) return;
+        if (!coordinator_is_serial(coordinator)) restart_serial(coordinator);
+        task_fail(coordinator->job, UNREAD_TEXT);
+    }
+    if (operation->data.size > MEMORY_SMALL_SIZE &&
+        !memory_is_available(coordinator->job->shard, operation->data.size))
+        task_fail(coordinator->job, MEMORY_OOM_TEXT);
+    link->is_corked = true;
+    operation_encode(operation, &link->out);
+    if (!coordinator_is_serial(coordinator) || coordinator->is_synchronizing ||
+        operation->kind >= OPERATION_BEGIN)
+        return;
+    for (const uint64_t offset = link->received; !twopc_link_has_frame(link, offset);)
+        await_message(coordinator);
+}
+
 struct operation_result coordinator_receive(struct coordinator *coordinator, uint64_t shard)
 {
     struct operation_result result;
@@ -231,6 +274,9 @@ struct operation_result coordinator_receive(struct coordinator *coordinator, uin
         await_message(coordinator);
     }
     if (!operation_decode_result(frame, &result)) operation_give_up(coordinator->job, shard);
+    if (result.reply.data[0] == RESP_ERROR && !coordinator_is_serial(coordinator) &&
+        forward_reply_begins(result.reply, "-TOOBIG"))
+        restart_serial(coordinator);
     coordinator->removes |= (result.flags & OPERATION_REMOVES) != 0;
     if (shard != coordinator->local) {
         if ((result.flags & OPERATION_TIMED) != 0) coordinator->timed |= TWOPC_BIT(shard);
@@ -409,6 +455,17 @@ static void restart(struct coordinator *coordinator, uint64_t shard, enum twopc_
     job_drop(job->job);
 }
 
+/* May free @coordinator. */
+static void shed_results(struct coordinator *coordinator)
+{
+    if (coordinator_is_serial(coordinator)) {
+        buf_append(&coordinator->error, UNREAD_TEXT, sizeof UNREAD_TEXT);
+        return;
+    }
+    head_of(coordinator)->restart->is_serial = true;
+    job_drop(coordinator->job->job);
+}
+
 void coordinator_deliver(struct twopc *twopc, const struct twopc_message *message)
 {
     struct coordinator *coordinator = twopc_find(&twopc->coordinators, &message->id);
@@ -427,8 +484,8 @@ void coordinator_deliver(struct twopc *twopc, const struct twopc_message *messag
         restart(coordinator, shard, (enum twopc_failure)message->code);
     } else if (!twopc_link_accept(coordinator->links[shard], message)) {
         restart(coordinator, shard, TWOPC_UNAVAILABLE);
-    } else if (is_overfull(twopc->shard, coordinator->links[shard])) {
-        buf_append(&coordinator->error, UNREAD_TEXT, sizeof UNREAD_TEXT);
+    } else if (is_overfull(coordinator)) {
+        shed_results(coordinator);
     } else if (message->type != TWOPC_RESULTS) {
         coordinator->voted |= bit & coordinator->asked;
         if (message->type == TWOPC_PREPARED) coordinator->prepared |= bit;

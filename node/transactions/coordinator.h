@@ -7,6 +7,9 @@
  * Each shard fixes its time when it first reads its clock. If several do so at different times, the transaction
  * restarts synchronized: it first locks the keys that it has used, and then fixes the time in all those shards at once.
  *
+ * All shards share one reply limit. At first they work at once, each within a small share of it. If that is not enough,
+ * the transaction restarts serial: each operation is awaited, and may use what the earlier results have left.
+ *
  * The functions for the job may pause or end it. Its write set must not be entered. */
 #ifndef KV_TRANSACTIONS_COORDINATOR_H
 #define KV_TRANSACTIONS_COORDINATOR_H
@@ -58,6 +61,11 @@ void coordinator_send(struct coordinator *coordinator, uint64_t shard,
 void coordinator_finish_early(struct coordinator *coordinator);
 /* The result is valid until the next one of @shard. */
 struct operation_result coordinator_receive(struct coordinator *coordinator, uint64_t shard);
+/* Ends the use of all results that were received. */
+void coordinator_release(struct coordinator *coordinator);
+bool coordinator_is_serial(const struct coordinator *coordinator);
+/* The size of the results that have arrived, but were not received. */
+uint64_t coordinator_unread_size(const struct coordinator *coordinator);
 
 /* The first phase. Call after write_set_prepare(). */
 void coordinator_prepare(struct coordinator *coordinator);

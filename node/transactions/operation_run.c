@@ -229,6 +229,21 @@ static void call(struct run *run)
     }
 }
 
+/* A reply exists twice while it is built: as values and in its buffer. */
+static void call_within_limit(struct run *run)
+{
+    const struct shard *shard = run->job->shard;
+    const struct slice data = run->operation->data;
+    if (data.size == sizeof(uint64_t)) {
+        uint64_t size = get_u64(data.data);
+        if (size == OPERATION_REPLY_SHARE)
+            size = shard_reply_limit(shard) / 2 / (shard->config->other_shard_count + 1);
+        job_limit_replies(run->job->job, size > MEMORY_SMALL_SIZE ? size : MEMORY_SMALL_SIZE);
+    }
+    call(run);
+    job_limit_replies(run->job->job, 0);
+}
+
 /* The result is written to an import, so it does not count as growth of this shard. */
 static void call_and_export(struct run *run)
 {
@@ -338,7 +353,7 @@ static void execute(struct run *run)
     const struct operation *operation = run->operation;
     static const struct slice keys = {(const uint8_t *)"keys", sizeof "keys" - 1};
     switch (operation->kind) {
-    case OPERATION_CALL:
+    case OPERATION_CALL: call_within_limit(run); break;
     case OPERATION_STREAM_START: call(run); break;
     case OPERATION_CALL_WITH:
         if (import_all(run)) (operation->number != 0 ? call_and_export : call)(run);
@@ -390,6 +405,10 @@ void operation_run(struct write_set *write_set, const struct operation *operatio
     write_set->missing = NULL;
     job_exit_if_aborted(run.job->job);
     if (write_set->error != NULL) task_fail(run.job, write_set->error);
+    /* The reply limit leaves room for the result of a call, but does not apply to the copy of a key. */
+    if (operation->kind != OPERATION_CALL && run.reply->size > MEMORY_SMALL_SIZE &&
+        !memory_is_available(run.job->shard, run.reply->size))
+        task_fail(run.job, MEMORY_OOM_TEXT);
     if (run.reply->size == 0) resp_put_simple(run.reply, "OK");
     const struct operation_result result = {
         .flags = (uint8_t)((run.part.wrote ? OPERATION_WROTE : 0) |
@@ -402,6 +421,7 @@ void operation_run(struct write_set *write_set, const struct operation *operatio
         .missing = buf_slice(missing),
         .reply = buf_slice(run.reply)};
     operation_encode_result(&result, out);
+    if (run.reply->capacity >= MIB) jobs_discard_buf(&run.job->shard->jobs, run.reply);
     eval_job_buf_close(&run.whole, run.reply);
     eval_job_buf_close(&run.whole, missing);
     task_work(run.job, OPERATION_UNITS + result.reply.size / KIB);

@@ -99,7 +99,7 @@ void planner_add_text(struct planner *planner, const char *text)
     planner_add_args(planner, &arg, 1);
 }
 
-void planner_send(struct planner *planner, uint64_t shard, struct operation operation)
+static void send_as_it_is(struct planner *planner, uint64_t shard, struct operation operation)
 {
     if (planner->part->protocol == 3) operation.flags |= OPERATION_RESP3;
     if (planner->part->is_scripted) operation.flags |= OPERATION_SCRIPTED;
@@ -109,6 +109,28 @@ void planner_send(struct planner *planner, uint64_t shard, struct operation oper
     planner->args.size = 0;
     planner->pending[shard]++;
     task_work(planner->job, 1 + operation.count / WORK_ELEMENTS_PER_UNIT);
+}
+
+/* The bytes that the results of the part still leave for its reply. The framing of each result is not in the reply, so
+ * this is generous, and the plan checks the exact size. */
+static uint64_t reply_room(struct planner *planner)
+{
+    const uint64_t limit = shard_reply_limit(planner->job->shard);
+    uint64_t size = planner->kept_size + coordinator_unread_size(&planner->coordinator);
+    size -= size / 32;
+    if (!planner->part->is_scripted) planner_check_reply_size(planner, size);
+    return size < limit ? limit - size : 1;
+}
+
+void planner_send(struct planner *planner, uint64_t shard, struct operation operation)
+{
+    uint8_t limit[sizeof(uint64_t)];
+    if (operation.kind == OPERATION_CALL) {
+        put_u64(limit, coordinator_is_serial(&planner->coordinator) ? reply_room(planner)
+                                                                    : OPERATION_REPLY_SHARE);
+        operation.data = slice_of(limit, sizeof limit);
+    }
+    send_as_it_is(planner, shard, operation);
 }
 
 void planner_call(struct planner *planner, uint64_t shard)
@@ -161,7 +183,18 @@ static bool has_failed(const struct planner *planner)
 
 void planner_reply(struct planner *planner, struct slice reply)
 {
-    buf_append(planner->part->out, reply.data, reply.size);
+    struct buf *out = planner->part->out;
+    /* Doubling would count a large reply twice toward the memory limit. */
+    if (reply.size > out->capacity && reply.size > MIB) (void)buf_reserve_exact(out, reply.size);
+    buf_append(out, reply.data, reply.size);
+}
+
+void planner_reply_items(struct planner *planner)
+{
+    coordinator_release(&planner->coordinator);
+    planner_reply(planner, buf_slice(&planner->items));
+    if (planner->items.capacity >= MIB)
+        jobs_discard_buf(&planner->job->shard->jobs, &planner->items);
 }
 
 bool planner_take(struct planner *planner, uint64_t shard, struct slice *reply)
@@ -189,7 +222,8 @@ void planner_forward(struct planner *planner, uint64_t shard)
 {
     struct slice reply;
     planner_add_args(planner, planner->part->args, planner->part->count);
-    planner_call(planner, shard);
+    /* No other shard builds a part of this reply. */
+    send_as_it_is(planner, shard, (struct operation){.database = planner->part->selected});
     planner_finish_early(planner);
     if (planner_take(planner, shard, &reply)) planner_reply(planner, reply);
 }
@@ -247,6 +281,7 @@ struct planner *planner_begin(struct eval *part)
     struct planner *planner = eval_job_of(part)->planner;
     planner->part = part;
     planner->begin = part->out->size;
+    planner->kept_size = 0;
     planner->shards = planner->key_list.size = planner->data.size = planner->items.size = 0;
     add_keys(planner, getkeys_fixed(part->command, part->count));
     add_keys(planner, getkeys_movable(part->command, part->args, part->count));
@@ -263,6 +298,7 @@ void planner_end(struct planner *planner)
         while (planner->pending[shard] > 0)
             (void)planner_take(planner, shard, &reply); /* See below. */
     }
+    coordinator_release(&planner->coordinator);
     if (!part->wrote || !has_failed(planner)) return;
     note_failure(part, EVAL_BROKEN,
                  slice_of(part->out->data + planner->begin, part->out->size - planner->begin));

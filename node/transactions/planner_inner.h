@@ -32,6 +32,7 @@ struct planner {
     uint32_t key_count;
     uint64_t shards;              /* The owners of its keys. */
     uint32_t pending[SHARDS_MAX]; /* Results that it has not taken. */
+    uint64_t kept_size; /* Of those that it has taken for its reply, if it sends more calls. */
     struct buf key_list, args, data, items;
     /* The parts of EXEC that were not awaited, and the replies to the first `settled_count` of them. */
     struct buf deferred, replies;
@@ -64,6 +65,8 @@ struct operation_result planner_receive(struct planner *planner, uint64_t shard)
 bool planner_take(struct planner *planner, uint64_t shard, struct slice *reply);
 bool planner_take_number(struct planner *planner, uint64_t shard, uint64_t *number);
 void planner_reply(struct planner *planner, struct slice reply);
+/* Ends the use of all results, and moves planner.items to the reply. */
+void planner_reply_items(struct planner *planner);
 /* Runs the part as it is on @shard. */
 void planner_forward(struct planner *planner, uint64_t shard);
 

@@ -53,7 +53,9 @@ void planner_mget(struct planner *planner)
         replies[shard] = reader_of(reply);
         (void)reply_read_number(&replies[shard], RESP_ARRAY); /* The count is known. */
     }
-    resp_put_array(planner->part->out, planner->key_count);
+    struct buf *out = planner->part->out;
+    if (size > out->capacity && size > MIB) (void)buf_reserve_exact(out, size);
+    resp_put_array(out, planner->key_count);
     for (uint32_t i = 0; i < planner->key_count; i++)
         planner_reply(planner, planner_next_value(planner, &replies[planner->keys[i].shard]));
 }

@@ -93,8 +93,8 @@ static void lock_databases(struct planner *planner, uint32_t databases, enum ope
         operation_give_up(planner->job, planner->job->shard->id);
 }
 
-/* Sends the part to all owners, or to those in a Cluster client's share. Only the form for scripts sees a write set. */
-static void broadcast(struct planner *planner, uint32_t databases)
+/* Leaves in planner.shards all owners, or those in a Cluster client's share. */
+static void lock_owners(struct planner *planner, uint32_t databases)
 {
     const struct eval *part = planner->part;
     const struct head_slots *slots = &planner->job->session->head.slots;
@@ -104,13 +104,25 @@ static void broadcast(struct planner *planner, uint32_t databases)
     lock_databases(planner, databases, OPERATION_LOCK);
     if (is_on_share) planner->shards &= ~slots->skipped_shards;
     planner->items.size = 0;
-    TWOPC_EACH(shard, planner->shards) {
+}
+
+/* Only the form for scripts sees a write set. */
+static void send_part(struct planner *planner, uint64_t shards)
+{
+    const struct eval *part = planner->part;
+    TWOPC_EACH(shard, shards) {
         planner_add_args(planner, part->args, part->count);
         planner_send(planner, shard,
                      (struct operation){
                          .flags = part->command->query != QUERY_RANGE ? OPERATION_SCRIPTED : 0,
                          .database = part->selected});
     }
+}
+
+static void broadcast(struct planner *planner, uint32_t databases)
+{
+    lock_owners(planner, databases);
+    send_part(planner, planner->shards);
 }
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
@@ -226,7 +238,7 @@ void planner_scan(struct planner *planner)
         resp_put_decimal(part->out, next == UINT64_MAX ? 0 : next);
     }
     resp_put_array(part->out, count);
-    planner_reply(planner, buf_slice(&planner->items));
+    planner_reply_items(planner);
 }
 
 /* A row is a key, or an array that begins with one. */
@@ -236,36 +248,51 @@ static struct slice key_of_row(struct reader rows)
     return reply_read_string(&rows, RESP_BULK);
 }
 
+/* Merges the rows of @reply into planner.items, and returns how many that then has. */
+static uint64_t merge_rows(struct planner *planner, struct slice reply,
+                           const struct query_options *options)
+{
+    const struct buf earlier = planner->items;
+    struct reader old = reader_of(earlier.size > 0 ? buf_slice(&earlier) : slice_text(""));
+    struct reader added = reader_of(reply);
+    uint64_t count = 0;
+    planner->items = planner->data;
+    planner->data = earlier;
+    planner->items.size = 0;
+    (void)reply_read_number(&added, RESP_ARRAY); /* The rows end with the reply. */
+    for (; count < options->limit && (old.at != old.end || added.at != added.end); count++) {
+        const bool is_added = old.at == old.end ||
+                              (added.at != added.end &&
+                               (slice_compare(key_of_row(added), key_of_row(old)) > 0) ==
+                                   options->is_reverse);
+        const struct slice row = planner_next_value(planner, is_added ? &added : &old);
+        planner_check_reply_size(planner, planner->items.size + row.size);
+        buf_append(&planner->items, row.data, row.size);
+    }
+    coordinator_release(&planner->coordinator);
+    jobs_discard_buf(&planner->job->shard->jobs, &planner->data);
+    return count;
+}
+
+/* With LIMIT, each shard may return as much as the whole reply. So a serial transaction merges after each call. */
 void planner_range(struct planner *planner)
 {
     struct eval *part = planner->part;
     struct query_options options = {.limit = UINT64_MAX};
-    struct reader replies[SHARDS_MAX] = {0};
+    const bool is_serial = coordinator_is_serial(&planner->coordinator);
     struct slice reply;
     uint64_t count = 0;
     if (!query_read_options(part, true, &options)) return;
-    broadcast(planner, 1u << part->selected);
+    lock_owners(planner, 1u << part->selected);
+    if (!is_serial) send_part(planner, planner->shards);
     TWOPC_EACH(shard, planner->shards) {
+        if (is_serial) send_part(planner, TWOPC_BIT(shard));
         if (!planner_take(planner, shard, &reply)) return;
-        replies[shard] = reader_of(reply);
-        (void)reply_read_number(&replies[shard], RESP_ARRAY); /* The rows end with the reply. */
-    }
-    for (; count < options.limit; count++) {
-        struct reader *first = NULL;
-        TWOPC_EACH(shard, planner->shards) {
-            struct reader *rows = &replies[shard];
-            if (rows->at == rows->end) continue;
-            if (first == NULL ||
-                (slice_compare(key_of_row(*rows), key_of_row(*first)) > 0) == options.is_reverse)
-                first = rows;
-        }
-        if (first == NULL) break;
-        const struct slice row = planner_next_value(planner, first);
-        planner_check_reply_size(planner, planner->items.size + row.size);
-        buf_append(&planner->items, row.data, row.size);
+        count = merge_rows(planner, reply, &options);
+        if (options.limit == UINT64_MAX) planner->kept_size = planner->items.size;
     }
     resp_put_array(part->out, count);
-    planner_reply(planner, buf_slice(&planner->items));
+    planner_reply_items(planner);
 }
 
 /* ---- flushes and SWAPDB ---------------------------------------------------------------------- */

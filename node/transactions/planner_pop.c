@@ -229,7 +229,7 @@ static bool read_streams(struct planner *planner, struct slice marks, bool waits
     if (count == 0) return false;
     if (part->protocol == 3) resp_put_map(part->out, count, part->protocol);
     if (part->protocol != 3) resp_put_array(part->out, count);
-    planner_reply(planner, buf_slice(&planner->items));
+    planner_reply_items(planner);
     return true;
 }
 

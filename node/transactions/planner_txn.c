@@ -85,6 +85,7 @@ void planner_settle(struct planner *planner)
         deferred->size = result.reply.size;
         planner_check_reply_size(planner, planner->replies.size + deferred->size);
         buf_append(&planner->replies, result.reply.data, deferred->size);
+        twopc_link_release(planner->coordinator.links[deferred->shard]);
     }
 }
 
@@ -102,7 +103,8 @@ void planner_defer(struct planner *planner, uint64_t shard)
     planner->pending[shard]--;
     buf_append(&planner->deferred, &deferred, sizeof deferred);
     if (deferred_count(planner) - planner->settled_count >= UNSETTLED_COUNT_MAX ||
-        planner->coordinator.links[shard]->out.size >= UNSENT_SIZE_MAX)
+        planner->coordinator.links[shard]->out.size >= UNSENT_SIZE_MAX ||
+        coordinator_is_serial(&planner->coordinator))
         planner_settle(planner);
 }
 
@@ -110,6 +112,7 @@ static void insert_replies(struct planner *planner, struct buf *out)
 {
     uint64_t end = out->size;
     uint64_t shift = planner->replies.size;
+    if (shift > MIB) (void)buf_reserve_exact(out, shift);
     (void)buf_extend(out, shift);
     for (uint64_t i = deferred_count(planner); i-- > 0;) {
         const struct deferred *deferred = deferred_at(planner, i);
@@ -134,6 +137,7 @@ void planner_complete_exec(struct eval *exec)
         coordinator_finish_early(&planner->coordinator);
     planner_settle(planner);
     insert_replies(planner, exec->out);
+    if (planner->replies.capacity >= MIB) jobs_discard_buf(&exec->shard->jobs, &planner->replies);
     write_set_enter(exec->write_set);
 }
 

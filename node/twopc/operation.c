@@ -8,6 +8,8 @@
 /* Appends a frame of @size bytes, and returns them for the caller to fill. */
 static uint8_t *add_frame(struct buf *out, uint64_t size)
 {
+    /* Doubling would count a large frame twice toward the memory limit. */
+    if (size > out->capacity && size > MIB) (void)buf_reserve_exact(out, sizeof(uint32_t) + size);
     uint8_t *at = buf_extend(out, sizeof(uint32_t) + size);
     put_u32(at, (uint32_t)size);
     return at + sizeof(uint32_t);

@@ -12,9 +12,13 @@
 /* Shards that read their clocks within this time count as having read them at once. */
 #define OPERATION_SIMULTANEOUS_MS 10u
 
+/* The reply is one of several that are built at once, and may take the shard's share of its node's reply limit. */
+#define OPERATION_REPLY_SHARE 0u
+
 enum operation_kind {
     /* These have a result. */
-    /* The arguments are a command. A nonzero number, which 0.3 ignores, requests its execution time. */
+    /* The arguments are a command. A nonzero number, which 0.3 ignores, requests its execution time. The data,
+     * which 0.3 ignores too, is empty or a u64: a lower limit for the reply, or OPERATION_REPLY_SHARE. */
     OPERATION_CALL,
     /* The same, with the imports in the data. A nonzero number is the position of a key whose EXPORT it returns. */
     OPERATION_CALL_WITH,

@@ -7,6 +7,8 @@
 #define HEADER_SIZE 43u
 #define CHUNK_SIZE (128u * KIB)
 #define WINDOW_SIZE (512u * KIB)
+#define KEPT_SIZE                                                                                  \
+    (2u * MIB) /* A larger buffer is freed after use, and does not grow by doubling. */
 #define HEARTBEAT_MS 100u
 #define MISSED_HEARTBEATS 3u /* Beyond an election timeout. */
 
@@ -99,7 +101,9 @@ static void send_chunk(struct twopc_link *link, uint64_t size)
     link->reported = link->received;
     link->sent += size;
     link->out_start += size;
-    if (is_last) link->out.size = link->out_start = 0;
+    if (!is_last) return;
+    link->out.size = link->out_start = 0;
+    buf_trim(&link->out, KEPT_SIZE);
 }
 
 void twopc_link_flush(struct twopc_link *link)
@@ -133,6 +137,8 @@ bool twopc_link_accept(struct twopc_link *link, const struct twopc_message *mess
     if (message->peer.node != link->peer.node || message->offset != link->received ||
         message->received > link->sent)
         return false;
+    if (link->in.size >= KEPT_SIZE && link->in.size + message->data.size > link->in.capacity)
+        (void)buf_reserve_exact(&link->in, message->data.size + link->in.size / 4);
     buf_append(&link->in, message->data.data, message->data.size);
     link->received += message->data.size;
     link->acknowledged = message->received;
@@ -149,7 +155,7 @@ bool twopc_link_read(struct twopc_link *link, struct slice *frame)
     *frame = reader_sized(&reader);
     if (reader.bad) return false;
     /* More input may move link.in while a job uses the frame. */
-    link->frame.size = 0;
+    twopc_link_release(link);
     if (reader.at == reader.end) {
         const struct buf empty = link->frame;
         link->frame = link->in;
@@ -161,6 +167,19 @@ bool twopc_link_read(struct twopc_link *link, struct slice *frame)
         frame->data = link->frame.data + sizeof(uint32_t);
     }
     return true;
+}
+
+void twopc_link_release(struct twopc_link *link)
+{
+    link->frame.size = 0;
+    buf_trim(&link->frame, KEPT_SIZE);
+}
+
+bool twopc_link_has_frame(const struct twopc_link *link, uint64_t offset)
+{
+    const uint64_t size = link->received - offset;
+    return size >= sizeof(uint32_t) &&
+           size - sizeof(uint32_t) >= get_u32(link->in.data + link->in.size - size);
 }
 
 bool twopc_link_is_lost(const struct twopc_link *link, uint64_t lost_node)

@@ -80,6 +80,10 @@ void twopc_link_abort(const struct twopc_link *link);
 bool twopc_link_accept(struct twopc_link *link, const struct twopc_message *message);
 /* False if the next frame is incomplete. @frame is valid until the next one is read. */
 bool twopc_link_read(struct twopc_link *link, struct slice *frame);
+/* Ends the use of that frame, and frees it if it is large. */
+void twopc_link_release(struct twopc_link *link);
+/* True if the unread frame that begins at the stream offset @offset is complete. */
+bool twopc_link_has_frame(const struct twopc_link *link, uint64_t offset);
 /* True if the peer is silent, deposed, or on @lost_node. */
 bool twopc_link_is_lost(const struct twopc_link *link, uint64_t lost_node);
 

@@ -66,6 +66,10 @@ struct net {
     void (*client_close)(void *context, void *connection);
     /* client_close follows the next bytes: they are to leave in one segment with the FIN. May be NULL. */
     void (*client_cork)(void *context, void *connection);
+    /* Makes the client_close that follows reset the connection, so that the kernel frees its buffers. May be NULL. */
+    void (*client_discard)(void *context, void *connection);
+    /* The memory that the kernel recently held for the socket. May be NULL. */
+    uint64_t (*client_kernel_size)(void *context, void *connection);
     int (*client_file)(void *context, void *connection); /* Its handle, to be shown; may be NULL. */
     /* Connection handoff (node/router/handoff.h); may be NULL. Stops reading, and passes the socket, @ticket and a copy
      * of @input to core_client_adopt() of the local core of shard @id, before any later shard_send(). False: nothing

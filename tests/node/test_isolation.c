@@ -87,6 +87,31 @@ TEST(isolation, while_expiry_is_paused_only_readers_of_held_keys_wait_and_stamps
     end();
 }
 
+/* Returns the iterations that the script took. A SCAN arrives behind a write in iteration @scan_turn of those. */
+static int renew_beside_scan(int scan_turn)
+{
+    int turn_count = 0;
+    begin();
+    EXPECT_TEXT(ask("set first 1 px 50\r\nset held 1 px 150"), "+OK +OK ");
+    begin_long(1, "redis.call('get', 'first') redis.call('persist', 'held')" LONG);
+    UNTIL(shard()->jobs.paused_ms != 0)
+    for (; shard()->jobs.paused_ms != 0; turn_count++) {
+        if (turn_count == scan_turn) post(2, "select 1\r\nset other 1\r\nselect 0\r\nscan 0");
+        turn();
+    }
+    if (scan_turn >= 0 && scan_turn < turn_count)
+        EXPECT_TEXT(answer(2), "+OK +OK +OK *2 $1 0 *1 $4 held ");
+    EXPECT_TEXT(answer(1), "$-1 ");
+    end();
+    return turn_count;
+}
+
+TEST(isolation, a_scan_lists_a_key_that_a_script_renews_while_the_scan_waits)
+{
+    const int turn_count = renew_beside_scan(-1);
+    for (int before = 1; before <= 6; before++) (void)renew_beside_scan(turn_count - before);
+}
+
 TEST(isolation, hashes_that_a_script_has_listed_do_not_lose_their_last_field_under_it)
 {
     begin();

@@ -154,6 +154,53 @@ TEST(memory_limit, the_client_with_the_largest_buffers_is_evicted)
     end();
 }
 
+static void *discarded;
+
+static uint64_t kernel_size(void *context, void *connection)
+{
+    (void)context;
+    return connection == fixture.clients[1].session->connection ? 100 * KIB : 4 * MIB;
+}
+
+static void discard(void *context, void *connection)
+{
+    (void)context;
+    discarded = connection;
+}
+
+TEST(memory_limit, socket_buffers_count_and_their_eviction_resets_the_connection)
+{
+    begin();
+    EXPECT_TEXT(ask("client no-evict on"), "+OK ");
+    (void)fixture_client(&fixture, 1);
+    const void *connection = fixture_client(&fixture, 2)->session->connection;
+    (void)fixture_client(&fixture, 3);
+    fixture.core->net->client_kernel_size = kernel_size;
+    fixture.core->net->client_discard = discard;
+    limit_heap(0);
+    fixture.config.heap_size_max = mem_used() - 2 * MIB;
+    turn();
+    EXPECT_EQ(fixture.core->stats.evicted_clients, 1);
+    EXPECT_TRUE(discarded == connection);
+    end();
+}
+
+TEST(memory_limit, a_client_is_not_evicted_for_the_command_that_runs)
+{
+    static char script[3 * MIB];
+    memset(script, ' ', sizeof script - 1);
+    memcpy(script, "for _ = 1, 100 do" SPIN "end", strlen("for _ = 1, 100 do" SPIN "end"));
+    begin();
+    begin_long(1, script);
+    limit_heap(0);
+    fixture.config.heap_size_max = mem_used() - 2 * MIB;
+    pass(3);
+    EXPECT_EQ(fixture.core->stats.evicted_clients, 0);
+    fixture.config.heap_size_max = UINT64_MAX;
+    (void)answer(1);
+    end();
+}
+
 TEST(memory_limit, a_node_exits_when_the_index_no_longer_fits)
 {
     begin_limited();

@@ -51,6 +51,7 @@ void cmd_getdel(struct eval *eval)
 void cmd_mget(struct eval *eval)
 {
     const uint64_t begin = eval->out->size;
+    const uint64_t limit = shard_reply_limit(eval->shard);
     if (!eval_can_read(eval)) return;
     resp_put_array(eval->out, eval->count - 1);
     for (uint32_t i = 1; i < eval->count; i++) {
@@ -58,11 +59,18 @@ void cmd_mget(struct eval *eval)
         struct item item = eval_find(eval, eval->args[i]);
         const bool ok = add_value(eval, &item) || eval->waits;
         if (!eval_wants_more(eval)) return;
-        if (ok && eval->out->size - begin <= shard_reply_limit(eval->shard)) continue;
+        const uint64_t size = eval->out->size - begin;
+        /* Other shards may be building large replies too. */
+        if (ok && size <= limit &&
+            (size <= MEMORY_SMALL_SIZE || memory_is_available(eval->shard, 0)))
+            continue;
         if (ok) {
             eval->out->size = begin;
-            eval_error(eval,
-                       "TOOBIG the reply would be longer than output-limit: request fewer keys");
+            eval_error(
+                eval,
+                size <= limit
+                    ? MEMORY_OOM_TEXT
+                    : "TOOBIG the reply would be longer than output-limit: request fewer keys");
         } else { /* Only the error stays. */
             memmove(eval->out->data + begin, eval->out->data + before, eval->out->size - before);
             eval->out->size -= before - begin;
