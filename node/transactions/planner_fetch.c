@@ -50,6 +50,7 @@ static bool export_keys(struct planner *planner, struct slice keys, uint64_t cou
             planner_check_copy_size(planner, planner->data.size + reply.size);
             put_key(&planner->data, batch[i].database, batch[i].key);
             buf_sized(&planner->data, reply);
+            twopc_link_release(planner->coordinator.links[batch[i].shard]);
         }
     }
     planner->part->hits = planner->part->misses = 0; /* The command counts its own lookups. */

@@ -107,7 +107,7 @@ class Replies(unittest.TestCase):
             self.assert_refused(client, ["MULTI"], *(["MGET", *row] for row in owned), ["EXEC"])
             self.assert_refused(client, ["MULTI"], *(["GET", key] for key in keys), ["EXEC"])
             self.assert_refused(client, ["MULTI"], ["KV.RANGE", "a", "z"], ["EXEC"])
-            self.assertLess(peak(node), 110 * MIB)
+            self.assertLess(peak(node), LIMIT - 8 * MIB)
 
             for some in (keys[:24], *(row[:23] + [keys[(shard + 1) % SHARDS]] for shard, row in enumerate(owned))):
                 self.assertTrue(client.call("MGET", *some) == [value] * 24)
@@ -125,7 +125,7 @@ class Replies(unittest.TestCase):
             self.assert_refused(client, ["XREAD", "STREAMS", *streams, *[0] * SHARDS])
             reply = client.call("XREAD", "STREAMS", *streams, "$", "$", 0, "$")
             self.assertEqual([len(entries) for _, entries in reply], [20])
-            self.assertLess(peak(cluster.nodes[0]), 110 * MIB)
+            self.assertLess(peak(cluster.nodes[0]), LIMIT - 8 * MIB)
 
     def test_shards_list_many_keys_one_after_another(self):
         with split_cluster() as cluster, cluster.nodes[0].client(120) as client:

@@ -187,11 +187,16 @@ TEST(memory_limit, socket_buffers_count_and_their_eviction_resets_the_connection
 
 TEST(memory_limit, a_client_is_not_evicted_for_the_command_that_runs)
 {
-    static char script[3 * MIB];
-    memset(script, ' ', sizeof script - 1);
-    memcpy(script, "for _ = 1, 100 do" SPIN "end", strlen("for _ = 1, 100 do" SPIN "end"));
+    static const uint8_t bytes[3 * MIB];
+    const struct slice args[] = {slice_text("eval"), slice_text("for _ = 1, 100 do" SPIN "end"),
+                                 slice_text("0"), slice_of(bytes, sizeof bytes)};
+    struct buf request = {0};
     begin();
-    begin_long(1, script);
+    resp_put_command(&request, args, 4);
+    core_client_bytes(fixture.core, fixture_client(&fixture, 1)->session, request.data,
+                      request.size);
+    buf_close(&request);
+    UNTIL(shard()->jobs.write_set_count > 0)
     limit_heap(0);
     fixture.config.heap_size_max = mem_used() - 2 * MIB;
     pass(3);
