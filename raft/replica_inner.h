@@ -86,9 +86,10 @@ struct replica_retained {
     uint64_t offered; /* the base of the last offer; 0: none since the peer had one */
     /* The base at which it is at work, as it says, which may be an older one; 0: none */
     uint64_t taken;
-    uint64_t offer_ms; /* when that was */
-    uint64_t awaited;  /* the base at which the library believes the peer to be at work */
-    bool is_abandoned; /* nothing came of it: nothing is held until the peer begins */
+    uint64_t offer_ms;      /* when that was */
+    uint64_t awaited;       /* the base at which the library believes the peer to be at work */
+    uint64_t ignored_count; /* offers since the peer last asked for a file */
+    bool is_abandoned;      /* nothing came of it: nothing is held until the peer begins */
 };
 
 struct replica {
@@ -118,7 +119,8 @@ struct replica {
     uint64_t told_term;
     uint64_t told_held;
     bool barrier_wanted;
-    bool has_stepped;        /* since what peers acknowledged was noted */
+    bool needs_entry; /* The barrier is for a new base, which an idle leader would not get. */
+    bool has_stepped; /* since what peers acknowledged was noted */
     uint64_t regressed_term; /* leader of this term: a voter holds less than it acknowledged */
     uint64_t flushed_index;  /* The last one of the log at the end of replica_turn(). */
     uint64_t apply_left;     /* Of REPLICA_APPLY_WORK, for the next call of replica_turn(). */

@@ -2,6 +2,7 @@
 #include "raft/replica_inner.h"
 #include "storage/manifest.h"
 #include "storage/store_memory.h"
+#include "storage/store_space.h"
 
 static int step_received(struct replica *replica, uint64_t from, const char *address,
                          struct raft_message *received, const struct replica_source *source)
@@ -349,6 +350,9 @@ static COLD enum err receive_install(struct replica *replica, uint64_t from, con
     if (room == ERR_NOSPACE || room == ERR_EXISTS) {
         replica->stats.snapshots_refused++;
         replica->stats.install_refusal = room;
+        /* A follower cannot add the entry that a new base may need. */
+        if (room == ERR_NOSPACE)
+            (void)store_yield(replica->store, replica->stats.snapshots_refused);
         return OK;
     }
     const struct guard_view view = replica_view(replica);

@@ -5,6 +5,10 @@
 #include "storage/store_space.h"
 
 #define RETAIN_MS 60000u
+/* After this many ignored offers, the leader ends its grace period, and then also drops its retained log. The peer
+ * gives up its own optional data first. */
+#define GRACE_OFFERS 3u
+#define LOG_OFFERS 6u
 #define RETAIN_ENTRIES_MAX (16u * 1024u * 1024u)
 
 static struct replica_retained *retain_of(struct replica *replica, const struct peer *peer)
@@ -41,11 +45,24 @@ bool replica_retain_may_offer(struct replica *replica, const struct peer *peer)
            replica->now_ms - retained->offer_ms >= replica->config.election_timeout_ms;
 }
 
+/* A peer without room for the snapshot ignores it. Such offers are an election timeout apart. */
+static void note_ignored(struct replica *replica, struct replica_retained *retained)
+{
+    struct store *store = replica->store;
+    const uint64_t count = ++retained->ignored_count;
+    if (count < GRACE_OFFERS ||
+        !store_yield(store, count < LOG_OFFERS ? 0 : count + 1 - LOG_OFFERS))
+        return;
+    if (store_base(store).index == store_last_index(store) && !store_nospace(store))
+        replica->barrier_wanted = replica->needs_entry = true;
+}
+
 void replica_retain_offered(struct replica *replica, const struct peer *peer, uint64_t base)
 {
     struct replica_retained *retained = retain_of(replica, peer);
     retained->offered = base;
     retained->offer_ms = replica->now_ms;
+    if (retained->is_abandoned && peer->is_connected) note_ignored(replica, retained);
     /* A peer that is still receiving an older snapshot drops this offer, and will need the log after the older one. */
     if (retained->index == 0 && !retained->is_abandoned && peer->is_connected)
         retain_begin(replica, retained);
@@ -56,6 +73,7 @@ void replica_retain_requested(struct replica *replica, const struct peer *peer)
     struct replica_retained *retained = retain_of(replica, peer);
     const uint64_t last = store_last_index(replica->store);
     retained->ms = replica->now_ms;
+    retained->ignored_count = 0;
     if (retained->index != 0 || retained->offered == 0) return;
     /* The log after the snapshot is gone, so the peer will need another snapshot. */
     if (snapshot_index_of(retained) + 1 < store_first_index(replica->store)) return;
@@ -73,6 +91,7 @@ bool replica_retain_rejected(struct replica *replica, const struct peer *peer,
      * snapshot is installed, held_index covers it. */
     retained->taken = message->held_index == 0 ? message->last_index : 0;
     if (retained->taken != 0) {
+        retained->ignored_count = 0;
         const bool is_in_log = retained->taken + 1 >= store_first_index(replica->store);
         if (retained->index > retained->taken && is_in_log) retained->index = retained->taken;
         return false;

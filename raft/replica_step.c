@@ -350,8 +350,9 @@ static COLD void propose_barrier(struct replica *replica)
 {
     struct store *store = replica->store;
     const struct guard_view view = replica_view(replica);
-    replica->barrier_wanted = false;
-    if (!guard_w07_barrier(&view, store_term_at(store, view.last))) return;
+    const bool needs_entry = replica->needs_entry && view.is_leader;
+    replica->barrier_wanted = replica->needs_entry = false;
+    if (!needs_entry && !guard_w07_barrier(&view, store_term_at(store, view.last))) return;
     if (raft_transferee(&replica->raft) != 0) return;
     replica->scratch.size = 0;
     record_encode(&(struct record){.index = view.last + 1,

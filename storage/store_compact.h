@@ -129,6 +129,7 @@ struct store_compact {
     uint64_t credit_ms;
     uint64_t log_written; /* as of credit_ms */
     bool is_forced;       /* store_compact() was called and is not done */
+    bool drops_window;    /* after store_yield(): the retained log is still to go */
     /* Log bytes written while there is much garbage, and not yet matched by steps. */
     uint64_t debt;
     bool is_urgent; /* space runs away */

@@ -5,6 +5,9 @@
 /* Files are held only while this many segments, and this fraction of the data files, would fit on the disk. */
 #define FREE_SEGMENTS 4u
 #define FREE_SHARE 4u
+/* Held garbage may exceed what any node may have by this many times the flushed bytes, plus a minimum. */
+#define FLUSHED_FACTOR 4u
+#define HELD_SIZE_MIN (4u * MIB)
 
 /* Finds the snapshot from which the state before entry @index can be rebuilt. */
 static bool find_base(const struct manifest *manifest, uint64_t index, uint64_t *base_index)
@@ -36,6 +39,22 @@ static void add_weight(struct store_grace *grace, uint64_t base_index, uint64_t 
     grace->weights[slot].keys = keys;
 }
 
+static void add_flushed(struct store *store, uint32_t database, uint64_t index)
+{
+    struct store_grace *grace = &store->compact.grace;
+    uint64_t size = 0;
+    for (uint32_t i = 0; i < store->catalog.order_count; i++)
+        size += store->catalog.order[i]->live_of[database];
+    if (store->spaces.is_loading) grace->flushed_size = UINT64_MAX;
+    if (grace->flushed_size != UINT64_MAX) {
+        grace->flushed_size += size;
+        if (size < grace->main.size) return;
+    }
+    grace->main.index = index;
+    grace->main.begin_ms = UINT64_MAX;
+    grace->main.size = size;
+}
+
 COLD void store_grace_flush(struct store *store, uint32_t database, uint64_t index)
 {
     struct store_grace *grace = &store->compact.grace;
@@ -56,6 +75,28 @@ COLD void store_grace_flush(struct store *store, uint32_t database, uint64_t ind
     grace->index = index;
     grace->begin_ms = UINT64_MAX;
     add_weight(grace, base_index, index, keys + 1);
+    add_flushed(store, database, index);
+}
+
+/* The bytes of dead effects in the held files. Padding does not count, since small writes have much of it. */
+static uint64_t held_garbage(const struct store *store)
+{
+    uint64_t size = 0;
+    for (uint32_t i = 0; i < store->catalog.order_count; i++) {
+        const struct file_info *file = store->catalog.order[i];
+        if (!store_grace_holds(&store->compact.grace, &file->file)) break;
+        if (file->told > file->live) size += file->told - file->live;
+    }
+    return size;
+}
+
+/* Without a flush, a node has its retained log, a few segments and half of the live data as garbage. */
+static bool holds_too_much(const struct store *store)
+{
+    return held_garbage(store) > FLUSHED_FACTOR * store->compact.grace.flushed_size +
+                                     HELD_SIZE_MIN + store->config.retention_size +
+                                     FREE_SEGMENTS * store->config.segment_size +
+                                     file_catalog_live(&store->catalog) / 2;
 }
 
 static bool is_space_low(const struct store *store)
@@ -63,9 +104,13 @@ static bool is_space_low(const struct store *store)
     struct disk *disk = store->config.disk;
     uint64_t available = 0;
     if (log_nospace(&store->log)) return true;
-    return disk->space(disk->context, &available) == OK &&
-           available < FREE_SEGMENTS * store->config.segment_size +
-                           manifest_files_size(&store->manifest) / FREE_SHARE;
+    if (disk->space(disk->context, &available) != OK) return false;
+    const uint64_t spare = FREE_SEGMENTS * store->config.segment_size;
+    const uint64_t files = manifest_files_size(&store->manifest);
+    const uint64_t live = file_catalog_live(&store->catalog);
+    /* A replica that is behind may be unable to compact, so it keeps room for a snapshot if the disk allows that. */
+    const bool blocks_snapshot = available < spare + live && available + files >= spare + 2 * live;
+    return blocks_snapshot || available < spare + files / FREE_SHARE;
 }
 
 static bool needs_repair(const struct store *store)
@@ -84,13 +129,21 @@ void store_grace_update(struct store *store, uint64_t now_ms)
     struct store_grace *grace = &store->compact.grace;
     if (grace->index == 0) return;
     if (grace->begin_ms > now_ms) grace->begin_ms = now_ms;
-    if (now_ms - grace->begin_ms >= grace->period_ms || needs_repair(store) || is_space_low(store))
+    if (grace->main.begin_ms > now_ms) grace->main.begin_ms = now_ms;
+    if (grace->flushed_size == UINT64_MAX)
+        grace->flushed_size = grace->main.size = held_garbage(store) / FLUSHED_FACTOR;
+    if (holds_too_much(store)) {
+        grace->index = grace->main.index;
+        grace->begin_ms = grace->main.begin_ms;
+    }
+    if (now_ms - grace->begin_ms >= grace->period_ms || holds_too_much(store) ||
+        needs_repair(store) || is_space_low(store))
         store_grace_release(grace);
 }
 
 void store_grace_release(struct store_grace *grace)
 {
-    grace->index = 0;
+    grace->index = grace->flushed_size = grace->main.size = 0;
     memset(grace->weights, 0, sizeof grace->weights);
 }
 

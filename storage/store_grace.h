@@ -1,7 +1,8 @@
 /* store_grace.h - keeps flushed data recoverable from a backup (docs/internals/decisions/0026). Private to the store.
  *
  * After a flush, the files up to it are held: compaction skips them until the grace period ends, disk space runs low,
- * one of them needs repair, or a compaction is requested. Newer files are compacted as usual. The rewind markers of the
+ * their garbage is out of proportion to what was flushed, one of them needs repair, a snapshot does not fit, or a
+ * compaction is requested. Newer files are compacted as usual. The rewind markers of the
  * manifest (manifest.h) tell a restore which states the files still hold. */
 #ifndef KV_STORAGE_STORE_GRACE_H
 #define KV_STORAGE_STORE_GRACE_H
@@ -18,7 +19,13 @@ struct store_grace {
     uint64_t period_ms; /* The option flush-grace. */
     uint64_t index;     /* Of the newest protected flush; 0: no files are held. */
     uint64_t begin_ms;  /* UINT64_MAX: in the next event loop iteration. */
-    bool is_behind;     /* Compaction has work to do, possibly in held files. */
+    /* Bytes that the protected flushes removed; UINT64_MAX: not known yet after a start. */
+    uint64_t flushed_size;
+    /* The flush that removed the most bytes. It stays protected if later ones hold too much. */
+    struct {
+        uint64_t index, begin_ms, size;
+    } main;
+    bool is_behind; /* Compaction has work to do, possibly in held files. */
     /* Protected flushes since compaction last caught up, and the most keys that one of them removed. */
     uint32_t counts[SPACE_DATABASES];
     uint64_t largest[SPACE_DATABASES];

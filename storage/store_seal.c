@@ -208,7 +208,11 @@ void store_seal_measure(struct store *store)
 uint32_t store_seal_window(struct store *store)
 {
     const uint64_t size_min = store->config.segment_size / WINDOW_FILES;
-    const uint64_t retention = store->config.retention_size;
+    const bool yields = store->compact.drops_window;
+    const uint64_t padding_allowance = yields ? 0 : store->padding_allowance;
+    const uint64_t retention = yields && store->config.segment_size < store->config.retention_size
+                                   ? store->config.segment_size
+                                   : store->config.retention_size;
     uint64_t counted = 0;
     uint64_t size = 0;
     uint32_t number = UINT32_MAX;
@@ -220,7 +224,7 @@ uint32_t store_seal_window(struct store *store)
         if (!is_newest && file->last_index + 1 != file[1].first_index) break;
         /* The newest sealed file stays in any case: its last entry's term is what a peer at the base is asked for. */
         if (counted >= retention && !is_newest) break;
-        if (size >= retention && size - retention >= store->padding_allowance && !is_newest) break;
+        if (size >= retention && size - retention >= padding_allowance && !is_newest) break;
         number = file->number;
         /* Very small ones, as crashes may leave them, would be very many. */
         counted += larger(counted_size(store, file), size_min);
@@ -233,6 +237,8 @@ static void retention_apply(struct store *store)
 {
     store_seal_measure(store);
     const uint32_t number = store_seal_window(store);
+    store->compact.is_forced |= store->compact.drops_window;
+    store->compact.drops_window = false;
     uint64_t first = store->manifest.base_index + 1;
     if (number != UINT32_MAX) first = log_segment_find(&store->log, number)->file.first_index;
     if (store->retained_index < first) first = store->retained_index;

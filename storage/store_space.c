@@ -39,6 +39,20 @@ struct store_compaction store_compaction(struct store *store)
     return stats;
 }
 
+bool store_yield(struct store *store, uint64_t count)
+{
+    const uint64_t size = manifest_files_size(&store->manifest);
+    store_grace_release(&store->compact.grace);
+    store->compact.looked_count = UINT64_MAX;
+    /* Change feeds and archivers need the log, and the receiver's disk may be full for good. */
+    if (count == 0 || (count & (count - 1)) != 0 ||
+        file_catalog_live(&store->catalog) >= size - size / 4)
+        return false;
+    store->compact.drops_window = store->is_released = true;
+    store_compact(store);
+    return true;
+}
+
 uint64_t store_amplification(const struct store_compaction *stats)
 {
     return stats->user_written > 0 ? stats->total_written * 100 / stats->user_written : 0;

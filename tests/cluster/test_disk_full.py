@@ -234,5 +234,22 @@ class Damaged(unittest.TestCase):
             data.verify(node, "early", 300, 4000)
 
 
+class Snapshots(unittest.TestCase):
+    def test_flushed_data_and_the_retained_log_yield_to_a_follower_without_room(self):
+        with Mount(harness.work_directory("-mount"), "tmpfs", 64 << 20) as mount, \
+                Cluster(3, data_root=[harness.work_directory("-a"), harness.work_directory("-b"), mount.path],
+                        segment_size="1mb", retention="8mb") as cluster:
+            cluster.nodes[2].terminate()
+            leader = cluster.leader(60)
+            data.fill(leader, "flushed", 200, 100_000)
+            leader.call("FLUSHALL", timeout=30)
+            data.fill(leader, "kept", 10, 1000)
+            mount.balloon(6 << 20)
+            cluster.nodes[2].start()
+            cluster.wait_converged(60)
+            self.assertIn("no disk space for it", cluster.nodes[2].log())
+            data.verify(cluster.nodes[2], "kept", 10, 1000)
+
+
 if __name__ == "__main__":
     harness.main()

@@ -106,3 +106,41 @@ TEST(flush, routine_flushes_use_bounded_space_and_a_large_one_is_still_protected
     sim_run_for(sim, GRACE_MS);
     scenario_end(sim);
 }
+
+static bool has_installed(struct sim *sim)
+{
+    return sim->counts.installs > 0;
+}
+
+/* The late node has room for the live data, but not for the leader's flushed data or its retained log. */
+TEST(flush, optional_data_yields_to_a_snapshot_that_does_not_fit)
+{
+    for (uint32_t is_flushed = 0; is_flushed < 2; is_flushed++) {
+        struct sim *sim = scenario_begin(NODES, 2, 4 + is_flushed);
+        const struct store_rates rates = {.retention_size = MIB, .compaction_rate = 64 * MIB};
+        scenario_fill(sim, 80);
+        for (uint32_t i = 0; i < 2; i++) {
+            store_set_flush_grace(store_of(sim, i), 100 * GRACE_MS);
+            if (!is_flushed) store_set_rates(store_of(sim, i), &rates);
+        }
+        scenario_fill(sim, 200);
+        for (uint32_t i = 0; i < 2 && is_flushed; i++) store_set_rates(store_of(sim, i), &rates);
+        if (is_flushed) scenario_fill(sim, 200);
+        const uint64_t index = is_flushed ? flush(sim) : 0;
+        const uint32_t leader = sim_leader(sim);
+        EXPECT_TRUE(sim_start(sim, 2));
+        struct sim_disk *disk = &sim->nodes[2].disk;
+        disk->capacity = sim_disk_used(disk) + MIB + 700 * KIB; /* A snapshot needs 1 MiB more. */
+        EXPECT_TRUE(sim_run_until_true(sim, 20000, has_installed));
+        if (is_flushed) EXPECT_FALSE(can_rewind(sim, leader, index));
+        if (is_flushed) EXPECT_TRUE(can_rewind(sim, 1 - leader, index));
+        store_set_flush_grace(store_of(sim, 1 - leader), 0);
+        for (uint32_t i = 0; i < 2; i++)
+            store_set_rates(
+                store_of(sim, i),
+                &(struct store_rates){sim->nodes[i].config.retention_size, 64 * MIB, 0});
+        scenario_fill(sim, 40);
+        disk->capacity = UINT64_MAX;
+        scenario_end(sim);
+    }
+}

@@ -1,6 +1,7 @@
 /* Tests of storage/store_grace.c. See also tests/sim/scenario_flush.c and tests/client/test_rewind.c. */
 #include "tests/storage/store_model.h"
 
+#include "storage/store_inner.h"
 #include "storage/store_memory.h"
 #include "storage/store_space.h"
 
@@ -16,15 +17,16 @@ static void run(uint32_t turns)
     }
 }
 
-/* Applies one entry with @count puts of new keys, or with a flush. */
-static void apply(uint8_t kind, uint32_t count)
+/* Applies one entry with @count puts, or with a flush. The keys are new only in space 0. */
+static void apply_in(uint16_t space, uint8_t kind, uint32_t count)
 {
     struct buf payload = {0};
     buf_u64(&payload, count);
     for (uint32_t i = 0; i < count; i++) {
-        const uint64_t key[8] = {model.last_index, i};
+        const uint64_t key[8] = {space == 0 ? model.last_index : 0, i};
         const uint64_t size = kind == EFFECT_PUT ? sizeof key : 0;
-        effect_encode(&(struct effect){.kind = kind, .key = slice_of(key, size)}, &payload);
+        effect_encode(&(struct effect){.kind = kind, .space = space, .key = slice_of(key, size)},
+                      &payload);
     }
     model_add(&model, RECORD_COMMAND, buf_slice(&payload));
     store_append(model.store, buf_slice(&model.entries[model.last_index]->record));
@@ -32,6 +34,11 @@ static void apply(uint8_t kind, uint32_t count)
     EXPECT_EQ(store_flush_wait(model.store), OK);
     EXPECT_EQ(store_apply(model.store, model.last_index), OK);
     run(4);
+}
+
+static void apply(uint8_t kind, uint32_t count)
+{
+    apply_in(0, kind, count);
 }
 
 static void fill(uint32_t entries)
@@ -86,4 +93,28 @@ TEST(store_grace, files_are_released_by_time_option_request_and_a_full_disk)
         store_close(model.store);
         model_close(&model);
     }
+}
+
+TEST(store_grace, a_small_flush_holds_little_garbage_and_does_not_cost_a_large_one_its_files)
+{
+    fill(10);
+    apply(EFFECT_FLUSH, 1);
+    run(300);
+    const uint64_t held = store_compaction(model.store).flush_held;
+    const uint64_t index = model.last_index;
+    EXPECT_LT(400 * KIB, held);
+    for (uint32_t i = 0; i < 300; i++) {
+        apply_in(space_of_keys(1), EFFECT_PUT, 500);
+        apply_in(space_of_keys(2), EFFECT_PUT, 1);
+        apply_in(space_of_keys(2), EFFECT_FLUSH, 1);
+        /* The limit on routine flushes does not apply. */
+        memset(model.store->compact.grace.counts, 0, sizeof model.store->compact.grace.counts);
+    }
+    run(300);
+    /* About 6 MiB of garbage, and its padding. */
+    assert_in_range(store_compaction(model.store).flush_held, held, 11 * MIB);
+    EXPECT_EQ(model.store->compact.grace.main.index, index);
+    EXPECT_LT(0, store_compaction(model.store).jobs);
+    store_close(model.store);
+    model_close(&model);
 }
