@@ -5,9 +5,11 @@
 #include "node/clients/slot_share.h"
 #include "node/commands/server/shard_backup.h"
 #include "node/control/control.h"
+#include "node/control/control_budget.h"
 #include "node/core.h"
 #include "node/global/global.h"
 #include "node/migration/migration.h"
+#include "node/shard/touches_history.h"
 #include "node/monitoring/metrics/shard_reports.h"
 #include "node/router/handoff.h"
 #include "node/router/router.h"
@@ -40,6 +42,7 @@ static void dispatch(struct core *core, const struct bus_message *message)
     case BUS_GLOBAL: global_receive(core, message); break;
     case BUS_PUBSUB: pubsub_shards_receive(core, message); break;
     case BUS_TOPOLOGY: slot_share_receive(core, message); break;
+    case BUS_HISTORY: touches_import(core->shard, message->body); break;
     case BUS_RECALL: handoff_end_all(core); break;
     case BUS_REPORT: shard_reports_receive(core, message); break;
     }
@@ -60,6 +63,7 @@ NOINLINE void core_sharding_turn(struct core *core)
     upstream_turn(core);
     twopc_turn(core);
     wake_at(sharding, control_turn(core));
+    wake_at(sharding, control_budget_turn(core));
     wake_at(sharding, migration_turn(core));
     wake_at(sharding, global_turn(core));
     pubsub_shards_turn(core);

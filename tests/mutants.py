@@ -146,9 +146,9 @@ MUTANTS = [
     ),
     (
         "eviction: garbage counts as live data",
-        "node/eviction/victims.c",
-        "if (subkeys == NULL) return cost;",
-        "if (subkeys == NULL || database == 0) return cost;",
+        "node/shard/budget_size.c",
+        "if (tally.subkeys == NULL) return tally;",
+        "if (tally.subkeys == NULL || database == 0) return tally;",
         ["test_eviction"],
     ),
     (

@@ -32,7 +32,8 @@ enum bus_type {
     BUS_PUBSUB,
     BUS_RECALL,
     BUS_TWOPC,
-    BUS_TOPOLOGY
+    BUS_TOPOLOGY,
+    BUS_HISTORY
 };
 
 struct bus_message {

@@ -1,5 +1,6 @@
 #include "node/control/control.h"
 
+#include "node/control/control_budget.h"
 #include "node/control/control_inner.h"
 #include "node/setup/identity.h"
 #include "storage/base/hash.h"
@@ -124,6 +125,7 @@ void control_receive(struct core *core, const struct bus_message *message)
     const uint8_t type = reader_u8(&reader);
     const struct slice body = slice_of(reader.at, (uint64_t)(reader.end - reader.at));
     const bool is_local = message->from.node == bus_self(core).node;
+    if (control_budget_receive(core, message->from, type, body)) return;
     if (type == CONTROL_USAGE_REQUEST) {
         control_usage_reply(core, message->from, reader_u64(&reader));
     } else if (control_of(core)->root != NULL) {

@@ -30,6 +30,7 @@ enum control_message {
     CONTROL_USAGE_REQUEST, /* u64 round */
     CONTROL_USAGE,         /* u64 round; by database u64 keys, bytes, cross-slot commands */
     CONTROL_TRANSFER,      /* u64 id of the replica that is to lead */
+    CONTROL_BUDGET,        /* control_budget.h */
 };
 
 struct control_node {

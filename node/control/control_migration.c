@@ -4,10 +4,10 @@
 
 #include "client/resp/resp.h"
 #include "node/control/control_inner.h"
+#include "node/migration/migration.h"
 
 #define RETRY_MS 500u
 #define PROGRESS_MS 200u
-#define SLOTS_MIN 256u /* Every migration scans the whole database. */
 #define NUMBERS_MAX 6u
 
 /* Keeps @text, which may be empty, as the reason why the called shard cannot proceed. */
@@ -88,7 +88,8 @@ static void record(struct core *core, struct control_leader *leader, const struc
         map->migration = (struct shard_migration){0};
     } else if (slice_equal_fold(fields[0].text, "aborted")) {
         const uint32_t slot_count = range.last + 1u - range.first;
-        if (starts_with(reason, "OOM") && map->migration.is_split && slot_count > SLOTS_MIN) {
+        if (starts_with(reason, "OOM") && map->migration.is_split &&
+            slot_count > MIGRATION_SLOTS_MIN) {
             /* A node with both shards holds the range twice, so a smaller one may fit. */
             leader->slots_max = slot_count / 4;
         } else if (map->operation.is_running && !is_forced_removal(map) &&

@@ -175,7 +175,7 @@ static bool may_rebalance(struct core *core, struct control_leader *leader)
     return control_usage_refresh(core, &leader->usage_round, &leader->usage_until_ms);
 }
 
-/* A node may hold the range twice. A cache does not fail for that, but evicts as many other keys. */
+/* A node may hold the range twice. A target of release 0.3 does not reject that in a cache, but evicts. */
 static void limit_range(const struct shard *shard, const struct control_leader *leader,
                         struct placement_step *step)
 {

@@ -4,7 +4,9 @@
 #include "node/eviction/pins.h"
 #include "node/eviction/victims.h"
 #include "node/shard/blocking.h"
+#include "node/shard/budget_size.h"
 #include "node/shard/databases.h"
+#include "node/shard/ownership_budget.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/view.h"
 #include "node/util/context.h"
@@ -61,15 +63,18 @@ static void deduct(struct eviction *eviction, uint32_t database, struct eviction
     limits[EVICTION_INDEX].used = minus(limits[EVICTION_INDEX].used, cost.memory);
 }
 
+static bool may_have_victim(const struct shard *shard, uint32_t database)
+{
+    return shard->eviction.cursors[database].miss_count < victims_population(shard, database);
+}
+
 static void classify_databases(struct shard *shard)
 {
     struct eviction *eviction = &shard->eviction;
     eviction->evictable = 0;
     eviction->full = 0;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
-        if (eviction->cursors[i].miss_count < victims_population(shard, i) &&
-            shard_may_delete(shard))
-            eviction->evictable |= 1u << i;
+        if (may_have_victim(shard, i) && shard_may_delete(shard)) eviction->evictable |= 1u << i;
         if (is_stuck(shard, i)) eviction->full |= 1u << i;
     }
     if (is_stuck(shard, EVICTION_CLUSTER)) eviction->full = ALL_DATABASES;
@@ -87,26 +92,67 @@ static uint64_t other_shards_size(const struct shard *shard)
     return size - size / SLACK_DIVISOR / 2;
 }
 
+/* Reduces the usage of @database to what clients certainly can see. The error of the measurement excuses at most one
+ * more budget, so that usage stays bounded. */
+static void deduct_hidden(struct shard *shard, uint32_t database)
+{
+    struct eviction *eviction = &shard->eviction;
+    const struct eviction_limit *limit = &eviction->limits[database];
+    const struct budget_measurement visible = budget_measure(shard, database);
+    const uint64_t max = limit->max != 0 ? limit->max : eviction->limits[EVICTION_CLUSTER].max;
+    const uint64_t error_size = visible.error_size < max ? visible.error_size : max;
+    deduct(eviction, database,
+           (struct eviction_cost){.size = limit->used - (visible.size - error_size),
+                                  .memory = visible.hidden_memory});
+}
+
+static bool is_shared(const struct shard *shard, uint32_t database)
+{
+    return shard->eviction.limits[database].max != 0 &&
+           ownership_slot_count(shard, database) < SLOT_COUNT;
+}
+
+/* Replaces the budget of each split database with this shard's part of it. */
+static void share_budgets(struct shard *shard)
+{
+    struct eviction *eviction = &shard->eviction;
+    for (uint32_t name = 0; name < SPACE_DATABASES; name++) {
+        const uint32_t database = databases_stored(shard, name);
+        struct eviction_limit *limit = &eviction->limits[database];
+        const struct budget budget = {eviction->policies[database], limit->max};
+        struct ownership_usage usage = {0};
+        if (is_shared(shard, database)) {
+            usage.size = limit->used;
+            usage.slot_count = ownership_slot_count(shard, database);
+            usage.stuck_policy = may_have_victim(shard, database) ? 0 : budget.policy;
+        }
+        ownership_budget_note(shard, name, budget.size_max, usage);
+        if (usage.slot_count > 0) limit->max = ownership_budget_limit(shard, name, budget);
+    }
+}
+
 static void measure(struct shard *shard)
 {
     struct eviction *eviction = &shard->eviction;
     struct eviction_limit *limits = eviction->limits;
     const uint64_t index_max = memory_index_limit(shard);
+    const bool is_sharded = shard->ownership != NULL;
     limits[EVICTION_INDEX].max = index_max - index_max / SLACK_DIVISOR;
     limits[EVICTION_INDEX].used = store_memory(shard->store)->used_size + other_shards_size(shard);
     limits[EVICTION_CLUSTER].used = 0;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
-        limits[i].used = budget_size(shard, i);
+        limits[i].used = budget_stored_size(shard, i);
         limits[EVICTION_CLUSTER].used += limits[i].used;
     }
     const bool is_any_wanted = is_exceeded(&limits[EVICTION_CLUSTER]) ||
                                is_exceeded(&limits[EVICTION_INDEX]) || shard_keys_full(shard);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
-        if (is_any_wanted || is_exceeded(&limits[i])) {
-            deduct(eviction, i, victims_garbage(shard, i));
-        } else {
-            eviction->cursors[i].miss_count = 0;
-        }
+        if (is_any_wanted || is_exceeded(&limits[i]) || (is_sharded && is_shared(shard, i)))
+            deduct_hidden(shard, i);
+    }
+    if (is_sharded) share_budgets(shard);
+    for (uint32_t i = 0; i < SPACE_DATABASES && !is_any_wanted; i++) {
+        if (!is_exceeded(&limits[i])) eviction->cursors[i].miss_count = 0;
     }
     classify_databases(shard);
 }
@@ -125,13 +171,6 @@ static void retire_pending(struct shard *shard)
     }
 }
 
-/* A split database's budget is divided among its shards by their slots. Rounds up, because 0 is unlimited. */
-static uint64_t share_of(uint64_t size_max, uint64_t slot_count)
-{
-    return size_max / SLOT_COUNT * slot_count +
-           (size_max % SLOT_COUNT * slot_count + SLOT_COUNT - 1) / SLOT_COUNT;
-}
-
 NOINLINE void eviction_refresh(struct shard *shard)
 {
     struct eviction *eviction = &shard->eviction;
@@ -148,8 +187,7 @@ NOINLINE void eviction_refresh(struct shard *shard)
         if (policy != eviction->policies[database] || !shard->was_ready)
             eviction->cursors[database].miss_count = 0;
         eviction->policies[database] = policy;
-        eviction->limits[database].max = share_of(budgets.scopes[name].size_max,
-                                                  ownership_slot_count(shard, database));
+        eviction->limits[database].max = budgets.scopes[name].size_max;
     }
     eviction->limits[EVICTION_CLUSTER].max = budgets.scopes[BUDGET_CLUSTER].size_max;
     eviction->is_enabled = true;
@@ -197,8 +235,13 @@ static bool is_overrun(const struct shard *shard, uint32_t at)
     if (at == EVICTION_INDEX) return can_evict(shard, at) && shard_keys_full(shard);
     if (limit->max == 0 || is_stuck(shard, at)) return false;
     const uint64_t slack = limit->max / SLACK_DIVISOR;
+    uint64_t max = limit->max;
+    /* All shards of a split database see the same free space, so each may have only its part of that in flight. */
+    if (shard->ownership != NULL && at < SPACE_DATABASES && limit->used < max)
+        max = limit->used +
+              ownership_budget_part(max - limit->used, ownership_slot_count(shard, at), SLOT_COUNT);
     return limit->used + limit->pending[0] + limit->pending[1] >
-           limit->max + (slack > SLACK_SIZE_MIN ? slack : SLACK_SIZE_MIN);
+           max + (slack > SLACK_SIZE_MIN ? slack : SLACK_SIZE_MIN);
 }
 
 static bool may_grow(const struct command *command)

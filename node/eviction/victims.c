@@ -1,6 +1,7 @@
 #include "node/eviction/victims.h"
 
 #include "node/eviction/pins.h"
+#include "node/shard/budget_size.h"
 #include "node/shard/lock_manager.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/view.h"
@@ -9,98 +10,6 @@
 /* For LRU, a key that was never accessed after its creation ages this much faster, so a scan displaces little. */
 #define UNUSED_AGE_FACTOR 4u
 #define LFU_AGE_BITS 48u
-#define SUBKEY_SAMPLES 16u  /* Subkeys from which the size of a collection is estimated. */
-#define GARBAGE_SAMPLES 16u /* Collections from which the size of all garbage is estimated. */
-
-/* ---- sizes ----------------------------------------------------------------------------------- */
-
-static void add_entry(struct eviction_cost *cost, const struct keydir *keydir,
-                      const struct keydir_entry *entry, uint64_t count)
-{
-    const struct keydir_info info = keydir_info(entry);
-    cost->size += count * (info.key.size + info.value_size);
-    cost->memory += count *
-                    keydir_cost(keydir, info.key.size, info.value_size, info.expiry_ms != 0);
-}
-
-/* Adds the @count subkeys from rank @first on, @weight times. */
-static void add_range(struct eviction_cost *cost, const struct keydir *subkeys, uint64_t first,
-                      uint64_t count, uint64_t weight)
-{
-    struct keydir_cursor cursor;
-    for (uint64_t i = 0; i < SUBKEY_SAMPLES; i++) {
-        const uint64_t from = count * i / SUBKEY_SAMPLES;
-        const uint64_t to = count * (i + 1) / SUBKEY_SAMPLES;
-        if (from < to)
-            add_entry(cost, subkeys, keydir_at(subkeys, first + from, &cursor),
-                      weight * (to - from));
-    }
-}
-
-static uint64_t section_rank(const struct keydir *subkeys, const uint8_t *id, uint8_t section)
-{
-    uint8_t prefix[ELEMENT_PREFIX_SIZE] = {[ELEMENT_ID_SIZE] = section};
-    memcpy(prefix, id, ELEMENT_ID_SIZE);
-    return keydir_rank(subkeys, slice_of(prefix, sizeof prefix));
-}
-
-/* Adds the applied subkeys of the collection or prewrite @id, @weight times. A prewrite has few large chunks and many
- * small locks, so they are sampled separately. */
-static void add_subkeys(struct eviction_cost *cost, const struct keydir *subkeys, const uint8_t *id,
-                        uint64_t weight)
-{
-    const uint64_t first = section_rank(subkeys, id, 0);
-    const uint64_t locks = section_rank(subkeys, id, ELEMENT_LOCK);
-    add_range(cost, subkeys, first, locks - first, weight);
-    add_range(cost, subkeys, locks, section_rank(subkeys, id, UINT8_MAX) - locks, weight);
-}
-
-/* Estimates the garbage from a sample of all subkeys, which cannot miss one huge collection among many small ones. */
-static struct eviction_cost garbage_by_subkeys(const struct keydir *subkeys)
-{
-    struct eviction_cost cost = {0};
-    struct keydir_cursor cursor;
-    const uint64_t stride = keydir_count(subkeys) / SAMPLES;
-    for (uint64_t i = 0; i < SAMPLES; i++) {
-        const struct keydir_entry *entry = keydir_at(subkeys, i * stride, &cursor);
-        uint8_t gc_task[1 + ELEMENT_ID_SIZE] = {ELEMENT_GARBAGE};
-        if (keydir_entry_key(entry).size < ELEMENT_ID_SIZE) continue;
-        memcpy(gc_task + 1, keydir_entry_key(entry).data, ELEMENT_ID_SIZE);
-        if (keydir_find(subkeys, slice_of(gc_task, sizeof gc_task)) != NULL)
-            add_entry(&cost, subkeys, entry, stride);
-    }
-    return cost;
-}
-
-struct eviction_cost victims_garbage(const struct shard *shard, uint32_t database)
-{
-    static const uint8_t bounds[] = {ELEMENT_GARBAGE, ELEMENT_GARBAGE + 1};
-    struct eviction_cost cost = {0};
-    struct keydir_cursor cursor;
-    const struct keydir *subkeys = store_spaces(shard->store)->keydirs[space_of_elements(database)];
-    if (subkeys == NULL) return cost;
-    const uint64_t first = keydir_rank(subkeys, slice_of(bounds, 1));
-    const uint64_t count = keydir_rank(subkeys, slice_of(bounds + 1, 1)) - first;
-    for (uint64_t i = 0; i < GARBAGE_SAMPLES; i++) {
-        const uint64_t from = count * i / GARBAGE_SAMPLES;
-        const uint64_t to = count * (i + 1) / GARBAGE_SAMPLES;
-        if (from == to) continue;
-        /* The first collection is not representative, because it is partly collected. */
-        const struct keydir_entry *gc_task = keydir_at(subkeys, first + to - 1, &cursor);
-        const struct slice key = keydir_entry_key(gc_task);
-        add_entry(&cost, subkeys, gc_task, to - from);
-        if (key.size == 1 + ELEMENT_ID_SIZE) add_subkeys(&cost, subkeys, key.data + 1, to - from);
-    }
-    /* Too high an estimate delays eviction until the garbage is collected. Too low a one would cost keys. */
-    const struct eviction_cost other = count > GARBAGE_SAMPLES ? garbage_by_subkeys(subkeys) : cost;
-    if (other.size > cost.size) cost = other;
-    struct prewrite prewrite;
-    if (prewrite_applied(shard->store, &prewrite) && prewrite.database == database)
-        add_subkeys(&cost, subkeys, prewrite.id.bytes, 1);
-    return cost;
-}
-
-/* ---- sampling -------------------------------------------------------------------------------- */
 
 static bool is_volatile(const struct shard *shard, uint32_t database)
 {
@@ -246,17 +155,15 @@ uint32_t victims_choose(struct shard *shard, uint32_t databases, struct victim *
 
 struct eviction_cost victims_evict(struct shard *shard, const struct victim *victim)
 {
-    struct eviction_cost cost = {0};
     struct metadata metadata;
     const uint16_t space = space_of_keys(victim->database);
     const struct slice key = keydir_entry_key(victim->entry);
     const struct item item = view_find(shard, space, key, false);
     const bool is_expired = moment_passed(shard->now, item.expiry_ms);
     CHECK(item.exists);
-    add_entry(&cost, store_keydir(shard->store, space), victim->entry, 1);
-    if (view_subkeys(shard, space, key, &metadata) != KEY_STRING)
-        add_subkeys(&cost, store_keydir(shard->store, space_of_elements(victim->database)),
-                    metadata.id.bytes, 1);
+    const bool has_subkeys = view_subkeys(shard, space, key, &metadata) != KEY_STRING;
+    const struct eviction_cost cost = budget_key_cost(shard, victim->database, victim->entry,
+                                                      has_subkeys ? &metadata.id : NULL);
     const struct effect effect = {.kind = EFFECT_DELETE,
                                   .flags = is_expired ? EFFECT_FLAG_EXPIRED : 0,
                                   .space = space,

@@ -1,4 +1,4 @@
-/* victims.h - chooses the keys to evict (eviction.h) by sampling, and estimates what their deletion frees. */
+/* victims.h - chooses the keys to evict (eviction.h) by sampling. */
 #ifndef KV_EVICTION_VICTIMS_H
 #define KV_EVICTION_VICTIMS_H
 
@@ -20,7 +20,5 @@ uint64_t victims_population(const struct shard *shard, uint32_t database);
 uint32_t victims_choose(struct shard *shard, uint32_t databases, struct victim *victims);
 /* Adds the deletion of @victim to the open batch. */
 struct eviction_cost victims_evict(struct shard *shard, const struct victim *victim);
-/* Estimates the subkeys in @database that await garbage collection. */
-struct eviction_cost victims_garbage(const struct shard *shard, uint32_t database);
 
 #endif

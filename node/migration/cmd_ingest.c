@@ -79,7 +79,8 @@ static enum migration_reason receive(struct migration *migration, struct eval *e
         return reason;
     }
     migration->import.sequence++;
-    if (request->payload.size > 0) eval->batch = view_newest_batch(eval->shard);
+    if (request->payload.size > 0)
+        migration->import.batch = eval->batch = view_newest_batch(eval->shard);
     /* A chunk after the final one means that the source has resumed its writers. */
     const enum migration_state state = request->kind == MIGRATION_FINAL ? MIGRATION_READY
                                                                         : MIGRATION_INCOMING;

@@ -71,15 +71,6 @@ static bool needs_cleanup(const struct migration_record *record)
            (record->state == MIGRATION_DONE || record->state == MIGRATION_DISCARDED);
 }
 
-/* Assumes that the keys are spread evenly over the slots. */
-static uint64_t estimate_keys(struct shard *shard, const struct migration_record *record)
-{
-    const uint32_t owned_count = migration_owned_count(shard, all_slots(record->range.database));
-    const uint64_t count = keydir_visible(
-        store_keydir(shard->store, space_of_keys(record->stored_database)));
-    return owned_count > 0 ? count * slot_count(record->range) / owned_count : 0;
-}
-
 static void reply(struct migration *migration, struct eval *eval,
                   const struct migration_record *record)
 {
@@ -88,7 +79,7 @@ static void reply(struct migration *migration, struct eval *eval,
                             record->reason == MIGRATION_NOSPACE;
     const bool is_copying = record->state == MIGRATION_OUTGOING;
     const uint64_t copied = is_copying ? migration_copy_key_count(migration) : record->key_count;
-    const uint64_t total = is_copying ? estimate_keys(eval->shard, record) : 0;
+    const uint64_t total = is_copying ? migration_estimate_keys(eval->shard, record) : 0;
     migration_end_command(migration, eval);
     resp_put_array(eval->out, 4);
     resp_put_text(eval->out, record->state == MIGRATION_DONE ? "done"

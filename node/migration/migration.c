@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "node/migration/migration_inner.h"
+#include "node/shard/ownership_filter.h"
 #include "node/util/logger.h"
 #include "storage/base/mem.h"
 
@@ -73,8 +74,8 @@ const char *migration_reason_text(enum migration_reason reason)
         [MIGRATION_LEADER_CHANGED] = "the leader of the source or target shard changed",
         [MIGRATION_UNREACHABLE] = "the target shard was unreachable or lost its leader",
         [MIGRATION_FLUSHED] = "the database was flushed or swapped",
-        [MIGRATION_OOM] = ("OOM the keys do not fit in the memory of the target shard: add memory "
-                           "or choose another shard"),
+        [MIGRATION_OOM] = ("OOM the keys do not fit in the memory of the target shard: add memory, "
+                           "choose another shard, or split the database so that it moves in parts"),
         [MIGRATION_ONCE_FULL] = ("OOM the target shard has no room for the KV.ONCE records: lower "
                                  "once-retention and retry"),
         [MIGRATION_NOSPACE] =
@@ -128,6 +129,15 @@ uint32_t migration_owned_count(struct shard *shard, struct slot_range range)
     for (uint32_t slot = range.first; slot <= range.last; slot++)
         count += ownership_has_slot(ownership, slot);
     return count;
+}
+
+uint64_t migration_estimate_keys(struct shard *shard, const struct migration_record *record)
+{
+    const uint32_t owned_count = ownership_slot_count(shard, record->stored_database);
+    const uint64_t count = keydir_visible(
+        store_keydir(shard->store, space_of_keys(record->stored_database)));
+    return owned_count > 0 ? count * (record->range.last + 1u - record->range.first) / owned_count
+                           : 0;
 }
 
 struct ownership_record migration_ownership_with(struct shard *shard, struct slot_range range,

@@ -3,6 +3,7 @@
 #include "node/eviction/pins.h"
 #include "node/shard/once_timed.h"
 #include "node/shard/shard.h"
+#include "node/shard/touches_history.h"
 
 /* A chunk takes a fraction of a millisecond on either side, so that clients hardly wait for it. */
 #define COUNT_MAX 256u
@@ -42,6 +43,8 @@ void migration_chunk_add_entry(struct migration_chunk *chunk, struct shard *shar
     CHECK(!migration_chunk_is_full(chunk));
     if (info.expiry_ms != 0 && info.type == KEY_STRING && !space_has_elements(space))
         effect.previous_revision = pins_expiry_ms(shard, space_database(space), info.key);
+    if (!space_has_elements(space))
+        touches_export(shard, space_database(space), info.key, info.revision, &chunk->history);
     const enum err err = info.value_size > SIZE_SOFT
                              ? ERR_AGAIN
                              : store_value_now(shard->store, entry, &effect.value);
@@ -148,6 +151,7 @@ bool migration_chunk_close(struct migration_chunk *chunk, struct disk *disk)
     }
     buf_close(&chunk->shift.bytes);
     buf_close(&chunk->bytes);
+    buf_close(&chunk->history);
     buf_close(&chunk->large);
     *chunk = (struct migration_chunk){0};
     return true;

@@ -14,10 +14,11 @@
 /* Zero-initialized. Must not move while values are being read. */
 struct migration_chunk {
     struct migration_shift shift;
-    struct buf bytes; /* Encoded effects. */
-    uint32_t count;   /* Effects, including those being read. */
-    uint64_t size;    /* Their bytes. */
-    bool has_failed;  /* A value is unreadable. */
+    struct buf bytes;   /* Encoded effects. */
+    struct buf history; /* Records of touches_history.h for its keys. */
+    uint32_t count;     /* Effects, including those being read. */
+    uint64_t size;      /* Their bytes. */
+    bool has_failed;    /* A value is unreadable. */
     uint32_t read_count;
     struct migration_read {
         struct store_read read;

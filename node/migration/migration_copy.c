@@ -6,6 +6,8 @@
 #include "node/migration/migration_pacer.h"
 #include "node/migration/migration_throttle.h"
 #include "node/shard/databases.h"
+#include "node/shard/touches_history.h"
+#include "node/util/sharding.h"
 #include "storage/base/mem.h"
 
 #define WINDOW 16u /* Requests without a reply. */
@@ -92,6 +94,27 @@ static void wake_in(struct migration_copy *copy, uint64_t ms)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+/* Every replica of the target gets the access history, because any of them may lead later. */
+static void send_history(const struct migration_copy *copy)
+{
+    struct shard *shard = copy->migration->shard;
+    struct buf *records = &copy->migration->chunk.history;
+    const struct shard_map *map = shard->core->sharding->map;
+    const uint8_t target = copy->record.peer;
+    struct buf message = {0};
+    if (records->size > 0 && map != NULL) {
+        const uint64_t total = migration_estimate_keys(shard, &copy->record);
+        touches_encode_history(shard, copy->record.range,
+                               total > copy->key_count ? total - copy->key_count : 0,
+                               buf_slice(records), &message);
+        for (uint32_t i = 0; i < map->shards[target].replica_count; i++)
+            bus_send(shard->core, (struct bus_address){map->shards[target].replicas[i], target},
+                     BUS_HISTORY, buf_slice(&message));
+    }
+    buf_close(&message);
+    records->size = 0;
+}
+
 /* Sends the chunk, or its next piece. An empty chunk samples the target's clock. False: not now. */
 static bool send_chunk(struct migration_copy *copy)
 {
@@ -105,6 +128,7 @@ static bool send_chunk(struct migration_copy *copy)
         fail(copy, MIGRATION_UNREACHABLE);
         return false;
     }
+    send_history(copy);
     uint64_t cost = migration_chunk_consume(&migration->chunk, &request);
     if (copy->was_scan_last) migration_pacer_charge(&copy->pacer, cost);
     /* The last piece makes the target log the whole value. */

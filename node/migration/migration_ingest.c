@@ -1,5 +1,6 @@
 /* migration_ingest.c - turns the payloads that the target receives into effects of its own log. */
 #include "node/eviction/pins.h"
+#include "node/migration/migration.h"
 #include "node/migration/migration_inner.h"
 #include "node/shard/once_timed.h"
 #include "node/transactions/cmd_once.h"
@@ -25,19 +26,34 @@ static enum migration_reason check_disk(const struct shard *shard, uint64_t size
     return fits ? MIGRATION_NO_REASON : MIGRATION_NOSPACE;
 }
 
-/* In a cache, the import waits for eviction, which may happen in another shard of the same node. Otherwise it fails
- * before clients would. */
-static enum migration_reason check_memory(struct migration_ingest *import, struct eval *eval)
+/* True if @size more bytes in the index would make no shard of the node evict (eviction.h) or reject writes. */
+static bool has_room(const struct shard *shard, uint64_t size)
+{
+    const uint64_t limit = memory_index_limit(shard);
+    return memory_index_size(shard) + size < limit - limit / 16 - limit / 64 &&
+           !shard_keys_full(shard);
+}
+
+/* An import fails before it costs clients anything, and the controller then tries fewer slots. Only the smallest range
+ * of a cache waits for eviction instead, which may happen in another shard of the same node. */
+static enum migration_reason check_memory(struct migration_ingest *import, struct eval *eval,
+                                          const struct migration_record *record, uint64_t size)
 {
     const struct shard *shard = eval->shard;
-    const uint64_t size = memory_index_size(shard);
     const uint64_t limit = memory_index_limit(shard);
     const uint64_t now_ms = eval->core->now_ms;
-    if (!eviction_frees_index(&shard->eviction) &&
-        shard->eviction.policies[eval->database] <= BUDGET_NOEVICTION)
-        return size >= limit - limit / 16 || shard_keys_full(shard) ? MIGRATION_OOM
-                                                                    : MIGRATION_NO_REASON;
-    if (size < limit + limit / 128) {
+    const bool may_evict = (eviction_frees_index(&shard->eviction) ||
+                            shard->eviction.policies[eval->database] > BUDGET_NOEVICTION) &&
+                           record->range.last + 1u - record->range.first <= MIGRATION_SLOTS_MIN;
+    /* A key takes at most twice as much in the index as in the log. */
+    const uint64_t in_flight = shard->batches.in_flight_size + batches_open_size(&shard->batches);
+    if (import->batch > shard->batches.retired_number && !has_room(shard, size + 2 * in_flight)) {
+        eval->session->head.applied_batch = import->batch;
+        eval->waits = true;
+        return MIGRATION_OOM;
+    }
+    if (!may_evict) return has_room(shard, size) ? MIGRATION_NO_REASON : MIGRATION_OOM;
+    if (memory_index_size(shard) < limit + limit / 128) {
         import->full_until_ms = 0;
         return MIGRATION_NO_REASON;
     }
@@ -46,16 +62,20 @@ static enum migration_reason check_memory(struct migration_ingest *import, struc
     return MIGRATION_OOM;
 }
 
-/* Reserved keys have limits of their own, so empty slots can move to a shard that is full. */
-static bool adds_data(const struct migration_request *request, struct slot_range range)
+/* Estimates what @request adds to the index. Reserved keys have limits of their own, so empty slots can move to a
+ * shard that is full. */
+static uint64_t index_size_of(const struct migration_request *request, struct slot_range range)
 {
     struct effect effect;
-    if (request->kind == MIGRATION_PIECE) return true;
+    uint64_t size = 0;
+    if (request->kind == MIGRATION_PIECE) return GROWTH_KEY_SIZE;
     for (struct slice rest = request->payload;
          rest.size > 0 && migration_wire_next_effect(&rest, range, &effect);) {
-        if (effect.kind == EFFECT_PUT && !effect_is_internal(&effect)) return true;
+        if (effect.kind != EFFECT_PUT || effect_is_internal(&effect)) continue;
+        size += GROWTH_KEY_SIZE + effect.key.size +
+                (effect.value.size <= VALUE_INLINE_MAX ? effect.value.size : 0);
     }
-    return false;
+    return size;
 }
 
 /* ---- reserved keys --------------------------------------------------------------------------- */
@@ -207,9 +227,9 @@ enum migration_reason migration_ingest_payload(struct migration_ingest *import, 
         return MIGRATION_NO_REASON;
     }
     eval->database = record->stored_database;
-    const enum migration_reason reason = adds_data(request, record->range)
-                                             ? check_memory(import, eval)
-                                             : MIGRATION_NO_REASON;
+    const uint64_t size = index_size_of(request, record->range);
+    const enum migration_reason reason = size > 0 ? check_memory(import, eval, record, size)
+                                                  : MIGRATION_NO_REASON;
     if (reason != MIGRATION_NO_REASON) return reason;
     if (request->kind == MIGRATION_PIECE)
         return import_piece(eval, record->range, &import->large, request);

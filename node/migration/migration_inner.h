@@ -16,6 +16,7 @@ struct migration_ingest {
     uint64_t id;            /* The migration that began in this term; 0: none. */
     uint64_t sequence;      /* Of the last request executed. */
     uint64_t flush_change;  /* The last flush of the database before it began (batch.h). */
+    uint64_t batch;         /* Has the last imported data. */
     uint64_t full_until_ms; /* The end of the wait for eviction; 0: there is room. */
     struct buf large;       /* The pieces of a large put, laid out for batches_add_built(). */
     /* Where migration_ingest_expire() resumes. */
@@ -70,6 +71,8 @@ const char *migration_reason_text(enum migration_reason reason);
 /* True if clients have recently used this shard. */
 bool migration_is_busy(struct migration *migration);
 uint32_t migration_owned_count(struct shard *shard, struct slot_range range);
+/* Source: estimates the keys in the range of @record, assuming that they are spread evenly over the slots. */
+uint64_t migration_estimate_keys(struct shard *shard, const struct migration_record *record);
 /* Returns the applied ownership record, with @range added or removed. */
 struct ownership_record migration_ownership_with(struct shard *shard, struct slot_range range,
                                                  bool is_owned);

@@ -1,5 +1,6 @@
 #include "node/shard/budget.h"
 
+#include "node/shard/budget_size.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval_reserved.h"
 #include "node/shard/ownership_filter.h"
@@ -97,12 +98,7 @@ struct budget budget_reported(const struct shard *shard, uint32_t name)
 
 uint64_t budget_size(const struct shard *shard, uint32_t database)
 {
-    const struct spaces *spaces = store_spaces(shard->store);
-    const struct keydir *keys = spaces->keydirs[space_of_keys(database)];
-    const struct keydir *subkeys = spaces->keydirs[space_of_elements(database)];
-    const uint64_t size = (keys != NULL ? keydir_data_size(keys) : 0) +
-                          (subkeys != NULL ? keydir_data_size(subkeys) : 0);
-    return ownership_data_size(shard, database, size);
+    return budget_measure(shard, database).size;
 }
 
 struct budget_usage budget_usage(const struct shard *shard, uint32_t name)

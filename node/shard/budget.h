@@ -70,7 +70,7 @@ void budget_store(struct eval *eval, uint32_t scope, struct budget budget);
 enum budget_policy budget_policy_of(const struct budgets *budgets, uint32_t scope);
 /* Returns what INFO and CONFIG GET report to a client of the database @name. */
 struct budget budget_reported(const struct shard *shard, uint32_t name);
-/* Returns the bytes of the keys, subkeys and stored values in the stored @database. */
+/* Returns the bytes that clients can see in the stored @database (budget_size.h). */
 uint64_t budget_size(const struct shard *shard, uint32_t database);
 struct budget_usage budget_usage(const struct shard *shard, uint32_t name);
 /* True for maxmemory and maxmemory-policy, which are replicated like budgets. */

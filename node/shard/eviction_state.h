@@ -15,7 +15,7 @@ struct eviction_cost {
 /* The leader's state for one limit. */
 struct eviction_limit {
     uint64_t max;  /* 0: unlimited. */
-    uint64_t used; /* Applied bytes. Above max, the estimated garbage is deducted. */
+    uint64_t used; /* Applied bytes. Above max, only those that clients can see. */
     /* Estimated bytes of the writes in flight: those up to eviction.pending_batch, and later ones. */
     uint64_t pending[2];
     /* Bytes that writes may add although the limit is exceeded: half of what the last slice freed. */

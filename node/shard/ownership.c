@@ -25,10 +25,7 @@ static const struct head_slots *slots_of(const struct job *job)
 static void wake_background(struct shard *shard)
 {
     shard->gc.seen_index = 0;
-    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
-        shard->eviction.cursors[i].miss_count = 0;
-        shard->ownership->samples[i].until_ms = 0;
-    }
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) shard->eviction.cursors[i].miss_count = 0;
     shard->core->more = true;
 }
 

@@ -5,8 +5,6 @@
 #include "node/util/context.h"
 
 #define SAMPLE_COUNT 1024u
-#define SAMPLE_MS 100u
-#define SAMPLE_DRIFT_DIVISOR 64u
 #define FLOOR_ORDINAL 0xFF00u /* After all effects of an entry. */
 
 bool ownership_is_foreign(const struct shard *shard, uint32_t stored, struct slice key)
@@ -81,11 +79,6 @@ struct ownership_cursors *ownership_cursors(const struct shard *shard, uint32_t 
 
 /* ---- statistics ------------------------------------------------------------------------------ */
 
-/* Estimated totals of the foreign entries (0) and the owned ones (1). */
-struct tally {
-    uint64_t live_counts[2], sizes[2];
-};
-
 static bool is_owned_subkey(const struct shard *shard, uint32_t stored, struct slice key)
 {
     if (key.size < ELEMENT_ID_SIZE) return true;
@@ -106,35 +99,32 @@ bool ownership_is_foreign_effect(const struct shard *shard, const struct effect 
                                     : !is_owned_subkey(shard, stored, rest);
 }
 
-static void sample_space(const struct shard *shard, uint16_t space, struct tally *tally)
+/* Estimates the foreign keys that have not expired. */
+static uint64_t foreign_count(const struct shard *shard, uint32_t stored, const struct keydir *keys)
 {
     struct keydir_cursor cursor;
-    const struct keydir *keys = store_spaces(shard->store)->keydirs[space];
-    const uint32_t stored = space_database(space);
-    const uint64_t count = keys != NULL ? keydir_count(keys) : 0;
+    const uint64_t count = keydir_count(keys);
+    uint64_t sum = 0;
     for (uint64_t i = 0; i < SAMPLE_COUNT && count > 0; i++) {
         const uint64_t rank = count * i / SAMPLE_COUNT;
         const uint64_t weight = count * (i + 1) / SAMPLE_COUNT - rank;
         if (weight == 0) continue;
         const struct keydir_info info = keydir_info(keydir_at(keys, rank, &cursor));
-        if (reserved_in(space, info.key)) continue;
-        const bool is_owned = space_has_elements(space)
-                                  ? is_owned_subkey(shard, stored, info.key)
-                                  : !ownership_is_foreign(shard, stored, info.key);
-        if (!moment_passed(shard->now, info.expiry_ms)) tally->live_counts[is_owned] += weight;
-        tally->sizes[is_owned] += weight * (info.key.size + info.value_size);
+        if (ownership_is_foreign(shard, stored, info.key) &&
+            !moment_passed(shard->now, info.expiry_ms))
+            sum += weight;
     }
+    return sum;
 }
 
 uint64_t ownership_key_count(const struct shard *shard, uint32_t stored)
 {
-    struct tally tally = {0};
     struct keydir *keys = store_spaces(shard->store)->keydirs[space_of_keys(stored)];
     if (keys == NULL || ownership_slot_count(shard, stored) == 0) return 0;
     const uint64_t count = keydir_visible(keys) - keydir_due(keys, shard->now);
     if (!ownership_has_foreign_keys(shard, stored)) return count;
-    sample_space(shard, space_of_keys(stored), &tally);
-    return count > tally.live_counts[0] ? count - tally.live_counts[0] : 0;
+    const uint64_t foreign = foreign_count(shard, stored, keys);
+    return count > foreign ? count - foreign : 0;
 }
 
 uint64_t ownership_total_key_count(const struct shard *shard)
@@ -143,27 +133,6 @@ uint64_t ownership_total_key_count(const struct shard *shard)
     SPACES_EACH(space, store_spaces(shard->store)->made & SPACES_OF_KEYS)
         count += ownership_key_count(shard, space_database(space));
     return count;
-}
-
-uint64_t ownership_data_size(const struct shard *shard, uint32_t stored, uint64_t total_size)
-{
-    if (!ownership_has_foreign_keys(shard, stored)) return total_size;
-    if (ownership_slot_count(shard, stored) == 0) return 0;
-    struct ownership_sample *sample = &shard->ownership->samples[stored];
-    const uint64_t now_ms = shard->core->now_ms;
-    const uint64_t drift = total_size > sample->total_size ? total_size - sample->total_size
-                                                           : sample->total_size - total_size;
-    if (now_ms >= sample->until_ms || drift > total_size / SAMPLE_DRIFT_DIVISOR) {
-        struct tally tally = {0};
-        sample_space(shard, space_of_keys(stored), &tally);
-        sample_space(shard, space_of_elements(stored), &tally);
-        const uint64_t sum = tally.sizes[0] + tally.sizes[1];
-        *sample = (struct ownership_sample){
-            .until_ms = now_ms + SAMPLE_MS,
-            .total_size = total_size,
-            .owned_share = sum > 0 ? (double)tally.sizes[1] / (double)sum : 1};
-    }
-    return (uint64_t)((double)total_size * sample->owned_share);
 }
 
 /* ---- revisions ------------------------------------------------------------------------------- */

@@ -39,8 +39,6 @@ struct ownership_cursors *ownership_cursors(const struct shard *shard, uint32_t 
 /* The owned keys that have not expired, of one database and of all. */
 uint64_t ownership_key_count(const struct shard *shard, uint32_t stored);
 uint64_t ownership_total_key_count(const struct shard *shard);
-/* The owned part of the @total_size bytes of keys and subkeys in a database. */
-uint64_t ownership_data_size(const struct shard *shard, uint32_t stored, uint64_t total_size);
 
 /* ---- revisions ------------------------------------------------------------------------------- */
 

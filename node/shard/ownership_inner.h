@@ -4,17 +4,11 @@
 
 #include "node/session/session.h"
 #include "node/shard/ownership.h"
+#include "node/shard/ownership_budget.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/shard.h"
 
 enum ownership_hold { OWNERSHIP_OPEN, OWNERSHIP_THROTTLED, OWNERSHIP_PAUSED };
-
-/* The last estimate of the owned bytes of a database. */
-struct ownership_sample {
-    uint64_t until_ms;
-    uint64_t total_size;
-    double owned_share;
-};
 
 struct ownership {
     struct ownership_state states[SPACE_DATABASES];
@@ -30,7 +24,8 @@ struct ownership {
 
     /* By stored database. */
     struct ownership_cursors cursors[SPACE_DATABASES];
-    struct ownership_sample samples[SPACE_DATABASES];
+
+    struct ownership_budget budget;
 
     /* Sampled cross-slot commands, in the current and the previous period. */
     uint32_t command_count;

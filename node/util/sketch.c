@@ -201,17 +201,41 @@ static void age_segment(struct segment *segment, struct aging *aging, uint64_t n
     }
 }
 
+/* Ranks cannot express a time after aged_ms. Aging for each such key would cost too much in a large segment. */
+static uint8_t restored_rank(struct segment *segment, uint64_t time_ms, uint64_t now_ms)
+{
+    if (time_ms > segment->aged_ms && now_ms - segment->aged_ms > segment->bucket_count) {
+        struct aging aging = {.from_ms = UINT64_MAX};
+        age_segment(segment, &aging, now_ms);
+        segment->aged_ms = now_ms;
+    }
+    if (time_ms <= segment->aged_ms) return rank_of_time(time_ms, segment->aged_ms);
+    segment->is_touched = true;
+    return RANK_MAX;
+}
+
+static void merge_cell(struct bucket *bucket, uint8_t fingerprint, uint8_t rank)
+{
+    uint32_t way = find_way(bucket, fingerprint);
+    if (way == WAYS) way = lowest_way(bucket);
+    if (bucket->ranks[way] >= rank) return;
+    bucket->fingerprints[way] = fingerprint;
+    bucket->ranks[way] = rank;
+}
+
+void sketch_restore(struct sketch *sketch, uint64_t hash, uint64_t value, uint64_t now_ms)
+{
+    struct segment *segment = &sketch->segments[segment_of(hash)];
+    merge_cell(bucket_of(segment, hash), (uint8_t)hash,
+               sketch->is_lfu ? (uint8_t)value : restored_rank(segment, value, now_ms));
+}
+
 /* ---- size ------------------------------------------------------------------------------------ */
 
 static void merge_bucket(struct bucket *to, const struct bucket *from)
 {
     for (uint32_t i = 0; i < WAYS; i++) {
-        if (from->ranks[i] == 0) continue;
-        uint32_t way = find_way(to, from->fingerprints[i]);
-        if (way == WAYS) way = lowest_way(to);
-        if (to->ranks[way] >= from->ranks[i]) continue;
-        to->fingerprints[way] = from->fingerprints[i];
-        to->ranks[way] = from->ranks[i];
+        if (from->ranks[i] != 0) merge_cell(to, from->fingerprints[i], from->ranks[i]);
     }
 }
 

@@ -25,6 +25,9 @@ uint64_t sketch_memory(const struct sketch *sketch);
 
 void sketch_prefetch(const struct sketch *sketch, uint64_t hash);
 void sketch_touch(struct sketch *sketch, uint64_t hash);
+/* Records what another sketch knew of @hash, unless a higher rank holds its cell. @value is the LFU counter, or else
+ * the time of the access, which is not after @now_ms. */
+void sketch_restore(struct sketch *sketch, uint64_t hash, uint64_t value, uint64_t now_ms);
 /* Ages a bounded part of the table and resizes it for @key_count keys. An access gets its time from the next call that
  * reaches its segment. */
 void sketch_maintain(struct sketch *sketch, uint64_t key_count, uint64_t now_ms);

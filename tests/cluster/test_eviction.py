@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Budgets and eviction on real nodes: kvctl, metrics, failover, restore and the memory limit."""
+"""Budgets and eviction on real nodes: kvctl, metrics, failover, restore, the memory limit and migrations."""
 
 import json
 import os
@@ -7,6 +7,7 @@ import unittest
 
 import harness
 from harness import SMALL, Cluster, ReplyError, wait_until
+from sharding import PATIENT, ShardedCluster
 
 BUDGET = 200 * 1024
 
@@ -85,6 +86,37 @@ class Eviction(unittest.TestCase):
             write(cluster.nodes[0], 1, [f"{n:<2000}" for n in range(50_000)], 1)
             self.assertTrue(10_000 < usage(cluster)[1]["keys"] < 50_000)
             self.assertEqual(1, usage(cluster)[0]["keys"])
+
+    def test_a_large_removal_evicts_nothing_and_rejects_no_write(self):
+        members = [f"member:{n:040}" for n in range(30_000)]
+        with Cluster(1, **PATIENT) as cluster, cluster.nodes[0].client(60) as client:
+            for database, policy in enumerate(("allkeys-lru", "noeviction")):
+                write(cluster.nodes[0], database, [f"session{n}" for n in range(1000)])
+                client.call("SELECT", database)
+                client.pipeline([("ZADD", "ranking", *(word for member in members[first:first + 1000] for word in (1, member)))
+                                 for first in range(0, len(members), 1000)])
+                client.call("KV.BUDGET", database, "MAXBYTES", usage(cluster)[database]["bytes"] + 100, "POLICY", policy)
+                client.call("ZREM", "ranking", *members[:25_000])
+                for n in range(10):
+                    client.call("SET", f"more{n}", "v" * 100)
+                self.assertEqual([5000, 1011], client.pipeline([("ZCARD", "ranking"), ("DBSIZE",)]))
+
+    def test_migrations_keep_a_nearly_full_cache_with_uneven_data_and_its_history(self):
+        hot = [f"hot{n}" for n in range(300)]
+        with ShardedCluster(1, shards=3, **PATIENT) as cluster, cluster.nodes[0].client(60) as client:
+            client.call("SELECT", 1)
+            client.call("KV.BUDGET", 1, "POLICY", "allkeys-lru")
+            write(cluster.nodes[0], 1, hot + [f"cold{n}" for n in range(5000)] + [f"{{tag}}{n}" for n in range(5000)])
+            client.pipeline([("SET", f"large{n}", os.urandom(50_000)) for n in range(10)])
+            budget = usage(cluster)[1]["bytes"] + 100
+            client.call("KV.BUDGET", 1, "MAXBYTES", budget)
+            client.pipeline([("GET", key) for key in hot])
+            for operation in (("MOVE", 1, 1), ("SPLIT", 1), ("MERGE", 1, 2), ("SPLIT", 1)):
+                cluster.run(*operation)
+            wait_until("all keys are counted", lambda: client.call("DBSIZE") == 10_310, 30)
+            write(cluster.nodes[0], 1, [f"new{n}" for n in range(3000)])
+            wait_until("the cache fits", lambda: 0.9 * budget < usage(cluster)[1]["bytes"] <= budget, 60)
+            self.assertGreater(client.call("EXISTS", *hot), 270)
 
 
 if __name__ == "__main__":

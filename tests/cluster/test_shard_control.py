@@ -136,7 +136,8 @@ class Commands(unittest.TestCase):
             self.assertEqual(4000, node.call("DBSIZE", timeout=30))
             node.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", timeout=30)
             cluster.run("MERGE", 0, 0)
-            self.assertGreater(node.call("DBSIZE", timeout=30), 3600)
+            self.assertIn("OOM", cluster.wait(cluster.submit("MOVE", 0, 1), state="failed")["error"])
+            self.assertEqual(4000, node.call("DBSIZE", timeout=30))
 
     def test_a_shard_without_keys_is_removed_from_a_full_node(self):
         with ShardedCluster(1, max_index_memory="2mb") as cluster:

@@ -1,9 +1,30 @@
-/* fuzz_eviction.c - any bytes as a TOUCHES frame, as stored eviction settings, and as the values of CONFIG SET. */
+/* fuzz_eviction.c - any bytes as a TOUCHES frame, as the history of a migration, as a report of usage, as stored
+ * eviction settings, and as the values of CONFIG SET. */
 #include "node/commands/server/cmd_budget.h"
+#include "node/control/control_budget.h"
+#include "node/control/control_inner.h"
 #include "node/shard/eval.h"
+#include "node/shard/ownership.h"
+#include "node/shard/ownership_budget.h"
+#include "node/shard/touches_history.h"
 #include "tests/node/core_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void receive_usage(struct core *core, struct slice report)
+{
+    static struct shard_map map;
+    struct shard *shard = core->shard;
+    core->sharding->map = &map;
+    ownership_budget_of(shard)->poll_ms = 1;
+    CHECK(control_budget_receive(core, (struct bus_address){2, 1}, CONTROL_BUDGET, report));
+    core->sharding->map = NULL;
+    ownership_budget_note(shard, 0, MIB, (struct ownership_usage){.slot_count = 1});
+    const uint64_t limit = ownership_budget_limit(shard, 0,
+                                                  (struct budget){BUDGET_ALLKEYS_LRU, MIB});
+    CHECK(limit > 0);
+    CHECK(limit <= MIB);
+}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -14,11 +35,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         fixture_open_sized(&fixture, MIB);
         CHECK(fixture_say(&fixture, "KV.BUDGET 0 POLICY allkeys-lru")[0] == '+');
         CHECK(fixture_say(&fixture, "KV.BUDGET 1 POLICY allkeys-lfu")[0] == '+');
+        ownership_put(fixture.core->shard, 2, &(struct ownership_record){.released_to = 1});
+        fixture_run(&fixture, 10);
     }
     struct shard *shard = fixture.core->shard;
     const enum err err = touches_receive(shard, input);
     CHECK(err == OK || err == ERR_CORRUPT);
     if (err == OK) CHECK(size % TOUCHES_REPORT_SIZE == 0);
+    touches_import(shard, input);
+    receive_usage(fixture.core, input);
     fixture_run(&fixture, 1);
 
     const struct budget quota = budget_decode(input);

@@ -1,6 +1,6 @@
 /* Budgets and eviction policies on one node. */
 #include "node/eviction/pins.h"
-#include "node/eviction/victims.h"
+#include "node/shard/budget_size.h"
 #include "node/shard/view.h"
 #include "storage/base/hash.h"
 #include "tests/node/turn_fixture.h"
@@ -180,7 +180,7 @@ TEST(eviction, subkeys_count_as_freed_before_they_are_collected)
     EXPECT_BEGINS(ask("EXPIRE set 100"), ":1");
     fill('k', 50, VALUE " EX 1000");
     DO("KV.BUDGET 0 MAXBYTES 5000");
-    UNTIL(size_of(0) <= 2500)
+    UNTIL(budget_stored_size(shard(), 0) <= 2500)
     EXPECT_EQ(present('k', 50), 50);
     end();
 }
@@ -423,8 +423,51 @@ TEST(eviction, the_garbage_estimate_finds_one_huge_collection_among_small_ones)
                                              .key = slice_of(task, sizeof task)});
     }
     pass(20);
-    const uint64_t size = size_of(0) - live_size;
+    const uint64_t size = budget_stored_size(shard(), 0) - live_size;
     EXPECT_LT(live_size / 2, size);
-    assert_in_range(victims_garbage(shard(), 0).size, size * 9 / 10, size * 11 / 10);
+    assert_in_range(size_of(0), live_size - size / 10, live_size + size / 10);
     end();
+}
+
+/* Sends "@command MEMBER @after MEMBER @after ..." with @count members. */
+static void ask_members(const char *command, uint32_t count, const char *after)
+{
+    struct buf line = {0};
+    uint32_t words = 2 + count * (after[0] != 0 ? 2 : 1);
+    const char *key = strchr(command, ' ') + 1;
+    buf_printf(&line, "*%u\r\n$4\r\n%.4s\r\n$%zu\r\n%s", words, command, strlen(key), key);
+    for (uint32_t i = 0; i < count; i++) {
+        buf_printf(&line, "\r\n$7\r\nm%06u", i);
+        if (after[0] != 0) buf_printf(&line, "\r\n$%zu\r\n%s", strlen(after), after);
+    }
+    buf_u8(&line, 0);
+    post(0, (const char *)line.data);
+    buf_close(&line);
+    EXPECT_BEGINS(answer(0), ":");
+}
+
+TEST(eviction, deltas_and_range_tombstones_count_as_their_net_change)
+{
+    for (uint32_t change = 0; change < 3; change++) {
+        begin();
+        fixture.config.entry_effects_max = 256;
+        fill('k', 200, VALUE);
+        EXPECT_EQ(
+            each(change < 2 ? "ZADD big 1" : "HSET big", 'm', 0, 6000, change < 2 ? "" : "a", ":1"),
+            6000);
+        DO("KV.BUDGET 0 MAXBYTES %u POLICY allkeys-lru", (uint32_t)size_of(0) * 21 / 20);
+        shard()->gc.next_ms = UINT64_MAX; /* Suspends garbage collection. */
+        if (change == 0) ask_members("ZREM big", 5000, "");
+        if (change == 1) EXPECT_BEGINS(ask("ZREMRANGEBYRANK big 0 4999"), ":5000");
+        if (change == 2) ask_members("HSET big", 5000, "b");
+        pass(120);
+        const uint64_t estimate = size_of(0);
+        const uint64_t stored = budget_stored_size(shard(), 0);
+        shard()->gc.next_ms = 0;
+        UNTIL(budget_stored_size(shard(), 0) == size_of(0))
+        EXPECT_LT(size_of(0) * 3 / 2, stored);
+        assert_in_range(estimate, size_of(0) - size_of(0) / 25, size_of(0) + size_of(0) / 25);
+        EXPECT_EQ(shard()->eviction.evicted_count, 0);
+        end();
+    }
 }

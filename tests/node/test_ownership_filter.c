@@ -1,6 +1,10 @@
 /* test_ownership_filter.c - background work, notifications and revisions when slots have migrated. */
 #include <inttypes.h>
 
+#include "node/control/control_budget.h"
+#include "node/control/control_inner.h"
+#include "node/shard/ownership_budget.h"
+#include "storage/base/mem.h"
 #include "tests/node/ownership_fixture.h"
 
 /* ---- background work ------------------------------------------------------------------------- */
@@ -83,7 +87,7 @@ TEST(ownership_filter, foreign_garbage_tombstones_and_lists_are_left_alone)
     end();
 }
 
-TEST(ownership_filter, eviction_takes_only_owned_keys_and_keeps_their_share_of_the_budget)
+TEST(ownership_filter, eviction_counts_and_takes_only_owned_keys)
 {
     begin();
     repeat("a", 400, "r('set', '{a}' .. 100 + i, 1000)");
@@ -91,10 +95,45 @@ TEST(ownership_filter, eviction_takes_only_owned_keys_and_keeps_their_share_of_t
     split();
     release(UPPER);
     EXPECT_EQ(budget_size(shard(), 0), 4000);
-    EXPECT_TEXT(ask("kv.budget 0 maxbytes 4000 policy allkeys-random"), "+OK ");
+    EXPECT_TEXT(ask("kv.budget 0 maxbytes 2000 policy allkeys-random"), "+OK ");
     expect_idle();
     assert_in_range(ownership_key_count(shard(), 0), 190, 200);
     EXPECT_EQ(stored_count(0) - ownership_key_count(shard(), 0), 400);
+    end();
+}
+
+static uint64_t limit_beside(uint64_t size, uint32_t slot_count, enum budget_policy stuck_policy)
+{
+    ownership_budget_of(shard())->usages[OTHER_SHARD][0] = (struct ownership_usage){
+        size, slot_count, stuck_policy};
+    return ownership_budget_limit(shard(), 0, (struct budget){BUDGET_ALLKEYS_LRU, 4000});
+}
+
+TEST(ownership_filter, a_shard_may_use_what_the_others_leave_of_a_budget)
+{
+    begin();
+    repeat("b", 10, "r('set', '{b}' .. i, 1)");
+    split();
+    release(UPPER);
+    EXPECT_TEXT(ask("kv.budget 0 maxbytes 4000 policy allkeys-lru"), "+OK ");
+    EXPECT_EQ(limit_beside(500, SLOT_COUNT / 2, 0), 3500);
+    EXPECT_EQ(limit_beside(9000, SLOT_COUNT / 2, 0), 2000);
+    EXPECT_EQ(limit_beside(3000, SLOT_COUNT / 2, BUDGET_ALLKEYS_LRU), 1000);
+    EXPECT_EQ(limit_beside(3000, SLOT_COUNT / 2, BUDGET_NOEVICTION), 2000);
+    EXPECT_EQ(limit_beside(3000, SLOT_COUNT, 0), 4000);
+
+    /* The reply of release 0.3 reserves the share of that shard's slots. */
+    const uint8_t reply[8 + 24 * SPACE_DATABASES] = {0};
+    struct shard_map *map = fixture.core->sharding->map = mem_zero(sizeof *map);
+    map->shards[OTHER_SHARD].state = SHARD_ACTIVE;
+    memset(map->owners[0] + SLOT_COUNT / 2, OTHER_SHARD, SLOT_COUNT / 2);
+    (void)control_budget_turn(fixture.core); /* The test needs no deadline. */
+    EXPECT_TRUE(control_budget_receive(fixture.core, (struct bus_address){2, OTHER_SHARD},
+                                       CONTROL_USAGE, slice_of(reply, sizeof reply)));
+    (void)control_budget_turn(fixture.core); /* Likewise. */
+    EXPECT_EQ(shard()->eviction.limits[0].max, 2000);
+    mem_free(map);
+    fixture.core->sharding->map = NULL;
     end();
 }
 

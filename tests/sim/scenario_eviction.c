@@ -2,7 +2,7 @@
  *
  * Each key is written once. The checker requires that a key that was acknowledged and then found missing is never
  * found again, on any node, and that a lock is never evicted. */
-#include "tests/sim/scenario.h"
+#include "tests/sim/scenario_shard.h"
 
 #include "node/shard/shard.h"
 #include "node/util/context.h"
@@ -98,4 +98,76 @@ TEST(eviction, an_evicted_key_never_comes_back)
                                            "volatile-ttl"};
     for (uint32_t i = 0; i < sizeof policies / sizeof policies[0]; i++)
         run_policy(policies[i], 2400 + i);
+}
+
+/* ---- shards ---------------------------------------------------------------------------------- */
+
+/* Sends "@command PREFIXnnnn @rest" for @count numbers. Returns how many replies start with @expected. */
+static uint32_t each(struct sim_session *client, const char *command, const char *prefix,
+                     uint32_t count, const char *rest, const char *expected)
+{
+    uint32_t found = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        char line[64];
+        (void)snprintf(line, sizeof line, "%s %s%04u %s", command, prefix, i, rest);
+        found += strncmp(scenario_call(client, line), expected, strlen(expected)) == 0;
+    }
+    return found;
+}
+
+static uint64_t key_count(struct sim_session *client)
+{
+    sim_run_for(client->sim, 300);
+    return strtoull(scenario_call(client, "DBSIZE") + 1, NULL, 10);
+}
+
+/* A key and its value have 10 bytes, so the budget is 200 keys. Most of them are in one slot. */
+TEST(eviction, uneven_data_shares_one_budget_through_migrations_and_elections)
+{
+    for (uint32_t evicts = 0; evicts < 2; evicts++) {
+        struct sim *sim = scenario_shard_begin(3, 3, 2410 + evicts);
+        struct sim_session *client = scenario_connect(sim, 0);
+        EXPECT_TEXT(scenario_call(client, evicts ? "KV.BUDGET 0 MAXBYTES 2000 POLICY allkeys-lru"
+                                                 : "KV.BUDGET 0 MAXBYTES 2000"),
+                    "+OK\r\n");
+        EXPECT_EQ(each(client, "SET", "{a}", 170, "123", "+OK"), 170);
+        EXPECT_EQ(each(client, "SET", "key", 20, "123", "+OK"), 20);
+        scenario_shard_run(sim, "SPLIT 0");
+        scenario_shard_run(sim, "MERGE 0 1");
+        scenario_shard_run(sim, "SPLIT 0");
+        sim_freeze(sim, sim_shard_leader(sim, 2)->id, 2000);
+        sim_run_for(sim, 4000);
+        EXPECT_EQ(each(client, "SET", "{a}", 179, "123", "+OK"), 179);
+        EXPECT_EQ(key_count(client), 199);
+        const uint32_t written = each(client, "SET", "new", 150, "123", "+OK");
+        assert_in_range(written, evicts ? 150 : 1, evicts ? 150 : 10);
+        assert_in_range(key_count(client), 190, evicts ? 200 : 210);
+        scenario_end(sim);
+    }
+}
+
+TEST(eviction, access_history_and_write_order_move_to_every_replica_of_the_target)
+{
+    for (uint32_t is_lfu = 0; is_lfu < 2; is_lfu++) {
+        struct sim *sim = scenario_shard_begin(3, 2, 2420 + is_lfu);
+        struct sim_session *client = scenario_connect(sim, 0);
+        EXPECT_TEXT(scenario_call(client, is_lfu ? "KV.BUDGET 0 POLICY allkeys-lfu"
+                                                 : "KV.BUDGET 0 POLICY allkeys-lru"),
+                    "+OK\r\n");
+        scenario_shard_run(sim, "SPLIT 0");
+        EXPECT_EQ(each(client, "SET", "hot", 20, "123", "+OK"), 20);
+        EXPECT_EQ(each(client, "SET", "old", 100, "123", "+OK"), 100);
+        sim_run_for(sim, 5000);
+        EXPECT_EQ(each(client, "SET", "new", 20, "123", "+OK"), 20);
+        EXPECT_EQ(each(client, "GET", "hot", 20, "", "$3"), 20);
+        sim_run_for(sim, 200);
+        scenario_shard_run(sim, "MERGE 0 1");
+        sim_freeze(sim, sim_shard_leader(sim, 1)->id, 1500);
+        sim_run_for(sim, 2500);
+        EXPECT_TEXT(scenario_call(client, "KV.BUDGET 0 MAXBYTES 700"), "+OK\r\n");
+        assert_in_range(key_count(client), 65, 70);
+        EXPECT_EQ(each(client, "EXISTS", "hot", 20, "", ":1"), 20);
+        if (!is_lfu) EXPECT_EQ(each(client, "EXISTS", "new", 20, "", ":1"), 20);
+        scenario_end(sim);
+    }
 }
