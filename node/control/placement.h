@@ -18,8 +18,6 @@
 #define PLACEMENT_REPLICAS_MAX 16u /* Replicas of any shard but shard 0. */
 #define PLACEMENT_REPLICA_FILES                                                                    \
     24 /* File descriptors of an event loop, a few segments and the peers. */
-#define PLACEMENT_SLOTS_MIN                                                                        \
-    256u /* Of a migration that is divided to save memory: each scans the whole database. */
 
 enum placement_resource { PLACEMENT_INDEX, PLACEMENT_MEMORY, PLACEMENT_DISK, PLACEMENT_FILES };
 

@@ -1,10 +1,11 @@
 /* placement_capacity.c - decides whether a step fits in the memory, disks and file descriptors of the nodes. */
 #include "node/control/placement_inner.h"
+#include "node/migration/migration.h"
 #include "node/setup/config_memory.h"
 
 #define FULL 1000u
 /* As for the target of a migration. The rest lets the shards of the node go on accepting writes. */
-#define FILL_REQUIRED 937u
+#define FILL_REQUIRED 921u
 #define FILL_OPTIONAL 800u /* Below doctor's warning. */
 /* A full index exceeds its limit by the reserve for consumers (node/shard/growth.h). */
 #define FILL_MAX 1100u
@@ -131,7 +132,7 @@ static struct placement_shortage check_migration(const struct placement *placeme
                                                  const struct placement_step *step)
 {
     const struct demand moved = moved_by(placement, step);
-    const uint64_t least = placement->databases[step->database].index_size * PLACEMENT_SLOTS_MIN /
+    const uint64_t least = placement->databases[step->database].index_size * MIGRATION_SLOTS_MIN /
                            SLOT_COUNT;
     for (uint32_t node = 0; node < placement->node_count; node++) {
         struct demand extra = moved;
@@ -140,7 +141,8 @@ static struct placement_shortage check_migration(const struct placement *placeme
         const bool has_source = placement_has_replica(placement, step->from, node);
         if (has_source && step->kind == PLACEMENT_MOVE_SLOTS && least < extra.index_size)
             extra.index_size = least;
-        const bool needs_index = extra.index_size > 0 && !(has_source && placement->evicts);
+        const bool needs_index = extra.index_size > 0 && !(has_source && placement->evicts &&
+                                                           step->kind == PLACEMENT_MOVE_SLOTS);
         const struct placement_shortage shortage = check_node(placement, node, extra,
                                                               needs_index ? FILL_REQUIRED : 0);
         if (shortage.amount != 0) return shortage;

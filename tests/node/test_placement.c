@@ -319,7 +319,7 @@ TEST(placement, a_replica_goes_only_where_it_fits)
     cluster.shards[1].disk_size = 1100 * MIB;
     EXPECT_EQ(placement_replace(&cluster, 1, from, &step), PLACEMENT_NO_ROOM);
     EXPECT_EQ(step.shortage.resource, PLACEMENT_INDEX);
-    EXPECT_EQ(step.shortage.amount / MIB, 132);
+    EXPECT_EQ(step.shortage.amount / MIB, 144);
     cluster.shards[2].index_size = 200 * MIB;
     EXPECT_EQ(placement_replace(&cluster, 1, from, &step), PLACEMENT_NO_ROOM);
     EXPECT_EQ(step.shortage.resource, PLACEMENT_DISK);
@@ -351,7 +351,7 @@ TEST(placement, a_node_with_both_shards_holds_a_whole_database_twice_but_slots_o
     struct placement_step step = {.kind = PLACEMENT_MOVE_DATABASE, .to = 1, .last = SLOT_COUNT - 1};
     open_limited(&cluster, 3, 1);
     cluster.shards[0].index_size = cluster.databases[0].index_size = 500 * MIB;
-    EXPECT_EQ(placement_check(&cluster, &step).amount / MIB, 332);
+    EXPECT_EQ(placement_check(&cluster, &step).amount / MIB, 344);
     step.kind = PLACEMENT_MOVE_SLOTS;
     EXPECT_EQ(placement_check(&cluster, &step).amount, 0);
     placement_apply(&cluster, &step);

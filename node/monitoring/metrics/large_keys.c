@@ -1,6 +1,6 @@
 #include "node/monitoring/metrics/large_keys.h"
 
-#include "node/eviction/victims.h"
+#include "node/shard/budget_size.h"
 #include "node/shard/databases.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/view.h"
@@ -31,7 +31,7 @@ static void visit(void *context, const struct keydir_entry *found)
     if (reserved_key(info.key) || moment_passed(shard->now, info.expiry_ms)) return;
     if (info.type != KEY_STRING && info.is_inline &&
         metadata_decode(info.inline_value, &metadata) && (metadata.flags & METADATA_SUBKEYS) != 0) {
-        size += victims_subkeys(shard, visitor->stored, metadata.id.bytes).size;
+        size = budget_key_cost(shard, visitor->stored, found, &metadata.id).size;
         visitor->step_count += COLLECTION_STEPS;
     }
     const struct workload_entry *last = workload_report_at(report, WORKLOAD_LARGE,
