@@ -8,6 +8,7 @@ import (
 
 	"flashkv/jepsen/check"
 	"flashkv/jepsen/history"
+	"flashkv/jepsen/nemesis"
 	"flashkv/jepsen/workload"
 )
 
@@ -72,7 +73,7 @@ func (t *trial) tooLittle() []string {
 	}
 	f := t.count()
 	seconds := int(t.length.Seconds())
-	want("acknowledged operations", f.ok, okSecondMin*seconds)
+	want("acknowledged operations", f.ok-f.kinds[check.ProbeWrite], okSecondMin*seconds)
 	if t.leases {
 		want("lease reads", int(t.leaseReads.Load()), kindOperationsMin)
 	}
@@ -89,6 +90,11 @@ func (t *trial) tooLittle() []string {
 		if slices.ContainsFunc(t.workloads, workload.CrossesShards) {
 			want("cross-shard prepares", int(t.prepares.Load()), kindOperationsMin)
 		}
+	}
+	if t.isAttrition() {
+		want("nodes that died for good", t.nemesis.Happened[nemesis.Attrition], t.nodes-nemesis.Replicas)
+		want("rebuilt replicas", t.nemesis.Rebuilt, t.nodes-nemesis.Replicas)
+	} else if t.history.Sharded {
 		want("resharding operations", t.nemesis.Reshards, max(reshardsMin, seconds/leaderSeconds))
 	}
 	if possible > 0 {
@@ -115,7 +121,9 @@ func (t *trial) String() string {
 		faults = append(faults, fmt.Sprintf("%s %d", name, count))
 	}
 	sort.Strings(faults)
-	if t.history.Sharded {
+	if t.isAttrition() {
+		faults = append(faults, fmt.Sprintf("%d replicas rebuilt", t.nemesis.Rebuilt))
+	} else if t.history.Sharded {
 		faults = append(faults, fmt.Sprintf("during %d resharding operations and %d cross-shard prepares",
 			t.nemesis.Reshards, t.prepares.Load()))
 	}

@@ -40,3 +40,18 @@ func TestARunBelowAFloorIsInvalid(t *testing.T) {
 		}
 	}
 }
+
+func TestAttritionIsInvalidUnlessAllSparesDiedAndReplicasWereRebuilt(t *testing.T) {
+	for _, test := range []struct {
+		deaths, rebuilt int
+		complaint       string
+	}{{2, 2, ""}, {2, 1, "rebuilt replicas: 1"}, {1, 2, "nodes that died for good: 1"}} {
+		run := justEnough()
+		run.nodes, run.faults, run.history.Sharded = 5, []string{nemesis.Attrition}, true
+		deaths := map[string]int{nemesis.Attrition: test.deaths}
+		run.nemesis = &nemesis.Nemesis{Intended: deaths, Happened: deaths, Rebuilt: test.rebuilt}
+		if got, _, _ := strings.Cut(strings.Join(run.tooLittle(), ";"), ","); got != test.complaint {
+			t.Errorf("want %q, got %q", test.complaint, got)
+		}
+	}
+}

@@ -34,8 +34,8 @@ const (
 
 // A cluster whose members have changed cannot go back to the release before, so these faults exclude each other.
 var (
-	withoutUpgrade = map[string]bool{"upgrade": true, nemesis.Reshard: true}
-	withoutMembers = map[string]bool{"member": true, "replace": true, nemesis.Reshard: true}
+	withoutUpgrade = map[string]bool{"upgrade": true, nemesis.Reshard: true, nemesis.Attrition: true}
+	withoutMembers = map[string]bool{"member": true, "replace": true, nemesis.Reshard: true, nemesis.Attrition: true}
 )
 
 func main() { os.Exit(command()) }
@@ -51,6 +51,7 @@ func command() int {
 	flag.StringVar(&t.programs, "programs", "build/release/bin", "the `folder` with kvnode")
 	flag.StringVar(&t.other, "other", "build/release-before/bin", "the `folder` with the build that upgrade changes to")
 	flag.BoolVar(&t.leases, "leases", false, "run the nodes with reads = lease")
+	flag.BoolVar(&t.noAutopilot, "no-autopilot", false, "run the nodes with autopilot = off")
 	flag.Parse()
 	t.length = time.Duration(*seconds) * time.Second
 	if *faults == "all-upgrade" {
@@ -63,7 +64,7 @@ func command() int {
 	if !t.leases && strings.HasPrefix(*faults, "all") {
 		t.faults = slices.DeleteFunc(t.faults, func(name string) bool { return name == "lease-restart" })
 	}
-	t.history.Sharded = slices.Contains(t.faults, nemesis.Reshard)
+	t.history.Sharded = slices.Contains(t.faults, nemesis.Reshard) || t.isAttrition()
 	omitted := map[string]bool{workload.Large: true}
 	if slices.Contains(t.faults, "upgrade") {
 		omitted = workload.OfCollections
@@ -81,6 +82,9 @@ func command() int {
 	if t.history.Sharded && slices.Contains(t.faults, "upgrade") {
 		err = errors.New("older releases have no shards: omit the reshard or the upgrade nemesis")
 	}
+	if t.noAutopilot && slices.Contains(t.faults, "upgrade") {
+		err = errors.New("older releases have no autopilot: omit --no-autopilot or the upgrade nemesis")
+	}
 	if t.leases && slices.Contains(t.faults, "upgrade") {
 		err = errors.New("older releases have no leases: omit --leases or the upgrade nemesis")
 	}
@@ -94,6 +98,11 @@ func command() int {
 	}
 	if t.nodes < 1 || t.nodes > nodesMax {
 		fmt.Fprintf(os.Stderr, "jepsen: a cluster of %d nodes cannot be made: choose 1 to %d\n", t.nodes, nodesMax)
+		return exitUsage
+	}
+	if t.isAttrition() && (len(t.faults) > 1 || t.nodes <= nemesis.Replicas) {
+		fmt.Fprintf(os.Stderr, "jepsen: attrition needs spare nodes and no other fault: use it alone, with --nodes %d or more\n",
+			nemesis.Replicas+1)
 		return exitUsage
 	}
 	if len(t.hosts) > 0 {
@@ -169,8 +178,10 @@ func (t *trial) tell() int {
 	if len(t.impossible) > 0 {
 		fmt.Println("SKIPPED faults that cannot be made here:", words(t.impossible))
 	}
-	if lookups, exists := t.history.Facts[lookupsFact]; exists {
-		fmt.Printf("%s: %s\n", lookupsFact, lookups)
+	for _, name := range []string{lookupsFact, writeGapFact} {
+		if fact, exists := t.history.Facts[name]; exists {
+			fmt.Printf("%s: %s\n", name, fact)
+		}
 	}
 	fmt.Println("report.html, the history and the logs are in", t.directory)
 	code, result := exitGood, "no anomaly"

@@ -23,18 +23,19 @@ import (
 
 // trial is one run: a cluster, its clients and its nemesis, and the judgement about what they were told.
 type trial struct {
-	nodes     int
-	workloads []string
-	faults    []string
-	seed      int64
-	length    time.Duration
-	programs  string
-	other     string // the build for the nemesis "upgrade"
-	private   bool
-	leases    bool
-	hosts     []string // machines elsewhere
-	ssh       []string // the command that reaches them
-	directory string
+	nodes       int
+	workloads   []string
+	faults      []string
+	seed        int64
+	length      time.Duration
+	programs    string
+	other       string // the build for the nemesis "upgrade"
+	private     bool
+	leases      bool
+	hosts       []string // machines elsewhere
+	ssh         []string // the command that reaches them
+	directory   string
+	noAutopilot bool
 
 	recorder   *history.Recorder
 	cluster    *cluster.Cluster
@@ -56,7 +57,27 @@ const (
 	searchLimit = time.Minute           // for the order of one key's operations
 )
 
-const lookupsFact = "unknown writes by the log"
+// attritionPauseMax replaces pauseMax. Such a run mostly waits, and a saturated machine would lengthen the write gaps.
+const attritionPauseMax = 400 * time.Millisecond
+
+const (
+	lookupsFact  = "unknown writes by the log"
+	writeGapFact = "longest write gap"
+)
+
+func (t *trial) isAttrition() bool { return slices.Contains(t.faults, nemesis.Attrition) }
+
+// options are only those that the run needs, because older releases reject them.
+func (t *trial) options() []string {
+	var options []string
+	if t.isAttrition() {
+		options = append(options, "--dead-after", fmt.Sprint(nemesis.DeadAfter.Milliseconds()))
+	}
+	if t.noAutopilot {
+		options = append(options, "--autopilot", "off")
+	}
+	return options
+}
 
 // run does all of it. An error says that the trial could not be made at all.
 func (t *trial) run(ctx context.Context) error {
@@ -74,7 +95,7 @@ func (t *trial) run(ctx context.Context) error {
 	t.cluster, err = cluster.New(cluster.Config{
 		Count: t.nodes, Programs: t.programs, Directory: t.directory, Private: t.private, Preload: "tests/cluster",
 		Hosts: t.hosts, SSH: t.ssh, Disks: slices.Contains(t.faults, "power-cut"), Retention: retention,
-		Leases: t.leases,
+		Leases: t.leases, Options: t.options(),
 	})
 	if err != nil {
 		return err
@@ -141,6 +162,10 @@ func (t *trial) attack(ctx context.Context) ([]workload.Workload, error) {
 			return nil, err
 		}
 	}
+	pause := pauseMax
+	if t.isAttrition() {
+		pause = attritionPauseMax
+	}
 	each := max(clientsMin, clientsAll/len(loads))
 	for at, load := range loads {
 		for number := 0; number < each; number++ {
@@ -152,13 +177,18 @@ func (t *trial) attack(ctx context.Context) ([]workload.Workload, error) {
 				defer client.Close()
 				for ctx.Err() == nil {
 					step()
-					time.Sleep(time.Duration(client.Int63n(int64(pauseMax))))
+					time.Sleep(time.Duration(client.Int63n(int64(pause))))
 				}
 			}()
 		}
 	}
 	if err := t.nemesis.Prepare(ctx); err != nil {
 		t.troubles = append(t.troubles, err.Error())
+	}
+	if t.isAttrition() {
+		if err := t.startProbes(ctx, &clients); err != nil {
+			t.troubles = append(t.troubles, err.Error())
+		}
 	}
 	attacking, stop := context.WithTimeout(ctx, t.length)
 	defer stop()
@@ -168,6 +198,30 @@ func (t *trial) attack(ctx context.Context) ([]workload.Workload, error) {
 	cancel()
 	clients.Wait()
 	return loads, nil
+}
+
+// startProbes writes to each shard through each node, until the context ends.
+func (t *trial) startProbes(ctx context.Context, clients *sync.WaitGroup) error {
+	list := t.cluster.Shards()
+	if len(list.Shards) < 2 {
+		return errors.New("the probes cannot start, because no node lists several shards")
+	}
+	for _, node := range t.cluster.Nodes() {
+		for _, probe := range workload.NewProbes(t.cluster, t.recorder, list, node) {
+			if err := probe.Begin(); err != nil {
+				return err
+			}
+			clients.Add(1)
+			go func(probe workload.Probe) {
+				defer clients.Done()
+				defer probe.Close()
+				for ; ctx.Err() == nil; time.Sleep(workload.ProbePause) {
+					probe.Write()
+				}
+			}(probe)
+		}
+	}
+	return nil
 }
 
 // finish demands what a healthy cluster owes, and looks at everything once more through each node.
@@ -201,7 +255,7 @@ func (t *trial) finish(loads []workload.Workload) {
 		shards = t.cluster.Shards().Shards
 	}
 	for _, shard := range shards {
-		if err := t.cluster.CompareStates(shard.ID, healLimit); err != nil {
+		if err := t.cluster.CompareStates(shard.ID, t.nemesis.Dead, healLimit); err != nil {
 			t.accuse("different states", err.Error())
 		}
 	}
@@ -234,6 +288,9 @@ func (t *trial) judge() {
 	if !t.history.Sharded {
 		t.history.Facts[lookupsFact] = fmt.Sprintf("%d happened, %d did not, %d open", verdict.Lookups.Happened,
 			verdict.Lookups.NotHappened, verdict.Lookups.Open)
+	}
+	if t.isAttrition() {
+		t.history.Facts[writeGapFact] = fmt.Sprintf("%v (limit %v)", verdict.WriteGap.Round(time.Millisecond), check.WriteGapMax)
 	}
 	t.anomalies = append(t.anomalies, verdict.Anomalies...)
 	t.troubles = append(t.troubles, verdict.Invalid...)

@@ -124,6 +124,14 @@ run_jepsen() {
     jepsen/run --programs "$programs" "$@"
 }
 
+# jepsen_attrition PROGRAMS [--long]: nodes die for good, and the autopilot rebuilds their replicas. The seed names the
+# run's directory, so it differs from those of the other runs.
+jepsen_attrition() {
+    local options=(--nodes 5 --seconds 20 --workload 'cas,once,bank,append,sadd')
+    [ "${2:-}" != --long ] || options=(--nodes 7 --seconds 280)
+    run_jepsen "$1" --nemesis attrition --seed $((4000000 + RANDOM)) "${options[@]}"
+}
+
 # The packages of jepsen/ by themselves, without a cluster.
 jepsen_unit() {
     local output status=0 unformatted

@@ -28,6 +28,8 @@ type Verdict struct {
 	Judged map[string]int `json:"judged"`
 	// Lookups is empty for a history without its log.
 	Lookups Lookups `json:"lookups"`
+	// WriteGap is the longest time for which a probe got no write acknowledged.
+	WriteGap time.Duration `json:"write_gap,omitempty"`
 }
 
 // Good tells whether the run is a proof that nothing went wrong.
@@ -55,6 +57,7 @@ var checkers = []struct {
 	{"locks", checkLocks},
 	{"feeds", checkFeeds},
 	{"expiry", checkExpiry},
+	{"availability", checkAvailability},
 }
 
 // History judges a whole run. The limit is for each key whose order has to be searched for.

@@ -41,6 +41,7 @@ var records = map[string]record{
 	FeedOpen:      {"feeds", Opening{}, Revision{}},
 	FeedMessage:   {"feeds", nil, Message{}},
 	FeedRange:     {"feeds", Opening{}, Range{}},
+	ProbeWrite:    {"availability", nil, nil},
 	ExpirySet:     {"expiry", Expiring{}, nil},
 	ExpiryChange:  {"expiry", Expiring{}, Swapped{}},
 	ExpiryRead:    {"expiry", nil, Register{}},

@@ -215,6 +215,11 @@ type Range struct {
 	Entries  []Change `json:"entries"` // with the revision of each key's last change
 }
 
+// Probes: each is one client that writes throughout the run. Op.Key names it.
+const (
+	ProbeWrite = "probe write" // Input nil, Result nil
+)
+
 // Expiry: keys that are set for some time. Op.Key names the key.
 const (
 	ExpirySet    = "expiry set"    // Input Expiring, Result nil

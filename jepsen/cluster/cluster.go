@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -21,6 +22,7 @@ type Config struct {
 	Directory string   // for logs and data
 	Retention string   // the value of --retention
 	Leases    bool     // nodes use --reads lease
+	Options   []string // more options for all nodes
 	Private   bool     // what EnterPrivate returned
 	Disks     bool     // each node gets a file system of its own, if it can be mounted
 	Hosts     []string // machines elsewhere, one for each node; none: all are here
@@ -114,6 +116,16 @@ func (c *Cluster) Nodes() []*Node {
 		}
 	}
 	return nodes
+}
+
+// Node returns the one of Nodes that has this name, or nil.
+func (c *Cluster) Node(name string) *Node {
+	for _, node := range c.Nodes() {
+		if node.Name == name {
+			return node
+		}
+	}
+	return nil
 }
 
 // SetOutside says that a node doesn't belong to the cluster, or does again.
@@ -247,8 +259,23 @@ func firstError(results ...error) error {
 	return nil
 }
 
-// CompareStates lets the replicas of a shard compare what they have, and waits until all are found equal.
-func (c *Cluster) CompareStates(shard int, limit time.Duration) error {
+// areEqual reads the reply of KV.CHECK. Dead nodes remain members of shard 0, and leave its result incomplete.
+func areEqual(reply any, dead []string) bool {
+	result := resp.Fields(reply)["result"]
+	if result != "incomplete" || len(dead) == 0 {
+		return result == "equal"
+	}
+	fields, _ := reply.([]any)
+	rows, _ := fields[slices.Index(fields, any("nodes"))+1].([]any)
+	return len(rows) > 0 && !slices.ContainsFunc(rows, func(row any) bool {
+		words, _ := row.([]any)
+		return len(words) < 2 || words[1] != "equal" && !slices.Contains(dead, fmt.Sprint(words[0]))
+	})
+}
+
+// CompareStates lets the replicas of a shard compare what they have, and waits until all are found equal, except for
+// those on the dead nodes.
+func (c *Cluster) CompareStates(shard int, dead []string, limit time.Duration) error {
 	nodes := c.Nodes()
 	begun := false
 	last := "nobody could be asked"
@@ -263,7 +290,7 @@ func (c *Cluster) CompareStates(shard int, limit time.Duration) error {
 			continue
 		}
 		last = fmt.Sprint(reply)
-		if begun && resp.Fields(reply)["result"] == "equal" {
+		if begun && areEqual(reply, dead) {
 			return nil
 		}
 		begun = true

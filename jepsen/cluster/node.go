@@ -90,6 +90,7 @@ func (n *Node) StartWith(options ...string) error {
 		"--client", n.ClientAddress(), "--peer", n.PeerAddress(),
 		"--retention", n.cluster.config.Retention,
 	}, ordinary...)
+	arguments = append(arguments, n.cluster.config.Options...)
 	if n.cluster.config.Leases {
 		arguments = append(arguments, "--reads", "lease")
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"flashkv/jepsen/resp"
@@ -16,13 +17,27 @@ type ShardList struct {
 		ID                 int64
 		State, Step, Error string
 	}
+	FaultTolerance int `json:"fault_tolerance"`
+	Autopilot      struct{ Status string }
 }
 
 // Shard is one Raft group.
 type Shard struct {
 	ID       int
+	Leader   string
 	Replicas []string
-	Slots    []struct{ Database int }
+	Slots    []Slots
+}
+
+// Slots is a range of the slots of a database.
+type Slots struct {
+	Database    int
+	First, Last int
+}
+
+// Has tells whether the shard owns a slot of the database.
+func (s Shard) Has(database int) bool {
+	return slices.ContainsFunc(s.Slots, func(slots Slots) bool { return slots.Database == database })
 }
 
 // AskJSON sends a command and decodes its reply into result.

@@ -49,6 +49,10 @@ type Nemesis struct {
 	// Reshards counts the completed operations of the Reshard nemesis.
 	Reshards int
 	reshards bool
+	// Dead names the nodes that the Attrition nemesis has killed, and Rebuilt counts the replicas that replaced theirs.
+	Dead        []string
+	Rebuilt     int
+	isAttrition bool
 }
 
 // faults are in the order in which a run tries them: the dangerous and cheap ones come first.
@@ -91,7 +95,7 @@ func Names() []string {
 	for _, fault := range allFaults() {
 		names = append(names, fault.name)
 	}
-	return append(names, Reshard)
+	return append(names, Reshard, Attrition)
 }
 
 // New makes a nemesis of the named faults. It also returns those that are impossible here. Other is the folder of the
@@ -99,7 +103,8 @@ func Names() []string {
 func New(c *cluster.Cluster, recorder *history.Recorder, seed int64, names []string, other string) (*Nemesis, []string) {
 	n := &Nemesis{
 		Rand: rand.New(rand.NewSource(seed)), cluster: c, recorder: recorder, other: other, reshards: slices.Contains(names, Reshard),
-		turns: map[string]int{}, Intended: map[string]int{}, Happened: map[string]int{},
+		isAttrition: slices.Contains(names, Attrition),
+		turns:       map[string]int{}, Intended: map[string]int{}, Happened: map[string]int{},
 	}
 	var impossible []string
 	for _, fault := range allFaults() {
@@ -129,6 +134,9 @@ func (n *Nemesis) between(low, high time.Duration) time.Duration {
 // Run makes each fault alone, then pairs, until the context ends; the last fault takes its time, too. Afterwards all is
 // good again, or an error says what could not be made good.
 func (n *Nemesis) Run(ctx context.Context) error {
+	if n.isAttrition {
+		return n.runAttrition(ctx)
+	}
 	if !n.reshards {
 		return n.runFaults(ctx)
 	}

@@ -40,9 +40,9 @@ func (n *Nemesis) newResharder() *resharder {
 	return &resharder{Rand: rand.New(rand.NewSource(n.Int63())), cluster: n.cluster, recorder: n.recorder}
 }
 
-// Prepare splits the database if the run reshards. Faults could otherwise delay that until they are over.
+// Prepare splits the database if the run needs shards. Faults could otherwise delay that until they are over.
 func (n *Nemesis) Prepare(ctx context.Context) error {
-	if !n.reshards {
+	if !n.reshards && !n.isAttrition {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, reshardLimit)
@@ -120,7 +120,7 @@ func (r *resharder) relocate(verb string, database int) plan {
 	return func(list cluster.ShardList) []any {
 		var target cluster.Shard
 		for _, at := range r.Perm(len(list.Shards)) {
-			if target = list.Shards[at]; !slices.Contains(target.Slots, struct{ Database int }{database}) {
+			if target = list.Shards[at]; !target.Has(database) {
 				break
 			}
 		}
@@ -128,7 +128,12 @@ func (r *resharder) relocate(verb string, database int) plan {
 	}
 }
 
-// complete retries until the operation has succeeded. Only a full disk may make it fail.
+// isDiskFull recognizes the error of a migration that has hit a full disk, and of a capacity check that has foreseen it.
+func isDiskFull(text string) bool {
+	return strings.Contains(text, "NOSPACE") || strings.Contains(text, "MiB of disk space")
+}
+
+// complete retries until the operation has succeeded, also if it is rejected. Only a full disk may make it fail.
 func (r *resharder) complete(ctx context.Context, next plan) error {
 	var submitted struct{ Operation int64 }
 	var words []any
@@ -143,7 +148,7 @@ func (r *resharder) complete(ctx context.Context, next plan) error {
 			r.done++
 			r.recorder.Note(history.Event{Kind: Reshard, Ends: true})
 			return nil
-		case submitted.Operation != 0 && !strings.Contains(last.Error, "NOSPACE"):
+		case submitted.Operation != 0 && !isDiskFull(last.Error):
 			return fmt.Errorf("%v failed: %s", words, last.Error)
 		}
 		if words = next(list); words == nil {
@@ -162,15 +167,19 @@ func (r *resharder) complete(ctx context.Context, next plan) error {
 	return fmt.Errorf("%v did not finish within %v after the last fault: %w", words, reshardLimit, problem)
 }
 
+func hasHealthyVoter(node *cluster.Node, shard int) bool {
+	reply, err := node.AskShard(time.Second, shard, "KV.STATUS")
+	fields := resp.Fields(reply)
+	return err == nil && fields["name"] == node.Name && fields["role"] != "learner" && fields["health"] == "ok"
+}
+
 // waitReplicas waits until a replaced node has rebuilt its replicas, so that the next fault does not destroy a quorum.
 func (n *Nemesis) waitReplicas(node *cluster.Node) error {
 	isMissing := func(shard cluster.Shard) bool {
 		if !slices.Contains(shard.Replicas, node.Name) {
-			return len(shard.Replicas) < 3
+			return len(shard.Replicas) < Replicas
 		}
-		reply, err := node.AskShard(time.Second, shard.ID, "KV.STATUS")
-		fields := resp.Fields(reply)
-		return err != nil || fields["name"] != node.Name || fields["role"] == "learner" || fields["health"] != "ok"
+		return !hasHealthyVoter(node, shard.ID) && !(shard.ID == 0 && n.isStandby(node))
 	}
 	if n.reshards && !within(memberLimit, func() bool { return !slices.ContainsFunc(n.cluster.Shards().Shards, isMissing) }) {
 		return fmt.Errorf("%s has not rebuilt its replicas after %v", node.Name, memberLimit)

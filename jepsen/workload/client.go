@@ -18,19 +18,21 @@ const replyLimit = 3 * time.Second
 // goes on under another number, at another node.
 type Client struct {
 	*rand.Rand
-	cluster  *cluster.Cluster
-	recorder *history.Recorder
-	pinned   *cluster.Node // if it stays with one
-	number   int
-	database int // that its next connection selects
-	node     *cluster.Node
-	conn     *resp.Conn
+	cluster    *cluster.Cluster
+	recorder   *history.Recorder
+	pinned     *cluster.Node // if it stays with one
+	number     int
+	database   int // that its next connection selects
+	node       *cluster.Node
+	conn       *resp.Conn
+	replyLimit time.Duration
 }
 
 // NewClient makes a client that goes to any node, or only to the one that is named.
 func NewClient(c *cluster.Cluster, recorder *history.Recorder, seed int64, pinned *cluster.Node) *Client {
 	return &Client{
 		Rand: rand.New(rand.NewSource(seed)), cluster: c, recorder: recorder, pinned: pinned, number: recorder.NewClient(),
+		replyLimit: replyLimit,
 	}
 }
 
@@ -52,7 +54,7 @@ func (c *Client) connect() bool {
 		nodes := c.cluster.Nodes()
 		c.node = nodes[c.Intn(len(nodes))]
 	}
-	conn, err := resp.Dial(c.node.ClientAddress(), replyLimit)
+	conn, err := resp.Dial(c.node.ClientAddress(), c.replyLimit)
 	if err != nil {
 		time.Sleep(20 * time.Millisecond)
 		return false
