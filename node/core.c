@@ -27,6 +27,7 @@
 #include "node/router/router.h"
 #include "node/runtime/shard_run.h"
 #include "node/setup/config_shards.h"
+#include "node/shard/ceiling.h"
 #include "node/transactions/twopc.h"
 #include "node/util/sharding.h"
 #include "storage/base/check.h"
@@ -296,7 +297,11 @@ static COLD void leave(struct core *core)
 
 static COLD void fail(struct core *core, enum err err, const char *message)
 {
-    logger_write(core, CONFIG_ERROR, "failed", "%s", message[0] != 0 ? message : err_name(err));
+    if (ceiling_is_stopped(core->shard)) {
+        core_sharding_abort(core); /* The node continues, and core 0 logs the reason. */
+    } else {
+        logger_write(core, CONFIG_ERROR, "failed", "%s", message[0] != 0 ? message : err_name(err));
+    }
     /* What a running node lacked space or handles for is done by a start that finds some: it may be tried again. */
     core->failed = err == ERR_IO || err == ERR_NOSPACE || err == ERR_HANDLES ? EXIT_DISK
                                                                              : EXIT_BAD_DATA;

@@ -88,6 +88,12 @@ NOINLINE void core_sharding_flush(struct core *core)
     bus_flush(core);
 }
 
+void core_sharding_abort(struct core *core)
+{
+    channel_reset_all(core);
+    bus_flush(core);
+}
+
 void core_sharding_close(struct core *core)
 {
     twopc_close(core);

@@ -12,5 +12,7 @@ void core_sharding_relay(struct core *core);
 void core_sharding_flush(struct core *core);
 /* Call after the sessions are closed. */
 void core_sharding_close(struct core *core);
+/* The core has failed alone: tells the other ends of its channels. */
+void core_sharding_abort(struct core *core);
 
 #endif

@@ -5,6 +5,7 @@
 
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
+#include "storage/store_memory.h"
 
 enum err replica_create(const struct replica_config *config, struct store *store,
                         struct peers *peers, uint64_t now_ms, struct replica **replica,
@@ -166,7 +167,7 @@ COLD enum err replica_transfer(struct replica *replica, uint64_t id, uint64_t no
     bool is_best_in_reach = false;
     if (now_ms > replica->now_ms) replica->now_ms = now_ms;
     if (!is_leader(replica)) return ERR_NOT_LEADER;
-    if (!replica_ready(replica)) return ERR_AGAIN;
+    if (!replica_ready(replica) && !replica_is_paused(replica)) return ERR_AGAIN;
     replica_newest_members(replica, &members);
     for (uint32_t i = 0; i < members.count; i++) {
         const struct guard_member *member = &members.members[i];
@@ -256,9 +257,26 @@ static uint64_t applicable(const struct replica *replica)
     return replica->committed < placeable ? replica->committed : placeable;
 }
 
-static bool has_to_apply(const struct replica *replica)
+static bool has_unapplied(const struct replica *replica)
 {
     return !replica->is_installing && applicable(replica) > store_applied_index(replica->store);
+}
+
+static bool is_index_full(const struct replica *replica)
+{
+    const uint64_t *size_max = replica->config.index_size_max;
+    return !replica_ready(replica) && size_max != NULL &&
+           store_memory(replica->store)->used_size > *size_max;
+}
+
+static bool has_to_apply(const struct replica *replica)
+{
+    return has_unapplied(replica) && !is_index_full(replica);
+}
+
+bool replica_is_paused(const struct replica *replica)
+{
+    return has_unapplied(replica) && is_index_full(replica);
 }
 
 /* A little in each turn: a node that has to catch up hears the others and its clients meanwhile. */

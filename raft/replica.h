@@ -33,6 +33,8 @@ struct replica_config {
     uint64_t heartbeat_ms;
     uint64_t ship_rate;          /* bytes of files a second that are sent to peers; 0: no limit */
     const uint64_t *buffer_size; /* of entries that wait for the disk or a peer; keeps; NULL: any */
+    /* Above this size of the store's index, only a ready leader applies entries; keeps; NULL: any */
+    const uint64_t *index_size_max;
     uint32_t random_seed;
     /* Entries that it may have acknowledged: it elects nobody until replica_end_quarantine() */
     bool has_lost;
@@ -119,6 +121,8 @@ uint64_t replica_committed(const struct replica *replica); /* never goes back */
 /* Leader of this term, and an entry of this term is committed and applied: may evaluate and read. */
 bool replica_ready(const struct replica *replica);
 bool replica_installing(const struct replica *replica); /* receiving a base: serves nobody */
+/* Committed entries wait because of config.index_size_max. It still stores entries and votes. */
+bool replica_is_paused(const struct replica *replica);
 /* A majority of voters said that their disk is full, or ours is. */
 bool replica_nospace(const struct replica *replica);
 /* How long the disk has been at one write of the log, or has owed it the next segment; 0: it is not. From

@@ -445,13 +445,14 @@ void replica_report_persisted(struct replica *replica)
     if (index != replica->raft.last_stored) report_persisted(replica, index);
 }
 
-/* A node that cannot read all of its values leaves it to the others to stand for election, for a while. */
+/* A node that cannot read all of its values, or is paused, leaves elections to the others for a while. */
 static bool is_reluctant(const struct replica *replica)
 {
     const uint64_t wait_ms = REPLICA_RELUCTANT_FACTOR * replica->config.election_timeout_ms;
     const uint64_t since_ms = replica->has_contact ? replica->contact_ms : replica->start_ms;
-    return replica->peers->self_damaged && replica->raft.state == RAFT_FOLLOWER &&
-           !replica->is_sole_voter && replica->now_ms - since_ms < wait_ms;
+    return (replica->peers->self_damaged || replica_is_paused(replica)) &&
+           replica->raft.state == RAFT_FOLLOWER && !replica->is_sole_voter &&
+           replica->now_ms - since_ms < wait_ms;
 }
 
 NOINLINE void replica_fire_timer(struct replica *replica)

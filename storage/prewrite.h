@@ -50,6 +50,10 @@ static inline struct slice prewrite_key(void)
 {
     return slice_of(PREWRITE_KEY, sizeof PREWRITE_KEY - 1);
 }
+static inline struct slice prewrite_name(const struct prewrite *prewrite)
+{
+    return slice_of(prewrite->id.bytes, ELEMENT_ID_SIZE);
+}
 static inline bool prewrite_is_record(const struct effect *effect)
 {
     return effect->space == RESERVED_SPACE && slice_equal(effect->key, prewrite_key());

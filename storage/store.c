@@ -50,20 +50,23 @@ static struct store *create(const struct store_config *config)
     return store;
 }
 
-/* The index did not fit in memory, but the files may hold flushed keys. Loads them again without the keys that precede
- * the flushes that the first attempt found. */
-static enum err load_unflushed(struct store **store, struct buf *message)
+/* Each attempt skips the keys before the flushes that the previous one has found. */
+static enum err load(struct store **store, struct buf *message)
 {
-    struct store *failed = *store;
-    bool has_flush = false;
-    for (uint32_t i = 0; i < SPACE_DATABASES; i++) has_flush |= failed->flush_revisions[i] != 0;
-    if (!has_flush || failed->config.startup == NULL) return ERR_TOO_BIG;
-    failed->config.startup->index_size = 0;
-    *store = create(&failed->config);
-    memcpy((*store)->flush_revisions, failed->flush_revisions, sizeof failed->flush_revisions);
-    destroy(failed);
-    message->size = 0;
-    return store_load(*store, message);
+    struct store_startup *startup = (*store)->config.startup;
+    struct store_startup none = {.size_max = UINT64_MAX};
+    struct store_plan plan = {.pass_count = 1, .is_unlimited = startup == NULL};
+    if (startup == NULL) (*store)->config.startup = &none;
+    enum err err = store_load(*store, &plan, message);
+    while (err == ERR_TOO_BIG && message->size == 0 && plan.pass_count > 0) {
+        struct store *failed = *store;
+        *store = create(&failed->config);
+        memcpy((*store)->flush_revisions, failed->flush_revisions, sizeof failed->flush_revisions);
+        destroy(failed);
+        err = store_load(*store, &plan, message);
+    }
+    (*store)->config.startup = NULL;
+    return err;
 }
 
 enum err store_open(const struct store_config *config, struct store **out, char *message,
@@ -73,8 +76,7 @@ enum err store_open(const struct store_config *config, struct store **out, char 
     CHECK(strlen(config->folder) <= NAME_SIZE_MAX);
     struct store *store = create(config);
     struct buf line = {0};
-    enum err err = store_load(store, &line);
-    if (err == ERR_TOO_BIG) err = load_unflushed(&store, &line);
+    const enum err err = load(&store, &line);
     message_copy(&line, message, message_size);
     buf_close(&line);
     if (err != OK) {

@@ -141,8 +141,14 @@ struct store {
 };
 
 /* ---- store_load.c -------------------------------------------------------------------------------- */
-/* Fills what store_open() has set up. @message: empty buf, receives what store_open() promises. */
-enum err store_load(struct store *store, struct buf *message);
+/* How the next store_load() reads the keys (struct store_startup). Initially one pass. */
+struct store_plan {
+    uint32_t pass_count; /* 0: the index does not fit. */
+    bool is_unlimited;   /* The limit only keeps the replay small, and is raised if necessary. */
+};
+/* Fills what store_open() has set up. @message: empty buf, receives what store_open() promises. ERR_TOO_BIG without a
+ * message: try a new store with the changed @plan. */
+enum err store_load(struct store *store, struct store_plan *plan, struct buf *message);
 
 /* ---- store_apply.c ------------------------------------------------------------------------------- */
 

@@ -9,11 +9,15 @@
 #include "storage/store_partitions.h"
 #include "storage/table.h"
 
-#define TREES_SIZE 20u /* Bytes per key in the B+ trees, if it has an expiry. */
+#define PASSES_FACTOR 4u /* From one attempt to the next. */
+#define PASSES_MAX 256u
+#define SAMPLE_PASSES 16u
+#define SMALL_SIZE (32u * MIB) /* Of files, or of an index. */
 
 /* What a start collects. */
 struct load {
     struct store *store;
+    struct store_plan *plan;
     struct buf *message;
     struct buf rebuilt; /* u32 positions in the manifest: files whose hint must be written again */
 };
@@ -137,8 +141,7 @@ static enum err load_keys_of(struct load *load, struct store_partitions *parts, 
     const struct log_file *file = &manifest->files[position];
     const struct store_startup *startup = load->store->config.startup;
     const bool reads_ahead = position + 1 < manifest->file_count &&
-                             (startup == NULL ||
-                              file->used + file[1].used <= startup->size_max / 8);
+                             file->used + file[1].used <= startup->size_max / 8;
     enum err err = store_partitions_file(parts, file, reads_ahead ? file + 1 : NULL);
     if (err == OK || err == ERR_TOO_BIG) return err;
 
@@ -149,44 +152,87 @@ static enum err load_keys_of(struct load *load, struct store_partitions *parts, 
     if (err != OK) return err;
     err = store_partitions_hint(parts, file, &hint);
     hint_close(&hint);
-    buf_u32(&load->rebuilt, position);
+    if (parts->list[0].pass == 0) buf_u32(&load->rebuilt, position);
     return err;
 }
 
-/* The index does not fit. A sample of its keys does, and tells how much memory all of them need. */
-static COLD void estimate_index(struct load *load)
+/* Tells the other stores that this one takes @size bytes, and learns what they leave. */
+static void share_memory(struct store_startup *startup, uint64_t size)
 {
-    struct store *store = load->store;
-    struct store_startup *startup = store->config.startup;
-    struct store_partitions parts;
-    const uint64_t files_size = manifest_files_size(&store->manifest);
-    const uint32_t sample = (uint32_t)(2 + 4 * files_size / startup->size_max);
-    spaces_close(&store->spaces);
-    spaces_init(&store->spaces, store->config.hash_seed);
-    store_partitions_begin(&parts, store, sample);
-    for (uint32_t i = 0; i < store->manifest.file_count && load_keys_of(load, &parts, i) == OK;
-         i++) {
-        const uint64_t size = sample * (spaces_sum(&store->spaces, keydir_used) +
-                                        TREES_SIZE * spaces_sum(&store->spaces, keydir_count));
-        if (size > startup->index_size) startup->index_size = size;
+    uint64_t others = 0;
+    if (startup->sizes == NULL) return;
+    startup->sizes[startup->own] = size;
+    for (uint32_t i = 0; i < startup->size_count; i++)
+        others += i != startup->own ? startup->sizes[i] : 0;
+    startup->size_max = startup->node_size_max > others + startup->size_min
+                            ? startup->node_size_max - others
+                            : startup->size_min;
+}
+
+static enum err load_pass(struct load *load, struct store_partitions *parts, uint32_t pass)
+{
+    struct store_startup *startup = load->store->config.startup;
+    store_partitions_select(parts, pass);
+    for (uint32_t i = 0; i < load->store->manifest.file_count; i++) {
+        const enum err err = load_keys_of(load, parts, i);
+        if (err != OK) return err;
+        const uint64_t size = store_partitions_memory(parts, startup->size_max);
+        share_memory(startup, size);
+        if (size > startup->size_max) return ERR_TOO_BIG;
     }
+    return OK;
+}
+
+/* An attempt has failed after @done_count passes, whose keys take @size bytes. */
+static COLD void plan_again(struct load *load, uint32_t done_count, uint64_t size)
+{
+    struct store_startup *startup = load->store->config.startup;
+    struct store_plan *plan = load->plan;
+    startup->index_size = done_count > 0 ? size / done_count * plan->pass_count : 0;
+    /* A small share overstates the index: its hash table has grown for the deleted keys as well. */
+    const bool is_too_big = startup->index_size > startup->size_max &&
+                            size >= startup->size_max / 2;
+    if (!is_too_big && plan->pass_count < PASSES_MAX) {
+        plan->pass_count *= PASSES_FACTOR;
+    } else if (plan->is_unlimited) {
+        startup->size_max *= 2;
+    } else {
+        plan->pass_count = 0;
+    }
+}
+
+/* Nobody has set a limit, as in a restore. The result must still fit where the index does, so a sample sets one. */
+static enum err sample_keys(struct load *load)
+{
+    struct store_startup *startup = load->store->config.startup;
+    struct store_partitions parts;
+    store_partitions_begin(&parts, load->store, SAMPLE_PASSES);
+    const enum err err = load_pass(load, &parts, 0);
+    const uint64_t size = SAMPLE_PASSES * store_partitions_memory(&parts, UINT64_MAX);
     store_partitions_end(&parts, false);
+    startup->size_max = size + size / 4 + SMALL_SIZE;
+    return err == OK ? ERR_TOO_BIG : err;
 }
 
 static enum err load_keys(struct load *load)
 {
-    const struct store_startup *startup = load->store->config.startup;
+    struct store_startup *startup = load->store->config.startup;
     struct store_partitions parts;
+    uint32_t done_count = 0;
+    uint64_t size = 0;
     enum err err = OK;
-    store_partitions_begin(&parts, load->store, 1);
-    for (uint32_t i = 0; err == OK && i < load->store->manifest.file_count; i++) {
-        err = load_keys_of(load, &parts, i);
-        if (err == OK && startup != NULL &&
-            store_partitions_memory(&parts, startup->size_max) > startup->size_max)
-            err = ERR_TOO_BIG;
+    if (load->plan->is_unlimited && startup->size_max == UINT64_MAX &&
+        manifest_files_size(&load->store->manifest) > SMALL_SIZE)
+        return sample_keys(load);
+    share_memory(startup, 0);
+    store_partitions_begin(&parts, load->store, load->plan->pass_count);
+    for (; done_count < load->plan->pass_count; done_count++) {
+        err = load_pass(load, &parts, done_count);
+        if (err != OK) break;
+        size = store_partitions_memory(&parts, startup->size_max);
     }
     store_partitions_end(&parts, err == OK);
-    if (err == ERR_TOO_BIG && startup != NULL) estimate_index(load);
+    if (err == ERR_TOO_BIG) plan_again(load, done_count, size);
     return err;
 }
 
@@ -331,9 +377,9 @@ static void trim_later(struct store *store)
     }
 }
 
-enum err store_load(struct store *store, struct buf *message)
+enum err store_load(struct store *store, struct store_plan *plan, struct buf *message)
 {
-    struct load load = {.store = store, .message = message};
+    struct load load = {.store = store, .plan = plan, .message = message};
     const enum err err = load_all(&load);
     if (err == OK) {
         write_hints(&load);

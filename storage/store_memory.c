@@ -26,6 +26,14 @@ void store_limit_buffers(struct store *store, uint64_t tail_size, uint64_t buffe
     store->buffer_size = buffer_size;
 }
 
+bool store_seal_early(struct store *store)
+{
+    const struct log_segment *active = store->log.active;
+    if (store->log.stopped || log_nospace(&store->log)) return false;
+    if (active != NULL && active->file.used > SEGMENT_BLOCK_SIZE) log_roll(&store->log);
+    return true;
+}
+
 bool store_defrag(struct store *store, struct store_defrag *position, uint32_t steps)
 {
     for (; steps > 0 && position->space < SPACE_COUNT; steps--) {

@@ -5,11 +5,19 @@
 #include "storage/index/spaces.h"
 #include "storage/store.h"
 
-/* store_open() returns ERR_TOO_BIG, and changes nothing, if loading the index would take more than size_max bytes. */
+/* store_open() returns ERR_TOO_BIG, and changes nothing, if the index takes more than size_max bytes.
+ *
+ * The files also hold deleted keys, and compaction may have dropped the deletes between two puts of a key. A replay can
+ * therefore take more memory than the index ever did. The store then loads in several passes over the files, each for
+ * one share of the keys. */
 struct store_startup {
     uint64_t size_max;
-    /* Set with that error: the index at its largest, estimated from a sample of the keys. */
-    uint64_t index_size;
+    /* If sizes is not NULL, other stores share the memory. This one keeps its size in sizes[own], and sets size_max to
+     * what the others leave of node_size_max, but at least size_min. */
+    _Atomic uint64_t *sizes;
+    uint32_t size_count, own;
+    uint64_t node_size_max, size_min;
+    uint64_t index_size; /* Set with that error: an estimate from a share of the keys; 0: none. */
 };
 
 /* A position in a defragmentation pass; all zero at the start. */
@@ -28,6 +36,8 @@ uint64_t store_hint_backlog_size(const struct store *store);
 /* Replaces store_config.tail_size. @buffer_size bounds the undo maps, and the deletes of one compaction.
  * Call between event loop iterations. */
 void store_limit_buffers(struct store *store, uint64_t tail_size, uint64_t buffer_size);
+/* Ends the active segment, so that the next snapshot includes what is applied now. False: try again later. */
+bool store_seal_early(struct store *store);
 /* Runs @steps of keydir_defrag(). False: the pass is complete. */
 bool store_defrag(struct store *store, struct store_defrag *position, uint32_t steps);
 

@@ -9,25 +9,24 @@
 #define EFFECT_SIZE_TYPICAL 256u /* Used to estimate the number of effects. */
 
 void store_partitions_begin(struct store_partitions *partitions, struct store *store,
-                            uint32_t sample)
+                            uint32_t pass_count)
 {
-    const uint32_t cpu_count = sample > 1 ? 1 : store->config.disk->cpu_count;
+    const uint32_t cpu_count = store->config.disk->cpu_count;
     uint64_t expected = 0;
     *partitions = (struct store_partitions){.store = store, .count = cpu_count > 0 ? cpu_count : 1};
     if (partitions->count > STORE_PARTITIONS_MAX) partitions->count = STORE_PARTITIONS_MAX;
-    for (uint32_t i = 0; i < store->manifest.file_count && sample == 1; i++) {
+    for (uint32_t i = 0; i < store->manifest.file_count && pass_count == 1; i++) {
         expected += store->manifest.files[i].used / EFFECT_SIZE_TYPICAL / partitions->count;
     }
     /* A table never shrinks, and few keys with large values must not leave one that fills a small node. */
     const struct store_startup *startup = store->config.startup;
-    if (startup != NULL && expected > startup->size_max / KIB) expected = startup->size_max / KIB;
+    if (expected > startup->size_max / KIB) expected = startup->size_max / KIB;
     for (uint32_t i = 0; i < partitions->count; i++) {
         struct store_partition *partition = &partitions->list[i];
         *partition = (struct store_partition){.store = store,
                                               .number = i,
                                               .count = partitions->count,
-                                              .modulus = partitions->count * sample};
-        memcpy(partition->flush_revisions, store->flush_revisions, sizeof store->flush_revisions);
+                                              .modulus = partitions->count * pass_count};
         if (i > 0) spaces_init(&partition->own_spaces, store->config.hash_seed);
         partition->spaces = i == 0 ? &store->spaces : &partition->own_spaces;
         partition->catalog = i == 0 ? &store->catalog : &partition->own;
@@ -39,14 +38,27 @@ void store_partitions_begin(struct store_partitions *partitions, struct store *s
     }
 }
 
+void store_partitions_select(struct store_partitions *partitions, uint32_t pass)
+{
+    const struct store *store = partitions->store;
+    for (uint32_t i = 0; i < partitions->count; i++) {
+        struct store_partition *partition = &partitions->list[i];
+        partition->pass = pass;
+        memcpy(partition->flush_revisions, store->flush_revisions, sizeof store->flush_revisions);
+    }
+}
+
 /* ---- on parallel threads: a partition must not touch another partition's data ------------------------------ */
 
 static void apply_one(struct store_partition *partition, struct file_info *file,
                       const struct hint_entry *entry)
 {
-    if (entry->revision < partition->flush_revisions[space_database(entry->space)] &&
-        entry->kind != EFFECT_FLUSH && !reserved_in(entry->space, entry->key)) {
+    const bool is_flushed = entry->revision <
+                                partition->flush_revisions[space_database(entry->space)] &&
+                            entry->kind != EFFECT_FLUSH;
+    if (is_flushed) {
         file->told += align_up(EFFECT_HEADER_SIZE + entry->key.size + entry->value_size, 8);
+        if (reserved_in(entry->space, entry->key)) store_note_reserved(partition->store, entry);
     } else if (partition->number == 0) {
         store_apply_entry(partition->store, file, entry);
     } else if (entry->kind != EFFECT_FLUSH) {
@@ -63,7 +75,6 @@ static void apply_one(struct store_partition *partition, struct file_info *file,
 static bool is_too_big(const struct store_partition *partition)
 {
     const struct store_startup *startup = partition->store->config.startup;
-    if (startup == NULL) return false;
     /* The limit allows for hints of the usual size. */
     const uint64_t usual_size = startup->size_max / 8;
     const uint64_t hint_size = partition->reader.file_size;
@@ -75,11 +86,14 @@ static bool is_too_big(const struct store_partition *partition)
 static bool is_own(const struct store_partition *partition, const struct hint_entry *entry)
 {
     const struct keydir *any = partition->spaces->keydirs[0]; /* All keydirs share a seed. */
-    if (partition->modulus == 1 || entry->kind == EFFECT_FLUSH) return true;
+    if (partition->modulus == 1) return true;
+    /* A later pass skips what the flushes removed, and must keep the keys of the earlier passes. */
+    if (entry->kind == EFFECT_FLUSH) return partition->pass == 0;
+    const uint32_t share = partition->pass * partition->count + partition->number;
     /* Only the first partition may start a grace period. That key is deleted again at once. */
     if (reserved_in(entry->space, entry->key) && slice_equal(entry->key, STORE_GRACE_KEY))
-        return partition->number == 0;
-    return keydir_partition(any, entry->key, partition->modulus) == partition->number;
+        return share == 0;
+    return keydir_partition(any, entry->key, partition->modulus) == share;
 }
 
 static void apply_partition(void *context)

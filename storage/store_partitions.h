@@ -14,8 +14,9 @@
 struct store_partition {
     struct store *store;
     uint32_t number;
-    uint32_t count;               /* Number of partitions. */
-    uint32_t modulus;             /* The partition owns one key in so many. */
+    uint32_t count;   /* Number of partitions. */
+    uint32_t modulus; /* The partition owns one key in so many, in each pass. */
+    uint32_t pass;
     struct spaces *spaces;        /* The first partition uses the store's spaces. */
     struct file_catalog *catalog; /* The first partition uses the store's catalog. */
     struct spaces own_spaces;
@@ -42,9 +43,11 @@ struct store_partitions {
     struct store_readahead ahead;
 };
 
-/* All files must be on the catalog. With a @sample above 1, only one key in so many is loaded, for an estimate. */
+/* All files must be on the catalog. Each of the @pass_count passes over them loads another share of the keys. */
 void store_partitions_begin(struct store_partitions *partitions, struct store *store,
-                            uint32_t sample);
+                            uint32_t pass_count);
+/* Begins a @pass. They run in order, from 0. */
+void store_partitions_select(struct store_partitions *partitions, uint32_t pass);
 /* Frees flushed keys, defragments if the rest takes more than @size_max bytes, and returns the memory that merging
  * the partitions would take now. */
 uint64_t store_partitions_memory(struct store_partitions *partitions, uint64_t size_max);

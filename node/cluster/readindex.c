@@ -21,7 +21,7 @@ bool readindex_is_spared(const struct core *core)
 {
     const struct shard *shard = core->shard;
     return core->config->reads == CONFIG_READS_LOCAL && !replica_installing(shard->replica) &&
-           !loss_quarantined(shard);
+           !loss_quarantined(shard) && !shard->memory.is_paused;
 }
 
 uint64_t readindex_want(struct core *core)

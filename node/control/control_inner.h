@@ -44,7 +44,9 @@ struct control_node {
 struct control_replica {
     uint64_t id; /* Set once it was started or found missing. */
     bool is_deleting;
+    bool has_reported; /* It has taken part in its group. */
     struct rpc join;
+    struct buf setup; /* Of its last start. */
 };
 
 struct control_usage {

@@ -3,6 +3,8 @@
  * A replica that lost its directory has forgotten its votes, and must not be created again under the same id. The map
  * therefore names the run of the process that may create it. To any later run, a missing directory is a lost member.
  *
+ * A replica that does not fit in the node (node/shard/ceiling.h) is stopped, reported and retried.
+ *
  *   setup   u8 enum setup_kind, u64 replica id; SETUP_FOUND: u64 cluster id, u64 storage id, sized address;
  *           SETUP_JOIN: sized admission */
 #include <inttypes.h>
@@ -12,8 +14,16 @@
 #include "node/control/control_inner.h"
 #include "node/setup/admission.h"
 #include "node/setup/sealed.h"
+#include "node/shard/ceiling.h"
 #include "node/util/logger.h"
 #include "node/util/net.h"
+
+#define LOOK_MS 200u
+#define JOINER_STOP_MS 1000u
+#define VOTER_STOP_MS 5000u  /* By then, the other nodes know that it is paused, and vice versa. */
+#define SETTLE_MS_MAX 60000u /* For replicas that catch up, and may free memory. */
+#define RETRY_MS 2000u
+#define RESOURCES_RETRY_MS 10000u
 
 enum setup_kind { SETUP_OPEN, SETUP_FOUND, SETUP_JOIN };
 
@@ -47,27 +57,36 @@ enum err control_prepare(struct core *core, struct disk *disk, struct slice setu
     return err_say(ERR_NOT_FOUND, message, "the directory has no file identity");
 }
 
+static void launch(struct core *core, uint8_t shard)
+{
+    const struct net *net = core->net;
+    const struct buf *setup = &control_of(core)->root->replicas[shard].setup;
+    ceiling_expect(net->ceiling, shard);
+    net->shard_start(net->context, &(struct net_shard){.id = shard,
+                                                       .node_id = bus_self(core).node,
+                                                       .setup = setup->data,
+                                                       .setup_size = setup->size});
+}
+
 /* @text is the founder's address, or the admission. */
 static void start(struct core *core, uint8_t shard, enum setup_kind kind, uint64_t id,
                   struct slice text)
 {
-    const struct net *net = core->net;
-    struct buf setup = {0};
-    buf_u8(&setup, (uint8_t)kind);
-    buf_u64(&setup, id);
+    struct control_replica *local = &control_of(core)->root->replicas[shard];
+    struct buf *setup = &local->setup;
+    setup->size = 0;
+    buf_u8(setup, (uint8_t)kind);
+    buf_u64(setup, id);
     if (kind == SETUP_FOUND) {
-        buf_u64(&setup, core->sharding->map->shards[shard].cluster_id);
-        buf_u64(&setup, core->identity->storage_id);
+        buf_u64(setup, core->sharding->map->shards[shard].cluster_id);
+        buf_u64(setup, core->identity->storage_id);
     }
-    buf_sized(&setup, text);
-    control_of(core)->root->replicas[shard].id = id;
+    buf_sized(setup, text);
+    local->id = id;
+    core->net->ceiling->replicas[shard].is_voter = kind == SETUP_OPEN; /* Until it knows better. */
     if (kind != SETUP_OPEN)
         logger_write(core, CONFIG_INFO, "replica_created", "creating a replica of shard %u", shard);
-    net->shard_start(net->context, &(struct net_shard){.id = shard,
-                                                       .node_id = bus_self(core).node,
-                                                       .setup = setup.data,
-                                                       .setup_size = setup.size});
-    buf_close(&setup);
+    launch(core, shard);
 }
 
 /* Requests the admission, which the shard's leader grants once it has seen the replica in the map. */
@@ -100,6 +119,8 @@ static void forget(struct core *core, uint8_t shard)
 {
     struct control_replica *local = &control_of(core)->root->replicas[shard];
     rpc_close(&local->join);
+    buf_close(&local->setup);
+    core->net->ceiling->replicas[shard].stop = CEILING_NOT_STOPPED;
     *local = (struct control_replica){0};
     control_status_set(core, shard, (struct gossip_replica){0});
 }
@@ -117,11 +138,13 @@ static void delete_directory(struct core *core, uint8_t shard)
     net->shard_delete(net->context, shard);
 }
 
-/* Returns true once the replica has reported, or is known to be missing. */
+/* Returns true once the replica has reported, or is known to be stopped or missing. */
 static bool await_start(struct core *core, uint8_t shard, enum net_shard_state state)
 {
     const struct control_root *root = control_of(core)->root;
-    if (root->nodes[0].report.replicas[shard].id != 0) return true;
+    if (root->nodes[0].report.replicas[shard].id != 0 ||
+        core->net->ceiling->replicas[shard].stop != CEILING_NOT_STOPPED)
+        return true;
     if (state == NET_SHARD_RUNNING || !root->is_confirmed ||
         !shard_status_is_up(core, 0, root->nodes[0].id))
         return false;
@@ -172,10 +195,125 @@ static bool reconcile(struct core *core, struct control_root *root, uint8_t shar
     return false;
 }
 
+/* ---- replicas that do not fit ---------------------------------------------------------------- */
+
+/* True if the shard's quorum does not depend on this node. A sole voter has no quorum to keep once it cannot serve. */
+static bool is_dispensable(struct core *core, uint32_t shard, bool can_serve)
+{
+    const struct shard_entry *entry = &core->sharding->map->shards[shard];
+    uint32_t voter_count = 1;
+    uint32_t up_count = 0;
+    for (uint32_t i = 0; i < entry->replica_count; i++) {
+        if (entry->replicas[i] == bus_self(core).node) continue;
+        const bool is_up = shard_status_is_up(core, shard, entry->replicas[i]);
+        voter_count += is_up || entry->members[i].state == SHARD_REPLICA_VOTER;
+        up_count += is_up;
+    }
+    return up_count > voter_count / 2 || (voter_count == 1 && !can_serve);
+}
+
+static uint8_t choose_victim(struct core *core, const struct ceiling *ceiling)
+{
+    const bool is_first_stuck = ceiling->replicas[0].pause == CEILING_STUCK;
+    const bool is_forced = ceiling_is_exceeded(core) ||
+                           (is_first_stuck && peers_other_voters(core->peers) == 0);
+    bool is_short = is_forced || is_first_stuck;
+    uint64_t candidates = 0;
+    for (uint32_t id = 1; id < SHARDS_MAX; id++) {
+        const struct ceiling_replica *replica = &ceiling->replicas[id];
+        const bool is_stuck = replica->pause == CEILING_STUCK;
+        /* One at a time: the last victim may free enough. */
+        if (replica->stop != CEILING_NOT_STOPPED && ceiling->sizes[id] != 0) return 0;
+        is_short |= is_stuck;
+        if (is_forced || !replica->is_voter ||
+            ((is_stuck || is_first_stuck) && is_dispensable(core, id, !is_stuck)))
+            candidates |= UINT64_C(1) << id;
+    }
+    return is_short ? ceiling_choose_victim(ceiling, candidates) : 0;
+}
+
+static void stop_victim(struct core *core, struct ceiling *ceiling)
+{
+    const uint8_t victim = choose_victim(core, ceiling);
+    if (victim != ceiling->victim) ceiling->victim_ms = core->now_ms;
+    ceiling->victim = victim;
+    const uint64_t wait_ms = ceiling_is_exceeded(core)            ? 0
+                             : ceiling_is_settling(ceiling)       ? SETTLE_MS_MAX
+                             : ceiling->replicas[victim].is_voter ? VOTER_STOP_MS
+                                                                  : JOINER_STOP_MS;
+    if (victim != 0 && core->now_ms >= ceiling->victim_ms + wait_ms)
+        ceiling_stop(core, victim, false);
+}
+
+static bool may_restart(struct core *core, uint8_t shard, const struct ceiling_replica *replica)
+{
+    const uint64_t stopped_ms = core->now_ms - replica->stopped_ms;
+    if (replica->stop == CEILING_NO_RESOURCES) return stopped_ms >= RESOURCES_RETRY_MS;
+    /* Even a paused replica completes a quorum. */
+    const bool is_needed = replica->stop == CEILING_OUTGROWN && replica->is_voter &&
+                           !is_dispensable(core, shard, false);
+    return stopped_ms >= RETRY_MS && (is_needed || ceiling_may_retry(core, shard));
+}
+
+static void tend_stopped(struct core *core, struct control_root *root, uint8_t shard)
+{
+    struct ceiling *ceiling = core->net->ceiling;
+    struct ceiling_replica *replica = &ceiling->replicas[shard];
+    const struct control_replica *local = &root->replicas[shard];
+    char text[ERR_MESSAGE_SIZE];
+    if (replica->stopped_ms == 0) {
+        replica->stopped_ms = core->now_ms;
+        if (ceiling_describe(core, shard, text, sizeof text))
+            logger_write(core, CONFIG_ERROR, "replica_stopped", "shard %u: %s. No data was lost",
+                         shard, text);
+    }
+    if (may_restart(core, shard, replica)) {
+        logger_write(core, CONFIG_INFO, "replica_restarted",
+                     "starting the stopped replica of shard %u again", shard);
+        control_status_set(core, shard, (struct gossip_replica){0});
+        root->unsettled |= UINT64_C(1) << shard;
+        root->replicas_ms = 0;
+        /* One that has run must never be created again. */
+        if (replica->stop == CEILING_NO_RESOURCES && !local->has_reported) {
+            launch(core, shard);
+        } else {
+            start(core, shard, SETUP_OPEN, local->id, slice_text(""));
+        }
+        return;
+    }
+    /* The controller would rebuild a voter that only has to wait for another replica. */
+    const bool may_fit = replica->is_voter && ceiling_is_settling(ceiling) &&
+                         core->now_ms < replica->stopped_ms + SETTLE_MS_MAX &&
+                         (root->nodes[0].report.replicas[shard].flags & GOSSIP_NO_ROOM) == 0;
+    /* Any other cluster id would announce a forced recovery. */
+    control_status_set(
+        core, shard,
+        (struct gossip_replica){.id = local->id,
+                                .cluster_id = core->sharding->map->shards[shard].cluster_id,
+                                .flags = may_fit ? 0 : GOSSIP_NO_ROOM});
+}
+
+/* Has no deadline: the heartbeat of the reports wakes core 0 often enough. */
+static void look_at_memory(struct core *core, struct control_root *root)
+{
+    const struct net *net = core->net;
+    net->ceiling->look_ms = core->now_ms + LOOK_MS;
+    if (core->stage != CORE_RUNNING) return;
+    for (uint8_t id = 1; id < SHARDS_MAX; id++) {
+        struct control_replica *local = &root->replicas[id];
+        local->has_reported |= root->nodes[0].report.replicas[id].term != 0;
+        if (local->id != 0 && net->ceiling->replicas[id].stop != CEILING_NOT_STOPPED &&
+            net->shard_state(net->context, id) != NET_SHARD_RUNNING)
+            tend_stopped(core, root, id);
+    }
+    stop_victim(core, net->ceiling);
+}
+
 uint64_t control_replicas_turn(struct core *core)
 {
     struct control_root *root = control_of(core)->root;
     if (core->net->shard_state == NULL) return UINT64_MAX; /* The host runs one core. */
+    if (core->now_ms >= core->net->ceiling->look_ms) look_at_memory(core, root);
     if (core->now_ms < root->replicas_ms) return root->replicas_ms;
     uint64_t unsettled = 0;
     for (uint32_t id = 1; id < SHARDS_MAX; id++)

@@ -1,6 +1,7 @@
 /* control_status.c - exchanges the reports of gossip.h, and derives the leader and live replicas of each shard. */
 #include "node/cluster/follow.h"
 #include "node/control/control_inner.h"
+#include "node/shard/ceiling.h"
 #include "storage/base/mem.h"
 
 #define HEARTBEAT_MS 1000u
@@ -24,7 +25,8 @@ void control_status_report(struct core *core)
     const struct peers *peers = shard->peers;
     struct gossip_replica report = {
         .id = peers->self.node_id, .cluster_id = peers->cluster_id, .term = shard->term};
-    if (follow_is_active(core) && (shard->id == 0 || peers->self_votes != 0))
+    if (follow_is_active(core) && (shard->id == 0 || peers->self_votes != 0) &&
+        !ceiling_holds_back(shard))
         report.flags |= GOSSIP_UP;
     if (shard->was_ready) {
         report.flags |= GOSSIP_LEADER;

@@ -16,6 +16,8 @@
 #define OPEN_EFFECTS_MAX (4 * SHARD_BATCH_EFFECTS_SOFT)
 #define OPEN_SIZE_MAX (3 * BATCH_SIZE_SOFT)
 #define ABANDONED_TURNS 64u
+#define SAMPLE_SUBKEYS 32u
+#define GARBAGE_WAIT_MS 10000u
 #define EFFECTS_OFFSET (RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE)
 
 STATIC_CHECK(OPEN_SIZE_MAX + VALUE_SIZE_MAX + 4 * KEY_SIZE_MAX <= BATCH_SIZE_MAX,
@@ -36,7 +38,9 @@ struct ownership_split {
     uint64_t batch;   /* No more keys or subkeys are listed until this batch is applied. */
     uint64_t cursor;
     bool is_scanned;
-    struct keydir *misplaced;               /* Keys of the collections to copy. */
+    bool is_out_of_memory;
+    uint64_t full_until_ms;   /* The next copy waits for memory until then; 0: it does not. */
+    struct keydir *misplaced; /* Keys of the collections to copy. */
     uint64_t observed_batch, observed_size; /* Earlier effects have been examined. */
     struct copy copy;
     struct fetch *fetch;
@@ -121,7 +125,44 @@ static bool has_room(const struct shard *shard)
     const struct batches *batches = &shard->batches;
     return batches->open->effect_count < OPEN_EFFECTS_MAX &&
            batches_open_size(batches) < OPEN_SIZE_MAX &&
-           batches->in_flight_size < shard->config->max_inflight_size;
+           batches->in_flight_size < shard->config->max_inflight_size &&
+           !memory_throttles_writes(shard);
+}
+
+static uint64_t estimate_copy(struct shard *shard, struct ownership_split *split,
+                              const struct element_id *id)
+{
+    const struct keydir *subkeys = store_keydir(shard->store, space_of_elements(split->stored));
+    const uint64_t first = keydir_rank(subkeys, element_prefix(&split->subkey, id, 0));
+    const uint64_t count = keydir_rank(subkeys, element_prefix(&split->subkey, id, UINT8_MAX)) -
+                           first;
+    uint64_t size = 0;
+    for (uint32_t i = 0; i < SAMPLE_SUBKEYS && count > 0; i++) {
+        struct keydir_cursor cursor;
+        const struct keydir_info info = keydir_info(
+            keydir_at(subkeys, first + count * i / SAMPLE_SUBKEYS, &cursor));
+        size += keydir_cost(subkeys, info.key.size, info.value_size, info.expiry_ms != 0);
+    }
+    return size / SAMPLE_SUBKEYS * count;
+}
+
+/* A copy that does not fit is not begun, since it would reject writes or evict keys until it fails. The originals of
+ * earlier copies may still be garbage, so it waits for a while if there is any. */
+static bool may_begin_copy(struct shard *shard, struct ownership_split *split,
+                           const struct element_id *id)
+{
+    const uint64_t size = estimate_copy(shard, split, id);
+    const uint64_t now_ms = shard->core->now_ms;
+    if (memory_admits(shard, size <= shard->memory.reserve_size / 4 ? MEMORY_DRAIN : MEMORY_BULK,
+                      size)) {
+        split->full_until_ms = 0;
+        return true;
+    }
+    if (split->full_until_ms == 0) split->full_until_ms = now_ms + GARBAGE_WAIT_MS;
+    split->is_out_of_memory = now_ms >= split->full_until_ms ||
+                              (shard->gc.seen_index >= store_last_index(shard->store) &&
+                               view_newest_batch(shard) <= shard->batches.retired_number);
+    return false;
 }
 
 static void begin_copy(struct shard *shard, struct ownership_split *split, struct element_id from)
@@ -239,7 +280,15 @@ static bool advance_copy(struct shard *shard, struct ownership_split *split, boo
     const enum key_type type = view_subkeys(shard, space_of_keys(split->stored), key, &metadata);
     if (type != KEY_STRING && is_misplaced(key, &metadata)) {
         if (!element_id_equal(&metadata.id, &copy->from)) end_copy(shard, split);
+        if (copy->stale == NULL && !may_begin_copy(shard, split, &metadata.id)) return false;
         if (copy->stale == NULL) begin_copy(shard, split, metadata.id);
+        /* Clients come first, and may have filled the index meanwhile. */
+        split->is_out_of_memory = !memory_admits(shard, MEMORY_DRAIN,
+                                                 shard->memory.reserve_size / 2);
+        if (split->is_out_of_memory) {
+            end_copy(shard, split);
+            return false;
+        }
         if (!copy_stale(shard, split)) return false;
         if (may_list && copy->next.size > 0) {
             list_subkeys(shard, split);
@@ -324,7 +373,7 @@ NOINLINE void ownership_split_turn(struct shard *shard)
     }
     ownership_split_observe(shard);
     if (!has_room(shard) || replica_nospace(shard->replica) || fetch_waits(split->fetch) ||
-        ownership_is_paused(shard))
+        ownership_is_paused(shard) || split->is_out_of_memory)
         return;
     const bool is_applied = split->batch <= shard->batches.retired_number;
     if (keydir_count(split->misplaced) > 0) {
@@ -362,6 +411,14 @@ bool ownership_prepare_split(struct shard *shard, uint32_t database)
     }
     ownership->split->turn = shard->core->stats.turns_total;
     return false;
+}
+
+bool ownership_split_has_failed(struct shard *shard)
+{
+    const struct ownership_split *split = shard->ownership->split;
+    if (split == NULL || !split->is_out_of_memory) return false;
+    close_split(shard);
+    return true;
 }
 
 void ownership_split_wake(struct shard *shard)

@@ -25,6 +25,8 @@ bool ownership_split_is_shadow(const struct shard *shard, const struct element_i
 /* Sets is_split, and gives each collection an id with the slot of its key. Call in every iteration until it returns
  * true; the work is abandoned when the calls stop. */
 bool ownership_prepare_split(struct shard *shard, uint32_t database);
+/* True, once, if that work was abandoned because a copy does not fit in memory. The partial copy is garbage. */
+bool ownership_split_has_failed(struct shard *shard);
 /* Abandons a split and reopens held slots when leadership is lost. */
 void ownership_step_down(struct shard *shard);
 

@@ -264,6 +264,7 @@ int host_core_init(struct host_core *host, uint8_t id, struct config *config,
     host->net.shard = id;
     host->net.mailboxes = shared->mailboxes;
     host->net.net.shard_send = net_shard_send;
+    host->net.net.ceiling = &shared->ceiling;
     host_hash_start(&host->net.hash, &host->loop);
     host_auth_bind(&host->net.net);
     CHECK(uv_timer_init(&host->loop, &host->timer) == 0);
@@ -304,7 +305,7 @@ enum err host_core_open_disk(struct host_core *host, char *message, int *exit_co
     }
     if (host_disk_start(disk, &host->loop, host->config->prezero) == OK) return OK;
     *exit_code = EXIT_BAD_CONFIG;
-    return err_say(ERR_IO, message, "cannot start the disk's threads: %s", strerror(errno));
+    return err_say(ERR_HANDLES, message, "cannot start the disk's threads: %s", strerror(errno));
 }
 
 /* The next shard to load may need the memory of the deleted keys that this one has replayed. */

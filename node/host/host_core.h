@@ -40,7 +40,7 @@ struct host_core {
 };
 
 /* Prepares the zeroed @host for shard @id, on the main thread. Keeps @config and @shared. Both functions return 0 or a
- * libuv error, after which the process must exit. */
+ * libuv error. */
 int host_core_init(struct host_core *host, uint8_t id, struct config *config,
                    struct host_shared *shared);
 int host_core_open_mailbox(struct host_core *host);

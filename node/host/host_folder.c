@@ -81,7 +81,8 @@ static enum err check_owner(int folder, const char *path, char *message)
     bool is_empty;
     bool is_ours;
     if (fstat(folder, &status) != 0 || look(folder, &is_empty, &is_ours) != OK) {
-        return err_say(ERR_IO, message, "data: cannot read %s: %s", path, strerror(errno));
+        return err_say(err_of_errno(errno) == ERR_HANDLES ? ERR_HANDLES : ERR_IO, message,
+                       "data: cannot read %s: %s", path, strerror(errno));
     }
     if (status.st_uid != geteuid()) {
         return err_say(ERR_PERMISSION, message,

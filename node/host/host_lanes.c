@@ -5,6 +5,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "node/host/host_thread.h"
 #include "storage/base/check.h"
 
 static void host_lanes_enqueue(struct host_queue *queue, struct disk_op *op)
@@ -82,7 +83,8 @@ static void lane_main(void *argument)
 
 static bool lane_grow(struct host_lane *lane)
 {
-    const int code = uv_thread_create(&lane->threads[lane->thread_count], lane_main, lane);
+    const int code = host_thread_create(&lane->threads[lane->thread_count],
+                                        HOST_THREAD_DISK_STACK_SIZE, lane_main, lane);
     if (code == 0) lane->thread_count++;
     if (code != 0) errno = -code;
     return code == 0;
@@ -167,7 +169,11 @@ bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop, struct host_wat
 {
     *lanes = (struct host_lanes){.run = run, .context = context, .watch = watch};
     lanes->wakeup = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (lanes->wakeup < 0 || uv_poll_init(loop, &lanes->poll, lanes->wakeup) != 0) return false;
+    if (lanes->wakeup < 0) return false;
+    if (uv_poll_init(loop, &lanes->poll, lanes->wakeup) != 0) {
+        (void)close(lanes->wakeup);
+        return false;
+    }
     lanes->poll.data = lanes;
     CHECK(uv_poll_start(&lanes->poll, UV_READABLE, on_wakeup) == 0);
     for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
@@ -176,7 +182,13 @@ bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop, struct host_wat
         CHECK(pthread_mutex_init(&lane->mutex, NULL) == 0);
         CHECK(sem_init(&lane->work, 0, 0) == 0);
         CHECK(sem_init(&lane->ready, 0, 0) == 0);
-        if (!lane_grow(lane)) return false;
+    }
+    for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
+        if (lane_grow(&lanes->list[i])) continue;
+        const int code = errno;
+        host_lanes_stop(lanes);
+        errno = code;
+        return false;
     }
     return true;
 }

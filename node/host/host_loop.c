@@ -110,6 +110,12 @@ static void net_shard_delete(void *context, uint8_t id)
     host_shards_delete(&host->shards, id);
 }
 
+static void net_shard_stop(void *context, uint8_t id, bool waits)
+{
+    struct host *host = context;
+    host_shards_stop_one(&host->shards, id, waits);
+}
+
 static enum net_shard_state net_shard_state(void *context, uint8_t id)
 {
     const struct host *host = context;
@@ -441,6 +447,7 @@ int host_loop_run(struct host_options *options, struct config *config)
     host->first.after_turn = after_turn;
     host->first.net.net.shard_start = net_shard_start;
     host->first.net.net.shard_delete = net_shard_delete;
+    host->first.net.net.shard_stop = net_shard_stop;
     host->first.net.net.shard_state = net_shard_state;
     host_http_init(&host->http, &host->first.loop);
     host->file_limit = raise_file_limit();

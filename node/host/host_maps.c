@@ -14,6 +14,7 @@
 
 #include "node/host/host_log.h"
 #include "node/host/host_seccomp.h"
+#include "node/host/host_thread.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
@@ -202,8 +203,13 @@ static void disable_mmap(struct host_maps *maps, const char *what, int code)
 static bool start(struct host_maps *maps)
 {
     if (maps->has_thread) return true;
-    const int code = catch_bus_errors() ? pthread_create(&maps->thread, NULL, thread_main, maps)
-                                        : errno;
+    pthread_attr_t attributes;
+    CHECK(pthread_attr_init(&attributes) == 0);
+    (void)pthread_attr_setstacksize(&attributes, HOST_THREAD_DISK_STACK_SIZE); /* Or the default. */
+    const int code = catch_bus_errors()
+                         ? pthread_create(&maps->thread, &attributes, thread_main, maps)
+                         : errno;
+    (void)pthread_attr_destroy(&attributes);
     if (code != 0) {
         disable_mmap(maps, "starting the thread for mapped files", code);
         return false;

@@ -9,8 +9,10 @@
 #include "node/host/host_log.h"
 #include "node/host/host_maps.h"
 #include "node/host/host_process.h"
+#include "node/host/host_thread.h"
 #include "node/setup/config_memory.h"
 #include "node/setup/config_share.h"
+#include "node/setup/shard_map.h"
 #include "storage/base/mem.h"
 
 #define CHECK_MS 20u
@@ -48,7 +50,9 @@ uint64_t host_memory_limit(const char *root, uint64_t option)
 void host_memory_start(struct config *config)
 {
     const uint64_t limit = config->memory_size;
+    const uint64_t stack_size = HOST_THREAD_REPLICA_STACKS_SIZE;
     config->heap_size_max = config_heap_limit(limit);
+    config->replica_stack_size = rlimit_size() < limit + SHARDS_MAX * stack_size ? stack_size : 0;
 #ifdef __GLIBC__
     /* Each arena reserves 64 MiB of address space. These settings are hints, so failures do not matter. */
     if (rlimit_size() != UINT64_MAX) (void)mallopt(M_ARENA_MAX, 1);
@@ -145,5 +149,6 @@ void host_memory_check(struct host_memory *memory, struct config *config, const 
         excess = memory->excess_size = excess_size();
     }
     excess += memory->socket_size;
+    excess += config->other_shard_count * config->replica_stack_size;
     config->heap_size_max = excess < limit ? limit - excess : 0;
 }

@@ -125,17 +125,41 @@ static uint64_t read_quota(const char *folder)
     return quota_us < period_us ? 1 : (uint64_t)(quota_us / period_us);
 }
 
+/* Version 1 reports the lowest limit of all ancestors, including those outside the container's namespace. */
+static uint64_t read_hierarchical_limit(const char *folder)
+{
+    static const char name[] = "hierarchical_memory_limit ";
+    char path[PATH_MAX + 32];
+    char line[128];
+    uint64_t limit = UINT64_MAX;
+    (void)snprintf(path, sizeof path, "%s/memory.stat", folder);
+    FILE *file = fopen(path, "re");
+    if (file == NULL) return limit;
+    while (fgets(line, sizeof line, file) != NULL) {
+        if (strncmp(line, name, sizeof name - 1) == 0)
+            limit = strtoull(line + sizeof name - 1, NULL, 10);
+    }
+    (void)fclose(file);
+    return limit > 0 ? limit : UINT64_MAX;
+}
+
 /* Above memory.high the kernel throttles the process, which stalls the node. */
 static uint64_t read_memory_limit(const char *folder)
 {
     static const char *const names[] = {"memory.max", "memory.high", "memory.limit_in_bytes"};
     uint64_t least = UINT64_MAX;
+    long long size = 0;
     for (uint32_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        long long size = 0;
         read_numbers(folder, names[i], &size, NULL);
         if (size > 0 && (uint64_t)size < least) least = (uint64_t)size;
     }
-    return least;
+    /* The kernel sums memory.stat over all descendants, so skip it in version 2 and at the root of the machine, which
+     * alone has a release_agent. */
+    char path[PATH_MAX + 32];
+    (void)snprintf(path, sizeof path, "%s/release_agent", folder);
+    if (size <= 0 || access(path, F_OK) == 0) return least;
+    const uint64_t inherited = read_hierarchical_limit(folder);
+    return inherited < least ? inherited : least;
 }
 
 static uint64_t read_memory_less_sockets(const char *folder)

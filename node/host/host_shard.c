@@ -1,6 +1,5 @@
 #include "node/host/host_shard.h"
 
-#include <stdio.h>
 #include <unistd.h>
 
 #include "node/cluster/log_backoff.h"
@@ -8,6 +7,7 @@
 #include "node/host/host_memory.h"
 #include "node/host/host_shard_folder.h"
 #include "node/setup/config_shards.h"
+#include "node/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -17,21 +17,11 @@ static _Noreturn void exit_process(int exit_code)
     _exit(exit_code);
 }
 
-_Noreturn void host_shard_fail(uint8_t id, int exit_code, const char *message)
+static _Noreturn void fail(uint8_t id, int exit_code, const char *message)
 {
     host_log_set_shard(id);
     host_log_refusal(message);
     exit_process(exit_code);
-}
-
-void host_shard_require(uint8_t id, int code)
-{
-    char message[ERR_MESSAGE_SIZE];
-    if (code == 0) return;
-    (void)snprintf(message, sizeof message,
-                   "cannot start its thread: %s; raise the limits on open files and processes",
-                   uv_strerror(code));
-    host_shard_fail(id, EXIT_BAD_CONFIG, message);
 }
 
 static void after_turn(struct host_core *host, uint64_t now_ms)
@@ -55,9 +45,14 @@ struct host_shard *host_shard_create(const struct host_core *first, const struct
     shard->config.io_threads = 1;
     shard->config.segment_size = config_shard_segment_size(first->config);
     if (!host_shard_folder_path(shard->data, id, shard->config.data))
-        host_shard_fail(id, EXIT_BAD_CONFIG, "data: the path is too long: use a shorter one");
-    host_shard_require(id, host_core_init(host, id, &shard->config, first->shared));
-    host_shard_require(id, host_core_open_mailbox(host));
+        fail(id, EXIT_BAD_CONFIG, "data: the path is too long: use a shorter one");
+    const bool has_loop = host_core_init(host, id, &shard->config, first->shared) == 0;
+    if (!has_loop || host_core_open_mailbox(host) != 0) {
+        if (has_loop) host_shard_close(shard);
+        buf_close(&shard->setup);
+        mem_free(shard);
+        return NULL;
+    }
     host->after_turn = after_turn;
     host->net.wants_batch = first->net.batch.ring != NULL;
     /* Only core 0 has the users of the options, and sets the log level. */
@@ -72,7 +67,10 @@ static enum err try_start(struct host_shard *shard, char *message, int *exit_cod
     struct host_core *host = &shard->host;
     if (!host->disk.is_running) {
         enum err err = host_shard_folder_prepare(shard->data, message);
-        if (err == OK) err = host_core_open_disk(host, message, exit_code);
+        if (err == OK) {
+            err = host_core_open_disk(host, message, exit_code);
+            if (err != OK) host_disk_close(&host->disk);
+        }
         if (err != OK) {
             host_loads_expect(&host->shared->loads, shard->replica.id, false);
             return err;
@@ -87,18 +85,23 @@ static enum err try_start(struct host_shard *shard, char *message, int *exit_cod
 }
 
 /* Waits while the disk is full, because the other shards still serve reads and deletes. Returns false if the
- * start was cancelled, or the directory does not hold this replica; the control plane then replaces it. */
+ * start was cancelled, the replica does not fit, or the directory does not hold it; the control plane takes over. */
 static bool start(struct host_shard *shard)
 {
+    struct ceiling *ceiling = &shard->host.shared->ceiling;
+    struct ceiling_replica *replica = &ceiling->replicas[shard->replica.id];
     struct log_backoff log_backoff = {0};
     do {
         char message[ERR_MESSAGE_SIZE] = "";
         int exit_code = EXIT_BAD_DATA;
         const enum err err = try_start(shard, message, &exit_code);
         if (err == OK) return true;
+        ceiling_release(ceiling, shard->replica.id);
+        if (err == ERR_HANDLES) replica->stop = CEILING_NO_RESOURCES;
+        if (replica->stop != CEILING_NOT_STOPPED) return false;
         if (err == ERR_NOT_FOUND && shard->host.core != NULL && !core_begun(shard->host.core))
             return false;
-        if (err != ERR_NOSPACE) host_shard_fail(shard->replica.id, exit_code, message);
+        if (err != ERR_NOSPACE) fail(shard->replica.id, exit_code, message);
         if (log_backoff_due(&log_backoff, uv_hrtime() / 1000000, HOST_WAIT_LOG_MS,
                             HOST_WAIT_LOG_MAX_MS)) {
             host_log_printf(3, "start_waits", "%s; the shard waits: free or add space for %s",
@@ -109,6 +112,16 @@ static bool start(struct host_shard *shard)
     return false;
 }
 
+void host_shard_close(struct host_shard *shard)
+{
+    struct host_core *host = &shard->host;
+    host_core_stop(host);
+    if (host->disk.is_running) host_disk_close(&host->disk);
+    shard->is_serving = false;
+    host_core_close(host);
+    buf_close(&shard->setup);
+}
+
 void host_shard_run(struct host_shard *shard)
 {
     struct host_core *host = &shard->host;
@@ -116,12 +129,9 @@ void host_shard_run(struct host_shard *shard)
         shard->is_serving = true;
         host_net_start(&host->net, host->core, &host->certs, HOST_MAILBOX_SOCKETS_MAX);
         host_core_run(host);
-        if (host->exit_code != 0) exit_process(host->exit_code); /* The core has logged why. */
+        if (host->exit_code != 0 && !ceiling_is_stopped(host->core->shard))
+            exit_process(host->exit_code); /* The core has logged why. */
     }
-    host_core_stop(host);
-    if (host->disk.is_running) host_disk_close(&host->disk);
-    shard->is_serving = false;
-    host_core_close(host);
+    host_shard_close(shard);
     host_socket_leave_thread();
-    buf_close(&shard->setup);
 }

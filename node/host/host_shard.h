@@ -1,7 +1,8 @@
 /* host_shard.h - the core of one replica other than shard 0, from its start to its end on its own thread.
  *
- * It has no listeners. The main thread passes it peer connections and certificates through its mailbox. If the core
- * cannot start or fails, the process exits with the core's exit code, as for core 0. */
+ * It has no listeners. The main thread passes it peer connections and certificates through its mailbox. A core that
+ * lacks memory, threads or descriptors ends alone (node/shard/ceiling.h). After any other failure, the process exits
+ * with the core's exit code, as for core 0. */
 #ifndef KV_HOST_HOST_SHARD_H
 #define KV_HOST_HOST_SHARD_H
 
@@ -18,14 +19,12 @@ struct host_shard {
     _Atomic bool is_cancelled; /* Set by the main thread: the core need not start any more. */
 };
 
-/* Runs on the main thread, whose core is @first. Gives the shard, with its mailbox open. */
+/* Runs on the main thread, whose core is @first. Gives the shard, with its mailbox open; NULL: no descriptors. */
 struct host_shard *host_shard_create(const struct host_core *first,
                                      const struct net_shard *replica);
 /* Runs the core on the calling thread until it stops, and closes everything. Afterwards, call mem_free(). */
 void host_shard_run(struct host_shard *shard);
-/* Logs why shard @id cannot start, and ends the process. */
-_Noreturn void host_shard_fail(uint8_t id, int exit_code, const char *message);
-/* Likewise, if the libuv result @code is an error: descriptors or threads have run out. */
-void host_shard_require(uint8_t id, int code);
+/* Closes a shard instead of running it. Afterwards, call mem_free(). */
+void host_shard_close(struct host_shard *shard);
 
 #endif

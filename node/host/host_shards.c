@@ -6,6 +6,7 @@
 #include "node/host/host_log.h"
 #include "node/host/host_memory.h"
 #include "node/host/host_shard_folder.h"
+#include "node/host/host_thread.h"
 #include "node/shard/shard.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -25,7 +26,6 @@ static uint64_t bit_of(uint8_t id)
 static void delete_folder(struct host_shards_slot *slot)
 {
     char message[ERR_MESSAGE_SIZE];
-    host_memory_trim(); /* Other threads do not reuse what the core has freed in its malloc arena. */
     slot->is_deleted = host_shard_folder_delete(slot->data, slot->id, message) == OK;
     if (slot->is_deleted) {
         host_log_line(1, "replica_deleted", "this node's replica was deleted");
@@ -44,6 +44,7 @@ static void thread_main(void *argument)
     host_log_set_shard(slot->id);
     if (slot->shard != NULL) {
         host_shard_run(slot->shard);
+        host_memory_trim(); /* Other threads do not reuse what the core has freed in its malloc arena. */
     } else {
         delete_folder(slot);
     }
@@ -52,13 +53,18 @@ static void thread_main(void *argument)
 
 /* ---- on the main thread --------------------------------------------------------------------------------- */
 
-static void launch(struct host_shards *shards, uint8_t id, struct host_shard *shard)
+/* False if there is no thread. Core 0 repeats its request. */
+static bool launch(struct host_shards *shards, uint8_t id, struct host_shard *shard)
 {
     struct host_shards_slot *slot = &shards->slots[id];
     *slot = (struct host_shards_slot){
         .id = id, .data = shards->first->config->data, .shard = shard};
+    if (host_thread_create(&slot->thread, HOST_THREAD_CORE_STACK_SIZE, thread_main, slot) != 0) {
+        slot->shard = NULL;
+        return false;
+    }
     shards->threads |= bit_of(id);
-    host_shard_require(id, uv_thread_create(&slot->thread, thread_main, slot));
+    return true;
 }
 
 static void join(struct host_shards *shards, struct host_shards_slot *slot)
@@ -70,7 +76,8 @@ static void join(struct host_shards *shards, struct host_shards_slot *slot)
     mem_free(slot->shard);
     slot->shard = NULL;
     shards->first->shared->other_count--;
-    if (slot->is_delete_pending) launch(shards, slot->id, NULL);
+    ceiling_release(&shards->first->shared->ceiling, slot->id);
+    if (slot->is_delete_pending) (void)launch(shards, slot->id, NULL);
 }
 
 static void send_mail(const struct host_shards *shards, uint8_t id, enum host_mail kind,
@@ -91,21 +98,42 @@ void host_shards_start(struct host_shards *shards, const struct net_shard *repli
 {
     struct host_core *first = shards->first;
     const uint8_t id = replica->id;
+    struct host_shared *shared = first->shared;
     if (host_shards_state(shards, id) == NET_SHARD_RUNNING || shards->is_stopping) return;
-    if (first->mailbox == NULL) host_shard_require(id, host_core_open_mailbox(first));
+    const bool has_mailbox = first->mailbox != NULL || host_core_open_mailbox(first) == 0;
     host_log_expect_shards();
     shards->is_starting = true;
-    host_loads_expect(&first->shared->loads, 0, true);
-    host_loads_expect(&first->shared->loads, id, true);
-    first->shared->other_count++;
+    host_loads_expect(&shared->loads, 0, true);
+    host_loads_expect(&shared->loads, id, true);
+    shared->other_count++;
     shards->folders |= bit_of(id);
-    launch(shards, id, host_shard_create(first, replica));
+    struct host_shard *shard = has_mailbox ? host_shard_create(first, replica) : NULL;
+    if (shard != NULL && launch(shards, id, shard)) return;
+    if (shard != NULL) host_shard_close(shard);
+    mem_free(shard);
+    shared->other_count--;
+    host_loads_expect(&shared->loads, id, false);
+    ceiling_release(&shared->ceiling, id);
+    shared->ceiling.replicas[id].stop = CEILING_NO_RESOURCES;
+}
+
+void host_shards_stop_one(struct host_shards *shards, uint8_t id, bool waits)
+{
+    const struct host_shards_slot *slot = &shards->slots[id];
+    if (slot->shard == NULL) return;
+    slot->shard->is_cancelled = true;
+    send_mail(shards, id, HOST_MAIL_STOP, NULL);
+    /* The core bounds each stage of its stop. */
+    while (waits && slot->shard != NULL) {
+        uv_sleep(CLOSE_STEP_MS);
+        host_shards_tick(shards);
+    }
 }
 
 void host_shards_delete(struct host_shards *shards, uint8_t id)
 {
     CHECK(id != 0);
-    if (host_shards_state(shards, id) == NET_SHARD_STOPPED) launch(shards, id, NULL);
+    if (host_shards_state(shards, id) == NET_SHARD_STOPPED) (void)launch(shards, id, NULL);
     struct host_shards_slot *slot = &shards->slots[id];
     if (slot->shard == NULL || slot->is_delete_pending) return;
     slot->is_delete_pending = true;

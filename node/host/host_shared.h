@@ -8,6 +8,7 @@
 #include "node/host/host_mailbox.h"
 #include "node/setup/config.h"
 #include "node/setup/shard_map.h"
+#include "node/shard/ceiling.h"
 
 struct host_watchdog;
 
@@ -30,6 +31,7 @@ struct host_shared {
 
     _Atomic uint64_t index_size, file_count; /* The sums of struct host_usage. */
     _Atomic uint64_t reserve_claim_ms;       /* See struct host_disk. */
+    struct ceiling ceiling;
     struct host_loads loads;
     struct host_mailbox mailboxes[SHARDS_MAX];
 };

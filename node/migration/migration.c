@@ -73,8 +73,9 @@ const char *migration_reason_text(enum migration_reason reason)
         [MIGRATION_LEADER_CHANGED] = "the leader of the source or target shard changed",
         [MIGRATION_UNREACHABLE] = "the target shard was unreachable or lost its leader",
         [MIGRATION_FLUSHED] = "the database was flushed or swapped",
-        [MIGRATION_OOM] = ("OOM the keys do not fit in the memory of the target shard: add memory "
-                           "or choose another shard"),
+        [MIGRATION_OOM] = ("OOM the keys do not fit in the memory of the target shard, or the "
+                           "source has none to copy a renamed collection before a split: add "
+                           "memory or choose another shard"),
         [MIGRATION_ONCE_FULL] = ("OOM the target shard has no room for the KV.ONCE records: lower "
                                  "once-retention and retry"),
         [MIGRATION_NOSPACE] =

@@ -161,8 +161,10 @@ static void set_up(struct migration_copy *copy)
     if (copy->phase == PHASE_PREPARE) {
         wake_in(copy, 1);
         if (!shard_ready(shard) || !migration_chunk_close(&migration->chunk, NULL)) return;
-        if (copy->record.is_split && !ownership_prepare_split(shard, copy->record.range.database))
+        if (copy->record.is_split && !ownership_prepare_split(shard, copy->record.range.database)) {
+            if (ownership_split_has_failed(shard)) fail(copy, MIGRATION_OOM);
             return;
+        }
         copy->phase = PHASE_BEGIN;
     }
     if (copy->phase == PHASE_BEGIN) {

@@ -30,14 +30,12 @@ static enum migration_reason check_disk(const struct shard *shard, uint64_t size
 static enum migration_reason check_memory(struct migration_ingest *import, struct eval *eval)
 {
     const struct shard *shard = eval->shard;
-    const uint64_t size = memory_index_size(shard);
-    const uint64_t limit = memory_index_limit(shard);
     const uint64_t now_ms = eval->core->now_ms;
     if (!eviction_frees_index(&shard->eviction) &&
         shard->eviction.policies[eval->database] <= BUDGET_NOEVICTION)
-        return size >= limit - limit / 16 || shard_keys_full(shard) ? MIGRATION_OOM
-                                                                    : MIGRATION_NO_REASON;
-    if (size < limit + limit / 128) {
+        return memory_admits(shard, MEMORY_BULK, GROWTH_KEY_SIZE) ? MIGRATION_NO_REASON
+                                                                  : MIGRATION_OOM;
+    if (memory_admits(shard, MEMORY_CACHE_BULK, GROWTH_KEY_SIZE)) {
         import->full_until_ms = 0;
         return MIGRATION_NO_REASON;
     }

@@ -5,6 +5,7 @@
 #include "node/bus/shard_status.h"
 #include "node/bus/topology.h"
 #include "node/eviction/pins.h"
+#include "node/shard/ceiling.h"
 #include "node/shard/databases.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
@@ -196,6 +197,8 @@ static bool find_problem(const struct core *core, bool must_be_ready, char *reas
         const char *health = entry != NULL ? entry->health
                                            : "the replica is loading, or is missing and needs a "
                                              "quorum to be rebuilt: see the log";
+        char held[SHARD_VIEW_HEALTH_SIZE];
+        if (ceiling_describe(core, id, held, sizeof held)) health = held;
         const bool is_healthy = strcmp(health, "ok") == 0;
         if (must_be_ready ? entry != NULL && entry->local.numbers[SHARD_IS_READY] != 0 : is_healthy)
             continue;

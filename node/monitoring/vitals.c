@@ -177,7 +177,7 @@ static void update_history(struct core *core)
     history_add_requests(core->history, &core->vitals->second);
 }
 
-/* Learners count too, since their node would fail with all its shards. A member that is down does not: its report
+/* Learners count too, since they would be stopped otherwise. A member that is down does not: its report
  * would reject writes even after keys were deleted. */
 static void find_fullest_member(struct core *core, uint64_t index_size_max)
 {
@@ -194,6 +194,17 @@ static void find_fullest_member(struct core *core, uint64_t index_size_max)
     }
 }
 
+/* In a sharded cluster, a learner of shard 0 may be a standby that votes again later. One that is too small already has
+ * never been a voter, and must not stop the writes. */
+static bool may_vote(const struct core *core, const struct vitals_member *member)
+{
+    const struct shard *shard = core->shard;
+    if (member->is_voter) return true;
+    if (shard->id != 0 || !shard->is_sharded || shard->store == NULL) return false;
+    const uint64_t limit = config_index_limit(or_zero(member->report.numbers.usable_size));
+    return memory_own_size(shard) <= limit + limit / 4;
+}
+
 /* A voter that is down keeps its last report, so the data still fits when it returns. */
 static void find_least_memory(struct core *core)
 {
@@ -203,7 +214,7 @@ static void find_least_memory(struct core *core)
         const struct vitals_member *member = &core->vitals->members[i];
         const uint64_t limit = member->report.numbers.usable_size;
         memory_set_peer(core->shard, i, member->id != 0 ? limit : 0);
-        if (member->id == 0 || !member->is_voter || limit == 0 || limit >= size) continue;
+        if (member->id == 0 || limit == 0 || limit >= size || !may_vote(core, member)) continue;
         id = member->id;
         size = limit;
     }

@@ -14,6 +14,7 @@
 #include "node/monitoring/vitals_inner.h"
 #include "node/session/sessions.h"
 #include "node/setup/config_shards.h"
+#include "node/shard/ceiling.h"
 #include "node/shard/memory.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
@@ -37,7 +38,9 @@ void vitals_health(struct core *core, char health[VITALS_HEALTH_SIZE])
     }
     const bool serving = leader_serves(core, reason);
     loss_describe(core->shard, health, VITALS_HEALTH_SIZE);
-    if (loss_quarantined(core->shard)) return;
+    if (loss_quarantined(core->shard) ||
+        ceiling_describe(core, core->shard->id, health, VITALS_HEALTH_SIZE))
+        return;
     (void)peering_refusal(core, refusal, sizeof refusal);
     if (refusal[0] != 0) {
         (void)snprintf(health, VITALS_HEALTH_SIZE, "%s", refusal);

@@ -8,6 +8,7 @@
 #include "node/gc/ownership_split.h"
 #include "node/lua/script.h"
 #include "node/runtime/backups.h"
+#include "node/shard/ceiling.h"
 #include "node/shard/cluster_version.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
@@ -40,6 +41,7 @@ enum err shard_start(struct shard *shard, bool has_lost, uint64_t now_ms, char *
         .heartbeat_ms = config->heartbeat_ms,
         .ship_rate = config->ship_rate,
         .buffer_size = &shard->memory.log_buffer_size,
+        .index_size_max = ceiling_apply_size(shard),
         .random_seed = (uint32_t)shard_random(shard),
         .guards = GUARD_ALL,
         .has_lost = has_lost,
@@ -56,7 +58,7 @@ enum err shard_start(struct shard *shard, bool has_lost, uint64_t now_ms, char *
 enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char *message)
 {
     const struct config *config = shard->config;
-    struct store_startup startup = {.size_max = memory_index_ceiling(config)};
+    struct store_startup startup;
     const struct store_config store_config = {
         .disk = shard->disk,
         .folder = "shard-0000",
@@ -74,16 +76,17 @@ enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char 
         .fault = fault,
         .startup = &startup,
     };
-    const enum err err = store_open(&store_config, &shard->store, message, 512);
-    shard->ownership_index = UINT64_MAX;
-    if (err == OK) store_set_flush_grace(shard->store, config->flush_grace_ms);
     if (shard->memory.least_size == 0)
         memory_set_least(shard, shard->peers->self.node_id, config_usable_memory(config));
-    if (err != ERR_TOO_BIG || message[0] != 0) return err;
-    /* If the sample misses it, the index or a hint file is still known to exceed this node's share. */
-    const uint64_t share = config_index_limit(config->memory_size);
-    const uint64_t size = startup.index_size + config->other_index_size;
-    return memory_explain(config, size > share ? size : share, message);
+    enum err err = ERR_AGAIN;
+    while (err == ERR_AGAIN) {
+        startup = ceiling_begin_load(shard);
+        err = store_open(&store_config, &shard->store, message, 512);
+        err = ceiling_end_load(shard, &startup, err, message);
+    }
+    shard->ownership_index = UINT64_MAX;
+    if (err == OK) store_set_flush_grace(shard->store, config->flush_grace_ms);
+    return err;
 }
 
 enum err shard_bootstrap(struct shard *shard, const struct replica_member *members, uint32_t count,
@@ -107,6 +110,7 @@ static COLD void forget_leading(struct shard *shard)
     distributed_close(&shard->distributed);
     intents_close(&shard->intents);
     roll_forward_close(&shard->roll_forward);
+    memory_forget_promises(&shard->memory);
     outbox_close(&shard->outbox);
     gc_close(&shard->gc);
     block_writer_close(&shard->block_writer);
@@ -186,6 +190,7 @@ static void follow_role(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     if (ready && !shard->was_ready && !shard->lost) {
         shard->was_ready = true;
         expiry_become_leader(shard, now_ms);
+        intents_inherit_promises(shard);
         eviction_refresh(shard);
         clock_lead(replica_clock(replica), term, store_last_stamp(shard->store), now_ms,
                    shard->expiry.is_logged ? expiry_restored_ms(shard, wall_ms) : wall_ms);
@@ -597,6 +602,10 @@ void shard_check(const struct shard *shard)
     store_check(shard->store);
     replica_check(shard->replica);
     batches_check(&shard->batches);
+    /* A promise that outlives its transaction would reject writes for ever. */
+    if (shard->jobs.write_set_count == 0 && shard->jobs.roll_forward == NULL &&
+        shard->intents.databases == 0 && shard->batches.node_count == 0)
+        CHECK(shard->memory.promises.size == 0);
     jobs_check(shard);
     if (shard->was_ready && !shard->lost) {
         CHECK(shard->batches.in_flight_count == 0 ||

@@ -105,13 +105,14 @@ struct config {
     uint64_t transaction_memory_size; /* transaction-memory-limit; 0: half of memory_size */
     uint64_t memory_limit;            /* The option; 0: auto. */
     uint64_t memory_size;             /* The limit in force: see config_memory.h. */
-    uint64_t heap_size_max;     /* For mem_used(); the host keeps it current. UINT64_MAX: none. */
-    uint64_t other_index_size;  /* Of this node's other shards; the host keeps it current. */
-    uint32_t other_shard_count; /* Likewise: how many other shards this node runs. */
-    uint32_t entry_effects_max; /* Not an option: more effects make a large transaction. */
-    uint32_t slice_units;       /* Not an option: a task that does more work becomes a job. */
-    uint32_t task_effects_max;  /* Not an option: more effects need a shadow collection. */
-    uint32_t sweep_interval_ms; /* Not an option: the time between runs of active expiry. */
+    uint64_t heap_size_max;      /* For mem_used(); the host keeps it current. UINT64_MAX: none. */
+    uint64_t replica_stack_size; /* Of each further replica, if an rlimit counts it; otherwise 0. */
+    uint64_t other_index_size;   /* Of this node's other shards; the host keeps it current. */
+    uint32_t other_shard_count;  /* Likewise: how many other shards this node runs. */
+    uint32_t entry_effects_max;  /* Not an option: more effects make a large transaction. */
+    uint32_t slice_units;        /* Not an option: a task that does more work becomes a job. */
+    uint32_t task_effects_max;   /* Not an option: more effects need a shadow collection. */
+    uint32_t sweep_interval_ms;  /* Not an option: the time between runs of active expiry. */
     uint64_t index_name_size;
     uint64_t range_tombstone_count;
     uint64_t retention_size;

@@ -11,9 +11,14 @@ uint64_t config_shard_segment_size(const struct config *config)
     return config->segment_size == usual ? usual / 4 : config->segment_size;
 }
 
+uint64_t config_idle_replica_memory(const struct config *config)
+{
+    return SHARD_MEMORY_SIZE + config->replica_stack_size;
+}
+
 uint64_t config_replica_memory(const struct config *config)
 {
-    return SHARD_MEMORY_SIZE + 2 * config_shard_segment_size(config);
+    return config_idle_replica_memory(config) + 2 * config_shard_segment_size(config);
 }
 
 uint64_t config_shards_memory(const struct config *config)

@@ -7,7 +7,9 @@
 /* The segment size of such a shard: segment-size, or a quarter of it if that option has its default. A shard keeps four
  * segments on disk even when it is empty, and the hints of up to two in memory. */
 uint64_t config_shard_segment_size(const struct config *config);
-/* The memory that the node sets aside for each of its replicas of those shards. */
+/* What a replica of such a shard takes without any data or load. */
+uint64_t config_idle_replica_memory(const struct config *config);
+/* The memory that the node sets aside for each of its replicas of those shards: that, and its hints. */
 uint64_t config_replica_memory(const struct config *config);
 /* The memory that the node sets aside for all of those shards. Every core gets the same result. */
 uint64_t config_shards_memory(const struct config *config);

@@ -94,16 +94,10 @@ NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
 
 static bool fits_memory(const struct shard *shard, const struct growth *growth)
 {
-    const struct memory *memory = &shard->memory;
-    const uint64_t size = memory_index_size(shard);
-    const uint64_t more = growth->index_size > 0 ? (uint64_t)growth->index_size : 0;
-    /* Staging the removal of all that consumers added takes a little more than they did. */
-    if (growth->removes && growth->is_staged)
-        return size + more <= memory->index_size_max + memory->reserve_size / 4 * 9;
+    enum memory_use use = MEMORY_WRITE;
     if (growth->removes || growth->data_size <= 0 || eviction_frees_index(&shard->eviction))
-        return more == 0 || size + more <= memory->index_size_max + memory->reserve_size;
-    return size < memory->index_size_max &&
-           size + more <= memory->index_size_max + memory->reserve_size / 8;
+        use = growth->removes && growth->is_staged ? MEMORY_STAGED_REMOVAL : MEMORY_DRAIN;
+    return memory_admits(shard, use, growth->index_size > 0 ? (uint64_t)growth->index_size : 0);
 }
 
 const char *growth_rejection(struct shard *shard, const struct growth *growth)

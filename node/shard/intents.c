@@ -62,6 +62,43 @@ struct slice intents_lock_key(struct shard *shard, uint32_t database, struct sli
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
+static uint64_t chunk_count(struct shard *shard, const struct prewrite *prewrite)
+{
+    const struct keydir *subkeys = store_keydir(shard->store,
+                                                space_of_elements(prewrite->database));
+    struct buf *key = &shard->intents.key;
+    const uint64_t first = keydir_rank(subkeys, element_prefix(key, &prewrite->id, ELEMENT_CHUNK));
+    return keydir_rank(subkeys, element_prefix(key, &prewrite->id, ELEMENT_CHUNK + 1)) - first;
+}
+
+/* A key takes at most twice as much in the index as in the log. */
+static void inherit(struct shard *shard, struct slice id, uint64_t log_size)
+{
+    memory_release(shard, id, UINT64_MAX); /* It may have a lock in several databases. */
+    memory_promise(shard, id, 2 * log_size, true);
+}
+
+COLD void intents_inherit_promises(struct shard *shard)
+{
+    struct prewrite prewrite;
+    if (prewrite_applied(shard->store, &prewrite))
+        inherit(shard, prewrite_name(&prewrite), prewrite.size - prewrite.offset);
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        struct intent_walk walk = intent_walk(shard->store, database, ELEMENT_INTENT);
+        while (intent_next(&walk)) inherit(shard, walk.name, keydir_info(walk.entry).value_size);
+        for (walk = intent_walk(shard->store, database, ELEMENT_WIDE_LOCK); intent_next(&walk);) {
+            const struct slice lock = keydir_info(walk.entry).inline_value;
+            if (lock.size != INTENTS_WIDE_LOCK_SIZE ||
+                lock.data[ELEMENT_ID_SIZE] >= SPACE_DATABASES)
+                continue;
+            prewrite.id = element_id_at(lock.data);
+            prewrite.database = lock.data[ELEMENT_ID_SIZE];
+            inherit(shard, prewrite_name(&prewrite),
+                    chunk_count(shard, &prewrite) * PREWRITE_CHUNK_SIZE);
+        }
+    }
+}
+
 static void change(struct shard *shard, uint8_t kind, uint32_t database, struct slice key,
                    struct slice value)
 {
@@ -153,10 +190,12 @@ void intents_resolve(struct shard *shard, const struct intent_id *id, const stru
 {
     uint8_t bytes[PREWRITE_RECORD_SIZE];
     change_all(shard, EFFECT_DELETE, id, intent, (struct slice){0}, 0);
+    memory_release(shard, slice_of(id->bytes, INTENT_ID_SIZE), UINT64_MAX);
     if (commits && intent->prewrite.size > 0) {
         shard_put_own(shard, prewrite_key(), prewrite_encode(&intent->prewrite, bytes));
         roll_forward_refresh(shard);
     } else {
+        memory_release(shard, prewrite_name(&intent->prewrite), UINT64_MAX);
         mark_garbage(shard, EFFECT_PUT, &intent->prewrite);
         if (commits) write_set_apply(shard, intent->effects);
     }

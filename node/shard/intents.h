@@ -41,6 +41,8 @@ struct slice intents_lock_key(struct shard *shard, uint32_t database, struct sli
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
+/* Call on becoming leader. Holds index memory (memory.h) for the intents and the roll forward that it finds. */
+void intents_inherit_promises(struct shard *shard);
 /* Adds the encoded @record and its locks to the open batch. @whole_databases are locked entirely. All locks take
  * effect at once. */
 void intents_put(struct shard *shard, const struct intent_id *id, struct slice record,

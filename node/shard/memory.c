@@ -1,12 +1,10 @@
 #include "node/shard/memory.h"
 
-#include <inttypes.h>
-
 #include "node/lua/script.h"
-#include "node/setup/config_shards.h"
-#include "node/setup/config_share.h"
+#include "node/shard/ceiling.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
+#include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/tail.h"
 
@@ -15,6 +13,11 @@
 #define DEFRAG_SIZE_MIN (16u * MIB)
 #define DEFRAG_STEPS 10u
 #define DEFRAG_PAUSE_MS 1000u
+
+struct promise {
+    uint64_t id_hash, size;
+    bool is_inherited;
+};
 
 /* Two files, or two of the largest values: what was just written is not read back to be applied. The tail
  * grows by itself for values above TAIL_LARGE_SIZE. */
@@ -41,7 +44,9 @@ void memory_set_least(struct shard *shard, uint64_t node_id, uint64_t size)
     memory->inflight_size = shard_count == 1 ? UINT64_MAX
                                              : MIB + shard->config->max_inflight_size / shard_count;
     const uint64_t margin = WATCH_SIZE + 2 * shard->config->max_inflight_size +
-                            memory_other_size(shard);
+                            memory_other_size(shard) + memory->promised_size +
+                            memory->inherited_size;
+    memory->own_size_max = UINT64_MAX;
     memory->watch_size = memory->index_size_max > margin ? memory->index_size_max - margin : 0;
 }
 
@@ -54,7 +59,7 @@ void memory_set_peer(struct shard *shard, uint32_t place, uint64_t size)
                                                 : 0;
 }
 
-static uint64_t own_index_size(const struct shard *shard)
+uint64_t memory_own_size(const struct shard *shard)
 {
     const struct spaces_memory *index = store_memory(shard->store);
     const uint64_t slack = shard->memory.slack_size;
@@ -76,7 +81,7 @@ uint64_t memory_other_size(const struct shard *shard)
 
 uint64_t memory_index_size(const struct shard *shard)
 {
-    return own_index_size(shard) + memory_other_size(shard);
+    return memory_own_size(shard) + shard->memory.promised_size + memory_other_size(shard);
 }
 
 uint64_t memory_keys_limit(const struct shard *shard)
@@ -99,6 +104,60 @@ uint64_t memory_index_limit(const struct shard *shard)
 bool memory_is_full(const struct shard *shard)
 {
     return memory_index_size(shard) >= shard->memory.index_size_max;
+}
+
+bool memory_admits(const struct shard *shard, enum memory_use use, uint64_t size)
+{
+    const struct memory *memory = &shard->memory;
+    const uint64_t used = memory_index_size(shard) + memory->inherited_size;
+    const uint64_t limit = memory_index_limit(shard);
+    const uint64_t max = memory->index_size_max;
+    if (size > 0 && store_memory(shard->store)->used_size + size > memory->own_size_max)
+        return false;
+    switch (use) {
+    case MEMORY_BULK: return used + size < limit - limit / 16 && !shard_keys_full(shard);
+    case MEMORY_CACHE_BULK: return used + size < limit + limit / 128;
+    case MEMORY_WRITE: return used < max && used + size <= max + memory->reserve_size / 8;
+    case MEMORY_DRAIN: return size == 0 || used + size <= max + memory->reserve_size;
+    /* Staging the removal of all that consumers added takes a little more than they did. */
+    case MEMORY_STAGED_REMOVAL: return used + size <= max + memory->reserve_size / 4 * 9;
+    }
+    UNREACHABLE();
+}
+
+void memory_promise(struct shard *shard, struct slice id, uint64_t size, bool is_inherited)
+{
+    struct memory *memory = &shard->memory;
+    const struct promise promise = {hash64(id.data, id.size), size, is_inherited};
+    if (size == 0) return;
+    buf_append(&memory->promises, &promise, sizeof promise);
+    *(is_inherited ? &memory->inherited_size : &memory->promised_size) += size;
+    memory->watch_size = memory->watch_size > size ? memory->watch_size - size : 0;
+    shard->measures_growth |= store_memory(shard->store)->allocated_size >= memory->watch_size;
+}
+
+void memory_release(struct shard *shard, struct slice id, uint64_t size)
+{
+    struct memory *memory = &shard->memory;
+    struct promise *promises = (void *)memory->promises.data;
+    const uint64_t count = memory->promises.size / sizeof *promises;
+    const uint64_t id_hash = count > 0 ? hash64(id.data, id.size) : 0;
+    for (uint64_t i = 0; i < count; i++) {
+        if (promises[i].id_hash != id_hash) continue;
+        if (size > promises[i].size) size = promises[i].size;
+        *(promises[i].is_inherited ? &memory->inherited_size : &memory->promised_size) -= size;
+        promises[i].size -= size;
+        if (promises[i].size > 0) return;
+        promises[i] = promises[count - 1];
+        memory->promises.size -= sizeof *promises;
+        return;
+    }
+}
+
+void memory_forget_promises(struct memory *memory)
+{
+    buf_close(&memory->promises);
+    memory->promised_size = memory->inherited_size = 0;
 }
 
 bool memory_throttles_writes(const struct shard *shard)
@@ -136,40 +195,11 @@ struct fetch_limits memory_fetch_limits(const struct shard *shard)
     return limits;
 }
 
-uint64_t memory_index_ceiling(const struct config *config)
-{
-    if (config->heap_size_max == UINT64_MAX) return UINT64_MAX;
-    /* Startup reads two hint files at a time, and applies one between checks. */
-    const uint64_t limit = config_heap_limit(config->memory_size);
-    const uint64_t buffers = 3 * config_buffer_limit(config, SEGMENT_SIZE_DEFAULT) + 16 * MIB;
-    const uint64_t ceiling = limit > 2 * buffers ? limit - buffers : limit / 2;
-    return ceiling > config->other_index_size + ceiling / 32 ? ceiling - config->other_index_size
-                                                             : ceiling / 32;
-}
-
-enum err memory_explain(const struct config *config, uint64_t index_size, char *message)
-{
-    return err_say(ERR_TOO_BIG, message,
-                   "the data does not fit in memory: its index takes about %" PRIu64
-                   " MiB, so this node needs at least %" PRIu64 " MiB, but has %" PRIu64
-                   " MiB; %s and restart the node. No data was lost",
-                   index_size / MIB,
-                   (config_memory_needed(index_size) + config_shards_memory(config)) / MIB,
-                   config->memory_size / MIB,
-                   config_share_is_size(config->memory_limit) ? "raise memory-limit"
-                   : config->memory_limit != 0
-                       ? "raise memory-limit, or the memory of its container or machine,"
-                       : "raise the memory limit of its container or machine,");
-}
-
 enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
 {
     struct memory *memory = &shard->memory;
     const struct spaces_memory *index = store_memory(shard->store);
     const uint64_t applied = store_applied_index(shard->store);
-    if (index->used_size > memory_index_ceiling(shard->config))
-        return memory_explain(shard->config, index->used_size + shard->config->other_index_size,
-                              message);
     memory->reply_extra_size = config_reply_extra(shard->config, memory_index_size(shard));
     store_limit_buffers(shard->store, memory_tail_size(shard->config),
                         config_shard_buffer_limit(shard->config, UINT64_MAX));
@@ -192,7 +222,7 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
         memory->is_defragmenting = true;
         memory->defrag = (struct store_defrag){0};
     }
-    return OK;
+    return ceiling_tick(shard, message);
 }
 
 void memory_defrag(struct shard *shard, uint64_t now_ms)

@@ -218,6 +218,7 @@ static void end_slice(struct shard *shard, const struct prewrite *record, uint32
     add_rolled(shard, effect, first_ordinal);
     shard->roll_forward.batch = shard->batches.open->number;
     if (effect.kind == EFFECT_PUT) return;
+    memory_release(shard, prewrite_name(record), UINT64_MAX);
     gc_change_task(shard, record->database, EFFECT_PUT, ELEMENT_GARBAGE, &record->id,
                    (struct slice){0});
     shard->roll_forward.count++;
@@ -228,6 +229,7 @@ static enum err add_slice(struct shard *shard, struct prewrite record)
     const uint64_t begin = record.offset;
     const uint32_t first_ordinal = shard->batches.open->effect_count;
     const uint32_t budget = 1 + shard->config->entry_effects_max / SLICES_PER_ENTRY_LIMIT;
+    uint64_t index_size = 0;
     bool is_split = true; /* The current command began in an earlier slice. */
     enum err err = OK;
     for (uint32_t count = 0; record.offset < record.size; count++) {
@@ -247,7 +249,11 @@ static enum err add_slice(struct shard *shard, struct prewrite record)
         if (is_split) mark_untold(shard, &effect);
         add_rolled(shard, effect, first_ordinal);
         record.offset += size;
+        if (effect.kind == EFFECT_PUT && effect.previous_revision == 0)
+            index_size += GROWTH_KEY_SIZE + effect.key.size +
+                          (effect.value.size <= VALUE_INLINE_MAX ? effect.value.size : 0);
     }
+    memory_release(shard, prewrite_name(&record), index_size);
     if (record.offset == begin) return err;
     end_slice(shard, &record, first_ordinal);
     return OK;

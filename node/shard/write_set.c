@@ -57,6 +57,8 @@ void write_set_close(struct write_set *write_set)
     batches_close(&shard->batches);
     swap_batches(write_set);
     arena_close(&write_set->arena, &shard->jobs.to_free);
+    if (write_set->holds_promise)
+        memory_release(shard, prewrite_name(&write_set->prewrite), UINT64_MAX);
     shard->jobs.write_set_size -= write_set->memory_size;
     shard->jobs.write_set_count--;
     shard->distributed.write_set_count -= job_is_distributed(write_set->job->job);

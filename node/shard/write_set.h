@@ -54,6 +54,7 @@ struct write_set {
     char failure[CONFIG_MESSAGE_SIZE]; /* Replaces shard.failure, which others overwrite. */
     struct prewrite prewrite;
     struct growth growth;
+    bool holds_promise; /* For its prewrite (memory.h). The commit or the intent takes that over. */
 
     /* A distributed job may import keys of other shards: it puts temporary copies into the write set, which are never
      * committed. A part that needs a key which is neither owned nor imported is rolled back. */

@@ -12,6 +12,7 @@
 
 #define EFFECTS_OFFSET (RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE)
 #define INTENT_SIZE_MAX (512u * KIB) /* A larger write set is prewritten. */
+#define PROMISE_SIZE_MIN KIB         /* Smaller intents are covered by the reserve. */
 #define LOCK_UNITS 4u
 #define LOCK_DISK_SIZE 256u /* An estimate for a lock, its deletion and their hints. */
 #define NOSPACE_TEXT "NOSPACE not enough disk space for this transaction: nothing was changed"
@@ -59,6 +60,23 @@ static void check_growth(struct eval *job, const struct growth *growth)
     if (rejection == NULL) return;
     growth_reject(job, rejection);
     task_abort(job);
+}
+
+static uint64_t index_growth(const struct write_set *write_set)
+{
+    return write_set->growth.index_size > 0 ? (uint64_t)write_set->growth.index_size : 0;
+}
+
+/* Checks the growth again, and keeps other writers, also in other shards, from taking that memory during the prewrite,
+ * the vote and the roll forward. */
+static void renew_promise(struct write_set *write_set)
+{
+    struct shard *shard = write_set->job->shard;
+    const struct slice name = prewrite_name(&write_set->prewrite);
+    memory_release(shard, name, UINT64_MAX);
+    if (write_set->effect_count > 0) check_growth(write_set->job, &write_set->growth);
+    memory_promise(shard, name, index_growth(write_set), false);
+    write_set->holds_promise = true;
 }
 
 /* ---- prewrite -------------------------------------------------------------------------------- */
@@ -155,6 +173,7 @@ static void put_prewrite(struct write_set *write_set, bool locks_reads)
     await_batch(job, 1);
     prewrite->id = gc_new_garbage(job->shard, prewrite->database);
     job_add_shadow(job->job, &prewrite->id);
+    renew_promise(write_set);
     put_chunks(write_set);
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         const struct keydir *keys = job_locked_keys(job->job, database);
@@ -249,10 +268,12 @@ void write_set_commit(struct write_set *write_set)
     write_set->job->task->is_committed = true;
     if (write_set->effect_count == 0) return;
     CHECK(write_set_may_commit(write_set));
-    check_growth(write_set->job, &write_set->growth);
     if (write_set->is_large) {
+        renew_promise(write_set);
         put_commit_record(write_set);
+        write_set->holds_promise = false;
     } else {
+        check_growth(write_set->job, &write_set->growth);
         if (!eval_fits_disk(write_set->job, write_set->effects.size)) task_abort(write_set->job);
         write_set_apply(write_set->job->shard, write_set->effects);
     }
@@ -285,6 +306,13 @@ void write_set_put_intent(struct write_set *write_set, const struct intent_id *i
         !store_fits(job->shard->store, 2 * (intent.effects.size + locks->size)))
         task_fail(job, NOSPACE_TEXT);
     job_exit_if_aborted(job->job);
+    if (write_set->holds_promise) {
+        renew_promise(write_set);
+        write_set->holds_promise = false;
+    } else if (index_growth(write_set) >= PROMISE_SIZE_MIN) {
+        memory_promise(job->shard, slice_of(id->bytes, INTENT_ID_SIZE), index_growth(write_set),
+                       false);
+    }
     intent_encode(&intent, record);
     intents_put(job->shard, id, buf_slice(record), whole_databases);
     job->shard->distributed.stats.prepare_count++;

@@ -36,6 +36,7 @@ struct net_line {
 };
 
 struct buf;
+struct ceiling;       /* node/shard/ceiling.h */
 struct password_work; /* node/session/password.h */
 
 /* A replica of a shard other than shard 0. It runs in a core of its own. */
@@ -109,6 +110,9 @@ struct net {
     /* Stops the core if it runs, and deletes its directory. A crash leaves all of the directory or none. */
     void (*shard_delete)(void *context, uint8_t id);
     enum net_shard_state (*shard_state)(void *context, uint8_t id);
+    /* Stops the core, and keeps its directory. If it @waits, the core has ended when this returns. */
+    void (*shard_stop)(void *context, uint8_t id, bool waits);
+    struct ceiling *ceiling; /* The same for all cores. May be NULL if there is only one. */
 };
 
 enum client_mode {

@@ -2,12 +2,14 @@
 """The memory limit holds for a node as a whole, whatever the sizes of its shards. Database N is in shard N."""
 
 import concurrent.futures
+import json
+import resource
 import unittest
 
 import harness
 from cgroup import limited_cluster
 from harness import ReplyError, wait_until
-from sharding import ShardedCluster
+from sharding import PATIENT, ShardedCluster
 
 MIB = 1 << 20
 KEY_SIZE = 400
@@ -45,6 +47,65 @@ def delete(node, database, size):
 
 def key_bytes(node, *databases):
     return KEY_SIZE * sum(call(node, database, "DBSIZE") for database in databases)
+
+
+def health(node):
+    return node.status()["health"]
+
+
+class Ceiling(unittest.TestCase):
+    """Long keys only save time."""
+
+    @staticmethod
+    def fill(node, database, size, key_size=8000):
+        for start in range(0, size // key_size, 100):
+            call(node, database, "MSET", *(word for number in range(start, start + 100)
+                                           for word in (b"%-*d" % (key_size, number), "v")))
+
+    def test_a_replica_that_outgrows_its_node_stops_alone(self):
+        """First it receives a snapshot that is too large, and then it finds that on its disk."""
+        with ShardedCluster(3, shards=2, memory_limit="1gb", retention="1mb", autopilot="off", **PATIENT) as cluster:
+            first, _, small = cluster.nodes
+            cluster.run("MOVE", 1, 1)
+            small.kill()
+            self.fill(first, 1, 110 * MIB)
+            for _ in range(2):
+                small.kill()
+                small.start({"memory-limit": "128mb"})
+                wait_until("the replica is stopped", lambda: "stopped because it does not fit" in health(small), 120)
+                call(small, 0, "SET", "key", "value")
+                self.assertEqual(call(small, 1, "GET", b"%-8000d" % 1), b"v")
+            call(small, 0, "CONFIG", "SET", "memory-limit", "1gb")
+            wait_until("the replica returns", lambda: health(small) == "ok", 120)
+
+    def test_a_split_whose_copy_does_not_fit_fails(self):
+        with ShardedCluster(1, shards=2, memory_limit="128mb", name_on_disk_above="4kb") as cluster:
+            node = cluster.nodes[0]
+            for start in range(0, 6000, 100):
+                call(node, 0, "SADD", "new", *(b"%-4000d" % number for number in range(start, start + 100)))
+            call(node, 0, "RENAME", "new", "set")
+            self.assertIn("OOM", str(cluster.wait(cluster.submit("SPLIT", 0), state="failed")))
+            self.assertEqual(call(node, 0, "SADD", "set", "one more"), 1)
+
+    def test_a_replica_without_file_descriptors_starts_later(self):
+        with ShardedCluster(1, shards=2) as cluster:
+            node = cluster.nodes[0]
+            limits = resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE)
+            with node.client(60) as client:
+                client.call("PING")
+                resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
+                added = json.loads(client.call("KV.SHARD", "ADD"))
+                wait_until("the replica is stopped", lambda: "cannot get its threads or file" in node.log(), 60)
+            resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, limits)
+            cluster.wait(added)
+
+    def test_the_stacks_of_many_replicas_fit_in_an_rlimit(self):
+        if harness.SLOW > 1:
+            self.skipTest("a sanitizer reserves terabytes of address space")
+        with ShardedCluster(1, shards=12, start=False) as cluster:
+            cluster.nodes[0].prefix = ["sh", "-c", f'ulimit -d {512 * 1024} && exec "$@"', "sh"]
+            cluster.start()
+            self.assertEqual(len(cluster.shards()), 12)
 
 
 class ShardMemory(unittest.TestCase):

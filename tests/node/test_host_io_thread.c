@@ -399,6 +399,8 @@ TEST(host_process, a_limit_is_the_least_of_a_control_group_and_those_above)
     put_file("proc/self/cgroup", "4:memory:/docker/c\n0::/\n");
     put_file("sys/fs/cgroup/memory/memory.limit_in_bytes", "134217728\n");
     EXPECT_EQ(host_process_memory_limit(root), 128 * MIB);
+    put_file("sys/fs/cgroup/memory/memory.stat", "rss 4096\nhierarchical_memory_limit 104857600\n");
+    EXPECT_EQ(host_process_memory_limit(root), 100 * MIB);
     remove_root();
 }
 

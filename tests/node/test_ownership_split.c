@@ -121,6 +121,43 @@ static void begin_copy(void)
     EXPECT_FALSE(is_aligned("a"));
 }
 
+/* The index may take an eighth of so small a memory limit. */
+static void limit_index(uint64_t eighths)
+{
+    fixture.config.memory_size = memory_index_size(shard()) * eighths;
+    pass(60);
+}
+
+static void expect_failure(void)
+{
+    UNTIL(!ownership_prepare_split(shard(), 0) && ownership_split_has_failed(shard()))
+    EXPECT_TEXT(ask("del nothing\r\nscard a"), ":0 :4000 ");
+    UNTIL(stored_count(1) == 4000)
+    EXPECT_FALSE(is_aligned("a"));
+    fixture.config.memory_size = CONFIG_MEMORY_UNKNOWN;
+    pass(60);
+    split();
+    EXPECT_TRUE(is_aligned("a"));
+    end();
+}
+
+TEST(ownership_split, a_copy_that_does_not_fit_is_not_begun)
+{
+    begin();
+    repeat("b", 4000, "r('sadd', k, i)");
+    EXPECT_TEXT(ask("rename b a"), "+OK ");
+    limit_index(10);
+    expect_failure();
+}
+
+TEST(ownership_split, a_copy_is_abandoned_and_collected_when_the_index_fills_up)
+{
+    begin_copy();
+    fixture.config.memory_size = MIB;
+    memory_set_least(shard(), shard()->memory.least_id, MIB);
+    expect_failure();
+}
+
 TEST(ownership_split, a_collection_that_is_renamed_during_its_copy_is_found_again)
 {
     begin_copy();

@@ -51,6 +51,19 @@ TEST(roll_forward, a_write_set_within_the_limit_commits_in_one_entry)
     end();
 }
 
+TEST(roll_forward, other_writers_do_not_get_the_memory_that_it_needs)
+{
+    begin_small();
+    commit(FILL);
+    const struct memory *memory = &shard()->memory;
+    const uint64_t free_size = memory->index_size_max - memory_own_size(shard());
+    EXPECT_LT(200 * GROWTH_KEY_SIZE, memory->promised_size);
+    assert_false(memory_admits(shard(), MEMORY_WRITE, free_size + memory->reserve_size / 8));
+    expect_only_subkeys(0);
+    EXPECT_EQ(memory->promised_size, 0);
+    end();
+}
+
 TEST(roll_forward, every_kind_of_access_to_a_locked_key_sees_the_whole_transaction)
 {
     static const char *const cases[][2] = {
@@ -286,6 +299,19 @@ static void run_until_partly_applied(int at)
     for (int i = 0; i < 500 && !is_applied(trio.members[at].core, "k1"); i++) trio_run(&trio, 1);
     assert_true(is_applied(trio.members[at].core, "k1"));
     assert_false(is_applied(trio.members[at].core, "k300"));
+}
+
+TEST(roll_forward, the_next_leader_holds_the_memory_that_it_needs)
+{
+    open_trio();
+    run_until_partly_applied(1);
+    trio_stop_first(&trio);
+    const struct shard *next = trio.members[1].core->shard;
+    for (int i = 0; i < 20000 && !next->was_ready; i++) trio_run(&trio, 1);
+    EXPECT_LT(100 * GROWTH_KEY_SIZE, next->memory.inherited_size);
+    assert_string_equal(trio_ask(&trio, 1, "dbsize\r\n", 600), ":300\r\n");
+    EXPECT_EQ(next->memory.inherited_size, 0);
+    trio_close(&trio);
 }
 
 TEST(roll_forward, the_next_leader_completes_or_discards_it_wherever_the_old_one_stopped)

@@ -282,7 +282,7 @@ bool sim_start(struct sim *sim, uint32_t id)
     const enum err err = start_core(node);
     sim_note(sim, "n%u starts: %s %s", number + 1, err_name(err), node->message);
     if (err != OK) {
-        if (id != number && err == ERR_NOT_FOUND) { /* Core 0 replaces or deletes the replica. */
+        if (id != number && (err == ERR_NOT_FOUND || err == ERR_TOO_BIG)) { /* Core 0 takes over. */
             end_life(node);
             sim_disk_crash(&node->disk);
             sim_host_ended(sim, node);
@@ -429,6 +429,10 @@ static void turn(struct sim *sim, struct sim_node *node)
         sim_crash(sim, node->number, false);
         node->disk.capacity = UINT64_MAX;
         sim_restart_later(sim, node->number, 100);
+        return;
+    }
+    if (core_failed(node->core) != 0 && ceiling_is_stopped(node->core->shard)) {
+        sim_end_core(sim, node, false);
         return;
     }
     if (core_failed(node->core) != 0) {

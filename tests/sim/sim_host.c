@@ -1,6 +1,7 @@
 #include "tests/sim/sim_host.h"
 
 #include "storage/base/check.h"
+#include "storage/base/mem.h"
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_handoff.h"
 
@@ -56,6 +57,17 @@ static void shard_delete(void *context, uint8_t id)
     schedule(node);
 }
 
+static void shard_stop(void *context, uint8_t id, bool waits)
+{
+    struct sim_node *node = sibling(context, id);
+    if (waits || node->core == NULL) {
+        sim_end_core(node->sim, node, false);
+    } else {
+        core_stop(node->core, sim_node_now_ms(node));
+        sim_wake(node->sim, node->id);
+    }
+}
+
 static enum net_shard_state shard_state(void *context, uint8_t id)
 {
     const struct sim_node *node = sibling(context, id);
@@ -64,8 +76,11 @@ static enum net_shard_state shard_state(void *context, uint8_t id)
     return node->host.has_directory ? NET_SHARD_STOPPED : NET_SHARD_ABSENT;
 }
 
-void sim_host_bind(const struct sim_node *node, struct net *net)
+void sim_host_bind(struct sim_node *node, struct net *net)
 {
+    if (node->shard_id == 0) node->host.ceiling = mem_zero(sizeof *node->host.ceiling);
+    net->ceiling = node->sim->nodes[node->number].host.ceiling;
+    net->shard_stop = shard_stop;
     sim_handoff_bind(node, net);
     net->shard_send = shard_send;
     net->shard_start = shard_start;
@@ -106,6 +121,13 @@ void sim_host_turn(struct sim *sim, struct sim_node *node)
     node->config.other_shard_count = 0;
     for (uint32_t id = first->id + sim->node_count; id < sim->core_count; id += sim->node_count)
         node->config.other_shard_count += sim->nodes[id].host.is_running;
+    /* Only scenarios with a memory limit share it. */
+    if (first->config.heap_size_max != UINT64_MAX) {
+        const struct ceiling *ceiling = node->net.ceiling;
+        node->config.memory_size = first->config.memory_size;
+        node->config.other_index_size = ceiling_total_size(ceiling) -
+                                        ceiling->sizes[node->shard_id];
+    }
     if (node != first && !node->host.is_stopping && core_drained(first->core)) {
         node->host.is_stopping = true;
         core_stop(node->core, sim_node_now_ms(node));
@@ -140,6 +162,8 @@ void sim_host_ended(struct sim *sim, struct sim_node *node)
     if (host->is_running) node->life++; /* Cancels a scheduled start. */
     host->is_running = host->is_deleting = host->is_stopping = false;
     host->inbox.size = 0;
+    ceiling_release(node->net.ceiling, node->shard_id);
+    if (node->shard_id == 0) memset(host->ceiling, 0, sizeof *host->ceiling);
     sim_handoff_close_all(&host->handoffs);
 }
 
@@ -152,6 +176,7 @@ void sim_host_wipe(struct sim *sim, uint32_t number)
 void sim_host_close(struct sim_host *host)
 {
     sim_handoff_close_all(&host->handoffs);
+    mem_free(host->ceiling);
     buf_close(&host->setup);
     buf_close(&host->inbox);
 }

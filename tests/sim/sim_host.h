@@ -5,6 +5,7 @@
 #ifndef KV_TESTS_SIM_SIM_HOST_H
 #define KV_TESTS_SIM_SIM_HOST_H
 
+#include "node/shard/ceiling.h"
 #include "node/util/net.h"
 #include "storage/base/bytes.h"
 
@@ -20,12 +21,13 @@ struct sim_host {
     uint32_t lost_types; /* For scenarios: a bit for each enum bus_type that does not arrive. */
     uint64_t node_id;
     struct sim_handoff *handoffs;
+    struct ceiling *ceiling; /* Owned by core 0. */
     struct buf setup;
     struct buf inbox; /* From the other cores of the node. */
 };
 
 /* Sets the functions of @net that concern shards. */
-void sim_host_bind(const struct sim_node *node, struct net *net);
+void sim_host_bind(struct sim_node *node, struct net *net);
 /* Starts or deletes @node, as core 0 has requested. */
 void sim_host_step(struct sim *sim, struct sim_node *node);
 /* Call it before each event loop iteration. Passes its inbox to @node, and continues a shutdown. */
