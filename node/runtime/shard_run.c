@@ -602,10 +602,6 @@ void shard_check(const struct shard *shard)
     store_check(shard->store);
     replica_check(shard->replica);
     batches_check(&shard->batches);
-    /* A promise that outlives its transaction would reject writes for ever. */
-    if (shard->jobs.write_set_count == 0 && shard->jobs.roll_forward == NULL &&
-        shard->intents.databases == 0 && shard->batches.node_count == 0)
-        CHECK(shard->memory.promises.size == 0);
     jobs_check(shard);
     if (shard->was_ready && !shard->lost) {
         CHECK(shard->batches.in_flight_count == 0 ||

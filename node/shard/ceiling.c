@@ -178,6 +178,15 @@ static void seal_after_shrinking(struct shard *shard, struct ceiling_replica *ow
     shard->core->more |= own->peak_size == size;
 }
 
+/* A replica that was loaded above its ceiling may have nothing to apply, but makes the other shards reject writes. */
+static bool is_excess(const struct shard *shard, const struct ceiling *ceiling, enum role role)
+{
+    const uint64_t limit = size_max(shard->config, role);
+    return shard->id != 0 && role != ROLE_LEADER &&
+           ceiling_total_size(ceiling) > limit + limit / 64 &&
+           ceiling_choose_victim(ceiling, UINT64_MAX) == shard->id && !ceiling_is_settling(ceiling);
+}
+
 static void set_pause(struct shard *shard, struct ceiling_replica *own, enum ceiling_pause pause)
 {
     char text[ERR_MESSAGE_SIZE];
@@ -197,11 +206,13 @@ enum err ceiling_tick(struct shard *shard, char *message)
     const uint64_t size = store_memory(shard->store)->used_size;
     const bool is_leader = replica_role(shard->replica) == REPLICA_LEADER;
     const uint64_t lag_ms = measure_lag(shard, own);
-    grant(shard, ceiling, is_leader ? ROLE_LEADER : is_voter(shard) ? ROLE_FOLLOWER : ROLE_JOINER);
+    const enum role role = is_leader ? ROLE_LEADER : is_voter(shard) ? ROLE_FOLLOWER : ROLE_JOINER;
+    grant(shard, ceiling, role);
     const bool is_ahead = shard->is_sharded && keep_in_step(shard, ceiling, lag_ms);
     if (is_leader) own->apply_size = own->granted_size; /* Its clients are waiting. */
     const bool is_paused = replica_is_paused(shard->replica);
-    const bool is_stuck = is_paused && size > own->granted_size;
+    const bool is_stuck = (is_paused && size > own->granted_size) ||
+                          is_excess(shard, ceiling, role);
     own->lag_ms = is_stuck ? 0 : lag_ms;
     set_pause(shard, own,
               is_stuck                ? CEILING_STUCK

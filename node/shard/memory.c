@@ -3,6 +3,7 @@
 #include "node/lua/script.h"
 #include "node/shard/ceiling.h"
 #include "node/shard/shard.h"
+#include "node/shard/view.h"
 #include "node/util/context.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
@@ -200,6 +201,10 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
     struct memory *memory = &shard->memory;
     const struct spaces_memory *index = store_memory(shard->store);
     const uint64_t applied = store_applied_index(shard->store);
+    /* A promise that outlived its transaction would reject writes for the rest of the term. */
+    if (shard->jobs.write_set_count == 0 && shard->jobs.roll_forward == NULL &&
+        shard->intents.databases == 0 && view_newest_batch(shard) <= shard->batches.retired_number)
+        memory_forget_promises(memory);
     memory->reply_extra_size = config_reply_extra(shard->config, memory_index_size(shard));
     store_limit_buffers(shard->store, memory_tail_size(shard->config),
                         config_shard_buffer_limit(shard->config, UINT64_MAX));
