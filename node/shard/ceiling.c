@@ -13,6 +13,8 @@
 
 #define BEHIND_MS 1000u /* A replica that applies older entries is catching up. */
 #define IDLE_MS 2000u   /* Plus two election timeouts: one that has applied nothing is not. */
+/* Lags are measured from this fixed time, so those of different moments can be compared. */
+#define FUTURE_MS (UINT64_C(1) << 62)
 
 enum role { ROLE_JOINER, ROLE_FOLLOWER, ROLE_LEADER };
 
@@ -102,7 +104,8 @@ static uint64_t measure_lag(const struct shard *shard, struct ceiling_replica *o
     }
     if (now_ms > own->progress_ms + IDLE_MS + 2 * shard->config->election_timeout_ms)
         own->is_behind = false;
-    return own->is_behind && !shard->was_ready ? age_ms : 0;
+    if (!own->is_behind || shard->was_ready) return 0;
+    return FUTURE_MS - shard->core->wall_ms + age_ms;
 }
 
 static uint64_t largest_other_lag(const struct ceiling *ceiling, uint32_t own_id)

@@ -33,7 +33,7 @@ enum ceiling_stop {
 
 struct ceiling_replica {
     /* Written by the replica's core while it runs, and otherwise by core 0. */
-    _Atomic uint64_t lag_ms; /* The age of its applied state while it catches up; otherwise 0. */
+    _Atomic uint64_t lag_ms; /* While it catches up: higher if its state is older. Otherwise 0. */
     _Atomic bool is_voter;
     _Atomic uint8_t pause; /* enum ceiling_pause */
     /* Written by whoever stops it. */

@@ -155,10 +155,7 @@ TEST(ceiling, shard_0_stops_another_replica_to_load_its_snapshot)
     AWAIT(sim, is_current(sim, 1))
     sim_crash(sim, SMALL, false);
     fill(sim, 0, 900);
-    scenario_isolate(sim, SMALL, true, true);
     restart_small(sim);
-    sim_run_for(sim, 8000);
-    scenario_isolate(sim, SMALL, false, false);
     AWAIT(sim, reports_no_room(sim, 1) && is_current(sim, 0))
     end_with_more_memory(sim);
 }
