@@ -2,6 +2,7 @@
 #include "node/cluster/follow.h"
 #include "node/control/control_inner.h"
 #include "node/monitoring/shard_view.h"
+#include "node/shard/ceiling.h"
 #include "storage/base/mem.h"
 
 #define HEARTBEAT_MS 1000u
@@ -25,7 +26,8 @@ void control_status_report(struct core *core)
     const struct peers *peers = shard->peers;
     struct gossip_replica report = {
         .id = peers->self.node_id, .cluster_id = peers->cluster_id, .term = shard->term};
-    if (follow_is_active(core) && (shard->id == 0 || peers->self_votes != 0))
+    if (follow_is_active(core) && (shard->id == 0 || peers->self_votes != 0) &&
+        !ceiling_holds_back(shard))
         report.flags |= GOSSIP_UP;
     if (shard->yielded_term != 0 && shard->term == shard->yielded_term + 1)
         report.flags |= shard->transfer_target != 0 ? GOSSIP_YIELDED | GOSSIP_CHOSEN

@@ -15,12 +15,12 @@
 #include "node/host/host_io_threads.h"
 #include "node/host/host_join.h"
 #include "node/host/host_log.h"
+#include "node/host/host_memory.h"
 #include "node/host/host_process.h"
 #include "node/host/host_shards.h"
 #include "node/host/host_signal.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "node/host/host_memory.h"
 
 #define FILES_RESERVED_MIN 64u /* handles for files, peers and listeners, beside those of clients */
 #define FILES_RESERVED_MAX (256u * 1024u) /* each data file has one, and there may be 233,000 */
@@ -113,6 +113,12 @@ static void net_shard_delete(void *context, uint8_t id)
 {
     struct host *host = context;
     host_shards_delete(&host->shards, id);
+}
+
+static void net_shard_stop(void *context, uint8_t id, bool waits)
+{
+    struct host *host = context;
+    host_shards_stop_one(&host->shards, id, waits);
 }
 
 static enum net_shard_state net_shard_state(void *context, uint8_t id)
@@ -447,6 +453,7 @@ int host_loop_run(struct host_options *options, struct config *config)
     host->first.after_turn = after_turn;
     host->first.net.net.shard_start = net_shard_start;
     host->first.net.net.shard_delete = net_shard_delete;
+    host->first.net.net.shard_stop = net_shard_stop;
     host->first.net.net.shard_state = net_shard_state;
     host_http_init(&host->http, &host->first.loop);
     host->file_limit = raise_file_limit();

@@ -26,34 +26,27 @@ static enum migration_reason check_disk(const struct shard *shard, uint64_t size
     return fits ? MIGRATION_NO_REASON : MIGRATION_NOSPACE;
 }
 
-/* True if @size more bytes in the index would make no shard of the node evict (eviction.h) or reject writes. */
-static bool has_room(const struct shard *shard, uint64_t size)
-{
-    const uint64_t limit = memory_index_limit(shard);
-    return memory_index_size(shard) + size < limit - limit / 16 - limit / 64 &&
-           !shard_keys_full(shard);
-}
-
 /* An import fails before it costs clients anything, and the controller then tries fewer slots. Only the smallest range
  * of a cache waits for eviction instead, which may happen in another shard of the same node. */
 static enum migration_reason check_memory(struct migration_ingest *import, struct eval *eval,
                                           const struct migration_record *record, uint64_t size)
 {
     const struct shard *shard = eval->shard;
-    const uint64_t limit = memory_index_limit(shard);
     const uint64_t now_ms = eval->core->now_ms;
     const bool may_evict = (eviction_frees_index(&shard->eviction) ||
                             shard->eviction.policies[eval->database] > BUDGET_NOEVICTION) &&
                            record->range.last + 1u - record->range.first <= MIGRATION_SLOTS_MIN;
     /* A key takes at most twice as much in the index as in the log. */
     const uint64_t in_flight = shard->batches.in_flight_size + batches_open_size(&shard->batches);
-    if (import->batch > shard->batches.retired_number && !has_room(shard, size + 2 * in_flight)) {
+    if (import->batch > shard->batches.retired_number &&
+        !memory_admits(shard, MEMORY_BULK, size + 2 * in_flight)) {
         eval->session->head.applied_batch = import->batch;
         eval->waits = true;
         return MIGRATION_OOM;
     }
-    if (!may_evict) return has_room(shard, size) ? MIGRATION_NO_REASON : MIGRATION_OOM;
-    if (memory_index_size(shard) < limit + limit / 128) {
+    if (!may_evict)
+        return memory_admits(shard, MEMORY_BULK, size) ? MIGRATION_NO_REASON : MIGRATION_OOM;
+    if (memory_admits(shard, MEMORY_CACHE_BULK, GROWTH_KEY_SIZE)) {
         import->full_until_ms = 0;
         return MIGRATION_NO_REASON;
     }
