@@ -145,12 +145,23 @@ uint32_t peering_refusal(const struct core *core, char *text, uint64_t size)
     return count;
 }
 
-bool peering_linked(const struct core *core, uint64_t node_id)
+static const struct core_link *find_link(const struct core *core, uint64_t node_id)
 {
     LIST_EACH(const struct core_link, link, &core->peering->links, all) {
-        if (link->link.from == node_id) return true;
+        if (link->link.from == node_id) return link;
     }
-    return false;
+    return NULL;
+}
+
+bool peering_linked(const struct core *core, uint64_t node_id)
+{
+    return find_link(core, node_id) != NULL;
+}
+
+void *peering_connection(const struct core *core, uint64_t node_id)
+{
+    const struct core_link *link = find_link(core, node_id);
+    return link != NULL ? link->connection : NULL;
 }
 
 void peering_lost(struct core *core, uint64_t node_id)

@@ -65,6 +65,8 @@ void peering_outdated(struct core *core);
 
 /* True if the incoming connection from @node_id is open. */
 bool peering_linked(const struct core *core, uint64_t node_id);
+/* Returns the host's object for that connection, or NULL. */
+void *peering_connection(const struct core *core, uint64_t node_id);
 /* Call when the outgoing connection to @node_id has failed. */
 void peering_lost(struct core *core, uint64_t node_id);
 /* True if the rejection text (raft/handshake.c) only means that two nodes disagree about the cluster or its members.

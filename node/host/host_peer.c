@@ -2,7 +2,9 @@
 
 #include <stdio.h>
 
+#include "node/cluster/peering.h"
 #include "node/core.h"
+#include "node/host/host_connection.h"
 #include "node/host/host_log.h"
 #include "node/host/host_net.h"
 #include "node/host/host_socket.h"
@@ -355,6 +357,30 @@ static void look_up(struct host_peer *peer, const struct config_address *address
     (void)uv_timer_start(&peer->timer, on_slow_look_up, HOST_DIAL_MS, 0);
 }
 
+/* Replaces the name in @address, and in peer->dialled, with the source address of the peer's own connection, if any. */
+static void use_source_address(struct host_peer *peer, struct config_address *address)
+{
+    const struct host_connection *incoming = peering_connection(peer->net->core, peer->id);
+    struct sockaddr_storage source = {0};
+    int size = (int)sizeof source;
+    char host[INET6_ADDRSTRLEN];
+    if (incoming == NULL ||
+        uv_tcp_getpeername(&incoming->socket.tcp, (struct sockaddr *)&source, &size) != 0 ||
+        uv_ip_name((struct sockaddr *)&source, host, sizeof host) != 0)
+        return;
+    (void)snprintf(address->host, sizeof address->host, "%s", host);
+    (void)snprintf(peer->dialled, sizeof peer->dialled,
+                   source.ss_family == AF_INET6 ? "[%s]:%u" : "%s:%u", host,
+                   (unsigned)address->port);
+}
+
+/* Returns false if @address has a host name. */
+static bool set_numeric(struct host_peer *peer, const struct config_address *address)
+{
+    return uv_ip4_addr(address->host, address->port, (struct sockaddr_in *)peer->found) == 0 ||
+           uv_ip6_addr(address->host, address->port, (struct sockaddr_in6 *)peer->found) == 0;
+}
+
 static void dial(struct host_peer *peer)
 {
     struct config_address address;
@@ -369,8 +395,11 @@ static void dial(struct host_peer *peer)
     if (!config_parse_address(peer->dialled, &address)) {
         note_missed(peer, "it is not host:port");
         pause_then_dial(peer);
-    } else if (uv_ip4_addr(address.host, address.port, (struct sockaddr_in *)peer->found) == 0 ||
-               uv_ip6_addr(address.host, address.port, (struct sockaddr_in6 *)peer->found) == 0) {
+        return;
+    }
+    if (is_known && strcmp(told, peer->address) == 0 && !set_numeric(peer, &address))
+        use_source_address(peer, &address);
+    if (set_numeric(peer, &address)) {
         dial_next(peer);
     } else {
         look_up(peer, &address);

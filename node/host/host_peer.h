@@ -1,9 +1,11 @@
 /* host_peer.h - outgoing peer connections: one to every other member, redialled for as long as it remains a member.
  *
  * An attempt may last HOST_DIAL_MS, divided among the addresses of the name, which are tried in order. If a peer has
- * announced a new address, every second attempt uses that address. The backoff between attempts doubles from
- * HOST_PAUSE_MIN_MS to HOST_PAUSE_MAX_MS, with jitter, and resets once a connection has lasted HOST_GOOD_MS. Name
- * lookups run on libuv's threads, limited only by the resolver's timeout.
+ * announced a new address, every second attempt uses that address. Otherwise, if the peer is listed by name and has
+ * connected to this node, every second attempt uses the source address of that connection: after a restart at another
+ * IP address, DNS caches keep the old record for a while. The handshake verifies who answers. The backoff between
+ * attempts doubles from HOST_PAUSE_MIN_MS to HOST_PAUSE_MAX_MS, with jitter, and resets once a connection has lasted
+ * HOST_GOOD_MS. Name lookups run on libuv's threads, limited only by the resolver's timeout.
  *
  * With peer-cert-file, each attempt starts with a TLS handshake. If the peer responds with a plaintext frame and
  * allow-plain-peers is on, this node redials immediately without TLS. */

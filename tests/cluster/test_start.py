@@ -223,6 +223,21 @@ class Addresses(unittest.TestCase):
                 node.options["cluster"] = members
             cluster.start()
 
+    def test_a_member_is_reached_while_its_dns_record_is_stale(self):
+        with Cluster(start=False) as cluster:
+            names = Names(cluster.directory)
+            names.set(**{node.name: ["127.0.0.1"] for node in cluster.nodes})
+            members = ",".join(f"{node.name}={node.name}:{node.peer_port}" for node in cluster.nodes)
+            for node in cluster.nodes:
+                node.environment = names.environment
+                node.options["cluster"] = members
+            cluster.start()
+            restarted = cluster.nodes[2]
+            for cached in (["127.0.0.2"], []):  # The previous address, or a cached failure.
+                names.set(node3=cached)
+                self.assertEqual(EXIT_CLEAN, restarted.terminate())
+                restarted.start().wait_serving(60)
+
 
 if __name__ == "__main__":
     harness.main()
