@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import os
+import pathlib
 import unittest
 
 import harness
@@ -17,6 +18,40 @@ def _own_folder(controller):
         if controller in controllers.split(","):
             return f"/sys/fs/cgroup/{controller}{path}"
     return "/sys/fs/cgroup" + paths.get("", "")
+
+
+class Tree:
+    """A cgroup in each of several hierarchies, for a program that creates its own below. "" is the hierarchy of version 2.
+
+    A command that begins with `prefix` runs in them."""
+
+    def __init__(self, name, hierarchies):
+        lines = pathlib.Path("/proc/self/cgroup").read_text(encoding="ascii").splitlines()
+        paths = dict(line.split(":", 2)[1:] for line in lines)
+        self.folders = []
+        for hierarchy in hierarchies:
+            mount = pathlib.Path("/sys/fs/cgroup", hierarchy.removeprefix("name=") or "unified")
+            folder = pathlib.Path(f"{mount if mount.exists() else mount.parent}{paths.get(hierarchy, '')}", name)
+            if not (folder.parent / "cgroup.procs").exists():
+                raise FileNotFoundError(f"there is no cgroup {folder.parent}")
+            folder.mkdir()
+            self.folders.append(folder)
+            if hierarchy == "cpuset":  # It begins without CPUs and memory.
+                for setting in ("cpuset.cpus", "cpuset.mems"):
+                    (folder / setting).write_bytes((folder.parent / setting).read_bytes())
+        enter = 'while [ "$1" != -- ]; do echo $$ >"$1/cgroup.procs" || exit; shift; done; shift; exec "$@"'
+        self.prefix = ["sh", "-c", enter, "enter", *map(str, self.folders), "--"]
+
+    def close(self):
+        """Call it after killing the program. Its other processes may take a moment to end."""
+
+        def remove():
+            for folder in self.folders:
+                for path, _, _ in os.walk(folder, topdown=False):
+                    os.rmdir(path)
+            return True
+
+        harness.wait_until("the cgroups are removed", remove, 60, 0.2)
 
 
 class _Group:

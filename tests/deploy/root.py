@@ -17,6 +17,7 @@ sys.path.insert(
     0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster")
 )
 
+import cgroup
 import harness
 
 CLONE_NEWNS = 0x00020000
@@ -137,3 +138,85 @@ class Root:
                 f"{command}: {done.stdout[-3000:]}{done.stderr[-3000:]}"
             )
         return done.stdout
+
+
+# Runs as the first process of new namespaces. The settings of the kernel are read-only.
+BOOT = """
+set -e
+cd "$0"
+mount -t proc proc proc
+mount --bind -o ro proc/sys proc/sys
+mount -t sysfs -o ro sysfs sys
+mount -t cgroup2 cgroup2 sys/fs/cgroup
+mount -t tmpfs tmpfs run
+mount -t tmpfs -o mode=755 tmpfs dev
+for name in null zero full random urandom tty; do cp -a /dev/$name dev/; done
+mkdir dev/pts dev/shm
+mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
+ln -s pts/ptmx dev/ptmx
+pivot_root . mnt
+umount --lazy /mnt
+exec env -i container=other /lib/systemd/systemd --unit=multi-user.target
+"""
+
+
+class Systemd:
+    """A context manager that boots a Root in private namespaces, without any of the machine's services."""
+
+    def __init__(self, root):
+        self.root = root
+        self.process = self.group = self.pid = None
+
+    def __enter__(self):
+        if not self.root.exists("/lib/systemd/systemd"):
+            raise unittest.SkipTest("systemd cannot run here: it is not installed")
+        self.root.run(
+            "rm -rf /etc/systemd/system/* /lib/systemd/system/*.wants /lib/systemd/system-generators /usr/sbin/policy-rc.d"
+            " && mkdir -p /mnt /etc/systemd/system/service.d"
+        )
+        self.root.write("/etc/systemd/system/service.d/log.conf", "[Service]\nStandardOutput=append:/var/log/units\n")
+        try:
+            self.group = cgroup.Tree(f"flashkv-systemd-{os.getpid()}", [""])
+            self.boot()
+        except (AssertionError, OSError) as error:
+            self.__exit__()
+            raise unittest.SkipTest(f"systemd cannot run here: {' '.join(str(error).split())[-300:]}") from None
+        return self
+
+    def boot(self):
+        namespaces = ("--mount", "--pid", "--net", "--uts", "--ipc", "--cgroup", "--fork", "--kill-child")
+        log = os.path.join(self.root.folder, "boot.log")
+        self.process = harness.spawn([*self.group.prefix, "unshare", *namespaces, "sh", "-c", BOOT, self.root.path], log)
+
+        def is_running():
+            with open(log, encoding="utf-8") as file:
+                assert self.process.poll() is None, file.read()
+            with open(f"/proc/{self.process.pid}/task/{self.process.pid}/children", encoding="ascii") as file:
+                self.pid = file.read().strip()
+            # Until then, the process may still have the root directory of the machine.
+            is_booted = self.pid and os.path.samefile(f"/proc/{self.pid}/exe", self.root.path + "/lib/systemd/systemd")
+            return is_booted and self.run("systemctl is-active multi-user.target || true") == "active\n"
+
+        harness.wait_until("systemd has booted", is_running, 60, 0.2)
+
+    def __exit__(self, *_):
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+        if self.group:
+            self.group.close()
+
+    def run(self, command):
+        """Runs a line of a shell in the booted system; gives what it prints."""
+        enter = ["nsenter", f"--target={self.pid}", "--mount", "--pid", "--net", "--root", "--wd"]
+        done = subprocess.run([*enter, "sh", "-c", command], capture_output=True, text=True, check=False, timeout=300,
+                              env=harness.clean_environment())
+        assert done.returncode == 0, f"{command}: {done.stdout[-3000:]}{done.stderr[-3000:]}{self.log()[-3000:]}"
+        return done.stdout
+
+    def show(self, unit, name):
+        return self.run(f"systemctl show --value --property {name} {unit}").strip()
+
+    def log(self):
+        """The output of all units."""
+        return self.root.read("/var/log/units") if self.root.exists("/var/log/units") else ""

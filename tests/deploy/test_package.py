@@ -21,7 +21,7 @@ import archived
 import harness
 import pages
 from harness import Client, wait_until
-from root import Root
+from root import Root, Systemd
 
 OLDER = "0.1.9"
 UNIT = "/etc/systemd/system/multi-user.target.wants/kvnode.service"
@@ -115,8 +115,9 @@ class Packages(unittest.TestCase):
 
     def make_older(self, root):
         """The package flashkv as an earlier release would have it, in place of the new one."""
-        folder = os.path.join(self.folder, "older")
+        folder = os.path.join(root.folder, "older")
         run("dpkg-deb", "--raw-extract", self.package("flashkv"), folder)
+        os.remove(folder + "/DEBIAN/prerm")  # Releases up to 0.3 have none.
         run(
             "sed", "-i", f"s/^Version: .*/Version: {OLDER}/", folder + "/DEBIAN/control"
         )
@@ -214,6 +215,50 @@ class Packages(unittest.TestCase):
         for path in (DATA, "/etc/flashkv", UNIT, BACKUP_UNIT):
             self.assertFalse(root.exists(path), path)
         self.assertEqual(b"hello", archived.read_key(root.path + "/var/lib/flashkv-backup", "greeting"))
+
+    def test_under_systemd_an_upgrade_restarts_what_runs_and_a_removal_stops_it(self):
+        root = self.root("flashkv-client")
+        self.make_older(root)
+        root.run("apt-get install ./packages/*.deb")
+        shutil.copy(self.package("flashkv"), root.path + "/tmp/new.deb")
+        systemd = self.enterContext(Systemd(root))
+        node, archiver = "kvnode", "flashkv-backup"
+
+        def times(name):
+            return [int(systemd.show(unit, f"{name}TimestampMonotonic")) for unit in (archiver, node)]
+
+        def states():
+            return [systemd.show(unit, "ActiveState") for unit in (archiver, node)]
+
+        def write(value):
+            wait_until("the node serves", lambda: systemd.run(f"kvctl set greeting {value} || true"), 60)
+
+        systemd.run(f"systemctl enable --now {node}")
+        write("hello")
+        systemd.run(f"systemctl enable --now {archiver}")
+        wait_until("the archive is current", lambda: archived.CURRENT in systemd.log(), 60)
+        before = times("ActiveEnter")
+        systemd.run("dpkg -i /tmp/new.deb")
+        self.assertEqual(["active", "active"], states())
+        self.assertGreater(times("ActiveExit")[0], max(before))
+        self.assertLessEqual(times("InactiveEnter")[0], times("ActiveExit")[1], "the archiver stops first")
+        self.assertGreater(times("ActiveEnter")[1], times("ActiveExit")[1])
+        self.assertGreater(times("ActiveEnter")[0], times("ActiveEnter")[1], "the archiver starts last")
+
+        systemd.run(f"systemctl stop {archiver} && dpkg -i /tmp/new.deb")
+        self.assertEqual(["inactive", "active"], states())
+        systemd.run(f"systemctl stop {node} && dpkg -i /tmp/new.deb")
+        self.assertEqual(["inactive", "inactive"], states())
+
+        systemd.run(f"systemctl start {node}")
+        write("again")
+        count = systemd.log().count(archived.CURRENT)
+        systemd.run(f"systemctl start {archiver}")
+        wait_until("the archive is current", lambda: systemd.log().count(archived.CURRENT) > count, 60)
+        write("last")
+        systemd.run("dpkg --remove flashkv")
+        self.assertEqual(["inactive", "inactive"], states())
+        self.assertEqual(b"last", archived.read_key(root.path + "/var/lib/flashkv-backup", "greeting"))
 
     # ---- the other packages ----------------------------------------------------------------------------
 
