@@ -7,13 +7,11 @@ imagePullSecrets: []
 
 # Number of cluster members. `helm upgrade` with a different number adds or removes members.
 replicas: 3
-# Number of initial members. It must equal replicas at installation; never change it afterwards.
-firstMembers: 3
 # Above 1, a Job splits database 0 over this many shards of three replicas, and rebalances after each upgrade. It never
 # removes a shard. Use at least a third of `replicas`.
 shards: 1
 # The pod label that holds the zone, such as topology.kubernetes.io/zone if your Kubernetes copies that label from nodes
-# to pods. Also set topologySpreadConstraints.
+# to pods. Also set topologySpreadConstraints. By default, each machine is a zone.
 zoneLabel: ""
 
 rollout:
@@ -21,8 +19,10 @@ rollout:
   waitSeconds: 3600
   # `helm upgrade` refuses to restart pods while one is down. Its error gives the number that overrides the check once.
   forceRevision: 0
+  # `helm upgrade` fails if a new pod has not joined the cluster after this long. Keep it below Helm's --timeout.
+  joinSeconds: 240
 
-# Names of secrets. docs/operating/install.md has the commands that create them.
+# Names of secrets. docs/operating/kubernetes.md has the commands that create them.
 tls:
   # For clients and HTTP: tls.crt, tls.key and ca.crt, valid for RELEASE.NAMESPACE.svc and *.RELEASE-nodes.NAMESPACE.svc.
   secret: ""
@@ -82,6 +82,21 @@ backup:
   resources:
     requests: { cpu: 100m, memory: 128Mi }
     limits: { memory: 1Gi }
+
+# Start a new release from an archive. These values have no effect on a release that has had a cluster, or has data.
+restore:
+  url: "" # s3://BUCKET/PREFIX. backup.s3, backup.serviceAccountName and backup.env provide the access
+  claim: "" # instead of url: the archiver's claim. All pods must be able to mount it
+  at: "" # such as 2026-03-01T14:30:00Z; by default the newest state
+  identitySecret: "" # for an encrypted archive: a secret whose key `identity` holds the private age key
+  sourceCluster: "" # the cluster's id, if the archive has several
+
+# Force a recovery from the volume of one pod, after the quorum is lost for good. Writes that it lacks are lost.
+recover:
+  pod: ""
+  id: 1 # each pod and id is executed once: raise it to recover from the same pod again
+  shard: 0 # recover only this shard, if the rest of the cluster has a quorum
+  lostShards: [] # shards of which the pod has no replica: their keys are given up
 
 service:
   type: ClusterIP

@@ -4,9 +4,12 @@ etcd, kube-apiserver and the controllers decide which pods there are. Machine ru
 as a kubelet would: in the files of the image, with the pod's own network, volumes, user and environment. It asks its
 probes and tells the control plane. All of it is in a private network, and needs root."""
 
+import atexit
 import base64
+import contextlib
 import json
 import os
+import pathlib
 import re
 import signal
 import ssl
@@ -31,6 +34,7 @@ CONTROLLERS = (
     "persistentvolumeclaim-protection-controller",
 )
 USER = 7379
+API = f"https://{network.MIDDLE}:6443"
 PROBE_SECONDS = 0.5
 MOUNTS = """
 set -e
@@ -49,11 +53,15 @@ exec env -i "$@"
 
 
 class ControlPlane:
-    """A context manager. call() speaks to the API, `config` is for programs that do."""
+    """A context manager. call() speaks to the API, `config` is for programs that do.
 
-    def __init__(self):
+    With `has_kubelets`, it runs every controller, and enforces service accounts and their permissions."""
+
+    def __init__(self, has_kubelets=False):
+        self.has_kubelets = has_kubelets
         self.folder = harness.work_directory("-control")
         self.config = os.path.join(self.folder, "config")
+        self.certificate = os.path.join(self.folder, "certificates", "apiserver.crt")
         self.context = ssl.create_default_context()
         self.context.check_hostname, self.context.verify_mode = False, ssl.CERT_NONE
 
@@ -77,7 +85,7 @@ class ControlPlane:
                         {
                             "name": "test",
                             "cluster": {
-                                "server": "https://127.0.0.1:6443",
+                                "server": API,
                                 "insecure-skip-tls-verify": True,
                             },
                         }
@@ -101,7 +109,7 @@ class ControlPlane:
         self.start(
             tools.program(*PROGRAMS[0]),
             "--etcd-servers=http://127.0.0.1:2379",
-            "--bind-address=127.0.0.1",
+            f"--bind-address={network.MIDDLE}",
             f"--advertise-address={network.MIDDLE}",
             f"--cert-dir={self.folder}/certificates",
             "--service-cluster-ip-range=10.96.0.0/24",
@@ -109,15 +117,21 @@ class ControlPlane:
             f"--service-account-key-file={key}",
             f"--service-account-signing-key-file={key}",
             f"--token-auth-file={tokens}",
-            "--authorization-mode=AlwaysAllow",
-            "--disable-admission-plugins=ServiceAccount",
+            *(
+                ("--authorization-mode=RBAC", "--kubelet-preferred-address-types=InternalIP")
+                if self.has_kubelets
+                else ("--authorization-mode=AlwaysAllow", "--disable-admission-plugins=ServiceAccount")
+            ),
         )
         harness.wait_until("the API serves", self.is_ready, 90, 0.2)
         self.start(
             tools.program(*PROGRAMS[1]),
             f"--kubeconfig={self.config}",
             "--leader-elect=false",
-            f"--controllers={','.join(CONTROLLERS)}",
+            f"--controllers={'*' if self.has_kubelets else ','.join(CONTROLLERS)}",
+            f"--root-ca-file={self.certificate}",
+            f"--service-account-private-key-file={key}",
+            f"--flex-volume-plugin-dir={self.folder}/plugins",
         )
         return self
 
@@ -148,7 +162,7 @@ class ControlPlane:
 
         A body that is a text is sent as it is."""
         request = urllib.request.Request(
-            "https://127.0.0.1:6443" + path,
+            API + path,
             method=method,
             data=body.encode()
             if isinstance(body, str)
@@ -188,6 +202,15 @@ class Pod:
         self.started = self.probed = 0.0
         self.is_ready = False
         self.restarts = -1
+        self.group = None  # the process group of the container
+        atexit.register(self.end_container)
+
+    def end_container(self):
+        """The other processes of a container end with its first one."""
+        if self.group is not None:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.group, signal.SIGKILL)
+            self.group = None
 
     def environment(self):
         values = {
@@ -196,15 +219,20 @@ class Pod:
             "KVNODE_CLIENT": "0.0.0.0:6379",
             "KVNODE_PEER": "0.0.0.0:7379",
             "KVNODE_HTTP": "0.0.0.0:8379",
-        }  # the first ones are the image's
+            "KUBERNETES_SERVICE_HOST": network.MIDDLE,
+            "KUBERNETES_SERVICE_PORT": "6443",
+        }  # those of the image and of a kubelet
         for entry in self.container["env"]:
             value = entry.get("value", "")
             if source := entry.get("valueFrom", {}).get("configMapKeyRef"):
                 path = f"{self.machine.path}/configmaps/{source['name']}"
-                value = self.machine.control.call("GET", path)["data"][source["key"]]
+                value = (self.machine.control.call("GET", path) or {}).get("data", {}).get(source["key"])
+                if value is None:
+                    assert source["optional"]
+                    continue
             elif "valueFrom" in entry:
-                assert entry["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
-                value = self.name
+                fields = {"metadata.name": self.name, "spec.nodeName": "machine"}
+                value = fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
             values[entry["name"]] = re.sub(
                 r"\$\((\w+)\)", lambda match: values[match.group(1)], value
             )
@@ -215,6 +243,11 @@ class Pod:
         folder = os.path.join(self.machine.folder, self.told["metadata"]["uid"])
         os.makedirs(folder, exist_ok=True)
         volumes = {one["name"]: one.get("secret") for one in self.told["spec"]["volumes"]}
+        if "api" in volumes:
+            api = pathlib.Path(folder, "api")
+            api.mkdir(exist_ok=True)
+            (api / "token").write_text("secret", encoding="ascii")
+            (api / "ca.crt").write_bytes(pathlib.Path(self.machine.control.certificate).read_bytes())
         for mount in self.container["volumeMounts"]:
             if not (secret := volumes[mount["name"]]):
                 continue
@@ -230,6 +263,7 @@ class Pod:
         return folder
 
     def start(self):
+        self.end_container()
         scripts = self.machine.scripts(self.told["spec"]["volumes"])
         data = self.machine.volume(self.told["spec"]["volumes"])
         self.variables = self.environment()
@@ -257,7 +291,9 @@ class Pod:
                 *command,
             ],
             self.log_path,
+            start_new_session=True,
         )
+        self.group = self.process.pid
         self.started = time.monotonic()
         self.restarts += 1
 
@@ -344,6 +380,7 @@ class Pod:
             assert self.is_broken() or self.process.poll() in (0, -signal.SIGTERM), (
                 f"{self.name}, stopped: {self.process.poll()}"
             )
+            self.end_container()
             self.machine.control.call("DELETE", self.path, {"gracePeriodSeconds": 0})
             return False
         if self.process.poll() is None:
@@ -351,6 +388,7 @@ class Pod:
         elif told["spec"]["restartPolicy"] == "Never":
             if not self.stopped:
                 self.stopped = time.monotonic()
+                self.end_container()
                 self.tell(phase="Failed" if self.process.poll() else "Succeeded")
         elif time.monotonic() - self.started > 1:
             if self.is_ready:

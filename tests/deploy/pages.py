@@ -1,4 +1,4 @@
-"""pages.py - what docs/operating/install.md shows under a heading, for tests that do just that."""
+"""pages.py - what a page of docs/operating/ shows under a heading, for tests that do just that."""
 
 import os
 import re
@@ -11,17 +11,17 @@ sys.path.insert(
 import harness
 
 
-def _section(heading):
+def _section(heading, page="install"):
     with open(
-        os.path.join(harness.TOP, "docs", "operating", "install.md"), encoding="utf-8"
+        os.path.join(harness.TOP, "docs", "operating", f"{page}.md"), encoding="utf-8"
     ) as file:
         parts = re.split(r"^#+ (.*)\n", file.read(), flags=re.MULTILINE)
     return parts[parts.index(heading) + 1]
 
 
-def commands(heading):
+def commands(heading, page="install"):
     """The lines that are to be typed, without comments."""
-    text = re.sub(r"\\\n +", "", _section(heading))
+    text = re.sub(r"\\\n +", "", _section(heading, page))
     lines = re.findall(r"^    (\S.*)$", text, re.MULTILINE)
     return [line.split("  #")[0].rstrip() for line in lines]
 

@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import ssl
 import subprocess
 import sys
@@ -30,6 +31,7 @@ SETTINGS = ("--set", "options.retention=16mb", "--set", "options.segment-size=1m
 INSECURE = ("--set", "insecure=true")
 SECRETS = "tls.secret=db-tls,tls.peerSecret=db-peers,users.secret=db-users"
 STATEFUL_SET = "/apis/apps/v1/namespaces/prod/statefulsets/db"
+VOTER = ("voter", "")
 RELEASE_0_2 = "1928528"
 
 
@@ -54,18 +56,18 @@ class Templates(unittest.TestCase):
         values = {**EVERYTHING, "options": {"retention": 1073741824}}
         text = self.render("--values", "-", input=json.dumps(values)).stdout
         self.assertIn('value: "1073741824"', text)
-        self.assertEqual(3, text.count("tolerations:"), "of the nodes, the job and the archiver")
+        self.assertEqual(5, text.count("tolerations:"), "of the nodes, two jobs, the test and the archiver")
         names = re.findall(r"name: (\S+), mountPath: \"/etc/", text)
         self.assertEqual(2, len(names))
         for name in names:
             self.assertRegex(name, "^secret-[a-z0-9]+$")
 
     def test_insecure_with_the_values_of_an_older_chart(self):
-        text = self.render("--set", "tls=null,users=null,rollout=null,backup=null").stdout
+        text = self.render("--set", "tls=null,users=null,rollout=null,backup=null,restore=null,recover=null,firstMembers=3").stdout
         self.assertIn('/etc/flashkv/stop, "3600"', text)
         self.assertRegex(text, 'KVNODE_INSECURE\n +value: "yes"')
         self.assertEqual(3, text.count("scheme: HTTP }"))
-        self.assertNotIn("/secrets/", text)
+        self.assertNotRegex(text, "/secrets/(?!api)")
 
     def test_backup_to_s3(self):
         text = self.render("--show-only", "templates/backup.yaml", "--values", "-", input=json.dumps(EVERYTHING)).stdout
@@ -82,9 +84,9 @@ class Templates(unittest.TestCase):
         self.assertNotIn("--keep", text)
 
     def test_shards_and_zones(self):
-        self.assertNotRegex(self.render().stdout, "db-shards|KVNODE_ZONE")
+        self.assertNotRegex(self.render().stdout, "db-joined|name: KVNODE_ZONE")
         text = self.render("--set", "shards=4,zoneLabel=topology.kubernetes.io/zone").stdout
-        self.assertIn('command: [bash, /etc/flashkv/shards, "4", "3"]', text)
+        self.assertIn('command: [bash, /etc/flashkv/joined, "3", "4", "240"]', text)
         self.assertIn("fieldPath: metadata.labels['topology.kubernetes.io/zone']", text)
 
     def test_lint(self):
@@ -93,7 +95,11 @@ class Templates(unittest.TestCase):
 
     def test_what_cannot_work_is_refused(self):
         for arguments, words in (
-            (["--set", "replicas=5"], "replicas and firstMembers"),
+            (["--set", "restore.url=s3://a,restore.at=10m"], "the same point"),
+            (["--set", "restore.at=2026-03-01T14:30:00Z"], "needs an archive"),
+            (["--set", "restore.url=s3://a,restore.claim=b"], "not both"),
+            (["--set", "recover.pod=2"], "recover"),
+            (["--set", "recover.pod=other-2"], "such as db-0"),
             (["--set", "insecure=false"], "--set insecure=true"),
             (["--set", "insecure=false,tls.secret=a,users.secret=b"], "tls.peerSecret"),
             (["--set", "users.secret=a,users.admin=root"], "users.file"),
@@ -108,6 +114,67 @@ class Templates(unittest.TestCase):
             done = self.render(*arguments)
             self.assertNotEqual(0, done.returncode, arguments)
             self.assertIn(words, done.stderr)
+
+
+# Stands in for kvctl. `members` is its member list, and `refused` the member that cannot be removed.
+KVCTL = """#!/bin/bash
+cd "${0%/*}"
+case "$*" in
+*'member list') cat members ;;
+'member remove '*) [ "$3" != "$(<refused)" ] && sed -i "s/\\"$3\\"/\\"gone\\"/" members ;;
+*) echo "$2 $3" >>changes ;;
+esac
+"""
+
+
+class Scripts(unittest.TestCase):
+    """States of a cluster that take long to reach."""
+
+    def run_script(self, command, members, expected=(), refused="", ready=(), **variables):
+        """`members` has the role and the note of each pod. Returns the exit code, and the folder with the logs."""
+        folder = pathlib.Path(harness.work_directory())
+        self.addCleanup(shutil.rmtree, folder)
+        scripts = shutil.copytree(f"{CHART}/files", folder / "scripts")
+        with open(scripts / "common", "a", encoding="utf-8") as file:
+            hosts = "|".join(["127.0.0.1", *(f"db-{number}.nodes" for number in ready)])
+            file.write(f"readiness() {{ case $1 in {hosts}) echo 200 ;; esac; }}\npause() {{ SECONDS=$((SECONDS + 50)); }}\n")
+        listing = {
+            "members": [{"name": f"db-{number}", "role": role, "connected": True, "note": note}
+                        for number, (role, note) in enumerate(members)],
+            "expected": [{"name": name, "note": ""} for name in expected],
+        }
+        for name, text in (("kvctl", KVCTL), ("members", json.dumps(listing, separators=(",", ":"))), ("refused", refused),
+                           ("changes", "")):
+            (folder / name).write_text(text, encoding="utf-8")
+        (folder / "kvctl").chmod(0o755)
+        variables = {"PATH": f"{folder}:{os.environ['PATH']}", "FLASHKV_PODS": "db", "FLASHKV_DOMAIN": "nodes",
+                     "FLASHKV_SERVICE": "db:6379", "KVNODE_DATA": f"{folder}/node", "KVNODE_ADVERTISE_CLIENT": "", **variables}
+        done = subprocess.run(["bash", scripts / command[0], *command[1:]], env=variables, capture_output=True, timeout=60,
+                              check=False)
+        return done.returncode, folder
+
+    def waits(self, pod, members, **more):
+        _, folder = self.run_script(["stop", "100"], members, KVNODE_NAME=pod, **more)
+        return (folder / "stop.log").exists()
+
+    def test_a_standby_is_a_full_member(self):
+        members = [VOTER] * 3 + [("learner", "standby: shard 0 keeps an odd number of voters")]
+        self.assertFalse(self.waits("db-0", members, ready=range(4)))
+        self.assertTrue(self.waits("db-0", members, ready=range(3)))
+        self.assertTrue(self.waits("db-3", members, ready=(1, 2, 3)))
+        self.assertTrue(self.waits("db-0", [VOTER] * 3 + [("learner", "lags")], ready=range(4)))
+        code, folder = self.run_script(["members"], members, FLASHKV_REPLICAS="4")
+        self.assertEqual((0, ""), (code, (folder / "changes").read_text(encoding="utf-8")))
+        self.assertEqual(0, self.run_script(["check", "4"], members, ready=range(4))[0])
+
+    def test_a_pod_that_never_started_blocks_no_deletion(self):
+        self.assertFalse(self.waits("db-0", [VOTER] * 3, expected=["db-3"], ready=range(3)))
+        self.assertTrue(self.waits("db-0", [VOTER] * 2, expected=["db-2"], ready=range(2)))
+        self.assertEqual(9, self.run_script(["joined", "4", "1", "100"], [VOTER] * 3, expected=["db-3"])[0])
+
+    def test_a_rejected_removal_readmits_the_members_removed_before(self):
+        code, folder = self.run_script(["members"], [VOTER] * 6, refused="db-4", FLASHKV_REPLICAS="3", FLASHKV_REPLICAS_BEFORE="6")
+        self.assertEqual((9, "add db-5\n"), (code, (folder / "changes").read_text(encoding="utf-8")))
 
 
 # Each setting that adds something to the objects.
@@ -125,6 +192,7 @@ EVERYTHING = {
         "serviceAccountName": "backup",
         "env": {"AWS_MAX_ATTEMPTS": 9},
     },
+    "restore": {"url": "s3://backups/old", "at": "2026-03-01T14:30:00Z", "identitySecret": "key"},
     "service": {"type": "LoadBalancer", "annotations": {"a": "b"}},
     "networkPolicy": {
         "clients": [{"namespaceSelector": {"matchLabels": {"team": "web"}}}]
@@ -144,6 +212,10 @@ EVERYTHING = {
 PLACES = {
     "ConfigMap": "/api/v1",
     "Service": "/api/v1",
+    "ServiceAccount": "/api/v1",
+    "Pod": "/api/v1",
+    "Role": "/apis/rbac.authorization.k8s.io/v1",
+    "RoleBinding": "/apis/rbac.authorization.k8s.io/v1",
     "StatefulSet": "/apis/apps/v1",
     "Deployment": "/apis/apps/v1",
     "Job": "/apis/batch/v1",
@@ -173,7 +245,7 @@ class Release(unittest.TestCase):
             },
         )
         cls.machine = kubernetes.Machine(cls.control, net, "prod")
-        *preparing, install, _ = pages.commands("Kubernetes")
+        *preparing, install, _ = pages.commands("Installing", "kubernetes")
         cls.make_secrets(preparing)
         _, *install = install.split()
         cls.change(*(CHART if w == "deploy/helm" else w for w in install), *SETTINGS)
@@ -531,6 +603,43 @@ class Release(unittest.TestCase):
         )
         self.wait_members(3)
         self.assertEqual(b"lost", self.call("db-1", "GET", "k"))
+
+    def lose_volumes(self, *names):
+        """All pods restart, and these find an empty volume. Returns once they have decided to wait."""
+        before = set(self.pods().values())
+        for pod in before:
+            pod.process.kill()
+        for name in names:
+            self.control.call("DELETE", f"{self.machine.path}/persistentvolumeclaims/data-{name}")
+        for pod in before:
+            self.control.call("DELETE", pod.path)
+            os.truncate(pod.log_path, 0)
+            pod.process.wait()
+            self.machine.broken.add(pod.told["metadata"]["uid"])
+        self.machine.until("all pods are new", lambda: len(self.pods()) == 3 and before.isdisjoint(self.pods().values()))
+        self.machine.broken.clear()
+
+    def wait_log(self, name, text):
+        self.machine.until(f"{name} logs '{text}'", lambda: text in pathlib.Path(self.machine.folder, f"{name}.log").read_text("utf-8"))
+
+    def test_two_lost_volumes_need_a_recovery_which_runs_once(self):
+        self.machine.until("a write succeeds", lambda: self.call("db-0", "SET", "k", "survives") == "OK")
+        self.assertEqual(b"survives", self.call("db-2", "GET", "k"))
+        self.machine.until("the cluster is recorded", lambda: self.control.call("GET", f"{self.machine.path}/configmaps/db-state").get("data"))
+        self.assertIn("needs no recovery", self.upgrade("recover.pod=db-2", code=1))
+        self.assertIn("already has a cluster", self.upgrade("restore.url=s3://a", code=1))
+        self.lose_volumes("db-0", "db-1")
+        for name in ("db-0", "db-1"):
+            self.wait_log(name, "the cluster has no quorum")
+        self.wait_log("db-2", "listening")
+        self.machine.until("no pod is ready", lambda: not self.stateful_set()["status"].get("readyReplicas"))
+        self.upgrade("recover.pod=db-2")
+        self.machine.scripts(self.pods()["db-2"].told["spec"]["volumes"])
+        self.wait_members(3)
+        self.assertEqual(b"survives", self.call("db-0", "GET", "k"))
+        self.lose_volumes()
+        self.wait_members(3)
+        self.assertNotIn("new cluster", pathlib.Path(self.pods()["db-2"].log_path).read_text("utf-8"))
 
     def test_a_crash_and_a_start_of_all(self):
         self.assertEqual("OK", self.call("db-2", "SET", "k", "kept"))

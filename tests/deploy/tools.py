@@ -71,8 +71,9 @@ def fetch(name, package, exact=False):
             os.remove(incomplete)
 
 
-def unpack(name, *packages):
-    """Takes a program out of the first of these packages that Debian has. Installing it would start its server."""
+def unpack(name, *packages, folder="usr/bin"):
+    """Takes a program, or a directory of them, out of the first of these packages that Debian has. Installing it would
+    start its server."""
     path = _path(name, name, False)
     if os.path.exists(path) or not shutil.which("apt-get"):
         return
@@ -85,7 +86,7 @@ def unpack(name, *packages):
 
         def take(options):
             package = known(options)
-            script = f'apt-get -qq "$@" download {package} && dpkg-deb -x {package}_*.deb . && mv usr/bin/{name} "$0"'
+            script = f'apt-get -qq "$@" download {package} && dpkg-deb -x {package}_*.deb . && mv {folder}/{name} "$0"'
             return package and _run(name, ["sh", "-c", script, path, *options], cwd=work)
 
         if not take([]):  # The machine's lists of packages are missing, or old.
@@ -140,6 +141,6 @@ def root_of_image(folder):
     subprocess.run(
         [os.path.join(harness.TOP, "deploy", "rootfs"), harness.BIN, folder],
         check=True,
-        timeout=60,
+        timeout=300,
     )
     return folder

@@ -111,3 +111,73 @@ missing: hence the parentheses. */ -}}
 {{- define "flashkv.volume" -}}
 secret-{{ sha256sum . | trunc 10 }}
 {{- end }}
+
+{{- /* The variables for the object store, except those of backup.s3.secret. */ -}}
+{{- define "flashkv.storeEnvironment" -}}
+{{- $backup := .Values.backup | default dict }}
+{{- range $name, $value := merge (dict "AWS_ENDPOINT_URL_S3" ($backup.s3).endpoint "AWS_REGION" ($backup.s3).region) ($backup.env | default dict) }}
+{{- if $value }}
+- { name: {{ $name | quote }}, value: {{ $value | quote }} }
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* The template of a pod that runs one script. The argument is a dict: `top`, `name` (of the script and the container),
+and optionally `arguments`, `env`, `configMap` (that has the script) and `account` (for access to the Kubernetes API). */ -}}
+{{- define "flashkv.task" -}}
+metadata:
+  labels:
+    app.kubernetes.io/name: flashkv
+    app.kubernetes.io/instance: {{ .top.Release.Name }}
+    app.kubernetes.io/component: {{ .name }}
+spec:
+  {{- include "flashkv.pod" .top | nindent 2 }}
+  {{- with .account }}
+  serviceAccountName: {{ . }}
+  {{- end }}
+  restartPolicy: Never
+  containers:
+    - name: {{ .name }}
+      {{- include "flashkv.image" .top | nindent 6 }}
+      command: [bash, /etc/flashkv/{{ .name }}{{ range .arguments }}, {{ . | quote }}{{ end }}]
+      env:
+        {{- include "flashkv.environment" .top | nindent 8 }}
+        {{- range .env }}
+        - {{ toJson . }}
+        {{- end }}
+      resources:
+        requests: { cpu: 10m, memory: 16Mi }
+        limits: { memory: 64Mi }
+      {{- include "flashkv.container" .top | nindent 6 }}
+      volumeMounts:
+        - { name: scripts, mountPath: /etc/flashkv, readOnly: true }
+        - { name: tmp, mountPath: /tmp }
+        {{- include "flashkv.clientMounts" .top | trim | nindent 8 }}
+        {{- if .account }}
+        - { name: api, mountPath: /secrets/api, readOnly: true }
+        {{- end }}
+  volumes:
+    - name: scripts
+      configMap:
+        name: {{ .configMap | default (print .top.Release.Name "-scripts") }}
+    - { name: tmp, emptyDir: {} }
+    {{- include "flashkv.clientVolumes" .top | trim | nindent 4 }}
+    {{- if .account }}
+    - name: api
+      projected:
+        sources:
+          - serviceAccountToken: { path: token }
+          - configMap: { name: kube-root-ca.crt }
+    {{- end }}
+{{- end }}
+
+{{- /* The spec of a Job with that pod. Exit code 9 is $final_failure in files/common. */ -}}
+{{- define "flashkv.job" -}}
+backoffLimit: {{ .retries }}
+podFailurePolicy:
+  rules:
+    - action: FailJob
+      onExitCodes: { operator: In, values: [9] }
+template:
+  {{- include "flashkv.task" . | nindent 2 }}
+{{- end }}

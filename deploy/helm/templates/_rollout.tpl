@@ -21,7 +21,21 @@ credentials, which need not work with the running cluster. Rollbacks render noth
 {{- if or (not $isReady) (dig "metadata" "deletionTimestamp" "" $pod) }}{{ $down = append $down $name }}{{ end }}
 {{- end }}
 {{- if $down }}
-{{- fail (printf "this upgrade restarts the pods, and %s %s not ready: stopping another pod could lose the quorum. Nothing was changed. Retry when all pods are ready, or use `helm rollback`. If this upgrade is the fix, add --set rollout.forceRevision=%d and then delete the pods that are down (docs/operating/upgrading.md, \"Kubernetes rolling updates\")" (join ", " $down) (len $down | eq 1 | ternary "is" "are") $release.Revision) }}
+{{- fail (printf "this upgrade restarts the pods, and %s %s not ready: stopping another pod could lose the quorum. Nothing was changed. Retry when all pods are ready, or use `helm rollback`. If this upgrade is the fix, add --set rollout.forceRevision=%d and then delete the pods that are down (docs/operating/kubernetes.md, \"Rolling updates\")" (join ", " $down) (len $down | eq 1 | ternary "is" "are") $release.Revision) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* Fails if a pod would start without its peer certificate. */ -}}
+{{- define "flashkv.checkCertificates" }}
+{{- $name := (.Values.tls).peerSecret }}
+{{- with and $name (lookup "v1" "Secret" .Release.Namespace $name).data }}
+{{- $data := . }}
+{{- range $ordinal := until (int $.Values.replicas) }}
+{{- $pod := printf "%s-%d" $.Release.Name $ordinal }}
+{{- if not (and (hasKey $data (print $pod "-peer.crt")) (hasKey $data (print $pod "-peer.key"))) }}
+{{- fail (printf "the secret %s lacks %s-peer.crt or %s-peer.key. Nothing was changed. Create them with deploy/certs and update the secret (docs/operating/kubernetes.md, \"Updating a secret\")" $name $pod $pod) }}
 {{- end }}
 {{- end }}
 {{- end }}

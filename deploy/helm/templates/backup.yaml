@@ -60,11 +60,7 @@ spec:
           env:
             {{- include "flashkv.environment" . | nindent 12 }}
             - { name: KVCTL_NODES, value: $(FLASHKV_SERVICE) }
-            {{- range $name, $value := merge (dict "AWS_ENDPOINT_URL_S3" $s3.endpoint "AWS_REGION" $s3.region) ($backup.env | default dict) }}
-            {{- if $value }}
-            - { name: {{ $name | quote }}, value: {{ $value | quote }} }
-            {{- end }}
-            {{- end }}
+            {{- include "flashkv.storeEnvironment" . | trim | nindent 12 }}
           {{- with $s3.secret }}
           envFrom:
             - secretRef: { name: {{ . | quote }} }

@@ -1,7 +1,8 @@
 {{- /* Membership changes before the number of pods does. The size that a rollback starts from is unknown at render time. */ -}}
 {{- $before := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
 {{- $when := "pre-rollback" }}
-{{- if or (not $before) (ne (int $before.spec.replicas) (int .Values.replicas)) }}
+{{- /* A failed installation has no membership to change. */}}
+{{- if or (not $before) (and (ne (int $before.spec.replicas) (int .Values.replicas)) (include "flashkv.hasFormed" .)) }}
 {{- $when = "pre-upgrade,pre-rollback" }}
 {{- end }}
 {{- $hook := dict "helm.sh/hook" $when "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
@@ -28,37 +29,9 @@ metadata:
     {{- include "flashkv.labels" . | nindent 4 }}
   annotations:
     {{- toYaml $hook | nindent 4 }}
+    helm.sh/hook-output-log-policy: hook-failed
 spec:
-  backoffLimit: 3
-  template:
-    metadata:
-      labels:
-        app.kubernetes.io/name: flashkv
-        app.kubernetes.io/instance: {{ .Release.Name }}
-        app.kubernetes.io/component: members
-    spec:
-      {{- include "flashkv.pod" . | nindent 6 }}
-      restartPolicy: Never
-      containers:
-        - name: members
-          {{- include "flashkv.image" . | nindent 10 }}
-          command: [bash, /etc/flashkv/members]
-          env:
-            {{- include "flashkv.environment" . | nindent 12 }}
-            - name: FLASHKV_REPLICAS
-              value: {{ .Values.replicas | quote }}
-            - name: FLASHKV_REPLICAS_BEFORE
-              valueFrom:
-                configMapKeyRef: { name: {{ .Release.Name }}-scripts, key: replicas, optional: true }
-          resources:
-            requests: { cpu: 10m, memory: 16Mi }
-            limits: { memory: 64Mi }
-          {{- include "flashkv.container" . | nindent 10 }}
-          volumeMounts:
-            - { name: scripts, mountPath: /etc/flashkv, readOnly: true }
-            {{- include "flashkv.clientMounts" . | trim | nindent 12 }}
-      volumes:
-        {{- include "flashkv.clientVolumes" . | trim | nindent 8 }}
-        - name: scripts
-          configMap:
-            name: {{ .Release.Name }}-members
+  {{- $key := dict "name" (print .Release.Name "-scripts") "key" "replicas" "optional" true }}
+  {{- $env := list (dict "name" "FLASHKV_REPLICAS" "value" (toString .Values.replicas)) }}
+  {{- $env = append $env (dict "name" "FLASHKV_REPLICAS_BEFORE" "valueFrom" (dict "configMapKeyRef" $key)) }}
+  {{- include "flashkv.job" (dict "top" . "name" "members" "retries" 3 "env" $env "configMap" (print .Release.Name "-members")) | nindent 2 }}

@@ -20,6 +20,7 @@ spec:
       ports:
         - { port: client }
         - { port: peer }
+        - { port: bootstrap }
     {{- with .Values.networkPolicy.clients }}
     - from:
         {{- toYaml . | nindent 8 }}

@@ -1,14 +1,12 @@
 {{- if gt (len .Release.Name) 50 }}
 {{- fail "the release name must not exceed 50 characters: it is the prefix of the node names" }}
 {{- end }}
-{{- if and .Release.IsInstall (ne (int .Values.replicas) (int .Values.firstMembers)) }}
-{{- fail "replicas and firstMembers must be equal at installation: all nodes bootstrap the cluster together" }}
-{{- end }}
+{{- include "flashkv.checkCertificates" . }}
 {{- define "flashkv.podTemplate" }}
 {{- $reserved := list "name" "data" "client" "cluster-client" "peer" "http" "cluster" "join" "advertise-client" "advertise-cluster-client" "advertise-peer" "insecure" }}
 {{- $secrets := dict "tls" (.Values.tls).secret "peers" (.Values.tls).peerSecret "users" (.Values.users).secret }}
 {{- if not (or .Values.insecure (and $secrets.tls $secrets.peers $secrets.users)) }}
-{{- fail "set tls.secret, tls.peerSecret and users.secret (docs/operating/install.md), or --set insecure=true to run without TLS or passwords" }}
+{{- fail "set tls.secret, tls.peerSecret and users.secret (docs/operating/kubernetes.md), or --set insecure=true to run without TLS or passwords" }}
 {{- end }}
 {{- if and (.Values.users).file (not $secrets.users) }}
 {{- fail "users.file is a key of users.secret: set users.secret" }}
@@ -39,6 +37,8 @@
 {{- end }}
 {{- end }}
 {{- $reserved = concat $reserved (keys $own) }}
+{{- $restore := .Values.restore | default dict }}
+{{- $restoreSecrets := dict "s3" (and $restore.url ((.Values.backup).s3).secret) "restore" $restore.identitySecret }}
   template:
     metadata:
       labels:
@@ -52,6 +52,9 @@
       {{- /* With --reuse-values `rollout` may be missing. `default` would also replace 0. */}}
       {{- $wait := dig "waitSeconds" 3600 (.Values.rollout | default dict) | int }}
       terminationGracePeriodSeconds: {{ add $wait 60 }}
+      {{- with and $restore.url (.Values.backup).serviceAccountName }}
+      serviceAccountName: {{ . | quote }}
+      {{- end }}
       affinity:
         podAntiAffinity:
           {{- if eq .Values.antiAffinity "required" }}
@@ -86,8 +89,13 @@
                 command: [bash, /etc/flashkv/stop, {{ $wait | quote }}]
           env:
             {{- include "flashkv.environment" . | nindent 12 }}
-            - name: FLASHKV_FIRST
-              value: {{ .Values.firstMembers | quote }}
+            - name: FLASHKV_FORMED
+              valueFrom:
+                configMapKeyRef: { name: {{ .Release.Name }}-state, key: formed, optional: true }
+            - name: FLASHKV_MACHINE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
             - name: KVNODE_NAME
               valueFrom:
                 fieldRef:
@@ -132,16 +140,24 @@
                 secretKeyRef:
                   {{- toYaml $secret | nindent 18 }}
             {{- end }}
+            {{- if $restore.url }}
+            {{- include "flashkv.storeEnvironment" . | trim | nindent 12 }}
+            {{- end }}
+          {{- with $restoreSecrets.s3 }}
+          envFrom:
+            - secretRef: { name: {{ . | quote }}, optional: true }
+          {{- end }}
           ports:
             - { name: client, containerPort: 6379 }
             - { name: cluster-client, containerPort: 6380 }
             - { name: peer, containerPort: 7379 }
             - { name: http, containerPort: 8379 }
-          # Allow an hour for startup: a node may be waiting to join, or loading many keys.
+            - { name: bootstrap, containerPort: 7380 }
+          # Allow an hour for startup: a node may be waiting to join, or loading many keys. Allow a day for a restore.
           startupProbe:
             httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
             periodSeconds: 2
-            failureThreshold: 1800
+            failureThreshold: {{ if include "flashkv.restore" . }}43200{{ else }}1800{{ end }}
           livenessProbe:
             httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
             periodSeconds: 10
@@ -160,6 +176,14 @@
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
             - { name: scripts, mountPath: /etc/flashkv, readOnly: true }
+            {{- if $restore.claim }}
+            - { name: archive, mountPath: /archive, readOnly: true }
+            {{- end }}
+            {{- range $name, $secret := $restoreSecrets }}
+            {{- if $secret }}
+            - { name: {{ $name }}, mountPath: /secrets/{{ $name }}, readOnly: true }
+            {{- end }}
+            {{- end }}
             {{- range $secret, $folder := .Values.secretFiles }}
             - { name: {{ include "flashkv.volume" $secret }}, mountPath: {{ $folder | quote }}, readOnly: true }
             {{- end }}
@@ -175,6 +199,17 @@
         {{- if $secret }}
         - name: {{ $name }}
           secret: { secretName: {{ $secret | quote }}, defaultMode: 0440 }
+        {{- end }}
+        {{- end }}
+        {{- with $restore.claim }}
+        - name: archive
+          persistentVolumeClaim: { claimName: {{ . | quote }}, readOnly: true }
+        {{- end }}
+        {{- /* Optional, so that the pods still start after these secrets are deleted. */}}
+        {{- range $name, $secret := $restoreSecrets }}
+        {{- if $secret }}
+        - name: {{ $name }}
+          secret: { secretName: {{ $secret | quote }}, defaultMode: 0440, optional: true }
         {{- end }}
         {{- end }}
         - name: scripts

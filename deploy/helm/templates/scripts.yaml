@@ -1,3 +1,4 @@
+{{- include "flashkv.checkRecovery" . -}}
 # The pods carry no checksum of this ConfigMap: a change of replicas must not restart them.
 apiVersion: v1
 kind: ConfigMap
@@ -7,11 +8,10 @@ metadata:
     {{- include "flashkv.labels" . | nindent 4 }}
 data:
   replicas: {{ .Values.replicas | quote }}
-  common: |
-    {{- .Files.Get "files/common" | nindent 4 }}
-  shards: |
-    {{- .Files.Get "files/shards" | nindent 4 }}
-  start: |
-    {{- .Files.Get "files/start" | nindent 4 }}
-  stop: |
-    {{- .Files.Get "files/stop" | nindent 4 }}
+  has-formed: {{ include "flashkv.hasFormed" . | quote }}
+  restore: {{ include "flashkv.restore" . | quote }}
+  recover: {{ include "flashkv.recover" . | quote }}
+  {{- range list "bootstrap" "check" "common" "formed" "joined" "recovery" "shards" "start" "stop" }}
+  {{ . }}: |
+    {{- $.Files.Get (print "files/" .) | nindent 4 }}
+  {{- end }}
