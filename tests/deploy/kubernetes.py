@@ -137,8 +137,8 @@ class ControlPlane:
 
     def __exit__(self, kind, *_):
         for process in reversed(self.processes):
-            process.terminate()
-            process.wait(20)
+            process.kill()  # After SIGTERM, the API server would wait for its watchers.
+            process.wait()
 
     processes = ()
 

@@ -152,6 +152,7 @@ class Cluster(contextlib.ExitStack):
         self.control.start(f"{self.folder}/bin/kube-scheduler", f"--kubeconfig={self.control.config}", "--leader-elect=false")
         self.dns: subprocess.Popen[bytes] | None = None
         self.start_dns(2)
+        self.callback(self.stop_dns)
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         self.control.call("POST", "/api/v1/namespaces", {"metadata": {"name": "prod", "labels": labels}})
         self.shell("kubectl config set-context --current --namespace prod")
@@ -165,9 +166,7 @@ class Cluster(contextlib.ExitStack):
 
     def start_dns(self, cache_seconds: int) -> None:
         """Starts or restarts CoreDNS, with an empty cache. No name exists outside the cluster."""
-        if self.dns:
-            self.dns.kill()
-            self.dns.wait()
+        self.stop_dns()
         (self.folder / "Corefile").write_text(f"""
             . {{
                 template ANY ANY {{
@@ -183,6 +182,11 @@ class Cluster(contextlib.ExitStack):
             }}
         """, encoding="utf-8")
         self.dns = harness.spawn(["coredns"], self.folder / "dns.log", self.environment, cwd=self.folder)
+
+    def stop_dns(self) -> None:
+        if self.dns:
+            self.dns.kill()
+            self.dns.wait()
 
     def connect_machines(self) -> None:
         for machine in self.machines:

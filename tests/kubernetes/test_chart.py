@@ -191,7 +191,9 @@ class Chart(unittest.TestCase):
             self.wait_members(3)
             self.assertIn("Succeeded", self.shell("helm test db --logs"))
 
-            # Three machines have no place for a fourth pod.
+            # The fourth pod gets no volume.
+            claim = {"storageClassName": "none", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+            self.cluster.control.call("POST", f"{NAMESPACE}/persistentvolumeclaims", {"metadata": {"name": "data-db-3"}, "spec": claim})
             self.assertIn("kubectl describe pod db-3", self.upgrade("replicas=4,rollout.joinSeconds=3", code=1))
             # The other pods have the previous address of db-1 in their DNS cache for an hour.
             self.cluster.start_dns(3600)
