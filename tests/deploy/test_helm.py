@@ -116,11 +116,12 @@ class Templates(unittest.TestCase):
             self.assertIn(words, done.stderr)
 
 
-# Stands in for kvctl. `members` is its member list, and `refused` the member that cannot be removed.
+# Stands in for kvctl and kvnode. `members` is its member list, and `refused` the member that cannot be removed.
 KVCTL = """#!/bin/bash
 cd "${0%/*}"
 case "$*" in
-*'member list') cat members ;;
+*'member list') grep name members || exit 3 ;;
+recover* | --join*) echo "$*" >>changes ;;
 'member remove '*) [ "$3" != "$(<refused)" ] && sed -i "s/\\"$3\\"/\\"gone\\"/" members ;;
 *) echo "$2 $3" >>changes ;;
 esac
@@ -130,13 +131,13 @@ esac
 class Scripts(unittest.TestCase):
     """States of a cluster that take long to reach."""
 
-    def run_script(self, command, members, expected=(), refused="", ready=(), **variables):
+    def run_script(self, command, members, expected=(), refused="", ready=(), request="", **variables):
         """`members` has the role and the note of each pod. Returns the exit code, and the folder with the logs."""
         folder = pathlib.Path(harness.work_directory())
         self.addCleanup(shutil.rmtree, folder)
         scripts = shutil.copytree(f"{CHART}/files", folder / "scripts")
         with open(scripts / "common", "a", encoding="utf-8") as file:
-            hosts = "|".join(["127.0.0.1", *(f"db-{number}.nodes" for number in ready)])
+            hosts = "|".join(["none" if request else "127.0.0.1", *(f"db-{number}.nodes" for number in ready)])
             file.write(f"readiness() {{ case $1 in {hosts}) echo 200 ;; esac; }}\npause() {{ SECONDS=$((SECONDS + 50)); }}\n")
         listing = {
             "members": [{"name": f"db-{number}", "role": role, "connected": True, "note": note}
@@ -144,13 +145,15 @@ class Scripts(unittest.TestCase):
             "expected": [{"name": name, "note": ""} for name in expected],
         }
         for name, text in (("kvctl", KVCTL), ("members", json.dumps(listing, separators=(",", ":"))), ("refused", refused),
-                           ("changes", "")):
+                           ("changes", ""), ("scripts/replicas", "5"), ("scripts/recover", request), ("node/identity", "")):
+            (folder / name).parent.mkdir(exist_ok=True)
             (folder / name).write_text(text, encoding="utf-8")
         (folder / "kvctl").chmod(0o755)
+        (folder / "kvnode").symlink_to("kvctl")
         variables = {"PATH": f"{folder}:{os.environ['PATH']}", "FLASHKV_PODS": "db", "FLASHKV_DOMAIN": "nodes",
                      "FLASHKV_SERVICE": "db:6379", "KVNODE_DATA": f"{folder}/node", "KVNODE_ADVERTISE_CLIENT": "", **variables}
-        done = subprocess.run(["bash", scripts / command[0], *command[1:]], env=variables, capture_output=True, timeout=60,
-                              check=False)
+        done = subprocess.run(["bash", scripts / command[0], *command[1:]], env=variables, stdout=subprocess.DEVNULL,
+                              stderr=subprocess.DEVNULL, timeout=120, check=False)
         return done.returncode, folder
 
     def waits(self, pod, members, **more):
@@ -171,6 +174,19 @@ class Scripts(unittest.TestCase):
         self.assertFalse(self.waits("db-0", [VOTER] * 3, expected=["db-3"], ready=range(3)))
         self.assertTrue(self.waits("db-0", [VOTER] * 2, expected=["db-2"], ready=range(2)))
         self.assertEqual(9, self.run_script(["joined", "4", "1", "100"], [VOTER] * 3, expected=["db-3"])[0])
+
+    def test_what_each_pod_with_data_does_for_a_recovery(self):
+        def start(pod, members):
+            _, folder = self.run_script(["start"], members, request="db-0 1 0 2 3", KVNODE_NAME=pod)
+            self.assertEqual("db-0 1\n", (folder / "closed-recoveries").read_text(encoding="utf-8"))
+            changes = (folder / "changes").read_text(encoding="utf-8").replace(f"{folder}/", "").splitlines()
+            return changes, len(list(folder.glob("before-recovery-*/identity")))
+
+        node = "--join db:6379"
+        self.assertEqual((["recover --force --data node --lost-shard 2 --lost-shard 3", node], 0), start("db-0", []))
+        self.assertEqual((["add db-1", node], 1), start("db-1", [VOTER]), "another survivor")
+        for pod in ("db-0", "db-1"):
+            self.assertEqual(([node], 0), start(pod, [VOTER] * 5), "there is a quorum")
 
     def test_a_rejected_removal_readmits_the_members_removed_before(self):
         code, folder = self.run_script(["members"], [VOTER] * 6, refused="db-4", FLASHKV_REPLICAS="3", FLASHKV_REPLICAS_BEFORE="6")
