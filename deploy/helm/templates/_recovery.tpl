@@ -33,7 +33,7 @@ ConfigMap themselves. A release of an earlier chart has no such ConfigMap. */ -}
 {{- if and $restore.url $restore.claim }}
 {{- fail "set either restore.url or restore.claim, not both" }}
 {{- end }}
-{{- if and $restore.at (not $source) }}
+{{- if and $restore.at (not $source) (not $before) }}
 {{- fail "restore.at needs an archive: set restore.url or restore.claim" }}
 {{- end }}
 {{- if and $restore.at (not (regexMatch "^\\d{4}-\\d\\d-\\d\\dT" $restore.at)) }}
@@ -45,7 +45,7 @@ ConfigMap themselves. A release of an earlier chart has no such ConfigMap. */ -}
 {{- if and $restore.claim (gt (int .Values.replicas) 1) }}
 {{- $modes := dig "spec" "accessModes" list (lookup "v1" "PersistentVolumeClaim" $release.Namespace $restore.claim) }}
 {{- if and $modes (not (has "ReadWriteMany" $modes)) (not (has "ReadOnlyMany" $modes)) }}
-{{- fail (printf "only one machine can mount the claim %s. Install with replicas=1, then upgrade with --set restore=null,replicas=%v" $restore.claim .Values.replicas) }}
+{{- fail (printf "only one machine can mount the claim %s. Install with replicas=1, then upgrade with --set restore.claim=,replicas=%v" $restore.claim .Values.replicas) }}
 {{- end }}
 {{- end }}
 {{- $recover := .Values.recover | default dict }}

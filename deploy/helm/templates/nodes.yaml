@@ -38,7 +38,7 @@
 {{- end }}
 {{- $reserved = concat $reserved (keys $own) }}
 {{- $restore := .Values.restore | default dict }}
-{{- $restoreSecrets := dict "s3" (and $restore.url ((.Values.backup).s3).secret) "restore" $restore.identitySecret }}
+{{- $restoreSecrets := dict "s3" (and $restore.url ((.Values.backup).s3).secret) "restore" (and (include "flashkv.restore" .) $restore.identitySecret) }}
   template:
     metadata:
       labels:
