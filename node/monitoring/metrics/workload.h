@@ -1,7 +1,7 @@
 /* workload.h - the busiest and slowest commands and the hottest and largest keys of the whole cluster, for
  * /overview/workload and KV.OVERVIEW WORKLOAD (docs/reference/http-api.md).
  *
- * Nothing is collected until a client requests it. For the next seconds, that client's node sends a request to all other
+ * Nothing is collected until a client requests it. For some seconds, that client's node sends a request to all other
  * nodes once per second, and each node passes it on to its replicas. The reports (workload_report.h) return the same
  * way. A message is a VITALS field of its own between nodes, and a REPORT_WORKLOAD within a node:
  *
