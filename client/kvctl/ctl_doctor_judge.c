@@ -245,7 +245,11 @@ static void diagnose_unreachable(struct ctl_doctor *doctor, const struct ctl_doc
     if (is_reported && doctor->leader[0] != 0) return;
     if (doctor->leader[0] != 0) /* Membership changes need a leader. */
         (void)snprintf(advice, sizeof advice,
-                       SEE_DOWN " If its disk is lost: `kvctl member replace %s`.", name);
+                       SEE_DOWN " If its disk is lost: `kvctl member replace %s`.%s", name,
+                       ctl_doctor_fault_tolerance(doctor) < 0
+                           ? ""
+                           : " If it is gone for good, use `member remove` instead. `kvctl "
+                             "autopilot status` shows whether its replicas have been rebuilt.");
     report(doctor, "member_down", FINDING_WARNING, name, advice,
            remove_finding(doctor, "member_unreachable", name),
            "Neither kvctl nor the other members can reach it: %s.", why);

@@ -320,6 +320,23 @@ static enum ctl_exit execute(struct ctl *ctl, const char *command)
     return id != 0 ? await_success(ctl, id) : CTL_DONE;
 }
 
+/* An interrupted command leaves its current operation running. Returns false if waiting for it has failed. */
+static bool await_running(struct ctl *ctl)
+{
+    json_t *list = NULL;
+    (void)ctl_shard_fetch(ctl, &list); /* The request for the plan reports a failure. */
+    const json_t *operation = json_object_get(list, "operation");
+    const uint64_t id = streq(ctl_shard_text(operation, "state"), "running")
+                            ? ctl_shard_number(operation, "id")
+                            : 0;
+    json_decref(list);
+    if (id == 0) return true;
+    list = await_end(ctl, id);
+    const bool has_ended = list != NULL;
+    json_decref(list);
+    return has_ended;
+}
+
 static enum ctl_exit resize(struct ctl *ctl, const struct ctl_args *args, const char *verb,
                             const char *done)
 {
@@ -330,6 +347,7 @@ static enum ctl_exit resize(struct ctl *ctl, const struct ctl_args *args, const 
     const bool is_dry_run = ctl_is_given(args, CTL_DRY_RUN);
     for (size_t i = 0; i < args->count && i < NAMES_MAX; i++)
         request.words[request.count++] = args->words[i];
+    if (!is_dry_run && !await_running(ctl)) return CTL_UNKNOWN;
     const enum kv_err err = submit(ctl, &request, &reply);
     json_t *plan = err == KV_OK ? ctl_shard_parse(reply) : NULL;
     if (plan == NULL) return ctl_shard_failed(ctl, err);

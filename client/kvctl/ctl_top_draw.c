@@ -280,9 +280,10 @@ static void draw_member(struct canvas *canvas, const struct ctl_top_member *memb
     if (member->led_count == CTL_TOP_UNKNOWN) {
         put(canvas, streq(member->role, "leader") ? GREEN : PLAIN, "%-*.*s", ROLE_WIDTH, ROLE_WIDTH,
             member->role);
+    } else if (member->led_count == 0) {
+        put(canvas, PLAIN, "%-*s", ROLE_WIDTH, "follower");
     } else {
-        put(canvas, member->led_count > 0 ? GREEN : PLAIN, "leads %-3.3s",
-            text_of(member->led_count, COUNT, text));
+        put(canvas, GREEN, "leads %-3.3s", text_of(member->led_count, COUNT, text));
     }
     if (streq(member->state, "old")) {
         put(canvas, YELLOW, " connected; its version reports no metrics or health");

@@ -364,6 +364,17 @@ static bool leave_slow_disk(struct pass *pass)
     return false;
 }
 
+static const char *reason_for(const struct placement *placement, const struct placement_step *step)
+{
+    if (step->from == PLACEMENT_NONE) return "it has too few";
+    if (step->kind == PLACEMENT_TRANSFER_LEADER)
+        return placement->nodes[step->from].is_slow ? "the leader's disk is slow"
+                                                    : "that spreads the leaders' load";
+    return placement_is_nearly_full(placement, step->from)
+               ? "its node is nearly full"
+               : "that spreads the replicas over zones and nodes";
+}
+
 static bool balance(struct pass *pass)
 {
     struct placement *placement = &pass->placement;
@@ -373,12 +384,7 @@ static bool balance(struct pass *pass)
     placement->is_optional = true;
     if (placement_next(placement, &(struct placement_goal){.kind = PLACEMENT_SPREAD}, &step) ==
         PLACEMENT_STEP) {
-        take_step(pass, &step,
-                  step.from == PLACEMENT_NONE ? "it has too few"
-                  : step.kind == PLACEMENT_MOVE_REPLICA
-                      ? "that spreads the replicas over zones and nodes"
-                  : placement->nodes[step.from].is_slow ? "the leader's disk is slow"
-                                                        : "that spreads the leaders' load");
+        take_step(pass, &step, reason_for(placement, &step));
         return true;
     }
     if (leave_slow_disk(pass)) return true;

@@ -213,6 +213,12 @@ static bool shrink(struct plan *plan, const struct member_reconcile_view *view)
     const uint32_t staying_count = node_count - (uint32_t)__builtin_popcount(leaving);
     if (staying_count == 0)
         return eval_error(plan->eval, "REFUSED invalid at least one node must stay");
+    for (uint32_t i = 0; i < node_count; i++)
+        if ((leaving >> i & 1) == 0 && !plan->placement.nodes[i].is_up)
+            return eval_errorf(
+                plan->eval,
+                "REFUSED unreachable %s is down but would stay: start it, or name it too",
+                plan->map->nodes[i].name);
     if (staying_count < PLACEMENT_REPLICAS)
         buf_printf(&plan->warnings, "fewer than three nodes do not tolerate a failure%c", 0);
     /* More shards than the nodes need are the operator's choice, for example to use more CPUs. */

@@ -13,7 +13,8 @@
 
 #define UNLIMITED (INT64_MAX / 4)
 #define EMPTY_SEGMENTS 4u /* See config_shard_segment_size(). */
-#define ADVICE "Add a node, give this one more, or delete data"
+#define ADVICE "Give it more, or delete data"
+#define REPLICA_ADVICE "Give it more, delete data, or provide another node"
 
 const struct vitals_report *control_capacity_vitals(struct core *core, uint64_t node)
 {
@@ -107,8 +108,8 @@ bool control_capacity_reject(struct eval *eval, const struct shard_map *map,
 {
     struct buf text = {0};
     control_capacity_explain(map, step, &text);
-    (void)eval_errorf(eval, "REFUSED no_room %.*s. " ADVICE, (int)text.size,
-                      (const char *)text.data);
+    (void)eval_errorf(eval, "REFUSED no_room %.*s. %s", (int)text.size, (const char *)text.data,
+                      step->kind == PLACEMENT_MOVE_REPLICA ? REPLICA_ADVICE : ADVICE);
     buf_close(&text);
     return false;
 }
@@ -148,7 +149,7 @@ bool control_capacity_may_remove(struct core *core, uint64_t node, struct buf *t
     if (at == PLACEMENT_NONE || absorbs(core, map, at, &step)) return true;
     text->size = 0;
     control_capacity_explain(map, &step, text);
-    buf_text(text, ". " ADVICE);
+    buf_text(text, ". " REPLICA_ADVICE);
     return false;
 }
 

@@ -30,6 +30,7 @@ static void add_usage(struct core *core, struct placement *placement)
         for (uint32_t i = 0; i < placement->database_count; i++) {
             placement->databases[i].index_size += usage.index_sizes[i];
             placement->databases[i].data_size += usage.sizes[i];
+            if (core->sharding->map == NULL) placement->databases[i].size = usage.sizes[i];
         }
     }
 }
@@ -62,7 +63,8 @@ void control_plan_init(struct core *core, const struct shard_map *map, uint32_t 
     for (uint32_t i = 0; i < database_count; i++) {
         struct placement_database *database = &placement->databases[i];
         database->is_split = map->is_split[i];
-        if (control != NULL) database->size = control->root->usage[map->owners[i][0]].sizes[i];
+        if (core->sharding->map != NULL)
+            database->size = control_of(core)->root->usage[map->owners[i][0]].sizes[i];
         if (!database->is_split && map->owners[i][0] == 0) continue;
         for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
             database->owners[slot] = map->owners[i][slot];

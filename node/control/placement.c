@@ -108,7 +108,8 @@ enum placement_result placement_next(const struct placement *placement,
     case PLACEMENT_DRAIN: break;
     case PLACEMENT_REBALANCE: has_step = rebalance(placement, targets, step); break;
     case PLACEMENT_SPREAD:
-        has_step = placement_balance_replicas(placement, step) ||
+        has_step = (placement->is_optional && placement_relieve(placement, step)) ||
+                   placement_balance_replicas(placement, step) ||
                    placement_balance_leaders(placement, step);
         break;
     case PLACEMENT_VACATE: has_step = balance_data(placement, goal->shard, targets, step); break;

@@ -133,6 +133,7 @@ struct placement_shortage placement_check(const struct placement *placement,
                                           const struct placement_step *step);
 /* Returns what @node lacks for the replicas that it is assigned already. */
 struct placement_shortage placement_check_held(const struct placement *placement, uint32_t node);
+bool placement_is_nearly_full(const struct placement *placement, uint32_t node);
 /* Returns by how much the indexes of @node may grow, if its capacity is known. */
 int64_t placement_free_memory(const struct placement *placement, uint32_t node);
 /* Updates @placement as if @step had been executed. A dry run alternates this with placement_next(). */

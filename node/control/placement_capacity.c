@@ -117,6 +117,18 @@ struct placement_shortage placement_check_held(const struct placement *placement
         .amount = (uint64_t)-capacity->disk_size, .resource = PLACEMENT_DISK, .node = node};
 }
 
+bool placement_is_nearly_full(const struct placement *placement, uint32_t node)
+{
+    return check_node(placement, node, (struct demand){0}, FILL_REQUIRED).amount != 0;
+}
+
+bool placement_is_relieved(const struct placement *placement, uint32_t shard, uint32_t node)
+{
+    const struct demand held = add_held(placement, node, (struct demand){0});
+    return placement_is_nearly_full(placement, node) &&
+           placement->shards[shard].index_size >= held.index_size / 16;
+}
+
 /* An estimate, which assumes that the slots of a database are equally large. */
 static struct demand moved_by(const struct placement *placement, const struct placement_step *step)
 {

@@ -18,11 +18,16 @@ bool placement_has_replica(const struct placement *placement, uint32_t shard, ui
 /* Returns what @node lacks for a replica of @shard, which is empty if it does not exist. */
 struct placement_shortage placement_check_replica(const struct placement *placement, uint32_t shard,
                                                   uint32_t node);
+/* True if the index of @node is nearly full, and @shard takes a noticeable part of it. */
+bool placement_is_relieved(const struct placement *placement, uint32_t shard, uint32_t node);
 /* Updates the sizes and capacities for @step. */
 void placement_charge(struct placement *placement, const struct placement_step *step);
 
 enum placement_result placement_drain(const struct placement *placement,
                                       struct placement_step *step);
+/* Moves a replica off a node that is nearly full. Only for optional moves: those leave their target so far from full
+ * that no replica moves back. */
+bool placement_relieve(const struct placement *placement, struct placement_step *step);
 bool placement_balance_replicas(const struct placement *placement, struct placement_step *step);
 bool placement_balance_leaders(const struct placement *placement, struct placement_step *step);
 

@@ -207,6 +207,26 @@ static bool best_move(const struct placement *placement, const struct load *load
     return best > useless;
 }
 
+bool placement_relieve(const struct placement *placement, struct placement_step *step)
+{
+    struct load *loads = count_loads(placement);
+    bool has_step = false;
+    for (uint32_t id = 1; id < placement->shard_count && !has_step; id++) {
+        const struct placement_shard *shard = &placement->shards[id];
+        for (uint32_t i = 0; !has_step && i < shard->replica_count && is_movable(placement, shard);
+             i++) {
+            const uint32_t from = shard->replicas[i];
+            if (!placement_is_relieved(placement, id, from)) continue;
+            *step = best_step(placement, loads, id, shard, from);
+            has_step = step->to != PLACEMENT_NONE &&
+                       zone_conflicts(placement, shard, step->to, from) <=
+                           zone_conflicts(placement, shard, from, from);
+        }
+    }
+    mem_free(loads);
+    return has_step;
+}
+
 bool placement_balance_replicas(const struct placement *placement, struct placement_step *step)
 {
     struct load *loads = count_loads(placement);

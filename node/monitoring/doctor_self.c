@@ -188,8 +188,9 @@ static void check_memory_limit(struct core *core, uint64_t percent)
     doctor_observe(
         core, is_full ? DOCTOR_INDEX_FULL : DOCTOR_INDEX_NEARLY_FULL,
         is_full ? FINDING_CRITICAL : FINDING_WARNING, "", 0,
-        "Delete keys, or give every member more memory: raise the limit of its container, and the "
-        "option memory-limit if it is set.",
+        "Delete keys, or give the members more memory: raise the limit of their containers, and "
+        "the "
+        "option memory-limit if it is set. Or add nodes and run `kvctl grow` before it is full.",
         "The key index uses %" PRIu64
         " %% of the %s that the memory limit of %s allows. %s that add data are rejected with OOM.",
         is_full ? 100 : size * 100 / memory->index_size_max,

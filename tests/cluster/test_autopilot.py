@@ -77,6 +77,10 @@ class Autopilot(unittest.TestCase):
             self.assertNotIn("even_voters", self.kvctl(cluster, "doctor"))
             self.assertIn("'nobody' is not a member", self.kvctl(cluster, "shrink", "node1", "nobody", code=1))
             leaving = ("node1", "node5", "node6")
+            cluster.node("node6").kill()
+            wait_until("it is missed", lambda: "node6 is down but would stay" in cluster.kvctl("shrink", "node1", "--dry-run").stderr, 60)
+            wait_until("all shards have leaders", lambda: all(row["leader"] not in (None, "node6") for row in cluster.shards().values()), 60)
+            cluster.submit("MERGE", 0, 0)  # As if an earlier shrink had been interrupted.
             self.assertTrue(json.loads(cluster.kvctl("-o", "json", "shrink", *leaving, timeout=180).stdout)["ok"])
             wait_until("they exit", lambda: len(cluster.alive()) == 3, 60)
             wait_until("the others vote", lambda: self.roles(cluster) == {f"node{i}": "voter" for i in (2, 3, 4)}, 60)

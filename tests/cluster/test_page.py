@@ -227,7 +227,7 @@ class Live(Checks):
     def test_shards_and_keys_while_a_node_dies(self):
         nodes, shards = (6, 5) if PICTURES else (3, 2)
         options = {"election_timeout": 3000, "dead_after": "30s", "segment_size": "16mb"} if PICTURES else {}
-        with ShardedCluster(nodes, shards, **options) as cluster, Tab(browser) as tab:
+        with ShardedCluster(nodes, shards, autopilot="on", **options) as cluster, Tab(browser) as tab:
             cluster.run("SPLIT", 0, "SHARDS", ",".join(map(str, range(1, shards))))
             own = cluster.nodes[0]
             tab.wait("it has a large key", lambda: own.call("HSET", "catalog", *range(2000), timeout=60) >= 0)

@@ -131,12 +131,12 @@ class Commands(unittest.TestCase):
             with node.client(60) as client:
                 for first in range(0, 4000, 200):
                     client.call("MSET", *(word for number in range(first, first + 200) for word in (f"{number:01000}", 1)))
-            self.assertIn("OOM", cluster.wait(cluster.submit("MOVE", 0, 1), state="failed")["error"])
+            self.assertRaisesRegex(AssertionError, r"no_room .* node1 lacks \d MiB", cluster.submit, "MOVE", 0, 1)
             cluster.run("SPLIT", 0, "SHARDS", 1)
             self.assertEqual(4000, node.call("DBSIZE", timeout=30))
             node.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", timeout=30)
             cluster.run("MERGE", 0, 0)
-            self.assertIn("OOM", cluster.wait(cluster.submit("MOVE", 0, 1), state="failed")["error"])
+            self.assertRaisesRegex(AssertionError, r"no_room .* node1 lacks \d MiB", cluster.submit, "MOVE", 0, 1)
             self.assertEqual(4000, node.call("DBSIZE", timeout=30))
 
     def test_a_shard_without_keys_is_removed_from_a_full_node(self):

@@ -206,7 +206,7 @@ class Top(unittest.TestCase):
 
 class Shards(unittest.TestCase):
     def test_replicas_keys_and_trouble_of_shards_on_other_nodes(self):
-        with ShardedCluster(4, shards=1, **PATIENT) as cluster:
+        with ShardedCluster(4, shards=1, autopilot="on", **PATIENT) as cluster:
             asked = cluster.nodes[0]
             cluster.add_shard(*cluster.nodes[1:])
             cluster.run("MOVE", 0, 1)

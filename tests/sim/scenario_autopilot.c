@@ -323,17 +323,23 @@ TEST(autopilot, leaders_leave_a_slow_disk)
     scenario_end(sim);
 }
 
-/* Returns a cluster whose shard 1 on n1 to n3 is too large for n4 and n5. */
-static struct sim *begin_unequal(void)
+/* Adds 180 KB of keys. */
+static void fill(struct sim *sim)
 {
-    struct sim *sim = scenario_shard_begin(5, 1, 1);
     char line[3100];
-    scenario_shard_run(sim, "ADD REPLICAS n1,n2,n3");
-    scenario_shard_run(sim, "MOVE 0 1");
     for (uint32_t i = 0; i < 60; i++) {
         (void)snprintf(line, sizeof line, "SET %03000u 1", i);
         EXPECT_TEXT(scenario_ask(sim, NOBODY, line), "+OK\r\n");
     }
+}
+
+/* Returns a cluster whose shard 1 on n1 to n3 is too large for n4 and n5. */
+static struct sim *begin_unequal(void)
+{
+    struct sim *sim = scenario_shard_begin(5, 1, 1);
+    scenario_shard_run(sim, "ADD REPLICAS n1,n2,n3");
+    scenario_shard_run(sim, "MOVE 0 1");
+    fill(sim);
     sim->nodes[3].config.max_index_memory = sim->nodes[4].config.max_index_memory = 100 * KIB;
     sim_run_for(sim, 2500);
     return sim;
@@ -378,5 +384,19 @@ TEST(capacity, the_autopilot_waits_for_a_node_with_room)
     EXPECT_EQ(replica_count(sim, 4), 1);
     EXPECT_TRUE(sim_start(sim, 2));
     await_idle(sim);
+    scenario_end(sim);
+}
+
+TEST(capacity, the_autopilot_moves_a_replica_off_a_nearly_full_node)
+{
+    struct sim *sim = begin(4, 1, "");
+    fill(sim);
+    await_idle(sim);
+    const uint32_t small = some_replica(sim);
+    sim->nodes[small].config.max_index_memory = 150 * KIB;
+    await_text(sim, "because its node is nearly full");
+    await_idle(sim);
+    EXPECT_EQ(replica_count(sim, small), 0);
+    expect_still(sim);
     scenario_end(sim);
 }

@@ -676,7 +676,9 @@ static void put_member(struct request *request, const struct guard_member *membe
         note = text;
     }
     if (note[0] == 0 && row.is_standby)
-        note = "standby: the autopilot promotes it when shard 0 needs another voter";
+        note = node.is_connected
+                   ? "standby: the autopilot promotes it when shard 0 needs another voter"
+                   : "standby, and unreachable: start, replace or remove it";
     (void)snprintf(row.address, sizeof row.address, "%s", member->address);
     put_row(request->eval, &row, is_self ? status_client(&core->peers->self, false) : client,
             member->role == GUARD_VOTER ? "voter" : "learner", node.is_connected, note);
