@@ -118,8 +118,9 @@ class Plans(InCopy):
 
     def test_ci_runs_both_suites_and_they_have_every_program(self) -> None:
         both = self.planned("--all")
-        self.assertEqual(self.planned() | self.planned("--extended"), both | {"kubernetes"})
-        self.assertNotIn("kubernetes", both)
+        slow = {"kubernetes", "seeds-mixed", "seeds-plain"}
+        self.assertEqual(self.planned() | self.planned("--extended"), both | slow)
+        self.assertFalse(both & slow)
         for folder in ("client", "cluster", "compat", "deploy", "power"):
             for path in (TOP / "tests" / folder).glob("test_*.py"):
                 parts = (folder, "sanitize") if folder == "cluster" else (folder,)
