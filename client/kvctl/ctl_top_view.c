@@ -130,8 +130,9 @@ static void parse_operation(struct ctl_top_view *view, const struct kv_reply *re
     struct buf text = {0};
     view->move_count = 0;
     if (total > 0)
-        buf_printf(&text, "%" PRIu64 " of %" PRIu64 " keys: ",
-                   ctl_field_number(operation, "keys_copied"), total);
+        buf_printf(&text,
+                   "%" PRIu64 " of %" PRIu64 " keys: ", ctl_field_number(operation, "keys_copied"),
+                   total);
     buf_text(&text, ctl_field_text(operation, "step"));
     /* Version 0.3 reports only this. */
     if (text.size == 0) buf_text(&text, ctl_field_text(reply, "migration"));

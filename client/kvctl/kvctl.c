@@ -264,7 +264,8 @@ static enum ctl_exit help(struct ctl *ctl, const struct ctl_args *args)
 {
     const char *name = args->count > 0 ? args->words[0].data : NULL;
     const char *second = args->count > 1 ? args->words[1].data : NULL;
-    return ctl_help(name, second) ? CTL_DONE : complain_of_command(ctl, name, "");
+    if (ctl_help(name, second) || name == NULL) return CTL_DONE;
+    return complain_of_command(ctl, name, "");
 }
 
 /* ---- arguments ------------------------------------------------------------------------------- */

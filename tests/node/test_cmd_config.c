@@ -59,6 +59,8 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
                                             {"pipeline-order", "key"},
                                             {"park", "500"},
                                             {"drain", "0"},
+                                            {"autopilot", "off"},
+                                            {"dead-after", "9000"},
                                             {"busy-poll", "50"},
                                             {"handoff-after", "9"},
                                             {"max-connections", "77"},

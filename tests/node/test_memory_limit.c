@@ -1,4 +1,5 @@
 /* memory-limit: which writes a full node accepts, and how commands and clients share the free heap. */
+#include "node/shard/ceiling.h"
 #include "tests/node/turn_fixture.h"
 
 #include "storage/base/mem.h"
@@ -208,8 +209,10 @@ TEST(memory_limit, a_client_is_not_evicted_for_the_command_that_runs)
 
 TEST(memory_limit, a_node_exits_when_the_index_no_longer_fits)
 {
+    static struct ceiling ceiling;
     begin_limited();
     fill();
+    fixture.net.ceiling = &ceiling;
     fixture.config.memory_size = 2 * MIB;
     fixture.config.heap_size_max = mem_used();
     pass(60);

@@ -14,6 +14,7 @@
 #include "tests/sim/sim_run.h"
 
 #define SETUP_MS 10000u
+#define RESHARD_MS 40000u /* A rebalance may move many replicas, and each promotion takes 3 s. */
 #define OPS_MAX 4000u
 #define OPS_MIN 50u /* A run in which nothing happens proves nothing. */
 #define STEP_MS 100u
@@ -188,7 +189,7 @@ static void start_cluster(struct mixed *mixed)
     if (mixed->features.migrates) return;
     sim->reshard.is_final = true;
     sim_run_for(sim, STEP_MS);
-    if (!sim_run_until_true(sim, SETUP_MS, is_resharded))
+    if (!sim_run_until_true(sim, RESHARD_MS, is_resharded))
         sim_fail(sim, "a healthy cluster does not finish resharding");
 }
 
