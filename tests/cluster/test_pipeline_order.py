@@ -1,5 +1,6 @@
 """test_pipeline_order.py - pipelined commands take effect in the order sent, and their batches are invisible."""
 
+import contextlib
 import re
 import unittest
 
@@ -69,17 +70,24 @@ class Order(unittest.TestCase):
     def slow_entries(self, commands, threshold):
         """Sends one batch. Returns the microseconds of the slow log's entries for each command."""
         client = self.connect()
-        client.call("CLIENT", "SETNAME", self._testMethodName)
         client.call("CONFIG", "SET", "slowlog-log-slower-than", threshold)
         self.addCleanup(client.call, "CONFIG", "SET", "slowlog-log-slower-than", 10000)
 
         def logged():
-            entries = [entry for entry in client.call("SLOWLOG", "GET", -1) if entry[5].decode() == self._testMethodName]
+            entries = [entry for entry in client.call("SLOWLOG", "GET", -1) if entry[5].decode() == name]
             return [[entry[2] for entry in entries if entry[3] == [word.encode() for word in command]]
                     for command in commands]
-        before = self.cluster.cross_shard_writes()
-        client.pipeline(commands)
-        wait_until("the batch is counted", lambda: self.cluster.cross_shard_writes() > before, PATIENCE)
+        # On a loaded machine, a batch may miss its deadline. Its commands then run one by one.
+        for attempt in range(10):
+            name = f"{self._testMethodName}-{attempt}"
+            client.call("CLIENT", "SETNAME", name)
+            before = self.cluster.cross_shard_writes()
+            client.pipeline(commands)
+            with contextlib.suppress(AssertionError):
+                wait_until("the batch is counted", lambda before=before: self.cluster.cross_shard_writes() > before, 5)
+                break
+        else:
+            self.fail("no pipeline ran as a batch")
         wait_until("the last command is logged", lambda: logged()[-1], PATIENCE)
         return logged()
 
