@@ -43,6 +43,12 @@ struct ctl_args {
     size_t count;
     struct kv_bytes
         options[CTL_OPTION_COUNT]; /* data NULL: not given; "" for those without a value */
+    /* Every option in the order given, including repeated ones. */
+    struct ctl_given {
+        enum ctl_option option;
+        struct kv_bytes value;
+    } given[CTL_WORDS_MAX];
+    size_t given_count;
 };
 
 struct ctl_command {
@@ -105,6 +111,9 @@ enum ctl_exit ctl_check(struct ctl *ctl, const struct ctl_args *args);
  * the next call. *@wrong is the reason why the line is invalid, or NULL. */
 const char *ctl_read_line(const char **wrong);
 unsigned long ctl_line_number(void); /* of that line, from 1; 0: none was read yet */
+/* Returns CTL_DONE if @is_given (--yes), or if the user answers @question with yes on a terminal. Otherwise it reports
+ * that nothing was changed. */
+enum ctl_exit ctl_confirm(const struct ctl *ctl, bool is_given, const char *question);
 
 /* ctl_line.c */
 /* Cuts a line into words, with quotes and escapes as redis-cli knows them, up to a comment: # or ; at its beginning, or
@@ -112,6 +121,9 @@ unsigned long ctl_line_number(void); /* of that line, from 1; 0: none was read y
  * in *@wrong, and in columns[0] the place of the mistake. *@memory holds the words and is for the caller to free. */
 int ctl_split(const char *line, struct kv_bytes *words, size_t *columns, char **memory,
               const char **wrong);
+/* Iterates over the values of an option that may be repeated. *@at starts at 0. */
+bool ctl_next_value(const struct ctl_args *args, enum ctl_option option, size_t *at,
+                    struct kv_bytes *value);
 bool ctl_number(struct kv_bytes text, int64_t least, int64_t most, int64_t *value);
 /* A time: milliseconds, or 500ms, 5s, 1m. */
 bool ctl_ms(struct kv_bytes text, int64_t least, int64_t most, int64_t *value);

@@ -3,6 +3,7 @@
 #include "client/kvctl/ctl.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 #include "storage/base/input.h"
 
@@ -103,4 +104,21 @@ const char *ctl_read_line(const char **wrong)
     }
     while (strncmp((const char *)line, "\xef\xbb\xbf", 3) == 0) line += 3;
     return (const char *)line;
+}
+
+enum ctl_exit ctl_confirm(const struct ctl *ctl, bool is_given, const char *question)
+{
+    char line[16];
+    if (is_given) return CTL_DONE;
+    (void)fflush(stdout); /* ctl_flush() reports a failure. */
+    if (isatty(STDIN_FILENO) != 1)
+        return ctl_complain(ctl, CTL_REFUSED, "unconfirmed",
+                            "nothing was changed: there is no terminal on which to ask for "
+                            "confirmation; add --yes to proceed");
+    (void)fprintf(stderr, "%s [y/N] ", question);
+    if (fgets(line, sizeof line, stdin) == NULL) line[0] = 0;
+    line[strcspn(line, "\r\n")] = 0;
+    const struct slice answer = input_trim(slice_text(line));
+    if (slice_equal_fold(answer, "y") || slice_equal_fold(answer, "yes")) return CTL_DONE;
+    return ctl_complain(ctl, CTL_REFUSED, "unconfirmed", "not confirmed: nothing was changed");
 }

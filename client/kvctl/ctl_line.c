@@ -130,3 +130,12 @@ const char *ctl_field_text(const struct kv_reply *map, const char *name)
     const struct kv_reply *value = ctl_field(map, name);
     return value->type == KV_STRING ? value->data : "";
 }
+
+bool ctl_next_value(const struct ctl_args *args, enum ctl_option option, size_t *at,
+                    struct kv_bytes *value)
+{
+    while (*at < args->given_count && args->given[*at].option != option) ++*at;
+    if (*at == args->given_count) return false;
+    *value = args->given[(*at)++].value;
+    return true;
+}

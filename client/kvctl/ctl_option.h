@@ -61,6 +61,9 @@ enum ctl_option {
     CTL_REPLICAS,
     CTL_REPAIR,
     CTL_SKIP_CORRUPT,
+    CTL_YES,
+    CTL_SOURCE,
+    CTL_OVERWRITE,
     CTL_OPTION_COUNT,
 };
 

@@ -210,6 +210,9 @@ static const struct {
     [CTL_REPLICAS] = {"--replicas", true, NULL},
     [CTL_REPAIR] = {"--repair", false, NULL},
     [CTL_SKIP_CORRUPT] = {"--skip-corrupt", false, NULL},
+    [CTL_YES] = {"--yes", false, NULL},
+    [CTL_SOURCE] = {"--source", true, NULL},
+    [CTL_OVERWRITE] = {"--overwrite", false, NULL},
 };
 
 const struct ctl_command *ctl_command_at(size_t at)
@@ -365,6 +368,9 @@ static enum ctl_exit take_option(struct ctl *ctl, struct ctl_args *args,
         return ctl_complain(ctl, CTL_USAGE, "usage", "%s takes no value", name);
     }
     if (global) return set_global(ctl, name, value.data);
+    if (args->given_count == CTL_WORDS_MAX)
+        return ctl_complain(ctl, CTL_USAGE, "usage", "more than %u options", CTL_WORDS_MAX);
+    args->given[args->given_count++] = (struct ctl_given){(enum ctl_option)option, value};
     args->options[option] = value;
     return CTL_DONE;
 }
