@@ -170,6 +170,7 @@ uint64_t input_value_size(struct slice line)
 
 /* ---- numbers with units ------------------------------------------------------------------------------------- */
 
+/* In a list of units, the first is that of the result and of a bare number. */
 struct unit {
     const char *names; /* Separated by spaces. */
     uint64_t factor;
@@ -238,8 +239,9 @@ static bool is_unit_char(uint8_t byte)
 
 /* Parses one number and its unit at *@at, advances past them, and adds the amount to *@value. */
 static const char *parse_amount(struct slice text, uint64_t *at, const struct unit *units,
-                                uint64_t *value, bool *has_unit)
+                                bool is_time, uint64_t *value, bool *has_unit)
 {
+    const uint64_t scale = units->factor;
     uint64_t number;
     uint64_t part;
     uint64_t whole;
@@ -253,18 +255,20 @@ static const char *parse_amount(struct slice text, uint64_t *at, const struct un
     *has_unit = size > 0;
     if (size == 0 && whole > 1) return "a fraction needs a unit";
     const struct slice name = slice_of(rest.data, size);
+    if (is_time && slice_equal(name, slice_text("M")))
+        return "M may mean minutes or months; write m or mo";
     while (size > 0 && units->names != NULL && !is_among(units->names, name)) units++;
     if (units->names == NULL) return "its unit is not known";
-    const uint64_t factor = size > 0 ? units->factor : 1;
+    const uint64_t factor = units->factor / scale;
     if (number > INT64_MAX / factor) return "it is too large";
-    const uint64_t sum = number * factor + part * factor / whole;
+    const uint64_t sum = number * factor + (uint64_t)((__uint128_t)part * factor / whole);
     if (sum > INT64_MAX - *value) return "it is too large";
     *value += sum;
     *at = (uint64_t)(rest.data + size - text.data);
     return NULL;
 }
 
-static const char *parse_sum(struct slice text, const struct unit *units, bool allows_several,
+static const char *parse_sum(struct slice text, const struct unit *units, bool is_time,
                              uint64_t *value)
 {
     uint64_t at = 0;
@@ -273,11 +277,11 @@ static const char *parse_sum(struct slice text, const struct unit *units, bool a
     text = input_trim(text);
     do {
         const bool is_first = at == 0;
-        const char *error = parse_amount(text, &at, units, &sum, &has_unit);
+        const char *error = parse_amount(text, &at, units, is_time, &sum, &has_unit);
         if (error != NULL) return error;
         if (!has_unit && !is_first) return "a number in it has no unit";
         while (at < text.size && text.data[at] == ' ') at++;
-    } while (at < text.size && has_unit && allows_several);
+    } while (at < text.size && has_unit && is_time);
     if (at < text.size) return "";
     *value = sum;
     return NULL;
@@ -291,27 +295,27 @@ const char *input_size(struct slice text, uint64_t *size)
     return parse_sum(text, units, false, size);
 }
 
+#define DAY_US UINT64_C(86400000000)
+
+static const struct unit time_units[] = {{"us \u00b5s \u03bcs usec microsecond microseconds", 1},
+                                         {"ms msec millisecond milliseconds", 1000},
+                                         {"s sec secs second seconds", 1000000},
+                                         {"m min mins minute minutes", 60000000},
+                                         {"h hr hrs hour hours", 3600000000},
+                                         {"d day days", DAY_US},
+                                         {"w wk wks week weeks", 7 * DAY_US},
+                                         {"mo mos mon mons month months", 30 * DAY_US},
+                                         {"y yr yrs year years", 365 * DAY_US},
+                                         {NULL, 0}};
+
 const char *input_ms(struct slice text, uint64_t *ms)
 {
-    static const struct unit units[] = {{"ms msec millisecond milliseconds", 1},
-                                        {"s sec secs second seconds", 1000},
-                                        {"m min mins minute minutes", 60000},
-                                        {"h hour hours", 3600000},
-                                        {"d day days", 86400000},
-                                        {NULL, 0}};
-    return parse_sum(text, units, true, ms);
+    return parse_sum(text, time_units + 1, true, ms);
 }
 
 const char *input_us(struct slice text, uint64_t *us)
 {
-    static const struct unit units[] = {{"us \u00b5s \u03bcs usec microsecond microseconds", 1},
-                                        {"ms msec millisecond milliseconds", 1000},
-                                        {"s sec secs second seconds", 1000000},
-                                        {"m min mins minute minutes", 60000000},
-                                        {"h hour hours", 3600000000},
-                                        {"d day days", 86400000000},
-                                        {NULL, 0}};
-    return parse_sum(text, units, true, us);
+    return parse_sum(text, time_units, true, us);
 }
 
 bool input_flag(struct slice text, bool *flag)

@@ -172,6 +172,8 @@ static double time_s(const char *option, const char *text, double min, double ma
                      const char *range)
 {
     const double value = amount(text, time_units);
+    if (strcmp(text + strcspn(text, "M"), "M") == 0)
+        bench_die("--%s %s: M may mean minutes or months; write m for minutes", option, text);
     if (value >= min && value <= max) return value;
     bench_die("--%s %s: must be %s, as seconds or with one of ms, s, m, h", option, text, range);
 }
@@ -230,7 +232,6 @@ static void parse_target(struct bench_options *options, const char *text, size_t
 
 static void parse_targets(struct bench_options *options, const char *text)
 {
-    options->target_count = 0;
     for (const char *at = text;;) {
         const size_t size = strcspn(at, ",");
         parse_target(options, at, size);
@@ -564,8 +565,6 @@ void bench_options_parse(struct bench_options *options, int argc, char **argv)
         .seed = 1,
         .header = true,
     };
-    parse_targets(options, "127.0.0.1:6379");
-
     bool given[FLAG_COUNT] = {0};
     struct option known[FLAG_COUNT + 1] = {0};
     for (uint32_t i = 0; i < FLAG_COUNT; i++) {
@@ -590,6 +589,7 @@ void bench_options_parse(struct bench_options *options, int argc, char **argv)
         }
     }
     if (optind < argc) bench_die("unexpected '%s'; kvbench --help lists the options", argv[optind]);
+    if (!given[ADDRESS]) parse_targets(options, "127.0.0.1:6379");
     finish_work(options, given);
     if (options->is_cluster) finish_cluster(options);
     finish(options, given);

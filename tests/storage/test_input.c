@@ -72,6 +72,39 @@ TEST(input, times)
     }
 }
 
+TEST(input, long_times)
+{
+    static const struct {
+        const char *text;
+        uint64_t hours;
+    } cases[] = {{"2 hrs", 2},       {"1D", 24},
+                 {"2w", 14 * 24},    {"1 Week 1 day", 8 * 24},
+                 {"6mo", 180 * 24},  {"6MO", 180 * 24},
+                 {"1 mon", 30 * 24}, {"0.5 months", 15 * 24},
+                 {"1y", 365 * 24},   {"1y1mo1w1d1h60m", 403 * 24 + 2},
+                 {"60MIN", 1},       {"3600000MS", 1}};
+    uint64_t us = 0;
+    for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        EXPECT_EQ(ms_of(cases[i].text), cases[i].hours * 3600000);
+        EXPECT_TRUE(input_us(slice_text(cases[i].text), &us) == NULL);
+        EXPECT_EQ(us, cases[i].hours * 3600000000);
+    }
+    EXPECT_TRUE(input_us(slice_text("0.999999y"), &us) == NULL);
+    EXPECT_EQ(us, 31535968464000);
+    EXPECT_EQ(ms_of("292471209y"), UINT64_MAX);
+}
+
+TEST(input, upper_case_m_is_no_unit_of_time)
+{
+    const char *const texts[] = {"6M", "6 M", "0.05M", "1Y6M", "1h30M"};
+    uint64_t number = 0;
+    for (uint32_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
+        const char *why = input_ms(slice_text(texts[i]), &number);
+        EXPECT_TRUE(why != NULL && strstr(why, "write m or mo") != NULL);
+        EXPECT_TRUE(input_us(slice_text(texts[i]), &number) != NULL);
+    }
+}
+
 static void expect_meant(const char *text, const char *expected)
 {
     struct slice value;
