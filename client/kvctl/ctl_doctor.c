@@ -70,7 +70,7 @@ static void put_since(struct buf *line, uint64_t since_ms)
     char date[64] = "";
     char age[FINDING_SIZE_TEXT];
     if (since_ms == 0 || localtime_r(&since, &parts) == NULL) return;
-    (void)strftime(date, sizeof date, age_ms < 12 * 3600000 ? "%T %Z" : "%F %R %Z", &parts);
+    (void)strftime(date, sizeof date, "%F %T %Z", &parts);
     buf_printf(line, ", for %s (since %s)", finding_time_text(age_ms, age), date);
 }
 

@@ -2,6 +2,7 @@
 #include "client/kvctl/backup/cutoff.h"
 
 #include <ctype.h>
+#include <stdlib.h>
 
 #include "client/kvctl/timestamp.h"
 #include "storage/format/effect.h"
@@ -88,4 +89,126 @@ TEST(timestamp, accepts_rfc_3339_and_ages)
     EXPECT_TEXT(timestamp_format(ms, text), "2024-02-29T23:30:00.000Z");
     for (size_t i = 0; i < sizeof rejected / sizeof rejected[0]; i++)
         EXPECT_FALSE(timestamp_parse(rejected[i], now_ms, &ms));
+}
+
+/* @expected is NULL if @text must be rejected. The current time is 2026-03-15T14:30:00Z. */
+static void expect_time(const char *text, const char *expected)
+{
+    char result[TIMESTAMP_SIZE] = "rejected";
+    uint64_t ms = 0;
+    if (timestamp_parse(text, 1773585000000, &ms)) (void)timestamp_format(ms, result);
+    if (expected == NULL) expected = "rejected";
+    if (strcmp(result, expected) != 0) print_message("%s\n", text);
+    EXPECT_TEXT(result, expected);
+}
+
+TEST(timestamp, accepts_what_other_programs_print)
+{
+    static const char *const seconds[] = {"2026-03-01 14:30:00+00",
+                                          "2026-03-01 20:00:00+05:30",
+                                          "2026-03-01 11:30:00-03",
+                                          "2026-03-01 14:30:00 GMT",
+                                          "2026-03-01 18:30:00 +0400 +04",
+                                          "2026/03/01 14:30:00 UTC",
+                                          "2026-03-01 14:30 UTC",
+                                          "Sun Mar  1 14:30:00 UTC 2026",
+                                          "Sun Mar  1 02:30:00 PM UTC 2026",
+                                          "Sun 01 Mar 2026 02:30:00 PM UTC",
+                                          "Mon Mar  2 12:30:00 AM AEST 2026",
+                                          "Sun Mar  1 12:30:00 PM -02 2026",
+                                          "Sun Mar  1 15:30:00 CET 2026",
+                                          "Sun Mar  1 20:15:00 +0545 2026",
+                                          "Sun, 01 Mar 2026 09:30:00 -0500",
+                                          "Sun Mar 1 15:30:00 2026 +0100",
+                                          "Sun 2026-03-01 14:30:00 UTC",
+                                          "Sunday, March 1, 2026 9:30 am EST",
+                                          "20260301T143000Z",
+                                          "20260301T1530+0100",
+                                          "@1772375400",
+                                          "1772375400",
+                                          "2w",
+                                          "2 weeks ago",
+                                          "1w 6d 23h 60m"};
+    static const char *const fractions[] = {"2026-03-01 14:30:00.123456+00",
+                                            "2026-03-01 14:30:00.123456789 +0000 UTC m=+0.001",
+                                            "2026-03-01 22:30:00.123 +0800 CST m=-12.5",
+                                            "2026-03-01T15:30:00,123456789+01:00",
+                                            "\"2026-03-01T14:30:00.123Z\"",
+                                            "20260301T143000.123Z",
+                                            "@1772375400.123456789",
+                                            "1772375400123",
+                                            "1772375400123456",
+                                            "@1772375400123456789"};
+    EXPECT_EQ(setenv("TZ", "CST6", 1), 0);
+    for (size_t i = 0; i < sizeof seconds / sizeof seconds[0]; i++)
+        expect_time(seconds[i], "2026-03-01T14:30:00.000Z");
+    for (size_t i = 0; i < sizeof fractions / sizeof fractions[0]; i++)
+        expect_time(fractions[i], "2026-03-01T14:30:00.123Z");
+    expect_time("@1000000000", "2001-09-09T01:46:40.000Z");
+}
+
+TEST(timestamp, rejects_what_is_in_doubt)
+{
+    static const char *const texts[] = {"2026-03-01 14:30:00",
+                                        "Sun Mar  1 14:30:00 2026",
+                                        "20260301T143000",
+                                        "14:30:00 UTC",
+                                        "Mar 1 14:30:00 UTC",
+                                        "2026-03-01 UTC",
+                                        "2026-03-01-05",
+                                        "2026-03-01 14:30:00 CST",
+                                        "2026-03-01 14:30:00 IST",
+                                        "2026-03-01 14:30:00 BST",
+                                        "2026-03-01 14:30:00 PST",
+                                        "Mon Mar  1 14:30:00 UTC 2026",
+                                        "2026-03-01 14:30:00 +0100 UTC",
+                                        "2026-03-01 14:30:00 UTC+01",
+                                        "2026-03-01 14:30:00 01:00",
+                                        "2026-03-01 14:30:00+1",
+                                        "2026-03-01 14:30:00+010",
+                                        "2026-03-01 14:30:00+01001",
+                                        "2026-03-01 14:30:00 PM UTC",
+                                        "2026-03-01 14:30:00+00 BC",
+                                        "Mar 2026 14:30:001 UTC",
+                                        "03/01/2026 14:30:00 UTC",
+                                        "01.03.2026 14:30 UTC",
+                                        "1 Mar 26 14:30 UTC",
+                                        "Mar 0 14:30:00 UTC 2026",
+                                        "Feb 29 14:30:00 UTC 2026",
+                                        "6M",
+                                        "6M ago",
+                                        "10 ago",
+                                        "851967",
+                                        "1000000000",
+                                        "6553600001",
+                                        "20260301",
+                                        "20260301143000",
+                                        "@",
+                                        "@0",
+                                        "@-5",
+                                        "@177237540012",
+                                        "\"\""};
+    EXPECT_EQ(setenv("TZ", "UTC0", 1), 0);
+    for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) expect_time(texts[i], NULL);
+}
+
+TEST(timestamp, abbreviation_of_the_local_zone_means_that_zone)
+{
+    static const char chicago[] = "CST6CDT,M3.2.0,M11.1.0";
+    static const char *const cases[][3] = {
+        {"CST-8", "Sun Mar  1 22:30:00 CST 2026", "2026-03-01T14:30:00.000Z"},
+        {"IST-5:30", "2026-03-01 20:00:00 IST", "2026-03-01T14:30:00.000Z"},
+        {"IST-5:30", "2026-03-01 20:00:00", NULL},
+        {chicago, "Sun Mar  1 08:30:00 CST 2026", "2026-03-01T14:30:00.000Z"},
+        /* This hour occurs twice, and the next one never. */
+        {chicago, "2025-11-02 01:30 CDT", "2025-11-02T06:30:00.000Z"},
+        {chicago, "2025-11-02 01:30 CST", "2025-11-02T07:30:00.000Z"},
+        {chicago, "2026-03-08 02:30 CST", NULL},
+        {"CET-1CEST,M3.5.0,M10.5.0/3", "2025-07-01 14:30 CET", NULL},
+        {"GMT0BST,M3.5.0/1,M10.5.0", "2025-07-01 14:30 GMT", "2025-07-01T14:30:00.000Z"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        EXPECT_EQ(setenv("TZ", cases[i][0], 1), 0);
+        expect_time(cases[i][1], cases[i][2]);
+    }
 }

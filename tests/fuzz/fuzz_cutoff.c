@@ -1,9 +1,10 @@
-/* fuzz_cutoff.c - any bytes as the argument of --at, and as a log entry that --rev cuts. */
+/* fuzz_cutoff.c - any bytes as the argument of --at or --keep, and as a log entry that --rev cuts. */
 #include <stddef.h>
 
 #include "client/kvctl/backup/cutoff.h"
 #include "client/kvctl/timestamp.h"
 #include "storage/base/check.h"
+#include "storage/base/input.h"
 #include "storage/format/effect.h"
 
 #define YEAR_10000_MS UINT64_C(253402300800000)
@@ -18,6 +19,17 @@ static void check_time(const char *text)
     if (!timestamp_parse(text, UINT64_C(1) << 41, &ms) || ms >= YEAR_10000_MS) return;
     CHECK(timestamp_parse(timestamp_format(ms, formatted), 0, &again));
     CHECK(again == ms);
+}
+
+static void check_duration(struct slice text)
+{
+    uint64_t ms = 0;
+    uint64_t us = 0;
+    const bool has_us = input_us(text, &us) == NULL;
+    if (input_ms(text, &ms) != NULL) return;
+    CHECK(ms <= INT64_MAX);
+    /* A bare number is the same in both. Otherwise each amount loses less than a millisecond. */
+    if (has_us && us != ms) CHECK(us / 1000 - ms < text.size);
 }
 
 static void check_cut(const struct record *record, uint32_t ordinal)
@@ -45,6 +57,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     buf_u8(&text, 0);
     check_time((const char *)text.data);
     buf_close(&text);
+    check_duration(slice_of(data, size));
     const struct record record = {
         .index = 5, .type = RECORD_COMMAND, .payload = slice_of(data, size)};
     if (effect_body_check(record.payload) != OK) return 0;
