@@ -151,6 +151,7 @@ static enum err find_special(struct host_options *options, const char **file, ch
                   {"--version", HOST_ACTION_VERSION},
                   {"--commands", HOST_ACTION_COMMANDS},
                   {"--figures", HOST_ACTION_METRICS}};
+    bool has_file = false;
     *file = getenv("KVNODE_CONFIG");
     options->wish = HOST_ACTION_RUN;
     for (int at = 1; at < options->argc;) {
@@ -162,21 +163,50 @@ static enum err find_special(struct host_options *options, const char **file, ch
         if (options->wish != HOST_ACTION_RUN) return OK;
         const enum err err = next_argument(options, &at, &argument, message);
         if (err != OK) return err;
-        if (is_file(argument.name)) *file = argument.value;
+        if (!is_file(argument.name)) continue;
+        if (has_file && strcmp(*file, argument.value) != 0) {
+            SAY("--config is given twice, but only one file is read; merge the files");
+            return ERR_INVALID;
+        }
+        has_file = true;
+        *file = argument.value;
     }
     return OK;
+}
+
+/* A repeated list accumulates: with only the last of `--cluster a=... --cluster b=...`, b would found a cluster of its
+ * own. For other options the last value applies, so that scripts can override their defaults. @earlier holds each
+ * option's previous argument, or NULL. */
+static enum err set_argument(struct config *config, const struct argument *argument,
+                             const char *earlier[CONFIG_OPTIONS_MAX], char *reason)
+{
+    const uint32_t at = config_find(slice_text(argument->name));
+    const bool is_list = at == config_find(slice_text("cluster")) ||
+                         at == config_find(slice_text("join")) ||
+                         at == config_find(slice_text("internal-clients"));
+    if (!is_list) return config_set(config, argument->name, argument->value, reason);
+    if (earlier[at] != NULL && strcmp(earlier[at], argument->value) == 0) return OK;
+    struct buf list = {0};
+    if (earlier[at] != NULL && argument->value[0] != 0) config_get(config, argument->name, &list);
+    buf_printf(&list, "%s%s", list.size > 0 ? "," : "", argument->value);
+    buf_u8(&list, 0);
+    const enum err err = config_set(config, argument->name, (const char *)list.data, reason);
+    buf_close(&list);
+    earlier[at] = argument->value;
+    return err;
 }
 
 static enum err load_arguments(const struct host_options *options, struct config *config,
                                char *message)
 {
+    const char *earlier[CONFIG_OPTIONS_MAX] = {0};
     for (int at = 1; at < options->argc;) {
         struct argument argument;
         char reason[CONFIG_MESSAGE_SIZE];
         enum err err = next_argument(options, &at, &argument, message);
         if (err != OK) return err;
         if (is_file(argument.name)) continue;
-        err = config_set(config, argument.name, argument.value, reason);
+        err = set_argument(config, &argument, earlier, reason);
         if (err == OK) continue;
         SAY("%s", reason);
         return err;
