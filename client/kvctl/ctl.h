@@ -43,12 +43,14 @@ struct ctl_args {
     size_t count;
     struct kv_bytes
         options[CTL_OPTION_COUNT]; /* data NULL: not given; "" for those without a value */
-    /* Every option in the order given, including repeated ones. */
+    /* Every option in the order given. A repeated option occurs once for each distinct value. */
     struct ctl_given {
         enum ctl_option option;
         struct kv_bytes value;
     } given[CTL_WORDS_MAX];
     size_t given_count;
+    const char *database; /* The value of --db after the command's name, or NULL. */
+    const char *nodes;    /* The same for --nodes. */
 };
 
 struct ctl_command {
@@ -58,7 +60,7 @@ struct ctl_command {
     const char *summary;
     size_t words_min;
     size_t words_max;
-    uint64_t options; /* bit n: enum ctl_option n is known */
+    __uint128_t options; /* bit n: enum ctl_option n is known */
     enum ctl_exit (*run)(struct ctl *ctl, const struct ctl_args *args);
     bool offline; /* needs no connection */
 };
@@ -127,7 +129,7 @@ bool ctl_next_value(const struct ctl_args *args, enum ctl_option option, size_t 
 bool ctl_number(struct kv_bytes text, int64_t least, int64_t most, int64_t *value);
 /* A time: milliseconds, or 500ms, 5s, 1m. */
 bool ctl_ms(struct kv_bytes text, int64_t least, int64_t most, int64_t *value);
-#define CTL_MS_FORMS "milliseconds, or a time such as 500ms, 5s or 1m"
+#define CTL_MS_FORMS "milliseconds, or a time such as 500ms, 5s or 1m (minutes; months are mo)"
 
 /* ctl_line.c: the value of @name in a map, or in the same as a flat array; a nil when it is missing. */
 const struct kv_reply *ctl_field(const struct kv_reply *map, const char *name);

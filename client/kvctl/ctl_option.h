@@ -2,6 +2,9 @@
 #ifndef KV_KVCTL_CTL_OPTION_H
 #define KV_KVCTL_CTL_OPTION_H
 
+/* Separates the values of a repeated --recipient or --identity. Paths may contain commas, and key lists line ends. */
+#define CTL_KEY_SEPARATOR "\x1f"
+
 enum ctl_option {
     CTL_TTL,
     CTL_IF_ABSENT,

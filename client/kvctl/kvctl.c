@@ -15,13 +15,15 @@
 #include "client/kvctl/ctl_foreign.h"
 #include "client/kvctl/ctl_help.h"
 #include "client/kvctl/ctl_shard.h"
+#include "storage/base/check.h"
 #include "storage/base/input.h"
 #include "storage/format/space.h"
 
 #define TIMEOUT_MAX_MS 86400000
 #define NAME_SIZE 32u /* of a command */
 
-#define BIT(option) (UINT64_C(1) << (option))
+#define BIT(option) ((__uint128_t)1 << (option))
+STATIC_CHECK(CTL_OPTION_COUNT <= 128, "ctl_command.options has a bit for each option");
 
 static enum ctl_exit help(struct ctl *ctl, const struct ctl_args *args);
 
@@ -147,72 +149,82 @@ static const struct ctl_command commands[] = {
      0, ctl_complete, true},
 };
 
+/* What follows an option, and what it means to repeat the option with another value. */
+enum value {
+    VALUE_NONE,
+    VALUE_ONE,   /* A second value is rejected. */
+    VALUE_SET,   /* The command reads all values with ctl_next_value(). */
+    VALUE_LIST,  /* The values are joined with commas. */
+    VALUE_PAIRS, /* VALUE_LIST for SHARD:REVISION pairs, otherwise VALUE_ONE. */
+    VALUE_KEYS,  /* The values are joined with CTL_KEY_SEPARATOR. */
+};
+
 static const struct {
     const char *name;
-    bool value;            /* A value follows. */
-    const char *exception; /* For this command, the opposite holds. */
+    enum value value;
+    const char *exception; /* This command takes no value instead of one, or else exactly one. */
 } options[CTL_OPTION_COUNT] = {
-    [CTL_TTL] = {"--ttl", true, NULL},
-    [CTL_IF_ABSENT] = {"--if-absent", false, NULL},
-    [CTL_IF_REVISION] = {"--if-revision", true, NULL},
-    [CTL_PREFIX] = {"--prefix", true, NULL},
-    [CTL_FROM] = {"--from", true, NULL},
-    [CTL_TO] = {"--to", true, NULL},
-    [CTL_LIMIT] = {"--limit", true, NULL},
-    [CTL_KEYS] = {"--keys", false, NULL},
-    [CTL_REVERSE] = {"--reverse", false, NULL},
-    [CTL_RAW] = {"--raw", false, NULL},
-    [CTL_FILE] = {"--file", true, NULL},
-    [CTL_NODE] = {"--node", true, NULL},
-    [CTL_DATA] = {"--data", true, NULL},
-    [CTL_NAME] = {"--name", true, NULL},
-    [CTL_CLUSTER] = {"--cluster", true, NULL},
-    [CTL_TOKEN] = {"--cluster-token", true, NULL},
-    [CTL_PEER] = {"--peer", true, NULL},
-    [CTL_VALUES] = {"--values", false, NULL},
-    [CTL_REV] = {"--rev", true, NULL},
-    [CTL_COUNT] = {"--count", true, NULL},
-    [CTL_PREV] = {"--prev", false, NULL},
-    [CTL_WAIT] = {"--wait", true, "member"},
-    [CTL_LEARNER] = {"--learner", false, NULL},
-    [CTL_DRY_RUN] = {"--dry-run", false, NULL},
-    [CTL_FORCE] = {"--force", false, NULL},
-    [CTL_GENERATE] = {"--generate", false, NULL},
-    [CTL_CERT_ONLY] = {"--cert-only", false, NULL},
-    [CTL_KEEP] = {"--keep", false, "backup"},
-    [CTL_ELEMENTS] = {"--elements", false, NULL},
-    [CTL_FOLLOW] = {"--follow", false, NULL},
-    [CTL_NO_FOLLOW] = {"--no-follow", false, NULL},
-    [CTL_IDLE] = {"--idle", true, NULL},
-    [CTL_NOTIFIED] = {"--notified", false, NULL},
-    [CTL_SOURCE_DB] = {"--source-db", true, NULL},
-    [CTL_SOURCE_CACERT] = {"--source-cacert", true, NULL},
-    [CTL_SOURCE_CERT] = {"--source-cert", true, NULL},
-    [CTL_SOURCE_KEY] = {"--source-key", true, NULL},
-    [CTL_ONCE] = {"--once", false, NULL},
-    [CTL_INTERVAL] = {"--interval", true, NULL},
-    [CTL_MAX_BYTES] = {"--max-bytes", true, NULL},
-    [CTL_POLICY] = {"--policy", true, NULL},
-    [CTL_AT] = {"--at", true, NULL},
-    [CTL_ENDPOINT] = {"--endpoint", true, NULL},
-    [CTL_RECIPIENT] = {"--recipient", true, NULL},
-    [CTL_IDENTITY] = {"--identity", true, NULL},
-    [CTL_SOURCE_CLUSTER] = {"--source-cluster", true, NULL},
-    [CTL_SNAPSHOT_INTERVAL] = {"--snapshot-interval", true, NULL},
-    [CTL_RESUME_TTLS] = {"--resume-ttls", false, NULL},
-    [CTL_PRUNE] = {"--prune", false, NULL},
-    [CTL_FORMAT] = {"--format", true, NULL},
-    [CTL_TARGET_CACERT] = {"--target-cacert", true, NULL},
-    [CTL_TARGET_CERT] = {"--target-cert", true, NULL},
-    [CTL_TARGET_KEY] = {"--target-key", true, NULL},
-    [CTL_SHARD] = {"--shard", true, NULL},
-    [CTL_SHARDS] = {"--shards", true, NULL},
-    [CTL_REPLICAS] = {"--replicas", true, NULL},
-    [CTL_REPAIR] = {"--repair", false, NULL},
-    [CTL_SKIP_CORRUPT] = {"--skip-corrupt", false, NULL},
-    [CTL_YES] = {"--yes", false, NULL},
-    [CTL_SOURCE] = {"--source", true, NULL},
-    [CTL_OVERWRITE] = {"--overwrite", false, NULL},
+    [CTL_TTL] = {"--ttl", VALUE_ONE, NULL},
+    [CTL_IF_ABSENT] = {"--if-absent", VALUE_NONE, NULL},
+    [CTL_IF_REVISION] = {"--if-revision", VALUE_ONE, NULL},
+    [CTL_PREFIX] = {"--prefix", VALUE_SET, "scan"},
+    [CTL_FROM] = {"--from", VALUE_ONE, NULL},
+    [CTL_TO] = {"--to", VALUE_ONE, NULL},
+    [CTL_LIMIT] = {"--limit", VALUE_ONE, NULL},
+    [CTL_KEYS] = {"--keys", VALUE_NONE, NULL},
+    [CTL_REVERSE] = {"--reverse", VALUE_NONE, NULL},
+    [CTL_RAW] = {"--raw", VALUE_NONE, NULL},
+    [CTL_FILE] = {"--file", VALUE_ONE, NULL},
+    [CTL_NODE] = {"--node", VALUE_ONE, NULL},
+    [CTL_DATA] = {"--data", VALUE_ONE, NULL},
+    [CTL_NAME] = {"--name", VALUE_ONE, NULL},
+    [CTL_CLUSTER] = {"--cluster", VALUE_LIST, NULL},
+    [CTL_TOKEN] = {"--cluster-token", VALUE_ONE, NULL},
+    [CTL_PEER] = {"--peer", VALUE_ONE, NULL},
+    [CTL_VALUES] = {"--values", VALUE_NONE, NULL},
+    [CTL_REV] = {"--rev", VALUE_PAIRS, NULL},
+    [CTL_COUNT] = {"--count", VALUE_ONE, NULL},
+    [CTL_PREV] = {"--prev", VALUE_NONE, NULL},
+    [CTL_WAIT] = {"--wait", VALUE_ONE, "member"},
+    [CTL_LEARNER] = {"--learner", VALUE_NONE, NULL},
+    [CTL_DRY_RUN] = {"--dry-run", VALUE_NONE, NULL},
+    [CTL_FORCE] = {"--force", VALUE_NONE, NULL},
+    [CTL_GENERATE] = {"--generate", VALUE_NONE, NULL},
+    [CTL_CERT_ONLY] = {"--cert-only", VALUE_NONE, NULL},
+    [CTL_KEEP] = {"--keep", VALUE_NONE, "backup"},
+    [CTL_ELEMENTS] = {"--elements", VALUE_NONE, NULL},
+    [CTL_FOLLOW] = {"--follow", VALUE_NONE, NULL},
+    [CTL_NO_FOLLOW] = {"--no-follow", VALUE_NONE, NULL},
+    [CTL_IDLE] = {"--idle", VALUE_ONE, NULL},
+    [CTL_NOTIFIED] = {"--notified", VALUE_NONE, NULL},
+    [CTL_SOURCE_DB] = {"--source-db", VALUE_ONE, NULL},
+    [CTL_SOURCE_CACERT] = {"--source-cacert", VALUE_ONE, NULL},
+    [CTL_SOURCE_CERT] = {"--source-cert", VALUE_ONE, NULL},
+    [CTL_SOURCE_KEY] = {"--source-key", VALUE_ONE, NULL},
+    [CTL_ONCE] = {"--once", VALUE_NONE, NULL},
+    [CTL_INTERVAL] = {"--interval", VALUE_ONE, NULL},
+    [CTL_MAX_BYTES] = {"--max-bytes", VALUE_ONE, NULL},
+    [CTL_POLICY] = {"--policy", VALUE_ONE, NULL},
+    [CTL_AT] = {"--at", VALUE_ONE, NULL},
+    [CTL_ENDPOINT] = {"--endpoint", VALUE_ONE, NULL},
+    [CTL_RECIPIENT] = {"--recipient", VALUE_KEYS, NULL},
+    [CTL_IDENTITY] = {"--identity", VALUE_KEYS, NULL},
+    [CTL_SOURCE_CLUSTER] = {"--source-cluster", VALUE_ONE, NULL},
+    [CTL_SNAPSHOT_INTERVAL] = {"--snapshot-interval", VALUE_ONE, NULL},
+    [CTL_RESUME_TTLS] = {"--resume-ttls", VALUE_NONE, NULL},
+    [CTL_PRUNE] = {"--prune", VALUE_NONE, NULL},
+    [CTL_FORMAT] = {"--format", VALUE_ONE, NULL},
+    [CTL_TARGET_CACERT] = {"--target-cacert", VALUE_ONE, NULL},
+    [CTL_TARGET_CERT] = {"--target-cert", VALUE_ONE, NULL},
+    [CTL_TARGET_KEY] = {"--target-key", VALUE_ONE, NULL},
+    [CTL_SHARD] = {"--shard", VALUE_ONE, NULL},
+    [CTL_SHARDS] = {"--shards", VALUE_LIST, NULL},
+    [CTL_REPLICAS] = {"--replicas", VALUE_LIST, NULL},
+    [CTL_REPAIR] = {"--repair", VALUE_NONE, NULL},
+    [CTL_SKIP_CORRUPT] = {"--skip-corrupt", VALUE_NONE, NULL},
+    [CTL_YES] = {"--yes", VALUE_NONE, NULL},
+    [CTL_SOURCE] = {"--source", VALUE_ONE, NULL},
+    [CTL_OVERWRITE] = {"--overwrite", VALUE_NONE, NULL},
 };
 
 const struct ctl_command *ctl_command_at(size_t at)
@@ -239,7 +251,7 @@ static bool is_global(const char *name)
 bool ctl_takes_value(const char *word)
 {
     for (size_t i = 0; i < CTL_OPTION_COUNT; i++) {
-        if (strcasecmp(options[i].name, word) == 0) return options[i].value;
+        if (strcasecmp(options[i].name, word) == 0) return options[i].value != VALUE_NONE;
     }
     return is_global(word) || ctl_access_takes_value(word);
 }
@@ -334,12 +346,34 @@ static enum ctl_exit complain_of_option(const struct ctl *ctl, const char *name)
                         guess.word != NULL ? guess.word : "", guess.word != NULL ? "? " : "");
 }
 
-static bool takes_value(size_t option, const struct ctl_args *args)
+/* @command is the first word of a command's name, or NULL if it is not known yet. */
+static enum value value_of(size_t option, const char *command)
 {
-    const char *command = options[option].exception;
-    const bool is_exception = command != NULL && args->count > 0 &&
-                              strcasecmp(args->words[0].data, command) == 0;
-    return options[option].value != is_exception;
+    const char *exception = options[option].exception;
+    if (exception == NULL || command == NULL || strcasecmp(command, exception) != 0)
+        return options[option].value;
+    return options[option].value == VALUE_ONE ? VALUE_NONE : VALUE_ONE;
+}
+
+/* The values are not shown: they may contain a password. */
+static enum ctl_exit complain_of_repeat(const struct ctl *ctl, const char *name)
+{
+    return ctl_complain(ctl, CTL_USAGE, "usage",
+                        "%s is given twice with different values; give it once", name);
+}
+
+/* A later global option overrides an earlier one, because wrapper scripts put their defaults before the command. For
+ * the same reason --nodes does not accumulate, which could mix two clusters. After the command's name no wrapper is
+ * involved, so a second database or cluster is a mistake. */
+static enum ctl_exit take_global(struct ctl *ctl, struct ctl_args *args, const char *name,
+                                 const char *value)
+{
+    if (args->count > 0 && (is_database(name) || strcasecmp(name, "--nodes") == 0)) {
+        const char **earlier = is_database(name) ? &args->database : &args->nodes;
+        if (*earlier != NULL && strcmp(*earlier, value) != 0) return complain_of_repeat(ctl, name);
+        *earlier = value;
+    }
+    return set_global(ctl, name, value);
 }
 
 /* One option at *@at; "--name=value" works, too. */
@@ -356,7 +390,7 @@ static enum ctl_exit take_option(struct ctl *ctl, struct ctl_args *args,
     const bool global = is_global(name) || ctl_access_is_option(name);
     if (!global && option == CTL_OPTION_COUNT) return complain_of_option(ctl, name);
     struct kv_bytes value = kv_text("");
-    if (global ? ctl_takes_value(name) : takes_value(option, args)) {
+    if (global ? ctl_takes_value(name) : value_of(option, args->words[0].data) != VALUE_NONE) {
         if (equals != NULL) {
             value = kv_text(equals + 1);
         } else if (*at + 1 < count) {
@@ -367,7 +401,12 @@ static enum ctl_exit take_option(struct ctl *ctl, struct ctl_args *args,
     } else if (equals != NULL) {
         return ctl_complain(ctl, CTL_USAGE, "usage", "%s takes no value", name);
     }
-    if (global) return set_global(ctl, name, value.data);
+    if (global) return take_global(ctl, args, name, value.data);
+    struct kv_bytes earlier;
+    for (size_t i = 0; ctl_next_value(args, (enum ctl_option)option, &i, &earlier);) {
+        if (slice_equal(slice_of(earlier.data, earlier.size), slice_of(value.data, value.size)))
+            return CTL_DONE;
+    }
     if (args->given_count == CTL_WORDS_MAX)
         return ctl_complain(ctl, CTL_USAGE, "usage", "more than %u options", CTL_WORDS_MAX);
     args->given[args->given_count++] = (struct ctl_given){(enum ctl_option)option, value};
@@ -445,6 +484,27 @@ static enum ctl_exit check_args(const struct ctl *ctl, const struct ctl_command 
     return ctl_complain(ctl, CTL_USAGE, "usage", "%susage: kvctl %s%s%s", reason,
                         full_name(command, name), command->usage[0] != 0 ? " " : "",
                         command->usage);
+}
+
+/* Rejects or joins the different values of a repeated option. @joined keeps the result. */
+static enum ctl_exit join_values(const struct ctl *ctl, const struct ctl_command *command,
+                                 struct ctl_args *args, enum ctl_option option, struct buf *joined)
+{
+    const enum value kind = value_of(option, command->name);
+    bool is_single = kind <= VALUE_ONE;
+    size_t count = 0;
+    struct kv_bytes value;
+    if (kind == VALUE_SET) return CTL_DONE;
+    for (size_t at = 0; ctl_next_value(args, option, &at, &value); count++) {
+        if (kind == VALUE_PAIRS && strchr(value.data, ':') == NULL) is_single = true;
+        if (count > 0) buf_text(joined, kind == VALUE_KEYS ? CTL_KEY_SEPARATOR : ",");
+        buf_append(joined, value.data, value.size);
+    }
+    if (count < 2) return CTL_DONE;
+    if (is_single) return complain_of_repeat(ctl, options[option].name);
+    buf_u8(joined, 0);
+    args->options[option] = kv_bytes_of(joined->data, joined->size - 1);
+    return CTL_DONE;
 }
 
 /* ---- running --------------------------------------------------------------------------------- */
@@ -535,7 +595,8 @@ static enum ctl_exit run_change(struct ctl *ctl, const struct ctl_command *comma
     return exit;
 }
 
-static enum ctl_exit run_command(struct ctl *ctl, struct ctl_args *args)
+static enum ctl_exit run_command(struct ctl *ctl, struct ctl_args *args,
+                                 struct buf joined[CTL_OPTION_COUNT])
 {
     size_t taken = 0;
     if (args->count == 0) {
@@ -553,6 +614,8 @@ static enum ctl_exit run_command(struct ctl *ctl, struct ctl_args *args)
     args->count -= taken;
     memmove(args->words, args->words + taken, args->count * sizeof args->words[0]);
     enum ctl_exit exit = check_args(ctl, command, args);
+    for (enum ctl_option i = 0; i < CTL_OPTION_COUNT && exit == CTL_DONE; i++)
+        exit = join_values(ctl, command, args, i, &joined[i]);
     if (exit == CTL_DONE && !command->offline) exit = ctl_connect(ctl);
     if (exit != CTL_DONE) return exit;
     return makes_change(command, args) ? run_change(ctl, command, args)
@@ -563,8 +626,10 @@ enum ctl_exit ctl_run_line(struct ctl *ctl, struct kv_bytes *words, size_t count
 {
     struct ctl_args *args = calloc(1, sizeof *args);
     if (args == NULL) return ctl_complain(ctl, CTL_REFUSED, "no_memory", "no memory");
+    struct buf joined[CTL_OPTION_COUNT] = {0};
     enum ctl_exit exit = read_args(ctl, args, words, count);
-    if (exit == CTL_DONE) exit = run_command(ctl, args);
+    if (exit == CTL_DONE) exit = run_command(ctl, args, joined);
+    for (size_t i = 0; i < CTL_OPTION_COUNT; i++) buf_close(&joined[i]);
     free(args);
     exit = ctl_flush(ctl, exit);
     ctl->effect = NULL;

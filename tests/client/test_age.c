@@ -2,9 +2,11 @@
 #include "client/kvctl/backup/age.h"
 
 #include "client/kvctl/backup/small_file.h"
+#include "client/kvctl/ctl_option.h"
 #include "tests/client/scratch.h"
 
 #define CHUNK 65536u
+#define FULL_LINE "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
 
 static char message[ERR_MESSAGE_SIZE];
 static struct age_keys recipients;
@@ -125,6 +127,38 @@ TEST(age, decryption_errors_name_the_cause)
     teardown();
 }
 
+/* Stanzas are parsed before any key is needed, so a valid header asks for an identity. */
+TEST(age, stanzas_of_other_types_are_validated)
+{
+    const struct {
+        const char *stanza;
+        enum err err;
+    } cases[] = {
+        {"-> !x ~\nQUE\n", ERR_PERMISSION},
+        {"-> empty\n\n", ERR_PERMISSION},
+        {"-> long\n" FULL_LINE "\n\n", ERR_PERMISSION},
+        {"-> long\n" FULL_LINE "\nQQ\n", ERR_PERMISSION},
+        {"-> padding\nQUE=\n", ERR_CORRUPT},
+        {"-> not-canonical\nQUF\n", ERR_CORRUPT},
+        {"-> empty  argument\n\n", ERR_CORRUPT},
+        {"-> trailing \n\n", ERR_CORRUPT},
+        {"-> \n\n", ERR_CORRUPT},
+        {"-> character \xc3\xa8\n\n", ERR_CORRUPT},
+        {"-> short\nQ\n", ERR_CORRUPT},
+        {"-> X25519\n\n", ERR_CORRUPT},
+        {"-> wide\n" FULL_LINE "QUFB\n\n", ERR_CORRUPT},
+        {"-> unfinished\n" FULL_LINE "\n", ERR_CORRUPT},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct buf file = {0};
+        buf_printf(&file, "age-encryption.org/v1\n%s--- %.43s\n%s", cases[i].stanza, FULL_LINE,
+                   FULL_LINE);
+        EXPECT_EQ(unseal(buf_slice(&file), CHUNK), cases[i].err);
+        buf_close(&file);
+    }
+}
+
+#define LONG_KEY "qwt50d05nh5vutpdzmlg5wn80xq5negm4uj9ghv0snvdd3yysf5yw3rhl3t"
 #define PUBLIC_KEY "age1dty2nul79qavl0jrn2v4cgrq546xmn9365puq9wmg0zzn8m2yu6qjqer9n"
 
 TEST(age, keys_are_accepted_as_editors_save_them)
@@ -157,6 +191,13 @@ TEST(age, key_errors_name_the_cause_and_no_secret)
         {false, "mistyped", "the key is mistyped"},
         {false, "age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq5cu47z", "insecure"},
         {false, "many", "at most 32"},
+        {false, "age1pq1" LONG_KEY, "post-quantum"},
+        {false, "AGE-SECRET-KEY-PQ-1ABC", "post-quantum"},
+        {false, "age1yubikey1" LONG_KEY, "plugins"},
+        {false, "ecdsa-sha2-nistp256 AAAA", "SSH"},
+        {false, "key.pub" CTL_KEY_SEPARATOR, "contains no key"},
+        {true, "AGE-SECRET-KEY-PQ-1ABC", "not the key itself"},
+        {true, "key" CTL_KEY_SEPARATOR "missing", "cannot read missing"},
         {false, "missing", "No such file"},
         {true, "key.pub", "this is a public key"},
         {true, "AGE-SECRET-KEY-1ABC", "not the key itself"},

@@ -5,6 +5,7 @@ import json
 import os
 import pty
 import select
+import shutil
 import signal
 import subprocess
 import sys
@@ -27,6 +28,43 @@ class Kvctl(unittest.TestCase):
 
     def json(self, cluster, *arguments, **more):
         return json.loads(self.ctl(cluster, "-o", "json", *arguments, **more).stdout)
+
+    @unittest.skipUnless(shutil.which("age-keygen"), "age is not installed")
+    def test_repeated_options(self):
+        folder = harness.work_directory()
+        files = [os.path.join(folder, f"key,{number}") for number in range(3)]
+        for path in files:
+            subprocess.run(["age-keygen", "-o", path], capture_output=True, check=True, timeout=30)
+        keys = [subprocess.check_output(["age-keygen", "-y", path], text=True, timeout=30) for path in files]
+        listed, backup = os.path.join(folder, "recipients"), os.path.join(folder, "backup")
+        with open(listed, "w", encoding="ascii") as file:
+            file.write(keys[1])
+        with Cluster(1) as cluster:
+            # The same value may be repeated, and a wrapper's global options may be overridden.
+            self.ctl(cluster, "--timeout", "1", "--timeout", "30s", "--db", "1",
+                     "set", "k", "v", "--db", "2", "--ttl", "2w", "--ttl=2w")
+            self.assertGreater(self.json(cluster, "--db", "2", "get", "k")["ttl_ms"], 13 * 86400000)
+            self.ctl(cluster, "--timeout", "30s", "backup", "save", backup, "--recipient", keys[0], "--recipient", listed)
+            for path in files[:2]:
+                self.ctl(cluster, "backup", "verify", backup, "--identity", path, "--identity", files[2])
+            self.assertNotEqual(DONE, cluster.kvctl("backup", "verify", backup, "--identity", files[2]).returncode)
+            done = self.ctl(cluster, "backup", "restore", backup, "--data", os.path.join(folder, "data"), "--name", "a",
+                            "--cluster", "a=127.0.0.1:1", "--cluster", "a=127.0.0.1:2", code=USAGE)
+            self.assertIn("its name occurs twice", done.stderr)
+            for keep in "6M", "3600":
+                done = self.ctl(cluster, "backup", "stream", f"file://{folder}/archive", "--keep", keep, code=USAGE)
+                self.assertIn("6mo", done.stderr)
+
+    def test_second_value_of_an_option_is_rejected(self):
+        nowhere = f"127.0.0.1:{harness.free_port()}"
+        for line in ("set k v --ttl 1s --ttl=1h", "scan --prefix a --prefix b", "--prefix a scan --prefix b",
+                     "get k --rev 1 --rev 2", "import file --rev 0:1 --rev 2", "import file --at 1h --at 2h",
+                     "backup stream file:///dev/null/archive --keep 30d --keep 1h", "del k --db 1 -n 2",
+                     f"del k --nodes {nowhere} --nodes {nowhere},{nowhere}"):
+            done = subprocess.run([os.path.join(harness.BIN, "kvctl"), "--nodes", nowhere, *line.split()],
+                                  capture_output=True, text=True, timeout=60, check=False)
+            self.assertEqual(USAGE, done.returncode, line)
+            self.assertIn("is given twice", done.stderr)
 
     def test_data(self):
         with Cluster() as cluster:

@@ -18,7 +18,8 @@ struct age_keys {
 struct age_writer;
 struct age_reader;
 
-/* The option --recipient: public keys separated by commas, or the path of a recipients file. */
+/* The option --recipient: public keys separated by commas, or the path of a recipients file. This function and the next
+ * accept several values, joined with CTL_KEY_SEPARATOR. */
 enum err age_load_recipients(const char *text, struct age_keys *recipients, char *message);
 /* The option --identity: a file as age-keygen writes it. */
 enum err age_load_identities(const char *path, struct age_keys *identities, char *message);

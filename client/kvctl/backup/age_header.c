@@ -166,6 +166,17 @@ static bool unwrap(struct unwrapping *state, struct slice argument, struct slice
     return true;
 }
 
+/* True if @line consists of words of visible ASCII characters, separated by single spaces. */
+static bool are_arguments(struct slice line)
+{
+    uint8_t previous = ' ';
+    for (uint64_t i = 0; i < line.size; previous = line.data[i++]) {
+        if (line.data[i] < ' ' || line.data[i] > '~' || (line.data[i] == ' ' && previous == ' '))
+            return false;
+    }
+    return previous != ' ';
+}
+
 /* Skips stanzas of other types. False if the stanza is malformed. */
 static bool read_stanza(struct unwrapping *state, struct slice *text)
 {
@@ -174,10 +185,13 @@ static bool read_stanza(struct unwrapping *state, struct slice *text)
     if (!consume(text, "-> ") || !read_line(text, &arguments) || !read_line(text, &body))
         return false;
     if (consume(&arguments, "X25519 ")) return unwrap(state, arguments, body);
-    while (body.size == BODY_COLUMNS) {
-        if (!read_line(text, &body)) return false;
+    if (!are_arguments(arguments) || slice_equal(arguments, slice_text("X25519"))) return false;
+    uint8_t bytes[BODY_COLUMNS];
+    while (body.size <= BODY_COLUMNS && decode(body, bytes, body.size * 3 / 4)) {
+        if (body.size < BODY_COLUMNS) return true;
+        if (!read_line(text, &body)) break;
     }
-    return body.size < BODY_COLUMNS;
+    return false;
 }
 
 static enum err corrupt(char *message)
@@ -197,8 +211,8 @@ static enum err authenticate(struct unwrapping *state, struct slice header, cons
     } while (!slice_equal(text, slice_text("---")));
     if (!state->has_x25519) {
         return err_say(ERR_PERMISSION, message,
-                       "the data is encrypted with a passphrase, an SSH key or a plugin; decrypt "
-                       "it first with `age -d`");
+                       "the data is encrypted with a passphrase, a post-quantum key, an SSH key or "
+                       "a plugin; decrypt it first with `age -d`");
     }
     if (state->identities->count == 0) {
         return err_say(ERR_PERMISSION, message,

@@ -7,11 +7,14 @@
 #include <unistd.h>
 
 #include "client/kvctl/backup/small_file.h"
+#include "client/kvctl/ctl_option.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 
 #define RECIPIENT_PREFIX "age1"
 #define IDENTITY_PREFIX "age-secret-key-1"
+#define PQ_IDENTITY_PREFIX "age-secret-key-pq-1"
+#define PLUGIN_IDENTITY_PREFIX "age-plugin-"
 #define KEY_DIGITS 52u
 #define CHECKSUM_DIGITS 6u
 
@@ -69,8 +72,23 @@ static bool is_low_order(const uint8_t key[AGE_KEY_SIZE])
     return crypto_scalarmult(shared, scalar, key) != 0;
 }
 
+static bool is_ssh_key(struct slice text)
+{
+    return has_prefix(text, "ssh-") || has_prefix(text, "ecdsa-sha2-") ||
+           has_prefix(text, "sk-ssh-") || has_prefix(text, "sk-ecdsa-");
+}
+
 static const char *explain_bad_key(struct slice text, bool is_private)
 {
+    /* A plugin's recipient is age1NAME1..., and longer than a native one with a mistyped 1. */
+    const size_t start = strlen(RECIPIENT_PREFIX);
+    const bool is_plugin = has_prefix(text, RECIPIENT_PREFIX) &&
+                           text.size > start + KEY_DIGITS + CHECKSUM_DIGITS &&
+                           memchr(text.data + start, '1', KEY_DIGITS) != NULL;
+    if (has_prefix(text, "age1pq1") || has_prefix(text, PQ_IDENTITY_PREFIX))
+        return "post-quantum age keys are not supported; create a key with age-keygen, without -pq";
+    if (is_plugin || has_prefix(text, PLUGIN_IDENTITY_PREFIX))
+        return "age plugins are not supported; create a key with age-keygen";
     if (has_prefix(text, is_private ? IDENTITY_PREFIX : RECIPIENT_PREFIX)) {
         return "the key is mistyped, incomplete or not an X25519 key; copy it again from "
                "age-keygen";
@@ -80,10 +98,8 @@ static const char *explain_bad_key(struct slice text, bool is_private)
     if (has_prefix(text, RECIPIENT_PREFIX))
         return "this is a public key; use the private key file that age-keygen wrote";
     if (age_is_encrypted(text)) return "the key file is encrypted; decrypt it first with `age -d`";
-    if (has_prefix(text, "ssh-") || has_prefix(text, "-----begin"))
+    if (is_ssh_key(text) || has_prefix(text, "-----begin"))
         return "SSH and PEM keys are not supported; create a key with age-keygen";
-    if (has_prefix(text, "age-plugin-"))
-        return "age plugins are not supported; create a key with age-keygen";
     return "this is not an age key; create one with age-keygen";
 }
 
@@ -100,10 +116,11 @@ static const char *add_key(struct slice text, bool is_private, struct age_keys *
     return NULL;
 }
 
+/* Appends to @keys. */
 static enum err parse_keys(struct slice text, const char *origin, bool is_private,
                            struct age_keys *keys, char *message)
 {
-    keys->count = 0;
+    const uint32_t first = keys->count;
     for (struct slice line; input_line(&text, &line);) {
         line = input_trim(line);
         line.size = input_value_size(line);
@@ -111,10 +128,11 @@ static enum err parse_keys(struct slice text, const char *origin, bool is_privat
             const struct slice item = input_trim(input_item(&line));
             const char *reason = item.size > 0 ? add_key(item, is_private, keys) : NULL;
             if (reason == NULL) continue;
-            return err_say(ERR_INVALID, message, "%s, key %u: %s", origin, keys->count + 1, reason);
+            return err_say(ERR_INVALID, message, "%s, key %u: %s", origin, keys->count - first + 1,
+                           reason);
         }
     }
-    if (keys->count > 0) return OK;
+    if (keys->count > first) return OK;
     return err_say(ERR_INVALID, message, "%s contains no key; create one with age-keygen", origin);
 }
 
@@ -134,22 +152,26 @@ static enum err load_keys(const char *path, bool is_private, struct age_keys *ke
 
 static bool contains_private_key(const char *text)
 {
-    return strcasestr(text, IDENTITY_PREFIX) != NULL || strstr(text, "-----BEGIN") != NULL;
+    return strcasestr(text, IDENTITY_PREFIX) != NULL ||
+           strcasestr(text, PQ_IDENTITY_PREFIX) != NULL || strstr(text, "AGE-PLUGIN-") != NULL ||
+           strstr(text, "-----BEGIN") != NULL;
 }
 
-enum err age_load_recipients(const char *text, struct age_keys *recipients, char *message)
+static enum err add_recipients(const char *text, struct age_keys *recipients, char *message)
 {
+    const uint32_t count = recipients->count;
     const struct slice list = input_trim(slice_text(text));
-    const bool is_list = list.size == 0 || has_prefix(list, RECIPIENT_PREFIX) ||
-                         has_prefix(list, "ssh-") || contains_private_key(text);
+    const bool is_list = list.size == 0 || has_prefix(list, RECIPIENT_PREFIX) || is_ssh_key(list) ||
+                         contains_private_key(text);
     if (is_list) {
         const enum err err = parse_keys(list, "--recipient", false, recipients, message);
         if (err == OK || access(text, F_OK) != 0) return err;
+        recipients->count = count;
     }
     return load_keys(text, false, recipients, message);
 }
 
-enum err age_load_identities(const char *path, struct age_keys *identities, char *message)
+static enum err add_identities(const char *path, struct age_keys *identities, char *message)
 {
     if (contains_private_key(path) && access(path, F_OK) != 0) {
         return err_say(ERR_INVALID, message,
@@ -158,8 +180,34 @@ enum err age_load_identities(const char *path, struct age_keys *identities, char
     return load_keys(path, true, identities, message);
 }
 
+static enum err load_values(const char *text, bool is_private, struct age_keys *keys, char *message)
+{
+    struct buf copy = {0};
+    enum err err = OK;
+    buf_append(&copy, text, strlen(text) + 1);
+    keys->count = 0;
+    for (char *rest = (char *)copy.data; rest != NULL && err == OK;) {
+        const char *value = strsep(&rest, CTL_KEY_SEPARATOR);
+        err = is_private ? add_identities(value, keys, message)
+                         : add_recipients(value, keys, message);
+    }
+    small_file_wipe(&copy);
+    return err;
+}
+
+enum err age_load_recipients(const char *text, struct age_keys *recipients, char *message)
+{
+    return load_values(text, false, recipients, message);
+}
+
+enum err age_load_identities(const char *path, struct age_keys *identities, char *message)
+{
+    return load_values(path, true, identities, message);
+}
+
 enum err age_parse_identities(struct slice text, const char *origin, struct age_keys *identities,
                               char *message)
 {
+    identities->count = 0;
     return parse_keys(text, origin, true, identities, message);
 }
