@@ -163,6 +163,8 @@ struct kv_feed_options {
     /* Not 0: the program applies a flush with kv_event_flushes(); needs struct_size. Otherwise the flush of a split
      * database ends the feed with KV_ERR_COMPACTED. */
     int partial_flushes;
+    int64_t
+        with_commit; /* not 0: requests the time and restore points of kv_feed_news; needs struct_size */
 };
 
 enum kv_event_kind {
@@ -210,6 +212,11 @@ struct kv_feed_news {
     /* With options.with_time: the Unix time of the events. 0: unknown, as with nodes before version 0.3. */
     int64_t time_ms;
     const char *token; /* if revision is KV_REVISION_SPLIT: for from_token; otherwise NULL */
+    /* With options.with_commit: the positions at which kvctl restores a backup with and without the events' transaction,
+     * and the Unix time at which it does the latter. NULL and 0: unknown, as with nodes before version 0.4. */
+    const char *commit;
+    const char *before;
+    int64_t before_time_ms;
 };
 
 typedef void kv_heard(void *context, const struct kv_feed_news *news);

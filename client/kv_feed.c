@@ -18,6 +18,9 @@ enum feed_state {
     FEED_ENDED, /* the last news is to be told */
 };
 
+/* What messages say about their transaction. Each level includes the one before it. */
+enum detail { DETAIL_NONE, DETAIL_TIME, DETAIL_COMMIT };
+
 struct kv_feed {
     struct kv_async *async;
     struct kv_feed *next;
@@ -30,8 +33,8 @@ struct kv_feed {
     int64_t progress_ms;
     int64_t silence_ms;
     bool previous;
-    bool with_time;
-    bool is_time_rejected; /* The node of this connection does not support WITHTIME. */
+    enum detail wanted_detail;
+    enum detail detail; /* Lower if the node of this connection is too old for that. */
     bool has_position;
     uint64_t position;      /* everything up to it was told */
     struct kv_buffer token; /* replaces the position if it is not empty; includes a zero byte */
@@ -131,7 +134,10 @@ enum kv_err kv_feed_open(struct kv_async *async, const struct kv_feed_options *o
                              .node = (uint32_t)(kv_random_next(&async->random) % KV_NODES_MAX),
                              .heard_ms = kv_now_ms()};
     if (options->struct_size > offsetof(struct kv_feed_options, with_time))
-        made->with_time = options->with_time != 0;
+        made->wanted_detail = options->with_time != 0 ? DETAIL_TIME : DETAIL_NONE;
+    if (options->struct_size > offsetof(struct kv_feed_options, with_commit) &&
+        options->with_commit != 0)
+        made->wanted_detail = DETAIL_COMMIT;
     kv_op_init_ours(&made->watch, async, KV_OP_WATCH);
     kv_batch_init(&made->message, allocator);
     const bool valid = choose(made, options, &memory);
@@ -223,7 +229,7 @@ static void dial(struct kv_feed *feed, int64_t now)
     const char *address = kv_round_choose(&feed->round, &async->nodes, &feed->node);
     feed->node++;
     feed->state = FEED_DIALED;
-    feed->is_time_rejected = false;
+    feed->detail = feed->wanted_detail;
     feed->conn = kv_conn_create(async, address, kv_after(now, kv_route_connect_ms(async)), feed);
     if (feed->conn != NULL) {
         kv_conn_begin(feed->conn);
@@ -251,7 +257,8 @@ static bool add_watch(struct kv_feed *feed)
     (void)snprintf(progress, sizeof progress, "%lld", (long long)feed->progress_ms);
     args[count++] = KV_TEXT("PROGRESS");
     args[count++] = kv_text(progress);
-    if (feed->with_time && !feed->is_time_rejected) args[count++] = KV_TEXT("WITHTIME");
+    if (feed->detail != DETAIL_NONE)
+        args[count++] = kv_text(feed->detail == DETAIL_TIME ? "WITHTIME" : "WITHCOMMIT");
     kv_batch_clear(&feed->watch.batch);
     feed->watch.first = 0;
     return kv_batch_add(&feed->watch.batch, true, args, count) == KV_OK &&
@@ -333,9 +340,9 @@ void kv_feed_watched(struct kv_feed *feed, struct kv_op *op)
         retry(feed, op->message);
         return;
     }
-    if (item->err == KV_ERR_FAILED && feed->with_time && !feed->is_time_rejected &&
+    if (item->err == KV_ERR_FAILED && feed->detail != DETAIL_NONE &&
         strstr(op->message, "syntax error") != NULL) {
-        feed->is_time_rejected = true;
+        feed->detail = feed->detail == DETAIL_COMMIT ? DETAIL_TIME : DETAIL_NONE;
         kv_feed_greeted(feed);
         return;
     }
@@ -444,7 +451,20 @@ int kv_event_flushes(const struct kv_event *event, struct kv_bytes key)
     }
 }
 
-/* ["kv.watch", id, revision, [event …], optional time] */
+/* These return an optional item of @message, or 0 and NULL. */
+static int64_t time_at(const struct kv_reply *message, size_t at)
+{
+    if (at >= message->count || message->items[at].type != KV_INTEGER) return 0;
+    return message->items[at].integer > 0 ? message->items[at].integer : 0;
+}
+
+static const char *text_at(const struct kv_reply *message, size_t at)
+{
+    return at < message->count && message->items[at].type == KV_STRING ? message->items[at].data
+                                                                       : NULL;
+}
+
+/* ["kv.watch", id, revision, [event …]], then optionally time, commit, before, time before */
 static bool take_events(struct kv_feed *feed, const struct kv_reply *message, uint64_t revision)
 {
     void *events = feed->events;
@@ -470,10 +490,11 @@ static bool take_events(struct kv_feed *feed, const struct kv_reply *message, ui
         }
     }
     feed->position = revision;
-    const bool has_time = message->count > 4 && message->items[4].type == KV_INTEGER &&
-                          message->items[4].integer > 0;
     const struct kv_feed_news news = {.state = KV_FEED_EVENTS,
-                                      .time_ms = has_time ? message->items[4].integer : 0,
+                                      .time_ms = time_at(message, 4),
+                                      .commit = text_at(message, 5),
+                                      .before = text_at(message, 6),
+                                      .before_time_ms = time_at(message, 7),
                                       .events = feed->events,
                                       .collections = feed->told.collections,
                                       .count = rows->count};

@@ -306,7 +306,8 @@ enum ctl_exit ctl_scan(struct ctl *ctl, const struct ctl_args *args)
 #define HISTORY_COLUMNS 4u /* revision, kind, value, expiry */
 
 /* Revision, what it was, value or nil, expiry. */
-static bool put_change(const struct ctl *ctl, const struct kv_reply *row, int64_t time_ms)
+static bool put_change(const struct ctl *ctl, const struct kv_reply *row,
+                       const struct ctl_commit *commit)
 {
     if (row->type != KV_ARRAY || row->count < 4 || row->items[1].type != KV_STRING) return false;
     struct kv_collection collection;
@@ -320,7 +321,7 @@ static bool put_change(const struct ctl *ctl, const struct kv_reply *row, int64_
         ctl_json_text("kind", row->items[1].data);
         if (has_value) ctl_json_content(kv_bytes_of(value->data, value->size), &collection, true);
         if (expiry_ms >= 0) ctl_json_int("expires_at_ms", expiry_ms);
-        ctl_json_time(time_ms);
+        ctl_json_commit(commit);
         ctl_json_end();
     } else {
         size_t column_count = expiry_ms >= 0 ? 3 : 2;
@@ -330,16 +331,22 @@ static bool put_change(const struct ctl *ctl, const struct kv_reply *row, int64_
             column_count += ctl_put_content(kv_bytes_of(value->data, value->size), &collection,
                                             true);
         if (expiry_ms >= 0) (void)printf("\texpires at %" PRId64 " ms", expiry_ms);
-        ctl_put_time(time_ms, column_count, HISTORY_COLUMNS);
+        ctl_put_commit(commit, column_count, HISTORY_COLUMNS);
     }
     (void)fputc('\n', stdout);
     return true;
 }
 
-static bool put_timed_change(const struct ctl *ctl, const struct kv_reply *pair)
+/* Time and change; with WITHCOMMIT, also the commit, and the position and time before it. */
+static bool put_timed_change(const struct ctl *ctl, const struct kv_reply *timed)
 {
-    return pair->type == KV_ARRAY && pair->count == 2 && pair->items[0].type == KV_INTEGER &&
-           put_change(ctl, &pair->items[1], pair->items[0].integer);
+    if (timed->type != KV_ARRAY || timed->count < 2) return false;
+    const struct kv_reply *items = timed->items;
+    struct ctl_commit commit = {.time_ms = items[0].integer};
+    if (timed->count >= 5 && items[2].type == KV_STRING && items[3].type == KV_STRING)
+        commit = (struct ctl_commit){commit.time_ms, items[4].integer, items[2].data,
+                                     items[3].data};
+    return items[0].type == KV_INTEGER && put_change(ctl, &items[1], &commit);
 }
 
 enum ctl_exit ctl_history(struct ctl *ctl, const struct ctl_args *args)
@@ -353,15 +360,21 @@ enum ctl_exit ctl_history(struct ctl *ctl, const struct ctl_args *args)
         return ctl_complain(ctl, CTL_USAGE, "usage", "--count takes a number, 1 or more");
     }
     const size_t word_count = count > 0 ? 4 : 2;
-    words[word_count] = kv_text("WITHTIME");
-    enum kv_err err = kv_command(ctl->kv, KV_READ, words, word_count + 1, &reply);
-    /* Nodes before version 0.3 do not have that option. */
-    const bool is_old = err == KV_ERR_FAILED && strstr(kv_message(ctl->kv), "syntax error") != NULL;
-    if (is_old) err = kv_command(ctl->kv, KV_READ, words, word_count, &reply);
+    /* Release 0.3 lacks the first option, and earlier ones lack both. */
+    static const char *const options[] = {"WITHCOMMIT", "WITHTIME", ""};
+    enum kv_err err = KV_OK;
+    bool is_old = false;
+    for (size_t i = 0; !is_old; i++) {
+        is_old = options[i][0] == 0;
+        words[word_count] = kv_text(options[i]);
+        err = kv_command(ctl->kv, KV_READ, words, word_count + !is_old, &reply);
+        if (err != KV_ERR_FAILED || strstr(kv_message(ctl->kv), "syntax error") == NULL) break;
+    }
     if (err != KV_OK) return ctl_failed(ctl, err);
     for (size_t i = 0; i < reply->count; i++) {
         const struct kv_reply *item = &reply->items[i];
-        if (is_old ? !put_change(ctl, item, 0) : !put_timed_change(ctl, item)) {
+        if (is_old ? !put_change(ctl, item, &(struct ctl_commit){0})
+                   : !put_timed_change(ctl, item)) {
             return ctl_complain(ctl, CTL_REFUSED, "failed", "malformed reply to KV.HISTORY");
         }
     }

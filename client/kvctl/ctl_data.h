@@ -32,11 +32,15 @@ size_t ctl_put_content(struct kv_bytes value, const struct kv_collection *collec
                        bool is_change);
 void ctl_put_elements(const struct kv_collection *collection); /* one per line */
 
-/* ctl_watch.c: print the Unix time of a change, unless it is unknown (0 or less). In text, the time follows the
- * @column_count columns of the line so far. Empty columns keep it out of the first @reserved_count, in which scripts
- * expect optional fields. */
-void ctl_json_time(int64_t time_ms);
-void ctl_put_time(int64_t time_ms, size_t column_count, size_t reserved_count);
+/* The transaction of a change, as in struct kv_feed_news. Unknown times are 0 or less, and positions NULL. */
+struct ctl_commit {
+    int64_t time_ms, before_time_ms;
+    const char *position, *before;
+};
+/* ctl_watch.c: print what is known of @commit. In text, it follows the @column_count columns of the line so far. Empty
+ * columns keep it out of the first @reserved_count, in which scripts expect optional fields. */
+void ctl_json_commit(const struct ctl_commit *commit);
+void ctl_put_commit(const struct ctl_commit *commit, size_t column_count, size_t reserved_count);
 
 /* Returns the value of an @option if it looks like a revision token, otherwise NULL. */
 const char *ctl_token(struct kv_bytes option);

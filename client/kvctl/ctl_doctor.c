@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include "client/kvctl/ctl_util.h"
-#include "client/kvctl/timestamp.h"
 
 #define INDENT "    "
 #define WIDTH_MIN 30u
@@ -108,18 +107,12 @@ static bool put_finding(const struct ctl *ctl, const struct findings *findings, 
 static void put_backups(const struct ctl_doctor_backups *backups)
 {
     char age[FINDING_SIZE_TEXT];
-    char date[TIMESTAMP_SIZE];
     if (backups->age_ms >= 0) {
         (void)printf("last backup: %s ago\n", finding_time_text((uint64_t)backups->age_ms, age));
     } else if (backups->is_missing) {
         put_words("last backup: none; run `kvctl backup stream` or `kvctl backup save`", 0);
     }
-    if (backups->flush_count == 0) return;
-    put_words("recent flushes; to undo one, restore with --rev and the revision before it:", 0);
-    for (size_t i = 0; i < backups->flush_count; i++) {
-        (void)printf("  %s ", timestamp_format(backups->flushes[i].time_ms, date));
-        put_words(backups->flushes[i].text, strlen(date) + 3);
-    }
+    ctl_doctor_put_flushes(backups, terminal_width());
 }
 
 static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
@@ -161,15 +154,7 @@ static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
 static void put_json_backups(const struct ctl_doctor_backups *backups)
 {
     if (backups->age_ms >= 0) ctl_json_int("backup_age_ms", backups->age_ms);
-    ctl_json_list_begin("flushes");
-    for (size_t i = 0; i < backups->flush_count; i++) {
-        ctl_json_begin();
-        ctl_json_uint("time_ms", backups->flushes[i].time_ms);
-        ctl_json_uint("revision_before", backups->flushes[i].revision_before);
-        ctl_json_text("text", backups->flushes[i].text);
-        ctl_json_end();
-    }
-    ctl_json_end();
+    ctl_doctor_json_flushes(backups);
 }
 
 static void put_json(const struct ctl_doctor *doctor)

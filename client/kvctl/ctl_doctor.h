@@ -9,7 +9,6 @@
 
 #define CTL_DOCTOR_MEMBERS_MAX (PEERS_MAX + 1u)
 #define CTL_DOCTOR_GIVEN_MAX 64u
-#define CTL_DOCTOR_FLUSHES_MAX 10u
 #define CTL_DOCTOR_ADDRESS_SIZE 264u
 #define CTL_DOCTOR_NAME_SIZE (NAME_SIZE_MAX + 1u)
 
@@ -29,17 +28,21 @@ struct ctl_doctor_row {
     bool is_voter, is_connected;
 };
 
+/* One shard's report of a flush. */
 struct ctl_doctor_flush {
     uint64_t time_ms, revision_before;
+    uint64_t before_time_ms; /* 0: unknown, and time_ms is approximate. */
+    uint16_t databases;      /* A bit for each; 0: unknown. */
+    int64_t shard;           /* Negative in an unsharded cluster. */
     char text[EVENTS_TEXT_SIZE];
 };
 
 /* The fields of KV.DOCTOR that help to recover data. */
 struct ctl_doctor_backups {
-    bool is_reported; /* False for nodes before version 0.3. */
-    bool is_missing;  /* The cluster has keys and no backup. */
-    int64_t age_ms;   /* of the last backup; negative: none */
-    struct ctl_doctor_flush flushes[CTL_DOCTOR_FLUSHES_MAX]; /* newest first */
+    bool is_reported;                            /* False for nodes before version 0.3. */
+    bool is_missing;                             /* The cluster has keys and no backup. */
+    int64_t age_ms;                              /* of the last backup; negative: none */
+    struct ctl_doctor_flush flushes[EVENTS_MAX]; /* newest first */
     size_t flush_count;
 };
 
@@ -90,6 +93,10 @@ enum ctl_exit ctl_doctor(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_doctor_ask(const struct ctl *ctl, struct ctl_doctor *doctor);
 void ctl_doctor_query_again(struct ctl_doctor *doctor); /* queries the nodes that answered */
 void ctl_doctor_close(struct ctl_doctor *doctor);
+
+/* ctl_doctor_flushes.c: print the recent flushes, each with the points and the command that undo it. */
+void ctl_doctor_put_flushes(const struct ctl_doctor_backups *backups, size_t width);
+void ctl_doctor_json_flushes(const struct ctl_doctor_backups *backups);
 
 /* Returns the fault tolerance of a sharded cluster, preferably as its leader reports it; negative: unknown. */
 int64_t ctl_doctor_fault_tolerance(const struct ctl_doctor *doctor);

@@ -5,6 +5,7 @@
 #include <netdb.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/time.h>
 #include <unistd.h>
@@ -140,12 +141,19 @@ static void read_backups(struct ctl_doctor_backups *backups, const struct kv_rep
     backups->is_reported = age->type == KV_INTEGER;
     backups->age_ms = age->integer;
     backups->is_missing = ctl_field_number(reply, "backup_missing") != 0;
-    backups->flush_count = ctl_count_of(flushes, CTL_DOCTOR_FLUSHES_MAX);
+    backups->flush_count = ctl_count_of(flushes, EVENTS_MAX);
     for (size_t i = 0; i < backups->flush_count; i++) {
         struct ctl_doctor_flush *flush = &backups->flushes[i];
         flush->time_ms = ctl_field_number(&flushes->items[i], "time_ms");
         flush->revision_before = ctl_field_number(&flushes->items[i], "revision_before");
+        flush->before_time_ms = ctl_field_number(&flushes->items[i], "before_time_ms");
+        flush->databases = (uint16_t)ctl_field_number(&flushes->items[i], "databases");
         COPY(flush->text, ctl_field_text(&flushes->items[i], "text"));
+        const struct kv_reply *shard = ctl_field(&flushes->items[i], "shard");
+        flush->shard = shard->type == KV_INTEGER ? shard->integer : -1;
+        /* Release 0.3 names the shard only in the text. */
+        if (flush->shard < 0 && strncmp(flush->text, "(shard ", 7) == 0)
+            flush->shard = strtol(flush->text + 7, NULL, 10);
     }
 }
 

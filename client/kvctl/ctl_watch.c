@@ -18,20 +18,33 @@ struct watch {
     bool is_over;     /* All of them were shown, or nobody reads any more. */
 };
 
-void ctl_json_time(int64_t time_ms)
+void ctl_json_commit(const struct ctl_commit *commit)
 {
     char text[TIMESTAMP_SIZE];
-    if (time_ms <= 0) return;
-    ctl_json_text("time", timestamp_format((uint64_t)time_ms, text));
-    ctl_json_int("time_ms", time_ms);
+    if (commit->time_ms <= 0) return;
+    ctl_json_text("time", timestamp_format((uint64_t)commit->time_ms, text));
+    ctl_json_int("time_ms", commit->time_ms);
+    if (commit->position != NULL) ctl_json_text("commit", commit->position);
+    if (commit->before != NULL) ctl_json_text("before", commit->before);
+    if (commit->before_time_ms > 0)
+        ctl_json_text("before_time", timestamp_format((uint64_t)commit->before_time_ms, text));
 }
 
-void ctl_put_time(int64_t time_ms, size_t column_count, size_t reserved_count)
+void ctl_put_commit(const struct ctl_commit *commit, size_t column_count, size_t reserved_count)
 {
     char text[TIMESTAMP_SIZE];
-    if (time_ms <= 0) return;
+    if (commit->time_ms <= 0) return;
     for (; column_count < reserved_count; column_count++) (void)fputc('\t', stdout);
-    (void)printf("\t%s", timestamp_format((uint64_t)time_ms, text));
+    (void)printf("\t%s", timestamp_format((uint64_t)commit->time_ms, text));
+    if (commit->position != NULL) (void)printf("\tcommit=%s", commit->position);
+    if (commit->before != NULL) (void)printf("\tbefore=%s", commit->before);
+    if (commit->before_time_ms > 0)
+        (void)printf("\tbefore_time=%s", timestamp_format((uint64_t)commit->before_time_ms, text));
+}
+
+static struct ctl_commit commit_of(const struct kv_feed_news *news)
+{
+    return (struct ctl_commit){news->time_ms, news->before_time_ms, news->commit, news->before};
 }
 
 static const char *name_of(enum kv_event_kind kind)
@@ -58,7 +71,8 @@ static void put_json(const struct watch *watch, const struct kv_event *event,
     if (watch->with_previous && event->previous.data != NULL) {
         ctl_json_bytes("previous", kv_bytes_of(event->previous.data, event->previous.size));
     }
-    ctl_json_time(news->time_ms);
+    const struct ctl_commit commit = commit_of(news);
+    ctl_json_commit(&commit);
     ctl_json_end_line();
 }
 
@@ -95,7 +109,8 @@ static void put_text(const struct watch *watch, const struct kv_event *event,
         ctl_put_text(kv_bytes_of(event->previous.data, event->previous.size), true);
         column_count++;
     }
-    ctl_put_time(news->time_ms, column_count, COLUMNS);
+    const struct ctl_commit commit = commit_of(news);
+    ctl_put_commit(&commit, column_count, COLUMNS);
     (void)fputc('\n', stdout);
 }
 
@@ -160,7 +175,7 @@ enum ctl_exit ctl_watch(struct ctl *ctl, const struct ctl_args *args)
     int64_t limit = 0;
     struct watch watch = {.ctl = ctl};
     struct kv_feed_options range = {.struct_size = sizeof range,
-                                    .with_time = 1,
+                                    .with_commit = 1,
                                     .from_token = ctl_token(args->options[CTL_FROM]),
                                     .partial_flushes = 1,
                                     .silence_ms = SILENCE_FACTOR * ctl->timeout_ms};

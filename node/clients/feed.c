@@ -86,6 +86,7 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
     }
     feed->has_previous = want->has_previous;
     feed->has_time = want->has_time;
+    feed->has_commit = want->has_commit;
     feed->progress_ms = want->progress_ms;
     feed_note_message(core, feed);
     feed->told = want->revision;

@@ -6,7 +6,8 @@
  * no memory, because it pauses while FEED_PAUSE_SIZE bytes of output are pending. The changes of one command or
  * transaction form one message. Feeds do not pin files: a feed that falls behind retention ends with COMPACTED.
  *
- *   ["kv.watch", id, revision, [[kind, key, value, revision, previous, expiry] ...]]     WITHTIME appends the time
+ *   ["kv.watch", id, revision, [[kind, key, value, revision, previous, expiry] ...]]     WITHTIME appends the time,
+ *                                                                                        WITHCOMMIT also commit_put()
  *   ["kv.progress", id, revision]     all events up to this revision have been sent
  *   ["kv.closed", id, code, text, oldest revision to start from]     the feed's last message
  *
@@ -85,6 +86,7 @@ struct feed_want {
     struct slice to;   /* of a range; empty: the end */
     bool has_previous;
     bool has_time;
+    bool has_commit;         /* Implies has_time. */
     uint64_t progress_ms;    /* 0: no marks */
     uint64_t revision;       /* changes with a greater one are told */
     struct token_part *part; /* Of a subfeed, otherwise NULL. feed_open() takes it. */

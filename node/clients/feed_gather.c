@@ -14,7 +14,7 @@
 #include "node/util/context.h"
 #include "storage/prewrite.h"
 
-#define DEFERRED_HEADER_SIZE 28u
+#define DEFERRED_HEADER_SIZE (20u + sizeof(struct commit))
 
 static uint64_t size_limit(struct core *core)
 {
@@ -64,7 +64,7 @@ enum err feed_gather_begin(struct core *core, struct feed *feed, const struct ef
     if (feed->gather.commit != 0 || !prewrite_decode(effect->value, &prewrite)) return ERR_CORRUPT;
     if (may_match(core->shard->store, feed, &prewrite)) {
         feed->gather = (struct feed_gather){
-            .commit = revision, .stamp_ms = feed->stamp_ms, .sent = revision - 1};
+            .commit = revision, .transaction = feed->transaction, .sent = revision - 1};
     } else {
         feed_gather_close(core, feed);
     }
@@ -83,7 +83,7 @@ void feed_gather_add(struct core *core, struct feed *feed)
         buf_u64(&gather->deferred, feed->row_revision);
         buf_u32(&gather->deferred, feed->row_count);
         buf_u64(&gather->deferred, feed->rows.size);
-        buf_u64(&gather->deferred, feed->stamp_ms);
+        buf_append(&gather->deferred, &feed->transaction, sizeof feed->transaction);
         buf_append(&gather->deferred, feed->rows.data, feed->rows.size);
     }
     update_size(feed);
@@ -129,14 +129,16 @@ void feed_gather_send(struct core *core, struct feed *feed, int64_t *budget)
     if (gather->sent < gather->commit) {
         gather->sent = gather->commit;
         if (gather->row_count > 0)
-            feed_send(core, feed, gather->sent, gather->stamp_ms, gather->row_count, rows);
+            feed_send(core, feed, gather->sent, &gather->transaction, gather->row_count, rows);
         release_rows(core, feed);
     } else {
         const uint8_t *header = gather->deferred.data + gather->deferred_offset;
         rows = slice_of(header + DEFERRED_HEADER_SIZE, get_u64(header + 12));
         gather->sent = get_u64(header);
         gather->deferred_offset += DEFERRED_HEADER_SIZE + rows.size;
-        feed_send(core, feed, gather->sent, get_u64(header + 20), get_u32(header + 8), rows);
+        struct commit commit;
+        memcpy(&commit, header + 20, sizeof commit);
+        feed_send(core, feed, gather->sent, &commit, get_u32(header + 8), rows);
     }
     *budget -= 1 + (int64_t)(rows.size / KIB);
     if (gather->deferred_offset < gather->deferred.size) return;

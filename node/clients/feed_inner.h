@@ -4,6 +4,7 @@
 #define KV_CLIENTS_FEED_INNER_H
 
 #include "node/clients/change.h"
+#include "node/clients/commit.h"
 #include "node/clients/feed.h"
 #include "node/clients/token.h"
 #include "node/shard/migration_record.h"
@@ -19,12 +20,12 @@ enum feed_state {
 
 /* What a feed holds back between the commit record of a large transaction and the end of its roll forward. */
 struct feed_gather {
-    uint64_t commit;   /* Revision of the commit record; 0: the feed is not gathering. */
-    uint64_t stamp_ms; /* Log time of the commit record. */
-    uint64_t sent;     /* The client has all changes up to this revision. */
-    struct buf rows;   /* The transaction's rows so far. */
+    uint64_t commit;           /* Revision of the commit record; 0: the feed is not gathering. */
+    struct commit transaction; /* Of the commit record. */
+    uint64_t sent;             /* The client has all changes up to this revision. */
+    struct buf rows;           /* The transaction's rows so far. */
     uint32_t row_count;
-    /* Messages of other commands, to be sent later: u64 revision, u32 row count, u64 size, u64 log time, rows. */
+    /* Messages of other commands, to be sent later: u64 revision, u32 row count, u64 size, struct commit, rows. */
     struct buf deferred;
     uint64_t deferred_offset; /* Of the first message that is not sent yet. */
     /* Other commands after this revision did not fit and are read again; 0: all fit. */
@@ -51,6 +52,7 @@ struct feed {
     uint64_t rewrite_index; /* The last entry in which a flush has rewritten the reserved keys. */
     bool has_previous;
     bool has_time;
+    bool has_commit;
     uint64_t progress_ms;
     uint64_t last_message_ms; /* Time of the last message. */
     /* Position in the log. */
@@ -60,7 +62,8 @@ struct feed {
     uint64_t next;     /* The next log entry to read. */
     uint64_t position; /* Position within that entry, as in effect_walk. */
     uint32_t ordinal;  /* Ordinal of the next effect; 0: the entry has not been started. */
-    uint64_t stamp_ms; /* Log time of the entry that is being read. */
+    struct commit transaction; /* With has_time: that of the message under construction. */
+    struct commit_cursor cursor;
     struct store_records records;
     struct store_records before; /* Reads previous values. */
     bool is_reader;              /* Counted in feeds.readers. */
@@ -136,8 +139,8 @@ bool feed_is_full(const struct core *core, const struct feed *feed);
 /* To send a message of @items items: call begin, append the items that follow the feed id, then call end. */
 struct buf *feed_message_begin(const struct feed *feed, uint32_t items, const char *name);
 void feed_message_end(struct core *core, struct feed *feed);
-/* Sends a kv.watch message of @count encoded @rows, which were committed at the log time @stamp_ms. */
-void feed_send(struct core *core, struct feed *feed, uint64_t revision, uint64_t stamp_ms,
+/* Sends a kv.watch message of @count encoded @rows, which belong to @commit. */
+void feed_send(struct core *core, struct feed *feed, uint64_t revision, const struct commit *commit,
                uint32_t count, struct slice rows);
 /* Records that a message was just sent, which postpones the next progress mark. */
 void feed_note_message(struct core *core, struct feed *feed);

@@ -161,15 +161,16 @@ static enum feed_outcome close_migrated(struct core *core, struct feed *feed)
                       feed_resume_revision(feed, feed->told));
 }
 
-void feed_send(struct core *core, struct feed *feed, uint64_t revision, uint64_t stamp_ms,
+void feed_send(struct core *core, struct feed *feed, uint64_t revision, const struct commit *commit,
                uint32_t count, struct slice rows)
 {
-    struct buf *out = feed_message_begin(feed, feed->has_time ? 5 : 4, "kv.watch");
+    const uint32_t items = 4 + feed->has_time + (feed->has_commit ? COMMIT_ITEMS : 0);
+    struct buf *out = feed_message_begin(feed, items, "kv.watch");
     resp_put_int(out, (int64_t)(revision + feed->revisions.offset));
     resp_put_array(out, count);
     buf_append(out, rows.data, rows.size);
-    if (feed->has_time)
-        resp_put_int(out, moment_unix(store_offset(core->shard->store, revision), stamp_ms));
+    if (feed->has_time) resp_put_int(out, commit->time_ms != 0 ? (int64_t)commit->time_ms : -1);
+    if (feed->has_commit) commit_put(core->shard, commit, feed->push->session->protocol, out);
     feed_message_end(core, feed);
     core->feeds->messages++;
     core->feeds->effects += count;
@@ -180,7 +181,7 @@ static void tell_rows(struct core *core, struct feed *feed)
     if (feed->gather.commit != 0) {
         feed_gather_add(core, feed);
     } else {
-        feed_send(core, feed, feed->row_revision, feed->stamp_ms, feed->row_count,
+        feed_send(core, feed, feed->row_revision, &feed->transaction, feed->row_count,
                   buf_slice(&feed->rows));
     }
     feed->told = feed->row_revision;
@@ -453,11 +454,26 @@ static bool is_too_big(const struct core *core, const struct feed *feed)
            shard_reply_limit(core->shard) + config->max_value_size - 2ull * FEED_PAUSE_SIZE;
 }
 
+/* Call for the first effect of a message. */
+static void note_commit(struct core *core, struct feed *feed, const struct record *record)
+{
+    const struct shard *shard = core->shard;
+    if (feed->has_commit || (feed->has_time && shard->ownership != NULL)) {
+        feed->transaction = commit_find(shard->store, &feed->cursor, record, feed->ordinal);
+    } else if (feed->has_time) {
+        /* Without resolutions, the time is that of the entry, and the feed need not read it from its beginning. */
+        const int64_t offset_ms = store_offset(shard->store,
+                                               revision_of(record->index, UINT16_MAX));
+        feed->transaction.time_ms = moment_of(record->stamp_ms, offset_ms).wall_ms;
+    }
+}
+
 /* Handles the commit point of a large transaction or the end of its roll forward. ERR_MORE: it was handled. */
-static enum err pass_boundary(struct core *core, struct feed *feed, const struct effect *effect,
-                              uint64_t revision)
+static enum err pass_boundary(struct core *core, struct feed *feed, const struct record *record,
+                              const struct effect *effect, uint64_t revision)
 {
     if (feed->row_count > 0) tell_rows(core, feed);
+    note_commit(core, feed, record);
     if (prewrite_is_end(effect)) {
         feed->gather.is_complete = feed->gather.commit != 0;
     } else if (feed_gather_begin(core, feed, effect, revision) != OK) {
@@ -475,7 +491,6 @@ static enum err tell_entry(struct core *core, struct feed *feed, const struct re
     struct effect_walk walk;
     struct effect effect;
     enum err err = OK;
-    feed->stamp_ms = record->stamp_ms;
     effect_walk_resume(&walk, record->payload, feed->position, feed->ordinal);
     for (;;) {
         feed->position = walk.position;
@@ -491,9 +506,10 @@ static enum err tell_entry(struct core *core, struct feed *feed, const struct re
         const uint64_t revision = revision_of(record->index, walk.ordinal);
         if (revision <= feed->told) continue;
         if (prewrite_is_commit(&effect) || prewrite_is_end(&effect))
-            return pass_boundary(core, feed, &effect, revision);
+            return pass_boundary(core, feed, record, &effect, revision);
         if (feed->part != NULL && pass_cutover(core, feed, &effect, revision)) return ERR_MORE;
         if (!is_wanted(feed, &effect)) continue;
+        if (feed->row_count == 0) note_commit(core, feed, record);
         if (!change_has_more(&feed->change))
             err = put_row(core, feed, record->payload, &effect, revision, budget);
         if (err == OK) err = change_continue(core, &feed->change, record->payload, budget);

@@ -46,7 +46,8 @@ struct query_options {
     bool keys_only;
     bool count_only;
     bool tells_revision;
-    bool has_time; /* KV.HISTORY WITHTIME */
+    bool has_time;   /* KV.HISTORY WITHTIME or WITHCOMMIT */
+    bool has_commit; /* KV.HISTORY WITHCOMMIT */
 };
 struct queries {
     uint32_t count;                       /* Read commands that are executing in slices. */

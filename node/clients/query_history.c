@@ -5,27 +5,39 @@
 #include "node/shard/shard.h"
 #include "storage/base/limits.h"
 #include "storage/format/compress.h"
+#include "storage/prewrite.h"
 
 #define UNIT_SIZE (16u * KIB)
 #define ROW_ITEMS 4u
 
+/* A change of the key in an entry. The position and ordinal are as struct effect_walk counts. */
+struct change_at {
+    uint64_t position;
+    uint32_t ordinal;
+    uint64_t revision; /* Where it takes effect: a rolled effect does so at its commit record. */
+    struct commit commit;
+};
+
 /* A row: revision, what it was, the value or nil, when it expires by the wall clock, or -1; then what change.h says,
  * but for what query.change has left of it. The value of @effect is unpacked. @record is zeroed if its entry is not
- * retained. With WITHTIME, the row is the second item of a pair whose first is the Unix time, or -1 if unknown. */
+ * retained. With WITHTIME, the row is the second item of a pair whose first is the Unix time, or -1 if unknown.
+ * end_row() appends the items of WITHCOMMIT to that pair. */
 static enum err put_row(struct query *query, struct eval *eval, const struct record *record,
-                        const struct effect *effect, uint64_t revision, int64_t *budget)
+                        const struct effect *effect, const struct change_at *at, int64_t *budget)
 {
     struct buf *out = &query->gathered;
     const struct slice payload = record->payload;
     const bool is_collection = change_is_of_collection(effect);
+    const uint64_t revision = payload.size > 0 ? revision_of(record->index, at->ordinal)
+                                               : at->revision;
     const int64_t offset_ms = store_offset(eval->shard->store,
                                            payload.size > 0 ? revision : UINT64_MAX);
     if (query->options.has_time) {
-        resp_put_array(out, 2);
-        resp_put_int(out, moment_unix(offset_ms, record->stamp_ms));
+        resp_put_array(out, 2 + (query->options.has_commit ? COMMIT_ITEMS : 0));
+        resp_put_int(out, at->commit.time_ms != 0 ? (int64_t)at->commit.time_ms : -1);
     }
     resp_put_array(out, ROW_ITEMS + (is_collection ? CHANGE_ITEMS : 0));
-    resp_put_int(out, (int64_t)ownership_show(query->revisions, revision));
+    resp_put_int(out, (int64_t)ownership_show(query->revisions, at->revision));
     resp_put_text(out, effect_word(effect));
     if (effect->kind == EFFECT_PUT) {
         resp_put_bulk(out, is_collection ? slice_text("") : effect->value);
@@ -44,6 +56,13 @@ static enum err put_row(struct query *query, struct eval *eval, const struct rec
     return change_begin(eval->core, &query->change, payload, effect->value, budget);
 }
 
+static void end_row(struct query *query, const struct eval *eval, const struct change_at *at)
+{
+    if (query->options.has_commit)
+        commit_put(eval->shard, &at->commit, eval->protocol, &query->gathered);
+    query->done++;
+}
+
 static bool is_too_long(const struct query *query, const struct eval *eval)
 {
     return query->gathered.size > shard_reply_limit(eval->shard);
@@ -51,7 +70,7 @@ static bool is_too_long(const struct query *query, const struct eval *eval)
 
 /* ERR_MORE: call it again for the rest. */
 static enum err put_effect(struct query *query, struct eval *eval, const struct record *record,
-                           struct effect effect, uint64_t revision, int64_t *budget)
+                           struct effect effect, const struct change_at *at, int64_t *budget)
 {
     struct shard *shard = eval->shard;
     if ((effect.flags & EFFECT_FLAG_LZ4) != 0) {
@@ -61,25 +80,21 @@ static enum err put_effect(struct query *query, struct eval *eval, const struct 
     }
     if (!change_has_more(&query->change)) {
         query->row_offset = query->gathered.size;
-        const enum err err = put_row(query, eval, record, &effect, revision, budget);
+        const enum err err = put_row(query, eval, record, &effect, at, budget);
         if (err != OK) return err;
     }
     return change_continue(eval->core, &query->change, record->payload, budget);
 }
 
-/* A change of the key in an entry, as struct effect_walk counts. */
-struct change_at {
-    uint64_t position;
-    uint32_t ordinal;
-};
-
 /* Where the entry changes the key, the oldest first, but for what was told before. */
-static enum err find_changes(const struct query *query, struct slice payload, struct buf *places)
+static enum err find_changes(const struct query *query, const struct store *store,
+                             const struct record *record, struct buf *places)
 {
+    struct commit_cursor cursor = {0};
     struct effect_walk walk;
     struct effect effect;
     enum err err = OK;
-    effect_walk_open(&walk, payload);
+    effect_walk_open(&walk, record->payload);
     for (;;) {
         struct change_at at = {.position = walk.position};
         err = effect_walk_next(&walk, &effect);
@@ -89,18 +104,33 @@ static enum err find_changes(const struct query *query, struct slice payload, st
             continue;
         const bool is_key = effect.kind == EFFECT_FLUSH ||
                             slice_equal(effect.key, buf_slice(&query->from));
-        if (is_key) buf_append(places, &at, sizeof at);
+        if (!is_key) continue;
+        at.revision = revision_of(record->index, at.ordinal);
+        if (query->options.has_time) at.commit = commit_find(store, &cursor, record, at.ordinal);
+        buf_append(places, &at, sizeof at);
     }
     return err == OK || err == ERR_NOT_FOUND ? OK : ERR_CORRUPT;
 }
 
+/* Moves the rolled effect @at to its commit record. ERR_MORE: that must be sought first. */
+static enum err move_to_commit(struct query *query, struct change_at *at)
+{
+    if (query->large_revision == 0 || query->large_revision > at->revision) {
+        query->search_revision = at->revision;
+        return ERR_MORE;
+    }
+    at->commit = query->large;
+    if (query->large.revision != 0) at->revision = query->large_revision;
+    return OK;
+}
+
 /* The rows of one entry, the newest first: one may change a key thousands of times. @previous: what the oldest of them
- * says the key had before; UINT64_MAX when there is none. ERR_MORE: the budget is used up. */
+ * says the key had before; UINT64_MAX when there is none. ERR_MORE: call it again later. */
 static enum err entry_rows(struct query *query, struct eval *eval, const struct record *record,
                            uint64_t *previous, int64_t *budget)
 {
     struct buf places = {0};
-    enum err err = find_changes(query, record->payload, &places);
+    enum err err = find_changes(query, eval->shard->store, record, &places);
     *previous = UINT64_MAX;
     for (uint64_t left = places.size / sizeof(struct change_at); err == OK && left > 0; left--) {
         struct change_at at;
@@ -116,12 +146,10 @@ static enum err entry_rows(struct query *query, struct eval *eval, const struct 
         walk.position = at.position;
         walk.ordinal = at.ordinal - 1;
         err = effect_walk_next(&walk, &effect);
-        if (err == OK) {
-            err = put_effect(query, eval, record, effect, revision_of(record->index, at.ordinal),
-                             budget);
-        }
+        if (err == OK && (effect.flags & EFFECT_FLAG_ROLLED) != 0) err = move_to_commit(query, &at);
+        if (err == OK) err = put_effect(query, eval, record, effect, &at, budget);
         if (err != OK) break;
-        query->done++;
+        end_row(query, eval, &at);
         query->below = at.ordinal;
         query->has_below = true;
         *previous = effect.kind == EFFECT_FLUSH ? 0 : effect.previous_revision;
@@ -153,15 +181,47 @@ static enum err look_at_present(struct query *query, struct eval *eval, int64_t 
         }
         return OK;
     }
-    const enum err err = eval_entry_try(eval, entry, &value);
+    enum err err = eval_entry_try(eval, entry, &value);
     if (err != OK) return err;
     const struct effect put = {.kind = EFFECT_PUT,
                                .flags = EFFECT_FLAGS_OF(info.type),
                                .expiry_ms = info.expiry_ms,
                                .value = value};
-    query->done++;
+    const struct change_at at = {.revision = info.revision};
     query->next = 0;
-    return put_row(query, eval, &(struct record){0}, &put, info.revision, budget);
+    err = put_row(query, eval, &(struct record){0}, &put, &at, budget);
+    if (err == OK) end_row(query, eval, &at);
+    return err;
+}
+
+/* Looks for the commit record in one more entry. ERR_AGAIN: that is being read. */
+static enum err search_commit(struct query *query, struct store *store, int64_t *budget)
+{
+    const uint64_t index = revision_index(query->search_revision);
+    const uint64_t first = first_index(query, store);
+    struct commit_cursor cursor = {0};
+    struct effect_walk walk;
+    struct record record;
+    struct place place;
+    const enum err err = index < first ? ERR_NOT_FOUND
+                                       : store_records_read(store, &query->records, index, first,
+                                                            &record, &place);
+    query->large = (struct commit){0};
+    query->large_revision = err == ERR_NOT_FOUND;
+    if (err == OK && record.type == RECORD_COMMAND) {
+        effect_walk_open(&walk, record.payload);
+        *budget -= walk.count + (int64_t)(record.payload.size / UNIT_SIZE);
+        for (struct effect effect; effect_walk_next(&walk, &effect) == OK;) {
+            const uint64_t revision = revision_of(index, walk.ordinal);
+            if (revision > query->search_revision || !prewrite_is_commit(&effect)) continue;
+            query->large_revision = revision;
+            query->large = commit_find(store, &cursor, &record, walk.ordinal);
+        }
+    }
+    if (err != OK && err != ERR_NOT_FOUND) return err;
+    --*budget;
+    query->search_revision = query->large_revision != 0 ? 0 : revision_of(index, 0) - 1;
+    return OK;
 }
 
 static enum query_result finish(struct query *query, struct eval *eval)
@@ -193,6 +253,7 @@ enum query_result query_history(struct query *query, struct eval *eval, int64_t 
         query->has_below = false;
     }
     if (!query->is_log_opened) {
+        query->large_revision = query->search_revision = 0;
         if (query_restart_if_migrated(query, eval)) return QUERY_AGAIN;
         if (query_is_locked(query)) return query_wait_for_locks(query);
         query->next = store_applied_index(store);
@@ -200,6 +261,10 @@ enum query_result query_history(struct query *query, struct eval *eval, int64_t 
         if (err == ERR_AGAIN) return QUERY_MORE;
         if (err != OK) return fail(eval);
         query->is_log_opened = true;
+    }
+    while (*budget > 0 && query->search_revision != 0) {
+        const enum err err = search_commit(query, store, budget);
+        if (err != OK) return err == ERR_AGAIN ? QUERY_MORE : fail(eval);
     }
     while (*budget > 0) {
         struct record record;

@@ -3,6 +3,7 @@
 #define KV_CLIENTS_QUERY_INNER_H
 
 #include "node/clients/change.h"
+#include "node/clients/commit.h"
 #include "node/clients/query.h"
 #include "node/clients/token.h"
 #include "node/shard/eval.h"
@@ -90,6 +91,10 @@ struct query {
     /* The changes of entry `next` from ordinal `below` on are already in the reply. */
     bool has_below;
     uint32_t below;
+    /* The commit record of the last rolled effect. Its revision is 0 before a search, and 1 if it is not retained. */
+    uint64_t large_revision;
+    struct commit large;
+    uint64_t search_revision; /* A commit record is sought at or before this one; 0: none is. */
 };
 
 /* The result of one time slice. */

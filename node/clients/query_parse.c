@@ -52,9 +52,13 @@ static bool parse_key(struct query *query, struct eval *eval)
     buf_append(&query->to, key.data, key.size);
     buf_u8(&query->to, 0); /* The key's successor. */
     const bool is_history = query->kind == QUERY_HISTORY;
-    query->options.has_time = is_history && eval->count > 2 &&
-                              slice_equal_fold(eval->args[eval->count - 1], "withtime");
-    const uint32_t count = eval->count - query->options.has_time;
+    uint32_t count = eval->count;
+    for (; is_history && count > 2; count--) {
+        const bool is_commit = slice_equal_fold(eval->args[count - 1], "withcommit");
+        if (!is_commit && !slice_equal_fold(eval->args[count - 1], "withtime")) break;
+        query->options.has_commit |= is_commit;
+        query->options.has_time = true;
+    }
     if (count == 2) return true;
     if (count != 4 || !slice_equal_fold(eval->args[2], is_history ? "count" : "at")) {
         return eval_syntax_error(eval);

@@ -2,11 +2,14 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <time.h>
 
+#include "node/clients/commit.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/finding.h"
 #include "node/session/sessions.h"
 #include "node/shard/eval.h"
+#include "node/shard/job.h"
 #include "node/shard/shard.h"
 #include "node/users/audit_log.h"
 #include "node/users/login.h"
@@ -22,6 +25,8 @@ struct flush {
     uint64_t change; /* As in struct batch_flush. */
     uint32_t ordinal;
     uint32_t first_ordinal; /* Of the first effect of its transaction. */
+    uint32_t last_ordinal;  /* Of the last one, or UINT16_MAX for the whole entry (commit.h). */
+    bool is_resolution;     /* It was committed by a decision, not by this entry. */
     bool is_swap;
     uint8_t stored_database; /* The database that a flush empties. */
     struct audit_log_flush line;
@@ -67,7 +72,12 @@ static void describe(const struct eval *eval, struct flush *flush)
     if (!flush->is_swap) {
         const bool is_all = eval->command->databases == USES_ALL_DBS;
         (void)snprintf(line->command, sizeof line->command, is_all ? "FLUSHALL" : "FLUSHDB");
+        line->databases = is_all ? UINT16_MAX : (uint16_t)(1u << eval->selected);
         return;
+    }
+    for (uint32_t i = 1; i <= 2; i++) {
+        int64_t database = 0;
+        if (slice_int64(eval->args[i], &database)) line->databases |= (uint16_t)(1u << database);
     }
     (void)snprintf(line->command, sizeof line->command, "SWAPDB %.*s %.*s", (int)eval->args[1].size,
                    (const char *)eval->args[1].data, (int)eval->args[2].size,
@@ -106,6 +116,7 @@ void flushes_confirm(struct core *core, const struct session *session, bool is_d
     const bool wrote = is_done && session->wait_count > 0 && session_last_wait(session)->wrote;
     LIST_EACH(struct flush, flush, &flushes->noted, all) {
         if (wrote && is_in_open_batch(&core->shard->batches, flush)) {
+            flush->last_ordinal = core->shard->batches.open->effect_count - 1;
             list_remove(&flush->all);
             list_append(&flushes->confirmed, &flush->all);
         } else {
@@ -114,12 +125,16 @@ void flushes_confirm(struct core *core, const struct session *session, bool is_d
     }
 }
 
-static void confirm_each(const struct eval *job, const char *command, uint32_t databases,
-                         uint32_t ordinal)
+/* Confirms @command once for each @selected database. It changes the @changed databases; 0: the selected one. */
+static void confirm_each(const struct eval *job, const char *command, uint32_t selected,
+                         uint16_t changed, uint32_t ordinal)
 {
-    for (; databases != 0; databases &= databases - 1) {
+    const uint32_t last = job->shard->batches.open->effect_count - 1;
+    for (; selected != 0; selected &= selected - 1) {
         struct flush *flush = create(job, ordinal);
-        flush->line.database = (uint8_t)__builtin_ctz(databases);
+        flush->last_ordinal = job_is_distributed(job->job) ? UINT16_MAX : last;
+        flush->line.database = (uint8_t)__builtin_ctz(selected);
+        flush->line.databases = changed != 0 ? changed : (uint16_t)(1u << flush->line.database);
         (void)snprintf(flush->line.command, sizeof flush->line.command, "%s", command);
         list_append(&job->core->flushes->confirmed, &flush->all);
     }
@@ -137,9 +152,10 @@ void flushes_begin_grace(const struct eval *job, struct flushes_by_key flushes)
 void flushes_confirm_job(const struct eval *job, struct flushes_by_key flushes, uint32_t ordinal)
 {
     if (job->shard->batches.open->effect_count == ordinal) return; /* The job changed nothing. */
-    confirm_each(job, "FLUSHALL", flushes.flushall, ordinal);
-    confirm_each(job, "FLUSHDB", flushes.flushdb, ordinal);
-    if (flushes.swap[0] != 0) confirm_each(job, flushes.swap, 1u << job->selected, ordinal);
+    confirm_each(job, "FLUSHALL", flushes.flushall, UINT16_MAX, ordinal);
+    confirm_each(job, "FLUSHDB", flushes.flushdb, 0, ordinal);
+    if (flushes.swap[0] != 0)
+        confirm_each(job, flushes.swap, 1u << job->selected, flushes.swapped, ordinal);
 }
 
 void flushes_confirm_intent(struct core *core, const struct audit_log_flush *line, uint32_t ordinal)
@@ -148,52 +164,93 @@ void flushes_confirm_intent(struct core *core, const struct audit_log_flush *lin
     *flush = (struct flush){.term = core->shard->term,
                             .batch = core->shard->batches.open->number,
                             .ordinal = ordinal,
+                            .last_ordinal = UINT16_MAX,
+                            .is_resolution = true,
                             .line = *line};
     list_append(&core->flushes->confirmed, &flush->all);
 }
 
-static void write_log_line(struct core *core, const struct audit_log_flush *line)
+static void write_log_line(struct core *core, const struct audit_log_flush *line,
+                           const struct audit_log_points *points)
 {
     char outcome[80] = "may have taken effect: this node lost leadership";
-    const struct net_field fields[] = {
-        {.name = "command", .text = line->command},
-        {.name = "database", .number = line->database},
-        {.name = "user", .text = line->user},
-        {.name = "client", .text = line->address},
-        {.name = "revision_before", .number = line->revision_before},
-        {.name = line->revision != 0 ? "revision" : NULL, .number = line->revision},
-        {0}};
-    if (line->revision != 0)
+    struct net_field fields[11] = {{.name = "command", .text = line->command},
+                                   {.name = "database", .number = line->database},
+                                   {.name = "user", .text = line->user},
+                                   {.name = "client", .text = line->address},
+                                   {.name = "revision_before", .number = line->revision_before},
+                                   {.name = "before", .text = points->before}};
+    struct net_field *field = &fields[6];
+    if (line->time_ms != 0) {
+        *field++ = (struct net_field){.name = "before_time", .text = points->before_time};
+        *field++ = (struct net_field){.name = "commit_time", .text = points->commit_time};
+    }
+    if (line->revision != 0) {
+        *field++ = (struct net_field){.name = "revision", .number = line->revision};
+        *field = (struct net_field){.name = "commit", .text = points->commit};
         (void)snprintf(outcome, sizeof outcome, "took effect at revision %" PRIu64, line->revision);
+    }
     logger_metrics(core, CONFIG_INFO, "flush", fields,
-                   "%s by user %s at %s (database %u) %s; revision before: %" PRIu64, line->command,
-                   line->user, line->address, line->database, outcome, line->revision_before);
+                   "%s by user %s at %s (database %u) %s; revision before: %" PRIu64
+                   "; the state before it is at --rev %s%s%s",
+                   line->command, line->user, line->address, line->database, outcome,
+                   line->revision_before, points->before, line->time_ms != 0 ? " or --at " : "",
+                   points->before_time);
 }
 
-/* The revision comes first, because a narrow terminal truncates the text. */
-static void record_event(struct core *core, const struct audit_log_flush *line)
+/* The restore points come first, because a narrow terminal truncates the text. */
+static void record_event(struct core *core, const struct audit_log_flush *line,
+                         const struct audit_log_points *points)
 {
     struct event event = {.kind = EVENT_FLUSH, .state = line->revision_before};
     struct buf text = {0};
+    event.flush = (struct event_flush){
+        .time_ms = line->time_ms,
+        .databases = line->databases,
+        .shard = strchr(points->before, ':') != NULL ? (uint8_t)core->shard->id : EVENTS_NO_SHARD};
     /* The events of other shards get their label when they are reported to core 0. */
     if (core->shard->is_sharded && core->shard->id == 0) buf_text(&text, "(shard 0) ");
-    buf_printf(&text, "%s %s (revision before: %" PRIu64 ") in database %u for user %s at %s",
+    buf_printf(&text, "%s %s (revision before: %s%s%s) in database %u for user %s at %s",
                line->revision != 0 ? "executed" : "may have executed", line->command,
-               line->revision_before, line->database, line->user, line->address);
+               points->before, line->time_ms != 0 ? "; time before: " : "", points->before_time,
+               line->database, line->user, line->address);
     finding_copy(event.text, sizeof event.text, buf_slice(&text));
     finding_copy(event.member, sizeof event.member, slice_text(core->config->name));
     buf_close(&text);
     events_record(core, &event);
 }
 
+/* Formats RFC 3339 with milliseconds. */
+static void format_time(uint64_t ms, char *text, size_t size)
+{
+    const time_t seconds = (time_t)(ms / 1000);
+    struct tm parts;
+    const size_t used = gmtime_r(&seconds, &parts) != NULL ? strftime(text, size, "%FT%T", &parts)
+                                                           : 0;
+    (void)snprintf(text + used, size - used, ".%03uZ", (uint32_t)(ms % 1000));
+}
+
 static void report(struct core *core, struct flush *flush, bool is_certain)
 {
-    if (flush->line.revision_before == 0)
-        flush->line.revision_before = revision_of(flush->index, flush->first_ordinal) - 1;
-    if (is_certain) flush->line.revision = revision_of(flush->index, flush->ordinal);
-    write_log_line(core, &flush->line);
-    audit_log_flush(core, &flush->line);
-    record_event(core, &flush->line);
+    struct audit_log_flush *line = &flush->line;
+    struct audit_log_points points = {0};
+    if (line->revision_before == 0)
+        line->revision_before = revision_of(flush->index, flush->first_ordinal) - 1;
+    (void)commit_position(core->shard, line->revision_before, points.before);
+    if (is_certain) {
+        line->revision = revision_of(flush->index, flush->ordinal);
+        (void)commit_position(core->shard, revision_of(flush->index, flush->last_ordinal),
+                              points.commit);
+        if (!flush->is_resolution)
+            line->time_ms = commit_entry_time(core->shard->store, flush->index);
+    }
+    if (line->time_ms != 0) {
+        format_time(line->time_ms, points.commit_time, sizeof points.commit_time);
+        format_time(line->time_ms - 1, points.before_time, sizeof points.before_time);
+    }
+    write_log_line(core, line, &points);
+    audit_log_flush(core, line, &points);
+    record_event(core, line, &points);
 }
 
 /* Sets the log index of @flush. Returns false if its batch has not been proposed. */

@@ -7,6 +7,7 @@
 #include "node/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
+#include "storage/format/space.h"
 
 const char *events_kind_name(enum event_kind kind)
 {
@@ -27,15 +28,38 @@ static void drop(struct events *events, uint32_t at)
     memmove(&events->list[at], &events->list[at + 1], (events->count - at) * sizeof(struct event));
 }
 
+void events_put_flush(const struct event_flush *flush, struct buf *out)
+{
+    buf_u64(out, flush->time_ms);
+    buf_u16(out, flush->databases);
+    buf_u8(out, flush->shard);
+}
+
+struct event_flush events_read_flush(struct reader *reader)
+{
+    struct event_flush flush = {.time_ms = reader_u64(reader)};
+    flush.databases = reader_u16(reader);
+    flush.shard = reader_u8(reader);
+    return flush;
+}
+
+/* Routine flushes of one database must not evict those of another. */
+static uint32_t class_of(const struct event *event)
+{
+    const uint32_t databases = event->flush.databases;
+    if (__builtin_popcount(databases) != 1) return event->kind;
+    return EVENT_KINDS + (uint32_t)__builtin_ctz(databases);
+}
+
 static void evict_one(struct events *events)
 {
-    uint32_t counts[EVENT_KINDS] = {0};
+    uint32_t counts[EVENT_KINDS + SPACE_DATABASES] = {0};
     uint32_t most = 0;
     uint32_t at = 0;
     for (uint32_t i = 0; i < events->count; i++) {
-        if (++counts[events->list[i].kind] > most) most = counts[events->list[i].kind];
+        if (++counts[class_of(&events->list[i])] > most) most = counts[class_of(&events->list[i])];
     }
-    while (counts[events->list[at].kind] < most) at++;
+    while (counts[class_of(&events->list[at])] < most) at++;
     drop(events, at);
 }
 

@@ -57,6 +57,7 @@ static void put_event(const struct core *core, const struct event *event, struct
     buf_u8(body, (uint8_t)event->kind);
     buf_sized(body, slice_text(event->member));
     buf_sized(body, slice_text(event->text));
+    if (event->kind == EVENT_FLUSH) events_put_flush(&event->flush, body);
     end_field(body, start);
 }
 
@@ -209,6 +210,7 @@ static void read_event(const struct decoder *decoder, struct reader *field)
     const uint8_t kind = reader_u8(field);
     copy_text(event.member, sizeof event.member, reader_sized(field));
     copy_text(event.text, sizeof event.text, reader_sized(field));
+    if (kind == EVENT_FLUSH && remaining(field) > 0) event.flush = events_read_flush(field);
     if (!decoder->should_apply || kind >= EVENT_KINDS || age_ms > AGE_MS_MAX) return;
     event.kind = (enum event_kind)kind;
     const int64_t ago_ms = (int64_t)age_ms + frame_age_ms(decoder);

@@ -435,7 +435,9 @@ void coordinator_commit(struct coordinator *coordinator)
     if (head_of(coordinator)->restart->shards != 0)
         ++*(wrote ? &stats->write_count : &stats->read_count);
     if (!wrote || coordinator->prepared == 0) return;
-    decisions_add(coordinator->twopc, &coordinator->entry.id, coordinator->prepared);
+    decisions_add(coordinator->twopc, &coordinator->entry.id, coordinator->prepared,
+                  coordinator->write_set->effect_count > 0 &&
+                      job->shard->batches.open->effect_count > 0);
     coordinator->is_decided = job->wrote = true;
     job->batch = job->shard->batches.open->number;
 }

@@ -38,6 +38,7 @@ struct participant {
     struct twopc *twopc;
     enum stage stage;
     bool commits;
+    uint64_t decided_ms; /* The Unix time of the decision; 0: unknown. */
     struct twopc_link link;
     struct session *session; /* It has no client, and holds the job. */
     struct buf record;       /* Of the intent. A new leader reads it when it has the outcome. */
@@ -252,6 +253,7 @@ void participant_learn_outcome(struct twopc *twopc, const struct twopc_message *
         destroy(participant);
     } else {
         participant->link.peer = outcome->peer;
+        if (commits) participant->decided_ms = outcome->offset;
         if (participant->stage < STAGE_DECIDED) decide(participant, commits);
     }
 }
@@ -295,6 +297,9 @@ static void add_waiter(const struct participant *participant, const struct opera
 static void note_flush(struct audit_log_flush *flush, const struct operation *operation)
 {
     if (operation->count != 3) return;
+    /* A SWAPDB locks its databases one at a time. */
+    if (!slice_equal(operation->args[0], slice_text(flush->command))) flush->databases = 0;
+    flush->databases |= (uint16_t)operation->number;
     finding_copy(flush->command, sizeof flush->command, operation->args[0]);
     finding_copy(flush->user, sizeof flush->user, operation->args[1]);
     finding_copy(flush->address, sizeof flush->address, operation->args[2]);
@@ -444,9 +449,31 @@ static void report_flush(struct participant *participant, const struct intent *i
         if (intent->wide_databases != 1u << first)
             memcpy(line->command, "FLUSHALL", sizeof "FLUSHALL");
         while (databases_stored(shard, line->database) != first) line->database++;
+        line->databases = intent->wide_databases != 1u << first ? UINT16_MAX
+                                                                : (uint16_t)(1u << line->database);
     }
     if (lock != NULL) line->revision_before = keydir_info(lock).revision - 1;
+    line->time_ms = participant->decided_ms;
     flushes_confirm_intent(shard->core, line, ordinal);
+}
+
+/* Deletes the intent record ahead of its locks, with the time of the decision. Call only if changes follow, because
+ * readers give that time to the next transaction in the entry (node/clients/commit.h). */
+static void log_decision_time(const struct participant *participant)
+{
+    struct shard *shard = participant->twopc->shard;
+    const struct slice key = intent_key(&shard->intents.key, ELEMENT_INTENT,
+                                        &participant->entry.id);
+    TWOPC_EACH(database, shard->intents.databases) {
+        const uint16_t space = space_of_elements((uint32_t)database);
+        const struct item record = view_find(shard, space, key, false);
+        if (!record.exists) continue;
+        batches_add(&shard->batches, &(struct effect){.kind = EFFECT_DELETE,
+                                                      .space = space,
+                                                      .expiry_ms = participant->decided_ms,
+                                                      .previous_revision = record.previous,
+                                                      .key = key});
+    }
 }
 
 /* False if the flush must be tried again later. */
@@ -459,11 +486,13 @@ static bool flush(struct participant *participant, const struct intent *intent)
     if (shard->jobs.roll_forward != NULL || fetch_waits(session->head.fetch)) return false;
     shard->work.value_left = shard_value_size_max(shard);
     session->head.slots = (struct head_slots){0};
+    log_decision_time(participant);
+    const uint32_t ordinal = shard->batches.open->effect_count;
     const bool ok = eval_flush(&eval, intent->flushed_databases) &&
                     session->head.slots.verdict == 0;
     shard->jobs.is_hit = false; /* The flush restarts the jobs that hold reserved keys. */
     session->out.size = 0;
-    if (ok) report_flush(participant, intent, mark.batches.effect_count);
+    if (ok) report_flush(participant, intent, ordinal);
     if (!ok) eval_rollback(&eval, &mark);
     return ok;
 }
@@ -484,6 +513,8 @@ static void resolve(struct participant *participant)
     if (participant->commits && intent.flushed_databases == 0 &&
         participant->flush.command[0] != 0 && intent.wide_databases != 0)
         report_flush(participant, &intent, shard->batches.open->effect_count);
+    if (participant->commits && intent.effects.size + intent.prewrite.size > 0)
+        log_decision_time(participant);
     intents_resolve(shard, &participant->entry.id, &intent, participant->commits);
     participant->due_batch = view_newest_batch(shard);
     participant->stage = STAGE_RESOLVED;

@@ -360,7 +360,11 @@ void planner_swapdb(struct planner *planner)
     (void)snprintf(flushes->swap, sizeof flushes->swap, "SWAPDB %u %u", names[0], names[1]);
     if (!take_out(planner, names[0]) || !take_out(planner, names[1])) return;
     flushes->flushdb = flushed;
+    flushes->swapped = (uint16_t)(1u << names[0] | 1u << names[1]);
     if (planner->data.size == 0) return;
+    /* The log then names both databases, also if one was empty. */
+    flushes->stored |= (uint16_t)(1u << databases_stored(part->shard, names[0]) |
+                                  1u << databases_stored(part->shard, names[1]));
     for (struct reader imports = reader_of(buf_slice(&planner->data)); imports.at != imports.end;) {
         const uint8_t database = names[reader_u8(&imports) == names[0]];
         const struct slice key = reader_sized(&imports);

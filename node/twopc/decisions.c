@@ -1,5 +1,6 @@
 #include "node/twopc/decisions.h"
 
+#include "node/clients/commit.h"
 #include "node/shard/view.h"
 #include "node/util/context.h"
 #include "storage/base/mem.h"
@@ -17,6 +18,7 @@ struct decision {
     bool is_checked;  /* Its command was not rolled back. */
     bool is_delayed;
     uint64_t due_ms;
+    uint64_t time_ms; /* The Unix time of its entry; 0: not known yet. */
 };
 
 static struct decision *create(struct twopc *twopc, const struct intent_id *id,
@@ -55,24 +57,42 @@ void decisions_close(struct twopc *twopc)
     LIST_EACH(struct decision, decision, &twopc->decisions.all, entry.all) destroy(twopc, decision);
 }
 
-void decisions_add(struct twopc *twopc, const struct intent_id *id, uint64_t participants)
+void decisions_add(struct twopc *twopc, const struct intent_id *id, uint64_t participants,
+                   bool is_joined)
 {
     struct decision *decision = create(twopc, id, participants);
     uint8_t value[sizeof participants];
     put_u64(value, participants);
-    batches_add(&twopc->shard->batches, &(struct effect){.kind = EFFECT_PUT,
-                                                         .key = key_of(twopc, decision),
-                                                         .value = slice_of(value, sizeof value)});
+    batches_add(&twopc->shard->batches,
+                &(struct effect){.kind = EFFECT_PUT,
+                                 .flags = is_joined ? EFFECT_FLAG_JOINED : 0,
+                                 .key = key_of(twopc, decision),
+                                 .value = slice_of(value, sizeof value)});
     decision->batch = twopc->shard->batches.open->number;
+}
+
+/* Participants log the time of the applied @decision, so that all keys of the transaction show the same one. */
+static void send_commit(struct twopc *twopc, struct decision *decision, struct bus_address to)
+{
+    struct store *store = twopc->shard->store;
+    const struct keydir_entry *entry = decision->time_ms == 0
+                                           ? keydir_find(store_keys(store), key_of(twopc, decision))
+                                           : NULL;
+    if (entry != NULL)
+        decision->time_ms = commit_entry_time(store, revision_index(keydir_info(entry).revision));
+    twopc_link_send(twopc->core, &(struct twopc_message){.peer = to,
+                                                         .type = TWOPC_COMMIT,
+                                                         .id = decision->entry.id,
+                                                         .offset = decision->time_ms});
 }
 
 void decisions_answer(struct twopc *twopc, const struct twopc_message *query)
 {
-    const struct decision *decision = twopc_find(&twopc->decisions, &query->id);
+    struct decision *decision = twopc_find(&twopc->decisions, &query->id);
     if (decision == NULL) {
         twopc_answer(twopc, query, TWOPC_ABORT);
     } else if (decision->batch == 0) {
-        twopc_link_notify(twopc->core, query->peer, TWOPC_COMMIT, &query->id);
+        send_commit(twopc, decision, query->peer);
     }
 }
 
@@ -89,7 +109,11 @@ static void announce(struct twopc *twopc, struct decision *decision, enum twopc_
     const struct intent_id *id = &decision->entry.id;
     TWOPC_EACH(shard, decision->waiting) {
         if (twopc_is_removed(twopc, shard, id)) decision->waiting &= ~TWOPC_BIT(shard);
-        twopc_link_notify(twopc->core, twopc_leader(twopc, shard), outcome, id);
+        if (outcome == TWOPC_COMMIT) {
+            send_commit(twopc, decision, twopc_leader(twopc, shard));
+        } else {
+            twopc_link_notify(twopc->core, twopc_leader(twopc, shard), outcome, id);
+        }
     }
 }
 

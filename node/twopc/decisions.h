@@ -11,8 +11,10 @@
 void decisions_recover(struct twopc *twopc);
 void decisions_close(struct twopc *twopc);
 
-/* Adds the decision to the open batch. @participants has a bit for each shard with an intent. */
-void decisions_add(struct twopc *twopc, const struct intent_id *id, uint64_t participants);
+/* Adds the decision to the open batch. @participants has a bit for each shard with an intent. It
+ * @is_joined to the coordinator's own effects, if there are any, so that readers of the log can attribute them. */
+void decisions_add(struct twopc *twopc, const struct intent_id *id, uint64_t participants,
+                   bool is_joined);
 /* The transaction of @query must not be running. */
 void decisions_answer(struct twopc *twopc, const struct twopc_message *query);
 void decisions_acknowledge(struct twopc *twopc, const struct twopc_message *committed);

@@ -16,7 +16,7 @@ enum twopc_type {
     TWOPC_PREPARED,    /* Its end: the intent is durable. */
     TWOPC_VALIDATED,   /* Its end: the locks were still held, and are released. */
     TWOPC_FAILED,      /* The code is an enum twopc_failure. */
-    TWOPC_COMMIT,
+    TWOPC_COMMIT, /* The offset is the Unix time of the decision, or 0. Version 0.3 ignores it. */
     TWOPC_ABORT,
     TWOPC_COMMITTED,
     TWOPC_QUERY,     /* Requests the outcome, and aborts a transaction that has none yet. */

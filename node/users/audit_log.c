@@ -59,7 +59,8 @@ void audit_log_command(struct core *core, const struct session *session, const c
     end(core, outcome, &json);
 }
 
-void audit_log_flush(struct core *core, const struct audit_log_flush *flush)
+void audit_log_flush(struct core *core, const struct audit_log_flush *flush,
+                     const struct audit_log_points *points)
 {
     struct buf out = {0};
     struct slice word;
@@ -75,5 +76,9 @@ void audit_log_flush(struct core *core, const struct audit_log_flush *flush)
     json_number(&json, "database", flush->database);
     if (flush->revision != 0) json_number(&json, "revision", flush->revision);
     json_number(&json, "revision_before", flush->revision_before);
+    if (points->commit[0] != 0) json_text(&json, "commit", points->commit);
+    if (flush->time_ms != 0) json_text(&json, "commit_time", points->commit_time);
+    json_text(&json, "before", points->before);
+    if (flush->time_ms != 0) json_text(&json, "before_time", points->before_time);
     end(core, slice_text(flush->revision != 0 ? "ok" : "UNCERTAIN"), &json);
 }

@@ -24,8 +24,16 @@ struct audit_log_flush {
     uint64_t through;         /* The node that forwarded the command; 0: none. */
     uint64_t revision;        /* 0: the outcome is unknown. */
     uint64_t revision_before; /* The revision just before its transaction. */
+    uint64_t time_ms;         /* The Unix time of the commit; 0: unknown. */
     uint8_t database;         /* The database that the client had selected. */
+    uint16_t databases;       /* A bit for each that it empties or swaps. */
 };
-void audit_log_flush(struct core *core, const struct audit_log_flush *flush);
+/* Its transaction's restore points, as --rev and --at take them. Empty: unknown. */
+struct audit_log_points {
+    char commit[32], commit_time[32];
+    char before[32], before_time[32];
+};
+void audit_log_flush(struct core *core, const struct audit_log_flush *flush,
+                     const struct audit_log_points *points);
 
 #endif

@@ -73,6 +73,8 @@ TEST(abi, options_grow_at_their_end_only)
     AT(struct kv_feed_news, time_ms, 64);
     AT(struct kv_feed_news, token, 72);
     AT(struct kv_feed_options, partial_flushes, 120);
+    AT(struct kv_feed_options, with_commit, 128);
+    AT(struct kv_feed_news, before_time_ms, 96);
     AT(struct kv_scan_options, token, 80);
 }
 

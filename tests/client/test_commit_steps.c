@@ -25,11 +25,15 @@ static uint8_t shard_of(uint32_t transaction, uint32_t step)
     return (uint8_t)((transaction + step + 1) % SHARDS);
 }
 
+static bool adds_change; /* A change of a key follows each effect. */
+
 static void log_effect(uint8_t shard, const struct effect *effect, bool has_outcome)
 {
     struct buf body = {0};
-    buf_u64(&body, 1);
+    buf_u64(&body, 1 + adds_change);
     effect_encode(effect, &body);
+    if (adds_change)
+        effect_encode(&(struct effect){.kind = EFFECT_DELETE, .key = slice_text("k")}, &body);
     const struct record record = {
         .index = ++last_indexes[shard], .type = RECORD_COMMAND, .payload = buf_slice(&body)};
     EXPECT_EQ(commit_steps_has_outcome(&record), has_outcome);
@@ -130,6 +134,46 @@ TEST(commit_steps, a_revision_before_a_flush_also_drops_its_decision)
     log_effect(2, &(struct effect){.kind = EFFECT_FLUSH}, true);
     EXPECT_TEXT(align("121"), "011");
     EXPECT_TEXT(align("122"), "122");
+    reset();
+}
+
+TEST(commit_steps, a_revision_just_before_a_resolution_drops_its_transaction)
+{
+    for (uint32_t ordinal = 0; ordinal < 2; ordinal++) {
+        reset();
+        steps.logs[1].revision = revision_of(2, ordinal);
+        for (uint32_t step = 0; step < FORGET; step++) {
+            adds_change = step == RESOLVE_1;
+            log_step(0, step, 0);
+        }
+        EXPECT_TEXT(align(ordinal == 0 ? "112" : "122"), ordinal == 0 ? "011" : "122");
+        EXPECT_EQ(steps.logs[0].omits_transaction, ordinal == 0);
+    }
+    reset();
+}
+
+TEST(commit_steps, only_a_dropped_transaction_is_reported_as_omitted)
+{
+    reset();
+    for (uint32_t step = 0; step < STEPS; step++) log_step(0, step, 0);
+    EXPECT_TEXT(align("111"), "111");
+    for (uint32_t i = 0; i < SHARDS; i++) EXPECT_FALSE(steps.logs[i].is_moved);
+    EXPECT_TEXT(align("211"), "111");
+    EXPECT_TRUE(steps.logs[0].is_moved);
+    EXPECT_FALSE(steps.logs[0].omits_transaction);
+    reset();
+}
+
+TEST(commit_steps, a_time_reaches_a_late_prepare_unless_another_write_precedes_it)
+{
+    for (uint32_t writes = 0; writes < 2; writes++) {
+        reset();
+        steps.logs[1].limit = 1;
+        if (writes > 0)
+            log_effect(1, &(struct effect){.kind = EFFECT_DELETE, .key = slice_text("k")}, false);
+        for (uint32_t step = 0; step <= DECIDE; step++) log_step(0, step, 0);
+        EXPECT_TEXT(align("101"), writes == 0 ? "111" : "001");
+    }
     reset();
 }
 

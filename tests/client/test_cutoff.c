@@ -46,6 +46,17 @@ TEST(cutoff, an_entry_is_cut_between_transactions)
     }
 }
 
+TEST(cutoff, a_revision_is_inside_a_transaction_if_later_keys_are_kept)
+{
+    struct buf payload = {0};
+    char inside[8] = "";
+    const struct record record = make_record("KSkksK", &payload);
+    for (uint32_t k = 0; k < 6; k++)
+        inside[k] = cutoff_is_inside(&record, revision_of(record.index, k)) ? 'i' : '-';
+    EXPECT_TEXT(inside, "--i---");
+    buf_close(&payload);
+}
+
 TEST(cutoff, an_entry_that_corrects_the_clock_has_the_corrected_time)
 {
     struct buf payload = {0};

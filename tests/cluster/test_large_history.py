@@ -57,9 +57,11 @@ class LargeHistory(unittest.TestCase):
                              [(line["transaction"], line["revision"]) for line in lines[:-1]])
             self.assertEqual("t:last", lines[-1]["key"])
             # The transaction has the time of its commit, and a message that waited for it keeps its own time.
-            self.assertLessEqual(lines[0]["time_ms"], other.call("KV.HISTORY", "t:1", "WITHTIME", timeout=60)[0][0])
+            for key in (rows[0][1], rows[-1][1]):
+                time_ms, change = other.call("KV.HISTORY", key, "WITHTIME", timeout=60)[0]
+                self.assertEqual((lines[0]["time_ms"], revision), (time_ms, change[0]))
             self.assertEqual(lines[-1]["time_ms"], other.call("KV.HISTORY", "t:last", "WITHTIME", timeout=60)[-1][0])
-            self.assertEqual([f"{revision}\tput\tt:1\tnew\t\t{lines[0]['time']}"], watch("text", start, 1))
+            self.assertEqual([str(revision), "put", "t:1", "new", "", lines[0]["time"]], watch("text", start, 1)[0].split("\t")[:6])
             self.assertIn("t:last", watch("text", revision, 1)[0])
 
     def test_backups_hold_all_or_nothing(self):

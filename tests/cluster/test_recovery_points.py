@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""What an operator needs to choose a recovery point: the age of the last backup, the revision before a flush, and the
-times of changes."""
+"""What an operator needs to choose a recovery point: the age of the last backup, and the commits of flushes and other
+changes."""
 
 import datetime
 import json
@@ -11,6 +11,7 @@ import unittest
 
 import harness
 from harness import SMALL, Cluster, wait_until
+from sharding import ShardedCluster
 
 
 class Case(unittest.TestCase):
@@ -71,7 +72,7 @@ class Points(Case):
                 client.pipeline([("SET", "k", writes), ("EVAL", script, 0)])
             large, small = (flush["revision_before"] for flush in self.doctor(cluster)["flushes"])
             host, port = client.socket.getsockname()
-            self.assertIn(f"FLUSHALL (revision before: {small}) in database 0 for user default at {host}:{port}",
+            self.assertIn(f"FLUSHALL in database 0 for user default at {host}:{port} undo: kvctl import BACKUP --rev {small} ",
                           self.doctor(cluster, "text"))
             wait_until("it is logged", lambda: f"revision before: {large}" in cluster.nodes[0].log(), 60)
             path = self.save(cluster)
@@ -92,7 +93,7 @@ class Points(Case):
             deleted, two, one = (row["time"] for row in rows)
 
             def columns(*arguments):
-                return [line.split("\t")[1:] for line in self.kvctl(cluster, *arguments).splitlines()]
+                return [line.split("\t")[1:-3] for line in self.kvctl(cluster, *arguments).splitlines()]
 
             self.assertEqual([["delete", "", "", deleted], ["put", "two", "", two]], columns("history", "k", "--count", "2"))
             self.assertEqual([["put", "k", "one", "", one], ["put", "k", "two", "before: one", two],
@@ -100,6 +101,130 @@ class Points(Case):
                              columns("watch", "--from", "0", "--prev", "--limit", "3"))
             path = self.save(cluster)
         self.assertEqual(b"two", self.restore(path, "--at", two).call("GET", "k", timeout=30))
+
+
+KEYS = [f"key:{number}" for number in range(8)]
+# The padding makes it a large transaction: in the coordinator by its number of effects, in a participant by its size.
+LARGE = ("EVAL", """for _, key in ipairs(KEYS) do
+                        redis.call('DEL', key)
+                        redis.call('SET', '{' .. key .. '}', ARGV[1])
+                        redis.call('DEL', '{' .. key .. '}')
+                        for i = 1, 4500 do redis.call('INCR', '{' .. KEYS[1] .. '}n') end
+                    end""", len(KEYS), *KEYS, os.urandom(300_000))
+FIELDS = ("time", "commit", "before", "before_time")
+
+
+class Commits(Case):
+    """Feeds the printed points back into an import."""
+
+    def start(self, shards):
+        self.cluster = self.enterContext(ShardedCluster(1, 1, audit="log", park=60000, segment_size="8mb", max_value="1mb"))
+        self.client = self.enterContext(self.cluster.nodes[0].client(60))
+        self.client.call("SET", KEYS[0], "first")
+        self.first = self.history(KEYS[0])
+        for words in ("ADD", "ADD", "SPLIT 0") if shards else ():
+            self.cluster.run(*words.split())
+        self.target = self.enterContext(Cluster(1, **SMALL))
+
+    def history(self, key):
+        return json.loads(self.kvctl(self.cluster, "-o", "json", "history", key, "--count", "1"))
+
+    def mistake(self, *commands):
+        self.client.pipeline([("SET", key, "good") for key in KEYS])
+        time.sleep(0.1)  # A time separates two writes only if they are further apart than the shards' clocks.
+        self.assertEqual([], [reply for reply in self.client.pipeline(commands) if isinstance(reply, Exception)])
+        self.assertEqual(0, self.client.call("EXISTS", *KEYS))
+
+    def imported(self, backup, *point):
+        """Returns how many of the keys are good at that point, and what kvctl has reported."""
+        with self.target.nodes[0].client(60) as client:
+            client.pipeline([("FLUSHALL",), ("SET", "other", 1)])
+            done = self.target.kvctl("--timeout", "30s", "import", backup, *map(str, point), timeout=90)
+            self.assertEqual(0, done.returncode, done.stderr)
+            return client.call("MGET", *KEYS).count(b"good"), done.stderr
+
+    def check(self, shown):
+        backup = self.save(self.cluster)
+        for option, name, count in (("--rev", "before", len(KEYS)), ("--at", "before_time", len(KEYS)), ("--rev", "commit", 0), ("--at", "time", 0)):
+            for point in {row[name] for row in shown if name in row}:
+                found, notes = self.imported(backup, option, point)
+                self.assertEqual(count, found, (name, point))
+                self.assertTrue(count > 0 or "before a transaction" not in notes, notes)
+        return backup
+
+    def check_changes(self, *command):
+        start = self.client.call("KV.RANGE", "a", "b", "REVISION")[0]
+        self.mistake(command)
+        start = start.decode() if isinstance(start, bytes) else str(start)
+        rows = {key: self.history(key) for key in KEYS}
+        self.assertEqual(1, len({row["time"] for row in rows.values()}))
+        watch = ("watch", "key:", "--from", start, "--limit", str(2 * len(KEYS)))
+        events = {event["key"]: event for event in map(json.loads, self.kvctl(self.cluster, "-o", "json", *watch).splitlines())}
+        for key, row in rows.items():
+            self.assertEqual([row[name] for name in FIELDS], [events[key][name] for name in FIELDS])
+        columns = "{time}\tcommit={commit}\tbefore={before}\tbefore_time={before_time}\n".format(**rows[KEYS[3]])
+        self.assertIn(columns, self.kvctl(self.cluster, "history", KEYS[3]))
+        self.assertIn(columns, self.kvctl(self.cluster, *watch))
+        return self.check(rows.values()), rows
+
+    def test_small_and_large_transactions(self):
+        self.start(shards=False)
+        backup, rows = self.check_changes("DEL", *KEYS)
+        self.assertIn("inside a transaction", self.imported(backup, "--rev", rows[KEYS[3]]["revision"] - 1)[1])
+        backup, rows = self.check_changes(*LARGE)
+        (revision,) = {row["revision"] for row in rows.values()}
+        self.assertEqual([len(KEYS), 0], [self.imported(backup, "--rev", point)[0] for point in (revision - 1, revision)])
+
+    def test_transactions_across_shards(self):
+        self.start(shards=True)
+        self.check_changes("DEL", *KEYS)
+        backup, rows = self.check_changes(*LARGE)
+        self.assertEqual({"0", "1", "2"}, {row["before"][0] for row in rows.values()})
+        for bare in (self.first["commit"], rows[KEYS[0]]["revision"]):
+            done = self.target.kvctl("import", backup, "--rev", str(bare), timeout=90)
+            self.assertNotEqual(0, done.returncode)
+            self.assertIn(f"0:{bare} names shard 0", done.stderr)
+        self.imported(backup, "--rev", "0:" + self.first["commit"])
+        self.assertEqual(b"first", self.target.nodes[0].call("GET", KEYS[0]))
+        pairs = [word for before in {row["before"] for row in rows.values()} for word in ("--rev", before)]
+        self.assertEqual(len(KEYS), self.imported(backup, *pairs, "--rev", rows[KEYS[0]]["before"])[0])
+        for wrong in ("5", pairs[1] + "0"):
+            self.assertEqual(2, self.target.kvctl("import", backup, *pairs, "--rev", wrong, timeout=90).returncode)
+
+    def check_flush(self, shard_count, undo, *commands):
+        def audited():
+            return [json.loads(line) for line in self.cluster.nodes[0].log().splitlines() if '"event":"flush"' in line]
+
+        def listed():
+            flushes = self.doctor(self.cluster)["flushes"]
+            return len(flushes) == known + shard_count and flushes[:shard_count]
+        known, earlier = len(self.doctor(self.cluster)["flushes"]), len(audited())
+        self.mistake(*commands)
+        flushes = wait_until("doctor lists the flush", listed, 60)
+        ((before, before_time, command),) = {(flush["before"], flush["before_time"], flush["undo"]) for flush in flushes}
+        self.assertEqual((shard_count, undo), (len(before.split(",")), command))
+        self.assertIn(f"undo: {undo} state before: --rev {before} or --at {before_time}", self.doctor(self.cluster, "text"))
+        lines = wait_until("the flush is audited", lambda: len(audited()) == earlier + shard_count and audited()[earlier:], 60)
+        for line in lines:
+            wait_until("it is logged", lambda line=line: f"--rev {line['before']} or --at {before_time}" in self.cluster.nodes[0].log(), 60)
+            self.assertIn(f"revision before: {line['before']}; time before: {before_time}", self.cluster.nodes[0].http("/overview", 30)[1].decode())
+        shown = [flushes[0], {**lines[-1], "time": lines[-1]["commit_time"]}, self.history(KEYS[0]), self.history(KEYS[1])]
+        self.assertEqual(1, len({row["time"] for row in shown}))
+        self.check(shown)
+
+    def test_flushes(self):
+        self.start(shards=False)
+        self.client.pipeline([("SELECT", 5), ("SET", "k", 1), ("SELECT", 0)])
+        self.check_flush(1, "kvctl undo flush", ("MULTI",), ("FLUSHALL",), ("SET", "k", 1), ("EXEC",))
+        self.client.pipeline([("SELECT", 9), *[("FLUSHDB",)] * 12])
+        texts = wait_until("they are listed", lambda: [flush["text"] for flush in self.doctor(self.cluster)["flushes"]], 60)
+        self.assertIn("FLUSHALL", texts[-1])
+
+    def test_flushes_across_shards(self):
+        self.start(shards=True)
+        self.check_flush(3, "kvctl undo flush", ("FLUSHALL",))
+        self.check_flush(3, "kvctl undo flush --db 0", ("MULTI",), ("FLUSHDB",), ("EXEC",))
+        self.check_flush(3, "kvctl undo flush --db 0", ("SWAPDB", 0, 1))
 
 
 if __name__ == "__main__":

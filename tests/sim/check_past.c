@@ -527,7 +527,11 @@ static void check_history(struct sim *sim, const struct check_past_question *que
         CHECK(check_past_change_at(&question->epoch.shard->past, get_u64(item), &change));
         const uint64_t index = revision_index(change.revision);
         const bool is_later = revision_index(change.position) > question->floor;
-        if (told < list->count && (uint64_t)row[1].integer == shown(question, change.revision)) {
+        /* A rolled effect has the revision of its commit record, for as long as that is retained. */
+        const bool may_lack_commit = first == 0 || revision_index(change.position) < first;
+        const uint64_t revision = told < list->count ? (uint64_t)row[1].integer : 0;
+        if (revision == shown(question, change.position) ||
+            (may_lack_commit && revision == shown(question, change.revision))) {
             const bool is_gone = list->count == 1 && (first == 0 || index < first);
             if (!is_row(&question->epoch.shard->past, row, &change, get_u64(item + 8), false) &&
                 !(is_gone &&

@@ -2,7 +2,9 @@
 
 #include <stdlib.h>
 
+#include "node/clients/commit.h"
 #include "storage/intent_parse.h"
+#include "storage/store_space.h"
 
 #define LIST_SIZE_MAX (1024u * MIB)
 #define SKEW_MS 1000u /* The assumed difference between clocks, where a log begins or ends. */
@@ -14,7 +16,8 @@ struct step {
     uint64_t partners; /* A bit for each shard that logs the previous and the next phase. */
     struct intent_id id;
     uint8_t phase, shard;
-    bool is_flush; /* It prepares one. */
+    bool is_flush;   /* It prepares one. */
+    bool is_refused; /* It is a resolution, and the point lies between it and its first change. */
 };
 
 /* The steps of one transaction. */
@@ -77,17 +80,54 @@ static bool track_step(struct commit_steps_log *log, const struct effect *effect
     return true;
 }
 
+/* True if @record changes keys on behalf of a transaction that no earlier step has committed. */
+static bool commits_changes(const struct record *record)
+{
+    struct commit_cursor cursor = {0};
+    struct effect_walk walk;
+    struct step step;
+    if (record->type != RECORD_COMMAND) return false;
+    effect_walk_open(&walk, record->payload);
+    for (struct effect effect; effect_walk_next(&walk, &effect) == OK;) {
+        if (!effect_is_change(effect.kind) || space_has_elements(effect.space) ||
+            (effect.flags & EFFECT_FLAG_ROLLED) != 0 || slice_equal(effect.key, STORE_GRACE_KEY) ||
+            (read_step(&effect, &step) && step.phase == FORGET))
+            continue;
+        commit_seek(&cursor, record, walk.ordinal);
+        if (!cursor.is_resolution) return true;
+    }
+    return false;
+}
+
+/* True if @revision lies between the intent deletion @walk and the next change of a key. */
+static bool precedes_changes(struct effect_walk walk, uint64_t index, uint64_t revision)
+{
+    if (revision_index(revision) != index || revision < revision_of(index, walk.ordinal))
+        return false;
+    for (struct effect effect; effect_walk_next(&walk, &effect) == OK;) {
+        if (!space_has_elements(effect.space)) return revision < revision_of(index, walk.ordinal);
+    }
+    return false;
+}
+
 bool commit_steps_add(struct commit_steps *steps, uint8_t shard, const struct record *record,
                       uint64_t wall_ms)
 {
+    struct commit_steps_log *log = &steps->logs[shard];
     struct effect_walk walk;
+    if (log->revision == 0 &&
+        (record->index == log->limit || (log->reach != 0 && record->index == log->reach + 1)) &&
+        !commits_changes(record))
+        log->reach = record->index;
     if (record->type != RECORD_COMMAND) return true;
     effect_walk_open(&walk, record->payload);
     for (struct effect effect; effect_walk_next(&walk, &effect) == OK;) {
         struct step step = {.index = record->index, .wall_ms = wall_ms, .shard = shard};
-        if (!track_step(&steps->logs[shard], &effect, &step)) continue;
+        if (!track_step(log, &effect, &step)) continue;
         if (step.phase == PREPARE || step.phase == RESOLVE)
             step.partners = UINT64_C(1) << intent_id_shard(&step.id) % SHARDS_MAX;
+        step.is_refused = step.phase == RESOLVE && effect.kind == EFFECT_DELETE &&
+                          precedes_changes(walk, record->index, log->revision);
         buf_append(&steps->list, &step, sizeof step);
     }
     return steps->list.size <= LIST_SIZE_MAX;
@@ -151,16 +191,33 @@ static uint32_t first_barred(const struct commit_steps *steps,
 {
     uint32_t barred = PHASE_COUNT;
     uint64_t unflushed = 0;
+    bool is_refused = false;
     /* The participants of an aborted transaction are independent. */
     if ((transaction->shards[DECIDE] | transaction->shards[FORGET]) == 0) return barred;
     for (const struct step *step = transaction->begin; step < transaction->end; step++) {
         const uint64_t bit = UINT64_C(1) << step->shard;
+        is_refused |= step->is_refused;
         if (step->is_flush) unflushed |= bit;
         if (step->phase == RESOLVE && is_restored(steps, step)) unflushed &= ~bit;
         if (is_restored(steps, step) || is_repeated(transaction, step)) continue;
         if (step->phase < barred) barred = step->phase + 1u;
     }
-    return steps->undoes_flushes && unflushed != 0 ? DECIDE : barred;
+    return is_refused || (steps->undoes_flushes && unflushed != 0) ? DECIDE : barred;
+}
+
+/* The time of a transaction is that of its decision. A participant whose clock is ahead may have prepared it later. */
+static void extend(struct commit_steps *steps, const struct transaction *transaction)
+{
+    const struct step *decision = transaction->begin;
+    while (decision < transaction->end && decision->phase == PREPARE) decision++;
+    if (decision == transaction->end || decision->phase != DECIDE || !is_restored(steps, decision))
+        return;
+    for (const struct step *step = transaction->begin; step < decision; step++) {
+        struct commit_steps_log *log = &steps->logs[step->shard];
+        if (is_restored(steps, step) || step->index > log->reach) continue;
+        log->limit = step->index + 1;
+        log->is_moved = true;
+    }
 }
 
 /* Returns true if it has lowered a limit. */
@@ -170,14 +227,17 @@ static bool shorten(struct commit_steps *steps, const struct transaction *transa
     bool has_changed = false;
     for (const struct step *step = transaction->begin; step < transaction->end; step++) {
         struct commit_steps_log *log = &steps->logs[step->shard];
-        if (step->index > log->limit) continue;
-        if (is_restored(steps, step) && step->phase < barred &&
-            !may_lack_cause(steps, transaction, step))
-            continue;
-        /* An entry with a step is never restored in part. */
+        const bool is_partial = log->is_partial && step->index == log->limit;
+        if (!is_restored(steps, step) && !is_partial) continue;
+        const bool is_allowed = step->phase < barred && !may_lack_cause(steps, transaction, step);
+        /* An entry with a step is never restored in part, unless that step has no successor. */
+        if (is_allowed && (!is_partial || step->phase == FORGET)) continue;
         has_changed |= step->index < log->limit;
         log->limit = step->index;
-        log->is_shortened = true;
+        log->is_partial = false;
+        log->is_moved = true;
+        log->omits_transaction = step->phase != FORGET && !is_repeated(transaction, step) &&
+                                 (step->phase != RESOLVE || !is_allowed);
     }
     return has_changed;
 }
@@ -205,7 +265,9 @@ enum err commit_steps_align(struct commit_steps *steps, char *message)
     if (steps->list.size == 0) return OK;
     qsort(steps->list.data, steps->list.size / sizeof(struct step), sizeof(struct step),
           compare_steps);
-    /* The limits only decrease, and never below a consistent cut. */
+    for (struct transaction transaction = {0}; next_transaction(steps, &transaction);)
+        extend(steps, &transaction);
+    /* From here on, the limits only decrease, and never below a consistent cut. */
     for (bool has_changed = true; has_changed;) {
         has_changed = false;
         for (struct transaction transaction = {0}; next_transaction(steps, &transaction);)

@@ -64,6 +64,22 @@ uint32_t cutoff_count(const struct record *record, uint64_t revision)
     return CUTOFF_ALL;
 }
 
+bool cutoff_is_inside(const struct record *record, uint64_t revision)
+{
+    const uint32_t count = cutoff_count(record, revision);
+    struct effect_walk walk;
+    struct effect effect;
+    if (record->type != RECORD_COMMAND) return false;
+    effect_walk_open(&walk, record->payload);
+    while (effect_walk_next_checked(&walk, &effect)) {
+        if (revision_of(record->index, walk.ordinal) <= revision ||
+            space_has_elements(effect.space) || effect_is_internal(&effect))
+            continue;
+        return walk.ordinal < count || (effect.flags & EFFECT_FLAG_ROLLED) != 0;
+    }
+    return false;
+}
+
 void cutoff_encode(const struct record *record, uint32_t count, struct buf *out)
 {
     struct record shortened = *record;

@@ -11,6 +11,8 @@
 /* Returns how many effects of @record a restore to @revision keeps, or CUTOFF_ALL. A transaction is kept if its first
  * change of a key is at or before @revision, unless it has a flush after @revision. */
 uint32_t cutoff_count(const struct record *record, uint64_t revision);
+/* True if a restore to @revision keeps later changes of keys in @record, because they complete a transaction. */
+bool cutoff_is_inside(const struct record *record, uint64_t revision);
 /* Appends @record to @out with only its first @count effects. */
 void cutoff_encode(const struct record *record, uint32_t count, struct buf *out);
 /* Returns the wall clock time of @record. @offset_ms: the clock offset before it (storage/offsets.h). */

@@ -278,6 +278,11 @@ static enum err append_log(struct replay *replay, struct source_point point,
             offset_ms = (int64_t)(wall_ms - record.stamp_ms);
         } else if (point.revision != 0 && record.index == last) {
             const uint32_t count = cutoff_count(&record, point.revision);
+            if (cutoff_is_inside(&record, point.revision))
+                ctl_note(replay->ctl, progress,
+                         "revision %" PRIu64 " is inside a transaction, which is restored whole; "
+                         "`kvctl history` prints the position before it",
+                         point.revision);
             if (count != CUTOFF_ALL && count > 0) append_shortened(replay, &record, count);
             if (count != CUTOFF_ALL) return OK;
         }

@@ -14,11 +14,36 @@ static bool parse_shard_revisions(const char *text, uint64_t *revisions)
         if (colon == end || !slice_int64(slice_of(text, colon), &shard) ||
             !slice_int64(slice_of(text + colon + 1, end - colon - 1), &revision))
             return false;
-        if (shard < 0 || shard >= SHARDS_MAX || revision < 1 || revisions[shard] != 0) return false;
+        if (shard < 0 || shard >= SHARDS_MAX || revision < 1) return false;
+        if (revisions[shard] != 0 && revisions[shard] != (uint64_t)revision) return false;
         revisions[shard] = (uint64_t)revision;
         text += end;
     } while (*text++ == ',');
     return true;
+}
+
+static enum ctl_exit parse_revisions(const struct ctl *ctl, const struct ctl_args *args,
+                                     struct source_options *options)
+{
+    bool has_pairs = false;
+    struct kv_bytes value;
+    for (size_t at = 0; ctl_next_value(args, CTL_REV, &at, &value);) {
+        const uint64_t earlier = options->point.revision;
+        const bool is_pairs = strchr(value.data, ':') != NULL;
+        int64_t revision = 0;
+        if (is_pairs ? !parse_shard_revisions(value.data, options->shard_revisions)
+                     : !ctl_number(value, 1, INT64_MAX, &revision))
+            return ctl_complain(ctl, CTL_USAGE, "usage",
+                                "--rev %s: expected a revision, or SHARD:REVISION pairs separated "
+                                "by commas with each shard once, as `kvctl history` prints them",
+                                (const char *)value.data);
+        if (earlier != 0 ? earlier != (uint64_t)revision : has_pairs && !is_pairs)
+            return ctl_complain(ctl, CTL_USAGE, "usage",
+                                "--rev can be repeated only with SHARD:REVISION pairs");
+        has_pairs = is_pairs;
+        options->point.revision = (uint64_t)revision;
+    }
+    return CTL_DONE;
 }
 
 enum ctl_exit source_parse_options(const struct ctl *ctl, const struct ctl_args *args,
@@ -26,7 +51,6 @@ enum ctl_exit source_parse_options(const struct ctl *ctl, const struct ctl_args 
 {
     const char *at = args->options[CTL_AT].data;
     const char *rev = args->options[CTL_REV].data;
-    int64_t revision = 0;
     *options = (struct source_options){
         .location = location,
         .endpoint = args->options[CTL_ENDPOINT].data,
@@ -39,16 +63,5 @@ enum ctl_exit source_parse_options(const struct ctl *ctl, const struct ctl_args 
         return ctl_complain(ctl, CTL_USAGE, "usage", "--at and --rev need a backup or an archive");
     if (at != NULL && !timestamp_parse(at, (uint64_t)ctl_wall_ms(), &options->point.wall_ms))
         return ctl_complain(ctl, CTL_USAGE, "usage", "--at %s: expected " TIMESTAMP_FORMS, at);
-    if (rev != NULL && strchr(rev, ':') != NULL) {
-        if (parse_shard_revisions(rev, options->shard_revisions)) return CTL_DONE;
-        return ctl_complain(
-            ctl, CTL_USAGE, "usage",
-            "--rev %s: expected a revision, or SHARD:REVISION pairs separated by commas", rev);
-    }
-    if (rev != NULL && !ctl_number(args->options[CTL_REV], 1, INT64_MAX, &revision)) {
-        return ctl_complain(ctl, CTL_USAGE, "usage",
-                            "--rev %s: expected a revision, as `kvctl history` prints it", rev);
-    }
-    options->point.revision = (uint64_t)revision;
-    return CTL_DONE;
+    return parse_revisions(ctl, args, options);
 }

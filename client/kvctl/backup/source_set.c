@@ -1,7 +1,10 @@
 #include "client/kvctl/backup/source_set.h"
 
+#include <inttypes.h>
+
 #include "client/kvctl/backup/backup_shards.h"
 #include "client/kvctl/backup/fetch_node.h"
+#include "client/kvctl/backup/replay.h"
 #include "client/kvctl/backup/source_archive.h"
 #include "client/kvctl/timestamp.h"
 #include "storage/base/mem.h"
@@ -30,7 +33,7 @@ static enum err find_archive_cut(struct source_set *set, char *message)
 {
     const struct source_point point = set->options.point;
     const enum err err = source_archive_choose(&set->options, &set->archive, message);
-    if (err != OK || point.revision != 0) return err;
+    if (err != OK) return err;
     return point.wall_ms != 0 ? archive_cuts_at(&set->archive, point.wall_ms, &set->cut, message)
                               : archive_cuts_newest(&set->archive, &set->cut, message);
 }
@@ -47,6 +50,45 @@ static enum err find_cut(struct source_set *set, char *message)
                : err;
 }
 
+static enum err reject_revision(uint64_t revision, char *message)
+{
+    return err_say(
+        ERR_INVALID, message,
+        "each shard has its own revisions, so --rev %" PRIu64 " is ambiguous: give --at "
+        "TIME, or --rev SHARD:REVISION as `kvctl history` prints it after before=; 0:%" PRIu64
+        " names shard 0, also before the first `shard add`",
+        revision, revision);
+}
+
+/* A bare revision denotes a point before the first shard was added, and only if no other shard's log has reached it.
+ * The revisions that clients see in other shards exceed that point, so source_set_check() rejects them. */
+static bool is_ambiguous(const struct cut *cut, uint64_t revision)
+{
+    for (uint32_t at = 1; at < cut->count; at++) {
+        if (revision_index(revision) <= cut->shards[at].index) return true;
+    }
+    return cut->count > 1 && revision_index(revision) > cut->shards[0].index;
+}
+
+/* Leaves out the other shards if --rev names only shard 0, at a point before the first shard was added. */
+static enum err drop_later_shards(struct source_set *set, char *message)
+{
+    const uint64_t *revisions = set->options.shard_revisions;
+    const struct source_point point = {.revision = revisions[0] | UINT16_MAX};
+    struct source *source = NULL;
+    struct replay *replay = NULL;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        if ((revisions[id] != 0) != (id == 0)) return OK;
+    }
+    enum err err = source_set_open_at(set, 0, point, &source, message);
+    if (err != OK) return err;
+    err = replay_open(set->ctl, source, point, &replay, message);
+    if (err == OK && !slot_owners_is_sharded(replay_store(replay))) set->cut.count = 1;
+    replay_close(replay);
+    source->close(source);
+    return err;
+}
+
 static enum err resolve_point(struct source_set *set, char *message)
 {
     const struct source_options *options = &set->options;
@@ -61,9 +103,10 @@ static enum err resolve_point(struct source_set *set, char *message)
                            "--rev: the newest state of the backup has no shard %u; use --at", id);
         set->is_consistent = false;
     }
-    /* A single revision can only denote a point before the first shard was added. */
+    if (options->point.revision != 0 && is_ambiguous(&set->cut, options->point.revision))
+        return reject_revision(options->point.revision, message);
     if (!set->is_sharded || options->point.revision != 0) set->cut.count = 1;
-    return OK;
+    return set->cut.count > 1 ? drop_later_shards(set, message) : OK;
 }
 
 enum err source_set_open(struct ctl *ctl, const struct source_options *options,
@@ -137,9 +180,7 @@ enum err source_set_check(const struct source_set *set, struct store *first,
     char problem[ERR_MESSAGE_SIZE];
     char time[TIMESTAMP_SIZE];
     if (set->options.point.revision != 0 && slot_owners_is_sharded(first))
-        return err_say(
-            ERR_INVALID, message,
-            "each shard has its own revisions: give --at TIME, or --rev SHARD:REVISION,...");
+        return reject_revision(set->options.point.revision, message);
     if (slot_owners_check(owners, databases, problem) == OK) return OK;
     const bool has_cut = !set->is_consistent && set->options.point.wall_ms != 0 &&
                          set->cut.wall_ms != 0;

@@ -31,7 +31,7 @@ enum err source_set_acquire(struct source_set *set, uint32_t at, char *message);
 /* Gives another source of shard @at. */
 enum err source_set_open_at(struct source_set *set, uint32_t at, struct source_point point,
                             struct source **source, char *message);
-/* Part of source_set_open(): lowers options.shard_revisions until no distributed transaction is torn. */
+/* Part of source_set_open(): moves options.shard_revisions until no distributed transaction is torn. */
 enum err source_set_align(struct source_set *set, char *message);
 void source_set_release(struct source_set *set, uint32_t at);
 struct source_point source_set_point(const struct source_set *set, uint32_t at);

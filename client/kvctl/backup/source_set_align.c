@@ -1,4 +1,4 @@
-/* Reads the shards' logs around a point that is no consistent cut, and moves the point back where it would tear a
+/* Reads the shards' logs around a point that is no consistent cut, and moves the point where it would tear a
  * distributed transaction (commit_steps.h). */
 #include "client/kvctl/backup/source_set.h"
 
@@ -129,10 +129,15 @@ static enum err read_steps(struct aligner *aligner, uint32_t at, char *message)
     bool is_inside = false;
     enum err err = open_scan(set, at, from_ms, &scan, message);
     log->begin_ms = scan.wall_ms;
+    log->revision = point.revision;
     while (err == OK && (log->limit == 0 || scan.wall_ms <= aligner->last_ms + MARGIN_MS)) {
         err = next_record(&scan, message);
         if (err != OK) break;
-        if (log->limit == 0 && is_beyond(&scan, point)) log->limit = scan.record.index;
+        if (log->limit == 0 && is_beyond(&scan, point)) {
+            log->limit = scan.record.index;
+            log->is_partial = log->limit == revision_index(point.revision) &&
+                              cutoff_count(&scan.record, point.revision) > 0;
+        }
         is_inside |= scan.wall_ms >= from_ms;
         if (is_inside && !commit_steps_add(&aligner->steps, id, &scan.record, scan.wall_ms))
             err = err_say(ERR_FULL, message,
@@ -162,11 +167,12 @@ enum err source_set_align(struct source_set *set, char *message)
     if (err == OK) err = commit_steps_align(&aligner->steps, message);
     for (uint32_t id = 0; id < SHARDS_MAX && err == OK; id++) {
         const struct commit_steps_log *log = &aligner->steps.logs[id];
-        if (!log->is_shortened) continue;
+        if (!log->is_moved) continue;
         set->options.shard_revisions[id] = revision_of(log->limit - 1, UINT16_MAX);
-        ctl_note(set->ctl, &(struct ctl_progress){0},
-                 "shard %u stops at revision %" PRIu64 ", before a transaction across shards", id,
-                 set->options.shard_revisions[id]);
+        ctl_note(set->ctl, &(struct ctl_progress){0}, "shard %u stops at revision %" PRIu64 ", %s",
+                 id, set->options.shard_revisions[id],
+                 log->omits_transaction ? "before a transaction across shards"
+                                        : "so that the transactions across shards are whole");
     }
     commit_steps_close(&aligner->steps);
     mem_free(aligner);

@@ -40,8 +40,13 @@ static void put_flushes(struct eval *eval)
     for (uint32_t i = events->count; i > 0; i--) {
         const struct event *event = &events->list[i - 1];
         if (event->kind != EVENT_FLUSH) continue;
-        resp_put_map(eval->out, 3, eval->protocol);
-        eval_field_int(eval, "time_ms", event->wall_ms);
+        const struct event_flush *flush = &event->flush;
+        const bool has_shard = flush->databases != 0 && flush->shard != EVENTS_NO_SHARD;
+        resp_put_map(eval->out, 5 + has_shard, eval->protocol);
+        eval_field_int(eval, "time_ms", flush->time_ms != 0 ? flush->time_ms : event->wall_ms);
+        eval_field_int(eval, "before_time_ms", flush->time_ms != 0 ? flush->time_ms - 1 : 0);
+        eval_field_int(eval, "databases", flush->databases);
+        if (has_shard) eval_field_int(eval, "shard", flush->shard);
         eval_field_int(eval, "revision_before", event->state);
         eval_field(eval, "text", event->text);
     }

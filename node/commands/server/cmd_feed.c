@@ -72,6 +72,8 @@ static bool parse(struct eval *eval, struct request *request)
             want->has_previous = true;
         } else if (slice_equal_fold(word, "withtime")) {
             want->has_time = true;
+        } else if (slice_equal_fold(word, "withcommit")) {
+            want->has_time = want->has_commit = true;
         } else if (slice_equal_fold(word, "progress") && has_more) {
             if (!parse_progress(eval, ++at, &want->progress_ms)) return false;
         } else {

@@ -299,6 +299,7 @@ static void send_events(struct core *core, struct shard_reports *reports)
         buf_u8(&body, (uint8_t)event->kind);
         buf_u64(&body, hash64_seeded(&event->id, sizeof event->id, core->identity->cluster_id));
         buf_u64(&body, event->state);
+        events_put_flush(&event->flush, &body);
         buf_sized(&body, slice_text(event->member));
         buf_printf(&body, "(shard %u) %s", core->shard->id, event->text);
         send_local(core, &body);
@@ -431,6 +432,7 @@ static void receive_event(struct core *core, struct reader *reader)
     struct event event = {.kind = reader_u8(reader)};
     event.id = reader_u64(reader);
     event.state = reader_u64(reader);
+    event.flush = events_read_flush(reader);
     finding_copy(event.member, sizeof event.member, reader_sized(reader));
     finding_copy(event.text, sizeof event.text, rest_of(reader));
     events_record(core, &event);
