@@ -212,8 +212,8 @@ struct kv_feed_news {
     /* With options.with_time: the Unix time of the events. 0: unknown, as with nodes before version 0.3. */
     int64_t time_ms;
     const char *token; /* if revision is KV_REVISION_SPLIT: for from_token; otherwise NULL */
-    /* With options.with_commit: the positions at which kvctl restores a backup with and without the events' transaction,
-     * and the Unix time at which it does the latter. NULL and 0: unknown, as with nodes before version 0.4. */
+    /* With options.with_commit: the positions at which kvctl restores a backup with and without the events'
+     * transaction, and the Unix time for the latter. NULL and 0: unknown, as with nodes before version 0.4. */
     const char *commit;
     const char *before;
     int64_t before_time_ms;

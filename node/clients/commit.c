@@ -9,16 +9,7 @@
 #include "storage/intent_parse.h"
 #include "storage/store_past.h"
 
-/* True if @effect deletes an intent record or one of its locks. */
-static bool removes_intent(const struct effect *effect)
-{
-    if (effect->kind != EFFECT_DELETE || !space_has_elements(effect->space)) return false;
-    const struct prewrite locks = intent_key_locks(0);
-    return effect->key.size > ELEMENT_ID_SIZE &&
-           memcmp(effect->key.data, locks.id.bytes, ELEMENT_ID_SIZE) == 0;
-}
-
-/* Reads the next run, and the removal of an intent that precedes it. False at the end of the entry. */
+/* Reads the next run, and the deletion of an intent record that precedes it. False at the end of the entry. */
 static bool next_run(struct commit_cursor *cursor, struct slice payload)
 {
     struct effect_walk walk;
@@ -33,16 +24,16 @@ static bool next_run(struct commit_cursor *cursor, struct slice payload)
         if (is_begun && (effect.flags & EFFECT_FLAG_JOINED) == 0) break;
         cursor->position = walk.position;
         cursor->end = walk.ordinal + 1;
-        is_begun = is_begun || !removes_intent(&effect);
-        if (is_begun) {
-            cursor->is_decision = effect.kind == EFFECT_PUT &&
-                                  intent_is_decision(effect.space, effect.key, &id);
+        if (walk.ordinal == begin && effect.kind == EFFECT_DELETE &&
+            intent_is_record(effect.space, effect.key, &id)) {
+            cursor->first = cursor->end;
+            cursor->is_resolution = true;
+            cursor->decided_ms = effect.expiry_ms;
             continue;
         }
-        cursor->first = cursor->end;
-        if (!intent_is_record(effect.space, effect.key, &id)) continue;
-        cursor->is_resolution = true;
-        cursor->decided_ms = effect.expiry_ms;
+        is_begun = true;
+        cursor->is_decision = effect.kind == EFFECT_PUT &&
+                              intent_is_decision(effect.space, effect.key, &id);
     }
     return cursor->end > begin;
 }

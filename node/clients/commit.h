@@ -1,8 +1,8 @@
 /* commit.h - finds the transaction of a change in the log, and the points at which a restore includes or omits it.
  *
  * A transaction is a run of joined effects in one entry. That of a rolled effect is the run with the commit record
- * (storage/prewrite.h). In a participant of a two-phase commit, the run follows the deletion of the intent record, which
- * has the time of the decision (docs/internals/data-file.md). So all keys of a transaction show the same time. */
+ * (storage/prewrite.h). In a participant of a two-phase commit, the run follows the deletion of the intent record,
+ * which has the time of the decision (docs/internals/data-file.md). So all keys of a transaction show the same time. */
 #ifndef KV_CLIENTS_COMMIT_H
 #define KV_CLIENTS_COMMIT_H
 
@@ -44,7 +44,7 @@ uint64_t commit_entry_time(struct store *store, uint64_t index);
 /* Formats @revision as --rev of a restore takes it. Returns @text. */
 const char *commit_position(const struct shard *shard, uint64_t revision,
                             char text[COMMIT_POSITION_SIZE]);
-/* Appends the COMMIT_ITEMS of WITHCOMMIT: the position of the commit, the position before it, and the time before it. */
+/* Appends the COMMIT_ITEMS of WITHCOMMIT: the commit's position, and the position and time before it. */
 void commit_put(const struct shard *shard, const struct commit *commit, int protocol,
                 struct buf *out);
 

@@ -99,29 +99,26 @@ COLD void intents_inherit_promises(struct shard *shard)
     }
 }
 
-static void change(struct shard *shard, uint8_t kind, uint32_t database, struct slice key,
-                   struct slice value)
+static void change(struct shard *shard, uint32_t database, struct effect effect)
 {
-    const uint16_t space = space_of_elements(database);
-    const struct item before = view_find(shard, space, key, false);
-    if (kind == EFFECT_PUT) {
+    effect.space = space_of_elements(database);
+    const struct item before = view_find(shard, effect.space, effect.key, false);
+    if (effect.kind == EFFECT_PUT) {
         shard->intents.put_batches[database] = shard->batches.open->number;
         shard->intents.databases |= 1u << database;
     } else if (!before.exists) {
         return; /* The transaction has flushed it. */
     }
-    batches_add(&shard->batches, &(struct effect){.kind = kind,
-                                                  .space = space,
-                                                  .previous_revision = before.previous,
-                                                  .key = key,
-                                                  .value = value});
+    effect.previous_revision = before.previous;
+    batches_add(&shard->batches, &effect);
 }
 
 /* The record goes to the highest locked database: a lock in database 0 may be for a reserved key only, and does not
  * show that the shard owns slots there. */
-static void change_all(struct shard *shard, uint8_t kind, const struct intent_id *id,
-                       const struct intent *intent, struct slice record, uint32_t whole_databases)
+static void change_all(struct shard *shard, const struct intent_id *id, const struct intent *intent,
+                       struct effect record, uint32_t whole_databases)
 {
+    const uint8_t kind = record.kind;
     struct buf *key = &shard->intents.key;
     uint8_t wide[INTENTS_WIDE_LOCK_SIZE];
     uint32_t databases = intent->wide_databases;
@@ -130,17 +127,19 @@ static void change_all(struct shard *shard, uint8_t kind, const struct intent_id
     for (uint32_t left = databases; left != 0; left &= left - 1) {
         const uint32_t database = (uint32_t)__builtin_ctz(left);
         const bool has_value = kind == EFFECT_PUT && !has_bit(whole_databases, database);
-        change(shard, kind, database, intent_key(key, ELEMENT_WIDE_LOCK, id),
-               slice_of(wide, has_value ? sizeof wide : 0));
+        change(shard, database,
+               (struct effect){.kind = kind,
+                               .key = intent_key(key, ELEMENT_WIDE_LOCK, id),
+                               .value = slice_of(wide, has_value ? sizeof wide : 0)});
     }
     for (struct reader locks = reader_of(intent->locks); locks.at != locks.end;) {
         const uint32_t database = reader_u8(&locks);
-        change(shard, kind, database, intents_lock_key(shard, database, reader_sized(&locks)),
-               (struct slice){0});
+        const struct slice lock = intents_lock_key(shard, database, reader_sized(&locks));
+        change(shard, database, (struct effect){.kind = kind, .key = lock});
         databases |= 1u << database;
     }
-    change(shard, kind, 31 - (uint32_t)__builtin_clz(databases | 1),
-           intent_key(key, ELEMENT_INTENT, id), record);
+    record.key = intent_key(key, ELEMENT_INTENT, id);
+    change(shard, 31 - (uint32_t)__builtin_clz(databases | 1), record);
 }
 
 static void mark_garbage(struct shard *shard, uint8_t kind, const struct prewrite *prewrite)
@@ -168,7 +167,8 @@ void intents_put(struct shard *shard, const struct intent_id *id, struct slice r
 {
     struct intent intent;
     CHECK(intent_decode(record, &intent));
-    change_all(shard, EFFECT_PUT, id, &intent, record, whole_databases);
+    change_all(shard, id, &intent, (struct effect){.kind = EFFECT_PUT, .value = record},
+               whole_databases);
     mark_garbage(shard, EFFECT_DELETE, &intent.prewrite);
     if (intent.wide_databases != 0) add_wide_lock(shard, &intent.prewrite, whole_databases);
 }
@@ -186,10 +186,14 @@ bool intents_may_resolve(const struct shard *shard, const struct intent *intent,
 }
 
 void intents_resolve(struct shard *shard, const struct intent_id *id, const struct intent *intent,
-                     bool commits)
+                     bool commits, uint64_t decided_ms)
 {
     uint8_t bytes[PREWRITE_RECORD_SIZE];
-    change_all(shard, EFFECT_DELETE, id, intent, (struct slice){0}, 0);
+    /* Readers give the time to the next transaction in the entry (node/clients/commit.h). */
+    const bool has_changes = commits && intent->effects.size + intent->prewrite.size > 0;
+    change_all(shard, id, intent,
+               (struct effect){.kind = EFFECT_DELETE, .expiry_ms = has_changes ? decided_ms : 0},
+               0);
     memory_release(shard, slice_of(id->bytes, INTENT_ID_SIZE), UINT64_MAX);
     if (commits && intent->prewrite.size > 0) {
         shard_put_own(shard, prewrite_key(), prewrite_encode(&intent->prewrite, bytes));

@@ -49,8 +49,9 @@ void intents_put(struct shard *shard, const struct intent_id *id, struct slice r
                  uint32_t whole_databases);
 /* False while the log cannot take the resolution. */
 bool intents_may_resolve(const struct shard *shard, const struct intent *intent, bool commits);
-/* Removes @intent, and applies its write set if it @commits. Flushes are left to the caller. */
+/* Removes @intent, and applies its write set if it @commits. Flushes are left to the caller. @decided_ms: the
+ * Unix time of the decision, or 0. */
 void intents_resolve(struct shard *shard, const struct intent_id *id, const struct intent *intent,
-                     bool commits);
+                     bool commits, uint64_t decided_ms);
 
 #endif

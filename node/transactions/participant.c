@@ -457,8 +457,7 @@ static void report_flush(struct participant *participant, const struct intent *i
     flushes_confirm_intent(shard->core, line, ordinal);
 }
 
-/* Deletes the intent record ahead of its locks, with the time of the decision. Call only if changes follow, because
- * readers give that time to the next transaction in the entry (node/clients/commit.h). */
+/* A flush precedes intents_resolve(), so the intent record is deleted here, with the time of the decision. */
 static void log_decision_time(const struct participant *participant)
 {
     struct shard *shard = participant->twopc->shard;
@@ -513,9 +512,8 @@ static void resolve(struct participant *participant)
     if (participant->commits && intent.flushed_databases == 0 &&
         participant->flush.command[0] != 0 && intent.wide_databases != 0)
         report_flush(participant, &intent, shard->batches.open->effect_count);
-    if (participant->commits && intent.effects.size + intent.prewrite.size > 0)
-        log_decision_time(participant);
-    intents_resolve(shard, &participant->entry.id, &intent, participant->commits);
+    intents_resolve(shard, &participant->entry.id, &intent, participant->commits,
+                    participant->decided_ms);
     participant->due_batch = view_newest_batch(shard);
     participant->stage = STAGE_RESOLVED;
 }

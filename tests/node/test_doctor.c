@@ -740,7 +740,7 @@ TEST(doctor, only_an_intent_that_stays_is_reported)
     struct shard *shard = fixture.core->shard;
     intent_encode(&intent, &record);
     for (uint64_t number = 0; number < 8; number++) {
-        if (number > 0) intents_resolve(shard, &id, &intent, false);
+        if (number > 0) intents_resolve(shard, &id, &intent, false, 0);
         id = intent_id_make(3, 1, 1, number);
         intents_put(shard, &id, buf_slice(&record), 0);
         pass(&fixture, 3);
@@ -749,7 +749,7 @@ TEST(doctor, only_an_intent_that_stays_is_reported)
     pass(&fixture, 10);
     EXPECT_FOUND(fixture.core, "transaction_unresolved:alone");
     EXPECT_SAYS(fixture.core, "shard 3 coordinates");
-    intents_resolve(shard, &id, &intent, false);
+    intents_resolve(shard, &id, &intent, false, 0);
     pass(&fixture, 3);
     EXPECT_FOUND(fixture.core, "");
     buf_close(&record);

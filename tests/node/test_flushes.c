@@ -107,7 +107,7 @@ TEST(flushes, routine_flushes_do_not_evict_those_of_other_databases)
     struct trio trio;
     open_audited(&trio);
     (void)trio_ask(&trio, 0, "SELECT 1\r\nFLUSHDB\r\nSELECT 9\r\n", 100);
-    for (uint32_t i = 0; i < EVENTS_MAX + 10; i++) (void)trio_ask(&trio, 0, "FLUSHDB\r\n", 30);
+    for (uint32_t i = 0; i < 2 * EVENTS_MAX; i++) (void)trio_ask(&trio, 0, "FLUSHDB\r\n", 30);
     for (int at = 0; at < NODES; at++) {
         const struct events *events = events_of(trio.members[at].core);
         uint32_t count = 0;
