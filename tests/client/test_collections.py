@@ -88,7 +88,7 @@ class Kvctl(unittest.TestCase):
         self.assertEqual("a\t1\nb\t2\n", self.text(f"get h --rev {past[2]['revision']}"))
         self.assertIn("\tput\t(hash of 2, hset, whole)\t+a=1\t+b=2\t" + past[2]["time"] + "\t", self.text("history h"))
         watch = f"watch h --from {past[1]['revision']} --limit 1"
-        self.assertIn("\tput\th\t(hash of 1, hdel, changes)\t-a\t" + past[0]["time"] + "\n", self.text(watch))
+        self.assertIn("\tput\th\t(hash of 1, hdel, changes)\t-a\t" + past[0]["time"] + "\t", self.text(watch))
         self.assertEqual(past[0]["elements"], self.json(watch)[0]["elements"])
 
     def test_dump(self):

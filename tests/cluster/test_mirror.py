@@ -159,7 +159,7 @@ class Mirrors(unittest.TestCase):
             if isinstance(reply, ReplyError):
                 self.assertRegex(str(reply), "WRONGTYPE|no such key|out of range|not an integer|the same|TOOBIG|GROUP|XSETID")
 
-    def check_reads(self, client, mirror, rows):
+    def check_reads(self, client, mirror, rows, commit=None):
         for key in KEYS:
             self.assertTrue(plain(client, key) == mirror.plain(key), (SEED, key))
         for key, _, revision, *summary in client.call("KV.RANGE", "", "~"):
@@ -167,7 +167,7 @@ class Mirrors(unittest.TestCase):
             self.assertEqual([] if kind == b"string" else [kind, len(held)], summary)
             if summary:
                 self.assertTrue(held == read_at(client, key, revision), (SEED, key))
-            told = [[row[3], row[0], row[2], *row[5:]] for row in reversed(rows) if row[1] == key]
+            told = [[commit or row[3], row[0], row[2], *row[5:]] for row in reversed(rows) if row[1] == key]
             if told:
                 self.assertTrue(told == client.call("KV.HISTORY", key, "COUNT", len(told)), (SEED, key))
 
@@ -210,7 +210,7 @@ class Mirrors(unittest.TestCase):
                 self.assertLess(revision, rows[0][3])
                 reloaded |= mirror.apply_message(revision, rows)
                 self.assertEqual(1, len(rows_to_mark(feed)))
-                self.check_reads(client, mirror, rows)
+                self.check_reads(client, mirror, rows, revision)
             self.assertTrue(reloaded)
 
 

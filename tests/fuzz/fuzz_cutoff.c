@@ -26,6 +26,7 @@ static void check_cut(const struct record *record, uint32_t ordinal)
     struct record cut;
     uint64_t size = 0;
     const uint32_t count = cutoff_count(record, revision_of(record->index, ordinal));
+    (void)cutoff_is_inside(record, revision_of(record->index, ordinal));
     if (count == 0 || count == CUTOFF_ALL) return;
     /* The revision that a restore reports names the same point. */
     CHECK(cutoff_count(record, revision_of(record->index, count - 1)) == count);
