@@ -175,6 +175,22 @@ const struct resp_node *ctl_redis_call(struct ctl_redis *redis, const char *word
     return ctl_redis_expect(redis, words);
 }
 
+const struct resp_node *ctl_redis_item(const struct resp_node *array, uint64_t at)
+{
+    const struct resp_node *item = array + 1;
+    for (; at > 0 && item < array + array->span; at--) item += item->span;
+    return item < array + array->span ? item : &null;
+}
+
+const struct resp_node *ctl_redis_field(const struct resp_node *array, const char *name)
+{
+    for (const struct resp_node *at = array + 1; at + 1 < array + array->span;
+         at += 1 + at[1].span) {
+        if (slice_equal_fold(at->text, name)) return at + 1;
+    }
+    return &null;
+}
+
 /* ---- connecting ------------------------------------------------------------------------------ */
 
 /* Returns 0 or an errno value. */

@@ -69,6 +69,9 @@ const struct resp_node *ctl_redis_expect(struct ctl_redis *redis, const char *na
 /* ctl_redis_put(), then ctl_redis_expect(). */
 const struct resp_node *ctl_redis_call(struct ctl_redis *redis, const char *words,
                                        struct slice last);
+/* Returns the element @at of @array, or the value of @name in an array of names and values. A null if there is none. */
+const struct resp_node *ctl_redis_item(const struct resp_node *array, uint64_t at);
+const struct resp_node *ctl_redis_field(const struct resp_node *array, const char *name);
 /* Whether part of a reply has arrived. Does not block. */
 bool ctl_redis_has_more(struct ctl_redis *redis);
 

@@ -10,6 +10,8 @@
 /* For LRU, a key that was never accessed after its creation ages this much faster, so a scan displaces little. */
 #define UNUSED_AGE_FACTOR 4u
 #define LFU_AGE_BITS 48u
+/* The state of a copy by kvctl. A collection that it builds in pieces would lose its first ones. */
+#define KVCTL_PREFIX "kvctl-import:"
 
 static bool is_volatile(const struct shard *shard, uint32_t database)
 {
@@ -62,7 +64,9 @@ static uint64_t score_of(struct shard *shard, uint32_t database, struct slice ke
 static bool is_protected(const struct shard *shard, uint32_t database, struct slice key,
                          const struct item *item)
 {
+    const uint64_t size = sizeof KVCTL_PREFIX - 1;
     if (reserved_key(key)) return true;
+    if (key.size >= size && memcmp(key.data, KVCTL_PREFIX, size) == 0) return true;
     if (ownership_is_foreign(shard, database, key)) return true;
     if (!item->exists) return false;
     if (item->expiry_ms == 0) return is_volatile(shard, database);

@@ -92,7 +92,7 @@ static bool write_rdb(struct mirror *mirror, FILE *file, const struct format *fo
     struct encoder *encoder = &mirror->encoder;
     struct buf libraries = {0};
     if (!mirror_load(mirror) || !mirror_find_corrupt(mirror)) return false;
-    if (mirror_selects_all(mirror))
+    if (ctl_import_selects_all(import))
         import->library_count = dataset_libraries(&mirror->shards[0]->dataset, &libraries);
     encoder->file = file;
     encoder->version = lowest_version(mirror, format);
@@ -152,8 +152,9 @@ static void write_file(struct mirror *mirror, const char *path, const struct for
 
 static void export_file(struct mirror *mirror, const struct ctl_args *args)
 {
-    static const enum ctl_option server_options[] = {CTL_FOLLOW, CTL_PRUNE, CTL_TARGET_CACERT,
-                                                     CTL_TARGET_CERT, CTL_TARGET_KEY};
+    static const enum ctl_option server_options[] = {
+        CTL_FOLLOW,     CTL_PRUNE,   CTL_TARGET_CACERT, CTL_TARGET_CERT,
+        CTL_TARGET_KEY, CTL_DRY_RUN, CTL_FORCE};
     struct ctl_import *import = mirror->import;
     const char *path = args->words[0].data;
     const char *port = strrchr(path, ':');
@@ -198,7 +199,7 @@ static void export_server(struct mirror *mirror, const struct ctl_args *args)
         ctl_import_fail(import, CTL_USAGE, "usage",
                         "--format is for a file; a server's format is detected");
     /* Many URLs end in /0 by habit. That is harmless unless --prune could delete keys in other databases. */
-    const bool is_default = url->database == 0 && import->only_database < 0 && !mirror->prunes;
+    const bool is_default = url->database == 0 && import->only_database < 0 && !import->prunes;
     if (url->database >= 0 && !is_default) import->target_database = url->database;
     mirror_run(mirror);
 }
@@ -213,7 +214,7 @@ static void run(struct ctl_import *import, const struct ctl_args *args)
     if (import->exit == CTL_DONE) {
         ctl_note(import->ctl, &import->progress,
                  "not exported: users, cached scripts, quotas and lock fencing tokens%s",
-                 mirror_selects_all(&mirror)
+                 ctl_import_selects_all(import)
                      ? ""
                      : "; with --source-db or --prefix, also function libraries");
     }

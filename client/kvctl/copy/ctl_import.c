@@ -8,12 +8,11 @@
 #include <unistd.h>
 
 #include "client/kvctl/backup/temporary.h"
+#include "client/kvctl/copy/target.h"
 #include "storage/base/hash.h"
 #include "storage/base/input.h"
 
 #define TIMEOUT_MS 30000 /* longer than a leader change */
-#define SAVE_MS 1000
-#define VALUE_SIZE_DEFAULT (8u * MIB)
 #define SIGNAL_COUNT 4u
 
 FILE *ctl_import_temporary_file(void)
@@ -37,9 +36,13 @@ void ctl_import_fail(struct ctl_import *import, enum ctl_exit exit, const char *
     (void)vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
     ctl_progress_end(&import->progress);
-    import->exit = ctl_complain(import->ctl, exit, code, "%s%s", text,
-                                import->saved[0] != 0 ? "; the same command resumes the import"
-                                                      : "");
+    const bool resumes = import->can_resume && import->target != NULL &&
+                         import->target->marker[0] != 0;
+    import->exit = ctl_complain(
+        import->ctl, exit, code, "%s%s%s", text,
+        resumes ? "; the same command resumes the import, which has left keys that start with "
+                : "",
+        resumes ? import->name : "");
 }
 
 const char *ctl_import_key_text(struct slice key, char text[CTL_IMPORT_TEXT_SIZE])
@@ -59,7 +62,7 @@ void ctl_import_skip(struct ctl_import *import, uint64_t database, struct slice 
                      const char *why)
 {
     char text[CTL_IMPORT_TEXT_SIZE];
-    import->bookmark.skipped_count++;
+    import->skipped_count++;
     ctl_progress_end(&import->progress);
     (void)ctl_complain(
         import->ctl, CTL_REFUSED, "skipped", "not %s: \"%s\" of database %" PRIu64 ": %s",
@@ -103,136 +106,50 @@ bool ctl_import_is_running(struct ctl_import *import)
     return import->exit == CTL_DONE;
 }
 
-/* ---- the bookmark ---------------------------------------------------------------------------- */
+/* ---- sources and targets --------------------------------------------------------------------- */
 
-uint64_t ctl_import_state_database(const struct ctl_import *import)
+uint64_t ctl_import_option(struct ctl_import *import, const char *name, uint64_t otherwise)
 {
-    return import->only_database < 0 ? 0
-                                     : ctl_import_target(import, (uint64_t)import->only_database);
-}
-
-static bool read_bookmark(const char *text, struct ctl_bookmark *mark)
-{
-    uint64_t *const numbers[] = {&mark->run, &mark->databases, &mark->offset, &mark->skipped_count,
-                                 &mark->has_events};
-    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
-        char *end = NULL;
-        *numbers[i] = strtoull(text, &end, 10);
-        if (*end != ' ') return false;
-        text = end + 1;
-    }
-    return snprintf(mark->events, sizeof mark->events, "%s", text) < (int)sizeof mark->events;
-}
-
-/* Overwrites only the bookmark that this run wrote last, which detects a takeover by another run. */
-void ctl_import_save(struct ctl_import *import)
-{
-    const struct ctl_bookmark *mark = &import->bookmark;
-    const bool is_new = import->saved[0] == 0;
-    struct ctl_import_connection *place = import->place;
-    char text[CTL_IMPORT_TEXT_SIZE];
-    (void)snprintf(text, sizeof text,
-                   "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %s", mark->run,
-                   mark->databases, mark->offset, mark->skipped_count, mark->has_events,
-                   mark->events);
-    const struct kv_bytes args[] = {kv_text("SET"), kv_text(import->name), kv_text(text),
-                                    kv_text(is_new ? "NX" : "IFEQ"), kv_text(import->saved)};
-    if (!ctl_import_use(import, ctl_import_state_database(import))) return;
-    if (ctl_import_call(import, KV_WRITE, args, is_new ? 4 : 5)->type == KV_NIL) {
-        ctl_import_fail(import, CTL_REFUSED, "ousted",
-                        "another import of this source has begun, or the cluster was flushed");
-    }
-    memcpy(import->saved, text, sizeof text);
-    import->saved_ms = ctl_now_ms();
-    import->place = place;
-}
-
-bool ctl_import_is_save_due(const struct ctl_import *import)
-{
-    return ctl_now_ms() - import->saved_ms >= SAVE_MS;
-}
-
-static void delete_everywhere(struct ctl_import *import, const char *key)
-{
-    for (uint64_t target = 0; target < SPACE_DATABASES; target++) {
-        if ((import->bookmark.databases >> target & 1) == 0) continue;
-        if (ctl_import_use(import, target)) ctl_import_delete(import, kv_text(key));
-    }
-}
-
-/* Returns the lowest positive number whose decimal form is in @slot. */
-static uint32_t tag_of_slot(uint32_t slot)
-{
-    static uint32_t tags[SLOT_COUNT];
-    static uint32_t last;
-    while (tags[slot] == 0) {
-        char text[RDB_DIGITS_SIZE];
-        uint32_t *tag = &tags[slot_of_key(slice_text(ctl_digits(++last, text).data))];
-        if (*tag == 0) *tag = last;
-    }
-    return tags[slot];
-}
-
-void ctl_import_name_partial(struct ctl_import *import, uint64_t number, uint32_t slot)
-{
-    char tag[16] = "";
-    if (slot < SLOT_COUNT) (void)snprintf(tag, sizeof tag, "{%u}", tag_of_slot(slot));
-    (void)snprintf(import->partial, sizeof import->partial, "%s:%" PRIu64 "%s", import->name,
-                   number, tag);
-}
-
-static void resume(struct ctl_import *import, const struct kv_reply *saved)
-{
-    if (saved->size >= sizeof import->saved || !read_bookmark(saved->data, &import->bookmark)) {
-        ctl_import_fail(import, CTL_REFUSED, "failed",
-                        "the key %s is not an import bookmark; delete it", import->name);
-        return;
-    }
-    memcpy(import->saved, saved->data, saved->size + 1);
-    import->is_resumed = true;
-    ctl_note(import->ctl, &import->progress, "resuming an earlier import of this source");
-    ctl_import_name_partial(import, import->bookmark.run,
-                            (uint32_t)(import->bookmark.databases >> CTL_BOOKMARK_SLOT_SHIFT) - 1);
-    delete_everywhere(import, import->partial);
-}
-
-/* If the user may not read the option, returns the lowest default of any release. */
-uint64_t ctl_import_value_size_max(struct kv *kv)
-{
-    const struct kv_bytes args[] = {kv_text("CONFIG"), kv_text("GET"), kv_text("max-value")};
+    const struct kv_bytes args[] = {kv_text("CONFIG"), kv_text("GET"), kv_text(name)};
     const struct kv_reply *reply = NULL;
     uint64_t size = 0;
-    const bool is_known = kv_command(kv, KV_READ, args, 3, &reply) == KV_OK &&
-                          input_size(slice_text(ctl_field_text(reply, args[2].data)), &size) ==
-                              NULL;
-    return is_known ? size : VALUE_SIZE_DEFAULT;
+    const bool is_known = kv_command(import->ctl->kv, KV_READ, args, 3, &reply) == KV_OK &&
+                          input_size(slice_text(ctl_field_text(reply, name)), &size) == NULL;
+    return is_known ? size : otherwise;
 }
 
-void ctl_import_begin(struct ctl_import *import, uint64_t identity)
+/* Without prefixes, the name is that of release 0.2. */
+void ctl_import_name(struct ctl_import *import, uint64_t identity)
 {
-    const uint64_t source[] = {identity, (uint64_t)import->only_database};
-    const int64_t run[] = {ctl_wall_ms(), ctl_now_ms(), getpid()};
-    if (!ctl_import_use(import, ctl_import_state_database(import))) return;
+    const uint64_t parts[] = {identity, (uint64_t)import->only_database,
+                              ctl_import_hash_prefixes(import)};
     (void)snprintf(import->name, sizeof import->name, CTL_IMPORT_PREFIX "%016" PRIx64,
-                   hash64(source, sizeof source));
-    (void)snprintf(import->ledger, sizeof import->ledger, "%s:keys", import->name);
-    (void)snprintf(import->library_ledger, sizeof import->library_ledger, "%s:libs", import->name);
-    import->value_size_max = ctl_import_value_size_max(import->place->kv);
-    const struct kv_bytes args[] = {kv_text("GET"), kv_text(import->name)};
-    const struct kv_reply *saved = ctl_import_call(import, KV_READ, args, 2);
-    if (saved->type == KV_STRING) resume(import, saved);
-    import->bookmark.run = hash64(run, sizeof run);
+                   hash64(parts, (ctl_import_has_prefix(import) ? 3 : 2) * sizeof parts[0]));
 }
 
-void ctl_import_end(struct ctl_import *import)
+void ctl_import_note_resume(struct ctl_import *import, bool has_marker)
 {
-    ctl_import_save(import);
-    delete_everywhere(import, import->ledger);
-    if (!ctl_import_use(import, ctl_import_state_database(import))) return;
-    if ((import->bookmark.databases & CTL_BOOKMARK_LIBRARIES) != 0)
-        ctl_import_delete(import, kv_text(import->library_ledger));
-    ctl_import_delete(import, kv_text(import->name));
-    (void)ctl_import_flush(import); /* import.exit has the result. */
+    import->can_resume = true;
+    import->is_resumed = has_marker;
+    if (has_marker)
+        ctl_note(import->ctl, &import->progress, "resuming an earlier import of this source");
+}
+
+bool ctl_import_next(struct rdb_reader *reader, struct element *element)
+{
+    const struct rdb_scratch *room = reader->room;
+    if (!rdb_read(reader, element)) return false;
+    if (room->work != NULL)
+        room->work(room->context, 16 + element->name.size + element->value.size);
+    return true;
+}
+
+bool ctl_import_next_item(struct rdb_stream *stream, struct rdb_stream_item *item)
+{
+    const struct rdb_scratch *room = stream->reader->room;
+    if (!rdb_stream_read(stream, item)) return false;
+    if (room->work != NULL) room->work(room->context, 16 + item->bytes.size);
+    return true;
 }
 
 /* ---- the command ----------------------------------------------------------------------------- */
@@ -243,10 +160,9 @@ static void report(const struct ctl_import *import)
     const struct {
         const char *name;
         uint64_t count;
-    } rows[] = {{"unchanged", import->same_count},
-                {"deleted", import->deleted_count},
-                {"expired", import->expired_count},
-                {"skipped", import->bookmark.skipped_count}};
+    } rows[] = {{"unchanged", import->same_count},  {"deleted", import->deleted_count},
+                {"expired", import->expired_count}, {"skipped", import->skipped_count},
+                {"changed", import->changed_count}, {"evicted", import->evicted_count}};
     const size_t count = sizeof rows / sizeof rows[0];
     if (import->ctl->json) {
         ctl_json_begin();
@@ -257,6 +173,7 @@ static void report(const struct ctl_import *import)
         ctl_json_uint("libraries", import->library_count);
         ctl_json_uint("libraries_skipped", import->skipped_library_count);
         ctl_json_bool("resumed", import->is_resumed);
+        if (import->is_dry_run) ctl_json_bool("dry_run", true);
         if (import->revision != 0) {
             ctl_json_uint("revision", import->revision);
             ctl_json_uint("time_ms", import->time_ms);
@@ -264,8 +181,9 @@ static void report(const struct ctl_import *import)
         if (import->copy_count > 0) ctl_json_uint("full_copies", import->copy_count);
         ctl_json_end();
     } else {
-        (void)printf("keys: %" PRIu64 " copied (%s)", import->copied_count,
-                     ctl_size_text(import->copied_size, size));
+        (void)printf("%skeys: %" PRIu64 " copied (%s)",
+                     import->is_dry_run ? "dry run: nothing was changed\n" : "",
+                     import->copied_count, ctl_size_text(import->copied_size, size));
         for (size_t i = 0; i < count; i++) {
             if (rows[i].count > 0) (void)printf(", %" PRIu64 " %s", rows[i].count, rows[i].name);
         }
@@ -276,19 +194,6 @@ static void report(const struct ctl_import *import)
         if (import->revision != 0) (void)printf("\nsource revision: %" PRIu64, import->revision);
     }
     (void)fputc('\n', stdout);
-}
-
-static bool parse_selection(struct ctl_import *import, const struct ctl_args *args)
-{
-    const struct kv_bytes prefix = args->options[CTL_PREFIX];
-    if (ctl_is_given(args, CTL_SOURCE_DB) &&
-        !ctl_number(args->options[CTL_SOURCE_DB], 0, INT32_MAX, &import->only_database))
-        ctl_import_fail(import, CTL_USAGE, "usage", "--source-db takes the number of a database");
-    /* An unset shell variable must not select every key. */
-    if (prefix.data != NULL && prefix.size == 0)
-        ctl_import_fail(import, CTL_USAGE, "usage", "--prefix is empty; omit it to copy all keys");
-    import->prefix = slice_of(prefix.data != NULL ? prefix.data : "", prefix.size);
-    return import->exit == CTL_DONE;
 }
 
 enum ctl_exit ctl_import_run(struct ctl *ctl, const struct ctl_args *args,
@@ -303,19 +208,13 @@ enum ctl_exit ctl_import_run(struct ctl *ctl, const struct ctl_args *args,
         .room = {.name = &import.bufs[0], .value = &import.bufs[1], .size_max = VALUE_SIZE_MAX}};
     ctl_progress_begin(&import.progress, ctl, "importing");
     catch_signals(before);
-    if (parse_selection(&import, args)) run(&import, args);
+    if (ctl_import_parse(&import, args)) run(&import, args);
     ctl_progress_end(&import.progress);
     for (size_t i = 0; i < SIGNAL_COUNT; i++) (void)sigaction(signals[i], &before[i], NULL);
-    for (size_t i = 0; i < SPACE_DATABASES; i++) {
-        kv_pipeline_destroy(import.places[i].pipeline);
-        kv_close(import.places[i].kv);
-    }
     for (size_t i = 0; i < sizeof import.bufs / sizeof import.bufs[0]; i++)
         buf_close(&import.bufs[i]);
-    buf_close(&import.queued_keys);
     buf_close(&import.reported_libraries);
     if (import.exit != CTL_DONE) return import.exit;
     if (!import.is_quiet) report(&import);
-    return import.bookmark.skipped_count + import.skipped_library_count > 0 ? CTL_REFUSED
-                                                                            : CTL_DONE;
+    return import.skipped_count + import.skipped_library_count > 0 ? CTL_REFUSED : CTL_DONE;
 }

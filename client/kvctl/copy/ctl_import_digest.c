@@ -1,6 +1,86 @@
 #include "client/kvctl/copy/ctl_import_digest.h"
 
 #include "storage/base/hash.h"
+#include "storage/format/compress.h"
+#include "storage/format/metadata.h"
+
+#define ELEMENT_OVERHEAD_SIZE 2u /* of an embedded element */
+#define ENTRY_MEMORY 42u         /* of a key or subkey in the index, without its name */
+#define EXPIRY_MEMORY 18u
+#define LONG_NAME_MEMORY 32u
+#define LOOSE_COUNT 256u /* Further entries of a list or stream move into blocks. */
+
+/* ---- costs ----------------------------------------------------------------------------------- */
+
+static uint64_t stored_size(const struct ctl_cost_model *model, struct slice value)
+{
+    struct buf packed = {0};
+    const bool is_packed = model->compress_size != 0 && value.size > model->compress_size &&
+                           compress_pack(value, &packed);
+    const uint64_t size = is_packed ? packed.size : value.size;
+    buf_close(&packed);
+    return size;
+}
+
+static uint64_t inline_size(uint64_t size)
+{
+    return size <= VALUE_INLINE_MAX ? size : 0;
+}
+
+/* See storage/format/element.h for the subkeys. */
+static void count_element(struct ctl_digest *digest, enum key_type type,
+                          const struct element *element)
+{
+    digest->type = type;
+    digest->count++;
+    digest->size += ELEMENT_OVERHEAD_SIZE + element->name.size + element->value.size +
+                    (type == KEY_ZSET ? sizeof element->score : 0);
+    if (digest->model == NULL) return;
+    const uint64_t value = stored_size(digest->model, element->value);
+    struct ctl_cost cost = {value, inline_size(value)};
+    if (type == KEY_LIST || type == KEY_STREAM) {
+        const uint64_t subkey = ELEMENT_PREFIX_SIZE + (type == KEY_LIST ? 8 : STREAM_ID_SIZE);
+        cost.size += subkey;
+        cost.memory = digest->count <= LOOSE_COUNT ? cost.memory + ENTRY_MEMORY + subkey : 1;
+    } else if (type != KEY_STRING) {
+        const uint64_t copies = 1u + (type == KEY_ZSET || element->expiry_ms != 0);
+        const uint64_t subkey = ELEMENT_PREFIX_SIZE + (type == KEY_ZSET ? 10 : 4);
+        const bool is_long = element->name.size > digest->model->name_size >> (type == KEY_ZSET);
+        const uint64_t name = is_long ? LONG_NAME_MEMORY : element->name.size;
+        cost.size += copies * (subkey + name) +
+                     (is_long ? stored_size(digest->model, element->name) : 0);
+        cost.memory += copies * (ENTRY_MEMORY + subkey + name);
+    }
+    digest->cost.size += cost.size;
+    digest->cost.memory += cost.memory;
+}
+
+struct ctl_cost ctl_digest_cost(const struct ctl_digest *digest, uint64_t key_size)
+{
+    struct ctl_cost cost = digest->cost;
+    if (digest->count == 0) return cost;
+    if (digest->type != KEY_STRING) {
+        const bool is_embedded = digest->type != KEY_STREAM && digest->field_due_ms == 0 &&
+                                 digest->count <= METADATA_EMBEDDED_COUNT_MAX &&
+                                 digest->size <= METADATA_EMBEDDED_SIZE_MAX;
+        const uint64_t metadata = is_embedded ? 4 + digest->size : METADATA_SUBKEYS_SIZE;
+        if (is_embedded) cost = (struct ctl_cost){0};
+        cost.size += metadata;
+        cost.memory += inline_size(metadata);
+    }
+    cost.size += key_size;
+    cost.memory += ENTRY_MEMORY + key_size + (digest->expiry_ms != 0 ? EXPIRY_MEMORY : 0);
+    return cost;
+}
+
+/* ---- digests --------------------------------------------------------------------------------- */
+
+uint64_t ctl_digest_due_ms(const struct ctl_digest *digest)
+{
+    const uint64_t key_ms = digest->expiry_ms != 0 ? digest->expiry_ms : UINT64_MAX;
+    return digest->field_due_ms != 0 && digest->field_due_ms < key_ms ? digest->field_due_ms
+                                                                      : key_ms;
+}
 
 static uint64_t hash_of(struct slice bytes)
 {
@@ -19,11 +99,17 @@ void ctl_digest_add(struct ctl_digest *digest, enum key_type type, const struct 
                               hash_of(element->name),
                               hash_of(element->value),
                               element_score_order(element->score),
-                              element->expiry_ms,
+                              element->expiry_ms != 0,
                               rank};
     uint64_t *sum = ctl_digest_is_expiring(digest, element->expiry_ms) ? &digest->expiring
                                                                        : &digest->lasting;
-    *sum += hash64(parts, sizeof parts);
+    const uint64_t hash = hash64(parts, sizeof parts);
+    const uint64_t expiry_ms = element->expiry_ms;
+    *sum += expiry_ms != 0 ? hash64_seeded(&expiry_ms, sizeof expiry_ms, hash) : hash;
+    digest->content += hash;
+    if (expiry_ms != 0 && (digest->field_due_ms == 0 || expiry_ms < digest->field_due_ms))
+        digest->field_due_ms = expiry_ms;
+    count_element(digest, type, element);
 }
 
 void ctl_digest_add_item(struct ctl_digest *digest, const struct rdb_stream_item *item)
@@ -40,7 +126,8 @@ void ctl_digest_add_item(struct ctl_digest *digest, const struct rdb_stream_item
                               group,
                               is_pending ? digest->consumer : 0,
                               is_pending ? item->count : 0};
-    digest->lasting += hash64(parts, sizeof parts);
+    digest->content = digest->lasting += hash64(parts, sizeof parts);
+    count_element(digest, KEY_STREAM, &(struct element){.value = item->bytes});
     if (item->kind != RDB_STREAM_HEAD && item->kind != RDB_STREAM_GROUP) return;
     const uint64_t counters[] = {group, item->count, item->deleted.ms, item->deleted.sequence};
     digest->counters += hash64(counters, sizeof counters);
@@ -55,10 +142,11 @@ bool ctl_digest_add_value(struct ctl_digest *digest, struct ctl_import *import,
         struct rdb_stream stream = {.reader = &reader, .index = &import->bufs[3]};
         struct rdb_stream_item item;
         digest->lacks_counters = rdb_stream_is_old(&reader);
-        while (rdb_stream_read(&stream, &item)) ctl_digest_add_item(digest, &item);
+        while (ctl_import_next_item(&stream, &item)) ctl_digest_add_item(digest, &item);
     } else {
         struct element element;
-        for (uint64_t rank = 0; rdb_read(&reader, &element); rank += reader.type == KEY_LIST) {
+        for (uint64_t rank = 0; ctl_import_next(&reader, &element);
+             rank += reader.type == KEY_LIST) {
             ctl_digest_add(digest, reader.type, &element, rank);
         }
     }

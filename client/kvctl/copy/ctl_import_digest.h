@@ -1,4 +1,4 @@
-/* ctl_import_digest.h - digests with which kvctl import compares a source key to its copy in the cluster.
+/* ctl_import_digest.h - digests with which kvctl compares a source key to its copy (verifier.h).
  *
  * A digest is a sum of hashes, one per element, so it depends on neither the encoding nor the read order. It omits the
  * delivery and idle times of a stream, which the cluster tracks with a different clock.
@@ -11,7 +11,18 @@
 #include "client/kvctl/copy/ctl_import.h"
 #include "node/types/rdb_stream.h"
 
-/* The digest of a missing key is zero except for the horizon. */
+/* The options from which the cost of a key in a cluster is estimated (docs/operating/memory.md). */
+struct ctl_cost_model {
+    uint64_t compress_size; /* compress-above */
+    uint64_t name_size;     /* name-on-disk-above */
+};
+
+/* Bytes as budgets count them, and bytes of index memory. */
+struct ctl_cost {
+    uint64_t size, memory;
+};
+
+/* The digest of a missing key is zero except for the horizon and the model. */
 struct ctl_digest {
     uint64_t horizon_ms;      /* Unix time */
     uint64_t expiry_ms;       /* of the key; 0: never */
@@ -20,9 +31,13 @@ struct ctl_digest {
     uint64_t counters;        /* sum over the counters of a stream */
     bool lacks_counters;      /* Streams from before Redis 7 have no counters. */
     uint64_t group, consumer; /* hashes of the most recently added names */
+    uint64_t content;         /* sum over all elements, without their expiry times */
+    uint64_t field_due_ms;    /* the earliest expiry of a field; 0: none */
+    enum key_type type;
+    uint64_t count, size; /* of the elements; each adds to the size, even if it is empty */
+    const struct ctl_cost_model *model; /* NULL: the cost is not estimated. */
+    struct ctl_cost cost;               /* of the elements as subkeys, or of a string's value */
 };
-
-/* ---- ctl_import_digest.c --------------------------------------------------------------------- */
 
 /* Whether @expiry_ms is before the horizon. */
 bool ctl_digest_is_expiring(const struct ctl_digest *digest, uint64_t expiry_ms);
@@ -44,10 +59,9 @@ enum ctl_match {
 enum ctl_match ctl_digest_compare(const struct ctl_digest *source, const struct ctl_digest *copy,
                                   uint64_t tolerance_ms);
 
-/* ---- ctl_import_read.c ----------------------------------------------------------------------- */
-
-/* Computes the digest of @key at import.place by paging through its elements, because DUMP has a size limit. The import
- * fails if the key cannot be read. */
-void ctl_digest_read(struct ctl_digest *digest, struct ctl_import *import, struct slice key);
+/* The first time at which the key or a field expires; UINT64_MAX: never. */
+uint64_t ctl_digest_due_ms(const struct ctl_digest *digest);
+/* Estimates the cost of the whole key. The digest has a model. */
+struct ctl_cost ctl_digest_cost(const struct ctl_digest *digest, uint64_t key_size);
 
 #endif

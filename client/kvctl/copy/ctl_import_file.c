@@ -19,6 +19,7 @@
 #include "client/kvctl/copy/mirror.h"
 #include "node/types/rdb_function.h"
 #include "storage/backup.h"
+#include "storage/base/list.h"
 
 #define RESIDENT_SIZE (8u * MIB) /* bytes read before the pages are released */
 #define CHUNK_SIZE (64u * KIB)
@@ -34,6 +35,14 @@ struct input {
     bool is_verified;
     struct rdb_scratch room; /* for keys */
     struct buf functions;    /* as in rdb_file.functions */
+    struct target target;
+    struct copy copy;
+    struct rdb_file file;   /* The state of the walk. */
+    struct rdb_entry entry; /* Its last key. */
+    uint64_t entry_offset;  /* Where the reading of that key began. */
+    struct keydir
+        *names[SPACE_DATABASES]; /* With --prune: the selected keys, by target database. */
+    bool has_names;
 };
 
 static void on_read(void *context, uint64_t size)
@@ -269,60 +278,108 @@ static void copy_libraries(struct input *source)
     buf_close(&libraries);
 }
 
-static void copy_key(struct ctl_import *import, uint64_t database, const struct rdb_entry *entry)
+static void remember_name(struct input *source, const struct verifier_key *key)
 {
-    const uint64_t target = ctl_import_target(import, database);
-    if (entry->expiry_ms != 0 && entry->expiry_ms <= (uint64_t)ctl_wall_ms()) {
-        import->expired_count++;
-        return;
-    }
-    const char *why = ctl_import_key_error(target, entry->key);
-    if (why == NULL && ctl_import_enter(import, target)) why = ctl_import_put(import, entry);
-    if (why != NULL) ctl_import_skip(import, database, entry->key, why);
+    if (target_key_error(key->database, key->key) != NULL) return;
+    struct keydir **names = &source->names[key->database];
+    if (*names == NULL) *names = keydir_create(source->target.run);
+    keydir_put(*names, key->key, slice_text(""), 0, 1, 0, (struct place){0}, NULL);
 }
 
-static void copy(struct input *source)
+static bool has_key(struct copy *copy, uint64_t database, struct slice key)
+{
+    const struct keydir *names = LIST_ITEM(copy, struct input, copy)->names[database];
+    return names != NULL && keydir_find(names, key) != NULL;
+}
+
+/* A key's tag is its offset. */
+static void walk(struct copy *copy, const char *activity)
+{
+    struct input *source = LIST_ITEM(copy, struct input, copy);
+    struct ctl_import *import = source->import;
+    struct rdb_file *file = &source->file;
+    ctl_progress_end(&import->progress);
+    ctl_progress_begin(&import->progress, import->ctl, activity);
+    rdb_file_begin(file, slice_of(source->bytes, source->size));
+    for (uint64_t count = 0; target_is_ok(&source->target); count++) {
+        const uint64_t offset = offset_of(source, file);
+        if (!rdb_file_next(file, &source->room, &source->entry)) break;
+        const struct verifier_key key = {.database = ctl_import_target(import, file->database),
+                                         .key = source->entry.key,
+                                         .size = source->entry.value.body.size,
+                                         .tag = offset};
+        source->entry_offset = offset;
+        on_read(source, key.key.size);
+        if (count % 64 == 0 || key.size > KIB)
+            ctl_progress_show(&import->progress, offset, source->size);
+        if (!ctl_import_includes(import, file->database, key.key)) continue;
+        if (copy->prunes && !source->has_names) remember_name(source, &key);
+        copy_visit(copy, &key);
+    }
+    source->has_names = true;
+    if (file->wrong != NULL)
+        ctl_import_fail(import, CTL_REFUSED, "file", "%s changed during the import", source->path);
+}
+
+static bool load(struct copy *copy, const struct verifier_key *key, struct rdb_entry *entry)
+{
+    struct input *source = LIST_ITEM(copy, struct input, copy);
+    *entry = source->entry;
+    if (key->tag != source->entry_offset) {
+        struct rdb_file file;
+        rdb_file_begin(&file, slice_of(source->bytes, source->size));
+        file.in.at = source->bytes + key->tag;
+        if (!rdb_file_next(&file, &source->room, entry)) {
+            ctl_import_fail(source->import, CTL_REFUSED, "file", "%s changed during the import",
+                            source->path);
+            return false;
+        }
+    }
+    entry->key = key->key;
+    return entry->expiry_ms == 0 || entry->expiry_ms > target_now_ms(&source->target);
+}
+
+static void import_keys(struct input *source)
 {
     struct ctl_import *import = source->import;
-    struct rdb_file file;
-    struct rdb_entry entry;
-    rdb_file_begin(&file, slice_of(source->bytes, source->size));
-    while (ctl_import_is_running(import) && rdb_file_next(&file, &source->room, &entry)) {
-        on_read(source, entry.key.size);
-        if (offset_of(source, &file) <= import->bookmark.offset) continue;
-        if (ctl_import_includes(import, file.database, entry.key)) {
-            copy_key(import, file.database, &entry);
-        }
-        import->bookmark.offset = offset_of(source, &file);
-        if (ctl_import_is_save_due(import)) ctl_import_save(import);
-        ctl_progress_show(&import->progress, import->bookmark.offset, source->size);
-    }
-    if (file.wrong != NULL) {
-        ctl_import_fail(import, CTL_REFUSED, "file", "%s changed during the import", source->path);
-    }
+    struct copy *copy = &source->copy;
+    copy->target = &source->target;
+    copy->walk = walk;
+    copy->load = load;
+    copy->has = has_key;
+    copy->prunes = import->prunes;
+    copy->needs_key = ctl_import_has_prefix(import) ||
+                      (import->prunes && import->only_database >= 0);
+    copy->skips_equal = target_claim(&source->target);
+    ctl_import_note_resume(import, copy->skips_equal);
+    if (!copy_check_room(copy) || !target_commit(&source->target, NULL)) return;
+    copy_libraries(source);
+    copy_keys(copy);
+    if (target_commit(&source->target, NULL)) copy_verify(copy, COPY_BUG_ADVICE);
 }
 
 void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
 {
     struct buf key = {0};
-    struct input source = {.import = import, .args = args};
+    struct input source = {
+        .import = import, .args = args, .target = {.import = import, .is_cluster = true}};
     open_source(&source, args->words[0].data);
     if (source.bytes == NULL) return;
     import->room.work = on_read;
     import->room.context = &source;
     source.room = import->room;
     source.room.name = &key;
-    ctl_progress_begin(&import->progress, import->ctl, "verifying");
-    const uint64_t identity = verify(&source);
+    ctl_progress_begin(&import->progress, import->ctl, "checking");
+    ctl_import_name(import, verify(&source));
     source.is_verified = true;
-    ctl_progress_end(&import->progress);
-    ctl_progress_begin(&import->progress, import->ctl, "importing");
-    if (ctl_import_connect(import)) ctl_import_begin(import, identity);
-    ctl_import_save(import);
-    copy_libraries(&source);
-    copy(&source);
-    ctl_import_end(import);
+    if (ctl_import_connect(import) && target_open(&source.target)) {
+        import_keys(&source);
+        ctl_import_finish(import);
+    }
+    copy_close(&source.copy);
+    target_close(&source.target);
     import->room = (struct rdb_scratch){0};
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) keydir_destroy(source.names[i]);
     buf_close(&key);
     buf_close(&source.functions);
     (void)munmap(source.bytes, source.size);

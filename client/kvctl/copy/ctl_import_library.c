@@ -3,10 +3,9 @@
 
 #include <stdio.h>
 
+#include "client/kvctl/copy/target.h"
 #include "node/scripting/scripts.h"
 #include "storage/base/hash.h"
-
-#define ATTEMPTS_MAX 5u /* of a command whose outcome is unknown */
 
 void ctl_import_add_library(struct buf *libraries, struct slice name, struct slice code)
 {
@@ -46,25 +45,34 @@ static void skip(struct ctl_import *import, struct slice name, const char *what,
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-/* Executes an idempotent command. Returns the cluster's error until the next command, or NULL. */
-static const char *execute(struct ctl_import *import, const struct kv_bytes *args, size_t count)
+static struct slice ledger_of(const struct ctl_import *import, char name[TARGET_NAME_SIZE])
 {
-    const struct kv_reply *reply = NULL;
-    enum kv_err err = KV_ERR_UNKNOWN;
-    if (!ctl_import_flush(import)) return NULL;
-    for (uint32_t i = 0; i < ATTEMPTS_MAX && err == KV_ERR_UNKNOWN; i++)
-        err = kv_command(import->place->kv, KV_NOT_ONCE, args, count, &reply);
-    if (err == KV_ERR_FAILED) return kv_message(import->place->kv);
-    (void)ctl_import_check(import, err); /* A failure is sticky. */
-    return NULL;
+    (void)snprintf(name, TARGET_NAME_SIZE, "%s:libs", import->name);
+    return slice_text(name);
+}
+
+/* Executes an idempotent command. Returns the cluster's error in @error, or NULL. */
+static const char *execute(struct ctl_import *import, const struct slice *args, uint32_t count,
+                           char error[CTL_IMPORT_WHY_SIZE])
+{
+    if (import->is_dry_run) return NULL;
+    const struct resp_node *reply = target_try(import->target, ctl_import_state_database(import),
+                                               args, count);
+    if (reply->kind != RESP_ERROR) return NULL;
+    (void)snprintf(error, CTL_IMPORT_WHY_SIZE, "the cluster refuses FUNCTION %.*s: %.*s",
+                   (int)args[1].size, (const char *)args[1].data, (int)reply->text.size,
+                   (const char *)reply->text.data);
+    return error;
 }
 
 /* Executes SADD or SREM on the set of imported libraries. Returns true if the set changed. */
 static bool change_ledger(struct ctl_import *import, const char *command, struct slice name)
 {
-    const struct kv_bytes args[] = {kv_text(command), kv_text(import->library_ledger),
-                                    ctl_bytes(name)};
-    return ctl_import_call(import, KV_WRITE, args, 3)->integer > 0;
+    char ledger[TARGET_NAME_SIZE];
+    return !import->is_dry_run &&
+           target_call(import->target, ctl_import_state_database(import),
+                       TARGET_COMMAND(command, ledger_of(import, ledger), name))
+                   ->integer > 0;
 }
 
 /* Returns why the library cannot be loaded, or NULL. If it fails to replace a library that was not imported, that
@@ -72,15 +80,13 @@ static bool change_ledger(struct ctl_import *import, const char *command, struct
 static const char *load(struct ctl_import *import, struct slice name, struct slice code,
                         char why[CTL_IMPORT_WHY_SIZE])
 {
-    const struct kv_bytes args[] = {kv_text("FUNCTION"), kv_text("LOAD"), kv_text("REPLACE"),
-                                    ctl_bytes(code)};
     if (code.size > SCRIPTS_TEXT_SIZE_MAX) return "its code is larger than 1 MiB; split it";
     if (code.size > import->value_size_max)
         return "its code is larger than the cluster's option max-value; raise that";
     const bool is_new = change_ledger(import, "SADD", name);
-    const char *error = execute(import, args, 4);
-    if (error == NULL) return NULL;
-    (void)snprintf(why, CTL_IMPORT_WHY_SIZE, "the cluster refuses FUNCTION LOAD: %s", error);
+    if (execute(import, TARGET_COMMAND("FUNCTION", slice_text("LOAD"), slice_text("REPLACE"), code),
+                why) == NULL)
+        return NULL;
     if (is_new) (void)change_ledger(import, "SREM", name);
     return why;
 }
@@ -89,16 +95,18 @@ static const char *load(struct ctl_import *import, struct slice name, struct sli
 static void delete_imported(struct ctl_import *import, struct slice libraries, bool are_listed)
 {
     struct buf names = {0};
-    const struct kv_bytes members[] = {kv_text("SMEMBERS"), kv_text(import->library_ledger)};
-    const struct kv_reply *reply = ctl_import_call(import, KV_READ, members, 2);
-    for (size_t i = 0; i < reply->count; i++) {
-        const struct slice name = slice_of(reply->items[i].data, reply->items[i].size);
-        if (has_library(libraries, name) == are_listed) buf_sized(&names, name);
+    char ledger[TARGET_NAME_SIZE];
+    char why[CTL_IMPORT_WHY_SIZE];
+    const struct resp_node *reply = target_call(
+        import->target, ctl_import_state_database(import),
+        TARGET_COMMAND("SMEMBERS", ledger_of(import, ledger)));
+    for (uint32_t i = 1; i < reply->span; i++) {
+        if (has_library(libraries, reply[i].text) == are_listed) buf_sized(&names, reply[i].text);
     }
     for (struct reader in = reader_of(buf_slice(&names)); in.at != in.end;) {
         const struct slice name = reader_sized(&in);
-        const struct kv_bytes args[] = {kv_text("FUNCTION"), kv_text("DELETE"), ctl_bytes(name)};
-        const char *error = execute(import, args, 3);
+        const char *error = execute(import, TARGET_COMMAND("FUNCTION", slice_text("DELETE"), name),
+                                    why);
         if (error == NULL || strstr(error, "Library not found") != NULL) {
             (void)change_ledger(import, "SREM", name);
         } else if (!are_listed) {
@@ -109,6 +117,19 @@ static void delete_imported(struct ctl_import *import, struct slice libraries, b
 }
 
 /* ---- all libraries --------------------------------------------------------------------------- */
+
+/* With --prune, all of the cluster's libraries count as imported. */
+static void adopt_all(struct ctl_import *import)
+{
+    struct buf names = {0};
+    const struct resp_node *reply = target_call(import->target, 0,
+                                                TARGET_COMMAND("FUNCTION", slice_text("LIST")));
+    for (const struct resp_node *at = reply + 1; at < reply + reply->span; at += at->span)
+        buf_sized(&names, ctl_redis_field(at, "library_name")->text);
+    for (struct reader in = reader_of(buf_slice(&names)); in.at != in.end;)
+        (void)change_ledger(import, "SADD", reader_sized(&in));
+    buf_close(&names);
+}
 
 /* Libraries that fail to load are added to @failed, or reported if that is NULL. */
 static void load_all(struct ctl_import *import, struct slice libraries, struct buf *failed)
@@ -137,15 +158,24 @@ void ctl_import_libraries(struct ctl_import *import, struct slice libraries)
     struct buf failed = {0};
     import->library_count = 0;
     import->skipped_library_count = 0;
-    if ((import->bookmark.databases & CTL_BOOKMARK_LIBRARIES) == 0) {
-        if (libraries.size == 0) return;
-        import->bookmark.databases |= CTL_BOOKMARK_LIBRARIES;
-        ctl_import_save(import);
-    }
-    if (!ctl_import_use(import, ctl_import_state_database(import))) return;
+    const bool prunes = import->prunes && ctl_import_selects_all(import);
+    import->has_libraries |= libraries.size > 0 || prunes || import->is_resumed;
+    /* The marker comes first, because only a run that finds it looks at the ledger. */
+    if (!import->has_libraries || ctl_import_has_prefix(import) ||
+        !target_commit(import->target, NULL))
+        return;
+    if (prunes) adopt_all(import);
     delete_imported(import, libraries, false);
     load_all(import, libraries, &failed);
     if (failed.size > 0) delete_imported(import, buf_slice(&failed), true);
     load_all(import, buf_slice(&failed), NULL);
     buf_close(&failed);
+}
+
+void ctl_import_finish(struct ctl_import *import)
+{
+    char ledger[TARGET_NAME_SIZE];
+    if (target_use(import->target, ctl_import_state_database(import)))
+        target_delete(import->target, ledger_of(import, ledger));
+    target_finish(import->target, false);
 }

@@ -15,6 +15,8 @@
 #define PASSES_MAX 3u          /* verification passes */
 #define INSPECT_MS 100         /* inspection interval during a pass */
 #define PROBED_COUNT_MAX 1024u /* databases */
+/* A key takes at most this many times its size in Redis, apart from large sets of small integers. */
+#define EXPANSION_MAX 8
 #define PAGE_COUNT "1000"
 #define CHANGED_SIZE_DUE (16u * MIB) /* A walk pauses at this size of changed keys. */
 
@@ -22,7 +24,8 @@
 
 static void process_page(struct ctl_live *live, struct ctl_keyset *page, enum ctl_live_mode mode)
 {
-    static const char *const labels[] = {"copying", "comparing", "looking for deleted keys"};
+    static const char *const labels[] = {"copying", "comparing", "looking for deleted keys",
+                                         "measuring"};
     char text[CTL_IMPORT_TEXT_SIZE];
     char size[CTL_SIZE_TEXT];
     live->walked_count += page->count;
@@ -86,7 +89,7 @@ static void walk(struct ctl_live *live, enum ctl_live_mode mode)
     buf_u64(&databases, first);
     for (struct slice line; (line = ctl_live_next_database(&info)).size > 0;) {
         const uint64_t database = ctl_live_number(line);
-        if (!ctl_import_includes(live->import, database, CTL_NO_WORD)) continue;
+        if (!ctl_import_selects(live->import, database)) continue;
         if (database != first) buf_u64(&databases, database);
         live->total_count += ctl_live_number(ctl_live_field(line, "keys="));
     }
@@ -100,23 +103,37 @@ static void walk(struct ctl_live *live, enum ctl_live_mode mode)
 
 static void prune_database(struct ctl_live *live, uint64_t target)
 {
-    struct ctl_import *import = live->import;
-    const uint64_t database = import->only_database < 0 ? target : (uint64_t)import->only_database;
-    char cursor[RDB_DIGITS_SIZE] = "0";
-    while (ctl_live_is_healthy(live) && ctl_import_use(import, target)) {
-        const struct kv_bytes args[] = {kv_text("SSCAN"), kv_text(import->ledger), kv_text(cursor),
-                                        kv_text("COUNT"), kv_text(PAGE_COUNT)};
-        const struct kv_reply *reply = ctl_import_call(import, KV_READ, args, 5);
+    char cursor[CTL_IMPORT_TEXT_SIZE] = "0";
+    char ledger[TARGET_NAME_SIZE];
+    while (ctl_live_is_healthy(live) && ctl_live_commit(live)) {
+        const struct resp_node *reply = target_call(
+            &live->target, target,
+            TARGET_COMMAND("SSCAN", ctl_live_ledger(live, ledger), slice_text(cursor),
+                           slice_text("COUNT"), slice_text(PAGE_COUNT)));
         struct ctl_keyset page = {0};
-        if (reply->count != 2 || reply->items[0].type != KV_STRING) return;
-        (void)snprintf(cursor, sizeof cursor, "%s", reply->items[0].data);
-        for (size_t i = 0; i < reply->items[1].count; i++) {
-            const struct kv_reply *key = &reply->items[1].items[i];
-            (void)ctl_keyset_add(&page, database, slice_of(key->data, key->size));
-        }
+        if (reply->span < 3) return;
+        (void)ctl_import_key_text(reply[1].text, cursor);
+        for (uint32_t i = 3; i < reply->span; i++)
+            (void)ctl_keyset_add(&page, ctl_import_source(live->import, target), reply[i].text);
         process_page(live, &page, CTL_LIVE_PRUNE);
         if (strcmp(cursor, "0") == 0) return;
     }
+}
+
+/* --prune also deletes the keys that were not imported. Those of another primary's slots stay. */
+static void prune_selection(struct ctl_live *live)
+{
+    struct ctl_import *import = live->import;
+    struct ctl_keyset page = {0};
+    live->walked_count = 0;
+    live->tolerates_moved = true;
+    (void)ctl_live_commit(live); /* A failure is sticky. */
+    for (struct target_scan scan = {.target = &live->target}; target_scan_next(&scan);) {
+        (void)ctl_keyset_add(&page, ctl_import_source(import, scan.database), scan.key);
+        if (scan.keys.at == scan.keys.end) process_page(live, &page, CTL_LIVE_PRUNE);
+    }
+    process_page(live, &page, CTL_LIVE_PRUNE);
+    live->moved_count = 0;
 }
 
 static void prune(struct ctl_live *live)
@@ -124,7 +141,7 @@ static void prune(struct ctl_live *live)
     struct ctl_keyset skipped = {0};
     live->walked_count = 0;
     for (uint64_t target = 0; target < SPACE_DATABASES; target++) {
-        if ((live->import->bookmark.databases >> target & 1) != 0) prune_database(live, target);
+        if ((live->ledgers >> target & 1) != 0) prune_database(live, target);
     }
     ctl_keyset_add_all(&skipped, &live->skipped);
     ctl_live_process(live, &skipped, CTL_LIVE_PRUNE);
@@ -163,8 +180,7 @@ static void run_round(struct ctl_live *live)
     ctl_live_catch_up(live);
     const uint64_t count = live->changed.count;
     ctl_live_process(live, &live->changed, CTL_LIVE_COPY);
-    if (ctl_import_is_save_due(live->import)) ctl_import_save(live->import);
-    if (!ctl_import_flush(live->import) || !live->listens) return;
+    if (!ctl_live_commit(live) || !live->listens) return;
     (void)snprintf(text, sizeof text,
                    "following: %" PRIu64 " keys in %" PRId64 " ms; the last write was %" PRId64
                    " s ago",
@@ -208,7 +224,8 @@ static bool verify(struct ctl_live *live)
     const uint64_t write_count = live->write_count;
     const bool is_last = ++live->pass_count >= PASSES_MAX;
     ctl_note(import->ctl, &import->progress, "verifying all keys against %s", live->url.address);
-    import->verified_count = 0;
+    import->verified_count = import->evicted_count = 0;
+    live->room.is_rejudged = false;
     live->difference_count = 0;
     live->reports_differences = is_last;
     live->is_verifying = true;
@@ -240,7 +257,7 @@ static bool verify(struct ctl_live *live)
 static void finish(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
-    if (!ctl_import_flush(import) || !ctl_live_is_healthy(live)) return;
+    if (!ctl_live_commit(live) || !ctl_live_is_healthy(live)) return;
     import->ends_at_signal = live->idle_ms < 0;
     if (live->listens) {
         ctl_note(import->ctl, &import->progress, "all keys are copied; following changes until %s",
@@ -279,8 +296,7 @@ static void reconnect(struct ctl_live *live)
     struct ctl_import *import = live->import;
     const struct ctl_redis *failed = failed_connection(live);
     const int64_t end_ms = ctl_now_ms() + import->timeout_ms;
-    if (!ctl_import_is_running(import) || (failed != NULL && failed->state != CTL_REDIS_LOST))
-        return;
+    if (!target_is_ok(&live->target) || (failed != NULL && failed->state != CTL_REDIS_LOST)) return;
     ctl_note(import->ctl, &import->progress, "%s: %s; comparing all keys", live->url.address,
              failed != NULL ? failed->why : live->gap);
     do {
@@ -288,6 +304,67 @@ static void reconnect(struct ctl_live *live)
         ctl_live_connect(live);
     } while (live->data.state == CTL_REDIS_LOST && ctl_now_ms() < end_ms &&
              ctl_import_is_running(import));
+}
+
+/* Reading all values to measure them takes as long as copying them, so it is done only if the server's memory usage
+ * leaves a doubt. */
+static void check_room(struct ctl_live *live)
+{
+    struct ctl_import *import = live->import;
+    const int64_t size = EXPANSION_MAX * (int64_t)ctl_live_read_counters(live).memory_size;
+    enum room_verdict verdict = ROOM_FITS;
+    room_init(&live->room, &live->target);
+    struct slice info = ctl_redis_call(&live->data, "INFO", CTL_NO_WORD)->text;
+    uint32_t databases = ctl_live_field(info, "\ndb").size > 0 ? 0 : UINT32_MAX;
+    for (struct slice line; (line = ctl_live_next_database(&info)).size > 0;) {
+        const uint64_t target = ctl_import_target(import, ctl_live_number(line));
+        if (target < SPACE_DATABASES && ctl_import_selects(import, ctl_live_number(line)))
+            databases |= 1u << target;
+    }
+    for (uint32_t i = 0; i < SPACE_DATABASES && verdict == ROOM_FITS; i++) {
+        if ((databases >> i & 1) == 0) continue;
+        room_add_total(&live->room, i, (struct room_cost){size, size});
+        verdict = room_judge(&live->room);
+        room_reset(&live->room);
+    }
+    if (verdict != ROOM_FITS) {
+        live->verifier.model = &live->room.model;
+        walk(live, CTL_LIVE_MEASURE);
+        live->verifier.model = NULL;
+    }
+    if (ctl_live_is_healthy(live)) (void)room_check(&live->room, true); /* A failure is sticky. */
+}
+
+static void claim(struct ctl_live *live)
+{
+    char ledger[TARGET_NAME_SIZE];
+    struct ctl_import *import = live->import;
+    ctl_import_note_resume(import, target_claim(&live->target));
+    live->saved = live->target.checkpoint;
+    for (uint32_t i = 0; i < SPACE_DATABASES && import->is_resumed; i++) {
+        if ((live->target.databases >> i & 1) != 0 &&
+            ctl_import_target(import, ctl_import_source(import, i)) == i &&
+            target_call(&live->target, i, TARGET_COMMAND("EXISTS", ctl_live_ledger(live, ledger)))
+                    ->integer != 0)
+            live->ledgers |= 1u << i;
+    }
+}
+
+static void end(struct ctl_live *live, bool keeps_marker)
+{
+    char ledger[TARGET_NAME_SIZE];
+    struct target *target = &live->target;
+    room_require_confirmed(&live->room);
+    if (keeps_marker) {
+        (void)target_commit(target, &live->saved); /* A failure is sticky. */
+        target_finish(target, true);
+        return;
+    }
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        if ((live->ledgers >> i & 1) != 0 && target_use(target, i))
+            target_delete(target, ctl_live_ledger(live, ledger));
+    }
+    ctl_import_finish(live->import);
 }
 
 static void run(struct ctl_live *live)
@@ -300,11 +377,15 @@ static void run(struct ctl_live *live)
         if (live->listens) ctl_live_listen(live);
         /* Earlier events are not gaps, because a walk follows. */
         live->counters = ctl_live_read_counters(live);
-        if (has_gap && ctl_live_is_healthy(live)) ctl_import_save(import);
         ctl_live_copy_libraries(live);
         walk(live, has_gap ? CTL_LIVE_COMPARE : CTL_LIVE_COPY);
+        if (import->prunes && live->walked_count == 0 && import->copied_count == 0 &&
+            !ctl_import_selects_all(import) && ctl_live_is_healthy(live))
+            ctl_import_reject_selection(import);
         if (has_gap) prune_after_gap(live);
+        if (import->prunes) prune_selection(live);
         live->tolerates_moved = false;
+        if (import->is_dry_run) break;
         const bool follows = ctl_live_is_healthy(live) && live->listens &&
                              !ctl_import_is_signalled();
         failure_count = follows ? 0 : failure_count + 1;
@@ -350,30 +431,35 @@ static bool parse_options(struct ctl_live *live, const struct ctl_args *args)
     } else if (has_idle && !ctl_ms(args->options[CTL_IDLE], 1, INT64_MAX, &live->idle_ms)) {
         ctl_import_fail(live->import, CTL_USAGE, "usage", "--idle takes 1 or more " CTL_MS_FORMS);
     }
+    if (live->import->is_dry_run) live->listens = false;
     return live->import->exit == CTL_DONE;
 }
 
 void ctl_import_live(struct ctl_import *import, const struct ctl_args *args)
 {
-    struct ctl_live live = {.import = import, .written_ms = ctl_now_ms() - IDLE_MS};
+    struct ctl_live live = {.import = import,
+                            .target = {.import = import, .is_cluster = true, .is_bulk = true},
+                            .verifier = {.target = &live.target},
+                            .written_ms = ctl_now_ms() - IDLE_MS,
+                            .has_other_keys = ctl_import_has_prefix(import)};
     if (parse_options(&live, args)) ctl_live_connect(&live);
-    if (ctl_live_is_healthy(&live)) {
-        if (ctl_import_connect(import))
-            ctl_import_begin(import, hash64(live.url.address, strlen(live.url.address)));
-        import->bookmark.skipped_count = 0; /* The walk counts skipped keys again. */
-        import->flushed = ctl_live_read_events;
+    ctl_import_name(import, hash64(live.url.address, strlen(live.url.address)));
+    const bool is_open = ctl_live_is_healthy(&live) && ctl_import_connect(import) &&
+                         target_open(&live.target);
+    if (is_open) {
+        claim(&live);
+        check_room(&live);
+        import->on_exchange = ctl_live_read_events;
         import->context = &live;
         run(&live);
-        import->flushed = NULL;
+        import->on_exchange = NULL;
         import->context = NULL;
     }
     report_connection_error(&live);
     ctl_live_restore_config(&live);
-    if (ctl_is_given(args, CTL_KEEP)) {
-        ctl_import_save(import);
-    } else {
-        ctl_import_end(import);
-    }
+    if (is_open) end(&live, ctl_is_given(args, CTL_KEEP));
+    room_close(&live.room);
+    target_close(&live.target);
     ctl_redis_close(&live.data);
     ctl_keyset_close(&live.changed);
     ctl_keyset_close(&live.skipped);

@@ -14,8 +14,7 @@
 #ifndef KV_KVCTL_COPY_CTL_LIVE_H
 #define KV_KVCTL_COPY_CTL_LIVE_H
 
-#include "client/kvctl/copy/ctl_import.h"
-#include "client/kvctl/ctl_redis.h"
+#include "client/kvctl/copy/room.h"
 
 #define CTL_NO_WORD ((struct slice){0})
 #define CTL_LIVE_SLOTS_MOVE                                                                        \
@@ -36,6 +35,7 @@ struct ctl_live_counters {
     uint64_t function_count;           /* calls of commands that change libraries */
     uint64_t change_count;             /* key changes since the server's last save */
     uint64_t evicted_count;
+    uint64_t memory_size;
     bool is_primary; /* A replica also counts the keys that its primary expires as changes. */
 };
 
@@ -43,6 +43,13 @@ struct ctl_live {
     struct ctl_import *import;
     struct ctl_redis_url url;
     struct ctl_redis data, events;
+    struct target target;
+    struct verifier verifier; /* Only its settings are used. */
+    struct room room;
+    uint32_t ledgers; /* A bit for each database of the cluster that may have one. */
+    int64_t committed_ms;
+    /* The same as in the marker, until the option is restored. */
+    struct target_checkpoint saved;
     bool listens;
     bool configures; /* The import manages the server's notify-keyspace-events. */
     int64_t idle_ms; /* The import ends after this long without a write; -1: only on a signal. */
@@ -107,11 +114,16 @@ void ctl_keyset_close(struct ctl_keyset *names);
 bool ctl_live_is_healthy(struct ctl_live *live);
 void ctl_live_select(struct ctl_live *live, uint64_t database);
 
-/* Every mode deletes the keys that the server does not have. */
+/* Commits the queued commands, and at least once a second an empty batch, which detects a takeover. */
+bool ctl_live_commit(struct ctl_live *live);
+struct slice ctl_live_ledger(const struct ctl_live *live, char name[TARGET_NAME_SIZE]);
+
+/* All modes but the last delete the keys that the server does not have. */
 enum ctl_live_mode {
     CTL_LIVE_COPY,
     CTL_LIVE_COMPARE, /* Copies the keys that differ. */
     CTL_LIVE_PRUNE,   /* Copies nothing. */
+    CTL_LIVE_MEASURE, /* Adds the keys to live.room. */
 };
 /* Processes the keys in @names and removes them from the set. */
 void ctl_live_process(struct ctl_live *live, struct ctl_keyset *names, enum ctl_live_mode mode);

@@ -5,7 +5,6 @@
 #include <search.h>
 #include <stdio.h>
 
-#include "client/kvctl/copy/ctl_import_digest.h"
 #include "node/types/type.h"
 #include "storage/base/mem.h"
 
@@ -13,12 +12,14 @@
 /* Total size of the values requested together, which the server must buffer. */
 #define REQUESTED_SIZE_MAX (16u * MIB)
 #define SIZE_ASSUMED (256u * KIB) /* assumed if the server does not report a size */
-#define DUMP_SIZE_MAX (4u * MIB)  /* The copy of a larger key is read in pages. */
+#define BATCH_COUNT 256u
+#define HEARTBEAT_MS 1000
+#define LEDGER_OVERHEAD_SIZE 15 /* of a member of a large set */
+#define LEDGER_OVERHEAD_MEMORY 42
 /* Upper bound for reading a group of keys from both sides, plus one second per MiB. */
 #define HORIZON_MS 10000u
 /* Without PEXPIRETIME an expiry is known only up to the latency of the server. */
 #define PTTL_TOLERANCE_MS 1000u
-#define NAMED_COUNT_MAX 20u /* differing keys that are reported by name */
 
 /* ---- sets of keys ---------------------------------------------------------------------------- */
 
@@ -80,8 +81,8 @@ void ctl_keyset_close(struct ctl_keyset *names)
 
 bool ctl_live_is_healthy(struct ctl_live *live)
 {
-    return ctl_import_is_running(live->import) && live->gap == NULL &&
-           live->data.state == CTL_REDIS_OPEN && live->events.state <= CTL_REDIS_OPEN;
+    return target_is_ok(&live->target) && live->gap == NULL && live->data.state == CTL_REDIS_OPEN &&
+           live->events.state <= CTL_REDIS_OPEN;
 }
 
 void ctl_live_select(struct ctl_live *live, uint64_t database)
@@ -91,6 +92,20 @@ void ctl_live_select(struct ctl_live *live, uint64_t database)
     (void)snprintf(words, sizeof words, "SELECT %" PRIu64, database);
     (void)ctl_redis_call(&live->data, words, CTL_NO_WORD);
     live->selected = database;
+}
+
+bool ctl_live_commit(struct ctl_live *live)
+{
+    if (live->target.batch.count == 0 && ctl_now_ms() - live->committed_ms < HEARTBEAT_MS)
+        return target_is_ok(&live->target);
+    live->committed_ms = ctl_now_ms();
+    return target_commit(&live->target, NULL);
+}
+
+struct slice ctl_live_ledger(const struct ctl_live *live, char name[TARGET_NAME_SIZE])
+{
+    (void)snprintf(name, TARGET_NAME_SIZE, "%s:keys", live->import->name);
+    return slice_text(name);
 }
 
 /* ---- a batch of keys of one database --------------------------------------------------------- */
@@ -104,11 +119,12 @@ struct batch {
     struct row {
         struct slice key;
         enum action { ACTION_NONE, ACTION_COPY, ACTION_DELETE, ACTION_UNTRACK } action;
-        bool is_absent;                /* at the source */
-        uint64_t size;                 /* approximate size of the value */
-        int64_t expiry_ms;             /* at the source, as PEXPIRETIME gives it */
-        struct ctl_digest copy_digest; /* digest of the cluster's copy */
-    } rows[CTL_IMPORT_BATCH_COUNT];
+        bool is_absent;    /* at the source */
+        uint64_t size;     /* approximate size of the value */
+        int64_t expiry_ms; /* at the source, as PEXPIRETIME gives it */
+    } rows[BATCH_COUNT];
+    struct verifier_key
+        copies[BATCH_COUNT]; /* The cluster's copies of the current group of rows. */
 };
 
 /* A key is reported once, and counted for as long as there is a reason @why it cannot be imported. */
@@ -116,7 +132,7 @@ static void update_skipped(struct batch *batch, struct slice key, const char *wh
 {
     struct ctl_live *live = batch->live;
     if (why == NULL) {
-        live->import->bookmark.skipped_count -= remove_name(&live->skipped, batch->database, key);
+        live->import->skipped_count -= remove_name(&live->skipped, batch->database, key);
     } else if (ctl_keyset_add(&live->skipped, batch->database, key)) {
         ctl_import_skip(live->import, batch->database, key, why);
     }
@@ -128,7 +144,7 @@ static enum action choose_action(struct batch *batch, struct row *row, struct sl
     char why[CTL_IMPORT_TEXT_SIZE + 16];
     char text[CTL_IMPORT_TEXT_SIZE];
     struct ctl_import *import = batch->live->import;
-    const char *key_error = ctl_import_key_error(ctl_import_target(import, batch->database), key);
+    const char *key_error = target_key_error(ctl_import_target(import, batch->database), key);
     if (slice_equal_fold(type, "none")) {
         update_skipped(batch, key, NULL);
         row->is_absent = key_error == NULL;
@@ -177,139 +193,118 @@ static void query_actions(struct batch *batch)
 /* Queues the command @name on the ledger, for all keys with this @action. */
 static void change_ledger(struct batch *batch, const char *name, enum action action)
 {
-    struct kv_bytes args[2 + CTL_IMPORT_BATCH_COUNT] = {kv_text(name),
-                                                        kv_text(batch->live->import->ledger)};
-    size_t count = 2;
+    char ledger[TARGET_NAME_SIZE];
+    struct slice args[2 + BATCH_COUNT] = {slice_text(name), ctl_live_ledger(batch->live, ledger)};
+    uint32_t count = 2;
     for (uint32_t i = 0; i < batch->count; i++) {
-        if (batch->rows[i].action == action) args[count++] = ctl_bytes(batch->rows[i].key);
+        if (batch->rows[i].action == action) args[count++] = batch->rows[i].key;
     }
-    if (count > 2) ctl_import_queue(batch->live->import, args, count);
-}
-
-/* ---- comparing ------------------------------------------------------------------------------- */
-
-/* Computes a digest from the PEXPIRETIME and DUMP replies at @at. Returns false if they are unusable. */
-static bool digest_from_dump(struct ctl_import *import, size_t at, struct ctl_digest *digest)
-{
-    const struct kv_reply *reply = NULL;
-    struct rdb_value value;
-    if (kv_pipeline_result(import->place->pipeline, at, &reply) != KV_OK) return false;
-    if (reply->integer > 0) digest->expiry_ms = (uint64_t)reply->integer;
-    if (kv_pipeline_result(import->place->pipeline, at + 1, &reply) != KV_OK) return false;
-    if (reply->type == KV_NIL) return true;
-    return rdb_payload_open(slice_of(reply->data, reply->size), &import->room, &value) &&
-           ctl_digest_add_value(digest, import, &value);
-}
-
-/* Computes the digests of the cluster's copies of @rows, which total about @size bytes. */
-static void read_copy_digests(struct ctl_import *import, struct row *rows, uint32_t count,
-                              uint64_t size)
-{
-    struct kv_pipeline *pipeline = import->place->pipeline;
-    size_t request_count = 0;
-    if (!ctl_import_flush(import)) return;
-    const uint64_t horizon_ms = (uint64_t)ctl_wall_ms() + HORIZON_MS + size / MIB * 1000;
-    for (uint32_t i = 0; i < 2 * count; i++) {
-        const struct kv_bytes args[] = {kv_text(i % 2 == 0 ? "PEXPIRETIME" : "DUMP"),
-                                        ctl_bytes(rows[i / 2].key)};
-        if (rows[i / 2].size > DUMP_SIZE_MAX) continue;
-        if (!ctl_import_check(import, kv_pipeline_add(pipeline, KV_READ, args, 2))) return;
-        request_count++;
-    }
-    if (request_count > 0) (void)kv_pipeline_execute(pipeline); /* Each result is checked below. */
-    for (size_t i = 0, at = 0; i < count; i++) {
-        const bool is_dumped = rows[i].size <= DUMP_SIZE_MAX;
-        rows[i].copy_digest = (struct ctl_digest){.horizon_ms = horizon_ms};
-        if (!is_dumped || !digest_from_dump(import, at, &rows[i].copy_digest))
-            ctl_digest_read(&rows[i].copy_digest, import, rows[i].key);
-        at += is_dumped ? 2 : 0;
-    }
-}
-
-/* @entry is NULL if the source does not have the key. */
-static enum ctl_match match_of(struct batch *batch, const struct row *row,
-                               const struct rdb_entry *entry)
-{
-    struct ctl_live *live = batch->live;
-    struct ctl_digest source = {.horizon_ms = row->copy_digest.horizon_ms,
-                                .expiry_ms = entry != NULL ? entry->expiry_ms : 0};
-    if (entry != NULL && !ctl_digest_add_value(&source, live->import, &entry->value))
-        return CTL_MATCH_DIFFERENT;
-    return ctl_digest_compare(&source, &row->copy_digest,
-                              live->has_expiry_time ? 0 : PTTL_TOLERANCE_MS);
-}
-
-static void report_difference(struct batch *batch, const struct row *row)
-{
-    char text[CTL_IMPORT_TEXT_SIZE];
-    struct ctl_live *live = batch->live;
-    if (!live->is_verifying || !ctl_live_is_healthy(live)) return;
-    if (++live->difference_count > NAMED_COUNT_MAX || !live->reports_differences) return;
-    ctl_progress_end(&live->import->progress);
-    (void)ctl_complain(live->import->ctl, CTL_REFUSED, "differs",
-                       "differs from the source: \"%s\" of database %" PRIu64,
-                       ctl_import_key_text(row->key, text), batch->database);
+    if (count > 2) target_add(&batch->live->target, args, count);
 }
 
 /* ---- copying --------------------------------------------------------------------------------- */
 
-static void delete_absent(struct batch *batch, const struct row *row)
+static void read_copies(struct batch *batch, uint32_t count, uint64_t size)
 {
     struct ctl_live *live = batch->live;
-    const struct kv_bytes args[] = {kv_text("SREM"), kv_text(live->import->ledger),
-                                    ctl_bytes(row->key)};
-    if (live->is_verifying && match_of(batch, row, NULL) == CTL_MATCH_DIFFERENT) {
-        report_difference(batch, row);
+    live->verifier.margin_ms = HORIZON_MS + size / MIB * 1000;
+    live->verifier.tolerance_ms = live->has_expiry_time ? 0 : PTTL_TOLERANCE_MS;
+    for (uint32_t i = 0; i < count; i++) {
+        batch->copies[i] = (struct verifier_key){.database = live->target.database,
+                                                 .key = batch->rows[i].key,
+                                                 .size = batch->rows[i].size};
+    }
+    if (batch->mode == CTL_LIVE_MEASURE || ctl_live_commit(live))
+        (void)verifier_read(&live->verifier, batch->copies, count); /* A failure is sticky. */
+}
+
+static void report_difference(struct ctl_live *live, const struct verifier_key *copy)
+{
+    if (!live->is_verifying || !ctl_live_is_healthy(live)) return;
+    live->difference_count++;
+    if (live->reports_differences) verifier_report(live->import, copy, live->difference_count);
+}
+
+static void delete_absent(struct batch *batch, uint32_t at)
+{
+    char ledger[TARGET_NAME_SIZE];
+    struct ctl_live *live = batch->live;
+    const struct slice key = batch->rows[at].key;
+    if (live->is_verifying &&
+        verifier_match(&live->verifier, &batch->copies[at], NULL, NULL) == CTL_MATCH_DIFFERENT) {
+        report_difference(live, &batch->copies[at]);
         live->import->deleted_count++;
     }
-    ctl_import_delete(live->import, ctl_bytes(row->key));
-    if (ctl_import_flush(live->import)) ctl_import_queue(live->import, args, 3);
-    update_skipped(batch, row->key, NULL);
+    target_delete(&live->target, key);
+    target_add(&live->target, TARGET_COMMAND("SREM", ctl_live_ledger(live, ledger), key));
+    update_skipped(batch, key, NULL);
 }
 
 /* Returns why the key cannot be imported, or NULL. */
-static const char *copy_value(struct batch *batch, const struct row *row, struct slice dump)
+static const char *copy_value(struct batch *batch, uint32_t at, const struct rdb_entry *entry)
 {
-    struct ctl_import *import = batch->live->import;
-    struct rdb_entry entry = {.key = row->key,
-                              .expiry_ms = row->expiry_ms < 0 ? 0 : (uint64_t)row->expiry_ms};
-    if (!rdb_payload_open(dump, &import->room, &entry.value))
-        return "the checksum of its DUMP is wrong";
-    if (batch->mode == CTL_LIVE_COPY) return ctl_import_put(import, &entry);
-    const enum ctl_match match = match_of(batch, row, &entry);
+    struct ctl_live *live = batch->live;
+    const struct verifier_key *copy = &batch->copies[at];
+    if (batch->mode == CTL_LIVE_COPY) return target_put(&live->target, entry);
+    const enum ctl_match match = verifier_match(&live->verifier, copy, entry, NULL);
     if (match == CTL_MATCH_EQUAL) {
-        ++*(batch->live->is_verifying ? &import->verified_count : &import->same_count);
+        ++*(live->is_verifying ? &live->import->verified_count : &live->import->same_count);
         return NULL;
     }
-    const char *why = ctl_import_put(import, &entry);
-    if (why == NULL && match == CTL_MATCH_DIFFERENT) report_difference(batch, row);
-    return why;
+    const char *why = target_value_error(&live->target, entry);
+    /* Copying an evicted key again would only evict another one. */
+    if (why != NULL || (live->is_verifying && match == CTL_MATCH_DIFFERENT &&
+                        !verifier_exists(copy) && room_count_evicted(&live->room, copy->database)))
+        return why;
+    if (match == CTL_MATCH_DIFFERENT) report_difference(live, copy);
+    return target_put(&live->target, entry);
+}
+
+/* A new key also takes space in the ledger. */
+static void measure(struct ctl_live *live, const struct verifier_key *copy,
+                    const struct rdb_entry *entry)
+{
+    char ledger[TARGET_NAME_SIZE];
+    const int64_t size = (int64_t)copy->key.size + LEDGER_OVERHEAD_SIZE;
+    room_add_change(&live->room, &live->verifier, copy, entry);
+    if (!verifier_exists(copy))
+        room_add_cost(&live->room, copy->database, ctl_live_ledger(live, ledger),
+                      (struct room_cost){size, size + LEDGER_OVERHEAD_MEMORY});
 }
 
 /* A key that changes between its two replies is notified again, or differs in the verification. */
-static void read_value(struct batch *batch, const struct row *row)
+static void read_value(struct batch *batch, uint32_t at)
 {
-    struct ctl_redis *data = &batch->live->data;
-    const struct resp_node *dump = ctl_redis_expect(data, "DUMP");
-    if (data->state != CTL_REDIS_OPEN || !ctl_import_is_running(batch->live->import)) return;
-    if (row->expiry_ms == -2 || dump->kind == RESP_NULL) {
-        delete_absent(batch, row);
-        return;
+    struct ctl_live *live = batch->live;
+    const struct row *row = &batch->rows[at];
+    const struct resp_node *dump = ctl_redis_expect(&live->data, "DUMP");
+    const bool exists = row->expiry_ms != -2 && dump->kind != RESP_NULL;
+    struct rdb_entry entry = {.key = row->key,
+                              .expiry_ms = row->expiry_ms < 0 ? 0 : (uint64_t)row->expiry_ms};
+    if (live->data.state != CTL_REDIS_OPEN || !target_is_ok(&live->target)) return;
+    const bool is_valid = exists && rdb_payload_open(dump->text, &live->import->room, &entry.value);
+    if (batch->mode == CTL_LIVE_MEASURE) {
+        if (is_valid) measure(live, &batch->copies[at], &entry);
+    } else if (!exists) {
+        delete_absent(batch, at);
+    } else {
+        const char *why = is_valid ? copy_value(batch, at, &entry)
+                                   : "the checksum of its DUMP is wrong";
+        /* An older copy must not be mistaken for the current value. */
+        if (why != NULL) target_delete(&live->target, row->key);
+        update_skipped(batch, row->key, why);
     }
-    const char *why = copy_value(batch, row, dump->text);
-    /* An older copy must not be mistaken for the current value. */
-    if (why != NULL) ctl_import_delete(batch->live->import, ctl_bytes(row->key));
-    update_skipped(batch, row->key, why);
+    target_commit_if_full(&live->target);
 }
 
 /* The expiries are requested first, so that no DUMP delays a PTTL. */
-static void copy_group(struct batch *batch, struct row *rows, uint32_t count, uint64_t size)
+static void copy_group(struct batch *batch, uint32_t count, uint64_t size)
 {
     struct ctl_live *live = batch->live;
+    struct row *rows = batch->rows;
     const char *command = live->has_expiry_time ? "PEXPIRETIME" : "PTTL";
     if (count == 0 || !ctl_live_is_healthy(live)) return;
-    if (batch->mode == CTL_LIVE_COMPARE || live->is_verifying)
-        read_copy_digests(live->import, rows, count, size);
+    if (batch->mode != CTL_LIVE_COPY) read_copies(batch, count, size);
     for (uint32_t i = 0; i < count; i++) ctl_redis_put(&live->data, command, rows[i].key);
     for (uint32_t i = 0; i < count; i++) ctl_redis_put(&live->data, "DUMP", rows[i].key);
     const int64_t base_ms = live->has_expiry_time ? 0 : ctl_wall_ms();
@@ -317,7 +312,7 @@ static void copy_group(struct batch *batch, struct row *rows, uint32_t count, ui
         const int64_t expiry = ctl_redis_expect(&live->data, command)->integer;
         rows[i].expiry_ms = expiry < 0 ? expiry : (int64_t)((uint64_t)base_ms + (uint64_t)expiry);
     }
-    for (uint32_t i = 0; i < count; i++) read_value(batch, &rows[i]);
+    for (uint32_t i = 0; i < count; i++) read_value(batch, i);
 }
 
 /* Copies the values in groups of limited size. Each group is compacted to the front of the rows. */
@@ -330,11 +325,11 @@ static void copy_values(struct batch *batch)
         size += batch->rows[i].size;
         batch->rows[count++] = batch->rows[i];
         if (size < REQUESTED_SIZE_MAX) continue;
-        copy_group(batch, batch->rows, count, size);
+        copy_group(batch, count, size);
         count = 0;
         size = 0;
     }
-    copy_group(batch, batch->rows, count, size);
+    copy_group(batch, count, size);
 }
 
 /* The verification compares an absent key, too: if it has expired on both sides, that is no difference. */
@@ -350,27 +345,32 @@ static void count_absent(struct batch *batch)
     }
 }
 
-/* A key is in the ledger before it is written, and until it is deleted. The ledger may be in another shard, so a
- * pipeline alone does not ensure that order. */
+/* A key is in the ledger before it is written, and until it is deleted. */
+static void update_ledger(struct batch *batch)
+{
+    struct ctl_live *live = batch->live;
+    live->ledgers |= 1u << live->target.database;
+    count_absent(batch);
+    for (const struct row *row = batch->rows; row < batch->rows + batch->count; row++) {
+        if (row->action == ACTION_DELETE) target_delete(&live->target, row->key);
+    }
+    change_ledger(batch, "SREM", ACTION_UNTRACK);
+    change_ledger(batch, "SREM", ACTION_DELETE);
+    change_ledger(batch, "SADD", ACTION_COPY);
+    target_commit_if_full(&live->target);
+}
+
 static void run_batch(struct batch *batch)
 {
     struct ctl_live *live = batch->live;
-    struct ctl_import *import = live->import;
-    const uint64_t target = ctl_import_target(import, batch->database);
+    const uint64_t database = ctl_import_target(live->import, batch->database);
     if (batch->count == 0) return;
     if (ctl_live_is_healthy(live)) query_actions(batch);
-    if (ctl_live_is_healthy(live) && target < SPACE_DATABASES && ctl_import_enter(import, target)) {
-        count_absent(batch);
-        for (const struct row *row = batch->rows; row < batch->rows + batch->count; row++) {
-            if (row->action == ACTION_DELETE) ctl_import_delete(import, ctl_bytes(row->key));
-        }
-        change_ledger(batch, "SREM", ACTION_UNTRACK);
-        change_ledger(batch, "SADD", ACTION_COPY);
-        (void)ctl_import_flush(import); /* A failure is sticky. */
-        change_ledger(batch, "SREM", ACTION_DELETE);
+    if (ctl_live_is_healthy(live) && database < SPACE_DATABASES &&
+        target_use(&live->target, database)) {
+        if (batch->mode != CTL_LIVE_MEASURE) update_ledger(batch);
         copy_values(batch);
     }
-    if (ctl_import_is_save_due(import)) ctl_import_save(import);
     ctl_live_read_events(live);
     batch->count = 0;
     batch->size = 0;
@@ -381,8 +381,8 @@ static void visit_node(const void *node, VISIT visit, void *context)
     const struct name *name = *(struct name *const *)node;
     struct batch *batch = context;
     if (visit != postorder && visit != leaf) return;
-    if (name->database != batch->database || batch->count == CTL_IMPORT_BATCH_COUNT ||
-        batch->size > CTL_IMPORT_PIECE_SIZE) {
+    if (name->database != batch->database || batch->count == BATCH_COUNT ||
+        batch->size > TARGET_PIECE_SIZE) {
         run_batch(batch);
     }
     batch->database = name->database;

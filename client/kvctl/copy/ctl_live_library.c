@@ -6,16 +6,6 @@
 
 #define SHOWN_SIZE_MAX 200
 
-/* @library is an array of names and values. */
-static struct slice property_of(const struct resp_node *library, const char *name)
-{
-    const struct resp_node *end = library + library->span;
-    for (const struct resp_node *at = library + 1; at + 1 < end; at += 1 + at[1].span) {
-        if (slice_equal_fold(at->text, name)) return at[1].text;
-    }
-    return slice_text("");
-}
-
 /* The server has answered FUNCTION LIST with @error. INFO may still show that there is nothing to copy. */
 static void handle_list_error(struct ctl_live *live, struct slice error)
 {
@@ -43,7 +33,7 @@ static void handle_list_error(struct ctl_live *live, struct slice error)
 void ctl_live_copy_libraries(struct ctl_live *live)
 {
     struct buf libraries = {0};
-    if (!ctl_live_is_healthy(live)) return;
+    if (!ctl_live_is_healthy(live) || ctl_import_has_prefix(live->import)) return;
     live->import->library_count = 0;
     live->import->skipped_library_count = 0;
     ctl_redis_put(&live->data, "FUNCTION LIST WITHCODE", CTL_NO_WORD);
@@ -57,8 +47,8 @@ void ctl_live_copy_libraries(struct ctl_live *live)
         return;
     }
     for (const struct resp_node *at = reply + 1; at < reply + reply->span; at += at->span) {
-        ctl_import_add_library(&libraries, property_of(at, "library_name"),
-                               property_of(at, "library_code"));
+        ctl_import_add_library(&libraries, ctl_redis_field(at, "library_name")->text,
+                               ctl_redis_field(at, "library_code")->text);
     }
     ctl_import_libraries(live->import, buf_slice(&libraries));
     buf_close(&libraries);

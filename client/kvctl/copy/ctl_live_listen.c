@@ -33,19 +33,18 @@ static bool is_notifying(struct ctl_live *live, char *flags, size_t size)
     return strchr(flags, 'E') != NULL && strchr(flags, 'A') != NULL;
 }
 
-/* Saves the old value in the bookmark first, so that the next run can restore it if this one is killed. */
+/* Saves the old value in the marker first, so that the next run can restore it if this one is killed. */
 static void enable_notifications(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
-    struct ctl_bookmark *mark = &import->bookmark;
+    struct target_checkpoint *mark = &live->saved;
     char before[sizeof mark->events];
     char wanted[sizeof before + 2];
     if (is_notifying(live, before, sizeof before) || !ctl_live_is_healthy(live)) return;
     (void)snprintf(wanted, sizeof wanted, "%sEA", before);
     (void)snprintf(mark->events, sizeof mark->events, "%s", before);
     mark->has_events = true;
-    ctl_import_save(import);
-    mark->has_events = import->exit == CTL_DONE;
+    mark->has_events = target_commit(&live->target, mark);
     if (!mark->has_events) return;
     ctl_note(import->ctl, &import->progress,
              "%s: changing " OPTION " from \"%s\" to \"%s\" until the import ends",
@@ -53,21 +52,21 @@ static void enable_notifications(struct ctl_live *live)
     ctl_redis_put(&live->data, "CONFIG SET " OPTION, slice_text(wanted));
     if (ctl_redis_read(&live->data)->kind != RESP_ERROR) return;
     mark->has_events = false;
-    ctl_import_save(import);
+    (void)target_commit(&live->target, mark); /* A failure is sticky. */
     fail_config(live);
 }
 
 void ctl_live_restore_config(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
-    const char *before = import->bookmark.events;
+    const char *before = live->saved.events;
     const char *address = live->url.address;
     ctl_redis_close(&live->events);
-    if (!import->bookmark.has_events) return;
+    if (!live->saved.has_events || import->is_dry_run) return;
     ctl_redis_open(&live->data, &live->url);
     (void)ctl_redis_call(&live->data, "CONFIG SET " OPTION, slice_text(before));
     if (live->data.state == CTL_REDIS_OPEN) {
-        import->bookmark.has_events = false;
+        live->saved.has_events = false;
         ctl_note(import->ctl, &import->progress, "%s: " OPTION " is \"%s\" again", address, before);
     } else {
         ctl_note(import->ctl, &import->progress, "%s: %s; run there: CONFIG SET " OPTION " \"%s\"",
@@ -122,7 +121,7 @@ void ctl_live_read_events(void *context)
 
 void ctl_live_catch_up(struct ctl_live *live)
 {
-    char flags[sizeof live->import->bookmark.events];
+    char flags[sizeof live->saved.events];
     const bool has_changed = ctl_live_inspect(live);
     const bool expects_event = has_changed && !live->configures && live->streams.count == 0 &&
                                !live->has_changed_libraries;

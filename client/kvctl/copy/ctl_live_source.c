@@ -170,10 +170,8 @@ bool ctl_live_includes(struct ctl_live *live, uint64_t database, struct slice ke
 {
     /* Amazon ElastiCache keeps writing the time to this key. */
     const bool is_heartbeat = slice_equal(key, slice_text("ElastiCacheMasterReplicationTimestamp"));
-    const bool is_wanted = !is_heartbeat && ctl_import_includes(live->import, database, key);
-    if (is_heartbeat || !ctl_import_includes(live->import, database, CTL_NO_WORD))
-        live->has_other_keys = true;
-    return is_wanted;
+    if (is_heartbeat || !ctl_import_selects(live->import, database)) live->has_other_keys = true;
+    return !is_heartbeat && ctl_import_includes(live->import, database, key);
 }
 
 struct ctl_live_counters ctl_live_read_counters(struct ctl_live *live)
@@ -183,6 +181,7 @@ struct ctl_live_counters ctl_live_read_counters(struct ctl_live *live)
         .history = hash_of(info, "master_replid:"),
         .change_count = number_of(info, "rdb_changes_since_last_save:"),
         .evicted_count = number_of(info, "\nevicted_keys:"),
+        .memory_size = number_of(info, "\nused_memory:"),
         .is_primary = !field_equals(info, "\nrole:", "slave")};
     for (struct slice line; (line = ctl_live_next_database(&info)).size > 0;)
         (void)ctl_live_includes(live, ctl_live_number(line), CTL_NO_WORD); /* for has_other_keys */

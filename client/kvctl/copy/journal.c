@@ -110,7 +110,7 @@ static struct slice owner_key(struct journal *journal, const struct element_id *
     return buf_slice(&journal->scratch);
 }
 
-/* Longer keys cannot be copied: see ctl_import_key_error(). */
+/* Longer keys cannot be copied: see target_key_error(). */
 static void update_owner(struct journal *journal, uint32_t database, struct slice key,
                          const struct element_id *before)
 {

@@ -13,10 +13,10 @@ void mirror_init(struct mirror *mirror, struct ctl_import *import, const struct 
 {
     *mirror = (struct mirror){.import = import,
                               .follows = ctl_is_given(args, CTL_FOLLOW),
-                              .prunes = ctl_is_given(args, CTL_PRUNE),
                               .resumes_ttls = ctl_is_given(args, CTL_RESUME_TTLS),
                               .skips_corrupt = ctl_is_given(args, CTL_SKIP_CORRUPT),
                               .target.import = import};
+    mirror_init_copy(mirror);
     import->is_from_flashkv = true;
     if (import->only_database >= (int64_t)SPACE_DATABASES)
         ctl_import_fail(import, CTL_USAGE, "usage", "--source-db takes a number from 0 to 15");
@@ -48,8 +48,7 @@ bool mirror_is_ok(struct mirror *mirror)
 void mirror_commit(struct mirror *mirror)
 {
     const struct target_checkpoint checkpoint = mirror_checkpoint(mirror);
-    if (mirror_is_ok(mirror)) target_commit(&mirror->target, &checkpoint);
-    if (!mirror_is_ok(mirror)) return;
+    if (!mirror_is_ok(mirror) || !target_commit(&mirror->target, &checkpoint)) return;
     mirror->import->revision = replay_revision(mirror->shards[0]->replay);
     mirror->import->time_ms = checkpoint.time_ms;
 }
@@ -59,6 +58,7 @@ void mirror_commit(struct mirror *mirror)
 void mirror_close(struct mirror *mirror)
 {
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) keydir_destroy(mirror->corrupt[i]);
+    copy_close(&mirror->copy);
     encoder_close(&mirror->encoder);
     target_close(&mirror->target);
     mirror_unload(mirror);
@@ -97,6 +97,15 @@ bool mirror_load(struct mirror *mirror)
     return mirror_is_ok(mirror);
 }
 
+static bool open_source(struct mirror *mirror)
+{
+    char message[ERR_MESSAGE_SIZE];
+    while (
+        should_retry(mirror, mirror_open_source(mirror, mirror->options.point, message), message))
+        continue;
+    return mirror->set != NULL;
+}
+
 /* Rebuilds the state that a standby already has, if the archive still covers it. */
 static bool resume(struct mirror *mirror, const struct target_checkpoint *checkpoint)
 {
@@ -126,6 +135,7 @@ static bool resume(struct mirror *mirror, const struct target_checkpoint *checkp
         return false;
     }
     mirror->shards[0]->dataset.offset_ms = checkpoint->offset_ms;
+    mirror->has_stale_expiries = true;
     mirror->import->is_resumed = true;
     mirror->import->revision = revision;
     mirror->import->time_ms = checkpoint->time_ms;
@@ -134,36 +144,32 @@ static bool resume(struct mirror *mirror, const struct target_checkpoint *checkp
 
 /* ---- the phases ------------------------------------------------------------------------------ */
 
-/* With --prune, a mistyped selection would delete keys and restore none. */
-static void require_selected_key(struct mirror *mirror)
-{
-    struct mirror_walk walk = {.mirror = mirror, .activity = "inspecting"};
-    if (mirror_selects_all(mirror) || mirror_next(&walk) || !mirror_is_ok(mirror)) return;
-    ctl_import_fail(mirror->import, CTL_REFUSED, "source",
-                    "no key matches at revision %" PRIu64
-                    ", so nothing was changed; check the point in time, "
-                    "--source-db and --prefix (a literal prefix, not a pattern)",
-                    replay_revision(mirror->shards[0]->replay));
-}
-
 /* Makes the target equal to some state of the source. */
 static void synchronize(struct mirror *mirror, bool is_first)
 {
+    struct ctl_import *import = mirror->import;
     struct target *target = &mirror->target;
-    struct target_checkpoint checkpoint;
+    struct copy *copy = &mirror->copy;
+    const bool has_marker = target_claim(target);
+    const struct target_checkpoint checkpoint = target->checkpoint;
     /* Only a one-time import shares the selected keys with other data. */
-    const bool is_exclusive = mirror->follows || !target->is_cluster;
-    const bool has_marker = target_claim(target, &checkpoint);
-    const bool prunes = (mirror->prunes && is_first) || (is_exclusive && has_marker);
-    if (is_exclusive && !prunes) mirror_require_empty(mirror);
-    if (!mirror_is_ok(mirror)) return;
-    if (is_first && mirror->follows && target->is_cluster && !mirror->prunes &&
-        checkpoint.index != 0 && resume(mirror, &checkpoint))
-        return;
+    copy->is_exclusive = mirror->follows || !target->is_cluster;
+    copy->prunes = (import->prunes && is_first) || (copy->is_exclusive && has_marker);
+    copy->skips_equal = has_marker || (copy->is_exclusive && copy->prunes);
     /* A follower may wait for its first key. */
-    if (mirror_load(mirror) && (!mirror->follows || (mirror->prunes && !has_marker && is_first)))
-        require_selected_key(mirror);
-    if (mirror_find_corrupt(mirror)) mirror_copy(mirror, prunes);
+    copy->needs_key = !ctl_import_selects_all(import) &&
+                      (!mirror->follows || (import->prunes && !has_marker && is_first));
+    if (!copy->is_exclusive) ctl_import_note_resume(import, has_marker);
+    if (copy->is_exclusive && !copy->prunes) mirror_require_empty(mirror);
+    if (!mirror_is_ok(mirror)) return;
+    if (is_first && mirror->follows && target->is_cluster && has_marker) {
+        /* The previous follower may have advanced beyond the end that was read before it was fenced off. */
+        mirror_unload(mirror);
+        if (!open_source(mirror) ||
+            (!import->prunes && checkpoint.index != 0 && resume(mirror, &checkpoint)))
+            return;
+    }
+    if (mirror_load(mirror) && mirror_find_corrupt(mirror)) mirror_copy(mirror);
 }
 
 /* Returns true if all keys must be copied again. */
@@ -231,7 +237,7 @@ static void name_marker(const struct mirror *mirror)
 {
     struct ctl_import *import = mirror->import;
     const uint64_t parts[] = {mirror->set->sources[0]->cluster_id, (uint64_t)import->only_database,
-                              hash64(import->prefix.data, import->prefix.size),
+                              ctl_import_hash_prefixes(import),
                               mirror->follows && mirror->target.is_cluster};
     (void)snprintf(import->name, sizeof import->name, CTL_IMPORT_PREFIX "%016" PRIx64,
                    hash64(parts, sizeof parts));
@@ -239,32 +245,22 @@ static void name_marker(const struct mirror *mirror)
 
 void mirror_run(struct mirror *mirror)
 {
-    char message[ERR_MESSAGE_SIZE];
     struct ctl_import *import = mirror->import;
     struct target *target = &mirror->target;
     const bool is_standby = mirror->follows && target->is_cluster;
-    if (!ctl_import_connect(import)) return;
-    while (
-        should_retry(mirror, mirror_open_source(mirror, mirror->options.point, message), message))
-        continue;
-    if (mirror->set == NULL) return;
+    if (!ctl_import_connect(import) || !open_source(mirror)) return;
     name_marker(mirror);
     if (is_standby) reject_own_archive(mirror);
     if (import->exit != CTL_DONE || !target_open(target)) return;
     mirror->encoder.version = target->version;
     synchronize(mirror, true);
+    if (import->is_dry_run) return;
     while (mirror->follows && mirror_is_ok(mirror) && follow(mirror)) synchronize(mirror, false);
     if (!target->is_cluster && mirror_is_ok(mirror)) finish_export(mirror);
     if (is_standby && mirror_is_ok(mirror)) finish_standby(mirror);
-    if (!is_standby && mirror_is_ok(mirror)) target_commit(target, NULL);
-    if (!mirror_is_ok(mirror))
-        ctl_import_fail(import, CTL_REFUSED, "target", "%s; the copy is incomplete",
-                        target->diverged);
-    if (target->is_cluster && !is_standby && import->exit != CTL_DONE && import->copy_count > 0)
-        ctl_note(import->ctl, &import->progress,
-                 "the import is incomplete and may have left keys that start with %s; run it "
-                 "again, or delete them",
-                 import->name);
+    if (!mirror->copy.is_exclusive && mirror_is_ok(mirror)) mirror_verify(mirror);
+    (void)mirror_is_ok(mirror); /* That reports an error of the source. */
+    target_finish(target, is_standby);
     if (is_standby && import->exit == CTL_DONE)
         ctl_note(import->ctl, &import->progress, "to promote the standby, delete its key %s",
                  import->name);

@@ -5,9 +5,9 @@
 
 #include "client/kvctl/backup/replay.h"
 #include "client/kvctl/backup/source_set.h"
+#include "client/kvctl/copy/copy.h"
 #include "client/kvctl/copy/encoder.h"
 #include "client/kvctl/copy/journal.h"
-#include "client/kvctl/copy/target.h"
 
 /* One shard of the source. An unsharded source has only shard 0. */
 struct mirror_shard {
@@ -23,7 +23,7 @@ struct mirror_shard {
 struct mirror {
     struct ctl_import *import; /* The selection of keys, the totals and the sticky failure. */
     struct source_options options;
-    bool follows, prunes, resumes_ttls, skips_corrupt;
+    bool follows, resumes_ttls, skips_corrupt;
 
     struct source_set *set;
     char cluster[17]; /* The source's id. An archive may later contain other clusters too. */
@@ -33,6 +33,9 @@ struct mirror {
     struct keydir *corrupt[SPACE_DATABASES]; /* The keys that walks omit; NULL: none. */
     struct encoder encoder;
     struct target target;
+    struct copy copy;
+    bool has_stale_expiries; /* The target's relative TTLs may be based on another clock offset. */
+    bool walks_relative;     /* The copy walks only the keys that have such TTLs. */
     uint64_t libraries_hash; /* Of the function libraries last sent; 0: none were sent. */
     uint64_t write_count;    /* Changes by clients that were forwarded. */
 };
@@ -76,7 +79,7 @@ void mirror_import(struct ctl_import *import, const struct ctl_args *args, const
 struct mirror_walk {
     struct mirror *mirror;
     const char *activity;       /* For the progress line. */
-    uint32_t next_part;         /* Counts through the shards of each database. */
+    uint32_t next_part;         /* Counts through the prefixes and shards of each database. */
     struct mirror_shard *shard; /* NULL: the cursor is not open. */
     uint32_t database,
         stored; /* The current key's database as clients see it, and as it is stored. */
@@ -86,18 +89,22 @@ struct mirror_walk {
 };
 /* Also points the encoder at the key's shard. */
 bool mirror_next(struct mirror_walk *walk);
-/* Whether the source's @database is selected. */
-bool mirror_selects(const struct mirror *mirror, uint32_t database);
-/* Function libraries belong to no database or prefix. */
-bool mirror_selects_all(const struct mirror *mirror);
 /* Encodes a key of the source's @database. */
 enum encoder_result mirror_encode(struct mirror *mirror, uint32_t database,
                                   const struct dataset_item *item, struct rdb_entry *entry);
 /* Queues the commands that replace a key of the source's @database. False: it has expired. */
 bool mirror_put(struct mirror *mirror, uint32_t database, const struct dataset_item *item);
-/* With @prunes, these delete what the source lacks. */
+/* Makes mirror.copy read the loaded datasets. */
+void mirror_init_copy(struct mirror *mirror);
+/* With @prunes, this deletes what the source lacks. */
 void mirror_copy_libraries(struct mirror *mirror, bool prunes);
-void mirror_copy(struct mirror *mirror, bool prunes);
+/* Makes the target equal to the dataset, if there is room. */
+void mirror_copy(struct mirror *mirror);
+/* Gives the target the expiry times that follow from the source's current clock offsets. */
+void mirror_update_expiries(struct mirror *mirror);
+/* These consider only the selected keys. */
+void mirror_require_empty(struct mirror *mirror);
+void mirror_verify(struct mirror *mirror);
 
 /* ---- mirror_corrupt.c: corrupt collections (node/types/consistency.h) ------------------------ */
 
@@ -107,14 +114,6 @@ bool mirror_find_corrupt(struct mirror *mirror);
 /* Fails the import and returns false if a changed key of the source's @database has become corrupt. */
 bool mirror_require_intact(struct mirror *mirror, uint32_t database,
                            const struct dataset_item *item);
-
-/* ---- mirror_compare.c: reading the target ---------------------------------------------------- */
-
-/* Each of these considers only the selected keys. */
-void mirror_require_empty(struct mirror *mirror);
-void mirror_prune(struct mirror *mirror);
-/* Fails the import unless the target equals the dataset. Repairs nothing. */
-void mirror_verify(struct mirror *mirror);
 
 /* ---- mirror_forward.c, mirror_follow.c: changes ---------------------------------------------- */
 

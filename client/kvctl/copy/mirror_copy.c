@@ -1,4 +1,4 @@
-/* Copies whole keys and function libraries to the target. */
+/* Copies whole keys and function libraries to the target, and verifies them. */
 #include "client/kvctl/copy/mirror.h"
 
 #include <inttypes.h>
@@ -6,16 +6,9 @@
 #include "node/shard/shard.h"
 #include "node/types/rdb_function.h"
 #include "storage/base/hash.h"
+#include "storage/base/list.h"
 
-bool mirror_selects(const struct mirror *mirror, uint32_t database)
-{
-    return mirror->import->only_database < 0 || mirror->import->only_database == database;
-}
-
-bool mirror_selects_all(const struct mirror *mirror)
-{
-    return mirror->import->only_database < 0 && mirror->import->prefix.size == 0;
-}
+#define ELEMENT_SIZE_ASSUMED 256u
 
 static void show_progress(const struct mirror_walk *walk)
 {
@@ -34,8 +27,9 @@ static void show_progress(const struct mirror_walk *walk)
 bool mirror_next(struct mirror_walk *walk)
 {
     struct mirror *mirror = walk->mirror;
+    const struct ctl_import *import = mirror->import;
     while (mirror_is_ok(mirror)) {
-        if (walk->shard != NULL && mirror_selects(mirror, walk->database) &&
+        if (walk->shard != NULL && ctl_import_selects(import, walk->database) &&
             dataset_next(&walk->cursor, &walk->item)) {
             if (++walk->count % 64 == 0 || walk->item.type != KEY_STRING) show_progress(walk);
             mirror->encoder.dataset = &walk->shard->dataset;
@@ -44,15 +38,16 @@ bool mirror_next(struct mirror_walk *walk)
                 (corrupt == NULL || keydir_find(corrupt, walk->item.key) == NULL) &&
                 mirror_owner(mirror, walk->database, walk->item.key) == walk->shard)
                 return true;
-        } else if (walk->next_part == SPACE_DATABASES * SHARDS_MAX) {
+        } else if (walk->next_part == SPACE_DATABASES * mirror->shard_end * import->prefix_count) {
             break;
         } else {
-            walk->database = walk->next_part / SHARDS_MAX;
-            walk->shard = mirror->shards[walk->next_part++ % SHARDS_MAX];
+            const struct slice prefix = import->prefixes[walk->next_part % import->prefix_count];
+            const uint32_t part = walk->next_part++ / import->prefix_count;
+            walk->database = part / mirror->shard_end;
+            walk->shard = mirror->shards[part % mirror->shard_end];
             if (walk->shard == NULL) continue;
             walk->stored = store_databases(walk->shard->dataset.store)[walk->database];
-            walk->cursor = dataset_keys(&walk->shard->dataset, walk->stored,
-                                        mirror->import->prefix);
+            walk->cursor = dataset_keys(&walk->shard->dataset, walk->stored, prefix);
         }
     }
     return false;
@@ -66,35 +61,126 @@ enum encoder_result mirror_encode(struct mirror *mirror, uint32_t database,
     return encoder_entry(&mirror->encoder, store_databases(dataset->store)[database], item, entry);
 }
 
+/* False: the key has expired, or the import has failed. */
+static bool load_item(struct mirror *mirror, uint32_t database, const struct dataset_item *item,
+                      struct rdb_entry *entry)
+{
+    const enum encoder_result result = mirror_encode(mirror, database, item, entry);
+    if (result == ENCODER_FIELD_TTLS) target_reject_field_ttls(&mirror->target, item->key);
+    mirror->target.avoids_restore = mirror->encoder.is_ambiguous;
+    if (result == ENCODER_FAILED) (void)mirror_is_ok(mirror); /* That reports the error. */
+    return result == ENCODER_OK;
+}
+
 bool mirror_put(struct mirror *mirror, uint32_t database, const struct dataset_item *item)
 {
-    struct ctl_import *import = mirror->import;
     struct rdb_entry entry;
-    const enum encoder_result result = mirror_encode(mirror, database, item, &entry);
-    if (result == ENCODER_FIELD_TTLS) target_reject_field_ttls(&mirror->target, item->key);
-    if (result != ENCODER_OK) return result != ENCODER_EXPIRED;
-    mirror->target.avoids_restore = mirror->encoder.is_ambiguous;
-    const char *why = ctl_import_key_error(0, item->key);
-    if (why == NULL) why = ctl_import_put(import, &entry);
-    if (why != NULL) ctl_import_skip(import, database, item->key, why);
-    if (why != NULL && mirror->follows)
-        ctl_import_fail(import, CTL_REFUSED, "skipped",
-                        "--follow cannot continue without that key");
+    if (!load_item(mirror, database, item, &entry)) return false;
+    copy_put(&mirror->copy, ctl_import_target(mirror->import, database), &entry);
     return true;
+}
+
+/* ---- the dataset as the source of a copy ----------------------------------------------------- */
+
+static bool has_relative_ttl(const struct dataset_item *item, const struct metadata *metadata)
+{
+    return (item->expiry_ms != 0 &&
+            keydir_entry_expiry(item->entry) != (item->expiry_ms | EXPIRY_WALL)) ||
+           (item->type == KEY_HASH && metadata->dues[0] != 0);
+}
+
+static void walk_keys(struct copy *copy, const char *activity)
+{
+    struct mirror *mirror = LIST_ITEM(copy, struct mirror, copy);
+    for (struct mirror_walk walk = {.mirror = mirror, .activity = activity}; mirror_next(&walk);) {
+        struct dataset_collection collection = {0};
+        if (walk.item.type != KEY_STRING &&
+            (walk.item.is_in_overlay || keydir_entry_inline(walk.item.entry)) &&
+            !dataset_collection(&walk.shard->dataset, walk.stored, &walk.item, &collection))
+            continue;
+        if (mirror->walks_relative && !has_relative_ttl(&walk.item, &collection.metadata)) continue;
+        copy_visit(copy, &(struct verifier_key){
+                             .database = ctl_import_target(mirror->import, walk.database),
+                             .key = walk.item.key,
+                             .size = walk.item.entry->value_size +
+                                     collection.metadata.count * ELEMENT_SIZE_ASSUMED});
+    }
+}
+
+static bool find_key(struct mirror *mirror, uint32_t database, struct slice key,
+                     struct dataset_item *item)
+{
+    struct dataset *dataset = &mirror_owner(mirror, database, key)->dataset;
+    return key.size > 0 && key.size <= KEY_SIZE_MAX && !reserved_key(key) &&
+           dataset_find(dataset, space_of_keys(store_databases(dataset->store)[database]), key,
+                        item);
+}
+
+static bool load_key(struct copy *copy, const struct verifier_key *key, struct rdb_entry *entry)
+{
+    struct mirror *mirror = LIST_ITEM(copy, struct mirror, copy);
+    const uint32_t database = (uint32_t)ctl_import_source(mirror->import, key->database);
+    struct dataset_item item;
+    if (find_key(mirror, database, key->key, &item))
+        return load_item(mirror, database, &item, entry);
+    (void)mirror_is_ok(mirror); /* That reports the error. */
+    return false;
+}
+
+/* After an error, a dataset finds nothing. That must not delete keys. */
+static bool has_key(struct copy *copy, uint64_t database, struct slice key)
+{
+    struct mirror *mirror = LIST_ITEM(copy, struct mirror, copy);
+    struct dataset_item item;
+    return find_key(mirror, (uint32_t)ctl_import_source(mirror->import, database), key, &item) ||
+           !mirror_is_ok(mirror);
+}
+
+void mirror_init_copy(struct mirror *mirror)
+{
+    struct copy *copy = &mirror->copy;
+    copy->target = &mirror->target;
+    copy->walk = walk_keys;
+    copy->load = load_key;
+    copy->has = has_key;
+    copy->needs_all = mirror->follows;
+}
+
+/* ---- function libraries ---------------------------------------------------------------------- */
+
+/* A digest of the libraries in a FUNCTION DUMP; 0 if there are none. */
+static uint64_t digest_libraries(struct mirror *mirror, struct slice payload)
+{
+    struct rdb_functions functions;
+    uint64_t sum = 0;
+    /* The footer is skipped, because the target's RDB version may be unknown. */
+    if (payload.size < RDB_FRAME_SIZE) return 0;
+    functions = (struct rdb_functions){
+        .in = reader_of(slice_of(payload.data, payload.size + 1 - RDB_FRAME_SIZE))};
+    for (struct slice code; rdb_function_next(&functions, &mirror->import->room, &code);)
+        sum += hash64(code.data, code.size);
+    return sum + (functions.error != NULL);
+}
+
+static uint64_t digest_target_libraries(struct mirror *mirror)
+{
+    return digest_libraries(
+        mirror,
+        target_call(&mirror->target, 0, TARGET_COMMAND("FUNCTION", slice_text("DUMP")))->text);
 }
 
 void mirror_copy_libraries(struct mirror *mirror, bool prunes)
 {
     struct buf payload = {0};
-    if (!mirror_selects_all(mirror)) return;
+    if (!ctl_import_selects_all(mirror->import)) return;
     const uint64_t count = dataset_libraries(&mirror->shards[0]->dataset, &payload);
     rdb_function_seal(&payload);
     const uint64_t hash = hash64(payload.data, payload.size);
-    if (mirror_is_ok(mirror) && hash != mirror->libraries_hash && (prunes || count > 0)) {
+    if (mirror_is_ok(mirror) && hash != mirror->libraries_hash && (prunes || count > 0) &&
+        !mirror->import->is_dry_run) {
         (void)target_call(&mirror->target, 0,
-                          TARGET_ARGS(slice_text("FUNCTION"), slice_text("RESTORE"),
-                                      buf_slice(&payload),
-                                      slice_text(prunes ? "FLUSH" : "REPLACE")));
+                          TARGET_COMMAND("FUNCTION", slice_text("RESTORE"), buf_slice(&payload),
+                                         slice_text(prunes ? "FLUSH" : "REPLACE")));
         mirror->write_count++;
     }
     mirror->libraries_hash = hash;
@@ -102,27 +188,80 @@ void mirror_copy_libraries(struct mirror *mirror, bool prunes)
     buf_close(&payload);
 }
 
-void mirror_copy(struct mirror *mirror, bool prunes)
+/* ---- the whole selection --------------------------------------------------------------------- */
+
+static void adopt_offsets(struct mirror *mirror)
 {
-    struct ctl_import *import = mirror->import;
-    struct target *target = &mirror->target;
-    import->copy_count++;
-    mirror->libraries_hash = 0;
     for (uint32_t id = 0; id < mirror->shard_end; id++) {
         struct mirror_shard *shard = mirror->shards[id];
         if (shard != NULL)
             shard->dataset.offset_ms = store_offset(shard->dataset.store, UINT64_MAX);
     }
-    target_commit(target, &(struct target_checkpoint){0});
-    mirror_copy_libraries(mirror, prunes);
-    if (prunes) mirror_prune(mirror);
-    for (struct mirror_walk walk = {.mirror = mirror, .activity = "copying"}; mirror_next(&walk);) {
-        if (!target_use(target, ctl_import_target(import, walk.database))) break;
-        if (!mirror_put(mirror, walk.database, &walk.item)) {
-            import->expired_count++;
-            if (prunes) ctl_import_delete(import, ctl_bytes(walk.item.key));
-        }
-        target_commit_if_full(target);
-    }
+    mirror->has_stale_expiries = false;
+}
+
+void mirror_copy(struct mirror *mirror)
+{
+    adopt_offsets(mirror);
+    if (!copy_check_room(&mirror->copy)) return;
+    mirror->import->copy_count++;
+    mirror->libraries_hash = 0;
+    if (!target_commit(&mirror->target, &(struct target_checkpoint){0})) return;
+    mirror_copy_libraries(mirror, mirror->copy.prunes);
+    copy_keys(&mirror->copy);
     mirror_commit(mirror);
+}
+
+/* The target keeps its checkpoint, because a run that resumes from it does this again. */
+void mirror_update_expiries(struct mirror *mirror)
+{
+    adopt_offsets(mirror);
+    mirror->walks_relative = true;
+    copy_update(&mirror->copy);
+    mirror->walks_relative = false;
+    mirror_commit(mirror);
+}
+
+void mirror_require_empty(struct mirror *mirror)
+{
+    static const char advice[] = "use an empty target, or give --prune to overwrite its data and "
+                                 "delete what the source lacks";
+    char text[CTL_IMPORT_TEXT_SIZE];
+    for (struct target_scan scan = {.target = &mirror->target}; target_scan_next(&scan);) {
+        ctl_import_fail(mirror->import, CTL_REFUSED, "not_empty",
+                        "the target is not empty: database %" PRIu64 " has the key \"%s\"; %s",
+                        scan.database, ctl_import_key_text(scan.key, text), advice);
+    }
+    if (ctl_import_selects_all(mirror->import) && digest_target_libraries(mirror) != 0)
+        ctl_import_fail(mirror->import, CTL_REFUSED, "not_empty",
+                        "the target is not empty: it has function libraries; %s", advice);
+}
+
+/* A standby resumes from its marker, so running the same command again would repair nothing. */
+static const char *repair_advice(const struct mirror *mirror)
+{
+    if (!mirror->copy.is_exclusive) return COPY_BUG_ADVICE;
+    return mirror->target.is_cluster ? "stop eviction and other writers on the standby, and run "
+                                       "the command once with --prune"
+                                     : "stop other writers to the target and run the command again";
+}
+
+void mirror_verify(struct mirror *mirror)
+{
+    struct buf payload = {0};
+    struct dataset *first = &mirror->shards[0]->dataset;
+    const uint64_t now_ms = target_now_ms(&mirror->target);
+    /* The dataset omits what has expired by its own clock. */
+    mirror->copy.verifier.margin_ms = first->now_ms > now_ms ? first->now_ms - now_ms : 0;
+    copy_verify(&mirror->copy, repair_advice(mirror));
+    if (!mirror->copy.is_exclusive || !ctl_import_selects_all(mirror->import) ||
+        mirror->import->is_dry_run || !mirror_is_ok(mirror))
+        return;
+    (void)dataset_libraries(first, &payload);
+    rdb_function_seal(&payload);
+    if (digest_libraries(mirror, buf_slice(&payload)) != digest_target_libraries(mirror))
+        ctl_import_fail(mirror->import, CTL_REFUSED, "differs",
+                        "the target's function libraries differ from the source's; %s",
+                        repair_advice(mirror));
+    buf_close(&payload);
 }

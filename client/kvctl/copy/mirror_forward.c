@@ -32,13 +32,14 @@ static void forward_flushes(struct mirror *mirror)
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         const uint64_t number = ctl_import_target(mirror->import, database);
         const uint64_t shards = flushed_shards(mirror, database);
-        if (shards == 0 || !mirror_selects(mirror, database) || number >= target->database_count)
+        if (shards == 0 || !ctl_import_selects(mirror->import, database) ||
+            (target->databases >> number & 1) == 0)
             continue;
-        if (mirror->import->prefix.size > 0 || shards != mirror->owners->shards[database])
+        if (ctl_import_has_prefix(mirror->import) || shards != mirror->owners->shards[database])
             target_diverge(target, "the source has flushed database %u", database);
         target_begin_flush(target);
         if (target_use(target, number))
-            target_add(target, TARGET_ARGS(slice_text("FLUSHDB"), slice_text("ASYNC")));
+            target_add(target, TARGET_COMMAND("FLUSHDB", slice_text("ASYNC")));
         mirror->write_count++;
     }
 }
@@ -50,17 +51,18 @@ static void forward_swaps(struct mirror *mirror, const struct mirror_shard *shar
     uint8_t table[SPACE_DATABASES];
     memcpy(table, shard->journal.databases, sizeof table);
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
-        if (table[database] == wanted[database] || !mirror_selects(mirror, database)) continue;
+        if (table[database] == wanted[database] || !ctl_import_selects(mirror->import, database))
+            continue;
         uint8_t *other = memchr(table, wanted[database], sizeof table);
         mirror->write_count++;
-        if (other == NULL || !mirror_selects_all(mirror) || mirror->set->is_sharded) {
+        if (other == NULL || !ctl_import_selects_all(mirror->import) || mirror->set->is_sharded) {
             target_diverge(target, "the source has swapped database %u", database);
             return;
         }
         target_begin_flush(target);
         if (target_use(target, (uint64_t)(other - table)))
-            target_add(target, TARGET_ARGS(slice_text("SWAPDB"), PATCH_NUMBER(database),
-                                           PATCH_NUMBER(other - table)));
+            target_add(target, TARGET_COMMAND("SWAPDB", TARGET_NUMBER(database),
+                                              TARGET_NUMBER(other - table)));
         *other = table[database];
         table[database] = wanted[database];
     }
@@ -112,7 +114,7 @@ static uint64_t forward_keys(struct mirror *mirror, struct mirror_shard *shard, 
                     deadline_ms = before.expiry_ms;
             } else if (!exists || (mirror_require_intact(mirror, database, &item) &&
                                    !mirror_put(mirror, database, &item))) {
-                ctl_import_delete(import, ctl_bytes(key));
+                target_delete(&mirror->target, key);
                 import->deleted_count++;
             }
         }
@@ -120,12 +122,12 @@ static uint64_t forward_keys(struct mirror *mirror, struct mirror_shard *shard, 
     return deadline_ms;
 }
 
-static void check_clock(struct target *target, const struct dataset *dataset)
+/* Log time stops during an outage, which has the same effect as a correction of the clock. */
+static bool has_clock_changed(const struct dataset *dataset)
 {
     const uint64_t drift_ms = (uint64_t)store_offset(dataset->store, UINT64_MAX) -
                               (uint64_t)dataset->offset_ms;
-    if (drift_ms + OFFSET_DRIFT_MS > 2 * OFFSET_DRIFT_MS)
-        target_diverge(target, "the source's clock was corrected, which changes expiry times");
+    return drift_ms + OFFSET_DRIFT_MS > 2 * OFFSET_DRIFT_MS;
 }
 
 void mirror_forward(struct mirror *mirror)
@@ -136,7 +138,8 @@ void mirror_forward(struct mirror *mirror)
     for (uint32_t id = 0; id < mirror->shard_end; id++) {
         if (mirror->shards[id] != NULL) shards[count++] = mirror->shards[id];
     }
-    for (uint32_t i = 0; i < count; i++) check_clock(&mirror->target, &shards[i]->dataset);
+    for (uint32_t i = 0; i < count; i++)
+        mirror->has_stale_expiries |= has_clock_changed(&shards[i]->dataset);
     forward_flushes(mirror);
     for (uint32_t i = 0; i < count; i++) forward_swaps(mirror, shards[i]);
     if (count > 0 && shards[0]->journal.has_library_change) mirror_copy_libraries(mirror, true);
@@ -151,4 +154,5 @@ void mirror_forward(struct mirror *mirror)
         mirror_commit(mirror);
     }
     for (uint32_t i = 0; i < count; i++) journal_reset(&shards[i]->journal);
+    if (mirror->has_stale_expiries) mirror_update_expiries(mirror);
 }

@@ -205,19 +205,20 @@ bool mirror_has_same_slots(const struct mirror *mirror, uint32_t id)
     return true;
 }
 
-/* The checkpoint has room only for shard 0's clock offset, so the hash covers those of the others. */
 struct target_checkpoint mirror_checkpoint(const struct mirror *mirror)
 {
     const struct dataset *first = &mirror->shards[0]->dataset;
-    struct target_checkpoint checkpoint = {
-        store_applied_index(first->store),
-        mirror->set->is_consistent ? mirror->set->cut.wall_ms : store_moment(first->store).wall_ms,
-        first->offset_ms, spaces_hash(store_spaces(first->store))};
+    struct target_checkpoint checkpoint = {.index = store_applied_index(first->store),
+                                           .time_ms = mirror->set->is_consistent
+                                                          ? mirror->set->cut.wall_ms
+                                                          : store_moment(first->store).wall_ms,
+                                           .offset_ms = first->offset_ms,
+                                           .state_hash = spaces_hash(store_spaces(first->store))};
     for (uint32_t id = 1; id < mirror->shard_end; id++) {
         if (mirror->shards[id] == NULL) continue;
         const struct dataset *dataset = &mirror->shards[id]->dataset;
         const uint64_t parts[] = {spaces_hash(store_spaces(dataset->store)),
-                                  (uint64_t)dataset->offset_ms};
+                                  (uint64_t)store_offset(dataset->store, UINT64_MAX)};
         checkpoint.state_hash = hash64_seeded(parts, sizeof parts, checkpoint.state_hash);
     }
     return checkpoint;

@@ -1,16 +1,7 @@
 #include "client/kvctl/copy/patch.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 /* The target searches the list for each insertion or removal in its middle. */
 #define SEARCH_COUNT_MAX 256u
-
-struct slice patch_number(int64_t number, char text[RDB_DIGITS_SIZE])
-{
-    (void)snprintf(text, RDB_DIGITS_SIZE, "%" PRId64, number);
-    return slice_text(text);
-}
 
 /* ---- sets, sorted sets and hashes ------------------------------------------------------------ */
 
@@ -119,16 +110,14 @@ static void push_head(struct list_walk walk)
     }
     for (uint64_t end = stack.size; end > 0; end -= sizeof *subkey) {
         memcpy(subkey, stack.data + end - sizeof *subkey, sizeof *subkey);
-        target_add(walk.patch->target,
-                   TARGET_ARGS(slice_text("LPUSH"), walk.patch->key, value_of(&walk)));
+        target_add(walk.patch->target, TARGET_COMMAND("LPUSH", walk.patch->key, value_of(&walk)));
     }
     buf_close(&stack);
 }
 
 static void set_at(const struct patch *patch, uint64_t rank, struct slice value)
 {
-    target_add(patch->target,
-               TARGET_ARGS(slice_text("LSET"), patch->key, PATCH_NUMBER(rank), value));
+    target_add(patch->target, TARGET_COMMAND("LSET", patch->key, TARGET_NUMBER(rank), value));
 }
 
 /* The elements before the change are final. Redis inserts and removes only by value, so a sentinel marks the place. */
@@ -142,12 +131,12 @@ static void patch_middle(const struct list_walk *walk)
     } else if (walk->change.existed) {
         const bool is_near_head = rank < patch->collection.metadata.count / 2;
         set_at(patch, rank, sentinel);
-        target_add(patch->target, TARGET_ARGS(slice_text("LREM"), patch->key,
-                                              slice_text(is_near_head ? "1" : "-1"), sentinel));
+        target_add(patch->target, TARGET_COMMAND("LREM", patch->key,
+                                                 slice_text(is_near_head ? "1" : "-1"), sentinel));
     } else if (walk->change.exists) {
         set_at(patch, rank - 1, sentinel);
-        target_add(patch->target, TARGET_ARGS(slice_text("LINSERT"), patch->key,
-                                              slice_text("AFTER"), sentinel, value_of(walk)));
+        target_add(patch->target, TARGET_COMMAND("LINSERT", patch->key, slice_text("AFTER"),
+                                                 sentinel, value_of(walk)));
         set_at(patch, rank - 1,
                entries_value_before(walk->cursor.dataset, walk->cursor.space, walk->change.key));
     }
@@ -176,15 +165,14 @@ static bool patch_list(const struct patch *patch)
         return false;
     if (old_counts[PART_HEAD] + old_counts[PART_TAIL] > 0) {
         target_add(patch->target,
-                   TARGET_ARGS(slice_text("LTRIM"), patch->key, PATCH_NUMBER(old_counts[PART_HEAD]),
-                               PATCH_NUMBER(-1 - old_counts[PART_TAIL])));
+                   TARGET_COMMAND("LTRIM", patch->key, TARGET_NUMBER(old_counts[PART_HEAD]),
+                                  TARGET_NUMBER(-1 - old_counts[PART_TAIL])));
     }
     push_head(start);
     for (struct list_walk walk = start; next_change(&walk);) {
         if (walk.part == PART_MIDDLE) patch_middle(&walk);
         if (walk.part == PART_TAIL && walk.change.exists)
-            target_add(patch->target,
-                       TARGET_ARGS(slice_text("RPUSH"), patch->key, value_of(&walk)));
+            target_add(patch->target, TARGET_COMMAND("RPUSH", patch->key, value_of(&walk)));
     }
     return true;
 }

@@ -23,8 +23,4 @@ static inline struct journal_cursor patch_changes(const struct patch *patch, uin
     return journal_subkeys(patch->journal, &patch->collection, section, number);
 }
 
-/* Formats @number in a buffer that lasts until the end of the enclosing block. */
-#define PATCH_NUMBER(number) patch_number((int64_t)(number), (char[RDB_DIGITS_SIZE]){0})
-struct slice patch_number(int64_t number, char text[RDB_DIGITS_SIZE]);
-
 #endif

@@ -2,7 +2,6 @@
  * added first and deleted last. A placeholder stands in for an entry that was both added and deleted. */
 #include "client/kvctl/copy/patch.h"
 
-#define ID_TEXT(id) stream_id_text(id, (char[STREAM_ID_TEXT_SIZE]){0})
 #define BAD_STREAM "a stream is malformed"
 
 struct group {
@@ -113,7 +112,7 @@ static void add_entry(const struct patch *patch, struct stream_id id, struct sli
     struct buf *out = target_begin_command(patch->target, 3 + count);
     resp_put_text(out, "XADD");
     resp_put_bulk(out, patch->key);
-    resp_put_bulk(out, ID_TEXT(id));
+    resp_put_bulk(out, TARGET_ID(id));
     for (; count > 0 && dataset_require(dataset, stream_read_string(&value, &string), BAD_STREAM);
          count--)
         resp_put_bulk(out, string);
@@ -145,12 +144,12 @@ static void delete_entries(const struct patch *patch, struct stream_id first)
         if (precedes_all_entries(id, first)) {
             is_trimmed = true;
         } else {
-            target_add(patch->target, TARGET_ARGS(slice_text("XDEL"), patch->key, ID_TEXT(id)));
+            target_add(patch->target, TARGET_COMMAND("XDEL", patch->key, TARGET_ID(id)));
         }
     }
     if (!is_trimmed) return;
-    target_add(patch->target, TARGET_ARGS(slice_text("XTRIM"), patch->key, slice_text("MAXLEN"),
-                                          PATCH_NUMBER(patch->collection.metadata.count)));
+    target_add(patch->target, TARGET_COMMAND("XTRIM", patch->key, slice_text("MAXLEN"),
+                                             TARGET_NUMBER(patch->collection.metadata.count)));
 }
 
 /* ---- groups ---------------------------------------------------------------------------------- */
@@ -203,11 +202,11 @@ static void claim(const struct patch *patch, const struct group *group, struct s
     if (!dataset_require(dataset, dataset_next(&aliases, &alias), BAD_STREAM)) return;
     const int64_t time_ms = dataset_stream_time(dataset, pending->delivered_ms);
     target_add(patch->target,
-               TARGET_ARGS(slice_text("XCLAIM"), patch->key, group->name,
-                           dataset_value(dataset, &alias), slice_text("0"), ID_TEXT(id),
-                           slice_text("TIME"), PATCH_NUMBER(time_ms), slice_text("RETRYCOUNT"),
-                           PATCH_NUMBER(pending->delivery_count), slice_text("FORCE"),
-                           slice_text("JUSTID")));
+               TARGET_COMMAND("XCLAIM", patch->key, group->name, dataset_value(dataset, &alias),
+                              slice_text("0"), TARGET_ID(id), slice_text("TIME"),
+                              TARGET_NUMBER(time_ms), slice_text("RETRYCOUNT"),
+                              TARGET_NUMBER(pending->delivery_count), slice_text("FORCE"),
+                              slice_text("JUSTID")));
 }
 
 static void update_pending(const struct patch *patch, const struct group *group)
@@ -221,7 +220,7 @@ static void update_pending(const struct patch *patch, const struct group *group)
             claim(patch, group, id, &pending);
         } else if (change.existed) {
             target_add(patch->target,
-                       TARGET_ARGS(slice_text("XACK"), patch->key, group->name, ID_TEXT(id)));
+                       TARGET_COMMAND("XACK", patch->key, group->name, TARGET_ID(id)));
         }
     }
 }
@@ -232,17 +231,17 @@ static void set_ids(const struct patch *patch)
     struct journal_cursor cursor = patch_changes(patch, ELEMENT_GROUP, NULL);
     struct stream_group group;
     target_add(patch->target,
-               TARGET_ARGS(slice_text("XSETID"), patch->key, ID_TEXT(metadata->last),
-                           slice_text("ENTRIESADDED"), PATCH_NUMBER(metadata->added_count),
-                           slice_text("MAXDELETEDID"),
-                           ID_TEXT(dataset_deleted_id(&patch->collection))));
+               TARGET_COMMAND("XSETID", patch->key, TARGET_ID(metadata->last),
+                              slice_text("ENTRIESADDED"), TARGET_NUMBER(metadata->added_count),
+                              slice_text("MAXDELETEDID"),
+                              TARGET_ID(dataset_deleted_id(&patch->collection))));
     for (struct journal_subkey change; journal_next_subkey(&cursor, &change);) {
         if (!change.exists || !dataset_record(cursor.dataset, &change.item, &group, sizeof group))
             continue;
         target_add(patch->target,
-                   TARGET_ARGS(slice_text("XGROUP"), slice_text("SETID"), patch->key, change.suffix,
-                               ID_TEXT(group.last), slice_text("ENTRIESREAD"),
-                               PATCH_NUMBER(group.read_count)));
+                   TARGET_COMMAND("XGROUP", slice_text("SETID"), patch->key, change.suffix,
+                                  TARGET_ID(group.last), slice_text("ENTRIESREAD"),
+                                  TARGET_NUMBER(group.read_count)));
     }
 }
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/kvctl/ctl_util.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
 
@@ -14,8 +15,24 @@
 /* A transaction of the source that exceeds one of these causes a new copy. */
 #define ATOMIC_COUNT_MAX (RESP_NODES_MAX / 4)
 #define ATOMIC_SIZE_MAX (512u * MIB)
+#define WATCH_COUNT 512u /* Keys of one WATCH. */
+#define RECLAIM_MS 5000  /* How long OOM is retried after deletions. */
+#define RECLAIM_RETRY_MS 50
 
-static const struct target_checkpoint no_checkpoint;
+/* A value in target.staged. It is complete if @command on it returns @count. */
+struct staged {
+    uint64_t database, count;
+    const char *command;
+    bool has_sentinel; /* The command takes it as an argument. */
+    char name[TARGET_NAME_SIZE], key[CTL_IMPORT_TEXT_SIZE];
+};
+
+enum outcome { OUTCOME_EXECUTED, OUTCOME_DUE, OUTCOME_ABORTED, OUTCOME_FAILED };
+
+struct slice target_number(int64_t number, char text[RDB_DIGITS_SIZE])
+{
+    return slice_of(text, (uint64_t)snprintf(text, RDB_DIGITS_SIZE, "%" PRId64, number));
+}
 
 bool target_is_ok(struct target *target)
 {
@@ -42,7 +59,7 @@ void target_reject_field_ttls(struct target *target, struct slice key)
 
 static void clear(struct target_batch *batch)
 {
-    batch->commands.size = batch->count = 0;
+    batch->commands.size = batch->count = batch->delete_count = batch->select_count = 0;
     buf_trim(&batch->commands, 4 * FULL_SIZE);
 }
 
@@ -56,57 +73,152 @@ static struct buf *append(struct target_batch *batch, uint64_t database)
     if (batch->count == 0 || batch->database != database) {
         target_put_select(&batch->commands, database);
         batch->count++;
+        batch->select_count++;
     }
     batch->database = database;
     batch->count++;
     return &batch->commands;
 }
 
-/* ---- transactions ---------------------------------------------------------------------------- */
+/* ---- the marker ------------------------------------------------------------------------------ */
 
-static bool read_marker(struct target *target, struct target_checkpoint *checkpoint)
+static const struct staged *staged_end(const struct target *target)
 {
-    const struct ctl_import *import = target->import;
-    uint64_t numbers[6];
-    clear(&target->batch);
-    clear(&target->staging);
-    target->diverged[0] = 0;
-    target->has_lost_data = target->has_flush = false;
-    const struct resp_node *reply = target_call(
-        target, ctl_import_state_database(import),
-        TARGET_ARGS(slice_text("GET"), slice_text(import->name)));
-    char *at = target->marker;
-    (void)ctl_import_key_text(reply->text, target->marker);
-    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++)
-        numbers[i] = strtoull(at, &at, 10);
-    *checkpoint = (struct target_checkpoint){numbers[2], numbers[3], (int64_t)numbers[4],
-                                             numbers[5]};
-    return target->marker[0] != 0;
+    return target->staged.size > 0 ? (void *)(target->staged.data + target->staged.size) : NULL;
 }
 
-/* Watches the marker. Returns true if the batch that sets it to @next is still to be executed. */
-static bool watch_marker(struct target *target, const char *next, bool was_sent)
+static const struct staged *staged_begin(const struct target *target)
+{
+    return target->staged.size > 0 ? (void *)target->staged.data : NULL;
+}
+
+/* Up to release 0.3, an import from Redis or an RDB file wrote five numbers, the last of which is has_events, then a
+ * space and the events. */
+static struct target_checkpoint parse_marker(char *at)
+{
+    uint64_t numbers[6];
+    const char *last = at;
+    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
+        last = at;
+        numbers[i] = strtoull(at, &at, 10);
+    }
+    struct target_checkpoint checkpoint = {.has_events = at == last ? numbers[4] != 0 : *at != 0};
+    (void)snprintf(checkpoint.events, sizeof checkpoint.events, "%s", at + strspn(at, " ="));
+    if (at == last) return checkpoint;
+    checkpoint.index = numbers[2];
+    checkpoint.time_ms = numbers[3];
+    checkpoint.offset_ms = (int64_t)numbers[4];
+    checkpoint.state_hash = numbers[5];
+    return checkpoint;
+}
+
+/* Appends the command that stores @checkpoint, and gives the marker's text in @next. NULL deletes the marker. */
+static void append_marker(struct target *target, struct target_batch *batch,
+                          const struct target_checkpoint *checkpoint, char *next)
+{
+    const struct slice name = slice_text(target->import->name);
+    struct buf *out = append(batch, ctl_import_state_database(target->import));
+    next[0] = 0;
+    if (checkpoint == NULL) {
+        resp_put_command(out, TARGET_COMMAND("DEL", name));
+        return;
+    }
+    (void)snprintf(next, CTL_IMPORT_TEXT_SIZE,
+                   "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRId64 " %" PRIu64 "%s%.40s",
+                   target->run, ++target->batch_number, checkpoint->index, checkpoint->time_ms,
+                   checkpoint->offset_ms, checkpoint->state_hash,
+                   checkpoint->has_events ? " =" : "",
+                   checkpoint->has_events ? checkpoint->events : "");
+    resp_put_command(out, TARGET_COMMAND("SET", name, slice_text(next)));
+}
+
+static void check_owner(struct target *target, const char *found)
+{
+    if (target->is_claiming || found[0] == 0 || streq(found, target->marker) ||
+        strtoull(found, NULL, 10) == target->run)
+        return;
+    ctl_import_fail(target->import, CTL_REFUSED, "ousted",
+                    "another kvctl has begun to copy this source to the target");
+}
+
+/* ---- transactions ---------------------------------------------------------------------------- */
+
+static void watch_keys(struct target *target)
+{
+    struct slice args[1 + WATCH_COUNT] = {slice_text("WATCH")};
+    uint64_t reply_count = 0;
+    if (target->watched.size == 0) return;
+    for (struct reader in = reader_of(buf_slice(&target->watched)); in.at != in.end;
+         reply_count += 2) {
+        const uint8_t database = *in.at;
+        uint32_t count = 1;
+        while (in.at != in.end && *in.at == database && count <= WATCH_COUNT) {
+            (void)reader_u8(&in);
+            args[count++] = reader_sized(&in);
+        }
+        target_put_select(&target->redis.out, database);
+        resp_put_command(&target->redis.out, args, count);
+    }
+    for (; reply_count > 0; reply_count--) (void)target_expect(target, "WATCH");
+}
+
+/* Watches the staged values, so that they cannot change before they are renamed. Returns one that is incomplete. */
+static const struct staged *watch_staged(struct target *target)
+{
+    const struct staged *incomplete = NULL;
+    for (const struct staged *at = staged_begin(target); at != staged_end(target); at++) {
+        const struct slice args[] = {slice_text(at->command), slice_text(at->name),
+                                     slice_text(target->sentinel)};
+        target_put_select(&target->redis.out, at->database);
+        ctl_redis_put(&target->redis, "WATCH", args[1]);
+        resp_put_command(&target->redis.out, args, at->has_sentinel ? 3 : 2);
+        (void)target_expect(target, "SELECT");
+        (void)target_expect(target, "WATCH");
+        if ((uint64_t)target_expect(target, at->command)->integer != at->count) incomplete = at;
+    }
+    return incomplete;
+}
+
+/* Watches the marker, and the keys on which the batch depends. The marker is read last, so it shows whether an earlier
+ * attempt has already renamed the staged values. */
+static enum outcome watch(struct target *target, const struct target_batch *batch, const char *next,
+                          bool was_sent)
 {
     struct ctl_import *import = target->import;
     char found[CTL_IMPORT_TEXT_SIZE];
+    const struct staged *incomplete = NULL;
+    if (batch == &target->batch) {
+        watch_keys(target);
+        incomplete = watch_staged(target);
+    }
     target_put_select(&target->redis.out, ctl_import_state_database(import));
     ctl_redis_put(&target->redis, "WATCH", slice_text(import->name));
     ctl_redis_put(&target->redis, "GET", slice_text(import->name));
     (void)target_expect(target, "SELECT");
     (void)target_expect(target, "WATCH");
     (void)ctl_import_key_text(target_expect(target, "GET")->text, found);
-    if (target->redis.state != CTL_REDIS_OPEN) return false;
-    if (strcmp(found, target->marker) == 0) return true;
-    /* A Redis server without the marker may have restarted instead of executing the last batch. */
-    if (was_sent && strcmp(found, next) == 0 && (next[0] != 0 || target->is_cluster)) return false;
-    if (!target->is_claiming && found[0] != 0 && strtoull(found, NULL, 10) != target->run) {
-        ctl_import_fail(import, CTL_REFUSED, "ousted",
-                        "another kvctl has begun to copy this source to the target");
+    if (target->redis.state != CTL_REDIS_OPEN) return OUTCOME_FAILED;
+    if (found[0] != 0 && streq(found, target->in_doubt)) {
+        memcpy(target->marker, found, sizeof found);
+        target->in_doubt[0] = 0;
     }
+    if (streq(found, target->marker) && incomplete == NULL) return OUTCOME_DUE;
+    if (streq(found, target->marker)) {
+        ctl_import_fail(import, CTL_REFUSED, "target",
+                        "the target has evicted or deleted the temporary copy of \"%s\", so that "
+                        "key was not written; turn eviction off during the copy",
+                        incomplete->key);
+        return OUTCOME_FAILED;
+    }
+    /* A Redis server without the marker may have restarted instead of executing the last batch. */
+    if (was_sent && streq(found, next) && (next[0] != 0 || target->is_cluster))
+        return OUTCOME_EXECUTED;
+    check_owner(target, found);
     target->has_lost_data = true;
-    target_diverge(target, "the target was restarted or flushed, or its key %s was deleted",
+    target_diverge(target,
+                   "the target was restarted or flushed, or its key %s was deleted or evicted",
                    import->name);
-    return false;
+    return OUTCOME_FAILED;
 }
 
 /* Records the @error of command number @at, or of EXEC if that is past the end. */
@@ -125,12 +237,12 @@ static void reject(struct target *target, const struct target_batch *batch, uint
         (void)ctl_import_key_text(command.nodes[2].text, key);
     }
     resp_reply_close(&command);
+    target->is_full = memmem(error.data, error.size, "OOM ", 4) != NULL;
     target_diverge(target, "the target rejects %s %s: %.*s", name, key, (int)error.size,
                    (const char *)error.data);
 }
 
-/* Returns false if the marker has changed meanwhile, or the connection has failed. */
-static bool send_batch(struct target *target, const struct target_batch *batch)
+static enum outcome send_batch(struct target *target, const struct target_batch *batch)
 {
     struct ctl_redis *redis = &target->redis;
     /* If MULTI were rejected in the same pipeline, the commands would be executed one by one. */
@@ -140,82 +252,213 @@ static bool send_batch(struct target *target, const struct target_batch *batch)
     ctl_redis_put(redis, "EXEC", (struct slice){0});
     const struct resp_node *reply = NULL;
     for (uint64_t i = 0; i <= batch->count; i++) {
-        reply = ctl_redis_read(redis);
-        if (reply->kind == RESP_ERROR && !target_is_unavailable(target, reply))
-            reject(target, batch, i, reply->text);
+        reply = target_read(target);
+        if (reply->kind == RESP_ERROR) reject(target, batch, i, reply->text);
     }
-    /* Nothing was executed. A new copy has smaller transactions, but would not help against other errors. */
-    if (target->diverged[0] != 0 && strstr(target->diverged, "TOOBIG") == NULL)
-        ctl_import_fail(target->import, CTL_REFUSED, "target",
-                        "%s; fix that and run the command again", target->diverged);
-    if (reply->kind != RESP_ARRAY) return false;
+    if (redis->state != CTL_REDIS_OPEN) return OUTCOME_FAILED;
+    if (reply->kind != RESP_ARRAY) return OUTCOME_ABORTED;
     const struct resp_node *result = reply + 1;
     for (uint64_t i = 0; i < reply->count; i++, result += result->span) {
         if (result->kind == RESP_ERROR) reject(target, batch, i, result->text);
     }
-    return true;
+    return OUTCOME_EXECUTED;
 }
 
-static void execute(struct target *target, struct target_batch *batch,
-                    const struct target_checkpoint *checkpoint)
+/* Handles a batch that the target has rejected as a whole. *@since_ms is 0 the first time. */
+static void handle_rejection(struct target *target, const struct target_batch *batch,
+                             int64_t *since_ms)
 {
-    const struct ctl_import *import = target->import;
-    char next[CTL_IMPORT_TEXT_SIZE] = "";
-    struct buf *out = append(batch, ctl_import_state_database(import));
-    if (checkpoint != NULL) {
-        (void)snprintf(next, sizeof next,
-                       "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRId64 " %" PRIu64,
-                       target->run, ++target->batch_number, checkpoint->index, checkpoint->time_ms,
-                       checkpoint->offset_ms, checkpoint->state_hash);
-        resp_put_command(
-            out, TARGET_ARGS(slice_text("SET"), slice_text(import->name), slice_text(next)));
-    } else {
-        resp_put_command(out, TARGET_ARGS(slice_text("DEL"), slice_text(import->name)));
+    if (*since_ms == 0) *since_ms = ctl_now_ms();
+    if (target->is_full && target->has_deleted && ctl_now_ms() - *since_ms < RECLAIM_MS) {
+        target->diverged[0] = 0;
+        ctl_sleep_ms(RECLAIM_RETRY_MS);
+        return;
     }
-    int64_t since_ms = 0;
-    for (bool was_sent = false; target_is_ok(target);) {
-        const bool is_due = watch_marker(target, next, was_sent);
-        was_sent |= is_due;
-        if (is_due && send_batch(target, batch)) break;
-        if (!target_retry(target, &since_ms) && !is_due) break;
+    /* A new copy has smaller transactions, and stages no value next to the old one. It cannot help otherwise. */
+    if (strstr(target->diverged, "TOOBIG") == NULL &&
+        (!target->is_full || batch != &target->staging || target->is_bulk))
+        ctl_import_fail(target->import, CTL_REFUSED, "target",
+                        "%s; fix that and run the command again", target->diverged);
+}
+
+/* Returns OUTCOME_ABORTED if the guard has failed. Unless the batch is executed, its commands are lost. */
+static enum outcome execute(struct target *target, struct target_batch *batch,
+                            const struct target_checkpoint *checkpoint)
+{
+    const struct target_batch unmarked = *batch;
+    const bool is_guarded = batch == &target->batch && target->watched.size > 0;
+    /* A full target accepts deletions, but not the marker. They can be repeated, so they do not need it. */
+    bool may_omit_marker = !is_guarded &&
+                           batch->count == batch->delete_count + batch->select_count &&
+                           checkpoint != NULL &&
+                           checkpoint->time_ms == target->checkpoint.time_ms &&
+                           checkpoint->index == target->checkpoint.index &&
+                           checkpoint->has_events == target->checkpoint.has_events;
+    char next[CTL_IMPORT_TEXT_SIZE];
+    enum outcome outcome = target->import->is_dry_run ? OUTCOME_EXECUTED : OUTCOME_FAILED;
+    int64_t lost_ms = 0;
+    int64_t rejected_ms = 0;
+    append_marker(target, batch, checkpoint, next);
+    for (bool was_sent = false; outcome != OUTCOME_EXECUTED && target_is_ok(target);) {
+        const uint64_t connection = target->connection_count;
+        outcome = watch(target, batch, next, was_sent);
+        if (outcome == OUTCOME_DUE && is_guarded && target->confirm != NULL &&
+            !target->confirm(target->context))
+            outcome = OUTCOME_ABORTED;
+        if (outcome == OUTCOME_DUE && connection == target->connection_count &&
+            target_is_ok(target)) {
+            was_sent = true;
+            outcome = send_batch(target, batch);
+        } else if (target->redis.state == CTL_REDIS_OPEN) {
+            ctl_redis_put(&target->redis, "UNWATCH", (struct slice){0});
+            (void)target_expect(target, "UNWATCH");
+        }
+        const bool is_rejected = outcome == OUTCOME_ABORTED && target->diverged[0] != 0;
+        if (is_rejected && target->is_full && may_omit_marker) {
+            may_omit_marker = was_sent = false;
+            target->diverged[0] = 0;
+            batch->commands.size = unmarked.commands.size;
+            batch->count = unmarked.count;
+            memcpy(next, target->marker, sizeof next);
+        } else if (is_rejected) {
+            handle_rejection(target, batch, &rejected_ms);
+        } else if (outcome == OUTCOME_ABORTED && is_guarded) {
+            memcpy(target->in_doubt, next, sizeof next);
+            break;
+        }
+        (void)target_retry(target, &lost_ms); /* The loop repeats the exchange. */
     }
-    memcpy(target->marker, next, sizeof next);
+    if (outcome == OUTCOME_EXECUTED && !target->import->is_dry_run) {
+        memcpy(target->marker, next, sizeof next);
+        if (checkpoint != NULL && checkpoint != &target->checkpoint)
+            target->checkpoint = *checkpoint;
+    }
     clear(batch);
+    if (target->import->on_exchange != NULL) target->import->on_exchange(target->import->context);
+    return outcome;
 }
 
-void target_commit(struct target *target, const struct target_checkpoint *checkpoint)
+/* Deletes the staged values of a batch whose guard has failed. Writing the marker also ensures that an attempt whose
+ * reply was lost cannot be executed later. Returns true if one was executed until then. */
+static bool discard(struct target *target)
 {
-    if (target->staging.count > 0) execute(target, &target->staging, &no_checkpoint);
-    execute(target, &target->batch, checkpoint);
-    target->staged_count = 0;
-    target->has_flush = false;
-}
-
-/* The previous owner may still be committing, so it is fenced off before its checkpoint is trusted. */
-bool target_claim(struct target *target, struct target_checkpoint *checkpoint)
-{
-    target->is_claiming = true;
-    while (read_marker(target, checkpoint)) {
-        target_commit(target, checkpoint);
-        if (!target->has_lost_data) break;
+    const uint64_t database = target->database;
+    for (const struct staged *at = staged_begin(target); at != staged_end(target); at++) {
+        target->database = at->database;
+        target_add(target, TARGET_COMMAND("DEL", slice_text(at->name)));
     }
-    target->is_claiming = false;
-    return target->marker[0] != 0;
+    target->database = database;
+    target->staged.size = target->watched.size = 0;
+    (void)execute(target, &target->batch, &target->checkpoint); /* A failure is sticky. */
+    const bool was_executed = target->in_doubt[0] == 0;
+    target->in_doubt[0] = 0;
+    return was_executed;
+}
+
+static bool commit(struct target *target, const struct target_checkpoint *checkpoint)
+{
+    if (target->staging.count > 0) (void)execute(target, &target->staging, &target->checkpoint);
+    bool is_executed = execute(target, &target->batch, checkpoint) == OUTCOME_EXECUTED;
+    if (!is_executed && target_is_ok(target)) is_executed = discard(target);
+    if (is_executed) target->staged.size = 0;
+    target->watched.size = 0;
+    target->has_flush = false;
+    return is_executed && target_is_ok(target);
+}
+
+bool target_commit(struct target *target, const struct target_checkpoint *checkpoint)
+{
+    return commit(target, checkpoint != NULL ? checkpoint : &target->checkpoint);
+}
+
+bool target_is_full(const struct target *target)
+{
+    return is_full(&target->batch) || target->staged.size > 0 ||
+           target->watched.size >= FULL_SIZE / 4;
 }
 
 void target_commit_if_full(struct target *target)
 {
-    if (is_full(&target->batch) || target->staged_count > 0) target_commit(target, &no_checkpoint);
+    if (target_is_full(target)) (void)target_commit(target, NULL); /* A failure is sticky. */
+}
+
+void target_finish(struct target *target, bool keeps_marker)
+{
+    if (!keeps_marker) (void)commit(target, NULL); /* A failure is sticky. */
+    if (!target_is_ok(target))
+        ctl_import_fail(target->import, CTL_REFUSED, "target", "%s; the copy is incomplete",
+                        target->diverged);
+}
+
+/* After a failure, staged values would take memory that eviction cannot reclaim. The next run deletes what this
+ * cannot. */
+void target_close(struct target *target)
+{
+    for (const struct staged *at = staged_begin(target); at != staged_end(target); at++) {
+        target_put_select(&target->redis.out, at->database);
+        ctl_redis_put(&target->redis, "DEL", slice_text(at->name));
+        (void)target_expect(target, "SELECT");
+        (void)target_expect(target, "DEL");
+    }
+    target->import->target = NULL;
+    ctl_redis_close(&target->redis);
+    buf_close(&target->batch.commands);
+    buf_close(&target->staging.commands);
+    buf_close(&target->staged);
+    buf_close(&target->watched);
+    explicit_bzero(target->url.password, sizeof target->url.password);
+}
+
+/* Temporary names have a digit after the marker's name and a colon. */
+static void delete_temporary(struct target *target)
+{
+    char prefix[TARGET_NAME_SIZE];
+    (void)snprintf(prefix, sizeof prefix, "%s:", target->import->name);
+    for (struct target_scan scan = {.target = target, .own_prefix = slice_text(prefix)};
+         target_scan_next(&scan);) {
+        const uint8_t byte = scan.key.size > strlen(prefix) ? scan.key.data[strlen(prefix)] : 0;
+        if (byte >= '0' && byte <= '9' && target_use(target, scan.database))
+            target_delete(target, scan.key);
+    }
+    if (target->batch.count > 0) (void)target_commit(target, NULL); /* A failure is sticky. */
+}
+
+/* The previous owner may still be committing, so it is fenced off before its checkpoint is trusted. A run that claims
+ * again does not take the marker back from its successor. */
+bool target_claim(struct target *target)
+{
+    const struct ctl_import *import = target->import;
+    const bool has_staged = target->staged.size > 0;
+    char found[CTL_IMPORT_TEXT_SIZE];
+    target->is_claiming = target->batch_number == 0;
+    do {
+        clear(&target->batch);
+        clear(&target->staging);
+        target->staged.size = target->watched.size = 0;
+        target->diverged[0] = 0;
+        target->has_lost_data = target->has_flush = false;
+        (void)ctl_import_key_text(target_call(target, ctl_import_state_database(import),
+                                              TARGET_COMMAND("GET", slice_text(import->name)))
+                                      ->text,
+                                  found);
+        check_owner(target, found);
+        memcpy(target->marker, found, sizeof found);
+        target->checkpoint = parse_marker(found);
+    } while (found[0] != 0 && !target_commit(target, NULL) && target->has_lost_data);
+    target->is_claiming = false;
+    if (found[0] != 0 || has_staged) delete_temporary(target);
+    return found[0] != 0;
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
 bool target_use(struct target *target, uint64_t database)
 {
-    if (database >= target->database_count) {
+    if (database >= SPACE_DATABASES || (target->databases >> database & 1) == 0) {
         ctl_import_fail(target->import, CTL_REFUSED, "target",
                         "the target has no database %" PRIu64
-                        "; raise its option databases, or select one database with --source-db",
+                        ", or its user may not select it; raise its option databases, or select "
+                        "one database with --source-db",
                         database);
     }
     target->database = database;
@@ -225,7 +468,7 @@ bool target_use(struct target *target, uint64_t database)
 struct buf *target_begin_command(struct target *target, uint64_t count)
 {
     struct target_batch *batch = target->is_staging ? &target->staging : &target->batch;
-    if (target->is_staging && is_full(batch)) execute(target, batch, &no_checkpoint);
+    if (target->is_staging && is_full(batch)) (void)execute(target, batch, &target->checkpoint);
     if (batch->count > ATOMIC_COUNT_MAX || batch->commands.size > ATOMIC_SIZE_MAX) {
         target_diverge(target, "a change is too large for one transaction on the target");
         clear(batch);
@@ -241,12 +484,32 @@ void target_add(struct target *target, const struct slice *args, uint32_t count)
     for (uint32_t i = 0; i < count; i++) resp_put_bulk(out, args[i]);
 }
 
+void target_delete(struct target *target, struct slice key)
+{
+    target_add(target, TARGET_COMMAND("DEL", key));
+    target->batch.delete_count++;
+    target->has_deleted = true;
+}
+
+void target_watch(struct target *target, uint64_t database, struct slice key)
+{
+    buf_u8(&target->watched, (uint8_t)database);
+    buf_sized(&target->watched, key);
+}
+
 void target_add_expiry(struct target *target, struct slice key, uint64_t expiry_ms)
 {
     struct buf *out = target_begin_command(target, expiry_ms != 0 ? 3 : 2);
     resp_put_text(out, expiry_ms != 0 ? "PEXPIREAT" : "PERSIST");
     resp_put_bulk(out, key);
     if (expiry_ms != 0) resp_put_decimal(out, expiry_ms);
+}
+
+void target_add_field_expiry(struct target *target, struct slice key, const struct element *field)
+{
+    if (target->version < RDB_VERSION_7_4) target_reject_field_ttls(target, key);
+    target_add(target, TARGET_COMMAND("HPEXPIREAT", key, TARGET_NUMBER(field->expiry_ms),
+                                      slice_text("FIELDS"), slice_text("1"), field->name));
 }
 
 void target_add_element(struct target *target, struct slice key, enum key_type type,
@@ -260,11 +523,7 @@ void target_add_element(struct target *target, struct slice key, enum key_type t
     if (traits->has_name) args[count++] = element->name;
     if (traits->has_value) args[count++] = element->value;
     target_add(target, args, count);
-    if (element->expiry_ms == 0) return;
-    if (target->version < RDB_VERSION_7_4) target_reject_field_ttls(target, key);
-    (void)ctl_digits(element->expiry_ms, text);
-    target_add(target, TARGET_ARGS(slice_text("HPEXPIREAT"), key, slice_text(text),
-                                   slice_text("FIELDS"), slice_text("1"), element->name));
+    if (element->expiry_ms != 0) target_add_field_expiry(target, key, element);
 }
 
 /* SWAPDB would move the marker to another database. */
@@ -275,25 +534,64 @@ void target_begin_flush(struct target *target)
     target_add(target, TARGET_ARGS(slice_text("DEL"), slice_text(target->import->name)));
 }
 
-/* In a split database, RENAME would copy the value to another slot. */
-void target_stage(struct target *target, struct slice key)
+/* ---- staging --------------------------------------------------------------------------------- */
+
+/* Returns the lowest positive number whose decimal form is in @slot. */
+static uint32_t tag_of_slot(uint32_t slot)
 {
-    struct ctl_import *import = target->import;
-    ctl_import_name_partial(import, target->staged_count++,
-                            target->is_cluster ? slot_of_key(key) : SLOT_COUNT);
-    target->is_staging = !target->has_flush;
-    target_add(target, TARGET_ARGS(slice_text("DEL"), slice_text(import->partial)));
+    static uint32_t tags[SLOT_COUNT];
+    static uint32_t last;
+    while (tags[slot] == 0) {
+        uint32_t *tag = &tags[slot_of_key(TARGET_NUMBER(++last))];
+        if (*tag == 0) *tag = last;
+    }
+    return tags[slot];
 }
 
-/* An extra field lets RENAME succeed even if all fields of a hash have expired. */
-void target_publish(struct target *target, const struct rdb_entry *entry, enum key_type type)
+/* In a split database, RENAME would copy a value to another slot. */
+struct slice target_name_temporary(struct target *target, struct slice key,
+                                   char name[TARGET_NAME_SIZE])
 {
-    const struct slice partial = slice_text(target->import->partial);
-    const struct slice field = slice_text(target->sentinel);
+    (void)snprintf(name, TARGET_NAME_SIZE, "%s:%" PRIu64 "-%" PRIu64 "{%u}", target->import->name,
+                   target->run, target->name_count++, tag_of_slot(slot_of_key(key)));
+    return slice_text(name);
+}
+
+void target_stage(struct target *target, struct slice key, enum key_type type, uint64_t count,
+                  bool has_field_ttls)
+{
+    static const char *const counters[KEY_TYPES] = {[KEY_LIST] = "LLEN",
+                                                    [KEY_SET] = "SCARD",
+                                                    [KEY_ZSET] = "ZCARD",
+                                                    [KEY_HASH] = "HLEN",
+                                                    [KEY_STREAM] = "XLEN"};
+    struct staged staged = {.database = target->database,
+                            .count = has_field_ttls ? 1 : count,
+                            .command = has_field_ttls ? "HEXISTS" : counters[type],
+                            .has_sentinel = has_field_ttls};
+    /* Staging takes long, and the batch may be all that an interrupted run leaves. */
+    if (target->is_bulk && target->batch.count > 0) (void)target_commit(target, NULL);
+    if (target->is_bulk && target->deletes_first) {
+        target_delete(target, key);
+        (void)target_commit(target, NULL); /* A failure is sticky. */
+    }
+    const struct slice partial = target_name_temporary(target, key, target->partial);
+    memcpy(staged.name, target->partial, sizeof staged.name);
+    (void)ctl_import_key_text(key, staged.key);
+    target->is_staging = !target->has_flush;
+    if (target->is_staging && !target->import->is_dry_run)
+        buf_append(&target->staged, &staged, sizeof staged);
+    /* This field also lets RENAME succeed if all others have expired. */
+    if (has_field_ttls)
+        target_add(target,
+                   TARGET_COMMAND("HSET", partial, slice_text(target->sentinel), slice_text("")));
+}
+
+void target_publish(struct target *target, const struct rdb_entry *entry, bool has_field_ttls)
+{
     target->is_staging = false;
-    if (type == KEY_HASH)
-        target_add(target, TARGET_ARGS(slice_text("HSET"), partial, field, slice_text("")));
-    target_add(target, TARGET_ARGS(slice_text("RENAME"), partial, entry->key));
-    if (type == KEY_HASH) target_add(target, TARGET_ARGS(slice_text("HDEL"), entry->key, field));
+    target_add(target, TARGET_COMMAND("RENAME", slice_text(target->partial), entry->key));
+    if (has_field_ttls)
+        target_add(target, TARGET_COMMAND("HDEL", entry->key, slice_text(target->sentinel)));
     if (entry->expiry_ms != 0) target_add_expiry(target, entry->key, entry->expiry_ms);
 }

@@ -1,8 +1,12 @@
-/* target.h - exactly-once transactions on the server that receives a dataset: Redis, Valkey or a FlashKV cluster.
+/* target.h - the writer of all copies: exactly-once transactions on Redis, Valkey or a FlashKV cluster.
  *
  * Each batch of commands is one MULTI that watches and rewrites the marker, the key import.name. After a lost
  * connection or a leader change, the marker shows whether the batch was executed. It also reveals another kvctl, and a
  * target that has lost data. Its value is six decimal numbers: run id, batch number, and struct target_checkpoint.
+ * " =" and the checkpoint's events may follow.
+ *
+ * A large value is staged: earlier transactions build it under a temporary name, and the batch renames it if it has all
+ * of its elements. Database numbers are the target's.
  *
  * The connection is a struct ctl_redis, because libkvclient has no transactions across databases. */
 #ifndef KV_KVCTL_COPY_TARGET_H
@@ -11,18 +15,26 @@
 #include "client/kvctl/copy/ctl_import.h"
 #include "client/kvctl/ctl_redis.h"
 
-/* The state of the source that the target equals. All zero: none, because a copy is in progress. */
+#define TARGET_NAME_SIZE 128u
+#define TARGET_PIECE_SIZE (128u * KIB) /* Bytes per command that has many arguments. */
+
+/* What the next run must know. */
 struct target_checkpoint {
+    /* The state of a FlashKV source that the target equals. All zero: none, because a copy is in progress. */
     uint64_t index, time_ms;
     int64_t offset_ms; /* dataset.offset_ms */
-    uint64_t
-        state_hash; /* A cluster that was created again has the same id, but another history. */
+    /* A cluster that was created again has the same id, but another history. */
+    uint64_t state_hash;
+    /* The value of notify-keyspace-events that must be restored on a Redis source. */
+    bool has_events;
+    char events[64];
 };
 
 struct target_batch {
     struct buf commands; /* RESP */
     uint64_t count;
     uint64_t database; /* Selected by the commands so far. */
+    uint64_t delete_count, select_count;
 };
 
 /* To initialize, set import, and either is_cluster or url. */
@@ -30,50 +42,89 @@ struct target {
     struct ctl_import *import; /* Holds the sticky failure. */
     bool is_cluster;
     struct ctl_redis_url url;
+    /* Called between WATCH and MULTI of a batch with target_watch(). It may read the target. May be NULL. */
+    bool (*confirm)(void *context);
+    void *context;
+    bool is_bulk;       /* Batches need not be atomic. */
+    bool deletes_first; /* With is_bulk: a key is deleted before its new value is staged. */
+
     struct ctl_redis redis;
-    uint16_t version; /* RDB version */
-    uint64_t database_count;
-    int64_t skew_ms; /* The target's clock minus the local clock. */
+    uint64_t connection_count;
+    uint16_t version;   /* RDB version */
+    uint32_t databases; /* A bit for each one that can be selected. */
+    int64_t skew_ms;    /* The target's clock minus the local clock. */
     /* Why the target no longer matches the commands sent. Until target_claim(), all commands are dropped. */
     char diverged[CTL_IMPORT_WHY_SIZE];
     bool has_lost_data; /* That is the reason, rather than a rejected command. */
+    bool is_full;       /* The reason is OOM. */
+    bool has_deleted;   /* The target may still be reclaiming memory. */
 
-    char marker[CTL_IMPORT_TEXT_SIZE]; /* As stored; empty: absent. */
-    uint64_t run, batch_number;
+    char marker[CTL_IMPORT_TEXT_SIZE];   /* As stored; empty: absent. */
+    struct target_checkpoint checkpoint; /* In that marker. */
+    /* The marker of a discarded batch that may still be executed; empty: there is none, or it was executed. */
+    char in_doubt[CTL_IMPORT_TEXT_SIZE];
+    uint64_t run, batch_number, name_count;
     bool is_claiming;
     char sentinel[64]; /* A random string that no data equals. */
 
     uint64_t database; /* Receives the next commands. */
-    /* A large value is built under a temporary name by earlier transactions, and renamed by the batch. */
     struct target_batch batch, staging;
-    uint64_t staged_count;
+    struct buf staged;              /* The values that the batch renames. */
+    struct buf watched;             /* For each key: u8 database, sized name. */
+    char partial[TARGET_NAME_SIZE]; /* The name of the value that is being staged. */
     bool is_staging;
     bool has_flush; /* The batch flushes or swaps databases, so nothing can be staged before it. */
     bool avoids_restore; /* The current key must be built by commands. */
 };
 
+/* Expands to an array of slices and its length. */
+#define TARGET_ARGS(...)                                                                           \
+    (const struct slice[]){__VA_ARGS__},                                                           \
+        (uint32_t)(sizeof((const struct slice[]){__VA_ARGS__}) / sizeof(struct slice))
+/* The same for the command @name, a C string. */
+#define TARGET_COMMAND(name, ...) TARGET_ARGS(slice_text(name), __VA_ARGS__)
+/* These format their argument in a buffer that lasts until the end of the enclosing block. */
+#define TARGET_NUMBER(number) target_number((int64_t)(number), (char[RDB_DIGITS_SIZE]){0})
+#define TARGET_ID(id) stream_id_text(id, (char[STREAM_ID_TEXT_SIZE]){0})
+struct slice target_number(int64_t number, char text[RDB_DIGITS_SIZE]);
+
 /* ---- target_connect.c ------------------------------------------------------------------------ */
 
-/* Connects, and rejects a server that cannot hold a copy. */
+/* Connects, and rejects a server that cannot hold a copy. Set import.name first. */
 bool target_open(struct target *target);
 void target_close(struct target *target);
 /* Call after each exchange. Returns true after reconnecting: repeat the exchange. A permanent error, or the timeout,
  * fails the import. *@since_ms is 0 before the first attempt. */
 bool target_retry(struct target *target, int64_t *since_ms);
-/* Whether the error @reply is temporary. If so, the connection counts as lost. */
-bool target_is_unavailable(struct target *target, const struct resp_node *reply);
-/* Like ctl_redis_expect(), but temporary errors can be retried. */
+/* Like ctl_redis_read(). After a temporary error, the connection counts as lost and the reply is null. */
+const struct resp_node *target_read(struct target *target);
+/* The same. Any other error fails the connection. */
 const struct resp_node *target_expect(struct target *target, const char *name);
 /* Executes an idempotent command in @database. The reply is valid until the next one, and null after a failure. */
+const struct resp_node *target_try(struct target *target, uint64_t database,
+                                   const struct slice *args, uint32_t count);
+/* The same. An error reply fails the import. */
 const struct resp_node *target_call(struct target *target, uint64_t database,
                                     const struct slice *args, uint32_t count);
 void target_put_select(struct buf *out, uint64_t database);
 uint64_t target_now_ms(const struct target *target);
 
-/* Expands to an array of slices and its length. */
-#define TARGET_ARGS(...)                                                                           \
-    (const struct slice[]){__VA_ARGS__},                                                           \
-        (uint32_t)(sizeof((const struct slice[]){__VA_ARGS__}) / sizeof(struct slice))
+/* ---- target_scan.c --------------------------------------------------------------------------- */
+
+/* Iterates over the target's keys in the import's selection. To initialize, set the first field. */
+struct target_scan {
+    struct target *target;
+    struct slice own_prefix; /* Unless empty, it replaces the selected prefixes. */
+    uint64_t database;       /* Of the current key. */
+    struct slice key;        /* Borrowed until the next call. */
+    uint32_t next_part;      /* Counts through the prefixes of each database. */
+    struct slice prefix;
+    bool has_more;
+    struct buf cursor, page;
+    struct reader keys;
+};
+/* Frees the scan when it returns false, as it does after a failure. Commands may be committed between calls. */
+bool target_scan_next(struct target_scan *scan);
 
 /* ---- target.c -------------------------------------------------------------------------------- */
 
@@ -81,28 +132,55 @@ bool target_is_ok(struct target *target); /* neither failed, interrupted nor div
 /* Keeps the first reason. */
 void target_diverge(struct target *target, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Discards queued commands and takes over the marker. False: there is none. */
-bool target_claim(struct target *target, struct target_checkpoint *checkpoint);
-/* Fails the import if the target lacks @database. */
+/* Discards queued commands, takes over the marker, reads target.checkpoint, and deletes the values that an earlier run
+ * has staged. Returns false, and writes nothing, if there is no marker. */
+bool target_claim(struct target *target);
+/* Directs the next commands to @database. Fails the import if the target lacks it. Then like target_is_ok(). */
 bool target_use(struct target *target, uint64_t database);
 
 void target_add(struct target *target, const struct slice *args, uint32_t count);
 /* The same for a caller that appends the @count arguments to the result as bulk strings. */
 struct buf *target_begin_command(struct target *target, uint64_t count);
+void target_delete(struct target *target, struct slice key);
 /* Sets the expiry of @key; 0 removes it. */
 void target_add_expiry(struct target *target, struct slice key, uint64_t expiry_ms);
+void target_add_field_expiry(struct target *target, struct slice key, const struct element *field);
 void target_add_element(struct target *target, struct slice key, enum key_type type,
                         const struct element *element);
 /* Call before adding FLUSHDB or SWAPDB. */
 void target_begin_flush(struct target *target);
-/* The commands between these two calls build import.partial, which then replaces the key of @entry. */
-void target_stage(struct target *target, struct slice key);
-void target_publish(struct target *target, const struct rdb_entry *entry, enum key_type type);
+/* Returns a new temporary name in the slot of @key, which target_claim() would delete. */
+struct slice target_name_temporary(struct target *target, struct slice key,
+                                   char name[TARGET_NAME_SIZE]);
+/* The commands between these two calls build target.partial with @count elements, which then replaces the key of
+ * @entry. The count of a hash that @has_field_ttls is not reliable, so a sentinel field shows that it is complete. */
+void target_stage(struct target *target, struct slice key, enum key_type type, uint64_t count,
+                  bool has_field_ttls);
+void target_publish(struct target *target, const struct rdb_entry *entry, bool has_field_ttls);
 
-/* Executes the batch atomically. A NULL @checkpoint deletes the marker. */
-void target_commit(struct target *target, const struct target_checkpoint *checkpoint);
+/* Guards the batch: it is discarded if @key changes after target.confirm was called, or if that returns false. */
+void target_watch(struct target *target, uint64_t database, struct slice key);
+bool target_is_full(const struct target *target);
+/* Executes the batch atomically, or in a dry run drops it. A NULL @checkpoint keeps the last one. Returns false if
+ * the batch was discarded, or unless target_is_ok(). */
+bool target_commit(struct target *target, const struct target_checkpoint *checkpoint);
 void target_commit_if_full(struct target *target);
+/* Unless @keeps_marker, executes the batch and deletes the marker. Fails the import if the target has diverged. */
+void target_finish(struct target *target, bool keeps_marker);
 /* Fails the import because the target cannot store the field expiries of @key. */
 void target_reject_field_ttls(struct target *target, struct slice key);
+
+/* ---- target_key.c, target_stream.c: one key -------------------------------------------------- */
+
+/* These return why the target cannot store a key with this name, or this value; or NULL. */
+const char *target_key_error(uint64_t database, struct slice key);
+const char *target_value_error(struct target *target, const struct rdb_entry *entry);
+/* Queues the commands that replace the key, which must not point into import.room, and counts it as copied. Returns
+ * target_value_error(). */
+const char *target_put(struct target *target, const struct rdb_entry *entry);
+/* Queues a RESTORE of the code and body in import.bufs[2]. */
+void target_restore(struct target *target, const struct rdb_entry *entry);
+/* Builds the valid stream @value as target.partial. @groups are the bytes after its head. */
+void target_build_stream(struct target *target, const struct rdb_value *value, struct slice groups);
 
 #endif

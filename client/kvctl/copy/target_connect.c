@@ -12,25 +12,27 @@
 
 #define RETRY_MS 100
 #define SKEW_NOTED_MS 5000
+#define VALUE_SIZE_DEFAULT (8u * MIB) /* The lowest default of max-value in any release. */
 
-bool target_is_unavailable(struct target *target, const struct resp_node *reply)
+static const struct resp_node null = {.kind = RESP_NULL, .span = 1};
+
+const struct resp_node *target_read(struct target *target)
 {
     static const char *const codes[] = {"LOADING ", "BUSY ", "TRYAGAIN ", "CLUSTERDOWN ",
                                         "UNCERTAIN "};
+    const struct resp_node *reply = ctl_redis_read(&target->redis);
     for (size_t i = 0; reply->kind == RESP_ERROR && i < sizeof codes / sizeof codes[0]; i++) {
         if (!dataset_has_prefix(reply->text, slice_text(codes[i]))) continue;
         ctl_redis_fail(&target->redis, CTL_REDIS_LOST, "%.*s", (int)reply->text.size,
                        (const char *)reply->text.data);
-        return true;
+        return &null;
     }
-    return false;
+    return reply;
 }
 
 const struct resp_node *target_expect(struct target *target, const char *name)
 {
-    const struct resp_node *reply = ctl_redis_read(&target->redis);
-    (void)target_is_unavailable(target, reply); /* The connection keeps its first failure. */
-    return ctl_redis_check(&target->redis, reply, name);
+    return ctl_redis_check(&target->redis, target_read(target), name);
 }
 
 void target_put_select(struct buf *out, uint64_t database)
@@ -91,27 +93,27 @@ static void inspect_redis(struct target *target)
 }
 
 /* A SELECT that fails inside MULTI would send the commands after it to the wrong database. */
-static void count_databases(struct target *target)
+static void find_databases(struct target *target)
 {
-    uint64_t count = 0;
+    const uint64_t own = ctl_import_state_database(target->import);
+    uint32_t found = 0;
     for (uint64_t i = 0; i < SPACE_DATABASES; i++) target_put_select(&target->redis.out, i);
-    for (uint64_t i = 0; i < SPACE_DATABASES; i++) {
-        const struct resp_node *reply = i == 0 ? target_expect(target, "SELECT")
-                                               : ctl_redis_read(&target->redis);
-        if (!target_is_unavailable(target, reply) && reply->kind == RESP_SIMPLE && count == i)
-            count++;
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        const struct resp_node *reply = i == 0 && own == 0 ? target_expect(target, "SELECT")
+                                                           : target_read(target);
+        found |= (uint32_t)(reply->kind == RESP_SIMPLE) << i;
     }
-    if (count < target->database_count)
+    if ((target->databases & ~found) != 0)
         ctl_redis_fail(&target->redis, CTL_REDIS_REFUSED, "it has fewer databases than before");
-    if (target->redis.state == CTL_REDIS_OPEN) target->database_count = count;
+    if (target->redis.state == CTL_REDIS_OPEN) target->databases = found;
 }
 
-/* The estimate is never behind the target's clock. */
+/* The estimate is never behind the target's clock. If the user may not read it, the clocks must agree. */
 static void measure_skew(struct target *target)
 {
     const int64_t before_ms = ctl_wall_ms();
     ctl_redis_put(&target->redis, "TIME", CTL_NO_WORD);
-    const struct resp_node *reply = target_expect(target, "TIME");
+    const struct resp_node *reply = target_read(target);
     if (reply->span != 3) return;
     const uint64_t now_ms = ctl_live_number(reply[1].text) * 1000 +
                             ctl_live_number(reply[2].text) / 1000;
@@ -153,9 +155,10 @@ static void reconnect(struct target *target)
     if (target->is_cluster) locate_leader(target);
     target->url.is_target = true;
     target->url.timeout_ms = target->import->timeout_ms;
+    target->connection_count++;
     ctl_redis_open(&target->redis, &target->url);
     if (!target->is_cluster) inspect_redis(target);
-    count_databases(target);
+    find_databases(target);
     measure_skew(target);
 }
 
@@ -186,18 +189,29 @@ bool target_retry(struct target *target, int64_t *since_ms)
     return target->redis.state == CTL_REDIS_OPEN || fail(target);
 }
 
-const struct resp_node *target_call(struct target *target, uint64_t database,
-                                    const struct slice *args, uint32_t count)
+const struct resp_node *target_try(struct target *target, uint64_t database,
+                                   const struct slice *args, uint32_t count)
 {
-    static const struct resp_node null = {.kind = RESP_NULL, .span = 1};
-    char name[CTL_IMPORT_TEXT_SIZE];
-    for (int64_t since_ms = 0; target->import->exit == CTL_DONE;) {
+    struct ctl_import *import = target->import;
+    if (import->on_exchange != NULL) import->on_exchange(import->context);
+    for (int64_t since_ms = 0; import->exit == CTL_DONE;) {
         target_put_select(&target->redis.out, database);
         resp_put_command(&target->redis.out, args, count);
         (void)target_expect(target, "SELECT");
-        const struct resp_node *reply = target_expect(target, ctl_import_key_text(args[0], name));
-        if (!target_retry(target, &since_ms)) return reply;
+        const struct resp_node *reply = target_read(target);
+        if (!target_retry(target, &since_ms)) return import->exit == CTL_DONE ? reply : &null;
     }
+    return &null;
+}
+
+const struct resp_node *target_call(struct target *target, uint64_t database,
+                                    const struct slice *args, uint32_t count)
+{
+    char name[CTL_IMPORT_TEXT_SIZE];
+    const struct resp_node *reply = target_try(target, database, args, count);
+    if (reply->kind != RESP_ERROR) return reply;
+    (void)ctl_redis_check(&target->redis, reply, ctl_import_key_text(args[0], name));
+    (void)fail(target);
     return &null;
 }
 
@@ -222,17 +236,9 @@ bool target_open(struct target *target)
                  " s; expiry times are copied as absolute times",
                  target->skew_ms / 1000);
     }
-    import->value_size_max = target->is_cluster ? ctl_import_value_size_max(import->ctl->kv)
-                                                : RESP_BULK_MAX;
+    import->value_size_max = target->is_cluster
+                                 ? ctl_import_option(import, "max-value", VALUE_SIZE_DEFAULT)
+                                 : RESP_BULK_MAX;
     import->target = target;
     return target_use(target, ctl_import_state_database(import));
-}
-
-void target_close(struct target *target)
-{
-    target->import->target = NULL;
-    ctl_redis_close(&target->redis);
-    buf_close(&target->batch.commands);
-    buf_close(&target->staging.commands);
-    explicit_bzero(target->url.password, sizeof target->url.password);
 }
