@@ -92,10 +92,10 @@ class Background:
         return self.result(code)
 
     def finish(self, copies=1):
-        """Stops it and checks the number of full copies. Two causes of a copy depend on timing: a stall during a
-        failover shifts log time, and a long batch that ends with SWAPDB exceeds a standby's limit."""
+        """Stops it and checks the number of full copies. One cause of a copy depends on timing: a long batch that
+        ends with SWAPDB exceeds a standby's limit."""
         report = self.stop()
-        copies += len(re.findall("(?i)clock was corrected|TOOBIG a transaction or script with 'swapdb'", self.log()))
+        copies += len(re.findall("(?i)TOOBIG a transaction or script with 'swapdb'", self.log()))
         self.test.assertEqual(copies, report["full_copies"], self.log())
 
 

@@ -163,7 +163,7 @@ class Servers(ExportTest):
                 ("may evict", None, "--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"),
                 ("replica", None, "--replicaof", "127.0.0.1", harness.free_port()),
                 ("cluster mode", None, "--cluster-enabled", "yes", "--cluster-port", harness.free_port()),
-                ("KVCTL_TARGET_PASS", None, "--requirepass", "secret"), ("OOM", None, "--maxmemory", 1),
+                ("KVCTL_TARGET_PASS", None, "--requirepass", "secret"), ("OOM", "7.4", "--maxmemory", 1),
                 ("no database 3", "7.4", "--databases", 2), ("fields with a TTL", "7.2")):
             with self.subTest(text):
                 self.serve(release, *options)

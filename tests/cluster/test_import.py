@@ -111,6 +111,41 @@ class Moving(ImportTest):
         self.assert_same()
         self.assertEqual(b"", self.events())
 
+    def test_an_import_of_an_earlier_release_is_resumed(self):
+        self.theirs.call("MSET", "a", 1, "b", 2)
+        self.copy(self.url, "--no-follow", "--keep")
+        name = min(self.ours.call("KEYS", "kvctl-import:*"))
+        run(self.ours, [("SET", name, "77 1 0 0 1 xK"), ("RPUSH", name + b":77{3}", "piece")])
+        run(self.theirs, [("DEL", "a"), ("CONFIG", "SET", EVENTS, "KEA")])
+        self.assertIn("resuming", self.copy(self.url, "--no-follow").stderr)
+        self.assert_same()
+        self.assertEqual(b"xK", self.events())
+
+    def test_prefixes_prune_and_dry_run_work_with_a_server_and_a_file(self):
+        self.theirs.call("MSET", "a:1", 1, "a:b:1", 1, "b:1", 1, "c:1", 1)
+        selection = "--prefix", "b:", "--prefix", "a:b", "--prefix", "a:", "--prune"
+        for source in ((self.url, "--no-follow"), (self.saved(),)):
+            run(self.ours, [("FLUSHALL",), ("MSET", "a:1", 0, "b:2", 0, "d:1", 0)])
+            before = content(self.ours)
+            self.assertRegex(self.copy(*source, *selection, "--dry-run").stdout, "keys: 3 copied .*, 1 deleted")
+            self.assertEqual(before, content(self.ours))
+            self.assertEqual(3, json.loads(self.copy(*source, *selection, "-o", "json").stdout)["verified"])
+            self.assertEqual([b"a:1", b"a:b:1", b"b:1", b"d:1"], sorted(self.ours.call("KEYS", "*")))
+            self.assertIn("no key matches", self.copy(*source, "--prefix", "d:", "--prune", code=REFUSED).stderr)
+            self.assertEqual(1, self.ours.call("EXISTS", "d:1"))
+            run(self.ours, [("FLUSHALL",), ("SET", "d:1", 0), ("FUNCTION", "LOAD", "#!lua name=own\nredis.register_function('f', function() end)")])
+            self.copy(*source, "--prune")
+            self.assert_same()
+            self.assertEqual([], self.ours.call("FUNCTION", "LIST"))
+
+    def test_a_server_is_copied_into_a_cache_only_if_that_is_confirmed(self):
+        self.addCleanup(self.ours.call, "KV.BUDGET", 0, "MAXBYTES", 0, "POLICY", "default")
+        self.ours.call("KV.BUDGET", 0, "MAXBYTES", "300kb", "POLICY", "allkeys-lru")
+        run(self.theirs, (("SET", n, os.urandom(1000)) for n in range(600)))
+        self.assertRegex(self.copy(self.url, "--no-follow", code=REFUSED).stderr, "(?s)evict.*--yes")
+        self.assertEqual({}, content(self.ours))
+        self.assertIn("evicted", self.copy(self.url, "--no-follow", "--yes").stdout)
+
     def test_one_database_gets_another_number_and_is_kept_up(self):
         run(self.theirs, [("SET", "other", 1), ("SELECT", 3), ("MSET", "a", 1, "b", 2)])
         self.copy(self.url + "/3", "-n", "5", "--no-follow", "--keep")

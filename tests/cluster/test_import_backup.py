@@ -2,6 +2,8 @@
 """kvctl import of a backup file into a running cluster."""
 
 import datetime
+import itertools
+import json
 import os
 import pathlib
 import subprocess
@@ -12,6 +14,7 @@ from archived import make_key
 from harness import Cluster, wait_until
 from importing import REFUSED, USAGE, content, run
 from mirroring import ELECTION_MS, LIBRARY, Background, MirrorTest, fill, timeout_option
+from test_import_verify import Proxy
 
 
 class RepairTest(MirrorTest):
@@ -125,10 +128,91 @@ class Repair(RepairTest):
         self.kvctl(self.cluster, "export", rdb)
         for text, *arguments in (("needs an archive", self.file, "--follow"), ("not for a backup", self.file, "--keep"),
                                  ("give both", self.file, "-n", 1), ("give both", self.file, "-n", 0, "--prefix", "p", "--prune"),
-                                 ("is for a backup", rdb, "--prefix", "p"),
-                                 ("is for a backup", f"redis://127.0.0.1:{harness.free_port()}", "--prune")):
+                                 ("is for a backup", rdb, "--resume-ttls"),
+                                 ("is for a backup", f"redis://127.0.0.1:{harness.free_port()}", "--rev", 1)):
             with self.subTest(arguments):
                 self.assertIn(text, self.kvctl(self.cluster, "import", *arguments, code=USAGE))
+
+
+class Room(RepairTest):
+    """The keys take 2 MB, and one of them 0.6 MB."""
+
+    def setUp(self):
+        super().setUp()
+        self.addCleanup(run, self.ours, [("KV.BUDGET", 0, "MAXBYTES", 0, "POLICY", "default"), ("CONFIG", "SET", "maxmemory", 0)])
+        run(self.ours, [*(("SET", n, os.urandom(1000)) for n in range(1400)), ("RPUSH", "list", *(os.urandom(600) for _ in range(1000)))])
+        self.save()
+
+    def limit(self, size, policy):
+        run(self.ours, [("FLUSHALL",), ("KV.BUDGET", 0, "MAXBYTES", size, "POLICY", policy)])
+
+    def test_what_does_not_fit_is_rejected_unless_it_replaces_keys(self):
+        run(self.ours, [("CONFIG", "SET", "maxmemory", "2500kb"), ("SET", 7, "wrong")])
+        self.assertRegex(self.repair(), "keys: 1 copied .*, 1400 unchanged")
+        self.assertRegex(self.repair("--source-db", 0, "--db", 1, code=REFUSED), "maxmemory has .* left.*OOM")
+        for size, policy in (("1mb", "noeviction"), ("1mb", "volatile-lru"), ("300kb", "allkeys-lru")):
+            self.limit(size, policy)
+            self.assertRegex(self.repair("--yes", code=REFUSED), "budget of database 0 has .* left.*OOM")
+            self.assertEqual({}, content(self.ours))
+
+    def test_eviction_needs_a_confirmation_and_spares_staged_keys(self):
+        self.limit("1mb", "allkeys-random")
+        self.assertIn("evict", self.repair("--dry-run"))
+        self.assertRegex(self.repair(code=REFUSED), "(?s)evict.*--yes")
+        self.assertEqual({}, content(self.ours))
+        own = [f"kvctl-import:other:{n}" for n in range(50)]
+        run(self.ours, (("SET", key, 1) for key in own))
+        self.assertRegex(self.repair("--yes"), r"keys: 1401 copied .*, \d+ evicted")
+        self.assertEqual(len(own), self.ours.call("EXISTS", *own))
+        self.assertIn(self.ours.call("LLEN", "list"), (0, 1000))
+
+
+class Interference(RepairTest):
+    """kvctl reaches the node through a proxy, which calls self.action before the command self.proxy.command."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.proxy = cls.enterClassContext(Proxy(0))
+        cls.address = cls.proxy.url.removeprefix("redis://")
+        cls.cluster = cls.enterClassContext(Cluster(1, advertise_client=cls.address))
+        cls.proxy.target = cls.cluster.nodes[0].client_port
+
+    def setUp(self):
+        super().setUp()
+        run(self.ours, [("MSET", "a", "intact", "b", 1, "c", 1), ("RPUSH", "list", *range(600))])
+        self.save()
+        rdb = self.file.with_suffix(".rdb")
+        self.kvctl(self.cluster, "export", rdb)
+        self.sources = self.file, rdb
+
+    def interfere(self, source, command=b"", action=list, edit=lambda data: data, code=0):
+        calls = itertools.count()
+        run(self.ours, [("FLUSHALL",), ("SET", "list", "old")])
+        self.proxy.command, self.proxy.action, self.proxy.edit = command, lambda: next(calls) == 0 and action(), edit
+        done = subprocess.run([os.path.join(harness.BIN, "kvctl"), "--nodes", self.address, *timeout_option(), "-o", "json", "import", source],
+                              capture_output=True, text=True, env=harness.clean_environment(), check=False)
+        self.proxy.edit = lambda data: data
+        self.assertEqual(code, done.returncode, done.stderr)
+        return done
+
+    def test_a_part_of_a_key_is_not_published(self):
+        def shorten():
+            self.ours.call("LPOP", *self.ours.call("KEYS", "kvctl-import:*{*"))
+        for source, command in zip(self.sources, (b"LLEN", b"RENAME"), strict=True):
+            self.assertIn("temporary copy", self.interfere(source, command, shorten, code=REFUSED).stderr)
+            self.assertEqual([b"old", []], run(self.ours, [("GET", "list"), ("KEYS", "kvctl-import:*{*")]))
+
+    def test_later_changes_by_clients_stay_and_are_no_failure(self):
+        for source in self.sources:
+            done = self.interfere(source, b"DUMP", lambda: run(self.ours, [("INCR", "b"), ("DEL", "c"), ("LPOP", "list")]))
+            counts = json.loads(done.stdout)
+            self.assertEqual((4, 1, 3), (counts["copied"], counts["verified"], counts["changed"]))
+            self.assertEqual([b"2", 599, 3], run(self.ours, [("GET", "b"), ("LLEN", "list"), ("DBSIZE",)]))
+
+    def test_a_value_that_does_not_arrive_intact_is_a_failure(self):
+        for source in self.sources:
+            done = self.interfere(source, edit=lambda data: data.replace(b"\nintact\r", b"\nbroken\r"), code=REFUSED)
+            self.assertIn("differ on the target: 1;", done.stderr)
 
 
 if __name__ == "__main__":

@@ -3,7 +3,9 @@
 
 import os
 import pathlib
+import signal
 import sys
+import time
 
 import harness
 from certs import Certs
@@ -11,15 +13,16 @@ from harness import Cluster, wait_until
 from importing import NO_ANSWER, REFUSED, run
 from mirroring import ELECTION_MS, MARKER, Background, MirrorTest, fill
 from s3 import S3
+from test_import_verify import Proxy
 
 
 class Standby(MirrorTest):
     environment = None
     archive = None
 
-    def prepare(self, node_count=1, **options):
+    def prepare(self, node_count=1, standby_options=None, **options):
         self.primary = self.enterContext(Cluster(node_count, election_timeout=ELECTION_MS, **options))
-        self.standby = self.enterContext(Cluster(node_count, election_timeout=ELECTION_MS, cluster_token="standby"))
+        self.standby = self.enterContext(Cluster(node_count, election_timeout=ELECTION_MS, cluster_token="standby", **standby_options or {}))
         self.archive = self.archive or f"file://{harness.work_directory('archive')}"
         self.connect()
         fill(self.ours, field_ttls=True)
@@ -93,14 +96,64 @@ class Standby(MirrorTest):
         self.assert_same(self.ours, self.theirs, MARKER)
 
     if "--long" in sys.argv:
-        def test_a_key_too_large_for_dump_does_not_prevent_promotion(self):
+        def test_a_key_too_large_for_dump_is_verified(self):
             self.prepare()
             for _ in range(66):
                 self.ours.call("RPUSH", "large", os.urandom(2 ** 20))
             self.follow()
             self.catch_up(self.follower, self.ours, self.theirs)
             self.follower.stop()
-            self.assertIn("too large for DUMP", self.follower.log())
+            self.theirs.call("LSET", "large", 40, "x")
+            self.follow()
+            self.assertIn("differ on the target: 1;", str(self.follower.stop(REFUSED)))
+
+    def test_an_outage_of_the_primary_changes_only_expiry_times(self):
+        self.prepare()
+        self.follow()
+        expiry, revision = self.theirs.call("PEXPIRETIME", "relative"), self.theirs.call("KV.GET", "string1")
+        node, until = self.primary.nodes[0], time.monotonic() + 2
+        node.terminate()
+        wait_until("the outage is over", lambda: time.monotonic() > until)
+        node.start()
+        node.wait_serving(60)
+        self.connect()
+        self.follower.wait("the TTL is extended", lambda: self.theirs.call("PEXPIRETIME", "relative") > expiry + 1000)
+        self.check()
+        self.follower.finish()
+        self.assertEqual(revision, self.theirs.call("KV.GET", "string1"))
+
+    def test_a_new_copy_skips_equal_keys_and_needs_no_spare_memory(self):
+        self.prepare()
+        run(self.ours, (("SADD", "large", *range(first, first + 10_000)) for first in range(0, 40_000, 10_000)))
+        self.follow()
+        self.catch_up(self.follower, self.ours, self.theirs)
+        self.follower.kill()
+        used = int(self.theirs.call("INFO", "memory").partition(b"used_memory_index:")[2].split()[0])
+        marker = self.theirs.call("KEYS", MARKER + b"*")[0]
+        run(self.theirs, [("SREM", "large", 7), ("SADD", marker + b":0{1}", *range(30_000)),
+                          ("CONFIG", "SET", "max-index-memory", used + 500_000)])
+        self.follow("--prune")
+        self.assertLess(self.follower.stop()["copied"], 5)
+        self.assert_same(self.ours, self.theirs, MARKER)
+        self.assertEqual([marker], self.theirs.call("KEYS", MARKER + b"*"))
+
+    def test_a_second_follower_takes_over_from_one_that_advances(self):
+        proxy, stopped = self.enterContext(Proxy(0)), []
+        self.prepare(standby_options={"advertise_client": proxy.url.removeprefix("redis://")})
+        proxy.target = self.standby.nodes[0].client_port
+        self.follow()
+        first = self.follower
+        # The second one sends TIME after it has read the end of the archive, and before it claims the standby.
+        proxy.command = b"TIME"
+        proxy.action = lambda: stopped or stopped.append(wait_until("it has started", lambda: self.follower is not first)
+                                                         and self.follower.process.send_signal(signal.SIGSTOP))
+        self.follower = self.start(self.standby, "import", "--follow")
+        self.follower.wait("it is stopped", lambda: stopped)
+        self.catch_up(first, self.ours, self.theirs)
+        self.follower.process.send_signal(signal.SIGCONT)
+        self.follower.wait_for("resuming where")
+        self.assertIn("another kvctl", str(first.result(REFUSED)))
+        self.check()
 
     def test_a_gap_causes_a_new_copy(self):
         self.prepare(segment_size="256KB", retention="256KB")

@@ -303,7 +303,9 @@ static void walk(struct copy *copy, const char *activity)
     rdb_file_begin(file, slice_of(source->bytes, source->size));
     for (uint64_t count = 0; target_is_ok(&source->target); count++) {
         const uint64_t offset = offset_of(source, file);
-        if (!rdb_file_next(file, &source->room, &source->entry)) break;
+        struct rdb_entry entry;
+        if (!rdb_file_next(file, &source->room, &entry)) break;
+        source->entry = entry;
         const struct verifier_key key = {.database = ctl_import_target(import, file->database),
                                          .key = source->entry.key,
                                          .size = source->entry.value.body.size,
