@@ -3,6 +3,7 @@
 
 import contextlib
 import itertools
+import os
 import pathlib
 import re
 import shutil
@@ -309,6 +310,13 @@ class WithRedis(ShardTest):
         self.ours.call("FLUSHALL")
         self.kvctl(self.cluster, "import", self.file)
         self.assert_same(self.theirs, self.ours)
+
+    def test_maxmemory_is_checked_for_each_shard(self):
+        self.ours.call("CONFIG", "SET", "maxmemory", "400kb")
+        for tag, code in (("{one}", 1), ("", 0)):
+            run(self.theirs, [("FLUSHALL",), *(("SET", f"{tag}{n}", os.urandom(1000)) for n in range(600))])
+            self.assertEqual(code == 1, "maxmemory of shard" in self.kvctl(self.cluster, "import", self.url, "--no-follow", code=code))
+            self.assertEqual(0 if code else 600, self.ours.call("DBSIZE"))
 
     def test_an_export_follows_a_flush_and_a_merge(self):
         set_keys(self.cluster, "flushed")

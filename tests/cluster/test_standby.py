@@ -135,6 +135,10 @@ class Standby(MirrorTest):
         self.follow("--prune")
         self.assertLess(self.follower.stop()["copied"], 5)
         self.assert_same(self.ours, self.theirs, MARKER)
+        self.follow()
+        self.ours.call("RENAME", "large", "renamed")
+        self.follower.wait_for("all keys are copied")
+        self.check()
         self.assertEqual([marker], self.theirs.call("KEYS", MARKER + b"*"))
 
     def test_a_second_follower_takes_over_from_one_that_advances(self):

@@ -249,7 +249,8 @@ static void verify_key(struct copy *copy, const struct verifier_key *key)
     if (!exists && !copy->is_exclusive) return;
     if (verifier_match(&copy->verifier, key, exists ? &entry : NULL, NULL) != CTL_MATCH_DIFFERENT) {
         import->verified_count++;
-    } else if (exists && import->skipped_count > 0 && target_value_error(copy->target, &entry) != NULL) {
+    } else if (exists && import->skipped_count > 0 &&
+               target_value_error(copy->target, &entry) != NULL) {
         return; /* It was reported as skipped. */
     } else if (!copy->is_exclusive && !verifier_exists(key) &&
                room_count_evicted(&copy->room, key->database)) {

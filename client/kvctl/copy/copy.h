@@ -1,7 +1,7 @@
 /* copy.h - makes the selected keys of a target equal to a source that does not change: an RDB file or a dataset.
  *
- * The steps are copy_check_room(), copy_keys() and copy_verify(). Each walks the source. A copy is resumed by walking it
- * again and skipping the keys that are equal. */
+ * The steps are copy_check_room(), copy_keys() and copy_verify(). Each walks the source. A copy is resumed by walking
+ * it again and skipping the keys that are equal. */
 #ifndef KV_KVCTL_COPY_COPY_H
 #define KV_KVCTL_COPY_COPY_H
 
@@ -15,7 +15,7 @@ struct copy {
     struct target *target;
     /* Calls copy_visit() for each selected key. @activity is for the progress line. */
     void (*walk)(struct copy *copy, const char *activity);
-    /* Reads a key of the walk. @entry is borrowed until the next call. False: it has expired, or the import has failed. */
+    /* Reads a key of the walk. @entry is borrowed until the next call. False: it has expired, or on failure. */
     bool (*load)(struct copy *copy, const struct verifier_key *key, struct rdb_entry *entry);
     /* Whether the source has a key of the target's @database. Only needed with prunes. */
     bool (*has)(struct copy *copy, uint64_t database, struct slice key);

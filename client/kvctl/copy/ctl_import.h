@@ -5,7 +5,7 @@
  * named after the source:
  *
  *   kvctl-import:SOURCE        the marker (target.h)
- *   kvctl-import:SOURCE:keys   the ledger, per database: keys copied from a server, which are deleted when it loses them
+ *   kvctl-import:SOURCE:keys   the ledger, per database: keys copied from a server, deleted when it loses them
  *   kvctl-import:SOURCE:libs   the same for function libraries
  *   kvctl-import:SOURCE:N...   a value that is being staged
  *
@@ -86,7 +86,7 @@ const char *ctl_import_key_text(struct slice key, char text[CTL_IMPORT_TEXT_SIZE
 bool ctl_import_next(struct rdb_reader *reader, struct element *element);
 bool ctl_import_next_item(struct rdb_stream *stream, struct rdb_stream_item *item);
 
-/* ---- ctl_import_command.c: options ----------------------------------------------------------- */
+/* ---- ctl_import_selection.c, ctl_import_command.c: options ----------------------------------- */
 
 /* Reads the options that all copies have. */
 bool ctl_import_parse(struct ctl_import *import, const struct ctl_args *args);

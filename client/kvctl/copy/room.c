@@ -130,6 +130,7 @@ static void give_verdict(struct room *room, enum room_verdict verdict, const str
                                        : "writes would fail with OOM";
     if (verdict <= room->verdict) return;
     room->verdict = verdict;
+    room->may_be_stale |= limit->is_memory;
     (void)snprintf(room->why, sizeof room->why,
                    "the copy needs about %s, and %s%.100s has %s left: %s",
                    ctl_size_text((uint64_t)needed, texts[0]), limit->name, limit->owner,
@@ -338,6 +339,7 @@ static void judge_cluster(struct survey *survey)
     (void)ctl_shard_fetch(survey->room->target->import->ctl, &list); /* NULL after an error. */
     const json_t *shards = json_object_get(list, "shards");
     if (json_array_size(shards) > 1) {
+        survey->room->may_be_stale = true;
         judge_shards(survey, shards, maxmemory);
     } else {
         judge_unsharded(survey, 0, maxmemory);
@@ -360,7 +362,7 @@ enum room_verdict room_judge(struct room *room)
 {
     struct survey survey = {.room = room};
     room->verdict = ROOM_FITS;
-    room->is_unknown = false;
+    room->is_unknown = room->may_be_stale = false;
     if (!target_is_ok(room->target)) return ROOM_FITS;
     if (room->target->is_cluster) {
         judge_cluster(&survey);
@@ -379,7 +381,7 @@ bool room_check(struct room *room, bool asks)
 {
     struct ctl_import *import = room->target->import;
     /* The usage of nodes may not show a recent deletion yet. */
-    if (room_judge(room) != ROOM_FITS && strstr(room->why, "the key index") != NULL) {
+    if (room_judge(room) != ROOM_FITS && room->may_be_stale) {
         ctl_sleep_ms(SETTLE_MS);
         (void)room_judge(room);
     }

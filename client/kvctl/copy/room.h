@@ -1,8 +1,8 @@
 /* room.h - finds out, before a copy writes anything, whether it fits in the target and whether it would evict keys.
  *
  * The limits are the budgets of databases, maxmemory of each shard, and the index memory and disk of each node. Sizes
- * are estimates (struct ctl_cost_model), so a copy is rejected only if it clearly does not fit, and eviction is expected
- * if it comes near a limit. */
+ * are estimates (struct ctl_cost_model), so a copy is rejected only if it clearly does not fit, and eviction is
+ * expected if it comes near a limit. */
 #ifndef KV_KVCTL_COPY_ROOM_H
 #define KV_KVCTL_COPY_ROOM_H
 
@@ -29,6 +29,7 @@ struct room {
     enum room_verdict verdict;
     uint32_t evicting; /* A bit for each database that is near a limit at which it evicts. */
     bool is_unknown;   /* The user may not read some limits. */
+    bool may_be_stale; /* The verdict rests on usage that nodes report periodically. */
     bool is_rejudged;  /* room_count_evicted() has updated these. */
     char why[CTL_IMPORT_WHY_SIZE];
 };
