@@ -8,9 +8,11 @@
 #define PAGE_SIZE (512u * KIB) /* Half of the smallest output-limit. */
 #define PAGE_COUNT_FIRST 16u
 #define PAGE_COUNT_MAX 1000u
+/* NOLINTBEGIN(bugprone-macro-parentheses): a declaration takes none. */
 #define REPLY_EACH(item, array)                                                                    \
     for (const struct resp_node *item = (array) + 1; item < (array) + (array)->span;               \
          item += item->span)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 struct pager {
     struct target *target;
