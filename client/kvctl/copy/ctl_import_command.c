@@ -29,12 +29,14 @@ bool ctl_import_accepts(struct ctl_import *import, const struct ctl_args *args,
                                         "a backup or an archive"};
     static const enum ctl_import_source owners[CTL_OPTION_COUNT] = {
         [CTL_AT] = CTL_IMPORT_BACKUP,          [CTL_REV] = CTL_IMPORT_BACKUP,
-        [CTL_PREFIX] = CTL_IMPORT_BACKUP,      [CTL_PRUNE] = CTL_IMPORT_BACKUP,
         [CTL_RESUME_TTLS] = CTL_IMPORT_BACKUP, [CTL_IDENTITY] = CTL_IMPORT_BACKUP,
         [CTL_ENDPOINT] = CTL_IMPORT_BACKUP,    [CTL_SOURCE_CLUSTER] = CTL_IMPORT_BACKUP,
         [CTL_SKIP_CORRUPT] = CTL_IMPORT_BACKUP};
+    static const bool is_common[CTL_OPTION_COUNT] = {
+        [CTL_SOURCE_DB] = true, [CTL_PREFIX] = true, [CTL_PRUNE] = true,
+        [CTL_DRY_RUN] = true,   [CTL_FORCE] = true,  [CTL_YES] = true};
     for (enum ctl_option option = 0; option < CTL_OPTION_COUNT; option++) {
-        if (!ctl_is_given(args, option) || owners[option] == source || option == CTL_SOURCE_DB ||
+        if (!ctl_is_given(args, option) || owners[option] == source || is_common[option] ||
             (option == CTL_FOLLOW && source == CTL_IMPORT_BACKUP))
             continue;
         ctl_import_fail(import, CTL_USAGE, "usage", "%s is for %s%s, not for %s",
