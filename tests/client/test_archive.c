@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "client/kvctl/backup/archive_cuts.h"
-#include "client/kvctl/backup/archive_log.h"
 #include "client/kvctl/backup/archive_prune.h"
 #include "client/kvctl/backup/archive_snapshot.h"
+#include "client/kvctl/backup/archive_stream_inner.h"
 #include "client/kvctl/backup/source_archive.h"
 #include "storage/format/effect.h"
 #include "storage/offsets.h"
@@ -16,9 +16,20 @@ static char directory[32];
 static char message[ERR_MESSAGE_SIZE];
 static struct archive archive;
 static struct archive_catalog catalog;
-static struct archive_log writer;
 static struct archive_head head;
 static const atomic_bool never;
+
+/* Writes the head as release 0.3 did. */
+static void put_head(const struct archive_head *value)
+{
+    const struct archive_object object = {.kind = ARCHIVE_HEAD,
+                                          .cluster_id = archive.cluster_id,
+                                          .version = value->is_sharded ? 2 : 1};
+    struct buf payload = {0};
+    archive_format_encode_head(value, &payload);
+    EXPECT_EQ(archive_put(&archive, &object, buf_slice(&payload), 0, message), OK);
+    buf_close(&payload);
+}
 
 static void begin(void)
 {
@@ -26,9 +37,8 @@ static void begin(void)
     EXPECT_TRUE(mkdtemp(directory) != NULL);
     EXPECT_EQ(archive_open(&archive, &(struct source_options){.location = directory}, message), OK);
     archive.cluster_id = 7;
-    writer = (struct archive_log){0};
     head = (struct archive_head){0};
-    EXPECT_EQ(archive_put_head(&archive, &head, message), OK);
+    put_head(&head);
 }
 
 static int remove_entry(const char *path, const struct stat *status, int type, struct FTW *walk)
@@ -41,7 +51,6 @@ static void end(void)
 {
     archive_catalog_close(&catalog);
     archive_close(&archive);
-    buf_close(&writer.records);
     EXPECT_EQ(nftw(directory, remove_entry, 8, FTW_DEPTH | FTW_PHYS), 0);
 }
 
@@ -66,16 +75,49 @@ static enum err check(void)
     return archive_catalog_check(&catalog, message);
 }
 
-/* Ships the next entry in an object of its own. Entry n has the time n seconds. */
+/* Entry n has the time n seconds. */
+static struct archive_object encode_entries(uint64_t first, uint64_t last, struct buf *records)
+{
+    struct archive_object object = {0};
+    for (uint64_t index = first; index <= last; index++)
+        record_encode(
+            &(struct record){
+                .index = index, .term = 1, .stamp_ms = 1000 * index, .type = RECORD_BARRIER},
+            records);
+    archive_shard_describe(&object, buf_slice(records), 0);
+    object.cluster_id = 7;
+    return object;
+}
+
+static void put_log(uint64_t first, uint64_t last)
+{
+    struct buf records = {0};
+    head.log = encode_entries(first, last, &records);
+    head.log_index = last;
+    EXPECT_EQ(archive_put(&archive, &head.log, buf_slice(&records), 0, message), OK);
+    buf_close(&records);
+}
+
+/* Ships the next entry in an object of its own. */
 static void ship(void)
 {
-    const uint64_t index = ++head.log_index;
-    record_encode(
-        &(struct record){
-            .index = index, .term = 1, .stamp_ms = 1000 * index, .type = RECORD_BARRIER},
-        &writer.records);
-    archive_log_appended(&writer, 0, 0);
-    EXPECT_EQ(archive_log_flush(&writer, &archive, &head.log, message), OK);
+    put_log(head.log_index + 1, head.log_index + 1);
+}
+
+/* Ships the next entry in the journal, after @last. */
+static void append(struct archive_object *last)
+{
+    struct buf records = {0};
+    struct buf sealed = {0};
+    struct buf payload = {0};
+    head.log_index++;
+    const struct archive_object object = encode_entries(head.log_index, head.log_index, &records);
+    archive_seal(&archive, &object, buf_slice(&records), head.log_index, &sealed);
+    archive_format_add_item(&object, buf_slice(&sealed), &payload);
+    archive_format_add_head(7, &head, &payload);
+    EXPECT_EQ(archive_journal_append(&archive, last, &payload, message), OK);
+    buf_close(&records);
+    buf_close(&sealed);
 }
 
 static void put_snapshot_at_2(void)
@@ -125,14 +167,15 @@ TEST(archive, a_reader_survives_a_merge_follows_the_head_and_stops_at_a_lost_obj
     struct buf records = {0};
     begin();
     put_snapshot_at_2();
-    while (head.log_index < ARCHIVE_LOG_MERGE_COUNT - 1) ship();
+    while (head.log_index < 31) ship();
     EXPECT_EQ(source_archive_open(&ctl, &(struct source_options){.location = directory}, &source,
                                   message),
               OK);
     EXPECT_EQ(source->last_index, head.log_index);
-    ship();
-    EXPECT_EQ(writer.merged_index, 1);
-    EXPECT_EQ(archive_prune_merged(&archive, 1, &never, message), OK);
+    EXPECT_EQ(check(), OK);
+    put_log(1, 32);
+    for (uint64_t i = 0; i < catalog.logs.count; i++)
+        EXPECT_EQ(archive_delete(&archive, &catalog.logs.items[i], message), OK);
     EXPECT_EQ(count_of(ARCHIVE_LOG), 1);
     EXPECT_EQ(source->read_log(source, 5, &records, message), OK);
     EXPECT_EQ(records.size, (head.log_index - 4) * RECORD_HEADER_SIZE);
@@ -140,7 +183,7 @@ TEST(archive, a_reader_survives_a_merge_follows_the_head_and_stops_at_a_lost_obj
     EXPECT_EQ(records.size, 0);
     head.wall_ms = 77;
     ship();
-    EXPECT_EQ(archive_put_head(&archive, &head, message), OK);
+    put_head(&head);
     EXPECT_EQ(source->read_log(source, head.log_index, &records, message), OK);
     EXPECT_EQ(records.size, RECORD_HEADER_SIZE);
     EXPECT_EQ(archive_delete(&archive, &head.log, message), OK);
@@ -154,21 +197,14 @@ TEST(archive, a_reader_survives_a_merge_follows_the_head_and_stops_at_a_lost_obj
     end();
 }
 
-TEST(archive, only_objects_within_a_larger_one_of_the_same_recipients_are_redundant)
+TEST(archive, overlapping_objects_and_gaps_must_cover_the_log)
 {
     begin();
     PUT(ARCHIVE_LOG, .first_index = 1, .index = 5);
     PUT(ARCHIVE_LOG, .first_index = 1, .index = 5, .wall_ms = 1);
     PUT(ARCHIVE_LOG, .first_index = 4, .index = 8);
     PUT(ARCHIVE_LOG, .first_index = 6, .index = 8);
-    const struct archive_object other = {
-        .kind = ARCHIVE_LOG, .cluster_id = 7, .first_index = 1, .index = 9, .key_id = 1};
-    char name[OBJECT_NAME_SIZE];
-    EXPECT_EQ(object_store_put(archive.store, archive_format_name(&other, name), slice_text("x"),
-                               message),
-              OK);
-    EXPECT_EQ(archive_prune_merged(&archive, 1, &never, message), OK);
-    EXPECT_EQ(count_of(ARCHIVE_LOG), 4);
+    PUT(ARCHIVE_LOG, .first_index = 1, .index = 9);
     PUT(ARCHIVE_LOG, .first_index = 12, .index = 13);
     EXPECT_EQ(check(), ERR_CORRUPT);
     EXPECT_TEXT(message, "an object for the log entries 10 to 11 is missing");
@@ -183,23 +219,26 @@ TEST(archive, names_have_the_wall_clock_range_when_the_clock_steps_back)
                                   .key = slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE),
                                   .value = slice_text("-5000 100")};
     struct buf body = {0};
+    struct buf records = {0};
+    struct archive_object object = {0};
     begin();
     buf_u64(&body, 1);
     effect_encode(&effect, &body);
     record_encode(&(struct record){.index = 1, .term = 1, .stamp_ms = 9000, .type = RECORD_BARRIER},
-                  &writer.records);
+                  &records);
     record_encode(&(struct record){.index = 2,
                                    .term = 1,
                                    .stamp_ms = 9500,
                                    .type = RECORD_COMMAND,
                                    .payload = buf_slice(&body)},
-                  &writer.records);
+                  &records);
     record_encode(&(struct record){.index = 3, .term = 1, .stamp_ms = 9900, .type = RECORD_BARRIER},
-                  &writer.records);
-    archive_log_appended(&writer, 100, 0);
-    EXPECT_EQ(writer.pending.wall_min_ms, 4500);
-    EXPECT_EQ(writer.pending.wall_ms, 9100);
+                  &records);
+    archive_shard_describe(&object, buf_slice(&records), 100);
+    EXPECT_EQ(object.wall_min_ms, 4500);
+    EXPECT_EQ(object.wall_ms, 9100);
     buf_close(&body);
+    buf_close(&records);
     end();
 }
 
@@ -270,10 +309,16 @@ static void write_cuts(uint64_t first, uint64_t last, uint64_t step)
     struct archive_cuts cuts = {0};
     for (uint64_t second = first; second <= last; second += step) {
         const struct cut cut = cut_at(second);
-        EXPECT_EQ(archive_cuts_append(&archive, &cuts, &cut, message), OK);
+        if (second == first || cut.wall_ms - cuts.object.wall_ms >= ARCHIVE_CUTS_SPAN_MS) {
+            cuts.object = (struct archive_object){
+                .kind = ARCHIVE_CUTS, .cluster_id = 7, .index = second, .wall_ms = cut.wall_ms};
+            cuts.payload.size = 0;
+        }
+        cut_encode(&cut, &cuts.payload);
+        EXPECT_EQ(archive_put(&archive, &cuts.object, buf_slice(&cuts.payload), 0, message), OK);
     }
     head = (struct archive_head){.is_sharded = true, .cut_index = last, .cut_sum = 2 * last};
-    EXPECT_EQ(archive_put_head(&archive, &head, message), OK);
+    put_head(&head);
     buf_close(&cuts.payload);
 }
 
@@ -298,7 +343,7 @@ TEST(archive, cuts_are_found_among_the_objects_of_two_archivers)
         if (second < 180) EXPECT_EQ(cut.shards[0].index, second + 20);
     }
     head.cut_index = 181;
-    EXPECT_EQ(archive_put_head(&archive, &head, message), OK);
+    put_head(&head);
     EXPECT_EQ(archive_cuts_newest(&archive, &cut, message), ERR_CORRUPT);
     buf_close(&cache.payload);
     end();
@@ -312,8 +357,7 @@ TEST(archive, a_removed_shard_is_pruned_only_after_its_cuts)
     write_cuts(50, 500, 50);
     for (uint64_t id = 8; id <= 9; id++) {
         archive_select(&archive, 7, id);
-        EXPECT_EQ(archive_put_head(&archive, &(struct archive_head){.wall_ms = 100000}, message),
-                  OK);
+        put_head(&(struct archive_head){.wall_ms = 100000});
     }
     for (uint64_t is_late = 0; is_late < 2; is_late++) {
         archive_select(&archive, 0, 7);
@@ -328,4 +372,130 @@ TEST(archive, a_removed_shard_is_pruned_only_after_its_cuts)
         EXPECT_EQ(archive_get_head(&archive, &head, message), OK);
     }
     end();
+}
+
+/* Forgets the cached journal, like a new process. */
+static void restart(void)
+{
+    archive_journal_detach(&archive);
+    EXPECT_EQ(check(), OK);
+}
+
+static void compact_once(struct archive_compact *compact, bool deletes)
+{
+    EXPECT_EQ(archive_compact_step(&archive, compact, message), OK);
+    if (deletes) EXPECT_EQ(archive_compact_delete(&archive, compact, message), OK);
+    archive_objects_close(&compact->covers);
+    archive_objects_close(&compact->superseded);
+}
+
+TEST(archive, a_reader_survives_merging_and_compaction_of_the_journal)
+{
+    struct archive_compact compact = {.writer_id = 1, .size_max = MIB, .age_ms = UINT32_MAX};
+    struct archive_object last = {.writer_id = 1};
+    struct ctl ctl = {0};
+    struct source *source = NULL;
+    struct buf records = {0};
+    begin();
+    put_snapshot_at_2();
+    while (head.log_index < ARCHIVE_COMPACT_MERGE_COUNT) append(&last);
+    EXPECT_EQ(source_archive_open(&ctl, &(struct source_options){.location = directory}, &source,
+                                  message),
+              OK);
+    for (uint64_t is_large = 0; is_large < 2; is_large++) {
+        compact_once(&compact, true);
+        EXPECT_EQ(count_of(ARCHIVE_JOURNAL), 1);
+        EXPECT_EQ(count_of(ARCHIVE_LOG), is_large);
+        EXPECT_EQ(source->read_log(source, 5, &records, message), OK);
+        EXPECT_EQ(source->state_hash, is_large ? head.log_index : 5);
+        EXPECT_EQ(records.size, (source->state_hash - 4) * RECORD_HEADER_SIZE);
+        compact.size_max = 1;
+    }
+    source->close(source);
+    buf_close(&records);
+    end();
+}
+
+TEST(archive, compaction_does_not_hide_an_object_that_it_has_not_seen)
+{
+    struct archive_compact compact = {.writer_id = 2, .is_final = true};
+    struct archive_object last = {.writer_id = 1};
+    struct buf payload = {0};
+    begin();
+    append(&last);
+    append(&last);
+    struct archive_object missed = last;
+    append(&last);
+    EXPECT_EQ(archive_get(&archive, &missed, &payload, message), OK);
+    EXPECT_EQ(archive_delete(&archive, &missed, message), OK);
+    EXPECT_EQ(check(), ERR_CORRUPT);
+    EXPECT_TEXT(message, "an object for the log entries 2 to 2 is missing");
+    compact_once(&compact, true);
+    EXPECT_EQ(archive_put(&archive, &missed, buf_slice(&payload), 0, message), OK);
+    restart();
+    EXPECT_EQ(catalog.head.log_index, 3);
+    buf_close(&payload);
+    end();
+}
+
+TEST(archive, marks_hide_what_a_store_does_not_delete_until_it_does)
+{
+    struct archive_compact compact = {.size_max = 1};
+    struct archive_object last = {0};
+    begin();
+    /* Each writer runs three hours after the one before. The first is compacted because it has stopped. */
+    for (uint64_t writer = 1; writer <= 4; writer++) {
+        const struct archive_object object = {.kind = ARCHIVE_JOURNAL,
+                                              .cluster_id = 7,
+                                              .version = ARCHIVE_VERSION,
+                                              .writer_id = writer,
+                                              .first_index = writer * 3 * ARCHIVE_COMPACT_AGE_MS,
+                                              .index = writer * 3 * ARCHIVE_COMPACT_AGE_MS};
+        EXPECT_EQ(archive_journal_put(&archive, &object, &(struct buf){0}, message), OK);
+        last = object;
+        append(&last);
+        EXPECT_EQ(archive_journal_refresh(&archive, message), OK);
+        compact.writer_id = writer;
+        if (writer > 1) compact_once(&compact, writer == 4);
+        restart();
+        EXPECT_EQ(catalog.head.log_index, writer);
+        if (writer == 3) EXPECT_EQ(count_of(ARCHIVE_JOURNAL), 9);
+        if (writer == 3)
+            EXPECT_TRUE(archive_journal_state(&archive).mark >
+                        8 * (uint64_t)ARCHIVE_COMPACT_AGE_MS);
+    }
+    EXPECT_EQ(count_of(ARCHIVE_MARK), 1);
+    EXPECT_EQ(count_of(ARCHIVE_JOURNAL),
+              3); /* The range of the newest mark is deleted after the next one. */
+    end();
+}
+
+static uint64_t configure(uint64_t keep_ms, bool is_confirmed)
+{
+    struct archive_object keep;
+    EXPECT_EQ(
+        archive_prune_configure(&archive, &(struct ctl){0}, keep_ms, is_confirmed, &keep, message),
+        OK);
+    return archive_prune_keep_ms(&keep);
+}
+
+TEST(archive, a_shorter_keep_waits_across_restarts_unless_it_is_confirmed)
+{
+    begin();
+    EXPECT_EQ(configure(9000, false), 9000);
+    EXPECT_EQ(configure(3000, false), 9000);
+    EXPECT_EQ(configure(3000, false), 9000);
+    EXPECT_EQ(count_of(ARCHIVE_KEEP), 2);
+    EXPECT_EQ(configure(6000, false), 9000);
+    EXPECT_EQ(configure(6000, true), 6000);
+    EXPECT_EQ(configure(6000, false), 6000);
+    EXPECT_EQ(configure(0, false), 0);
+    EXPECT_EQ(configure(6000, false), 0);
+    end();
+    for (uint64_t is_older = 0; is_older < 2; is_older++) {
+        begin(); /* Release 0.3 left no record. */
+        PUT(ARCHIVE_SNAPSHOT, .index = 1, .wall_ms = (uint64_t)ctl_wall_ms() - is_older * 7200000);
+        EXPECT_EQ(configure(3600000, false), is_older ? 0 : 3600000);
+        end();
+    }
 }

@@ -85,6 +85,21 @@ TEST(s3, option_overrides_environment_which_overrides_profile)
     scratch_leave();
 }
 
+TEST(s3, a_profile_with_colons_selects_fips_and_dual_stack_endpoints)
+{
+    setup();
+    shell("mkdir .aws");
+    write_file(".aws/config",
+               slice_text("[profile x]\nregion: us-west-2\nuse_fips_endpoint = true\n"));
+    setenv("AWS_DEFAULT_PROFILE", "x", 1);
+    setenv("AWS_USE_DUALSTACK_ENDPOINT", "True", 1);
+    expect_location("b/p", NULL, "https://b.s3-fips.dualstack.us-west-2.amazonaws.com/p/");
+    EXPECT_TEXT(config.sts_url, "https://sts-fips.us-west-2.amazonaws.com");
+    unsetenv("AWS_DEFAULT_PROFILE");
+    unsetenv("AWS_USE_DUALSTACK_ENDPOINT");
+    scratch_leave();
+}
+
 TEST(s3, bad_settings_are_rejected_without_printing_secrets)
 {
     const char *locations[] = {"",       "/p", "key:hidden@b/p", "host:9000/b",

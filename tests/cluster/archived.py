@@ -1,5 +1,6 @@
 """archived.py - checks the archive that `kvctl backup stream` has written."""
 
+import ctypes
 import os
 import subprocess
 
@@ -13,6 +14,20 @@ def make_key(directory):
     path = os.path.join(directory, "backup.key")
     subprocess.run(["age-keygen", "-o", path], check=True, capture_output=True)
     return path, subprocess.check_output(["age-keygen", "-y", path], text=True).strip()
+
+
+def unbundle(body):
+    """Returns the items of a log object of version 3, or else the object itself."""
+    if not body.startswith(b"KVARCHIV") or body[16] != 3:
+        return [body]
+    payload = ctypes.create_string_buffer(int.from_bytes(body[20:24], "little"))
+    ctypes.CDLL("liblz4.so.1").LZ4_decompress_safe(body[32:], payload, len(body) - 32, len(payload))
+    rest, fields = payload.raw, []
+    while rest:
+        end = 4 + int.from_bytes(rest[:4], "little")
+        fields.append(rest[4:end])
+        rest = rest[end:]
+    return fields[1::2]
 
 
 def read_key(archive, key, identity=None):

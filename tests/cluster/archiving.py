@@ -123,11 +123,11 @@ class Archive:
         return listing
 
     def log_index(self):
-        return max((int(path.name[:16], 16) for path in self.objects("/log")), default=0)
+        return max((span["last_index"] for span in self.list()["ranges"]), default=0)
 
     def wait_shipped(self, node):
         state = state_of(node)
-        wait_until("the log is archived", lambda: self.log_index() >= state[0], PATIENCE)
+        wait_until("the log is archived", lambda: self.log_index() >= state[0], PATIENCE, 0.2)
         return state
 
     def verify(self, code=0):

@@ -192,6 +192,8 @@ class S3:
             self.pending = []
             self.choose = lambda method: None  # returns the fault for a request if none is pending
             self.requests = []  # (method, session token, fault)
+            self.write_once = False  # rejects overwrites and deletions, like a bucket with a retention policy
+            self.overwrites = []  # the paths of the rejected PUT requests
 
     def inject(self, *faults, method=None):
         """Applies each fault to one of the next requests. None lets a request pass."""
@@ -216,6 +218,11 @@ class S3:
         assert fault is None or fault in FAULTS, fault
         if fault in REPLIES:
             return REPLIES[fault]
+        if self.write_once and request.command == "DELETE":
+            return error(403, "RetentionPolicyNotMet")
+        if self.write_once and request.command == "PUT" and self.call("HEAD", urllib.parse.unquote(request.path)).status == 200:
+            self.overwrites.append(request.path)
+            return error(403, "RetentionPolicyNotMet")
         if fault == "reset":
             return request.reset()
         if fault == "lost_write" and request.command == "PUT":

@@ -16,10 +16,11 @@ import unittest
 
 import harness
 import typed
-from archiving import KEYS, PATIENCE, Archive, command, kvctl, revision, state_of, wipe
+from archiving import KEYS, PATIENCE, Archive, Archiver, command, kvctl, revision, state_of, wipe
 from clockio import Clock
 from harness import SMALL, Cluster, Lost, Unsent, clean_environment, wait_until
 from history import Load
+from sharding import ShardedCluster
 
 OPTIONS = {**SMALL, "retention": "256mb"}
 GOLDEN = pathlib.Path(__file__).resolve().parent / "golden" / "archives"
@@ -39,6 +40,14 @@ def first_index(node):
 
 def compact(node, index):
     wait_until("the node drops its log", lambda: write(node, 10, 60000) and first_index(node) > index, PATIENCE)
+
+
+def check_counts(archive, counts):
+    """The archive has this number of keys at each time. Keys are only added."""
+    with Cluster(1, **OPTIONS) as target:
+        for at, count in sorted(counts.items()):
+            kvctl("import", archive.url, "--identity", archive.identity, "--at", at, cluster=target)
+            assert target.nodes[0].call("DBSIZE", timeout=PATIENCE) == count, (at, count)
 
 
 def rfc3339(ms):
@@ -153,10 +162,13 @@ class Objects(unittest.TestCase):
             self.assertEqual(3, len(archive.objects("/snapshots")))
             self.assertEqual(len(archive.objects()), archive.verify()["objects"])
             newest = archive.restore()
+            self.assertEqual(1, len(archive.objects("/journal")), "a stop compacts the journal")
             for path in archive.objects():
                 good = path.read_bytes()
                 at = random.randrange(len(good))
                 for bad in (None, good[:at] + bytes([good[at] ^ 1]) + good[at + 1:], *[good[:at]] * harness.LONG):
+                    if bad is None and path.parent.name == "keeps":  # No restore needs it.
+                        continue
                     with self.subTest(path=path, at=at, deleted=bad is None):
                         path.unlink() if bad is None else path.write_bytes(bad)
                         self.assertRegex(archive.verify(code=1), "missing|corrupt")
@@ -189,14 +201,21 @@ class Objects(unittest.TestCase):
         with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
             node = cluster.nodes[0]
             archiver = archive.stream(cluster, "--snapshot-interval", "1s").wait_for()
-            old = [*archive.objects("/files"), archive.objects("/snapshots")[0], archive.objects("/log")[0]]
             wait_until("a second snapshot", lambda: write(node) and len(archive.objects("/snapshots")) > 1, PATIENCE)
             archiver.stop()
+            old = [*archive.objects("/files"), archive.objects("/snapshots")[0], archive.objects("/log")[0]]
             self.assertEqual(1, len({path.name[:16] for path in archive.objects("/files")}), "one generation")
             foreign = [path.with_name(path.name + ".copy") for path in old]
             for path in foreign:
                 path.write_text("not ours")
             archiver = archive.stream(cluster, "--keep", "1s").wait_for()
+            self.assertRegex(archiver.log(), r"--keep is shorter.* up to [1-9]\d* of the present snapshots")
+            self.assertIn(f"points from {archive.list()['ranges'][0]['first_time']} to", archiver.log())
+            count = len(archive.objects("/snapshots"))
+            wait_until("more snapshots", lambda: write(node) and len(archive.objects("/snapshots")) > count + 2, PATIENCE)
+            archiver.stop()
+            self.assertEqual([], archive.objects("/floors"), "a shorter --keep waits")
+            archiver = archive.stream(cluster, "--keep", "1s", "--yes").wait_for()
             wait_until("old objects are pruned", lambda: write(node) and not any(map(os.path.exists, old)), PATIENCE)
             state = write(node)
             archiver.stop()
@@ -225,18 +244,19 @@ class Objects(unittest.TestCase):
     def test_replay_rejects_a_state_hash_that_differs_from_the_clusters(self):
         xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits_withSeed
         xxh3.restype, xxh3.argtypes = ctypes.c_uint64, (ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64)
-        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+        with Cluster(1) as cluster, Archive() as archive:
             archiver = archive.stream(cluster).wait_for()
-            write(cluster.nodes[0])
+            write(cluster.nodes[0], 1, 1 << 20)  # This bypasses the journal, so its object has the hash in its header.
+            point = ("--rev", revision(archive.wait_shipped(cluster.nodes[0])[0]))
             archiver.stop()
-            archive.restore()
+            archive.restore(*point)
             for path in archive.objects("/log"):
                 data, name = path.read_bytes(), bytes(path.relative_to(archive.path))
                 body = data[16:24] + b"mismatch" + data[32:]
                 checksum = xxh3(body, len(body), xxh3(name, len(name), 0))
                 path.write_bytes(data[:8] + checksum.to_bytes(8, "little") + body)
-            self.assertIn("state hash", archive.restore(code=1))
-            self.assertIn("state hash", kvctl("--timeout", "60s", "import", archive.url, cluster=cluster, code=1))
+            self.assertIn("state hash", archive.restore(*point, code=1))
+            self.assertIn("state hash", kvctl("--timeout", "60s", "import", archive.url, *point, cluster=cluster, code=1))
 
     def test_the_golden_archive_restores(self):
         with Archive() as archive, tarfile.open(GOLDEN / "v1.tar.gz") as packed:
@@ -245,6 +265,45 @@ class Objects(unittest.TestCase):
             self.assertEqual(len(archive.objects()), archive.verify()["objects"])
             for state in json.loads((archive.directory / "states.json").read_text()):
                 archive.check(state)
+
+    def test_an_archive_of_release_0_3_is_continued_and_that_release_rejects_it(self):
+        old = os.path.join(harness.TOP, "build/release-0.3/bin/kvctl")
+        if not os.path.exists(old):
+            self.skipTest("release 0.3 is not built")
+        with ShardedCluster(1, 1, **OPTIONS) as cluster, Cluster(1, **OPTIONS) as standby, Archive() as archive:
+            counts = {}
+            cluster.run("ADD")
+            cluster.run("SPLIT", "0")
+
+            def start_old(target, *words):
+                archive.archivers.append(Archiver([old, *command(target, *words)[1:]], archive.directory / f"{words[0]}.log"))
+                return archive.archivers[-1]
+
+            def write_and_stop(archiver):
+                with cluster.nodes[0].client(PATIENCE) as client:
+                    client.pipeline([("SET", f"{len(counts)}:{number}", 1) for number in range(20)])
+                archiver.stop()
+                counts[archive.list()["cut_time"]] = 20 * (len(counts) + 1)
+            write_and_stop(start_old(cluster, "backup", "stream", archive.url).wait_for())
+            follower = start_old(standby, "import", archive.url, "--follow").wait_for("following changes")
+            archiver = archive.stream(cluster).wait_for()
+            follower.wait_for("upgrade kvctl")
+            write_and_stop(archiver)
+            archive.verify()
+            check_counts(archive, counts)
+            for words in (("list",), ("verify",), ("restore", "--data", archive.directory / "old", "--name", "old")):
+                done = subprocess.run([old, "backup", words[0], archive.url, *words[1:]], capture_output=True, text=True,
+                                      timeout=PATIENCE, check=False)
+                self.assertEqual((1, True), (done.returncode, "upgrade kvctl" in done.stderr), done)
+
+    def test_the_golden_archive_of_version_3_restores(self):
+        with Archive() as archive, tarfile.open(GOLDEN / "v3.tar.gz") as packed:
+            packed.extraction_filter = getattr(tarfile, "data_filter", None)
+            packed.extractall(archive.directory)
+            archive.verify()
+            check_counts(archive, json.loads((archive.directory / "counts.json").read_text()))
+            archive.objects("/journal")[-1].write_bytes(b"")
+            self.assertIn("corrupt", archive.restore(code=1))
 
 
 class Times(unittest.TestCase):

@@ -4,8 +4,11 @@ import itertools
 import json
 import os
 import pathlib
+import re
 import subprocess
+import sys
 import threading
+import time
 import unittest
 
 import archived
@@ -13,6 +16,7 @@ import harness
 from archiving import state_of, wipe
 from harness import Cluster, wait_until
 from s3 import FAULTS, S3, error, serve
+from sharding import ShardedCluster
 
 QUICK_FAULTS = [fault for fault in FAULTS if fault != "stall"]
 
@@ -36,7 +40,7 @@ class ArchiveInS3(unittest.TestCase):
         return [os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{self.cluster.nodes[0].client_port}", *words]
 
     def backup(self, verb, *options, succeeds=True):
-        done = subprocess.run(self.command("backup", verb, self.url, "--endpoint", self.s3.endpoint, *options),
+        done = subprocess.run(self.command("backup", verb, self.url, *options),
                               env=self.environment, capture_output=True, text=True, timeout=120, check=False)
         self.assertIn(done.returncode, (0,) if succeeds else range(1, 10), done)
         return done.stdout + done.stderr
@@ -117,7 +121,7 @@ class ArchiveInS3(unittest.TestCase):
         self.assert_restores(before, "--identity", identity, "--rev", str(revision))
         self.assert_restores(self.data, "--identity", identity)
 
-        objects = [self.s3.object("GET", key).body for key in self.s3.keys(self.prefix)]
+        objects = [item for key in self.s3.keys(self.prefix) for item in archived.unbundle(self.s3.object("GET", key).body)]
         decrypted = b"".join(subprocess.check_output(["age", "-d", "-i", identity], input=body)
                              for body in objects if body.startswith(b"age-"))
         for value in (before[b"key0"], self.data[b"key0"]):
@@ -147,16 +151,13 @@ class ArchiveInS3(unittest.TestCase):
         armed, stalled, released = (threading.Event() for _ in range(3))
 
         def respond(request):
-            if armed.is_set() and request.command == "PUT" and "/log/" in request.path:
+            if armed.is_set() and request.command == "PUT" and "/journal/" in request.path:
                 stalled.set()
                 released.wait(300)
             return self.s3.proxy(request)
 
-        def is_refused():
-            for key in self.s3.keys(self.prefix):
-                if "/snapshots/" in key:
-                    self.s3.object("DELETE", key)  # Makes a snapshot due.
-            return "log now ends before index" in self.log.read_text()
+        def snapshots():
+            return [key for key in self.s3.keys(self.prefix) if "/snapshots/" in key]
 
         self.environment["KVCTL_S3_TIMEOUT"] = "10m"
         self.write_until("the log is longer than a new one", lambda: state_of(self.cluster.nodes[0])[0] > 20)
@@ -165,10 +166,105 @@ class ArchiveInS3(unittest.TestCase):
         armed.set()
         self.write_until("the upload stalls", stalled.is_set)
         wipe(self.cluster.nodes[0])
-        # After an earlier failure, the next one is logged a minute later.
-        wait_until("the snapshot is refused", is_refused, 180, 0.3)
+        for key in snapshots():
+            self.s3.object("DELETE", key)  # Makes a snapshot due.
+        time.sleep(3)  # Longer than a quarter of the interval, after which the archiver would look.
         released.set()
         self.assertEqual(self.archiver.wait(120), 1, self.log.read_text())
+        self.assertEqual([], snapshots())
+
+    def puts_per_second(self):
+        """While every shard has writes."""
+        begin, first = time.monotonic(), len(self.s3.requests)
+        with self.cluster.nodes[0].client(60) as client:
+            while time.monotonic() < begin + 4:
+                client.pipeline([("INCR", f"n{number}") for number in range(30)])
+                time.sleep(0.1)
+        requests = [method for method, *_ in self.s3.requests[first:]]
+        self.assertLessEqual(requests.count("GET"), 10, "at most one periodic check")
+        return requests.count("PUT") / (time.monotonic() - begin)
+
+    def test_shards_share_the_requests_and_the_credentials(self):
+        config, calls = self.directory / "config", self.directory / "calls"
+        config.write_text(f'[default]\ncredential_process = echo >>"{calls}"; cat "{self.directory}/session"\n')
+        self.environment = self.s3.environment(keys=False, AWS_CONFIG_FILE=str(config))
+        self.rotate_credentials()
+        self.cluster = self.enterContext(ShardedCluster(1, 1))
+        self.s3.write_once = True
+        self.stream()
+        self.assertLess(self.puts_per_second(), 1.8)
+        for words in ("ADD", "ADD", "ADD", "SPLIT 0"):
+            self.cluster.run(*words.split())
+        self.wait_for_line("with 4 shards")
+        self.assertLess(self.puts_per_second(), 1.8)
+        self.assertEqual("\n", calls.read_text())
+        self.stop()
+        self.assertEqual([], self.s3.overwrites)
+        self.backup("verify")
+
+    @unittest.skipUnless("--long" in sys.argv, "writes 120 MiB")
+    def test_shards_share_one_memory_budget(self):
+        def resident_mib(field):
+            return int(re.search(rf"{field}:\s+(\d+)", pathlib.Path(f"/proc/{self.archiver.pid}/status").read_text())[1]) >> 10
+
+        self.cluster = self.enterContext(ShardedCluster(1, 1, retention="1gb"))
+        for words in (*["ADD"] * 5, "SPLIT 0"):
+            self.cluster.run(*words.split())
+        self.stream()
+        before = resident_mib("VmRSS")
+        self.s3.choose = lambda _: "503"
+        with self.cluster.nodes[0].client(60) as client:
+            for number in range(240):
+                client.call("SET", f"large{number}", os.urandom(1 << 19))
+        self.wait_for_line("failed, retrying")
+        self.s3.heal()
+        self.wait_for_line("resumed")
+        if harness.SLOW == 1:  # Sanitizers keep freed memory.
+            wait_until("the memory is returned", lambda: resident_mib("VmRSS") < before + 32, 90)
+            self.assertLess(resident_mib("VmHWM"), before + 110)
+        self.stop()
+        self.backup("verify")
+
+    def test_a_write_once_bucket_is_archived_to_despite_keep_and_restarts(self):
+        self.s3.write_once = True
+        self.stream("--keep", "1s")
+        self.write_until("a deletion is rejected", lambda: "pruning failed" in self.log.read_text())
+        self.archiver.kill()
+        self.stream("--keep", "1s")
+        self.write()
+        self.stop()
+        self.assertEqual([], self.s3.overwrites)
+        self.s3.inject(None, "lost_reply", method="PUT")  # The retry finds its object.
+        self.stream("--keep", "1s")
+        self.stop()
+        self.backup("verify")
+        self.assert_restores(self.data)
+
+    def test_a_restore_outlasts_throttling_until_the_timeout(self):
+        self.write()
+        self.stream()
+        self.write()
+        self.stop()
+        left = {}
+
+        def respond(request):
+            kind = next((kind for kind in left if f"/{kind}/" in request.path and left[kind] > 0), None)
+            if kind is None:
+                return self.s3.proxy(request)
+            left[kind] -= 1
+            return error(429 if left[kind] % 2 else 503, "SlowDown")
+
+        endpoint = ("--endpoint", self.enterContext(serve(respond)))
+        self.environment["AWS_MAX_ATTEMPTS"] = "1"
+        left.update(journal=2, snapshots=2, files=2, log=2)
+        self.assert_restores(self.data, *endpoint)
+        left.update(files=2)
+        self.backup("verify", *endpoint)
+        self.assertEqual({0}, set(left.values()))
+        for kind in ("files", "log"):
+            left = {kind: 1000}
+            self.assertIn("SlowDown", self.backup("restore", "--data", self.directory / kind, "--name", "n", "--timeout", "1s",
+                                                  *endpoint, succeeds=False))
 
     def test_verify_finds_a_corrupt_and_a_missing_object(self):
         self.stream()

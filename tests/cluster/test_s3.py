@@ -174,6 +174,7 @@ class Client(unittest.TestCase):
             ("no credentials; set AWS_ACCESS_KEY_ID", {"keys": False}),
             ("'typo' is missing", {"keys": False, "AWS_PROFILE": "typo"}),
             ("cannot read .*absent", {"keys": False, "AWS_SHARED_CREDENTIALS_FILE": "~/absent"}),
+            ("http_proxy or all_proxy is invalid", {"http_proxy": f"http://user:{SECRET_KEY}@127.0.0.1:port"}),
             ("export-credentials", config("role", "role_arn = x")),
             ("command failed", config("false", "credential_process = false")),
             ("expected JSON", config("text", f"credential_process = echo {SECRET_KEY}")),

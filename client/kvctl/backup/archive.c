@@ -4,11 +4,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/kvctl/backup/archive_journal.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
 #define FULL_NAME_SIZE (ARCHIVE_ROOT_SIZE + OBJECT_NAME_SIZE)
-#define BUFFER_KEEP_SIZE (32u * MIB)
 
 void archive_objects_add(struct archive_objects *objects, const struct archive_object *object)
 {
@@ -71,6 +71,7 @@ enum err archive_open(struct archive *archive, const struct source_options *opti
 void archive_select(struct archive *archive, uint64_t parent_id, uint64_t cluster_id)
 {
     archive->cluster_id = cluster_id;
+    archive->parent_id = parent_id;
     archive->root[0] = 0;
     if (parent_id != 0)
         (void)snprintf(archive->root, sizeof archive->root, "%016" PRIx64 "/shards/", parent_id);
@@ -102,8 +103,7 @@ void archive_set_recipients(struct archive *archive, const struct age_keys *reci
 void archive_close(struct archive *archive)
 {
     if (archive->store != NULL) object_store_close(archive->store);
-    buf_close(&archive->plaintext);
-    buf_close(&archive->ciphertext);
+    archive_journal_detach(archive);
     explicit_bzero(archive, sizeof *archive);
 }
 
@@ -178,35 +178,49 @@ enum err archive_find(struct archive *archive, enum archive_kind kind, uint64_t 
     return list(archive, prefix, after, objects, message);
 }
 
-static bool is_encrypted(const struct archive_object *object)
+enum err archive_find_window(struct archive *archive, enum archive_kind kind, uint64_t index,
+                             struct archive_objects *objects, char *message)
 {
-    return object->key_id != 0 && object->kind != ARCHIVE_UPLOAD;
+    char prefix[OBJECT_NAME_SIZE];
+    archive_format_prefix(
+        &(struct archive_object){.kind = kind, .cluster_id = archive->cluster_id, .index = index},
+        1, prefix);
+    prefix[strlen(prefix) - 5] = 0;
+    return list(archive, prefix, "", objects, message);
 }
 
-static void clear_buffers(struct archive *archive)
+/* The items of a bundle are encrypted one by one, so that an archiver can regroup them without the private key. */
+static bool is_encrypted(const struct archive_object *object)
 {
-    archive->plaintext.size = 0;
-    archive->ciphertext.size = 0;
-    buf_trim(&archive->plaintext, BUFFER_KEEP_SIZE);
-    buf_trim(&archive->ciphertext, BUFFER_KEEP_SIZE);
+    return object->key_id != 0 && object->kind != ARCHIVE_UPLOAD &&
+           object->version != ARCHIVE_VERSION;
+}
+
+void archive_seal(const struct archive *archive, const struct archive_object *object,
+                  struct slice payload, uint64_t state_hash, struct buf *out)
+{
+    struct buf plaintext = {0};
+    out->size = 0;
+    archive_format_encode(object, payload, state_hash, is_encrypted(object) ? &plaintext : out);
+    if (payload.size > 0 && object->version != ARCHIVE_VERSION)
+        CHECK(object->key_id == archive->key_id);
+    if (!is_encrypted(object)) return;
+    struct age_writer *writer = age_writer_create(&archive->recipients, out);
+    age_write(writer, buf_slice(&plaintext), true, out);
+    age_writer_destroy(writer);
+    buf_close(&plaintext);
 }
 
 enum err archive_put(struct archive *archive, const struct archive_object *object,
                      struct slice payload, uint64_t state_hash, char *message)
 {
     char name[FULL_NAME_SIZE];
-    clear_buffers(archive);
-    archive_format_encode(object, payload, state_hash, &archive->plaintext);
-    struct slice bytes = buf_slice(&archive->plaintext);
-    if (payload.size > 0 && object->kind != ARCHIVE_HEAD && object->kind != ARCHIVE_CUTS)
-        CHECK(object->key_id == archive->key_id);
-    if (is_encrypted(object)) {
-        struct age_writer *writer = age_writer_create(&archive->recipients, &archive->ciphertext);
-        age_write(writer, bytes, true, &archive->ciphertext);
-        age_writer_destroy(writer);
-        bytes = buf_slice(&archive->ciphertext);
-    }
-    return object_store_put(archive->store, full_name(archive, object, name), bytes, message);
+    struct buf bytes = {0};
+    archive_seal(archive, object, payload, state_hash, &bytes);
+    const enum err err = object_store_put(archive->store, full_name(archive, object, name),
+                                          buf_slice(&bytes), message);
+    buf_close(&bytes);
+    return err;
 }
 
 enum err archive_put_marker(struct archive *archive, const struct archive_object *object,
@@ -215,13 +229,22 @@ enum err archive_put_marker(struct archive *archive, const struct archive_object
     return archive_put(archive, object, slice_text(""), 0, message);
 }
 
-enum err archive_put_head(struct archive *archive, const struct archive_head *head, char *message)
+enum err archive_register(struct archive *archive, char *message)
 {
-    const struct archive_object object = {
-        .kind = ARCHIVE_HEAD, .cluster_id = archive->cluster_id, .is_sharded = head->is_sharded};
+    const struct archive_object markers[] = {
+        {.kind = ARCHIVE_CLUSTER, .cluster_id = archive->cluster_id},
+        {.kind = ARCHIVE_HEAD, .cluster_id = archive->cluster_id, .version = ARCHIVE_VERSION}};
     struct buf payload = {0};
-    archive_format_encode_head(head, &payload);
-    const enum err err = archive_put(archive, &object, buf_slice(&payload), 0, message);
+    enum err err = OK;
+    /* Every reader starts with the head of shard 0. */
+    for (size_t i = 0; i < (archive->parent_id == 0 ? 2u : 1u) && err == OK; i++) {
+        err = archive_get(archive, &markers[i], &payload, message);
+        if (err != ERR_NOT_FOUND && err != ERR_CORRUPT && payload.size == 0) continue;
+        err = archive_put_marker(archive, &markers[i], message);
+        if (err == OK && payload.size > 0)
+            err = archive_get(archive, &markers[i], &payload, message);
+        if (err == OK && payload.size > 0) err = ERR_EXISTS;
+    }
     buf_close(&payload);
     return err;
 }
@@ -243,42 +266,90 @@ static enum err reject(const struct archive *archive, const struct archive_objec
         err == ERR_NEWER ? "" : " (see docs/operating/continuous-backup.md#a-damaged-archive)");
 }
 
+/* Decrypts and decodes @bytes. */
+static enum err unseal(struct archive *archive, const struct archive_object *object,
+                       struct slice bytes, struct buf *payload, char *message)
+{
+    char name[FULL_NAME_SIZE];
+    struct buf plaintext = {0};
+    enum err err = OK;
+    if (is_encrypted(object)) {
+        struct age_reader *reader = age_reader_create(&archive->identities);
+        err = age_read(reader, bytes, true, &plaintext, message);
+        age_reader_destroy(reader);
+        bytes = buf_slice(&plaintext);
+    }
+    /* A bundle's payload must not pass for records. */
+    if (object->kind == ARCHIVE_LOG && archive_format_version(bytes) == ARCHIVE_VERSION &&
+        object->version != ARCHIVE_VERSION)
+        err = ERR_CORRUPT;
+    if (err == OK) err = archive_format_decode(object, bytes, payload, &archive->state_hash);
+    buf_close(&plaintext);
+    if (err != ERR_PERMISSION) return err;
+    return err_say(err, message,
+                   "no key in the --identity file decrypts the object %s: add the private "
+                   "key of one of its recipients; if it is there, the object is corrupt",
+                   full_name(archive, object, name));
+}
+
+/* Joins the records in the items of a log object. */
+static enum err unbundle(struct archive *archive, struct archive_object object, struct slice bytes,
+                         struct buf *records, char *message)
+{
+    struct buf bundle = {0};
+    struct buf payload = {0};
+    struct archive_item item;
+    object.version = ARCHIVE_VERSION;
+    enum err err = unseal(archive, &object, bytes, &bundle, message);
+    for (struct reader reader = reader_of(buf_slice(&bundle));
+         err == OK && archive_format_next_item(&reader, &item);) {
+        err = unseal(archive, &item.object, item.bytes, &payload, message);
+        if (err == OK && records->size + payload.size > ARCHIVE_PAYLOAD_SIZE_MAX) err = ERR_CORRUPT;
+        if (err == OK) buf_append(records, payload.data, payload.size);
+    }
+    buf_close(&bundle);
+    buf_close(&payload);
+    return err;
+}
+
 enum err archive_get(struct archive *archive, const struct archive_object *object,
                      struct buf *payload, char *message)
 {
     char name[FULL_NAME_SIZE];
+    struct buf bytes = {0};
     payload->size = 0;
-    clear_buffers(archive);
     if (is_encrypted(object) && archive->identities.count == 0)
         return err_say(ERR_PERMISSION, message,
                        "the archive is encrypted: give the private key with --identity FILE");
-    enum err err = object_store_get(
-        archive->store, full_name(archive, object, name),
-        is_encrypted(object) ? &archive->ciphertext : &archive->plaintext, message);
-    if (err != OK) return err == ERR_NOT_FOUND ? reject(archive, object, err, message) : err;
-    if (is_encrypted(object)) {
-        struct age_reader *reader = age_reader_create(&archive->identities);
-        err = age_read(reader, buf_slice(&archive->ciphertext), true, &archive->plaintext, message);
-        age_reader_destroy(reader);
-        if (err == ERR_PERMISSION)
-            return err_say(err, message,
-                           "no key in the --identity file decrypts the object %s: add the private "
-                           "key of one of its recipients; if it is there, the object is corrupt",
-                           name);
+    const bool is_cut = object->location != 0 && object->kind == ARCHIVE_CUTS;
+    enum err err = object->location != 0
+                       ? archive_journal_get(archive, object->location, is_cut ? payload : &bytes)
+                       : object_store_get(archive->store, full_name(archive, object, name), &bytes,
+                                          message);
+    const bool has_message = err != OK && err != ERR_NOT_FOUND;
+    if (err == OK && object->kind == ARCHIVE_LOG &&
+        archive_format_version(buf_slice(&bytes)) == ARCHIVE_VERSION) {
+        err = unbundle(archive, *object, buf_slice(&bytes), payload, message);
+    } else if (err == OK && !is_cut) {
+        err = unseal(archive, object, buf_slice(&bytes), payload, message);
     }
-    if (err == OK)
-        err = archive_format_decode(object, buf_slice(&archive->plaintext), payload,
-                                    &archive->state_hash);
-    return err == OK ? OK : reject(archive, object, err, message);
+    buf_close(&bytes);
+    if (err != OK) payload->size = 0;
+    return err == OK || err == ERR_PERMISSION || has_message
+               ? err
+               : reject(archive, object, err, message);
 }
 
 enum err archive_get_head(struct archive *archive, struct archive_head *head, char *message)
 {
     const struct archive_object object = {.kind = ARCHIVE_HEAD, .cluster_id = archive->cluster_id};
     struct buf payload = {0};
-    enum err err = archive_get(archive, &object, &payload, message);
-    if (err == OK && !archive_format_decode_head(buf_slice(&payload), head))
-        err = reject(archive, &object, ERR_CORRUPT, message);
+    enum err err = archive_journal_head(archive, head, message);
+    if (err == ERR_NOT_FOUND) {
+        err = archive_get(archive, &object, &payload, message);
+        if (err == OK && !archive_format_decode_head(buf_slice(&payload), head))
+            err = reject(archive, &object, ERR_CORRUPT, message);
+    }
     if (err != OK) *head = (struct archive_head){0};
     buf_close(&payload);
     return err;

@@ -10,18 +10,20 @@
 #include "client/kvctl/backup/source.h"
 
 #define ARCHIVE_ROOT_SIZE 32u
+#define ARCHIVE_WINDOW                                                                             \
+    (UINT64_C(1) << 20) /* The indexes whose names differ only in the last five digits. */
 
 struct archive {
     struct object_store *store;
     const char *url;
     uint64_t cluster_id;          /* Selects the history. The caller sets it. */
+    uint64_t parent_id;           /* See archive_select(). */
     char root[ARCHIVE_ROOT_SIZE]; /* Precedes all names; see archive_select(). */
     struct age_keys identities;
     struct age_keys recipients;
-    uint64_t key_id;     /* Of the recipients. */
-    uint64_t state_hash; /* From the object that was read last. */
-    struct buf plaintext;
-    struct buf ciphertext;
+    uint64_t key_id;                 /* Of the recipients. */
+    uint64_t state_hash;             /* From the object that was read last. */
+    struct archive_journal *journal; /* Shared with other threads; NULL: not needed yet. */
 };
 
 /* A growing array. Zero-initialized: empty. */
@@ -60,19 +62,28 @@ enum err archive_find_clusters(struct archive *archive, const char *wanted,
  * names. Ignores foreign objects. */
 enum err archive_find(struct archive *archive, enum archive_kind kind, uint64_t from,
                       struct archive_objects *objects, char *message);
+/* The same for the ARCHIVE_WINDOW indexes around @index. */
+enum err archive_find_window(struct archive *archive, enum archive_kind kind, uint64_t index,
+                             struct archive_objects *objects, char *message);
 
+/* Replaces the contents of @out with the bytes to store. Any thread may call this. */
+void archive_seal(const struct archive *archive, const struct archive_object *object,
+                  struct slice payload, uint64_t state_hash, struct buf *out);
 enum err archive_put(struct archive *archive, const struct archive_object *object,
                      struct slice payload, uint64_t state_hash, char *message);
 /* Writes an object that has no payload. */
 enum err archive_put_marker(struct archive *archive, const struct archive_object *object,
                             char *message);
-enum err archive_put_head(struct archive *archive, const struct archive_head *head, char *message);
+/* Writes the markers that list the history and make release 0.3 reject the archive, unless they exist.
+ * ERR_EXISTS: the store does not allow replacing the head of release 0.3. */
+enum err archive_register(struct archive *archive, char *message);
 enum err archive_delete(struct archive *archive, const struct archive_object *object,
                         char *message);
 
 /* These verify the object, and replace the contents of their output. */
 enum err archive_get(struct archive *archive, const struct archive_object *object,
                      struct buf *payload, char *message);
+/* Polls the journal. A history that is not in it has its head where release 0.3 wrote it. */
 enum err archive_get_head(struct archive *archive, struct archive_head *head, char *message);
 enum err archive_get_manifest(struct archive *archive, const struct archive_object *snapshot,
                               struct manifest *manifest, char *message);

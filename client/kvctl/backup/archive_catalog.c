@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "client/kvctl/backup/archive_journal.h"
 #include "client/kvctl/timestamp.h"
 #include "storage/format/effect.h"
 
@@ -28,6 +29,9 @@ static void find_missing(struct archive_catalog *catalog)
     const struct archive_objects *spans = &catalog->spans;
     const struct archive_objects *gaps = &catalog->gaps;
     struct archive_objects known = {0};
+    catalog->spans.count = 0;
+    for (uint64_t i = 0; i < catalog->logs.count; i++)
+        add_span(&catalog->spans, catalog->logs.items[i]);
     for (uint64_t s = 0, g = 0; s < spans->count || g < gaps->count;) {
         const bool is_gap = s >= spans->count ||
                             (g < gaps->count && gaps->items[g].index < spans->items[s].index);
@@ -50,7 +54,9 @@ static enum err load_once(struct archive *archive, uint64_t from_index,
                           struct archive_catalog *catalog, char *message)
 {
     /* The head is written last and read first, so everything that it counts is listed. */
-    enum err err = archive_get_head(archive, &catalog->head, message);
+    enum err err = archive_journal_refresh(archive, message);
+    if (err != OK) return err;
+    err = archive_get_head(archive, &catalog->head, message);
     catalog->has_head = err == OK;
     if (err != OK && err != ERR_NOT_FOUND && err != ERR_CORRUPT) return err;
     err = archive_find(archive, ARCHIVE_FLOOR, 0, &catalog->floors, message);
@@ -61,13 +67,21 @@ static enum err load_once(struct archive *archive, uint64_t from_index,
     const uint64_t snapshot_index = archive_objects_last_index(&catalog->snapshots);
     catalog->from_index = from_index == ARCHIVE_CATALOG_RECENT ? snapshot_index : from_index;
     if (err == OK)
-        err = archive_find(archive, ARCHIVE_LOG, catalog->from_index, &catalog->logs, message);
+        err = archive_journal_find(archive, ARCHIVE_LOG, catalog->from_index, &catalog->logs,
+                                   message);
     if (err == OK) err = archive_find(archive, ARCHIVE_GAP, 0, &catalog->gaps, message);
     if (err != OK) return err;
-    catalog->spans.count = 0;
-    for (uint64_t i = 0; i < catalog->logs.count; i++)
-        add_span(&catalog->spans, catalog->logs.items[i]);
     find_missing(catalog);
+    /* A large object that was written during the listing may follow items that the journal did not have yet. */
+    if (catalog->missing.count > 0) {
+        err = archive_journal_refresh(archive, message);
+        if (err != OK) return err;
+        archive_journal_add_items(archive, ARCHIVE_LOG, catalog->missing.items[0].first_index,
+                                  &catalog->logs);
+        while (archive_objects_last_index(&catalog->logs) > catalog->log_index)
+            catalog->logs.count--;
+        find_missing(catalog);
+    }
     catalog->last_index = max_of(catalog->log_index,
                                  max_of(snapshot_index, catalog->head.snapshot_index));
     return OK;
@@ -147,8 +161,9 @@ enum err archive_catalog_check(const struct archive_catalog *catalog, char *mess
     const uint64_t count = catalog->snapshots.count;
     if (!catalog->has_head)
         return err_say(ERR_CORRUPT, message,
-                       "the head object in " ARCHIVE_CLUSTERS_PREFIX
-                       " is missing or corrupt, so the end of the archive is unknown");
+                       "the head, in " ARCHIVE_CLUSTERS_PREFIX
+                       " or the newest object in journal/, is missing or corrupt, so the end of "
+                       "the archive is unknown");
     if (catalog->missing.count > 0)
         return err_say(ERR_CORRUPT, message,
                        "an object for the log entries %" PRIu64 " to %" PRIu64 " is missing",

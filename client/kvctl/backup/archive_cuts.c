@@ -3,24 +3,7 @@
 #include <inttypes.h>
 
 #include "client/kvctl/backup/archive_catalog.h"
-
-enum err archive_cuts_append(struct archive *archive, struct archive_cuts *cuts,
-                             const struct cut *cut, char *message)
-{
-    /* The difference also wraps around if the clock steps back. */
-    if (cuts->payload.size == 0 || cut->wall_ms - cuts->object.wall_ms >= ARCHIVE_CUTS_SPAN_MS) {
-        cuts->object = (struct archive_object){.kind = ARCHIVE_CUTS,
-                                               .cluster_id = archive->cluster_id,
-                                               .index = cut->shards[0].index,
-                                               .wall_ms = cut->wall_ms};
-        cuts->payload.size = 0;
-    }
-    const uint64_t size = cuts->payload.size;
-    cut_encode(cut, &cuts->payload);
-    const enum err err = archive_put(archive, &cuts->object, buf_slice(&cuts->payload), 0, message);
-    if (err != OK) cuts->payload.size = size;
-    return err;
-}
+#include "client/kvctl/backup/archive_journal.h"
 
 uint64_t archive_cuts_sum(const struct cut *cut)
 {
@@ -61,7 +44,7 @@ static enum err find_around(struct archive *archive, uint64_t wall_ms, struct cu
     struct cut cut;
     uint64_t later = 0;
     *before = *after = (struct cut){0};
-    enum err err = archive_find(archive, ARCHIVE_CUTS, 0, &objects, message);
+    enum err err = archive_journal_find(archive, ARCHIVE_CUTS, 0, &objects, message);
     while (later < objects.count && objects.items[later].wall_ms <= wall_ms) later++;
     for (uint64_t i = later > 0 ? first_overlapping(&objects, later - 1) : 0;
          i <= later && i < objects.count; i++) {
@@ -84,8 +67,10 @@ enum err archive_cuts_newest(struct archive *archive, struct cut *cut, char *mes
 {
     struct archive_head head;
     struct cut none;
-    enum err err = archive_get_head(archive, &head, message);
+    enum err err = archive_journal_refresh(archive, message);
     *cut = (struct cut){0};
+    if (err != OK) return err;
+    err = archive_get_head(archive, &head, message);
     if (err == OK && !head.is_sharded) return OK;
     if (err != OK && err != ERR_NOT_FOUND && err != ERR_CORRUPT) return err;
     const bool has_head = err == OK;
@@ -134,9 +119,10 @@ enum err archive_cuts_check(struct archive *archive, const struct cut *cut, char
 
 enum err archive_cuts_at(struct archive *archive, uint64_t wall_ms, struct cut *cut, char *message)
 {
-    struct cut before;
-    struct cut after;
-    const enum err err = find_around(archive, wall_ms, &before, &after, message);
+    struct cut before = {0};
+    struct cut after = {0};
+    enum err err = archive_journal_refresh(archive, message);
+    if (err == OK) err = find_around(archive, wall_ms, &before, &after, message);
     *cut = before;
     if (before.wall_ms == wall_ms) return err;
     cut->count = 0;
@@ -166,7 +152,10 @@ enum err archive_cuts_next(struct archive *archive, struct archive_cuts *cache,
     uint64_t at = 0;
     cut->count = 0;
     if (find_following(&cache->payload, current, cut)) return OK;
-    enum err err = archive_find(archive, ARCHIVE_CUTS, cache->object.index, &objects, message);
+    object_store_set_patient(archive->store, NULL);
+    enum err err = archive_journal_poll(archive, message);
+    if (err == OK)
+        err = archive_journal_find(archive, ARCHIVE_CUTS, cache->object.index, &objects, message);
     while (at + 1 < objects.count && objects.items[at + 1].index < current->shards[0].index) at++;
     if (objects.count > 0) {
         at = first_overlapping(&objects, at);

@@ -1,7 +1,7 @@
 /* archive_cuts.h - the consistent cuts (node/setup/cut.h) in the archive of a sharded cluster.
  *
  * A cut is written once every shard can be restored to it. An object holds one archiver's consecutive cuts for up to a
- * minute, and is rewritten as it grows. A cut without shards means that there is none. */
+ * minute, and the journal has the newest ones. A cut without shards means that there is none. */
 #ifndef KV_KVCTL_BACKUP_ARCHIVE_CUTS_H
 #define KV_KVCTL_BACKUP_ARCHIVE_CUTS_H
 
@@ -15,8 +15,6 @@ struct archive_cuts {
     struct buf payload;
 };
 
-enum err archive_cuts_append(struct archive *archive, struct archive_cuts *cuts,
-                             const struct cut *cut, char *message);
 /* Returns the value for archive_head.cut_sum. */
 uint64_t archive_cuts_sum(const struct cut *cut);
 
@@ -30,7 +28,8 @@ enum err archive_cuts_check(struct archive *archive, const struct cut *cut, char
 /* Returns the last cut before the time first passed @wall_ms. Unless it has exactly that time, the shards of the next
  * cut are added. */
 enum err archive_cuts_at(struct archive *archive, uint64_t wall_ms, struct cut *cut, char *message);
-/* Returns a cut that closely follows @current, or else the newest one. @cache saves a sequential reader requests. */
+/* Returns a cut that closely follows @current, or else the newest one. @cache saves a sequential reader requests.
+ * From the first call on, @archive no longer waits for an outage to end, because a follower must report it. */
 enum err archive_cuts_next(struct archive *archive, struct archive_cuts *cache,
                            const struct cut *current, struct cut *cut, char *message);
 

@@ -6,12 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "node/setup/cut.h"
 #include "storage/base/hash.h"
 #include "storage/format/record.h"
 
 #define MAGIC UINT64_C(0x564948435241564b) /* "KVARCHIV" */
-#define VERSION 1u
-#define VERSION_SHARDED 2u
+#define VERSION_SHARDED 2u                 /* The head of a sharded cluster, in release 0.3. */
 #define SHARD "shard-0000"
 #define FIELDS_MAX 7u
 #define FIELD(name) offsetof(struct archive_object, name)
@@ -44,6 +44,13 @@ static const struct layout {
     [ARCHIVE_HEAD] = {"head", 0, {0}},
     [ARCHIVE_CLUSTER] = {"id", 0, {0}},
     [ARCHIVE_CUTS] = {"cuts", 2, {FIELD(index), FIELD(wall_ms)}},
+    [ARCHIVE_JOURNAL] = {"journal",
+                         4,
+                         {FIELD(index), FIELD(first_index), FIELD(writer_id), FIELD(level)}},
+    [ARCHIVE_MARK] = {"marks", 2, {FIELD(index), FIELD(first_index)}},
+    [ARCHIVE_KEEP] = {"keeps",
+                      4,
+                      {FIELD(index), FIELD(keep_ms), FIELD(previous_keep_ms), FIELD(wall_ms)}},
 };
 
 void archive_format_prefix(const struct archive_object *object, uint32_t field_count,
@@ -125,7 +132,7 @@ void archive_format_encode(const struct archive_object *object, struct slice pay
     out->size = 0;
     buf_u64(out, MAGIC);
     buf_u64(out, 0);
-    buf_u32(out, object->is_sharded ? VERSION_SHARDED : VERSION);
+    buf_u32(out, object->version != 0 ? object->version : 1);
     buf_u32(out, (uint32_t)payload.size);
     buf_u64(out, state_hash);
     const int size = LZ4_compress_default(payload.size > 0 ? (const char *)payload.data : "",
@@ -149,6 +156,72 @@ static enum err check_records(const struct archive_object *object, struct slice 
     return index == object->index + 1 ? OK : ERR_CORRUPT;
 }
 
+void archive_format_add_item(const struct archive_object *object, struct slice bytes,
+                             struct buf *bundle)
+{
+    char name[OBJECT_NAME_SIZE];
+    buf_sized(bundle, slice_text(archive_format_name(object, name)));
+    buf_sized(bundle, bytes);
+}
+
+void archive_format_add_head(uint64_t cluster_id, const struct archive_head *head,
+                             struct buf *bundle)
+{
+    struct buf bytes = {0};
+    archive_format_encode_head(head, &bytes);
+    archive_format_add_item(
+        &(struct archive_object){.kind = ARCHIVE_HEAD, .cluster_id = cluster_id}, buf_slice(&bytes),
+        bundle);
+    buf_close(&bytes);
+}
+
+static bool read_name(struct slice text, struct archive_object *object)
+{
+    char name[OBJECT_NAME_SIZE] = "";
+    if (text.size == 0 || text.size >= sizeof name) return false;
+    memcpy(name, text.data, text.size);
+    return archive_format_parse_name(name, object);
+}
+
+bool archive_format_next_item(struct reader *bundle, struct archive_item *item)
+{
+    const struct slice name = reader_sized(bundle);
+    item->bytes = reader_sized(bundle);
+    return !bundle->bad && read_name(name, &item->object);
+}
+
+static bool is_journal_item(const struct archive_item *item)
+{
+    struct reader reader = reader_of(item->bytes);
+    struct archive_head head;
+    struct cut cut;
+    if (item->object.kind == ARCHIVE_HEAD) return archive_format_decode_head(item->bytes, &head);
+    if (item->object.kind != ARCHIVE_CUTS) return item->object.kind == ARCHIVE_LOG;
+    return cut_decode(&reader, &cut) && reader.at == reader.end;
+}
+
+static enum err check_items(const struct archive_object *object, struct slice bytes)
+{
+    uint64_t index = object->first_index;
+    struct archive_item item;
+    for (struct reader reader = reader_of(bytes); reader.at != reader.end;
+         index = item.object.index + 1) {
+        if (!archive_format_next_item(&reader, &item)) return ERR_CORRUPT;
+        const bool is_next = item.object.kind == ARCHIVE_LOG && item.object.first_index == index &&
+                             item.object.cluster_id == object->cluster_id &&
+                             item.object.key_id == object->key_id;
+        if (object->kind == ARCHIVE_LOG ? !is_next : !is_journal_item(&item)) return ERR_CORRUPT;
+    }
+    return object->kind != ARCHIVE_LOG || index == object->index + 1 ? OK : ERR_CORRUPT;
+}
+
+uint32_t archive_format_version(struct slice bytes)
+{
+    return bytes.size > ARCHIVE_HEADER_SIZE && get_u64(bytes.data) == MAGIC
+               ? get_u32(bytes.data + 16)
+               : 0;
+}
+
 enum err archive_format_decode(const struct archive_object *object, struct slice bytes,
                                struct buf *out, uint64_t *state_hash)
 {
@@ -157,7 +230,8 @@ enum err archive_format_decode(const struct archive_object *object, struct slice
     if (get_u64(bytes.data) != MAGIC) return ERR_CORRUPT;
     if (get_u64(bytes.data + 8) != checksum_of(object, bytes)) return ERR_CORRUPT;
     const uint32_t version = get_u32(bytes.data + 16);
-    if (version != VERSION && (version != VERSION_SHARDED || object->kind != ARCHIVE_HEAD))
+    if (version != 1 && version != ARCHIVE_VERSION &&
+        (version != VERSION_SHARDED || object->kind != ARCHIVE_HEAD))
         return ERR_NEWER;
     const uint32_t size = get_u32(bytes.data + 20);
     if (size > ARCHIVE_PAYLOAD_SIZE_MAX || size > bytes.size * LZ4_RATIO_MAX) return ERR_CORRUPT;
@@ -167,9 +241,12 @@ enum err archive_format_decode(const struct archive_object *object, struct slice
                             (int)(bytes.size - ARCHIVE_HEADER_SIZE), (int)size) != (int)size) {
         return ERR_CORRUPT;
     }
-    const enum err err = object->kind == ARCHIVE_LOG
-                             ? check_records(object, slice_of(payload, size))
-                             : OK;
+    enum err err = OK;
+    if (object->kind == ARCHIVE_LOG && version == 1) {
+        err = check_records(object, slice_of(payload, size));
+    } else if (object->kind == ARCHIVE_LOG || object->kind == ARCHIVE_JOURNAL) {
+        err = check_items(object, slice_of(payload, size));
+    }
     if (err == OK) out->size = size;
     return err;
 }
@@ -190,7 +267,6 @@ void archive_format_encode_head(const struct archive_head *head, struct buf *pay
 bool archive_format_decode_head(struct slice payload, struct archive_head *head)
 {
     struct reader reader = reader_of(payload);
-    char name[OBJECT_NAME_SIZE] = "";
     *head = (struct archive_head){.log_index = reader_u64(&reader)};
     head->snapshot_index = reader_u64(&reader);
     head->wall_ms = reader_u64(&reader);
@@ -200,9 +276,7 @@ bool archive_format_decode_head(struct slice payload, struct archive_head *head)
         head->cut_index = reader_u64(&reader);
         head->cut_sum = reader_u64(&reader);
     }
-    if (reader.bad || text.size >= sizeof name) return false;
+    if (reader.bad) return false;
     if (head->log_index > INDEX_MAX || head->snapshot_index > INDEX_MAX) return false;
-    if (text.size == 0) return true;
-    memcpy(name, text.data, text.size);
-    return archive_format_parse_name(name, &head->log) && head->log.kind == ARCHIVE_LOG;
+    return text.size == 0 || (read_name(text, &head->log) && head->log.kind == ARCHIVE_LOG);
 }

@@ -4,7 +4,7 @@
  * Contents before encryption (little-endian):
  *
  *    0  u64 magic "KVARCHIV"     8  u64 checksum: XXH3-64 of bytes 16 .. end, seeded with XXH3-64 of the name
- *   16  u32 format version (1)  20  u32 size of the payload
+ *   16  u32 format version      20  u32 size of the payload
  *   24  u64 state hash after the object's last entry, or 0      32  the payload, as one LZ4 block */
 #ifndef KV_KVCTL_BACKUP_ARCHIVE_FORMAT_H
 #define KV_KVCTL_BACKUP_ARCHIVE_FORMAT_H
@@ -15,7 +15,9 @@
 #define ARCHIVE_HEADER_SIZE 32u
 #define ARCHIVE_PAYLOAD_SIZE_MAX (112u * MIB)
 #define ARCHIVE_PART_SIZE (16u * MIB)
-#define ARCHIVE_HEARTBEAT_MS 3000u /* An idle archiver rewrites the head this often. */
+#define ARCHIVE_VERSION 3u /* Of bundles, cuts and the head marker. Other objects have version 1. */
+#define ARCHIVE_HEARTBEAT_MS                                                                       \
+    10000u /* An idle archiver writes to the journal at least this often. */
 #define ARCHIVE_CLUSTERS_PREFIX "clusters/"
 
 enum archive_kind {
@@ -25,9 +27,12 @@ enum archive_kind {
     ARCHIVE_GAP,      /* The entries first_index .. index were not archived. */
     ARCHIVE_UPLOAD,   /* A snapshot is being uploaded, so its generation must be kept. */
     ARCHIVE_FLOOR,    /* Everything before index has expired. */
-    ARCHIVE_HEAD,     /* A struct archive_head; the only object that changes. */
-    ARCHIVE_CLUSTER,  /* Keeps the cluster listed if its head is lost. */
+    ARCHIVE_HEAD, /* A struct archive_head. In version 3 it is in the journal, and this object is empty. */
+    ARCHIVE_CLUSTER, /* Keeps the cluster listed if its head is lost. */
     ARCHIVE_CUTS, /* Consistent cuts (archive_cuts.h). The first has this time and index of shard 0. */
+    ARCHIVE_JOURNAL, /* What an archiver wrote at the positions first_index .. index. */
+    ARCHIVE_MARK, /* The journal before the position index is obsolete. The previous mark was at first_index. */
+    ARCHIVE_KEEP, /* The option --keep since change number index (archive_prune.h). */
     ARCHIVE_KIND_COUNT,
 };
 
@@ -43,10 +48,27 @@ struct archive_object {
     uint64_t size;        /* Of the records or the snapshot's files, uncompressed. */
     uint64_t key_id;      /* A hash of the recipients; 0: not encrypted. */
     uint64_t generation; /* The time of a full snapshot. Snapshots of one generation share parts. */
-    uint64_t previous_index; /* Of the snapshot before, or 0. */
-    uint64_t offset;         /* Of a part in its file. */
-    bool
-        is_sharded; /* Written as format version 2, which a kvctl without support for shards rejects. */
+    uint64_t previous_index;            /* Of the snapshot before, or 0. */
+    uint64_t offset;                    /* Of a part in its file. */
+    uint64_t writer_id;                 /* Identifies the archiver's process. */
+    uint64_t level;                     /* An enum archive_level. */
+    uint64_t keep_ms, previous_keep_ms; /* From wall_ms on, and until then; 0: forever. */
+    /* Not part of the name: */
+    uint64_t location; /* Of an item in the cached journal; 0: the object is in the store. */
+    uint32_t version;  /* To write; 0 means 1. */
+};
+
+enum archive_level {
+    ARCHIVE_APPENDED,  /* The items of one interval. */
+    ARCHIVE_MERGED,    /* Those of several. */
+    ARCHIVE_COMPACTED, /* Only heads: the other items have moved to log/ and cuts/. */
+};
+
+/* A bundle is a journal object, or a log object of version 3. Its payload is a sequence of items: a u32 size and a
+ * name, then a u32 size and a whole log object of version 1, or the payload of a head or of one cut. */
+struct archive_item {
+    struct archive_object object;
+    struct slice bytes;
 };
 
 /* A lower bound on what the archive contains, so that the loss of its newest objects is detected. */
@@ -76,6 +98,16 @@ void archive_format_encode(const struct archive_object *object, struct slice pay
                            uint64_t state_hash, struct buf *out);
 enum err archive_format_decode(const struct archive_object *object, struct slice bytes,
                                struct buf *out, uint64_t *state_hash);
+
+/* The version in the header of @bytes; 0 if there is no header, as in an encrypted object. */
+uint32_t archive_format_version(struct slice bytes);
+
+void archive_format_add_item(const struct archive_object *object, struct slice bytes,
+                             struct buf *bundle);
+void archive_format_add_head(uint64_t cluster_id, const struct archive_head *head,
+                             struct buf *bundle);
+/* False at the end, or if the item is malformed. Decoding has verified that none is. */
+bool archive_format_next_item(struct reader *bundle, struct archive_item *item);
 
 void archive_format_encode_head(const struct archive_head *head, struct buf *payload);
 bool archive_format_decode_head(struct slice payload, struct archive_head *head);

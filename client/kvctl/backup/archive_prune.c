@@ -1,10 +1,12 @@
 #include "client/kvctl/backup/archive_prune.h"
 
-#include <stdlib.h>
+#include <inttypes.h>
 
 #include "client/kvctl/backup/archive_cuts.h"
+#include "client/kvctl/timestamp.h"
 
 #define GRACE_MS_MAX (6u * 3600000u)
+#define NOTICE_MS 86400000u /* Before a shorter --keep takes effect. */
 
 enum err archive_prune_mark(struct archive *archive, const struct archive_catalog *catalog,
                             uint64_t keep_ms, uint64_t wall_ms, uint64_t *expired_index,
@@ -143,29 +145,94 @@ enum err archive_prune_shards(struct archive *archive, const struct cut *newest,
                                  message);
 }
 
-/* Sorts an object before those that it contains. */
-static int compare_ranges(const void *left, const void *right)
+/* ---- changes of --keep ----------------------------------------------------------------------- */
+
+uint64_t archive_prune_keep_ms(const struct archive_object *keep)
 {
-    const struct archive_object *a = left;
-    const struct archive_object *b = right;
-    if (a->first_index != b->first_index) return a->first_index < b->first_index ? -1 : 1;
-    return (a->index < b->index) - (a->index > b->index);
+    return (uint64_t)ctl_wall_ms() < keep->wall_ms ? keep->previous_keep_ms : keep->keep_ms;
 }
 
-enum err archive_prune_merged(struct archive *archive, uint64_t index,
-                              const atomic_bool *is_cancelled, char *message)
+/* What a floor at a time hides of all shards' present snapshots. */
+struct loss {
+    uint64_t snapshot_count;
+    uint64_t oldest_ms; /* Of any snapshot; UINT64_MAX: there is none. */
+};
+
+static enum err find_loss(struct archive *archive, uint64_t wall_ms, struct loss *loss,
+                          char *message)
 {
-    struct archive_objects logs = {0};
-    const struct archive_object *cover = NULL;
-    enum err err = archive_find(archive, ARCHIVE_LOG, index, &logs, message);
-    if (logs.count > 0) qsort(logs.items, logs.count, sizeof *logs.items, compare_ranges);
-    for (uint64_t i = 0; i < logs.count && err == OK && !*is_cancelled; i++) {
-        const struct archive_object *log = &logs.items[i];
-        if (log->key_id != archive->key_id) continue;
-        if (cover == NULL || log->index > cover->index) cover = log;
-        /* Equal ranges both stay, or two archivers could each delete one. */
-        if (compare_ranges(cover, log) != 0) err = archive_delete(archive, log, message);
+    const uint64_t cluster_id = archive->cluster_id;
+    struct archive_objects shards = {0};
+    struct archive_objects objects = {0};
+    *loss = (struct loss){.oldest_ms = UINT64_MAX};
+    archive_select(archive, cluster_id, 0);
+    enum err err = archive_find_clusters(archive, NULL, &shards, message);
+    if (err == ERR_NOT_FOUND) err = OK;
+    for (uint64_t at = 0; at <= shards.count && err == OK; at++) {
+        archive_select(archive, at > 0 ? cluster_id : 0,
+                       at > 0 ? shards.items[at - 1].cluster_id : cluster_id);
+        err = archive_find(archive, ARCHIVE_FLOOR, 0, &objects, message);
+        if (err == OK)
+            err = archive_find(archive, ARCHIVE_SNAPSHOT, archive_objects_last_index(&objects),
+                               &objects, message);
+        for (uint64_t i = 0; i < objects.count; i++) {
+            if (objects.items[i].wall_ms < loss->oldest_ms)
+                loss->oldest_ms = objects.items[i].wall_ms;
+            /* The newest one is lost too if a later one is taken in time. */
+            loss->snapshot_count += objects.items[i + 1 < objects.count ? i + 1 : i].wall_ms <=
+                                    wall_ms;
+        }
     }
-    archive_objects_close(&logs);
+    archive_select(archive, 0, cluster_id);
+    archive_objects_close(&shards);
+    archive_objects_close(&objects);
     return err;
+}
+
+static void warn(const struct ctl *ctl, const struct archive_object *keep, const struct loss *loss,
+                 uint64_t end_ms, bool is_confirmed)
+{
+    char times[3][TIMESTAMP_SIZE];
+    ctl_note(ctl, &(struct ctl_progress){0},
+             "warning: --keep is shorter than this archive's retention so far: from %s on, it "
+             "deletes up to %" PRIu64 " of the present snapshots and their log, and the points "
+             "from %s to %s can no longer be restored%s",
+             timestamp_format(keep->wall_ms, times[0]), loss->snapshot_count,
+             timestamp_format(loss->oldest_ms, times[1]), timestamp_format(end_ms, times[2]),
+             is_confirmed ? ""
+                          : "; to keep them, restart the archiver with a longer --keep before "
+                            "then; to delete them now, add --yes");
+}
+
+enum err archive_prune_configure(struct archive *archive, const struct ctl *ctl, uint64_t keep_ms,
+                                 bool is_confirmed, struct archive_object *keep, char *message)
+{
+    const uint64_t now_ms = (uint64_t)ctl_wall_ms();
+    struct archive_objects records = {0};
+    struct loss loss = {.oldest_ms = UINT64_MAX};
+    enum err err = archive_find(archive, ARCHIVE_KEEP, 0, &records, message);
+    const struct archive_object last = records.count > 0 ? records.items[records.count - 1]
+                                                         : (struct archive_object){0};
+    archive_objects_close(&records);
+    const uint64_t before_ms = archive_prune_keep_ms(&last);
+    bool is_shorter = keep_ms != 0 && (before_ms == 0 || keep_ms < before_ms);
+    /* Release 0.3 did not record the option, so it counts as shorter if the archive reaches further back than that. */
+    if (err == OK && is_shorter && last.index == 0) {
+        err = find_loss(archive, 0, &loss, message);
+        is_shorter = loss.oldest_ms < now_ms && now_ms - loss.oldest_ms > keep_ms;
+    }
+    const bool waits = is_shorter && !is_confirmed;
+    const bool is_recorded = last.index > 0 && last.keep_ms == keep_ms && waits == is_shorter;
+    *keep = is_recorded ? last
+                        : (struct archive_object){.kind = ARCHIVE_KEEP,
+                                                  .cluster_id = archive->cluster_id,
+                                                  .index = last.index + 1,
+                                                  .keep_ms = keep_ms,
+                                                  .previous_keep_ms = waits ? before_ms : keep_ms,
+                                                  .wall_ms = now_ms + (waits ? NOTICE_MS : 0)};
+    const uint64_t end_ms = keep->wall_ms > keep_ms ? keep->wall_ms - keep_ms : 0;
+    if (err == OK && is_shorter) err = find_loss(archive, end_ms, &loss, message);
+    if (err == OK && is_shorter && loss.oldest_ms < end_ms)
+        warn(ctl, keep, &loss, end_ms, is_confirmed);
+    return err == OK && !is_recorded ? archive_put_marker(archive, keep, message) : err;
 }

@@ -20,8 +20,11 @@ enum err archive_prune_expired(struct archive *archive, uint64_t expired_index,
 /* Deletes the cuts before @wall_ms, and the histories that end before it, of shards that @newest does not have. */
 enum err archive_prune_shards(struct archive *archive, const struct cut *newest, uint64_t wall_ms,
                               const atomic_bool *is_cancelled, char *message);
-/* Deletes each log object from @index on that a larger one with the same recipients contains. */
-enum err archive_prune_merged(struct archive *archive, uint64_t index,
-                              const atomic_bool *is_cancelled, char *message);
+/* Records the option --keep, 0 for none, and returns in @keep when it takes effect. A shorter one than before waits a
+ * day, unless @is_confirmed, and a warning states what it will delete. */
+enum err archive_prune_configure(struct archive *archive, const struct ctl *ctl, uint64_t keep_ms,
+                                 bool is_confirmed, struct archive_object *keep, char *message);
+/* The retention at this time; 0: forever. */
+uint64_t archive_prune_keep_ms(const struct archive_object *keep);
 
 #endif

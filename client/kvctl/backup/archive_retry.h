@@ -9,7 +9,8 @@
 struct archive_retry {
     const char *activity; /* "reading the log" */
     int64_t delay_max_ms;
-    int64_t failed_ms; /* The start of the outage; 0: there is none. */
+    _Atomic int64_t
+        failed_ms; /* The start of the outage; 0: there is none. Any thread may read it. */
     int64_t logged_ms;
     int64_t next_ms;                /* The earliest time for the next attempt. */
     char message[ERR_MESSAGE_SIZE]; /* The attempt writes its error here. */

@@ -7,8 +7,6 @@
 
 #define GENERATION_MS_MAX (7u * 86400000u)
 
-STATIC_CHECK(ARCHIVE_PART_SIZE % FETCH_SNAPSHOT_CHUNK_SIZE == 0, "a part consists of whole chunks");
-
 struct upload {
     struct archive *archive;
     const atomic_bool *is_cancelled;
@@ -102,8 +100,10 @@ static enum err choose_generation(struct upload *upload, char *message)
         err = archive_find(archive, ARCHIVE_PART, parent.generation, &upload->parts, message);
     if (err != OK) return err;
     if (parent.index > 0 && is_worth_extending(upload)) {
+        const bool has_marker = parent.kind == ARCHIVE_UPLOAD &&
+                                parent.index == upload->snapshot.index;
         /* Pruning writes its floor and then lists the markers. Either it sees this marker, or this sees its floor. */
-        err = put_marker(upload, message);
+        if (!has_marker) err = put_marker(upload, message);
         if (err == OK)
             err = archive_find(archive, ARCHIVE_FLOOR, parent.index + 1, &upload->listing, message);
         if (err != OK || upload->listing.count == 0) return err;
@@ -113,26 +113,34 @@ static enum err choose_generation(struct upload *upload, char *message)
     return put_marker(upload, message);
 }
 
-/* The last part is written only after the whole file was verified. @done_size is for the progress display. */
+/* A part is written only once it is verified, because a resumed upload keeps it. @done_size shows the progress. */
 static enum err upload_file(struct upload *upload, const struct log_file *file, uint64_t done_size,
                             char *message)
 {
     struct fetch_snapshot *fetch = &upload->fetch;
-    for (bool is_last = false; !is_last;) {
-        if (*upload->is_cancelled) return err_say(ERR_CLOSED, message, "the upload was cancelled");
-        enum err err = fetch_snapshot_next(fetch, file, &is_last, message);
-        upload->has_fetch_failed = err != OK;
-        if (err != OK) return err;
-        upload->payload.size = fetch->chunk_offset % ARCHIVE_PART_SIZE;
-        const struct archive_object part = archive_format_part(
-            &upload->snapshot, file, fetch->chunk_offset - upload->payload.size);
-        buf_append(&upload->payload, fetch->chunk.data, fetch->chunk.size);
-        if (!is_last && upload->payload.size < ARCHIVE_PART_SIZE) continue;
-        err = archive_put(upload->archive, &part, buf_slice(&upload->payload), 0, message);
-        if (err != OK) return err;
-        upload->uploaded_size += upload->payload.size;
-        ctl_progress_show(&upload->progress, done_size + part.offset + upload->payload.size,
-                          upload->snapshot.size);
+    struct buf *payload = &upload->payload;
+    bool is_last = false;
+    payload->size = 0;
+    for (uint64_t offset = 0; offset < file->used; offset += ARCHIVE_PART_SIZE) {
+        const struct archive_object part = archive_format_part(&upload->snapshot, file, offset);
+        while (!is_last && (payload->size < ARCHIVE_PART_SIZE ||
+                            fetch->verifier.offset < offset + ARCHIVE_PART_SIZE)) {
+            if (*upload->is_cancelled)
+                return err_say(ERR_CLOSED, message, "the upload was cancelled");
+            const enum err err = fetch_snapshot_next(fetch, file, &is_last, message);
+            upload->has_fetch_failed = err != OK;
+            if (err != OK) return err;
+            buf_append(payload, fetch->chunk.data, fetch->chunk.size);
+        }
+        const uint64_t size = payload->size < ARCHIVE_PART_SIZE ? payload->size : ARCHIVE_PART_SIZE;
+        if (archive_objects_find_part(&upload->parts, &part) == NULL) {
+            const enum err err = archive_put(upload->archive, &part, slice_of(payload->data, size),
+                                             0, message);
+            if (err != OK) return err;
+            upload->uploaded_size += size;
+        }
+        buf_shift(payload, size);
+        ctl_progress_show(&upload->progress, done_size + offset + size, upload->snapshot.size);
     }
     return OK;
 }

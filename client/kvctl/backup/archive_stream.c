@@ -1,351 +1,177 @@
 #include "client/kvctl/backup/archive_stream.h"
 
 #include <inttypes.h>
-#include <pthread.h>
-#include <stdio.h>
 
-#include "client/kvctl/backup/archive_catalog.h"
 #include "client/kvctl/backup/archive_cuts.h"
-#include "client/kvctl/backup/archive_log.h"
-#include "client/kvctl/backup/archive_retry.h"
-#include "client/kvctl/backup/archive_worker.h"
-#include "client/kvctl/backup/fetch_log.h"
+#include "client/kvctl/backup/archive_prune.h"
+#include "client/kvctl/backup/archive_stream_inner.h"
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_util.h"
+#include "client/kvctl/timestamp.h"
 #include "storage/base/mem.h"
 
-#define POLL_MS 50
-#define FLUSH_MS 1000
-#define APPLY_MS 3000 /* A follower may apply an entry this much earlier than the leader. */
+#define CUT_MS 1000
+#define HEARTBEAT_MS_MIN 3000
+#define REPORT_MS 5000 /* Between reports to the cluster's monitoring. */
+#define STOP_MS 20000  /* After a signal, the archiver gives up if it fails for this long. */
+#define THREAD_COUNT 3u
 
-/* The writes that were acknowledged before a time end at an index. */
-struct watermark {
-    uint64_t index;
-    uint64_t wall_ms;
-};
+/* ---- the writer ------------------------------------------------------------------------------ */
 
-struct archive_stream {
-    struct ctl *ctl;
-    const struct archive_stream_options *options;
-    const atomic_bool *is_stopping;
-    struct cut_shard shard;
-    uint64_t parent_id; /* See archive_select(). */
-    char activities[2][48];
-    struct archive archive;
-    struct archive_worker worker;
-    struct fetch_log fetch;
-    struct archive_log log;
-    struct archive_head head;
-    bool is_head_dirty;
-    uint64_t next_index;     /* To read. */
-    uint64_t archived_index; /* The last entry that is in a log object or a gap. */
-    bool has_gap;            /* The entry next_index is gone. */
-    struct watermark
-        goal; /* The archive is current when it reaches this, unless that takes long. */
-    struct watermark stop; /* Taken after the signal; index 0: not yet. */
-    bool is_current;
-    int64_t flush_ms; /* When the next log object may be written. */
-    int64_t report_ms;
-    int64_t heartbeat_ms;
-    struct archive_retry reading;
-    struct archive_retry writing;
-    struct ctl_progress no_progress;
-
-    atomic_bool is_failing;
-    pthread_mutex_t lock;                       /* Protects the remaining fields. */
-    uint64_t restorable_first, restorable_last; /* Log indexes; 0: there is no snapshot. */
-    uint64_t cut_index, cut_sum;                /* For the head. */
-};
-
-static struct watermark leader_watermark(const struct archive_stream *stream)
+/* OK: @cut can be restored once the outbox is written. ERR_MORE: not yet. ERR_NOT_FOUND: never. */
+static enum err check_cut(const struct archiver *archiver, const struct cut *cut)
 {
-    return (struct watermark){stream->fetch.leader_index, stream->fetch.leader_wall_ms};
+    enum err result = OK;
+    for (const struct cut_shard *goal = cut->shards; goal < cut->shards + cut->count; goal++) {
+        struct archive_shard *shard = archiver->shards[goal->id];
+        if (shard == NULL || shard->id.cluster_id != goal->cluster_id) return ERR_NOT_FOUND;
+        const uint64_t snapshot_index = shard->snapshot_index;
+        const uint64_t gap_index = shard->gap_index;
+        if (snapshot_index == 0 || shard->restorable_index == 0 ||
+            shard->restorable_index < gap_index)
+            shard->restorable_index = snapshot_index >= gap_index ? snapshot_index : 0;
+        if (goal->index < shard->restorable_index) return ERR_NOT_FOUND;
+        if (shard->restorable_index == 0 || goal->index > shard->sealed_index) result = ERR_MORE;
+    }
+    return result;
 }
 
-/* ---- shipping -------------------------------------------------------------------------------- */
-
-/* Records that the log resumes after @index. */
-static enum err write_gap(struct archive_stream *stream, uint64_t index, char *message)
+/* Takes the newest cut that can be restored, and drops those before it. */
+static void choose_cut(struct archiver *archiver)
 {
-    const struct archive_object gap = {.kind = ARCHIVE_GAP,
-                                       .cluster_id = stream->archive.cluster_id,
-                                       .first_index = stream->next_index,
-                                       .index = index};
-    const enum err err = archive_put_marker(&stream->archive, &gap, message);
-    if (err != OK) return err;
-    if (gap.first_index > 1) {
-        ctl_note(stream->ctl, &stream->no_progress,
-                 "recorded a gap: the entries %" PRIu64 " to %" PRIu64
-                 " are not archived, because the nodes no longer retain them all; taking a new "
-                 "snapshot (a higher node option retention covers longer outages)",
-                 gap.first_index, index);
+    struct cut *pending = archiver->pending;
+    uint32_t count = archiver->pending_count;
+    if (archiver->has_shards != archiver->is_sharded) return;
+    while (count > 0 && check_cut(archiver, &pending[count - 1]) != OK) count--;
+    if (count > 0) {
+        archiver->ready = pending[count - 1];
+        archiver->is_ready_sharded = archiver->has_shards;
+        archiver->is_ready_final = archiver->is_final;
     }
-    archive_log_reset(&stream->log);
-    stream->has_gap = false;
-    stream->archived_index = index;
-    stream->next_index = index + 1;
-    stream->worker.gap_index = index;
-    return OK;
+    while (count < archiver->pending_count && check_cut(archiver, &pending[count]) == ERR_NOT_FOUND)
+        count++;
+    archiver->pending_count -= count;
+    memmove(pending, pending + count, archiver->pending_count * sizeof *pending);
 }
 
-/* Skips what another archiver has shipped meanwhile, or else records a gap up to the leader's newest entry. */
-static enum err skip_lost_entries(struct archive_stream *stream, char *message)
+/* Brings the heads up to date with the outbox. */
+static void update_heads(struct archiver *archiver)
 {
-    const struct archive_object archived = {.index = stream->archived_index};
-    struct archive_catalog catalog = {0};
-    enum err err = archive_catalog_load(&stream->archive, stream->next_index, &catalog, message);
-    const uint64_t index = archive_catalog_range(&catalog, &archived).index;
-    archive_catalog_close(&catalog);
-    if (err == OK && index > archived.index) {
-        archive_log_reset(&stream->log);
-        stream->has_gap = false;
-        stream->archived_index = index;
-        stream->next_index = index + 1;
-        return OK;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        struct archive_shard *shard = archiver->shards[id];
+        if (shard == NULL || !shard->is_resumed) continue;
+        struct archive_head *head = &shard->head;
+        const uint64_t snapshot_index = shard->snapshot_index;
+        archiver->is_dirty |= shard->sealed_index > shard->sending_index ||
+                              snapshot_index > head->snapshot_index;
+        if (shard->sealed_index > head->log_index) head->log_index = shard->sealed_index;
+        if (snapshot_index > head->snapshot_index) head->snapshot_index = snapshot_index;
+        if (head->log.index <= shard->sending_index) head->log.index = 0;
+        head->is_sharded |= id == 0 && archiver->is_sharded;
     }
-    if (err == OK) err = fetch_log_refresh(&stream->fetch, message);
-    if (err != OK) return err;
-    const uint64_t newest = stream->fetch.leader_index;
-    return write_gap(stream, newest > stream->next_index ? newest - 1 : stream->next_index,
-                     message);
 }
 
-/* Writes the head if the archive has grown, or as a heartbeat, which extends the restorable time. */
-static enum err write_head(struct archive_stream *stream, char *message)
+static void build_payload(struct archiver *archiver, struct buf *payload)
 {
-    struct archive_head *head = &stream->head;
-    const uint64_t snapshot_index = stream->worker.snapshot_index;
-    stream->is_head_dirty |= stream->archived_index > head->log_index ||
-                             snapshot_index > head->snapshot_index;
-    const bool is_complete = stream->archived_index >= stream->fetch.leader_index;
-    stream->is_head_dirty |= is_complete && stream->fetch.leader_wall_ms != head->wall_ms &&
-                             ctl_now_ms() >= stream->heartbeat_ms;
-    if (!stream->is_head_dirty) return OK;
-    (void)pthread_mutex_lock(&stream->lock);
-    if (stream->cut_index != 0) {
-        head->cut_index = stream->cut_index;
-        head->cut_sum = stream->cut_sum;
+    const struct cut *cut = &archiver->ready;
+    buf_append(payload, archiver->outbox.data, archiver->outbox.size);
+    if (cut->count > 0 && archiver->is_ready_sharded) {
+        const struct archive_object object = {.kind = ARCHIVE_CUTS,
+                                              .cluster_id = archiver->cluster_id,
+                                              .index = cut->shards[0].index,
+                                              .wall_ms = cut->wall_ms};
+        struct buf bytes = {0};
+        cut_encode(cut, &bytes);
+        archive_format_add_item(&object, buf_slice(&bytes), payload);
+        buf_close(&bytes);
+        archiver->shards[0]->head.cut_index = object.index;
+        archiver->shards[0]->head.cut_sum = archive_cuts_sum(cut);
     }
-    (void)pthread_mutex_unlock(&stream->lock);
-    if (stream->archived_index > head->log_index) head->log_index = stream->archived_index;
-    if (snapshot_index > head->snapshot_index) head->snapshot_index = snapshot_index;
-    if (is_complete) head->wall_ms = stream->fetch.leader_wall_ms;
-    const enum err err = archive_put_head(&stream->archive, head, message);
-    stream->is_head_dirty = err != OK;
-    stream->heartbeat_ms = ctl_now_ms() + ARCHIVE_HEARTBEAT_MS;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        struct archive_shard *shard = archiver->shards[id];
+        if (shard == NULL || !shard->is_resumed) continue;
+        if (cut_find(cut, id) != NULL && cut->wall_ms > shard->head.wall_ms)
+            shard->head.wall_ms = cut->wall_ms;
+        shard->sending_index = shard->sealed_index;
+        archive_format_add_head(shard->id.cluster_id, &shard->head, payload);
+    }
+}
+
+/* Records that the first @size bytes of the outbox, and the cut, are in the archive. */
+static void note_written(struct archiver *archiver, uint64_t size)
+{
+    buf_shift(&archiver->outbox, size);
+    buf_trim(&archiver->outbox, 0);
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        struct archive_shard *shard = archiver->shards[id];
+        const struct cut_shard *goal = cut_find(&archiver->ready, id);
+        if (shard == NULL) continue;
+        if (shard->sending_index > shard->durable_index)
+            shard->durable_index = shard->sending_index;
+        if (goal != NULL && goal->cluster_id == shard->id.cluster_id)
+            shard->cut_index = goal->index;
+    }
+    archiver->is_dirty = false;
+    if (archiver->ready.count == 0) return;
+    archiver->current = archiver->archived = archiver->ready;
+    archiver->is_current_sharded = archiver->is_ready_sharded;
+    archiver->is_done |= archiver->is_ready_final;
+    archiver->ready.count = 0;
+}
+
+/* Writes for each cut that has changes, for a log that has waited too long, and as a heartbeat. */
+static enum err write_step(struct archiver *archiver, bool is_forced, char *message)
+{
+    const int64_t now_ms = ctl_now_ms();
+    const int64_t quiet_ms = now_ms - archiver->written_ms;
+    const struct cut *cut = &archiver->ready;
+    struct buf payload = {0};
+    archiver_lock(archiver);
+    choose_cut(archiver);
+    update_heads(archiver);
+    const bool is_new = cut->count > 0 &&
+                        (cut_follows(cut, &archiver->archived) || archiver->is_ready_final ||
+                         archiver->is_ready_sharded != archiver->is_current_sharded);
+    if (is_new || archiver->is_dirty) archiver->changed_ms = now_ms;
+    /* A heartbeat extends the restorable time. They become rarer while the cluster stays idle. */
+    const bool is_heartbeat = quiet_ms >= ARCHIVE_HEARTBEAT_MS ||
+                              (quiet_ms >= HEARTBEAT_MS_MIN &&
+                               quiet_ms >= archiver->written_ms - archiver->changed_ms);
+    const bool is_due = is_forced || is_new || is_heartbeat ||
+                        (archiver->is_dirty && quiet_ms >= ARCHIVE_STREAM_FLUSH_MS);
+    if (is_due) build_payload(archiver, &payload);
+    if (!is_due && cut->count > 0) archiver->current = *cut;
+    const uint64_t size = archiver->outbox.size;
+    archiver_unlock(archiver);
+    const enum err err = is_due ? archive_journal_append(archiver->archive, &archiver->last,
+                                                         &payload, message)
+                                : OK;
+    archiver->journal_size = archive_compact_size(archiver->archive, archiver->last.writer_id);
+    if (!is_due) return OK;
+    archiver_lock(archiver);
+    archiver->is_dirty = true;
+    if (err == OK) archiver->written_ms = now_ms;
+    if (err == OK) note_written(archiver, size);
+    archiver_unlock(archiver);
     return err;
 }
 
-static enum err write_step(struct archive_stream *stream, char *message)
+static void *run_writer(void *argument)
 {
-    struct archive_log *log = &stream->log;
-    const int64_t now_ms = ctl_now_ms();
-    const bool is_last = stream->stop.index > stream->archived_index &&
-                         stream->next_index > stream->stop.index;
-    if (log->pending.size > 0 && (now_ms >= stream->flush_ms || is_last || stream->has_gap ||
-                                  log->pending.size >= ARCHIVE_LOG_PENDING_SIZE_MAX)) {
-        const enum err err = archive_log_flush(log, &stream->archive, &stream->head.log, message);
-        if (err != OK) return err;
-        stream->flush_ms = now_ms + FLUSH_MS;
-        stream->archived_index = stream->head.log.index;
-        if (log->merged_index != 0) archive_worker_note_merge(&stream->worker, log->merged_index);
-        log->merged_index = 0;
+    struct archiver *archiver = argument;
+    struct archive_retry *writing = &archiver->writing;
+    for (; !archiver->is_ending; ctl_sleep_ms(ARCHIVE_STREAM_POLL_MS / 2)) {
+        if (ctl_now_ms() >= writing->next_ms && !archiver->is_done)
+            archive_retry_note(writing, archiver->ctl,
+                               write_step(archiver, writing->failed_ms != 0, writing->message));
     }
-    const enum err err = stream->has_gap ? skip_lost_entries(stream, message) : OK;
-    return err == OK ? write_head(stream, message) : err;
-}
-
-/* Reads until the node has no more, or the buffer is full, so that a slow store gets large objects. */
-static enum err read_step(struct archive_stream *stream, char *message)
-{
-    struct fetch_log *fetch = &stream->fetch;
-    struct archive_log *log = &stream->log;
-    const int64_t end_ms = ctl_now_ms() + FLUSH_MS / 2;
-    if (*stream->is_stopping && stream->stop.index == 0) {
-        const enum err err = fetch_log_refresh(fetch, message);
-        if (err != OK) return err;
-        stream->stop = leader_watermark(stream);
-        if (!archive_worker_has_snapshot(&stream->worker))
-            ctl_note(stream->ctl, &stream->no_progress, "stopping once the snapshot is complete");
-    }
-    while (!stream->has_gap && log->pending.size < ARCHIVE_LOG_PENDING_SIZE_MAX) {
-        const enum err err = fetch_log_read(fetch, stream->next_index, &log->records, message);
-        stream->has_gap = err == ERR_NOT_FOUND;
-        if (err != OK && !stream->has_gap) return err;
-        if (log->records.size == log->run.size) break;
-        archive_log_appended(log, fetch->clock_offset_ms, fetch->state_hash);
-        stream->next_index = log->run.index + 1;
-        if (stream->next_index > fetch->applied_index || ctl_now_ms() >= end_ms) break;
-    }
-    return OK;
-}
-
-static bool can_restore(const struct archive_stream *stream, uint64_t index)
-{
-    return index > 0 && stream->archived_index >= index && !stream->is_head_dirty &&
-           archive_worker_has_snapshot(&stream->worker) &&
-           stream->head.snapshot_index >= stream->worker.gap_index;
-}
-
-/* Reports to the cluster's monitoring, but only while recent writes can be restored. */
-static void report(struct archive_stream *stream)
-{
-    const bool is_recent = (uint64_t)ctl_wall_ms() - stream->goal.wall_ms <=
-                           2 * ARCHIVE_STREAM_REPORT_MS;
-    if (!is_recent || !archive_worker_has_snapshot(&stream->worker)) stream->is_current = false;
-    if (!can_restore(stream, stream->goal.index)) return;
-    stream->goal = leader_watermark(stream);
-    if (!is_recent || stream->reading.failed_ms != 0) return;
-    if (ctl_now_ms() >= stream->report_ms) {
-        fetch_node_report(stream->ctl, "STREAM", stream->archived_index);
-        stream->report_ms = ctl_now_ms() + ARCHIVE_STREAM_REPORT_MS;
-    }
-    if (!stream->is_current)
-        ctl_note(stream->ctl, &stream->no_progress, "the archive is current at index %" PRIu64,
-                 stream->archived_index);
-    stream->is_current = true;
-}
-
-static void publish_range(struct archive_stream *stream)
-{
-    const uint64_t snapshot_index = stream->worker.snapshot_index;
-    const uint64_t gap_index = stream->worker.gap_index;
-    (void)pthread_mutex_lock(&stream->lock);
-    if (snapshot_index == 0 || stream->restorable_first == 0 ||
-        stream->restorable_first < gap_index)
-        stream->restorable_first = snapshot_index >= gap_index ? snapshot_index : 0;
-    stream->restorable_last = stream->restorable_first != 0 ? stream->archived_index : 0;
-    (void)pthread_mutex_unlock(&stream->lock);
-}
-
-/* Returns why the archiver makes no progress, or NULL. */
-static const char *obstacle(const struct archive_stream *stream)
-{
-    if (stream->writing.failed_ms != 0) return stream->writing.message;
-    if (stream->reading.failed_ms != 0) return stream->reading.message;
-    if (stream->worker.is_failing && !archive_worker_has_snapshot(&stream->worker))
-        return "the archive needs a snapshot, and its upload failed";
     return NULL;
 }
 
-static enum err ship(struct archive_stream *stream, char *message)
-{
-    int64_t healthy_ms = ctl_now_ms();
-    while (!can_restore(stream, stream->stop.index)) {
-        const uint64_t before = stream->next_index;
-        enum err err = OK;
-        if (stream->worker.is_cancelled) return err_say(ERR_CLOSED, message, "cancelled");
-        if (ctl_now_ms() >= stream->reading.next_ms) {
-            err = read_step(stream, stream->reading.message);
-            if (err != ERR_FOREIGN && err != FETCH_NODE_SHARDED)
-                archive_retry_note(&stream->reading, stream->ctl, err);
-            if (err != OK) stream->flush_ms = 0;
-            stream->worker.leader_index = stream->fetch.leader_index;
-        }
-        /* The leader's index and time may be those of the other history. */
-        if (err == ERR_FOREIGN) stream->fetch.leader_wall_ms = stream->head.wall_ms;
-        if (ctl_now_ms() >= stream->writing.next_ms)
-            archive_retry_note(&stream->writing, stream->ctl,
-                               write_step(stream, stream->writing.message));
-        if (err == ERR_FOREIGN || err == FETCH_NODE_SHARDED)
-            return err_say(err, message, "%s", stream->reading.message);
-        publish_range(stream);
-        stream->is_failing = obstacle(stream) != NULL;
-        if (!*stream->is_stopping && stream->worker.shard == NULL) report(stream);
-        const char *reason = *stream->is_stopping ? obstacle(stream) : NULL;
-        if (reason == NULL) {
-            healthy_ms = ctl_now_ms();
-        } else if (ctl_now_ms() - healthy_ms >=
-                   (stream->ctl->has_timeout ? stream->ctl->timeout_ms : ARCHIVE_STREAM_STOP_MS)) {
-            return err_say(ERR_AGAIN, message,
-                           "stopped at index %" PRIu64
-                           ", and the newest writes may not be archived: %s",
-                           stream->archived_index, reason);
-        }
-        if (stream->next_index == before || stream->next_index > stream->fetch.applied_index)
-            ctl_sleep_ms(POLL_MS);
-    }
-    return OK;
-}
+/* ---- the shards' threads --------------------------------------------------------------------- */
 
-/* ---- startup --------------------------------------------------------------------------------- */
-
-/* Reads the end of the log, which checks the nodes' version, the user's permissions and fetch.last_fingerprint. */
-static enum err probe_cluster(struct archive_stream *stream, char *message)
-{
-    struct buf records = {0};
-    struct fetch_log *fetch = &stream->fetch;
-    const uint64_t last_index = fetch->last_index;
-    const uint64_t last_fingerprint = fetch->last_fingerprint;
-    enum err err = fetch_log_refresh(fetch, message);
-    fetch->refresh_ms = INT64_MAX; /* A periodic refresh has a short timeout. */
-    if (err == OK) err = fetch_log_read(fetch, fetch->leader_index + 1, &records, message);
-    fetch->refresh_ms = 0;
-    /* The records are discarded, so they must not replace the one that is compared. */
-    fetch->last_index = last_index;
-    fetch->last_fingerprint = last_fingerprint;
-    fetch->is_compared = false;
-    buf_close(&records);
-    return err;
-}
-
-/* A cluster's id derives from its configuration, so a cluster that was wiped and started again has the same one. */
-static enum err check_history(struct archive_stream *stream, const struct archive_catalog *catalog,
-                              char *message)
-{
-    struct fetch_log *fetch = &stream->fetch;
-    const int64_t end_ms = ctl_now_ms() + APPLY_MS;
-    if (catalog->logs.count > 0) {
-        const struct archive_object *last = &catalog->logs.items[catalog->logs.count - 1];
-        if (last->key_id != 0 && stream->archive.key_id == 0)
-            return err_say(ERR_INVALID, message,
-                           "the archive is encrypted: give --recipient, or use another URL");
-        fetch->last_index = last->index;
-        fetch->last_fingerprint = last->fingerprint;
-    }
-    enum err err = probe_cluster(stream, message);
-    while (err == OK && fetch->leader_index < catalog->last_index) {
-        ctl_sleep_ms(POLL_MS);
-        err = ctl_now_ms() < end_ms ? probe_cluster(stream, message) : ERR_FOREIGN;
-    }
-    if (err != ERR_FOREIGN) return err;
-    return err_say(
-        err, message,
-        "the archive holds another history of cluster %016" PRIx64
-        ": the cluster was created or restored again with the same id; use a new URL for it",
-        stream->archive.cluster_id);
-}
-
-/* Continues after the archive's last log object or gap. */
-static enum err resume(struct archive_stream *stream, char *message)
-{
-    struct archive *archive = &stream->archive;
-    const struct archive_object cluster = {.kind = ARCHIVE_CLUSTER,
-                                           .cluster_id = archive->cluster_id};
-    struct archive_catalog catalog = {0};
-    enum err err = archive_catalog_load(archive, ARCHIVE_CATALOG_RECENT, &catalog, message);
-    if (err == OK && catalog.logs.count == 0 && catalog.from_index > 0)
-        err = archive_catalog_load(archive, 0, &catalog, message);
-    if (err == OK) err = check_history(stream, &catalog, message);
-    uint64_t index = archive_objects_last_index(&catalog.logs);
-    if (index < archive_objects_last_index(&catalog.gaps))
-        index = archive_objects_last_index(&catalog.gaps);
-    if (index < catalog.floor_index) index = catalog.floor_index - 1;
-    stream->archived_index = index;
-    stream->next_index = index + 1;
-    stream->head = catalog.head;
-    stream->head.is_sharded = stream->worker.shard != NULL && stream->shard.id == 0;
-    stream->is_head_dirty = true;
-    stream->goal = leader_watermark(stream);
-    archive_catalog_close(&catalog);
-    if (err == OK) err = archive_put_marker(archive, &cluster, message);
-    /* A new archive's log starts before its first snapshot. */
-    if (err == OK && index == 0 && stream->goal.index > 1)
-        err = write_gap(stream, stream->goal.index - 1, message);
-    return err == OK ? write_head(stream, message) : err;
-}
-
-enum err archive_stream_connect(const struct ctl *ctl, struct ctl *copy, char *message)
+/* Makes @copy like @ctl, with a connection of its own for another thread. Close that also after an error. */
+static enum err connect_copy(const struct ctl *ctl, struct ctl *copy, char *message)
 {
     /* The nodes on the command line may have left the cluster by now. */
     const char *address = kv_address(ctl->kv);
@@ -361,118 +187,302 @@ enum err archive_stream_connect(const struct ctl *ctl, struct ctl *copy, char *m
                         : err_say(ERR_AGAIN, message, "cannot connect: %s", kv_message(copy->kv));
 }
 
-static enum err start(struct archive_stream *stream, char *message)
+static enum err start_shard(struct archiver *archiver, struct cut_shard id, char *message)
 {
-    struct archive_worker *worker = &stream->worker;
-    struct archive *archives[] = {&stream->archive, &worker->archive};
-    enum err err = archive_stream_connect(stream->ctl, &worker->ctl, message);
-    if (err == OK) err = probe_cluster(stream, message);
-    for (size_t i = 0; i < 2 && err == OK; i++) {
-        err = archive_open(archives[i], &stream->options->archive, message);
-        archive_set_recipients(archives[i], &stream->options->recipients);
-        archive_select(archives[i], stream->parent_id, stream->fetch.node.cluster_id);
-    }
-    if (err == OK) err = resume(stream, message);
-    if (err != OK) return err;
-    ctl_note(stream->ctl, &stream->no_progress,
-             "archiving cluster %016" PRIx64 "%s%s to %s from index %" PRIu64 ", %s, keeping %s",
-             stream->parent_id != 0 ? stream->parent_id : stream->archive.cluster_id,
-             worker->shard != NULL ? " shard " : "", stream->fetch.node.shard_text,
-             stream->archive.url, stream->next_index,
-             stream->archive.key_id != 0 ? "encrypted" : "not encrypted",
-             stream->options->keep != NULL ? stream->options->keep : "everything (see --keep)");
-    archive_worker_note_merge(worker, 1); /* An earlier process may have stopped during a merge. */
-    return OK;
-}
-
-/* ---- the interface --------------------------------------------------------------------------- */
-
-struct archive_stream *archive_stream_create(struct ctl *ctl,
-                                             const struct archive_stream_options *options,
-                                             const struct cut_shard *shard, uint64_t cluster_id,
-                                             const atomic_bool *is_stopping)
-{
-    struct archive_stream *stream = mem_zero(sizeof *stream);
-    stream->ctl = ctl;
-    stream->options = options;
-    stream->is_stopping = is_stopping;
-    stream->fetch.node.ctl = ctl;
-    stream->fetch.node.cluster_id = cluster_id;
-    stream->worker.keep_ms = options->keep_ms;
-    stream->worker.snapshot_interval_ms = options->snapshot_interval_ms;
-    if (shard != NULL) {
-        stream->shard = *shard;
-        stream->parent_id = shard->id != 0 ? cluster_id : 0;
-        stream->worker.shard = &stream->shard;
-        fetch_node_select_shard(&stream->fetch.node, shard);
-    }
-    for (size_t i = 0; i < 2; i++) {
-        (void)snprintf(stream->activities[i], sizeof stream->activities[i], "%s the log%s%.3s",
-                       i == 0 ? "reading" : "archiving", shard != NULL ? " of shard " : "",
-                       stream->fetch.node.shard_text);
-    }
-    stream->reading = (struct archive_retry){.activity = stream->activities[0],
-                                             .delay_max_ms = 500};
-    stream->writing = (struct archive_retry){.activity = stream->activities[1],
-                                             .delay_max_ms = 2000};
-    CHECK(pthread_mutex_init(&stream->lock, NULL) == 0);
-    return stream;
-}
-
-enum err archive_stream_run(struct archive_stream *stream, uint64_t *index, char *message)
-{
-    struct archive_worker *worker = &stream->worker;
-    pthread_t thread;
-    enum err err = start(stream, message);
-    if (err != OK) return err;
-    if (pthread_create(&thread, NULL, archive_worker_run, worker) != 0)
-        return err_say(ERR_FULL, message, "cannot start a thread");
-    err = ship(stream, message);
-    worker->is_cancelled = true;
-    (void)pthread_join(thread, NULL);
-    if (err == OK) err = archive_worker_finish(worker, message);
-    /* The final head extends the restorable time to the signal, even if the cluster was idle. */
-    stream->head.wall_ms = stream->stop.wall_ms;
-    stream->is_head_dirty = true;
-    *index = stream->archived_index;
-    return err == OK ? write_head(stream, message) : err;
-}
-
-void archive_stream_destroy(struct archive_stream *stream)
-{
-    fetch_node_disconnect(&stream->fetch.node);
-    kv_close(stream->worker.ctl.kv);
-    archive_close(&stream->worker.archive);
-    archive_close(&stream->archive);
-    buf_close(&stream->log.records);
-    (void)pthread_mutex_destroy(&stream->lock);
-    mem_free(stream);
-}
-
-void archive_stream_cancel(struct archive_stream *stream)
-{
-    stream->worker.is_cancelled = true;
-}
-
-enum err archive_stream_covers(struct archive_stream *stream, uint64_t index)
-{
-    (void)pthread_mutex_lock(&stream->lock);
-    enum err err = index > stream->restorable_last ? ERR_MORE : OK;
-    if (index < stream->restorable_first) err = ERR_NOT_FOUND;
-    (void)pthread_mutex_unlock(&stream->lock);
+    struct archive_shard *shard = archive_shard_create(archiver, id);
+    enum err err = connect_copy(archiver->ctl, &shard->ctl, message);
+    /* Shard 0 identifies the cluster, so it resumes before anything else runs. */
+    if (err == OK && id.id == 0) err = archive_shard_resume(shard, message);
+    if (err == OK && pthread_create(&shard->thread, NULL, archive_shard_run, shard) != 0)
+        err = err_say(ERR_FULL, message, "cannot start a thread");
+    if (err != OK) archive_shard_destroy(shard);
+    archiver_lock(archiver);
+    if (err == OK) archiver->shards[id.id] = shard;
+    archiver_unlock(archiver);
     return err;
 }
 
-void archive_stream_note_cut(struct archive_stream *stream, const struct cut *cut)
+/* Makes the threads match the newest cut. A shard that could not start is retried at the next cut. */
+static enum err update_shards(struct archiver *archiver, char *message)
 {
-    stream->worker.cut_index = cut_find(cut, stream->shard.id)->index;
-    (void)pthread_mutex_lock(&stream->lock);
-    stream->cut_index = cut->shards[0].index;
-    stream->cut_sum = archive_cuts_sum(cut);
-    (void)pthread_mutex_unlock(&stream->lock);
+    enum err result = OK;
+    for (uint32_t id = 1; id < SHARDS_MAX && result != ERR_FOREIGN; id++) {
+        const struct cut_shard *goal = cut_find(&archiver->newest, id);
+        struct archive_shard *shard = archiver->shards[id];
+        if (shard != NULL) {
+            const bool is_wanted = goal != NULL && goal->cluster_id == shard->id.cluster_id;
+            archiver_lock(archiver);
+            if (!is_wanted || shard->has_ended) shard->is_cancelled = true;
+            if (shard->has_ended && archiver->working != shard) archiver->shards[id] = NULL;
+            archiver_unlock(archiver);
+            if (archiver->shards[id] != NULL) continue;
+            (void)pthread_join(shard->thread, NULL);
+            if (is_wanted && shard->result != OK)
+                result = err_say(shard->result, message, "shard %u: %s", id,
+                                 shard->reading.message);
+            archive_shard_destroy(shard);
+        }
+        const enum err err = goal != NULL && result != ERR_FOREIGN
+                                 ? start_shard(archiver, *goal, message)
+                                 : OK;
+        if (err != OK) return err;
+    }
+    return result;
 }
 
-bool archive_stream_is_failing(const struct archive_stream *stream)
+/* Interrupts the worker for a shard that prevents cuts. An interrupted upload resumes later. */
+static void preempt(struct archiver *archiver)
 {
-    return stream->is_failing;
+    archiver_lock(archiver);
+    const struct archive_shard *working = archiver->working;
+    for (uint32_t id = 0; id < SHARDS_MAX && working != NULL; id++) {
+        const struct archive_shard *shard = archiver->shards[id];
+        const bool is_waiting = shard != NULL && shard->is_resumed && !shard->is_cancelled &&
+                                !archiver_has_snapshot(shard) && shard->uploading.failed_ms == 0;
+        if (working->is_cancelled ||
+            (is_waiting && shard != working && archiver_has_snapshot(working)))
+            archiver->is_preempted = true;
+    }
+    archiver_unlock(archiver);
+}
+
+/* ---- cuts ------------------------------------------------------------------------------------ */
+
+static enum err take_cut(struct archiver *archiver, char *message)
+{
+    struct ctl *ctl = archiver->ctl;
+    struct cut cut = {.wall_ms = (uint64_t)ctl_wall_ms(),
+                      .count = 1,
+                      .shards = {{.cluster_id = archiver->cluster_id}}};
+    enum err err = archiver->has_shards
+                       ? fetch_node_cut(ctl,
+                                        archiver->newest.count == 0 ? FETCH_NODE_CUT_MS : CUT_MS,
+                                        &cut, message)
+                       : fetch_node_leader_index(&(struct fetch_node){.ctl = ctl}, ctl->timeout_ms,
+                                                 &cut.shards[0].index, message);
+    archiver->cut_ms = ctl_now_ms() + CUT_MS;
+    if (err != OK) return err;
+    if (cut.shards[0].cluster_id != archiver->cluster_id ||
+        cut.shards[0].index < archiver->newest.shards[0].index)
+        return err_say(ERR_FOREIGN, message,
+                       "the cluster was restored or created again: run the command again to use "
+                       "the new cluster");
+    archiver->newest = cut;
+    archiver->shard_count = cut.count;
+    err = update_shards(archiver, message);
+    archiver_lock(archiver);
+    /* Shards that lag far behind must still reach the oldest cuts. */
+    if (archiver->pending_count < ARCHIVE_STREAM_PENDING_MAX) archiver->pending_count++;
+    archiver->pending[archiver->pending_count - 1] = cut;
+    for (const struct cut_shard *goal = cut.shards; goal < cut.shards + cut.count; goal++) {
+        if (archiver->shards[goal->id] != NULL)
+            archiver->shards[goal->id]->goal_index = goal->index;
+    }
+    archiver_unlock(archiver);
+    return err;
+}
+
+/* Reports to the cluster's monitoring, but only while recent writes can be restored. False: none ever could. */
+static bool report(struct archiver *archiver)
+{
+    char time[TIMESTAMP_SIZE];
+    archiver_lock(archiver);
+    const struct cut cut = archiver->current;
+    const bool is_sharded = archiver->is_current_sharded;
+    archiver_unlock(archiver);
+    const uint32_t before = archiver->reported_count;
+    const bool is_current = archiver->cutting.failed_ms == 0 && cut.count > 0 &&
+                            archiver->newest.wall_ms - cut.wall_ms <= 2 * (uint64_t)REPORT_MS;
+    archiver->reported_count = is_current ? cut.count + is_sharded : 0;
+    if (!is_current || archiver->is_final) return cut.count > 0;
+    if (ctl_now_ms() >= archiver->report_ms) {
+        fetch_node_report(archiver->ctl, "STREAM", cut.shards[0].index);
+        archiver->report_ms = ctl_now_ms() + REPORT_MS;
+    }
+    if (archiver->reported_count != before && is_sharded) {
+        ctl_note(archiver->ctl, &(struct ctl_progress){0},
+                 "the archive is current at %s, with %u shard%s",
+                 timestamp_format(cut.wall_ms, time), cut.count, cut.count == 1 ? "" : "s");
+    } else if (archiver->reported_count != before) {
+        ctl_note(archiver->ctl, &(struct ctl_progress){0},
+                 "the archive is current at index %" PRIu64, cut.shards[0].index);
+    }
+    return true;
+}
+
+/* Returns the activity whose failure prevents progress, or NULL. */
+static const char *obstacle(const struct archiver *archiver)
+{
+    if (archiver->writing.failed_ms != 0) return archiver->writing.activity;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        const struct archive_shard *shard = archiver->shards[id];
+        if (shard == NULL) continue;
+        if (shard->writing.failed_ms != 0) return shard->writing.activity;
+        if (shard->reading.failed_ms != 0) return shard->reading.activity;
+        if (shard->uploading.failed_ms != 0 && !archiver_has_snapshot(shard))
+            return shard->uploading.activity;
+    }
+    return archiver->cutting.failed_ms != 0 ? archiver->cutting.activity : NULL;
+}
+
+static enum err ship(struct archiver *archiver, const atomic_bool *is_signalled, char *message)
+{
+    const struct ctl *ctl = archiver->ctl;
+    const struct archive_shard *first = archiver->shards[0];
+    struct archive_retry *cutting = &archiver->cutting;
+    for (int64_t healthy_ms = ctl_now_ms(); !archiver->is_done;
+         ctl_sleep_ms(ARCHIVE_STREAM_POLL_MS)) {
+        if (first->has_ended) return err_say(first->result, message, "%s", first->reading.message);
+        if (*is_signalled && !archiver->is_final && !archiver_has_snapshot(first))
+            ctl_note(ctl, &(struct ctl_progress){0}, "stopping once the snapshot is complete");
+        if (archiver->has_shards != archiver->is_sharded || archiver->is_final != *is_signalled) {
+            archiver_lock(archiver);
+            archiver->has_shards = archiver->is_sharded;
+            archiver->is_final = *is_signalled;
+            archiver->pending_count = 0;
+            archiver->cut_ms = 0;
+            archiver_unlock(archiver);
+        }
+        const bool has_started = report(archiver);
+        if (ctl_now_ms() >= archiver->cut_ms) {
+            const enum err err = take_cut(archiver, cutting->message);
+            const bool is_unusable = err != OK && !has_started &&
+                                     (err != ERR_AGAIN || archiver->newest.count == 0);
+            if (err == ERR_FOREIGN || is_unusable)
+                return err_say(err, message, "%s", cutting->message);
+            archive_retry_note(cutting, ctl, err);
+        }
+        preempt(archiver);
+        const char *activity = archiver->is_final ? obstacle(archiver) : NULL;
+        if (activity == NULL) {
+            healthy_ms = ctl_now_ms();
+        } else if (ctl_now_ms() - healthy_ms >= (ctl->has_timeout ? ctl->timeout_ms : STOP_MS)) {
+            return err_say(ERR_AGAIN, message,
+                           "stopped, and the newest writes may not be archived: %s keeps failing; "
+                           "see the earlier messages",
+                           activity);
+        }
+    }
+    return OK;
+}
+
+/* ---- starting and stopping ------------------------------------------------------------------- */
+
+static struct archive *archive_at(struct archiver *archiver, uint32_t at)
+{
+    if (at < ARCHIVE_STREAM_LANE_COUNT) return &archiver->lanes[at].archive;
+    return at == ARCHIVE_STREAM_LANE_COUNT ? &archiver->worker_archive
+                                           : &archiver->compactor_archive;
+}
+
+static enum err start(struct archiver *archiver, char *message)
+{
+    const struct archive_stream_options *options = archiver->options;
+    struct archive *archive = archiver->archive;
+    if (!ctl_random(&archiver->last.writer_id))
+        return err_say(ERR_IO, message, "no random number is available");
+    archiver->compact.writer_id = archiver->last.writer_id;
+    enum err err = connect_copy(archiver->ctl, &archiver->worker_ctl, message);
+    for (uint32_t at = 0; at < ARCHIVE_STREAM_LANE_COUNT + 2 && err == OK; at++) {
+        err = archive_open(archive_at(archiver, at), &options->archive, message);
+        archive_set_recipients(archive_at(archiver, at), &options->recipients);
+    }
+    if (err == OK) err = start_shard(archiver, (struct cut_shard){0}, message);
+    archive_select(archive, 0, archiver->cluster_id);
+    if (err == OK)
+        err = archive_prune_configure(archive, archiver->ctl, options->keep_ms,
+                                      options->is_confirmed, &archiver->keep, message);
+    /* The journal must have the head before the marker replaces that of release 0.3. */
+    if (err == OK) err = write_step(archiver, true, message);
+    if (err == OK) err = archive_register(archive, message);
+    archiver->is_fenced = err == OK;
+    if (err != ERR_EXISTS) return err;
+    ctl_note(archiver->ctl, &(struct ctl_progress){0},
+             "warning: the store does not allow replacing the head of release 0.3; upgrade every "
+             "kvctl that reads this archive");
+    return OK;
+}
+
+/* Objects may have disappeared. A final snapshot then replaces them, but it is newer than the cut. */
+static enum err finish(struct archiver *archiver, char *message)
+{
+    bool has_changed = false;
+    enum err err = OK;
+    for (uint32_t i = 0; i < archiver->archived.count && err == OK; i++) {
+        struct archive_shard *shard = archiver->shards[archiver->archived.shards[i].id];
+        if (shard == NULL) continue;
+        const uint64_t before = shard->snapshot_index;
+        err = archive_worker_finish(shard, message);
+        has_changed |= shard->snapshot_index != before;
+    }
+    if (err == OK) err = write_step(archiver, true, message);
+    if (err == OK && has_changed && archiver->is_current_sharded)
+        err = archive_cuts_check(archiver->archive, &archiver->archived, message);
+    archiver->compact.is_final = true;
+    if (err == OK)
+        (void)archive_worker_compact(archiver); /* The journal stays valid if this fails. */
+    return err;
+}
+
+static enum err run_threads(struct archiver *archiver, const atomic_bool *is_stopping,
+                            char *message)
+{
+    static void *(*const functions[THREAD_COUNT])(void *) = {run_writer, archive_worker_run,
+                                                             archive_worker_compact};
+    char ignored[ERR_MESSAGE_SIZE];
+    pthread_t threads[THREAD_COUNT];
+    uint32_t count = 0;
+    enum err err = start(archiver, message);
+    while (err == OK && count < THREAD_COUNT) {
+        if (pthread_create(&threads[count], NULL, functions[count], archiver) != 0)
+            err = err_say(ERR_FULL, message, "cannot start a thread");
+        count += err == OK;
+    }
+    if (err == OK) err = ship(archiver, is_stopping, message);
+    archiver_lock(archiver);
+    archiver->is_preempted = archiver->is_ending = true;
+    archiver->pending_count = 0;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        if (archiver->shards[id] != NULL) archiver->shards[id]->is_cancelled = true;
+    }
+    archiver_unlock(archiver);
+    for (uint32_t i = 0; i < count; i++) (void)pthread_join(threads[i], NULL);
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        if (archiver->shards[id] != NULL) (void)pthread_join(archiver->shards[id]->thread, NULL);
+    }
+    /* The cluster that had these entries is gone, so this is their only copy. */
+    if (err == ERR_FOREIGN && archiver->outbox.size > 0) (void)write_step(archiver, true, ignored);
+    return err == OK ? finish(archiver, message) : err;
+}
+
+enum err archive_stream_run(struct ctl *ctl, const struct archive_stream_options *options,
+                            struct archive *archive, const atomic_bool *is_stopping,
+                            struct cut *cut, char *message)
+{
+    struct archiver *archiver = mem_zero(sizeof *archiver);
+    archiver->ctl = ctl;
+    archiver->options = options;
+    archiver->archive = archive;
+    archiver->shard_count = 1;
+    archiver->cutting.activity = "following the cluster";
+    archiver->writing = (struct archive_retry){.activity = "archiving the log",
+                                               .delay_max_ms = 2000};
+    CHECK(pthread_mutex_init(&archiver->lock, NULL) == 0);
+    for (uint32_t i = 0; i < ARCHIVE_STREAM_LANE_COUNT; i++)
+        CHECK(pthread_mutex_init(&archiver->lanes[i].lock, NULL) == 0);
+    const enum err err = run_threads(archiver, is_stopping, message);
+    *cut = archiver->archived;
+    if (err == OK && !archiver->is_current_sharded)
+        *cut = (struct cut){.shards = {{.index = archiver->shards[0]->sealed_index}}};
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        if (archiver->shards[id] != NULL) archive_shard_destroy(archiver->shards[id]);
+    }
+    for (uint32_t at = 0; at < ARCHIVE_STREAM_LANE_COUNT + 2; at++)
+        archive_close(archive_at(archiver, at));
+    kv_close(archiver->worker_ctl.kv);
+    archive_objects_close(&archiver->compact.covers);
+    archive_objects_close(&archiver->compact.superseded);
+    buf_close(&archiver->outbox);
+    mem_free(archiver);
+    return err;
 }

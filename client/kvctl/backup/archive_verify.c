@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/backup/archive_cuts.h"
+#include "client/kvctl/backup/archive_journal.h"
 #include "client/kvctl/backup/archive_list.h"
 #include "storage/base/mem.h"
 #include "storage/hint_build.h"
@@ -137,11 +138,14 @@ static enum err verify_snapshots(struct verify *verify, char *message)
 static enum err verify_kind(struct verify *verify, enum archive_kind kind, char *message)
 {
     struct archive_objects objects = {0};
-    uint64_t from_index = 0;
+    uint64_t from_index = kind == ARCHIVE_JOURNAL ? archive_journal_state(&verify->archive).mark
+                                                  : 0;
     enum err err = OK;
     for (uint32_t pass = 0; pass < LOG_PASSES_MAX && from_index != UINT64_MAX && err == OK;
          pass++) {
-        err = archive_find(&verify->archive, kind, from_index, &objects, message);
+        if (pass > 0) err = archive_journal_refresh(&verify->archive, message);
+        if (err == OK)
+            err = archive_journal_find(&verify->archive, kind, from_index, &objects, message);
         from_index = UINT64_MAX;
         for (uint64_t i = 0; i < objects.count && err == OK; i++) {
             err = verify_object(verify, &objects.items[i], message);
@@ -156,21 +160,24 @@ static enum err verify_kind(struct verify *verify, enum archive_kind kind, char 
 
 static enum err verify_history(struct verify *verify, char *message)
 {
-    static const enum archive_kind kinds[] = {ARCHIVE_LOG, ARCHIVE_GAP, ARCHIVE_UPLOAD,
-                                              ARCHIVE_FLOOR};
-    const struct archive_object marker = {.kind = ARCHIVE_CLUSTER,
-                                          .cluster_id = verify->archive.cluster_id};
+    static const enum archive_kind kinds[] = {ARCHIVE_LOG,   ARCHIVE_GAP,     ARCHIVE_UPLOAD,
+                                              ARCHIVE_FLOOR, ARCHIVE_JOURNAL, ARCHIVE_MARK,
+                                              ARCHIVE_KEEP};
+    struct archive_object marker = {.kind = ARCHIVE_CLUSTER,
+                                    .cluster_id = verify->archive.cluster_id};
     struct archive_catalog *catalog = &verify->catalog;
     enum err err = archive_catalog_load(&verify->archive, ARCHIVE_CATALOG_RECENT, catalog, message);
     const bool has_snapshot = catalog->snapshots.count > 0;
     if (err == OK) err = verify_snapshots(verify, message);
     if (err == OK) err = tolerate(verify, verify_object(verify, &marker, message), message);
+    marker.kind = ARCHIVE_HEAD;
+    if (err == OK && verify->archive.parent_id == 0)
+        err = tolerate(verify, verify_object(verify, &marker, message), message);
     for (size_t k = 0; k < sizeof kinds / sizeof kinds[0] && err == OK; k++)
         err = verify_kind(verify, kinds[k], message);
     /* A new listing shows whether any object that disappeared meanwhile was needed. */
     if (err == OK) err = archive_catalog_load(&verify->archive, 0, catalog, message);
     if (err != OK) return err;
-    if (catalog->has_head) count_object(verify, 0);
     err = archive_catalog_check(catalog, message);
     if (err == OK && !has_snapshot)
         err = err_say(ERR_CORRUPT, message, "there is no complete snapshot yet");
@@ -201,7 +208,7 @@ static enum err verify_cuts(struct verify *verify, struct archive_objects *shard
     enum err err = archive_cuts_newest(archive, &newest, message);
     if (err == OK) err = archive_cuts_check(archive, &newest, message);
     err = tolerate(verify, err, message);
-    if (err == OK) err = archive_find(archive, ARCHIVE_CUTS, 0, &cuts, message);
+    if (err == OK) err = archive_journal_find(archive, ARCHIVE_CUTS, 0, &cuts, message);
     for (uint64_t i = 0; i < cuts.count && err == OK; i++) {
         err = archive_cuts_get(archive, &cuts.items[i], &verify->payload, message);
         if (err == OK) {
@@ -241,6 +248,7 @@ enum ctl_exit archive_verify(struct ctl *ctl, const struct ctl_args *args)
     char size[CTL_SIZE_TEXT];
     ctl_progress_begin(&verify.progress, ctl, "verifying");
     enum err err = archive_open(&verify.archive, &options, message);
+    object_store_set_patient(verify.archive.store, ctl);
     if (err == OK)
         err = archive_find_clusters(&verify.archive, args->options[CTL_SOURCE_CLUSTER].data,
                                     &clusters, message);

@@ -9,6 +9,7 @@ enum ctl_exit ctl_backup_list(struct ctl *ctl, const struct ctl_args *args)
     struct archive_objects clusters = {0};
     char message[ERR_MESSAGE_SIZE];
     enum err err = archive_open(&archive, &options, message);
+    object_store_set_patient(archive.store, ctl);
     if (err == OK)
         err = archive_find_clusters(&archive, args->options[CTL_SOURCE_CLUSTER].data, &clusters,
                                     message);

@@ -1,15 +1,16 @@
 /* kvctl backup stream: ships the committed log to an archive until it is stopped. */
 #include <inttypes.h>
+#include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
 
-#include "client/kvctl/backup/archive_shards.h"
-#include "client/kvctl/backup/fetch_node.h"
+#include "client/kvctl/backup/archive_stream.h"
 #include "client/kvctl/timestamp.h"
 #include "storage/format/effect.h"
 
 #define SNAPSHOT_INTERVAL_MS 86400000u
 #define DURATION_MIN_MS 1000u
+#define MMAP_SIZE_MIN (256 * 1024)
 #define SIGNAL_COUNT 3u
 
 static const int signals[SIGNAL_COUNT] = {SIGINT, SIGTERM, SIGPIPE};
@@ -46,7 +47,8 @@ static enum err configure(struct archive_stream_options *options, const struct c
     const char *recipient = args->options[CTL_RECIPIENT].data;
     *options = (struct archive_stream_options){
         .archive = {.location = args->words[0].data, .endpoint = args->options[CTL_ENDPOINT].data},
-        .keep = args->options[CTL_KEEP].data};
+        .keep = args->options[CTL_KEEP].data,
+        .is_confirmed = args->options[CTL_YES].data != NULL};
     enum err err = parse_duration(args, CTL_KEEP, &options->keep_ms, message);
     options->snapshot_interval_ms = options->keep_ms > 0 && options->keep_ms < SNAPSHOT_INTERVAL_MS
                                         ? options->keep_ms
@@ -92,11 +94,9 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct ar
     if (err != OK) return archive_complain(ctl, err, message);
     const enum ctl_exit exit = ctl_connect(ctl);
     if (exit != CTL_DONE) return exit;
-    struct archive_stream *stream = archive_stream_create(ctl, &options, NULL, 0, &is_stopping);
-    err = archive_stream_run(stream, &cut.shards[0].index, message);
-    archive_stream_destroy(stream);
-    if (err == FETCH_NODE_SHARDED)
-        err = archive_shards_run(ctl, &options, archive, &is_stopping, &cut, message);
+    /* Large buffers then return to the kernel when they are freed, whichever thread used them. */
+    (void)mallopt(M_MMAP_THRESHOLD, MMAP_SIZE_MIN);
+    err = archive_stream_run(ctl, &options, archive, &is_stopping, &cut, message);
     if (err != OK) return archive_complain(ctl, err, message);
     print_summary(ctl, archive->url, &cut);
     return CTL_DONE;

@@ -129,6 +129,11 @@ static enum err read_node(struct fetch_log *log, uint64_t index, struct buf *rec
             return ERR_NOT_FOUND;
         buf_append(records, bytes.data, bytes.size);
         err = accept_records(log, index, slice_of(records->data + start, records->size - start));
+        if (err == ERR_MORE && log->defers_large && bytes.size >= RECORD_HEADER_SIZE) {
+            log->deferred_size = get_u32(bytes.data + 8);
+            records->size = start;
+            return OK;
+        }
     } while (err == ERR_MORE && records->size - start < RECORD_SIZE_MAX);
     if (err != OK)
         return err_say(err, message, "%s: cannot decode its log from index %" PRIu64 ": %s", name,

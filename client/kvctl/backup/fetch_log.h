@@ -20,6 +20,8 @@ struct fetch_log {
     uint64_t state_hash;     /* After that record; 0: unknown. */
     int64_t clock_offset_ms; /* Before the first record of the last read (storage/offsets.h). */
     uint64_t applied_index;  /* Of the node, at the last read. */
+    bool defers_large; /* Set by the caller: a read stops before a record that exceeds one reply, */
+    uint64_t deferred_size; /* and sets this to its size. */
 
     uint64_t leader_index;   /* Covers all writes that were acknowledged before leader_wall_ms. */
     uint64_t leader_wall_ms; /* By the local clock. */

@@ -79,6 +79,11 @@ void object_store_close(struct object_store *store)
     mem_free(store);
 }
 
+void object_store_set_patient(struct object_store *store, const struct ctl *ctl)
+{
+    if (store != NULL && store->s3 != NULL) s3_set_patient(store->s3, ctl);
+}
+
 static enum err reject_name(const char *name, char *message)
 {
     return err_say(ERR_INVALID, message, "'%s' is not a valid object name", name);

@@ -15,6 +15,7 @@
 #define OBJECT_NAME_SIZE 256u
 #define OBJECT_SIZE_MAX (128u * MIB)
 
+struct ctl;
 struct object_store;
 
 struct object_info {
@@ -31,8 +32,11 @@ bool object_store_is_name(const char *name);
 enum err object_store_open(const char *url, const char *endpoint, struct object_store **store,
                            char *message);
 void object_store_close(struct object_store *store);
+/* Makes calls outlast throttling and outages of an S3 store, until --timeout. Keeps @ctl; NULL ends this. */
+void object_store_set_patient(struct object_store *store, const struct ctl *ctl);
 
-/* Creates or replaces an object atomically. OK means that exactly these bytes are durable. */
+/* Creates or replaces an object atomically. OK means that exactly these bytes are durable, or that the store rejects
+ * the write and has an intact object of this name. */
 enum err object_store_put(struct object_store *store, const char *name, struct slice data,
                           char *message);
 /* Replaces the contents of @data.   ERR_CORRUPT  it does not match the checksum that S3 stores with it */

@@ -19,7 +19,7 @@ static enum err fail(int code, const char *action, const char *path, char *messa
 {
     const enum err err = err_of_errno(code);
     const char *advice = "check the path and the disk";
-    if (err == ERR_NOSPACE) advice = "free some space, or lower --keep";
+    if (err == ERR_NOSPACE) advice = "free some space, or lower --keep and add --yes";
     if (err == ERR_PERMISSION) advice = "run kvctl as the user who owns the directory";
     if (err == ERR_READ_ONLY) advice = "use a writable directory";
     return err_say(err == ERR_NOT_FOUND ? ERR_IO : err, message, "cannot %s %s: %s; %s", action,

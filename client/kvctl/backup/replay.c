@@ -179,10 +179,13 @@ enum err replay_peek(struct replay *replay, struct record *record, char *message
 /* Like replay_peek(), for an entry that is known to exist. */
 static enum err await_entry(struct replay *replay, struct record *record, char *message)
 {
-    for (int64_t deadline_ms = 0;; ctl_sleep_ms(RETRY_MS)) {
+    if (replay->position < replay->records.size && replay->cut_revision == 0)
+        return replay_peek(replay, record, message);
+    const int64_t deadline_ms = ctl_now_ms() +
+                                (replay->ctl->has_timeout ? replay->ctl->timeout_ms : STALL_MS);
+    for (;; ctl_sleep_ms(RETRY_MS)) {
         const enum err err = replay_peek(replay, record, message);
         if (err != ERR_MORE && err != ERR_AGAIN) return err;
-        if (deadline_ms == 0) deadline_ms = ctl_now_ms() + STALL_MS;
         if (ctl_now_ms() < deadline_ms) continue;
         if (err == ERR_AGAIN) return err;
         return err_say(ERR_AGAIN, message, "the source did not return log entry %" PRIu64,

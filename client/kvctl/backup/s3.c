@@ -3,6 +3,7 @@
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #include <sodium.h>
+#include <stdatomic.h>
 
 #include "client/kvctl/backup/s3_request.h"
 #include "client/kvctl/backup/s3_sign.h"
@@ -13,17 +14,24 @@
 #define MD5_SIZE 16u
 #define BACKOFF_MS_MIN 100u
 #define BACKOFF_MS_MAX 3200u
+#define PATIENCE_MS 300000 /* Without --timeout. */
 #define PAGES_MAX 10000u
 #define LISTING_SIZE_MAX (1024u * MIB)
 
 struct s3 {
     struct s3_client client;
-    bool has_read_back; /* An upload has been downloaded and compared. */
+    bool has_read_back;    /* An upload has been downloaded and compared. */
+    const struct ctl *ctl; /* See object_store_set_patient(). */
+    int64_t
+        outage_ms; /* When a patient client's requests began to fail; 0: the last one succeeded. */
 };
+
+static atomic_bool has_succeeded; /* Any request of this process, so the endpoint is right. */
 
 /* The state of one operation across its attempts. */
 struct retry {
     int64_t attempts;
+    int64_t begin_ms; /* Of the first failure. */
     uint64_t backoff_ms;
     struct buf reply;
     char reason[ERR_MESSAGE_SIZE];
@@ -49,15 +57,40 @@ void s3_destroy(struct s3 *s3)
     mem_free(s3);
 }
 
+void s3_set_patient(struct s3 *s3, const struct ctl *ctl)
+{
+    s3->ctl = ctl;
+}
+
+static bool waits_for_outage(struct s3 *s3, const struct retry *retry, enum err err)
+{
+    const struct ctl *ctl = s3->ctl;
+    if (ctl == NULL || (err != ERR_IO && err != ERR_AGAIN)) return false;
+    if (s3->client.failure != S3_UNAVAILABLE && !has_succeeded && !ctl->has_timeout) return false;
+    const int64_t patience_ms = ctl->has_timeout ? ctl->timeout_ms : PATIENCE_MS;
+    if (s3->outage_ms == 0) {
+        s3->outage_ms = retry->begin_ms;
+        if (ctl_now_ms() - s3->outage_ms < patience_ms)
+            ctl_note(ctl, &(struct ctl_progress){0},
+                     "the store is unreachable, retrying for up to %d s (see --timeout): %s",
+                     (int)(patience_ms / 1000), retry->reason);
+    }
+    return ctl_now_ms() - s3->outage_ms < patience_ms;
+}
+
 /* True, after an exponential backoff with jitter, if the operation should be attempted again. Timeouts and rejected
  * credentials count as three attempts: the former are slow, and the latter rarely recover after one reload. */
-static bool back_off(const struct s3 *s3, struct retry *retry, enum err err)
+static bool back_off(struct s3 *s3, struct retry *retry, enum err err)
 {
+    if (err == OK) has_succeeded = true;
+    if (err == OK) s3->outage_ms = 0;
     if (err == OK || err == ERR_NOT_FOUND || err == ERR_INVALID || err == ERR_TOO_BIG) return false;
     const bool is_first = retry->attempts == 0;
     const int64_t attempts_max = s3->client.config.attempts_max;
     retry->attempts += err == ERR_AGAIN || err == ERR_PERMISSION ? 3 : 1;
-    if ((is_first ? 1 : retry->attempts) >= attempts_max) return false;
+    if (is_first) retry->begin_ms = ctl_now_ms();
+    if ((is_first ? 1 : retry->attempts) >= attempts_max && !waits_for_outage(s3, retry, err))
+        return false;
     if (retry->backoff_ms < BACKOFF_MS_MAX)
         retry->backoff_ms = is_first ? BACKOFF_MS_MIN : 2 * retry->backoff_ms;
     uint64_t random = 0;
@@ -109,10 +142,14 @@ static enum err upload(struct s3 *s3, const struct s3_request *request, const ch
                        struct retry *retry)
 {
     enum err err = s3_request_send(&s3->client, request, &retry->reply, retry->reason);
+    char reason[ERR_MESSAGE_SIZE];
+    /* A write-once bucket rejects a name that an earlier attempt, or another writer, has created. */
+    if (err != OK && s3->client.failure == S3_REFUSED &&
+        download(s3, request->name, &retry->reply, reason) == OK)
+        return OK;
     if (err != OK) return err;
     const char *stored = s3_http_header(s3->client.http, "etag");
     if (s3->has_read_back && etag[0] != 0 && strcasestr(stored, etag) != NULL) return OK;
-    char reason[ERR_MESSAGE_SIZE];
     err = download(s3, request->name, &retry->reply, reason);
     s3->has_read_back = err == OK && slice_equal(buf_slice(&retry->reply), request->body);
     if (s3->has_read_back) return OK;

@@ -11,6 +11,7 @@ struct s3;
 /* @location: BUCKET/PREFIX. Makes no connection. */
 enum err s3_create(const char *location, const char *endpoint, struct s3 **s3, char *message);
 void s3_destroy(struct s3 *s3);
+void s3_set_patient(struct s3 *s3, const struct ctl *ctl);
 enum err s3_put(struct s3 *s3, const char *name, struct slice data, char *message);
 enum err s3_get(struct s3 *s3, const char *name, struct buf *data, char *message);
 /* The result is in the store's order. */

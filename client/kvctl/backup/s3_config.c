@@ -79,10 +79,20 @@ static struct slice find_endpoint(const struct s3_profile *profile, const char *
 }
 
 /* Without a @configured URL, uses that of Amazon's @service. An invalid URL becomes "", which does not parse. */
-static void resolve_endpoint(struct slice configured, const char *service, const char *region,
-                             char url[S3_URL_SIZE])
+static void resolve_endpoint(const struct s3_profile *profile, struct slice configured,
+                             const char *service, const char *region, char url[S3_URL_SIZE])
 {
-    (void)snprintf(url, S3_URL_SIZE, "https://%s.%s.amazonaws.com%s", service, region,
+    const bool is_fips = slice_equal_fold(
+        s3_profile_get(profile, "AWS_USE_FIPS_ENDPOINT", "use_fips_endpoint"), "true");
+    const bool is_dual = strcmp(service, "s3") == 0 &&
+                         slice_equal_fold(s3_profile_get(profile, "AWS_USE_DUALSTACK_ENDPOINT",
+                                                         "use_dualstack_endpoint"),
+                                          "true");
+    /* The regular STS endpoints of GovCloud are its FIPS endpoints. */
+    const bool is_regular = !is_fips ||
+                            (strcmp(service, "sts") == 0 && strncmp(region, "us-gov-", 7) == 0);
+    (void)snprintf(url, S3_URL_SIZE, "https://%s%s%s.%s.amazonaws.com%s", service,
+                   is_regular ? "" : "-fips", is_dual ? ".dualstack" : "", region,
                    strncmp(region, "cn-", 3) == 0 ? ".cn" : "");
     if (configured.size > 0) (void)s3_copy_value(configured, url, S3_URL_SIZE);
 }
@@ -94,9 +104,9 @@ static enum err load_endpoints(const struct s3_profile *profile, const char *opt
     struct slice url = input_trim(slice_text(option != NULL ? option : ""));
     const char *origin = url.size > 0 ? "--endpoint" : "the endpoint (AWS_ENDPOINT_URL)";
     if (url.size == 0) url = find_endpoint(profile, "AWS_ENDPOINT_URL_S3", "s3.endpoint_url");
-    resolve_endpoint(url, "s3", config->region, text);
-    resolve_endpoint(find_endpoint(profile, "AWS_ENDPOINT_URL_STS", "sts.endpoint_url"), "sts",
-                     config->region, config->sts_url);
+    resolve_endpoint(profile, url, "s3", config->region, text);
+    resolve_endpoint(profile, find_endpoint(profile, "AWS_ENDPOINT_URL_STS", "sts.endpoint_url"),
+                     "sts", config->region, config->sts_url);
     if (s3_http_parse_url(text, origin, &config->endpoint, message) != OK) return ERR_INVALID;
     if (config->endpoint.has_query)
         return err_say(ERR_INVALID, message, "%s must not contain ? or #", origin);

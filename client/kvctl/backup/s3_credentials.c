@@ -123,7 +123,7 @@ static enum err from_profile(struct chain *chain)
                        "`credential_process = aws configure export-credentials --profile %.*s`",
                        (int)profile->name.size, (const char *)profile->name.data);
     }
-    if (s3_getenv("AWS_PROFILE").size == 0) return ERR_NOT_FOUND;
+    if (!profile->is_named) return ERR_NOT_FOUND;
     return err_say(ERR_PERMISSION, chain->reason, "'%.*s' is missing or has no keys; %s",
                    (int)profile->name.size, (const char *)profile->name.data,
                    profile->error[0] != 0 ? profile->error : "check AWS_PROFILE");

@@ -195,6 +195,9 @@ enum err s3_http_send(struct s3_http *http, const struct s3_http_request *reques
     curl.easy_getinfo(http->handle, CURLINFO_RESPONSE_CODE, status);
 
     const char *reason = http->error[0] != 0 ? http->error : curl.easy_strerror(code);
+    /* libcurl quotes a malformed proxy URL, with its password. */
+    if (strcasestr(reason, "proxy") != NULL && strpbrk(reason, "'@") != NULL)
+        reason = "the URL in https_proxy, http_proxy or all_proxy is invalid";
     switch (code) {
     case CURLE_OK: return OK;
     case CURLE_WRITE_ERROR:

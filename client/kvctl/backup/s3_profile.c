@@ -49,7 +49,9 @@ static void read_file(struct s3_profile *profile, enum s3_profile_file file, con
 void s3_profile_open(struct s3_profile *profile)
 {
     *profile = (struct s3_profile){.name = s3_getenv("AWS_PROFILE")};
-    if (profile->name.size == 0) profile->name = slice_text("default");
+    if (profile->name.size == 0) profile->name = s3_getenv("AWS_DEFAULT_PROFILE");
+    profile->is_named = profile->name.size > 0;
+    if (!profile->is_named) profile->name = slice_text("default");
     read_file(profile, S3_CREDENTIALS_FILE, "AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials");
     read_file(profile, S3_CONFIG_FILE, "AWS_CONFIG_FILE", "~/.aws/config");
 }
@@ -95,7 +97,12 @@ static struct slice find(struct slice text, const char *kind, struct slice secti
         if (line.size == 0 || line.data[0] == '#' || line.data[0] == ';') continue;
         if (line.data[0] == '[') is_inside = is_section(line, kind, section);
         if (line.data - raw.data <= parent_indent) parent.size = 0;
-        if (!is_inside || !split(line, '=', &name, &value)) continue;
+        if (!is_inside) continue;
+        /* The first "=" or ":" ends the name. */
+        const bool has_equals = split(line, '=', &name, &value);
+        if (!has_equals || memchr(name.data, ':', name.size) != NULL) {
+            if (!split(line, ':', &name, &value)) continue;
+        }
         char path[64];
         (void)snprintf(path, sizeof path, "%.*s%s%.*s", (int)parent.size, (const char *)parent.data,
                        parent.size > 0 ? "." : "", (int)name.size, (const char *)name.data);

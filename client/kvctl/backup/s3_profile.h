@@ -10,7 +10,8 @@
 enum s3_profile_file { S3_CREDENTIALS_FILE, S3_CONFIG_FILE, S3_FILE_COUNT };
 
 struct s3_profile {
-    struct slice name; /* AWS_PROFILE, or "default". */
+    struct slice name; /* AWS_PROFILE, AWS_DEFAULT_PROFILE, or "default". */
+    bool is_named;     /* By one of these variables. */
     struct buf files[S3_FILE_COUNT];
     char error
         [ERR_MESSAGE_SIZE]; /* Why a file could not be read, or "". The default files may be missing. */

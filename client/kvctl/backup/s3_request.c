@@ -1,5 +1,6 @@
 #include "client/kvctl/backup/s3_request.h"
 
+#include <pthread.h>
 #include <stdio.h>
 
 #include "client/kvctl/backup/object_store.h"
@@ -12,21 +13,37 @@
 #define XML_SIZE_MAX (8u * MIB) /* 1,000 keys of 1 KiB, escaped. */
 #define REFRESH_RETRY_MS 60000
 
+/* All clients share the credentials, because a provider can be as costly as a run of the AWS CLI. */
+static pthread_mutex_t shared_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct {
+    struct s3_credentials credentials;
+    uint64_t generation; /* Counts the loads. */
+    int64_t refresh_ms;  /* When to load them again; wall clock. */
+} shared;
+
 /* Refreshes halfway to the expiry. While the provider fails, the old credentials are used until they are rejected. */
 static enum err refresh_credentials(struct s3_client *client, char *message)
 {
-    if (client->has_credentials && ctl_wall_ms() < client->refresh_ms) return OK;
-    struct s3_credentials fresh;
-    const enum err err = s3_credentials_load(&client->config, client->http, &fresh, message);
-    client->refresh_ms = ctl_wall_ms() + REFRESH_RETRY_MS;
-    if (err == OK) {
-        client->credentials = fresh;
-        client->has_credentials = true;
-        client->refresh_ms = fresh.expires_ms != 0 ? (ctl_wall_ms() + (int64_t)fresh.expires_ms) / 2
-                                                   : INT64_MAX;
+    enum err err = OK;
+    (void)pthread_mutex_lock(&shared_lock);
+    const bool is_usable = shared.generation > (client->is_rejected ? client->generation : 0);
+    if (!is_usable || ctl_wall_ms() >= shared.refresh_ms) {
+        const struct s3_credentials *fresh = &client->credentials;
+        err = s3_credentials_load(&client->config, client->http, &client->credentials, message);
+        if (is_usable) shared.refresh_ms = ctl_wall_ms() + REFRESH_RETRY_MS;
+        if (err == OK) {
+            shared.credentials = *fresh;
+            shared.generation++;
+            shared.refresh_ms = fresh->expires_ms != 0
+                                    ? (ctl_wall_ms() + (int64_t)fresh->expires_ms) / 2
+                                    : INT64_MAX;
+        }
     }
-    explicit_bzero(&fresh, sizeof fresh);
-    return client->has_credentials ? OK : err;
+    client->credentials = shared.credentials;
+    client->generation = shared.generation;
+    (void)pthread_mutex_unlock(&shared_lock);
+    client->is_rejected = !is_usable && err != OK;
+    return client->is_rejected ? err : OK;
 }
 
 static bool is_transient(long status, const char *code)
@@ -61,6 +78,7 @@ static enum err explain(struct s3_client *client, long status, struct slice repl
     (void)snprintf(what, sizeof what, code[0] != 0 ? "HTTP %ld %s (%.160s)" : "HTTP %ld", status,
                    code, detail);
 
+    client->failure = is_transient(status, code) && status != 409 ? S3_UNAVAILABLE : S3_REFUSED;
     /* A bare 404 may come from a load balancer, and does not prove that the object is missing. */
     if (streq(code, "NoSuchKey"))
         return err_say(ERR_NOT_FOUND, message, "the object does not exist");
@@ -72,7 +90,7 @@ static enum err explain(struct s3_client *client, long status, struct slice repl
     if (is_transient(status, code))
         return err_say(ERR_IO, message, "%s; check the object store", what);
     if (status == 401 || status == 403 || strstr(code, "Token") != NULL) {
-        client->has_credentials = false;
+        client->is_rejected = true;
         return err_say(ERR_PERMISSION, message,
                        "%s; check the credentials from %s and their permissions", what,
                        client->credentials.provider);
@@ -127,6 +145,7 @@ static void prepare(const struct s3_client *client, const struct s3_request *req
 enum err s3_request_send(struct s3_client *client, const struct s3_request *request,
                          struct buf *reply, char *message)
 {
+    client->failure = S3_NO_REPLY;
     enum err err = refresh_credentials(client, message);
     if (err != OK) return err;
     struct buf url = {0};
@@ -145,5 +164,8 @@ enum err s3_request_send(struct s3_client *client, const struct s3_request *requ
     buf_close(&url);
     small_file_wipe(&headers);
     if (err != OK || status / 100 == 2) return err;
-    return explain(client, status, buf_slice(reply), message);
+    err = explain(client, status, buf_slice(reply), message);
+    /* A bucket may forbid deletions for good, and other requests show whether the credentials are valid. */
+    if (status == 403 && streq(request->method, "DELETE")) client->is_rejected = false;
+    return err;
 }

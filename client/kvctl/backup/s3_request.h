@@ -8,8 +8,10 @@ struct s3_client {
     struct s3_config config;
     struct s3_http *http;
     struct s3_credentials credentials;
-    bool has_credentials; /* False at first, and after the store has rejected them. */
-    int64_t refresh_ms;   /* When to load the credentials again; wall clock. */
+    uint64_t generation; /* Of the process's credentials, when they were copied. */
+    bool is_rejected;    /* The store has rejected them. */
+    /* What the last failure was: no reply, a reply that suggests a retry, or any other reply. */
+    enum { S3_NO_REPLY, S3_UNAVAILABLE, S3_REFUSED } failure;
 };
 
 struct s3_request {

@@ -4,16 +4,16 @@
 #include <inttypes.h>
 
 #include "client/kvctl/backup/archive_catalog.h"
+#include "client/kvctl/backup/archive_journal.h"
 #include "client/kvctl/ctl_util.h"
 #include "client/kvctl/timestamp.h"
 #include "storage/base/mem.h"
 #include "storage/format/effect.h"
 
 #define ATTEMPTS_MAX 3u
-#define LIST_INTERVAL_MS 10000
 #define RANGES_SHOWN_MAX 2u
 #define POLL_MS 200
-#define LIVE_MS (2 * ARCHIVE_HEARTBEAT_MS) /* An older head means that no archiver keeps up. */
+#define LIVE_MS (ARCHIVE_HEARTBEAT_MS + 4000) /* An older head means that no archiver keeps up. */
 /* A clock that was further ahead than this does not hide the times that follow its correction. */
 #define CLOCK_STEP_MS_MAX 86400000u
 
@@ -25,7 +25,8 @@ struct archive_source {
     struct buf part; /* The part that was read last. */
     uint64_t part_file_id;
     uint64_t part_offset;
-    int64_t listed_ms;
+    int64_t listed_ms;         /* Or when the head last changed. */
+    const struct ctl *patient; /* See object_store_set_patient(). */
 };
 
 static enum err read_file(struct source *source, uint64_t file_id, uint64_t offset, void *data,
@@ -42,7 +43,7 @@ static enum err read_file(struct source *source, uint64_t file_id, uint64_t offs
         if (self->part.size == 0 || self->part_file_id != file_id || self->part_offset != start) {
             const enum err err = archive_get_part(&self->archive, &self->snapshot, file, start,
                                                   &self->part, message);
-            if (err != OK) return err;
+            if (err != OK) return archive_is_transient(err) ? ERR_AGAIN : err;
             self->part_file_id = file_id;
             self->part_offset = start;
         }
@@ -67,12 +68,21 @@ static enum err update(struct source *source, bool should_list, char *message)
 {
     struct archive_source *self = (struct archive_source *)source;
     struct archive_catalog *catalog = &self->catalog;
+    const uint64_t wall_ms = catalog->head.wall_ms;
+    /* The caller reports an outage, and decides how long to wait. */
+    object_store_set_patient(self->archive.store, NULL);
     const enum err err = should_list ? list_from(self, source->last_index, message)
                                      : archive_get_head(&self->archive, &catalog->head, message);
+    object_store_set_patient(self->archive.store, self->patient);
     /* The archive was readable when it was opened, so even rejected credentials may be temporary. */
     if (err != OK) return err == ERR_NEWER ? err : ERR_AGAIN;
-    if (catalog->head.log.index > archive_objects_last_index(&catalog->logs))
-        archive_objects_add(&catalog->logs, &catalog->head.log);
+    if (catalog->head.wall_ms != wall_ms) self->listed_ms = ctl_now_ms();
+    if (!should_list && catalog->head.log_index > source->last_index) {
+        catalog->logs.count = 0;
+        if (catalog->head.log.index > 0) archive_objects_add(&catalog->logs, &catalog->head.log);
+        archive_journal_add_items(&self->archive, ARCHIVE_LOG, source->last_index + 1,
+                                  &catalog->logs);
+    }
     if (catalog->head.log_index > source->last_index) source->last_index = catalog->head.log_index;
     if (catalog->log_index > source->last_index) source->last_index = catalog->log_index;
     return OK;
@@ -133,7 +143,8 @@ static enum err read_log(struct source *source, uint64_t index, struct buf *reco
     struct archive_source *self = (struct archive_source *)source;
     buf_close(&self->part);
     records->size = 0;
-    const bool should_list = ctl_now_ms() - self->listed_ms >= LIST_INTERVAL_MS;
+    const bool should_list = ctl_now_ms() - self->listed_ms >= LIVE_MS;
+    if (index > source->last_index) self->patient = NULL; /* This is a follower. */
     enum err err = index > source->last_index ? update(source, should_list, message) : OK;
     if (err != OK || index > source->last_index) return err;
     err = read_listed(self, index, records, message);
@@ -374,11 +385,12 @@ static void close_source(struct source *source)
     mem_free(self);
 }
 
-enum err source_archive_choose(const struct source_options *options, struct archive *archive,
-                               char *message)
+enum err source_archive_choose(const struct ctl *ctl, const struct source_options *options,
+                               struct archive *archive, char *message)
 {
     struct archive_source *self = mem_zero(sizeof *self);
     enum err err = archive_open(&self->archive, options, message);
+    object_store_set_patient(self->archive.store, ctl);
     if (err == OK) err = choose_cluster(self, options, message);
     *archive = self->archive;
     self->archive = (struct archive){0};
@@ -393,6 +405,8 @@ enum err source_archive_open(struct ctl *ctl, const struct source_options *optio
     self->source = (struct source){
         .read_file = read_file, .read_log = read_log, .refresh = refresh, .close = close_source};
     enum err err = archive_open(&self->archive, options, message);
+    self->patient = ctl;
+    object_store_set_patient(self->archive.store, ctl);
     archive_select(&self->archive, options->parent_id, options->history_id);
     if (err == OK && options->history_id == 0) err = choose_cluster(self, options, message);
     if (err == OK && options->parent_id != 0 && options->point.wall_ms != 0)

@@ -5,8 +5,8 @@
 #include "client/kvctl/backup/archive.h"
 
 /* Opens @archive, and selects the cluster that @options identify. Close @archive also after an error. */
-enum err source_archive_choose(const struct source_options *options, struct archive *archive,
-                               char *message);
+enum err source_archive_choose(const struct ctl *ctl, const struct source_options *options,
+                               struct archive *archive, char *message);
 
 /* The entries up to source->last_index include all writes that were acknowledged before this time, by the archiver's
  * clock. It advances every few seconds while the cluster is idle. 0: unknown, or @source is not an archive. */

@@ -29,7 +29,7 @@ static enum err find_file_cut(struct source_set *set, char *message)
 static enum err find_archive_cut(struct source_set *set, char *message)
 {
     const struct source_point point = set->options.point;
-    const enum err err = source_archive_choose(&set->options, &set->archive, message);
+    const enum err err = source_archive_choose(set->ctl, &set->options, &set->archive, message);
     if (err != OK || point.revision != 0) return err;
     return point.wall_ms != 0 ? archive_cuts_at(&set->archive, point.wall_ms, &set->cut, message)
                               : archive_cuts_newest(&set->archive, &set->cut, message);
