@@ -235,8 +235,7 @@ static int64_t parse_age(struct slice text, int64_t now_ms)
     uint64_t age_ms = 0;
     if (text.size > 4 && slice_equal_fold(slice_of(text.data + text.size - 4, 4), " ago"))
         text.size -= 4;
-    if (text.size == 0 || !isalpha(text.data[text.size - 1])) return 0;
-    return input_ms(text, &age_ms) == NULL ? now_ms - (int64_t)age_ms : 0;
+    return input_period_ms(text, &age_ms) == NULL ? now_ms - (int64_t)age_ms : 0;
 }
 
 bool timestamp_parse(const char *text, uint64_t now_ms, uint64_t *ms)

@@ -151,7 +151,6 @@ static enum err find_special(struct host_options *options, const char **file, ch
                   {"--version", HOST_ACTION_VERSION},
                   {"--commands", HOST_ACTION_COMMANDS},
                   {"--figures", HOST_ACTION_METRICS}};
-    bool has_file = false;
     *file = getenv("KVNODE_CONFIG");
     options->wish = HOST_ACTION_RUN;
     for (int at = 1; at < options->argc;) {
@@ -163,13 +162,7 @@ static enum err find_special(struct host_options *options, const char **file, ch
         if (options->wish != HOST_ACTION_RUN) return OK;
         const enum err err = next_argument(options, &at, &argument, message);
         if (err != OK) return err;
-        if (!is_file(argument.name)) continue;
-        if (has_file && strcmp(*file, argument.value) != 0) {
-            SAY("--config is given twice, but only one file is read; merge the files");
-            return ERR_INVALID;
-        }
-        has_file = true;
-        *file = argument.value;
+        if (is_file(argument.name)) *file = argument.value;
     }
     return OK;
 }

@@ -239,7 +239,7 @@ static bool is_unit_char(uint8_t byte)
 
 /* Parses one number and its unit at *@at, advances past them, and adds the amount to *@value. */
 static const char *parse_amount(struct slice text, uint64_t *at, const struct unit *units,
-                                bool is_time, uint64_t *value, bool *has_unit)
+                                uint64_t *value, bool *has_unit)
 {
     const uint64_t scale = units->factor;
     uint64_t number;
@@ -255,8 +255,6 @@ static const char *parse_amount(struct slice text, uint64_t *at, const struct un
     *has_unit = size > 0;
     if (size == 0 && whole > 1) return "a fraction needs a unit";
     const struct slice name = slice_of(rest.data, size);
-    if (is_time && slice_equal(name, slice_text("M")))
-        return "M may mean minutes or months; write m or mo";
     while (size > 0 && units->names != NULL && !is_among(units->names, name)) units++;
     if (units->names == NULL) return "its unit is not known";
     const uint64_t factor = units->factor / scale;
@@ -277,7 +275,7 @@ static const char *parse_sum(struct slice text, const struct unit *units, bool i
     text = input_trim(text);
     do {
         const bool is_first = at == 0;
-        const char *error = parse_amount(text, &at, units, is_time, &sum, &has_unit);
+        const char *error = parse_amount(text, &at, units, &sum, &has_unit);
         if (error != NULL) return error;
         if (!has_unit && !is_first) return "a number in it has no unit";
         while (at < text.size && text.data[at] == ' ') at++;
@@ -311,6 +309,18 @@ static const struct unit time_units[] = {{"us \u00b5s \u03bcs usec microsecond m
 const char *input_ms(struct slice text, uint64_t *ms)
 {
     return parse_sum(text, time_units + 1, true, ms);
+}
+
+const char *input_period_ms(struct slice text, uint64_t *ms)
+{
+    text = input_trim(text);
+    for (uint64_t at = 1; at < text.size; at++) {
+        if (text.data[at] == 'M' && !is_unit_char(text.data[at - 1]) &&
+            (at + 1 == text.size || !is_unit_char(text.data[at + 1])))
+            return "M may mean minutes or months; write m or mo";
+    }
+    if (text.size > 0 && !is_unit_char(text.data[text.size - 1])) return "it needs a unit";
+    return input_ms(text, ms);
 }
 
 const char *input_us(struct slice text, uint64_t *us)

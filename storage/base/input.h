@@ -36,9 +36,10 @@ uint64_t input_value_size(struct slice line);
 
 /* 65536, 64kb, 64 KiB, 64k, 1.5gb: units are powers of 1024. */
 const char *input_size(struct slice text, uint64_t *size);
-/* 1500 (milliseconds), 1500ms, 1.5s, 10m, 1h30m, 7d, 2w, 6mo (30 days each), 1y (365 days). Units ignore case, but M
- * is rejected: other tools read it as months. */
+/* 1500 (milliseconds), 1500ms, 1.5s, 10m, 1h30m, 7d, 2w, 6mo (30 days each), 1y (365 days). Units ignore case. */
 const char *input_ms(struct slice text, uint64_t *ms);
+/* The same for a period that may be months long, such as a retention or an age. It needs a unit, and M is rejected. */
+const char *input_period_ms(struct slice text, uint64_t *ms);
 /* Like input_ms(), in microseconds, which are also the default unit: 200, 200us, 0.2ms. */
 const char *input_us(struct slice text, uint64_t *us);
 /* Accepts yes, true, on, 1 and no, false, off, 0, case-insensitively. */

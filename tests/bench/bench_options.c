@@ -172,8 +172,6 @@ static double time_s(const char *option, const char *text, double min, double ma
                      const char *range)
 {
     const double value = amount(text, time_units);
-    if (strcmp(text + strcspn(text, "M"), "M") == 0)
-        bench_die("--%s %s: M may mean minutes or months; write m for minutes", option, text);
     if (value >= min && value <= max) return value;
     bench_die("--%s %s: must be %s, as seconds or with one of ms, s, m, h", option, text, range);
 }

@@ -92,8 +92,6 @@ class Refused(unittest.TestCase):
             (["--cluster", "a=127.0.0.1:1,a=127.0.0.1:2"], ("cluster",)),
             (["--config", "/nonexistent/kvnode.conf"], ("/nonexistent/kvnode.conf",)),
             (["--cluster", "a=127.0.0.1:1", "--cluster", "a=127.0.0.1:2"], ("cluster", "twice")),
-            (["--config", "one.conf", "--config", "two.conf"], ("--config", "twice")),
-            (["--flush-grace", "6M"], ("flush-grace", "write m or mo")),
             (["stray.conf"], ("stray.conf", "--config FILE")),
         ]
         for arguments, words in cases:

@@ -262,7 +262,7 @@ class Options(unittest.TestCase):
         port = harness.free_port()
         for line in ("--keys 10,000", "--keys 10kb", "--keys 1.5", "--rate nan", "--rate 0", "--value-size 9MiB", "--value-size 1x",
                      "--seconds 2h", "--interval 1ms", "--ttl 0", "--threads 9", "--distribution zipf", "--operation ycsb-g",
-                     "--ttl 6M", "--burst 2", "--drop", "--elements 5", "--scan mget", "--ttl 1 --type set", "--type set --protocol etcd",
+                     "--burst 2", "--drop", "--elements 5", "--scan mget", "--ttl 1 --type set", "--type set --protocol etcd",
                      "--type list --operation ycsb-a", "--distribution latest --operation fill"):
             done = kvbench(port, line)
             self.assertEqual((2, ""), (done.returncode, done.stdout), line)

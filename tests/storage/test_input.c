@@ -94,15 +94,17 @@ TEST(input, long_times)
     EXPECT_EQ(ms_of("292471209y"), UINT64_MAX);
 }
 
-TEST(input, upper_case_m_is_no_unit_of_time)
+TEST(input, upper_case_m_is_no_unit_of_a_period)
 {
     const char *const texts[] = {"6M", "6 M", "0.05M", "1Y6M", "1h30M"};
     uint64_t number = 0;
     for (uint32_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
-        const char *why = input_ms(slice_text(texts[i]), &number);
+        const char *why = input_period_ms(slice_text(texts[i]), &number);
         EXPECT_TRUE(why != NULL && strstr(why, "write m or mo") != NULL);
-        EXPECT_TRUE(input_us(slice_text(texts[i]), &number) != NULL);
     }
+    EXPECT_EQ(ms_of("6M"), 360000); /* As in earlier releases. */
+    EXPECT_TRUE(input_period_ms(slice_text("3600"), &number) != NULL);
+    EXPECT_TRUE(input_period_ms(slice_text("6MO 1MS"), &number) == NULL);
 }
 
 static void expect_meant(const char *text, const char *expected)

@@ -28,14 +28,9 @@ static enum err parse_duration(const struct ctl_args *args, enum ctl_option opti
                                char *message)
 {
     const char *text = args->options[option].data;
-    int64_t value = 0;
-    if (text == NULL) return OK;
-    /* The unit is required: --keep 3600 must not mean 3.6 seconds. */
-    if (strpbrk(text, "smhdwySMHDWY") != NULL &&
-        ctl_ms(args->options[option], DURATION_MIN_MS, INT64_MAX / 2, &value)) {
-        *ms = (uint64_t)value;
+    if (text == NULL || (input_period_ms(slice_text(text), ms) == NULL && *ms >= DURATION_MIN_MS &&
+                         *ms <= INT64_MAX / 2))
         return OK;
-    }
     return err_say(ERR_INVALID, message,
                    "%s takes a duration of at least 1s with its unit, such as 90m, 12h, 7d, 2w, "
                    "6mo or 1y (m is minutes, mo is months)",
