@@ -36,7 +36,7 @@ ROOMS = ("storage/base", "storage/format", "storage/index", "storage", "raft", "
          "node/monitoring/metrics", "node/commands/data", "node/twopc", "node/transactions", "node/migration",
          "node/global", "node/router", "node/control", "node/commands/server", "node", "node/host")
 # The same for kvctl.
-KVCTL = ("client/kvctl", "client/kvctl/backup", "client/kvctl/copy")
+KVCTL = ("client/kvctl", "client/kvctl/backup", "client/kvctl/copy", "client/kvctl/undo")
 # Who else may include whom; a folder always sees itself.
 MAY_INCLUDE = {
     **{room: ROOMS[:at + 1] for at, room in enumerate(ROOMS)},

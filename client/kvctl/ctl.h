@@ -8,8 +8,8 @@
 #include <stdbool.h>
 
 #include "client/kv.h"
-#include "client/kvctl/ctl_table.h"
 #include "client/kvctl/ctl_option.h"
+#include "client/kvctl/ctl_table.h"
 
 enum ctl_exit {
     CTL_DONE = 0,
@@ -103,6 +103,9 @@ enum ctl_exit ctl_backup_restore(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_backup_stream(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_backup_list(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_export(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit undo_flush(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit undo_key(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit undo_since(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_dump(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_disk(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_compact(struct ctl *ctl, const struct ctl_args *args);

@@ -137,6 +137,7 @@ static const struct ctl_command commands[] = {
 #include "client/kvctl/commands_restore.def"
 
 #include "client/kvctl/commands_migrate.def"
+#include "client/kvctl/commands_undo.def"
     {"dump", NULL, "FILE... [--values]",
      "decode files of a data directory or a backup, even corrupt ones", 1, CTL_WORDS_MAX,
      BIT(CTL_VALUES), ctl_dump, true},
@@ -566,6 +567,9 @@ static bool makes_change(const struct ctl_command *command, const struct ctl_arg
                                                                          ctl_backup_save,
                                                                          ctl_backup_restore,
                                                                          ctl_export,
+                                                                         undo_flush,
+                                                                         undo_key,
+                                                                         undo_since,
                                                                          ctl_import};
     for (size_t i = 0; i < sizeof changing / sizeof changing[0]; i++) {
         if (changing[i] == command->run) return args->options[CTL_DRY_RUN].data == NULL;

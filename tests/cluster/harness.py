@@ -229,10 +229,10 @@ def _die_with_parent():
     _libc.prctl(1, signal.SIGKILL)
 
 
-def spawn(arguments, log_path, environment=None, **more):
+def spawn(arguments, log_path, environment=None, stdin=subprocess.DEVNULL, **more):
     """Starts a program that dies with this one. Call it from the main thread only."""
     log = open(log_path, "ab")
-    process = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+    process = subprocess.Popen(arguments, stdin=stdin, stdout=log, stderr=log,
                                env=environment, preexec_fn=_die_with_parent, **more)
     log.close()
     _processes.append(process)

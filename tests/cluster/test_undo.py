@@ -1,26 +1,283 @@
 #!/usr/bin/env python3
-"""Executes the commands of docs/operating/undoing-a-mistake.md, and checks that imports leave no temporary data."""
+"""kvctl undo, the commands of docs/operating/undoing-a-mistake.md, and the temporary data of imports."""
 
+import json
 import os
+import pty
 import re
 import signal
-import subprocess
 import unittest
 from pathlib import Path
 
 import harness
+from archiving import Archive
 from harness import SMALL, TOP, Cluster, spawn, wait_until
-from sharding import ShardedCluster
+from importing import REFUSED, USAGE, content, every_encoding, run
+from mirroring import Background, MirrorTest
+from sharding import PATIENT, ShardedCluster
 
 PAGE = Path(TOP, "docs/operating/undoing-a-mistake.md")
+DELETE_ALL = "for _, key in ipairs(redis.call('KEYS', ARGV[1])) do redis.call('DEL', key) end"
 
 
-def start_kvctl(cluster, *arguments, environment=None):
+def start_kvctl(cluster, *arguments, environment=None, **more):
     command = [os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{cluster.nodes[0].client_port}", *arguments]
-    return spawn(command, os.path.join(cluster.directory, "kvctl.log"), harness.clean_environment(environment))
+    return spawn(command, os.path.join(cluster.directory, "kvctl.log"), harness.clean_environment(environment), **more)
 
 
-class Undo(unittest.TestCase):
+def fill(client, count, prefix="order:", value="good"):
+    run(client, (("MSET", *(word for i in range(first, min(first + 1000, count)) for word in (f"{prefix}{i}", value)))
+                 for first in range(0, count, 1000)))
+
+
+def now(client):
+    """A time after all earlier writes and before all later ones."""
+    def read():
+        seconds, microseconds = map(int, client.call("TIME"))
+        return seconds * 1000 + microseconds // 1000
+    begin = read()
+    wait_until("time passes", lambda: read() > begin + 100, pause=0.02)
+    return f"@{(begin + 50) / 1000:.3f}"
+
+
+class UndoTest(MirrorTest):
+    def undo(self, cluster, *arguments):
+        output = self.kvctl(cluster, "-o", "json", "undo", *arguments, "--yes")
+        return next(row for row in map(json.loads, output.splitlines()) if "mistake" in row)
+
+    def undo_with_pause(self, cluster, arguments, meanwhile):
+        """Calls meanwhile() between the plan and its confirmation on a terminal. Returns the output."""
+        ours, theirs = pty.openpty()
+        log = Path(cluster.directory, "kvctl.log")
+        log.write_text("")
+        process = start_kvctl(cluster, "undo", *arguments, stdin=theirs)
+        wait_until("kvctl asks", lambda: "[y/N]" in log.read_text(), 60)
+        meanwhile()
+        os.write(ours, b"y\n")
+        self.assertEqual(process.wait(60 * harness.SLOW), 0, log.read_text())
+        os.close(ours)
+        os.close(theirs)
+        return log.read_text()
+
+
+class OneShard(UndoTest):
+    def setUp(self):
+        self.cluster = self.enterContext(Cluster(1, segment_size="1mb"))
+        self.client = self.enterContext(self.cluster.nodes[0].client(60))
+
+    def test_the_commands_of_the_page(self):
+        commands = re.findall(r"(?m)^    kvctl undo (.*?) +#", PAGE.read_text())
+        for command, mistake in zip(commands, [("FLUSHALL",), ("DEL", "order:3", "order:17"), ("SET", "order:5", "bad")],
+                                    strict=True):
+            fill(self.client, 20)
+            before, time = content(self.client), now(self.client)
+            self.client.call(*mistake)
+            words = command.replace("10m", time).split()
+            self.assertIn("--yes", self.kvctl(self.cluster, "undo", *words, code=REFUSED))
+            self.assertIn("order:", self.kvctl(self.cluster, "undo", *words, "--dry-run"))
+            self.assertNotEqual(content(self.client), before)
+            self.kvctl(self.cluster, "undo", *words, "--yes")
+            self.assertEqual(content(self.client), before)
+
+    def test_a_flush_of_every_type_keeps_later_changes_unless_told_otherwise(self):
+        run(self.client, [*every_encoding(600), ("SELECT", 3), ("MSET", "a", 1, "b", 2, "c", 3, "d", 4), ("SELECT", 0)])
+        before = content(self.client)
+        run(self.client, [("FLUSHALL",), ("SELECT", 3), ("MSET", "a", "new", "b", "new", "c", 3, "new", 1), ("DEL", "b")])
+        later = content(self.client)
+        report = self.undo(self.cluster, "flush")
+        self.assertEqual((report["keys"], report["changed_since"], report["restored"]), (len(before), 2, len(before) - 3))
+        self.assert_same({**{name: value for name, value in before.items() if name != (3, b"b")}, **later}, self.client)
+        self.assertEqual(self.undo(self.cluster, "flush")["restored"], 0)
+        self.assertEqual(self.undo(self.cluster, "flush", "--overwrite")["restored"], 2)
+        self.assert_same({**later, **before}, self.client)
+
+    def test_db_selects_the_flush_and_the_keys(self):
+        run(self.client, [("SET", "a", 1), ("SELECT", 1), ("SET", "b", 1), ("FLUSHALL",), ("SELECT", 2), ("SET", "c", 1), ("FLUSHDB",)])
+        self.undo(self.cluster, "flush", "--db", 1)
+        self.assertEqual(list(content(self.client)), [(1, b"b")])
+        self.assertIn("no flush", self.kvctl(self.cluster, "undo", "flush", "--db", 5, "--yes", code=REFUSED))
+
+    def test_a_swap(self):
+        run(self.client, [("MSET", "both", 0, "zero", 0), ("SELECT", 1), ("MSET", "both", 1, "one", 1)])
+        before = content(self.client)
+        run(self.client, [("SWAPDB", 0, 1), ("SET", "later", 1)])
+        self.undo(self.cluster, "flush", "--db", 1)
+        self.assertEqual(self.client.call("DEL", "later"), 1)
+        self.assertEqual(content(self.client), before)
+
+    def test_a_large_script_is_undone_after_an_interruption_and_then_redone(self):
+        fill(self.client, 40000)
+        run(self.client, [("EVAL", DELETE_ALL, 0, "order:*"), ("SET", "order:39999", "later")])
+        first = Background(self, self.cluster, "undo", "key", "order:0", "--yes")
+        first.wait("the key is back", lambda: self.client.call("EXISTS", "order:0"))
+        first.kill()
+        self.assertLess(self.client.call("DBSIZE"), 40000)
+        self.client.call("DEL", "order:1")
+        self.assertTrue(self.undo(self.cluster, "key", "order:0")["resumed"])
+        self.assertEqual(run(self.client, [("DBSIZE",), ("MGET", "order:1", "order:2", "order:39999")]),
+                         [39999, [None, b"good", b"later"]])
+        self.assertEqual(self.undo(self.cluster, "key", "order:20000")["mistake"]["kind"], "undo")
+        self.assertEqual(self.client.call("KEYS", "*"), [b"order:39999"])
+
+    def test_writes_during_the_undo_are_kept(self):
+        run(self.client, [("MSET", "a", 1, "b", 1, "c", 1), ("XADD", "s", "1-1", "f", 1), ("XADD", "s", "2-1", "f", 2),
+                          ("XGROUP", "CREATE", "s", "g", 0), ("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">"),
+                          ("MULTI",), ("DEL", "a", "b", "c"), ("XDEL", "s", "1-1"), ("EXEC",)])
+        output = self.undo_with_pause(self.cluster, ("key", "c"), lambda: run(
+            self.client, [("MSET", "a", 2, "b", 2), ("DEL", "b"), ("XACK", "s", "g", "2-1")]))
+        self.assertIn("3 kept", output)
+        self.assertEqual(run(self.client, [("MGET", "a", "b", "c"), ("XLEN", "s")]), [[b"2", None, b"1"], 1])
+
+    def test_expiry_is_no_later_change(self):
+        run(self.client, [("SET", "k", "v"), ("PEXPIRE", "k", 1)])
+        wait_until("the key expires", lambda: self.client.call("DBSIZE") == 0)
+        self.undo(self.cluster, "key", "k")
+        self.assertEqual(run(self.client, [("GET", "k"), ("TTL", "k")]), [b"v", -1])
+
+    def test_since_covers_only_its_prefixes(self):
+        run(self.client, [("MSET", "a:1", 1, "a:2", 1, "b:1", 1, "c:1", 1), ("SELECT", 1), ("SET", "a:1", 1), ("SELECT", 0)])
+        before, time = content(self.client), now(self.client)
+        run(self.client, [("FLUSHALL",), ("MSET", "a:1", 2, "b:new", 2, "c:new", 2)])
+        expected = {**before, (0, b"c:new"): content(self.client)[0, b"c:new"]}
+        del expected[0, b"c:1"]
+        report = self.undo(self.cluster, "since", time, "--prefix", "a:", "--prefix", "b:")
+        self.assertEqual((report["restored"], report["deleted"]), (4, 1))
+        self.assertEqual(content(self.client), expected)
+
+    def test_doubtful_requests_change_nothing(self):
+        run(self.client, [("SET", "k", 1), ("FLUSHALL",)])
+        self.assertIn("did not exist", self.kvctl(self.cluster, "undo", "key", "typo", "--yes", code=REFUSED))
+        self.assertIn("future", self.kvctl(self.cluster, "undo", "since", "2100-01-01T00:00:00Z", "--yes", code=USAGE))
+        self.kvctl(self.cluster, "undo", "since", "1d", "--yes", code=REFUSED)
+        with Cluster(1, cluster_token="other", **SMALL) as other:
+            backup = os.path.join(other.directory, "backup")
+            self.kvctl(other, "backup", "save", backup)
+            self.assertIn("kvctl import", self.kvctl(self.cluster, "undo", "flush", "--source", backup, "--yes", code=REFUSED))
+        self.assertEqual(self.client.call("DBSIZE"), 0)
+
+
+class Sources(UndoTest):
+    def churn(self, cluster, client):
+        """Makes the node drop its log and its old values."""
+        for _ in range(80):
+            client.call("SET", "churn", os.urandom(50000))
+        self.kvctl(cluster, "compact")
+        client.call("DEL", "churn")
+
+    def test_an_archive_or_a_backup_replaces_a_compacted_log(self):
+        with Cluster(1, **SMALL) as cluster, cluster.nodes[0].client(60) as client, Archive() as archive:
+            backup = os.path.join(cluster.directory, "backup")
+            archiver = archive.stream(cluster).wait_for()
+            fill(client, 10)
+            before, time = content(client), now(client)
+            run(client, [("MULTI",), ("DEL", "order:1", "order:2"), ("MSET", "order:3", "bad", "order:4", "bad"), ("EXEC",)])
+            archiver.stop()
+            self.kvctl(cluster, "backup", "save", backup)
+            client.call("MSET", "order:2", "later", "order:4", "later")
+            self.churn(cluster, client)
+            for words in ("key", "order:1"), ("since", time):
+                self.assertIn("--source", self.kvctl(cluster, "undo", *words, "--yes", code=REFUSED))
+            self.assertIn("changed", self.kvctl(cluster, "undo", "key", "order:4", "--source", backup, "--yes", code=REFUSED))
+            self.assertEqual(self.undo(cluster, "key", "order:1", "--source", archive.url)["changed_since"], 2)
+            self.assertEqual(client.call("MGET", *(f"order:{i}" for i in range(1, 5))), [b"good", b"later", b"good", b"later"])
+            self.undo(cluster, "since", time, "--source", backup)
+            self.assertEqual(content(client), before)
+
+    def test_a_backup_from_before_the_mistake_continues_in_the_log(self):
+        with Cluster(1, segment_size="1mb") as cluster, cluster.nodes[0].client(60) as client:
+            backup = os.path.join(cluster.directory, "backup")
+            client.call("MSET", "a", 1, "b", 1)
+            self.kvctl(cluster, "backup", "save", backup)
+            client.call("SET", "b", 2)
+            before, time = content(client), now(client)
+            for words in ("key", "a"), ("since", time):
+                client.call("DEL", "a", "b")
+                self.undo(cluster, *words, "--source", backup)
+                self.assertEqual(content(client), before)
+
+    def test_a_flush_outlives_the_compaction_of_later_writes(self):
+        with Cluster(1, **SMALL) as cluster, cluster.nodes[0].client(60) as client:
+            fill(client, 1000, value="v" * 1000)
+            run(client, [("FLUSHALL",), ("SET", "order:1", "later")])
+            for _ in range(150):
+                client.call("SET", "churn", os.urandom(50000))
+            wait_until("the log has a gap", lambda: "is gone" in self.kvctl(cluster, "undo", "flush", "--dry-run"), 60)
+            self.assertEqual(self.undo(cluster, "flush")["restored"], 999)
+            self.assertEqual(client.call("GET", "order:1"), b"later")
+
+
+class Shards(UndoTest):
+    def test_transactions_across_shards_after_slots_have_moved(self):
+        with ShardedCluster(1, shards=3, split=[0], **PATIENT) as cluster, cluster.nodes[0].client(60) as client:
+            fill(client, 50)
+            run(client, [("SELECT", 1), ("SET", "other", 1), ("SELECT", 0)])
+            before = content(client)
+            mistakes = [(("key", "order:7"), [("DEL", *(f"order:{i}" for i in range(50)))]),
+                        (("flush",), [("FLUSHALL",)]),
+                        (("flush",), [("MULTI",), ("FLUSHDB",), ("EXEC",)]),
+                        (("flush",), [("SWAPDB", 0, 1)])]
+            for words, commands in mistakes:
+                run(client, commands)
+                cluster.run("MERGE", 0, 2)
+                client.call("SET", "order:3", "later")
+                cluster.run("SPLIT", 0)
+                self.assertEqual(self.undo(cluster, *words)["changed_since"], 1, commands)
+                self.assertEqual(client.call("SET", "order:3", "good", "GET"), b"later")
+                self.assertEqual(content(client), before, commands)
+
+    def test_a_large_transaction_across_shards(self):
+        with ShardedCluster(1, shards=2, split=[0], **PATIENT) as cluster, cluster.nodes[0].client(60) as client:
+            fill(client, 60)
+            before = content(client)
+            client.call("MSET", *(word for i in range(60) for word in (f"order:{i}", os.urandom(800_000))))
+            self.undo(cluster, "key", "order:1")
+            self.assertEqual(content(client), before)
+
+    def test_only_an_archive_has_the_log_of_a_removed_shard(self):
+        with ShardedCluster(1, shards=3, split=[0], **PATIENT) as cluster, cluster.nodes[0].client(60) as client, \
+                Archive() as archive:
+            archive.stream(cluster).wait_for()
+            fill(client, 50)
+            before = content(client)
+            client.call("DEL", *(f"order:{i}" for i in range(50)))
+            time = now(client)
+            wait_until("the deletion is archived", lambda: cluster.kvctl(
+                "undo", "since", time, "--source", archive.url, "--dry-run").returncode == 0, 60)
+            cluster.run("MERGE", 0, 0)
+            cluster.run("REMOVE", 2)
+            for i in range(3):
+                self.assertIn("--source", self.kvctl(cluster, "undo", "key", f"order:{i}", "--yes", code=REFUSED))
+            self.undo(cluster, "key", "order:1", "--source", archive.url)
+            self.assertEqual(content(client), before)
+
+    def test_writes_to_a_shard_that_is_added_during_the_undo_are_kept(self):
+        with ShardedCluster(1, shards=1, **PATIENT) as cluster, cluster.nodes[0].client(60) as client:
+            run(client, [("MSET", "a", 1, "b", 1), ("FLUSHALL",)])
+
+            def move():
+                cluster.run("MOVE", 0, cluster.add_shard())
+                run(client, [("SET", "a", 2), ("DEL", "a")])
+            self.undo_with_pause(cluster, ("flush",), move)
+            self.assertEqual(client.call("MGET", "a", "b"), [None, b"1"])
+
+    def test_the_flushes_of_a_cluster_client_are_one_mistake(self):
+        with ShardedCluster(1, shards=2, split=[0], **PATIENT) as cluster, cluster.nodes[0].client(60) as client:
+            fill(client, 50)
+            for shard in range(2):
+                with cluster.route(shard) as routed:
+                    routed.call("FLUSHDB")
+            self.assertEqual(self.undo(cluster, "flush")["restored"], 50)
+            run(client, [("FLUSHDB",), ("MSET", "a", 1, "b", 1)])
+            with cluster.route(1) as routed:
+                routed.call("FLUSHDB")
+            self.assertEqual(self.undo(cluster, "flush")["keys"], 1, "an earlier flush of the same slots stays")
+            for shard in range(2):
+                cluster.run("MERGE", 0, shard)
+                run(client, [("FLUSHDB",), ("SET", "a", 1)])
+            self.assertEqual(self.undo(cluster, "flush")["keys"], 1, "also if they have moved since")
+
+
+class Imports(unittest.TestCase):
     def archive(self, cluster, write):
         """Archives the cluster while write() runs, and returns the archive's URL."""
         url = Path(cluster.directory, "archive").as_uri()
@@ -30,50 +287,6 @@ class Undo(unittest.TestCase):
         archiver.terminate()
         self.assertEqual(archiver.wait(60 * harness.SLOW), 0)
         return url
-
-    def follow_page(self, mistake, has_archive):
-        listing, save, doctor, history, check, repair, restore = re.findall(r"(?m)(?:^    .+\n)+", PAGE.read_text())
-        with Cluster(1, **SMALL) as cluster, Cluster(1, start=False, **SMALL) as new:
-            node = cluster.nodes[0]
-            variables = {"PATH": f"{harness.BIN}:{os.environ['PATH']}", "KVCTL_NODES": f"127.0.0.1:{node.client_port}"}
-
-            def shell(block, codes=(0,)):
-                done = subprocess.run(["bash", "-ec", block], cwd=cluster.directory, capture_output=True, text=True,
-                                      env=harness.clean_environment(variables), timeout=60 * harness.SLOW, check=False)
-                self.assertIn(done.returncode, codes, done)
-                return done.stdout
-
-            def write():
-                for command in (("SET", "order:17", "paid"), mistake, ("SET", "order:18", "later")):
-                    node.call(*command, timeout=60)
-
-            if has_archive:
-                first = listing.replace("s3://backups/prod", self.archive(cluster, write))
-            else:
-                write()
-                first = save
-            variables["SOURCE"] = shell(first + 'echo "$SOURCE"').splitlines()[-1]
-            if mistake == ("FLUSHALL",):
-                variables["REV"] = wait_until("the doctor lists the flush",
-                                              lambda: re.search(r"revision\s+before:\s+(\d+)", shell(doctor, (0, 1))), 60)[1]
-            else:
-                variables["REV"] = str(int(shell(history).split()[0]) - 1)
-            self.assertEqual(shell(check).splitlines()[-1], "paid")
-            self.assertNotEqual(node.call("GET", "order:17"), b"paid")
-            shell(repair)
-            self.assertEqual(node.call("MGET", "order:17", "order:18"), [b"paid", b"later"])
-            shell(restore.replace("10.0.1.1:7379", f"127.0.0.1:{new.nodes[0].peer_port}"))
-            os.rename(Path(cluster.directory, "restored"), new.nodes[0].data)
-            new.start()
-            self.assertEqual(new.nodes[0].call("MGET", "order:17", "order:18"), [b"paid", None])
-
-    def test_a_flush(self):
-        for has_archive in (False, True):
-            self.follow_page(("FLUSHALL",), has_archive)
-
-    def test_a_bad_write(self):
-        for has_archive in (False, True):
-            self.follow_page(("SET", "order:17", "garbage"), has_archive)
 
     def test_temporary_stores_are_private_and_removed(self):
         with Cluster(1, **SMALL) as cluster, Cluster(1, **SMALL) as standby:

@@ -41,7 +41,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (backup_shards_manifest(&backup, &(struct cut_shard){.id = 1, .index = 100}, &manifest) ==
         OK)
         CHECK(manifest.base_index <= 100);
-    while (backup_shards_read_log(&backup, &log, &out) == OK) CHECK(log.offset <= size);
+    while (backup_shards_read_log(&backup, &log, log.last_index + 1, &out) == OK)
+        CHECK(log.offset <= size);
     manifest_close(&manifest);
     backup_close(&backup);
     buf_close(&bytes);

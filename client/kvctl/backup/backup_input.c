@@ -10,6 +10,7 @@
 #include "client/kvctl/backup/age.h"
 #include "client/kvctl/backup/temporary.h"
 #include "storage/base/limits.h"
+#include "storage/base/mem.h"
 
 struct spool {
     const char *name;
@@ -137,7 +138,10 @@ enum err backup_input_open(struct backup_input *input, const struct ctl *ctl,
     };
     if (options->consumed.size > 0)
         buf_append(&spool.chunk, options->consumed.data, options->consumed.size);
-    spool.from = is_stdin ? dup(STDIN_FILENO) : open(options->location, O_RDONLY | O_CLOEXEC);
+    spool.from = is_stdin                ? dup(STDIN_FILENO)
+                 : options->own_file > 0 ? dup(options->own_file)
+                                         : open(options->location, O_RDONLY | O_CLOEXEC);
+    if (options->own_file > 0) (void)lseek(spool.from, 0, SEEK_SET); /* It is a regular file. */
     enum err err = open_plaintext(&spool, ctl, options->identity, &input->backup.file, message);
     if (spool.from >= 0) (void)close(spool.from);
     if (spool.age != NULL) age_reader_destroy(spool.age);
@@ -152,4 +156,5 @@ void backup_input_close(struct backup_input *input)
 {
     if (input->backup.file >= 0) (void)close(input->backup.file);
     backup_close(&input->backup);
+    for (uint32_t i = 0; i < SHARDS_MAX; i++) mem_free(input->states[i]);
 }

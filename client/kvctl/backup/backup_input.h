@@ -11,6 +11,8 @@ struct backup_input {
     const char *name; /* For messages. */
     struct ctl_files files;
     struct backup backup;
+    /* The result of backup_states() by shard id, since it reads all files; NULL: not known yet. */
+    struct backup_state *states[SHARDS_MAX];
 };
 
 /* Call backup_input_close() after an error too. @input must not move. */

@@ -48,8 +48,9 @@ enum err backup_shards_manifest(struct backup *backup, const struct cut_shard *s
     return is_valid ? OK : ERR_CORRUPT;
 }
 
-enum err backup_shards_read_log(struct backup *backup, struct backup_shards_log *log,
-                                struct buf *records)
+/* Omits the records before @index. */
+static enum err read_batch(struct backup *backup, struct backup_shards_log *log, uint64_t index,
+                           struct buf *records)
 {
     const uint64_t file_id = BACKUP_SHARDS_LOG(log->shard);
     struct record record;
@@ -58,8 +59,23 @@ enum err backup_shards_read_log(struct backup *backup, struct backup_shards_log 
     log->state_hash = get_u64(records->data);
     err = read_range(backup, file_id, log->offset + BATCH_HEADER_SIZE, get_u32(records->data + 8),
                      records);
-    for (uint64_t at = 0, size = 0; err == OK && at < records->size; at += size)
+    uint64_t skipped_size = 0;
+    for (uint64_t at = 0, size = 0; err == OK && at < records->size; at += size) {
         err = record_decode(slice_of(records->data + at, records->size - at), &record, &size);
+        if (err == OK) log->last_index = record.index;
+        if (err == OK && record.index < index) skipped_size = at + size;
+    }
     log->offset += BATCH_HEADER_SIZE + records->size;
+    if (skipped_size > 0) buf_shift(records, skipped_size);
     return err == ERR_MORE ? ERR_CORRUPT : err;
+}
+
+enum err backup_shards_read_log(struct backup *backup, struct backup_shards_log *log,
+                                uint64_t index, struct buf *records)
+{
+    enum err err = OK;
+    if (index <= log->last_index) log->offset = 0;
+    for (records->size = 0; err == OK && records->size == 0;)
+        err = read_batch(backup, log, index, records);
+    return err;
 }

@@ -16,6 +16,7 @@
 struct backup_shards_log {
     uint8_t shard;
     uint64_t offset;
+    uint64_t last_index; /* Of the records before it. */
     uint64_t state_hash; /* After the records that were read last; 0: unknown. */
 };
 
@@ -23,8 +24,8 @@ struct backup_shards_log {
 enum err backup_shards_cut(struct backup *backup, struct cut *cut);
 enum err backup_shards_manifest(struct backup *backup, const struct cut_shard *shard,
                                 struct manifest *manifest);
-/* Replaces the contents of @records with the next verified ones. */
+/* Replaces the contents of @records with some verified ones from @index on. Sequential reads are fastest. */
 enum err backup_shards_read_log(struct backup *backup, struct backup_shards_log *log,
-                                struct buf *records);
+                                uint64_t index, struct buf *records);
 
 #endif

@@ -11,6 +11,8 @@
 #include "client/kvctl/backup/fetch_log.h"
 #include "client/kvctl/backup/fetch_snapshot.h"
 #include "client/kvctl/backup/save_output.h"
+#include "client/kvctl/backup/source.h"
+#include "client/kvctl/backup/temporary.h"
 #include "client/kvctl/ctl_util.h"
 #include "client/kvctl/timestamp.h"
 #include "storage/backup.h"
@@ -254,20 +256,54 @@ static void print_summary(const struct ctl *ctl, const struct save *save)
     buf_close(&line);
 }
 
-static enum ctl_exit run(struct ctl *ctl, struct save *save, const char *path)
+static enum err write_backup(struct ctl *ctl, struct save *save, const char *activity,
+                             char *message)
 {
-    char message[ERR_MESSAGE_SIZE];
-    enum err err = save_output_open(&save->output, path, &save->recipients, message);
-    if (err == ERR_INVALID) return ctl_complain(ctl, CTL_USAGE, "usage", "%s", message);
-    if (err != OK) return ctl_complain(ctl, CTL_REFUSED, "file", "%s", message);
-    ctl_progress_begin(&save->progress, ctl, "saving");
-    err = write_snapshot(save, message);
+    save->snapshot.node.ctl = ctl;
+    save->snapshot.progress = &save->progress;
+    ctl_progress_begin(&save->progress, ctl, activity);
+    enum err err = write_snapshot(save, message);
     if (err == FETCH_NODE_SHARDED) err = write_shards(ctl, save, message);
     if (err == OK) {
         backup_put_end(&save->backup, &save->snapshot.manifest, &save->pending);
         err = flush(save, true, message);
     }
     ctl_progress_end(&save->progress);
+    return err;
+}
+
+static void destroy(struct save *save)
+{
+    save_output_close(&save->output);
+    fetch_snapshot_close(&save->snapshot);
+    backup_close(&save->backup);
+    buf_close(&save->pending);
+    for (uint32_t i = 0; i < SHARDS_MAX; i++) manifest_close(&save->shards[i].manifest);
+    mem_free(save);
+}
+
+enum err ctl_backup_save_temporary(struct ctl *ctl, int *file, char *message)
+{
+    struct save *save = mem_zero(sizeof *save);
+    save->output = (struct save_output){.path = "a temporary file in TMPDIR",
+                                        .fd = -1,
+                                        .is_temporary = true,
+                                        .recipients = &save->recipients};
+    enum err err = temporary_file(temporary_root(), &save->output.fd, message);
+    if (err == OK) err = write_backup(ctl, save, "downloading", message);
+    *file = save->output.fd;
+    save->output.fd = -1;
+    destroy(save);
+    return err;
+}
+
+static enum ctl_exit run(struct ctl *ctl, struct save *save, const char *path)
+{
+    char message[ERR_MESSAGE_SIZE];
+    enum err err = save_output_open(&save->output, path, &save->recipients, message);
+    if (err == ERR_INVALID) return ctl_complain(ctl, CTL_USAGE, "usage", "%s", message);
+    if (err != OK) return ctl_complain(ctl, CTL_REFUSED, "file", "%s", message);
+    err = write_backup(ctl, save, "saving", message);
     if (save->has_output_failed) return ctl_complain(ctl, CTL_REFUSED, "file", "%s", message);
     if (err != OK) {
         return ctl_complain(ctl, err == ERR_AGAIN ? CTL_NO_ANSWER : CTL_REFUSED,
@@ -291,17 +327,10 @@ enum ctl_exit ctl_backup_save(struct ctl *ctl, const struct ctl_args *args)
         return ctl_complain(ctl, CTL_USAGE, "usage", "%s", message);
     struct save *save = mem_zero(sizeof *save);
     save->recipients = recipients;
-    save->snapshot.node.ctl = ctl;
     save->snapshot.node.wanted = args->options[CTL_NODE].data;
-    save->snapshot.progress = &save->progress;
     void (*const handler)(int) = signal(SIGPIPE, SIG_IGN);
     const enum ctl_exit exit = run(ctl, save, path);
     (void)signal(SIGPIPE, handler);
-    save_output_close(&save->output);
-    fetch_snapshot_close(&save->snapshot);
-    backup_close(&save->backup);
-    buf_close(&save->pending);
-    for (uint32_t i = 0; i < SHARDS_MAX; i++) manifest_close(&save->shards[i].manifest);
-    mem_free(save);
+    destroy(save);
     return exit;
 }

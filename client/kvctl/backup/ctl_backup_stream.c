@@ -6,6 +6,7 @@
 
 #include "client/kvctl/backup/archive_stream.h"
 #include "client/kvctl/timestamp.h"
+#include "storage/base/input.h"
 #include "storage/format/effect.h"
 
 #define SNAPSHOT_INTERVAL_MS 86400000u

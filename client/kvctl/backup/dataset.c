@@ -11,6 +11,7 @@
 #define BAD_TRANSACTION "a large transaction is malformed"
 #define BAD_ELEMENT "an element is malformed"
 #define LAYER_COUNT 4u
+#define ELEMENT_SIZE_ASSUMED 256u
 
 bool dataset_require(struct dataset *dataset, bool is_valid, const char *error)
 {
@@ -282,6 +283,15 @@ bool dataset_collection(struct dataset *dataset, uint32_t database, const struct
                           metadata_decode(dataset_value(dataset, item), metadata) &&
                           ((metadata->flags & METADATA_STREAM) != 0) == (item->type == KEY_STREAM);
     return dataset_require(dataset, is_valid, "a collection's metadata is malformed");
+}
+
+uint64_t dataset_size_estimate(struct dataset *dataset, uint32_t database,
+                               const struct dataset_item *item)
+{
+    struct dataset_collection collection = {0};
+    if (item->type != KEY_STRING && (item->is_in_overlay || keydir_entry_inline(item->entry)))
+        (void)dataset_collection(dataset, database, item, &collection); /* An error is sticky. */
+    return item->entry->value_size + collection.metadata.count * ELEMENT_SIZE_ASSUMED;
 }
 
 /* ---- cursors --------------------------------------------------------------------------------- */

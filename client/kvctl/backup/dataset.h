@@ -106,6 +106,10 @@ bool dataset_record(struct dataset *dataset, const struct dataset_item *item, vo
 bool dataset_collection(struct dataset *dataset, uint32_t database, const struct dataset_item *item,
                         struct dataset_collection *collection);
 
+/* Roughly the bytes of a key's value, without reading from disk. */
+uint64_t dataset_size_estimate(struct dataset *dataset, uint32_t database,
+                               const struct dataset_item *item);
+
 /* In key order, without internal keys. Keeps @prefix. */
 struct dataset_cursor dataset_keys(struct dataset *dataset, uint32_t database, struct slice prefix);
 /* The subkeys of @section; unless @number is NULL, only those of that group or consumer. */

@@ -24,10 +24,10 @@ static enum err translate(const struct kv *kv, const char *who, enum kv_err err,
     return err_say(result, message, "%s: %s%s", who, text, ctl_access_hint(text));
 }
 
-static uint64_t cost_of(const struct kv_node *node)
+static uint64_t cost_of(const struct kv_node *node, bool prefers_leader)
 {
     uint64_t cost = (node->lag < UINT32_MAX ? node->lag : UINT32_MAX) / LAG_UNIT;
-    if (streq(node->role, "leader")) cost += UINT64_C(1) << 40;
+    if (streq(node->role, "leader") != prefers_leader) cost += UINT64_C(1) << 40;
     if (!streq(node->health, "ok")) cost += UINT64_C(1) << 50;
     return cost;
 }
@@ -70,7 +70,9 @@ static enum err list_members(struct fetch_node *node, const char *wanted, char *
             const bool has_answered = other->version[0] != 0;
             if (is_listed[i] || !has_answered) continue;
             if (wanted != NULL && !ctl_is_member(&cluster, i, wanted)) continue;
-            if (best == NULL || cost_of(other) < cost_of(best)) best = other;
+            if (best == NULL ||
+                cost_of(other, node->prefers_leader) < cost_of(best, node->prefers_leader))
+                best = other;
         }
         if (best == NULL) break;
         is_listed[best - cluster.nodes] = true;
@@ -97,7 +99,8 @@ static enum err list_replicas(struct fetch_node *node, const char *wanted, char 
     node->count = 0;
     for (size_t role = 0; role < sizeof roles / sizeof roles[0]; role++) {
         for (uint32_t i = 0; i < all->count; i++) {
-            if (streq(ctl_field_text(replicas, all->candidates[i].name), roles[role]))
+            if (streq(ctl_field_text(replicas, all->candidates[i].name),
+                      roles[role ^ node->prefers_leader]))
                 node->candidates[node->count++] = all->candidates[i];
         }
     }

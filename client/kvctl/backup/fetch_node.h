@@ -21,6 +21,7 @@ struct fetch_node {
     struct ctl *ctl;     /* Connected; keeps. */
     const char *wanted;  /* The option --node, or NULL. */
     uint64_t cluster_id; /* 0: the first reply sets it. */
+    bool prefers_leader; /* List the leader first. */
     bool is_sharded;
     uint8_t shard;
     char shard_text[4];

@@ -296,9 +296,10 @@ static enum err append_log(struct replay *replay, struct source_point point,
     return OK;
 }
 
-enum err replay_advance(struct replay *replay, uint64_t index, char *message)
+enum err replay_advance(struct replay *replay, uint64_t revision, char *message)
 {
-    const struct source_point point = {.revision = revision_of(index, UINT16_MAX)};
+    const struct source_point point = {.revision = revision};
+    const uint64_t index = revision_index(revision);
     if (replay->source->last_index < index) replay->source->last_index = index;
     const enum err err = append_log(replay, point, &(struct ctl_progress){.is_silent = true},
                                     message);

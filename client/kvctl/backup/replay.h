@@ -24,8 +24,8 @@ uint64_t replay_revision(const struct replay *replay);
 enum err replay_peek(struct replay *replay, struct record *record, char *message);
 /* Applies that entry. The store is compacted as it grows. */
 enum err replay_apply(struct replay *replay, char *message);
-/* Applies the entries up to @index, which the source is known to have. */
-enum err replay_advance(struct replay *replay, uint64_t index, char *message);
+/* Applies the transactions up to @revision, which the source is known to have. */
+enum err replay_advance(struct replay *replay, uint64_t revision, char *message);
 /* Deletes the temporary store. */
 void replay_close(struct replay *replay);
 

@@ -161,24 +161,37 @@ static enum err choose_range(struct plan *plan, struct source_point point, struc
     for (uint32_t i = 0; i < count; i++) {
         const enum err err = try_range(plan, ranges[i], point, source, message);
         if (err != ERR_NOT_FOUND) return err;
+        source->earlier_index = manifest_index_at(plan->manifest, ranges[i].end);
     }
     return err_say(ERR_NOT_FOUND, message, "the backup cannot restore that %s: it covers %.*s",
                    point.revision != 0 ? "revision" : "time", (int)plan->choices.size,
                    (const char *)plan->choices.data);
 }
 
-enum err rewind_plan(struct backup_input *input, const struct manifest *manifest,
-                     struct source_point point, struct source *source, char *message)
+static enum err verify(struct backup_input *input, uint8_t shard, const struct manifest *manifest,
+                       char *message)
 {
-    struct plan plan = {.input = input, .manifest = manifest};
     const char *reason = NULL;
     uint64_t file_id = 0;
     uint64_t offset = 0;
-    plan.states = mem_zero(manifest->file_count * sizeof *plan.states);
-    enum err err = backup_states(&input->backup, manifest, plan.states, &reason, &file_id, &offset);
-    err = err == OK ? choose_range(&plan, point, source, message)
-                    : backup_input_corrupt(input, err, file_id, offset, reason, message);
-    mem_free(plan.states);
+    if (input->states[shard] != NULL) return OK;
+    struct backup_state *states = mem_zero(manifest->file_count * sizeof *states);
+    const enum err err = backup_states(&input->backup, manifest, states, &reason, &file_id,
+                                       &offset);
+    if (err != OK) {
+        mem_free(states);
+        return backup_input_corrupt(input, err, file_id, offset, reason, message);
+    }
+    input->states[shard] = states;
+    return OK;
+}
+
+enum err rewind_plan(struct backup_input *input, uint8_t shard, const struct manifest *manifest,
+                     struct source_point point, struct source *source, char *message)
+{
+    enum err err = verify(input, shard, manifest, message);
+    struct plan plan = {.input = input, .manifest = manifest, .states = input->states[shard]};
+    if (err == OK) err = choose_range(&plan, point, source, message);
     buf_close(&plan.records);
     buf_close(&plan.choices);
     return err;

@@ -25,6 +25,8 @@ struct source_options {
     uint64_t history_id, parent_id;
     const char *spool_directory; /* For the copy of a piped or encrypted file; NULL: $TMPDIR. */
     struct slice consumed;       /* What the caller has already read from a pipe. */
+    int own_file; /* Above 0: the file of ctl_backup_save_temporary(), instead of location. */
+    bool is_live; /* The log continues in the running cluster (source_live.h). */
 };
 
 /* The first member of each implementation's state. */
@@ -37,6 +39,8 @@ struct source {
     uint64_t last_index;
     uint64_t state_hash;  /* The cluster's, after the last record from read_log(); 0: unknown. */
     uint64_t snapshot_ms; /* The wall clock time of the manifest; 0: unknown. */
+    /* In a backup file: the last entry of the range before this snapshot (manifest_ranges()); or 0. */
+    uint64_t earlier_index;
     uint64_t saved_ms; /* When a backup file was saved; 0 for other sources and earlier points. */
 
     /* Reads from a file of the manifest. Sequential reads are fastest. */
@@ -62,6 +66,9 @@ enum err source_archive_open(struct ctl *ctl, const struct source_options *optio
 /* Offers only the newest state. @ctl is connected. */
 enum err source_cluster_open(struct ctl *ctl, const struct cut_shard *shard, struct source **source,
                              char *message);
+
+/* ctl_backup.c: gives an unlinked @file in $TMPDIR with a backup of the running cluster. */
+enum err ctl_backup_save_temporary(struct ctl *ctl, int *file, char *message);
 
 /* Parses --at, --rev, --endpoint, --identity and --source-cluster, and reports a usage error. */
 enum ctl_exit source_parse_options(const struct ctl *ctl, const struct ctl_args *args,

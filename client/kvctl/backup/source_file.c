@@ -32,10 +32,11 @@ static enum err read_file(struct source *source, uint64_t file_id, uint64_t offs
 static enum err read_log(struct source *source, uint64_t index, struct buf *records, char *message)
 {
     struct source_file *file = (struct source_file *)source;
-    records->size = 0;
+    records->size = source->state_hash = 0;
     if (index > source->last_index) return OK;
     if (index > file->manifest.base_index) {
-        const enum err err = backup_shards_read_log(&file->input->backup, &file->log, records);
+        const enum err err = backup_shards_read_log(&file->input->backup, &file->log, index,
+                                                    records);
         source->state_hash = file->log.state_hash;
         if (err == OK) return OK;
         return backup_input_corrupt(file->input, err, BACKUP_SHARDS_LOG(file->log.shard),
@@ -79,7 +80,8 @@ static enum err load(struct source_file *file, const struct cut_shard *shard,
     const uint64_t newest = revision_of(file->manifest.base_index, UINT16_MAX);
     const bool is_in_log = shard != NULL && point.revision > newest;
     if ((point.revision != 0 && point.revision != newest && !is_in_log) || point.wall_ms != 0) {
-        err = rewind_plan(file->input, &file->manifest, point, source, message);
+        err = rewind_plan(file->input, shard != NULL ? shard->id : 0, &file->manifest, point,
+                          source, message);
     } else {
         manifest_copy(&source->manifest, &file->manifest);
         source->last_index = file->manifest.base_index;

@@ -6,6 +6,7 @@
 #include "client/kvctl/backup/fetch_node.h"
 #include "client/kvctl/backup/replay.h"
 #include "client/kvctl/backup/source_archive.h"
+#include "client/kvctl/backup/source_live.h"
 #include "client/kvctl/timestamp.h"
 #include "storage/base/mem.h"
 #include "storage/format/effect.h"
@@ -137,18 +138,24 @@ struct source_point source_set_point(const struct source_set *set, uint32_t at)
     return (struct source_point){.revision = revision_of(shard->index, UINT16_MAX)};
 }
 
+enum err source_set_open_saved(struct source_set *set, const struct cut_shard *shard,
+                               struct source_point point, struct source **source, char *message)
+{
+    struct source_options options = set->options;
+    options.point = point;
+    options.parent_id = shard->id != 0 ? set->archive.cluster_id : 0;
+    options.history_id = shard->id != 0 ? shard->cluster_id : set->archive.cluster_id;
+    if (!set->is_sharded) shard = NULL;
+    if (options.location == NULL) return source_cluster_open(set->ctl, shard, source, message);
+    if (set->input != NULL) return source_file_open(set->input, shard, point, source, message);
+    return source_archive_open(set->ctl, &options, source, message);
+}
+
 enum err source_set_open_at(struct source_set *set, uint32_t at, struct source_point point,
                             struct source **source, char *message)
 {
-    const struct cut_shard *shard = set->is_sharded ? &set->cut.shards[at] : NULL;
-    struct source_options options = set->options;
-    options.point = point;
-    if (options.location == NULL) return source_cluster_open(set->ctl, shard, source, message);
-    if (set->input != NULL)
-        return source_file_open(set->input, shard, options.point, source, message);
-    options.parent_id = at > 0 ? set->archive.cluster_id : 0;
-    options.history_id = at > 0 ? set->cut.shards[at].cluster_id : set->archive.cluster_id;
-    return source_archive_open(set->ctl, &options, source, message);
+    return (set->options.is_live ? source_live_open : source_set_open_saved)(
+        set, &set->cut.shards[at], point, source, message);
 }
 
 enum err source_set_acquire(struct source_set *set, uint32_t at, char *message)

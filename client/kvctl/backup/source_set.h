@@ -31,6 +31,9 @@ enum err source_set_acquire(struct source_set *set, uint32_t at, char *message);
 /* Gives another source of shard @at. */
 enum err source_set_open_at(struct source_set *set, uint32_t at, struct source_point point,
                             struct source **source, char *message);
+/* The same for any @shard, and regardless of options.is_live. An archive may have shards that the cut lacks. */
+enum err source_set_open_saved(struct source_set *set, const struct cut_shard *shard,
+                               struct source_point point, struct source **source, char *message);
 /* Part of source_set_open(): moves options.shard_revisions until no distributed transaction is torn. */
 enum err source_set_align(struct source_set *set, char *message);
 void source_set_release(struct source_set *set, uint32_t at);

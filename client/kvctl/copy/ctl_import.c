@@ -40,8 +40,7 @@ void ctl_import_fail(struct ctl_import *import, enum ctl_exit exit, const char *
                          import->target->marker[0] != 0;
     import->exit = ctl_complain(
         import->ctl, exit, code, "%s%s%s", text,
-        resumes ? "; the same command resumes the import, which has left keys that start with "
-                : "",
+        resumes ? "; the same command resumes the copy, which has left keys that start with " : "",
         resumes ? import->name : "");
 }
 

@@ -8,8 +8,6 @@
 #include "storage/base/hash.h"
 #include "storage/base/list.h"
 
-#define ELEMENT_SIZE_ASSUMED 256u
-
 static void show_progress(const struct mirror_walk *walk)
 {
     char text[CTL_IMPORT_TEXT_SIZE];
@@ -102,8 +100,8 @@ static void walk_keys(struct copy *copy, const char *activity)
         copy_visit(copy, &(struct verifier_key){
                              .database = ctl_import_target(mirror->import, walk.database),
                              .key = walk.item.key,
-                             .size = walk.item.entry->value_size +
-                                     collection.metadata.count * ELEMENT_SIZE_ASSUMED});
+                             .size = dataset_size_estimate(&walk.shard->dataset, walk.stored,
+                                                           &walk.item)});
     }
 }
 

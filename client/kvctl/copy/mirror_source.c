@@ -97,7 +97,8 @@ static enum err catch_up(struct mirror *mirror, uint32_t count, char *message)
             return err_say(
                 ERR_AGAIN, message,
                 "a shard was added or removed during the download: run the command again");
-        err = replay_advance(mirror->shards[shard->id]->replay, cut.shards[at].index, message);
+        err = replay_advance(mirror->shards[shard->id]->replay,
+                             revision_of(cut.shards[at].index, UINT16_MAX), message);
     }
     if (err == OK) set->cut = cut;
     return err;

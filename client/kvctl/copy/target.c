@@ -94,8 +94,9 @@ static const struct staged *staged_begin(const struct target *target)
 
 /* Up to release 0.3, an import from Redis or an RDB file wrote five numbers, the last of which is has_events, then a
  * space and the events. */
-static struct target_checkpoint parse_marker(char *at)
+struct target_checkpoint target_parse_marker(char *text)
 {
+    char *at = text;
     uint64_t numbers[6];
     const char *last = at;
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
@@ -443,7 +444,7 @@ bool target_claim(struct target *target)
                                   found);
         check_owner(target, found);
         memcpy(target->marker, found, sizeof found);
-        target->checkpoint = parse_marker(found);
+        target->checkpoint = target_parse_marker(found);
     } while (found[0] != 0 && !target_commit(target, NULL) && target->has_lost_data);
     target->is_claiming = false;
     if (found[0] != 0 || has_staged) delete_temporary(target);

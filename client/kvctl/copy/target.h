@@ -135,6 +135,7 @@ void target_diverge(struct target *target, const char *format, ...)
 /* Discards queued commands, takes over the marker, reads target.checkpoint, and deletes the values that an earlier run
  * has staged. Returns false, and writes nothing, if there is no marker. */
 bool target_claim(struct target *target);
+struct target_checkpoint target_parse_marker(char *text);
 /* Directs the next commands to @database. Fails the import if the target lacks it. Then like target_is_ok(). */
 bool target_use(struct target *target, uint64_t database);
 

@@ -1,0 +1,227 @@
+#include "client/kvctl/undo/undo.h"
+
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "client/kvctl/backup/source_live.h"
+#include "client/kvctl/ctl_util.h"
+#include "client/kvctl/timestamp.h"
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+
+/* After this long, the same command line most likely means another mistake. */
+#define RESUME_MS_MAX 86400000u
+
+bool undo_check(struct undo *undo, enum err err)
+{
+    const bool is_own = undo->mirror.options.own_file > 0;
+    if (err == ERR_NOT_FOUND && !undo->is_planned) {
+        ctl_import_fail(
+            undo->import, CTL_REFUSED, "not_found", "%s does not suffice: %s%s%s%s",
+            is_own ? "the cluster's own log" : "the source", undo->message,
+            is_own ? "; give --source with an archive or a backup from before the mistake" : "",
+            undo->is_resumed ? "; to abandon the interrupted undo, delete the key " : "",
+            undo->is_resumed ? undo->import->name : "");
+    } else if (err != OK) {
+        ctl_import_fail(undo->import, err == ERR_AGAIN ? CTL_NO_ANSWER : CTL_REFUSED, "undo", "%s",
+                        undo->message);
+    }
+    return target_is_ok(&undo->mirror.target);
+}
+
+/* ---- the marker ------------------------------------------------------------------------------ */
+
+static void begin_writing(struct undo *undo)
+{
+    const struct target_checkpoint checkpoint = undo_run_encode(&undo->run);
+    undo->is_writing = undo->import->can_resume = true;
+    (void)target_claim(&undo->mirror.target);
+    (void)target_commit(&undo->mirror.target, &checkpoint); /* A failure is sticky. */
+}
+
+/* Connects. Sets undo.run from the marker of an interrupted undo with the same command line, if there is one. */
+static bool open_target(struct undo *undo)
+{
+    struct ctl_import *import = undo->import;
+    struct target *target = &undo->mirror.target;
+    struct undo_run run;
+    const uint64_t parts[] = {undo->kind, undo->databases, ctl_import_hash_prefixes(import),
+                              hash64(undo->argument.data, undo->argument.size)};
+    (void)snprintf(import->name, sizeof import->name, UNDO_MARKER_PREFIX "%016" PRIx64,
+                   hash64(parts, sizeof parts));
+    target->is_cluster = true;
+    if (!ctl_import_connect(import) || !target_open(target)) return false;
+    undo->mirror.encoder.version = target->version;
+    undo->run.start_ms = target_now_ms(target);
+    const struct resp_node *marker = target_call(target, ctl_import_state_database(import),
+                                                 TARGET_COMMAND("GET", slice_text(import->name)));
+    undo->is_resumed = undo_run_decode(marker->text, &run) &&
+                       run.start_ms + RESUME_MS_MAX > undo->run.start_ms;
+    if (undo->is_resumed) undo->run = run;
+    return target_is_ok(target);
+}
+
+/* ---- planning -------------------------------------------------------------------------------- */
+
+static enum err open_source(struct undo *undo)
+{
+    struct source_options *options = &undo->mirror.options;
+    struct ctl *ctl = undo->import->ctl;
+    enum err err = undo_log_mark_start(undo);
+    if (err == OK && options->location == NULL) {
+        options->location = "the temporary backup";
+        err = ctl_backup_save_temporary(ctl, &options->own_file, undo->message);
+    }
+    if (err != OK) return err;
+    /* An archive may also have the clusters from which this one was restored. */
+    (void)snprintf(undo->cluster, sizeof undo->cluster, "%016" PRIx64,
+                   undo->start.shards[0].cluster_id);
+    options->cluster = undo->cluster;
+    options->is_live = true;
+    if (undo->kind == UNDO_SINCE) options->point.wall_ms = undo->run.mistake_ms;
+    err = mirror_open_source(&undo->mirror, options->point, undo->message);
+    undo->set = undo->mirror.set;
+    return err == OK ? undo_log_open(undo) : err;
+}
+
+static enum err plan_since(struct undo *undo)
+{
+    char time[TIMESTAMP_SIZE];
+    if (undo->run.mistake_ms > undo->run.start_ms) {
+        ctl_import_fail(undo->import, CTL_USAGE, "usage",
+                        "%s is in the future by the cluster's clock",
+                        timestamp_format(undo->run.mistake_ms, time));
+        return ERR_CLOSED;
+    }
+    enum err err = open_source(undo);
+    if (err == OK) err = undo_log_reach_start(undo);
+    if (err == OK)
+        err = mirror_open_shards(&undo->mirror, undo->mirror.options.point, undo->message);
+    return err;
+}
+
+static enum err plan_transaction(struct undo *undo)
+{
+    char time[TIMESTAMP_SIZE];
+    struct target *target = &undo->mirror.target;
+    const uint64_t resumed_ms = undo->run.mistake_ms;
+    const uint32_t database = (uint32_t)undo->import->ctl->database;
+    /* A read waits until a committed transaction has changed the key. */
+    if (undo->kind == UNDO_KEY)
+        (void)target_call(target, database, TARGET_COMMAND("EXISTS", undo->argument));
+    enum err err = target_is_ok(target) ? open_source(undo) : ERR_CLOSED;
+    if (err == OK) err = undo_find(undo);
+    if (undo->is_resumed && err == OK && undo->run.mistake_ms != resumed_ms) {
+        undo->is_resumed = false;
+        undo->run.start_ms = target_now_ms(target);
+    }
+    if (err == OK) err = undo_plan_load(undo, target_now_ms(target));
+    if (err == OK && undo->kind == UNDO_KEY &&
+        undo_plan_find(undo, database, undo->argument) == NULL)
+        return err_say(ERR_INVALID, undo->message,
+                       "that key did not exist at the flush or swap at %s, or has expired since; "
+                       "check its name and --db, or use kvctl undo flush or undo since",
+                       timestamp_format(undo->run.mistake_ms, time));
+    return err;
+}
+
+static bool make_plan(struct undo *undo)
+{
+    char time[TIMESTAMP_SIZE];
+    enum err err = undo->kind == UNDO_SINCE ? plan_since(undo) : plan_transaction(undo);
+    if (err == OK) err = undo_log_catch_up(undo);
+    if (!undo_check(undo, err)) return false;
+    undo_copy_compare(undo);
+    const struct undo_key *key = undo_plan_find(undo, (uint32_t)undo->import->ctl->database,
+                                                undo->argument);
+    if (undo->kind == UNDO_KEY && undo->gap_ms != 0 && !undo->is_resumed && key->change_count > 0)
+        err = err_say(ERR_NOT_FOUND, undo->message,
+                      "the key has changed or moved after %s, and that part of the log is gone",
+                      timestamp_format(undo->gap_ms, time));
+    if (!undo_check(undo, err)) return false;
+    undo->is_planned = true;
+    if (undo->kind == UNDO_SINCE && !undo_check(undo, undo_log_catch_up(undo))) return false;
+    undo->planned = undo_report_count(undo);
+    return true;
+}
+
+/* ---- the command ----------------------------------------------------------------------------- */
+
+static void execute(struct undo *undo)
+{
+    struct ctl_import *import = undo->import;
+    if (!open_target(undo) || !make_plan(undo)) return;
+    const uint64_t total = undo->planned.counts[UNDO_RESTORES] + undo->planned.counts[UNDO_DELETES];
+    undo_report_plan(undo);
+    if (!room_check(&undo->mirror.copy.room, false) || import->is_dry_run) return;
+    if (total > 0) import->exit = ctl_confirm(import->ctl, import->is_confirmed, "Undo it?");
+    /* Only a warning that the user has seen is confirmed. */
+    import->is_confirmed = undo->mirror.copy.room.evicting != 0;
+    if (total > 0 || undo->is_resumed) {
+        begin_writing(undo);
+        undo_copy_write(undo, total);
+        undo_copy_verify(undo, total);
+        target_finish(&undo->mirror.target, false);
+    }
+    if (import->exit == CTL_DONE) undo_report_result(undo);
+}
+
+static void run(struct ctl_import *import, const struct ctl_args *args, enum undo_kind kind)
+{
+    struct ctl *ctl = import->ctl;
+    struct undo *undo = mem_zero(sizeof *undo);
+    const char *argument = args->count > 0 ? args->words[0].data : "";
+    mirror_init(&undo->mirror, import, args);
+    undo->import = import;
+    undo->kind = kind;
+    undo->argument = slice_of(argument, args->count > 0 ? args->words[0].size : 0);
+    undo->databases = ctl->has_database || kind == UNDO_KEY ? 1u << ctl->database : UINT16_MAX;
+    undo->overwrites = ctl_is_given(args, CTL_OVERWRITE);
+    if (kind == UNDO_SINCE) import->only_database = import->target_database;
+    import->target_database = -1;
+    import->is_quiet = true;
+    import->progress.what = "undo";
+    if (kind == UNDO_SINCE &&
+        !timestamp_parse(argument, (uint64_t)ctl_wall_ms(), &undo->run.mistake_ms))
+        ctl_import_fail(import, CTL_USAGE, "usage", "%s: expected " TIMESTAMP_FORMS, argument);
+    if (import->exit == CTL_DONE)
+        import->exit = source_parse_options(ctl, args, args->options[CTL_SOURCE].data,
+                                            &undo->mirror.options);
+    if (import->exit == CTL_DONE) execute(undo);
+    undo_log_close(undo);
+    undo_plan_clear(undo);
+    keydir_destroy(undo->transactions);
+    mirror_close(&undo->mirror);
+    if (undo->mirror.options.own_file > 0) (void)close(undo->mirror.options.own_file);
+    mem_free(undo);
+}
+
+static void run_flush(struct ctl_import *import, const struct ctl_args *args)
+{
+    run(import, args, UNDO_FLUSH);
+}
+
+static void run_key(struct ctl_import *import, const struct ctl_args *args)
+{
+    run(import, args, UNDO_KEY);
+}
+
+static void run_since(struct ctl_import *import, const struct ctl_args *args)
+{
+    run(import, args, UNDO_SINCE);
+}
+
+enum ctl_exit undo_flush(struct ctl *ctl, const struct ctl_args *args)
+{
+    return ctl_import_run(ctl, args, run_flush);
+}
+
+enum ctl_exit undo_key(struct ctl *ctl, const struct ctl_args *args)
+{
+    return ctl_import_run(ctl, args, run_key);
+}
+
+enum ctl_exit undo_since(struct ctl *ctl, const struct ctl_args *args)
+{
+    return ctl_import_run(ctl, args, run_since);
+}

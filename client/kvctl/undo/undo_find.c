@@ -1,0 +1,394 @@
+/* Searches the logs for the last flush, or the last change of a key, and then collects all parts of that transaction.
+ *
+ * The search begins at each shard's newest snapshot, and loads earlier ones only as needed. */
+#include "client/kvctl/undo/undo.h"
+
+#include "client/kvctl/ctl_util.h"
+#include "client/kvctl/timestamp.h"
+
+/* A Redis Cluster client sends a flush to one master after another. Flushes this close together are one mistake. */
+#define SAME_FLUSH_MS 10000u
+#define SETTLE_MS 20
+
+struct txn_name {
+    uint8_t bytes[1 + INTENT_ID_SIZE];
+};
+
+struct finder {
+    struct undo *undo;
+    bool is_found;
+    uint8_t shard; /* Of undo.mistake. */
+    /* The transactions that have written the marker of an undo. The revision is its undo_run.start_ms. */
+    struct keydir *batches;
+    uint64_t marker_shards;
+    uint64_t missing_shards; /* Their part of the mistake precedes their snapshot. */
+    bool joins_flushes;      /* Those of different shards may be one mistake. */
+    bool is_untimed, has_joined_decision;
+};
+
+static struct txn_name name_of(const struct txn_part *part, uint8_t shard)
+{
+    struct txn_name name = {{part->is_distributed ? SHARD_NONE : shard}};
+    put_u64(name.bytes + 1, part->revision);
+    if (part->is_distributed) memcpy(name.bytes + 1, part->id.bytes, INTENT_ID_SIZE);
+    return name;
+}
+
+static const struct keydir_entry *find(const struct keydir *set, const struct txn_part *part,
+                                       uint8_t shard)
+{
+    const struct txn_name name = name_of(part, shard);
+    return keydir_find(set, slice_of(&name, sizeof name));
+}
+
+static void add(struct keydir *set, const struct txn_part *part, uint8_t shard, uint64_t number)
+{
+    const struct txn_name name = name_of(part, shard);
+    undo_set_add(set, slice_of(&name, sizeof name), number);
+}
+
+void undo_find_add_distributed(struct undo *undo, struct slice id)
+{
+    struct txn_part part = {.is_distributed = true};
+    memcpy(part.id.bytes, id.data, INTENT_ID_SIZE);
+    add(undo->transactions, &part, 0, 0);
+}
+
+bool undo_find_includes(const struct undo *undo, const struct txn_part *part, uint8_t shard)
+{
+    return find(undo->transactions, part, shard) != NULL;
+}
+
+/* Both parts are in one shard. */
+static bool is_same_transaction(const struct txn_part *a, const struct txn_part *b)
+{
+    const struct txn_name names[] = {name_of(a, 0), name_of(b, 0)};
+    return memcmp(&names[0], &names[1], sizeof names[0]) == 0;
+}
+
+static uint32_t emptied_by(const struct txn_part *part)
+{
+    return part->flushed | part->swapped | part->flushed_by_key;
+}
+
+/* ---- the search ------------------------------------------------------------------------------ */
+
+static bool matches(const struct undo *undo, const struct txn_reader *reader, struct txn_part part)
+{
+    const uint32_t database = (uint32_t)__builtin_ctz(undo->databases);
+    if (undo->kind == UNDO_FLUSH) return (emptied_by(&part) & undo->databases) != 0;
+    if (undo->is_resumed)
+        return reader->shard == undo->run.shard && part.revision == undo->run.revision;
+    for (struct txn_change change; txn_reader_next_change(&part.changes, &change);) {
+        if (change.database == database && slice_equal(change.key, undo->argument)) return true;
+    }
+    return ((part.flushed | part.swapped) & undo->databases) != 0 &&
+           txn_reader_owns(reader, database, undo->argument);
+}
+
+static bool is_newer(const struct finder *finder, const struct txn_part *part, uint8_t shard)
+{
+    const struct txn_part *found = &finder->undo->mistake;
+    if (!finder->is_found) return true;
+    if (shard == finder->shard) return part->revision > found->revision;
+    return finder->undo->kind == UNDO_KEY ? part->epoch > found->epoch
+                                          : part->wall_ms > found->wall_ms;
+}
+
+static void examine(struct finder *finder, struct undo_shard *shard, const struct txn_part *part)
+{
+    struct undo *undo = finder->undo;
+    struct undo_run run;
+    const uint8_t id = shard->name.id;
+    if (undo_run_decode(part->marker, &run)) {
+        add(finder->batches, part, id, run.start_ms);
+        finder->marker_shards |= UINT64_C(1) << id;
+    }
+    if (((emptied_by(part) | part->maybe_flushed) & undo->databases) != 0 &&
+        part->revision > shard->last_flush.revision &&
+        !is_same_transaction(part, &shard->last_flush)) {
+        if (emptied_by(&shard->last_flush) != 0 &&
+            shard->last_flush.wall_ms > undo->earlier_flush_ms)
+            undo->earlier_flush_ms = shard->last_flush.wall_ms;
+        shard->last_flush = *part;
+    }
+    if (!matches(undo, &shard->reader, *part) || !is_newer(finder, part, id)) return;
+    finder->is_found = true;
+    finder->shard = id;
+    undo->mistake = *part;
+}
+
+/* Reads what is new of each log. A gap ends a log here, and undo_log_catch_up() reports it. */
+static enum err search(struct finder *finder)
+{
+    struct undo *undo = finder->undo;
+    enum err err = undo_log_refresh(undo);
+    for (uint32_t at = 0; err == OK && at < undo->shard_count; at++) {
+        struct undo_shard *shard = undo->shards[at];
+        const struct source *source = shard->source;
+        const uint64_t last = shard->searched_index < source->last_index ? shard->searched_index
+                                                                         : source->last_index;
+        if (shard->searched_index == source->manifest.base_index) continue;
+        for (struct txn_part part; (err = undo_log_next(undo, shard, last, &part)) == OK;)
+            examine(finder, shard, &part);
+        shard->searched_index = source->manifest.base_index;
+        if (err == ERR_MORE || err == ERR_NOT_FOUND) err = OK;
+    }
+    return err;
+}
+
+/* Returns the start of the undo that the mistake belongs to, or 0. */
+static uint64_t undo_start_ms(const struct finder *finder)
+{
+    const struct keydir_entry *batch = finder->is_found
+                                           ? find(finder->batches, &finder->undo->mistake,
+                                                  finder->shard)
+                                           : NULL;
+    return batch != NULL ? batch->revision : 0;
+}
+
+/* Whether the log before the snapshot of @shard may hold a later match, or a part of the mistake. */
+static bool needs_earlier(const struct finder *finder, const struct undo_shard *shard)
+{
+    const struct undo *undo = finder->undo;
+    const uint64_t snapshot_ms = undo_log_snapshot_ms(shard);
+    const uint64_t found_ms = finder->is_found ? undo->mistake.wall_ms : 0;
+    struct keydir_cursor cursor;
+    if ((finder->missing_shards >> shard->name.id & 1) != 0) return true;
+    if (undo_start_ms(finder) != 0) return snapshot_ms >= undo_start_ms(finder);
+    if (snapshot_ms <= found_ms) return false;
+    for (const struct keydir_entry *entry = keydir_seek(undo->cutovers, slice_text(""), &cursor);
+         entry != NULL; entry = keydir_next(&cursor)) {
+        const struct undo_cutover cutover = undo_log_cutover(entry);
+        if (!cutover.is_released && cutover.source == shard->name.id && cutover.wall_ms > found_ms)
+            return true;
+    }
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        struct ownership_record record;
+        static const uint64_t none[SLOT_COUNT / 64];
+        if ((undo->databases >> database & 1) == 0 ||
+            !ownership_read(replay_store(shard->replay), shard->name.id, database, &record))
+            continue;
+        if (undo->kind == UNDO_KEY ? ownership_has_slot(&record, slot_of_key(undo->argument))
+                                   : memcmp(record.slots, none, sizeof none) != 0)
+            return true;
+    }
+    return false;
+}
+
+/* Adds removed shards and earlier snapshots. ERR_NOT_FOUND: none is needed, or none is available. */
+static enum err extend(struct finder *finder)
+{
+    struct undo *undo = finder->undo;
+    const uint32_t count = undo->shard_count;
+    struct keydir_cursor cursor;
+    enum err result = ERR_NOT_FOUND;
+    for (const struct keydir_entry *entry = keydir_seek(undo->cutovers, slice_text(""), &cursor);
+         entry != NULL; entry = keydir_next(&cursor)) {
+        if (!undo_log_cutover(entry).is_released)
+            undo_log_discover(undo, undo_log_cutover(entry).wall_ms);
+    }
+    if (undo->shard_count > count) return OK;
+    for (uint32_t at = 0; at < count; at++) {
+        if (!needs_earlier(finder, undo->shards[at])) continue;
+        const enum err err = undo_log_rewind(undo, undo->shards[at]);
+        if (err != OK && err != ERR_NOT_FOUND) return err;
+        if (err == OK) result = OK;
+    }
+    return result;
+}
+
+/* ---- the parts ------------------------------------------------------------------------------- */
+
+/* Whether another shard's last @flush may be part of the mistake. It would not if their slots overlapped. */
+static bool is_same_flush(const struct undo *undo, const struct txn_part *flush)
+{
+    struct keydir_cursor cursor;
+    for (const struct keydir_entry *entry = keydir_seek(undo->cutovers, slice_text(""), &cursor);
+         entry != NULL; entry = keydir_next(&cursor)) {
+        const uint64_t wall_ms = undo_log_cutover(entry).wall_ms;
+        if (wall_ms >= flush->wall_ms && wall_ms <= undo->mistake.wall_ms) return false;
+    }
+    return (flush->flushed & undo->mistake.flushed) != 0 &&
+           flush->wall_ms + SAME_FLUSH_MS >= undo->mistake.wall_ms;
+}
+
+/* Fills undo.transactions. The revision of each is a mask of the shards in which a part was found. */
+static void list_transactions(struct finder *finder)
+{
+    struct undo *undo = finder->undo;
+    const uint64_t start_ms = undo_start_ms(finder);
+    struct keydir_cursor cursor;
+    keydir_destroy(undo->transactions);
+    undo->transactions = keydir_create(0);
+    undo->is_undo = start_ms != 0;
+    add(undo->transactions, &undo->mistake, finder->shard, 0);
+    for (const struct keydir_entry *batch = keydir_seek(finder->batches, slice_text(""), &cursor);
+         batch != NULL; batch = keydir_next(&cursor)) {
+        if (batch->revision == start_ms)
+            undo_set_add(undo->transactions, keydir_entry_key(batch), 0);
+    }
+    for (uint32_t at = 0; finder->joins_flushes && at < undo->shard_count; at++) {
+        const struct undo_shard *shard = undo->shards[at];
+        if (is_same_flush(undo, &shard->last_flush))
+            add(undo->transactions, &shard->last_flush, shard->name.id, 0);
+    }
+}
+
+/* @expected receives the shards that the transaction must have a part in. */
+static void collect_part(struct finder *finder, uint32_t at, struct txn_part *part,
+                         struct keydir *expected)
+{
+    struct undo *undo = finder->undo;
+    struct undo_shard *shard = undo->shards[at];
+    const uint8_t id = shard->name.id;
+    const struct keydir_entry *found = find(undo->transactions, part, id);
+    if (part->is_distributed && memcmp(&part->id, &undo->mistake.id, sizeof part->id) == 0) {
+        finder->is_untimed |= part->is_untimed && part->flushed == 0;
+        finder->has_joined_decision |= part->has_joined_decision;
+    }
+    if (found == NULL) return;
+    add(undo->transactions, part, id, found->revision | UINT64_C(1) << id);
+    if (part->participants != 0) add(expected, part, id, part->participants);
+    if (part->revision == 0) finder->missing_shards |= UINT64_C(1) << id;
+    if (shard->begin.revision == 0) shard->begin = *part;
+    if (!is_same_transaction(part, &shard->begin)) finder->joins_flushes = false;
+    shard->begin.flushed |= part->flushed;
+    shard->begin.swapped |= part->swapped;
+    shard->begin.flushed_by_key |= part->flushed_by_key;
+    for (struct txn_change change; txn_reader_next_change(&part->changes, &change);) {
+        const bool is_new = undo_plan_find(undo, change.database, change.key) == NULL;
+        struct undo_key *key = undo_plan_add(undo, change.database, change.key);
+        if (is_new || change.revision != TXN_SAME_REVISION) key->revision = change.revision;
+        if (is_new) key->shard = (uint8_t)at;
+        undo->has_put |= change.revision != 0;
+    }
+}
+
+/* Whether a part of the mistake is committed, but not in the log of @shard yet. */
+static bool is_unsettled(const struct undo *undo, const struct undo_shard *shard)
+{
+    const struct txn_reader *reader = &shard->reader;
+    return (reader->is_rolling && undo_find_includes(undo, &reader->large, reader->shard)) ||
+           (undo->mistake.is_distributed && txn_reader_has_intent(reader, &undo->mistake.id));
+}
+
+static enum err collect_shard(struct finder *finder, uint32_t at, struct keydir *expected)
+{
+    struct undo *undo = finder->undo;
+    struct undo_shard *shard = undo->shards[at];
+    const int64_t deadline_ms = ctl_now_ms() + undo->import->timeout_ms;
+    struct txn_part part;
+    enum err err = OK;
+    shard->begin = (struct txn_part){0};
+    undo_log_restart(shard);
+    while (err == OK) {
+        err = undo_log_next(undo, shard, shard->source->last_index, &part);
+        if (err == OK) collect_part(finder, at, &part, expected);
+        if (err != ERR_MORE || shard->is_removed || !is_unsettled(undo, shard)) continue;
+        ctl_sleep_ms(SETTLE_MS);
+        err = ctl_now_ms() < deadline_ms
+                  ? undo_log_refresh(undo)
+                  : err_say(ERR_AGAIN, undo->message,
+                            "the transaction is still being applied; run the command again later");
+    }
+    if (is_unsettled(undo, shard)) finder->missing_shards |= UINT64_C(1) << shard->name.id;
+    return err == ERR_MORE || err == ERR_NOT_FOUND ? OK : err;
+}
+
+static enum err collect(struct finder *finder)
+{
+    struct undo *undo = finder->undo;
+    struct keydir *expected = keydir_create(0);
+    struct keydir_cursor cursor;
+    enum err err = OK;
+    finder->missing_shards = 0;
+    undo_plan_clear(undo);
+    list_transactions(finder);
+    for (uint32_t at = 0; err == OK && at < undo->shard_count; at++) {
+        err = collect_shard(finder, at, expected);
+        if (undo_log_snapshot_ms(undo->shards[at]) >= undo_start_ms(finder) && undo->is_undo)
+            finder->missing_shards |= finder->marker_shards & UINT64_C(1)
+                                                                  << undo->shards[at]->name.id;
+    }
+    for (const struct keydir_entry *entry =
+             keydir_seek(undo->transactions, slice_text(""), &cursor);
+         entry != NULL; entry = keydir_next(&cursor)) {
+        const struct slice name = keydir_entry_key(entry);
+        const struct keydir_entry *decision = keydir_find(expected, name);
+        if (name.data[0] != SHARD_NONE) continue;
+        /* The id begins with the coordinator. */
+        finder->missing_shards |= decision != NULL ? decision->revision & ~entry->revision
+                                                   : UINT64_C(1) << name.data[1] % SHARDS_MAX;
+    }
+    keydir_destroy(expected);
+    return err;
+}
+
+/* ---- the result ------------------------------------------------------------------------------ */
+
+static enum err report_missing(const struct finder *finder)
+{
+    struct undo *undo = finder->undo;
+    char time[TIMESTAMP_SIZE];
+    uint64_t begin_ms = 0;
+    if (finder->is_found)
+        return err_say(
+            ERR_NOT_FOUND, undo->message, "it lacks the part in shard %d of the transaction at %s",
+            __builtin_ctzll(finder->missing_shards), timestamp_format(undo->mistake.wall_ms, time));
+    for (uint32_t at = 0; at < undo->shard_count; at++) {
+        const struct undo_shard *shard = undo->shards[at];
+        const uint64_t snapshot_ms = undo_log_snapshot_ms(shard);
+        if (snapshot_ms > begin_ms && needs_earlier(finder, shard)) begin_ms = snapshot_ms;
+    }
+    return err_say(ERR_NOT_FOUND, undo->message, "it has no %s%s%s",
+                   undo->kind == UNDO_FLUSH ? "flush or swap" : "change of that key",
+                   begin_ms != 0 ? " since " : "",
+                   begin_ms != 0 ? timestamp_format(begin_ms, time) : "");
+}
+
+static void summarize(const struct finder *finder)
+{
+    struct undo *undo = finder->undo;
+    struct txn_part *mistake = &undo->mistake;
+    undo->run.shard = finder->shard;
+    undo->run.revision = mistake->revision;
+    for (uint32_t at = 0; at < undo->shard_count; at++) {
+        const struct txn_part *begin = &undo->shards[at]->begin;
+        if (begin->revision == 0) continue;
+        if (begin->wall_ms < mistake->wall_ms) mistake->wall_ms = begin->wall_ms;
+        mistake->flushed |= begin->flushed;
+        mistake->swapped |= begin->swapped;
+        mistake->flushed_by_key |= begin->flushed_by_key;
+    }
+    undo->run.mistake_ms = mistake->wall_ms;
+    /* To reverse a swap in one of its databases would leave the data of the other nowhere. */
+    if (undo->kind == UNDO_KEY || mistake->swapped != 0 || undo->has_put)
+        undo->databases = UINT16_MAX;
+}
+
+enum err undo_find(struct undo *undo)
+{
+    char time[TIMESTAMP_SIZE];
+    struct finder finder = {.undo = undo, .batches = keydir_create(0)};
+    enum err err = OK;
+    while (err == OK) {
+        err = search(&finder);
+        if (err == OK) err = extend(&finder);
+        if (err != ERR_NOT_FOUND) continue;
+        finder.joins_flushes = undo->kind == UNDO_FLUSH;
+        err = finder.is_found ? collect(&finder) : ERR_NOT_FOUND;
+        if (err == OK && undo->kind == UNDO_FLUSH && !finder.joins_flushes) err = collect(&finder);
+        if (err != OK || finder.missing_shards == 0) break;
+        err = extend(&finder);
+    }
+    if (err == ERR_NOT_FOUND) err = report_missing(&finder);
+    if (err == OK && finder.is_untimed && !finder.has_joined_decision)
+        err = err_say(ERR_INVALID, undo->message,
+                      "release 0.3 logged a transaction across shards then, and did not record "
+                      "which changes belong to it; use kvctl undo since %s",
+                      timestamp_format(undo->mistake.wall_ms - 1, time));
+    if (err == OK) summarize(&finder);
+    keydir_destroy(finder.batches);
+    return err;
+}

@@ -1,0 +1,361 @@
+/* Opens the logs of all shards, and reads them to the present while shards come and go. */
+#include "client/kvctl/undo/undo.h"
+
+#include <inttypes.h>
+
+#include "client/kvctl/backup/fetch_node.h"
+#include "client/kvctl/backup/source_live.h"
+#include "client/kvctl/ctl_util.h"
+#include "storage/base/mem.h"
+
+#define POLL_MS 1
+#define RETRY_MS 100
+
+/* ---- shards ---------------------------------------------------------------------------------- */
+
+static void unload(struct undo_shard *shard)
+{
+    txn_reader_close(&shard->reader);
+    dataset_close(&shard->dataset);
+    replay_close(shard->replay);
+    if (shard->source != NULL) shard->source->close(shard->source);
+}
+
+void undo_log_restart(struct undo_shard *shard)
+{
+    txn_reader_init(&shard->reader, shard->source, shard->name.id, replay_store(shard->replay));
+}
+
+uint64_t undo_log_snapshot_ms(const struct undo_shard *shard)
+{
+    return shard->source->manifest.base_index > 0 ? shard->source->snapshot_ms : 0;
+}
+
+/* Takes @source. */
+static enum err load(struct undo *undo, struct undo_shard *shard, struct source *source)
+{
+    const struct source_point point = {
+        .revision = revision_of(source->manifest.base_index, UINT16_MAX)};
+    ctl_progress_end(&undo->import->progress);
+    unload(shard);
+    shard->source = source;
+    const enum err err = replay_open(undo->import->ctl, source, point, &shard->replay,
+                                     undo->message);
+    if (err == OK) undo_log_restart(shard);
+    return err;
+}
+
+static const struct cut_shard *find_in(const struct cut *cut, const struct cut_shard *name)
+{
+    const struct cut_shard *found = cut_find(cut, name->id);
+    return found != NULL && (name->id == 0 || found->cluster_id == name->cluster_id) ? found : NULL;
+}
+
+static enum err add_shard(struct undo *undo, const struct cut_shard *name, bool is_removed)
+{
+    const struct cut_shard *saved = find_in(&undo->set->cut, name);
+    const struct cut_shard *started = find_in(&undo->start, name);
+    struct source *source = NULL;
+    for (uint32_t at = 0; at < undo->shard_count; at++) {
+        const struct cut_shard *known = &undo->shards[at]->name;
+        if (known->id == name->id && (name->id == 0 || known->cluster_id == name->cluster_id))
+            return OK;
+    }
+    if (undo->shard_count == UNDO_SHARDS_MAX)
+        return err_say(ERR_FULL, undo->message, "too many shards were added and removed since");
+    if (saved != NULL) name = saved;
+    if (saved != NULL || (undo->set->input == NULL && !undo->is_writing)) {
+        const enum err err = source_live_open(undo->set, name, (struct source_point){0}, &source,
+                                              undo->message);
+        if (err != OK && (is_removed || (saved != NULL && err != ERR_NOT_FOUND))) return err;
+    }
+    struct undo_shard *shard = undo->shards[undo->shard_count++] = mem_zero(sizeof *shard);
+    *shard = (struct undo_shard){.name = *name,
+                                 .start_index = started != NULL ? started->index : 0,
+                                 .is_removed = is_removed,
+                                 .is_oldest = source == NULL,
+                                 .searched_index = UINT64_MAX};
+    return load(undo, shard, source != NULL ? source : source_live_create(undo->set, name));
+}
+
+static enum err list_shards(struct undo *undo)
+{
+    struct cut cut;
+    undo->has_released = false;
+    enum err err = source_live_shards(undo->import->ctl, &cut, undo->message);
+    if (err == OK && cut.shards[0].cluster_id != undo->set->sources[0]->cluster_id)
+        return err_say(ERR_FOREIGN, undo->message,
+                       "the source belongs to cluster %016" PRIx64
+                       ", not to this one; use kvctl import to copy keys from it",
+                       undo->set->sources[0]->cluster_id);
+    for (uint32_t at = 0; err == OK && at < undo->shard_count; at++)
+        undo->shards[at]->is_removed = find_in(&cut, &undo->shards[at]->name) == NULL;
+    for (uint32_t i = 0; err == OK && i < cut.count; i++)
+        err = add_shard(undo, &cut.shards[i], false);
+    return err;
+}
+
+/* A removed shard that cannot be read shows as a cutover without a release. */
+static void add_removed(struct undo *undo, const struct cut *cut)
+{
+    for (uint32_t i = 1; i < cut->count; i++) {
+        const uint32_t count = undo->shard_count;
+        if (add_shard(undo, &cut->shards[i], true) == OK || undo->shard_count == count) continue;
+        unload(undo->shards[count]);
+        mem_free(undo->shards[--undo->shard_count]);
+    }
+}
+
+void undo_log_discover(struct undo *undo, uint64_t wall_ms)
+{
+    struct cut cut;
+    if (undo->set->input == NULL &&
+        archive_cuts_at(&undo->set->archive, wall_ms, &cut, undo->message) == OK)
+        add_removed(undo, &cut);
+}
+
+enum err undo_log_rewind(struct undo *undo, struct undo_shard *shard)
+{
+    const uint64_t base_index = shard->source->manifest.base_index;
+    const uint64_t index = shard->source->earlier_index != 0 ? shard->source->earlier_index
+                                                             : base_index - 1;
+    const struct source_point point = {.revision = revision_of(index, UINT16_MAX)};
+    struct source *source = NULL;
+    enum err err = ERR_NOT_FOUND;
+    if (!shard->is_oldest && base_index > 2)
+        err = source_live_open(undo->set, &shard->name, point, &source, undo->message);
+    shard->is_oldest = err == ERR_NOT_FOUND;
+    return err == OK ? load(undo, shard, source) : err;
+}
+
+void undo_log_close(struct undo *undo)
+{
+    while (undo->shard_count > 0) {
+        unload(undo->shards[--undo->shard_count]);
+        mem_free(undo->shards[undo->shard_count]);
+    }
+    keydir_destroy(undo->cutovers);
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+/* Returns OK after a pause if the request that gave @err should be repeated, or @shard turns out to be removed. */
+static enum err await_retry(struct undo *undo, const struct undo_shard *shard, enum err err,
+                            int64_t *deadline_ms)
+{
+    char reason[ERR_MESSAGE_SIZE];
+    if (*deadline_ms == 0) *deadline_ms = ctl_now_ms() + undo->import->timeout_ms;
+    if (!ctl_import_is_running(undo->import)) return ERR_CLOSED;
+    if (err == ERR_MORE) {
+        (void)err_say(err, undo->message, "no node has the newest entries of the log");
+    } else if (shard != NULL && shard->name.id != 0 && !shard->is_removed) {
+        memcpy(reason, undo->message, sizeof reason);
+        if (list_shards(undo) == OK && shard->is_removed) return OK;
+        memcpy(undo->message, reason, sizeof reason);
+    }
+    if (err != ERR_MORE && err != ERR_AGAIN) return err;
+    if (ctl_now_ms() > *deadline_ms) return ERR_AGAIN;
+    ctl_sleep_ms(err == ERR_MORE ? POLL_MS : RETRY_MS);
+    return OK;
+}
+
+static enum err list_patiently(struct undo *undo)
+{
+    enum err err = OK;
+    for (int64_t deadline_ms = 0; err == OK && (err = list_shards(undo)) != OK;)
+        err = await_retry(undo, NULL, err, &deadline_ms);
+    return err;
+}
+
+enum err undo_log_mark_start(struct undo *undo)
+{
+    enum err err = OK;
+    for (int64_t deadline_ms = 0;
+         err == OK &&
+         (err = source_live_shards(undo->import->ctl, &undo->start, undo->message)) != OK;)
+        err = await_retry(undo, NULL, err, &deadline_ms);
+    return err;
+}
+
+enum err undo_log_open(struct undo *undo)
+{
+    undo->cutovers = keydir_create(0);
+    undo->transactions = keydir_create(0);
+    const enum err err = list_patiently(undo);
+    if (err == OK && undo->kind != UNDO_SINCE) add_removed(undo, &undo->set->cut);
+    return err;
+}
+
+static enum err refresh(struct undo *undo, struct undo_shard *shard)
+{
+    enum err err = OK;
+    for (int64_t deadline_ms = 0; err == OK && !shard->is_removed;) {
+        err = shard->source->refresh(shard->source, undo->message);
+        if (err == OK) break;
+        err = await_retry(undo, shard, err, &deadline_ms);
+    }
+    return err;
+}
+
+enum err undo_log_refresh(struct undo *undo)
+{
+    enum err err = OK;
+    for (uint32_t at = 0; err == OK && at < undo->shard_count; at++)
+        err = refresh(undo, undo->shards[at]);
+    return err;
+}
+
+struct undo_cutover undo_log_cutover(const struct keydir_entry *entry)
+{
+    struct undo_cutover cutover = {0};
+    if (entry != NULL) memcpy(&cutover, keydir_info(entry).inline_value.data, sizeof cutover);
+    return cutover;
+}
+
+static void note_cutover(struct undo *undo, const struct txn_part *part)
+{
+    const struct slice id = slice_of(&part->cutover.id, sizeof part->cutover.id);
+    struct undo_cutover cutover = undo_log_cutover(keydir_find(undo->cutovers, id));
+    if (part->cutover.state == MIGRATION_RELEASED) {
+        undo->has_released |= !cutover.is_released;
+        cutover.is_released = true;
+    } else {
+        cutover = (struct undo_cutover){part->wall_ms, part->cutover.peer, cutover.is_released,
+                                        true};
+    }
+    keydir_put(undo->cutovers, id, slice_of(&cutover, sizeof cutover), 0, 0, 0, (struct place){0},
+               NULL);
+}
+
+enum err undo_log_next(struct undo *undo, struct undo_shard *shard, uint64_t last_index,
+                       struct txn_part *part)
+{
+    struct txn_reader *reader = &shard->reader;
+    for (int64_t deadline_ms = 0;;) {
+        const uint64_t position = reader->position;
+        enum err err = txn_reader_next(reader, last_index, part, undo->message);
+        if (err == OK && reader->position < position) {
+            ctl_progress_say(&undo->import->progress, "reading the log");
+            if (!ctl_import_is_running(undo->import)) return ERR_CLOSED;
+        }
+        if (err == OK && part->cutover.state != MIGRATION_NONE) note_cutover(undo, part);
+        if (err == OK || err == ERR_NOT_FOUND || (err == ERR_MORE && reader->index >= last_index))
+            return err;
+        err = await_retry(undo, shard, err, &deadline_ms);
+        if (err != OK) return err;
+        if (shard->is_removed) return ERR_NOT_FOUND;
+    }
+}
+
+/* ---- reaching the present -------------------------------------------------------------------- */
+
+static void note_gap(struct undo *undo, uint64_t wall_ms)
+{
+    if (wall_ms < undo->run.mistake_ms) wall_ms = undo->run.mistake_ms;
+    if (undo->gap_ms == 0 || wall_ms < undo->gap_ms) undo->gap_ms = wall_ms;
+}
+
+static bool has_planned_slots(const struct undo *undo, const struct txn_reader *reader)
+{
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        if (undo->plan[database] != NULL && reader->ownership[database].slot_count > 0) return true;
+    }
+    return false;
+}
+
+/* The reader needs the shard's present state to continue, which only a snapshot has. */
+static enum err skip_gap(struct undo *undo, struct undo_shard *shard)
+{
+    struct ctl *ctl = undo->import->ctl;
+    struct source *source = NULL;
+    struct replay *replay = NULL;
+    const uint64_t wall_ms = shard->reader.wall_ms;
+    ctl_progress_end(&undo->import->progress);
+    if (has_planned_slots(undo, &shard->reader)) note_gap(undo, wall_ms);
+    enum err err = source_cluster_open(ctl, shard->name.id != 0 ? &shard->name : NULL, &source,
+                                       undo->message);
+    if (err == FETCH_NODE_SHARDED)
+        err = source_cluster_open(ctl, &(struct cut_shard){.cluster_id = shard->source->cluster_id},
+                                  &source, undo->message);
+    if (err == OK) err = replay_open(ctl, source, (struct source_point){0}, &replay, undo->message);
+    if (err == OK)
+        txn_reader_init(&shard->reader, shard->source, shard->name.id, replay_store(replay));
+    if (has_planned_slots(undo, &shard->reader)) note_gap(undo, wall_ms);
+    replay_close(replay);
+    if (source != NULL) source->close(source);
+    return err;
+}
+
+static enum err read_to_present(struct undo *undo, uint32_t at)
+{
+    struct undo_shard *shard = undo->shards[at];
+    struct txn_part part;
+    enum err err = refresh(undo, shard);
+    while (err == OK) {
+        err = undo_log_next(undo, shard, shard->source->last_index, &part);
+        if (err == OK) undo_plan_note(undo, at, &part);
+        if (err == ERR_NOT_FOUND && !shard->is_removed && !undo->is_writing) {
+            err = skip_gap(undo, shard);
+            if (err == OK) err = refresh(undo, shard);
+        }
+    }
+    if (err != ERR_MORE && err != ERR_NOT_FOUND) return err;
+    /* A shard is removed only after it has released all slots. */
+    if (shard->is_removed ? !has_planned_slots(undo, &shard->reader) : err == ERR_MORE) return OK;
+    if (undo->is_writing && (undo->gap_ms == 0 || !shard->is_removed))
+        return err_say(ERR_AGAIN, undo->message,
+                       "the cluster no longer has the log since the undo began, so later changes "
+                       "could be overwritten; run the command again");
+    note_gap(undo, shard->reader.wall_ms);
+    return OK;
+}
+
+static enum err reach_start(struct undo *undo, uint32_t at)
+{
+    struct undo_shard *shard = undo->shards[at];
+    struct keydir_cursor cursor;
+    struct txn_part part;
+    enum err err = OK;
+    while (err == OK && (shard->reader.index > shard->start_index ||
+                         (undo->is_resumed && undo_log_snapshot_ms(shard) > undo->run.start_ms)))
+        err = undo_log_rewind(undo, shard);
+    if (err != OK && err != ERR_NOT_FOUND) return err;
+    replay_close(shard->replay);
+    shard->replay = NULL;
+    while ((err = undo_log_next(undo, shard, shard->start_index, &part)) == OK)
+        undo_plan_note(undo, at, &part);
+    for (const struct keydir_entry *entry =
+             keydir_seek(shard->reader.decisions, slice_text(""), &cursor);
+         entry != NULL; entry = keydir_next(&cursor))
+        undo_find_add_distributed(undo, keydir_entry_key(entry));
+    return err == ERR_MORE || err == ERR_NOT_FOUND ? OK : err;
+}
+
+enum err undo_log_reach_start(struct undo *undo)
+{
+    enum err err = OK;
+    for (uint32_t at = 0; err == OK && at < undo->shard_count; at++) err = reach_start(undo, at);
+    return err;
+}
+
+enum err undo_log_catch_up(struct undo *undo)
+{
+    struct keydir_cursor cursor;
+    enum err err = OK;
+    /* Before writing, a second pass finds the release of each cutover that the first has seen. */
+    const uint32_t pass_count = undo->is_writing ? 1 : 2;
+    for (uint32_t pass = 0; pass < pass_count; pass++) {
+        for (uint32_t at = 0; err == OK && at < undo->shard_count; at++) {
+            err = read_to_present(undo, at);
+            if (err == OK && undo->has_released) err = list_patiently(undo);
+        }
+    }
+    if (undo->is_writing || undo->kind == UNDO_SINCE) return err;
+    for (const struct keydir_entry *entry = keydir_seek(undo->cutovers, slice_text(""), &cursor);
+         entry != NULL; entry = keydir_next(&cursor)) {
+        const struct undo_cutover cutover = undo_log_cutover(entry);
+        if (!cutover.is_released && cutover.wall_ms >= undo->run.mistake_ms)
+            note_gap(undo, undo->run.mistake_ms);
+    }
+    return err;
+}

@@ -1,0 +1,189 @@
+/* The keys of the mistake, and which of them have changed again. */
+#include "client/kvctl/undo/undo.h"
+
+#include "client/kvctl/timestamp.h"
+
+static struct undo_key *key_of(const struct undo *undo, const struct keydir_entry *entry)
+{
+    return entry != NULL ? (struct undo_key *)(void *)undo->keys.data + entry->revision : NULL;
+}
+
+struct undo_key *undo_plan_find(const struct undo *undo, uint32_t database, struct slice key)
+{
+    return undo->plan[database] != NULL ? key_of(undo, keydir_find(undo->plan[database], key))
+                                        : NULL;
+}
+
+struct undo_key *undo_plan_add(struct undo *undo, uint32_t database, struct slice key)
+{
+    struct undo_key *found = undo_plan_find(undo, database, key);
+    if (found != NULL) return found;
+    if (undo->plan[database] == NULL) undo->plan[database] = keydir_create(undo->run.start_ms);
+    undo_set_add(undo->plan[database], key, undo->keys.size / sizeof *found);
+    return memset(buf_extend(&undo->keys, sizeof *found), 0, sizeof *found);
+}
+
+static void drop_database(struct undo *undo, uint32_t database)
+{
+    keydir_destroy(undo->plan[database]);
+    undo->plan[database] = NULL;
+}
+
+void undo_plan_clear(struct undo *undo)
+{
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++)
+        drop_database(undo, database);
+    buf_close(&undo->keys);
+}
+
+bool undo_plan_next(const struct undo *undo, struct undo_walk *walk)
+{
+    if (walk->entry != NULL) {
+        walk->entry = keydir_next(&walk->cursor);
+        walk->database += walk->entry == NULL;
+    }
+    while (walk->entry == NULL && walk->database < SPACE_DATABASES) {
+        const struct keydir *keys = undo->plan[walk->database];
+        if (keys != NULL) walk->entry = keydir_seek(keys, slice_text(""), &walk->cursor);
+        walk->database += walk->entry == NULL;
+    }
+    if (walk->entry == NULL) return false;
+    walk->name = keydir_entry_key(walk->entry);
+    walk->key = key_of(undo, walk->entry);
+    return true;
+}
+
+/* ---- the state before the mistake ------------------------------------------------------------ */
+
+static bool is_owned(const struct ownership_record *record, struct slice key)
+{
+    return ownership_has_slot(record, slot_of_key(key));
+}
+
+/* Adds the keys that @database had. With @swapped, each of those databases may have received them. */
+static void add_database(struct undo *undo, uint32_t at, uint32_t database, uint32_t swapped,
+                         const struct ownership_record *record)
+{
+    struct dataset *dataset = &undo->shards[at]->dataset;
+    struct dataset_cursor cursor = dataset_keys(dataset, store_databases(dataset->store)[database],
+                                                slice_text(""));
+    for (struct dataset_item item; dataset_next(&cursor, &item);) {
+        if (!is_owned(record, item.key) ||
+            dataset_has_prefix(item.key, slice_text(CTL_IMPORT_PREFIX)))
+            continue;
+        if (swapped == 0 && dataset_is_expired(dataset, item.expiry_ms)) {
+            undo->import->expired_count++;
+        } else if (undo_plan_find(undo, database, item.key) == NULL) {
+            /* A flush leaves no key that could equal its old state, so none has to be compared. */
+            *undo_plan_add(undo, database, item.key) = (struct undo_key){
+                .shard = (uint8_t)at, .state = swapped == 0 ? UNDO_DIFFERENT : UNDO_PENDING};
+        }
+    }
+}
+
+static void spread_swapped(struct undo *undo, uint32_t swapped)
+{
+    for (uint32_t to = 0; to < SPACE_DATABASES; to++) {
+        for (struct undo_walk walk = {0};
+             (swapped >> to & 1) != 0 && undo_plan_next(undo, &walk);) {
+            if ((swapped >> walk.database & 1) == 0) continue;
+            walk.key->revision = TXN_SAME_REVISION;
+            walk.key->state = UNDO_PENDING;
+            const struct undo_key copy = *walk.key;
+            if (walk.database != to) *undo_plan_add(undo, to, walk.name) = copy;
+        }
+    }
+}
+
+static enum err load_shard(struct undo *undo, uint32_t at, uint64_t now_ms)
+{
+    struct undo_shard *shard = undo->shards[at];
+    const struct txn_part *begin = &shard->begin;
+    struct ownership_record records[SPACE_DATABASES];
+    const enum err err = replay_advance(shard->replay, begin->revision - 1, undo->message);
+    if (err != OK) return err;
+    dataset_init(&shard->dataset, replay_store(shard->replay), now_ms);
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        if (!ownership_read(shard->dataset.store, shard->name.id, database, &records[database]))
+            return err_say(ERR_CORRUPT, undo->message, "the slots of shard %u cannot be read",
+                           shard->name.id);
+        if (((begin->flushed | begin->swapped) & undo->databases) >> database & 1)
+            add_database(undo, at, database, begin->swapped, &records[database]);
+    }
+    for (struct undo_walk walk = {0}; undo->is_undo && undo_plan_next(undo, &walk);) {
+        char time[TIMESTAMP_SIZE];
+        if (walk.key->shard == at && !is_owned(&records[walk.database], walk.name))
+            return err_say(ERR_INVALID, undo->message,
+                           "slots moved during the undo that changed the key; to reverse it, use "
+                           "kvctl undo since %s",
+                           timestamp_format(undo->run.mistake_ms - 1, time));
+    }
+    return OK;
+}
+
+enum err undo_plan_load(struct undo *undo, uint64_t now_ms)
+{
+    enum err err = OK;
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        if ((undo->databases >> database & 1) == 0) drop_database(undo, database);
+    }
+    for (uint32_t at = 0; err == OK && at < undo->shard_count; at++) {
+        struct undo_shard *shard = undo->shards[at];
+        undo_log_restart(shard);
+        if (shard->begin.revision != 0) {
+            err = load_shard(undo, at, now_ms);
+        } else {
+            replay_close(shard->replay);
+            shard->replay = NULL;
+        }
+    }
+    if (undo->mistake.swapped != 0) spread_swapped(undo, undo->mistake.swapped);
+    return err;
+}
+
+/* ---- later changes --------------------------------------------------------------------------- */
+
+static bool follows_start(const struct undo *undo, uint32_t at, const struct txn_part *part)
+{
+    if (undo->is_resumed && part->wall_ms >= undo->run.start_ms) return true;
+    return revision_index(part->revision) > undo->shards[at]->start_index &&
+           !undo_find_includes(undo, part, 0);
+}
+
+static void count_change(struct undo *undo, uint32_t at, const struct txn_part *part,
+                         struct undo_key *key)
+{
+    const uint64_t transaction = part->revision * UNDO_SHARDS_MAX + at;
+    if (undo->kind != UNDO_SINCE) {
+        const struct txn_part *begin = &undo->shards[key->shard]->begin;
+        const bool is_later = key->shard == at ? part->revision > begin->revision
+                                               : part->epoch > begin->epoch;
+        if (!is_later || undo_find_includes(undo, part, undo->shards[at]->name.id)) return;
+    }
+    if (key->changed_by != transaction && key->change_count < UINT8_MAX) key->change_count++;
+    key->changed_by = transaction;
+}
+
+void undo_plan_note(struct undo *undo, uint32_t at, const struct txn_part *part)
+{
+    const uint32_t emptied = part->flushed | part->swapped;
+    struct reader changes = part->changes;
+    /* The comparison has not found the keys yet, so any that changes may be among them. */
+    const bool collects = undo->kind == UNDO_SINCE && !undo->is_planned;
+    if (undo->kind == UNDO_SINCE && !follows_start(undo, at, part)) return;
+    if (collects) undo->flushed_later |= emptied;
+    for (struct txn_change change; txn_reader_next_change(&changes, &change);) {
+        struct undo_key *key = collects && ctl_import_includes(undo->import, change.database,
+                                                               change.key)
+                                   ? undo_plan_add(undo, change.database, change.key)
+                                   : undo_plan_find(undo, change.database, change.key);
+        /* The comparison skips a key that existed neither then nor now. */
+        if (key != NULL && collects) key->state = UNDO_SAME;
+        if (key != NULL) count_change(undo, at, part, key);
+    }
+    for (struct undo_walk walk = {0}; emptied != 0 && undo_plan_next(undo, &walk);) {
+        if ((emptied >> walk.database & 1) != 0 &&
+            txn_reader_owns(&undo->shards[at]->reader, walk.database, walk.name))
+            count_change(undo, at, part, walk.key);
+    }
+}

@@ -1,0 +1,56 @@
+/* fuzz_txn_reader.c - any effects as a log entry that kvctl undo reads.
+ *
+ * The input is a sequence of effects: u8 kind and space, u8 flags, u8 key prefix, u8 key size, u8 value size, key,
+ * value. */
+#include "client/kvctl/undo/undo.h"
+#include "tests/client/txn_fixture.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void add_effect(struct txn_fixture *fixture, struct reader *in, struct buf *key)
+{
+    static const char *const families[] = {"decision:",   "commit",    "databases",
+                                           "flush-grace", "migration", "slots:"};
+    const uint8_t kind = reader_u8(in);
+    const uint8_t flags = reader_u8(in);
+    const uint8_t prefix = reader_u8(in) % 10;
+    const uint8_t key_size = reader_u8(in);
+    const uint8_t value_size = reader_u8(in);
+    const struct slice rest = reader_bytes(in, key_size);
+    struct effect effect = {.kind = 1 + kind % 4,
+                            .space = kind / 4 % 4,
+                            .flags = flags & (EFFECT_FLAG_JOINED | EFFECT_FLAG_ROLLED),
+                            .value = reader_bytes(in, value_size)};
+    key->size = 0;
+    if (prefix < 6) buf_append(key, RESERVED_PREFIX, RESERVED_PREFIX_SIZE);
+    if (prefix < 6) buf_text(key, families[prefix]);
+    if (prefix == 6) buf_text(key, UNDO_MARKER_PREFIX);
+    if (prefix == 7) (void)intent_key(key, ELEMENT_INTENT, &(struct intent_id){{value_size % 2}});
+    buf_append(key, rest.data, rest.size);
+    if (effect.kind == EFFECT_PUT) effect.flags |= EFFECT_FLAGS_OF(flags % KEY_TYPES);
+    if (effect.kind != EFFECT_PUT) effect.value = (struct slice){0};
+    if (effect.kind != EFFECT_FLUSH) effect.key = buf_slice(key);
+    if (!in->bad && (effect.kind == EFFECT_FLUSH || key->size > 0))
+        txn_fixture_add(fixture, effect);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    static struct txn_fixture fixture;
+    struct buf key = {0};
+    struct undo_run run;
+    txn_fixture_open(&fixture);
+    for (struct reader in = reader_of(slice_of(data, size)); !in.bad;)
+        add_effect(&fixture, &in, &key);
+    for (struct txn_part part; txn_fixture_next(&fixture, &part);) {
+        if (undo_run_decode(part.marker, &run)) CHECK(run.start_ms != 0);
+        for (struct txn_change change; txn_reader_next_change(&part.changes, &change);) {
+            CHECK(!part.changes.bad);
+            CHECK(change.database < SPACE_DATABASES);
+            CHECK(change.key.size > 0);
+        }
+    }
+    txn_fixture_close(&fixture);
+    buf_close(&key);
+    return 0;
+}
