@@ -214,6 +214,8 @@ check_python() {
     MYPYPATH=tests/bench mypy --strict --cache-dir /dev/null --follow-imports silent --allow-untyped-calls \
         --ignore-missing-imports tests/bench/queues tests/bench/workloads/*.py || status=1
     mypy --strict --cache-dir build/mypy --follow-imports silent --ignore-missing-imports tests/bench/backlog || status=1
+    mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
+        --ignore-missing-imports tests/bench/undo || status=1
     return $status
 }
 
