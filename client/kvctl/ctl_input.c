@@ -2,6 +2,7 @@
  * (storage/base/input.h). */
 #include "client/kvctl/ctl.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -116,7 +117,12 @@ enum ctl_exit ctl_confirm(const struct ctl *ctl, bool is_given, const char *ques
                             "nothing was changed: there is no terminal on which to ask for "
                             "confirmation; add --yes to proceed");
     (void)fprintf(stderr, "%s [y/N] ", question);
-    if (fgets(line, sizeof line, stdin) == NULL) line[0] = 0;
+    /* Unlike read(), poll() is not restarted after a caught signal, so Ctrl-C means no. */
+    if (poll(&(struct pollfd){.fd = STDIN_FILENO, .events = POLLIN}, 1, -1) != 1 ||
+        fgets(line, sizeof line, stdin) == NULL) {
+        line[0] = 0;
+        (void)fputc('\n', stderr);
+    }
     line[strcspn(line, "\r\n")] = 0;
     const struct slice answer = input_trim(slice_text(line));
     if (slice_equal_fold(answer, "y") || slice_equal_fold(answer, "yes")) return CTL_DONE;

@@ -70,7 +70,7 @@ static void save_intent(struct txn_reader *reader)
 static struct txn_intent intent_of(const struct keydir_entry *entry)
 {
     struct txn_intent intent = {0};
-    if (entry != NULL) memcpy(&intent, keydir_info(entry).inline_value.data, sizeof intent);
+    if (entry != NULL) undo_set_read(entry, &intent, sizeof intent);
     return intent;
 }
 

@@ -114,6 +114,14 @@ static inline void undo_set_add(struct keydir *set, struct slice key, uint64_t n
     keydir_put(set, key, slice_text(""), 0, number, 0, (struct place){0}, NULL);
 }
 
+/* Copies the struct that is the value of @entry. */
+static inline void undo_set_read(const struct keydir_entry *entry, void *value, uint64_t size)
+{
+    const struct keydir_info info = keydir_info(entry);
+    CHECK(info.is_inline);
+    memcpy(value, info.inline_value.data, size);
+}
+
 /* ---- undo.c ---------------------------------------------------------------------------------- */
 
 /* Fails the import unless @err is OK. Then like target_is_ok(). */

@@ -33,8 +33,9 @@ static void show_progress(struct undo *undo, const char *activity, uint64_t coun
 static struct dataset *dataset_of(struct undo *undo, uint32_t database, struct slice name,
                                   const struct undo_key *key)
 {
-    return undo->kind == UNDO_SINCE ? &mirror_owner(&undo->mirror, database, name)->dataset
-                                    : &undo->shards[key->shard]->dataset;
+    if (undo->kind == UNDO_SINCE) return &mirror_owner(&undo->mirror, database, name)->dataset;
+    CHECK(key != NULL);
+    return &undo->shards[key->shard]->dataset;
 }
 
 static bool find_old(struct dataset *dataset, uint32_t database, struct slice name,

@@ -208,7 +208,7 @@ enum err undo_log_refresh(struct undo *undo)
 struct undo_cutover undo_log_cutover(const struct keydir_entry *entry)
 {
     struct undo_cutover cutover = {0};
-    if (entry != NULL) memcpy(&cutover, keydir_info(entry).inline_value.data, sizeof cutover);
+    if (entry != NULL) undo_set_read(entry, &cutover, sizeof cutover);
     return cutover;
 }
 
