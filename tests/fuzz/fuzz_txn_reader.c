@@ -27,7 +27,10 @@ static void add_effect(struct txn_fixture *fixture, struct reader *in, struct bu
     if (prefix == 6) buf_text(key, UNDO_MARKER_PREFIX);
     if (prefix == 7) (void)intent_key(key, ELEMENT_INTENT, &(struct intent_id){{value_size % 2}});
     buf_append(key, rest.data, rest.size);
-    if (effect.kind == EFFECT_PUT) effect.flags |= EFFECT_FLAGS_OF(flags % KEY_TYPES);
+    if (effect.kind == EFFECT_FLUSH) effect.flags &= EFFECT_FLAG_JOINED;
+    if (effect.kind == EFFECT_FLUSH) effect.space &= 2;
+    if (effect.kind == EFFECT_PUT && prefix >= 6)
+        effect.flags |= EFFECT_FLAGS_OF(flags % KEY_TYPES);
     if (effect.kind != EFFECT_PUT) effect.value = (struct slice){0};
     if (effect.kind != EFFECT_FLUSH) effect.key = buf_slice(key);
     if (!in->bad && (effect.kind == EFFECT_FLUSH || key->size > 0))
