@@ -97,6 +97,39 @@ class OneShard(UndoTest):
         self.assertEqual(list(content(self.client)), [(1, b"b")])
         self.assertIn("no flush", self.kvctl(self.cluster, "undo", "flush", "--db", 5, "--yes", code=REFUSED))
 
+    def test_a_flush_that_was_sent_twice(self):
+        run(self.client, [("MSET", "a", 1, "b", 1), ("FLUSHALL",), ("SET", "a", 2), ("DEL", "a")])
+        now(self.client)
+        self.client.call("FLUSHALL")
+        self.undo(self.cluster, "flush")
+        self.assertEqual(self.client.call("MGET", "a", "b"), [None, b"1"])
+
+    def test_repeating_with_overwrite_restores_the_kept_keys(self):
+        run(self.client, [("MSET", "a", 1, "b", 1), ("MSET", "a", "bad", "b", "bad"), ("SET", "b", "later")])
+        self.undo(self.cluster, "key", "a")
+        self.undo(self.cluster, "key", "a", "--overwrite")
+        self.assertEqual(self.client.call("MGET", "a", "b"), [b"1", b"1"])
+
+    def test_since_includes_the_time_that_history_shows(self):
+        self.client.call("SET", "k", "good")
+        now(self.client)
+        self.client.call("SET", "k", "bad")
+        time = re.search(r"\d{4}-\S+Z", self.kvctl(self.cluster, "history", "k"))[0]
+        self.assertIn("not a pattern", self.kvctl(self.cluster, "undo", "since", time, "--prefix", "k*", code=REFUSED))
+        self.undo(self.cluster, "since", time)
+        self.assertEqual(self.client.call("GET", "k"), b"good")
+
+    def test_ctrl_c_declines(self):
+        run(self.client, [("SET", "k", 1), ("FLUSHALL",)])
+        ours, theirs = pty.openpty()
+        process = start_kvctl(self.cluster, "undo", "flush", stdin=theirs)
+        wait_until("kvctl asks", lambda: "[y/N]" in Path(self.cluster.directory, "kvctl.log").read_text(), 60)
+        wait_until("kvctl waits", lambda: ") S " in Path(f"/proc/{process.pid}/stat").read_text(), 60)
+        process.send_signal(signal.SIGINT)
+        self.assertEqual((process.wait(60 * harness.SLOW), self.client.call("DBSIZE")), (REFUSED, 0))
+        os.close(ours)
+        os.close(theirs)
+
     def test_a_swap(self):
         run(self.client, [("MSET", "both", 0, "zero", 0), ("SELECT", 1), ("MSET", "both", 1, "one", 1)])
         before = content(self.client)
@@ -194,6 +227,18 @@ class Sources(UndoTest):
                 client.call("DEL", "a", "b")
                 self.undo(cluster, *words, "--source", backup)
                 self.assertEqual(content(client), before)
+
+    def test_a_backup_that_ends_before_the_mistake_does_not_undo_an_older_one(self):
+        with Cluster(1, **SMALL) as cluster, cluster.nodes[0].client(60) as client:
+            backup = os.path.join(cluster.directory, "backup")
+            run(client, [("SET", "a", 1), ("FLUSHALL",), ("SET", "b", 2), ("SELECT", 1), ("SET", "k", 1), ("DEL", "k")])
+            self.kvctl(cluster, "backup", "save", backup)
+            client.call("SET", "k", 2)
+            self.churn(cluster, client)
+            run(client, [("DEL", "k"), ("SELECT", 0), ("FLUSHDB",)])
+            wait_until("doctor lists the flush", lambda: "FLUSHDB" in cluster.kvctl("doctor").stdout, 60)
+            for words in ("flush",), ("key", "k", "--db", 1):
+                self.assertIn("its log ends", self.kvctl(cluster, "undo", *words, "--source", backup, "--yes", code=REFUSED))
 
     def test_a_flush_outlives_the_compaction_of_later_writes(self):
         with Cluster(1, **SMALL) as cluster, cluster.nodes[0].client(60) as client:

@@ -226,6 +226,14 @@ static void read_flush_by_key(struct txn_reader *reader, uint16_t stored)
     }
 }
 
+static bool is_database_table(struct slice value)
+{
+    for (uint64_t i = 0; i < value.size; i++) {
+        if (value.data[i] >= SPACE_DATABASES) return false;
+    }
+    return value.size == SPACE_DATABASES;
+}
+
 /* A flush of database 0 puts all internal keys again, so only a difference counts. */
 static void read_internal_put(struct txn_reader *reader, struct txn_part *part,
                               const struct effect *effect)
@@ -239,8 +247,7 @@ static void read_internal_put(struct txn_reader *reader, struct txn_part *part,
         part->id = id;
         part->has_joined_decision = (effect->flags & EFFECT_FLAG_JOINED) != 0;
         part->participants = effect->value.size == 8 ? get_u64(effect->value.data) : 0;
-    } else if (slice_equal(effect->key, reserved_databases()) &&
-               effect->value.size == SPACE_DATABASES) {
+    } else if (slice_equal(effect->key, reserved_databases()) && is_database_table(effect->value)) {
         for (uint32_t i = 0; i < SPACE_DATABASES; i++)
             part->swapped |= (uint16_t)((reader->databases[i] != effect->value.data[i]) << i);
         memcpy(reader->databases, effect->value.data, SPACE_DATABASES);
@@ -299,6 +306,7 @@ static void read_key(struct txn_reader *reader, struct txn_part *part, const str
         effect->key.size == UNDO_MARKER_SIZE &&
         txn_reader_owns(reader, visible_database(reader, space_database(effect->space)),
                         effect->key)) {
+        part->marker_name = effect->key;
         part->marker = effect->value;
     }
     if (effect->kind == EFFECT_PUT && effect_type(effect) != KEY_STRING &&
@@ -381,7 +389,7 @@ static void read_part(struct txn_reader *reader, struct effect effect, struct tx
     }
     if (is_commit) {
         reader->large = *part;
-        reader->large.marker = (struct slice){0};
+        reader->large.marker = reader->large.marker_name = (struct slice){0};
         reader->is_rolling = true;
     }
     part->changes = reader_of(buf_slice(&reader->changes));

@@ -31,8 +31,8 @@ struct txn_part {
         maybe_flushed; /* It resolves the intent of a flush that was aborted, or found no key. */
     /* The shard has released or received the slots of this migration; or its state is MIGRATION_NONE. */
     struct migration_record cutover;
-    struct slice marker;   /* The new value of the marker of an undo, or empty. */
-    struct reader changes; /* For txn_reader_next_change(). */
+    struct slice marker_name, marker; /* The marker of an undo and its new value, or empty. */
+    struct reader changes;            /* For txn_reader_next_change(). */
 };
 
 struct txn_change {

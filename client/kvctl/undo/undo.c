@@ -11,6 +11,7 @@
 
 /* After this long, the same command line most likely means another mistake. */
 #define RESUME_MS_MAX 86400000u
+#define SEARCHES_MAX 8u
 
 bool undo_check(struct undo *undo, enum err err)
 {
@@ -78,7 +79,7 @@ static enum err open_source(struct undo *undo)
                    undo->start.shards[0].cluster_id);
     options->cluster = undo->cluster;
     options->is_live = true;
-    if (undo->kind == UNDO_SINCE) options->point.wall_ms = undo->run.mistake_ms;
+    if (undo->kind == UNDO_SINCE) options->point.wall_ms = undo->run.mistake_ms - 1;
     err = mirror_open_source(&undo->mirror, options->point, undo->message);
     undo->set = undo->mirror.set;
     return err == OK ? undo_log_open(undo) : err;
@@ -97,7 +98,43 @@ static enum err plan_since(struct undo *undo)
     if (err == OK) err = undo_log_reach_start(undo);
     if (err == OK)
         err = mirror_open_shards(&undo->mirror, undo->mirror.options.point, undo->message);
-    return err;
+    if (err != ERR_NOT_FOUND) return err;
+    /* The source's own message may give advice on options that this command lacks. */
+    char reason[ERR_MESSAGE_SIZE];
+    memcpy(reason, undo->message, sizeof reason);
+    if (strstr(reason, "--at") != NULL) reason[strcspn(reason, ";")] = 0;
+    return err_say(err, undo->message, "the state at %s is not in it (%s); check the time",
+                   timestamp_format(undo->run.mistake_ms, time), reason);
+}
+
+/* Returns true if the transaction that was found is not the one that the user means, and narrows the search. */
+static bool narrow_search(struct undo *undo)
+{
+    if (undo->kind == UNDO_FLUSH && undo->keys.size + undo->import->expired_count == 0 &&
+        undo->earlier_flush_ms + UNDO_EARLIER_FLUSH_MS > undo->run.mistake_ms) {
+        undo->before_ms = undo->run.mistake_ms; /* The flush was sent twice. */
+        return true;
+    }
+    /* The same command, repeated with --overwrite, is meant to restore the keys that it has kept. */
+    if (undo->kind != UNDO_KEY || !undo->overwrites || undo->wanted.revision != 0 ||
+        undo->undo_start_ms == 0 || undo->undo_start_ms != undo->last_own.start_ms)
+        return false;
+    undo->wanted = undo->last_own;
+    return true;
+}
+
+static enum err find_mistake(struct undo *undo)
+{
+    const uint32_t databases = undo->databases;
+    for (uint32_t count = 1;; count++) {
+        enum err err = undo_find(undo);
+        if (err == OK) err = undo_plan_load(undo, target_now_ms(&undo->mirror.target));
+        if (err != OK || count == SEARCHES_MAX || !narrow_search(undo)) return err;
+        undo->databases = databases;
+        undo_log_close(undo);
+        err = undo_log_open(undo);
+        if (err != OK) return err;
+    }
 }
 
 static enum err plan_transaction(struct undo *undo)
@@ -106,16 +143,16 @@ static enum err plan_transaction(struct undo *undo)
     struct target *target = &undo->mirror.target;
     const uint64_t resumed_ms = undo->run.mistake_ms;
     const uint32_t database = (uint32_t)undo->import->ctl->database;
+    if (undo->is_resumed) undo->wanted = undo->run;
     /* A read waits until a committed transaction has changed the key. */
     if (undo->kind == UNDO_KEY)
         (void)target_call(target, database, TARGET_COMMAND("EXISTS", undo->argument));
     enum err err = target_is_ok(target) ? open_source(undo) : ERR_CLOSED;
-    if (err == OK) err = undo_find(undo);
+    if (err == OK) err = find_mistake(undo);
     if (undo->is_resumed && err == OK && undo->run.mistake_ms != resumed_ms) {
         undo->is_resumed = false;
         undo->run.start_ms = target_now_ms(target);
     }
-    if (err == OK) err = undo_plan_load(undo, target_now_ms(target));
     if (err == OK && undo->kind == UNDO_KEY &&
         undo_plan_find(undo, database, undo->argument) == NULL)
         return err_say(ERR_INVALID, undo->message,
@@ -125,19 +162,58 @@ static enum err plan_transaction(struct undo *undo)
     return err;
 }
 
+/* Returns the time of a flush of the plan's databases during the gap, if the nodes remember one; or 0. */
+static uint64_t find_hidden_flush(const struct undo *undo)
+{
+    const struct kv_reply *reply = NULL;
+    if (ctl_query(undo->import->ctl->kv, "KV.DOCTOR", NULL, &reply) != KV_OK) return 0;
+    const struct kv_reply *flushes = ctl_field(reply, "flushes");
+    for (size_t i = 0; i < ctl_count_of(flushes, SIZE_MAX); i++) {
+        const uint64_t time_ms = ctl_field_number(&flushes->items[i], "time_ms");
+        const uint64_t databases = ctl_field_number(&flushes->items[i], "databases");
+        if (time_ms <= undo->gap_ms || (undo->before_ms != 0 && time_ms >= undo->before_ms))
+            continue;
+        for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+            if ((databases >> database & 1) != 0 && undo->plan[database] != NULL) return time_ms;
+        }
+    }
+    return 0;
+}
+
+/* The transaction that was found is the last one before the gap, which may have the real mistake. */
+static enum err check_gap(struct undo *undo, const struct undo_key *key)
+{
+    char times[2][TIMESTAMP_SIZE];
+    const uint64_t flush_ms = find_hidden_flush(undo);
+    (void)timestamp_format(undo->gap_ms, times[0]);
+    if (flush_ms != 0)
+        return err_say(ERR_NOT_FOUND, undo->message, "its log ends at %s, before the flush at %s",
+                       times[0], timestamp_format(flush_ms, times[1]));
+    if (undo->kind != UNDO_KEY || undo->wanted.revision != 0) return OK;
+    const struct resp_node *row = target_try(
+        &undo->mirror.target, (uint64_t)undo->import->ctl->database,
+        TARGET_COMMAND("KV.HISTORY", undo->argument, slice_text("COUNT"), slice_text("1"),
+                       slice_text("WITHTIME")));
+    /* [[time, [revision, kind, ...]]] */
+    const bool has_later_row = row->span > 5 && row[2].integer > (int64_t)undo->gap_ms &&
+                               !slice_equal(row[5].text, slice_text("expired"));
+    if (key->change_count == 0 && !has_later_row) return OK;
+    return err_say(ERR_NOT_FOUND, undo->message,
+                   "its log ends at %s, and the key has changed or moved since", times[0]);
+}
+
+static const struct undo_key *named_key(const struct undo *undo)
+{
+    return undo_plan_find(undo, (uint32_t)undo->import->ctl->database, undo->argument);
+}
+
 static bool make_plan(struct undo *undo)
 {
-    char time[TIMESTAMP_SIZE];
     enum err err = undo->kind == UNDO_SINCE ? plan_since(undo) : plan_transaction(undo);
     if (err == OK) err = undo_log_catch_up(undo);
     if (!undo_check(undo, err)) return false;
     undo_copy_compare(undo);
-    const struct undo_key *key = undo_plan_find(undo, (uint32_t)undo->import->ctl->database,
-                                                undo->argument);
-    if (undo->kind == UNDO_KEY && undo->gap_ms != 0 && !undo->is_resumed && key->change_count > 0)
-        err = err_say(ERR_NOT_FOUND, undo->message,
-                      "the key has changed or moved after %s, and that part of the log is gone",
-                      timestamp_format(undo->gap_ms, time));
+    if (undo->kind != UNDO_SINCE && undo->gap_ms != 0) err = check_gap(undo, named_key(undo));
     if (!undo_check(undo, err)) return false;
     undo->is_planned = true;
     if (undo->kind == UNDO_SINCE && !undo_check(undo, undo_log_catch_up(undo))) return false;
@@ -163,6 +239,11 @@ static void execute(struct undo *undo)
         undo_copy_verify(undo, total);
         target_finish(&undo->mirror.target, false);
     }
+    if (undo->is_resumed && total == 0 && undo->kind == UNDO_KEY &&
+        named_key(undo)->state == UNDO_DIFFERENT)
+        ctl_import_fail(import, CTL_REFUSED, "undo",
+                        "this finished an interrupted undo, but the key has changed again since; "
+                        "run the command again to reverse that change");
     if (import->exit == CTL_DONE) undo_report_result(undo);
 }
 
@@ -190,7 +271,6 @@ static void run(struct ctl_import *import, const struct ctl_args *args, enum und
     if (import->exit == CTL_DONE) execute(undo);
     undo_log_close(undo);
     undo_plan_clear(undo);
-    keydir_destroy(undo->transactions);
     mirror_close(&undo->mirror);
     if (undo->mirror.options.own_file > 0) (void)close(undo->mirror.options.own_file);
     mem_free(undo);

@@ -13,6 +13,8 @@
 
 #define UNDO_MARKER_PREFIX CTL_IMPORT_PREFIX "undo:"
 #define UNDO_MARKER_SIZE (sizeof UNDO_MARKER_PREFIX - 1 + 16)
+#define UNDO_EARLIER_FLUSH_MS                                                                      \
+    600000u /* A flush this long before the last one was probably intended. */
 #define UNDO_BATCH_COUNT 1000u
 #define UNDO_SHARDS_MAX (2 * SHARDS_MAX) /* Including those that were removed. */
 
@@ -90,7 +92,10 @@ struct undo {
 
     struct txn_part mistake; /* The part that was found, with the databases of all parts. */
     uint64_t earlier_flush_ms;
-    bool is_undo; /* The mistake is an earlier undo. */
+    uint64_t before_ms;       /* UNDO_FLUSH: only earlier flushes match; 0: all do. */
+    struct undo_run wanted;   /* UNDO_KEY: only this part matches, unless its revision is 0. */
+    struct undo_run last_own; /* The last undo with the same command line. */
+    uint64_t undo_start_ms;   /* Of the earlier undo that is the mistake; or 0. */
     bool has_put;
     /* Those of the mistake. For UNDO_SINCE: only those that were committed but not resolved at the start. */
     struct keydir *transactions;

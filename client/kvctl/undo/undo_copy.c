@@ -107,13 +107,19 @@ static void compare_selection(struct undo *undo)
 {
     struct mirror *mirror = &undo->mirror;
     struct dataset_item item;
-    for (struct mirror_walk walk = {.mirror = mirror, .activity = "comparing"}; mirror_next(&walk);)
+    bool has_key = !ctl_import_has_prefix(undo->import);
+    for (struct mirror_walk walk = {.mirror = mirror, .activity = "comparing"}; mirror_next(&walk);
+         has_key = true)
         request(undo, walk.database, walk.item.key, NULL);
-    for (struct target_scan scan = {.target = &mirror->target}; target_scan_next(&scan);) {
+    for (struct target_scan scan = {.target = &mirror->target}; target_scan_next(&scan);
+         has_key = true) {
         const uint32_t database = (uint32_t)scan.database;
         if (!find_old(dataset_of(undo, database, scan.key, NULL), database, scan.key, &item))
             request(undo, database, scan.key, NULL);
     }
+    if (!has_key && is_ok(undo))
+        ctl_import_fail(undo->import, CTL_REFUSED, "not_found",
+                        "no key had that prefix then or has it now; --prefix is not a pattern");
 }
 
 static void compare_plan(struct undo *undo)

@@ -77,8 +77,8 @@ static bool matches(const struct undo *undo, const struct txn_reader *reader, st
 {
     const uint32_t database = (uint32_t)__builtin_ctz(undo->databases);
     if (undo->kind == UNDO_FLUSH) return (emptied_by(&part) & undo->databases) != 0;
-    if (undo->is_resumed)
-        return reader->shard == undo->run.shard && part.revision == undo->run.revision;
+    if (undo->wanted.revision != 0)
+        return reader->shard == undo->wanted.shard && part.revision == undo->wanted.revision;
     for (struct txn_change change; txn_reader_next_change(&part.changes, &change);) {
         if (change.database == database && slice_equal(change.key, undo->argument)) return true;
     }
@@ -100,7 +100,11 @@ static void examine(struct finder *finder, struct undo_shard *shard, const struc
     struct undo *undo = finder->undo;
     struct undo_run run;
     const uint8_t id = shard->name.id;
+    if (undo->before_ms != 0 && part->wall_ms >= undo->before_ms) return;
     if (undo_run_decode(part->marker, &run)) {
+        if (slice_equal(part->marker_name, slice_text(undo->import->name)) &&
+            run.start_ms > undo->last_own.start_ms)
+            undo->last_own = run;
         add(finder->batches, part, id, run.start_ms);
         finder->marker_shards |= UINT64_C(1) << id;
     }
@@ -221,7 +225,7 @@ static void list_transactions(struct finder *finder)
     struct keydir_cursor cursor;
     keydir_destroy(undo->transactions);
     undo->transactions = keydir_create(0);
-    undo->is_undo = start_ms != 0;
+    undo->undo_start_ms = start_ms;
     add(undo->transactions, &undo->mistake, finder->shard, 0);
     for (const struct keydir_entry *batch = keydir_seek(finder->batches, slice_text(""), &cursor);
          batch != NULL; batch = keydir_next(&cursor)) {
@@ -307,7 +311,8 @@ static enum err collect(struct finder *finder)
     list_transactions(finder);
     for (uint32_t at = 0; err == OK && at < undo->shard_count; at++) {
         err = collect_shard(finder, at, expected);
-        if (undo_log_snapshot_ms(undo->shards[at]) >= undo_start_ms(finder) && undo->is_undo)
+        if (undo_log_snapshot_ms(undo->shards[at]) >= undo_start_ms(finder) &&
+            undo->undo_start_ms != 0)
             finder->missing_shards |= finder->marker_shards & UINT64_C(1)
                                                                   << undo->shards[at]->name.id;
     }
@@ -372,6 +377,7 @@ enum err undo_find(struct undo *undo)
     char time[TIMESTAMP_SIZE];
     struct finder finder = {.undo = undo, .batches = keydir_create(0)};
     enum err err = OK;
+    undo->earlier_flush_ms = 0;
     while (err == OK) {
         err = search(&finder);
         if (err == OK) err = extend(&finder);
@@ -387,7 +393,7 @@ enum err undo_find(struct undo *undo)
         err = err_say(ERR_INVALID, undo->message,
                       "release 0.3 logged a transaction across shards then, and did not record "
                       "which changes belong to it; use kvctl undo since %s",
-                      timestamp_format(undo->mistake.wall_ms - 1, time));
+                      timestamp_format(undo->mistake.wall_ms, time));
     if (err == OK) summarize(&finder);
     keydir_destroy(finder.batches);
     return err;

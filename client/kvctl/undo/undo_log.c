@@ -135,6 +135,8 @@ void undo_log_close(struct undo *undo)
         mem_free(undo->shards[undo->shard_count]);
     }
     keydir_destroy(undo->cutovers);
+    keydir_destroy(undo->transactions);
+    undo->cutovers = undo->transactions = NULL;
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */

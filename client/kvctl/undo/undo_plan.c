@@ -110,13 +110,13 @@ static enum err load_shard(struct undo *undo, uint32_t at, uint64_t now_ms)
         if (((begin->flushed | begin->swapped) & undo->databases) >> database & 1)
             add_database(undo, at, database, begin->swapped, &records[database]);
     }
-    for (struct undo_walk walk = {0}; undo->is_undo && undo_plan_next(undo, &walk);) {
+    for (struct undo_walk walk = {0}; undo->undo_start_ms != 0 && undo_plan_next(undo, &walk);) {
         char time[TIMESTAMP_SIZE];
         if (walk.key->shard == at && !is_owned(&records[walk.database], walk.name))
             return err_say(ERR_INVALID, undo->message,
                            "slots moved during the undo that changed the key; to reverse it, use "
                            "kvctl undo since %s",
-                           timestamp_format(undo->run.mistake_ms - 1, time));
+                           timestamp_format(undo->run.mistake_ms, time));
     }
     return OK;
 }
@@ -182,6 +182,10 @@ void undo_plan_note(struct undo *undo, uint32_t at, const struct txn_part *part)
         if (key != NULL) count_change(undo, at, part, key);
     }
     for (struct undo_walk walk = {0}; emptied != 0 && undo_plan_next(undo, &walk);) {
+        /* A second flush does not change a key that the first has removed. */
+        if (part->swapped == 0 && walk.key->revision == 0 && undo->kind == UNDO_FLUSH &&
+            !undo->is_planned)
+            continue;
         if ((emptied >> walk.database & 1) != 0 &&
             txn_reader_owns(&undo->shards[at]->reader, walk.database, walk.name))
             count_change(undo, at, part, walk.key);

@@ -31,7 +31,7 @@ static const char *kind_of(const struct undo *undo)
 {
     const struct txn_part *mistake = &undo->mistake;
     if (undo->kind == UNDO_SINCE) return "changes";
-    if (undo->is_undo) return "undo";
+    if (undo->undo_start_ms != 0) return "undo";
     if (mistake->swapped != 0 || (mistake->flushed_by_key != 0 && undo->has_put &&
                                   __builtin_popcount(mistake->flushed_by_key) == 2))
         return "swap";
@@ -95,15 +95,21 @@ static void print_notes(const struct undo *undo)
     char time[TIMESTAMP_SIZE];
     if (undo->gap_ms != 0 && undo->kind != UNDO_SINCE)
         ctl_note(import->ctl, &import->progress,
-                 "part of the log after %s is gone, so keys are judged by their current state: one "
-                 "that was created and deleted again then is restored",
+                 "part of the log after %s is gone: check that the time below is that of your "
+                 "mistake; a key that was created and deleted again then will be restored",
                  timestamp_format(undo->gap_ms, time));
-    if (undo->kind == UNDO_FLUSH && undo->earlier_flush_ms != 0 &&
-        undo->earlier_flush_ms < undo->run.mistake_ms)
+    if (undo->kind == UNDO_FLUSH && undo->earlier_flush_ms < undo->run.mistake_ms &&
+        undo->earlier_flush_ms + UNDO_EARLIER_FLUSH_MS > undo->run.mistake_ms)
         ctl_note(import->ctl, &import->progress,
-                 "there is an earlier flush too; to reverse it and all changes after it, use kvctl "
-                 "undo since %s",
-                 timestamp_format(undo->earlier_flush_ms - 1, time));
+                 "this does not reverse the earlier flush at %s; kvctl doctor shows how to",
+                 timestamp_format(undo->earlier_flush_ms, time));
+    if (undo->undo_start_ms != 0)
+        ctl_note(import->ctl, &import->progress,
+                 "an undo changed that key last: reversing it repeats the mistake that it fixed");
+    if (undo->is_resumed)
+        ctl_note(import->ctl, &import->progress,
+                 "this continues an interrupted undo; to start a new one, delete the key %s",
+                 import->name);
 }
 
 void undo_report_plan(const struct undo *undo)
