@@ -223,9 +223,17 @@ static bool make_plan(struct undo *undo)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
+/* Without the marker, would the command line have named another mistake? @given_ms is its time. */
+static bool may_mean_later_changes(const struct undo *undo, uint64_t given_ms)
+{
+    if (undo->kind == UNDO_KEY) return named_key(undo)->state == UNDO_DIFFERENT;
+    return given_ms != undo->run.mistake_ms && undo->planned.counts[UNDO_KEEPS] > 0;
+}
+
 static void execute(struct undo *undo)
 {
     struct ctl_import *import = undo->import;
+    const uint64_t given_ms = undo->run.mistake_ms;
     if (!open_target(undo) || !make_plan(undo)) return;
     const uint64_t total = undo->planned.counts[UNDO_RESTORES] + undo->planned.counts[UNDO_DELETES];
     undo_report_plan(undo);
@@ -239,11 +247,11 @@ static void execute(struct undo *undo)
         undo_copy_verify(undo, total);
         target_finish(&undo->mirror.target, false);
     }
-    if (undo->is_resumed && total == 0 && undo->kind == UNDO_KEY &&
-        named_key(undo)->state == UNDO_DIFFERENT)
-        ctl_import_fail(import, CTL_REFUSED, "undo",
-                        "this finished an interrupted undo, but the key has changed again since; "
-                        "run the command again to reverse that change");
+    if (undo->is_resumed && total == 0 && may_mean_later_changes(undo, given_ms))
+        ctl_import_fail(
+            import, CTL_REFUSED, "undo",
+            "this only finished an interrupted undo, and keys have changed again since; "
+            "run the command again if you mean to reverse those changes");
     if (import->exit == CTL_DONE) undo_report_result(undo);
 }
 
