@@ -72,7 +72,7 @@ static void describe(const struct eval *eval, struct flush *flush)
     if (!flush->is_swap) {
         const bool is_all = eval->command->databases == USES_ALL_DBS;
         (void)snprintf(line->command, sizeof line->command, is_all ? "FLUSHALL" : "FLUSHDB");
-        line->databases = is_all ? UINT16_MAX : (uint16_t)(1u << eval->selected);
+        line->databases = (uint16_t)(is_all ? UINT16_MAX : 1u << eval->selected);
         return;
     }
     for (uint32_t i = 1; i <= 2; i++) {
@@ -134,7 +134,7 @@ static void confirm_each(const struct eval *job, const char *command, uint32_t s
         struct flush *flush = create(job, ordinal);
         flush->last_ordinal = job_is_distributed(job->job) ? UINT16_MAX : last;
         flush->line.database = (uint8_t)__builtin_ctz(selected);
-        flush->line.databases = changed != 0 ? changed : (uint16_t)(1u << flush->line.database);
+        flush->line.databases = (uint16_t)(changed != 0 ? changed : 1u << flush->line.database);
         (void)snprintf(flush->line.command, sizeof flush->line.command, "%s", command);
         list_append(&job->core->flushes->confirmed, &flush->all);
     }

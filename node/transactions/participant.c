@@ -449,8 +449,8 @@ static void report_flush(struct participant *participant, const struct intent *i
         if (intent->wide_databases != 1u << first)
             memcpy(line->command, "FLUSHALL", sizeof "FLUSHALL");
         while (databases_stored(shard, line->database) != first) line->database++;
-        line->databases = intent->wide_databases != 1u << first ? UINT16_MAX
-                                                                : (uint16_t)(1u << line->database);
+        line->databases = (uint16_t)(intent->wide_databases != 1u << first ? UINT16_MAX
+                                                                           : 1u << line->database);
     }
     if (lock != NULL) line->revision_before = keydir_info(lock).revision - 1;
     line->time_ms = participant->decided_ms;
