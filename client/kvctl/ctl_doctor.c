@@ -221,6 +221,7 @@ enum ctl_exit ctl_doctor(struct ctl *ctl, const struct ctl_args *args)
             (void)poll(NULL, 0, PAUSE_MS);
             ctl_doctor_query_again(doctor);
         }
+        ctl_doctor_advise(ctl, doctor);
         if (ctl->json) {
             put_json(doctor);
         } else {

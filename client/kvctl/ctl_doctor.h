@@ -102,5 +102,8 @@ void ctl_doctor_json_flushes(const struct ctl_doctor_backups *backups);
 int64_t ctl_doctor_fault_tolerance(const struct ctl_doctor *doctor);
 /* Fills leader and findings. Returns false if an election may be in progress, so that a later query could find more. */
 bool ctl_doctor_judge(struct ctl_doctor *doctor);
+/* Adds the findings that need sampled commands, unless there is a more urgent problem. They name keys, so no node
+ * creates them: its findings are logged and served over HTTP. */
+void ctl_doctor_advise(const struct ctl *ctl, struct ctl_doctor *doctor);
 
 #endif

@@ -1,4 +1,5 @@
 /* kvctl doctor's diagnosis: merges the members' findings and corrects them with kvctl's own observations. */
+#include "client/kvctl/ctl_advice.h"
 #include "client/kvctl/ctl_doctor.h"
 
 #include <inttypes.h>
@@ -584,4 +585,26 @@ bool ctl_doctor_judge(struct ctl_doctor *doctor)
     }
     findings_filter_and_sort(&doctor->findings);
     return is_conclusive;
+}
+
+void ctl_doctor_advise(const struct ctl *ctl, struct ctl_doctor *doctor)
+{
+    struct ctl_advice_findings texts;
+    struct ctl view = *ctl;
+    if (doctor->leader[0] == 0 || findings_count(&doctor->findings, FINDING_CRITICAL) > 0) return;
+    for (uint32_t i = 0; i < doctor->member_count; i++) {
+        const struct ctl_doctor_probe *answer = doctor->members[i].answer;
+        if (answer == NULL || !answer->has_shards) return;
+        view.kv = answer->kv;
+    }
+    ctl_advice_diagnose(&view, &texts);
+    if (texts.crossing[0] != 0)
+        report(doctor, "ungrouped_keys", FINDING_NOTE, "", texts.commands, 0, "%s", texts.crossing);
+    if (texts.dominant[0] != 0)
+        report(doctor, "dominant_slot", FINDING_NOTE, "",
+               "If its shard is too busy, divide the work among more keys or queues, or cache "
+               "reads in the clients.",
+               0, "One shard does most of the work, and no placement can change that: %s.",
+               texts.dominant);
+    findings_filter_and_sort(&doctor->findings);
 }

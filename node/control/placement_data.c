@@ -27,16 +27,33 @@ static int32_t *slot_surpluses(const struct placement *placement, const uint16_t
     return surpluses;
 }
 
+/* True if @slot has another owner than its neighbors, as after `kvctl rebalance --load` has moved it. */
+static bool is_isolated(const uint16_t *owners, uint32_t slot)
+{
+    return (slot == 0 || owners[slot - 1] != owners[slot]) &&
+           (slot == SLOT_COUNT - 1 || owners[slot + 1] != owners[slot]);
+}
+
+/* Returns the end of the highest range to move, or 0. An isolated slot stays while its shard has others to give. */
+static uint32_t surplus_end(const uint16_t *owners, const int32_t *surpluses, uint32_t source)
+{
+    uint32_t isolated_end = 0;
+    for (uint32_t end = SLOT_COUNT; end > 0; end--) {
+        const uint32_t owner = owners[end - 1];
+        if (source == PLACEMENT_NONE ? surpluses[owner] <= 0 : owner != source) continue;
+        if (!is_isolated(owners, end - 1)) return end;
+        if (isolated_end == 0) isolated_end = end;
+    }
+    return isolated_end;
+}
+
 bool placement_balance_slots(const struct placement *placement, uint32_t database,
                              const bool *targets, uint32_t source, struct placement_step *step)
 {
     const uint16_t *owners = placement->databases[database].owners;
     int32_t *surpluses = slot_surpluses(placement, owners, targets);
     /* The highest slots go to the highest shard, so a first split gives each shard one range, in order. */
-    uint32_t end = SLOT_COUNT;
-    while (end > 0 &&
-           (source == PLACEMENT_NONE ? surpluses[owners[end - 1]] <= 0 : owners[end - 1] != source))
-        end--;
+    const uint32_t end = surplus_end(owners, surpluses, source);
     if (end > 0) {
         uint32_t from = owners[end - 1];
         uint32_t to = placement->shard_count - 1;

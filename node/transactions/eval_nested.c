@@ -9,6 +9,7 @@
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 #include "node/monitoring/metrics/commandstats.h"
+#include "node/monitoring/metrics/key_samples.h"
 #include "node/shard/databases.h"
 #include "node/shard/lock_manager.h"
 #include "node/shard/ownership_guard.h"
@@ -86,6 +87,7 @@ bool eval_part_end(struct eval *eval, const struct eval *part, uint64_t begin)
     if (!part->waits) {
         const bool has_failed = part->out->size > begin && part->out->data[begin] == '-';
         commandstats_part(eval->core, part->command, part->args, part->count, has_failed);
+        key_samples_note_part(part);
     }
     eval->hits += part->hits;
     eval->misses += part->misses;

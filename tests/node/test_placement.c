@@ -359,3 +359,18 @@ TEST(placement, a_node_with_both_shards_holds_a_whole_database_twice_but_slots_o
     EXPECT_EQ(cluster.shards[1].index_size, 500 * MIB);
     placement_close(&cluster);
 }
+
+TEST(placement, a_rebalance_leaves_single_slots_that_were_moved_for_their_load)
+{
+    struct placement cluster;
+    placement_init(&cluster, 3, 3, 1);
+    start_nodes(&cluster, 3, 0);
+    add_shards(&cluster, 2);
+    (void)split(&cluster);
+    cluster.databases[0].owners[16000] = 0;
+    cluster.databases[0].owners[15000] = 1;
+    EXPECT_LE(execute(&cluster, rebalance).slots, 2);
+    EXPECT_EQ(cluster.databases[0].owners[16000], 0);
+    EXPECT_EQ(cluster.databases[0].owners[15000], 1);
+    placement_close(&cluster);
+}

@@ -6,6 +6,7 @@
 #include "node/clients/contents.h"
 #include "node/clients/query.h"
 #include "node/commands/server/cmd_discovery.h"
+#include "node/monitoring/metrics/key_samples.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/overview.h"
@@ -223,6 +224,8 @@ void cmd_kv_overview(struct eval *eval)
         overview_put(eval->core, eval->session, form, eval->out);
     } else if (eval->count == 2 && slice_equal_fold(eval->args[1], "history")) {
         overview_put_history(eval->core, form, eval->out);
+    } else if (eval->count == 2 && slice_equal_fold(eval->args[1], "samples")) {
+        key_samples_put(eval->core, eval->session->user, form, eval->out);
     } else if (eval->count == 2 && slice_equal_fold(eval->args[1], "workload")) {
         if (eval->shard->id == 0) {
             workload_put(eval->core, eval->session->user, form, eval->out);

@@ -6,6 +6,7 @@
 #include "node/commands/command.h"
 #include "node/commands/flushes.h"
 #include "node/commands/subcommand.h"
+#include "node/monitoring/metrics/key_samples.h"
 #include "node/monitoring/metrics/latency_monitor.h"
 #include "node/setup/config.h"
 #include "node/shard/eval.h"
@@ -62,6 +63,7 @@ void commandstats_close(struct commandstats *commandstats)
 {
     commandstats_reset(commandstats);
     slowlog_trim(&commandstats->slowlog, 0);
+    key_samples_destroy(commandstats->samples);
     mem_free(commandstats->rows);
     buf_close(&commandstats->parts);
     buf_close(&commandstats->part_times);
@@ -251,6 +253,7 @@ void commandstats_tick(struct core *core)
     const struct core_stats *stats = &core->stats;
     const uint64_t elapsed_ms = core->now_ms - rates->at_ms;
     if (elapsed_ms < RATES_MS) return;
+    key_samples_tick(core);
     const bool is_first = rates->at_ms == 0;
     if (!is_first) {
         rates->commands_s = (stats->commands_total - rates->commands) * 1000 / elapsed_ms;
@@ -382,6 +385,7 @@ void commandstats_end(struct core *core, struct session *session,
     if (command != NULL && (command->flags & CMD_INTERNAL) != 0) return;
     if (command != NULL && traits_has(command, TRAIT_BATCH)) {
         count_batch(core, session, call);
+        if (call->begun_ns != 0) key_samples_offer(core, session, call, 1);
         commandstats->part_times.size = 0;
         return;
     }
@@ -397,6 +401,8 @@ void commandstats_end(struct core *core, struct session *session,
     row->failed += has_failed;
     if ((core->outcome & OUTCOME_PARTS) != 0) count_parts(commandstats);
     if (call->begun_ns == 0) return;
+    key_samples_offer(core, session, call,
+                      is_exact || row->is_slow ? 1 : row->calls - row->accounted);
     record_time(row, work_ns, is_exact || row->is_slow);
     report_time(core, session, call, work_ns);
 }

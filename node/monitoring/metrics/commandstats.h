@@ -45,6 +45,7 @@ struct commandstats {
     uint64_t slice_begun_ns; /* see commandstats_slice_begin() */
     uint64_t busy_ns;        /* thread CPU time at the end of the last event loop iteration */
     struct slowlog slowlog;
+    struct key_samples *samples; /* key_samples.h; NULL until the first one. */
 };
 
 void commandstats_open(struct commandstats *commandstats);
