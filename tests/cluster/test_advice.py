@@ -38,7 +38,7 @@ class Advice(unittest.TestCase):
         return wait_until(f"doctor reports {code}", find, 60, 0.2)
 
     def test_split_proposes_and_applies_rules(self):
-        with ShardedCluster(3, shards=1, **PATIENT) as cluster, cluster.follower().client(60) as client:
+        with ShardedCluster(3, shards=1, **PATIENT) as cluster, cluster.followers()[0].client(60) as client:
             self.assertIn("no samples", self.kvctl(cluster, "database split 0 --dry-run"))
             self.assertIn("--yes", self.kvctl(cluster, "database split 0 --group auto", 1))
             self.kvctl(cluster, "database split 0 --group all", 2)
