@@ -33,8 +33,9 @@ enum wire_level {
         4, /* collections and databases (storage/format/space.h); frames from 91 on */
     WIRE_LEVEL_LARGE =
         5, /* large transactions (storage/prewrite.h), eviction; frames from 100 on */
+    WIRE_LEVEL_RULES = 6, /* placement rules (client/resp/slot_rules.h) */
 };
-#define WIRE_LEVEL WIRE_LEVEL_LARGE /* our own */
+#define WIRE_LEVEL WIRE_LEVEL_RULES /* our own */
 #define WIRE_LEVEL_SHIFT 3
 #define WIRE_LEVEL_MAX 31u
 

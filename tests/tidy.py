@@ -48,7 +48,7 @@ MAY_INCLUDE = {
 }
 # Single headers that cross the lines above. The server and its clients share the protocol, and the bytes that it is
 # made of.
-PROTOCOL = ("client/resp/resp.h", "client/resp/slot.h")
+PROTOCOL = ("client/resp/resp.h", "client/resp/slot.h", "client/resp/slot_rules.h")
 BASE = tuple(f"storage/base/{name}.h" for name in ("bytes", "err", "input", "limits"))
 ALSO_ALLOWED = {
     **{room: PROTOCOL for room in ROOMS if room.startswith("node")},

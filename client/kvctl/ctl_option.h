@@ -67,6 +67,10 @@ enum ctl_option {
     CTL_YES,
     CTL_SOURCE,
     CTL_OVERWRITE,
+    CTL_AS,
+    CTL_ONLY,
+    CTL_GROUP,
+    CTL_LOAD,
     CTL_OPTION_COUNT,
 };
 

@@ -226,6 +226,10 @@ static const struct {
     [CTL_YES] = {"--yes", VALUE_NONE, NULL},
     [CTL_SOURCE] = {"--source", VALUE_ONE, NULL},
     [CTL_OVERWRITE] = {"--overwrite", VALUE_NONE, NULL},
+    [CTL_AS] = {"--as", VALUE_ONE, NULL},
+    [CTL_ONLY] = {"--only", VALUE_SET, NULL},
+    [CTL_GROUP] = {"--group", VALUE_ONE, NULL},
+    [CTL_LOAD] = {"--load", VALUE_NONE, NULL},
 };
 
 const struct ctl_command *ctl_command_at(size_t at)

@@ -11,7 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "client/resp/slot.h"
+#include "client/resp/slot_rules.h"
 
 #define PLACEMENT_NONE UINT32_MAX
 #define PLACEMENT_REPLICAS 3u      /* Replicas of a new shard, if there are enough nodes. */

@@ -1,6 +1,6 @@
 #include "node/eviction/eviction.h"
 
-#include "client/resp/slot.h"
+#include "client/resp/slot_rules.h"
 #include "node/eviction/pins.h"
 #include "node/eviction/victims.h"
 #include "node/shard/blocking.h"

@@ -5,7 +5,7 @@
 #ifndef KV_SETUP_SHARD_MAP_H
 #define KV_SETUP_SHARD_MAP_H
 
-#include "client/resp/slot.h"
+#include "client/resp/slot_rules.h"
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"
 #include "storage/base/limits.h"
@@ -67,6 +67,8 @@ enum shard_operation_kind {
     SHARD_OPERATION_SPLIT,
     SHARD_OPERATION_MERGE,
     SHARD_OPERATION_REBALANCE,
+    SHARD_OPERATION_GROUP,
+    SHARD_OPERATION_UNGROUP,
 };
 
 /* The goal of a KV.SHARD command. The controller derives each step from the goal and the rest of the map. */
@@ -75,9 +77,12 @@ struct shard_operation {
     enum shard_operation_kind kind;
     bool is_running;
     uint8_t shard, database;
-    uint64_t targets;                /* SPLIT: a bit for each shard. */
+    uint64_t targets;                /* SPLIT, GROUP, UNGROUP: a bit for each shard. */
     uint64_t nodes[SHARD_NODES_MAX]; /* ADD: the requested replicas, followed by zeros. */
     char error[SHARD_TEXT_SIZE];     /* If set, the operation rolls its step back and fails. */
+    /* The database first gets these rules. If it is split, it is merged into `shard` for that. */
+    bool has_rules;
+    struct slot_rules rules;
 };
 
 struct shard_migration {
@@ -92,6 +97,9 @@ struct shard_map {
     struct shard_entry shards[SHARDS_MAX];
     bool is_split[SPACE_DATABASES]; /* Its slots may have different owners. */
     uint8_t owners[SPACE_DATABASES][SLOT_COUNT];
+    /* They change only while the database is whole, and its shard logs them when it is split. */
+    struct slot_rules rules[SPACE_DATABASES];
+    uint64_t rules_versions[SPACE_DATABASES]; /* Of the map that last changed them; 0: none has. */
     struct shard_migration migration;
     struct shard_operation operation; /* The running or the last one. */
     /* Of shard 0. A map from before a restore or forced recovery has another one. */

@@ -161,6 +161,19 @@ bool ownership_is_whole(struct shard *shard, uint32_t database)
     return ownership_state_is_whole(state_of(shard, database));
 }
 
+const struct slot_rules *ownership_rules(struct shard *shard, uint32_t database)
+{
+    const struct ownership_state *state = state_of(shard, database);
+    const struct shard_map *map = shard->core->sharding->map;
+    const bool is_part = state->record.is_split && state->slot_count > 0;
+    return is_part || map == NULL ? &state->record.rules : &map->rules[database];
+}
+
+uint64_t ownership_rules_index(struct shard *shard, uint32_t database)
+{
+    return state_of(shard, database)->rules_index;
+}
+
 uint64_t ownership_version(struct shard *shard, uint32_t database)
 {
     return state_of(shard, database)->version;

@@ -29,7 +29,12 @@ void ownership_close(struct shard *shard);
 const struct ownership_record *ownership_get(struct shard *shard, uint32_t database);
 bool ownership_owns(struct shard *shard, uint32_t database, uint32_t slot);
 bool ownership_is_whole(struct shard *shard, uint32_t database);
-/* Increases when the owned slots or is_split change. It is the same on all replicas. */
+/* The rules by which the keys of @database are placed, or will be after a split. Unless this shard owns a part of the
+ * split database, they are from the shard map, and may be out of date. */
+const struct slot_rules *ownership_rules(struct shard *shard, uint32_t database);
+/* The log entry in which the rules of the record last changed, or 0. */
+uint64_t ownership_rules_index(struct shard *shard, uint32_t database);
+/* Increases when the owned slots, is_split or the rules change. It is the same on all replicas. */
 uint64_t ownership_version(struct shard *shard, uint32_t database);
 /* The shard that probably owns a slot which this one does not, or SHARD_NONE. */
 uint8_t ownership_hint(struct shard *shard, uint32_t database, uint32_t slot);

@@ -11,6 +11,8 @@
 struct eval;
 struct shard;
 
+/* The slot of @key, by the rules in this shard's record. */
+uint32_t ownership_slot_of(const struct shard *shard, uint32_t stored, struct slice key);
 bool ownership_is_foreign(const struct shard *shard, uint32_t stored, struct slice key);
 /* The same for a key, subkey or GC task. */
 bool ownership_is_foreign_effect(const struct shard *shard, const struct effect *effect);

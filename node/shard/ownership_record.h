@@ -4,8 +4,10 @@
  * replaces that key and rewrites OWNERSHIP_MARKER_KEY, whose revision shows that something has changed. Numbers are
  * little-endian.
  *
- *   key       OWNERSHIP_PREFIX   u8 database   u8 format (1)   u8 flags   u8 released_to   u64 revision offset
- *             u64 version   2,048 bytes: a bit for each slot   segments, at least one, ascending from slot 0
+ *   key       OWNERSHIP_PREFIX   u8 database   u8 format   u8 flags   u8 released_to   u64 revision offset
+ *             u64 version   2,048 bytes: a bit for each slot   rules   segments, at least one, ascending from slot 0
+ *   format    1, or 2 once the placement rules have changed
+ *   rules     only in format 2: u64 rules index, the rules (client/resp/slot_rules.h)
  *   flags     1 is_split   2 has_foreign_keys   4 is_aligned   8 is_release
  *   segment   u16 first slot   u64 revision offset   u64 floor index   u64 arrival index   u64 release index */
 #ifndef KV_SHARD_OWNERSHIP_RECORD_H
@@ -28,6 +30,8 @@ struct ownership_record {
     uint8_t released_to; /* The target of the last migration from here, or SHARD_NONE. */
     /* Added to the revisions of the slots that arrive with this record. It never decreases. */
     uint64_t revision_offset;
+    /* The same in all shards that own slots, so they change only in one that owns all slots or none. */
+    struct slot_rules rules;
 };
 
 /* Consecutive slots that have migrated together. An index of 0 means never. */
@@ -44,7 +48,8 @@ struct ownership_state {
     uint8_t database;
     bool is_aligned;  /* The database is split, and each collection's id has the slot of its key. */
     bool is_release;  /* The previous record had a slot that this one lacks. */
-    uint64_t version; /* Counts the changes of the slots and of is_split. */
+    uint64_t version; /* Counts the changes of the slots, of is_split and of the rules. */
+    uint64_t rules_index; /* The log entry that last changed the rules; 0: none has. */
     uint32_t slot_count;
     struct buf segments; /* struct ownership_segment */
 };
@@ -52,6 +57,10 @@ struct ownership_state {
 static inline bool ownership_has_slot(const struct ownership_record *record, uint32_t slot)
 {
     return (record->slots[slot / 64] >> slot % 64 & 1) != 0;
+}
+static inline bool ownership_has_key(const struct ownership_record *record, struct slice key)
+{
+    return ownership_has_slot(record, slot_rules_place(&record->rules, key));
 }
 static inline struct slice ownership_marker_key(void)
 {
