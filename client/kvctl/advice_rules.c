@@ -487,11 +487,10 @@ static void propose_sets(struct inference *inference)
 void advice_rules_propose(const struct advice_samples *samples, uint32_t database,
                           const struct slot_rules *rules, struct advice_rules *advice)
 {
-    struct inference inference = {
-        .samples = (const struct advice_sample **)mem_alloc((samples->count + 1ull) *
-                                                            sizeof(void *)),
-        .rules = *rules,
-        .advice = advice};
+    struct inference inference = {.samples = (const struct advice_sample **)mem_alloc(
+                                      (samples->count + 1ull) * sizeof(void *)),
+                                  .rules = *rules,
+                                  .advice = advice};
     struct buf keys = {0};
     memset(advice, 0, sizeof *advice);
     for (uint32_t i = 0; i < samples->count; i++) {

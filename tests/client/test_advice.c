@@ -118,7 +118,8 @@ TEST(advice, queues_with_a_common_prefix_get_one_group_each)
     laravel("high");
     EXPECT_TEXT(proposal(), "queues:*:; app:bull:*:");
     EXPECT_EQ(advice.after.calls, 0);
-    for (uint32_t id = 0; id < 20; id++) add("shop:%u:user:%u:name shop:%u:user:%u", id, id, id, id);
+    for (uint32_t id = 0; id < 20; id++)
+        add("shop:%u:user:%u:name shop:%u:user:%u", id, id, id, id);
     EXPECT_TEXT(proposal(), "shop:*:user:*:");
     for (uint32_t id = 0; id < 20; id++) add("rq:job:%u rq:queue:default rq:queues", id);
     for (uint32_t id = 0; id < 10; id++) add("rq:job:%u rq:job:%u:dependents", id, id);
@@ -195,7 +196,8 @@ static struct advice_layout *three_shards(void)
 {
     struct advice_layout *layout = mem_zero(sizeof *layout);
     layout->is_split[0] = true;
-    for (uint32_t slot = 0; slot < SLOT_COUNT; slot++) layout->owners[0][slot] = 1 + slot % 3;
+    for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
+        layout->owners[0][slot] = (uint8_t)(1 + slot % 3);
     (void)slot_rules_add(&layout->rules[0], slice_text("bull:*:"), slice_text(""), false);
     return layout;
 }
