@@ -108,8 +108,8 @@ MUTANTS = [
     (
         "shards, subkeys: RENAME moves only the metadata",
         "node/gc/ownership_split.c",
-        "metadata->id.bytes[1]) != slot_of_key(key);",
-        "metadata->id.bytes[1]) > SLOT_COUNT + key.size;",
+        "metadata->id.bytes[1]) != slot;",
+        "metadata->id.bytes[1]) > SLOT_COUNT + slot;",
         ["scenarios reshard.subkeys", "sim --shards --types"],
     ),
     (

@@ -1,14 +1,17 @@
 #include "client/kvctl/ctl_database.h"
 
 #include <inttypes.h>
+#include <jansson.h>
 #include <stdio.h>
 
 #include "client/kvctl/ctl_data.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
 #include "node/shard/budget.h"
+#include "client/kvctl/ctl_rules.h"
+#include "client/kvctl/ctl_shard.h"
 
-static void put_list_json(const struct kv_reply *reply)
+static void put_list_json(const struct ctl *ctl, const struct kv_reply *reply, const json_t *list)
 {
     static const char *const numbers[] = {"db", "keys", "bytes", "max_bytes"};
     const struct kv_reply *databases = ctl_field(reply, "databases");
@@ -23,6 +26,7 @@ static void put_list_json(const struct kv_reply *reply)
     }
     ctl_json_end();
     ctl_json_uint("maxmemory", ctl_field_number(reply, "maxmemory"));
+    if (json_array_size(json_object_get(list, "rules")) > 0) ctl_rules_put(ctl, list);
     ctl_json_end_line();
 }
 
@@ -54,15 +58,20 @@ static void put_list_text(const struct kv_reply *reply, bool colour)
 enum ctl_exit ctl_database_list(struct ctl *ctl, const struct ctl_args *args)
 {
     const struct kv_reply *reply = NULL;
+    json_t *list = NULL;
     (void)args;
-    const enum kv_err err = ctl_query(ctl->kv, "KV.DATABASES", NULL, &reply);
-    if (err != KV_OK) return ctl_failed(ctl, err);
-    if (ctl->json) {
-        put_list_json(reply);
-    } else {
+    /* The user may lack the permission for the rules. A cluster that does not answer is not waited for twice. */
+    enum kv_err err = ctl_shard_fetch(ctl, &list);
+    if (err == KV_OK || err == KV_ERR_FAILED)
+        err = ctl_query(ctl->kv, "KV.DATABASES", NULL, &reply);
+    if (err == KV_OK && ctl->json) {
+        put_list_json(ctl, reply, list);
+    } else if (err == KV_OK) {
         put_list_text(reply, ctl->colour);
+        ctl_rules_put(ctl, list);
     }
-    return CTL_DONE;
+    json_decref(list);
+    return err == KV_OK ? CTL_DONE : ctl_failed(ctl, err);
 }
 
 /* Returns why the arguments of "database set" are invalid, or NULL. */

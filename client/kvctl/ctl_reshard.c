@@ -11,6 +11,7 @@
 #include "client/kvctl/ctl_util.h"
 #include "storage/base/input.h"
 #include "storage/format/space.h"
+#include "client/resp/slot_rules.h"
 
 #define POLL_MS 100
 #define NAMES_MAX 16u    /* Of nodes or databases. */
@@ -18,9 +19,10 @@
 #define CONTINUES "The operation continues in the cluster: `kvctl shard list` shows its progress"
 
 struct request {
-    struct kv_bytes words[NAMES_MAX + 3];
+    struct kv_bytes words[SLOT_RULES_MAX + NAMES_MAX];
     size_t count;
     bool is_idempotent;
+    char pattern_count[8];
     char done[96]; /* What to print after success. */
 };
 
@@ -28,7 +30,8 @@ static struct request request_of(const char *verb, const struct ctl_args *args)
 {
     struct request request = {.words = {kv_text("KV.SHARD"), kv_text(verb)},
                               .count = 2,
-                              .is_idempotent = !streq(verb, "ADD") && !streq(verb, "REMOVE")};
+                              .is_idempotent = !streq(verb, "ADD") && !streq(verb, "REMOVE") &&
+                                               !streq(verb, "UNGROUP")};
     for (size_t i = 0; i < args->count; i++) request.words[request.count++] = args->words[i];
     return request;
 }
@@ -200,20 +203,51 @@ static bool is_shard(const struct ctl *ctl, struct kv_bytes word)
     return false;
 }
 
+/* Starts a request with the database, which is the first word. False after a usage error. */
+static bool begin_on_database(const struct ctl *ctl, const struct ctl_args *args, const char *verb,
+                              const char *outcome, struct request *request)
+{
+    int64_t database = 0;
+    *request = request_of(verb, args);
+    request->count = 3;
+    if (!ctl_number(args->words[0], 0, SPACE_DATABASES - 1, &database)) {
+        (void)ctl_complain(ctl, CTL_USAGE, "usage", "DB must be a number from 0 to 15");
+        return false;
+    }
+    (void)snprintf(request->done, sizeof request->done, "database %" PRId64 " %s", database,
+                   outcome);
+    return true;
+}
+
+/* Adds the count, the values of --only and the words after the database. False after a usage error. */
+static bool add_patterns(const struct ctl *ctl, const struct ctl_args *args,
+                         struct request *request)
+{
+    struct kv_bytes value;
+    size_t count = args->count - 1;
+    for (size_t at = 0; ctl_next_value(args, CTL_ONLY, &at, &value);) count++;
+    if (count > SLOT_RULES_MAX) {
+        (void)ctl_complain(ctl, CTL_USAGE, "usage", "a database cannot exceed %u rules",
+                           SLOT_RULES_MAX);
+        return false;
+    }
+    (void)snprintf(request->pattern_count, sizeof request->pattern_count, "%zu", count);
+    request->words[request->count++] = kv_text(request->pattern_count);
+    for (size_t at = 0; ctl_next_value(args, CTL_ONLY, &at, &value);)
+        request->words[request->count++] = value;
+    for (size_t i = 1; i < args->count; i++) request->words[request->count++] = args->words[i];
+    return true;
+}
+
 static enum ctl_exit run_on_database(struct ctl *ctl, const struct ctl_args *args, const char *verb)
 {
-    struct request request = request_of(verb, args);
-    int64_t database = 0;
-    if (!ctl_number(args->words[0], 0, SPACE_DATABASES - 1, &database))
-        return ctl_complain(ctl, CTL_USAGE, "usage", "DB must be a number from 0 to 15");
-    if (args->count > 1 && !is_shard(ctl, args->words[1])) return CTL_USAGE;
-    const char *shards = args->options[CTL_SHARDS].data;
-    if (shards != NULL && (shards[0] == 0 || shards[strspn(shards, "0123456789, ")] != 0))
-        return ctl_complain(ctl, CTL_USAGE, "usage", "--shards takes numbers, such as 1,2,3");
-    add_option(&request, "SHARDS", args->options[CTL_SHARDS]);
-    (void)snprintf(request.done, sizeof request.done, "database %" PRId64 " is %s%.20s", database,
-                   args->count > 1 ? "whole in shard " : "split",
-                   args->count > 1 ? (const char *)args->words[1].data : "");
+    struct request request;
+    char outcome[48];
+    (void)snprintf(outcome, sizeof outcome, "is whole in shard %.20s",
+                   (const char *)args->words[1].data);
+    if (!begin_on_database(ctl, args, verb, outcome, &request) || !is_shard(ctl, args->words[1]))
+        return CTL_USAGE;
+    request.words[request.count++] = args->words[1];
     return run(ctl, args, &request);
 }
 
@@ -224,7 +258,40 @@ enum ctl_exit ctl_reshard_move(struct ctl *ctl, const struct ctl_args *args)
 
 enum ctl_exit ctl_reshard_split(struct ctl *ctl, const struct ctl_args *args)
 {
-    return run_on_database(ctl, args, "SPLIT");
+    struct request request;
+    const char *shards = args->options[CTL_SHARDS].data;
+    if (!begin_on_database(ctl, args, "SPLIT", "is split", &request)) return CTL_USAGE;
+    if (shards != NULL && (shards[0] == 0 || shards[strspn(shards, "0123456789, ")] != 0))
+        return ctl_complain(ctl, CTL_USAGE, "usage", "--shards takes numbers, such as 1,2,3");
+    add_option(&request, "SHARDS", args->options[CTL_SHARDS]);
+    if (ctl_is_given(args, CTL_ONLY)) {
+        request.words[request.count++] = kv_text("ONLY");
+        if (!add_patterns(ctl, args, &request)) return CTL_USAGE;
+    } else if (args->count > 1) {
+        return ctl_complain(ctl, CTL_USAGE, "usage",
+                            "usage: kvctl database split DB; put --shards before shards, and "
+                            "--only before prefixes");
+    }
+    return run(ctl, args, &request);
+}
+
+enum ctl_exit ctl_reshard_group(struct ctl *ctl, const struct ctl_args *args)
+{
+    struct request request;
+    if (!begin_on_database(ctl, args, "GROUP", "has the new rules", &request) ||
+        !add_patterns(ctl, args, &request))
+        return CTL_USAGE;
+    add_option(&request, "AS", args->options[CTL_AS]);
+    return run(ctl, args, &request);
+}
+
+enum ctl_exit ctl_reshard_ungroup(struct ctl *ctl, const struct ctl_args *args)
+{
+    struct request request;
+    if (!begin_on_database(ctl, args, "UNGROUP", "no longer has the rule", &request))
+        return CTL_USAGE;
+    request.words[request.count++] = args->words[1];
+    return run(ctl, args, &request);
 }
 
 enum ctl_exit ctl_reshard_merge(struct ctl *ctl, const struct ctl_args *args)

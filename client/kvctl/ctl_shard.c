@@ -9,6 +9,7 @@
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
 #include "node/setup/shard_loss.h"
+#include "client/kvctl/ctl_rules.h"
 
 #define POLL_MS 100
 
@@ -171,6 +172,7 @@ void ctl_shard_put(const struct ctl *ctl, const json_t *list)
     for (size_t i = 0; i < json_array_size(shards); i++)
         put_row(&table, list, json_array_get(shards, i));
     ctl_table_print(&table, ctl->colour);
+    ctl_rules_put(ctl, list);
     const json_t *operation = json_object_get(list, "operation");
     const bool is_running = streq(ctl_shard_text(operation, "state"), "running");
     if (!is_running && !streq(ctl_shard_text(operation, "state"), "failed")) return;

@@ -44,6 +44,8 @@ enum ctl_exit ctl_reshard_add(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_reshard_remove(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_reshard_move(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_reshard_split(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit ctl_reshard_group(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit ctl_reshard_ungroup(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_reshard_merge(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_reshard_rebalance(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_reshard_cancel(struct ctl *ctl, const struct ctl_args *args);

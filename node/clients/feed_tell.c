@@ -200,7 +200,7 @@ static bool is_wanted(const struct feed *feed, const struct effect *effect)
     if (effect->space != space_of_keys(feed->database) || !feed_is_public(effect)) return false;
     if (effect->kind == EFFECT_FLUSH) return feed->sought_id == 0;
     return span_has(&feed->span, effect->key) &&
-           (feed->part == NULL || token_part_has(feed->part, slot_of_key(effect->key)));
+           (feed->part == NULL || token_part_has_key(feed->part, effect->key));
 }
 
 bool feed_ends_search(const struct migration_record *record, uint64_t id)
@@ -509,6 +509,9 @@ static enum err tell_entry(struct core *core, struct feed *feed, const struct re
             return pass_boundary(core, feed, record, &effect, revision);
         if (feed->part != NULL && pass_cutover(core, feed, &effect, revision)) return ERR_MORE;
         if (!is_wanted(feed, &effect)) continue;
+        /* The event would list slots, from which a client cannot tell which grouped keys to delete. */
+        if (effect.kind == EFFECT_FLUSH && feed->part != NULL && feed->part->rules.count > 0)
+            return ERR_NOT_FOUND;
         if (feed->row_count == 0) note_commit(core, feed, record);
         if (!change_has_more(&feed->change))
             err = put_row(core, feed, record->payload, &effect, revision, budget);

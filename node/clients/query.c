@@ -89,8 +89,8 @@ static void query_free(struct query *query)
 /* The token names the slots to read, which may have migrated since. */
 static enum query_result use_token(struct query *query, struct eval *eval)
 {
-    if (query->kind == QUERY_POINT &&
-        !token_part_has(query->part, slot_of_key(buf_slice(&query->from)))) {
+    if (!token_part_load_rules(query->part, eval)) return query_compacted(query, eval);
+    if (query->kind == QUERY_POINT && !token_part_has_key(query->part, buf_slice(&query->from))) {
         eval->session->head.is_wrong_shard = eval->waits = true;
         eval->session->head.shard_hint = SHARD_NONE;
         return QUERY_MORE;
@@ -448,6 +448,14 @@ static void load_revisions(struct query *query, const struct eval *eval, struct 
         query->revisions = (struct ownership_revisions){0};
 }
 
+/* Rules have no effect in a whole database. */
+static uint32_t listed_slot(const struct query *query, const struct eval *eval, struct slice key)
+{
+    return ownership_is_whole(eval->shard, eval->selected)
+               ? slot_of_key(key)
+               : ownership_slot_of(eval->shard, query->database, key);
+}
+
 /* Writes one element. ERR_AGAIN: its value is still being read. */
 static enum err put_element(struct query *query, struct eval *eval,
                             const struct keydir_entry *entry, int64_t *budget)
@@ -462,7 +470,7 @@ static enum err put_element(struct query *query, struct eval *eval,
                           user_sees_key(eval->session->user, eval->selected, info.key, &steps);
         *budget -= (int64_t)(steps / WORK_STEPS_PER_QUERY_UNIT);
         if (!fits || ownership_is_foreign(eval->shard, query->database, info.key)) return OK;
-        if (query->has_slot && slot_of_key(info.key) != query->slot) return OK;
+        if (query->has_slot && listed_slot(query, eval, info.key) != query->slot) return OK;
         if (!query->options.count_only) resp_put_bulk(&query->gathered, info.key);
         query->done++;
         return OK;
@@ -551,8 +559,7 @@ static enum query_result walk_window(struct query *query, struct eval *eval, int
             return QUERY_AGAIN;
         }
         const struct slice key = keydir_info(entry).key;
-        if (reserved_key(key) ||
-            (query->part != NULL && !token_part_has(query->part, slot_of_key(key)))) {
+        if (reserved_key(key) || (query->part != NULL && !token_part_has_key(query->part, key))) {
             past_pass(past, key);
             continue;
         }

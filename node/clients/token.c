@@ -5,6 +5,7 @@
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "storage/base/mem.h"
+#include "node/shard/ownership.h"
 
 #define RUN_SIZE 3u
 #define DIGIT_BITS 5u
@@ -160,6 +161,7 @@ static struct token_part *part_of(const struct token *token, uint32_t shard)
         for (uint32_t slot = run.first; run.shard == shard && slot <= run.last; slot++)
             part->slots[slot / 64] |= UINT64_C(1) << slot % 64;
     }
+    part->is_partial = (token->shards >> shard & 1) != 0 && token->shards != UINT64_C(1) << shard;
     return part;
 }
 
@@ -178,6 +180,13 @@ struct token_part *token_part_create(struct eval *eval, struct slice text)
     }
     token_close(&token);
     return part;
+}
+
+bool token_part_load_rules(struct token_part *part, const struct eval *eval)
+{
+    if (!part->is_partial) return true;
+    part->rules = ownership_get(eval->shard, eval->selected)->rules;
+    return revision_index(part->revision) >= ownership_rules_index(eval->shard, eval->selected);
 }
 
 void token_part_format(const struct token_part *part, struct buf *text)

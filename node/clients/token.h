@@ -56,13 +56,22 @@ void token_close(struct token *token);
 struct token_part {
     uint64_t revision;
     uint64_t slots[SLOT_COUNT / 64];
+    bool is_partial; /* It has some slots, but not all. */
+    struct slot_rules
+        rules; /* Those at the revision, if it is partial. They last until its slots change. */
 };
 
 /* Gives the part of the token @text for the shard of @eval, which may have no slots. NULL: an error was replied. */
 struct token_part *token_part_create(struct eval *eval, struct slice text);
+/* Call once the shard has applied the part's revision. False: the rules of that time are no longer known. */
+bool token_part_load_rules(struct token_part *part, const struct eval *eval);
 static inline bool token_part_has(const struct token_part *part, uint32_t slot)
 {
     return (part->slots[slot / 64] >> slot % 64 & 1) != 0;
+}
+static inline bool token_part_has_key(const struct token_part *part, struct slice key)
+{
+    return token_part_has(part, slot_rules_place(&part->rules, key));
 }
 /* Appends the slots as text, such as "0-99,200-200". */
 void token_part_format(const struct token_part *part, struct buf *text);

@@ -250,9 +250,9 @@ static bool may_cache(struct tracking *tracking, const struct tracker *tracker, 
 static bool is_foreign(struct shard *shard, uint32_t databases, struct slice key)
 {
     if (shard->ownership == NULL) return false;
-    const uint32_t slot = slot_of_key(key);
     for (; databases != 0; databases &= databases - 1) {
-        if (!ownership_owns(shard, (uint32_t)__builtin_ctz(databases), slot)) return true;
+        if (!ownership_has_key(ownership_get(shard, (uint32_t)__builtin_ctz(databases)), key))
+            return true;
     }
     return false;
 }

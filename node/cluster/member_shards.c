@@ -9,6 +9,7 @@
 #include "node/shard/eval.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
+#include "node/shard/cluster_version.h"
 
 bool member_shards_exist(const struct shard_map *map)
 {
@@ -93,6 +94,9 @@ bool member_shards_admit(struct eval *eval, const struct member_reconcile_view *
 {
     if (level < WIRE_LEVEL_LARGE && eval->core->sharding->map != NULL)
         return eval_error(eval, "REFUSED too_old this version does not support shards: upgrade it");
+    if (level < WIRE_LEVEL_RULES && cluster_version_logged(eval->shard) >= WIRE_LEVEL_RULES)
+        return eval_error(
+            eval, "REFUSED too_old this version does not support placement rules: upgrade it");
     if (bus_self(eval->core).shard == 0) return true;
     /* A replica's directory id is also its Raft id. */
     bool is_known = !view->member_check.is_changing &&

@@ -71,6 +71,7 @@ static bool read_database(struct request *request)
     if ((uint64_t)database >= request->eval->shard->config->databases)
         return eval_error(request->eval, DATABASES_RANGE_TEXT);
     request->operation.database = (uint8_t)database;
+    request->operation.rules = request->map->rules[database];
     return true;
 }
 
@@ -151,6 +152,10 @@ static bool read_options(struct request *request, uint32_t at)
             request->is_dry_run = true;
         } else if (kind == SHARD_OPERATION_REMOVE && slice_equal_fold(word, "force")) {
             request->is_forced = true;
+        } else if (kind == SHARD_OPERATION_SPLIT && slice_equal_fold(word, "only") &&
+                   at + 1 < eval->count) {
+            at++;
+            if (!cmd_shard_read_patterns(eval, &at, &request->operation)) return false;
         } else if (starts_list && list == NULL && at + 1 < eval->count) {
             list = &eval->args[++at];
         } else {
@@ -177,6 +182,15 @@ static bool read_arguments(struct request *request)
         for (uint32_t id = 0; id < SHARDS_MAX; id++)
             if (request->map->shards[id].state == SHARD_ACTIVE) operation->targets |= 1ull << id;
         return read_database(request) && read_options(request, 3);
+    case SHARD_OPERATION_GROUP: {
+        uint32_t at = 3;
+        return read_database(request) && cmd_shard_read_patterns(request->eval, &at, operation) &&
+               read_options(request, at + 1);
+    }
+    case SHARD_OPERATION_UNGROUP:
+        return read_database(request) &&
+               cmd_shard_read_ungroup(request->eval, request->map, operation) &&
+               read_options(request, 4);
     default: return read_options(request, 2);
     }
 }
@@ -188,20 +202,20 @@ static void warn(struct request *request, const char *text)
     buf_append(&request->warnings, text, strlen(text) + 1);
 }
 
-static bool supports_shards(struct request *request)
+bool cmd_shard_supports(struct eval *eval, uint8_t level, const char *feature)
 {
-    const struct shard *shard = request->eval->shard;
+    const struct shard *shard = eval->shard;
     for (uint32_t i = 0; i < shard->peers->count; i++) {
         const struct peer *peer = &shard->peers->list[i];
         if (!peer_exists(peer) ||
-            (peer->is_known ? peer->level : cluster_version_logged(shard)) >= WIRE_LEVEL_LARGE)
+            (peer->is_known ? peer->level : cluster_version_logged(shard)) >= level)
             continue;
         return eval_errorf(
-            request->eval,
+            eval,
             peer->is_known
-                ? "REFUSED too_old %s runs a version that does not support shards: upgrade it"
-                : "REFUSED too_old %s has not yet reported whether it supports shards: start it",
-            peer->identity.name);
+                ? "REFUSED too_old %s runs a version that does not support %s: upgrade it"
+                : "REFUSED too_old %s has not yet reported whether it supports %s: start it",
+            peer->identity.name, feature);
     }
     return true;
 }
@@ -212,7 +226,7 @@ static bool plan_add(struct request *request, const struct placement *placement)
     const struct shard_map *map = request->map;
     const uint64_t *nodes = request->operation.nodes;
     struct placement_step step = {0};
-    if (!supports_shards(request)) return false;
+    if (!cmd_shard_supports(eval, WIRE_LEVEL_LARGE, "shards")) return false;
     const bool is_placed = placement_new_shard(placement, &step);
     if (step.shard == 0)
         return eval_errorf(eval, "REFUSED full a cluster cannot exceed %u shards", SHARDS_MAX);
@@ -294,7 +308,7 @@ static void warn_of_split(struct request *request)
 {
     const struct shard_map *map = request->map;
     const uint32_t database = request->operation.database;
-    if (request->steps.size == 0) {
+    if (request->operation.targets == 1ull << map->owners[database][0]) {
         warn(
             request,
             "the database stays whole, because a split needs another shard: see `kvctl shard add`");
@@ -336,7 +350,8 @@ static void warn_of_replacement(struct request *request)
 {
     const struct shard_operation *running = &request->map->operation;
     if (running->is_running && request->map->is_split[running->database] &&
-        (running->kind == SHARD_OPERATION_SPLIT || running->kind == SHARD_OPERATION_MERGE))
+        (running->kind == SHARD_OPERATION_SPLIT || running->kind == SHARD_OPERATION_MERGE ||
+         running->has_rules))
         buf_printf(&request->warnings,
                    "database %u stays split, so commands on keys of several shards are slower: "
                    "`kvctl database merge %u SHARD` makes it whole%c",
@@ -374,6 +389,12 @@ static bool plan_forced_removal(struct request *request, struct placement *place
     return true;
 }
 
+static bool takes_rules(enum shard_operation_kind kind)
+{
+    return kind == SHARD_OPERATION_SPLIT || kind == SHARD_OPERATION_GROUP ||
+           kind == SHARD_OPERATION_UNGROUP;
+}
+
 static bool plan(struct request *request, struct placement *placement)
 {
     const struct shard_operation *operation = &request->operation;
@@ -391,6 +412,10 @@ static bool plan(struct request *request, struct placement *placement)
                            operation->database);
     if (request->is_forced && !plan_forced_removal(request, placement)) return false;
     if (kind == SHARD_OPERATION_REBALANCE) list_obstacles(request);
+    if (takes_rules(kind) &&
+        !cmd_shard_plan_rules(request->eval, map, placement, &request->operation, &request->steps,
+                              &request->warnings))
+        return false;
     if (!cmd_shard_simulate(request->eval, map, placement, operation, &request->steps,
                             &request->warnings))
         return false;
@@ -433,12 +458,20 @@ static bool attach(struct request *request)
     const struct shard_operation *running = &request->map->operation;
     struct shard_operation *operation = &request->operation;
     if (operation->kind == SHARD_OPERATION_ADD) operation->shard = running->shard;
+    /* cmd_shard_plan_rules() has chosen these. */
+    if (running->has_rules && takes_rules(operation->kind)) {
+        operation->shard = running->shard;
+        if (operation->kind != SHARD_OPERATION_SPLIT) operation->targets = running->targets;
+    }
+    const struct slot_rules *rules = running->has_rules ? &running->rules
+                                                        : &request->map->rules[running->database];
     if (!running->is_running)
         return eval_error(request->eval,
                           "REFUSED busy a migration is finishing: try again in a moment");
     if (request->is_dry_run || running->error[0] != 0 || running->kind != operation->kind ||
         running->shard != operation->shard || running->database != operation->database ||
         running->targets != operation->targets ||
+        (takes_rules(operation->kind) && !slot_rules_equal(rules, &operation->rules)) ||
         memcmp(running->nodes, operation->nodes, sizeof running->nodes) != 0)
         return eval_errorf(request->eval,
                            "REFUSED busy operation %" PRIu64
@@ -462,8 +495,9 @@ static bool submit(struct request *request)
     if (!is_valid || request->is_dry_run) return is_valid;
     if (request->operation.kind == SHARD_OPERATION_REBALANCE) release_choices(request->eval, map);
     if (request->steps.size == 0) return true;
-    /* Logs the cluster version, which plan_add() has checked. Older releases are then rejected as peers. */
-    (void)cluster_version_has(request->eval->shard, WIRE_LEVEL_LARGE);
+    /* Logs the cluster version, which plan() has checked. Older releases are then rejected as peers. */
+    (void)cluster_version_has(request->eval->shard,
+                              request->operation.has_rules ? WIRE_LEVEL_RULES : WIRE_LEVEL_LARGE);
     request->operation.id = map->operation.id + 1;
     map->operation = request->operation;
     if (map->operation.kind == SHARD_OPERATION_ADD)

@@ -20,6 +20,17 @@ const struct shard_node *cmd_shard_find_node(const struct shard_map *map, struct
 bool cmd_shard_simulate(struct eval *eval, const struct shard_map *map, struct placement *placement,
                         const struct shard_operation *operation, struct buf *steps,
                         struct buf *warnings);
+/* cmd_shard_rules.c. These two change the rules of @operation, and return false after an error reply. The first reads a
+ * count at *@at and as many patterns, and leaves *@at at the last one. */
+bool cmd_shard_read_patterns(struct eval *eval, uint32_t *at, struct shard_operation *operation);
+bool cmd_shard_read_ungroup(struct eval *eval, const struct shard_map *map,
+                            struct shard_operation *operation);
+/* If the rules of @operation are new, completes it, and does what cmd_shard_simulate() does up to their change. */
+bool cmd_shard_plan_rules(struct eval *eval, const struct shard_map *map,
+                          struct placement *placement, struct shard_operation *operation,
+                          struct buf *steps, struct buf *warnings);
+/* Checks that all members have the feature @level, which errors call @feature. */
+bool cmd_shard_supports(struct eval *eval, uint8_t level, const char *feature);
 /* Writes such @texts as a list. */
 void cmd_shard_put_texts(struct json *json, const char *name, const struct buf *texts);
 /* Closes the outermost map of @json, replies with the text, and frees it. */

@@ -123,6 +123,23 @@ static void put_operation(struct json *json, struct core *core,
     json_end(json);
 }
 
+static void put_rules(struct json *json, const struct shard_map *map)
+{
+    json_list(json, "rules");
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        for (uint32_t i = 0; i < map->rules[database].count; i++) {
+            const struct slot_rule *rule = &map->rules[database].list[i];
+            json_map(json, NULL);
+            json_number(json, "db", database);
+            json_text(json, "pattern", rule->pattern);
+            json_text(json, "name", rule->name);
+            json_bool(json, "spread", rule->is_spread);
+            json_end(json);
+        }
+    }
+    json_end(json);
+}
+
 void cmd_shard_list(struct eval *eval)
 {
     struct buf text = {0};
@@ -150,6 +167,7 @@ void cmd_shard_list(struct eval *eval)
     for (uint32_t database = 0; database < SPACE_DATABASES; database++)
         if (map->is_split[database]) json_number(&json, NULL, database);
     json_end(&json);
+    put_rules(&json, map);
     if (map->operation.id != 0) {
         put_operation(&json, eval->core, &map->operation);
     } else {

@@ -56,15 +56,23 @@ static void call(struct core *core, struct control_leader *leader, uint32_t shar
     const struct bus_address to = shard_status_address(core, shard);
     const struct shard_map *map = &leader->next;
     char texts[NUMBERS_MAX][24];
-    struct slice args[NUMBERS_MAX + 2] = {slice_text(name)};
+    struct slice args[NUMBERS_MAX + 3] = {slice_text(name)};
     if (to.node == 0 || leader->rpc.pending_count > 0) return;
     for (uint32_t i = 0; i < count; i++) {
         (void)snprintf(texts[i], sizeof texts[i], "%" PRIu64, numbers[i]);
         args[1 + i] = slice_text(texts[i]);
     }
-    if (must_abort(map)) args[++count] = slice_text("ABORT");
+    struct buf rules = {0};
+    if (must_abort(map)) {
+        args[++count] = slice_text("ABORT");
+    } else if (count == NUMBERS_MAX && map->rules[map->migration.range.database].count > 0) {
+        slot_rules_encode(&map->rules[map->migration.range.database], &rules);
+        args[++count] = slice_text("RULES");
+        args[++count] = buf_slice(&rules);
+    }
     leader->rpc_version = map->version;
     rpc_send(core, &leader->rpc, to, args, 1 + count);
+    buf_close(&rules);
 }
 
 static bool starts_with(struct slice text, const char *prefix)

@@ -14,7 +14,8 @@
 
 const char *control_operation_name(enum shard_operation_kind kind)
 {
-    static const char *const names[] = {"add", "remove", "move", "split", "merge", "rebalance"};
+    static const char *const names[] = {"add",   "remove",    "move",  "split",
+                                        "merge", "rebalance", "group", "ungroup"};
     return names[kind];
 }
 
@@ -198,8 +199,9 @@ static void limit_range(const struct shard *shard, const struct control_leader *
     step->first = (uint16_t)(step->last + 1u - count);
 }
 
-/* Returns true if the planner has no further step. */
-static bool plan(struct core *core, struct control_leader *leader)
+/* Returns true if the planner has no further step towards @goal. */
+static bool plan(struct core *core, struct control_leader *leader,
+                 const struct shard_operation *goal)
 {
     struct shard_map *map = &leader->next;
     struct placement placement;
@@ -207,7 +209,7 @@ static bool plan(struct core *core, struct control_leader *leader)
     if (map->operation.kind == SHARD_OPERATION_REBALANCE && !may_rebalance(core, leader))
         return false;
     control_plan_init(core, map, SPACE_DATABASES, &placement);
-    const enum placement_result result = control_plan_next(&placement, &map->operation, &step);
+    const enum placement_result result = control_plan_next(&placement, goal, &step);
     placement_close(&placement);
     if (step.kind == PLACEMENT_MOVE_SLOTS) limit_range(core->shard, leader, &step);
     if (result == PLACEMENT_STEP) start_step(core, leader, &step);
@@ -222,6 +224,21 @@ static bool plan(struct core *core, struct control_leader *leader)
         buf_close(&text);
     }
     return result == PLACEMENT_DONE;
+}
+
+/* The rules change while the database is whole, so that no key changes its owner by them. */
+static void advance_rules(struct core *core, struct control_leader *leader)
+{
+    struct shard_map *map = &leader->next;
+    const uint8_t database = map->operation.database;
+    const struct shard_operation merge = {
+        .kind = SHARD_OPERATION_MERGE, .shard = map->operation.shard, .database = database};
+    if (!map->is_split[database]) {
+        map->rules[database] = map->operation.rules;
+        map->rules_versions[database] = map->version + 1;
+    } else if (plan(core, leader, &merge)) {
+        control_migration_unsplit(core, leader, database);
+    }
 }
 
 /* Only a lost shard still has slots at this point. */
@@ -250,7 +267,8 @@ static void finish(struct core *core, struct control_leader *leader)
     struct shard_operation *operation = &map->operation;
     const bool has_failed = operation->error[0] != 0;
     const bool wants_whole = operation->kind == SHARD_OPERATION_MERGE ||
-                             (operation->kind == SHARD_OPERATION_SPLIT && has_failed);
+                             ((operation->kind == SHARD_OPERATION_SPLIT || operation->has_rules) &&
+                              has_failed);
     if (wants_whole && map->is_split[operation->database] &&
         shard_map_run_end(map, operation->database, 0) == SLOT_COUNT - 1) {
         control_migration_unsplit(core, leader, operation->database);
@@ -288,5 +306,11 @@ void control_operation_advance(struct core *core, struct control_leader *leader)
             return;
         }
     }
-    if (map->operation.error[0] != 0 || plan(core, leader)) finish(core, leader);
+    const struct shard_operation *operation = &map->operation;
+    if (operation->error[0] == 0 && operation->has_rules &&
+        !slot_rules_equal(&operation->rules, &map->rules[operation->database])) {
+        advance_rules(core, leader);
+    } else if (operation->error[0] != 0 || plan(core, leader, operation)) {
+        finish(core, leader);
+    }
 }

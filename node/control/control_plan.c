@@ -85,7 +85,12 @@ enum placement_result control_plan_next(const struct placement *placement,
     case SHARD_OPERATION_REMOVE: goal.kind = PLACEMENT_VACATE; break;
     case SHARD_OPERATION_MOVE:
     case SHARD_OPERATION_MERGE: goal.kind = PLACEMENT_GATHER; break;
-    case SHARD_OPERATION_SPLIT: goal.kind = PLACEMENT_SPLIT; break;
+    case SHARD_OPERATION_SPLIT:
+    case SHARD_OPERATION_GROUP:
+    case SHARD_OPERATION_UNGROUP:
+        if (operation->targets == 0) return PLACEMENT_DONE;
+        goal.kind = PLACEMENT_SPLIT;
+        break;
     case SHARD_OPERATION_REBALANCE: goal.kind = PLACEMENT_REBALANCE; break;
     }
     return placement_next(placement, &goal, step);

@@ -7,6 +7,7 @@
 #include "node/util/context.h"
 #include "node/util/counters.h"
 #include "storage/base/mem.h"
+#include "storage/store_past.h"
 #include "storage/store_value.h"
 
 #define SCAN_KEYS 2048u
@@ -37,6 +38,8 @@ struct ownership_split {
     uint64_t turn;    /* Of the last call of ownership_prepare_split(). */
     uint64_t batch;   /* No more keys or subkeys are listed until this batch is applied. */
     uint64_t cursor;
+    const struct slot_rules *rules;
+    uint64_t scanned_revision; /* The newest one once the scan's batch was applied; 0: not yet. */
     bool is_scanned;
     bool is_out_of_memory;
     uint64_t full_until_ms;   /* The next copy waits for memory until then; 0: it does not. */
@@ -67,17 +70,20 @@ static struct slice key_at(const struct keydir *keys, uint64_t rank, struct buf 
 
 /* ---- finding work ---------------------------------------------------------------------------- */
 
-static bool is_misplaced(struct slice key, const struct metadata *metadata)
+static bool is_misplaced(const struct ownership_split *split, struct slice key,
+                         const struct metadata *metadata)
 {
-    return (metadata->flags & METADATA_SUBKEYS) != 0 &&
-           ((uint32_t)metadata->id.bytes[0] << 8 | metadata->id.bytes[1]) != slot_of_key(key);
+    if ((metadata->flags & METADATA_SUBKEYS) == 0) return false;
+    const uint32_t slot = slot_rules_place(split->rules, key);
+    return ((uint32_t)metadata->id.bytes[0] << 8 | metadata->id.bytes[1]) != slot;
 }
 
 static void note_key(struct ownership_split *split, struct slice key, uint32_t type,
                      struct slice value)
 {
     struct metadata metadata;
-    if (type != KEY_STRING && metadata_decode(value, &metadata) && is_misplaced(key, &metadata))
+    if (type != KEY_STRING && metadata_decode(value, &metadata) &&
+        is_misplaced(split, key, &metadata))
         add_key(split->misplaced, key);
 }
 
@@ -170,7 +176,7 @@ static void begin_copy(struct shard *shard, struct ownership_split *split, struc
     struct copy *copy = &split->copy;
     copy->from = from;
     copy->to = gc_new_garbage_in(shard, split->stored,
-                                 (uint16_t)slot_of_key(buf_slice(&copy->key)));
+                                 (uint16_t)slot_rules_place(split->rules, buf_slice(&copy->key)));
     copy->stale = keydir_create(shard->storage_id);
     assign(&copy->next, slice_of(from.bytes, ELEMENT_ID_SIZE));
     batches_each(&shard->batches, space_of_elements(split->stored), note_subkey, copy);
@@ -278,7 +284,7 @@ static bool advance_copy(struct shard *shard, struct ownership_split *split, boo
     const struct slice key = copy->stale != NULL ? buf_slice(&copy->key)
                                                  : key_at(split->misplaced, 0, &copy->key);
     const enum key_type type = view_subkeys(shard, space_of_keys(split->stored), key, &metadata);
-    if (type != KEY_STRING && is_misplaced(key, &metadata)) {
+    if (type != KEY_STRING && is_misplaced(split, key, &metadata)) {
         if (!element_id_equal(&metadata.id, &copy->from)) end_copy(shard, split);
         if (copy->stale == NULL && !may_begin_copy(shard, split, &metadata.id)) return false;
         if (copy->stale == NULL) begin_copy(shard, split, metadata.id);
@@ -321,6 +327,16 @@ static bool has_misplaced_delta(struct shard *shard, uint32_t stored)
             return true;
     }
     return false;
+}
+
+/* An intent from before the rules changed may create a collection with the slot that its key had then. */
+static bool has_earlier_intent(struct shard *shard, struct ownership_split *split)
+{
+    if (ownership_rules_index(shard, split->database) == 0) return false;
+    if (split->scanned_revision == 0) split->scanned_revision = store_newest_revision(shard->store);
+    return lock_check(shard, &(struct lock_request){.scope = LOCK_ANY_KEY,
+                                                    .databases = 1u << split->stored,
+                                                    .revision = split->scanned_revision}) != 0;
 }
 
 static void scan_keys(struct shard *shard, struct ownership_split *split)
@@ -381,7 +397,7 @@ NOINLINE void ownership_split_turn(struct shard *shard)
     } else if (is_applied && !split->is_scanned) {
         scan_keys(shard, split);
     } else if (is_applied && ownership_is_applied(shard) && shard->jobs.roll_forward == NULL &&
-               !has_misplaced_delta(shard, split->stored)) {
+               !has_earlier_intent(shard, split) && !has_misplaced_delta(shard, split->stored)) {
         ownership_put_aligned(shard, split->database);
         close_split(shard);
     }
@@ -406,6 +422,7 @@ bool ownership_prepare_split(struct shard *shard, uint32_t database)
         *ownership->split = (struct ownership_split){.database = (uint8_t)database,
                                                      .stored = databases_stored(shard, database),
                                                      .version = state->version,
+                                                     .rules = &state->record.rules,
                                                      .batch = view_newest_batch(shard),
                                                      .misplaced = keydir_create(shard->storage_id)};
     }

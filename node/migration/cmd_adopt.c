@@ -10,12 +10,15 @@
 #include "node/shard/databases.h"
 #include "node/util/sharding.h"
 
-static void own_slots(struct migration *migration, const struct shard_migration *wanted)
+static void own_slots(struct migration *migration, const struct shard_map *map)
 {
+    const struct shard_migration *wanted = &map->migration;
     struct shard *shard = migration->shard;
     const struct slot_range range = wanted->range;
     struct ownership_record ownership = migration_ownership_with(shard, range, true);
     ownership.is_split = wanted->is_split;
+    /* A shard that owns slots has the rules already. */
+    (void)migration_set_rules(shard, range.database, &map->rules[range.database], &ownership);
     ownership_put(shard, range.database, &ownership);
     (void)cluster_version_has(shard, WIRE_LEVEL_LARGE); /* Logs the level. */
     const struct migration_record record = {
@@ -49,7 +52,7 @@ static const char *advance(struct migration *migration, uint64_t id, const char 
                       "space";
         return "running";
     }
-    own_slots(migration, &map->migration);
+    own_slots(migration, map);
     return "done";
 }
 

@@ -33,8 +33,11 @@ static void adopt(struct migration *migration, struct migration_record *record,
                                         .stored_database = databases_stored(shard, range.database),
                                         .peer = request->record.peer,
                                         .is_split = request->record.is_split};
-    if (request->kind == MIGRATION_BEGIN && migration_owned_count(shard, range) == 0) {
-        const struct ownership_record ownership = migration_ownership_with(shard, range, false);
+    struct ownership_record ownership = migration_ownership_with(shard, range, false);
+    struct slot_rules rules;
+    if (request->kind == MIGRATION_BEGIN && migration_owned_count(shard, range) == 0 &&
+        slot_rules_decode(request->payload, &rules) &&
+        migration_set_rules(shard, range.database, &rules, &ownership)) {
         ownership_put(shard, range.database, &ownership);
         (void)cluster_version_has(shard,
                                   WIRE_LEVEL_LARGE); /* Logs the level, which sharding requires. */

@@ -1,13 +1,13 @@
 /* cmd_migrate.c - the internal commands with which the controller drives the source of a migration.
  *
- *   "\r\nmigrate" id database first last target is_split [ABORT]   -> state, keys copied, keys in total, reason
+ *   "\r\nmigrate" id database first last target is_split [ABORT | RULES rules]   -> state, keys copied, keys in total, reason
  *   "\r\nunsplit" database
  *
  * The reason, or an error reply, appears in the operation's progress. The controller polls again after an error. */
 #include "node/migration/migration_inner.h"
 #include "node/shard/databases.h"
 
-enum { ARG_ID = 1, ARG_DATABASE, ARG_FIRST, ARG_LAST, ARG_TARGET, ARG_SPLIT, ARG_ABORT };
+enum { ARG_ID = 1, ARG_DATABASE, ARG_FIRST, ARG_LAST, ARG_TARGET, ARG_SPLIT, ARG_ABORT, ARG_RULES };
 
 static struct slot_range all_slots(uint8_t database)
 {
@@ -19,7 +19,12 @@ static uint32_t slot_count(struct slot_range range)
     return range.last + 1u - range.first;
 }
 
-static bool parse(struct eval *eval, struct migration_record *record)
+static bool is_abort(const struct eval *eval)
+{
+    return eval->count == ARG_ABORT + 1 && slice_equal_fold(eval->args[ARG_ABORT], "abort");
+}
+
+static bool parse(struct eval *eval, struct migration_record *record, struct slot_rules *rules)
 {
     static const uint64_t ends[ARG_ABORT] = {
         0, UINT64_MAX, SPACE_DATABASES, SLOT_COUNT, SLOT_COUNT, SHARDS_MAX, 2};
@@ -28,8 +33,9 @@ static bool parse(struct eval *eval, struct migration_record *record)
         if (!eval_uint(eval, i, &numbers[i])) return false;
         if (numbers[i] >= ends[i]) return eval_syntax_error(eval);
     }
-    if (eval->count > ARG_ABORT &&
-        (eval->count > ARG_ABORT + 1 || !slice_equal_fold(eval->args[ARG_ABORT], "abort")))
+    if (eval->count > ARG_ABORT && !is_abort(eval) &&
+        (eval->count != ARG_RULES + 1 || !slice_equal_fold(eval->args[ARG_ABORT], "rules") ||
+         !slot_rules_decode(eval->args[ARG_RULES], rules)))
         return eval_syntax_error(eval);
     *record = (struct migration_record){
         .state = MIGRATION_OUTGOING,
@@ -45,7 +51,19 @@ static bool parse(struct eval *eval, struct migration_record *record)
            eval_syntax_error(eval);
 }
 
-static void start(struct migration *migration, struct migration_record *record, bool is_canceled)
+/* The rules of the map take effect with the first migration of a split, when no key can change its owner by them. */
+static void adopt_rules(struct shard *shard, uint8_t database, const struct slot_rules *rules)
+{
+    struct ownership_record ownership = *ownership_get(shard, database);
+    if (slot_rules_equal(rules, &ownership.rules) ||
+        !migration_set_rules(shard, database, rules, &ownership))
+        return;
+    ownership.is_split = true;
+    ownership_put(shard, database, &ownership);
+}
+
+static void start(struct migration *migration, struct migration_record *record,
+                  const struct slot_rules *rules, bool is_canceled)
 {
     if (is_canceled ||
         migration_owned_count(migration->shard, record->range) < slot_count(record->range)) {
@@ -53,6 +71,7 @@ static void start(struct migration *migration, struct migration_record *record, 
         record->reason = is_canceled ? MIGRATION_CANCELED : MIGRATION_MISMATCH;
         record->is_clean = true;
     } else {
+        if (record->is_split) adopt_rules(migration->shard, record->range.database, rules);
         migration_copy_start(migration);
     }
     migration_log(migration, record);
@@ -93,10 +112,11 @@ static void reply(struct migration *migration, struct eval *eval,
 void cmd_migrate_slots(struct eval *eval)
 {
     struct migration_record wanted = {0};
+    struct slot_rules rules = {0};
     struct migration *migration = migration_of(eval->shard);
-    if (!parse(eval, &wanted) || !migration_await_settled(migration, eval)) return;
+    if (!parse(eval, &wanted, &rules) || !migration_await_settled(migration, eval)) return;
     struct migration_record record = migration_record_get(eval->shard);
-    const bool is_canceled = eval->count > ARG_ABORT;
+    const bool is_canceled = is_abort(eval);
     if (is_same(&record, &wanted)) {
         if (is_canceled) migration_abort(migration, &record, MIGRATION_CANCELED);
         wanted = record;
@@ -104,7 +124,7 @@ void cmd_migrate_slots(struct eval *eval)
         wanted.state = MIGRATION_ABORTED;
         wanted.reason = MIGRATION_MISMATCH;
     } else if (record.is_clean) {
-        start(migration, &wanted, is_canceled);
+        start(migration, &wanted, &rules, is_canceled);
     } else if (is_canceled && (record.state == MIGRATION_ABORTING || needs_cleanup(&record))) {
         /* A full disk may block the earlier abort or cleanup indefinitely. The new id fences both migrations. */
         record.id = wanted.id;

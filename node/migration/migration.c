@@ -6,6 +6,7 @@
 #include "node/shard/ownership_filter.h"
 #include "node/util/logger.h"
 #include "storage/base/mem.h"
+#include "node/shard/cluster_version.h"
 
 #define BUSY_MS 100u
 
@@ -140,6 +141,18 @@ uint64_t migration_estimate_keys(struct shard *shard, const struct migration_rec
         store_keydir(shard->store, space_of_keys(record->stored_database)));
     return owned_count > 0 ? count * (record->range.last + 1u - record->range.first) / owned_count
                            : 0;
+}
+
+bool migration_set_rules(struct shard *shard, uint8_t database, const struct slot_rules *rules,
+                         struct ownership_record *ownership)
+{
+    if (slot_rules_equal(rules, &ownership->rules)) return true;
+    const uint32_t count = migration_owned_count(shard,
+                                                 (struct slot_range){database, 0, SLOT_COUNT - 1});
+    if (count > 0 && count < SLOT_COUNT) return false;
+    ownership->rules = *rules;
+    (void)cluster_version_has(shard, WIRE_LEVEL_RULES); /* The controller has checked it. */
+    return true;
 }
 
 struct ownership_record migration_ownership_with(struct shard *shard, struct slot_range range,

@@ -45,8 +45,8 @@ static void mark(struct migration_changes *changes, const struct effect *effect)
 }
 
 /* False if the database was flushed. */
-static bool examine(struct migration_changes *changes, const struct migration_record *record,
-                    struct effect_walk *walk)
+static bool examine(struct migration_changes *changes, const struct slot_rules *rules,
+                    const struct migration_record *record, struct effect_walk *walk)
 {
     struct effect effect;
     while (effect_walk_next_checked(walk, &effect)) {
@@ -56,7 +56,7 @@ static bool examine(struct migration_changes *changes, const struct migration_re
         } else if (effect_is_change(effect.kind) &&
                    space_database(effect.space) == record->stored_database) {
             if (effect.kind == EFFECT_FLUSH) return false;
-            if (migration_keys_in_range(record->range, effect.space, effect.key))
+            if (migration_keys_in_range(rules, record->range, effect.space, effect.key))
                 mark(changes, &effect);
         }
     }
@@ -79,7 +79,8 @@ enum migration_reason migration_changes_follow(struct migration_changes *changes
         changes->index++;
         if (entry.type != RECORD_COMMAND) continue;
         effect_walk_open(&walk, entry.payload);
-        if (!examine(changes, record, &walk)) return MIGRATION_FLUSHED;
+        if (!examine(changes, migration_keys_rules(shard, record->range), record, &walk))
+            return MIGRATION_FLUSHED;
         count += walk.count;
     }
     return MIGRATION_NO_REASON;

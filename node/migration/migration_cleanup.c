@@ -58,7 +58,7 @@ uint64_t migration_cleanup_turn(struct migration *migration, struct migration_re
         CHECK(migration_owned_count(shard, record->range) == 0);
         cleanup->scan.stage = MIGRATION_SCAN_SUBKEYS;
     }
-    (void)migration_keys_scan(&cleanup->scan, shard->store, record, SLICE_KEYS, delete_entry,
+    (void)migration_keys_scan(&cleanup->scan, shard, record, SLICE_KEYS, delete_entry,
                               migration); /* The pace is per slice. */
     const bool is_busy = migration_is_busy(migration);
     if (cleanup->count >= (is_busy ? BUSY_IN_FLIGHT_DELETES : IN_FLIGHT_DELETES) ||

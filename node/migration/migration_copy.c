@@ -178,6 +178,19 @@ static int64_t margin_of(const struct migration_copy *copy)
                                   copy->migration->drift_count);
 }
 
+static bool call_begin(struct migration_copy *copy, struct migration_reply *reply)
+{
+    const struct slot_rules *rules = migration_keys_rules(copy->migration->shard,
+                                                          copy->record.range);
+    struct buf payload = {0};
+    if (rules->count > 0) slot_rules_encode(rules, &payload);
+    const struct migration_request request = {.kind = MIGRATION_BEGIN,
+                                              .payload = buf_slice(&payload)};
+    const bool has_reply = migration_source_call(copy->migration, &copy->record, request, reply);
+    buf_close(&payload);
+    return has_reply;
+}
+
 static void set_up(struct migration_copy *copy)
 {
     struct migration *migration = copy->migration;
@@ -193,9 +206,7 @@ static void set_up(struct migration_copy *copy)
     }
     if (copy->phase == PHASE_BEGIN) {
         struct migration_reply reply;
-        if (!migration_source_call(migration, &copy->record,
-                                   (struct migration_request){.kind = MIGRATION_BEGIN}, &reply))
-            return;
+        if (!call_begin(copy, &reply)) return;
         fail(copy, reply.reason);
         copy->clock.margin_ms = margin_of(copy);
         copy->phase = PHASE_CALIBRATE;
@@ -226,8 +237,8 @@ static bool copy_entry(void *context, uint16_t space, const struct keydir_entry 
 static void scan(struct migration_copy *copy)
 {
     struct store *store = copy->migration->shard->store;
-    const uint64_t count = migration_keys_scan(&copy->scan, store, &copy->record, SCAN_KEYS,
-                                               copy_entry, copy);
+    const uint64_t count = migration_keys_scan(&copy->scan, copy->migration->shard, &copy->record,
+                                               SCAN_KEYS, copy_entry, copy);
     migration_pacer_charge(&copy->pacer, SKIP_COST * count);
     if (copy->scan.stage != MIGRATION_SCAN_END) return;
     copy->changes.scanned_index = store_applied_index(store);

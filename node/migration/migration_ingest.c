@@ -57,13 +57,15 @@ static enum migration_reason check_memory(struct migration_ingest *import, struc
 
 /* Estimates what @request adds to the index. Reserved keys have limits of their own, so empty slots can move to a
  * shard that is full. */
-static uint64_t index_size_of(const struct migration_request *request, struct slot_range range)
+static uint64_t index_size_of(struct shard *shard, const struct migration_request *request,
+                              struct slot_range range)
 {
     struct effect effect;
     uint64_t size = 0;
     if (request->kind == MIGRATION_PIECE) return GROWTH_KEY_SIZE;
     for (struct slice rest = request->payload;
-         rest.size > 0 && migration_wire_next_effect(&rest, range, &effect);) {
+         rest.size > 0 &&
+         migration_wire_next_effect(&rest, migration_keys_rules(shard, range), range, &effect);) {
         if (effect.kind != EFFECT_PUT || effect_is_internal(&effect)) continue;
         size += GROWTH_KEY_SIZE + effect.key.size +
                 (effect.value.size <= VALUE_INLINE_MAX ? effect.value.size : 0);
@@ -147,7 +149,8 @@ static enum migration_reason import_chunk(struct eval *eval, struct slot_range r
     for (; payload.size > 0 && reason == MIGRATION_NO_REASON; count++) {
         struct effect effect;
         if (count == MIGRATION_PAYLOAD_COUNT_MAX ||
-            !migration_wire_next_effect(&payload, range, &effect))
+            !migration_wire_next_effect(&payload, migration_keys_rules(eval->shard, range), range,
+                                        &effect))
             return MIGRATION_MISMATCH;
         if (effect_is_internal(&effect)) {
             reason = merge_reserved(eval, &effect);
@@ -166,8 +169,9 @@ static enum migration_reason import_large(struct eval *eval, struct slot_range r
     struct slice bytes = slice_of(large->data + BUILT_OFFSET, large->size - BUILT_OFFSET);
     const enum migration_reason reason = check_disk(eval->shard, bytes.size);
     if (reason != MIGRATION_NO_REASON) return reason;
-    if (!migration_wire_next_effect(&bytes, range, &effect) || effect.kind != EFFECT_PUT ||
-        effect_is_internal(&effect))
+    if (!migration_wire_next_effect(&bytes, migration_keys_rules(eval->shard, range), range,
+                                    &effect) ||
+        effect.kind != EFFECT_PUT || effect_is_internal(&effect))
         return MIGRATION_MISMATCH;
     (void)localize(eval, &effect); /* A put applies in any case. */
     if (batches_open_empty(&eval->shard->batches)) {
@@ -220,7 +224,7 @@ enum migration_reason migration_ingest_payload(struct migration_ingest *import, 
         return MIGRATION_NO_REASON;
     }
     eval->database = record->stored_database;
-    const uint64_t size = index_size_of(request, record->range);
+    const uint64_t size = index_size_of(eval->shard, request, record->range);
     const enum migration_reason reason = size > 0 ? check_memory(import, eval, record, size)
                                                   : MIGRATION_NO_REASON;
     if (reason != MIGRATION_NO_REASON) return reason;
@@ -269,7 +273,9 @@ static bool expire_between(struct migration_ingest *import, struct shard *shard,
         import->expiry_ms = info.expiry_ms;
         import->key.size = 0;
         buf_append(&import->key, info.key.data, info.key.size);
-        if (!migration_keys_in_range(record->range, space, info.key)) continue;
+        if (!migration_keys_in_range(migration_keys_rules(shard, record->range), record->range,
+                                     space, info.key))
+            continue;
         view_change(shard, (struct effect){.kind = EFFECT_EXPIRE_AT,
                                            .space = space,
                                            .expiry_ms = jobs_stamp_ms(&shard->jobs, shard->now),

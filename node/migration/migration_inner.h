@@ -73,6 +73,10 @@ bool migration_is_busy(struct migration *migration);
 uint32_t migration_owned_count(struct shard *shard, struct slot_range range);
 /* Source: estimates the keys in the range of @record, assuming that they are spread evenly over the slots. */
 uint64_t migration_estimate_keys(struct shard *shard, const struct migration_record *record);
+/* Gives @rules to @ownership, which is based on the applied record of @database. False if they differ, and the shard
+ * owns some slots but not all. Logs the cluster version that the record needs. */
+bool migration_set_rules(struct shard *shard, uint8_t database, const struct slot_rules *rules,
+                         struct ownership_record *ownership);
 /* Returns the applied ownership record, with @range added or removed. */
 struct ownership_record migration_ownership_with(struct shard *shard, struct slot_range range,
                                                  bool is_owned);

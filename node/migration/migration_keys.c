@@ -3,6 +3,8 @@
 #include <stddef.h>
 
 #include "storage/format/metadata.h"
+#include "node/shard/ownership.h"
+#include "node/shard/shard.h"
 
 #define TIMER_HEADER_SIZE 9u
 
@@ -11,18 +13,26 @@ STATIC_CHECK(sizeof(struct stream_consumer) == sizeof(struct stream_pending),
 
 /* ---- slots ----------------------------------------------------------------------------------- */
 
-static uint32_t slot_of_subkey(struct slice key)
+static uint32_t slot_of_subkey(const struct slot_rules *rules, struct slice key)
 {
     if (key.size > TIMER_HEADER_SIZE && key.data[0] == ELEMENT_TIMER)
-        return slot_of_key(slice_of(key.data + TIMER_HEADER_SIZE, key.size - TIMER_HEADER_SIZE));
+        return slot_rules_place(
+            rules, slice_of(key.data + TIMER_HEADER_SIZE, key.size - TIMER_HEADER_SIZE));
     if (key.size < ELEMENT_PREFIX_SIZE) return SLOT_COUNT;
     return __builtin_bswap16(get_u16(key.data + (key.data[0] >= ELEMENT_MERGE)));
 }
 
-bool migration_keys_in_range(struct slot_range range, uint16_t space, struct slice key)
+const struct slot_rules *migration_keys_rules(struct shard *shard, struct slot_range range)
+{
+    return &ownership_get(shard, range.database)->rules;
+}
+
+bool migration_keys_in_range(const struct slot_rules *rules, struct slot_range range,
+                             uint16_t space, struct slice key)
 {
     if (reserved_in(space, key)) return false;
-    const uint32_t slot = space_has_elements(space) ? slot_of_subkey(key) : slot_of_key(key);
+    const uint32_t slot = space_has_elements(space) ? slot_of_subkey(rules, key)
+                                                    : slot_rules_place(rules, key);
     return slot >= range.first && slot <= range.last;
 }
 
@@ -54,26 +64,27 @@ static uint16_t enter_stage(struct migration_scan *scan, const struct migration_
     }
 }
 
-static bool is_wanted(enum migration_scan_stage stage, struct slot_range range, uint16_t space,
-                      struct slice key)
+static bool is_wanted(enum migration_scan_stage stage, const struct slot_rules *rules,
+                      struct slot_range range, uint16_t space, struct slice key)
 {
     if (stage == MIGRATION_SCAN_ONCE) return migration_keys_is_once(space, key);
     if (stage == MIGRATION_SCAN_SUBKEYS && key.data[0] >= ELEMENT_MERGE) return false;
-    return migration_keys_in_range(range, space, key);
+    return migration_keys_in_range(rules, range, space, key);
 }
 
-uint32_t migration_keys_scan(struct migration_scan *scan, struct store *store,
+uint32_t migration_keys_scan(struct migration_scan *scan, struct shard *shard,
                              const struct migration_record *record, uint32_t count_max,
                              bool (*visit)(void *context, uint16_t space,
                                            const struct keydir_entry *entry),
                              void *context)
 {
+    const struct slot_rules *rules = migration_keys_rules(shard, record->range);
     uint32_t count = 0;
     bool wants_more = true;
     for (; scan->stage < MIGRATION_SCAN_END; scan->stage++) {
         struct keydir_cursor cursor;
         const uint16_t space = enter_stage(scan, record);
-        const struct keydir *keys = store_spaces(store)->keydirs[space];
+        const struct keydir *keys = store_spaces(shard->store)->keydirs[space];
         const struct keydir_entry *entry = keys != NULL
                                                ? keydir_seek(keys, buf_slice(&scan->next), &cursor)
                                                : NULL;
@@ -84,7 +95,7 @@ uint32_t migration_keys_scan(struct migration_scan *scan, struct store *store,
                 buf_append(&scan->next, key.data, key.size);
                 return count;
             }
-            if (is_wanted(scan->stage, record->range, space, key)) {
+            if (is_wanted(scan->stage, rules, record->range, space, key)) {
                 wants_more = visit(context, space, entry);
             } else if (scan->stage <= MIGRATION_SCAN_SUBKEYS) {
                 break; /* The keys of these stages are contiguous. */

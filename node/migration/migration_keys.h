@@ -8,8 +8,11 @@
 
 #define MIGRATION_ONCE_PREFIX RESERVED_PREFIX "once:"
 
+/* Both shards have the same rules from BEGIN on, and keep them until their cleanup has ended. */
+const struct slot_rules *migration_keys_rules(struct shard *shard, struct slot_range range);
 /* Ignores the database. Reserved keys and the subkeys of large transactions belong to no slot. */
-bool migration_keys_in_range(struct slot_range range, uint16_t space, struct slice key);
+bool migration_keys_in_range(const struct slot_rules *rules, struct slot_range range,
+                             uint16_t space, struct slice key);
 /* True for the record of a KV.ONCE client. */
 bool migration_keys_is_once(uint16_t space, struct slice key);
 
@@ -29,7 +32,7 @@ struct migration_scan {
 
 /* Examines up to @count_max keys, and calls @visit for those of @record until it returns false. Returns the number of
  * keys examined. A key that exists throughout the scan is visited exactly once. */
-uint32_t migration_keys_scan(struct migration_scan *scan, struct store *store,
+uint32_t migration_keys_scan(struct migration_scan *scan, struct shard *shard,
                              const struct migration_record *record, uint32_t count_max,
                              bool (*visit)(void *context, uint16_t space,
                                            const struct keydir_entry *entry),

@@ -30,8 +30,8 @@ bool migration_wire_decode_request(struct slice header, struct slice payload,
                                    &request->record);
 }
 
-bool migration_wire_next_effect(struct slice *payload, struct slot_range range,
-                                struct effect *effect)
+bool migration_wire_next_effect(struct slice *payload, const struct slot_rules *rules,
+                                struct slot_range range, struct effect *effect)
 {
     uint64_t size = 0;
     if (effect_decode(*payload, effect, &size) != OK) return false;
@@ -39,7 +39,7 @@ bool migration_wire_next_effect(struct slice *payload, struct slot_range range,
     if (effect->kind > EFFECT_EXPIRE_AT || space_database(effect->space) != 0) return false;
     if ((effect->flags & ~(EFFECT_TYPE_MASK | EFFECT_FLAG_LZ4)) != 0) return false;
     if (effect_is_internal(effect)) return effect->kind == EFFECT_PUT;
-    return migration_keys_in_range(range, effect->space, effect->key);
+    return migration_keys_in_range(rules, range, effect->space, effect->key);
 }
 
 void migration_wire_encode_reply(const struct migration_reply *reply, struct buf *out)

@@ -6,6 +6,7 @@
  *   payload   effects (storage/format/effect.h) of database 0, with times in the target's log time. The previous
  * revision
  *             is replaced by the expiry of the key's pin (pins.h), or 0.
+ *             BEGIN has the placement rules instead (client/resp/slot_rules.h), unless there are none.
  *   reply     a bulk string: u8 status   u8 reason   u8 is_busy   u64 log time */
 #ifndef KV_MIGRATION_MIGRATION_WIRE_H
 #define KV_MIGRATION_MIGRATION_WIRE_H
@@ -49,8 +50,8 @@ void migration_wire_encode_header(const struct migration_request *request, struc
 bool migration_wire_decode_request(struct slice header, struct slice payload,
                                    struct migration_request *request);
 /* Consumes the next effect of @payload. False if it is malformed, or is neither reserved nor within @range. */
-bool migration_wire_next_effect(struct slice *payload, struct slot_range range,
-                                struct effect *effect);
+bool migration_wire_next_effect(struct slice *payload, const struct slot_rules *rules,
+                                struct slot_range range, struct effect *effect);
 
 /* Both work on RESP. */
 void migration_wire_encode_reply(const struct migration_reply *reply, struct buf *out);

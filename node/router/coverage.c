@@ -1,5 +1,8 @@
 #include "node/router/coverage.h"
 
+#define RULES_MARK 0xFFu
+#define RULES_SIZE 5u /* As a range. */
+
 /* Returns the first slot from @slot on whose membership is @is_member, or SLOT_COUNT. */
 static uint32_t find(const uint64_t *slots, uint32_t slot, bool is_member)
 {
@@ -19,6 +22,20 @@ void coverage_encode(const uint64_t slots[COVERAGE_WORDS], uint32_t database, st
         buf_u16(out, (uint16_t)(end - 1));
         first = find(slots, end, true);
     }
+}
+
+void coverage_put_rules(const struct slot_rules *rules, struct buf *out)
+{
+    if (rules->count == 0) return;
+    buf_u8(out, RULES_MARK);
+    buf_u32(out, rules->hash);
+}
+
+uint32_t coverage_take_rules(struct slice *proof)
+{
+    if (proof->size < RULES_SIZE || proof->data[proof->size - RULES_SIZE] != RULES_MARK) return 0;
+    proof->size -= RULES_SIZE;
+    return get_u32(proof->data + proof->size + 1);
 }
 
 bool coverage_next(struct reader *ranges, struct slot_range *range)

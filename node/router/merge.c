@@ -26,6 +26,11 @@ static void keep_least(struct merge *merge, uint32_t at, uint64_t number)
     if (merge->reply_count == 0 || number < merge->least[at]) merge->least[at] = number;
 }
 
+static const struct slot_rules *rules_of(const struct merge *merge)
+{
+    return merge->rules != NULL ? merge->rules : slot_rules_none();
+}
+
 /* With @overlaps, the reply also has keys of slots that are not missing. */
 static void add_keys(struct merge *merge, struct reader *reply, bool overlaps)
 {
@@ -38,7 +43,9 @@ static void add_keys(struct merge *merge, struct reader *reply, bool overlaps)
             merge->keys.size = size;
             return;
         }
-        if (overlaps && !coverage_has(merge->missing[merge->database], slot_of_key(key))) continue;
+        if (overlaps &&
+            !coverage_has(merge->missing[merge->database], slot_rules_place(rules_of(merge), key)))
+            continue;
         buf_append(&merge->keys, bulk, (uint64_t)(reply->at - bulk));
         count++;
     }
@@ -67,20 +74,36 @@ static void add_random_key(struct merge *merge, struct reader reply, uint32_t sl
     resp_put_bulk(&merge->keys, key);
 }
 
+/* Slots of different replies add up to all keys only if the same rules have placed the keys. */
+static void check_rules(struct merge *merge, uint32_t hash, bool is_part, bool overlaps)
+{
+    if (is_part) {
+        merge->must_restart |= merge->has_part && merge->rules_hash != hash;
+        merge->has_part = true;
+        merge->rules_hash = hash;
+    }
+    if (overlaps && merge->has_part && (merge->kind == MERGE_SCAN || merge->kind == MERGE_KEYS))
+        merge->must_restart |= merge->rules_hash != rules_of(merge)->hash;
+}
+
 static void add_covered(struct merge *merge, struct reader *reply)
 {
     struct slot_range range;
     uint32_t new_count = 0;
+    uint32_t slot_count = 0;
     bool overlaps = false;
     if (reply_read_number(reply, RESP_ARRAY) != 2) return;
-    const struct slice coverage = reply_read_string(reply, RESP_BULK);
+    struct slice coverage = reply_read_string(reply, RESP_BULK);
+    const uint32_t rules_hash = coverage_take_rules(&coverage);
     struct reader ranges = reader_of(coverage);
     while (coverage_next(&ranges, &range)) {
         const uint32_t count = coverage_count(merge->missing[range.database], range);
         new_count += count;
+        slot_count += size_of(range);
         overlaps |= count < size_of(range);
     }
     if (ranges.bad || new_count == 0) return;
+    check_rules(merge, rules_hash, slot_count < SLOT_COUNT, overlaps);
     switch (merge->kind) {
     case MERGE_SCAN: add_scan(merge, reply, overlaps); break;
     case MERGE_KEYS: add_keys(merge, reply, overlaps); break;

@@ -19,12 +19,15 @@ struct merge {
     uint64_t seed;       /* SCAN: the hash seed of the keydirs. RANDOMKEY: a random number. */
     uint64_t missing[SPACE_DATABASES][COVERAGE_WORDS]; /* Slots that no reply has covered. */
     uint32_t missing_count;
-    uint32_t reply_count; /* Replies that have contributed. */
-    bool must_restart;    /* A count includes slots that were counted before. */
-    uint64_t count;       /* Keys, or for RANDOMKEY the slots of the shards that have any. */
-    uint64_t least[2];    /* The next cursor, or the numbers of WAIT and WAITAOF. */
-    struct buf keys;      /* Bulk strings. */
-    struct buf error;     /* The first error reply. */
+    const struct slot_rules *rules; /* The router's, which may be out of date. NULL: none. */
+    bool has_part;                  /* A reply has covered only a part of the slots, */
+    uint32_t rules_hash;            /* under these rules. */
+    uint32_t reply_count;           /* Replies that have contributed. */
+    bool must_restart; /* A count includes slots that were counted before, or the rules differ. */
+    uint64_t count;    /* Keys, or for RANDOMKEY the slots of the shards that have any. */
+    uint64_t least[2]; /* The next cursor, or the numbers of WAIT and WAITAOF. */
+    struct buf keys;   /* Bulk strings. */
+    struct buf error;  /* The first error reply. */
 };
 
 static inline bool merge_has_coverage(enum merge_kind kind)

@@ -258,8 +258,9 @@ void routed_prove(struct core *core, struct session *session, uint64_t begin)
     struct buf slots = {0};
     struct buf proof = {0};
     if (size == 0 || session->proxy.moved || session->out.data[offset] == RESP_ERROR) return;
-    coverage_encode(ownership_get(core->shard, session->database)->slots, session->database,
-                    &slots);
+    const struct ownership_record *owned = ownership_get(core->shard, session->database);
+    coverage_encode(owned->slots, session->database, &slots);
+    coverage_put_rules(&owned->rules, &slots);
     resp_put_array(&proof, 2);
     resp_put_bulk(&proof, buf_slice(&slots));
     uint8_t *reply = buf_extend(&session->out, proof.size) - size;

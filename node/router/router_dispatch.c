@@ -59,6 +59,9 @@ static NOINLINE enum router_result redirect(struct router *router, struct sessio
     const uint64_t self = bus_self(core).node;
     const uint64_t leader = shard_status_leader(core, shard);
     if (leader == 0 || is_migrating(router, target)) return ROUTER_DIRECT;
+    /* The client would send the command to the node for the standard slot again. */
+    if (router->rules[target.database]->count > 0 && target_is_grouped(call, target))
+        return ROUTER_DIRECT;
     /* The first key of a transaction has chosen its node. */
     if (txn_has_key(session) && (txn_is_open(session) || call->command->kind == COMMAND_WATCH))
         return ROUTER_DIRECT;
@@ -193,7 +196,7 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
     /* The local commands of the transaction have just been executed. */
     if (command->kind == COMMAND_TRANSACTION)
         router_note_local(core, session, call, session_end(session));
-    const struct target target = target_of(session, call);
+    const struct target target = target_of(router, session, call);
     if (!head->is_wrong_shard) {
         if (session->mode == CLIENT_MODE_CLUSTER && target.kind == TARGET_KEY && !is_home &&
             !is_led_here(router, target)) {
@@ -221,6 +224,6 @@ bool router_takes_large(struct core *core, const struct session *session)
     const struct router *router = session_is_upstream(session) ? NULL : router_of(core);
     if (router == NULL) return false;
     if (router_pin_is_set(session)) return true;
-    const struct target target = target_of_large(session);
+    const struct target target = target_of_large(router, session);
     return router->owners[target.database][target.slot] != 0;
 }

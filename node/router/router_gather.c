@@ -97,6 +97,7 @@ static void plan(struct router_client *client)
     const struct slot_range all = {.database = merge->database, .last = SLOT_COUNT - 1};
     struct slot_share share = {0};
     merge_reset(merge);
+    merge->rules = &router->core->sharding->map->rules[merge->database];
     if (is_on_share(client->session, merge->kind)) {
         share = slot_share_get(router->core);
         gather->is_begun = admit_to_share(client, share);

@@ -34,7 +34,10 @@ struct router {
     /* The routing table: the shard map, corrected by what shards have replied since. */
     uint8_t owners[SPACE_DATABASES][SLOT_COUNT];
     uint64_t shards_of[SPACE_DATABASES]; /* Includes all owners. */
-    uint64_t version;                    /* Increases when an owner changes. */
+    const struct slot_rules
+        *rules[SPACE_DATABASES]; /* Those of the map, if the database is split. */
+    uint32_t rules_hashes[SPACE_DATABASES];
+    uint64_t version; /* Increases when an owner or a rule changes. */
     uint64_t map_version;
     uint64_t shards;         /* Those that accept commands. */
     uint32_t home_databases; /* A bit for each database that is whole in shard 0. */

@@ -204,7 +204,8 @@ static bool place(struct router_client *client, const struct call *call, struct 
     const bool is_first = client->route.pending_count == 0;
     const uint8_t *owners = client->router->owners[target.database];
     const uint64_t shards = client->router->shards_of[target.database];
-    const bool may_span = target_may_span(call, owners, owners[target.slot]);
+    const bool may_span = target_may_span(call, client->router->rules[target.database], owners,
+                                          owners[target.slot]);
     const bool keeps_order = has_connection_order(client);
     placement->is_ordered = keeps_order || may_span || (!is_first && client->is_ordered);
     if (target.is_feed || session->head.is_wrong_shard) return is_first;

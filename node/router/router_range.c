@@ -3,12 +3,16 @@
  * A range is a k-way merge of the shards' replies. It holds one row of each shard, and flow control holds back the
  * others, so neither a large range nor a slow client costs memory. */
 #include "node/router/router_split.h"
+#include "node/util/context.h"
+#include "node/util/sharding.h"
 
-static uint64_t shards_of(const struct router_split *split)
+static uint64_t shards_of(const struct shard_map *map, const struct router_split *split)
 {
     struct resp_parser parser;
     if (split->kind == QUERY_RANGE) return split->token.shards;
-    const uint32_t slot = slot_of_key(router_parse(&parser, buf_slice(&split->request)).args[1]);
+    const uint32_t slot = slot_rules_place(
+        &map->rules[split->token.database],
+        router_parse(&parser, buf_slice(&split->request)).args[1]);
     resp_parser_close(&parser);
     return ROUTER_BIT(token_owner(&split->token, slot));
 }
@@ -17,7 +21,13 @@ enum split_step router_range_send(struct router_client *client)
 {
     struct router_split *split = client->split;
     struct buf more = {0};
-    split->pending = shards_of(split);
+    const struct shard_map *map = client->router->core->sharding->map;
+    const struct token *token = &split->token;
+    /* The rules that say which shard had the key are no longer known. */
+    if (split->kind != QUERY_RANGE && (token->shards & (token->shards - 1)) != 0 &&
+        token->map_version < map->rules_versions[token->database])
+        return router_split_fail(split, slice_text("-COMPACTED "));
+    split->pending = shards_of(map, split);
     ROUTER_EACH(shard, split->pending) {
         struct split_source *source = &split->sources[shard];
         if (router_split_is_gone(client->router, &split->token, shard))

@@ -34,6 +34,11 @@ COLD void router_table_load(struct router *router, const struct shard_map *map)
         if (map->shards[shard].state == SHARD_ACTIVE) router->shards |= ROUTER_BIT(shard);
     }
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        const struct slot_rules *rules = map->is_split[database] ? &map->rules[database]
+                                                                 : slot_rules_none();
+        router->version += rules->hash != router->rules_hashes[database];
+        router->rules[database] = rules;
+        router->rules_hashes[database] = rules->hash;
         summarize(router, map, database);
         router->shards |= router->shards_of[database];
     }

@@ -10,6 +10,8 @@
 #include "node/router/txn_large.h"
 #include "node/shard/eval.h"
 #include "node/util/context.h"
+#include "client/resp/slot.h"
+#include "node/router/router_inner.h"
 
 #define ONCE_COMMAND_AT 3u
 
@@ -66,17 +68,19 @@ bool target_first_key(const struct call *call, struct slice *key)
                                                  : plain_key(&inner, key);
 }
 
-static struct target of_key(enum target_kind kind, uint8_t database, struct slice key)
+static struct target of_key(const struct router *router, enum target_kind kind, uint8_t database,
+                            struct slice key)
 {
-    return (struct target){
-        .kind = (uint8_t)kind, .database = database, .slot = (uint16_t)slot_of_key(key)};
+    return (struct target){.kind = (uint8_t)kind,
+                           .database = database,
+                           .slot = (uint16_t)slot_rules_place(router->rules[database], key)};
 }
 
-struct target target_of_large(const struct session *session)
+struct target target_of_large(const struct router *router, const struct session *session)
 {
     uint8_t database = 0;
     const struct slice key = txn_large_first_key(session, &database);
-    return of_key(TARGET_SLOT, database, key);
+    return of_key(router, TARGET_SLOT, database, key);
 }
 
 /* SWAPDB goes to the shard of its first database. */
@@ -88,8 +92,8 @@ static struct target of_database(const struct call *call, uint8_t selected)
     return (struct target){.kind = TARGET_DATABASE, .database = is_swap ? (uint8_t)name : selected};
 }
 
-static struct target of_parts(const struct eval *exec, const struct cmd_parts *parts,
-                              uint8_t database)
+static struct target of_parts(const struct router *router, const struct eval *exec,
+                              const struct cmd_parts *parts, uint8_t database)
 {
     struct target target = {.kind = TARGET_NODE, .database = database};
     struct cmd_part part;
@@ -98,7 +102,7 @@ static struct target of_parts(const struct eval *exec, const struct cmd_parts *p
         struct call call = {.args = part.args, .count = part.count};
         if (part.selects) database = part.database;
         if (!enter(&call, 0, part.count)) continue;
-        if (target_first_key(&call, &key)) return of_key(TARGET_SLOT, database, key);
+        if (target_first_key(&call, &key)) return of_key(router, TARGET_SLOT, database, key);
         if (target.kind == TARGET_NODE && (call.command->flags & CMD_FORWARDED) == 0)
             target = of_database(&call, database);
     }
@@ -106,13 +110,14 @@ static struct target of_parts(const struct eval *exec, const struct cmd_parts *p
 }
 
 /* The queued commands of a Cluster client have been redirected already. */
-static struct target of_transaction(const struct session *session, const struct call *call)
+static struct target of_transaction(const struct router *router, const struct session *session,
+                                    const struct call *call)
 {
     struct txn_token token;
-    if (txn_large_is_running(session)) return target_of_large(session);
+    if (txn_large_is_running(session)) return target_of_large(router, session);
     if (call->count > 4 && !slice_equal(call->args[2], slice_text("0")) &&
         txn_token_get(call->args[4], &token))
-        return of_key(TARGET_SLOT, token.database, call->args[3]);
+        return of_key(router, TARGET_SLOT, token.database, call->args[3]);
     struct target target = {.kind = TARGET_NODE, .database = session->database};
     struct eval exec = {.args = call->args, .count = call->count};
     struct cmd_parts parts;
@@ -120,13 +125,14 @@ static struct target of_transaction(const struct session *session, const struct 
     struct resp_parser parser;
     resp_parser_init(&parser);
     if (cmd_parts_of_exec(&exec, &packed, &parser, &parts))
-        target = of_parts(&exec, &parts, session->database);
+        target = of_parts(router, &exec, &parts, session->database);
     resp_parser_close(&parser);
     buf_close(&packed);
     return target;
 }
 
-static struct target of_local(const struct session *session, const struct call *call)
+static struct target of_local(const struct router *router, const struct session *session,
+                              const struct call *call)
 {
     struct target target = {.kind = TARGET_NODE, .database = session->database};
     int64_t slot = 0;
@@ -134,7 +140,7 @@ static struct target of_local(const struct session *session, const struct call *
         target.kind = TARGET_REVISION;
         target.is_feed = true;
         if (slice_equal_fold(call->args[1], "key"))
-            target.slot = (uint16_t)slot_of_key(call->args[2]);
+            target.slot = (uint16_t)slot_rules_place(router->rules[target.database], call->args[2]);
     } else if (call->command->query == QUERY_SLOT &&
                query_takes(session, call->command, call->args, call->count) &&
                slice_int64(call->args[2], &slot) && (uint64_t)slot < SLOT_COUNT) {
@@ -144,16 +150,17 @@ static struct target of_local(const struct session *session, const struct call *
     return target;
 }
 
-static NOINLINE struct target of_other(const struct session *session, const struct call *call)
+static NOINLINE struct target of_other(const struct router *router, const struct session *session,
+                                       const struct call *call)
 {
     const struct command *command = call->command;
     const uint8_t database = session->database;
     struct slice key;
-    if ((command->flags & CMD_LOCAL) != 0) return of_local(session, call);
-    if (command->kind == COMMAND_TRANSACTION) return of_transaction(session, call);
+    if ((command->flags & CMD_LOCAL) != 0) return of_local(router, session, call);
+    if (command->kind == COMMAND_TRANSACTION) return of_transaction(router, session, call);
     if (command->query == QUERY_POINT && call->count == 4 && token_is_text(call->args[3]))
-        return of_key(TARGET_REVISION, database, call->args[1]);
-    if (target_first_key(call, &key)) return of_key(TARGET_KEY, database, key);
+        return of_key(router, TARGET_REVISION, database, call->args[1]);
+    if (target_first_key(call, &key)) return of_key(router, TARGET_KEY, database, key);
     const enum merge_kind merge = call_has(call, SUBCOMMAND_KILLS) ? MERGE_KILL : command->merge;
     /* A flush is a transaction, except that Cluster clients send FLUSHDB to each master. */
     if (merge == MERGE_FLUSHALL || (merge == MERGE_FLUSHDB && session->mode != CLIENT_MODE_CLUSTER))
@@ -171,16 +178,18 @@ static NOINLINE struct target of_other(const struct session *session, const stru
     return (struct target){.kind = TARGET_NODE, .database = database};
 }
 
-struct target target_of(const struct session *session, const struct call *call)
+struct target target_of(const struct router *router, const struct session *session,
+                        const struct call *call)
 {
     const struct command *command = call->command;
     if (command->key_first == 1 && ((command->flags & (CMD_LOCAL | CMD_HERE)) == 0 ||
                                     (command->query == QUERY_POINT && call->count == 2)))
-        return of_key(TARGET_KEY, session->database, call->args[1]);
-    return of_other(session, call);
+        return of_key(router, TARGET_KEY, session->database, call->args[1]);
+    return of_other(router, session, call);
 }
 
-static NOINLINE bool has_other_owner(const struct call *call, const uint8_t *owners, uint8_t shard)
+static NOINLINE bool has_other_owner(const struct call *call, const struct slot_rules *rules,
+                                     const uint8_t *owners, uint8_t shard)
 {
     struct call inner = *call;
     if (call->command->kind == COMMAND_KV_ONCE &&
@@ -193,14 +202,22 @@ static NOINLINE bool has_other_owner(const struct call *call, const uint8_t *own
         command->plan == PLAN_SORT || getkeys_stores(command))
         return true;
     for (uint32_t at = keys.first + keys.step; at < keys.end; at += keys.step) {
-        if (owners[slot_of_key(call->args[at])] != shard) return true;
+        if (owners[slot_rules_place(rules, call->args[at])] != shard) return true;
     }
     return false;
 }
 
-bool target_may_span(const struct call *call, const uint8_t *owners, uint8_t shard)
+bool target_may_span(const struct call *call, const struct slot_rules *rules, const uint8_t *owners,
+                     uint8_t shard)
 {
     const uint32_t flags = call->command->flags;
     const bool is_simple = (flags & CMD_TASK) == 0 || (flags & (CMD_FAST | CMD_MOVES)) == CMD_FAST;
-    return !(call->command->key_last == 1 && is_simple) && has_other_owner(call, owners, shard);
+    return !(call->command->key_last == 1 && is_simple) &&
+           has_other_owner(call, rules, owners, shard);
+}
+
+bool target_is_grouped(const struct call *call, struct target target)
+{
+    struct slice key;
+    return slot_of_key(target_first_key(call, &key) ? key : call->args[1]) != target.slot;
 }

@@ -5,6 +5,7 @@
 #include "node/commands/call.h"
 #include "node/router/merge.h"
 
+struct router;
 struct session;
 
 enum target_kind {
@@ -25,12 +26,16 @@ struct target {
 };
 
 /* The arity and the subcommand must be valid. */
-struct target target_of(const struct session *session, const struct call *call);
+struct target target_of(const struct router *router, const struct session *session,
+                        const struct call *call);
 /* The target of the session's large transaction, once it is staged. */
-struct target target_of_large(const struct session *session);
+struct target target_of_large(const struct router *router, const struct session *session);
 /* Returns false if the command has no key. Looks into KV.TXN and KV.ONCE. */
 bool target_first_key(const struct call *call, struct slice *key);
-/* False if the command uses only @shard, according to the @owners of the slots of its database. */
-bool target_may_span(const struct call *call, const uint8_t *owners, uint8_t shard);
+/* False if the command uses only @shard, according to the @rules and the @owners of the slots of its database. */
+bool target_may_span(const struct call *call, const struct slot_rules *rules, const uint8_t *owners,
+                     uint8_t shard);
+/* True if a placement rule has given the command with a TARGET_KEY another slot than a Cluster client computes. */
+bool target_is_grouped(const struct call *call, struct target target);
 
 #endif

@@ -1,4 +1,4 @@
-/* shard_map.c - the encoding of the map, in the framing of sealed.h, version 1. Texts have a u32 size.
+/* shard_map.c - the encoding of the map, in the framing of sealed.h. Texts have a u32 size.
  *
  *   u64 version, u64 cluster id
  *   u8 count of nodes, each {u64 id, u8 is draining, name, zone, address}
@@ -6,13 +6,19 @@
  *       {u64 node, u8 state, u64 id, u64 run id, u64 replaced node, u64 successor}
  *   16 databases, each u8 is split, and runs {u16 last slot, u8 shard} up to slot 16383
  *   the migration: u64 id, u8 database, u16 first, u16 last, u8 source, u8 target, u8 is split
- *   the operation: u64 id, u8 kind, u8 is running, u8 shard, u8 database, u64 targets, 16 u64 nodes, error */
+ *   the operation: u64 id, u8 kind, u8 is running, u8 shard, u8 database, u64 targets, 16 u64 nodes, error
+ *
+ * That is version 1. Once placement rules (client/resp/slot_rules.h) have been used, version 2 appends:
+ *
+ *   16 databases, each u64 rules version, rules
+ *   u8 the operation has rules, and if so these */
 #include "node/setup/shard_map.h"
 
 #include "node/setup/sealed.h"
 
 #define MAGIC 0x736472616853766Bu /* "kvShards" */
-#define FORMAT 1u
+#define FORMAT_PLAIN 1u
+#define FORMAT_RULES 2u
 
 const struct shard_node *shard_map_node(const struct shard_map *map, uint64_t id)
 {
@@ -99,10 +105,27 @@ static void put_operation(const struct shard_operation *operation, struct buf *o
     buf_sized(out, slice_text(operation->error));
 }
 
+static bool uses_rules(const struct shard_map *map)
+{
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++)
+        if (map->rules_versions[database] != 0 || map->rules[database].count > 0) return true;
+    return map->operation.has_rules || map->operation.kind > SHARD_OPERATION_REBALANCE;
+}
+
+static void put_rules(const struct shard_map *map, struct buf *out)
+{
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        buf_u64(out, map->rules_versions[database]);
+        slot_rules_encode(&map->rules[database], out);
+    }
+    buf_u8(out, map->operation.has_rules);
+    if (map->operation.has_rules) slot_rules_encode(&map->operation.rules, out);
+}
+
 void shard_map_encode(const struct shard_map *map, struct buf *out)
 {
     struct buf bytes = {0};
-    sealed_begin(&bytes, MAGIC, FORMAT);
+    sealed_begin(&bytes, MAGIC, uses_rules(map) ? FORMAT_RULES : FORMAT_PLAIN);
     buf_u64(&bytes, map->version);
     buf_u64(&bytes, map->cluster_id);
     buf_u8(&bytes, (uint8_t)map->node_count);
@@ -125,6 +148,7 @@ void shard_map_encode(const struct shard_map *map, struct buf *out)
     }
     put_migration(&map->migration, &bytes);
     put_operation(&map->operation, &bytes);
+    if (uses_rules(map)) put_rules(map, &bytes);
     sealed_end(&bytes);
     buf_append(out, bytes.data, bytes.size);
     buf_close(&bytes);
@@ -203,7 +227,7 @@ static void read_migration(struct reader *reader, struct shard_map *map)
 static void read_operation(struct reader *reader, struct shard_operation *operation)
 {
     operation->id = reader_u64(reader);
-    operation->kind = read_up_to(reader, SHARD_OPERATION_REBALANCE);
+    operation->kind = read_up_to(reader, SHARD_OPERATION_UNGROUP);
     operation->is_running = read_up_to(reader, 1);
     operation->shard = read_up_to(reader, SHARDS_MAX - 1);
     operation->database = read_up_to(reader, SPACE_DATABASES - 1);
@@ -212,11 +236,21 @@ static void read_operation(struct reader *reader, struct shard_operation *operat
     if (!sealed_text(reader, operation->error, sizeof operation->error)) reader->bad = true;
 }
 
+static void read_rules(struct reader *reader, struct shard_map *map)
+{
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        map->rules_versions[database] = reader_u64(reader);
+        slot_rules_read(reader, &map->rules[database]);
+    }
+    map->operation.has_rules = read_up_to(reader, 1);
+    if (map->operation.has_rules) slot_rules_read(reader, &map->operation.rules);
+}
+
 enum err shard_map_decode(struct slice bytes, struct shard_map *map)
 {
     uint32_t format = 0;
     struct slice body;
-    const enum err err = sealed_open(bytes, MAGIC, FORMAT, &format, &body);
+    const enum err err = sealed_open(bytes, MAGIC, FORMAT_RULES, &format, &body);
     if (err != OK) return err;
     struct reader reader = reader_of(body);
     memset(map, 0, sizeof *map);
@@ -229,6 +263,7 @@ enum err shard_map_decode(struct slice bytes, struct shard_map *map)
         read_database(&reader, map, database);
     read_migration(&reader, map);
     read_operation(&reader, &map->operation);
+    if (format == FORMAT_RULES) read_rules(&reader, map);
     const bool is_valid = !reader.bad && reader.at == reader.end &&
                           map->shards[0].state == SHARD_ACTIVE;
     return is_valid ? OK : ERR_CORRUPT;

@@ -473,9 +473,7 @@ void blocking_wake_foreign(struct core *core, uint32_t database,
     LIST_EACH(struct blocked, blocked, &core->blocking->queued, queued) {
         for (uint32_t i = 0; i < blocked->place_count; i++) {
             const struct blocking_queue *queue = blocked->places[i].queue;
-            if (queue->database != database ||
-                ownership_has_slot(owned, slot_of_key(key_of(queue))))
-                continue;
+            if (queue->database != database || ownership_has_key(owned, key_of(queue))) continue;
             blocking_dequeue(blocked);
             wake(blocked);
         }

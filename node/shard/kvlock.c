@@ -111,8 +111,7 @@ void kvlock_wake_foreign(struct core *core, uint32_t database, const struct owne
 {
     if (core->kvlocks->count == 0) return;
     LIST_EACH(struct kvlock_waiter, wait, &core->kvlocks->all, all) {
-        if (wait->database == database &&
-            !ownership_has_slot(owned, slot_of_key(buf_slice(&wait->name))))
+        if (wait->database == database && !ownership_has_key(owned, buf_slice(&wait->name)))
             wake(core, wait);
     }
 }

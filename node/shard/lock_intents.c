@@ -2,6 +2,7 @@
 #include "node/shard/databases.h"
 #include "node/shard/lock_inner.h"
 #include "node/shard/view.h"
+#include "node/shard/ownership_filter.h"
 
 /* Only the keys that expired first are examined, to bound the work. */
 #define EXPIRED_KEYS_MAX 1024u
@@ -83,7 +84,7 @@ static bool locks_slots(const struct shard *shard, struct slot_range range)
     const uint32_t database = databases_stored(shard, range.database);
     struct intent_walk walk = intent_walk(shard->store, database, ELEMENT_LOCK);
     while (intent_next(&walk)) {
-        const uint32_t slot = slot_of_key(walk.name);
+        const uint32_t slot = ownership_slot_of(shard, database, walk.name);
         if (slot >= range.first && slot <= range.last) return true;
     }
     return intents_are_in_flight(shard, database) ||

@@ -7,11 +7,22 @@
 #define SAMPLE_COUNT 1024u
 #define FLOOR_ORDINAL 0xFF00u /* After all effects of an entry. */
 
+static uint32_t slot_in(const struct ownership_state *state, struct slice key)
+{
+    return slot_rules_place(&state->record.rules, key);
+}
+
+uint32_t ownership_slot_of(const struct shard *shard, uint32_t stored, struct slice key)
+{
+    return shard->ownership != NULL ? slot_in(ownership_of_stored(shard, stored), key)
+                                    : slot_rules_place(slot_rules_none(), key);
+}
+
 bool ownership_is_foreign(const struct shard *shard, uint32_t stored, struct slice key)
 {
     if (shard->ownership == NULL || reserved_key(key)) return false;
     const struct ownership_state *state = ownership_of_stored(shard, stored);
-    return state->slot_count < SLOT_COUNT && !ownership_has_slot(&state->record, slot_of_key(key));
+    return state->slot_count < SLOT_COUNT && !ownership_has_key(&state->record, key);
 }
 
 bool ownership_has_foreign_keys(const struct shard *shard, uint32_t stored)
@@ -32,7 +43,7 @@ bool ownership_hides(const struct shard *shard, const struct effect *effect, uin
         effect_is_internal(effect))
         return false;
     const struct ownership_state *state = ownership_of_stored(shard, space_database(effect->space));
-    const uint32_t slot = ownership_state_is_whole(state) ? 0 : slot_of_key(effect->key);
+    const uint32_t slot = ownership_state_is_whole(state) ? 0 : slot_in(state, effect->key);
     const struct ownership_segment *segment = ownership_state_segment(state, slot);
     return index <= segment->arrival_index ||
            (!ownership_has_slot(&state->record, slot) && index > segment->release_index);
@@ -56,7 +67,8 @@ static bool is_active_slot(const struct ownership *ownership, const struct owner
 bool ownership_is_active(const struct shard *shard, uint32_t stored, struct slice key)
 {
     if (shard->ownership == NULL || reserved_key(key)) return true;
-    return is_active_slot(shard->ownership, ownership_of_stored(shard, stored), slot_of_key(key));
+    const struct ownership_state *state = ownership_of_stored(shard, stored);
+    return is_active_slot(shard->ownership, state, slot_in(state, key));
 }
 
 uint32_t ownership_next_active(const struct shard *shard, uint32_t stored, uint32_t slot)
@@ -143,7 +155,7 @@ struct ownership_revisions ownership_revisions(const struct shard *shard, uint32
     if (shard->ownership == NULL) return (struct ownership_revisions){0};
     const struct ownership_state *state = &shard->ownership->states[database];
     const struct ownership_segment *segment = ownership_state_segment(
-        state, ownership_state_is_whole(state) ? 0 : slot_of_key(key));
+        state, ownership_state_is_whole(state) ? 0 : slot_in(state, key));
     if (segment->floor_index == 0) return (struct ownership_revisions){0};
     const uint64_t floor = revision_of(segment->floor_index, FLOOR_ORDINAL);
     /* A SWAPDB must change the revision of a key that is old in both databases. */

@@ -10,6 +10,7 @@
 #include "node/shard/write_set.h"
 #include "node/util/context.h"
 #include "storage/store_past.h"
+#include "node/util/sharding.h"
 
 #define SAMPLE_INTERVAL 61u /* A prime, so that it does not follow a client's pattern. */
 #define SAMPLE_PERIOD_MS 600000u
@@ -118,13 +119,21 @@ static bool access_earlier_intents(const struct eval *eval)
                                                            .revision = restart->scan_revision}));
 }
 
+/* The slot that @key will have once its database is split. */
+static NOINLINE uint32_t sample_slot(const struct shard *shard, uint32_t database, struct slice key)
+{
+    const struct shard_map *map = shard->core->sharding->map;
+    return slot_rules_place(map != NULL ? &map->rules[database] : slot_rules_none(), key);
+}
+
 static bool access_owned(const struct eval *eval, struct slice key)
 {
     struct head_slots *slots = &eval->session->head.slots;
     const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
-    if (!ownership_state_is_whole(state)) return access_slot(eval, state, slot_of_key(key));
+    if (!ownership_state_is_whole(state))
+        return access_slot(eval, state, slot_rules_place(&state->record.rules, key));
     if (slots->is_sampled && slots->verdict == VERDICT_NONE) {
-        const uint16_t slot = (uint16_t)slot_of_key(key);
+        const uint16_t slot = (uint16_t)sample_slot(eval->shard, state->database, key);
         slots->is_crossing |= slots->has_sample ? slots->slot != slot : eval->is_scripted;
         slots->has_sample = true;
         slots->slot = slot;

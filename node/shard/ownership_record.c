@@ -4,7 +4,8 @@
 #include "storage/store.h"
 
 #define PREFIX_SIZE (sizeof OWNERSHIP_PREFIX - 1)
-#define FORMAT 1u
+#define FORMAT_PLAIN 1u
+#define FORMAT_RULES 2u
 #define WORD_COUNT (SLOT_COUNT / 64)
 
 enum flag { FLAG_SPLIT = 1, FLAG_FOREIGN_KEYS = 2, FLAG_ALIGNED = 4, FLAG_RELEASE = 8, FLAGS = 15 };
@@ -129,15 +130,18 @@ void ownership_state_next(const struct ownership_state *before,
                           struct ownership_state *state)
 {
     const uint64_t offset = larger(record->revision_offset, before->record.revision_offset);
-    const bool is_same = record->is_split == before->record.is_split &&
+    const bool keeps_rules = slot_rules_equal(&record->rules, &before->record.rules);
+    const bool is_same = keeps_rules && record->is_split == before->record.is_split &&
                          memcmp(record->slots, before->record.slots, sizeof record->slots) == 0;
     *state = (struct ownership_state){.record = *record,
                                       .database = before->database,
                                       .version = before->version + !is_same,
+                                      .rules_index = keeps_rules ? before->rules_index : index,
                                       .slot_count = count_slots(record)};
     state->record.revision_offset = offset;
     /* Only aligned slots migrate in a split database. */
-    state->is_aligned = record->is_split && (before->is_aligned || before->slot_count < SLOT_COUNT);
+    state->is_aligned = record->is_split &&
+                        ((before->is_aligned && keeps_rules) || before->slot_count < SLOT_COUNT);
     for (uint32_t slot = 0, at = 0; slot < SLOT_COUNT; slot++) {
         if (at + 1 < segment_count(before) && segment_at(before, at + 1)->first == slot) at++;
         struct ownership_segment segment = *segment_at(before, at);
@@ -153,8 +157,9 @@ void ownership_state_next(const struct ownership_state *before,
         segment.first = slot;
         if (!continues_last(state, &segment)) add_segment(state, &segment);
     }
-    /* Ranges of a whole database need revisions that are common to all keys. */
-    if (segment_count(state) > (ownership_state_is_whole(state) ? 1 : OWNERSHIP_SEGMENTS_MAX))
+    /* Ranges of a whole database need revisions that are common to all keys. So do keys that change their slot. */
+    const bool needs_one = ownership_state_is_whole(state) || !keeps_rules;
+    if (segment_count(state) > (needs_one ? 1 : OWNERSHIP_SEGMENTS_MAX))
         join_segments(state, index);
 }
 
@@ -165,7 +170,7 @@ void ownership_state_encode(const struct ownership_state *state, struct buf *key
     const struct ownership_record *record = &state->record;
     buf_append(key, OWNERSHIP_PREFIX, PREFIX_SIZE);
     buf_u8(key, state->database);
-    buf_u8(key, FORMAT);
+    buf_u8(key, state->rules_index != 0 ? FORMAT_RULES : FORMAT_PLAIN);
     buf_u8(key, (uint8_t)((record->is_split ? FLAG_SPLIT : 0) |
                           (record->has_foreign_keys ? FLAG_FOREIGN_KEYS : 0) |
                           (state->is_aligned ? FLAG_ALIGNED : 0) |
@@ -174,6 +179,10 @@ void ownership_state_encode(const struct ownership_state *state, struct buf *key
     buf_u64(key, record->revision_offset);
     buf_u64(key, state->version);
     for (uint32_t i = 0; i < WORD_COUNT; i++) buf_u64(key, record->slots[i]);
+    if (state->rules_index != 0) {
+        buf_u64(key, state->rules_index);
+        slot_rules_encode(&record->rules, key);
+    }
     for (uint32_t i = 0; i < segment_count(state); i++) {
         const struct ownership_segment *segment = segment_at(state, i);
         buf_u16(key, (uint16_t)segment->first);
@@ -206,7 +215,8 @@ static bool read_state(struct slice key, struct ownership_state *state)
     if (!ownership_is_key_of(key, state->database)) return false;
     struct reader reader = reader_of(
         slice_of(key.data + PREFIX_SIZE + 1, key.size - PREFIX_SIZE - 1));
-    if (reader_u8(&reader) != FORMAT) return false;
+    const uint8_t format = reader_u8(&reader);
+    if (format != FORMAT_PLAIN && format != FORMAT_RULES) return false;
     const uint8_t flags = reader_u8(&reader);
     record->is_split = (flags & FLAG_SPLIT) != 0;
     record->has_foreign_keys = (flags & FLAG_FOREIGN_KEYS) != 0;
@@ -217,6 +227,11 @@ static bool read_state(struct slice key, struct ownership_state *state)
     state->version = reader_u64(&reader);
     for (uint32_t i = 0; i < WORD_COUNT; i++) record->slots[i] = reader_u64(&reader);
     state->slot_count = count_slots(record);
+    if (format == FORMAT_RULES) {
+        state->rules_index = reader_u64(&reader);
+        slot_rules_read(&reader, &record->rules);
+        if (state->rules_index == 0) return false;
+    }
     do {
         if (!read_segment(&reader, state)) return false;
     } while (reader.at != reader.end);

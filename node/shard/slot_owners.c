@@ -18,6 +18,13 @@ struct slot_owners *slot_owners_create(void)
     return owners;
 }
 
+/* Call before a shard claims its slots. */
+static void add_rules(struct slot_owners *owners, uint32_t database, const struct slot_rules *rules)
+{
+    if (owners->shards[database] == 0) owners->rules[database] = *rules;
+    owners->has_other_rules[database] |= !slot_rules_equal(rules, &owners->rules[database]);
+}
+
 static void claim(struct slot_owners *owners, uint8_t shard, uint32_t database, uint32_t slot,
                   bool is_split)
 {
@@ -30,7 +37,11 @@ static void claim(struct slot_owners *owners, uint8_t shard, uint32_t database, 
 void slot_owners_add_record(struct slot_owners *owners, uint8_t shard, uint32_t database,
                             const struct ownership_record *record)
 {
+    static const uint64_t none[SLOT_COUNT / 64];
     owners->added |= UINT64_C(1) << shard;
+    if (owners->migrations[shard].range.database == database)
+        owners->migration_rules[shard] = record->rules;
+    if (memcmp(record->slots, none, sizeof none) != 0) add_rules(owners, database, &record->rules);
     for (uint32_t slot = 0; slot < SLOT_COUNT; slot++) {
         if (ownership_has_slot(record, slot))
             claim(owners, shard, database, slot, record->is_split);
@@ -62,6 +73,7 @@ void slot_owners_finish_cutovers(struct slot_owners *owners)
         if (target->state != MIGRATION_READY || target->peer >= SHARDS_MAX) continue;
         const struct migration_record *source = &owners->migrations[target->peer];
         if (source->state != MIGRATION_RELEASED || source->id != target->id) continue;
+        add_rules(owners, target->range.database, &owners->migration_rules[shard]);
         for (uint32_t slot = target->range.first; slot <= target->range.last; slot++)
             claim(owners, shard, target->range.database, slot, target->is_split);
     }
@@ -73,7 +85,11 @@ enum err slot_owners_check(const struct slot_owners *owners, uint32_t databases,
         const uint8_t *ids = owners->ids[database];
         uint32_t first = 0;
         while (first < SLOT_COUNT && ids[first] < SHARDS_MAX) first++;
-        if (first == SLOT_COUNT || (databases >> database & 1) == 0) continue;
+        if ((databases >> database & 1) == 0) continue;
+        if (first == SLOT_COUNT && owners->has_other_rules[database])
+            return err_say(ERR_NOT_FOUND, message,
+                           "the shards have different placement rules for database %u", database);
+        if (first == SLOT_COUNT) continue;
         uint32_t last = first;
         while (last + 1 < SLOT_COUNT && ids[last + 1] == ids[first]) last++;
         return err_say(ERR_NOT_FOUND, message, "%s has slots %u-%u of database %u",
@@ -101,5 +117,11 @@ void slot_owners_assign(const struct slot_owners *owners, struct shard_map *map)
 {
     memcpy(map->owners, owners->ids, sizeof map->owners);
     memcpy(map->is_split, owners->is_split, sizeof map->is_split);
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        /* The rules of a whole database are those for its next split. */
+        if (!owners->is_split[i] || slot_rules_equal(&map->rules[i], &owners->rules[i])) continue;
+        map->rules[i] = owners->rules[i];
+        map->rules_versions[i] = map->version;
+    }
     map->migration = (struct shard_migration){0};
 }

@@ -289,7 +289,8 @@ static uint64_t age_of_key(const struct shard *shard, uint32_t database, struct 
     const struct effect put = {.space = space_of_keys(database), .key = key};
     const uint64_t now_ms = shard->core->now_ms;
     if (revision == 0) return 0;
-    if (imported == NULL || index > imported->indexes[slot_of_key(key) / GROUP_SLOTS] ||
+    if (imported == NULL ||
+        index > imported->indexes[ownership_slot_of(shard, database, key) / GROUP_SLOTS] ||
         !ownership_hides(shard, &put, index))
         return age_of_entry(state, index, now_ms);
     const uint64_t oldest_age_ms = now_ms - imported->oldest_ms;

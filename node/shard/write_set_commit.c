@@ -1,6 +1,5 @@
 /* write_set_commit.c - commits a write set: within one entry if it fits, and otherwise as a large transaction
  * (storage/prewrite.h). A participant of a two-phase commit logs it as an intent (storage/intent.h). */
-#include "client/resp/slot.h"
 #include "node/shard/blocking.h"
 #include "node/shard/lock_queue.h"
 #include "node/shard/ownership_filter.h"
@@ -219,7 +218,8 @@ static COLD void report_changed(struct shard *shard, const struct effect *effect
                  "a key in slot %u was %s while a committed transaction had locked it, so that "
                  "transaction's change of the key may be lost: run `kvctl check`, and report this "
                  "as a bug unless a node of version 0.3.0 has just led this shard",
-                 slot_of_key(effect->key), before->exists ? "changed" : "deleted");
+                 ownership_slot_of(shard, space_database(effect->space), effect->key),
+                 before->exists ? "changed" : "deleted");
 }
 
 bool write_set_verify(struct shard *shard, const struct effect *effect, const struct item *before,

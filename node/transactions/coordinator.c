@@ -109,7 +109,7 @@ static void note_key(struct coordinator *coordinator, uint32_t database, struct 
 uint64_t coordinator_owner(struct coordinator *coordinator, uint32_t database, struct slice key)
 {
     struct shard *shard = coordinator->job->shard;
-    const uint32_t slot = slot_of_key(key);
+    const uint32_t slot = slot_rules_place(ownership_rules(shard, database), key);
     coordinator->databases |= 1u << database;
     const bool is_local = ownership_owns(shard, database, slot);
     note_key(coordinator, database, key, is_local ? LOCAL_KEYS_SIZE_MAX : KEYS_SIZE_MAX);

@@ -3,7 +3,6 @@
  *   in place   together with the metadata, in one entry
  *   a shadow   when a job creates a collection: also in place, but no metadata refers to the id yet
  *   a delta    when a job changes much of an existing collection: the GC merges it once the metadata refers to it */
-#include "client/resp/slot.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/write_set.h"
 #include "node/types/collection_inner.h"
@@ -20,7 +19,8 @@ static struct element_id new_id(const struct collection *collection)
                                 ? write_set_id(eval)
                                 : revision_of(store_last_index(shard->store) + 1,
                                               shard->batches.open->effect_count);
-    const struct element_id id = element_id_make((uint16_t)slot_of_key(collection->key),
+    const uint32_t slot = ownership_slot_of(shard, collection->database, collection->key);
+    const struct element_id id = element_id_make((uint16_t)slot,
                                                  number + ownership_id_offset(shard));
     if (eval->job == NULL) return id;
     job_add_shadow(eval->job, &id);

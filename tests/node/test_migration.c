@@ -6,6 +6,7 @@
 #include "node/shard/once_timed.h"
 #include "tests/node/import_fixture.h"
 #include "tests/test.h"
+#include "client/resp/slot.h"
 
 #define EXPECT_ACCEPTED(fixture, kind)                                                             \
     EXPECT_EQ(import_send(fixture, kind).status, MIGRATION_ACCEPTED)
@@ -187,9 +188,8 @@ static void export_after(struct import_fixture *fixture, const char *lines)
     struct migration *migration = migration_of(source.core->shard);
     record.stored_database = 1;
     while (scan.stage != MIGRATION_SCAN_END)
-        EXPECT_LE(
-            migration_keys_scan(&scan, migration->shard->store, &record, 1, add_entry, migration),
-            1);
+        EXPECT_LE(migration_keys_scan(&scan, migration->shard, &record, 1, add_entry, migration),
+                  1);
     migration_chunk_add_counters(&migration->chunk, migration->shard);
     buf_append(&fixture->payload, migration->chunk.bytes.data, migration->chunk.bytes.size);
     buf_close(&scan.next);
@@ -288,7 +288,7 @@ TEST(migration, the_dirty_set_sends_a_key_once_and_a_new_ttl_without_the_value)
     EXPECT_EQ(chunk.count, sizeof kinds);
     struct slice payload = buf_slice(&chunk.bytes);
     for (uint32_t i = 0; i < sizeof kinds; i++) {
-        EXPECT_TRUE(migration_wire_next_effect(&payload, record.range, &effect));
+        EXPECT_TRUE(migration_wire_next_effect(&payload, slot_rules_none(), record.range, &effect));
         EXPECT_EQ(effect.kind, kinds[i]);
     }
     EXPECT_TEXT(fixture_say(&node, "FLUSHDB"), "+OK\r\n");

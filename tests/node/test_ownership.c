@@ -2,6 +2,7 @@
 #include "node/clients/query_inner.h"
 #include "node/shard/migration_record.h"
 #include "tests/node/ownership_fixture.h"
+#include "client/resp/slot.h"
 
 #define COUNT(items) (sizeof(items) / sizeof((items)[0]))
 

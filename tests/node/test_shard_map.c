@@ -77,7 +77,7 @@ TEST(shard_map, distinguishes_a_newer_format_from_corruption)
     struct buf bytes = {0};
     begin();
     shard_map_encode(&map, &bytes);
-    put_u32(bytes.data + 8, 2);
+    put_u32(bytes.data + 8, 3);
     EXPECT_EQ(shard_map_decode(buf_slice(&bytes), &copy), ERR_CORRUPT);
     put_u64(bytes.data + bytes.size - 8, hash64(bytes.data, bytes.size - 8));
     EXPECT_EQ(shard_map_decode(buf_slice(&bytes), &copy), ERR_NEWER);

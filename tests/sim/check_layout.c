@@ -23,7 +23,7 @@ static const char *check_keys(struct store *store, uint16_t space,
     for (; entry != NULL; entry = keydir_next(&cursor)) {
         const struct slice key = keydir_entry_key(entry);
         const uint32_t slot = space_has_elements(space) ? __builtin_bswap16(get_u16(key.data))
-                                                        : slot_of_key(key);
+                                                        : slot_rules_place(&owned->rules, key);
         if (slot < SLOT_COUNT && !reserved_in(space, key) && !ownership_has_slot(owned, slot))
             return "a key of another shard remains";
     }
@@ -43,6 +43,9 @@ static const char *check_database(const struct shard_map *map, const struct sim_
     }
     if (state->slot_count > 0 && state->record.is_split != map->is_split[database])
         return "the map and the log disagree about whether a database is split";
+    if (state->slot_count > 0 && map->is_split[database] &&
+        !slot_rules_equal(&state->record.rules, &map->rules[database]))
+        return "the map and the log disagree about the placement rules";
     if (state->record.has_foreign_keys) return "a cleanup is unfinished";
     const char *problem = check_keys(store, space_of_keys(stored), &state->record);
     return problem != NULL ? problem : check_keys(store, space_of_elements(stored), &state->record);

@@ -52,6 +52,12 @@ static void check_exclusive(struct sim *sim, const struct sim_shard *shard, uint
     const uint64_t *slots = shard->owner.states[database].record.slots;
     for (const struct sim_shard *other = sim->shards; other < sim->shards + sim->shard_count;
          other++) {
+        const struct ownership_state *own = &shard->owner.states[database];
+        const struct ownership_state *its = &other->owner.states[database];
+        if (own->slot_count > 0 && its->slot_count > 0 &&
+            !slot_rules_equal(&own->record.rules, &its->record.rules))
+            sim_fail(sim, "shards %u and %u have different rules for database %u", shard->id,
+                     other->id, database);
         for (uint32_t i = 0; other != shard && i < SLOT_COUNT / 64; i++) {
             if ((slots[i] & other->owner.states[database].record.slots[i]) != 0)
                 sim_fail(sim, "shards %u and %u both own slots of database %u", shard->id,
@@ -148,20 +154,21 @@ bool check_owner_shows(const struct sim_shard *shard, const struct effect *effec
     const struct ownership_state *state =
         &owner->states[owner->names[space_database(effect->space)]];
     if (effect->kind == EFFECT_FLUSH) return state->slot_count > 0;
-    return !space_has_elements(effect->space) &&
-           ownership_has_slot(&state->record, slot_of_key(effect->key));
+    return !space_has_elements(effect->space) && ownership_has_key(&state->record, effect->key);
 }
 
 bool check_owner_has(const struct sim_shard *shard, const char *key)
 {
-    return ownership_has_slot(&shard->owner.states[0].record, slot_of_key(slice_text(key)));
+    return ownership_has_key(&shard->owner.states[0].record, slice_text(key));
 }
 
 struct check_epoch check_owner_epoch(struct sim *sim, const char *key)
 {
     for (uint32_t i = 0; i < sim->shard_count; i++) {
         if (check_owner_has(&sim->shards[i], key))
-            return epoch_of(&sim->shards[i], 0, slot_of_key(slice_text(key)));
+            return epoch_of(
+                &sim->shards[i], 0,
+                slot_rules_place(&sim->shards[i].owner.states[0].record.rules, slice_text(key)));
     }
     return (struct check_epoch){0};
 }

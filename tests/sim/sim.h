@@ -154,7 +154,7 @@ struct sim_counts {
     uint64_t lease_turns;
     uint64_t replicas_deleted, migrations, migrations_aborted, scans, pipelined, handoffs;
     uint64_t decisions, intents_aborted, intents_large, token_changes;
-    uint64_t reshards[SHARD_OPERATION_REBALANCE + 1];
+    uint64_t reshards[SHARD_OPERATION_UNGROUP + 1];
     uint64_t joins, removals, changes[SIM_DEED_COUNT];
     /* The mixed workload. */
     uint64_t mixed_writes, mixed_reads, mixed_expiries, mixed_field_expiries, mixed_evictions;

@@ -269,13 +269,15 @@ static void print_resharding(const struct sim_counts *c)
 {
     const uint64_t *done = c->reshards;
     printf("%" PRIu64 " shards added, %" PRIu64 " removed; %" PRIu64 " moves, %" PRIu64
-           " splits, %" PRIu64 " merges, %" PRIu64 " rebalances; %" PRIu64 " migrations, %" PRIu64
-           " aborted; %" PRIu64 " replicas deleted; %" PRIu64 " scans, %" PRIu64
-           " pipelined commands, %" PRIu64 " handoffs\n",
+           " splits, %" PRIu64 " merges, %" PRIu64 " rebalances, %" PRIu64
+           " changes of rules; %" PRIu64 " migrations, %" PRIu64 " aborted; %" PRIu64
+           " replicas deleted; %" PRIu64 " scans, %" PRIu64 " pipelined commands, %" PRIu64
+           " handoffs\n",
            done[SHARD_OPERATION_ADD], done[SHARD_OPERATION_REMOVE], done[SHARD_OPERATION_MOVE],
            done[SHARD_OPERATION_SPLIT], done[SHARD_OPERATION_MERGE],
-           done[SHARD_OPERATION_REBALANCE], c->migrations, c->migrations_aborted,
-           c->replicas_deleted, c->scans, c->pipelined, c->handoffs);
+           done[SHARD_OPERATION_REBALANCE],
+           done[SHARD_OPERATION_GROUP] + done[SHARD_OPERATION_UNGROUP], c->migrations,
+           c->migrations_aborted, c->replicas_deleted, c->scans, c->pipelined, c->handoffs);
     printf("%" PRIu64 " two-phase commits, with %" PRIu64 " large intents; %" PRIu64
            " intents rolled back; %" PRIu64 " changes in feeds with tokens\n",
            c->decisions, c->intents_large, c->intents_aborted, c->token_changes);

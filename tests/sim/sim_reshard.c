@@ -69,6 +69,25 @@ static void migrate(struct sim *sim, const struct shard_map *map)
     }
 }
 
+static void change_rules(struct sim *sim, const struct shard_map *map)
+{
+    static const char *const patterns[] = {"2 S*: H*:", "3 L Z X AS queue", "1 *:", "3 E G P",
+                                           "2 *:m1 N AS low"};
+    const uint32_t database = below(sim, sim->reshard.database_count);
+    const struct slot_rules *rules = &map->rules[database];
+    const char *pattern = rules->count > 0 ? rules->list[below(sim, rules->count)].pattern : "";
+    sim->reshard.is_changing_rules = true;
+    if (pattern[0] != 0 && below(sim, 3) == 0) {
+        sim_session_send(sim->reshard.session, "KV.SHARD UNGROUP %u %s", database, pattern);
+    } else if (below(sim, 5) == 0) {
+        sim_session_send(sim->reshard.session, "KV.SHARD SPLIT %u ONLY 3 S H %c", database,
+                         "LZX"[below(sim, 3)]);
+    } else {
+        sim_session_send(sim->reshard.session, "KV.SHARD GROUP %u %s", database,
+                         patterns[below(sim, sizeof patterns / sizeof patterns[0])]);
+    }
+}
+
 /* An uneven placement gives REBALANCE replicas to move. */
 static void add(struct sim *sim)
 {
@@ -86,9 +105,12 @@ static void submit(struct sim *sim, const struct shard_map *map)
 {
     const uint32_t count = shard_count(map);
     const uint32_t roll = below(sim, 100);
+    sim->reshard.is_changing_rules = false;
     if (count == 1 || (count < SHARDS_WANTED && roll < 35) ||
         (count == SHARDS_WANTED && roll < 3)) {
         add(sim);
+    } else if (sim->reshard.has_rules && below(sim, 2) == 0) {
+        change_rules(sim, map);
     } else if (!has_first_split(sim)) {
         sim_session_send(sim->reshard.session, "KV.SHARD SPLIT %u", sim->types.databases[0]);
     } else if (sim->jobs.is_on && roll < 50 &&
@@ -153,7 +175,8 @@ static void wake(struct sim_session *session, bool is_timer)
     if (reply[0] == 0 && session->conn != NULL) return;
     sim_note(sim, "resharding: %s", reply);
     /* A split that was canceled after its last step leaves nothing to do for the next one. */
-    if (strstr(reply, "\"operation\":0,") != NULL) sim->reshard.splits_first = false;
+    if (strstr(reply, "\"operation\":0,") != NULL && !sim->reshard.is_changing_rules)
+        sim->reshard.splits_first = false;
     sim_session_wake_in(session, 1 + below(sim, POLL_MS));
 }
 

@@ -16,6 +16,8 @@ struct sim_reshard {
     bool is_calm;            /* This run has no faults. */
     bool is_final;           /* No further operation starts. */
     uint32_t database_count; /* If nonzero, any database below this number migrates. */
+    bool has_rules; /* It changes placement rules too. They match the keys of the mixed workload. */
+    bool is_changing_rules; /* The last request does so. */
     bool splits_first;
     bool has_canceled;
     uint64_t finished_id; /* Of the last operation that was seen to end. */

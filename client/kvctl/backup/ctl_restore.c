@@ -84,7 +84,7 @@ static enum err count_owned_keys(struct census *census, struct store *store, uin
         struct dataset_cursor cursor = dataset_keys(&dataset, store_databases(store)[database],
                                                     slice_text(""));
         for (struct dataset_item item; dataset_next(&cursor, &item);)
-            count += census->owners->ids[database][slot_of_key(item.key)] == shard;
+            count += slot_owners_find(census->owners, database, item.key) == shard;
         struct intent_walk walk = intent_walk(store, database, ELEMENT_INTENT);
         for (struct intent_id id; intent_next_id(&walk, &id);) {
             if (keydir_find(census->decisions, walk.name) == NULL)

@@ -189,7 +189,7 @@ enum err mirror_open_shards(struct mirror *mirror, struct source_point point, ch
 struct mirror_shard *mirror_owner(const struct mirror *mirror, uint32_t database, struct slice key)
 {
     return mirror
-        ->shards[mirror->shard_end > 1 ? mirror->owners->ids[database][slot_of_key(key)] : 0];
+        ->shards[mirror->shard_end > 1 ? slot_owners_find(mirror->owners, database, key) : 0];
 }
 
 bool mirror_has_same_slots(const struct mirror *mirror, uint32_t id)
@@ -197,6 +197,9 @@ bool mirror_has_same_slots(const struct mirror *mirror, uint32_t id)
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         struct ownership_record record;
         if (!ownership_read(replay_store(mirror->shards[id]->replay), id, database, &record))
+            return false;
+        if ((mirror->owners->shards[database] >> id & 1) != 0 &&
+            !slot_rules_equal(&record.rules, &mirror->owners->rules[database]))
             return false;
         for (uint32_t slot = 0; slot < SLOT_COUNT; slot++) {
             if (ownership_has_slot(&record, slot) != (mirror->owners->ids[database][slot] == id))

@@ -71,7 +71,8 @@ static struct room_cost add_key(struct room *room, uint64_t database, struct sli
 {
     const struct ctl_cost estimate = ctl_digest_cost(digest, key.size);
     const struct room_cost cost = {(int64_t)estimate.size, (int64_t)estimate.memory};
-    add(&room->slots[database][slot_of_key(key)][digest->expiry_ms != 0], cost, sign);
+    add(&room->slots[database][target_slot(room->target, database, key)][digest->expiry_ms != 0],
+        cost, sign);
     if (sign * cost.size > room->largest_sizes[database]) room->largest_sizes[database] = cost.size;
     return cost;
 }
@@ -92,12 +93,13 @@ void room_add_change(struct room *room, const struct verifier *verifier,
     const struct room_cost old = add_key(room, key->database, key->key, &key->copy, -1);
     if (source.count <= 1 || room->target->deletes_first || old.size <= room->peak.size) return;
     room->peak = old;
-    room->peak_slot = room->slots[key->database][slot_of_key(key->key)];
+    room->peak_slot =
+        room->slots[key->database][target_slot(room->target, key->database, key->key)];
 }
 
 void room_add_cost(struct room *room, uint64_t database, struct slice key, struct room_cost cost)
 {
-    add(room->slots[database][slot_of_key(key)], cost, 1);
+    add(room->slots[database][target_slot(room->target, database, key)], cost, 1);
 }
 
 void room_add_total(struct room *room, uint64_t database, struct room_cost cost)

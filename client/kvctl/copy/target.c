@@ -8,6 +8,8 @@
 #include "client/kvctl/ctl_util.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
+#include "client/resp/slot.h"
+#include "storage/base/mem.h"
 
 /* A copy commits at either of these limits. */
 #define FULL_COUNT 1000u
@@ -407,6 +409,8 @@ void target_close(struct target *target)
     buf_close(&target->staging.commands);
     buf_close(&target->staged);
     buf_close(&target->watched);
+    mem_free(target->rules);
+    target->rules = NULL;
     explicit_bzero(target->url.password, sizeof target->url.password);
 }
 
@@ -554,7 +558,8 @@ struct slice target_name_temporary(struct target *target, struct slice key,
                                    char name[TARGET_NAME_SIZE])
 {
     (void)snprintf(name, TARGET_NAME_SIZE, "%s:%" PRIu64 "-%" PRIu64 "{%u}", target->import->name,
-                   target->run, target->name_count++, tag_of_slot(slot_of_key(key)));
+                   target->run, target->name_count++,
+                   tag_of_slot(target_slot(target, target->database, key)));
     return slice_text(name);
 }
 

@@ -50,9 +50,10 @@ struct target {
 
     struct ctl_redis redis;
     uint64_t connection_count;
-    uint16_t version;   /* RDB version */
-    uint32_t databases; /* A bit for each one that can be selected. */
-    int64_t skew_ms;    /* The target's clock minus the local clock. */
+    uint16_t version;         /* RDB version */
+    uint32_t databases;       /* A bit for each one that can be selected. */
+    struct slot_rules *rules; /* By database, when it was opened; NULL: the target is no cluster. */
+    int64_t skew_ms;          /* The target's clock minus the local clock. */
     /* Why the target no longer matches the commands sent. Until target_claim(), all commands are dropped. */
     char diverged[CTL_IMPORT_WHY_SIZE];
     bool has_lost_data; /* That is the reason, rather than a rejected command. */
@@ -93,6 +94,8 @@ struct slice target_number(int64_t number, char text[RDB_DIGITS_SIZE]);
 /* Connects, and rejects a server that cannot hold a copy. Set import.name first. */
 bool target_open(struct target *target);
 void target_close(struct target *target);
+/* The slot in which the target places @key. An outdated one only costs a copy, or makes an estimate less exact. */
+uint32_t target_slot(const struct target *target, uint64_t database, struct slice key);
 /* Call after each exchange. Returns true after reconnecting: repeat the exchange. A permanent error, or the timeout,
  * fails the import. *@since_ms is 0 before the first attempt. */
 bool target_retry(struct target *target, int64_t *since_ms);

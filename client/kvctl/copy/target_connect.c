@@ -9,6 +9,8 @@
 #include "client/kvctl/backup/dataset.h"
 #include "client/kvctl/copy/ctl_live.h"
 #include "client/kvctl/ctl_util.h"
+#include "client/kvctl/ctl_rules.h"
+#include "storage/format/space.h"
 
 #define RETRY_MS 100
 #define SKEW_NOTED_MS 5000
@@ -215,6 +217,12 @@ const struct resp_node *target_call(struct target *target, uint64_t database,
     return &null;
 }
 
+uint32_t target_slot(const struct target *target, uint64_t database, struct slice key)
+{
+    const bool has_rules = target->rules != NULL && database < SPACE_DATABASES;
+    return slot_rules_place(has_rules ? &target->rules[database] : slot_rules_none(), key);
+}
+
 bool target_open(struct target *target)
 {
     struct ctl_import *import = target->import;
@@ -239,6 +247,7 @@ bool target_open(struct target *target)
     import->value_size_max = target->is_cluster
                                  ? ctl_import_option(import, "max-value", VALUE_SIZE_DEFAULT)
                                  : RESP_BULK_MAX;
+    if (target->is_cluster && target->rules == NULL) target->rules = ctl_rules_load(import->ctl);
     import->target = target;
     return target_use(target, ctl_import_state_database(import));
 }

@@ -16,7 +16,7 @@ static struct slice name_of(const struct intent_id *id)
 bool txn_reader_owns(const struct txn_reader *reader, uint32_t database, struct slice key)
 {
     const struct ownership_state *state = &reader->ownership[database];
-    return state->slot_count == SLOT_COUNT || ownership_has_slot(&state->record, slot_of_key(key));
+    return state->slot_count == SLOT_COUNT || ownership_has_key(&state->record, key);
 }
 
 bool txn_reader_has_intent(const struct txn_reader *reader, const struct intent_id *id)
@@ -169,7 +169,8 @@ static void add_change(struct txn_reader *reader, uint16_t space, struct slice k
         dataset_has_prefix(key, slice_text(CTL_IMPORT_PREFIX)))
         return;
     if (revision != 0 && revision != TXN_SAME_REVISION)
-        revision += ownership_state_segment(state, slot_of_key(key))->revision_offset;
+        revision += ownership_state_segment(state, slot_rules_place(&state->record.rules, key))
+                        ->revision_offset;
     buf_u8(&reader->changes, (uint8_t)database);
     buf_u64(&reader->changes, revision);
     buf_sized(&reader->changes, key);

@@ -173,7 +173,7 @@ static bool needs_earlier(const struct finder *finder, const struct undo_shard *
         if ((undo->databases >> database & 1) == 0 ||
             !ownership_read(replay_store(shard->replay), shard->name.id, database, &record))
             continue;
-        if (undo->kind == UNDO_KEY ? ownership_has_slot(&record, slot_of_key(undo->argument))
+        if (undo->kind == UNDO_KEY ? ownership_has_key(&record, undo->argument)
                                    : memcmp(record.slots, none, sizeof none) != 0)
             return true;
     }

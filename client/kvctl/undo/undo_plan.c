@@ -55,11 +55,6 @@ bool undo_plan_next(const struct undo *undo, struct undo_walk *walk)
 
 /* ---- the state before the mistake ------------------------------------------------------------ */
 
-static bool is_owned(const struct ownership_record *record, struct slice key)
-{
-    return ownership_has_slot(record, slot_of_key(key));
-}
-
 /* Adds the keys that @database had. With @swapped, each of those databases may have received them. */
 static void add_database(struct undo *undo, uint32_t at, uint32_t database, uint32_t swapped,
                          const struct ownership_record *record)
@@ -68,7 +63,7 @@ static void add_database(struct undo *undo, uint32_t at, uint32_t database, uint
     struct dataset_cursor cursor = dataset_keys(dataset, store_databases(dataset->store)[database],
                                                 slice_text(""));
     for (struct dataset_item item; dataset_next(&cursor, &item);) {
-        if (!is_owned(record, item.key) ||
+        if (!ownership_has_key(record, item.key) ||
             dataset_has_prefix(item.key, slice_text(CTL_IMPORT_PREFIX)))
             continue;
         if (swapped == 0 && dataset_is_expired(dataset, item.expiry_ms)) {
@@ -112,7 +107,7 @@ static enum err load_shard(struct undo *undo, uint32_t at, uint64_t now_ms)
     }
     for (struct undo_walk walk = {0}; undo->undo_start_ms != 0 && undo_plan_next(undo, &walk);) {
         char time[TIMESTAMP_SIZE];
-        if (walk.key->shard == at && !is_owned(&records[walk.database], walk.name))
+        if (walk.key->shard == at && !ownership_has_key(&records[walk.database], walk.name))
             return err_say(ERR_INVALID, undo->message,
                            "slots moved during the undo that changed the key; to reverse it, use "
                            "kvctl undo since %s",

@@ -107,7 +107,9 @@ static void transfer_string(struct eval *eval, struct item *from, const struct i
 static bool keeps_subkeys(const struct eval *eval, const struct target *target)
 {
     if (target->database != eval->database) return false;
-    if (eval->shard->ownership == NULL || slot_of_key(target->key) == slot_of_key(eval->args[1]))
+    if (eval->shard->ownership == NULL ||
+        ownership_slot_of(eval->shard, eval->database, target->key) ==
+            ownership_slot_of(eval->shard, eval->database, eval->args[1]))
         return true;
     return ownership_is_whole(eval->shard, eval->selected) &&
            !distributed_is_promoted(&eval->session->head);

@@ -25,7 +25,8 @@ void cmd_cut_probe(struct eval *eval)
             report.slot_count += (uint64_t)__builtin_popcountll(record->slots[i]);
         /* The offset reveals slots that have left and returned. */
         report.ownership_hash = hash64_seeded(record->slots, sizeof record->slots,
-                                              report.ownership_hash + record->revision_offset);
+                                              report.ownership_hash + record->revision_offset +
+                                                  record->rules.hash);
     }
     put_report(eval, report);
 }

@@ -157,9 +157,9 @@ static void open_subfeed(struct eval *eval, struct request *request)
         want->revision = before_arrival(eval, request->sought_slot);
         if (want->revision < oldest && oldest < info.revision) want->revision = oldest;
     }
-    if (want->revision < oldest || want->revision > newest) {
-        eval_error(eval, want->revision < oldest ? "COMPACTED " TOKEN_COMPACTED_TEXT
-                                                 : TOKEN_INVALID_TEXT);
+    const bool is_compacted = want->revision < oldest || !token_part_load_rules(want->part, eval);
+    if (is_compacted || want->revision > newest) {
+        eval_error(eval, is_compacted ? "COMPACTED " TOKEN_COMPACTED_TEXT : TOKEN_INVALID_TEXT);
         mem_free(want->part);
         return;
     }

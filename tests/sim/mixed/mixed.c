@@ -185,6 +185,7 @@ static void start_cluster(struct mixed *mixed)
     if (!sim->options.shards) return;
     sim->reshard.is_calm = !mixed->features.has_faults;
     sim->reshard.database_count = mixed->features.database_count;
+    sim->reshard.has_rules = sim->options.seed / 2 % 2 == 0;
     sim_reshard_start(sim);
     if (mixed->features.migrates) return;
     sim->reshard.is_final = true;

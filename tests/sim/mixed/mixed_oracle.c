@@ -6,7 +6,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "client/resp/slot.h"
 #include "storage/base/check.h"
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/mixed/mixed_reference.h"
@@ -437,7 +436,8 @@ static void check_time(struct oracle *oracle, const struct mixed_event *event, u
         changed &= op->first_key;
     } else if (sim->options.shards) {
         const struct slice first = name_of(oracle, (uint64_t)__builtin_ctzll(op->first_key));
-        shard = sim_shard_map(sim)->owners[op->database][slot_of_key(first)];
+        const struct shard_map *map = sim_shard_map(sim);
+        shard = map->owners[op->database][slot_rules_place(&map->rules[op->database], first)];
     }
     EACH_KEY(key, changed)
     {
