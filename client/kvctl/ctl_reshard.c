@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "client/kvctl/ctl_advice.h"
 #include "client/kvctl/ctl_data.h"
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
@@ -19,11 +20,12 @@
 #define CONTINUES "The operation continues in the cluster: `kvctl shard list` shows its progress"
 
 struct request {
-    struct kv_bytes words[SLOT_RULES_MAX + NAMES_MAX];
+    struct kv_bytes words[CTL_ADVICE_WORDS_MAX + NAMES_MAX];
     size_t count;
     bool is_idempotent;
     char pattern_count[8];
-    char done[96]; /* What to print after success. */
+    char done[96];  /* What to print after success. */
+    json_t *advice; /* Borrowed, for the JSON output; may be NULL. */
 };
 
 static struct request request_of(const char *verb, const struct ctl_args *args)
@@ -158,6 +160,7 @@ static void put_outcome(const struct ctl *ctl, const struct request *request, js
     if (ctl->json) {
         (void)json_object_set_new(plan, "ok", json_true());
         (void)json_object_set_new(plan, "dry_run", json_boolean(is_dry_run));
+        if (request->advice != NULL) (void)json_object_set(plan, "advice", request->advice);
         (void)json_dumpf(plan, stdout, JSON_COMPACT); /* ctl_flush() reports a failure. */
         (void)fputc('\n', stdout);
     } else if (ctl_shard_number(plan, "operation") == 0) {
@@ -193,6 +196,15 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct re
     if (exit == CTL_DONE) put_outcome(ctl, request, plan, is_dry_run);
     json_decref(plan);
     return exit;
+}
+
+static enum ctl_exit run_advised(struct ctl *ctl, const struct ctl_args *args,
+                                 struct request *request, const struct ctl_advice *advice)
+{
+    for (size_t i = 0; i < advice->word_count; i++)
+        request->words[request->count++] = advice->words[i];
+    request->advice = advice->json;
+    return run(ctl, args, request);
 }
 
 static bool is_shard(const struct ctl *ctl, struct kv_bytes word)
@@ -272,7 +284,11 @@ enum ctl_exit ctl_reshard_split(struct ctl *ctl, const struct ctl_args *args)
                             "usage: kvctl database split DB; put --shards before shards, and "
                             "--only before prefixes");
     }
-    return run(ctl, args, &request);
+    struct ctl_advice advice = {0};
+    enum ctl_exit exit = ctl_advice_split(ctl, args, &advice);
+    if (exit == CTL_DONE) exit = run_advised(ctl, args, &request, &advice);
+    ctl_advice_close(&advice);
+    return exit;
 }
 
 enum ctl_exit ctl_reshard_group(struct ctl *ctl, const struct ctl_args *args)
@@ -347,7 +363,19 @@ enum ctl_exit ctl_reshard_rebalance(struct ctl *ctl, const struct ctl_args *args
 {
     struct request request = request_of("REBALANCE", args);
     (void)snprintf(request.done, sizeof request.done, "the cluster is balanced");
-    return run(ctl, args, &request);
+    if (!ctl_is_given(args, CTL_LOAD)) return run(ctl, args, &request);
+    struct ctl_advice advice = {0};
+    enum ctl_exit exit = ctl_advice_load(ctl, &advice);
+    if (exit == CTL_DONE && advice.word_count > 0) {
+        exit = run_advised(ctl, args, &request, &advice);
+    } else if (exit == CTL_DONE) {
+        json_t *plan = json_pack("{sis[]s[]}", "operation", 0, "steps", "warnings");
+        request.advice = advice.json;
+        put_outcome(ctl, &request, plan, ctl_is_given(args, CTL_DRY_RUN));
+        json_decref(plan);
+    }
+    ctl_advice_close(&advice);
+    return exit;
 }
 
 enum ctl_exit ctl_reshard_cancel(struct ctl *ctl, const struct ctl_args *args)

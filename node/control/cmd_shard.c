@@ -7,6 +7,7 @@
 #include "node/cluster/autopilot_state.h"
 #include "node/cluster/member_reconcile_view.h"
 #include "node/control/control_inner.h"
+#include "node/control/control_slots.h"
 #include "node/setup/identity.h"
 #include "node/shard/cluster_version.h"
 #include "node/shard/databases.h"
@@ -144,16 +145,16 @@ static bool read_options(struct request *request, uint32_t at)
     const struct slice *list = NULL;
     for (; at < eval->count; at++) {
         const struct slice word = eval->args[at];
-        const bool starts_list = (kind == SHARD_OPERATION_ADD &&
-                                  slice_equal_fold(word, "replicas")) ||
-                                 (kind == SHARD_OPERATION_SPLIT &&
-                                  slice_equal_fold(word, "shards"));
+        const bool starts_list =
+            (kind == SHARD_OPERATION_ADD && slice_equal_fold(word, "replicas")) ||
+            (kind == SHARD_OPERATION_REBALANCE && slice_equal_fold(word, "slots")) ||
+            (kind == SHARD_OPERATION_SPLIT && slice_equal_fold(word, "shards"));
         if (slice_equal_fold(word, "dryrun")) {
             request->is_dry_run = true;
         } else if (kind == SHARD_OPERATION_REMOVE && slice_equal_fold(word, "force")) {
             request->is_forced = true;
-        } else if (kind == SHARD_OPERATION_SPLIT && slice_equal_fold(word, "only") &&
-                   at + 1 < eval->count) {
+        } else if (kind == SHARD_OPERATION_SPLIT && at + 1 < eval->count &&
+                   (slice_equal_fold(word, "only") || slice_equal_fold(word, "group"))) {
             at++;
             if (!cmd_shard_read_patterns(eval, &at, &request->operation)) return false;
         } else if (starts_list && list == NULL && at + 1 < eval->count) {
@@ -163,6 +164,9 @@ static bool read_options(struct request *request, uint32_t at)
         }
     }
     if (list == NULL) return true;
+    if (kind == SHARD_OPERATION_REBALANCE)
+        return cmd_shard_supports(eval, WIRE_LEVEL_RULES, "moves of single slots") &&
+               control_slots_read(eval, request->map, *list, &request->operation);
     return kind == SHARD_OPERATION_ADD ? read_replicas(request, *list)
                                        : read_targets(request, *list);
 }
@@ -493,7 +497,9 @@ static bool submit(struct request *request)
     const bool is_valid = plan(request, &placement);
     placement_close(&placement);
     if (!is_valid || request->is_dry_run) return is_valid;
-    if (request->operation.kind == SHARD_OPERATION_REBALANCE) release_choices(request->eval, map);
+    if (request->operation.kind == SHARD_OPERATION_REBALANCE &&
+        !control_slots_are_listed(&request->operation))
+        release_choices(request->eval, map);
     if (request->steps.size == 0) return true;
     /* Logs the cluster version, which plan() has checked. Older releases are then rejected as peers. */
     (void)cluster_version_has(request->eval->shard,

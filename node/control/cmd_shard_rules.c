@@ -25,7 +25,7 @@ static bool begin_only(struct eval *eval, struct slot_rules *rules)
 
 bool cmd_shard_read_patterns(struct eval *eval, uint32_t *at, struct shard_operation *operation)
 {
-    const bool is_spread = operation->kind == SHARD_OPERATION_SPLIT;
+    const bool is_spread = slice_equal_fold(eval->args[*at - 1], "only");
     struct slice name = slice_text("");
     int64_t count = 0;
     if (!eval_int(eval, *at, &count)) return false;

@@ -1,5 +1,6 @@
 /* control_plan.c - translates between the shard map and the planner (placement.h). */
 #include "node/control/control_inner.h"
+#include "node/control/control_slots.h"
 #include "storage/base/hash.h"
 
 uint32_t control_plan_node(const struct shard_map *map, uint64_t id)
@@ -80,6 +81,7 @@ enum placement_result control_plan_next(const struct placement *placement,
         .database = operation->database, .shard = operation->shard, .targets = targets};
     for (uint32_t id = 0; id < SHARDS_MAX; id++) targets[id] = (operation->targets >> id & 1) != 0;
     *step = (struct placement_step){0};
+    if (control_slots_are_listed(operation)) return control_slots_next(placement, operation, step);
     switch (operation->kind) {
     case SHARD_OPERATION_ADD: return PLACEMENT_DONE;
     case SHARD_OPERATION_REMOVE: goal.kind = PLACEMENT_VACATE; break;
