@@ -384,19 +384,27 @@ static void link_keys(const struct inference *inference, struct vertex *vertices
     buf_close(&pairs);
 }
 
-/* Returns the number of sampled keys outside the set @root that begin with @prefix. Gives the prefix that the middle
- * half of them has in @common. */
+/* Returns the number of samples with a key outside the set @root that begins with @prefix, or 0 if there are only a few
+ * such keys. Gives the prefix that the middle half of them has in @common. */
 static uint32_t count_others(const struct inference *inference, const struct vertex *vertices,
                              uint32_t root, struct slice prefix, struct slice *common)
 {
     struct buf list = {0};
     uint32_t count = 0;
-    for (uint32_t i = 0; i < inference->key_count; i++)
-        if (starts_with(inference->keys[i], prefix) && root_of(vertices, i) != root)
-            buf_append(&list, &inference->keys[i], sizeof *inference->keys);
-    const struct slice *others = sorted(&list, &count);
+    for (uint32_t i = 0; i < inference->sample_count; i++) {
+        const struct advice_sample *sample = inference->samples[i];
+        for (const struct slice *key = sample->keys; key < sample->keys + sample->key_count;
+             key++) {
+            if (!starts_with(*key, prefix) || root_of(vertices, index_of(inference, *key)) == root)
+                continue;
+            buf_append(&list, key, sizeof *key);
+            break;
+        }
+    }
+    struct slice *others = sorted(&list, &count);
     *common = count > 0 ? others[count / 4] : prefix;
     if (count > 0) common->size = advice_common_size(*common, others[count - 1 - count / 4]);
+    if (remove_repeats(others, count) < MANY) count = 0;
     buf_close(&list);
     return count;
 }
@@ -410,7 +418,7 @@ static void add_pattern(struct advice_group *group, struct slice text, const cha
 }
 
 /* Adds the prefix that stands for @key to @group: queue: for queue:mail, unless all keys of the set, which share
- * @shared_size bytes, or many others have it. If the key itself is the prefix of many others, such as celery of
+ * @shared_size bytes, or many others have it. If the key itself is the prefix of many busy ones, such as celery of
  * celery-task-meta-ID, a pattern in @spread keeps those apart. */
 static void add_prefix(const struct inference *inference, const struct vertex *vertices,
                        uint32_t root, struct slice key, uint64_t shared_size,
@@ -418,11 +426,10 @@ static void add_prefix(const struct inference *inference, const struct vertex *v
 {
     struct slice common;
     struct slice prefix = parent_of(literal_part(key));
-    if (prefix.size <= shared_size ||
-        count_others(inference, vertices, root, prefix, &common) >= MANY)
+    if (prefix.size <= shared_size || count_others(inference, vertices, root, prefix, &common) > 0)
         prefix = literal_part(key);
     if (prefix.size == 0) return;
-    if (count_others(inference, vertices, root, prefix, &common) >= MANY) {
+    if (count_others(inference, vertices, root, prefix, &common) > vertices[root].use_count / 2) {
         common = literal_part(common);
         while (common.size > 0 && isalnum(common.data[common.size - 1])) common.size--;
         if (common.size <= prefix.size) return;

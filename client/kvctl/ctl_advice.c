@@ -16,6 +16,7 @@
 #define REPLICA_TIMEOUT_MS 3000
 #define WARNING_PERCENT 5u /* Of the writes. */
 #define DOCTOR_PERCENT 1u
+#define SAMPLES_MIN 20u /* Fewer are probably health checks, and not the application. */
 
 /* ---- collecting ------------------------------------------------------------------------------ */
 
@@ -294,8 +295,8 @@ static bool advise_split(const struct ctl *ctl, const struct ctl_args *args,
     advice_rules_propose(&survey->samples, database, &survey->layout.rules[database], rules);
     const uint32_t before = percent_of(rules->before.write_weight, rules->write_weight);
     const uint32_t after = percent_of(rules->after.write_weight, rules->write_weight);
-    const bool is_slow = (is_auto ? after : before) > WARNING_PERCENT;
-    const bool has_samples = rules->sample_count > 0;
+    const bool has_samples = rules->sample_count >= SAMPLES_MIN || rules->group_count > 0;
+    const bool is_slow = has_samples && (is_auto ? after : before) > WARNING_PERCENT;
     put_number(advice, "samples", rules->sample_count);
     put_number(advice, "crossing_writes_percent", before);
     put_number(advice, "crossing_writes_percent_with_rules", after);
@@ -303,8 +304,8 @@ static bool advise_split(const struct ctl *ctl, const struct ctl_args *args,
     if (is_wanted) warn_of_silence(ctl, survey, advice);
     if (is_wanted && !has_samples) {
         say(ctl, advice, "notes",
-            "no rules can be proposed, because there are no samples of commands on database %u: "
-            "run the application first",
+            "no rules can be proposed, because there are no samples of commands on database %u, "
+            "or too few: run the application first",
             database);
     } else if (rules->group_count > 0 && (is_wanted || is_slow)) {
         propose(ctl, rules, database, is_auto, advice);
@@ -375,8 +376,9 @@ static void advise_load(const struct ctl *ctl, const struct survey *survey,
     warn_of_silence(ctl, survey, advice);
     if (memchr(survey->layout.is_split, true, SPACE_DATABASES) == NULL) {
         say(ctl, advice, "notes", "no database is split: see `kvctl database split`");
-    } else if (survey->samples.count == 0) {
-        say(ctl, advice, "notes", "there are no samples of commands: run the application first");
+    } else if (count == 0 && survey->samples.count < SAMPLES_MIN) {
+        say(ctl, advice, "notes",
+            "there are no samples of commands, or too few: run the application first");
     } else if (count == 0) {
         say(ctl, advice, "notes", "no move of a busy slot would even out the load of the shards");
     }

@@ -131,7 +131,11 @@ TEST(advice, unrelated_keys_that_are_used_together_get_a_named_group)
     sidekiq("", "default");
     sidekiq("", "mail");
     EXPECT_TEXT(proposal(), "queues=queue: queues");
-    celery("mail");
+    for (uint32_t worker = 0; worker < 10; worker++) {
+        celery("mail");
+        add("<celery@w%u.pidbox celery@w%u.pidbox\006\0263", worker, worker);
+        add("celeryev.w%u", worker);
+    }
     EXPECT_TEXT(proposal(), "mail=celery mail; unacked");
     EXPECT_EQ(advice.after.calls, 0);
     sidekiq("", "default");

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """The placement rules and slot moves that kvctl derives from sampled commands."""
 
+import binascii
 import json
 import re
 import shlex
@@ -67,7 +68,7 @@ class Advice(unittest.TestCase):
             node = cluster.nodes[0]
 
             def owner(queue):
-                slot = client.call("CLUSTER", "KEYSLOT", f"bull:{queue}")
+                slot = binascii.crc_hqx(f"bull:{queue}".encode(), 0) % 16384
                 return next(shard for shard, row in cluster.shards().items()
                             if any(run["database"] == 0 and run["first"] <= slot <= run["last"] for run in row["slots"]))
             self.assertIn("no samples", self.kvctl(cluster, "rebalance --load"))
