@@ -2,7 +2,7 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
-    python3 tests/cluster/golden.py BIN tests/cluster/golden/{eviction,intents,lease,shards}.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/{eviction,intents,lease,rules,shards}.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
@@ -123,6 +123,19 @@ def write_shards(path):
         pack(node.data, path)
 
 
+def write_rules(path):
+    """Database 0 is split over two shards, with each kind of placement rule."""
+    with ShardedCluster(1, shards=2, zone="golden", **OPTIONS) as cluster:
+        node = cluster.nodes[0]
+        for operation in operations():
+            node.call(*operation)
+        cluster.run("GROUP", 0, 1, "key:*1")
+        cluster.run("GROUP", 0, 2, "key:2", "key:3", "AS", "golden")
+        cluster.run("SPLIT", 0, "ONLY", 1, "key:0")
+        node.kill()
+        pack(node.data, path)
+
+
 def pending_intents(cluster, data):
     """The ids of the committed and of the undecided intents in a data directory that was never compacted."""
     counts = {"intent": collections.Counter(), "decision": collections.Counter()}
@@ -171,7 +184,8 @@ def main():
         print(__doc__, file=sys.stderr)
         sys.exit(2)
     harness.BIN = os.path.abspath(sys.argv[1])
-    writers = {"intents.tar.gz": write_intents, "lease.tar.gz": write_lease, "shards.tar.gz": write_shards}
+    writers = {"intents.tar.gz": write_intents, "lease.tar.gz": write_lease, "shards.tar.gz": write_shards,
+               "rules.tar.gz": write_rules}
     writer = writers.get(os.path.basename(sys.argv[2]))
     if writer:
         writer(sys.argv[2])

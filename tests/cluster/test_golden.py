@@ -110,6 +110,16 @@ class Golden(unittest.TestCase):
             cluster.run("MERGE", 0, 1)
             self.expect_content(node, {})
 
+    def test_placement_rules_of_release_0_4(self):
+        with ShardedCluster(1, start=False, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "rules.tar.gz"), node.data)
+            node.start()
+            for shard in range(2):
+                cluster.shard_leader(shard)
+            self.assertEqual(["key:0", "key:2", "key:3", "key:*1", ""], [rule["pattern"] for rule in cluster.listing()["rules"]])
+            self.expect_content(node, {})
+
     def test_pending_intents_of_release_0_3(self):
         folder = harness.work_directory("-intents")
         unpack(os.path.join(FOLDER, "intents.tar.gz"), folder)

@@ -60,6 +60,12 @@ class Sharded(unittest.TestCase):
             for reader in self.cluster.nodes:
                 self.assertEqual([count] * len(KEYS), reader.call("MGET", *KEYS, timeout=30))
 
+    def test_placement_rules_wait_for_the_last_upgrade(self):
+        first, _, last = self.start(TODAY, TODAY, RELEASE_0_3)
+        self.lead(first)
+        with self.assertRaisesRegex(AssertionError, f"too_old {last.name} .* placement rules"):
+            self.cluster.run("GROUP", 1, 1, "k")
+
     def test_transactions_cross_both_releases_during_an_upgrade_and_a_rollback(self):
         first, second, last = nodes = self.start(RELEASE_0_3, RELEASE_0_3, RELEASE_0_3)
         with Load(nodes) as load:
