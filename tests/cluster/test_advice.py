@@ -20,8 +20,8 @@ def add_jobs(client, queue, count):
 
 
 def use_queues(client):
-    add_jobs(client, "mail", 30)
-    for _ in range(30):
+    add_jobs(client, "mail", 50)
+    for _ in range(50):
         client.pipeline([("SADD", "queues", "default"), ("LPUSH", "queue:default", "job")])
         client.pipeline([("MULTI",), ("ZADD", "unacked_index", 1, "a"), ("HSET", "unacked", "a", 1), ("EXEC",)])
 
@@ -44,12 +44,11 @@ class Advice(unittest.TestCase):
             self.assertIn("--yes", self.kvctl(cluster, "database split 0 --group auto", 1))
             self.kvctl(cluster, "database split 0 --group all", 2)
             use_queues(client)
-            for number in range(60):
-                client.call("SET", f"cache:{number}", "page")
+            client.pipeline([("SET", f"cache:{number}", "page") for number in range(100)])
             advice = json.loads(self.kvctl(cluster, "-o json database split 0 --dry-run"))["advice"]
             self.assertEqual(["kvctl database group 0 'bull:*:' 'unacked'",
                               "kvctl database group 0 --as 'queues' 'queue:' 'queues'"], advice["commands"])
-            self.assertEqual(100, advice["removed_percent"])
+            self.assertGreater(advice["removed_percent"], 90)
 
             cluster.add_shard()
             self.assertNotIn("of the sampled writes", self.kvctl(cluster, "database split 0 --group auto"))

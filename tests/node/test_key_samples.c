@@ -41,16 +41,16 @@ TEST(key_samples, scripts_transactions_pops_and_pipelines_have_all_their_keys)
     (void)fixture_say(&fixture, "EVAL \"redis.call('incr', KEYS[1] .. ':id')\" 1 declared");
     (void)fixture_say(&fixture, "MGET r1 r2 r1");
     (void)fixture_ask_lines(&fixture, "MULTI\r\nINCR m1\r\nINCR m2\r\nEXEC\r\n");
-    (void)fixture_ask_lines(&fixture,
-                            "*2\r\n$4\r\nDECR\r\n$2\r\np1\r\n*2\r\n$4\r\nDECR\r\n$2\r\np2\r\n"
-                            "*2\r\n$3\r\nGET\r\n$2\r\np3\r\n");
+    (void)fixture_ask_lines(&fixture, "*2\r\n$4\r\nDECR\r\n$2\r\np0\r\n"
+                                      "*2\r\n$4\r\nDECR\r\n$2\r\np1\r\n"
+                                      "*2\r\n$4\r\nDECR\r\n$2\r\np2\r\n");
     const char *text = samples_for("default");
     EXPECT_HAS(text, "true,\"keys\":[\"first\",\"second\"]");
     EXPECT_HAS(text, "true,\"keys\":[\"declared:id\",\"declared\"]");
     EXPECT_HAS(text, "false,\"keys\":[\"r1\",\"r2\"]");
     EXPECT_HAS(text, "true,\"keys\":[\"m1\",\"m2\"]");
     EXPECT_HAS(text, "true,\"keys\":[\"p1\",\"p2\"]");
-    EXPECT_HAS(text, "true,\"keys\":[\"p2\"]");
+    EXPECT_HAS(text, "true,\"keys\":[\"p0\"]");
     fixture_close(&fixture);
 }
 

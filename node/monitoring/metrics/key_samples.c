@@ -103,7 +103,8 @@ static bool is_plain_write(const struct command *command)
            (command->flags & (CMD_WRITE | CMD_BLOCKS)) == CMD_WRITE;
 }
 
-/* A router runs pipelined writes to several shards as a transaction, so they cost as much as one. */
+/* A router runs pipelined writes to several shards as a transaction, so they cost as much as one. That is
+ * once for each pipeline, so only its last two commands count. */
 static void add_pipelined(struct keys *keys, const struct session *session,
                           const struct commandstats_call *call)
 {
@@ -114,7 +115,9 @@ static void add_pipelined(struct keys *keys, const struct session *session,
     const uint64_t count = reply_read_number(&next, RESP_ARRAY);
     const struct slice name = reply_read_string(&next, RESP_BULK);
     const struct slice key = reply_read_string(&next, RESP_BULK);
-    if (!next.bad && count > 1 && is_plain_write(command_find(name)))
+    if (next.bad || count < 2 || count > COMMANDSTATS_QUICK_ARGS) return;
+    for (uint64_t i = 2; i < count; i++) (void)reply_read_string(&next, RESP_BULK); /* Skipped. */
+    if ((next.bad || next.at == next.end) && is_plain_write(command_find(name)))
         add_key(keys, session->database, key);
 }
 
@@ -139,7 +142,10 @@ void key_samples_note_part(const struct eval *part)
     if (stats->samples == NULL) return;
     const struct eval *whole = part;
     while (whole->whole != NULL) whole = whole->whole;
-    const struct row *row = &stats->samples->rows[whole->command - stats->first];
+    const uintptr_t index = ((uintptr_t)whole->command - (uintptr_t)stats->first) /
+                            sizeof *stats->first;
+    if (index >= command_count_all()) return; /* A participant's command is not in the table. */
+    const struct row *row = &stats->samples->rows[index];
     if (row->calls < row->due && part->write_set == NULL) return;
     add_arguments(trace_of(stats->samples, part->session), part->selected, part->command,
                   part->args, part->count);

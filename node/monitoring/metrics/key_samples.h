@@ -5,7 +5,7 @@
  * its own sampling interval, so a busy cache does not displace the samples of a queue. When a command has too many
  * samples, a random half of them is dropped, and its interval and their weights double. Intervals halve over time.
  *
- * The keys of a sample include those of nested commands, and the key of a write that follows a write in a pipeline. */
+ * The keys of a sample include those of nested commands, and that of the next write if it ends a pipeline. */
 #ifndef KV_MONITORING_METRICS_KEY_SAMPLES_H
 #define KV_MONITORING_METRICS_KEY_SAMPLES_H
 
