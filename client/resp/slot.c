@@ -2,7 +2,7 @@
 
 #include "client/resp/slot_inner.h"
 
-uint32_t slot_of_key(struct slice key)
+FLATTEN uint32_t slot_of_key(struct slice key)
 {
     return slot_crc16(slot_hashed_part(key)) % SLOT_COUNT;
 }

@@ -1,5 +1,6 @@
 #include "client/resp/slot_rules.h"
 
+#include "client/resp/slot.h"
 #include "client/resp/slot_inner.h"
 #include "storage/base/check.h"
 
@@ -8,6 +9,7 @@
 #define FNV_PRIME 16777619u
 
 STATIC_CHECK(SLOT_RULES_MAX <= 32, "slot_rules.candidates has a bit for each rule");
+STATIC_CHECK(SLOT_RULES_PATTERN_SIZE_MAX % 8 == 0, "has_prefix() reads whole words");
 
 const struct slot_rules *slot_rules_none(void)
 {
@@ -16,6 +18,33 @@ const struct slot_rules *slot_rules_none(void)
 }
 
 /* ---- matching -------------------------------------------------------------------------------- */
+
+/* This and the next function work on words, because calls of memcmp() and memchr() would double the cost of a rule. */
+static inline bool has_prefix(const struct slot_rule *rule, struct slice key)
+{
+    const uint8_t *prefix = (const uint8_t *)rule->pattern;
+    const uint64_t size = rule->prefix_size;
+    uint64_t at = 0;
+    if (key.size < size) return false;
+    for (; at < size && at + sizeof(uint64_t) <= key.size; at += sizeof(uint64_t)) {
+        const uint64_t difference = get_u64(key.data + at) ^ get_u64(prefix + at);
+        if (difference != 0) return at + (uint64_t)__builtin_ctzll(difference) / 8 >= size;
+    }
+    while (at < size && key.data[at] == prefix[at]) at++;
+    return at >= size;
+}
+
+static inline const uint8_t *skip_to(const uint8_t *at, const uint8_t *end, uint8_t delimiter)
+{
+    const uint64_t ones = UINT64_MAX / 0xff;
+    for (; (uint64_t)(end - at) >= sizeof ones; at += sizeof ones) {
+        const uint64_t word = get_u64(at) ^ ones * delimiter;
+        const uint64_t found = (word - ones) & ~word & ones << 7; /* Its lowest bit is exact. */
+        if (found != 0) return at + __builtin_ctzll(found) / 8;
+    }
+    while (at != end && *at != delimiter) at++;
+    return at;
+}
 
 /* Matches what follows the prefix, and gives the size of @key up to the end of the last wildcard. */
 static inline bool matches_wildcards(const struct slot_rule *rule, struct slice key,
@@ -30,7 +59,7 @@ static inline bool matches_wildcards(const struct slot_rule *rule, struct slice 
             continue;
         }
         const uint8_t delimiter = next[1] != 0 ? next[1] : DEFAULT_DELIMITER;
-        while (at != end && *at != delimiter) at++;
+        at = skip_to(at, end, delimiter);
         *group_size = (uint64_t)(at - key.data);
         if (next[1] == 0 || next[2] == 0) break;
     }
@@ -51,10 +80,7 @@ static inline const struct slot_rule *find(const struct slot_rules *rules, struc
     if (left != 0) left &= probe(rules, 1, key) & probe(rules, 2, key);
     for (; left != 0; left &= left - 1) {
         const struct slot_rule *rule = &rules->list[__builtin_ctz(left)];
-        if (key.size >= rule->prefix_size &&
-            memcmp(key.data, rule->pattern, rule->prefix_size) == 0 &&
-            matches_wildcards(rule, key, group_size))
-            return rule;
+        if (has_prefix(rule, key) && matches_wildcards(rule, key, group_size)) return rule;
     }
     return NULL;
 }
@@ -76,10 +102,9 @@ static NOINLINE FLATTEN uint32_t place_by_rule(const struct slot_rules *rules, s
     return slot_crc16(hashed) % SLOT_COUNT;
 }
 
-FLATTEN uint32_t slot_rules_place(const struct slot_rules *rules, struct slice key)
+uint32_t slot_rules_place(const struct slot_rules *rules, struct slice key)
 {
-    if (rules->count > 0) return place_by_rule(rules, key);
-    return slot_crc16(slot_hashed_part(key)) % SLOT_COUNT;
+    return rules->count > 0 ? place_by_rule(rules, key) : slot_of_key(key);
 }
 
 /* ---- the filter ------------------------------------------------------------------------------ */

@@ -16,6 +16,7 @@ static void check_key(const struct slot_rules *rules, struct slice key)
         if (slot_rules_match(&one, key) != NULL) expected = &rules->list[i];
     }
     CHECK(slot_rules_match(rules, key) == expected);
+    if (expected != NULL) CHECK(memcmp(key.data, expected->pattern, expected->prefix_size) == 0);
     CHECK(slot_rules_place(rules, key) < SLOT_COUNT);
     if (expected == NULL || expected->is_spread)
         CHECK(slot_rules_place(rules, key) == slot_of_key(key));
