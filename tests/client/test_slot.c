@@ -77,3 +77,37 @@ TEST(slot, keys_of_any_length_have_that_checksum)
         EXPECT_EQ(slot_of_key(slice_of(key, i + 1)), crc % SLOT_COUNT);
     }
 }
+
+TEST(slot, the_rule_with_the_longest_prefix_places_a_key_without_a_tag)
+{
+    static const char *const patterns[][2] = {{"", "rest"},
+                                              {"bull:*:", ""},
+                                              {"bull:mail:", ""},
+                                              {"q*", ""},
+                                              {"a-long-prefix/*/x*-", ""},
+                                              {"celery", "jobs"}};
+    /* A key, and the text whose standard slot it has. */
+    static const char *const keys[][2] = {
+        {"bull:a:1", "bull:a"},
+        {"bull:a", "bull:a"},
+        {"bull:a-rather-long-name:wait:list", "bull:a-rather-long-name"},
+        {"bull:mail:1", "bull:mail:"},
+        {"bull:{t}:1", "t"},
+        {"bull:{}:1", "bull:{}"},
+        {"bull", "rest"},
+        {"bulk:a:1234", "rest"},
+        {"q1:2", "q1"},
+        {"a-long-prefix/1/x2-3", "a-long-prefix/1/x2"},
+        {"a-long-prefix/1/y", "rest"},
+        {"a-long-prefiy/1/x2-3", "rest"},
+        {"celery-task", "jobs"},
+        {"cache:1", "cache:1"}};
+    static struct slot_rules rules;
+    for (uint32_t i = 0; i < sizeof patterns / sizeof patterns[0]; i++)
+        EXPECT_TRUE(slot_rules_add(&rules, slice_text(patterns[i][0]), slice_text(patterns[i][1]),
+                                   false) == NULL);
+    EXPECT_TRUE(slot_rules_add(&rules, slice_text("cache:"), slice_text(""), true) == NULL);
+    for (uint32_t i = 0; i < sizeof keys / sizeof keys[0]; i++)
+        EXPECT_EQ(slot_rules_place(&rules, slice_text(keys[i][0])),
+                  slot_of_key(slice_text(keys[i][1])));
+}

@@ -15,6 +15,7 @@
 #define A "$1\r\na\r\n"
 
 static struct merge merge;
+static struct slot_rules shard_rules;
 
 static void begin(enum merge_kind kind)
 {
@@ -29,6 +30,7 @@ static void add(uint16_t first, uint16_t last, const char *text)
     struct buf reply = {0};
     coverage_set(slots, (struct slot_range){.first = first, .last = last}, true);
     coverage_encode(slots, 0, &ranges);
+    coverage_put_rules(&shard_rules, &ranges);
     resp_put_array(&reply, 2);
     resp_put_bulk(&reply, buf_slice(&ranges));
     buf_text(&reply, text);
@@ -54,6 +56,27 @@ TEST(merge, slots_that_two_shards_report_are_listed_once)
     add(7000, LAST, "*2\r\n" C A);
     EXPECT_EQ(merge.missing_count, 0);
     expect_reply_begins("*3\r\n" B C A);
+}
+
+TEST(merge, replies_under_different_rules_restart_the_command)
+{
+    begin(MERGE_KEYS);
+    add(0, 8000, "*0\r\n");
+    EXPECT_TRUE(slot_rules_add(&shard_rules, slice_text("a"), slice_text("b"), false) == NULL);
+    add(8001, LAST, "*0\r\n");
+    EXPECT_TRUE(merge.must_restart);
+
+    /* Only an overlap needs the router's own rules. */
+    for (uint32_t is_stale = 0; is_stale < 2; is_stale++) {
+        begin(MERGE_KEYS);
+        merge.rules = is_stale ? NULL : &shard_rules;
+        add(0, 8000, "*1\r\n" A);
+        EXPECT_FALSE(merge.must_restart);
+        add(3000, LAST, "*1\r\n" A);
+        EXPECT_EQ(merge.must_restart, is_stale);
+        expect_reply_begins(is_stale ? "*2" : "*1");
+    }
+    shard_rules = (struct slot_rules){0};
 }
 
 TEST(merge, slots_that_no_shard_reports_stay_missing)

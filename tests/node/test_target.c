@@ -3,6 +3,7 @@
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
 #include "node/commands/txn.h"
+#include "node/router/router_inner.h"
 #include "node/session/session.h"
 
 #include "tests/test.h"
@@ -16,6 +17,13 @@
 
 static const struct session session = {.database = 2};
 
+static const struct router *plain_router(void)
+{
+    static struct router router;
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) router.rules[i] = slot_rules_none();
+    return &router;
+}
+
 static struct target target(const char *line)
 {
     struct slice args[WORDS_MAX];
@@ -25,7 +33,7 @@ static struct target target(const char *line)
         line += args[call.count++].size;
     } while (*line++ != 0);
     call.command = command_find(args[0]);
-    return target_of(&session, &call);
+    return target_of(plain_router(), &session, &call);
 }
 
 TEST(target, the_first_key_decides_wherever_it_is)
@@ -72,7 +80,7 @@ TEST(target, no_command_goes_to_shard_0_by_accident)
         const struct call call = {.command = command_at(i), .args = args, .count = WORDS_MAX};
         if ((call.command->flags & CMD_LOCAL) != 0 || call.command->key_first != 0) continue;
         const bool is_listed = manual_lists(SHARD_0_COMMANDS, slice_text(call.command->name));
-        const bool stays = target_of(&session, &call).kind == TARGET_NODE;
+        const bool stays = target_of(plain_router(), &session, &call).kind == TARGET_NODE;
         EXPECT_TEXT(stays == is_listed ? "" : call.command->name, "");
     }
 }
