@@ -78,7 +78,7 @@ struct shard_operation {
     bool is_running;
     uint8_t shard, database;
     uint64_t targets;                /* SPLIT, GROUP, UNGROUP: a bit for each shard. */
-    uint64_t nodes[SHARD_NODES_MAX]; /* ADD: the requested replicas, followed by zeros. */
+    uint64_t nodes[SHARD_NODES_MAX]; /* ADD: replicas; REBALANCE: slot moves. Then zeros. */
     char error[SHARD_TEXT_SIZE];     /* If set, the operation rolls its step back and fails. */
     /* The database first gets these rules. If it is split, it is merged into `shard` for that. */
     bool has_rules;
