@@ -5,12 +5,14 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "client/kvctl/ctl_advice.h"
 #include "client/kvctl/ctl_data.h"
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
 #include "storage/base/input.h"
 #include "storage/format/space.h"
+#include "client/resp/slot_rules.h"
 
 #define POLL_MS 100
 #define NAMES_MAX 16u    /* Of nodes or databases. */
@@ -18,17 +20,20 @@
 #define CONTINUES "The operation continues in the cluster: `kvctl shard list` shows its progress"
 
 struct request {
-    struct kv_bytes words[NAMES_MAX + 3];
+    struct kv_bytes words[CTL_ADVICE_WORDS_MAX + NAMES_MAX];
     size_t count;
     bool is_idempotent;
-    char done[96]; /* What to print after success. */
+    char pattern_count[8];
+    char done[96];  /* What to print after success. */
+    json_t *advice; /* Borrowed, for the JSON output; may be NULL. */
 };
 
 static struct request request_of(const char *verb, const struct ctl_args *args)
 {
     struct request request = {.words = {kv_text("KV.SHARD"), kv_text(verb)},
                               .count = 2,
-                              .is_idempotent = !streq(verb, "ADD") && !streq(verb, "REMOVE")};
+                              .is_idempotent = !streq(verb, "ADD") && !streq(verb, "REMOVE") &&
+                                               !streq(verb, "UNGROUP")};
     for (size_t i = 0; i < args->count; i++) request.words[request.count++] = args->words[i];
     return request;
 }
@@ -155,6 +160,7 @@ static void put_outcome(const struct ctl *ctl, const struct request *request, js
     if (ctl->json) {
         (void)json_object_set_new(plan, "ok", json_true());
         (void)json_object_set_new(plan, "dry_run", json_boolean(is_dry_run));
+        if (request->advice != NULL) (void)json_object_set(plan, "advice", request->advice);
         (void)json_dumpf(plan, stdout, JSON_COMPACT); /* ctl_flush() reports a failure. */
         (void)fputc('\n', stdout);
     } else if (ctl_shard_number(plan, "operation") == 0) {
@@ -192,6 +198,15 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct re
     return exit;
 }
 
+static enum ctl_exit run_advised(struct ctl *ctl, const struct ctl_args *args,
+                                 struct request *request, const struct ctl_advice *advice)
+{
+    for (size_t i = 0; i < advice->word_count; i++)
+        request->words[request->count++] = advice->words[i];
+    request->advice = advice->json;
+    return run(ctl, args, request);
+}
+
 static bool is_shard(const struct ctl *ctl, struct kv_bytes word)
 {
     int64_t number = 0;
@@ -200,20 +215,51 @@ static bool is_shard(const struct ctl *ctl, struct kv_bytes word)
     return false;
 }
 
+/* Starts a request with the database, which is the first word. False after a usage error. */
+static bool begin_on_database(const struct ctl *ctl, const struct ctl_args *args, const char *verb,
+                              const char *outcome, struct request *request)
+{
+    int64_t database = 0;
+    *request = request_of(verb, args);
+    request->count = 3;
+    if (!ctl_number(args->words[0], 0, SPACE_DATABASES - 1, &database)) {
+        (void)ctl_complain(ctl, CTL_USAGE, "usage", "DB must be a number from 0 to 15");
+        return false;
+    }
+    (void)snprintf(request->done, sizeof request->done, "database %" PRId64 " %s", database,
+                   outcome);
+    return true;
+}
+
+/* Adds the count, the values of --only and the words after the database. False after a usage error. */
+static bool add_patterns(const struct ctl *ctl, const struct ctl_args *args,
+                         struct request *request)
+{
+    struct kv_bytes value;
+    size_t count = args->count - 1;
+    for (size_t at = 0; ctl_next_value(args, CTL_ONLY, &at, &value);) count++;
+    if (count > SLOT_RULES_MAX) {
+        (void)ctl_complain(ctl, CTL_USAGE, "usage", "a database cannot exceed %u rules",
+                           SLOT_RULES_MAX);
+        return false;
+    }
+    (void)snprintf(request->pattern_count, sizeof request->pattern_count, "%zu", count);
+    request->words[request->count++] = kv_text(request->pattern_count);
+    for (size_t at = 0; ctl_next_value(args, CTL_ONLY, &at, &value);)
+        request->words[request->count++] = value;
+    for (size_t i = 1; i < args->count; i++) request->words[request->count++] = args->words[i];
+    return true;
+}
+
 static enum ctl_exit run_on_database(struct ctl *ctl, const struct ctl_args *args, const char *verb)
 {
-    struct request request = request_of(verb, args);
-    int64_t database = 0;
-    if (!ctl_number(args->words[0], 0, SPACE_DATABASES - 1, &database))
-        return ctl_complain(ctl, CTL_USAGE, "usage", "DB must be a number from 0 to 15");
-    if (args->count > 1 && !is_shard(ctl, args->words[1])) return CTL_USAGE;
-    const char *shards = args->options[CTL_SHARDS].data;
-    if (shards != NULL && (shards[0] == 0 || shards[strspn(shards, "0123456789, ")] != 0))
-        return ctl_complain(ctl, CTL_USAGE, "usage", "--shards takes numbers, such as 1,2,3");
-    add_option(&request, "SHARDS", args->options[CTL_SHARDS]);
-    (void)snprintf(request.done, sizeof request.done, "database %" PRId64 " is %s%.20s", database,
-                   args->count > 1 ? "whole in shard " : "split",
-                   args->count > 1 ? (const char *)args->words[1].data : "");
+    struct request request;
+    char outcome[48];
+    (void)snprintf(outcome, sizeof outcome, "is whole in shard %.20s",
+                   (const char *)args->words[1].data);
+    if (!begin_on_database(ctl, args, verb, outcome, &request) || !is_shard(ctl, args->words[1]))
+        return CTL_USAGE;
+    request.words[request.count++] = args->words[1];
     return run(ctl, args, &request);
 }
 
@@ -224,7 +270,44 @@ enum ctl_exit ctl_reshard_move(struct ctl *ctl, const struct ctl_args *args)
 
 enum ctl_exit ctl_reshard_split(struct ctl *ctl, const struct ctl_args *args)
 {
-    return run_on_database(ctl, args, "SPLIT");
+    struct request request;
+    const char *shards = args->options[CTL_SHARDS].data;
+    if (!begin_on_database(ctl, args, "SPLIT", "is split", &request)) return CTL_USAGE;
+    if (shards != NULL && (shards[0] == 0 || shards[strspn(shards, "0123456789, ")] != 0))
+        return ctl_complain(ctl, CTL_USAGE, "usage", "--shards takes numbers, such as 1,2,3");
+    add_option(&request, "SHARDS", args->options[CTL_SHARDS]);
+    if (ctl_is_given(args, CTL_ONLY)) {
+        request.words[request.count++] = kv_text("ONLY");
+        if (!add_patterns(ctl, args, &request)) return CTL_USAGE;
+    } else if (args->count > 1) {
+        return ctl_complain(ctl, CTL_USAGE, "usage",
+                            "usage: kvctl database split DB; put --shards before shards, and "
+                            "--only before prefixes");
+    }
+    struct ctl_advice advice = {0};
+    enum ctl_exit exit = ctl_advice_split(ctl, args, &advice);
+    if (exit == CTL_DONE) exit = run_advised(ctl, args, &request, &advice);
+    ctl_advice_close(&advice);
+    return exit;
+}
+
+enum ctl_exit ctl_reshard_group(struct ctl *ctl, const struct ctl_args *args)
+{
+    struct request request;
+    if (!begin_on_database(ctl, args, "GROUP", "has the new rules", &request) ||
+        !add_patterns(ctl, args, &request))
+        return CTL_USAGE;
+    add_option(&request, "AS", args->options[CTL_AS]);
+    return run(ctl, args, &request);
+}
+
+enum ctl_exit ctl_reshard_ungroup(struct ctl *ctl, const struct ctl_args *args)
+{
+    struct request request;
+    if (!begin_on_database(ctl, args, "UNGROUP", "no longer has the rule", &request))
+        return CTL_USAGE;
+    request.words[request.count++] = args->words[1];
+    return run(ctl, args, &request);
 }
 
 enum ctl_exit ctl_reshard_merge(struct ctl *ctl, const struct ctl_args *args)
@@ -280,7 +363,19 @@ enum ctl_exit ctl_reshard_rebalance(struct ctl *ctl, const struct ctl_args *args
 {
     struct request request = request_of("REBALANCE", args);
     (void)snprintf(request.done, sizeof request.done, "the cluster is balanced");
-    return run(ctl, args, &request);
+    if (!ctl_is_given(args, CTL_LOAD)) return run(ctl, args, &request);
+    struct ctl_advice advice = {0};
+    enum ctl_exit exit = ctl_advice_load(ctl, &advice);
+    if (exit == CTL_DONE && advice.word_count > 0) {
+        exit = run_advised(ctl, args, &request, &advice);
+    } else if (exit == CTL_DONE) {
+        json_t *plan = json_pack("{sis[]s[]}", "operation", 0, "steps", "warnings");
+        request.advice = advice.json;
+        put_outcome(ctl, &request, plan, ctl_is_given(args, CTL_DRY_RUN));
+        json_decref(plan);
+    }
+    ctl_advice_close(&advice);
+    return exit;
 }
 
 enum ctl_exit ctl_reshard_cancel(struct ctl *ctl, const struct ctl_args *args)
