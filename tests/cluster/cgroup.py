@@ -117,6 +117,33 @@ class CpuGroup(_Group):
 
 
 @contextlib.contextmanager
+def process_quota(pid, percent, period_us=20_000):
+    """Limits a running process to `percent` of one CPU. The short period lets a short measurement span many periods."""
+    parent = pathlib.Path(_own_folder("cpu"))
+    folder = parent / f"flashkv-test-{os.getpid()}-{next(_numbers)}"
+    quota_us = round(period_us * percent / 100)
+    try:
+        folder.mkdir()
+    except OSError as error:
+        raise unittest.SkipTest(f"cannot create a cgroup: {error}") from None
+    try:
+        if (folder / "cpu.max").exists():
+            (folder / "cpu.max").write_text(f"{quota_us} {period_us}")
+        elif (folder / "cpu.cfs_quota_us").exists():
+            (folder / "cpu.cfs_period_us").write_text(str(period_us))
+            (folder / "cpu.cfs_quota_us").write_text(str(quota_us))
+        else:
+            raise unittest.SkipTest("the cpu controller is not delegated to this cgroup")
+        (folder / "cgroup.procs").write_text(str(pid))
+        yield
+    finally:
+        for member in (folder / "cgroup.procs").read_text().split():
+            with contextlib.suppress(ProcessLookupError):
+                (parent / "cgroup.procs").write_text(member)
+        folder.rmdir()
+
+
+@contextlib.contextmanager
 def limited_cluster(*sizes, kind=harness.Cluster, **options):
     """A running cluster with one node for each size. No node may have died by the end."""
     cluster = kind(len(sizes), start=False, **options)
