@@ -11,7 +11,34 @@
 
 STATIC_CHECK(SCORE_TEXT_SIZE == DECIMAL_TEXT_SIZE, "a score is any double");
 
+#define DECIMAL_SIZE_MAX 19u /* So many digits fit in a u64. */
+
 enum reading { READ_NO_NUMBER, READ_LOOSELY, READ_STRICTLY };
+
+/* Reads a plain decimal number, such as a timestamp, without strtod(). If the digits and the power of ten are exact
+ * doubles, their quotient is correctly rounded (Clinger, 1990). */
+static bool read_decimal(struct slice text, double *score)
+{
+    if (text.size == 0 || text.size > DECIMAL_SIZE_MAX) return false;
+    const bool is_negative = text.data[0] == '-';
+    uint64_t digits = 0;
+    uint64_t divisor = 0; /* 0: before the point. */
+    for (uint64_t at = is_negative; at < text.size; at++) {
+        const uint8_t digit = (uint8_t)(text.data[at] - '0');
+        if (digit <= 9) {
+            digits = 10 * digits + digit;
+            divisor *= 10;
+        } else if (text.data[at] == '.' && divisor == 0) {
+            divisor = 1;
+        } else {
+            return false;
+        }
+    }
+    if (digits > UINT64_C(1) << 53 || !isdigit(text.data[text.size - 1])) return false;
+    const double value = divisor == 0 ? (double)digits : (double)digits / (double)divisor;
+    *score = is_negative ? -value : value;
+    return true;
+}
 
 static enum reading read_double(struct slice text, double *score)
 {
@@ -20,6 +47,7 @@ static enum reading read_double(struct slice text, double *score)
         *score = (double)integer;
         return READ_STRICTLY;
     }
+    if (read_decimal(text, score)) return READ_STRICTLY;
     if (text.size > SCORE_INPUT_SIZE_MAX) return READ_NO_NUMBER;
     char copy[SCORE_INPUT_SIZE_MAX + 1];
     if (text.size > 0) memcpy(copy, text.data, text.size);

@@ -265,3 +265,22 @@ TEST(zset, an_end_of_a_range_may_be_what_no_score_may)
     EXPECT_FALSE(score_parse_bound(slice_text("nan"), &score));
     EXPECT_FALSE(score_parse_bound(slice_text("1 "), &score));
 }
+
+TEST(cmd_zset, plain_decimal_scores_are_read_exactly_like_strtod)
+{
+    static const char *const rejected[] = {"-", ".", "-.", "1..2", "1.2.3", "1-2", "--1"};
+    struct prng prng = prng_seed(1);
+    double score = 0;
+    for (uint32_t i = 0; i < sizeof rejected / sizeof rejected[0]; i++)
+        EXPECT_TRUE(!score_parse(slice_text(rejected[i]), &score));
+    for (uint32_t i = 0; i < 100000; i++) {
+        char text[24] = {0};
+        const uint64_t size = 3 + prng_below(&prng, 19);
+        for (uint64_t at = 0; at < size; at++) text[at] = (char)('0' + prng_below(&prng, 10));
+        if (i % 4 != 0) text[prng_below(&prng, size)] = '.';
+        if (i % 3 == 0) text[0] = '-';
+        const double expected = strtod(text, NULL);
+        EXPECT_TRUE(score_parse(slice_text(text), &score));
+        assert_memory_equal(&score, &expected, sizeof score);
+    }
+}
