@@ -119,7 +119,10 @@ static COLD void forget_leading(struct shard *shard)
     order_close(&shard->order);
     mem_free(shard->ties.batches);
     shard->ties = (struct order_ties){0};
+    mem_free(shard->busy_keys);
+    shard->busy_keys = NULL;
     buf_close(&shard->element_key);
+    buf_close(&shard->name_record);
 }
 
 void shard_close(struct shard *shard)

@@ -115,6 +115,7 @@ struct config {
     uint32_t sweep_interval_ms;  /* Not an option: the time between runs of active expiry. */
     uint64_t index_name_size;
     uint64_t range_tombstone_count;
+    uint64_t busy_change_count;
     uint64_t retention_size;
     uint64_t flush_grace_ms;
     uint64_t ship_rate;

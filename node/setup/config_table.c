@@ -153,6 +153,10 @@ const struct row config_rows[] = {
          "remove a range of more sorted set members with one tombstone, and purge them in the "
          "background",
          "0 to 1000000000", .max = 1000000000),
+    LIVE(busy_change_count, KIND_COUNT, "subkeys-after-changes", "8",
+         "store a small hash, set or sorted set as subkeys after this many small changes in quick "
+         "succession; 0: never",
+         "0 to 1000000", .max = 1000000),
     LIVE(memory_limit, KIND_SIZE, "memory-limit", "auto",
          "memory that the process may use; auto: what its cgroup, its rlimits and the machine "
          "allow; 30%: at most that share of the machine's RAM; auto/3: for one of three nodes in "

@@ -62,6 +62,7 @@ struct shard {
     struct fetches fetches;
     struct order_ties ties;
     struct order order;
+    struct busy_key *busy_keys; /* node/types/collection_busy.c; NULL: never needed. */
     struct jobs jobs;
     struct roll_forward roll_forward;
     struct gc gc;
@@ -72,6 +73,7 @@ struct shard {
     uint64_t rest_ms;  /* No other one runs before; 0: it may. */
     struct script_machine *machine; /* For scripts that end at once; NULL: none came yet. */
     struct buf element_key;         /* That a task has in hand. */
+    struct buf name_record;         /* A short record of storage/format/long_name.h. */
     uint64_t error_offset;          /* Where the error that was replied last begins. */
     char failure[320];   /* The last error of a part that was the server's doing (eval.h). */
     struct buf packed;   /* The value that was packed last, */

@@ -82,6 +82,17 @@ static bool is_metadata_kept(const struct collection *collection)
            element_id_is_none(&metadata->delta);
 }
 
+/* Returns the key's item before this change. A job must look it up: its batch may have become an entry. */
+static struct item stored_item(const struct collection *collection)
+{
+    const struct eval *eval = collection->eval;
+    if (!collection->replaces && eval->job == NULL && eval->write_set == NULL &&
+        !eval->is_applied && collection->change_count == eval->shard->batches.change_count)
+        return (struct item){
+            .exists = true, .type = (uint8_t)collection->type, .previous = collection->previous};
+    return view_find(eval->shard, space_of_keys(collection->database), collection->key, false);
+}
+
 static void write_metadata(struct collection *collection)
 {
     struct eval *eval = collection->eval;
@@ -89,7 +100,10 @@ static void write_metadata(struct collection *collection)
     const bool has_expiry = type_table[collection->type].has_expiry;
     const bool is_deleted = !collection_exists(collection);
     const uint16_t space = space_of_keys(collection->database);
-    const struct item before = view_find(eval->shard, space, collection->key, false);
+    if (!collection_has_subkeys(collection) && collection->size > COLLECTION_BUSY_SIZE_MIN &&
+        !is_deleted)
+        collection_busy_convert(collection);
+    const struct item before = stored_item(collection);
     if (is_deleted && !before.exists) return;
     if (is_deleted && !element_id_is_none(&metadata->delta)) collection_clear(collection);
     if (has_expiry && !is_deleted && (metadata->dues[0] | metadata->dues[1]) != 0)
@@ -225,6 +239,8 @@ static bool read_metadata(struct collection *collection)
         if (item.type != collection->type) task_fail(eval, EVAL_WRONGTYPE_TEXT);
         collection->expiry_ms = item.expiry_ms;
         collection->flight = item.flight;
+        collection->previous = item.previous;
+        collection->change_count = eval->shard->batches.change_count;
         if (eval_any_value(eval, &item, &value)) break;
     }
     if (!metadata_decode(value, &collection->metadata) ||
@@ -313,9 +329,12 @@ uint64_t collection_count(const struct collection *collection)
     return collection->metadata.count;
 }
 
-bool collection_is_embedded(const struct collection *collection)
+bool collection_is_small(const struct collection *collection)
 {
-    return !collection_has_subkeys(collection);
+    /* Release 0.3 keeps the flag however much it adds. */
+    return !collection_has_subkeys(collection) ||
+           (collection_is_busy(collection) && collection->type != KEY_LIST &&
+            collection->metadata.count <= METADATA_EMBEDDED_COUNT_MAX);
 }
 
 /* ---- changes --------------------------------------------------------------------------------------------- */

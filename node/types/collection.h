@@ -35,7 +35,8 @@ void collection_expect_new_names(struct collection *collection);
 enum key_type collection_type(struct eval *eval, struct slice key);
 bool collection_exists(const struct collection *collection);
 uint64_t collection_count(const struct collection *collection);
-bool collection_is_embedded(const struct collection *collection);
+/* True if it is embedded, or has subkeys only because it is busy. */
+bool collection_is_small(const struct collection *collection);
 /* Names the event that subscribers receive if the collection is modified. At most two events. */
 void collection_event(struct collection *collection, enum metadata_event event);
 /* Announces a modification. The functions below call this themselves. */
@@ -59,7 +60,8 @@ bool collection_remove(struct collection *collection, struct slice name); /* Fal
 
 /* ---- by rank -------------------------------------------------------------------------------------------- */
 
-/* @rank must be below the count. The result is borrowed as in collection_get(). */
+/* @rank must be below the count. The result is borrowed as in collection_get(). In a hash or set, this function and
+ * the removals agree on the ranks, but a walk may have another order. */
 struct element collection_at(struct collection *collection, uint64_t rank);
 /* Sorted sets: returns the number of members before (@score, @name), which need not exist. */
 uint64_t collection_rank(struct collection *collection, double score, struct slice name);

@@ -62,7 +62,7 @@ uint64_t collection_embedded_place(const struct collection *collection,
     return rank;
 }
 
-static void convert_to_subkeys(struct collection *collection)
+void collection_embedded_convert(struct collection *collection)
 {
     const uint64_t count = collection->metadata.count;
     collection_subkeys_begin(collection);
@@ -87,7 +87,7 @@ void collection_embedded_insert(struct collection *collection, uint64_t rank,
     collection->size += metadata_element_size(collection->type, element);
     if (count == METADATA_EMBEDDED_COUNT_MAX || collection->size > METADATA_EMBEDDED_SIZE_MAX ||
         element->expiry_ms != 0) {
-        convert_to_subkeys(collection);
+        collection_embedded_convert(collection);
         return;
     }
     at->name = task_copy(collection->eval, element->name);
@@ -100,5 +100,6 @@ void collection_embedded_remove(struct collection *collection, uint64_t rank, ui
     for (uint64_t i = 0; i < count; i++)
         collection->size -= metadata_element_size(collection->type, &at[i]);
     collection->metadata.count -= count;
+    collection->edit_count += (uint32_t)count;
     memmove(at, at + count, (collection->metadata.count - rank) * sizeof *at);
 }

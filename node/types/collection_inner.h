@@ -2,6 +2,7 @@
  *
  *   collection.c            opening collections, and writing their metadata when the task ends
  *   collection_embedded.c   small collections: an array in task memory
+ *   collection_busy.c       small collections that change often: subkeys, and their order
  *   collection_subkeys.c    large collections: subkeys, written in place, to a shadow or to a delta
  *   collection_name.c       access by name
  *   collection_walk.c       reading by rank
@@ -33,17 +34,21 @@ struct collection {
     enum key_type type;
     uint8_t database;
     bool is_changed;
-    bool is_created;    /* Created rather than opened. */
-    bool replaces;      /* The key's current value has different elements than this collection. */
-    bool is_fresh;      /* This task assigned the id. */
-    bool has_new_names; /* See collection_expect_new_names(). */
-    bool knows_blocks;  /* `blocks` is valid. */
-    uint32_t capacity;  /* Capacity of `elements`. */
+    bool is_created;     /* Created rather than opened. */
+    bool replaces;       /* The key's current value has different elements than this collection. */
+    bool is_fresh;       /* This task assigned the id. */
+    bool has_new_names;  /* See collection_expect_new_names(). */
+    bool knows_blocks;   /* `blocks` is valid. */
+    uint32_t edit_count; /* Embedded elements that were replaced or removed. */
+    uint32_t capacity;   /* Capacity of `elements`. */
     uint64_t expiry_ms;
     /* The metadata to write. It has a delta only if this task created one. */
     struct metadata metadata;
-    uint64_t dues[2]; /* A hash's dues, according to its timers. */
-    uint64_t flight;  /* Once this batch is applied, all elements are applied. */
+    uint64_t dues[2];  /* A hash's dues, according to its timers. */
+    uint64_t flight;   /* Once this batch is applied, all elements are applied. */
+    uint64_t previous; /* As in struct item, when the metadata was read. */
+    /* What batches.change_count is if all effects since then were on this collection's subkeys. */
+    uint64_t change_count;
     /* For embedded collections. */
     struct element *elements;
     uint64_t size; /* Encoded size of the elements. */
@@ -59,6 +64,11 @@ struct collection {
 static inline bool collection_has_subkeys(const struct collection *collection)
 {
     return (collection->metadata.flags & METADATA_SUBKEYS) != 0;
+}
+/* Not for lists. */
+static inline bool collection_is_busy(const struct collection *collection)
+{
+    return (collection->metadata.flags & METADATA_SMALL) != 0;
 }
 /* Whether it is a list whose positions follow from the ranks. */
 static inline bool collection_is_dense(const struct collection *collection)
@@ -101,6 +111,17 @@ uint64_t collection_embedded_place(const struct collection *collection,
 void collection_embedded_insert(struct collection *collection, uint64_t rank,
                                 const struct element *element);
 void collection_embedded_remove(struct collection *collection, uint64_t rank, uint64_t count);
+void collection_embedded_convert(struct collection *collection); /* To subkeys. */
+
+/* collection_busy.c */
+#define COLLECTION_BUSY_SIZE_MIN 320u /* Up to this size, subkeys would log as much. */
+/* Call before the metadata of a larger embedded collection is written. Converts it if it is busy. */
+void collection_busy_convert(struct collection *collection);
+/* Call these after a change of a collection with METADATA_SMALL. */
+void collection_busy_put(struct collection *collection, const struct element *element, bool is_new);
+void collection_busy_remove(struct collection *collection, struct slice name);
+/* Reads all elements of a new @walk over such a hash or set into its run, in the order of an embedded one. */
+void collection_busy_sort(struct collection_walk *walk);
 
 /* collection_subkeys.c */
 /* Assigns an id to the collection, which starts without elements. */

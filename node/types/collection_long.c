@@ -8,6 +8,7 @@
 
 #define DIGEST_SIZE (LONG_NAME_REFERENCE_SIZE - LONG_NAME_MAGIC_SIZE)
 #define DIGEST_STEP_SIZE (256u * KIB)
+#define SHARED_RECORD_SIZE_MAX (4u * KIB)
 #define REMOVAL_BATCH_SIZE_MAX (4u * MIB) /* A larger batch or write set gets no removal records. */
 
 bool collection_is_long_name(const struct collection *collection, struct slice name)
@@ -47,6 +48,9 @@ struct slice collection_long_reference(struct eval *eval, struct slice name,
 static struct slice encode(struct collection *collection, struct slice name,
                            const struct slice *value)
 {
+    /* The shard's buffer saves an allocation, but never shrinks. */
+    if (name.size + (value != NULL ? value->size : 0) <= SHARED_RECORD_SIZE_MAX)
+        return long_name_encode(&collection->eval->shard->name_record, name, value);
     if (collection->record == NULL) collection->record = task_buf(collection->eval);
     return long_name_encode(collection->record, name, value);
 }
@@ -79,7 +83,8 @@ void collection_long_put_member(struct collection *zset, const struct element *m
     memcpy(locator + sizeof member->score, label, LONG_NAME_LABEL_SIZE);
     /* The NAME subkey changes first. An export reads the old name at that point, from the SCORE subkey. */
     (void)collection_name_key(zset, reference);
-    collection_subkeys_put(zset, slice_of(locator, sizeof locator), 0, NULL);
+    collection_subkeys_put(zset, slice_of(locator, sizeof locator), 0,
+                           old == NULL ? COLLECTION_NEW_KEY : NULL);
     if (old != NULL) {
         (void)collection_score_key(zset, old->score, old->name);
         collection_subkeys_delete(zset, NULL);

@@ -315,8 +315,11 @@ bool collection_put(struct collection *collection, const struct element *element
     /* Shorter names have never been subject to max-value. */
     if (own.name.size > ELEMENT_NAME_SIZE_MAX) collection_check_value(collection, own.name);
     charge_work(collection, own.name);
-    return collection_has_subkeys(collection) ? collection_name_put(collection, &own)
-                                              : put_embedded(collection, &own);
+    if (!collection_has_subkeys(collection)) return put_embedded(collection, &own);
+    const bool is_new = collection_name_put(collection, &own);
+    if (collection_is_busy(collection) && collection->is_changed)
+        collection_busy_put(collection, &own, is_new);
+    return is_new;
 }
 
 bool collection_remove(struct collection *collection, struct slice name)
@@ -341,5 +344,6 @@ bool collection_remove(struct collection *collection, struct slice name)
     }
     delete_secondary(collection, &found);
     collection->metadata.count--;
+    if (collection_is_busy(collection)) collection_busy_remove(collection, name);
     return true;
 }

@@ -8,6 +8,7 @@
 
 #define DIGIT_END (UINT64_C(1) << 32)
 #define DIGIT_STEP 4096u
+#define WARM_COUNT_MIN 256u
 #define CLEAR_COUNT_MIN 16u /* Fewer elements are deleted directly, not by the garbage collector. */
 
 static void build_position_key(const struct collection *list, struct slice position)
@@ -18,6 +19,41 @@ static void build_position_key(const struct collection *list, struct slice posit
 }
 
 /* ---- removing -------------------------------------------------------------------------------------------- */
+
+/* A consumer's next pops would each wait for a cache miss in the index, and for another in the log. */
+static NOINLINE void warm_end(const struct collection *list, bool is_front)
+{
+    uint8_t bytes[KEYDIR_WARM_MAX][ELEMENT_PREFIX_SIZE + 8];
+    struct slice keys[KEYDIR_WARM_MAX];
+    bool values[KEYDIR_WARM_MAX];
+    const struct keydir_entry *guesses[KEYDIR_WARM_MAX];
+    const struct metadata *metadata = &list->metadata;
+    for (uint32_t i = 0; i < KEYDIR_WARM_MAX; i++) {
+        memcpy(bytes[i], metadata->id.bytes, ELEMENT_ID_SIZE);
+        bytes[i][ELEMENT_ID_SIZE] = ELEMENT_POSITION;
+        put_u64(bytes[i] + ELEMENT_PREFIX_SIZE,
+                __builtin_bswap64(is_front ? metadata->first + i : metadata->end - 1 - i));
+        keys[i] = slice_of(bytes[i], sizeof bytes[i]);
+        values[i] = true;
+    }
+    store_warm(list->eval->shard->store, collection_space(list), keys, values, KEYDIR_WARM_MAX,
+               guesses);
+}
+
+/* Removes the first or last element of a dense list without blocks, whose position needs no walk. */
+static void pop_dense(struct collection *list, bool is_front)
+{
+    struct metadata *metadata = &list->metadata;
+    task_work(list->eval, 2);
+    const uint64_t position = is_front ? metadata->first++ : --metadata->end;
+    (void)element_key(&list->eval->shard->element_key, &metadata->id, ELEMENT_POSITION, position,
+                      (struct slice){0});
+    collection_subkeys_delete(list, NULL);
+    metadata->count--;
+    /* A queue that is kept short stays in the CPU cache. */
+    if (position % KEYDIR_WARM_MAX == 0 && metadata->count >= WARM_COUNT_MIN)
+        warm_end(list, is_front);
+}
 
 /* Removing elements at either end also moves that bound, so a list used as a queue stays or becomes dense. */
 static void remove_positions(struct collection *list, struct collection_walk *walk)
@@ -62,6 +98,11 @@ void collection_remove_range(struct collection *collection, uint64_t rank, uint6
     }
     if (count == collection->metadata.count && count >= CLEAR_COUNT_MIN && !collection->is_fresh) {
         collection_clear(collection);
+        return;
+    }
+    if (count == 1 && (rank == 0 || rank + 1 == collection->metadata.count) &&
+        collection_is_dense(collection) && !blocks_exist(collection)) {
+        pop_dense(collection, rank == 0);
         return;
     }
     if (collection->type == KEY_ZSET && collection_tombstones_add(collection, rank, count)) return;

@@ -110,6 +110,7 @@ static void write_subkey(struct collection *collection, struct effect effect,
     if (effect.value.size > VALUE_INLINE_MAX) eval_pack(eval, &effect);
     if (effect.key.data[ELEMENT_ID_SIZE] <= ELEMENT_ENTRY)
         collection->flight = eval->shard->batches.open->number;
+    collection->change_count++;
     task_add(eval, effect, collection->is_fresh && eval->job != NULL);
 }
 

@@ -25,7 +25,10 @@ struct collection_walk *collection_walk(struct collection *collection, uint64_t 
 {
     struct collection_walk *walk = task_alloc(collection->eval, sizeof *walk);
     *walk = collection_walk_with(collection, rank, count, flags, NULL);
-    if (collection_has_subkeys(collection)) {
+    if (collection_is_busy(collection) && walk->section == ELEMENT_NAME && walk->left > 0 &&
+        collection_is_small(collection)) {
+        collection_busy_sort(walk);
+    } else if (collection_has_subkeys(collection)) {
         walk->run = task_alloc(collection->eval,
                                (walk->left < COLLECTION_RUN_MAX ? walk->left : COLLECTION_RUN_MAX) *
                                    sizeof *walk->run);
@@ -190,8 +193,7 @@ struct collection_walk *collection_scan(struct collection *collection, uint64_t 
                                         uint64_t count, uint32_t flags, uint64_t *next)
 {
     *next = 0;
-    if (!collection_has_subkeys(collection))
-        return collection_walk(collection, 0, UINT64_MAX, flags);
+    if (collection_is_small(collection)) return collection_walk(collection, 0, UINT64_MAX, flags);
     if (collection->metadata.has_tombstones) collection_tombstones_await(collection);
     const struct order_range range = collection_subkeys_range(collection, ELEMENT_NAME);
     const uint64_t first = rank_of_cursor(collection, &range, cursor);

@@ -94,6 +94,7 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
                                             {"block-after", "7"},
                                             {"name-on-disk-above", "77"},
                                             {"range-tombstone-above", "7"},
+                                            {"subkeys-after-changes", "7"},
                                             {"latency-monitor-threshold", "5"},
                                             {"stall-threshold", "6"},
                                             {"metrics-old-names", "no"},

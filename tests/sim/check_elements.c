@@ -80,10 +80,19 @@ static bool is_long_name_sound(struct census *census, const struct keydir_info *
     return key.size > 0 && keydir_find(census->elements, key) != NULL;
 }
 
+static bool has_order_record(const struct census *census)
+{
+    return (census->type == KEY_HASH || census->type == KEY_SET) &&
+           (census->metadata.flags & METADATA_SMALL) != 0;
+}
+
 static bool is_element_sound(struct census *census, const struct keydir_info *info)
 {
     struct element element;
     if (census->type == KEY_STREAM) return is_of_stream_sound(census, info);
+    if (info->key.data[ELEMENT_ID_SIZE] == ELEMENT_NOTES)
+        return has_order_record(census) &&
+               (info->is_packed || info->value_size == 3 * census->metadata.count);
     if (long_name_is_subkey(info->key)) return is_long_name_sound(census, info);
     if (!element_decode(census->type, info->key, info->inline_value, &element)) return false;
     const uint8_t section = info->key.data[ELEMENT_ID_SIZE];
@@ -181,7 +190,8 @@ static bool is_subkeys_sound(struct census *census, uint64_t *owned)
     }
     return census->counts[element_section_of(census->type)] == census->metadata.count &&
            count + census->in_blocks_count == census->metadata.count + census->twin_count +
-                                                  counts[ELEMENT_BLOCK] + counts[ELEMENT_MASK];
+                                                  has_order_record(census) + counts[ELEMENT_BLOCK] +
+                                                  counts[ELEMENT_MASK];
 }
 
 static bool is_embedded_sound(enum key_type type, struct metadata metadata)

@@ -376,6 +376,7 @@ void sim_types_start(struct sim *sim)
     for (uint32_t i = 0; i < SIM_NODES_MAX; i++) {
         if ((sim->options.seed + i) % 3 != 0) sim->nodes[i].config.index_name_size = 8;
         if ((sim->options.seed + i) % 4 != 0) sim->nodes[i].config.range_tombstone_count = 0;
+        if ((sim->options.seed + i) % 5 != 0) sim->nodes[i].config.busy_change_count = 1;
         if (sim->options.seed % 7 < 5) {
             sim->nodes[i].config.block_entry_count = 2 + (sim->options.seed + i) % 2;
             sim->nodes[i].config.block_after_ms = i == 1 ? 50 : 0;

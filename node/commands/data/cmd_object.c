@@ -35,13 +35,13 @@ static bool has_integers_only(struct collection *set)
     return true;
 }
 
-/* Redis' names of its compact forms stand for embedded, the others for subkeys. */
+/* Redis' names of its compact forms stand for small collections. */
 static void encoding_of_collection(struct eval *eval)
 {
     eval->hits = 0; /* Opening counts it again. */
     const enum key_type type = collection_type(eval, eval->args[2]);
     struct collection *collection = collection_open(eval, eval->args[2], type);
-    if (!collection_is_embedded(collection)) {
+    if (!collection_is_small(collection)) {
         resp_put_text(eval->out, type_table[type].encoding);
     } else {
         resp_put_text(eval->out,
