@@ -535,7 +535,8 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
     if (result != CORE_LATER) {
         const bool is_local = (command->flags & CMD_LOCAL) != 0;
         if (is_client && is_local) router_note_local(core, session, call, end);
-        if (is_client && !is_local && session->client.is_worker)
+        if (session->client.is_worker && !is_local &&
+            (is_client || session->client.handoff != NULL))
             (void)pending_withhold_output(core, session, end); /* The command is over anyway. */
     } else if (ownership_take_redirect(session, &redirect)) {
         head->is_wrong_shard = true;

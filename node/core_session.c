@@ -74,8 +74,7 @@ struct session *core_client_open(struct core *core, void *connection, enum clien
 
 bool core_may_hand_off(const struct core *core)
 {
-    /* I/O threads already take the sockets off the threads that execute commands. */
-    if (core->net->client_lend == NULL || core->config->io_threads > 1) return false;
+    if (core->net->client_lend == NULL) return false;
     return core->config->handoff_count != 0 && core->stage == CORE_RUNNING &&
            core->monitors == NULL && core->pause->until_ms == 0 &&
            core->sessions->count - core->sessions->upstream_count <=
@@ -126,7 +125,8 @@ void core_client_writable(struct core *core, struct session *session)
 void core_client_eof(struct core *core, struct session *session)
 {
     if (session->client.handoff != NULL) {
-        handoff_end(core, session); /* Core 0 reads the EOF again. */
+        session->client.handoff->is_eof = true;
+        handoff_end(core, session);
         return;
     }
     session->is_eof = true;

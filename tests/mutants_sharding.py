@@ -143,9 +143,16 @@ MUTANTS = [
     (
         "handoff: the shard executes any request",
         "node/router/handoff.c",
-        "return command != NULL && handoff_is_simple(command);",
-        "return command == NULL || handoff_is_simple(command);",
+        "if (call.command == NULL || !command_arity_fits(call.command, call.count)) return false;",
+        "if (call.command == NULL) return true;",
         ["scenarios handoff.a_client_cannot"],
+    ),
+    (
+        "handoff: a command that has begun is routed again",
+        "node/router/handoff.c",
+        "if (!has_begun(session)) return 0;",
+        "if (session->head.task.job == NULL) return 0;",
+        ["scenarios handoff.f20_the_write"],
     ),
     (
         "handoff: the router keeps the input that the shard executes",

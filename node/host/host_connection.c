@@ -34,7 +34,9 @@ static void flush_batched(const struct host_connection *connection)
 
 void host_connection_release(struct host_connection *connection)
 {
-    if (--connection->ref_count == 0) mem_free(connection);
+    if (--connection->ref_count > 0) return;
+    sk_X509_pop_free(connection->chain, X509_free);
+    mem_free(connection);
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -63,6 +65,9 @@ void host_connection_drop(struct host_connection *connection)
     if (!list_empty(&connection->buffers.all) && connection->remote.handle == NULL)
         host_buffers_abandon(host_socket_handle(&connection->socket), connection->is_discarded);
     host_buffers_remove(connection);
+    if (connection->loan != NULL) connection->socket.tls = NULL;
+    host_loan_release(connection->loan);
+    connection->loan = NULL;
     if (connection->linger_ms != 0) net->closing_count--;
     host_tls_accept_remove(&connection->caller);
     list_remove(&connection->all);
@@ -148,8 +153,8 @@ static void close_gracefully(struct host_connection *connection)
     connection->session = NULL;
     flush_batched(connection);
     /* Discarding the input of a lent socket would leave gaps in the requests that the shard reads. */
-    if (connection->socket.is_broken || connection->is_lent || connection->is_discarded ||
-        net->closing_count >= net->closing_max) {
+    if (connection->socket.is_broken || connection->is_lent || connection->is_borrowed ||
+        connection->is_discarded || net->closing_count >= net->closing_max) {
         host_connection_drop(connection);
         return;
     }
@@ -180,6 +185,7 @@ static void admit(struct host_connection *connection)
     struct core *core = connection->net->core;
     const struct host_tls *tls = connection->socket.tls;
     const bool is_link = connection->port_kind == HOST_PORT_LINK;
+    connection->is_tls = tls != NULL;
     if (is_link) {
         connection->session = core_link_open(core, connection);
     } else {
@@ -195,6 +201,7 @@ static void admit(struct host_connection *connection)
     } else if (is_link) {
         if (tls != NULL) core_link_secure(connection->session, tls->names);
     } else {
+        connection->chain = host_tls_chain(tls);
         if (tls != NULL) core_client_secure(core, connection->session, tls->names);
         if (connection->net->io_threads != NULL)
             host_io_threads_enter(connection->net->io_threads, connection);
@@ -240,7 +247,7 @@ static bool joins_batch(const struct host_connection *connection)
 {
     struct host_net *net = connection->net;
     if (net->batch.ring == NULL || connection->port_kind == HOST_PORT_LINK) return false;
-    if (connection->session == NULL || connection->socket.tls != NULL) return false;
+    if (connection->session == NULL) return false;
     const bool is_first = !net->is_first_done;
     net->is_first_done = true;
     return !is_first;
@@ -401,7 +408,7 @@ void host_connection_read_batch(struct host_net *net)
             connection->skips_batch = true; /* libuv does the next read and detects EOF itself */
         } else {
             account_read(connection, (uint64_t)read->result);
-            core_client_bytes(net->core, connection->session, read->data, (uint64_t)read->result);
+            receive(connection, slice_of(read->data, (uint64_t)read->result));
         }
     }
     batch->count = 0;
@@ -442,10 +449,16 @@ void host_connection_write_batch(struct host_net *net)
 static bool batch_write(struct host_connection *connection, struct slice bytes)
 {
     struct host_net *net = connection->net;
-    const struct host_socket *socket = &connection->socket;
+    struct host_socket *socket = &connection->socket;
     if (!net->is_turning || bytes.size == 0 || bytes.size > BATCH_WRITE_SIZE) return false;
     if (socket->is_broken || host_socket_is_writing(socket) || !joins_batch(connection))
         return false;
+    if (socket->tls != NULL) bytes = host_socket_encrypt(socket, bytes);
+    if (socket->is_broken || bytes.size > BATCH_WRITE_SIZE) {
+        host_socket_send_records(socket, bytes);
+        queue_if_broken(connection);
+        return true;
+    }
     memcpy(net->read_buffer + net->batch_size, bytes.data, bytes.size);
     add_to_batch(connection, net->batch_size, bytes.size);
     net->batch_size += bytes.size;
@@ -496,13 +509,11 @@ static void net_pause(void *context, void *pointer, bool paused)
 {
     struct host_connection *connection = pointer;
     (void)context;
-    if (connection->remote.handle != NULL) {
-        host_io_threads_request(connection, HOST_IO_REQUEST_PAUSE, paused);
-        return;
-    }
     if (connection->is_paused == paused) return;
     connection->is_paused = paused;
-    if (paused) {
+    if (connection->remote.handle != NULL) {
+        host_io_threads_request(connection, HOST_IO_REQUEST_PAUSE, paused);
+    } else if (paused) {
         (void)uv_read_stop((uv_stream_t *)&connection->socket.tcp);
     } else {
         start_reading(connection);
@@ -526,31 +537,58 @@ static void net_close(void *context, void *pointer)
     close_gracefully(pointer);
 }
 
+/* Moves the TLS state, and what it has left to send, from the loan back to the socket. */
+static void end_loan(struct host_connection *connection)
+{
+    struct host_loan *loan = connection->loan;
+    if (loan == NULL) return;
+    connection->socket.tls = loan->tls;
+    connection->is_eof |= loan->tls->state == HOST_TLS_ENDED;
+    host_socket_send_records(&connection->socket, buf_slice(&loan->records));
+    queue_if_broken(connection);
+    loan->tls = NULL;
+    host_loan_release(loan);
+    connection->loan = NULL;
+}
+
 static bool net_lend(void *context, void *pointer, uint8_t id, uint64_t ticket,
                      const uint8_t *input, uint64_t size)
 {
     struct host_net *net = context;
     struct host_connection *connection = pointer;
     struct host_socket *socket = &connection->socket;
-    if (net->io_threads != NULL || socket->tls != NULL) return false;
+    if (connection->remote.handle != NULL) {
+        host_io_threads_recall(connection); /* The core tries again. */
+        return false;
+    }
     flush_batched(connection);
     const int file = socket->is_broken || host_socket_is_writing(socket) ? -1
                                                                          : duplicate(connection);
+    if (file < 0) return false;
+    connection->loan = host_loan_create(socket->tls);
+    socket->tls = NULL;
     const struct host_io_message mail = {.kind = HOST_MAIL_CLIENT,
+                                         .about = connection->loan,
                                          .number = (uint64_t)file,
                                          .bytes = slice_of(input, size),
                                          .note = slice_of(&ticket, sizeof ticket)};
-    if (file < 0 || !host_mailbox_send(&net->mailboxes[id], mail)) return false;
+    if (!host_mailbox_send(&net->mailboxes[id], mail)) {
+        end_loan(connection);
+        return false;
+    }
     connection->is_lent = true;
+    list_remove(&connection->remote.all); /* No I/O thread may get it meanwhile. */
     (void)uv_read_stop((uv_stream_t *)&socket->tcp);
     return true;
 }
 
 static void net_reclaim(void *context, void *pointer)
 {
+    const struct host_net *net = context;
     struct host_connection *connection = pointer;
-    (void)context;
     connection->is_lent = false;
+    end_loan(connection);
+    if (net->io_threads != NULL) host_io_threads_defer(net->io_threads, connection);
     if (!connection->is_paused) start_reading(connection);
 }
 
@@ -560,7 +598,8 @@ static void net_release(void *context, void *pointer, struct buf *unsent)
     (void)context;
     connection->session = NULL;
     flush_batched(connection);
-    host_socket_unsent(&connection->socket, unsent);
+    host_socket_unsent(&connection->socket,
+                       connection->loan != NULL ? &connection->loan->records : unsent);
     host_connection_drop(connection);
 }
 
@@ -667,15 +706,36 @@ void host_connection_adopt(struct host_net *net, int file, struct slice input,
     if (input.size > 0) receive(connection, input);
 }
 
-void host_connection_borrow(struct host_net *net, int file, uint64_t ticket, struct slice input)
+void host_connection_attach(struct host_connection *connection, int file, struct host_tls *tls)
+{
+    struct host_socket *socket = &connection->socket;
+    /* The initialization opens no descriptor, so it cannot fail. */
+    CHECK(host_socket_init(socket, connection->net->loop, on_written) == 0);
+    socket->tcp.data = connection;
+    socket->tls = tls;
+    if (uv_tcp_open(&socket->tcp, file) != 0) {
+        (void)close(file);
+        host_connection_abort(connection);
+        return;
+    }
+    /* The I/O thread has ignored the requests that crossed the socket. */
+    host_buffers_limit(file, connection->buffers.unsent_max);
+    if (!connection->is_paused) start_reading(connection);
+    if (connection->linger_ms != 0) send_fin(connection);
+}
+
+void host_connection_borrow(struct host_net *net, int file, struct host_loan *loan, uint64_t ticket,
+                            struct slice input)
 {
     struct host_connection *connection = create_from(net, HOST_PORT_CLIENT, file);
     struct session *session = core_client_adopt(net->core, connection, ticket, input);
-    if (connection == NULL) return;
-    if (session == NULL) {
-        host_connection_drop(connection);
+    if (connection == NULL || session == NULL) {
+        host_loan_release(loan); /* The main thread may already use its TLS state again. */
+        if (connection != NULL) host_connection_drop(connection);
         return;
     }
+    connection->loan = loan;
+    if (loan != NULL) connection->socket.tls = loan->tls;
     connection->session = session;
     connection->is_borrowed = true;
     net->borrowed_count++;

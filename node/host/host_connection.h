@@ -4,7 +4,7 @@
  * functions that end a connection are never called from inside a core call: a failure during a send is reported in
  * host_net_turn().
  *
- * Small reads and writes of plaintext clients go through host_batch.h. A write queued there counts as sent, so any
+ * Small reads and writes of clients go through host_batch.h. A write queued there counts as sent, so any
  * other operation on that connection runs the batch first.
  *
  * Closing is graceful, so that the last reply (usually an error) arrives even if the client has sent unread data.
@@ -15,6 +15,7 @@
 #define KV_HOST_HOST_CONNECTION_H
 
 #include "node/host/host_io_threads.h"
+#include "node/host/host_loan.h"
 #include "node/host/host_net.h"
 #include "raft/preamble.h"
 
@@ -42,6 +43,10 @@ struct host_connection {
     struct preamble preamble;
     /* During a handoff (node/router/handoff.h), two threads each have a descriptor of the socket. */
     bool is_lent, is_borrowed;
+    struct host_loan *loan; /* owns the TLS state meanwhile; NULL: plaintext */
+    /* These remain available while another thread has the TLS state. */
+    bool is_tls;
+    STACK_OF(X509) * chain; /* a client's verified certificate chain; NULL: none presented */
     bool is_dropped;
     bool is_discarded; /* closing resets the connection */
     struct host_buffers_entry buffers;
@@ -56,8 +61,9 @@ void host_connection_accept(struct host_net *net, enum host_port port_kind,
 /* Implements host_net_adopt_link(). */
 void host_connection_adopt(struct host_net *net, int file, struct slice input,
                            struct host_tls_accept *tls_accept);
-/* Takes @file, and passes it to core_client_adopt(). */
-void host_connection_borrow(struct host_net *net, int file, uint64_t ticket, struct slice input);
+/* Takes @file and a reference to @loan, and passes the socket to core_client_adopt(). */
+void host_connection_borrow(struct host_net *net, int file, struct host_loan *loan, uint64_t ticket,
+                            struct slice input);
 /* Both functions run and empty net->batch. The read passes the input to the core; the write never calls the core. */
 void host_connection_read_batch(struct host_net *net);
 void host_connection_write_batch(struct host_net *net);
@@ -75,5 +81,7 @@ void host_connection_fail(struct host_connection *connection);
  * until host_connection_release(). */
 void host_connection_detach(struct host_connection *connection);
 void host_connection_release(struct host_connection *connection);
+/* Reverses host_connection_detach(). Takes @file, @tls and the caller's reference. */
+void host_connection_attach(struct host_connection *connection, int file, struct host_tls *tls);
 
 #endif

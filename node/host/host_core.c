@@ -79,7 +79,7 @@ static void handle_mail(struct host_core *host, const struct host_io_message *ma
     case HOST_MAIL_BUS: core_bus_bytes(host->core, mail->bytes.data, mail->bytes.size); break;
     case HOST_MAIL_SOCKET: host_net_adopt_link(&host->net, (int)mail->number, mail->bytes); break;
     case HOST_MAIL_CLIENT:
-        host_connection_borrow(&host->net, (int)mail->number, get_u64(mail->note.data),
+        host_connection_borrow(&host->net, (int)mail->number, mail->about, get_u64(mail->note.data),
                                mail->bytes);
         break;
     case HOST_MAIL_TRUST: host_certs_adopt(&host->certs, mail->about); break;

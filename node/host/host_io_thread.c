@@ -1,9 +1,11 @@
 #include "node/host/host_io_thread.h"
 
+#include <fcntl.h>
 #include <sys/prctl.h>
 #include <unistd.h>
 
 #include "node/host/host_net.h"
+#include "node/host/host_tsan.h"
 #include "node/session/preparse.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -15,13 +17,15 @@ struct host_client {
     struct host_socket socket; /* must be the first field */
     struct host_io_thread *thread;
     void *owner;
-    struct host_tls *tls; /* valid until the client is adopted */
-    int file;             /* valid until the client is adopted */
+    /* The socket while it passes from or to the main thread; otherwise NULL and -1. */
+    struct host_tls *tls;
+    int file;
     bool is_paused;
     bool is_reading;
     bool is_eof;        /* the socket has no more input */
     bool is_tls_closed; /* the end of TLS was reported */
     bool is_finishing;  /* HOST_IO_REQUEST_FINISH */
+    bool is_returning;  /* HOST_IO_REQUEST_RETURN */
     bool is_discarded;  /* closing resets the connection */
     struct list all;
     struct list stalled;
@@ -77,9 +81,38 @@ static void drop(struct host_client *client)
     uv_close((uv_handle_t *)&client->socket.tcp, on_closed);
 }
 
+/* libuv cannot close a handle without its descriptor, so the main thread gets a duplicate. */
+static void return_socket(struct host_client *client)
+{
+    client->is_returning = false;
+    client->file = host_tsan_fresh(fcntl(host_socket_handle(&client->socket), F_DUPFD_CLOEXEC, 0));
+    if (client->file < 0) {
+        send_event(client, HOST_IO_EVENT_KEPT, (struct slice){0});
+        return;
+    }
+    client->tls = client->socket.tls;
+    client->socket.tls = NULL;
+    list_remove(&client->stalled);
+    uv_close((uv_handle_t *)&client->socket.tcp, on_closed);
+}
+
+int host_io_thread_take_socket(struct host_client *client, struct host_tls **tls)
+{
+    const int file = client->file;
+    *tls = client->tls;
+    client->tls = NULL;
+    client->file = -1;
+    return file;
+}
+
 static void free_client(struct host_client *client)
 {
     CHECK(is_closed(client));
+    if (client->file >= 0) { /* The main thread dropped the client while its socket was returned. */
+        host_buffers_abandon(client->file, false);
+        (void)close(client->file);
+    }
+    host_tls_destroy(client->tls);
     list_remove(&client->all);
     mem_free(client);
 }
@@ -109,6 +142,7 @@ static void update_output(struct host_client *client)
     if (unreported >= (client->is_finishing ? 1 : HOST_IO_THREAD_REPORT_SIZE)) {
         send_event(client, HOST_IO_EVENT_WRITTEN, (struct slice){0});
     }
+    if (is_flushed && client->is_returning && !client->is_finishing) return_socket(client);
     if (!is_flushed || !client->is_finishing) return;
     if (!socket->is_finishing) host_socket_finish(socket);
     update_reading(client);
@@ -235,12 +269,12 @@ static void adopt(struct host_client *client)
     /* The initialization opens no descriptor, so it cannot fail. */
     CHECK(host_socket_init(&client->socket, &thread->loop, on_written) == 0);
     client->socket.tcp.data = client;
-    client->socket.tls = client->tls;
-    if (uv_tcp_open(&client->socket.tcp, client->file) == 0) {
+    const int file = host_io_thread_take_socket(client, &client->socket.tls);
+    if (uv_tcp_open(&client->socket.tcp, file) == 0) {
         update_reading(client);
         return;
     }
-    (void)close(client->file);
+    (void)close(file);
     drop(client);
 }
 
@@ -268,6 +302,9 @@ static void handle_client_request(struct host_client *client, const struct host_
         host_buffers_limit(host_socket_handle(&client->socket), (uint32_t)request->number);
     } else if (request->kind == HOST_IO_REQUEST_FINISH) {
         client->is_finishing = true;
+        update_output(client);
+    } else if (request->kind == HOST_IO_REQUEST_RETURN) {
+        client->is_returning = true;
         update_output(client);
     } else {
         CHECK(request->kind == HOST_IO_REQUEST_DROP);

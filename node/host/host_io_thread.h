@@ -32,6 +32,8 @@ enum host_io_request {
     HOST_IO_REQUEST_LIMIT, /* call host_buffers_limit() with the number */
     /* Send the remaining output and a FIN, then discard input until the client closes. */
     HOST_IO_REQUEST_FINISH,
+    /* Once all output is sent, close the client but keep its socket for host_io_thread_take_socket(). */
+    HOST_IO_REQUEST_RETURN,
     HOST_IO_REQUEST_DROP,   /* close at once; number: 1 resets the connection */
     HOST_IO_REQUEST_FORGET, /* reply to HOST_IO_EVENT_CLOSED; the last message about the client */
     HOST_IO_REQUEST_ACK,    /* number: total bytes of HOST_IO_EVENT_BYTES processed so far */
@@ -45,7 +47,8 @@ enum host_io_event {
     HOST_IO_EVENT_WRITTEN,
     HOST_IO_EVENT_EOF,    /* the client has finished sending */
     HOST_IO_EVENT_FAILED, /* the client's TLS has failed */
-    HOST_IO_EVENT_CLOSED, /* the socket is closed; the last message about the client */
+    HOST_IO_EVENT_KEPT,   /* HOST_IO_REQUEST_RETURN has failed for lack of a descriptor */
+    HOST_IO_EVENT_CLOSED, /* the client is closed; the last message about the client */
     HOST_IO_EVENT_WAITS,  /* a client is not read until HOST_IO_REQUEST_ACK arrives */
 };
 
@@ -80,6 +83,9 @@ int host_io_thread_start(struct host_io_thread *thread, struct host_wakeup *wake
 /* Writes HOST_IO_REQUEST_ADOPT. Takes @file and @tls. @tls is NULL or has completed its handshake. */
 struct host_client *host_io_thread_adopt(struct host_io_thread *thread, void *owner, int file,
                                          struct host_tls *tls, bool is_paused);
+/* Call between HOST_IO_EVENT_CLOSED and HOST_IO_REQUEST_FORGET. Gives the descriptor and *@tls of a returned socket, or
+ * returns -1 if the socket is closed. */
+int host_io_thread_take_socket(struct host_client *client, struct host_tls **tls);
 /* Waits until the thread has processed all messages and closed all sockets. Its own messages are dropped. */
 void host_io_thread_stop(struct host_io_thread *thread);
 

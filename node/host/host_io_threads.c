@@ -61,8 +61,11 @@ static uint64_t io_threads_send(void *context, void *pointer, const uint8_t *dat
     struct host_io_threads *io_threads = ((struct host_net *)context)->io_threads;
     struct host_remote *remote = &((struct host_connection *)pointer)->remote;
     if (remote->handle == NULL) return io_threads->local.client_send(context, pointer, data, size);
-    const uint64_t taken = host_io_threads_share(size, remote->given_size - remote->written_size,
-                                                 io_threads->lent_size);
+    const uint64_t taken = remote->is_recalled
+                               ? 0
+                               : host_io_threads_share(size,
+                                                       remote->given_size - remote->written_size,
+                                                       io_threads->lent_size);
     remote->is_write_blocked = taken < size;
     if (taken == 0) return 0;
     count(io_threads, remote, remote->given_size + taken, remote->written_size);
@@ -98,16 +101,27 @@ static void assign_client(struct host_io_threads *io_threads, struct host_connec
         if (handle->client_count < remote->handle->client_count) remote->handle = handle;
     }
     remote->handle->client_count++;
-    remote->is_tls = tls != NULL;
-    remote->chain = host_tls_chain(tls);
     list_append(&io_threads->assigned, &remote->all);
     host_connection_detach(connection);
     remote->client = host_io_thread_adopt(&remote->handle->thread, connection, remote->file, tls,
                                           connection->is_paused);
 }
 
+void host_io_threads_defer(struct host_io_threads *io_threads, struct host_connection *connection)
+{
+    if (connection->remote.is_kept) return;
+    connection->remote.deferred_ms = uv_now(io_threads->net->loop);
+    list_append(&io_threads->deferred, &connection->remote.all);
+}
+
 static void assign_pending(struct host_io_threads *io_threads)
 {
+    const uint64_t now_ms = uv_now(io_threads->net->loop);
+    LIST_EACH(struct host_remote, remote, &io_threads->deferred, all) {
+        if (now_ms - remote->deferred_ms < HOST_IO_THREADS_DEFER_MS) break;
+        list_remove(&remote->all);
+        list_append(&io_threads->pending, &remote->all);
+    }
     LIST_EACH(struct host_connection, connection, &io_threads->pending, remote.all) {
         if (host_socket_is_writing(&connection->socket)) continue; /* retry after the write */
         list_remove(&connection->remote.all);
@@ -120,6 +134,13 @@ void host_io_threads_request(struct host_connection *connection, enum host_io_re
                              uint64_t number)
 {
     send_request(&connection->remote, (struct host_io_message){.kind = kind, .number = number});
+}
+
+void host_io_threads_recall(struct host_connection *connection)
+{
+    if (connection->remote.is_recalled) return;
+    connection->remote.is_recalled = true;
+    host_io_threads_request(connection, HOST_IO_REQUEST_RETURN, 0);
 }
 
 void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connection *connection)
@@ -135,19 +156,43 @@ void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connec
                                                   .number = connection->is_discarded});
 }
 
+static void unassign(struct host_io_threads *io_threads, struct host_remote *remote)
+{
+    count(io_threads, remote, remote->given_size, remote->given_size);
+    remote->handle->client_count--;
+    list_remove(&remote->all);
+}
+
 /* Call when the I/O thread has closed the client and the main thread has dropped it. */
 static void release_client(struct host_io_threads *io_threads, struct host_connection *connection)
 {
-    struct host_remote *remote = &connection->remote;
-    count(io_threads, remote, remote->given_size, remote->given_size);
+    unassign(io_threads, &connection->remote);
     io_threads->dropped_count--;
-    remote->handle->client_count--;
-    list_remove(&remote->all);
-    sk_X509_pop_free(remote->chain, X509_free);
     host_connection_release(connection);
 }
 
 /* ---- messages ------------------------------------------------------------------------------------------- */
+
+static void handle_closed(struct host_io_threads *io_threads, struct host_connection *connection)
+{
+    struct host_remote *remote = &connection->remote;
+    struct host_tls *tls = NULL;
+    const int file = connection->is_dropped ? -1 : host_io_thread_take_socket(remote->client, &tls);
+    if (file < 0) host_connection_abort(connection);
+    send_request(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_FORGET});
+    if (file < 0) {
+        release_client(io_threads, connection);
+        return;
+    }
+    const bool was_blocked = remote->is_write_blocked;
+    unassign(io_threads, remote);
+    remote->handle = NULL;
+    remote->is_recalled = remote->is_write_blocked = false;
+    host_io_threads_defer(io_threads, connection);
+    host_connection_attach(connection, file, tls);
+    if (was_blocked && connection->session != NULL)
+        core_client_writable(io_threads->net->core, connection->session);
+}
 
 static void handle_event(struct host_io_threads *io_threads, const struct host_io_message *message)
 {
@@ -155,14 +200,14 @@ static void handle_event(struct host_io_threads *io_threads, const struct host_i
     struct host_connection *connection = message->about;
     struct host_remote *remote = &connection->remote;
     if (message->kind == HOST_IO_EVENT_CLOSED) {
-        host_connection_abort(connection);
-        send_request(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_FORGET});
-        release_client(io_threads, connection);
+        handle_closed(io_threads, connection);
         return;
     }
-    const bool has_written = message->number > remote->written_size;
+    if (message->kind == HOST_IO_EVENT_KEPT) remote->is_recalled = false;
+    const bool has_room = message->number > remote->written_size ||
+                          message->kind == HOST_IO_EVENT_KEPT;
     count(io_threads, remote, remote->given_size, message->number);
-    if (has_written && remote->is_write_blocked && connection->session != NULL) {
+    if (has_room && remote->is_write_blocked && connection->session != NULL) {
         remote->is_write_blocked = false;
         core_client_writable(core, connection->session);
     }
@@ -267,6 +312,7 @@ void host_io_threads_start(struct host_io_threads *io_threads, struct host_net *
     uint32_t threads = (uint32_t)net->config->io_threads;
     *io_threads = (struct host_io_threads){.net = net, .local = net->net, .busy = busy};
     const uint64_t count_max = file_limit / HOST_IO_THREADS_FILES_EACH;
+    list_init(&io_threads->deferred);
     list_init(&io_threads->pending);
     list_init(&io_threads->assigned);
     if (threads == 0) {

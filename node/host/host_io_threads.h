@@ -3,7 +3,7 @@
  * The main thread accepts connections and performs TLS handshakes. Before it next sleeps, it assigns each new client
  * to the I/O thread with the fewest clients. The struct host_connection stays on the main thread, so listing,
  * closing and lingering work the same with and without I/O threads. Messages are taken before each event loop
- * iteration and posted after it.
+ * iteration and posted after it. Only the main thread lends sockets to shards, so it first recalls them from here.
  *
  * Output accepted by client_send is in flight until the I/O thread reports that the kernel has taken it. Each client
  * may have HOST_COPY_CLIENT_SIZE in flight. A client can borrow more, up to HOST_IO_THREADS_WINDOW_SIZE, and all
@@ -21,6 +21,8 @@
 #define HOST_IO_THREADS_AUTO_MAX 8u /* threads, including the main thread */
 /* With `auto`, the main thread keeps this many clients. For so few, an I/O thread would only add two wakeups. */
 #define HOST_IO_THREADS_KEPT_MAX 4u
+/* A client that may soon be lent to a shard stays on the main thread for this long. */
+#define HOST_IO_THREADS_DEFER_MS 1000u
 /* Each additional I/O thread requires this much of the open file limit. */
 #define HOST_IO_THREADS_FILES_EACH 128u
 
@@ -38,14 +40,14 @@ struct host_io_handle {
 
 /* Per-connection state for I/O threads. */
 struct host_remote {
-    struct list all; /* in the list pending, later in assigned, of struct host_io_threads */
+    struct list all; /* in the list deferred, pending or assigned of struct host_io_threads */
     struct host_io_handle *handle; /* NULL: the main thread owns the socket */
     struct host_client *client;    /* only identifies the client in messages */
-    STACK_OF(X509) * chain;        /* verified certificate chain; NULL: none presented */
+    uint64_t deferred_ms;          /* when it entered the list deferred */
     uint64_t given_size;           /* total output accepted for the client */
     uint64_t written_size;         /* part of given_size that the kernel has taken */
     int file;
-    bool is_tls;
+    bool is_recalled; /* no output is accepted until the socket is back */
     bool is_write_blocked;
     bool is_kept; /* counts toward HOST_IO_THREADS_KEPT_MAX */
 };
@@ -58,6 +60,7 @@ struct host_io_threads {
     uint32_t keep_count;    /* how many more clients the main thread would keep */
     uint32_t dropped_count; /* dropped clients whose descriptors an I/O thread has yet to close */
     uint64_t lent_size;
+    struct list deferred; /* oldest first */
     struct list pending;
     struct list assigned;
     struct host_wakeup wakeup;
@@ -83,6 +86,10 @@ void host_io_threads_stop(struct host_io_threads *io_threads);
 /* For host_connection.c. The first function registers a new client; the second closes any client at once. */
 void host_io_threads_enter(struct host_io_threads *io_threads, struct host_connection *connection);
 void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connection *connection);
+/* Requests the socket back from the I/O thread that serves @connection. */
+void host_io_threads_recall(struct host_connection *connection);
+/* Assigns a client of the main thread to an I/O thread after HOST_IO_THREADS_DEFER_MS. */
+void host_io_threads_defer(struct host_io_threads *io_threads, struct host_connection *connection);
 /* Queues a request for the I/O thread that serves @connection. */
 void host_io_threads_request(struct host_connection *connection, enum host_io_request kind,
                              uint64_t number);

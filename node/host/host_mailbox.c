@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include "node/host/host_loan.h"
 #include "node/host/host_trust.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -69,6 +70,7 @@ void host_mailbox_drop(const struct host_io_message *message)
 {
     if (message->kind == HOST_MAIL_SOCKET || message->kind == HOST_MAIL_CLIENT)
         (void)close((int)message->number);
+    if (message->kind == HOST_MAIL_CLIENT) host_loan_release(message->about);
     if (message->kind != HOST_MAIL_TRUST) return;
     host_trust_close(message->about);
     mem_free(message->about);

@@ -12,9 +12,9 @@
 #define HOST_MAILBOX_SOCKETS_MAX 32u
 
 enum host_mail {
-    HOST_MAIL_BUS,       /* bytes: for core_bus_bytes() */
-    HOST_MAIL_SOCKET,    /* number: the descriptor of a peer connection; bytes: its input so far */
-    HOST_MAIL_CLIENT,    /* likewise for a lent client connection; note: its u64 ticket */
+    HOST_MAIL_BUS,    /* bytes: for core_bus_bytes() */
+    HOST_MAIL_SOCKET, /* number: the descriptor of a peer connection; bytes: its input so far */
+    HOST_MAIL_CLIENT, /* likewise for a lent client; note: its u64 ticket; about: its host_loan or NULL */
     HOST_MAIL_TRUST,     /* about: an allocated struct host_trust with the new peer certificates */
     HOST_MAIL_HAND_OVER, /* call core_hand_over() */
     HOST_MAIL_STOP,      /* call core_stop() */
@@ -36,9 +36,9 @@ int host_mailbox_open(struct host_mailbox *mailbox, uv_loop_t *loop);
 /* Drops the unread messages. The event loop must then run once more. */
 void host_mailbox_close(struct host_mailbox *mailbox);
 
-/* Thread-safe. Takes the descriptor or certificates of @message. Returns false if the message was dropped. */
+/* Thread-safe. Takes what @message owns. Returns false if the message was dropped. */
 bool host_mailbox_send(struct host_mailbox *mailbox, struct host_io_message message);
-/* Like host_io_queue_read(). Gives the descriptor or certificates. */
+/* Like host_io_queue_read(). Gives what the message owns. */
 bool host_mailbox_read(struct host_mailbox *mailbox, struct host_io_message *message);
 /* Frees what an unhandled @message owns. */
 void host_mailbox_drop(const struct host_io_message *message);

@@ -88,14 +88,13 @@ static void judge_open(struct host_net *net)
     host_peers_judge(&net->peers);
     const struct host_trust *trust = &net->certs->sides[CORE_SIDE_CLIENTS].trust;
     LIST_EACH(struct host_connection, connection, &net->open, all) {
-        const struct host_tls *tls = connection->socket.tls;
-        const bool is_plain = tls == NULL && !connection->remote.is_tls;
         if (connection->session == NULL || !list_empty(&connection->broken)) continue;
         if (connection->is_borrowed) continue; /* Core 0 decides. */
-        if (is_plain && !config_takes_plain(config, connection->caller.listener)) {
+        if (!connection->is_tls && !config_takes_plain(config, connection->caller.listener)) {
             plain_count++;
-        } else if (host_tls_is_revoked(tls) ||
-                   host_trust_revokes_any(trust, connection->remote.chain)) {
+        } else if (connection->port_kind == HOST_PORT_LINK
+                       ? host_tls_is_revoked(connection->socket.tls)
+                       : host_trust_revokes_any(trust, connection->chain)) {
             revoked_count++;
         } else {
             continue;

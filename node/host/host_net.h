@@ -64,7 +64,7 @@ struct host_net {
     uint64_t turn;              /* counts them */
     uint64_t read_clients_left; /* HOST_TURN_SIZE, what of it is left in this turn */
     uint64_t read_peers_left;
-    /* Plain clients, but for the first of a turn: between turns it has reads, during one writes. */
+    /* Clients, but for the first of a turn: between turns it has reads, during one writes. */
     struct host_batch batch;
     uint64_t batch_size; /* of the bytes to be written, which are in read_buffer */
     bool is_turning, is_first_done;

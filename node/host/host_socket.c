@@ -51,8 +51,6 @@ int host_socket_handle(const struct host_socket *socket)
     return uv_fileno((const uv_handle_t *)&socket->tcp, &file) == 0 ? file : -1;
 }
 
-static void send_records(struct host_socket *socket, struct slice records);
-
 static void on_write(uv_write_t *write, int status)
 {
     struct host_socket *socket = write->data;
@@ -61,7 +59,7 @@ static void on_write(uv_write_t *write, int status)
     if (uv_is_closing((const uv_handle_t *)&socket->tcp)) return;
     if (status < 0) socket->is_broken = true;
     if (socket->deferred.size > 0) {
-        send_records(socket, buf_slice(&socket->deferred));
+        host_socket_send_records(socket, buf_slice(&socket->deferred));
         buf_close(&socket->deferred);
         if (host_socket_is_writing(socket)) return;
     }
@@ -96,6 +94,7 @@ void host_socket_unsent(const struct host_socket *socket, struct buf *out)
 {
     const uint64_t size = uv_stream_get_write_queue_size((const uv_stream_t *)&socket->tcp);
     if (size > 0) buf_append(out, socket->copy + socket->copy_size - size, size);
+    buf_append(out, socket->deferred.data, socket->deferred.size);
 }
 
 uint64_t host_socket_sent(struct host_socket *socket, struct slice bytes, int64_t result,
@@ -121,8 +120,7 @@ static uint64_t send_bytes(struct host_socket *socket, const uint8_t *data, uint
     return host_socket_sent(socket, slice_of(data, size), taken < 0 ? -errno : taken, copy_max);
 }
 
-/* TLS records are numbered, so every record that was produced must be sent. */
-static void send_records(struct host_socket *socket, struct slice records)
+void host_socket_send_records(struct host_socket *socket, struct slice records)
 {
     if (records.size == 0 || socket->is_broken) return;
     if (!host_socket_is_writing(socket)) {
@@ -134,6 +132,14 @@ static void send_records(struct host_socket *socket, struct slice records)
     }
 }
 
+struct slice host_socket_encrypt(struct host_socket *socket, struct slice bytes)
+{
+    wire.size = 0;
+    if (host_tls_send(socket->tls, bytes, &wire)) return buf_slice(&wire);
+    socket->is_broken = true;
+    return (struct slice){0};
+}
+
 /* Encrypts in chunks of @copy_max bytes, which bounds the ciphertext that may have to be copied. */
 static uint64_t send_encrypted(struct host_socket *socket, const uint8_t *data, uint64_t size,
                                uint64_t copy_max)
@@ -141,13 +147,12 @@ static uint64_t send_encrypted(struct host_socket *socket, const uint8_t *data, 
     uint64_t taken = 0;
     while (taken < size && !socket->is_broken && !host_socket_is_writing(socket)) {
         const uint64_t piece = size - taken < copy_max ? size - taken : copy_max;
-        wire.size = 0;
-        if (!host_tls_send(socket->tls, slice_of(data + taken, piece), &wire)) {
-            socket->is_broken = true;
-        } else if (taken < TRY_SIZE_MAX) {
-            send_records(socket, buf_slice(&wire));
-        } else {
-            send_copy(socket, wire.data, wire.size); /* the write callback requests more output */
+        const struct slice records = host_socket_encrypt(socket, slice_of(data + taken, piece));
+        if (taken < TRY_SIZE_MAX) {
+            host_socket_send_records(socket, records);
+        } else if (!socket->is_broken) {
+            send_copy(socket, records.data,
+                      records.size); /* the write callback requests more output */
         }
         taken += piece;
     }
@@ -175,7 +180,7 @@ enum host_tls_state host_socket_receive(struct host_socket *socket, struct slice
     plain.size = 0;
     wire.size = 0;
     host_tls_receive(socket->tls, *bytes, &plain, &wire);
-    send_records(socket, buf_slice(&wire));
+    host_socket_send_records(socket, buf_slice(&wire));
     *bytes = buf_slice(&plain);
     return socket->tls->state;
 }
@@ -210,7 +215,7 @@ void host_socket_finish(struct host_socket *socket)
     if (socket->tls != NULL) {
         wire.size = 0;
         host_tls_end(socket->tls, &wire);
-        send_records(socket, buf_slice(&wire));
+        host_socket_send_records(socket, buf_slice(&wire));
     }
     if (!host_socket_is_writing(socket)) (void)shutdown(host_socket_handle(socket), SHUT_WR);
 }

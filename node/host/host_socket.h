@@ -41,7 +41,7 @@ int host_socket_init(struct host_socket *socket, uv_loop_t *loop,
                      void (*written)(struct host_socket *socket));
 /* Call after the libuv handle is closed. */
 void host_socket_close(struct host_socket *socket);
-/* Appends the pending output that the kernel has not taken. */
+/* Appends the pending output that the kernel has not taken. With TLS, that is ciphertext. */
 void host_socket_unsent(const struct host_socket *socket, struct buf *out);
 /* Call before a thread that has used sockets exits. */
 void host_socket_leave_thread(void);
@@ -51,8 +51,13 @@ enum host_tls_state host_socket_receive(struct host_socket *socket, struct slice
 /* Accepts as much as the socket takes plus @copy_max bytes. Returns the accepted size. */
 uint64_t host_socket_send(struct host_socket *socket, const uint8_t *data, uint64_t size,
                           uint64_t copy_max);
-/* For callers that call send() themselves, on a plaintext socket with no pending copy. @result is the outcome for
- * @bytes: a size or a negative errno. Continues and returns like host_socket_send(). */
+/* Returns the TLS records for @bytes, which are valid until this thread's next call. They are numbered, so all of them
+ * must be sent. After a failure there are none, and the socket is broken. */
+struct slice host_socket_encrypt(struct host_socket *socket, struct slice bytes);
+/* Accepts all of @records, which are already encrypted. */
+void host_socket_send_records(struct host_socket *socket, struct slice records);
+/* For callers that call send() themselves, on a socket with no pending copy. @result is the outcome for @bytes: a size
+ * or a negative errno. Continues and returns like host_socket_send(). */
 uint64_t host_socket_sent(struct host_socket *socket, struct slice bytes, int64_t result,
                           uint64_t copy_max);
 int host_socket_handle(const struct host_socket *socket); /* -1: closed */

@@ -2,17 +2,25 @@
 
 #include "node/bus/channel.h"
 #include "node/commands/command.h"
+#include "node/commands/txn_transfer.h"
+#include "node/router/router_inner.h"
+#include "node/scripting/scripts.h"
 #include "node/session/sessions.h"
+#include "node/shard/eval.h"
 #include "node/shard/session_head.h"
 #include "node/shard/shard.h"
+#include "node/transactions/cmd_script.h"
+#include "node/transactions/cmd_txn.h"
 #include "node/util/context.h"
 #include "node/util/net.h"
 #include "node/util/sharding.h"
 #include "storage/base/mem.h"
+#include "storage/base/sha1.h"
 
 #define REPORT_MS 250u
 #define IDLE_MS 1000u /* Core 0 enforces the timeouts, so it gets idle connections back. */
-#define PARTIAL_SIZE_MAX (256u * KIB) /* Core 0 also bounds the memory of larger requests. */
+#define PARTIAL_SIZE_MAX (256u * KIB) /* Core 0 also bounds larger requests and transactions. */
+#define BLOCKED_MS 250u /* Core 0 lists and counts blocked clients, so it gets those back too. */
 
 struct handoffs {
     struct list active, ending;
@@ -78,24 +86,105 @@ struct session *handoff_begin(struct core *core, void *connection, uint64_t tick
     return session;
 }
 
-static bool can_continue(struct core *core, const struct session *session, enum resp_status status)
+/* ---- what the shard executes ------------------------------------------------------------------ */
+
+#define SPECIAL_FLAGS                                                                              \
+    (CMD_LOCAL | CMD_HERE | CMD_ALONE | CMD_SUBCOMMANDS | CMD_AUDITED | CMD_INTERNAL)
+
+/* Scripts, commands that may block, and others whose first key has no fixed position. */
+static NOINLINE bool is_simple_otherwise(const struct session *session, const struct call *call)
+{
+    const struct command *command = call->command;
+    struct slice key;
+    if (command->kind != COMMAND_ORDINARY && command->kind != COMMAND_SCRIPT) return false;
+    if ((command->flags & CMD_BLOCKS) != 0 && !blocking_is_pop(command)) return false;
+    if (call_is_blocking_pop(call)) {
+        /* The router keeps the marks of XREAD, and learns from a first pop that its client is a worker. */
+        if ((command->flags & CMD_WRITE) == 0) return false;
+        if (!session->client.is_worker && session->mode != CLIENT_MODE_CLUSTER) return false;
+    }
+    return target_first_key(call, &key);
+}
+
+bool handoff_is_simple(const struct session *session, const struct call *call)
+{
+    const struct command *command = call->command;
+    if ((command->flags & SPECIAL_FLAGS) != 0 || command->query != QUERY_NONE) return false;
+    if (command->kind == COMMAND_ORDINARY && command->key_first != 0 &&
+        (command->flags & CMD_BLOCKS) == 0)
+        return true;
+    return is_simple_otherwise(session, call);
+}
+
+/* The router stores the text of a new EVAL in all shards (router_scripts.h). */
+static NOINLINE bool is_script_stored(struct core *core, struct session *session,
+                                      const struct call *call)
+{
+    char sha[SHA1_TEXT_SIZE + 1];
+    struct eval eval = eval_begin(core->shard, session, call->command, call->args, call->count);
+    eval.is_local = true;
+    sha1_text(call->args[1], sha);
+    return cmd_script_lock_is_known(sha) || scripts_find(&eval, sha).exists;
+}
+
+static NOINLINE bool is_admitted_without_key(const struct session *session, const struct call *call)
+{
+    const struct command *command = call->command;
+    if (cmd_txn_begins(command) || cmd_txn_ends(command)) return true;
+    if (session->txn != NULL) return false;
+    if (command->kind == COMMAND_TRANSACTION) return !traits_has(command, TRAIT_BATCH);
+    /* Each shard has its own clock. */
+    return call_is_same_on_leader(session, call) && !traits_has(command, TRAIT_RETURNS_TIME);
+}
+
+static bool can_start(struct core *core, struct session *session, enum resp_status status)
 {
     const struct resp_parser *parser = &session->parser;
-    if (parser->too_big || session->head.is_wrong_shard || !shard_ready(core->shard)) return false;
+    if (parser->too_big) return false;
     if (status == RESP_MORE) return session_input(session) <= PARTIAL_SIZE_MAX;
     if (status != RESP_OK || parser->arg_count == 0) return false;
-    const struct command *command = command_find_again(parser->args[0], session->guess);
-    return command != NULL && handoff_is_simple(command);
+    const struct call call = {.command = command_find_again(parser->args[0], session->guess),
+                              .args = parser->args,
+                              .count = parser->arg_count};
+    if (call.command == NULL || !command_arity_fits(call.command, call.count)) return false;
+    if (!handoff_is_simple(session, &call)) return is_admitted_without_key(session, &call);
+    if (session->txn != NULL && txn_size(session) + parser->position > PARTIAL_SIZE_MAX)
+        return false;
+    return call.command->script != SCRIPT_BY_TEXT || is_script_stored(core, session, &call);
+}
+
+static bool has_begun(const struct session *session)
+{
+    return session->head.blocked != NULL || session->head.task.job != NULL;
+}
+
+/* In other cases the session would forward the command, or return it in the router's protocol. */
+static bool can_execute(const struct core *core, const struct session *session)
+{
+    const struct blocked *blocked = session->head.blocked;
+    if (blocked != NULL && (blocking_is_cancelled(blocked) || session->client.handoff->is_eof))
+        return false;
+    return !session->head.is_wrong_shard && shard_ready(core->shard);
+}
+
+static COLD void stop_at_head(struct core *core, struct session *session)
+{
+    handoff_end(core, session);
+    if (session->head.blocked != NULL) blocking_dequeue(session->head.blocked);
+    if (!has_begun(session) || session->parser.is_inline) resp_parser_close(&session->parser);
 }
 
 NOINLINE FLATTEN bool handoff_admits(struct core *core, struct session *session,
                                      enum resp_status status)
 {
-    if (!session->client.handoff->is_ending && can_continue(core, session, status)) return true;
-    handoff_end(core, session);
-    resp_parser_close(&session->parser);
+    if (can_execute(core, session) && (has_begun(session) || (!session->client.handoff->is_ending &&
+                                                              can_start(core, session, status))))
+        return true;
+    stop_at_head(core, session);
     return false;
 }
+
+/* ---- the end of a handoff --------------------------------------------------------------------- */
 
 COLD void handoff_end(struct core *core, struct session *session)
 {
@@ -134,6 +223,35 @@ void handoff_pause(struct core *core, struct session *session, bool is_paused)
     if (!handoff->is_ending) net->client_pause(net->context, handoff->connection, is_paused);
 }
 
+static uint64_t blocked_ms(const struct core *core, const struct session *session)
+{
+    return session->head.blocked != NULL ? core->now_ms - session->head.blocked->since_ms : 0;
+}
+
+static uint64_t begun_size(const struct session *session)
+{
+    struct resp_parser parser;
+    if (!has_begun(session)) return 0;
+    (void)router_parse(&parser, session_input_bytes(session)); /* Only its size matters. */
+    const uint64_t size = parser.position;
+    resp_parser_close(&parser);
+    return size;
+}
+
+/* Leaves only the first @size bytes of input, as if the router had sent them. */
+static void keep_input(struct core *core, struct session *session, uint64_t size)
+{
+    const struct blocked *blocked = session->head.blocked;
+    if (size == 0) {
+        session_discard_input(session);
+        output_limit_replied(core, session); /* A deferred command may have reserved memory. */
+        return;
+    }
+    session->in.size = session->in_start + size;
+    /* The router cancels the pop in the same way, but an element could arrive before that. */
+    if (blocked != NULL && !blocked->is_ordinary) session->is_eof = session->client.handoff->is_eof;
+}
+
 /* The rest of the session's output follows through the channel. */
 static void return_socket(struct core *core, struct handoff *handoff)
 {
@@ -141,17 +259,25 @@ static void return_socket(struct core *core, struct handoff *handoff)
     struct session *session = handoff->session;
     const struct slice input = session_input_bytes(session);
     struct buf unsent = {0};
+    struct buf txn = {0};
     net->client_release(net->context, handoff->connection, &unsent);
-    send_report(
-        core, handoff,
-        (struct handoff_report){.is_last = true,
-                                .input_size = input.size,
-                                .output_size = unsent.size + session_end(session) - session->sent});
+    txn_export(core, session, &txn);
+    const struct handoff_report report = {.is_last = true,
+                                          .txn_size = txn.size,
+                                          .input_size = input.size,
+                                          .output_size = unsent.size + session_end(session) -
+                                                         session->sent,
+                                          .begun_size = begun_size(session),
+                                          .waited_ms = blocked_ms(core, session),
+                                          .is_eof = handoff->is_eof,
+                                          .is_closing = session->closing};
+    send_report(core, handoff, report);
+    channel_write(session->connection, buf_slice(&txn));
     channel_write(session->connection, input);
     channel_write(session->connection, buf_slice(&unsent));
+    buf_close(&txn);
     buf_close(&unsent);
-    session_discard_input(session);
-    output_limit_replied(core, session); /* A deferred command may have reserved memory. */
+    keep_input(core, session, report.begun_size);
     session->client.handoff = NULL;
     destroy(handoff);
     session->write_blocked = false;
@@ -171,6 +297,7 @@ static void report_all(struct core *core, struct handoffs *handoffs)
         } else if (now_ms >= handoff->reported_ms + IDLE_MS && list_empty(&session->ready)) {
             handoff_end(core, session);
         }
+        if (blocked_ms(core, session) >= BLOCKED_MS) handoff_end(core, session);
     }
 }
 

@@ -1,14 +1,17 @@
 /* handoff.h - connection handoff: a shard's thread serves a client's socket directly, bypassing the router.
  *
  * The router (router_handoff.h) lends the socket to the client's idle upstream session on the local leader. Core 0
- * keeps the client's session, but neither reads nor writes. The upstream session executes only simple commands on
- * its own slots. For anything else it waits for its pending replies, and returns the socket with the unread input and
- * the unsent output. It never waits for the client, and no command is executed twice.
+ * keeps the client's session, but neither reads nor writes. The upstream session executes commands on its own slots,
+ * transactions of such commands, and commands that have the same reply anywhere. For anything else it waits for its
+ * pending replies, and returns the socket with the open transaction, the unread input and the unsent output. A command
+ * that has begun, such as a blocked pop, stays in the upstream session, and becomes an ordinary routed one. The shard
+ * never waits for the client, and no command is executed twice.
  *
  * Meanwhile the channel carries only reports to the router. The first one confirms the handoff. */
 #ifndef KV_ROUTER_HANDOFF_H
 #define KV_ROUTER_HANDOFF_H
 
+#include "node/commands/call.h"
 #include "node/session/session.h"
 #include "node/session/traits.h"
 
@@ -21,27 +24,27 @@ struct handoff_report {
     uint16_t command;                  /* The latest one, for command_at(). */
     uint32_t command_count;            /* Since the previous report. */
     uint64_t received_size, sent_size; /* Likewise. */
-    uint64_t input_size, output_size;  /* The bytes that follow the last report. */
+    /* Only in the last report. */
+    uint64_t txn_size, input_size, output_size; /* The bytes that follow it. */
+    uint64_t
+        begun_size;     /* Of the input's first command, if the upstream session goes on with it. */
+    uint64_t waited_ms; /* How long that command has been blocked. */
+    bool is_eof;        /* No input follows. With TLS, core 0 could not read that again. */
+    bool is_closing;    /* The client is to be disconnected after the output. */
 };
 
 struct handoff {
     struct list all;
     struct session *session;
     void *connection; /* The host's; NULL if it broke. */
-    bool is_ending;
+    bool is_ending, is_eof;
     uint64_t received_size;       /* Not reported yet. */
     uint64_t command_count, sent; /* Of the session, as last reported. */
     uint64_t reported_ms;
 };
 
-/* True if @command needs nothing from the router but its shard, and leaves the connection's state unchanged. */
-static inline bool handoff_is_simple(const struct command *command)
-{
-    const uint32_t special = CMD_LOCAL | CMD_HERE | CMD_BLOCKS | CMD_ALONE | CMD_SUBCOMMANDS |
-                             CMD_AUDITED | CMD_INTERNAL;
-    return command->kind == COMMAND_ORDINARY && command->key_first != 0 &&
-           command->query == QUERY_NONE && (command->flags & special) == 0;
-}
+/* True if @call has a key, needs nothing from the router but its shard, and leaves the state of @session unchanged. */
+bool handoff_is_simple(const struct session *session, const struct call *call);
 
 /* Implements core_client_adopt(). */
 struct session *handoff_begin(struct core *core, void *connection, uint64_t ticket,

@@ -9,6 +9,7 @@
 #include "node/commands/subcommand.h"
 #include "node/commands/txn.h"
 #include "node/router/router_split.h"
+#include "node/transactions/cmd_txn.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 
@@ -113,6 +114,10 @@ static NOINLINE enum router_result to_node(struct router *router, struct session
                                            const struct call *call)
 {
     if (session_is_routing(session)) return ROUTER_LATER;
+    if (session->route != NULL && cmd_txn_begins(call->command)) {
+        struct router_client *client = router_client_of(router, session);
+        if (router_handoff_takes(client, call, client->handoff.shard)) return ROUTER_LATER;
+    }
     if (call->command->plan == PLAN_SWAPDB) /* See target.c. */
         return reject(session, "ERR SWAPDB is not allowed in cluster mode");
     if (call_has(call, SUBCOMMAND_FLUSHES_SCRIPTS)) router_scripts_forget(router);

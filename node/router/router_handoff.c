@@ -2,11 +2,12 @@
 
 #include "node/bus/shard_status.h"
 #include "node/commands/command.h"
-#include "node/router/handoff.h"
+#include "node/commands/txn_transfer.h"
 #include "node/router/router_inner.h"
 #include "node/session/sessions.h"
 #include "node/setup/config.h"
 #include "node/shard/session_head.h"
+#include "node/transactions/cmd_txn.h"
 #include "node/util/context.h"
 #include "node/util/counters.h"
 #include "node/util/net.h"
@@ -17,11 +18,13 @@
 #define PAYOFF_FACTOR 4u
 #define BACKOFF_MAX 10u
 
-static bool is_eligible(const struct session *session)
+static bool is_eligible(const struct router_client *client)
 {
-    return !session->is_tls && !session->is_eof && !session->closing &&
-           !session->client.is_worker && session->push == NULL && session->txn == NULL &&
-           session->mute == SESSION_REPLIES;
+    const struct session *session = client->session;
+    return !session->is_eof && !session->closing &&
+           client->is_worker == session->client.is_worker && session->push == NULL &&
+           session->txn == NULL && session->mute == SESSION_REPLIES && !session->debugs &&
+           !session->is_trace_for_exec;
 }
 
 static bool is_possible(const struct router_client *client)
@@ -29,8 +32,9 @@ static bool is_possible(const struct router_client *client)
     const struct core *core = client->router->core;
     const struct session *session = client->session;
     const struct router_upstream *upstream = client->upstreams[client->handoff.shard];
-    if (!is_eligible(session) || !core->sharding->may_hand_off) return false;
-    if (session->write_blocked || session->head.is_wrong_shard ||
+    if (!is_eligible(client) || !core->sharding->may_hand_off || client->pin.node != 0)
+        return false;
+    if (session->head.is_wrong_shard || session->head.blocked != NULL ||
         session_input(session) > INPUT_SIZE_MAX)
         return false;
     if (client->is_state_stale || client->database != session->database) return false;
@@ -44,12 +48,15 @@ static void restart_run(struct router_client *client)
 {
     struct router_handoff *handoff = &client->handoff;
     const uint64_t count = client->session->command_count;
-    if (count - handoff->run_last >= PAYOFF_FACTOR * client->router->core->config->handoff_count) {
+    handoff->has_paid_off = count + 1 - handoff->run_end >=
+                            PAYOFF_FACTOR * client->router->core->config->handoff_count;
+    if (handoff->has_paid_off) {
         handoff->backoff = 0;
     } else if (handoff->backoff < BACKOFF_MAX) {
         handoff->backoff++;
     }
-    handoff->run_begin = handoff->run_last = count;
+    handoff->run_count = 0;
+    handoff->run_end = count;
 }
 
 static NOINLINE bool offer(struct router_client *client)
@@ -60,17 +67,21 @@ static NOINLINE bool offer(struct router_client *client)
     const struct net *net = core->net;
     const struct slice input = session_input_bytes(session);
     uint64_t ticket = 0;
+    if (session->write_blocked) return false;
     if (!is_possible(client)) {
-        handoff->run_begin = session->command_count;
+        handoff->run_count = 1;
         return false;
     }
-    if (session_is_routing(session) || session->sent != session_end(session)) return true;
+    if (session_awaits_replies(session) || session->sent != session_end(session)) return true;
     if (!channel_ticket(client->upstreams[handoff->shard]->channel, &ticket) ||
         !net->client_lend(net->context, session->connection, handoff->shard, ticket, input.data,
                           input.size)) {
-        restart_run(client);
+        /* The host may first have to recall the socket from an I/O thread, so the next command tries again. */
+        if (handoff->was_declined) restart_run(client);
+        handoff->was_declined = !handoff->was_declined;
         return false;
     }
+    handoff->was_declined = false;
     handoff->state = HANDOFF_OFFERED;
     client->router->handoff_shards |= ROUTER_BIT(handoff->shard);
     client->written |= ROUTER_BIT(handoff->shard);
@@ -79,17 +90,35 @@ static NOINLINE bool offer(struct router_client *client)
     return true;
 }
 
+/* Other commands shorten the run, so that only an occasional one is tolerated. */
+static void extend_run(struct router_handoff *handoff, uint8_t shard, uint64_t count, bool is_exec)
+{
+    if (shard != handoff->shard) {
+        handoff->run_count = 0;
+        handoff->has_paid_off = false;
+    } else if (count != handoff->run_end && !is_exec) {
+        handoff->run_count /= 2;
+    }
+    handoff->run_count++;
+    handoff->run_end = count + 1;
+    handoff->shard = shard;
+}
+
 bool router_handoff_takes(struct router_client *client, const struct call *call, uint8_t shard)
 {
     struct router_handoff *handoff = &client->handoff;
     const uint64_t count = client->session->command_count;
-    if (shard == 0 || !handoff_is_simple(call->command)) return false;
-    if (shard != handoff->shard || count - handoff->run_last > 1) handoff->run_begin = count;
-    handoff->run_last = count;
-    handoff->shard = shard;
+    const bool is_exec = call->command->kind == COMMAND_TRANSACTION;
+    if (shard == 0 ||
+        !(handoff_is_simple(client->session, call) || is_exec || cmd_txn_begins(call->command)))
+        return false;
+    if (handoff->run_end != count + 1 || shard != handoff->shard)
+        extend_run(handoff, shard, count, is_exec);
     const uint64_t count_min = client->router->core->config->handoff_count;
-    return count_min != 0 && count - handoff->run_begin >= count_min << handoff->backoff &&
-           offer(client);
+    if (handoff->run_count <= (handoff->has_paid_off ? 1 : count_min << handoff->backoff))
+        return false;
+    /* Core 0 needs the reply to an EXEC whose local commands it has executed. */
+    return count_min != 0 && !is_exec && offer(client);
 }
 
 /* ---- while the shard has the socket ---------------------------------------------------------- */
@@ -108,7 +137,7 @@ void router_recall(struct core *core)
 
 void router_handoff_tick(struct router_client *client)
 {
-    if (client->handoff.state != HANDOFF_RETURNED && !is_eligible(client->session))
+    if (client->handoff.state != HANDOFF_RETURNED && !is_eligible(client))
         router_recall(client->router->core);
 }
 
@@ -136,15 +165,19 @@ static void apply_report(struct router_client *client, const struct handoff_repo
         stats->handoffs_total++;
     }
     handoff->state = report->is_last ? HANDOFF_RETURNED : HANDOFF_ACTIVE;
-    handoff->input_size = report->input_size;
+    handoff->last = *report;
+    handoff->input_size = report->txn_size + report->input_size;
     handoff->output_size = report->output_size;
-    if (report->is_last && report->input_size == 0) reclaim_socket(client);
+    if (report->is_last && handoff->input_size == 0) reclaim_socket(client);
     stats->bytes_in_total += report->received_size;
     stats->bytes_out_total += report->sent_size;
     stats->commands_total += report->command_count;
     stats->handoff_commands_total += report->command_count;
     session->command_count += report->command_count;
-    if (report->command_count > 0) session->last_command = command_at(report->command)->name;
+    if (report->command_count > 0) {
+        const struct command *command = command_at(report->command);
+        session->last_command = traits_is_internal(command) ? command->public_name : command->name;
+    }
     if (report->command_count + report->received_size > 0)
         session->active_ms = client->router->core->now_ms;
 }
@@ -157,6 +190,29 @@ static void take(struct channel *channel, uint64_t *left, struct buf *to)
     buf_append(to, input.data, size);
     channel_consume(channel, size);
     *left -= size;
+}
+
+/* Continues where the shard has stopped. */
+static void take_over(struct router_client *client)
+{
+    struct core *core = client->router->core;
+    struct session *session = client->session;
+    const struct handoff_report *report = &client->handoff.last;
+    if (report->is_closing) {
+        router_disconnect(client);
+        return;
+    }
+    txn_import(core, session, slice_of(session_input_bytes(session).data, report->txn_size));
+    session_consume(session, report->txn_size);
+    if (report->begun_size > 0) {
+        router_queue_adopt(client, client->upstreams[client->handoff.shard],
+                           slice_of(session_input_bytes(session).data, report->begun_size),
+                           report->waited_ms);
+        session_consume(session, report->begun_size);
+        session->command_count++;
+        core->stats.commands_total++;
+    }
+    session->is_eof |= report->is_eof;
 }
 
 /* Returns false if it needs more from @channel. */
@@ -174,6 +230,7 @@ static bool take_leftovers(struct router_client *client, struct channel *channel
     session_add_wait(session, (struct session_wait){0});
     if (handoff->output_size > 0) return false;
     finish(client);
+    take_over(client);
     return true;
 }
 

@@ -2,7 +2,7 @@
 #ifndef KV_ROUTER_ROUTER_HANDOFF_H
 #define KV_ROUTER_ROUTER_HANDOFF_H
 
-#include "node/commands/call.h"
+#include "node/router/handoff.h"
 
 struct router_client;
 
@@ -15,14 +15,18 @@ enum router_handoff_state {
 
 struct router_handoff {
     enum router_handoff_state state;
-    /* The run of simple commands for one shard, by session.command_count. */
-    uint64_t run_begin, run_last;
+    uint64_t run_count; /* Recent commands for the shard. */
+    uint64_t run_end;   /* session.command_count after the last of them. */
     uint8_t shard;
-    uint8_t backoff; /* The run must be 2^backoff times as long as the option handoff-after. */
-    uint64_t input_size, output_size; /* Still to arrive. */
+    uint8_t backoff;   /* The run must be 2^backoff times as long as the option handoff-after. */
+    bool has_paid_off; /* The last handoff to the shard was long, so the next one needs no run. */
+    bool was_declined; /* By the host, at the last attempt. */
+    struct handoff_report last;
+    uint64_t input_size,
+        output_size; /* Still to arrive. The input includes the open transaction. */
 };
 
-/* Call before a command is routed to @shard. True if it must wait for a handoff, or is part of one. */
+/* Call before a command is routed to @shard, and before MULTI. True if it must wait for a handoff, or is part of one. */
 bool router_handoff_takes(struct router_client *client, const struct call *call, uint8_t shard);
 /* These require a state other than HANDOFF_NONE. */
 void router_handoff_serve(struct router_client *client);

@@ -172,6 +172,9 @@ void router_upstream_consume(struct router_upstream *upstream);
 
 /* router_queue.c. Returns false if the command must wait. */
 bool router_queue_add(struct router_client *client, const struct call *call, struct target target);
+/* Adds the request @bytes, which @upstream has been executing for @waited_ms. No other one may be pending. */
+void router_queue_adopt(struct router_client *client, struct router_upstream *upstream,
+                        struct slice bytes, uint64_t waited_ms);
 void router_queue_send(struct router_client *client, struct pending_request *request,
                        struct slice bytes);
 /* Ends the first request as pending_fail() does. */

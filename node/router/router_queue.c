@@ -4,6 +4,7 @@
 #include "node/cluster/forward.h"
 #include "node/cluster/relay.h"
 #include "node/commands/cmd_parts.h"
+#include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/txn.h"
 #include "node/router/router_split.h"
@@ -223,6 +224,40 @@ static bool place(struct router_client *client, const struct call *call, struct 
     return is_first || is_next || placement->is_held;
 }
 
+static struct pending_request *push_call(struct router_client *client, const struct call *call,
+                                         struct target target, enum router_request_kind kind)
+{
+    struct pending_request *request = push(client, call->request);
+    request->slot = target.slot;
+    request->database = target.database;
+    request->kind = (uint8_t)kind;
+    request->is_write = cmd_kv_txn_may_write(call->command, call->args, call->count);
+    request->retry = (uint8_t)pending_retry_of(call->command);
+    client->version = client->router->version;
+    client->session->indexed_size =
+        0; /* A later read in shard 0 must see what this command does. */
+    return request;
+}
+
+COLD void router_queue_adopt(struct router_client *client, struct router_upstream *upstream,
+                             struct slice bytes, uint64_t waited_ms)
+{
+    struct resp_parser parser;
+    struct call call = router_parse(&parser, bytes);
+    call.command = command_find(call.args[0]);
+    const struct target target = target_of(client->session, &call);
+    client->route.wait = wait_of(&call);
+    client->route.since_ms = client->router->core->now_ms - waited_ms;
+    struct pending_request *request = push_call(client, &call, target,
+                                                kind_of(&call, target, client->route.wait));
+    request->upstream = upstream;
+    request->is_ordered = client->is_exclusive = true;
+    upstream->pending_count++;
+    client->session->last_command = traits_is_internal(call.command) ? call.command->public_name
+                                                                     : call.command->name;
+    resp_parser_close(&parser);
+}
+
 bool router_queue_add(struct router_client *client, const struct call *call, struct target target)
 {
     struct router *router = client->router;
@@ -237,13 +272,8 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
     struct router_upstream *upstream = placement.upstream;
     client->is_ordered = placement.is_ordered;
 
-    struct pending_request *request = push(client, call->request);
+    struct pending_request *request = push_call(client, call, target, kind);
     request->upstream = upstream;
-    request->slot = target.slot;
-    request->database = target.database;
-    request->kind = (uint8_t)kind;
-    request->is_write = cmd_kv_txn_may_write(call->command, call->args, call->count);
-    request->retry = (uint8_t)pending_retry_of(call->command);
     request->is_ordered = placement.is_ordered || call->command->key_last != 1;
     request->batching = (uint8_t)placement.batching;
     request->has_caching = has_caching(session, kind);
@@ -251,9 +281,7 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
         request->kind = REQUEST_PLAIN;
         request->is_write = false;
     }
-    client->version = router->version;
     client->is_exclusive = is_exclusive || (upstream == NULL && !placement.is_held);
-    session->indexed_size = 0; /* A later read in shard 0 must see what this command does. */
     if (wait != ROUTE_RUNS) begin_wait(client, call, wait);
     if (upstream != NULL) router_queue_send(client, request, call->request);
     if (session->head.is_wrong_shard) router_retry_elsewhere(client, 0, session->head.shard_hint);

@@ -137,8 +137,7 @@ const struct row config_rows[] = {
         "threads for client I/O, including the main thread; auto: 1 with up to 3 CPUs",
         "auto, or 1 to 32", .min = 1, .max = 32, .words = {"auto"}),
     LIVE(handoff_count, KIND_COUNT, "handoff-after", "64",
-         "consecutive commands for one shard after which its thread serves the connection, if "
-         "io-threads is 1; 0: off",
+         "consecutive commands for one shard after which its thread serves the connection; 0: off",
          "0 to 1000000", .max = 1000000),
     ROW(max_value_size, KIND_SIZE, "max-value", "64mb", "maximum size of a value", "1kb to 64mb",
         .min = KIB, .max = VALUE_SIZE_MAX),

@@ -52,6 +52,16 @@ void cmd_discard(struct eval *eval)
     eval_ok(eval);
 }
 
+bool cmd_txn_begins(const struct command *command)
+{
+    return command->function == cmd_multi;
+}
+
+bool cmd_txn_ends(const struct command *command)
+{
+    return command->kind == COMMAND_EXEC || command->function == cmd_discard;
+}
+
 void cmd_unwatch(struct eval *eval)
 {
     /* In a transaction it means nothing: EXEC looks at the keys, and then none is watched. */

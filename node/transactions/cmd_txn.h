@@ -23,4 +23,7 @@ const char *cmd_parts_refusal(struct eval *eval, const struct cmd_parts *parts);
  * error, or is empty if the transaction must be executed again. */
 void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t begin);
 
+bool cmd_txn_begins(const struct command *command); /* MULTI */
+bool cmd_txn_ends(const struct command *command);   /* EXEC and DISCARD */
+
 #endif

@@ -1,24 +1,68 @@
 #include "storage/base/mem.h"
 
 #include <malloc.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "storage/base/check.h"
 
-static _Atomic uint64_t used_size, peak_size;
+/* A counter that every allocation changed would move its cache line between the CPUs of all threads. Each thread
+ * therefore publishes its changes only when they exceed MEM_SLACK_SIZE, and when it exits. mem_used() is exact for the
+ * calling thread, and off by at most that much for each other running thread. */
+#define MEM_SLACK_SIZE 32768
+
+static _Atomic int64_t used_size;
+static _Atomic uint64_t peak_size;
+static _Thread_local struct {
+    int64_t size; /* Not in used_size yet. */
+    int64_t
+        slack_size; /* The bound on its magnitude; 0 until the thread's exit is set to publish it. */
+} own;
+static pthread_key_t exit_key;
+
+static void publish(void)
+{
+    atomic_fetch_add_explicit(&used_size, own.size, memory_order_relaxed);
+    own.size = 0;
+    (void)mem_peak(); /* It records a new peak. */
+}
+
+static void on_thread_exit(void *unused)
+{
+    (void)unused;
+    own.slack_size = 0;
+    publish();
+}
+
+static void create_exit_key(void)
+{
+    CHECK(pthread_key_create(&exit_key, on_thread_exit) == 0);
+}
+
+static __attribute__((noinline)) void exceed_slack(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    publish();
+    if (own.slack_size != 0) return;
+    CHECK(pthread_once(&once, create_exit_key) == 0);
+    CHECK(pthread_setspecific(exit_key, &own) == 0);
+    own.slack_size = MEM_SLACK_SIZE;
+}
 
 static void *counted(void *pointer, size_t size)
 {
     if (pointer == NULL) fatal(EXIT_BUG, "out of memory: cannot allocate %zu bytes", size);
-    const uint64_t added = malloc_usable_size(pointer);
-    const uint64_t used = atomic_fetch_add_explicit(&used_size, added, memory_order_relaxed) +
-                          added;
-    for (uint64_t peak = mem_peak(); used > peak;) {
-        if (atomic_compare_exchange_weak(&peak_size, &peak, used)) break;
-    }
+    own.size += (int64_t)malloc_usable_size(pointer);
+    if (own.size > own.slack_size) exceed_slack();
     return pointer;
+}
+
+static void uncount(void *pointer)
+{
+    own.size -= (int64_t)malloc_usable_size(pointer);
+    if (own.size < -own.slack_size) exceed_slack();
 }
 
 void *mem_alloc(size_t size)
@@ -33,9 +77,7 @@ void *mem_zero(size_t size)
 
 void *mem_resize(void *pointer, size_t size)
 {
-    if (pointer != NULL) {
-        atomic_fetch_sub_explicit(&used_size, malloc_usable_size(pointer), memory_order_relaxed);
-    }
+    if (pointer != NULL) uncount(pointer);
     return counted(realloc(pointer, size > 0 ? size : 1), size);
 }
 
@@ -49,7 +91,7 @@ void *mem_copy(const void *data, size_t size)
 void mem_free(void *pointer)
 {
     if (pointer == NULL) return;
-    atomic_fetch_sub_explicit(&used_size, malloc_usable_size(pointer), memory_order_relaxed);
+    uncount(pointer);
     free(pointer);
 }
 
@@ -76,10 +118,14 @@ void *mem_ring_grow(void *ring, uint32_t *capacity, uint32_t *first, size_t size
 
 uint64_t mem_used(void)
 {
-    return atomic_load_explicit(&used_size, memory_order_relaxed);
+    const int64_t size = atomic_load_explicit(&used_size, memory_order_relaxed) + own.size;
+    return size > 0 ? (uint64_t)size : 0; /* One thread may free what another has not published. */
 }
 
 uint64_t mem_peak(void)
 {
-    return atomic_load_explicit(&peak_size, memory_order_relaxed);
+    const uint64_t used = mem_used();
+    uint64_t peak = atomic_load_explicit(&peak_size, memory_order_relaxed);
+    while (used > peak && !atomic_compare_exchange_weak(&peak_size, &peak, used)) continue;
+    return used > peak ? used : peak;
 }

@@ -9,7 +9,7 @@ import struct
 import unittest
 
 import harness
-from certs import figure
+from certs import Certs, figure
 from harness import Client, Cluster, Lost, wait_until
 
 COUNT = 100  # three batches and a rest
@@ -21,10 +21,11 @@ def text(node, name):
 
 class Batched(unittest.TestCase):
     OPTION = "yes"
+    HAS_TLS = False
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = Cluster(1, io_threads=1, batch_sockets=cls.OPTION)
+        cls.cluster = (Certs("node1").cluster if cls.HAS_TLS else Cluster)(1, io_threads=1, batch_sockets=cls.OPTION)
         cls.node = cls.cluster.__enter__().nodes[0]
         cls.addClassCleanup(cls.cluster.__exit__, None, None, None)
 
@@ -72,7 +73,7 @@ class Batched(unittest.TestCase):
             for client in quitting:
                 client.send("QUIT")
             for client in ending:
-                client.socket.shutdown(socket.SHUT_WR)
+                socket.socket.shutdown(client.socket, socket.SHUT_WR)
             for client in wrong:
                 client.send_raw(b"*x\r\n")
             for client in resetting:
@@ -102,6 +103,10 @@ class Batched(unittest.TestCase):
 
 class Single(Batched):
     OPTION = "no"
+
+
+class BatchedTls(Batched):
+    HAS_TLS = True
 
 
 if __name__ == "__main__":

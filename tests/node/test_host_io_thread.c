@@ -119,6 +119,24 @@ TEST(host_io_queue, letters_of_another_thread_come_whole_and_in_order)
     desk_close(&desk);
 }
 
+static void allocate(void *pointer)
+{
+    mem_free(mem_alloc(1)); /* A thread publishes its first allocation at once. */
+    *(void **)pointer = mem_alloc(100);
+}
+
+TEST(mem, a_thread_that_exits_publishes_its_small_allocations)
+{
+    void *pointer = NULL;
+    uv_thread_t thread;
+    const uint64_t used = mem_used();
+    EXPECT_EQ(uv_thread_create(&thread, allocate, (void *)&pointer), 0);
+    EXPECT_EQ(uv_thread_join(&thread), 0);
+    EXPECT_EQ(mem_used(), used + mem_size(pointer));
+    mem_free(pointer);
+    EXPECT_EQ(mem_used(), used);
+}
+
 /* ---- a worker ------------------------------------------------------------------------------------------- */
 
 struct end {
@@ -197,6 +215,34 @@ static void read_all(const struct end *end, struct buf *bytes)
         size = read(end->file, buf_reserve(bytes, 64 * KIB), 64 * KIB);
         EXPECT_LE(0, size);
     }
+}
+
+TEST(host_io_thread, a_socket_is_returned_after_its_output_and_stays_open)
+{
+    struct end end;
+    struct buf reply = {0};
+    struct host_tls *tls = NULL;
+    uint8_t bytes[16 * KIB];
+    begin(MIB);
+    for (uint64_t i = 0; i < MIB / 8; i++) buf_u64(&reply, i);
+    connect_end(&end, false);
+    order(&end, HOST_IO_REQUEST_SEND, 0, buf_slice(&reply));
+    order(&end, HOST_IO_REQUEST_RETURN, 0, (struct slice){0});
+    for (uint64_t total = 0; total < MIB;) {
+        EXPECT_TRUE(is_ready(end.file, POLLIN, WAIT_MS));
+        const ssize_t size = read(end.file, bytes, sizeof bytes);
+        EXPECT_LE(1, size);
+        total += (uint64_t)size;
+    }
+    while (hear().kind != HOST_IO_EVENT_CLOSED) continue;
+    const int file = host_io_thread_take_socket(end.client, &tls);
+    order(&end, HOST_IO_REQUEST_FORGET, 0, (struct slice){0});
+    buf_close(&reply);
+    finish();
+    EXPECT_EQ(write(end.file, "ask", 3), 3);
+    EXPECT_EQ(read(file, bytes, sizeof bytes), 3);
+    EXPECT_EQ(close(file), 0);
+    EXPECT_EQ(close(end.file), 0);
 }
 
 TEST(host_io_thread, a_client_that_has_sent_its_end_gets_all_and_then_ours)

@@ -58,8 +58,8 @@ TEST(handoff, short_runs_stop_being_handed_off)
 {
     struct world world = begin(2);
     for (uint32_t i = 0; i < 30; i++) {
-        EXPECT_TEXT(scenario_call(world.client, "PING"), "+PONG\r\n");
-        increment(&world, 6);
+        EXPECT_EQ(scenario_call(world.client, "CLIENT ID")[0], ':');
+        increment(&world, 4);
     }
     EXPECT_EQ(world.sim->counts.handoffs, 3);
     scenario_end(world.sim);
@@ -165,6 +165,7 @@ TEST(handoff, a_replica_that_stops_as_the_leader_returns_the_connection)
     core_stop(replica->core, sim_node_now_ms(replica));
     sim_wake(world.sim, replica->id);
     sim_run_for(world.sim, 100);
+    EXPECT_FALSE(world.client->conn->is_lent);
     EXPECT_TEXT(scenario_call(world.client, "PING"), "+PONG\r\n");
     sim_destroy(world.sim);
 }
@@ -177,4 +178,155 @@ TEST(handoff, a_killed_client_leaves_no_socket_in_the_shard)
     EXPECT_TRUE(world.client->conn == NULL);
     EXPECT_TRUE(sim_core(world.sim, 1, world.node)->host.handoffs == NULL);
     scenario_end(world.sim);
+}
+
+/* ---- scripts, transactions and workers -------------------------------------------------------- */
+
+static void transact(struct world *world)
+{
+    char reply[32];
+    (void)snprintf(reply, sizeof reply, "*1\r\n:%u\r\n", ++world->count);
+    EXPECT_TEXT(scenario_call(world->client, "MULTI"), "+OK\r\n");
+    EXPECT_TEXT(scenario_call(world->client, "INCR n"), "+QUEUED\r\n");
+    EXPECT_TEXT(scenario_call(world->client, "EXEC"), reply);
+}
+
+static void evaluate(struct world *world)
+{
+    sim_session_send(world->client, "EVAL \"return redis.call('incr', KEYS[1])\" 1 n");
+    expect_next(world);
+}
+
+TEST(handoff, scripts_transactions_and_pings_start_one_and_do_not_end_it)
+{
+    void (*const operations[])(struct world *) = {transact, evaluate};
+    struct world world = begin(11);
+    for (uint32_t kind = 0; kind < 2; kind++) {
+        world.client = scenario_connect(world.sim, world.node);
+        for (uint32_t i = 0; i < 2 * RUN; i++) {
+            operations[kind](&world);
+            if (i > RUN) EXPECT_TEXT(scenario_call(world.client, "PING"), "+PONG\r\n");
+        }
+        EXPECT_TRUE(world.client->conn->is_lent);
+        EXPECT_EQ(world.sim->counts.handoffs, 2 + kind);
+    }
+    scenario_end(world.sim);
+}
+
+TEST(handoff, a_new_script_reaches_the_other_shards)
+{
+    struct world world = begin(12);
+    EXPECT_TEXT(scenario_call(world.client, "EVAL \"return 1\" 1 n"), ":1\r\n");
+    EXPECT_TEXT(scenario_call(world.admin, "SELECT 1"), "+OK\r\n");
+    EXPECT_TEXT(scenario_call(world.admin, "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 1 n"),
+                ":1\r\n");
+    scenario_end(world.sim);
+}
+
+TEST(handoff, an_open_transaction_returns_with_the_socket)
+{
+    struct world world = begin(13);
+    EXPECT_TEXT(scenario_call(world.client, "MULTI"), "+OK\r\n");
+    EXPECT_TEXT(scenario_call(world.client, "SET a 1"), "+QUEUED\r\n");
+    EXPECT_TRUE(world.client->conn->is_lent);
+    EXPECT_TEXT(scenario_call(world.client, "PUBLISH news b"), "+QUEUED\r\n");
+    EXPECT_FALSE(world.client->conn->is_lent);
+    EXPECT_TEXT(scenario_call(world.admin, "EXISTS a"), ":0\r\n");
+    EXPECT_TEXT(scenario_call(world.client, "INCR a"), "+QUEUED\r\n");
+    EXPECT_TEXT(scenario_call(world.client, "EXEC"), "*3\r\n+OK\r\n:0\r\n:2\r\n");
+    scenario_end(world.sim);
+}
+
+TEST(handoff, a_long_one_resumes_soon_after_another_command)
+{
+    struct world world = begin(14);
+    EXPECT_TEXT(scenario_call(world.admin, "CONFIG SET handoff-after 4"), "+OK\r\n");
+    increment(&world, RUN);
+    EXPECT_EQ(scenario_call(world.client, "CLIENT ID")[0], ':');
+    increment(&world, 2);
+    EXPECT_TRUE(world.client->conn->is_lent);
+    scenario_end(world.sim);
+}
+
+static struct world begin_worker(uint64_t seed)
+{
+    struct world world = begin(seed);
+    EXPECT_TEXT(scenario_call(world.client, "BRPOP jobs 0.01"), "*-1\r\n");
+    increment(&world, 2 * RUN);
+    EXPECT_TRUE(world.client->conn->is_lent);
+    return world;
+}
+
+static void block(struct world *world, uint32_t seconds)
+{
+    sim_session_send(world->client, "BRPOP jobs %u", seconds);
+    EXPECT_TEXT(sim_session_receive(world->client, 50), "");
+    EXPECT_TRUE(world->client->conn->is_lent);
+}
+
+TEST(handoff, a_worker_waits_briefly_in_the_shard_and_then_in_the_router)
+{
+    struct world world = begin_worker(15);
+    block(&world, 0);
+    EXPECT_TEXT(scenario_call(world.admin, "LPUSH jobs a"), ":1\r\n");
+    EXPECT_TEXT(sim_session_receive(world.client, 100), "*2\r\n$4\r\njobs\r\n$1\r\na\r\n");
+    block(&world, 2);
+    sim_session_send(world.client, "INCR n");
+    EXPECT_TEXT(sim_session_receive(world.client, 1700), "");
+    EXPECT_FALSE(world.client->conn->is_lent);
+    EXPECT_TRUE(strstr(scenario_call(world.admin, "CLIENT LIST"), "flags=b") != NULL);
+    EXPECT_TEXT(sim_session_receive(world.client, 450), "*-1\r\n");
+    expect_next(&world);
+    scenario_end(world.sim);
+}
+
+TEST(handoff, client_unblock_ends_a_pop_in_the_shard)
+{
+    struct world world = begin_worker(16);
+    const uint64_t id = strtoull(scenario_call(world.client, "CLIENT ID") + 1, NULL, 10);
+    increment(&world, RUN);
+    block(&world, 0);
+    sim_session_send(world.admin, "CLIENT UNBLOCK %llu ERROR", (unsigned long long)id);
+    EXPECT_TEXT(sim_session_receive(world.admin, 1000), ":1\r\n");
+    EXPECT_TRUE(strstr(sim_session_receive(world.client, 1000), "-UNBLOCKED") != NULL);
+    increment(&world, RUN);
+    scenario_end(world.sim);
+}
+
+TEST(handoff, a_worker_that_has_left_pops_nothing)
+{
+    struct world world = begin_worker(17);
+    block(&world, 0);
+    sim_session_disconnect(world.client);
+    sim_run_for(world.sim, 20);
+    EXPECT_TEXT(scenario_call(world.admin, "LPUSH jobs a"), ":1\r\n");
+    sim_run_for(world.sim, 500);
+    EXPECT_TEXT(scenario_call(world.admin, "LLEN jobs"), ":1\r\n");
+    scenario_end(world.sim);
+}
+
+TEST(handoff, a_blocked_worker_follows_its_queue_to_another_shard)
+{
+    struct world world = begin_worker(18);
+    block(&world, 0);
+    scenario_shard_run(world.sim, "MOVE 0 0");
+    EXPECT_TEXT(scenario_call(world.admin, "LPUSH jobs a"), ":1\r\n");
+    EXPECT_TEXT(sim_session_receive(world.client, 2000), "*2\r\n$4\r\njobs\r\n$1\r\na\r\n");
+    scenario_end(world.sim);
+}
+
+/* The followers get the entry only if the leader can still send. */
+TEST(handoff, f20_the_write_of_a_worker_survives_a_deposed_leader_exactly_once)
+{
+    for (uint32_t can_send = 0; can_send < 2; can_send++) {
+        struct world world = begin_worker(19);
+        scenario_isolate(world.sim, world.node, !can_send, true);
+        sim_session_send(world.client, "INCR n");
+        EXPECT_TEXT(sim_session_receive(world.client, 3000), "");
+        EXPECT_FALSE(world.client->conn->is_lent);
+        sim_net_heal(world.sim);
+        expect_next(&world);
+        increment(&world, RUN);
+        scenario_end(world.sim);
+    }
 }

@@ -300,6 +300,13 @@ void cmd_client_unblock(struct eval *eval)
         struct session *session = sessions_find(eval->core, (uint64_t)id);
         const enum blocking_cancel cancel = is_error ? BLOCKING_AS_ERROR : BLOCKING_AS_TIMEOUT;
         const bool is_client = session != NULL && !session->client.is_routed;
+        /* Only the end of a handoff shows whether the client is blocked. EXEC cannot wait for that. */
+        if (is_client && session->route != NULL && session->route->is_pipe &&
+            eval->out == &eval->session->out) {
+            router_recall(eval->core);
+            eval->is_later = true;
+            return;
+        }
         resp_put_int(eval->out,
                      is_client && (session_is_routing(session) ? router_cancel(session, cancel)
                                                                : blocking_cancel(session, cancel)));
