@@ -49,8 +49,8 @@ static void send_report(struct core *core, struct handoff *handoff, struct hando
 {
     const struct session *session = handoff->session;
     report.mark = HANDOFF_MARK;
-    if (session->guess != NULL) report.command = (uint16_t)(session->guess - command_at(0));
-    report.command_count = (uint32_t)(session->command_count - handoff->command_count);
+    if (session->guess != NULL) report.command = (uint32_t)(session->guess - command_at(0));
+    report.command_count = session->command_count - handoff->command_count;
     report.received_size = handoff->received_size;
     report.sent_size = session->sent - handoff->sent;
     channel_write(session->connection, slice_of(&report, sizeof report));

@@ -17,20 +17,20 @@
 
 #define HANDOFF_MARK 'H' /* No reply starts with it. */
 
-/* Never leaves the process. */
+/* Never leaves the process. It has no padding. */
 struct handoff_report {
     uint8_t mark;
     bool is_last;
-    uint16_t command;                  /* The latest one, for command_at(). */
-    uint32_t command_count;            /* Since the previous report. */
+    bool
+        is_eof; /* No input follows the last report's. With TLS, core 0 could not read that again. */
+    bool is_closing;        /* The client is to be disconnected after the last report's output. */
+    uint32_t command;       /* The latest one, as its position in the command table. */
+    uint64_t command_count; /* Since the previous report. */
     uint64_t received_size, sent_size; /* Likewise. */
-    /* Only in the last report. */
-    uint64_t txn_size, input_size, output_size; /* The bytes that follow it. */
-    uint64_t
-        begun_size;     /* Of the input's first command, if the upstream session goes on with it. */
-    uint64_t waited_ms; /* How long that command has been blocked. */
-    bool is_eof;        /* No input follows. With TLS, core 0 could not read that again. */
-    bool is_closing;    /* The client is to be disconnected after the output. */
+    /* The bytes that follow the last report. */
+    uint64_t txn_size, input_size, output_size;
+    /* The size of the input's first command if the upstream session goes on with it, and how long it has blocked. */
+    uint64_t begun_size, waited_ms;
 };
 
 struct handoff {

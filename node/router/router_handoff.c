@@ -175,7 +175,7 @@ static void apply_report(struct router_client *client, const struct handoff_repo
     stats->handoff_commands_total += report->command_count;
     session->command_count += report->command_count;
     if (report->command_count > 0) {
-        const struct command *command = command_at(report->command);
+        const struct command *command = command_at(0) + report->command; /* It may be internal. */
         session->last_command = traits_is_internal(command) ? command->public_name : command->name;
     }
     if (report->command_count + report->received_size > 0)

@@ -209,6 +209,10 @@ TEST(handoff, scripts_transactions_and_pings_start_one_and_do_not_end_it)
         }
         EXPECT_TRUE(world.client->conn->is_lent);
         EXPECT_EQ(world.sim->counts.handoffs, 2 + kind);
+        operations[kind](&world);
+        sim_run_for(world.sim, 500);
+        EXPECT_TRUE(strstr(scenario_call(world.admin, "CLIENT LIST"),
+                           kind == 0 ? "cmd=exec" : "cmd=eval") != NULL);
     }
     scenario_end(world.sim);
 }
