@@ -300,9 +300,10 @@ void cmd_client_unblock(struct eval *eval)
         struct session *session = sessions_find(eval->core, (uint64_t)id);
         const enum blocking_cancel cancel = is_error ? BLOCKING_AS_ERROR : BLOCKING_AS_TIMEOUT;
         const bool is_client = session != NULL && !session->client.is_routed;
-        /* Only the end of a handoff shows whether the client is blocked. EXEC cannot wait for that. */
+        /* Only the end of a handoff shows whether the client is blocked. EXEC cannot wait for that, and a client that
+         * does not read could put it off for ever. */
         if (is_client && session->route != NULL && session->route->is_pipe &&
-            eval->out == &eval->session->out) {
+            !session->route->is_stalled && eval->out == &eval->session->out) {
             router_recall(eval->core);
             eval->is_later = true;
             return;
