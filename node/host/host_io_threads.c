@@ -158,7 +158,7 @@ void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connec
 
 static void unassign(struct host_io_threads *io_threads, struct host_remote *remote)
 {
-    count(io_threads, remote, remote->given_size, remote->given_size);
+    count(io_threads, remote, 0, 0); /* The next I/O thread counts from the start. */
     remote->handle->client_count--;
     list_remove(&remote->all);
 }

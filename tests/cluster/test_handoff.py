@@ -203,11 +203,13 @@ class TlsAndIoThreads(OneNode):
         self.assertEqual(0, stays.call("EXISTS", "a"))
 
     def test_an_idle_connection_goes_back_to_an_io_thread(self):
-        client = self.handed_off()
+        value = bytes(2 << 20)  # More than an I/O thread accepts at once.
+        client = self.handed_off(("ECHO", value))
         before = stat(self.node, "io_threaded_commands_parsed")
         with self.node.client(60) as admin:
             wait_until("an I/O thread parses its commands", lambda: client.pipeline([("CLIENT", "ID")] * 1000) and int(
                 admin.call("INFO").split(b"io_threaded_commands_parsed:")[1].split()[0]) > before + 500, pause=0.3)
+        self.assertTrue(value == client.call("ECHO", value))
         self.handed_off(client=client)
 
 
