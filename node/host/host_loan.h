@@ -2,7 +2,7 @@
  *
  * Each of the two threads holds a reference. Only the shard's thread uses the other fields, from the moment that its
  * core adopts the socket until that core releases it. The main thread uses them again when its own core reclaims the
- * socket, which follows a message from the shard. If the connection ends instead, the last reference frees the state. */
+ * socket, which follows a message from the shard. Otherwise the last reference frees the state. */
 #ifndef KV_HOST_HOST_LOAN_H
 #define KV_HOST_HOST_LOAN_H
 

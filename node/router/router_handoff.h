@@ -26,7 +26,7 @@ struct router_handoff {
         output_size; /* Still to arrive. The input includes the open transaction. */
 };
 
-/* Call before a command is routed to @shard, and before MULTI. True if it must wait for a handoff, or is part of one. */
+/* Call before MULTI, and before routing a command to @shard. True if it must wait for a handoff, or is part of one. */
 bool router_handoff_takes(struct router_client *client, const struct call *call, uint8_t shard);
 /* These require a state other than HANDOFF_NONE. */
 void router_handoff_serve(struct router_client *client);
