@@ -4,8 +4,8 @@
  * CRC-16/XMODEM of the key modulo 16384. When the key holds "{tag}" with a tag that is not empty only the
  * tag counts, so that keys with the same tag share a slot.
  *
- * This is the slot that Redis clients compute. It does not say which shard has a key: slot_rules_place() does. No header
- * of the server includes this one, so that code has to choose it deliberately. */
+ * This is the slot that Redis clients compute. It does not say which shard has a key: slot_rules_place() does. No
+ * header of the server includes this one, so that code has to choose it deliberately. */
 #ifndef KV_RESP_SLOT_H
 #define KV_RESP_SLOT_H
 

@@ -48,7 +48,8 @@ uint32_t slot_rules_place(const struct slot_rules *rules, struct slice key);
 /* The rule that applies to @key unless it has a hash tag, or NULL. */
 const struct slot_rule *slot_rules_match(const struct slot_rules *rules, struct slice key);
 
-/* Adds a rule, or replaces the one with this @pattern. @name may be empty. Returns why that is not possible, or NULL. */
+/* Adds a rule, or replaces the one with this @pattern. @name may be empty. Returns why that is not possible, or
+ * NULL. */
 const char *slot_rules_add(struct slot_rules *rules, struct slice pattern, struct slice name,
                            bool is_spread);
 /* Removes the rule with the pattern @text, or else all rules with that name. False: there is none. */

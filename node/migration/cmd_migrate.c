@@ -1,6 +1,7 @@
 /* cmd_migrate.c - the internal commands with which the controller drives the source of a migration.
  *
- *   "\r\nmigrate" id database first last target is_split [ABORT | RULES rules]   -> state, keys copied, keys in total, reason
+ *   "\r\nmigrate" id database first last target is_split [ABORT | RULES rules]   -> state, keys copied, keys in total,
+ * reason
  *   "\r\nunsplit" database
  *
  * The reason, or an error reply, appears in the operation's progress. The controller polls again after an error. */
