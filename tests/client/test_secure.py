@@ -358,7 +358,7 @@ class WithCluster(AnyServer, Secured):
         counter, output = self.start("counter", self.build("once", COUNTER), *login, self.nodes.split(",")[0])
 
         def told():
-            return [int(line.split()[-2]) for line in feed.read_text().split("\n")[:-1] if "app:count" in line]
+            return [int(line.split("\t")[3]) for line in feed.read_text().split("\n")[:-1] if "app:count" in line]
 
         def goes_on():
             count = int(self.kvctl(*login, "get", "app:count").stdout or 0)

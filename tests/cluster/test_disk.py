@@ -79,7 +79,7 @@ class FailingDisk(unittest.TestCase):
             while faults.hits == 0:
                 self.assertLess(written, 400, "no segment was created")
                 with contextlib.suppress(ReplyError):  # NOSPACE, once the fault has occurred
-                    data.fill(node, "before", 1, 3000, start=written)
+                    node.call("SET", data.key("before", written), data.value("before", written, 3000), timeout=30)
                     written += 1
             wait_until("it has space again", lambda: "the disk has space again" in node.log())
             data.fill(node, "after", 200, 3000)
