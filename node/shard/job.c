@@ -17,6 +17,7 @@
 /* A job whose session does not run for this long is dropped, which unlocks its keys. */
 #define STALLED_MS 10000u
 #define CHECK_INTERVAL_MS 100u
+#define CREATE_FREE_STEPS 8u /* Of arena_free_some(). */
 #define FREE_STEPS 10u       /* About a millisecond of keydir_bury(). */
 #define COPY_SIZE (2u * MIB) /* Arguments copied in one iteration. */
 #define COPY_OVERHEAD_SIZE 64u
@@ -74,6 +75,9 @@ static void add_to_list(struct jobs *jobs, struct job *job)
 static struct job *job_create(const struct eval *eval, void (*function)(struct eval *eval))
 {
     struct shard *shard = eval->shard;
+    /* A job can allocate faster than the iterations free what earlier jobs, or its own last attempt, have left. */
+    for (uint32_t i = 0; i < CREATE_FREE_STEPS && shard->jobs.to_free != NULL; i++)
+        arena_free_some(&shard->jobs.to_free);
     struct job *job = distributed_take_spare(&shard->distributed.spare_jobs);
     struct fiber *fiber = job != NULL ? job->fiber : NULL;
     if (job == NULL) job = mem_alloc(sizeof *job + ROOM_SIZE);

@@ -195,12 +195,20 @@ static uint64_t linked_shards(const struct coordinator *coordinator)
     return coordinator->participants | (coordinator->links[own] != NULL ? TWOPC_BIT(own) : 0);
 }
 
-uint64_t coordinator_unread_size(const struct coordinator *coordinator)
+/* A link's buffer keeps the results that were received until it has no others. */
+static uint64_t buffered_size(const struct coordinator *coordinator, bool includes_received)
 {
     uint64_t size = 0;
-    TWOPC_EACH(shard, linked_shards(coordinator))
-        size += coordinator->links[shard]->in.size - coordinator->links[shard]->in_start;
+    TWOPC_EACH(shard, linked_shards(coordinator)) {
+        const struct twopc_link *link = coordinator->links[shard];
+        size += link->in.size - (includes_received ? 0 : link->in_start);
+    }
     return size;
+}
+
+uint64_t coordinator_unread_size(const struct coordinator *coordinator)
+{
+    return buffered_size(coordinator, false);
 }
 
 void coordinator_release(struct coordinator *coordinator)
@@ -213,7 +221,10 @@ void coordinator_release(struct coordinator *coordinator)
 static bool is_overfull(const struct coordinator *coordinator)
 {
     const struct shard *shard = coordinator->job->shard;
-    const uint64_t size = coordinator_unread_size(coordinator);
+    const uint64_t local_size = coordinator->job->out->size;
+    const uint64_t size = coordinator_is_serial(coordinator)
+                              ? coordinator_unread_size(coordinator)
+                              : buffered_size(coordinator, true) + local_size;
     return size > MEMORY_SMALL_SIZE && size > shard_reply_limit(shard) &&
            (!coordinator_is_serial(coordinator) || size > UNREAD_SIZE_MAX ||
             !write_set_has_memory(shard, size));
