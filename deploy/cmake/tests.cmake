@@ -151,7 +151,7 @@ if(scenario_sources)
 endif()
 
 # Fuzz targets define LLVMFuzzerTestOneInput. With KV_FUZZ they are libFuzzer programs; everywhere else a small
-# main() runs the kept inputs of tests/fuzz/corpus/<name>/ and a few thousand mutations of them.
+# main() runs the kept inputs of tests/fuzz/corpus/<name>/ and seeded mutations of them.
 file(GLOB fuzz_sources CONFIGURE_DEPENDS tests/fuzz/fuzz_*.c)
 list(REMOVE_ITEM fuzz_sources ${PROJECT_SOURCE_DIR}/tests/fuzz/fuzz_main.c
   ${PROJECT_SOURCE_DIR}/tests/fuzz/fuzz_exit.c)

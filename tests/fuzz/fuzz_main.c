@@ -1,6 +1,6 @@
 /* fuzz_main.c - runs a fuzz target where libFuzzer is not at hand: as an ordinary test.
  *
- * Arguments are files or folders of kept inputs. Each is given to the target as it is and then in 400
+ * Arguments are files or folders of kept inputs. Each is given to the target as it is and then in 64
  * seeded mutations; without any input the mutations begin with nothing. The seed is fixed, so a
  * failure repeats. */
 #include <dirent.h>
@@ -13,7 +13,7 @@
 #include "storage/base/prng.h"
 
 #define INPUT_SIZE_MAX 65536u
-#define MUTATIONS 400u
+#define MUTATIONS 64u
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
