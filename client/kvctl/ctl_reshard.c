@@ -10,9 +10,9 @@
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
+#include "client/resp/slot_rules.h"
 #include "storage/base/input.h"
 #include "storage/format/space.h"
-#include "client/resp/slot_rules.h"
 
 #define POLL_MS 100
 #define NAMES_MAX 16u    /* Of nodes or databases. */
@@ -25,6 +25,7 @@ struct request {
     bool is_idempotent;
     char pattern_count[8];
     char done[96];  /* What to print after success. */
+    bool splits;    /* `done` applies only if the plan moves slots. */
     json_t *advice; /* Borrowed, for the JSON output; may be NULL. */
 };
 
@@ -154,6 +155,16 @@ static void put_lines(const char *prefix, const json_t *lines)
     (void)fflush(stdout);
 }
 
+static bool moves_slots(const json_t *plan)
+{
+    const json_t *steps = json_object_get(plan, "steps");
+    for (size_t i = 0; i < json_array_size(steps); i++) {
+        const char *step = json_string_value(json_array_get(steps, i));
+        if (step != NULL && strncmp(step, "move slots ", strlen("move slots ")) == 0) return true;
+    }
+    return false;
+}
+
 static void put_outcome(const struct ctl *ctl, const struct request *request, json_t *plan,
                         bool is_dry_run)
 {
@@ -170,6 +181,8 @@ static void put_outcome(const struct ctl *ctl, const struct request *request, js
         (void)printf("shard %" PRIu64 " is ready and empty: fill it with `kvctl database move`, "
                      "`database split` or `rebalance`\n",
                      ctl_shard_number(plan, "shard"));
+    } else if (request->splits && !moves_slots(plan)) {
+        (void)puts("the database has the new rules, and is still whole");
     } else {
         (void)puts(request->done);
     }
@@ -273,6 +286,7 @@ enum ctl_exit ctl_reshard_split(struct ctl *ctl, const struct ctl_args *args)
     struct request request;
     const char *shards = args->options[CTL_SHARDS].data;
     if (!begin_on_database(ctl, args, "SPLIT", "is split", &request)) return CTL_USAGE;
+    request.splits = true;
     if (shards != NULL && (shards[0] == 0 || shards[strspn(shards, "0123456789, ")] != 0))
         return ctl_complain(ctl, CTL_USAGE, "usage", "--shards takes numbers, such as 1,2,3");
     add_option(&request, "SHARDS", args->options[CTL_SHARDS]);

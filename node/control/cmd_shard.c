@@ -143,6 +143,7 @@ static bool read_options(struct request *request, uint32_t at)
     struct eval *eval = request->eval;
     const enum shard_operation_kind kind = request->operation.kind;
     const struct slice *list = NULL;
+    bool names_rules = kind == SHARD_OPERATION_GROUP || kind == SHARD_OPERATION_UNGROUP;
     for (; at < eval->count; at++) {
         const struct slice word = eval->args[at];
         const bool starts_list =
@@ -156,6 +157,7 @@ static bool read_options(struct request *request, uint32_t at)
         } else if (kind == SHARD_OPERATION_SPLIT && at + 1 < eval->count &&
                    (slice_equal_fold(word, "only") || slice_equal_fold(word, "group"))) {
             at++;
+            names_rules = true;
             if (!cmd_shard_read_patterns(eval, &at, &request->operation)) return false;
         } else if (starts_list && list == NULL && at + 1 < eval->count) {
             list = &eval->args[++at];
@@ -163,6 +165,10 @@ static bool read_options(struct request *request, uint32_t at)
             return eval_syntax_error(eval);
         }
     }
+    const uint64_t current = names_rules ? cmd_shard_current_targets(request->map,
+                                                                     request->operation.database)
+                                         : 0;
+    if (current != 0) request->operation.targets = current;
     if (list == NULL) return true;
     if (kind == SHARD_OPERATION_REBALANCE)
         return cmd_shard_supports(eval, WIRE_LEVEL_RULES, "moves of single slots") &&
@@ -192,8 +198,7 @@ static bool read_arguments(struct request *request)
                read_options(request, at + 1);
     }
     case SHARD_OPERATION_UNGROUP:
-        return read_database(request) &&
-               cmd_shard_read_ungroup(request->eval, request->map, operation) &&
+        return read_database(request) && cmd_shard_read_ungroup(request->eval, operation) &&
                read_options(request, 4);
     default: return read_options(request, 2);
     }
@@ -399,6 +404,18 @@ static bool takes_rules(enum shard_operation_kind kind)
            kind == SHARD_OPERATION_UNGROUP;
 }
 
+static void warn_of_maxmemory(struct request *request)
+{
+    const struct shard_operation *operation = &request->operation;
+    const uint64_t excess = control_capacity_excess(request->eval->core, operation->database,
+                                                    operation->shard);
+    if (excess > 0 && request->steps.size > 0)
+        buf_printf(&request->warnings,
+                   "shard %u will exceed maxmemory by %" PRIu64
+                   " bytes, and then evicts keys or rejects writes%c",
+                   operation->shard, excess, 0);
+}
+
 static bool plan(struct request *request, struct placement *placement)
 {
     const struct shard_operation *operation = &request->operation;
@@ -428,6 +445,7 @@ static bool plan(struct request *request, struct placement *placement)
     if (kind == SHARD_OPERATION_MERGE && is_split)
         buf_printf(&request->steps, "make database %u whole on shard %u%c", operation->database,
                    operation->shard, 0);
+    if (kind == SHARD_OPERATION_MERGE || kind == SHARD_OPERATION_MOVE) warn_of_maxmemory(request);
     if (kind == SHARD_OPERATION_SPLIT && !is_split) warn_of_split(request);
     return true;
 }
@@ -462,11 +480,8 @@ static bool attach(struct request *request)
     const struct shard_operation *running = &request->map->operation;
     struct shard_operation *operation = &request->operation;
     if (operation->kind == SHARD_OPERATION_ADD) operation->shard = running->shard;
-    /* cmd_shard_plan_rules() has chosen these. */
-    if (running->has_rules && takes_rules(operation->kind)) {
-        operation->shard = running->shard;
-        if (operation->kind != SHARD_OPERATION_SPLIT) operation->targets = running->targets;
-    }
+    /* cmd_shard_plan_rules() has chosen it. */
+    if (running->has_rules && takes_rules(operation->kind)) operation->shard = running->shard;
     const struct slot_rules *rules = running->has_rules ? &running->rules
                                                         : &request->map->rules[running->database];
     if (!running->is_running)

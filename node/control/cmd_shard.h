@@ -23,8 +23,9 @@ bool cmd_shard_simulate(struct eval *eval, const struct shard_map *map, struct p
 /* cmd_shard_rules.c. These two change the rules of @operation, and return false after an error reply. The first reads a
  * count at *@at and as many patterns, and leaves *@at at the last one. */
 bool cmd_shard_read_patterns(struct eval *eval, uint32_t *at, struct shard_operation *operation);
-bool cmd_shard_read_ungroup(struct eval *eval, const struct shard_map *map,
-                            struct shard_operation *operation);
+bool cmd_shard_read_ungroup(struct eval *eval, struct shard_operation *operation);
+/* Returns a bit for each shard that @database keeps across a change of its rules, or 0 if it is whole. */
+uint64_t cmd_shard_current_targets(const struct shard_map *map, uint32_t database);
 /* If the rules of @operation are new, completes it, and does what cmd_shard_simulate() does up to their change. */
 bool cmd_shard_plan_rules(struct eval *eval, const struct shard_map *map,
                           struct placement *placement, struct shard_operation *operation,

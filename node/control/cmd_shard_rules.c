@@ -1,8 +1,10 @@
 /* cmd_shard_rules.c - the placement rules in KV.SHARD GROUP, UNGROUP and SPLIT. */
+#include <inttypes.h>
+
 #include "node/control/cmd_shard.h"
 #include "node/control/control_inner.h"
-#include "node/shard/eval.h"
 #include "node/shard/cluster_version.h"
+#include "node/shard/eval.h"
 
 static bool add(struct eval *eval, struct slot_rules *rules, struct slice pattern,
                 struct slice name, bool is_spread)
@@ -49,12 +51,10 @@ bool cmd_shard_read_patterns(struct eval *eval, uint32_t *at, struct shard_opera
     return true;
 }
 
-bool cmd_shard_read_ungroup(struct eval *eval, const struct shard_map *map,
-                            struct shard_operation *operation)
+bool cmd_shard_read_ungroup(struct eval *eval, struct shard_operation *operation)
 {
     const struct slice text = eval->args[3];
-    /* A repeated command attaches to its operation, which may have removed the rule already. */
-    if (slot_rules_remove(&operation->rules, text) || map->operation.is_running) return true;
+    if (slot_rules_remove(&operation->rules, text)) return true;
     return eval_errorf(
         eval,
         "REFUSED not_found database %u has no rule or group '%.*s': `kvctl database list` shows "
@@ -92,7 +92,7 @@ static void describe_change(const struct slot_rules *before, const struct slot_r
 }
 
 /* Chooses the shard that has the most slots. Shard 0 comes last, because every node stores it. */
-static void choose_shards(const struct shard_map *map, struct shard_operation *operation)
+static void choose_shard(const struct shard_map *map, struct shard_operation *operation)
 {
     uint32_t counts[SHARDS_MAX] = {0};
     for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
@@ -100,8 +100,40 @@ static void choose_shards(const struct shard_map *map, struct shard_operation *o
     for (uint8_t id = 0; id < SHARDS_MAX; id++) {
         if (counts[id] == 0) continue;
         if (operation->shard == 0 || counts[id] > counts[operation->shard]) operation->shard = id;
-        if (operation->kind != SHARD_OPERATION_SPLIT) operation->targets |= 1ull << id;
     }
+}
+
+uint64_t cmd_shard_current_targets(const struct shard_map *map, uint32_t database)
+{
+    const struct shard_operation *running = &map->operation;
+    uint64_t shards = 0;
+    /* A repeated command attaches to its operation, which may have merged the database. */
+    if (running->is_running && running->has_rules && running->database == database)
+        return running->targets;
+    for (uint32_t slot = 0; slot < SLOT_COUNT && map->is_split[database]; slot++)
+        shards |= 1ull << map->owners[database][slot];
+    return shards;
+}
+
+/* These rules are valid, but rarely what was meant. */
+static void warn_of_mistakes(const struct slot_rules *before, const struct slot_rules *after,
+                             struct buf *warnings)
+{
+    for (const struct slot_rule *rule = after->list; rule < after->list + after->count; rule++) {
+        const char *special = strpbrk(rule->pattern, ",?[{");
+        if (special == NULL || find(before, rule->pattern) != NULL) continue;
+        buf_printf(warnings, "'%c' in '%s' matches only itself: %s%c", *special, rule->pattern,
+                   *special == ','   ? "give several patterns as separate arguments"
+                   : *special == '{' ? "a key with a hash tag ignores all rules"
+                                     : "the only wildcard is '*'",
+                   0);
+    }
+    const struct slot_rule *rest = find(after, "");
+    if (rest != NULL && after->count == 1)
+        buf_printf(warnings,
+                   "all keys without a hash tag are in one shard: `kvctl database ungroup DB ''` "
+                   "spreads them%c",
+                   0);
 }
 
 bool cmd_shard_plan_rules(struct eval *eval, const struct shard_map *map,
@@ -109,11 +141,21 @@ bool cmd_shard_plan_rules(struct eval *eval, const struct shard_map *map,
                           struct buf *steps, struct buf *warnings)
 {
     const uint8_t database = operation->database;
-    if (slot_rules_equal(&operation->rules, &map->rules[database])) return true;
+    if (slot_rules_equal(&operation->rules, &map->rules[database])) {
+        if (operation->kind != SHARD_OPERATION_SPLIT) operation->targets = 0;
+        return true;
+    }
     if (!cmd_shard_supports(eval, WIRE_LEVEL_RULES, "placement rules")) return false;
     operation->has_rules = true;
     if (map->is_split[database]) {
-        choose_shards(map, operation);
+        choose_shard(map, operation);
+        const uint64_t excess = control_capacity_excess(eval->core, database, operation->shard);
+        if (excess > 0)
+            return eval_errorf(eval,
+                               "REFUSED no_room database %u must be whole while its rules change, "
+                               "and would exceed maxmemory by %" PRIu64
+                               " bytes in shard %u. Raise maxmemory meanwhile, or delete data",
+                               database, excess, operation->shard);
         const struct shard_operation merge = {
             .kind = SHARD_OPERATION_MERGE, .shard = operation->shard, .database = database};
         if (!cmd_shard_simulate(eval, map, placement, &merge, steps, warnings)) return false;
@@ -124,6 +166,7 @@ bool cmd_shard_plan_rules(struct eval *eval, const struct shard_map *map,
             database, operation->shard, 0);
     }
     describe_change(&map->rules[database], &operation->rules, steps);
+    warn_of_mistakes(&map->rules[database], &operation->rules, warnings);
     if (cluster_version_logged(eval->shard) < WIRE_LEVEL_RULES)
         buf_printf(warnings, "a cluster with placement rules cannot be downgraded to release 0.3%c",
                    0);

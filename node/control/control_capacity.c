@@ -9,6 +9,7 @@
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
 #include "node/setup/config_shards.h"
+#include "node/shard/budget.h"
 #include "node/shard/eval.h"
 
 #define UNLIMITED (INT64_MAX / 4)
@@ -71,6 +72,19 @@ void control_capacity_fill(struct core *core, const struct shard_map *map,
                                                                  report->numbers[SHARD_DISK_SIZE];
         }
     }
+}
+
+uint64_t control_capacity_excess(struct core *core, uint32_t database, uint32_t shard)
+{
+    struct budgets budgets;
+    uint64_t size = 0;
+    if (core->sharding->map == NULL || !budget_load(core->shard, &budgets)) return 0;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        for (uint32_t i = 0; i < SPACE_DATABASES; i++)
+            if (id == shard || i == database) size += control_of(core)->root->usage[id].sizes[i];
+    }
+    const uint64_t size_max = budgets.scopes[BUDGET_CLUSTER].size_max;
+    return size_max != 0 && size > size_max ? size - size_max : 0;
 }
 
 void control_capacity_describe(const struct shard_map *map, struct placement_shortage shortage,

@@ -186,6 +186,8 @@ void control_capacity_fill(struct core *core, const struct shard_map *map,
 bool control_capacity_admits(struct core *core, const struct shard_map *map, uint32_t shard,
                              uint64_t node);
 /* Tells doctor if the loss of a node could not be absorbed. */
+/* Returns by how much @shard would exceed maxmemory if it had all of @database. */
+uint64_t control_capacity_excess(struct core *core, uint32_t database, uint32_t shard);
 void control_capacity_review(struct core *core, const struct shard_map *map);
 void control_capacity_describe(const struct shard_map *map, struct placement_shortage shortage,
                                struct buf *text);

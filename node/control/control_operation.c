@@ -261,6 +261,20 @@ static void advance_removal(struct core *core, struct control_leader *leader, ui
     placement_close(&placement);
 }
 
+/* A change of rules that fails may leave its database merged, in part or in full. */
+static void advise_split(struct shard_operation *operation)
+{
+    struct buf text = {0};
+    if (!operation->has_rules || __builtin_popcountll(operation->targets) < 2) return;
+    buf_printf(&text, "%s; to spread its data, run `kvctl database split %u --shards ",
+               operation->error, operation->database);
+    for (uint64_t left = operation->targets; left != 0; left &= left - 1)
+        buf_printf(&text, "%d%c", __builtin_ctzll(left), (left & (left - 1)) != 0 ? ',' : '`');
+    buf_u8(&text, 0);
+    if (text.size <= sizeof operation->error) memcpy(operation->error, text.data, text.size);
+    buf_close(&text);
+}
+
 static void finish(struct core *core, struct control_leader *leader)
 {
     struct shard_map *map = &leader->next;
@@ -276,6 +290,7 @@ static void finish(struct core *core, struct control_leader *leader)
                map->shards[operation->shard].state == SHARD_ACTIVE) {
         map->shards[operation->shard].state = SHARD_REMOVING;
     } else {
+        if (has_failed) advise_split(operation);
         operation->is_running = false;
         leader->slots_max = 0;
         memset(leader->transfer_counts, 0, sizeof leader->transfer_counts);

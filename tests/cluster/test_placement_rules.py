@@ -72,6 +72,29 @@ class PlacementRules(unittest.TestCase):
         self.assertEqual(2, len(self.owners([b"celery%d" % number for number in range(20)])))
         self.assertEqual(200, self.client.call("DBSIZE"))
 
+    def test_doubtful_patterns_get_a_warning(self):
+        self.start(shards=1)
+        self.assertIn("still whole", self.cluster.kvctl("database", "split", "0", "--only", "cache:").stdout)
+        for words, hint in ((("split", 0, "--only", "a:,b:"), "separate arguments"), (("group", 0, "q?:"), "only wildcard"),
+                            (("group", 0, "{q}:"), "ignores all rules"), (("ungroup", 0, "cache:"), "in one shard")):
+            self.assertIn(hint, " ".join(self.kvctl("database", *words, "--dry-run")["warnings"]))
+
+    def test_a_change_of_rules_keeps_the_shards_and_the_keys(self):
+        self.start(shards=3)
+        self.kvctl("database", "split", 0, "--shards", "1,2")
+        keys = [b"cache:%d" % number for number in range(150)]
+        self.client.pipeline([("SET", key, "v" * 1000) for key in keys])
+        self.client.call("CONFIG", "SET", "maxmemory", "128kb", "maxmemory-policy", "allkeys-lru")
+        self.assertIn("exceed maxmemory", self.kvctl("database", "group", 0, "other:", code=1))
+        self.assertIn("exceed maxmemory", self.kvctl("database", "merge", 0, 1, "--dry-run")["warnings"][0])
+        self.client.call("CONFIG", "SET", "maxmemory", "1mb")
+        for _ in range(2):
+            self.kvctl("database", "split", 0, "--only", "cache:")
+            self.assertEqual(({1, 2}, len(keys)), (self.owners(keys), self.client.call("DBSIZE")))
+        self.client.pipeline([("KV.SHARD", "GROUP", 0, 1, "other:"), ("KV.SHARD", "CANCEL")])
+        harness.wait_until("the operation fails", lambda: self.cluster.listing()["operation"]["state"] != "running", PATIENCE)
+        self.assertIn("`kvctl database split 0 --shards 1,2`", self.cluster.listing()["operation"]["error"])
+
     def test_a_split_database_adopts_a_rule_while_it_serves_clients(self):
         self.start(3, shards=3, split=[0])
         self.fill()
