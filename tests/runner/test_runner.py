@@ -118,7 +118,8 @@ class Plans(InCopy):
 
     def test_ci_runs_both_suites_and_they_have_every_program(self) -> None:
         both = self.planned("--all")
-        slow = {"kubernetes", "seeds-mixed", "seeds-plain"}
+        benchmarks = ("delay", "queues", "shards", "load", "startup", "compaction", "collections", "undo", "scale", "longrun")
+        slow = {"kubernetes", "seeds-mixed", "seeds-plain", "seeds-shards-members", *(f"{name}-smoke" for name in benchmarks)}
         self.assertEqual(self.planned() | self.planned("--extended"), both | slow)
         self.assertFalse(both & slow)
         for folder in ("client", "cluster", "compat", "deploy", "power"):
