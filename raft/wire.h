@@ -34,8 +34,9 @@ enum wire_level {
     WIRE_LEVEL_LARGE =
         5, /* large transactions (storage/prewrite.h), eviction; frames from 100 on */
     WIRE_LEVEL_RULES = 6, /* placement rules (client/resp/slot_rules.h) */
+    WIRE_LEVEL_JSON = 7,  /* JSON keys (storage/format/space.h), search indexes */
 };
-#define WIRE_LEVEL WIRE_LEVEL_RULES /* our own */
+#define WIRE_LEVEL WIRE_LEVEL_JSON /* our own */
 #define WIRE_LEVEL_SHIFT 3
 #define WIRE_LEVEL_MAX 31u
 

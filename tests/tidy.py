@@ -31,9 +31,10 @@ PRODUCT = ("storage", "raft", "node", "client")
 # The directories of the server, from the lowest layer up. Each is a layer of its own, and may include only itself and the
 # ones before it, so no directories can form a cycle.
 ROOMS = ("storage/base", "storage/format", "storage/index", "storage", "raft", "node/setup", "node/lua", "node/util",
-         "node/batch", "node/session", "node/shard", "node/eviction", "node/gc", "node/runtime", "node/types",
-         "node/users", "node/bus", "node/cluster", "node/clients", "node/monitoring", "node/commands", "node/scripting",
-         "node/monitoring/metrics", "node/commands/data", "node/twopc", "node/transactions", "node/migration",
+         "node/json", "node/batch", "node/session", "node/shard", "node/eviction", "node/gc", "node/runtime",
+         "node/types", "node/users", "node/search", "node/bus", "node/cluster", "node/clients", "node/monitoring",
+         "node/commands", "node/scripting", "node/monitoring/metrics", "node/commands/data", "node/twopc",
+         "node/transactions", "node/migration",
          "node/global", "node/router", "node/control", "node/commands/server", "node", "node/host")
 # The same for kvctl.
 KVCTL = ("client/kvctl", "client/kvctl/backup", "client/kvctl/copy", "client/kvctl/undo")

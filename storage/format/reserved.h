@@ -33,6 +33,15 @@ static inline struct slice reserved_databases(void)
     return slice_of(RESERVED_DATABASES, sizeof RESERVED_DATABASES - 1);
 }
 
+/* The definition of a search index. A byte with the database as clients name it and the index's name follow. The value
+ * is u8 1, the u64 log index of its creation, and the arguments of FT.CREATE after the name, each with its u32 size. */
+#define RESERVED_INDEX RESERVED_PREFIX "index:"
+static inline bool reserved_is_index(struct slice key)
+{
+    const uint64_t size = sizeof RESERVED_INDEX - 1;
+    return key.size > size && memcmp(key.data, RESERVED_INDEX, size) == 0;
+}
+
 /* Keys of users (node/users/users.h) hold the hashes of passwords: no tool shows them. */
 #define RESERVED_USER RESERVED_PREFIX "user:"
 static inline bool reserved_is_user(struct slice key)

@@ -29,8 +29,22 @@ static inline bool space_has_elements(uint16_t space)
     return space % 2u == 1;
 }
 
-/* Stored in three bits of an effect's flags. For every type except strings, the value is metadata (metadata.h). */
-enum key_type { KEY_STRING, KEY_LIST, KEY_SET, KEY_ZSET, KEY_HASH, KEY_STREAM, KEY_TYPES };
+/* Stored in three bits of an effect's flags. */
+enum key_type {
+    KEY_STRING,
+    KEY_LIST,
+    KEY_SET,
+    KEY_ZSET,
+    KEY_HASH,
+    KEY_STREAM,
+    KEY_JSON,
+    KEY_TYPES,
+};
+/* The value of a collection is its metadata (metadata.h). That of any other key is the data itself. */
+static inline bool key_type_is_collection(uint32_t type)
+{
+    return type != KEY_STRING && type != KEY_JSON;
+}
 /* The type of a subkey that release 0.2 would misread. That release rejects a file with this type as too new. */
 #define KEY_NEWER_SUBKEY 6u
 static inline bool space_knows_type(uint16_t space, uint32_t type)

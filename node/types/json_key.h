@@ -1,0 +1,19 @@
+/* json_key.h - keys of type JSON, for commands that run as tasks. The value is canonical text (node/json/document.h),
+ * which is stored like a string. */
+#ifndef KV_TYPES_JSON_KEY_H
+#define KV_TYPES_JSON_KEY_H
+
+#include "node/json/document.h"
+#include "node/shard/task.h"
+
+/* Allocates from the task's memory, and charges work to the task. */
+struct document_context json_key_context(struct eval *eval);
+/* Reads the document at @key into task memory. False if the key does not exist. Another type ends the task. */
+bool json_key_get(struct eval *eval, struct slice key, struct slice *text);
+/* Like json_key_get(), without reading the value. */
+bool json_key_exists(struct eval *eval, struct slice key);
+/* Stores @text at @key, which is absent or a document, and keeps its expiry. A task cannot pause afterwards. */
+void json_key_put(struct eval *eval, struct slice key, struct slice text);
+void json_key_delete(struct eval *eval, struct slice key);
+
+#endif
