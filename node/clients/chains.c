@@ -24,7 +24,8 @@ static bool read_link(const struct effect *effect, struct chain_link *link)
     struct metadata metadata;
     link->is_metadata = !space_has_elements(effect->space);
     if (link->is_metadata) {
-        if (effect_type(effect) == KEY_STRING || !metadata_decode(effect->value, &metadata))
+        if (!key_type_is_collection(effect_type(effect)) ||
+            !metadata_decode(effect->value, &metadata))
             return false;
         link->id = metadata.id;
         return (metadata.flags & METADATA_SUBKEYS) != 0;

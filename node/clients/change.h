@@ -23,7 +23,13 @@ struct change {
 
 static inline bool change_is_of_collection(const struct effect *effect)
 {
-    return effect->kind == EFFECT_PUT && effect_type(effect) != KEY_STRING;
+    return effect->kind == EFFECT_PUT && key_type_is_collection(effect_type(effect));
+}
+/* The number of items that the row of @effect has in addition to those of a string. */
+static inline uint32_t change_extra_items(const struct effect *effect)
+{
+    if (effect->kind != EFFECT_PUT) return 0;
+    return change_is_of_collection(effect) ? CHANGE_ITEMS : contents_tag_items(effect_type(effect));
 }
 /* Encodes the metadata in @value. @payload is its log entry, or empty if the entry is no longer retained. May return
  * ERR_CORRUPT or ERR_NEWER. */

@@ -3,12 +3,23 @@
 #include <inttypes.h>
 
 #include "client/resp/resp.h"
+#include "node/shard/eval.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
 #include "storage/base/check.h"
 #include "storage/format/moment.h"
 
 STATIC_CHECK(METADATA_EMBEDDED_COUNT_MAX <= UINT8_MAX, "a position fits in one byte");
+
+void contents_reply_value(struct eval *eval, enum key_type type, struct slice value,
+                          uint64_t revision, int64_t ttl_ms)
+{
+    resp_put_array(eval->out, type == KEY_STRING ? 3 : 4);
+    eval_reply(eval, value);
+    resp_put_int(eval->out, (int64_t)revision);
+    resp_put_int(eval->out, ttl_ms);
+    if (type != KEY_STRING) resp_put_text(eval->out, type_table[type].name);
+}
 
 void contents_put_head(const struct contents *to, uint64_t revision, int64_t ttl_ms)
 {
@@ -113,4 +124,12 @@ void contents_put_row(struct buf *out, const struct keydir_info *info,
     resp_put_int(out, (int64_t)info->revision);
     resp_put_text(out, type_table[info->type].name);
     resp_put_int(out, (int64_t)metadata->count);
+}
+
+void contents_put_tag(struct buf *out, enum key_type type)
+{
+    if (contents_tag_items(type) == 0) return;
+    resp_put_text(out, type_table[KEY_STRING].name);
+    resp_put_int(out, 0);
+    resp_put_text(out, type_table[type].name);
 }

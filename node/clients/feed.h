@@ -12,7 +12,8 @@
  *   ["kv.closed", id, code, text, oldest revision to start from]     the feed's last message
  *
  * The kind is put, delete, expired, expire-change or flush (which has no key). A feed that starts FROM the revision of
- * any message, on any node, resumes after that message. The put of a collection has additional items (change.h).
+ * any message, on any node, resumes after that message. The put of a collection has additional items (change.h),
+ * and so has that of a JSON key (contents.h).
  *
  * The message of a large transaction (storage/prewrite.h) has the revision of its commit record. Its rows have the
  * greater revisions of the rolled effects (feed_gather.c).

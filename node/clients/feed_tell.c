@@ -253,7 +253,7 @@ static uint64_t offset_of(const struct core *core, const struct feed *feed, stru
     return ownership_revisions(core->shard, feed->selected, feed->database, key).offset;
 }
 
-/* The value of the only key of feed.past. ERR_NOT_FOUND: it was not there, or no string. */
+/* The value of the only key of feed.past. ERR_NOT_FOUND: it was not there, or was a collection. */
 static enum err value_in_past(struct core *core, struct feed *feed, struct slice *value)
 {
     struct shard *shard = core->shard;
@@ -264,7 +264,7 @@ static enum err value_in_past(struct core *core, struct feed *feed, struct slice
     while (step == PAST_SKIP) step = past_next(&feed->past->keys, &walk, &entry);
     if (step != PAST_KEY) return ERR_NOT_FOUND;
     const struct keydir_info info = keydir_info(entry);
-    if (info.type != KEY_STRING) return ERR_NOT_FOUND;
+    if (key_type_is_collection(info.type)) return ERR_NOT_FOUND;
     if (info.is_inline && !info.is_packed) {
         *value = info.inline_value;
         return OK;
@@ -360,7 +360,7 @@ static enum err previous_of(struct core *core, struct feed *feed, struct slice p
         }
         *budget -= 1 + (int64_t)(steps / WORK_SKIPS_PER_FEED_UNIT);
         if (err != OK) return err;
-        if (before.kind == EFFECT_PUT && effect_type(&before) == KEY_STRING) {
+        if (before.kind == EFFECT_PUT && !change_is_of_collection(&before)) {
             return unpacking_value(core, &feed->previous, &before, at, value, budget);
         }
         if (before.kind != EFFECT_EXPIRE_AT) break;
@@ -386,7 +386,7 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
         if (err != OK && err != ERR_NOT_FOUND) return err;
         err = OK;
     }
-    resp_put_array(rows, ROW_ITEMS + (is_collection ? CHANGE_ITEMS : 0));
+    resp_put_array(rows, ROW_ITEMS + change_extra_items(effect));
     resp_put_text(rows, effect_word(effect));
     if (effect->kind == EFFECT_FLUSH) {
         resp_put_null(rows, protocol);
@@ -416,6 +416,7 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
     const bool has_expiry = effect->kind == EFFECT_PUT || effect->kind == EFFECT_EXPIRE_AT;
     const int64_t offset_ms = store_offset(core->shard->store, revision);
     resp_put_int(rows, has_expiry ? moment_unix(offset_ms, effect->expiry_ms) : -1);
+    if (effect->kind == EFFECT_PUT) contents_put_tag(rows, effect_type(effect));
     close_past(feed);
     unpacking_forget(&feed->value);
     unpacking_forget(&feed->previous);

@@ -75,18 +75,20 @@ static void notify_event(struct core *core, uint8_t event, const struct effect *
 static void notify_put(struct core *core, const struct effect *effect)
 {
     struct metadata metadata = {0};
-    const bool is_string = effect_type(effect) == KEY_STRING;
-    if (!is_string && !metadata_decode(effect->value, &metadata)) return;
+    const enum key_type type = effect_type(effect);
+    if (key_type_is_collection(type) && !metadata_decode(effect->value, &metadata)) return;
     if (effect->previous_revision == 0 || is_of_key(metadata.events[0]))
         tell(core, CONFIG_EVENT_NEW, "new", effect);
-    if (is_string) tell(core, CONFIG_EVENT_STRING, "set", effect);
+    /* Only the metadata of a collection records which command has changed it. */
+    if (!key_type_is_collection(type))
+        tell(core, type_table[type].event_class, type == KEY_JSON ? "json.set" : "set", effect);
     notify_event(core, metadata.events[0], effect);
     notify_event(core, metadata.events[1], effect);
 }
 
 static void notify_delete(struct core *core, const struct effect *effect)
 {
-    const uint64_t events = effect_type(effect) == KEY_STRING ? 0 : effect->expiry_ms;
+    const uint64_t events = key_type_is_collection(effect_type(effect)) ? effect->expiry_ms : 0;
     if ((effect->flags & EFFECT_FLAG_EXPIRED) != 0) {
         tell(core, CONFIG_EVENT_EXPIRED, "expired", effect);
         return;

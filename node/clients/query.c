@@ -485,13 +485,18 @@ static enum err put_element(struct query *query, struct eval *eval,
     if (err != OK) return err;
     *budget -= (int64_t)(value.size / KIB) + (info.is_inline ? 0 : QUERY_FAR_UNITS);
     if (query->part != NULL) load_revisions(query, eval, info.key);
-    if (info.type != KEY_STRING) return put_collection(query, eval, &info, value);
-    if (query->kind == QUERY_RANGE) query_put_header(query, eval);
-    resp_put_array(eval->out, 3);
-    if (query->kind == QUERY_RANGE) resp_put_bulk(eval->out, info.key);
-    eval_reply(eval, value);
-    resp_put_int(eval->out, (int64_t)ownership_show(query->revisions, info.revision));
-    if (query->kind == QUERY_POINT) resp_put_int(eval->out, ttl_of(query, &info));
+    if (key_type_is_collection(info.type)) return put_collection(query, eval, &info, value);
+    const uint64_t revision = ownership_show(query->revisions, info.revision);
+    if (query->kind == QUERY_RANGE) {
+        query_put_header(query, eval);
+        resp_put_array(eval->out, 3 + contents_tag_items(info.type));
+        resp_put_bulk(eval->out, info.key);
+        eval_reply(eval, value);
+        resp_put_int(eval->out, (int64_t)revision);
+        contents_put_tag(eval->out, info.type);
+    } else {
+        contents_reply_value(eval, info.type, value, revision, ttl_of(query, &info));
+    }
     query->done++;
     return OK;
 }

@@ -36,7 +36,7 @@ static enum err put_row(struct query *query, struct eval *eval, const struct rec
         resp_put_array(out, 2 + (query->options.has_commit ? COMMIT_ITEMS : 0));
         resp_put_int(out, at->commit.time_ms != 0 ? (int64_t)at->commit.time_ms : -1);
     }
-    resp_put_array(out, ROW_ITEMS + (is_collection ? CHANGE_ITEMS : 0));
+    resp_put_array(out, ROW_ITEMS + change_extra_items(effect));
     resp_put_int(out, (int64_t)ownership_show(query->revisions, at->revision));
     resp_put_text(out, effect_word(effect));
     if (effect->kind == EFFECT_PUT) {
@@ -46,6 +46,7 @@ static enum err put_row(struct query *query, struct eval *eval, const struct rec
     }
     resp_put_int(out,
                  moment_unix(offset_ms, effect->kind == EFFECT_DELETE ? 0 : effect->expiry_ms));
+    if (effect->kind == EFFECT_PUT) contents_put_tag(out, effect_type(effect));
     *budget -= 1 + (int64_t)(effect->value.size / KIB);
     if (!is_collection) return OK;
     query->change.revision = revision;

@@ -82,7 +82,7 @@ static void note_key(struct ownership_split *split, struct slice key, uint32_t t
                      struct slice value)
 {
     struct metadata metadata;
-    if (type != KEY_STRING && metadata_decode(value, &metadata) &&
+    if (key_type_is_collection(type) && metadata_decode(value, &metadata) &&
         is_misplaced(split, key, &metadata))
         add_key(split->misplaced, key);
 }

@@ -2,6 +2,7 @@
 #include "node/eviction/pins.h"
 #include "node/migration/migration.h"
 #include "node/migration/migration_inner.h"
+#include "node/shard/cluster_version.h"
 #include "node/shard/once_timed.h"
 #include "node/transactions/cmd_once.h"
 #include "storage/format/compress.h"
@@ -118,6 +119,13 @@ static enum migration_reason merge_reserved(struct eval *eval, const struct effe
 
 /* ---- data ------------------------------------------------------------------------------------ */
 
+/* Each shard has its own cluster version, and that of the source may be higher. */
+static bool is_supported(const struct eval *eval, const struct effect *effect)
+{
+    return effect_type(effect) != KEY_JSON || space_has_elements(effect->space) ||
+           cluster_version_has(eval->shard, WIRE_LEVEL_JSON);
+}
+
 /* Sets the space and previous revision of @effect for this shard, and returns the key's current state. */
 static struct item localize(const struct eval *eval, struct effect *effect)
 {
@@ -152,6 +160,7 @@ static enum migration_reason import_chunk(struct eval *eval, struct slot_range r
             !migration_wire_next_effect(&payload, migration_keys_rules(eval->shard, range), range,
                                         &effect))
             return MIGRATION_MISMATCH;
+        if (!is_supported(eval, &effect)) return MIGRATION_TOO_OLD;
         if (effect_is_internal(&effect)) {
             reason = merge_reserved(eval, &effect);
         } else {
@@ -173,6 +182,7 @@ static enum migration_reason import_large(struct eval *eval, struct slot_range r
                                     &effect) ||
         effect.kind != EFFECT_PUT || effect_is_internal(&effect))
         return MIGRATION_MISMATCH;
+    if (!is_supported(eval, &effect)) return MIGRATION_TOO_OLD;
     (void)localize(eval, &effect); /* A put applies in any case. */
     if (batches_open_empty(&eval->shard->batches)) {
         large->size = BATCH_BUILT_SIZE + effect.key.size + effect.value.size;

@@ -19,6 +19,8 @@ bool migration_source_send(struct migration *migration, const struct migration_r
     if (to.node == 0) return false;
     request.record = *record;
     request.record.peer = migration->shard->id;
+    /* The target may be led by the old member by now, which could not decode this reason. */
+    if (record->reason == MIGRATION_TOO_OLD) request.record.reason = MIGRATION_MISMATCH;
     migration_wire_encode_header(&request, &header);
     const struct slice args[] = {slice_text(MIGRATION_INGEST_COMMAND), buf_slice(&header),
                                  request.payload.size > 0 ? request.payload : slice_text("")};

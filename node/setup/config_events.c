@@ -7,13 +7,12 @@
 static const struct {
     char letter;
     uint32_t event;
-} event_letters[] = {{'g', CONFIG_EVENT_GENERIC},  {'$', CONFIG_EVENT_STRING},
-                     {'l', CONFIG_EVENT_LIST},     {'s', CONFIG_EVENT_SET},
-                     {'h', CONFIG_EVENT_HASH},     {'z', CONFIG_EVENT_ZSET},
-                     {'x', CONFIG_EVENT_EXPIRED},  {'e', CONFIG_EVENT_EVICTED},
-                     {'t', CONFIG_EVENT_STREAM},   {'d', 8192},
-                     {'n', CONFIG_EVENT_NEW},      {'K', CONFIG_EVENT_KEYSPACE},
-                     {'E', CONFIG_EVENT_KEYEVENT}, {'m', CONFIG_EVENT_MISS}};
+} event_letters[] = {
+    {'g', CONFIG_EVENT_GENERIC},  {'$', CONFIG_EVENT_STRING},  {'l', CONFIG_EVENT_LIST},
+    {'s', CONFIG_EVENT_SET},      {'h', CONFIG_EVENT_HASH},    {'z', CONFIG_EVENT_ZSET},
+    {'x', CONFIG_EVENT_EXPIRED},  {'e', CONFIG_EVENT_EVICTED}, {'t', CONFIG_EVENT_STREAM},
+    {'d', CONFIG_EVENT_MODULE},   {'n', CONFIG_EVENT_NEW},     {'K', CONFIG_EVENT_KEYSPACE},
+    {'E', CONFIG_EVENT_KEYEVENT}, {'m', CONFIG_EVENT_MISS}};
 #define EVENT_LETTERS ((uint32_t)(sizeof event_letters / sizeof event_letters[0]))
 #define EVENTS_ALL (4u | 8u | 16u | 32u | 64u | 128u | 256u | 512u | 1024u | 8192u)
 

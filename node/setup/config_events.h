@@ -15,8 +15,9 @@ enum config_event {
     CONFIG_EVENT_EXPIRED = 256, /* x */
     CONFIG_EVENT_EVICTED = 512, /* e */
     CONFIG_EVENT_STREAM = 1024, /* t */
+    CONFIG_EVENT_MODULE = 8192, /* d: JSON, which is a module in Redis */
     CONFIG_EVENT_NEW = 16384,   /* n */
-    CONFIG_EVENT_MISS = 2048,   /* m: never happens here, as those of d */
+    CONFIG_EVENT_MISS = 2048,   /* m: never happens here */
 };
 
 #endif

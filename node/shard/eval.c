@@ -581,6 +581,14 @@ bool eval_flush(struct eval *eval, uint32_t databases)
     return ok;
 }
 
+bool eval_allows_json(struct eval *eval)
+{
+    return cluster_version_has(eval->shard, WIRE_LEVEL_JSON) ||
+           eval_error_broken(eval, "ERR JSON keys and search indexes require that all members run "
+                                   "a version that supports them and have connected since "
+                                   "upgrading: see kvctl status");
+}
+
 bool eval_key_fits(struct eval *eval, struct slice key)
 {
     if (reserved_key(key)) {

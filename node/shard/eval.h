@@ -119,9 +119,9 @@ static inline bool eval_is_past(const struct eval *eval, uint64_t expiry_ms)
 }
 /* The item's value. False: the disk gives damaged bytes (an error was replied), or it is not here yet (eval.waits; more
  * values may be asked for, so that all of them are fetched together, but nothing may be replied or changed). Borrowed
- * until the next eval_*. A collection is answered with WRONGTYPE. */
+ * until the next eval_*. Any type but a string is answered with WRONGTYPE. */
 bool eval_value(struct eval *eval, struct item *item, struct slice *value);
-/* The same of any type: of a collection its metadata. */
+/* The same of any type: of a collection its metadata, of a JSON key its text. */
 bool eval_any_value(struct eval *eval, struct item *item, struct slice *value);
 /* Whether a command that waits may ask for more values. */
 bool eval_wants_more(const struct eval *eval);
@@ -159,6 +159,9 @@ void eval_pack(struct eval *eval, struct effect *effect);
 /* Empties the stored @databases, a bit for each. The server's own keys (storage/format/reserved.h) stay.
  * False: not now (eval.waits), or an error was replied. */
 bool eval_flush(struct eval *eval, uint32_t databases) __attribute__((warn_unused_result));
+
+/* Leader: checks that all members of this shard support JSON keys and search indexes. False after an error reply. */
+bool eval_allows_json(struct eval *eval);
 
 /* Key and value sizes; false when refused (an error was replied). */
 bool eval_key_fits(struct eval *eval, struct slice key);

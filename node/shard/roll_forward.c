@@ -196,7 +196,7 @@ static void add_rolled(struct shard *shard, struct effect effect, uint32_t first
 static void mark_untold(struct shard *shard, struct effect *effect)
 {
     struct metadata metadata;
-    if (effect->kind != EFFECT_PUT || effect_type(effect) == KEY_STRING ||
+    if (effect->kind != EFFECT_PUT || !key_type_is_collection(effect_type(effect)) ||
         space_has_elements(effect->space) || !metadata_decode(effect->value, &metadata) ||
         (metadata.flags & METADATA_SUBKEYS) == 0)
         return;

@@ -11,7 +11,8 @@ enum key_type view_subkeys(const struct shard *shard, uint16_t space, struct sli
                            struct metadata *metadata)
 {
     const struct item item = view_find(shard, space, key, false);
-    if (item.type == KEY_STRING || !item.has_value || !metadata_decode(item.value, metadata))
+    if (!key_type_is_collection(item.type) || !item.has_value ||
+        !metadata_decode(item.value, metadata))
         return KEY_STRING;
     return (metadata->flags & METADATA_SUBKEYS) != 0 ? item.type : KEY_STRING;
 }

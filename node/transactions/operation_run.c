@@ -109,7 +109,7 @@ static void reply_export(struct eval *part)
 static void count_elements(struct eval *part)
 {
     const struct item item = eval_peek(part, part->args[1]);
-    const bool is_collection = item.exists && item.type != KEY_STRING;
+    const bool is_collection = item.exists && key_type_is_collection(item.type);
     resp_put_int(part->out, is_collection ? (int64_t)collection_count(
                                                 collection_open(part, part->args[1], item.type))
                                           : 0);
@@ -201,6 +201,7 @@ static bool is_callable(const struct eval *part)
     if (command->kind == COMMAND_KV_TXN)
         return part->count <= CONDITION_ARGS_MAX && slice_equal_fold(part->args[1], "if");
     if (command->kind != COMMAND_ORDINARY) return false;
+    if (traits_has(command, TRAIT_SHARD_PART)) return true;
     return command->key_first != 0 || getkeys_moves(command) ||
            ((command->flags & (CMD_SCANS | CMD_FREES)) != 0 &&
             (command->flags & CMD_FORWARDED) == 0);

@@ -125,7 +125,10 @@ void rdb_write_begin(const struct rdb_writer *writer, uint64_t count)
     const uint8_t expiring = writer->is_valkey ? CODE_EXPIRING_VALKEY : CODE_EXPIRING;
     rdb_put_code(writer, writer->due_ms != 0 ? expiring : type_table[writer->type].rdb_code);
     if (writer->due_ms != 0 && !writer->is_valkey) buf_u64(writer->out, writer->due_ms);
-    if (writer->type != KEY_STRING) rdb_put_length(writer->out, count);
+    if (key_type_is_collection(writer->type)) rdb_put_length(writer->out, count);
+    if (writer->type != KEY_JSON) return;
+    rdb_put_length(writer->out, RDB_JSON_ID_V3);
+    rdb_put_length(writer->out, RDB_MODULE_STRING);
 }
 
 void rdb_write(const struct rdb_writer *writer, const struct element *element)
@@ -138,6 +141,7 @@ void rdb_write(const struct rdb_writer *writer, const struct element *element)
     if (type->has_name) rdb_put_string(writer, element->name);
     if (type->has_value) rdb_put_string(writer, element->value);
     if (type->has_score) put_score(writer->out, element->score);
+    if (writer->type == KEY_JSON) rdb_put_length(writer->out, RDB_MODULE_EOF);
     if (writer->due_ms != 0 && writer->is_valkey)
         buf_u64(writer->out, expiry_ms != 0 ? expiry_ms : UINT64_MAX);
 }
@@ -145,6 +149,6 @@ void rdb_write(const struct rdb_writer *writer, const struct element *element)
 void rdb_write_end(const struct rdb_writer *writer)
 {
     const uint16_t expiring = writer->is_valkey ? RDB_VERSION_VALKEY : RDB_VERSION_7_4;
-    const uint16_t version = writer->due_ms != 0 ? expiring : RDB_VERSION_2_6;
-    rdb_payload_seal(writer->out, version, writer->room);
+    const uint16_t plain = writer->type == KEY_JSON ? RDB_VERSION_4_0 : RDB_VERSION_2_6;
+    rdb_payload_seal(writer->out, writer->due_ms != 0 ? expiring : plain, writer->room);
 }

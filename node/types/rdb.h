@@ -4,9 +4,10 @@
  *   file      "REDIS0011" or "VALKEY080"; opcodes, keys (u8 code, key, body); 0xFF, u64 CRC-64 of all preceding bytes;
  *             if it came by diskless replication, possibly the EOF mark of 40 hexadecimal digits
  *
- * All encodings of the six types can be read; rdb_stream.h handles streams. The writer uses the oldest encoding that
- * can hold a value, because a server accepts only versions up to its own. This module allocates only in the caller's
- * buffers, so a task may end inside rdb_scratch.work. */
+ * All encodings of Redis' six core types can be read; rdb_stream.h handles streams. A JSON document is a value of the
+ * module type ReJSON-RL. The writer uses the oldest encoding that can hold a value, because a server accepts only
+ * versions up to its own. This module allocates only in the caller's buffers, so a task may end inside
+ * rdb_scratch.work. */
 #ifndef KV_TYPES_RDB_H
 #define KV_TYPES_RDB_H
 
@@ -14,7 +15,13 @@
 #include "storage/format/element.h"
 
 /* Formats, named after the Redis release that introduced them. */
-enum { RDB_VERSION_2_6 = 6, RDB_VERSION_7_0 = 10, RDB_VERSION_7_2, RDB_VERSION_7_4 };
+enum {
+    RDB_VERSION_2_6 = 6,
+    RDB_VERSION_4_0 = 8,
+    RDB_VERSION_7_0 = 10,
+    RDB_VERSION_7_2,
+    RDB_VERSION_7_4
+};
 #define RDB_VERSION_REDIS 14u /* Newest known Redis format: Redis 8.8. */
 /* Newest known Valkey format: Valkey 9, whose numbering starts here. */
 #define RDB_VERSION_VALKEY 80u
@@ -55,7 +62,8 @@ struct rdb_writer {
     bool is_valkey;   /* Field expiries use the encoding of Valkey 9. */
     struct slice key; /* In a file, the key follows the code. Empty for a payload. */
 };
-/* Starts a value of @count elements. For a payload, writer.out must be empty. A string is one element with a value. */
+/* Starts a value of @count elements. For a payload, writer.out must be empty. A string or a JSON
+ * document is one element with a value. */
 void rdb_write_begin(const struct rdb_writer *writer, uint64_t count);
 void rdb_write(const struct rdb_writer *writer, const struct element *element);
 void rdb_write_end(const struct rdb_writer *writer);
@@ -86,7 +94,7 @@ struct rdb_reader {
 void rdb_read_begin(struct rdb_reader *reader, const struct rdb_value *value,
                     const struct rdb_scratch *room);
 /* False at the end or on error; see reader.status. @element is borrowed until the next call. Names may repeat. Not
- * for streams. */
+ * for streams. The text of a JSON document is not validated. */
 bool rdb_read(struct rdb_reader *reader, struct element *element);
 const char *rdb_unsupported_name(const struct rdb_reader *reader); /* "an array" */
 
@@ -96,6 +104,8 @@ struct rdb_file {
     struct reader in;
     const char *wrong; /* Why reading cannot continue; NULL: no error. */
     bool is_aof;       /* The error is that the input is an append-only file, or part of one. */
+    /* Auxiliary data of a module, such as the definitions of search indexes, was skipped. */
+    bool has_module_data;
     uint16_t version;
     uint64_t database; /* Database of the last key. */
     /* Set at the end: the checksum of all preceding bytes; 0: none was written. */

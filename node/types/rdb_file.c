@@ -49,7 +49,7 @@ static void skip_tagged(struct reader *in, uint64_t tag, const char *parts)
 
 static void skip_module(struct reader *in)
 {
-    for (uint64_t tag = rdb_length(in); tag != 0 && !in->bad; tag = rdb_length(in)) {
+    for (uint64_t tag = rdb_length(in); tag != RDB_MODULE_EOF && !in->bad; tag = rdb_length(in)) {
         skip_tagged(in, tag - 1, "ll48s");
     }
 }
@@ -216,7 +216,10 @@ static bool read_opcode(struct rdb_file *file, uint8_t code, const struct rdb_sc
         break;
     case OPCODE_SLOT_INFO: skip(in, "lll", room); break;
     case OPCODE_FUNCTION: read_function(file, room); break;
-    case OPCODE_MODULE_AUX: skip(in, "lm", room); break;
+    case OPCODE_MODULE_AUX:
+        file->has_module_data = true;
+        skip(in, "lm", room);
+        break;
     case OPCODE_IDLE: skip(in, "l", room); break;
     case OPCODE_FREQ: skip(in, "1", room); break;
     case OPCODE_AUX: read_aux_field(file, room); break;

@@ -11,6 +11,7 @@
  *   r        an expiry as a length: 0, or from 1      e        an expiry: i64
  *   1 4 8    that many bytes                          ( )      a length, then the contents that many times
  *   m        the data of a module                     a        an array
+ *   j        the module id and data of a JSON document
  *
  * Within a pack (rdb_pack.h) each part is one entry. */
 #ifndef KV_TYPES_RDB_INNER_H
@@ -25,6 +26,12 @@ enum { RDB_LENGTH_14 = 0x40, RDB_LENGTH_32 = 0x80, RDB_LENGTH_64 };
 enum { RDB_STRING_INT = 0xC0, RDB_STRING_LZF = 0xC3 };
 /* These values replace a score's size. */
 enum { RDB_SCORE_NAN = 253, RDB_SCORE_HIGHEST, RDB_SCORE_LOWEST };
+
+/* The data of a module is a sequence of parts, each after a length that gives its kind. */
+enum { RDB_MODULE_EOF, RDB_MODULE_UNSIGNED = 2, RDB_MODULE_STRING = 5 };
+/* A module id has nine letters of 6 bits, here "ReJSON-RL", and 10 bits for the version of the encoding. */
+#define RDB_JSON_ID_V2 UINT64_C(0x45E25238DF912C02)
+#define RDB_JSON_ID_V3 UINT64_C(0x45E25238DF912C03)
 
 /* Stream encodings, named after the Redis release that introduced them. */
 enum { RDB_STREAM_5_0 = 1, RDB_STREAM_7_0, RDB_STREAM_7_2, RDB_STREAM_8_6, RDB_STREAM_8_8 };

@@ -6,7 +6,8 @@
 #include "node/types/score.h"
 
 #define LZF_RATIO_MAX 88u /* Three bytes expand to at most 264. */
-#define CODE_VALKEY 22u   /* Valkey's own type codes start here. */
+#define CODE_MODULE 7u
+#define CODE_VALKEY 22u /* Valkey's own type codes start here. */
 enum { NODE_PLAIN = 1, NODE_PACKED };
 
 /* ---- encodings ------------------------------------------------------------------------------------------ */
@@ -34,7 +35,7 @@ static const struct rdb_format formats[] = {
     [3] = PLAIN(KEY_ZSET, "", "nt"),
     [4] = PLAIN(KEY_HASH, "", "nv"),
     [5] = PLAIN(KEY_ZSET, "", "nf"),
-    [7] = FOREIGN("a value of a module", "lm"),
+    [CODE_MODULE] = FOREIGN("a value of a module", "lm"),
     [9] = PACKED(KEY_HASH, "s", RDB_ZIPMAP, "nv"),
     [10] = PACKED(KEY_LIST, "s", RDB_ZIPLIST, "v"),
     [11] = PACKED(KEY_SET, "s", RDB_INTSET, "n"),
@@ -61,6 +62,12 @@ const struct rdb_format *rdb_format_of(const struct rdb_value *value)
 {
     static const struct rdb_format unknown = {0};
     static const struct rdb_format valkey_hash = PLAIN(KEY_HASH, "", "nve");
+    static const struct rdb_format json = PACKED(KEY_JSON, "lm", RDB_PACK_NONE, "j");
+    if (value->code == CODE_MODULE && value->body.size > 0) {
+        struct reader in = reader_of(value->body);
+        const uint64_t id = rdb_length(&in);
+        if (id == RDB_JSON_ID_V2 || id == RDB_JSON_ID_V3) return &json;
+    }
     if (value->version >= RDB_VERSION_VALKEY && value->code >= CODE_VALKEY) {
         return value->code == CODE_VALKEY ? &valkey_hash : &unknown;
     }
@@ -192,12 +199,36 @@ static double read_score(struct reader *in)
     return size == RDB_SCORE_HIGHEST ? HUGE_VAL : -HUGE_VAL;
 }
 
+static void expect_part(struct reader *in, uint64_t kind)
+{
+    if (rdb_length(in) != kind) in->bad = true;
+}
+
+/* In version 2, a flag follows the text. If it is set, two strings describe an index, which is dropped. */
+static struct slice read_json(struct rdb_reader *reader, char *digits)
+{
+    struct reader *in = &reader->in;
+    const uint64_t id = rdb_length(in);
+    expect_part(in, RDB_MODULE_STRING);
+    const struct slice text = rdb_read_string(reader, reader->room->value, digits);
+    if (id == RDB_JSON_ID_V2) {
+        expect_part(in, RDB_MODULE_UNSIGNED);
+        for (uint32_t left = rdb_length(in) != 0 ? 2 : 0; left > 0; left--) {
+            expect_part(in, RDB_MODULE_STRING);
+            (void)rdb_string_read(in);
+        }
+    }
+    expect_part(in, RDB_MODULE_EOF);
+    return text;
+}
+
 static void read_plain(struct rdb_reader *reader, char part, char *digits, struct element *element)
 {
     uint64_t number = 0;
     switch (part) {
     case 'n': element->name = rdb_read_string(reader, reader->room->name, digits); break;
     case 'v': element->value = rdb_read_string(reader, reader->room->value, digits); break;
+    case 'j': element->value = read_json(reader, digits); break;
     case 't': element->score = read_score(&reader->in); break;
     case 'f':
         number = reader_u64(&reader->in);

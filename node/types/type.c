@@ -20,6 +20,8 @@ const struct type type_table[KEY_TYPES] = {
                     .has_name = true, .has_value = true, .has_expiry = true},
     [KEY_STREAM] = {.name = "stream", .event_class = CONFIG_EVENT_STREAM, .encoding = "stream",
                     .has_name = true, .has_value = true},
+    [KEY_JSON]   = {.name = "ReJSON-RL", .event_class = CONFIG_EVENT_MODULE, .rdb_code = 7,
+                    .encoding = "raw", .has_value = true},
 };
 /* clang-format on */
 

@@ -11,12 +11,12 @@
 
 struct type {
     const char *name;         /* The reply of TYPE. */
-    const char *encoding;     /* The reply of OBJECT ENCODING for a collection stored as subkeys. */
+    const char *encoding;     /* The reply of OBJECT ENCODING, unless it depends on the value. */
     const char *add_command;  /* The command that adds elements in bulk; NULL: none. */
     const char *scan_command; /* The command that scans elements; NULL: none. */
     uint32_t event_class;     /* The enum config_event of its keyspace notifications. */
     uint8_t rdb_code; /* The encoding that rdb_write_begin() uses. Streams have their own writer. */
-    /* The fields of struct element that the type uses. A string is one element. */
+    /* The fields of struct element that the type uses. A string or a document is one element. */
     bool has_name, has_value, has_score, has_expiry;
     bool has_blocking_pop; /* Blocked clients wait until a key of this type exists. */
 };

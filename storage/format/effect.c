@@ -42,7 +42,7 @@ static inline enum err check_flags(const uint8_t *at)
     if ((get_u32(at + 4) >> 8 & ~(uint32_t)FLAGS_PLAIN) == 0) return OK; /* a string in space 0 */
     if ((flags & ~(FLAGS_PLAIN | EFFECT_TYPE_MASK | FLAG_SPACE)) != 0) return ERR_NEWER;
     if (space != 0 && (flags & FLAG_SPACE) == 0) return ERR_CORRUPT;
-    if (!space_knows_type(space, effect_type_in(flags)) || space >= SPACE_COUNT) return ERR_NEWER;
+    if (effect_type_in(flags) >= KEY_TYPES || space >= SPACE_COUNT) return ERR_NEWER;
     if (kind == EFFECT_PUT || kind == EFFECT_DELETE) return OK;
     if (effect_type_in(flags) != KEY_STRING || !effect_is_change(kind)) return ERR_CORRUPT;
     return kind == EFFECT_FLUSH && space_has_elements(space) ? ERR_CORRUPT : OK;
@@ -122,7 +122,7 @@ static inline bool is_plain_put(const uint8_t *at)
     return (get_u32(at + 4) & ~((uint32_t)EFFECT_FLAG_JOINED << 8)) == EFFECT_PUT;
 }
 
-/* An uncompressed put of a subkey or of a collection's metadata, with the same guarantee. */
+/* An uncompressed put of any type in any space, with the same guarantee. */
 static inline bool is_collection_put(const uint8_t *at)
 {
     const uint16_t space = get_u16(at + 6);

@@ -45,11 +45,8 @@ static inline bool key_type_is_collection(uint32_t type)
 {
     return type != KEY_STRING && type != KEY_JSON;
 }
-/* The type of a subkey that release 0.2 would misread. That release rejects a file with this type as too new. */
+/* The type of a subkey that release 0.2 would misread. That release rejects a file with this type as too new. The
+ * number is also that of KEY_JSON, so it means a document only in a space of keys. Release 0.3 rejects it there. */
 #define KEY_NEWER_SUBKEY 6u
-static inline bool space_knows_type(uint16_t space, uint32_t type)
-{
-    return type < KEY_TYPES || (type == KEY_NEWER_SUBKEY && space_has_elements(space));
-}
 
 #endif

@@ -2,7 +2,7 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
-    python3 tests/cluster/golden.py BIN tests/cluster/golden/{eviction,intents,lease,rules,shards}.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/{eviction,intents,json,lease,rules,shards}.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
@@ -32,6 +32,10 @@ EXPIRY_MS = 4_000_000_000_000  # in the year 2096
 TRANSACTION = """for i = 1, 34000 do redis.call('SET', 'counter:' .. i % 10, math.ceil(i / 1000)) end
                  for i = 1, 200 do redis.call('RPUSH', 'list', i) end"""
 TRANSACTION_CONTENT = [[b"34"] * 10, [b"%d" % number for number in range(1, 201)]]
+
+# An inline, a plain and a compressed value.
+DOCUMENTS = {"doc:1": b'{"tag":"a"}', "doc:2": b'{"tag":"b","n":[%s1.5]}' % (b"1," * 40),
+             "doc:3": b'{"tag":"a","text":"%s"}' % (b"golden " * 200)}
 
 
 def operations():
@@ -136,6 +140,29 @@ def write_rules(path):
         pack(node.data, path)
 
 
+def write_json(path):
+    """Documents and an index: in database 0 compacted, in database 1 only logged."""
+    with Cluster(1, **OPTIONS) as cluster:
+        node = cluster.nodes[0]
+        with node.client(20) as client:
+            def fill(database):
+                client.call("SELECT", database)
+                client.call(*"FT.CREATE idx ON JSON PREFIX 1 doc: SCHEMA $.tag AS tag TAG".split())
+                for key, text in DOCUMENTS.items():
+                    client.call("JSON.SET", key, "$", text)
+
+            def is_compacted():
+                for operation in (*operations(), ("KV.COMPACT",)):
+                    client.call(*operation)
+                return not first.exists()
+            fill(0)
+            first = min(pathlib.Path(node.data).rglob("*.log"))
+            harness.wait_until("the first segment is compacted", is_compacted, 60, 1)
+            fill(1)
+        node.kill()
+        pack(node.data, path)
+
+
 def pending_intents(cluster, data):
     """The ids of the committed and of the undecided intents in a data directory that was never compacted."""
     counts = {"intent": collections.Counter(), "decision": collections.Counter()}
@@ -185,7 +212,7 @@ def main():
         sys.exit(2)
     harness.BIN = os.path.abspath(sys.argv[1])
     writers = {"intents.tar.gz": write_intents, "lease.tar.gz": write_lease, "shards.tar.gz": write_shards,
-               "rules.tar.gz": write_rules}
+               "rules.tar.gz": write_rules, "json.tar.gz": write_json}
     writer = writers.get(os.path.basename(sys.argv[2]))
     if writer:
         writer(sys.argv[2])

@@ -120,6 +120,17 @@ class Golden(unittest.TestCase):
             self.assertEqual(["key:0", "key:2", "key:3", "key:*1", ""], [rule["pattern"] for rule in cluster.listing()["rules"]])
             self.expect_content(node, {})
 
+    def test_documents_and_indexes_of_release_0_4(self):
+        with Cluster(1, start=False, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "json.tar.gz"), node.data)
+            with node.start().wait_serving().client(30) as client:
+                for database in range(2):
+                    client.call("SELECT", database)
+                    self.assertEqual(golden.DOCUMENTS, {key: client.call("JSON.GET", key) for key in golden.DOCUMENTS})
+                    count, *keys = client.call("FT.SEARCH", "idx", "@tag:{a}", "NOCONTENT")
+                    self.assertEqual((2, [b"doc:1", b"doc:3"]), (count, sorted(keys)))
+
     def test_pending_intents_of_release_0_3(self):
         folder = harness.work_directory("-intents")
         unpack(os.path.join(FOLDER, "intents.tar.gz"), folder)

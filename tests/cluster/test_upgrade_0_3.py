@@ -7,11 +7,12 @@ import unittest
 
 import harness
 import typed
-from harness import wait_until
+from harness import EXIT_CLEAN, ReplyError, wait_until
 from history import Load
-from sharding import ShardedCluster
+from sharding import PATIENT, ShardedCluster
+from test_catchup import make_leader
 from test_cross_shard import spread
-from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, kvctl, replace
+from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, cluster_of, kvctl, replace, start_other
 
 RELEASE_0_3 = os.path.join(harness.TOP, "build/release-0.3/bin")
 KEYS = spread("k")  # The first and the last belong to different shards.
@@ -25,6 +26,24 @@ def setUpModule():
 class Unsharded(RollingUpgrade):
     def test_every_node_leads_while_one_after_the_other_is_upgraded(self):
         self.upgrade_in_use(RELEASE_0_3)
+
+    def test_json_and_search_wait_for_the_last_upgrade_and_prevent_a_downgrade(self):
+        commands = [("JSON.SET", "doc:1", "$", '{"tag":"a"}'),
+                    "FT.CREATE idx ON JSON PREFIX 1 doc: SCHEMA $.tag AS tag TAG".split()]
+        with cluster_of(TODAY, TODAY, RELEASE_0_3, **PATIENT) as cluster:
+            leader, follower, last = cluster.start().nodes
+            make_leader(cluster, leader)
+            for command in commands:
+                self.assertRaisesRegex(ReplyError, "require that all members", follower.call, *command, timeout=60)
+            self.assertEqual(0, last.call("DBSIZE", timeout=60))
+            replace(last, TODAY)
+            for command in commands:
+                wait_until("it is accepted", lambda command=command: follower.call(*command, timeout=60), 60)
+            self.assertEqual([1, b"doc:1"], last.call("FT.SEARCH", "idx", "@tag:{a}", "NOCONTENT", timeout=60))
+            cluster.wait_converged()
+            logged = len(last.log())
+            self.assertNotEqual(EXIT_CLEAN, start_other(last, RELEASE_0_3).wait_exit())
+            self.assertIn("newer version", last.log()[logged:])
 
 
 class Sharded(unittest.TestCase):

@@ -34,7 +34,7 @@ static void try_name_record(struct slice bytes)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    for (enum key_type type = KEY_LIST; type < KEY_TYPES; type++) {
+    for (enum key_type type = KEY_LIST; key_type_is_collection(type); type++) {
         struct element element;
         try_metadata(type, slice_of(data, size));
         if (!element_decode(type, slice_of(data, size), slice_of(data, size / 2), &element))

@@ -21,7 +21,9 @@ TEST(type, rdb_code_is_read_back_as_the_same_type)
     for (enum key_type type = 0; type < KEY_TYPES; type++) {
         if (type == KEY_STREAM) continue;
         const struct rdb_value value = {
-            .code = type_table[type].rdb_code, .version = 6, .body = slice_text("\1a")};
+            .code = type_table[type].rdb_code,
+            .version = 6,
+            .body = slice_text(type == KEY_JSON ? "\x81\x45\xe2\x52\x38\xdf\x91\x2c\3" : "\1a")};
         struct rdb_reader reader;
         rdb_read_begin(&reader, &value, &room);
         EXPECT_EQ(reader.type, type);

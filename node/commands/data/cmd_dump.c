@@ -6,6 +6,7 @@
 #include "node/shard/shard.h"
 #include "node/shard/write_set.h"
 #include "node/types/collection.h"
+#include "node/types/json_key.h"
 #include "node/types/type.h"
 
 #define FREQUENCY_MAX 255
@@ -67,7 +68,7 @@ static uint64_t earliest_expiry(const struct eval *eval, struct collection *hash
     return due_ms;
 }
 
-/* This and dump_string() return false if the key does not exist. */
+/* This and dump_value() return false if the key does not exist. */
 static bool dump_collection(struct eval *eval, struct rdb_writer *writer)
 {
     struct collection *collection = collection_open(eval, eval->args[1], writer->type);
@@ -87,12 +88,14 @@ static bool dump_collection(struct eval *eval, struct rdb_writer *writer)
     return true;
 }
 
-static bool dump_string(struct eval *eval, const struct rdb_writer *writer)
+static bool dump_value(struct eval *eval, const struct rdb_writer *writer)
 {
-    struct element string = {0};
-    if (!task_string(eval, eval->args[1], &string.value)) return false;
+    struct element element = {0};
+    if (!(writer->type == KEY_JSON ? json_key_get : task_string)(eval, eval->args[1],
+                                                                 &element.value))
+        return false;
     rdb_write_begin(writer, 1);
-    rdb_write(writer, &string);
+    rdb_write(writer, &element);
     return true;
 }
 
@@ -103,8 +106,8 @@ void cmd_dump(struct eval *eval)
     struct rdb_writer writer = {.out = task_buf(eval), .room = &room, .type = item.type};
     if (item.type == KEY_STREAM) {
         cmd_dump_stream(eval, &writer);
-    } else if (item.type == KEY_STRING ? dump_string(eval, &writer)
-                                       : dump_collection(eval, &writer)) {
+    } else if (key_type_is_collection(item.type) ? dump_collection(eval, &writer)
+                                                 : dump_value(eval, &writer)) {
         rdb_write_end(&writer);
     } else {
         resp_put_null(eval->out, eval->protocol);
@@ -189,10 +192,24 @@ static bool next(struct eval *eval, struct rdb_reader *reader, struct element *e
     return false;
 }
 
+/* Returns the canonical text of the payload's document. */
+static struct slice read_json(struct eval *eval, struct rdb_reader *reader)
+{
+    char error[DOCUMENT_ERROR_SIZE];
+    const struct document_context context = json_key_context(eval);
+    struct buf *text = task_buf(eval);
+    struct element element;
+    (void)next(eval, reader, &element); /* Yields the text or aborts the task. */
+    if (document_parse(&context, element.value, text, error)) return buf_slice(text);
+    eval_errorf(eval, DUMP_BAD_FORMAT ": %s", error);
+    task_abort(eval);
+}
+
 static void restore_expired(struct eval *eval, struct rdb_reader *reader)
 {
     struct element element;
     if (reader->type == KEY_STREAM) cmd_dump_restore_stream(eval, reader, 0, true);
+    if (reader->type == KEY_JSON) (void)read_json(eval, reader);
     while (reader->type != KEY_STREAM && next(eval, reader, &element)) continue;
     const struct item before = eval_find(eval, eval->args[1]);
     if (before.exists) eval_delete(eval, eval->args[1], &before);
@@ -247,6 +264,8 @@ void cmd_restore(struct eval *eval)
         restore_expired(eval, &reader);
     } else if (reader.type == KEY_STRING) {
         restore_string(eval, &reader, expiry_ms);
+    } else if (reader.type == KEY_JSON) {
+        json_key_replace(eval, eval->database, eval->args[1], read_json(eval, &reader), expiry_ms);
     } else if (reader.type == KEY_STREAM) {
         cmd_dump_restore_stream(eval, &reader, expiry_ms, false);
     } else {

@@ -7,6 +7,7 @@
 #include "node/shard/ownership_filter.h"
 #include "node/shard/shard.h"
 #include "node/types/collection.h"
+#include "node/types/json_key.h"
 #include "node/types/type.h"
 
 void cmd_del(struct eval *eval)
@@ -102,6 +103,16 @@ static void transfer_string(struct eval *eval, struct item *from, const struct i
     if (target->from_event != EVENT_NONE) eval_delete(eval, eval->args[1], from);
 }
 
+static enum transfer transfer_json(struct eval *eval, uint64_t expiry_ms,
+                                   const struct target *target)
+{
+    struct slice text;
+    if (!json_key_get(eval, eval->args[1], &text)) return TRANSFER_NO_SOURCE;
+    json_key_replace(eval, target->database, target->key, text, expiry_ms);
+    if (target->from_event != EVENT_NONE) json_key_delete(eval, eval->args[1]);
+    return TRANSFER_DONE;
+}
+
 /* Subkeys belong to their database, and in a split one to their slot. A database may be split while an intent waits for
  * its outcome. */
 static bool keeps_subkeys(const struct eval *eval, const struct target *target)
@@ -145,6 +156,7 @@ static enum transfer transfer(struct eval *eval, const struct target *target)
         transfer_string(eval, &from, &to, target);
         return TRANSFER_DONE;
     }
+    if (from.type == KEY_JSON) return transfer_json(eval, from.expiry_ms, target);
     struct collection *collection = collection_open(eval, eval->args[1], from.type);
     if (!collection_exists(collection)) return TRANSFER_NO_SOURCE; /* Its fields have expired. */
     transfer_collection(eval, collection, target);

@@ -128,6 +128,7 @@ void cmd_memory_usage(struct eval *eval)
         resp_put_null(eval->out, eval->protocol);
         return;
     }
+    if (item.type == KEY_JSON) item.type = KEY_STRING; /* It is stored like one. */
     if (item.type != KEY_STRING) {
         struct metadata metadata;
         struct slice value;

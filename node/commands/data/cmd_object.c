@@ -75,7 +75,8 @@ void cmd_object(struct eval *eval)
         resp_put_null(eval->out, eval->protocol);
     } else if (slice_equal_fold(sub, "encoding")) {
         if (item.type == KEY_STRING) encoding(eval, &item);
-        if (item.type != KEY_STRING) task_run(eval, encoding_of_collection);
+        if (item.type == KEY_JSON) resp_put_text(eval->out, type_table[KEY_JSON].encoding);
+        if (key_type_is_collection(item.type)) task_run(eval, encoding_of_collection);
     } else if (slice_equal_fold(sub, "refcount")) {
         resp_put_int(eval->out, 1);
     } else {

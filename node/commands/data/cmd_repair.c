@@ -4,7 +4,7 @@
 void cmd_kv_repair(struct eval *eval)
 {
     const struct item item = eval_peek(eval, eval->args[1]);
-    if (item.exists && item.type == KEY_STRING) task_fail(eval, EVAL_WRONGTYPE_TEXT);
+    if (item.exists && !key_type_is_collection(item.type)) task_fail(eval, EVAL_WRONGTYPE_TEXT);
     struct collection *collection = item.exists ? collection_open(eval, eval->args[1], item.type)
                                                 : NULL;
     /* Opening a hash removes its expired fields, which may be all. */

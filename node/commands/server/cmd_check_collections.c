@@ -60,7 +60,7 @@ static void visit(void *context, const struct keydir_entry *entry)
     struct consistency_counts counts;
     struct metadata metadata;
     scan->units++;
-    if (info.type == KEY_STRING || !metadata_decode(info.inline_value, &metadata) ||
+    if (!key_type_is_collection(info.type) || !metadata_decode(info.inline_value, &metadata) ||
         (metadata.flags & METADATA_SUBKEYS) == 0)
         return;
     /* A migration copies and deletes a foreign key apart from its subkeys. */

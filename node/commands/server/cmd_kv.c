@@ -90,14 +90,11 @@ void cmd_kv_get(struct eval *eval)
     if (!eval_revision(eval, &item, &revision)) return;
     revision = ownership_show_key(eval, eval->args[1], revision);
     if (!eval_any_value(eval, &item, &value)) return;
-    if (item.type != KEY_STRING) {
+    if (key_type_is_collection(item.type)) {
         get_collection(eval, &item, value, revision);
-        return;
+    } else {
+        contents_reply_value(eval, item.type, value, revision, eval_ttl(eval, item.expiry_ms));
     }
-    resp_put_array(eval->out, 3);
-    eval_reply(eval, value);
-    resp_put_int(eval->out, (int64_t)revision);
-    resp_put_int(eval->out, eval_ttl(eval, item.expiry_ms));
 }
 
 void cmd_kv_history(struct eval *eval)
@@ -134,16 +131,17 @@ static bool range_add(struct range *range, const struct keydir_entry *entry)
     }
     if (!eval_entry_value(range->eval, entry, &value)) return eval_wants_more(range->eval);
     if (range->eval->waits) return true; /* It goes on only to ask for what else is missing. */
-    if (info.type != KEY_STRING) {
+    if (key_type_is_collection(info.type)) {
         struct metadata metadata;
         if (!read_metadata(range->eval, info.type, value, &metadata)) return false;
         contents_put_row(&range->out, &info, &metadata);
         return true;
     }
-    resp_put_array(&range->out, 3);
+    resp_put_array(&range->out, 3 + contents_tag_items(info.type));
     resp_put_bulk(&range->out, info.key);
     resp_put_bulk(&range->out, value);
     resp_put_int(&range->out, (int64_t)info.revision);
+    contents_put_tag(&range->out, info.type);
     return true;
 }
 

@@ -29,7 +29,7 @@ static void visit(void *context, const struct keydir_entry *found)
     visitor->step_count++;
     visitor->search->examined_count++;
     if (reserved_key(info.key) || moment_passed(shard->now, info.expiry_ms)) return;
-    if (info.type != KEY_STRING && info.is_inline &&
+    if (key_type_is_collection(info.type) && info.is_inline &&
         metadata_decode(info.inline_value, &metadata) && (metadata.flags & METADATA_SUBKEYS) != 0) {
         size = budget_key_cost(shard, visitor->stored, found, &metadata.id).size;
         visitor->step_count += COLLECTION_STEPS;
