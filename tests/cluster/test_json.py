@@ -48,7 +48,8 @@ class Sharded(unittest.TestCase):
 
     def test_transactions_and_scripts_write_documents_in_both_shards(self):
         self.assertEqual(["OK", "OK", b"[2]", b'{"n":2}'], self.execute(
-            ("JSON.SET", A, "$", '{"n":1}'), ("JSON.SET", B, "$", "[]"), ("JSON.NUMINCRBY", A, "$.n", 1), ("JSON.GET", A)))
+            ("JSON.SET", A, "$", '{"n":1}'), ("JSON.SET", B, "$", "[]"), ("JSON.NUMINCRBY", A, "$.n", 1),
+            ("JSON.GET", A)))
         script = "return redis.call('JSON.ARRAPPEND', KEYS[2], '.', redis.call('JSON.GET', KEYS[1]))"
         self.assertEqual(1, self.call("EVAL", script, 2, A, B))
         self.assertEqual(b'[{"n":2}]', self.call("JSON.GET", B))
@@ -103,9 +104,9 @@ class Sharded(unittest.TestCase):
     def test_key_patterns_and_categories_of_a_user_apply(self):
         self.call("JSON.SET", "public", "$", 1)
         self.call("ACL", "SETUSER", "reader", "on", ">secret", "~public", "+@json", "-@write")
-        replies = self.connect().pipeline([("AUTH", "reader", "secret"), ("JSON.GET", "public"), ("JSON.GET", "private"),
-                                           ("JSON.MGET", "public", "private", "$"), ("JSON.SET", "public", "$", 2),
-                                           ("TYPE", "public")])
+        replies = self.connect().pipeline([
+            ("AUTH", "reader", "secret"), ("JSON.GET", "public"), ("JSON.GET", "private"),
+            ("JSON.MGET", "public", "private", "$"), ("JSON.SET", "public", "$", 2), ("TYPE", "public")])
         self.assertEqual(["OK", b"1", *["NOPERM"] * 4], [getattr(reply, "code", reply) for reply in replies])
 
     def test_notifications_have_the_class_of_modules(self):
