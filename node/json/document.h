@@ -12,6 +12,7 @@
 
 #define DOCUMENT_DEPTH_MAX 128u
 #define DOCUMENT_ERROR_SIZE 192u
+#define DOCUMENT_NUMBER_SIZE 32u /* Holds any canonical number. */
 
 /* Where the functions of this directory get memory, and report their work. */
 struct document_context {
@@ -50,5 +51,36 @@ struct document_iterator document_iterate(struct slice container);
 /* False at the end. @name, which may be NULL, receives a member's name as a JSON string. */
 bool document_next(const struct document_context *context, struct document_iterator *iterator,
                    struct slice *name, struct slice *value);
+/* Advances by at most @count items, and returns the text of those, which commas separate. */
+struct slice document_take(const struct document_context *context,
+                           struct document_iterator *iterator, uint64_t count);
+/* The number of elements or members. */
+uint64_t document_count(const struct document_context *context, struct slice container);
+/* The largest number of nested containers; 0 for a scalar. */
+uint64_t document_depth(const struct document_context *context, struct slice value);
+/* Extends @value, which borrows from @document, to include its name if it is a member of an object. */
+struct slice document_item(const struct document_context *context, struct slice document,
+                           struct slice value);
+
+/* The order of members does not matter, but 3 and 3.0 differ. */
+bool document_equal(const struct document_context *context, struct slice a, struct slice b);
+/* Appends to @out the result of applying @patch to @target, as RFC 7396 (JSON Merge Patch) defines. */
+void document_merge(const struct document_context *context, struct slice target, struct slice patch,
+                    struct buf *out);
+
+enum document_operator { DOCUMENT_ADD, DOCUMENT_MULTIPLY };
+/* Combines two numbers. The result borrows from @text. It is an integer if both are, and empty if it is out of range. */
+struct slice document_calculate(const struct document_context *context, struct slice a,
+                                enum document_operator operation, struct slice b,
+                                char text[DOCUMENT_NUMBER_SIZE]);
+
+struct document_style {
+    struct slice indent;  /* Once for each level. */
+    struct slice newline; /* Before each item, and before the end of a container that has items. */
+    struct slice space;   /* Between a name and its value. */
+};
+/* Appends @value to @out, with white space. */
+void document_format(const struct document_context *context, struct slice value,
+                     const struct document_style *style, struct buf *out);
 
 #endif
