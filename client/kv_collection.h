@@ -31,7 +31,8 @@ enum kv_key_type {
     KV_KEY_SET,
     KV_KEY_ZSET,
     KV_KEY_HASH,
-    KV_KEY_STREAM
+    KV_KEY_STREAM,
+    KV_KEY_JSON /* Not a collection: the kv_value has the document's text. */
 };
 enum kv_end { KV_LEFT, KV_RIGHT };
 
@@ -58,9 +59,9 @@ enum kv_extent {
 };
 
 /* The collection data that a read, scan, feed or history returns in addition to the kv_value, which is empty for a
- * collection. All zero for a string. An element whose value.data is NULL was removed. List elements are named by
- * positions, which sort bytewise in list order. Stream entries are named by their ids, and each value is a RESP array
- * of the entry's fields and values. */
+ * collection. All zero for a string; only the type is set for a JSON document. An element whose value.data is NULL was
+ * removed. List elements are named by positions, which sort bytewise in list order. Stream entries are named by their
+ * ids, and each value is a RESP array of the entry's fields and values. */
 struct kv_collection {
     enum kv_key_type type;
     enum kv_extent extent;
@@ -70,7 +71,7 @@ struct kv_collection {
     struct kv_elements elements;
 };
 
-/* Returns the name that TYPE uses: "string", "list", "set", "zset", "hash" or "stream". Never returns NULL. */
+/* Returns the name that TYPE uses: "string", "list", "set", "zset", "hash", "stream" or "ReJSON-RL"; never NULL. */
 KV_API const char *kv_key_type_name(enum kv_key_type type);
 /* Like kv_get(), but reads a key of any type with all its elements, as of @revision (0: now). */
 KV_API enum kv_err kv_read(struct kv *kv, struct kv_bytes key, uint64_t revision,

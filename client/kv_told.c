@@ -3,15 +3,17 @@
 
 #define RETAINED_SIZE_MAX (1024u * 1024u)
 
-/* The collection fields of a row, starting at its type. A row of a range ends after the count. */
-enum { AT_TYPE, AT_COUNT, AT_EVENTS, AT_EXTENT, AT_ELEMENTS };
+/* The collection fields of a row, starting at its type. A row of a range ends after the count. The row of a JSON
+ * document has the type "string", which release 0.3 understands, and ends with its actual type. */
+enum { AT_TYPE, AT_COUNT, AT_EVENTS, AT_EXTENT, AT_ELEMENTS, AT_ACTUAL_TYPE = AT_EVENTS };
 
-static const char *const type_names[] = {"string", "list", "set", "zset", "hash", "stream", NULL};
+static const char *const type_names[] = {"string", "list",   "set",       "zset",
+                                         "hash",   "stream", "ReJSON-RL", NULL};
 static const char *const extent_names[] = {"untold", "whole", "changes", NULL};
 
 const char *kv_key_type_name(enum kv_key_type type)
 {
-    return (unsigned)type <= KV_KEY_STREAM ? type_names[type] : "no_such_type";
+    return (unsigned)type <= KV_KEY_JSON ? type_names[type] : "no_such_type";
 }
 
 /* Returns the index of @reply among @names, or -1. */
@@ -111,6 +113,8 @@ static bool read_row(const struct kv_reply *items, size_t count, struct kv_eleme
         !kv_reply_uint(&items[AT_COUNT], &collection->count)) {
         return false;
     }
+    /* An unknown type remains a string. */
+    if (count == AT_ACTUAL_TYPE + 1) (void)read_type(&items[AT_ACTUAL_TYPE], collection);
     if (count <= AT_ELEMENTS) return true;
     for (size_t i = 0; i < items[AT_EVENTS].count && i < 2; i++) {
         collection->events[i] = items[AT_EVENTS].items[i].data;
@@ -165,5 +169,7 @@ enum kv_err kv_told_key(struct kv_told *told, struct kv_result *result)
     const bool is_collection = err == KV_ERR_FAILED;
     if (!reserve(told, 1, is_collection ? reply->items[4].count : 0)) return KV_ERR_NOMEM;
     result->collections = told->collections;
+    /* For a JSON document, the reply is [text, revision, TTL, type]. */
+    if (err == KV_OK && reply->count > 3) (void)read_type(&reply->items[3], told->collections);
     return is_collection ? read_collection(told, reply->items, &result->value) : err;
 }

@@ -71,11 +71,12 @@ static void put_json_element(enum kv_key_type type, const struct kv_element *ele
 
 void ctl_json_content(struct kv_bytes value, const struct kv_collection *collection, bool is_change)
 {
-    if (collection->type == KV_KEY_STRING) {
+    if (collection->type != KV_KEY_STRING)
+        ctl_json_text("type", kv_key_type_name(collection->type));
+    if (!ctl_has_elements(collection)) {
         ctl_json_bytes("value", value);
         return;
     }
-    ctl_json_text("type", kv_key_type_name(collection->type));
     ctl_json_uint("count", collection->count);
     if (is_change) {
         ctl_json_list_begin("events");
@@ -110,7 +111,7 @@ static void put_element(enum kv_key_type type, const struct kv_element *element,
 size_t ctl_put_content(struct kv_bytes value, const struct kv_collection *collection,
                        bool is_change)
 {
-    if (collection->type == KV_KEY_STRING) {
+    if (!ctl_has_elements(collection)) {
         ctl_put_text(value, true);
         return 1;
     }

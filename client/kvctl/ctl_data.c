@@ -58,7 +58,7 @@ enum ctl_exit ctl_get(struct ctl *ctl, const struct ctl_args *args)
     }
     if (err != KV_OK) return ctl_failed(ctl, err);
     const struct kv_bytes bytes = kv_bytes_of(value.data, value.size);
-    if (ctl_is_given(args, CTL_RAW) && collection.type != KV_KEY_STRING) {
+    if (ctl_is_given(args, CTL_RAW) && ctl_has_elements(&collection)) {
         return ctl_complain(ctl, CTL_REFUSED, "failed",
                             "--raw is for strings, and the key holds a %s; -o json has every byte",
                             kv_key_type_name(collection.type));
@@ -72,7 +72,7 @@ enum ctl_exit ctl_get(struct ctl *ctl, const struct ctl_args *args)
         ctl_json_uint("revision", value.revision);
         ctl_json_int("ttl_ms", value.ttl_ms);
         ctl_json_end_line();
-    } else if (collection.type != KV_KEY_STRING) {
+    } else if (ctl_has_elements(&collection)) {
         ctl_put_elements(&collection);
     } else {
         ctl_put_text(bytes, false);
@@ -260,7 +260,7 @@ static enum kv_err put_next(struct ctl *ctl, struct kv_scan *scan, bool has_elem
     enum kv_err err = kv_scan_next(scan, &entry);
     if (err != KV_OK) return err;
     struct kv_collection collection = *kv_scan_collection(scan);
-    if (has_elements && collection.type != KV_KEY_STRING) {
+    if (has_elements && ctl_has_elements(&collection)) {
         const struct kv_bytes key = kv_bytes_of(entry.key, entry.key_size);
         const char *token = kv_scan_token(scan);
         err = token != NULL ? kv_read_at(ctl->kv, key, token, NULL, &collection)

@@ -23,8 +23,12 @@ enum ctl_exit ctl_history(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_type(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_import(struct ctl *ctl, const struct ctl_args *args);
 
-/* ctl_collection.c: prints the @value of a string, or else the @collection, as fields of the open JSON object or within
- * a line. @is_change is set for a collection from a feed or a history. */
+static inline bool ctl_has_elements(const struct kv_collection *collection)
+{
+    return collection->type != KV_KEY_STRING && collection->type != KV_KEY_JSON;
+}
+/* ctl_collection.c: prints the @value of a string or document, or else the @collection, as fields of the open JSON
+ * object or within a line. @is_change is set for a collection from a feed or a history. */
 void ctl_json_content(struct kv_bytes value, const struct kv_collection *collection,
                       bool is_change);
 /* Returns the number of tab-separated columns that it printed. */

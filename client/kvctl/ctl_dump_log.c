@@ -88,10 +88,10 @@ void ctl_dump_change(struct ctl_dump *dump, const struct ctl_dump_change *change
 {
     ctl_dump_begin(dump, 2, change->offset, change_name(change->kind));
     const enum key_type type = effect_type(&(struct effect){.flags = change->flags});
-    const bool is_collection = type != KEY_STRING && !space_has_elements(change->space);
+    const bool has_type = type != KEY_STRING && !space_has_elements(change->space);
     const bool has_value = change->kind == EFFECT_PUT && change->value.data != NULL;
     put_key(dump, change);
-    if (is_collection) ctl_dump_text(dump, "type", type < KEY_TYPES ? type_table[type].name : "?");
+    if (has_type) ctl_dump_text(dump, "type", type < KEY_TYPES ? type_table[type].name : "?");
     ctl_dump_number(dump, "revision", change->revision);
     if (change->kind == EFFECT_PUT) ctl_dump_number(dump, "bytes", change->value_size);
     if (change->kind == EFFECT_PUT && change->space == 0) {
@@ -108,7 +108,7 @@ void ctl_dump_change(struct ctl_dump *dump, const struct ctl_dump_change *change
     if ((change->flags & EFFECT_FLAG_ROLLED) != 0) ctl_dump_text(dump, "rolled", "yes");
     if (has_value && change->space == RESERVED_SPACE && slice_equal(change->key, prewrite_key()))
         ctl_dump_commit_record(dump, change->value);
-    if (has_value && is_collection) {
+    if (has_value && has_type && key_type_is_collection(type)) {
         ctl_dump_metadata(dump, change->offset, type, change->value);
         return;
     }

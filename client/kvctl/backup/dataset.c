@@ -289,7 +289,8 @@ uint64_t dataset_size_estimate(struct dataset *dataset, uint32_t database,
                                const struct dataset_item *item)
 {
     struct dataset_collection collection = {0};
-    if (item->type != KEY_STRING && (item->is_in_overlay || keydir_entry_inline(item->entry)))
+    if (key_type_is_collection(item->type) &&
+        (item->is_in_overlay || keydir_entry_inline(item->entry)))
         (void)dataset_collection(dataset, database, item, &collection); /* An error is sticky. */
     return item->entry->value_size + collection.metadata.count * ELEMENT_SIZE_ASSUMED;
 }
@@ -507,7 +508,7 @@ struct stream_id dataset_deleted_id(const struct dataset_collection *stream)
     return has_notes ? notes.deleted : (struct stream_id){0};
 }
 
-/* ---- function libraries ---------------------------------------------------------------------- */
+/* ---- function libraries and search indexes --------------------------------------------------- */
 
 static struct slice library_prefix(void)
 {
@@ -524,7 +525,22 @@ uint64_t dataset_libraries(struct dataset *dataset, struct buf *out)
     return count;
 }
 
-bool dataset_is_library(uint16_t space, struct slice key)
+void dataset_indexes(struct dataset *dataset, struct buf *out)
 {
-    return space == RESERVED_SPACE && dataset_has_prefix(key, library_prefix());
+    const struct slice prefix = slice_of(RESERVED_INDEX, sizeof RESERVED_INDEX - 1);
+    struct dataset_cursor cursor = dataset_keys(dataset, space_database(RESERVED_SPACE), prefix);
+    for (struct dataset_item item; next_item(&cursor, &item);) {
+        const bool is_valid = reserved_is_index(item.key) &&
+                              item.key.data[prefix.size] < SPACE_DATABASES;
+        if (!dataset_require(dataset, is_valid, DATASET_BAD_INDEX)) return;
+        buf_u8(out, item.key.data[prefix.size]);
+        buf_sized(out, slice_of(item.key.data + prefix.size + 1, item.key.size - prefix.size - 1));
+        buf_sized(out, dataset_value(dataset, &item));
+    }
+}
+
+bool dataset_is_definition(uint16_t space, struct slice key)
+{
+    return space == RESERVED_SPACE &&
+           (dataset_has_prefix(key, library_prefix()) || reserved_is_index(key));
 }

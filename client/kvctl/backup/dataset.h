@@ -12,6 +12,8 @@
 #include "storage/format/metadata.h"
 #include "storage/store.h"
 
+#define DATASET_BAD_INDEX "the definition of a search index is malformed, or from a newer release"
+
 struct dataset {
     struct store *store;
     const char *error; /* NULL: none */
@@ -136,6 +138,9 @@ struct stream_id dataset_deleted_id(const struct dataset_collection *stream);
 
 /* Appends the function libraries as in rdb_function.h, and returns their number. */
 uint64_t dataset_libraries(struct dataset *dataset, struct buf *out);
-bool dataset_is_library(uint16_t space, struct slice key);
+/* Appends each search index: u8 database as clients name it, sized name, sized value (storage/format/reserved.h). */
+void dataset_indexes(struct dataset *dataset, struct buf *out);
+/* Whether the key defines a function library or a search index. */
+bool dataset_is_definition(uint16_t space, struct slice key);
 
 #endif

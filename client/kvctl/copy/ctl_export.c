@@ -94,6 +94,7 @@ static bool write_rdb(struct mirror *mirror, FILE *file, const struct format *fo
     if (!mirror_load(mirror) || !mirror_find_corrupt(mirror)) return false;
     if (ctl_import_selects_all(import))
         import->library_count = dataset_libraries(&mirror->shards[0]->dataset, &libraries);
+    mirror_copy_indexes(mirror, false);
     encoder->file = file;
     encoder->version = lowest_version(mirror, format);
     buf_printf(&encoder->out, encoder->version >= RDB_VERSION_VALKEY ? "VALKEY%03u" : "REDIS%04u",

@@ -9,6 +9,7 @@
 
 #include "client/kvctl/backup/temporary.h"
 #include "client/kvctl/copy/target.h"
+#include "node/json/document.h"
 #include "storage/base/hash.h"
 #include "storage/base/input.h"
 
@@ -134,13 +135,30 @@ void ctl_import_note_resume(struct ctl_import *import, bool has_marker)
         ctl_note(import->ctl, &import->progress, "resuming an earlier import of this source");
 }
 
+bool ctl_import_canonicalize(struct slice text, struct buf *out)
+{
+    char error[DOCUMENT_ERROR_SIZE];
+    struct arena arena = {0};
+    struct arena_block *blocks = NULL;
+    out->size = 0;
+    const bool is_valid = document_parse(&(struct document_context){.arena = &arena}, text, out,
+                                         error);
+    arena_close(&arena, &blocks);
+    while (blocks != NULL) arena_free_some(&blocks);
+    return is_valid;
+}
+
 bool ctl_import_next(struct rdb_reader *reader, struct element *element)
 {
     const struct rdb_scratch *room = reader->room;
     if (!rdb_read(reader, element)) return false;
     if (room->work != NULL)
         room->work(room->context, 16 + element->name.size + element->value.size);
-    return true;
+    if (reader->type != KEY_JSON) return true;
+    /* A document has no name, so that buffer is free. */
+    if (!ctl_import_canonicalize(element->value, room->name)) reader->status = RDB_BAD;
+    element->value = buf_slice(room->name);
+    return reader->status == RDB_OK;
 }
 
 bool ctl_import_next_item(struct rdb_stream *stream, struct rdb_stream_item *item)
@@ -171,6 +189,7 @@ static void report(const struct ctl_import *import)
         ctl_json_uint("verified", import->verified_count);
         ctl_json_uint("libraries", import->library_count);
         ctl_json_uint("libraries_skipped", import->skipped_library_count);
+        ctl_json_uint("indexes", import->index_count);
         ctl_json_bool("resumed", import->is_resumed);
         if (import->is_dry_run) ctl_json_bool("dry_run", true);
         if (import->revision != 0) {
@@ -190,6 +209,8 @@ static void report(const struct ctl_import *import)
             (void)printf("\nfunction libraries: %" PRIu64 " copied", import->library_count);
         if (import->skipped_library_count > 0)
             (void)printf(", %" PRIu64 " skipped", import->skipped_library_count);
+        if (import->index_count > 0)
+            (void)printf("\nsearch indexes: %" PRIu64 " copied", import->index_count);
         if (import->revision != 0) (void)printf("\nsource revision: %" PRIu64, import->revision);
     }
     (void)fputc('\n', stdout);

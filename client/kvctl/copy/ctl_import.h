@@ -19,9 +19,9 @@
 #include "client/resp/slot_rules.h"
 #include "node/types/rdb_stream.h"
 #include "storage/base/limits.h"
+#include "storage/format/reserved.h"
 
-#define CTL_IMPORT_PREFIX                                                                          \
-    "kvctl-import:" /* Nodes do not evict these keys (node/eviction/victims.c). */
+#define CTL_IMPORT_PREFIX RESERVED_IMPORT_PREFIX
 #define CTL_IMPORT_WHY_SIZE 512u
 #define CTL_IMPORT_TEXT_SIZE 192u
 
@@ -48,8 +48,9 @@ struct ctl_import {
     /* Keys that the last verification found equal, changed by another client, and evicted. */
     uint64_t verified_count, changed_count, evicted_count;
     uint64_t library_count, skipped_library_count; /* in the last copy of the libraries */
-    bool has_libraries;                            /* The ledger of libraries may exist. */
-    struct buf reported_libraries;                 /* hashes of libraries reported as skipped */
+    uint64_t index_count;          /* search indexes of the source that the target has received */
+    bool has_libraries;            /* The ledger of libraries may exist. */
+    struct buf reported_libraries; /* hashes of libraries reported as skipped */
     struct ctl_progress progress;
 
     char name[64]; /* of the marker */
@@ -82,7 +83,10 @@ void ctl_import_skip(struct ctl_import *import, uint64_t database, struct slice 
                      const char *why);
 const char *ctl_import_key_text(struct slice key, char text[CTL_IMPORT_TEXT_SIZE]);
 
-/* Like rdb_read() and rdb_stream_read(). They report the work, so that a file can release the pages already read. */
+/* Replaces the contents of @out with the canonical form of a JSON @text. Returns false if FlashKV rejects the text. */
+bool ctl_import_canonicalize(struct slice text, struct buf *out);
+/* Like rdb_read() and rdb_stream_read(). They report the work, so that a file can release the pages already read.
+ * A JSON document is returned in canonical form, or is RDB_BAD. */
 bool ctl_import_next(struct rdb_reader *reader, struct element *element);
 bool ctl_import_next_item(struct rdb_stream *stream, struct rdb_stream_item *item);
 

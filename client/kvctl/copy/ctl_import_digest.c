@@ -42,7 +42,7 @@ static void count_element(struct ctl_digest *digest, enum key_type type,
         const uint64_t subkey = ELEMENT_PREFIX_SIZE + (type == KEY_LIST ? 8 : STREAM_ID_SIZE);
         cost.size += subkey;
         cost.memory = digest->count <= LOOSE_COUNT ? cost.memory + ENTRY_MEMORY + subkey : 1;
-    } else if (type != KEY_STRING) {
+    } else if (key_type_is_collection(type)) {
         const uint64_t copies = 1u + (type == KEY_ZSET || element->expiry_ms != 0);
         const uint64_t subkey = ELEMENT_PREFIX_SIZE + (type == KEY_ZSET ? 10 : 4);
         const bool is_long = element->name.size > digest->model->name_size >> (type == KEY_ZSET);
@@ -59,7 +59,7 @@ struct ctl_cost ctl_digest_cost(const struct ctl_digest *digest, uint64_t key_si
 {
     struct ctl_cost cost = digest->cost;
     if (digest->count == 0) return cost;
-    if (digest->type != KEY_STRING) {
+    if (key_type_is_collection(digest->type)) {
         const bool is_embedded = digest->type != KEY_STREAM && digest->field_due_ms == 0 &&
                                  digest->count <= METADATA_EMBEDDED_COUNT_MAX &&
                                  digest->size <= METADATA_EMBEDDED_SIZE_MAX;

@@ -256,6 +256,12 @@ static uint64_t verify(struct input *source)
         reject_content(source, &file, valid_size);
         return 0;
     }
+    if (file.has_module_data) {
+        ctl_note(import->ctl, &import->progress,
+                 "not imported: the module data in %s, which may define search indexes; create "
+                 "them with FT.CREATE",
+                 source->path);
+    }
     if (file.checksum == 0) {
         ctl_note(import->ctl, &import->progress,
                  "%s has no checksum, so a corrupt value would go unnoticed", source->path);

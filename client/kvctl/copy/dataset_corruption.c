@@ -19,7 +19,7 @@ const char *dataset_corruption(struct dataset *dataset, uint32_t database,
     struct consistency_counts counts = {0};
     const enum key_type type = item->type;
     /* The metadata of a collection with subkeys is in the index, so this spares the others a disk read. */
-    if (type == KEY_STRING || dataset_is_expired(dataset, item->expiry_ms) ||
+    if (!key_type_is_collection(type) || dataset_is_expired(dataset, item->expiry_ms) ||
         item->entry->value_size > VALUE_INLINE_MAX ||
         !dataset_collection(dataset, database, item, &collection) ||
         (collection.metadata.flags & METADATA_SUBKEYS) == 0)

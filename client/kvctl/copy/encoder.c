@@ -160,6 +160,7 @@ uint16_t encoder_version_of(struct encoder *encoder, uint32_t database,
     struct dataset_collection collection;
     uint64_t due_ms = 0;
     encoder->is_ambiguous = false;
+    if (item->type == KEY_JSON) return RDB_VERSION_4_0;
     if (dataset_is_expired(dataset, item->expiry_ms) ||
         (item->type != KEY_HASH && item->type != KEY_STREAM) ||
         !dataset_collection(dataset, database, item, &collection))
@@ -186,8 +187,8 @@ static enum encoder_result encode(struct encoder *encoder, uint32_t database,
     uint64_t count = 1;
     encoder->is_ambiguous = false;
     if (dataset_is_expired(dataset, item->expiry_ms)) return ENCODER_EXPIRED;
-    if (item->type != KEY_STRING && dataset_collection(dataset, database, item, &collection) &&
-        item->type != KEY_STREAM)
+    if (key_type_is_collection(item->type) &&
+        dataset_collection(dataset, database, item, &collection) && item->type != KEY_STREAM)
         count = dataset_element_count(&collection, &writer.due_ms);
     if (dataset->error != NULL) return ENCODER_FAILED;
     if (count == 0) return ENCODER_EXPIRED;
@@ -198,7 +199,7 @@ static enum encoder_result encode(struct encoder *encoder, uint32_t database,
     }
     if (item->type == KEY_STREAM) {
         write_stream(encoder, &collection, &writer);
-    } else if (item->type == KEY_STRING) {
+    } else if (!key_type_is_collection(item->type)) {
         rdb_write_begin(&writer, count);
         rdb_write(&writer, &(struct element){.value = dataset_value(dataset, item)});
     } else if (item->type == KEY_LIST && (collection.metadata.flags & METADATA_SUBKEYS) != 0) {

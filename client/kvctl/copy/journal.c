@@ -52,7 +52,7 @@ static struct journal_key state_of(struct dataset *dataset, uint32_t database, s
     struct dataset_collection collection = {0};
     struct dataset_item item;
     if (!dataset_find(dataset, space_of_keys(database), key, &item)) return (struct journal_key){0};
-    if (item.type != KEY_STRING && keydir_entry_inline(item.entry))
+    if (key_type_is_collection(item.type) && keydir_entry_inline(item.entry))
         (void)dataset_collection(dataset, database, &item, &collection); /* An error is sticky. */
     return (struct journal_key){.expiry_ms = item.expiry_ms,
                                 .last = collection.metadata.last,
@@ -140,7 +140,7 @@ void journal_init(struct journal *journal, struct dataset *dataset)
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         struct dataset_cursor cursor = dataset_keys(dataset, database, slice_text(""));
         for (struct dataset_item item; dataset_next(&cursor, &item);) {
-            if (item.type != KEY_STRING)
+            if (key_type_is_collection(item.type))
                 update_owner(journal, database, item.key, &(struct element_id){0});
         }
     }
@@ -160,7 +160,7 @@ void journal_reset(struct journal *journal)
     memcpy(journal->databases, store_databases(journal->dataset->store), SPACE_DATABASES);
     buf_close(&journal->names);
     journal->flushed = 0;
-    journal->has_library_change = false;
+    journal->has_definition_change = false;
     journal->effect_count = journal->size = journal->expanded_count = 0;
 }
 
@@ -368,7 +368,7 @@ static void record_effect(struct journal *journal, const struct effect *effect)
     } else if (space_has_elements(effect->space)) {
         record_subkey(journal, effect);
     } else if (reserved_key(effect->key)) {
-        journal->has_library_change |= dataset_is_library(effect->space, effect->key);
+        journal->has_definition_change |= dataset_is_definition(effect->space, effect->key);
     } else {
         record_key(journal, database, effect->key, effect->kind != EFFECT_EXPIRE_AT,
                    !is_expiry(effect));

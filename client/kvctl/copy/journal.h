@@ -41,10 +41,10 @@ struct journal {
     struct keydir *owners[SPACE_DATABASES];
     uint8_t databases[SPACE_DATABASES]; /* store_databases() at the beginning. */
     uint32_t flushed;                   /* Bit mask of stored databases. */
-    bool has_library_change;
-    uint64_t effect_count, size; /* Of the recorded entries. */
-    uint64_t expanded_count;     /* Deleted blocks that were recorded as entries. */
-    struct buf names;            /* The long names of changed subkeys, each with its size. */
+    bool has_definition_change;         /* See dataset_is_definition(). */
+    uint64_t effect_count, size;        /* Of the recorded entries. */
+    uint64_t expanded_count;            /* Deleted blocks that were recorded as entries. */
+    struct buf names;                   /* The long names of changed subkeys, each with its size. */
     struct buf scratch;
     struct keydir *expected; /* Counts the effects of the intents in the view, by their digest. */
     struct buf resolved;     /* Their keys in the last entry: u16 space, sized key. */

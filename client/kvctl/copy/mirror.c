@@ -58,6 +58,7 @@ void mirror_commit(struct mirror *mirror)
 void mirror_close(struct mirror *mirror)
 {
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) keydir_destroy(mirror->corrupt[i]);
+    buf_close(&mirror->indexes);
     copy_close(&mirror->copy);
     encoder_close(&mirror->encoder);
     target_close(&mirror->target);
@@ -139,6 +140,8 @@ static bool resume(struct mirror *mirror, const struct target_checkpoint *checkp
     mirror->import->is_resumed = true;
     mirror->import->revision = revision;
     mirror->import->time_ms = checkpoint->time_ms;
+    mirror_assume_indexes(mirror);
+    mirror_copy_indexes(mirror, true);
     return true;
 }
 

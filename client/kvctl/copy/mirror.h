@@ -37,6 +37,7 @@ struct mirror {
     bool has_stale_expiries; /* The target's relative TTLs may be based on another clock offset. */
     bool walks_relative;     /* The copy walks only the keys that have such TTLs. */
     uint64_t libraries_hash; /* Of the function libraries last sent; 0: none were sent. */
+    struct buf indexes;      /* The selected search indexes last sent, as in dataset_indexes(). */
     uint64_t write_count;    /* Changes by clients that were forwarded. */
 };
 
@@ -105,6 +106,17 @@ void mirror_update_expiries(struct mirror *mirror);
 /* These consider only the selected keys. */
 void mirror_require_empty(struct mirror *mirror);
 void mirror_verify(struct mirror *mirror);
+
+/* ---- mirror_index.c: search indexes ---------------------------------------------------------- */
+
+/* Creates the source's indexes on the target, or reports that the copy omits them. With @prunes, it also drops those
+ * that the source lacks, and replaces those that are not known to be equal. */
+void mirror_copy_indexes(struct mirror *mirror, bool prunes);
+/* Records that the target has the loaded state's definitions, so that its indexes are not rebuilt. */
+void mirror_assume_indexes(struct mirror *mirror);
+/* These consider only the indexes that the copy includes. The second compares their names. */
+bool mirror_target_has_index(struct mirror *mirror);
+bool mirror_has_same_indexes(struct mirror *mirror);
 
 /* ---- mirror_corrupt.c: corrupt collections (node/types/consistency.h) ------------------------ */
 

@@ -65,6 +65,8 @@ static bool load_item(struct mirror *mirror, uint32_t database, const struct dat
 {
     const enum encoder_result result = mirror_encode(mirror, database, item, entry);
     if (result == ENCODER_FIELD_TTLS) target_reject_field_ttls(&mirror->target, item->key);
+    if (result == ENCODER_OK && item->type == KEY_JSON)
+        target_require_json(&mirror->target, item->key);
     mirror->target.avoids_restore = mirror->encoder.is_ambiguous;
     if (result == ENCODER_FAILED) (void)mirror_is_ok(mirror); /* That reports the error. */
     return result == ENCODER_OK;
@@ -92,7 +94,7 @@ static void walk_keys(struct copy *copy, const char *activity)
     struct mirror *mirror = LIST_ITEM(copy, struct mirror, copy);
     for (struct mirror_walk walk = {.mirror = mirror, .activity = activity}; mirror_next(&walk);) {
         struct dataset_collection collection = {0};
-        if (walk.item.type != KEY_STRING &&
+        if (key_type_is_collection(walk.item.type) &&
             (walk.item.is_in_overlay || keydir_entry_inline(walk.item.entry)) &&
             !dataset_collection(&walk.shard->dataset, walk.stored, &walk.item, &collection))
             continue;
@@ -206,6 +208,7 @@ void mirror_copy(struct mirror *mirror)
     mirror->libraries_hash = 0;
     if (!target_commit(&mirror->target, &(struct target_checkpoint){0})) return;
     mirror_copy_libraries(mirror, mirror->copy.prunes);
+    mirror_copy_indexes(mirror, mirror->copy.prunes);
     copy_keys(&mirror->copy);
     mirror_commit(mirror);
 }
@@ -233,6 +236,9 @@ void mirror_require_empty(struct mirror *mirror)
     if (ctl_import_selects_all(mirror->import) && digest_target_libraries(mirror) != 0)
         ctl_import_fail(mirror->import, CTL_REFUSED, "not_empty",
                         "the target is not empty: it has function libraries; %s", advice);
+    if (mirror_target_has_index(mirror))
+        ctl_import_fail(mirror->import, CTL_REFUSED, "not_empty",
+                        "the target is not empty: it has search indexes; %s", advice);
 }
 
 /* A standby resumes from its marker, so running the same command again would repair nothing. */
@@ -252,6 +258,10 @@ void mirror_verify(struct mirror *mirror)
     /* The dataset omits what has expired by its own clock. */
     mirror->copy.verifier.margin_ms = first->now_ms > now_ms ? first->now_ms - now_ms : 0;
     copy_verify(&mirror->copy, repair_advice(mirror));
+    if (mirror->copy.is_exclusive && mirror_is_ok(mirror) && !mirror_has_same_indexes(mirror))
+        ctl_import_fail(mirror->import, CTL_REFUSED, "differs",
+                        "the target's search indexes differ from the source's; %s",
+                        repair_advice(mirror));
     if (!mirror->copy.is_exclusive || !ctl_import_selects_all(mirror->import) ||
         mirror->import->is_dry_run || !mirror_is_ok(mirror))
         return;

@@ -25,7 +25,8 @@ bool mirror_find_corrupt(struct mirror *mirror)
     for (struct mirror_walk walk = {.mirror = mirror, .activity = "checking"};
          mirror_next(&walk);) {
         struct keydir **keys = &mirror->corrupt[walk.database];
-        if (walk.item.type == KEY_STRING || !is_corrupt(mirror, walk.database, &walk.item))
+        if (!key_type_is_collection(walk.item.type) ||
+            !is_corrupt(mirror, walk.database, &walk.item))
             continue;
         if (*keys == NULL) *keys = keydir_create(store_cluster_id(walk.shard->dataset.store));
         keydir_put(*keys, walk.item.key, slice_text(""), 0, 1, 0, (struct place){0}, NULL);
@@ -43,7 +44,7 @@ bool mirror_find_corrupt(struct mirror *mirror)
 bool mirror_require_intact(struct mirror *mirror, uint32_t database,
                            const struct dataset_item *item)
 {
-    if (item->type == KEY_STRING || !is_corrupt(mirror, database, item)) return true;
+    if (!key_type_is_collection(item->type) || !is_corrupt(mirror, database, item)) return true;
     ctl_import_fail(mirror->import, CTL_REFUSED, "corrupt",
                     "--follow cannot continue without that key; " REPAIR_ADVICE
                     "; then run this command again with --prune");

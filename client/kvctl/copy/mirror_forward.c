@@ -77,7 +77,7 @@ static bool try_patch(struct mirror *mirror, struct mirror_shard *shard, uint32_
         .target = &mirror->target, .journal = &shard->journal, .key = item->key, .before = *before};
     if (element_id_is_none(&before->id)) {
         if (before->is_rewritten) return false;
-    } else if (item->type == KEY_STRING ||
+    } else if (!key_type_is_collection(item->type) ||
                !dataset_collection(&shard->dataset, stored, item, &patch.collection) ||
                !element_id_equal(&before->id, &patch.collection.metadata.id) ||
                !patch_collection(&patch)) {
@@ -142,7 +142,10 @@ void mirror_forward(struct mirror *mirror)
         mirror->has_stale_expiries |= has_clock_changed(&shards[i]->dataset);
     forward_flushes(mirror);
     for (uint32_t i = 0; i < count; i++) forward_swaps(mirror, shards[i]);
-    if (count > 0 && shards[0]->journal.has_library_change) mirror_copy_libraries(mirror, true);
+    if (count > 0 && shards[0]->journal.has_definition_change) {
+        mirror_copy_libraries(mirror, true);
+        mirror_copy_indexes(mirror, true);
+    }
     for (uint32_t i = 0; i < count; i++) {
         const uint64_t expiry_ms = forward_keys(mirror, shards[i], false);
         if (expiry_ms < deadline_ms) deadline_ms = expiry_ms;

@@ -51,6 +51,7 @@ struct target {
     struct ctl_redis redis;
     uint64_t connection_count;
     uint16_t version;         /* RDB version */
+    bool has_json;            /* target_require_json() has succeeded. */
     uint32_t databases;       /* A bit for each one that can be selected. */
     struct slot_rules *rules; /* By database, when it was opened; NULL: the target is no cluster. */
     int64_t skew_ms;          /* The target's clock minus the local clock. */
@@ -109,6 +110,8 @@ const struct resp_node *target_try(struct target *target, uint64_t database,
 /* The same. An error reply fails the import. */
 const struct resp_node *target_call(struct target *target, uint64_t database,
                                     const struct slice *args, uint32_t count);
+/* Fails the import if the target has no JSON commands, which the document @key needs. */
+void target_require_json(struct target *target, struct slice key);
 void target_put_select(struct buf *out, uint64_t database);
 uint64_t target_now_ms(const struct target *target);
 

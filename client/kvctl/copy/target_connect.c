@@ -217,6 +217,23 @@ const struct resp_node *target_call(struct target *target, uint64_t database,
     return &null;
 }
 
+void target_require_json(struct target *target, struct slice key)
+{
+    char text[CTL_IMPORT_TEXT_SIZE];
+    struct ctl_import *import = target->import;
+    if (target->has_json) return;
+    const struct resp_node *reply = target_try(
+        target, ctl_import_state_database(import),
+        TARGET_COMMAND("JSON.TYPE", slice_text(import->name)));
+    target->has_json = !dataset_has_prefix(reply->text, slice_text("ERR unknown command"));
+    if (target->has_json) return;
+    ctl_import_fail(import, CTL_REFUSED, "target",
+                    "the key \"%s\" is a JSON document, which the target cannot store; %s, or "
+                    "select other keys with --prefix or --source-db",
+                    ctl_import_key_text(key, text),
+                    target->is_cluster ? "upgrade its nodes" : "use a server with a JSON module");
+}
+
 uint32_t target_slot(const struct target *target, uint64_t database, struct slice key)
 {
     const bool has_rules = target->rules != NULL && database < SPACE_DATABASES;

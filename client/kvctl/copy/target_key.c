@@ -67,7 +67,10 @@ static struct summary summarize(struct ctl_import *import, const struct rdb_entr
     }
     if (reader.status == RDB_TOO_LONG) summary.error = TOO_LONG;
     if (reader.status == RDB_UNSUPPORTED) summary.error = rdb_unsupported_name(&reader);
-    if (reader.status == RDB_BAD) summary.error = "it is malformed, or from a newer server version";
+    if (reader.status == RDB_BAD)
+        summary.error = reader.type == KEY_JSON
+                            ? "it is not valid JSON, or has more than 128 levels of nesting"
+                            : "it is malformed, or from a newer server version";
     return summary;
 }
 
@@ -91,6 +94,18 @@ static void put_string(struct target *target, const struct rdb_entry *entry)
     if (entry->expiry_ms == 0) return;
     resp_put_text(out, "PXAT");
     resp_put_decimal(out, entry->expiry_ms);
+}
+
+/* Unlike RESTORE, JSON.SET accepts a document of the maximum size. It would keep the key's type and TTL. */
+static void put_document(struct target *target, const struct rdb_entry *entry)
+{
+    struct rdb_reader reader;
+    struct element document;
+    rdb_read_begin(&reader, &entry->value, &target->import->room);
+    (void)ctl_import_next(&reader, &document); /* summarize() has validated the value. */
+    target_add(target, TARGET_COMMAND("DEL", entry->key));
+    target_add(target, TARGET_COMMAND("JSON.SET", entry->key, slice_text("$"), document.value));
+    if (entry->expiry_ms != 0) target_add_expiry(target, entry->key, entry->expiry_ms);
 }
 
 /* A cluster supports the value's encoding, although it may not know its RDB version. */
@@ -163,6 +178,8 @@ const char *target_put(struct target *target, const struct rdb_entry *entry)
         return summary.error;
     if (summary.type == KEY_STRING) {
         put_string(target, entry);
+    } else if (summary.type == KEY_JSON) {
+        put_document(target, entry);
     } else if (summary.count <= PIECE_COUNT &&
                summary.size + summary.groups.size <= TARGET_PIECE_SIZE &&
                entry->value.body.size + RDB_FRAME_SIZE <= import->value_size_max &&

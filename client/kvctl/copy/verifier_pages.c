@@ -68,7 +68,7 @@ static void resize_page(struct pager *pager, const struct resp_node *page)
     }
 }
 
-/* ---- strings and lists ----------------------------------------------------------------------- */
+/* ---- strings, documents and lists ------------------------------------------------------------ */
 
 static const struct resp_node *request_range(struct pager *pager, const char *command,
                                              uint64_t first, uint64_t count)
@@ -91,6 +91,16 @@ static void read_string(struct pager *pager)
         if (page->text.size < size) break;
     }
     ctl_digest_add(pager->digest, KEY_STRING, &(struct element){.value = buf_slice(value)}, 0);
+}
+
+static void read_document(struct pager *pager)
+{
+    const struct slice text = request(pager, false, TARGET_COMMAND("JSON.GET", pager->key))->text;
+    /* Invalid text makes the digest differ. */
+    const struct slice value = ctl_import_canonicalize(text, &pager->scratch)
+                                   ? buf_slice(&pager->scratch)
+                                   : text;
+    ctl_digest_add(pager->digest, KEY_JSON, &(struct element){.value = value}, 0);
 }
 
 static void read_list(struct pager *pager)
@@ -284,6 +294,8 @@ void verifier_read_pages(struct target *target, struct verifier_key *key)
     key->copy.expiry_ms = expiry_ms > 0 ? (uint64_t)expiry_ms : 0;
     if (type == KEY_STRING) {
         read_string(&pager);
+    } else if (type == KEY_JSON) {
+        read_document(&pager);
     } else if (type == KEY_LIST) {
         read_list(&pager);
     } else if (type == KEY_STREAM) {

@@ -310,7 +310,7 @@ static void read_key(struct txn_reader *reader, struct txn_part *part, const str
         part->marker_name = effect->key;
         part->marker = effect->value;
     }
-    if (effect->kind == EFFECT_PUT && effect_type(effect) != KEY_STRING &&
+    if (effect->kind == EFFECT_PUT && key_type_is_collection(effect_type(effect)) &&
         metadata_decode(effect->value, &metadata)) {
         if (effect_type(effect) == KEY_STREAM) set_stream(reader, metadata.id.bytes, effect->key);
         /* A split gives a renamed collection a new id. */
