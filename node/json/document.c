@@ -205,15 +205,63 @@ bool document_next_container(const struct document_context *context, struct slic
     return false;
 }
 
-struct slice document_item(const struct document_context *context, struct slice document,
-                           struct slice value)
+/* ---- removal of members ---------------------------------------------------------------------- */
+
+static bool is_hole(struct slice member)
 {
-    uint64_t at = (uint64_t)(value.data - document.data);
-    if (at < strlen("{\"\":") || document.data[at - 1] != ':') return value;
-    /* Every quote within a name follows a backslash, and the opening quote does not. */
-    for (at -= 3; at > 0 && (document.data[at] != '"' || document.data[at - 1] == '\\'); at--)
-        document_charge(context, at % DOCUMENT_BYTES_PER_UNIT == 0);
-    return document_between(document.data + at, value.data + value.size);
+    const uint64_t size = strlen(DOCUMENT_HOLE);
+    return member.size >= size &&
+           memcmp(member.data + member.size - size, DOCUMENT_HOLE, size) == 0;
+}
+
+/* Rewrites the object with which @out ends. */
+static void fill_object(const struct document_context *context, struct buf *out, uint64_t offset,
+                        struct document_list *members, struct buf *scratch)
+{
+    struct document_iterator rest = document_iterate(
+        slice_of(out->data + offset, out->size - offset));
+    struct slice name, value;
+    members->count = scratch->size = 0;
+    while (document_next(context, &rest, &name, &value))
+        document_list_add(context, members, document_between(name.data, value.data + value.size));
+    for (uint64_t at = 0; at < members->count;) {
+        document_charge(context, 1);
+        if (is_hole(members->items[at])) {
+            members->items[at] = members->items[--members->count];
+            continue;
+        }
+        if (at > 0) buf_u8(scratch, ',');
+        document_append(context, scratch, members->items[at++]);
+    }
+    out->size = offset + 1;
+    document_append(context, out, buf_slice(scratch));
+    buf_u8(out, '}');
+}
+
+void document_fill_holes(const struct document_context *context, struct slice text, struct buf *out)
+{
+    struct level {
+        uint64_t offset; /* Of its opening bracket in @out. */
+        bool has_hole;
+    } levels[DOCUMENT_DEPTH_MAX + 1];
+    struct document_scanner in = document_scanner_of(context, text);
+    struct document_list members = {0};
+    struct buf *scratch = arena_buf(context->arena);
+    const uint8_t *run = in.at; /* The text from here on is not in @out yet. */
+    uint32_t depth = 0;
+    for (uint8_t bracket = next_bracket(&in); bracket != 0; bracket = next_bracket(&in)) {
+        if (is_opening(bracket)) {
+            if (depth > DOCUMENT_DEPTH_MAX) break;
+            levels[depth++] = (struct level){out->size + (uint64_t)(in.at - run) - 1, false};
+        } else if (depth > 1 && is_hole(document_between(run, in.at))) {
+            levels[--depth - 1].has_hole = true;
+        } else if (depth > 0 && levels[--depth].has_hole) {
+            document_append(context, out, document_between(run, in.at));
+            run = in.at;
+            fill_object(context, out, levels[depth].offset, &members, scratch);
+        }
+    }
+    document_append(context, out, document_between(run, in.end));
 }
 
 /* ---- strings --------------------------------------------------------------------------------- */

@@ -58,9 +58,12 @@ struct slice document_take(const struct document_context *context,
 uint64_t document_count(const struct document_context *context, struct slice container);
 /* The largest number of nested containers; 0 for a scalar. */
 uint64_t document_depth(const struct document_context *context, struct slice value);
-/* Extends @value, which borrows from @document, to include its name if it is a member of an object. */
-struct slice document_item(const struct document_context *context, struct slice document,
-                           struct slice value);
+
+/* Replaces the value of a member that is being removed. No JSON text has these brackets outside a string. */
+#define DOCUMENT_HOLE "[}"
+/* Appends @text to @out without such members. As in RedisJSON, the last member of the object fills each gap. */
+void document_fill_holes(const struct document_context *context, struct slice text,
+                         struct buf *out);
 
 /* The order of members does not matter, but 3 and 3.0 differ. */
 bool document_equal(const struct document_context *context, struct slice a, struct slice b);
@@ -69,7 +72,7 @@ void document_merge(const struct document_context *context, struct slice target,
                     struct buf *out);
 
 enum document_operator { DOCUMENT_ADD, DOCUMENT_MULTIPLY };
-/* Combines two numbers. The result borrows from @text. It is an integer if both are, and empty if it is out of range. */
+/* Combines two numbers. The result borrows from @text. It is an integer if both are, and empty if out of range. */
 struct slice document_calculate(const struct document_context *context, struct slice a,
                                 enum document_operator operation, struct slice b,
                                 char text[DOCUMENT_NUMBER_SIZE]);

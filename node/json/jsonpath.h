@@ -12,11 +12,11 @@ struct jsonpath;
 struct jsonpath_matches {
     struct slice *values; /* In the arena; each borrows from the document. */
     uint64_t count;
-    /* There are no values, because the path has too many matches or would read the document hundreds of times. */
+    /* No values are given: the path has too many matches, or would read the document hundreds of times. */
     bool exceeds_limit;
 };
 
-/* Compiles @text into the arena, and borrows nothing from it. NULL: @error says what is wrong, without an error code. */
+/* Compiles @text into the arena, and borrows nothing from it. NULL: @error says why, without an error code. */
 const struct jsonpath *jsonpath_parse(const struct document_context *context, struct slice text,
                                       char error[DOCUMENT_ERROR_SIZE]);
 bool jsonpath_is_legacy(const struct jsonpath *path);

@@ -55,11 +55,11 @@ static void navigate(const struct document_context *context, struct slice bytes)
         CHECK(value.data + value.size <= bytes.data + bytes.size);
         CHECK(document_string(context, value).size <= value.size);
         (void)document_number(value);
-        (void)document_item(context, bytes, value);
         (void)document_equal(context, value, previous);
         previous = value;
     }
     document_merge(context, bytes, bytes, out);
+    document_fill_holes(context, bytes, out);
     document_format(context, bytes, &(struct document_style){0}, out);
 }
 

@@ -19,9 +19,8 @@ static void check_match(const struct document_context *context, struct slice doc
     CHECK(document_parse(context, value, out, error));
     CHECK(slice_equal(buf_slice(out), value));
     if (value.size == document.size) return;
-    const struct slice item = document_item(context, document, value);
-    CHECK(strchr("[{,", item.data[-1]) != NULL);
-    CHECK(strchr("]},", item.data[item.size]) != NULL);
+    CHECK(strchr("[:,", value.data[-1]) != NULL);
+    CHECK(strchr("]},", value.data[value.size]) != NULL);
 }
 
 static void check_path(const struct document_context *context, const struct jsonpath *path,
@@ -45,8 +44,7 @@ static void check_path(const struct document_context *context, const struct json
     if (target != JSONPATH_DYNAMIC) CHECK(matches.count == 1);
     if (target != JSONPATH_MEMBER) return;
     CHECK(jsonpath_select(context, again, document).count == 1);
-    const struct slice item = document_item(context, document, matches.values[0]);
-    CHECK(slice_equal(slice_of(item.data, item.size - matches.values[0].size - 1), name));
+    CHECK(slice_equal(slice_of(matches.values[0].data - 1 - name.size, name.size), name));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -425,15 +425,18 @@ TEST(json, del_and_clear_count_outermost_values)
         {"JSON.DEL k $['\\'\\\\']", ":1"},
         {"JSON.FORGET k $.l[4,0,3,3]", ":3"},
         {"JSON.DEL k $.x", ":0"},
-        {"JSON.GET k", "{'l':[1,2],'o':{'n':1.5},'s':'x'}"},
+        {"JSON.GET k", "{'s':'x','o':{'n':1.5},'l':[1,2]}"},
         {"JSON.CLEAR k $..n", ":1"},
         {"JSON.CLEAR k $..n", ":0"},
         {"JSON.CLEAR k $..*", ":2"},
-        {"JSON.GET k", "{'l':[],'o':{},'s':'x'}"},
+        {"JSON.GET k", "{'s':'x','o':{},'l':[]}"},
         {"JSON.DEL k $.*", ":3"},
         {"JSON.GET k", "{}"},
         {"JSON.DEL k $", ":1"},
         {"EXISTS k", ":0"},
+        {"JSON.SET k $ {'a':1,'b':'[}','c':[{'a':1},1,{'a':1,'d':2,'e':3}],'f':1}", "+OK"},
+        {"JSON.DEL k $..[?@==1]", ":5"},
+        {"JSON.GET k", "{'c':[{},{'e':3,'d':2}],'b':'[}'}"},
         {NULL, NULL}};
     expect_replies(rows);
 }

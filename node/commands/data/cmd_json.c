@@ -204,7 +204,7 @@ uint64_t cmd_json_store(struct json_call *call)
     const uint8_t *end = at + call->document.size;
     uint64_t size = 0;
     const uint64_t count = settle(call, splices, &size);
-    if (!eval_value_fits(eval, size)) task_abort(eval);
+    if (!call->has_holes && !eval_value_fits(eval, size)) task_abort(eval);
     struct buf *out = cmd_json_buffer(call, &call->scratch);
     (void)buf_reserve_exact(out, size);
     for (const struct splice *splice = splices; splice < splices + count; splice++) {
@@ -221,6 +221,11 @@ uint64_t cmd_json_store(struct json_call *call)
         }
     }
     task_append(eval, out, slice_of(at, (uint64_t)(end - at)));
+    if (call->has_holes) {
+        const struct slice marked = buf_slice(out);
+        out = task_buf(eval);
+        document_fill_holes(&call->context, marked, out);
+    }
     if (call->has_container &&
         document_depth(&call->context, buf_slice(out)) > DOCUMENT_DEPTH_MAX) {
         eval_errorf(eval,

@@ -27,6 +27,7 @@ struct json_call {
     enum document_operator operation;
     int64_t begin, end;
     bool has_container; /* A value may make the document deeper. */
+    bool has_holes;     /* A splice inserts DOCUMENT_HOLE. */
     /* Created on first use. */
     struct buf *values, *splices, *scratch;
 };
@@ -69,7 +70,7 @@ void cmd_json_visit(struct json_call *call, const struct json_visitor *visitor);
 /* The array, whatever the syntax of the path. */
 void cmd_json_visit_all(struct json_call *call, const struct json_visitor *visitor);
 
-/* Replaces @old, a part of call.document, with @text, which it keeps. Empty text removes whole items and their comma. */
+/* Replaces @old, a part of call.document, with @text, which it keeps. Empty text removes items and their comma. */
 void cmd_json_splice(struct json_call *call, struct slice old, struct slice text);
 /* Stores the document with its splices, if there are any. Returns the number that took effect. */
 uint64_t cmd_json_store(struct json_call *call);

@@ -149,9 +149,11 @@ static uint64_t delete_matches(struct json_call *call)
     }
     if (!cmd_json_load(call)) return 0;
     const struct jsonpath_matches matches = cmd_json_select(call, call->path);
-    for (uint64_t i = 0; i < matches.count; i++)
-        cmd_json_splice(call, document_item(&call->context, call->document, matches.values[i]),
-                        slice_text(""));
+    for (uint64_t i = 0; i < matches.count; i++) {
+        const bool is_member = matches.values[i].data[-1] == ':';
+        call->has_holes |= is_member;
+        cmd_json_splice(call, matches.values[i], slice_text(is_member ? DOCUMENT_HOLE : ""));
+    }
     return cmd_json_store(call);
 }
 
