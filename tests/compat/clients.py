@@ -7,7 +7,7 @@ failed download or build fails them.
 
 With DRIVER_CA, DRIVER_USER and DRIVER_PASSWORD in its environment a program speaks TLS and logs in.
 
-    clients.py prepare    fetches and builds, side by side, all that the tests need
+    clients.py prepare    fetches and builds, side by side, all that the tests in CI need
 """
 
 import fcntl
@@ -131,8 +131,11 @@ def prepare_laravel():
     fresh("laravel")
 
 
+# Large environments that CI does not use. The program that needs one installs it.
+ON_DEMAND = ("agent-frameworks", "llamaindex", "search-bench")
 PREPARE = {"python": prepare_python, "node": prepare_node, "go": prepare_go, "java": prepare_java, "c": prepare_c,
            **{name: partial(prepare_python_beside, name) for name in ("locks-python", "queues", "arq", "web", "glide")},
+           **{name: partial(prepare_python_beside, name) for name in ("agents", *ON_DEMAND)},
            **{name: partial(prepare_node, name) for name in ("locks-node", "bull", "socketio")},
            **{name: partial(prepare_go_beside, name) for name in ("locks-go", "limits-go")},
            "spring": partial(prepare_java_beside, "spring", "java"),
@@ -277,8 +280,9 @@ def main():
             print(f"{name}: ready after {time.monotonic() - begin:.0f} s", flush=True)
         except Missing as missing:
             print(f"SKIPPED {name}: {missing}", flush=True)
-    with ThreadPoolExecutor(len(PREPARE)) as pool:
-        errors = {name: future.exception() for name, future in [(name, pool.submit(one, name)) for name in PREPARE]}
+    names = [name for name in PREPARE if name not in ON_DEMAND]
+    with ThreadPoolExecutor(len(names)) as pool:
+        errors = {name: future.exception() for name, future in [(name, pool.submit(one, name)) for name in names]}
     if any(errors.values()):
         sys.exit("\n".join(f"ERROR: {name}: {error}" for name, error in errors.items() if error))
 

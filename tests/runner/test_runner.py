@@ -118,14 +118,16 @@ class Plans(InCopy):
 
     def test_ci_runs_both_suites_and_they_have_every_program(self) -> None:
         both = self.planned("--all")
-        benchmarks = ("delay", "queues", "shards", "load", "startup", "compaction", "collections", "undo", "scale", "longrun")
-        slow = {"kubernetes", "seeds-mixed", "seeds-plain", "seeds-shards-members", *(f"{name}-smoke" for name in benchmarks)}
+        benchmarks = ("delay", "queues", "shards", "load", "startup", "compaction", "collections", "undo", "scale", "longrun",
+                      "search")
+        slow = {"kubernetes", "seeds-mixed", "seeds-plain", "seeds-shards-members", "compat-agent_frameworks",
+                *(f"{name}-smoke" for name in benchmarks)}
         self.assertEqual(self.planned() | self.planned("--extended"), both | slow)
         self.assertFalse(both & slow)
         for folder in ("client", "cluster", "compat", "deploy", "power"):
             for path in (TOP / "tests" / folder).glob("test_*.py"):
                 parts = (folder, "sanitize") if folder == "cluster" else (folder,)
-                self.assertTrue(both & {f"{part}-{path.stem.removeprefix('test_')}" for part in parts}, path)
+                self.assertTrue((both | slow) & {f"{part}-{path.stem.removeprefix('test_')}" for part in parts}, path)
 
     def test_a_part_by_itself_and_the_long_run_omit_nothing(self) -> None:
         self.assertIn("cluster-router", self.planned("cluster") & self.planned("--long"))
