@@ -1,6 +1,6 @@
 """agent_scenarios.py - runs scenarios with unmodified agent libraries, on a whole and on a split database.
 
-A scenario is a function scenario_NAME(url) in a file with_LIBRARY.py, and asserts its results. Importing the libraries
+A scenario is a function scenario_NAME(url) in a file with_*.py, and asserts its results. Importing the libraries
 takes much longer than the scenarios do, so one process (agents/driver.py) per environment executes all of them.
 """
 
