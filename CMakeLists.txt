@@ -58,6 +58,8 @@ list(APPEND core_sources ${PROJECT_BINARY_DIR}/page_files.c)
 
 # Checksums take twenty times as long without the optimizer.
 set_property(SOURCE storage/base/hash.c storage/base/hash_wide.c APPEND PROPERTY COMPILE_OPTIONS -O2)
+# Fused multiply-add rounds differently, and all nodes must compute the same distances.
+set_property(SOURCE node/search/vector.c APPEND PROPERTY COMPILE_OPTIONS -O2 -ffp-contract=off)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
   # It is called only where the processor has that.
   set_property(SOURCE storage/base/hash_wide.c APPEND PROPERTY COMPILE_OPTIONS -mavx2)
@@ -78,7 +80,7 @@ if(protocol_sources)
   kv_library(kv_protocol ${protocol_sources} LINK kv_storage)
 endif()
 if(core_sources)
-  kv_library(kv_core ${core_sources} LINK kv_raft kv_protocol PkgConfig::SODIUM kv_lua m)
+  kv_library(kv_core ${core_sources} LINK kv_raft kv_protocol PkgConfig::SODIUM PkgConfig::UTF8PROC kv_lua m)
 endif()
 if(host_sources)
   kv_library(kv_host ${host_sources} LINK kv_core kvclient_static PkgConfig::UV PkgConfig::SSL

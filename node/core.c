@@ -27,6 +27,7 @@
 #include "node/router/handoff.h"
 #include "node/router/router.h"
 #include "node/runtime/shard_run.h"
+#include "node/search/indexer.h"
 #include "node/setup/config_shards.h"
 #include "node/shard/ceiling.h"
 #include "node/transactions/twopc.h"
@@ -517,6 +518,7 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     if (core->stages->sampled_request_count > 0) stages_update(core);
     core_flush_clients(core);
     if (core->stages->sampled_request_count > 0) stages_update(core);
+    if (store_changes(shard->store)->is_due) indexer_turn(core);
     if (core->sessions->output_limits.count > 0) output_stall_turn(core);
     if (mem_used() > core->config->heap_size_max)
         client_eviction_run(core, &core->sessions->all, &core->proxies->all);

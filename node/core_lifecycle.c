@@ -15,6 +15,7 @@
 #include "node/monitoring/stalls.h"
 #include "node/monitoring/vitals.h"
 #include "node/router/router.h"
+#include "node/search/indexer.h"
 #include "node/setup/listed.h"
 #include "node/shard/session_head.h"
 #include "node/util/sharding.h"
@@ -245,6 +246,7 @@ void core_destroy(struct core *core)
     tracking_close(core);
     pubsub_close(core);
     feeds_close(core);
+    indexer_close(core);
     if (core->shard->core != NULL) integrity_close(core->shard);
     if (core->started) peers_close(core->peers);
     roster_close(core->roster);

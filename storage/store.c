@@ -23,6 +23,7 @@ static void destroy(struct store *store)
     damage_close(&store->damage);
     value_repair_close(&store->value_repair);
     buf_close(&store->unpacked);
+    buf_close(&store->changes.keys);
     spaces_close(&store->spaces);
     store_files_close(store);
     mem_free(store);
@@ -44,6 +45,7 @@ static struct store *create(const struct store_config *config)
     store->buffer_size = UINT64_MAX;
     list_init(&store->chunks);
     store->config = *config;
+    store->changes.is_due = store->changes.is_opened = true;
     spaces_init(&store->spaces, config->hash_seed);
     for (uint8_t name = 0; name < SPACE_DATABASES; name++) store->databases[name] = name;
     install_init(&store->install, config->disk, config->folder, config->cluster_id, config->shard);
@@ -83,7 +85,7 @@ enum err store_open(const struct store_config *config, struct store **out, char 
         destroy(store);
         return err;
     }
-    spaces_measure(&store->spaces, &store->memory);
+    store_measure(store);
     recent_deletes_start(&store->recent_deletes, store_newest_revision(store));
     *out = store;
     return OK;
@@ -325,7 +327,7 @@ void store_turn(struct store *store, uint64_t now_ms)
     if (!list_empty(&store->chunks)) store_pasts_turn(store);
     if (!store->is_burying) return;
     store->is_burying = spaces_bury(&store->spaces, BURY_STEPS);
-    spaces_measure(&store->spaces, &store->memory);
+    store_measure(store);
 }
 
 uint64_t store_deadline(struct store *store)

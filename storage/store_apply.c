@@ -58,8 +58,16 @@ static COLD void apply_flush(struct store *store, uint32_t database, uint64_t re
     store->is_burying = spaces_bury(&store->spaces, 0);
 }
 
+static NOINLINE void list_change(struct store_changes *changes, const struct hint_entry *entry)
+{
+    buf_u8(&changes->keys, (uint8_t)space_database(entry->space));
+    buf_sized(&changes->keys, entry->key);
+    changes->is_due = true;
+}
+
 void store_apply_entry(struct store *store, struct file_info *file, const struct hint_entry *entry)
 {
+    if ((store->changes.spaces >> entry->space & 1) != 0) list_change(&store->changes, entry);
     if (!list_empty(&store->pasts)) store_pasts_note(store, entry);
     store_apply_to(&store->spaces, &store->catalog, file, entry);
     if (reserved_in(entry->space, entry->key)) store_note_reserved(store, entry);
@@ -90,6 +98,8 @@ NOINLINE void store_note_reserved(struct store *store, const struct hint_entry *
 {
     if (slice_equal(entry->key, prewrite_key()))
         store->has_commit_record = entry->kind == EFFECT_PUT;
+    if (reserved_is_index(entry->key) || slice_equal(entry->key, reserved_databases()))
+        store->changes.is_due = store->changes.has_new_definitions = true;
     if (entry->kind != EFFECT_PUT) return;
     offsets_note(&store->offsets, entry->key, entry->value, entry->revision);
     if (slice_equal(entry->key, reserved_databases()))
@@ -102,6 +112,22 @@ NOINLINE void store_note_reserved(struct store *store, const struct hint_entry *
 bool store_has_commit_record(const struct store *store)
 {
     return store->has_commit_record;
+}
+
+struct store_changes *store_changes(struct store *store)
+{
+    return &store->changes;
+}
+
+void store_set_derived_size(struct store *store, uint64_t size)
+{
+    store->changes.derived_size = size;
+    store_measure(store);
+}
+
+uint64_t store_flush_revision(const struct store *store, uint32_t database)
+{
+    return store->flush_revisions[database];
 }
 
 void store_apply_to(struct spaces *spaces, struct file_catalog *catalog, struct file_info *file,
@@ -239,7 +265,7 @@ static enum err apply_entry(struct store *store, const struct record *record, st
         if (err != OK) return err;
     }
     const uint64_t hash = spaces_hash(&store->spaces);
-    spaces_measure(&store->spaces, &store->memory);
+    store_measure(store);
     store->applied_index = record->index;
     witness_applied(&store->witness, record->index, hash);
     if (record->stamp_ms > store->stamp_ms) store->stamp_ms = record->stamp_ms;

@@ -13,6 +13,7 @@
 #include "storage/offsets.h"
 #include "storage/recent_deletes.h"
 #include "storage/store.h"
+#include "storage/store_changes.h"
 #include "storage/store_compact.h"
 #include "storage/store_past.h"
 #include "storage/store_scrub.h"
@@ -138,7 +139,19 @@ struct store {
     uint64_t removed_index;
     uint64_t tail_hits;
     uint64_t tail_misses;
+    struct store_changes changes;
 };
+
+/* Updates store.memory. */
+static inline void store_measure(struct store *store)
+{
+    const uint64_t size = store->changes.derived_size;
+    spaces_measure(&store->spaces, &store->memory);
+    if (size == 0) return;
+    store->memory.used_size += size;
+    store->memory.allocated_size += size;
+    if (store->memory.load != UINT64_MAX) store->memory.load += size;
+}
 
 /* ---- store_load.c -------------------------------------------------------------------------------- */
 /* How the next store_load() reads the keys (struct store_startup). Initially one pass. */

@@ -42,6 +42,6 @@ bool store_defrag(struct store *store, struct store_defrag *position, uint32_t s
             *position = (struct store_defrag){
                 .space = spaces_from(store->spaces.made, position->space + 1u)};
     }
-    spaces_measure(&store->spaces, &store->memory);
+    store_measure(store);
     return position->space < SPACE_COUNT;
 }

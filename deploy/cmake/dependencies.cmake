@@ -31,6 +31,7 @@ if(NOT RAFT_FOUND OR RAFT_VERSION VERSION_LESS 0.22)
 endif()
 kv_need(XXHASH libxxhash 0.8 libxxhash)
 kv_need(SODIUM libsodium 1.0.18 libsodium)
+kv_need(UTF8PROC libutf8proc 2.6 libutf8proc)
 kv_need(LZ4 liblz4 1.9 liblz4)
 kv_need(URING liburing 2.3 liburing)
 # For s3:// archives. kvctl loads libcurl at run time, so the build needs only its headers.

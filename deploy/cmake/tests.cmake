@@ -65,7 +65,8 @@ if(NOT KV_FUZZ)
     target_sources(kv_test_shared PRIVATE $<FILTER:$<TARGET_OBJECTS:${library}>,EXCLUDE,/node/lua/[^/]+$>)
   endforeach()
   target_link_libraries(kv_test_shared INTERFACE ${test_libraries}
-    PRIVATE kv_flags PkgConfig::RAFT PkgConfig::SODIUM PkgConfig::LZ4 PkgConfig::XXHASH Threads::Threads m)
+    PRIVATE kv_flags PkgConfig::RAFT PkgConfig::SODIUM PkgConfig::LZ4 PkgConfig::XXHASH PkgConfig::UTF8PROC
+    Threads::Threads m)
   target_link_options(kv_test_shared PRIVATE -fno-lto LINKER:-Bsymbolic-functions)
   set(unit_libraries kv_test_shared)
 endif()

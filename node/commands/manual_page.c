@@ -25,6 +25,8 @@ static const struct {
     {"bitmap", "Bitmaps", "A bitmap is a string. Bit 0 is the highest bit of its first byte."},
     {"hyperloglog", "HyperLogLogs",
      "A HyperLogLog is a string in Redis' format that estimates the number of distinct values."},
+    {"json", "JSON", "See [JSON documents](../using/json.md) for paths and limits."},
+    {"search", "Search", "See [Search](../using/search.md) for fields and the query syntax."},
     {"generic", "Keys", "These commands work on keys of any type."},
     {"transactions", "Transactions",
      "The node that the client is connected to queues the commands, and `EXEC` executes them "

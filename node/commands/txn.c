@@ -189,6 +189,8 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     const bool writes = cmd_kv_txn_may_write(command, args, count);
     const bool walks = (command->flags & CMD_SCANS) != 0;
     if ((walks && txn->writes) || (writes && txn->walks)) {
+        if (traits_is_search(command))
+            return "ERR a transaction that searches cannot write: send the search outside MULTI";
         return "ERR a transaction that scans all keys cannot write: send DBSIZE, KEYS or SCAN "
                "outside MULTI, or use a script";
     }

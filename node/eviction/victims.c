@@ -11,7 +11,7 @@
 #define UNUSED_AGE_FACTOR 4u
 #define LFU_AGE_BITS 48u
 /* The state of a copy by kvctl. A collection that it builds in pieces would lose its first ones. */
-#define KVCTL_PREFIX "kvctl-import:"
+#define KVCTL_PREFIX RESERVED_IMPORT_PREFIX
 
 static bool is_volatile(const struct shard *shard, uint32_t database)
 {

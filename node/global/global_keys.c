@@ -24,9 +24,9 @@ static const struct slice version_key = KEY("global");
 static const struct slice flush_key = KEY(SCRIPTS_FLUSH_NAME);
 static const struct slice seen_prefix = KEY("seen:");
 /* In key order. */
-static const struct slice prefixes[] = {KEY("code:"),   KEY("function:"), KEY("libraries"),
-                                        KEY("loaded:"), KEY("quota:"),    KEY(SCRIPTS_FLUSH_NAME),
-                                        KEY("user:"),   KEY("users")};
+static const struct slice prefixes[] = {
+    KEY("code:"),  KEY("function:"),        KEY("index:"), KEY("libraries"), KEY("loaded:"),
+    KEY("quota:"), KEY(SCRIPTS_FLUSH_NAME), KEY("user:"),  KEY("users")};
 #define PREFIX_COUNT (sizeof prefixes / sizeof prefixes[0])
 
 /* Iterates over the applied global keys. */
@@ -186,6 +186,14 @@ static bool flushes_scripts(struct eval *eval, struct global_snapshot snapshot)
     return false;
 }
 
+static bool has_indexes(struct global_snapshot snapshot)
+{
+    for (struct snapshot_key key; next_key(&snapshot, &key);) {
+        if (reserved_is_index(key.key)) return true;
+    }
+    return false;
+}
+
 static uint64_t installed_index(struct eval *eval, uint64_t cluster_id)
 {
     const struct item item = eval_reserved_find(eval, version_key);
@@ -209,6 +217,7 @@ void global_keys_install(struct eval *eval)
     }
     if (index < snapshot.index) {
         if (!eval_fits_disk(eval, eval->args[1].size)) return;
+        if (has_indexes(snapshot) && !eval_allows_json(eval)) return;
         if (flushes_scripts(eval, snapshot)) scripts_flush(eval);
         delete_missing(eval, snapshot);
         for (struct snapshot_key key; next_key(&snapshot, &key);) {

@@ -173,7 +173,7 @@ static NOINLINE struct target of_other(const struct router *router, const struct
     /* The router rejects this, because a leader on another node does not know the client mode. */
     if (call->command->plan == PLAN_SWAPDB && session->mode == CLIENT_MODE_CLUSTER)
         return (struct target){.kind = TARGET_NODE, .database = database};
-    if (getkeys_moves(command) || call->command->plan == PLAN_SWAPDB)
+    if (getkeys_moves(command) || command->plan == PLAN_SWAPDB || traits_is_search(command))
         return of_database(call, database);
     return (struct target){.kind = TARGET_NODE, .database = database};
 }

@@ -76,7 +76,8 @@ enum command_trait {
     TRAIT_MAY_BE_SLOW = 1 << 12,     /* Although it is simple, and its arguments are small. */
     TRAIT_PAUSED_AS_WRITE = 1 << 13, /* By CLIENT PAUSE WRITE. */
     TRAIT_KEEPS_CACHING = 1 << 14,   /* A preceding CLIENT CACHING applies to the next command. */
-    TRAIT_BATCH = 1 << 21, /* A transaction that a router has made of pipelined commands. */
+    TRAIT_BATCH = 1 << 21,      /* A transaction that a router has made of pipelined commands. */
+    TRAIT_SHARD_PART = 1 << 22, /* What a plan has each shard execute, although it has no keys. */
     /* ACL categories and permissions. */
     /* Only in @admin and @dangerous, so that no category of an application grants it. */
     TRAIT_OPERATOR = 1 << 15,
@@ -109,6 +110,8 @@ enum command_plan {
     /* The same, but the result can be much smaller than a source: an intersection, difference, search or range. */
     PLAN_FILTER_STORE,
     PLAN_RANGE_STORE,
+    /* On every owner, with copies of the other keys. */
+    PLAN_JSON_MSET,
     /* Divided by owner. */
     PLAN_MGET,
     PLAN_MSET,
@@ -130,6 +133,10 @@ enum command_plan {
     PLAN_SCAN,
     PLAN_RANDOMKEY,
     PLAN_RANGE,
+    PLAN_SEARCH,
+    PLAN_SEARCH_DROP,
+    /* This needs every shard, but no locks. */
+    PLAN_SEARCH_INFO,
 };
 
 /* How the router combines the replies of all shards (node/router/merge.h). */
@@ -176,17 +183,6 @@ enum command_kind {
     /* The replicated part of the command with its public name: ACL SETUSER and DELUSER
      * (node/commands/server/cmd_acl.h), or CONFIG SET (node/commands/server/cmd_budget.h). */
     COMMAND_ACL_CHANGE,
-};
-
-/* Which arguments may be passwords (node/commands/audited.h). */
-enum command_secrets {
-    SECRETS_NONE,
-    SECRETS_ALL,
-    SECRETS_HELLO,
-    SECRETS_RULES,        /* ACL rules as the client sent them, */
-    SECRETS_HASHED_RULES, /* and as they are replicated. */
-    SECRETS_OPTIONS,      /* The values of some options. */
-    SECRETS_NESTED,       /* The arguments may be other commands, or scripts. */
 };
 
 struct command {
@@ -244,6 +240,12 @@ struct command {
 static inline bool traits_has(const struct command *command, uint32_t traits)
 {
     return (command->traits & traits) != 0;
+}
+
+/* True for a read of a search index, which covers the whole database in one command. */
+static inline bool traits_is_search(const struct command *command)
+{
+    return command->plan == PLAN_SEARCH || command->plan == PLAN_SEARCH_INFO;
 }
 
 /* True if only nodes send @command (commands_internal.def). */

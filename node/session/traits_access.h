@@ -38,4 +38,15 @@ enum command_open {
     OPEN_TO_ALL, /* Unauthenticated clients too. */
 };
 
+/* Which arguments may be passwords (node/commands/audited.h). */
+enum command_secrets {
+    SECRETS_NONE,
+    SECRETS_ALL,
+    SECRETS_HELLO,
+    SECRETS_RULES,        /* ACL rules as the client sent them, */
+    SECRETS_HASHED_RULES, /* and as they are replicated. */
+    SECRETS_OPTIONS,      /* The values of some options. */
+    SECRETS_NESTED,       /* The arguments may be other commands, or scripts. */
+};
+
 #endif

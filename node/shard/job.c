@@ -347,6 +347,20 @@ void job_add_shadow(struct job *job, const struct element_id *id)
     buf_append(job->shadows, id, sizeof *id);
 }
 
+void job_pin(struct job *job, const void *object)
+{
+    job->pinned = object;
+    job_make_scanned(job);
+}
+
+bool jobs_pin(const struct jobs *jobs, const void *object)
+{
+    for (uint32_t i = 0; i < jobs->scanned_count; i++) {
+        if (jobs->list[i]->pinned == object) return true;
+    }
+    return false;
+}
+
 bool jobs_shadow(const struct jobs *jobs, const struct element_id *id)
 {
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {

@@ -39,6 +39,7 @@ struct job {
     bool is_time_fixed; /* It has read the clock or pauses expiry, and later changes are tracked. */
     bool has_called_time;
     bool pauses_expiry;
+    const void *pinned; /* See job_pin(). */
 
     uint32_t at; /* Its index in jobs.list. */
     bool is_asleep, is_complete;

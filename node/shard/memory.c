@@ -11,6 +11,7 @@
 
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
+#define SEARCH_GROWTH_FACTOR 32u
 #define DEFRAG_SIZE_MIN (16u * MIB)
 #define DEFRAG_STEPS 10u
 #define DEFRAG_PAUSE_MS 1000u
@@ -167,10 +168,14 @@ bool memory_throttles_writes(const struct shard *shard)
 {
     const struct batches *batches = &shard->batches;
     if (store_hint_backlog_size(shard->store) > shard->memory.log_buffer_size) return true;
-    /* A key takes at most twice as much in the index as in the log. */
-    const uint64_t size = 2 * (batches->in_flight_size + batches_open_size(batches));
+    const uint64_t max = shard->memory.index_size_max;
+    /* The size of a search index is known only once it has followed the writes. */
+    if (shard->memory.is_indexing && memory_index_size(shard) > max - max / 8) return true;
+    /* A key takes at most twice as much in the index as in the log, and text far more in a search index. */
+    const uint64_t size = (shard->memory.has_search_indexes ? SEARCH_GROWTH_FACTOR : 2) *
+                          (batches->in_flight_size + batches_open_size(batches));
     return size > shard->memory.reserve_size / 8 && batches->node_count > 0 &&
-           memory_index_size(shard) + size > shard->memory.index_size_max;
+           memory_index_size(shard) + size > max;
 }
 
 bool memory_is_available(const struct shard *shard, uint64_t size)

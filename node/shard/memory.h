@@ -51,6 +51,8 @@ struct memory {
     struct buf promises;
     uint64_t promised_size, inherited_size;
     bool is_paused; /* The replica applies no entries (ceiling.h). */
+    bool has_search_indexes;
+    bool is_indexing; /* The search indexes have yet to follow applied writes. */
     bool is_defragmenting;
     struct store_defrag defrag;
     uint64_t defrag_ms;    /* No pass starts before this time. */

@@ -216,7 +216,8 @@ static bool access_keyspace(const struct eval *eval)
     const struct command *command = eval->command;
     const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
     const bool is_scan = (command->flags & CMD_SCANS) != 0;
-    if (is_scan && eval->whole == NULL && command->query != QUERY_RANGE) {
+    if (is_scan && eval->whole == NULL && command->query != QUERY_RANGE &&
+        !traits_is_search(command)) {
         /* A scan deletes the expired keys that it meets. */
         return ownership_is_paused_in(eval->shard->ownership, state->database)
                    ? refuse(eval, VERDICT_WAIT)

@@ -4,6 +4,7 @@
 #include "node/commands/subcommand.h"
 #include "node/monitoring/metrics/commandstats.h"
 #include "node/shard/blocking.h"
+#include "node/shard/eval_reserved.h"
 #include "node/shard/keys_in_flight.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/ownership_guard.h"
@@ -258,6 +259,10 @@ static void run_job(struct eval *job)
     flushes_confirm_job(job, state->flushes, ordinal);
     buf_append(&outbox->bytes, state->messages.data, state->messages.size);
     eval_script_store_all(state);
+    if (state->dropped_key.size > 0) {
+        const struct item item = eval_reserved_find(job, state->dropped_key);
+        eval_delete(job, state->dropped_key, &item);
+    }
     buf_append(&job->core->commandstats->part_times, state->part_times.data,
                state->part_times.size);
 }

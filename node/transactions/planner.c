@@ -24,6 +24,7 @@ static const struct rule rules[] = {
     [PLAN_COMPUTE] = {planner_compute, NEED_SEVERAL_OWNERS},
     [PLAN_FILTER_STORE] = {planner_compute, NEED_SEVERAL_OWNERS},
     [PLAN_RANGE_STORE] = {planner_compute, NEED_SEVERAL_OWNERS},
+    [PLAN_JSON_MSET] = {planner_json_mset, NEED_SEVERAL_OWNERS},
     [PLAN_MGET] = {planner_mget, NEED_SEVERAL_OWNERS},
     [PLAN_MSET] = {planner_mset, NEED_SEVERAL_OWNERS},
     [PLAN_MSETNX] = {planner_mset, NEED_SEVERAL_OWNERS},
@@ -41,6 +42,9 @@ static const struct rule rules[] = {
     [PLAN_SCAN] = {planner_scan, NEED_SCAN},
     [PLAN_RANDOMKEY] = {planner_randomkey, NEED_SCAN},
     [PLAN_RANGE] = {planner_range, NEED_SCAN},
+    [PLAN_SEARCH] = {planner_search, NEED_SCAN},
+    [PLAN_SEARCH_DROP] = {planner_search_drop, NEED_ALWAYS},
+    [PLAN_SEARCH_INFO] = {planner_search_info, NEED_SCAN},
 };
 
 /* ---- the transaction ------------------------------------------------------------------------- */

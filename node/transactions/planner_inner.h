@@ -4,8 +4,10 @@
  *   planner_txn.c        WATCH, EXEC and KV.TXN
  *   planner_keys.c       commands that treat each key separately
  *   planner_fetch.c     commands that compute their result from copies of keys
+ *   planner_json.c       JSON.MSET
  *   planner_pop.c        pops and stream reads, which may block
- *   planner_keyspace.c   commands on whole databases */
+ *   planner_keyspace.c   commands on whole databases
+ *   planner_search.c     searches */
 #ifndef KV_TRANSACTIONS_PLANNER_INNER_H
 #define KV_TRANSACTIONS_PLANNER_INNER_H
 
@@ -90,6 +92,7 @@ void planner_watch(struct planner *planner);
 void planner_sum(struct planner *planner);
 void planner_mget(struct planner *planner);
 void planner_mset(struct planner *planner);
+void planner_json_mset(struct planner *planner);
 void planner_smove(struct planner *planner);
 void planner_compute(struct planner *planner);
 void planner_transfer(struct planner *planner);
@@ -103,6 +106,12 @@ void planner_range(struct planner *planner);
 void planner_flush(struct planner *planner);
 void planner_swapdb(struct planner *planner);
 void planner_snapshot(struct planner *planner);
+void planner_search(struct planner *planner);
+void planner_search_drop(struct planner *planner);
+void planner_search_info(struct planner *planner);
+
+/* planner_keyspace.c: locks the database of the part in the shards that own its slots, and sets planner.shards. */
+void planner_lock_database(struct planner *planner);
 
 /* planner_fetch.c: appends an import (operation.h) of each of the @keys, as in write_set.missing, to planner.data.
  * False after an error reply. */

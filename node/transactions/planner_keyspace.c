@@ -31,9 +31,10 @@ static const char *reported_name(const struct planner *planner)
 /* Sends @operation to the @shards, and returns the number of slots that they have locked. */
 static uint64_t lock_shards(struct planner *planner, uint64_t shards, struct operation operation)
 {
+    const enum command_plan plan = planner->part->command->plan;
     uint64_t slot_count = 0;
     TWOPC_EACH(shard, shards) {
-        if ((planner->part->command->flags & CMD_WRITE) != 0) {
+        if (plan == PLAN_FLUSH || plan == PLAN_SWAPDB) {
             planner_add_text(planner, reported_name(planner));
             planner_add_text(planner, login_name(planner->job->session));
             planner_add_text(planner, sessions_address(planner->job->core, planner->job->session));
@@ -104,6 +105,11 @@ static void lock_owners(struct planner *planner, uint32_t databases)
     lock_databases(planner, databases, OPERATION_LOCK);
     if (is_on_share) planner->shards &= ~slots->skipped_shards;
     planner->items.size = 0;
+}
+
+void planner_lock_database(struct planner *planner)
+{
+    lock_owners(planner, 1u << planner->part->selected);
 }
 
 /* Only the form for scripts sees a write set. */

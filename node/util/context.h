@@ -71,6 +71,7 @@ struct core {
     struct logins *logins;
     struct passwords *passwords;
     struct denials *denials;
+    struct indexer *indexer; /* NULL until there is a search index. */
     struct peering *peering;
     struct forwarding *forwarding;
     struct relay *relay;

@@ -42,6 +42,9 @@ static inline bool reserved_is_index(struct slice key)
     return key.size > size && memcmp(key.data, RESERVED_INDEX, size) == 0;
 }
 
+/* kvctl keeps the state of a copy in ordinary keys with this prefix. They are neither evicted nor indexed. */
+#define RESERVED_IMPORT_PREFIX "kvctl-import:"
+
 /* Keys of users (node/users/users.h) hold the hashes of passwords: no tool shows them. */
 #define RESERVED_USER RESERVED_PREFIX "user:"
 static inline bool reserved_is_user(struct slice key)

@@ -82,7 +82,7 @@ class CommandTable(unittest.TestCase):
                     self.assertRegex(str(client.pipeline([words])[0]), r"(not supported: |\().*\b(use|edit) ")
 
     def test_administration_replies_are_those_of_redis_7_4(self):
-        lines = """SAVE, SAVE x, BGSAVE x, BGSAVE SCHEDULE x, BGSAVE SCHEDULE, LASTSAVE x, MODULE LIST, MODULE LIST x, MODULE x,
+        lines = """SAVE, SAVE x, BGSAVE x, BGSAVE SCHEDULE x, BGSAVE SCHEDULE, LASTSAVE x, MODULE LIST x, MODULE x,
             MEMORY PURGE, MEMORY STATS x, LOLWUT VERSION x, FAILOVER, FAILOVER ABORT, FAILOVER ABORT x, FAILOVER TIMEOUT 0,
             FAILOVER TIMEOUT x, FAILOVER TO a, FAILOVER TO a x, FAILOVER FORCE FORCE, CLIENT KILL MAXAGE 0,
             CLIENT KILL MAXAGE x, CLIENT KILL MAXAGE 9999, SADD s a, SSCAN s 0 NOVALUES, HSET h f v, HSCAN h 0 NOVALUES,

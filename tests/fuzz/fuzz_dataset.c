@@ -41,7 +41,8 @@ static void patch_all(struct fixture *fixture)
     while (journal_next_key(&cursor, &patch.key, &patch.before)) {
         const uint64_t count = target.batch.count;
         if (element_id_is_none(&patch.before.id) ||
-            !dataset_find(&fixture->dataset, 0, patch.key, &item) || item.type == KEY_STRING ||
+            !dataset_find(&fixture->dataset, 0, patch.key, &item) ||
+            !key_type_is_collection(item.type) ||
             !dataset_collection(&fixture->dataset, 0, &item, &patch.collection) ||
             !element_id_equal(&patch.before.id, &patch.collection.metadata.id))
             continue;
@@ -87,7 +88,7 @@ static void check_all(struct store *store)
         struct consistency_counts counts;
         struct metadata metadata;
         const char *error = dataset_corruption(&dataset, 0, &item);
-        if (item.type == KEY_STRING || item.is_in_overlay ||
+        if (!key_type_is_collection(item.type) || item.is_in_overlay ||
             !metadata_decode(keydir_info(item.entry).inline_value, &metadata) ||
             (metadata.flags & METADATA_SUBKEYS) == 0)
             continue;

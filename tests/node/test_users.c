@@ -358,8 +358,8 @@ TEST(users, rules_of_newer_servers_grant_no_more_than_they_say)
                                         "+xnack",
                                         "-@array",
                                         "+commandlog|get",
-                                        "-JSON.SET",
-                                        "+@search",
+                                        "-TS.ADD",
+                                        "+@timeseries",
                                         "+cluster|slot-stats",
                                         "\"(alldbs +xcfgset)\""};
     static const char *const refused[] = {"db=",      "db=16",      "\"(db=1, +get)\"",

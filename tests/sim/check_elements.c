@@ -222,7 +222,7 @@ static void check_database(struct sim *sim, struct store *store, uint32_t databa
     const struct keydir_entry *entry = keydir_seek(keys, (struct slice){0}, &cursor);
     for (; entry != NULL; entry = keydir_next(&cursor)) {
         const struct keydir_info info = keydir_info(entry);
-        if (info.type == KEY_STRING) continue;
+        if (!key_type_is_collection(info.type)) continue;
         struct census census = {.store = store, .elements = elements, .type = info.type};
         struct slice value;
         if (store_value(store, entry, &value) != OK || !is_sound(sim, &census, value, &owned)) {

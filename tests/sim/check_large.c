@@ -124,7 +124,7 @@ static bool is_same_value(const struct effect *written, const struct effect *rol
     struct metadata metadata;
     struct buf marked = {0};
     if (slice_equal(written->value, rolled->value)) return true;
-    if (effect_type(written) == KEY_STRING || space_has_elements(written->space) ||
+    if (!key_type_is_collection(effect_type(written)) || space_has_elements(written->space) ||
         !metadata_decode(written->value, &metadata))
         return false;
     metadata.flags = (uint8_t)((metadata.flags & ~METADATA_FRESH) | METADATA_UNTOLD);

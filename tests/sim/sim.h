@@ -161,6 +161,7 @@ struct sim_counts {
     uint64_t mixed_ooms, mixed_denials, mixed_blocks, mixed_jobs;
     uint64_t mixed_messages, mixed_times, mixed_stalls, mixed_foreign_onces, mixed_workers_closed;
     uint64_t mixed_sweeps, autopilot_actions;
+    uint64_t mixed_matches; /* Documents that verified searches have found. */
     uint64_t
         mixed_commands[SIM_COMMANDS_MAX]; /* Successful calls, by place in the command table. */
 };

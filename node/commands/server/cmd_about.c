@@ -14,7 +14,20 @@ void cmd_lolwut(struct eval *eval)
     eval_page(eval, &text);
 }
 
+/* Clients check for these before they use JSON.* or FT.*. The versions are those whose replies the commands follow. */
 void cmd_module_list(struct eval *eval)
 {
-    resp_put_array(eval->out, 0);
+    static const struct {
+        const char *name;
+        uint64_t version;
+    } modules[] = {{"ReJSON", 20800}, {"search", 21000}};
+    resp_put_array(eval->out, sizeof modules / sizeof modules[0]);
+    for (uint32_t i = 0; i < sizeof modules / sizeof modules[0]; i++) {
+        resp_put_map(eval->out, 4, eval->protocol);
+        eval_field(eval, "name", modules[i].name);
+        eval_field_int(eval, "ver", modules[i].version);
+        eval_field(eval, "path", "");
+        resp_put_text(eval->out, "args");
+        resp_put_array(eval->out, 0);
+    }
 }

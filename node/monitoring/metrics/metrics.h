@@ -113,6 +113,7 @@ struct metrics_node {
     uint64_t commands_s, input_kib_s, output_kib_s; /* the last two in hundredths */
     uint64_t index_entries, clients;
     uint64_t memory_limit, index_unevictable;
+    uint64_t search_memory;
     uint64_t index_memory, index_memory_max, keys, expiry_lag_ms, output_limit_size, value_ratio;
     uint64_t elements, garbage, jobs, scripts, watch_lag;
     uint64_t turns_over_5ms, turns_over_10ms;

@@ -28,6 +28,7 @@
 #include "node/util/context.h"
 #include "raft/lease.h"
 #include "storage/base/mem.h"
+#include "storage/store_changes.h"
 #include "storage/store_disk.h"
 #include "storage/store_snapshot.h"
 
@@ -101,7 +102,8 @@ static void collect_keys(const struct shard *shard, struct metrics_node *node)
     node->index_memory_max = memory_index_limit(shard);
     node->index_unevictable = eviction_unevictable_size(shard);
     node->memory_limit = shard->config->memory_size;
-    node->index_memory = spaces_sum(spaces, keydir_memory);
+    node->search_memory = store_changes(shard->store)->derived_size;
+    node->index_memory = spaces_sum(spaces, keydir_memory) + node->search_memory;
     node->is_index_full = shard_rejects_growth(shard);
     node->jobs = shard->jobs.count;
     node->scripts = scripts_count(shard);

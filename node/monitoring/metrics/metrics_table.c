@@ -144,7 +144,9 @@ static const struct metric memory[] = {
            .act = "If it approaches `memory_limit`, see which `flashkv_owner_memory_bytes` has "
                   "grown")},
     {GAUGE(.info = "used_memory_index", .metric = "index_memory_bytes", BYTES, NODE(index_memory),
-           .help = "Memory used by the key index.")},
+           .help = "Memory used by the key index, including search indexes.")},
+    {GAUGE(.info = "used_memory_search", .metric = "search_memory_bytes", BYTES,
+           NODE(search_memory), .help = "Memory used by search indexes.")},
     {GAUGE(.info = "max_memory_index", .metric = "index_memory_max_bytes", BYTES,
            NODE(index_memory_max),
            .help = "Memory limit of the key index: its share of the lowest `memory-limit` among "

@@ -52,9 +52,11 @@ static void choose_features(struct mixed *mixed)
     features->publishes = !features->has_faults && one_in(mixed, 2);
     features->families = 1u << FAMILY_KEY | 1u << CHOOSE(mixed, FAMILY_STRING, FAMILY_LIST,
                                                          FAMILY_HASH, FAMILY_SET, FAMILY_ZSET,
-                                                         FAMILY_STREAM);
+                                                         FAMILY_STREAM, FAMILY_JSON);
     for (uint32_t family = 0; family <= FAMILY_SERVER; family++)
         features->families |= (uint32_t)one_in(mixed, family < FAMILY_KEY ? rarity : 2) << family;
+    const uint32_t searchable = 1u << FAMILY_HASH | 1u << FAMILY_JSON;
+    if ((features->families & searchable) == 0) features->families &= ~(1u << FAMILY_SEARCH);
     features->database_count = 1 + mixed_below(mixed, MIXED_DATABASES);
     features->member_count = CHOOSE(mixed, 4, 16, 60, MIXED_MEMBERS_MAX);
     features->padding = CHOOSE(mixed, 0, 20, 150);
@@ -165,6 +167,12 @@ static void set_up_cluster(struct mixed *mixed)
                    features->policies[i] != NULL ? features->policies[i] : "noeviction");
         (void)set_up(mixed, &line);
         mixed->sim->counts.mixed_commands[command_find(slice_text("kv.budget")) - command_at(0)]++;
+    }
+    for (uint32_t i = 0; i < 2 * MIXED_DATABASES && (features->families >> FAMILY_SEARCH & 1);
+         i++) {
+        buf_printf(&line, "CLIENT REPLY SKIP\r\nSELECT %u\r\n", i / 2);
+        mixed_search_definition(mixed, i % 2 != 0, &line);
+        (void)set_up(mixed, &line);
     }
     buf_close(&line);
 }
@@ -285,7 +293,8 @@ bool mixed_has_all_happened(const struct sim_counts *counts)
                                counts->lease_turns,         counts->mixed_messages,
                                counts->mixed_times,         counts->mixed_stalls,
                                counts->mixed_foreign_onces, counts->mixed_workers_closed,
-                               counts->mixed_sweeps,        counts->autopilot_actions};
+                               counts->mixed_sweeps,        counts->autopilot_actions,
+                               counts->mixed_matches};
     bool has_all = true;
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) has_all &= floors[i] > 0;
     for (uint32_t i = 0; i < command_count(); i++) {

@@ -251,6 +251,7 @@ static void read_key(struct mixed_client *client, uint32_t key)
         const char *text;
     } reads[] = {{CHECK_TTL_MS, "PTTL $k"},
                  {CHECK_EXACT, "GET $k"},
+                 {CHECK_EXACT, "JSON.GET $k"},
                  {CHECK_EXACT, "LRANGE $k 0 -1"},
                  {CHECK_PAIRS, "HGETALL $k"},
                  {CHECK_TTL_MS, "HPTTL $k FIELDS 4 m0 m1 m2 m4"},

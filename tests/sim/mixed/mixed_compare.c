@@ -367,6 +367,9 @@ static bool is_right_part(struct trial *trial, const struct resp_node *actual)
         return is_same(trial, actual, call(trial));
     case CHECK_LISTING: return is_right_listing(trial, actual);
     case CHECK_COUNT: return is_right_count(trial, actual);
+    case CHECK_SEARCH:
+        return mixed_search_is_right(trial->mixed, trial->part, trial->args, actual, trial->end_ms,
+                                     &trial->hidden);
     case CHECK_ONCE: return is_foreign_once(trial, actual) || is_same(trial, actual, call(trial));
     case CHECK_TIME:
     case CHECK_SUCCEEDS: return actual->kind != RESP_ERROR;

@@ -27,12 +27,12 @@ static const struct form {
 STATIC_CHECK(FORM_COUNT <= MIXED_FORMS_MAX, "each form has a weight");
 
 /* For each name, its letter in a form and its family. */
-static const char name_letters[MIXED_NAMES + 1] = "SSSNPPOLLHHEEZZYGGXX";
+static const char name_letters[MIXED_NAMES + 1] = "SSSNPPOLLHHEEZZYGGXXJ";
 static const uint8_t name_families[MIXED_NAMES] = {
-    FAMILY_STRING, FAMILY_STRING, FAMILY_STRING, FAMILY_STRING, FAMILY_BITS,
-    FAMILY_BITS,   FAMILY_LOCK,   FAMILY_LIST,   FAMILY_LIST,   FAMILY_HASH,
-    FAMILY_HASH,   FAMILY_SET,    FAMILY_SET,    FAMILY_ZSET,   FAMILY_ZSET,
-    FAMILY_LEX,    FAMILY_GEO,    FAMILY_GEO,    FAMILY_STREAM, FAMILY_STREAM};
+    FAMILY_STRING, FAMILY_STRING, FAMILY_STRING, FAMILY_STRING, FAMILY_BITS, FAMILY_BITS,
+    FAMILY_LOCK,   FAMILY_LIST,   FAMILY_LIST,   FAMILY_HASH,   FAMILY_HASH, FAMILY_SET,
+    FAMILY_SET,    FAMILY_ZSET,   FAMILY_ZSET,   FAMILY_LEX,    FAMILY_GEO,  FAMILY_GEO,
+    FAMILY_STREAM, FAMILY_STREAM, FAMILY_JSON};
 
 static const struct command *command_of(const struct form *form)
 {
@@ -91,7 +91,8 @@ static void add_key(struct expansion *to, char letter)
     for (;;) {
         const uint32_t name = mixed_below(mixed, MIXED_NAMES);
         const bool is_used = (mixed->generator.used_names >> name & 1) != 0;
-        if (letter == name_letters[name] ||
+        const bool is_json = (mixed->generator.json_names >> name & 1) != 0;
+        if (letter == name_letters[name] || (letter == 'J' && is_json) ||
             (is_used && (letter == 'K' || (letter == 'D' && name_letters[name] != 'Y')))) {
             add_name(to, name);
             return;
@@ -130,6 +131,25 @@ static void add_value(struct expansion *to, bool is_unique)
                                       : mixed_below(to->mixed, 12);
     buf_printf(&text, "%s%u", is_unique ? "v" : "", number);
     pad(&text, sizes[number % (sizeof sizes / sizeof sizes[0])], number + number / 16);
+    add(to->part, buf_slice(&text));
+    buf_close(&text);
+}
+
+/* The members suit a search index. The padding varies how the document is stored. */
+static void add_document(struct expansion *to)
+{
+    static const char *const words[] = {"red", "green", "fox", "forest"};
+    struct mixed *mixed = to->mixed;
+    struct buf text = {0};
+    const uint32_t id = ++mixed->generator.value_count;
+    const uint32_t bits = mixed_below(mixed, 1u << 12);
+    buf_printf(&text, "{\"id\": %u, \"tag\": \"%c\", \"n\": %u, \"text\": \"%s %s\", ", id,
+               (char)('a' + bits % 3), mixed_below(mixed, 10), words[bits / 4 % 4],
+               words[bits / 16 % 4]);
+    buf_printf(&text, "\"v\": [%u, %u.5], \"on\": true, \"list\": [1, 2, 3], \"pad\": \"",
+               bits / 64 % 8, bits / 512);
+    pad(&text, id % 8 == 0 ? 700 : 0, id / 8);
+    buf_text(&text, "\"}");
     add(to->part, buf_slice(&text));
     buf_close(&text);
 }
@@ -213,6 +233,9 @@ static void add_other(struct expansion *to, char letter)
     case 'l': add_member(to, mixed_below(mixed, 2) == 0 ? "[" : "("); break;
     case 'v': add_value(to, true); break;
     case 'u': add_value(to, false); break;
+    case 'j': add_document(to); break;
+    case 'z':
+    case 'h': add(part, slice_text(mixed_search_query(mixed, letter == 'h'))); break;
     case 'n': add_number(part, "", 1 + mixed_below(mixed, 4)); break;
     case 'i': add_number(part, "", (int64_t)mixed_below(mixed, 11) - 5); break;
     case 'f':
@@ -272,7 +295,7 @@ void mixed_form_expand(struct mixed *mixed, struct mixed_part *part, const char 
     CHECK(part->command != NULL);
     for (const char *word = words; *word != 0; word += strspn(word, " ")) {
         const size_t size = strcspn(word, " ");
-        if (word[0] != '$') {
+        if (word[0] != '$' || size == 1 || word[1] == '.') { /* The latter two are JSON paths. */
             add(part, slice_of(word, size));
         } else if (strchr(name_letters, word[1]) != NULL || word[1] == 'K' || word[1] == 'D') {
             add_key(&to, word[1]);
@@ -343,6 +366,14 @@ static void choose_names(struct mixed *mixed)
         if ((mixed->features.families >> name_families[i] & 1) != 0)
             generator->used_names |= 1u << i;
     }
+    /* A set of keys has room for only one name of its own, so JSON borrows those of omitted families. */
+    for (uint32_t i = 0; i < MIXED_NAMES && (mixed->features.families >> FAMILY_JSON & 1) != 0;
+         i++) {
+        const bool is_spare = (generator->used_names >> i & 1) == 0 &&
+                              strchr("PGX", name_letters[i]) != NULL;
+        if (is_spare || name_letters[i] == 'J') generator->json_names |= 1u << i;
+    }
+    generator->used_names |= generator->json_names;
 }
 
 static void choose_weights(struct mixed *mixed)
@@ -365,7 +396,7 @@ static void choose_weights(struct mixed *mixed)
 static void make_payloads(struct mixed *mixed)
 {
     static const char *const commands[MIXED_PAYLOADS] = {"SET $k $u", "RPUSH $k $V", "HSET $k $p",
-                                                         "ZADD $k $s"};
+                                                         "ZADD $k $s", "JSON.SET $k $ $j"};
     struct slice args[MIXED_ARGS_MAX];
     for (uint32_t i = 0; i < MIXED_PAYLOADS; i++) {
         struct mixed_part part = {0};

@@ -10,14 +10,14 @@
 #include "storage/base/bytes.h"
 
 /* A key's number is its database times MIXED_NAMES plus its name. A set of keys has a bit for each number. */
-#define MIXED_NAMES 20u
+#define MIXED_NAMES 21u
 #define MIXED_DATABASES 3u
 #define MIXED_KEYS (MIXED_NAMES * MIXED_DATABASES)
 #define MIXED_ALL_KEYS ((UINT64_C(1) << MIXED_KEYS) - 1)
 #define MIXED_MEMBERS_MAX 200u
 #define MIXED_ARGS_MAX 512u
 #define MIXED_FORMS_MAX 400u
-#define MIXED_PAYLOADS 4u
+#define MIXED_PAYLOADS 5u
 #define MIXED_TIMER_FIRST_S 1000
 #define MIXED_LONG_TTL_S 100000 /* Long TTLs are multiples of this. */
 
@@ -34,8 +34,10 @@ enum mixed_family {
     FAMILY_LEX,
     FAMILY_GEO,
     FAMILY_STREAM,
+    FAMILY_JSON,
     FAMILY_KEY, /* This and the following have no keys of their own. */
     FAMILY_SCAN,
+    FAMILY_SEARCH,
     FAMILY_FLUSH,
     FAMILY_ACL,
     FAMILY_SERVER,
@@ -62,6 +64,7 @@ enum mixed_check {
     CHECK_DEADLINE_MS,
     CHECK_LISTING, /* Keys of the database. */
     CHECK_COUNT,   /* Their number. */
+    CHECK_SEARCH,  /* What a scan of them finds (mixed_search.c). */
     CHECK_ONCE, /* KV.ONCE inside MULTI: exactly, unless it is rejected because its key is in another shard. */
     /* The reference does not execute the following. */
     CHECK_SUCCEEDS, /* The reply is no error. */
@@ -100,6 +103,7 @@ struct mixed_generator {
     uint32_t weights[MIXED_FORMS_MAX];
     uint32_t weight_sum;
     uint32_t used_names; /* A bit for each name of the seed's families. */
+    uint32_t json_names; /* Likewise for those that hold documents. */
     struct buf payloads[MIXED_PAYLOADS];
     struct buf timers; /* struct mixed_timer */
     uint32_t long_count, value_count;

@@ -200,6 +200,17 @@ void mixed_sweep_configure(struct sim_node *node);
 void mixed_sweep_start(struct mixed *mixed);
 void mixed_sweep_close(struct mixed *mixed);
 
+/* ---- mixed_search.c -------------------------------------------------------------------------- */
+
+/* Appends the command that creates the index `docs` or `hashes`. */
+void mixed_search_definition(const struct mixed *mixed, bool is_of_hashes, struct buf *line);
+const char *mixed_search_query(struct mixed *mixed, bool is_of_hashes);
+/* Compares the @reply of the search @args with the reference. Adds to @hidden the keys that must have expired by
+ * @end_ms for it to be correct. */
+bool mixed_search_is_right(struct mixed *mixed, const struct mixed_part *part,
+                           const struct slice *args, const struct resp_node *reply, uint64_t end_ms,
+                           uint64_t *hidden);
+
 /* ---- mixed_order.c --------------------------------------------------------------------------- */
 
 void mixed_order_start(struct mixed *mixed);

@@ -33,7 +33,8 @@ static bool is_named(const struct command *command, const char *name)
 static bool locks_database(const struct command *command, enum mixed_check check,
                            enum mixed_wrapper wrapper)
 {
-    return check == CHECK_FLUSH || command->query == QUERY_RANGE ||
+    return check == CHECK_FLUSH || command->query == QUERY_RANGE || traits_is_search(command) ||
+           command->plan == PLAN_SEARCH_DROP ||
            ((command->flags & CMD_SCANS) != 0 && wrapper != MIXED_ALONE);
 }
 
@@ -52,7 +53,8 @@ static bool fits(const struct command *command, enum mixed_check check, const vo
     if (is_named(command, "swapdb")) return request->is_last;
 
     if (command->kind == COMMAND_KV_TXN) return wrapper == MIXED_MULTI || wrapper == MIXED_ONCE;
-    if (wrapper == MIXED_SCRIPT) return strncmp(command->name, "kv.", strlen("kv.")) != 0;
+    if (wrapper == MIXED_SCRIPT)
+        return strncmp(command->name, "kv.", strlen("kv.")) != 0 && !traits_is_search(command);
     if (check == CHECK_GET_ANY) return request->only_reads; /* It needs a committed revision. */
     return (command->flags & CMD_SCANS) == 0 || (request->only_reads && wrapper == MIXED_MULTI);
 }

@@ -1,0 +1,189 @@
+/* cmd_search.c - the search commands, except FT.DROPINDEX (node/transactions/cmd_search_drop.c). */
+#include "node/commands/data/cmd_search.h"
+
+#include "node/search/search.h"
+#include "node/search/words.h"
+#include "node/shard/eval_reserved.h"
+#include "node/shard/shard.h"
+#include "storage/base/hash.h"
+
+#define INDEXES_MAX 512u /* Of one database. Each write compares its key with their prefixes. */
+
+/* ---- definitions ----------------------------------------------------------------------------- */
+
+/* Counts the applied indexes of the database, and appends their names unless @out is NULL. */
+static uint64_t list_indexes(const struct eval *eval, struct buf *out)
+{
+    struct buf key = {0};
+    struct keydir_cursor cursor;
+    uint64_t count = 0;
+    const struct slice prefix = schema_key(&key, eval->selected, slice_text(""));
+    for (const struct keydir_entry *entry =
+             keydir_seek(store_keys(eval->shard->store), prefix, &cursor);
+         entry != NULL && words_has_prefix(keydir_entry_key(entry), prefix);
+         entry = keydir_next(&cursor), count++) {
+        if (out != NULL) resp_put_bulk(out, schema_key_name(keydir_entry_key(entry)));
+    }
+    buf_close(&key);
+    return count;
+}
+
+void cmd_ft_list(struct eval *eval)
+{
+    resp_put_set(eval->out, list_indexes(eval, NULL), eval->protocol);
+    (void)list_indexes(eval, eval->out);
+}
+
+/* In Redis, a flush drops the indexes, and test suites then create them again. Here it keeps them, so that undoing the
+ * flush restores everything. Both work if such an index may be replaced. */
+static bool is_replaceable(struct eval *eval, struct item *item)
+{
+    struct slice stored;
+    if (!eval_value(eval, item, &stored)) return false;
+    struct reader reader = reader_of(stored);
+    (void)reader_u8(&reader);
+    const uint64_t created_index = reader_u64(&reader);
+    return revision_index(store_flush_revision(eval->shard->store, eval->database)) >
+               created_index ||
+           eval_error(eval, "ERR Index already exists");
+}
+
+static void create(struct eval *eval, struct slice key, struct slice definition)
+{
+    /* Earlier definitions are applied, but a flush may be in flight. */
+    eval->is_applied = false;
+    struct item item = eval_reserved_find(eval, key);
+    if (item.exists && !is_replaceable(eval, &item)) return;
+    if (!item.exists && list_indexes(eval, NULL) >= INDEXES_MAX) {
+        eval_errorf(eval, "TOOBIG a database has at most %u search indexes: drop one", INDEXES_MAX);
+    } else if (!eval_reserved_room(eval, !item.exists, definition.size)) {
+        eval_error(eval, "TOOBIG scripts, functions, users and search indexes take too much space: "
+                         "delete some of them");
+    } else {
+        eval_put(eval, key, definition, 0, &item);
+        eval_ok(eval);
+    }
+}
+
+void cmd_ft_create(struct eval *eval)
+{
+    char error[ARGUMENTS_ERROR_SIZE];
+    struct arena arena = {0};
+    struct schema schema;
+    uint64_t size = 0;
+    for (uint32_t i = 2; i < eval->count; i++) size += sizeof(uint32_t) + eval->args[i].size;
+    if (eval->args[1].size == 0 || eval->args[1].size > SCHEMA_NAME_SIZE_MAX ||
+        size > SCHEMA_SIZE_MAX) {
+        eval_errorf(eval,
+                    "TOOBIG the name of an index has 1 to %u bytes, and its definition at most %u",
+                    SCHEMA_NAME_SIZE_MAX, SCHEMA_SIZE_MAX);
+        return;
+    }
+    struct buf *definition = arena_buf(&arena);
+    work_charge(&eval->shard->work, size / 64);
+    /* A flush that is in flight precedes it. */
+    schema_encode(eval->args + 2, eval->count - 2, store_last_index(eval->shard->store) + 1,
+                  definition);
+    if (!schema_parse(&(struct document_context){.arena = &arena}, buf_slice(definition), &schema,
+                      error)) {
+        eval_error(eval, error);
+    } else if (eval_allows_json(eval)) {
+        create(eval, schema_key(arena_buf(&arena), eval->selected, eval->args[1]),
+               buf_slice(definition));
+    }
+    arena_close(&arena, &eval->shard->jobs.to_free);
+}
+
+/* ---- a database in one shard ----------------------------------------------------------------- */
+
+/* Also FT.AGGREGATE. */
+void cmd_ft_search(struct eval *eval)
+{
+    struct search search;
+    struct search_rows rows;
+    if (!search_open(&search, eval, eval->selected, eval->args[1]) ||
+        !search_parse(&search, eval->args, eval->count))
+        task_fail(eval, search.error);
+    search_acquire(&search);
+    search_rows_open(&rows, eval, &search.request);
+    search_select(&search, NULL, &rows);
+    search_rows_finish(&rows);
+    search_load_fields(&search, &rows);
+    search_rows_reply(&rows, eval->out, eval->protocol);
+    search_release(&search);
+}
+
+void cmd_ft_info(struct eval *eval)
+{
+    struct search search;
+    struct buf *state = task_buf(eval);
+    if (!search_open(&search, eval, eval->selected, eval->args[1])) task_fail(eval, search.error);
+    search_await_writes(&search);
+    search_info_encode(&search, state);
+    if (!search_info_reply(&search, buf_slice(state), eval->out, eval->protocol))
+        task_fail(eval, search.error);
+}
+
+/* ---- one shard of a split database ----------------------------------------------------------- */
+
+static void count_or_select(struct search *search, bool is_count, struct buf *result)
+{
+    struct eval *eval = search->eval;
+    const struct slice given = eval->args[4];
+    struct search_rows rows;
+    if (!search_parse(search, eval->args + SEARCH_SHARD_COMMAND_AT,
+                      eval->count - SEARCH_SHARD_COMMAND_AT))
+        task_fail(eval, search->error);
+    const uint64_t size = search_statistics_count(&search->request.query) * sizeof(uint64_t);
+    uint64_t *statistics = memset(task_alloc(eval, size), 0, size);
+    if (given.size == size) memcpy(statistics, given.data, size);
+    search_acquire(search);
+    if (is_count) {
+        search_count(search, statistics);
+        buf_append(result, statistics, size);
+        return;
+    }
+    search_rows_open(&rows, eval, &search->request);
+    search_select(search, statistics, &rows);
+    search_load_fields(search, &rows);
+    search_rows_encode(&rows, result);
+}
+
+void cmd_search_shard_read(struct eval *eval)
+{
+    struct search search;
+    struct buf *result = task_buf(eval);
+    const uint8_t step = eval->args[1].size == 1 ? eval->args[1].data[0] : 0;
+    const bool is_query = step == CMD_SEARCH_COUNT || step == CMD_SEARCH_SELECT;
+    if (eval->write_set == NULL || eval->args[2].size != sizeof(uint64_t) ||
+        (is_query && eval->count < SEARCH_SHARD_COMMAND_AT + 3))
+        task_fail(eval, "ERR syntax error");
+    if (!search_open(&search, eval, eval->selected, eval->args[SEARCH_SHARD_COMMAND_AT + 1]) ||
+        hash64(search.definition.data, search.definition.size) != get_u64(eval->args[2].data)) {
+        resp_put_null(eval->out, eval->protocol);
+        return;
+    }
+    search.user = &eval->args[3];
+    if (is_query) {
+        count_or_select(&search, step == CMD_SEARCH_COUNT, result);
+    } else if (step == CMD_SEARCH_INFO) {
+        search_await_writes(&search);
+        search_info_encode(&search, result);
+    } else {
+        search_await_build(&search);
+    }
+    search_release(&search);
+    task_work(eval, result->size / 512);
+    resp_put_bulk(eval->out, buf_slice(result));
+}
+
+void cmd_search_shard_delete(struct eval *eval)
+{
+    struct search search;
+    if (eval->write_set == NULL) task_fail(eval, "ERR syntax error");
+    if (!search_open(&search, eval, eval->selected, eval->args[1])) task_fail(eval, search.error);
+    search_acquire(&search);
+    search_delete_documents(&search);
+    search_release(&search);
+    eval_ok(eval);
+}

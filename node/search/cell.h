@@ -1,0 +1,36 @@
+/* cell.h - a value that rows are sorted by, or that FT.AGGREGATE computes. */
+#ifndef KV_SEARCH_CELL_H
+#define KV_SEARCH_CELL_H
+
+#include "storage/base/bytes.h"
+
+#define CELL_TEXT_SIZE 32u
+
+/* In sort order. */
+enum cell_kind { CELL_NUMBER, CELL_TEXT, CELL_LIST, CELL_NONE };
+
+struct cell {
+    enum cell_kind kind;
+    double number;     /* Never NaN. */
+    struct slice text; /* Of a list: its cells, which are numbers and text. */
+};
+
+static inline struct cell cell_none(void)
+{
+    return (struct cell){.kind = CELL_NONE};
+}
+/* NaN gives no value. */
+struct cell cell_number(double number);
+static inline struct cell cell_text(struct slice text)
+{
+    return (struct cell){.kind = CELL_TEXT, .text = text};
+}
+
+/* The value of a number, or of text that is one; otherwise NaN. */
+double cell_as_number(const struct cell *cell);
+/* The text, or the number with 12 significant digits as in Redis; otherwise empty. */
+struct slice cell_as_text(const struct cell *cell, char room[CELL_TEXT_SIZE]);
+/* A total order, apart from lists, which are all equal. A missing value comes last in both directions. */
+int cell_compare(const struct cell *a, const struct cell *b, bool is_descending);
+
+#endif

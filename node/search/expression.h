@@ -1,0 +1,35 @@
+/* expression.h - the expressions of APPLY and FILTER in FT.AGGREGATE: numbers, strings, properties, arithmetic,
+ * comparisons, logic, and a few functions of one argument. */
+#ifndef KV_SEARCH_EXPRESSION_H
+#define KV_SEARCH_EXPRESSION_H
+
+#include "node/json/document.h"
+#include "node/search/arguments.h"
+#include "node/search/cell.h"
+
+#define EXPRESSION_SIZE_MAX (64u * 1024u)
+
+struct expression_step {
+    uint8_t operation;
+    bool is_property; /* Its constant is then the name, and the caller sets `slot`. */
+    uint32_t slot;
+    struct cell constant;
+};
+
+/* In postfix order. */
+struct expression {
+    struct expression_step *steps;
+    uint32_t count;
+    struct cell *stack;
+    struct buf *scratch;
+};
+
+/* @expression borrows from @text and the arena. False: @error has the reply. */
+bool expression_parse(const struct document_context *context, struct slice text,
+                      struct expression *expression, char error[ARGUMENTS_ERROR_SIZE]);
+/* Arithmetic on anything but numbers gives no value, and a comparison with no value is false, except for !=. */
+struct cell expression_evaluate(const struct document_context *context,
+                                const struct expression *expression, const struct cell *row);
+bool expression_is_true(const struct cell *cell);
+
+#endif

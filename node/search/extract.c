@@ -1,0 +1,244 @@
+#include "node/search/extract.h"
+
+#include "node/search/words.h"
+#include "node/types/score.h"
+
+#define SORT_TEXT_SIZE_MAX 128u
+#define DIMENSIONS_PER_UNIT 64u
+
+static const struct schema_field *field_of(const struct extract *extract)
+{
+    return &extract->schema->fields[extract->field];
+}
+
+static struct search_value *value_of(const struct extract *extract)
+{
+    return &extract->draft->head->values[extract->field];
+}
+
+void extract_begin(struct extract *extract, uint64_t expiry_ms)
+{
+    struct search_draft *draft = extract->draft;
+    const uint64_t size = sizeof *draft->head +
+                          extract->schema->field_count * sizeof(struct search_value);
+    draft->head = memset(arena_alloc(extract->context->arena, size), 0, size);
+    draft->head->expiry_ms = expiry_ms;
+    draft->data.size = draft->terms.size = 0;
+    extract->failure = NULL;
+}
+
+/* ---- occurrences ----------------------------------------------------------------------------- */
+
+/* Returns the offset of the term, which the caller appends. */
+static uint64_t begin_occurrence(const struct extract *extract)
+{
+    buf_u16(&extract->draft->terms, 0);
+    return extract->draft->terms.size;
+}
+
+static void end_occurrence(struct extract *extract, uint64_t begin)
+{
+    struct search_draft *draft = extract->draft;
+    search_term_end(&draft->terms, begin);
+    put_u16(draft->terms.data + begin - sizeof(uint16_t), (uint16_t)(draft->terms.size - begin));
+    value_of(extract)->count++;
+    if (++draft->head->occurrence_count > SEARCH_OCCURRENCES_MAX)
+        extract->failure = "the document has more than 2,000,000 words, tags and numbers";
+}
+
+static void add_term(struct extract *extract, struct slice text, uint32_t flags)
+{
+    struct buf *terms = &extract->draft->terms;
+    const bool is_word = field_of(extract)->kind == SCHEMA_TEXT;
+    const uint64_t begin = begin_occurrence(extract);
+    (void)search_term_begin(terms, extract->field);
+    words_append(extract->context, terms, text, flags);
+    words_charge(extract->context, 1 + text.size / 128);
+    if (is_word && schema_is_stop_word(extract->schema, slice_of(terms->data + begin + 1,
+                                                                 terms->size - begin - 1))) {
+        terms->size = begin - sizeof(uint16_t);
+        return;
+    }
+    extract->draft->head->word_count += is_word;
+    end_occurrence(extract, begin);
+}
+
+static void add_words(struct extract *extract, struct slice text)
+{
+    if (value_of(extract)->count > 0) end_occurrence(extract, begin_occurrence(extract));
+    if (text.size == 0) add_term(extract, text, 0);
+    for (struct slice word; extract->failure == NULL && words_next(extract->context, &text, &word);)
+        add_term(extract, word, WORDS_UNESCAPE | WORDS_FOLD);
+}
+
+static void add_tags(struct extract *extract, struct slice text)
+{
+    const struct schema_field *field = field_of(extract);
+    const uint32_t flags = schema_has(field, SCHEMA_CASESENSITIVE) ? 0 : WORDS_FOLD;
+    while (extract->failure == NULL) {
+        const uint8_t *end = field->separator.size > 0 && text.size > 0
+                                 ? memchr(text.data, field->separator.data[0], text.size)
+                                 : NULL;
+        const uint64_t size = end != NULL ? (uint64_t)(end - text.data) : text.size;
+        add_term(extract, words_trim(slice_of(text.data, size)), flags);
+        if (end == NULL) return;
+        text = slice_of(end + 1, text.size - size - 1);
+    }
+}
+
+/* ---- values ---------------------------------------------------------------------------------- */
+
+/* Marks the field as present. True for its first value, whose data the caller may append before end_data(). */
+static bool begin_value(const struct extract *extract)
+{
+    struct search_value *value = value_of(extract);
+    struct buf *data = &extract->draft->data;
+    if (value->is_present) return false;
+    while (data->size % 8 != 0) buf_u8(data, 0);
+    value->is_present = true;
+    value->first = extract->draft->head->occurrence_count;
+    value->offset = (uint32_t)data->size;
+    return true;
+}
+
+static void end_data(const struct extract *extract)
+{
+    struct search_value *value = value_of(extract);
+    value->size = (uint32_t)(extract->draft->data.size - value->offset) & 0x3FFFFFFFu;
+    value->has_data = true;
+}
+
+void extract_sort_text(const struct document_context *context, const struct schema_field *field,
+                       struct slice text, struct buf *out)
+{
+    const bool folds = schema_has(field, SCHEMA_SORTABLE) && !schema_has(field, SCHEMA_UNF) &&
+                       !schema_has(field, SCHEMA_CASESENSITIVE);
+    words_append(context, out, text, folds ? WORDS_FOLD : 0);
+}
+
+static void add_text(struct extract *extract, struct slice text)
+{
+    const struct schema_field *field = field_of(extract);
+    if (begin_value(extract) && text.size <= SORT_TEXT_SIZE_MAX) {
+        extract_sort_text(extract->context, field, text, &extract->draft->data);
+        end_data(extract);
+    }
+    if (schema_has(field, SCHEMA_NOINDEX)) return;
+    (field->kind == SCHEMA_TEXT ? add_words : add_tags)(extract, text);
+}
+
+static void add_number(struct extract *extract, double number)
+{
+    if (begin_value(extract)) {
+        buf_append(&extract->draft->data, &number, sizeof number);
+        end_data(extract);
+    }
+    if (schema_has(field_of(extract), SCHEMA_NOINDEX)) return;
+    const uint64_t begin = begin_occurrence(extract);
+    search_term_number(&extract->draft->terms, extract->field, number);
+    end_occurrence(extract, begin);
+}
+
+/* Returns the space for the field's vector; NULL after a failure. */
+static float *add_vector(struct extract *extract)
+{
+    const uint32_t dimensions = field_of(extract)->vector.dimensions;
+    if (!begin_value(extract)) {
+        extract->failure = "the path matches several vectors, which is not supported";
+        return NULL;
+    }
+    words_charge(extract->context, 1 + dimensions / DIMENSIONS_PER_UNIT);
+    float *vector = (void *)buf_extend(&extract->draft->data, dimensions * sizeof *vector);
+    end_data(extract);
+    return vector;
+}
+
+void extract_hash_field(struct extract *extract, uint32_t number, struct slice value,
+                        uint64_t expiry_ms)
+{
+    double parsed = 0;
+    extract->field = number;
+    const struct schema_field *field = field_of(extract);
+    value_of(extract)->expiry_ms = expiry_ms;
+    if (field->kind == SCHEMA_VECTOR) {
+        float *vector = add_vector(extract);
+        if (vector != NULL && !vector_decode(&field->vector, value, vector))
+            extract->failure = "the vector has the wrong size, or an element that is not finite";
+    } else if (field->kind != SCHEMA_NUMERIC) {
+        add_text(extract, value);
+    } else if (score_parse(value, &parsed)) {
+        add_number(extract, parsed);
+    } else {
+        extract->failure = "the value is not a number";
+    }
+}
+
+/* ---- JSON ------------------------------------------------------------------------------------ */
+
+static bool is_number(struct slice value)
+{
+    const enum document_kind kind = document_kind_of(value);
+    return kind == DOCUMENT_INTEGER || kind == DOCUMENT_NUMBER;
+}
+
+static void add_json_vector(struct extract *extract, struct slice array)
+{
+    const struct vector_format *format = &field_of(extract)->vector;
+    float *vector = add_vector(extract);
+    if (vector == NULL) return;
+    extract->failure = "the value is not an array of DIM finite numbers";
+    if (document_kind_of(array) != DOCUMENT_ARRAY) return;
+    struct document_iterator iterator = document_iterate(array);
+    uint32_t count = 0;
+    for (struct slice element; document_next(extract->context, &iterator, NULL, &element);) {
+        if (count == format->dimensions || !is_number(element)) return;
+        vector[count++] = (float)document_number(element);
+        words_charge(extract->context, 1);
+    }
+    if (count == format->dimensions && vector_prepare(format, vector)) extract->failure = NULL;
+}
+
+static void add_json_scalar(struct extract *extract, struct slice value)
+{
+    const enum schema_kind wanted = field_of(extract)->kind;
+    const enum document_kind kind = document_kind_of(value);
+    words_charge(extract->context, 1);
+    if (kind == DOCUMENT_NULL) return;
+    if (wanted == SCHEMA_NUMERIC && is_number(value)) {
+        add_number(extract, document_number(value));
+    } else if (wanted != SCHEMA_NUMERIC && kind == DOCUMENT_STRING) {
+        add_text(extract, document_string(extract->context, value));
+    } else if (wanted == SCHEMA_TAG && kind == DOCUMENT_BOOLEAN) {
+        add_text(extract, value);
+    } else {
+        extract->failure = wanted == SCHEMA_NUMERIC ? "the value is not a number"
+                                                    : "the value is not a string";
+    }
+}
+
+static void add_json(struct extract *extract, struct slice value)
+{
+    const enum document_kind kind = document_kind_of(value);
+    if (kind != DOCUMENT_NULL && field_of(extract)->kind == SCHEMA_VECTOR) {
+        add_json_vector(extract, value);
+    } else if (kind != DOCUMENT_ARRAY) {
+        add_json_scalar(extract, value);
+    } else {
+        struct document_iterator iterator = document_iterate(value);
+        while (extract->failure == NULL && document_next(extract->context, &iterator, NULL, &value))
+            add_json_scalar(extract, value);
+    }
+}
+
+void extract_json(struct extract *extract, struct slice text)
+{
+    for (uint32_t number = 0; number < extract->schema->field_count && extract->failure == NULL;
+         number++) {
+        extract->field = number;
+        const struct jsonpath_matches matches = jsonpath_select(extract->context,
+                                                                field_of(extract)->path, text);
+        if (matches.exceeds_limit) extract->failure = "the path has too many matches";
+        for (uint64_t i = 0; i < matches.count && extract->failure == NULL; i++)
+            add_json(extract, matches.values[i]);
+    }
+}

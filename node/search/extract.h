@@ -1,0 +1,28 @@
+/* extract.h - turns the values of a key into the draft of a document (search_index.h). */
+#ifndef KV_SEARCH_EXTRACT_H
+#define KV_SEARCH_EXTRACT_H
+
+#include "node/search/search_index.h"
+
+struct extract {
+    const struct document_context *context;
+    const struct schema *schema;
+    struct search_draft *draft;
+    /* Why the key does not fit the schema, and in which field. As in Redis, such a key is not indexed at all. */
+    const char *failure;
+    uint32_t field;
+};
+
+/* Empties the draft, whose head then lies in the arena. */
+void extract_begin(struct extract *extract, uint64_t expiry_ms);
+/* Adds @value, of a hash, as the field @number. Call in the order of the schema. */
+void extract_hash_field(struct extract *extract, uint32_t number, struct slice value,
+                        uint64_t expiry_ms);
+/* Adds all fields from the JSON @text. */
+void extract_json(struct extract *extract, struct slice text);
+
+/* Appends the form of @text by which @field sorts. */
+void extract_sort_text(const struct document_context *context, const struct schema_field *field,
+                       struct slice text, struct buf *out);
+
+#endif

@@ -1,0 +1,433 @@
+#include "node/search/indexer.h"
+
+#include "node/search/indexer_inner.h"
+#include "node/search/words.h"
+#include "node/shard/databases.h"
+#include "node/shard/shard.h"
+#include "node/util/fiber.h"
+#include "node/util/logger.h"
+#include "storage/base/mem.h"
+
+#define SCAN_KEYS 64u
+#define DOCUMENT_UNITS 4u
+#define RETRY_MS 250u
+#define FREE_COUNT 4096u
+#define KEPT_SIZE (256u * KIB) /* Of each buffer, between documents. */
+/* A slice grows by its normal size for so many queued keys, so that the indexer keeps up with the writers. */
+#define BACKLOG_PER_SLICE 256u
+#define SLICES_MAX 8u
+
+#define EACH_INDEX(index, list) LIST_EACH(struct indexer_index, index, list, link)
+
+/* ---- the fiber ------------------------------------------------------------------------------- */
+
+static void charge(void *argument, uint64_t units)
+{
+    struct indexer *indexer = argument;
+    indexer->units -= (int64_t)units;
+    if (indexer->units < 0) fiber_pause(indexer->fiber);
+}
+
+static void end_document(struct indexer *indexer)
+{
+    struct buf *bufs[] = {&indexer->value, &indexer->draft.data, &indexer->draft.terms};
+    if (indexer->current != NULL) indexer->current->is_being_changed = false;
+    indexer->current = NULL;
+    fetch_end(indexer->fetch);
+    indexer->fetch = NULL;
+    arena_close(&indexer->arena, &indexer->core->shard->jobs.to_free);
+    indexer->arena = (struct arena){.room = (uint8_t *)indexer->room,
+                                    .room_size = sizeof indexer->room};
+    for (uint32_t i = 0; i < sizeof bufs / sizeof bufs[0]; i++) {
+        if (bufs[i]->capacity > KEPT_SIZE) buf_close(bufs[i]);
+    }
+}
+
+/* Queues the next few existing keys. */
+static void scan(struct indexer *indexer, struct indexer_index *index)
+{
+    const struct schema *schema = &index->contents.schema;
+    const struct slice prefix = schema->prefixes[index->prefix];
+    struct keydir_cursor cursor;
+    const struct keydir_entry *entry = keydir_seek(
+        store_keydir(indexer->core->shard->store, space_of_keys(index->stored)),
+        index->next_key.size > 0 ? buf_slice(&index->next_key) : prefix, &cursor);
+    index->next_key.size = 0;
+    for (uint32_t i = 0; entry != NULL; i++, entry = keydir_next(&cursor)) {
+        const struct keydir_info info = keydir_info(entry);
+        if (!words_has_prefix(info.key, prefix)) break;
+        if (i == SCAN_KEYS) {
+            buf_append(&index->next_key, info.key.data, info.key.size);
+            return;
+        }
+        index->scanned_count++;
+        if (info.type == schema->type && schema_covers(schema, info.key))
+            search_index_queue(&index->contents, info.key);
+    }
+    index->prefix++;
+}
+
+/* A new index may take what a migration may. Otherwise the leader has admitted the data, and there is some reserve. */
+static bool has_memory(const struct indexer *indexer, const struct indexer_index *index,
+                       uint64_t size)
+{
+    const struct shard *shard = indexer->core->shard;
+    const enum memory_use bulk = eviction_frees_index(&shard->eviction) ? MEMORY_CACHE_BULK
+                                                                        : MEMORY_BULK;
+    const uint64_t own = search_index_size(&index->contents);
+    if (own > index->measured_size) size += own - index->measured_size;
+    return memory_admits(shard, index->is_new && index->is_building ? bulk : MEMORY_STAGED_REMOVAL,
+                         size);
+}
+
+/* The entry waits behind the others, which may free memory. The index stalls once all have been rejected. */
+static void reject(struct indexer *indexer, struct indexer_index *index, enum indexer_stall stall)
+{
+    const struct search_index *contents = &index->contents;
+    const struct slice name = schema_key_name(index->key);
+    if (++index->rejected_count < contents->queued_count - contents->taken_count) return;
+    if (index->stall != stall)
+        logger_write(indexer->core, CONFIG_WARN, "search_index_stalled",
+                     "the search index '%.*s' cannot be updated, and its searches fail: %s",
+                     ARGUMENTS_SHOW(name),
+                     stall == INDEXER_NO_MEMORY
+                         ? "delete keys, drop an index or raise memory-limit"
+                         : "a value cannot be read until its file is repaired");
+    index->stall = stall;
+    index->retry_ms = indexer->core->now_ms + RETRY_MS;
+    index->rejected_count = 0;
+}
+
+static void update(struct indexer *indexer, struct indexer_index *index, struct search_entry *entry)
+{
+    const struct slice key = search_key_of(entry);
+    struct extract extract = {
+        .context = &indexer->context, .schema = &index->contents.schema, .draft = &indexer->draft};
+    const enum err err = indexer_read(indexer, index->stored, key, &extract);
+    const bool has_failed = err == OK && extract.failure != NULL;
+    const bool is_rejected = err == OK && !has_failed
+                                 ? !has_memory(indexer, index, search_index_cost(&indexer->draft))
+                                 : err != OK && err != ERR_NOT_FOUND;
+    if (has_failed) {
+        index->failure = extract.failure;
+        index->failed_field = extract.field;
+        index->failed_key.size = 0;
+        buf_append(&index->failed_key, key.data, key.size);
+    }
+    if (is_rejected) search_index_queue(&index->contents, key);
+    search_index_put(&indexer->context, &index->contents, entry,
+                     err == OK && !has_failed && !is_rejected ? &indexer->draft : NULL, has_failed);
+    if (is_rejected) {
+        reject(indexer, index, err == OK ? INDEXER_NO_MEMORY : INDEXER_UNREADABLE);
+    } else {
+        index->rejected_count = 0;
+        if (index->contents.queue_head == NULL) index->stall = INDEXER_RUNNING;
+    }
+}
+
+static bool is_runnable(const struct indexer *indexer, const struct indexer_index *index)
+{
+    return !indexer_is_current(index) && indexer->core->now_ms >= index->retry_ms &&
+           !jobs_pin(&indexer->core->shard->jobs, index);
+}
+
+static void measure(const struct indexer *indexer)
+{
+    uint64_t size = 0;
+    EACH_INDEX(index, &indexer->indexes) {
+        index->measured_size = search_index_size(&index->contents);
+        size += index->measured_size;
+    }
+    EACH_INDEX(index, &indexer->retired) size += search_index_size(&index->contents);
+    store_set_derived_size(indexer->core->shard->store, size);
+}
+
+/* Serves the first index that has work, and returns false if there is none. */
+static bool step(struct indexer *indexer)
+{
+    EACH_INDEX(index, &indexer->indexes) {
+        if (!is_runnable(indexer, index)) continue;
+        struct search_entry *entry = search_index_take(&index->contents);
+        if (entry != NULL) {
+            indexer->current = index;
+            index->is_being_changed = true;
+            update(indexer, index, entry);
+            end_document(indexer);
+        } else if (index->prefix < index->contents.schema.prefix_count) {
+            scan(indexer, index);
+            indexer->units -= SCAN_KEYS / 2;
+        } else {
+            index->is_building = false;
+        }
+        return true;
+    }
+    return false;
+}
+
+static void run(void *argument)
+{
+    struct indexer *indexer = argument;
+    for (;;) {
+        if (step(indexer)) {
+            charge(indexer, DOCUMENT_UNITS);
+        } else {
+            fiber_pause(indexer->fiber);
+        }
+    }
+}
+
+/* ---- definitions ----------------------------------------------------------------------------- */
+
+static void retire(struct indexer *indexer, struct indexer_index *index)
+{
+    if (indexer->current == index) {
+        end_document(indexer);
+        indexer->fiber = fiber_reuse(indexer->fiber, run, indexer);
+    }
+    list_remove(&index->link);
+    list_append(&indexer->retired, &index->link);
+}
+
+/* True if @index is gone. */
+static bool free_some(struct indexer *indexer, struct indexer_index *index, uint64_t count)
+{
+    struct jobs *jobs = &indexer->core->shard->jobs;
+    if (!search_index_free_some(&index->contents, count)) return false;
+    list_remove(&index->link);
+    jobs_discard_keydir(jobs, index->contents.terms);
+    arena_close(&index->arena, &jobs->to_free);
+    buf_close(&index->next_key);
+    buf_close(&index->failed_key);
+    mem_free(index);
+    return true;
+}
+
+static uint64_t count_keys(const struct keydir *keys, struct slice prefix, struct buf *end)
+{
+    end->size = 0;
+    buf_append(end, prefix.data, prefix.size);
+    memset(buf_extend(end, 8), 0xFF, 8);
+    return keydir_rank(keys, buf_slice(end)) - (prefix.size > 0 ? keydir_rank(keys, prefix) : 0);
+}
+
+/* False if @definition is not valid. */
+static bool add(struct indexer *indexer, struct slice key, struct slice definition, bool is_new)
+{
+    const struct shard *shard = indexer->core->shard;
+    char error[ARGUMENTS_ERROR_SIZE];
+    struct indexer_index *index = mem_zero(sizeof *index + 8 * definition.size + 2 * KIB);
+    struct schema *schema = &index->contents.schema;
+    const struct document_context context = {.arena = &index->arena};
+    index->arena = (struct arena){.room = (uint8_t *)(index + 1),
+                                  .room_size = 8 * definition.size + 2 * KIB};
+    list_append(&indexer->indexes, &index->link);
+    index->key = words_keep(&context, key);
+    index->definition = words_keep(&context, definition);
+    index->stored = databases_stored(shard, schema_key_database(key));
+    index->contents.hash_seed = shard->storage_id;
+    index->is_listed = index->is_building = true;
+    index->is_new = is_new;
+    if (!schema_parse(&context, index->definition, schema, error)) {
+        retire(indexer, index);
+        return false;
+    }
+    const struct keydir *keys = store_keydir(shard->store, space_of_keys(index->stored));
+    for (uint32_t i = 0; i < schema->prefix_count; i++)
+        index->expected_count += count_keys(keys, schema->prefixes[i], &index->next_key);
+    index->next_key.size = 0;
+    return true;
+}
+
+static struct indexer_index *find(const struct indexer *indexer, struct slice key)
+{
+    EACH_INDEX(index, &indexer->indexes) {
+        if (slice_equal(index->key, key)) return index;
+    }
+    return NULL;
+}
+
+static const struct keydir_entry *first_definition(struct store *store,
+                                                   struct keydir_cursor *cursor)
+{
+    const struct keydir_entry *entry = keydir_seek(
+        store_keys(store), slice_of(RESERVED_INDEX, sizeof RESERVED_INDEX - 1), cursor);
+    return entry != NULL && reserved_is_index(keydir_entry_key(entry)) ? entry : NULL;
+}
+
+/* Definitions are few and small, and change rarely, so this may wait for the disk. */
+static void read_definitions(struct indexer *indexer, bool is_opened)
+{
+    struct shard *shard = indexer->core->shard;
+    struct keydir_cursor cursor;
+    bool is_complete = true;
+    EACH_INDEX(index, &indexer->indexes) index->is_listed = false;
+    for (const struct keydir_entry *entry = first_definition(shard->store, &cursor);
+         entry != NULL && reserved_is_index(keydir_entry_key(entry));
+         entry = keydir_next(&cursor)) {
+        const struct slice key = keydir_entry_key(entry);
+        struct indexer_index *index = find(indexer, key);
+        struct slice value;
+        if (store_value(shard->store, entry, &value) != OK) {
+            is_complete = false;
+        } else if (index == NULL || !slice_equal(index->definition, value) ||
+                   index->stored != databases_stored(shard, schema_key_database(key))) {
+            is_complete &= add(indexer, key, value, !is_opened);
+        } else {
+            index->is_listed = true;
+        }
+    }
+    store_changes(shard->store)->spaces = 0;
+    EACH_INDEX(index, &indexer->indexes) {
+        if (index->is_listed)
+            store_changes(shard->store)->spaces |= 1u << space_of_keys(index->stored);
+        if (!index->is_listed) retire(indexer, index);
+    }
+    indexer->definitions_ms = is_complete ? 0 : indexer->core->now_ms + RETRY_MS;
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static void queue_changes(struct indexer *indexer, struct store_changes *changes)
+{
+    for (struct reader reader = reader_of(buf_slice(&changes->keys)); reader.at != reader.end;) {
+        const uint8_t stored = reader_u8(&reader);
+        const struct slice key = reader_sized(&reader);
+        EACH_INDEX(index, &indexer->indexes) {
+            if (index->stored != stored) continue;
+            if (key.size == 0) {
+                retire(indexer, index);
+                changes->has_new_definitions = true;
+            } else if (schema_covers(&index->contents.schema, key)) {
+                search_index_queue(&index->contents, key);
+            }
+        }
+    }
+    changes->keys.size = 0;
+    buf_trim(&changes->keys, KEPT_SIZE);
+}
+
+static struct indexer *create(struct core *core)
+{
+    struct indexer *indexer = mem_zero(sizeof *indexer);
+    indexer->core = core;
+    list_init(&indexer->indexes);
+    list_init(&indexer->retired);
+    indexer->fiber = fiber_reuse(NULL, run, indexer);
+    indexer->context = (struct document_context){&indexer->arena, charge, indexer};
+    end_document(indexer);
+    return indexer;
+}
+
+/* Takes the news of the store. Returns NULL if there has never been an index. */
+static struct indexer *follow(struct core *core)
+{
+    struct store_changes *changes = store_changes(core->shard->store);
+    struct keydir_cursor cursor;
+    if (!changes->is_due) return core->indexer;
+    if (core->indexer == NULL && first_definition(core->shard->store, &cursor) != NULL)
+        core->indexer = create(core);
+    struct indexer *indexer = core->indexer;
+    if (indexer != NULL) {
+        if (changes->is_opened) {
+            EACH_INDEX(index, &indexer->indexes) retire(indexer, index);
+        }
+        queue_changes(indexer, changes);
+        if (changes->is_opened || changes->has_new_definitions ||
+            (indexer->definitions_ms != 0 && core->now_ms >= indexer->definitions_ms))
+            read_definitions(indexer, changes->is_opened);
+    }
+    changes->is_opened = changes->has_new_definitions = false;
+    changes->is_due = indexer != NULL;
+    return indexer;
+}
+
+/* ---- scheduling ------------------------------------------------------------------------------ */
+
+static void run_slice(struct indexer *indexer)
+{
+    uint64_t backlog = 0;
+    EACH_INDEX(index, &indexer->indexes) {
+        if (index->stall == INDEXER_RUNNING)
+            backlog += index->contents.queued_count - index->contents.taken_count;
+    }
+    const uint64_t slices = 1 + backlog / BACKLOG_PER_SLICE;
+    indexer->units = (int64_t)((slices < SLICES_MAX ? slices : SLICES_MAX) *
+                               indexer->core->shard->config->slice_units);
+    (void)fiber_resume(indexer->fiber); /* It never returns. */
+    /* The next slice begins with another index, so that a long build delays no other. */
+    if (indexer->units >= 0 || list_empty(&indexer->indexes)) return;
+    struct list *first = indexer->indexes.next;
+    list_remove(first);
+    list_append(&indexer->indexes, first);
+}
+
+NOINLINE void indexer_turn(struct core *core)
+{
+    struct shard *shard = core->shard;
+    struct indexer *indexer = follow(core);
+    if (indexer == NULL) return;
+    bool has_work = false;
+    bool is_behind = indexer->definitions_ms != 0;
+    EACH_INDEX(index, &indexer->indexes) has_work |= is_runnable(indexer, index);
+    if (has_work || indexer->current != NULL) {
+        run_slice(indexer);
+        core->more |= indexer->units < 0 || indexer->has_waiters;
+        indexer->has_waiters = false;
+    }
+    EACH_INDEX(index, &indexer->retired) {
+        if (jobs_pin(&shard->jobs, index)) continue;
+        (void)free_some(indexer, index, FREE_COUNT); /* The rest follows. */
+        core->more = true;
+        break;
+    }
+    shard->memory.has_search_indexes = !list_empty(&indexer->indexes);
+    shard->memory.is_indexing = false;
+    EACH_INDEX(index, &indexer->indexes) {
+        is_behind |= !indexer_is_current(index);
+        shard->memory.is_indexing |= !index->is_building && index->stall == INDEXER_RUNNING &&
+                                     is_runnable(indexer, index);
+    }
+    measure(indexer);
+    store_changes(shard->store)->is_due = is_behind || !list_empty(&indexer->retired);
+}
+
+void indexer_catch_up(struct core *core)
+{
+    if (!store_changes(core->shard->store)->is_due || core->indexer == NULL ||
+        core->indexer->caught_up_turn == core->stats.turns_total)
+        return;
+    core->indexer->caught_up_turn = core->stats.turns_total;
+    indexer_turn(core);
+}
+
+struct indexer_index *indexer_find(struct core *core, struct slice key)
+{
+    const struct indexer *indexer = follow(core);
+    return indexer != NULL ? find(indexer, key) : NULL;
+}
+
+bool indexer_lacks_definitions(const struct core *core)
+{
+    return core->indexer != NULL && core->indexer->definitions_ms != 0;
+}
+
+void indexer_note_waiter(struct core *core)
+{
+    core->indexer->has_waiters = true;
+}
+
+void indexer_close(struct core *core)
+{
+    struct indexer *indexer = core->indexer;
+    if (indexer == NULL) return;
+    end_document(indexer);
+    EACH_INDEX(index, &indexer->indexes) (void)free_some(indexer, index, UINT64_MAX);
+    EACH_INDEX(index, &indexer->retired) (void)free_some(indexer, index, UINT64_MAX);
+    fiber_destroy(indexer->fiber);
+    buf_close(&indexer->value);
+    buf_close(&indexer->subkey);
+    buf_close(&indexer->draft.data);
+    buf_close(&indexer->draft.terms);
+    mem_free(indexer);
+    core->indexer = NULL;
+}

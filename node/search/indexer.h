@@ -1,0 +1,61 @@
+/* indexer.h - keeps the search indexes of a replica up to date with its applied keys.
+ *
+ * Every replica has all indexes, so a new leader needs no rebuild. They are not stored: a node builds them after each
+ * start, as it builds a new one, by queuing the existing keys. Applying an entry only lists the changed keys
+ * (storage/store_changes.h). The indexer reads their values afterwards, on a fiber, one slice per iteration.
+ *
+ * An index is current when it is built and its queue is empty. It then holds exactly the applied keys that it covers,
+ * including expired and foreign ones. A job that has pinned it (job_pin()) keeps it in that state, and alive. */
+#ifndef KV_SEARCH_INDEXER_H
+#define KV_SEARCH_INDEXER_H
+
+#include "node/search/search_index.h"
+#include "storage/base/list.h"
+#include "storage/store_changes.h"
+
+struct core;
+
+/* Why an index is not being updated. The indexer retries. */
+enum indexer_stall { INDEXER_RUNNING, INDEXER_NO_MEMORY, INDEXER_UNREADABLE };
+
+struct indexer_index {
+    struct search_index contents;
+    struct list link;
+    struct arena arena;
+    struct slice key, definition; /* The reserved key and its value. */
+    uint8_t stored;               /* The stored number of its database. */
+    bool is_listed;               /* Its definition was found by the last pass over all of them. */
+    bool is_being_changed;        /* The fiber is in the middle of a document. */
+    /* The scan of the existing keys, one prefix after the other. */
+    bool is_building;
+    bool is_new; /* It was created while this replica ran, so nothing has made room for it yet. */
+    uint32_t prefix;
+    struct buf next_key; /* Empty at the start of a prefix. */
+    uint64_t scanned_count, expected_count;
+    uint64_t measured_size; /* Its part of store_changes.derived_size. */
+    enum indexer_stall stall;
+    uint64_t retry_ms;
+    uint64_t rejected_count; /* Consecutive entries that went back into the queue. */
+    /* The last key that did not fit the schema. */
+    struct buf failed_key;
+    const char *failure;
+    uint32_t failed_field;
+};
+
+/* Does a slice of the work. Call at the end of an iteration, while store_changes.is_due. */
+void indexer_turn(struct core *core);
+/* The same for a command that needs an index now, at most once per iteration. Not for jobs. */
+void indexer_catch_up(struct core *core);
+/* Returns the index with the reserved @key, or NULL. It is valid until the caller pauses, unless it is pinned. */
+struct indexer_index *indexer_find(struct core *core, struct slice key);
+/* True if some definition could not be read from the disk. */
+bool indexer_lacks_definitions(const struct core *core);
+static inline bool indexer_is_current(const struct indexer_index *index)
+{
+    return !index->is_building && !index->is_being_changed && index->contents.queue_head == NULL;
+}
+/* A command waits for an index, so another iteration must follow the next slice. */
+void indexer_note_waiter(struct core *core);
+void indexer_close(struct core *core);
+
+#endif

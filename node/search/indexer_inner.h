@@ -1,0 +1,38 @@
+/* indexer_inner.h - internals shared by the source files of indexer.h.
+ *
+ *   indexer.c        definitions, changes and scheduling
+ *   indexer_read.c   reads one key into a draft */
+#ifndef KV_SEARCH_INDEXER_INNER_H
+#define KV_SEARCH_INDEXER_INNER_H
+
+#include "node/search/extract.h"
+#include "node/search/indexer.h"
+
+#define INDEXER_ROOM_SIZE (16u * 1024u)
+
+struct indexer {
+    struct core *core;
+    struct list indexes;     /* The next one to be served is first. */
+    struct list retired;     /* Dropped or replaced, and not yet freed. */
+    uint64_t definitions_ms; /* When to read an unreadable definition again; 0: there is none. */
+    uint64_t caught_up_turn;
+    bool has_waiters;
+
+    /* The fiber, and what it holds while it is paused. */
+    struct fiber *fiber;
+    struct indexer_index *current; /* NULL: it is between two documents. */
+    int64_t units;                 /* Left in this slice. */
+    struct document_context context;
+    struct arena arena;
+    struct fetch *fetch;
+    struct search_draft draft;
+    struct buf value, subkey;
+    uint64_t room[INDEXER_ROOM_SIZE / sizeof(uint64_t)];
+};
+
+/* Fills extract.draft from the applied @key, in the stored @database. May pause. ERR_NOT_FOUND: it is absent, or has
+ * another type. Any other error: it cannot be read. */
+enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice key,
+                      struct extract *extract);
+
+#endif

@@ -1,0 +1,136 @@
+/* indexer_read.c - see indexer_inner.h.
+ *
+ * Commands read keys through eval.h, which needs a session and a leader, and hides what has expired. This reads the
+ * applied state as it is. The key may change at any pause. It is then queued again, so a mixed result is never used. */
+#include <sodium.h>
+
+#include "node/search/indexer_inner.h"
+#include "node/search/words.h"
+#include "node/shard/shard.h"
+#include "node/util/fiber.h"
+#include "storage/format/compress.h"
+#include "storage/format/long_name.h"
+#include "storage/store_value.h"
+
+/* Makes @value one that stays valid across pauses. ERR_AGAIN: it is being read. */
+static enum err load(struct indexer *indexer, const struct keydir_entry *entry, struct slice *value)
+{
+    struct shard *shard = indexer->core->shard;
+    const bool is_packed = keydir_info(entry).is_packed;
+    const enum err err = indexer->fetch == NULL || keydir_entry_inline(entry)
+                             ? store_value_now(shard->store, entry, value)
+                             : ERR_AGAIN;
+    if (err != OK && err != ERR_AGAIN) return err;
+    if (err == ERR_AGAIN ||
+        (is_packed ? compress_raw_size(*value) : value->size) > FETCH_UNPACK_NOW_MAX) {
+        fetch_keep_only(&indexer->fetch, entry);
+        return fetch_value(&shard->fetches, &indexer->fetch, shard->store, entry, FETCH_BACKGROUND,
+                           value);
+    }
+    const struct slice stored = *value;
+    indexer->value.size = 0;
+    if (!is_packed) buf_append(&indexer->value, stored.data, stored.size);
+    const enum err unpacked = is_packed ? compress_unpack(stored, &indexer->value) : OK;
+    *value = buf_slice(&indexer->value);
+    return unpacked;
+}
+
+/* The @value is valid until the next call. */
+static enum err get(struct indexer *indexer, uint16_t space, struct slice key, enum key_type type,
+                    struct slice *value, uint64_t *expiry_ms)
+{
+    fetch_end(indexer->fetch);
+    indexer->fetch = NULL;
+    for (;; fiber_pause(indexer->fiber)) {
+        const struct keydir_entry *entry = keydir_find(
+            store_keydir(indexer->core->shard->store, space), key);
+        if (entry == NULL || (!space_has_elements(space) && keydir_info(entry).type != type))
+            return ERR_NOT_FOUND;
+        *expiry_ms = keydir_info(entry).expiry_ms;
+        const enum err err = load(indexer, entry, value);
+        if (err == OK) words_charge(&indexer->context, 1 + value->size / KIB);
+        if (err != ERR_AGAIN) return err;
+    }
+}
+
+/* ---- hashes ---------------------------------------------------------------------------------- */
+
+/* A delta that is being merged has the newer values. @name is what the subkey has. */
+static enum err get_subkey(struct indexer *indexer, uint32_t database,
+                           const struct metadata *metadata, struct slice name,
+                           struct element *element)
+{
+    const uint64_t seed = indexer->core->shard->storage_id;
+    const uint16_t space = space_of_elements(database);
+    struct slice *value = &element->value;
+    enum err err = ERR_NOT_FOUND;
+    if (!element_id_is_none(&metadata->delta))
+        err = get(indexer, space, element_key_name(&indexer->subkey, &metadata->delta, seed, name),
+                  KEY_HASH, value, &element->expiry_ms);
+    if (err == ERR_NOT_FOUND)
+        return get(indexer, space, element_key_name(&indexer->subkey, &metadata->id, seed, name),
+                   KEY_HASH, value, &element->expiry_ms);
+    if (err != OK) return err;
+    if (value->size == 0 || value->data[0] != EFFECT_PUT) return ERR_NOT_FOUND;
+    *value = slice_of(value->data + 1, value->size - 1);
+    return OK;
+}
+
+static enum err get_field(struct indexer *indexer, uint32_t database,
+                          const struct metadata *metadata, struct slice name,
+                          struct element *element)
+{
+    uint8_t reference[LONG_NAME_REFERENCE_SIZE] = LONG_NAME_MAGIC;
+    if ((metadata->flags & METADATA_SUBKEYS) == 0) {
+        for (struct slice rest = metadata->embedded;
+             metadata_element_read(KEY_HASH, &rest, element);) {
+            if (slice_equal(element->name, name)) return OK;
+        }
+        return ERR_NOT_FOUND;
+    }
+    enum err err = long_name_is_reference(name)
+                       ? ERR_NOT_FOUND
+                       : get_subkey(indexer, database, metadata, name, element);
+    if (err != ERR_NOT_FOUND || (metadata->flags & METADATA_LONG_NAMES) == 0) return err;
+    CHECK(crypto_generichash_blake2b(reference + LONG_NAME_MAGIC_SIZE,
+                                     sizeof reference - LONG_NAME_MAGIC_SIZE, name.data, name.size,
+                                     NULL, 0) == 0);
+    err = get_subkey(indexer, database, metadata, slice_of(reference, sizeof reference), element);
+    const uint64_t expiry_ms = element->expiry_ms;
+    if (err == OK && !long_name_decode(element->value, element)) return ERR_CORRUPT;
+    element->expiry_ms = expiry_ms;
+    return err;
+}
+
+static enum err read_hash(struct indexer *indexer, uint32_t database, struct slice value,
+                          struct extract *extract)
+{
+    const struct schema *schema = extract->schema;
+    struct metadata metadata = {0};
+    if (!metadata_decode(value, &metadata)) return ERR_CORRUPT;
+    if ((metadata.flags & METADATA_SUBKEYS) != 0)
+        memcpy(extract->draft->head->field_dues, metadata.dues, sizeof metadata.dues);
+    for (uint32_t i = 0; i < schema->field_count && extract->failure == NULL; i++) {
+        struct element element = {0};
+        const enum err err = get_field(indexer, database, &metadata, schema->fields[i].identifier,
+                                       &element);
+        if (err != OK && err != ERR_NOT_FOUND) return err;
+        if (err == OK) extract_hash_field(extract, i, element.value, element.expiry_ms);
+        words_charge(&indexer->context, 1);
+    }
+    return OK;
+}
+
+enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice key,
+                      struct extract *extract)
+{
+    struct slice value = {0};
+    uint64_t expiry_ms = 0;
+    const enum key_type type = extract->schema->type;
+    const enum err err = get(indexer, space_of_keys(database), key, type, &value, &expiry_ms);
+    if (err != OK) return err;
+    extract_begin(extract, expiry_ms);
+    if (type == KEY_HASH) return read_hash(indexer, database, value, extract);
+    extract_json(extract, value);
+    return OK;
+}

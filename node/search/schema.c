@@ -1,0 +1,306 @@
+#include "node/search/schema.h"
+
+#include <stdlib.h>
+
+#include "node/search/words.h"
+#include "storage/format/reserved.h"
+
+#define VERSION 1u
+#define PREFIXES_MAX 64u
+#define STOP_WORDS_MAX 1024u
+#define VECTOR_ARGUMENTS_MAX 32u
+#define INDEX_PREFIX_SIZE (sizeof RESERVED_INDEX - 1)
+/* Those of Redis, sorted. */
+#define DEFAULT_STOP_WORDS                                                                         \
+    "a an and are as at be but by for if in into is it no not of on or such that the their then "  \
+    "there these they this to was will with"
+#define DEFAULT_STOP_WORD_COUNT 33u
+
+const char *const schema_kind_names[SCHEMA_KINDS] = {"TEXT", "TAG", "NUMERIC", "VECTOR"};
+const char *const schema_flag_names[SCHEMA_FLAGS] = {
+    "CASESENSITIVE",  "SORTABLE",   "UNF",          "NOSTEM",
+    "WITHSUFFIXTRIE", "INDEXEMPTY", "INDEXMISSING", "NOINDEX"};
+
+/* ---- the stored form ------------------------------------------------------------------------- */
+
+struct slice schema_key(struct buf *key, uint32_t database, struct slice name)
+{
+    key->size = 0;
+    buf_append(key, RESERVED_INDEX, INDEX_PREFIX_SIZE);
+    buf_u8(key, (uint8_t)database);
+    buf_append(key, name.data, name.size);
+    return buf_slice(key);
+}
+
+uint32_t schema_key_database(struct slice key)
+{
+    return key.data[INDEX_PREFIX_SIZE] % SPACE_DATABASES;
+}
+
+struct slice schema_key_name(struct slice key)
+{
+    return slice_of(key.data + INDEX_PREFIX_SIZE + 1, key.size - INDEX_PREFIX_SIZE - 1);
+}
+
+void schema_encode(const struct slice *args, uint32_t count, uint64_t created_index,
+                   struct buf *out)
+{
+    buf_u8(out, VERSION);
+    buf_u64(out, created_index);
+    for (uint32_t i = 0; i < count; i++) buf_sized(out, args[i]);
+}
+
+static bool decode(struct arena *arena, struct slice stored, struct schema *schema,
+                   struct arguments *arguments)
+{
+    struct reader reader = reader_of(stored);
+    const uint8_t version = reader_u8(&reader);
+    schema->created_index = reader_u64(&reader);
+    struct reader counter = reader;
+    for (; counter.at != counter.end && !counter.bad; arguments->left++)
+        (void)reader_sized(&counter);
+    if (version != VERSION || counter.bad)
+        return arguments_fail(arguments->error,
+                              "the definition of the index is corrupt, or from a "
+                              "newer release: drop the index and create it again");
+    struct slice *args = arena_alloc(arena, (arguments->left + 1ull) * sizeof *args);
+    for (uint32_t i = 0; i < arguments->left; i++) args[i] = reader_sized(&reader);
+    arguments->at = args;
+    return true;
+}
+
+/* ---- fields ---------------------------------------------------------------------------------- */
+
+/* Consumes one of the @count @names and returns its position, or returns @count. */
+static uint32_t take_name(struct arguments *arguments, const char *const *names, uint32_t count)
+{
+    uint32_t at = 0;
+    while (at < count && !arguments_take(arguments, names[at])) at++;
+    return at;
+}
+
+static bool parse_vector_attribute(struct arguments *list, struct schema_field *field)
+{
+    /* These tune an approximate index. */
+    static const char *const hints[] = {"INITIAL_CAP", "BLOCK_SIZE", "EF_RUNTIME", "EPSILON"};
+    const uint32_t hint_count = sizeof hints / sizeof hints[0];
+    struct vector_format *format = &field->vector;
+    uint64_t count = 0;
+    double unused = 0;
+    if (arguments_take(list, "TYPE")) {
+        format->type = take_name(list, vector_type_names, VECTOR_TYPES);
+        return format->type != VECTOR_TYPES || list->left == 0 ||
+               arguments_reject(list, "The TYPE of a vector");
+    }
+    if (arguments_take(list, "DISTANCE_METRIC")) {
+        format->metric = take_name(list, vector_metric_names, VECTOR_METRICS);
+        return format->metric != VECTOR_METRICS || list->left == 0 ||
+               arguments_reject(list, "DISTANCE_METRIC");
+    }
+    if (arguments_take(list, "DIM")) {
+        if (!arguments_count(list, "DIM", VECTOR_DIMENSIONS_MAX, &count)) return false;
+        format->dimensions = (uint32_t)count;
+        return true;
+    }
+    if (arguments_take(list, "M")) return arguments_count(list, "M", UINT32_MAX, &field->hnsw_m);
+    if (arguments_take(list, "EF_CONSTRUCTION"))
+        return arguments_count(list, "EF_CONSTRUCTION", UINT32_MAX, &field->hnsw_ef_construction);
+    const uint32_t hint = take_name(list, hints, hint_count);
+    return hint < hint_count ? arguments_number(list, hints[hint], &unused)
+                             : arguments_reject(list, "A VECTOR field");
+}
+
+static bool parse_vector(struct arguments *arguments, struct schema_field *field)
+{
+    struct arguments list;
+    field->vector = (struct vector_format){.type = VECTOR_TYPES, .metric = VECTOR_METRICS};
+    field->hnsw_m = 16;
+    field->hnsw_ef_construction = 200;
+    field->is_hnsw = arguments_take(arguments, "HNSW");
+    if (!field->is_hnsw && !arguments_take(arguments, "FLAT") && arguments->left > 0)
+        return arguments_reject(arguments, "A VECTOR field");
+    if (!arguments_list(arguments, "VECTOR", VECTOR_ARGUMENTS_MAX, &list)) return false;
+    while (list.left > 0) {
+        if (!parse_vector_attribute(&list, field)) return false;
+    }
+    if (field->vector.type != VECTOR_TYPES && field->vector.metric != VECTOR_METRICS &&
+        field->vector.dimensions > 0)
+        return true;
+    return arguments_fail(arguments->error, "the vector '%.*s' needs TYPE, DIM and DISTANCE_METRIC",
+                          ARGUMENTS_SHOW(field->name));
+}
+
+static bool parse_modifiers(struct arguments *arguments, struct schema_field *field)
+{
+    for (;;) {
+        const uint32_t flag = take_name(arguments, schema_flag_names, SCHEMA_FLAGS);
+        if (flag < SCHEMA_FLAGS) {
+            field->flags |= 1u << flag;
+        } else if (field->kind == SCHEMA_TEXT && arguments_take(arguments, "WEIGHT")) {
+            if (!arguments_number(arguments, "WEIGHT", &field->weight)) return false;
+        } else if (field->kind == SCHEMA_TAG && arguments_take(arguments, "SEPARATOR")) {
+            if (!arguments_text(arguments, "SEPARATOR", &field->separator)) return false;
+            if (field->separator.size > 1)
+                return arguments_fail(arguments->error, "SEPARATOR must be a single character");
+        } else if (field->kind == SCHEMA_TEXT && arguments->left > 0 &&
+                   slice_equal_fold(*arguments->at, "PHONETIC")) {
+            return arguments_reject(arguments, "FT.CREATE");
+        } else {
+            return true;
+        }
+    }
+}
+
+static bool parse_field(const struct document_context *context, struct arguments *arguments,
+                        const struct schema *schema, struct schema_field *field)
+{
+    char reason[DOCUMENT_ERROR_SIZE];
+    *field = (struct schema_field){.weight = 1,
+                                   .separator = slice_text(schema->type == KEY_HASH ? "," : "")};
+    if (!arguments_text(arguments, "SCHEMA", &field->identifier)) return false;
+    field->name = field->identifier;
+    if (arguments_take(arguments, "AS") && !arguments_text(arguments, "AS", &field->name))
+        return false;
+    if (field->name.size == 0 || field->name.size > SCHEMA_NAME_SIZE_MAX ||
+        field->identifier.size > SCHEMA_NAME_SIZE_MAX)
+        return arguments_fail(arguments->error, "the name of a field must have 1 to %u bytes",
+                              SCHEMA_NAME_SIZE_MAX);
+    if (schema_find(schema, field->name) != SCHEMA_NO_FIELD)
+        return arguments_fail(arguments->error, "Duplicate field in schema - %.*s",
+                              ARGUMENTS_SHOW(field->name));
+    if (schema->type == KEY_JSON) {
+        field->path = jsonpath_parse(context, field->identifier, reason);
+        if (field->path == NULL)
+            return arguments_fail(arguments->error, "Invalid JSONPath '%.*s': %s",
+                                  ARGUMENTS_SHOW(field->identifier), reason);
+    }
+    if (arguments->left == 0)
+        return arguments_fail(arguments->error,
+                              "the field '%.*s' needs a type: TEXT, TAG, NUMERIC or VECTOR",
+                              ARGUMENTS_SHOW(field->name));
+    field->kind = take_name(arguments, schema_kind_names, SCHEMA_KINDS);
+    if (field->kind == SCHEMA_KINDS) return arguments_reject(arguments, "The SCHEMA of FT.CREATE");
+    return (field->kind != SCHEMA_VECTOR || parse_vector(arguments, field)) &&
+           parse_modifiers(arguments, field);
+}
+
+/* ---- options --------------------------------------------------------------------------------- */
+
+static int compare_words(const void *a, const void *b)
+{
+    return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
+}
+
+static void use_default_stop_words(const struct document_context *context, struct schema *schema)
+{
+    struct slice text = slice_text(DEFAULT_STOP_WORDS);
+    schema->stop_words = arena_alloc(context->arena, DEFAULT_STOP_WORD_COUNT * sizeof text);
+    while (schema->stop_word_count < DEFAULT_STOP_WORD_COUNT &&
+           words_next(context, &text, &schema->stop_words[schema->stop_word_count]))
+        schema->stop_word_count++;
+}
+
+static bool parse_stop_words(const struct document_context *context, struct arguments *arguments,
+                             struct schema *schema)
+{
+    struct arguments list;
+    if (schema->has_own_stop_words)
+        return arguments_fail(arguments->error, "STOPWORDS is repeated");
+    if (!arguments_list(arguments, "STOPWORDS", STOP_WORDS_MAX, &list)) return false;
+    struct buf *folded = arena_buf(context->arena);
+    schema->has_own_stop_words = true;
+    schema->stop_word_count = list.left;
+    schema->stop_words = arena_alloc(context->arena, (list.left + 1ull) * sizeof *list.at);
+    for (uint32_t i = 0; i < list.left; i++) {
+        folded->size = 0;
+        words_append(context, folded, list.at[i], WORDS_FOLD);
+        schema->stop_words[i] = words_keep(context, buf_slice(folded));
+    }
+    qsort(schema->stop_words, list.left, sizeof *list.at, compare_words);
+    return true;
+}
+
+static bool parse_option(const struct document_context *context, struct arguments *arguments,
+                         struct schema *schema)
+{
+    struct arguments list;
+    if (arguments_take(arguments, "ON")) {
+        schema->type = arguments_take(arguments, "JSON") ? KEY_JSON : KEY_HASH;
+        return schema->type == KEY_JSON || arguments_take(arguments, "HASH") ||
+               arguments_fail(arguments->error, "ON needs HASH or JSON");
+    }
+    if (arguments_take(arguments, "PREFIX")) {
+        if (schema->prefix_count > 0) return arguments_fail(arguments->error, "PREFIX is repeated");
+        if (!arguments_list(arguments, "PREFIX", PREFIXES_MAX, &list)) return false;
+        schema->prefixes = list.at;
+        schema->prefix_count = list.left;
+        return true;
+    }
+    if (arguments_take(arguments, "STOPWORDS")) return parse_stop_words(context, arguments, schema);
+    if (arguments_take(arguments, "SCORE"))
+        return arguments_number(arguments, "SCORE", &schema->score);
+    /* These only save memory in Redis. */
+    return arguments_take(arguments, "MAXTEXTFIELDS") || arguments_take(arguments, "NOHL") ||
+           arguments_reject(arguments, "FT.CREATE");
+}
+
+bool schema_parse(const struct document_context *context, struct slice stored,
+                  struct schema *schema, char error[ARGUMENTS_ERROR_SIZE])
+{
+    static const struct slice everything = {(const uint8_t *)"", 0};
+    struct arguments arguments = {.error = error};
+    *schema = (struct schema){.type = KEY_HASH, .score = 1};
+    if (!decode(context->arena, stored, schema, &arguments)) return false;
+    while (arguments.left > 0 && !arguments_take(&arguments, "SCHEMA")) {
+        if (!parse_option(context, &arguments, schema)) return false;
+    }
+    if (arguments.left == 0)
+        return arguments_fail(error, "FT.CREATE needs SCHEMA, followed by at least one field");
+    if (schema->prefix_count == 0) {
+        schema->prefixes = &everything;
+        schema->prefix_count = 1;
+    }
+    if (!schema->has_own_stop_words) use_default_stop_words(context, schema);
+    /* A field takes at least two arguments, and one more may fail. */
+    const uint64_t capacity = arguments.left / 2 < SCHEMA_FIELDS_MAX ? arguments.left / 2 + 1
+                                                                     : SCHEMA_FIELDS_MAX;
+    schema->fields = arena_alloc(context->arena, capacity * sizeof *schema->fields);
+    for (; arguments.left > 0; schema->field_count++) {
+        if (schema->field_count == SCHEMA_FIELDS_MAX)
+            return arguments_fail(error, "an index has at most %u fields", SCHEMA_FIELDS_MAX);
+        if (!parse_field(context, &arguments, schema, &schema->fields[schema->field_count]))
+            return false;
+    }
+    return true;
+}
+
+/* ---- lookups --------------------------------------------------------------------------------- */
+
+uint32_t schema_find(const struct schema *schema, struct slice name)
+{
+    for (uint32_t i = 0; i < schema->field_count; i++) {
+        if (slice_equal(schema->fields[i].name, name)) return i;
+    }
+    return SCHEMA_NO_FIELD;
+}
+
+bool schema_covers(const struct schema *schema, struct slice key)
+{
+    for (uint32_t i = 0; i < schema->prefix_count; i++) {
+        if (words_has_prefix(key, schema->prefixes[i]))
+            return !reserved_key(key) && !words_has_prefix(key, slice_text(RESERVED_IMPORT_PREFIX));
+    }
+    return false;
+}
+
+bool schema_is_stop_word(const struct schema *schema, struct slice word)
+{
+    /* The linear search compares few bytes, since most words differ in size. */
+    if (schema->stop_word_count > DEFAULT_STOP_WORD_COUNT)
+        return bsearch(&word, schema->stop_words, schema->stop_word_count, sizeof word,
+                       compare_words) != NULL;
+    for (uint32_t i = 0; i < schema->stop_word_count; i++) {
+        if (slice_equal_short(schema->stop_words[i], word)) return true;
+    }
+    return false;
+}

@@ -1,0 +1,81 @@
+/* schema.h - the definition of a search index: the arguments of FT.CREATE, parsed.
+ *
+ * The log stores the arguments themselves (RESERVED_INDEX in storage/format/reserved.h). */
+#ifndef KV_SEARCH_SCHEMA_H
+#define KV_SEARCH_SCHEMA_H
+
+#include "node/json/jsonpath.h"
+#include "node/search/arguments.h"
+#include "node/search/vector.h"
+#include "storage/format/space.h"
+
+#define SCHEMA_FIELDS_MAX 255u
+#define SCHEMA_NAME_SIZE_MAX 1024u        /* Of an index, a field or a path. */
+#define SCHEMA_SIZE_MAX (64u * 1024u)     /* Of a stored definition. */
+#define SCHEMA_NO_FIELD SCHEMA_FIELDS_MAX /* In place of the number of a field. */
+
+enum schema_kind { SCHEMA_TEXT, SCHEMA_TAG, SCHEMA_NUMERIC, SCHEMA_VECTOR, SCHEMA_KINDS };
+/* In the order of FT.INFO. Only those with a comment have an effect here. */
+enum schema_flag {
+    SCHEMA_CASESENSITIVE, /* Tags keep their case. */
+    SCHEMA_SORTABLE,      /* Sorting ignores case, */
+    SCHEMA_UNF,           /* unless this is set too. */
+    SCHEMA_NOSTEM,
+    SCHEMA_WITHSUFFIXTRIE,
+    SCHEMA_INDEXEMPTY,
+    SCHEMA_INDEXMISSING,
+    SCHEMA_NOINDEX, /* Queries cannot use the field. */
+    SCHEMA_FLAGS,
+};
+extern const char *const schema_kind_names[SCHEMA_KINDS];
+extern const char *const schema_flag_names[SCHEMA_FLAGS];
+
+struct schema_field {
+    struct slice identifier;     /* A field of the hash, or a path. */
+    struct slice name;           /* Its name in queries. */
+    const struct jsonpath *path; /* NULL in an index of hashes. */
+    enum schema_kind kind;
+    uint32_t flags;         /* A bit for each enum schema_flag. */
+    struct slice separator; /* Of tags: one byte, or none. */
+    double weight;          /* Of text. */
+    struct vector_format vector;
+    /* What was requested, for FT.INFO. The search is exact either way. */
+    bool is_hnsw;
+    uint64_t hnsw_m, hnsw_ef_construction;
+};
+
+struct schema {
+    enum key_type type;
+    const struct slice *prefixes; /* At least one, which may be empty. */
+    uint32_t prefix_count;
+    struct slice *stop_words; /* In lower case, and sorted. */
+    uint32_t stop_word_count;
+    bool has_own_stop_words;
+    double score;
+    struct schema_field *fields;
+    uint32_t field_count;
+    uint64_t created_index; /* The log index of shard 0 at its creation. */
+};
+
+/* Overwrites @key with the reserved key of the index @name, in @database as clients name it. */
+struct slice schema_key(struct buf *key, uint32_t database, struct slice name);
+uint32_t schema_key_database(struct slice key);
+struct slice schema_key_name(struct slice key);
+/* Appends the stored form of the arguments that follow the name. */
+void schema_encode(const struct slice *args, uint32_t count, uint64_t created_index,
+                   struct buf *out);
+/* Parses a stored form. @schema borrows from it and from the arena. False: @error has the reply. */
+bool schema_parse(const struct document_context *context, struct slice stored,
+                  struct schema *schema, char error[ARGUMENTS_ERROR_SIZE]);
+
+static inline bool schema_has(const struct schema_field *field, enum schema_flag flag)
+{
+    return (field->flags >> flag & 1) != 0;
+}
+/* The number of the field that queries call @name, or SCHEMA_NO_FIELD. */
+uint32_t schema_find(const struct schema *schema, struct slice name);
+/* True if the index covers @key, given that it has the right type. */
+bool schema_covers(const struct schema *schema, struct slice key);
+bool schema_is_stop_word(const struct schema *schema, struct slice word);
+
+#endif

@@ -1,0 +1,63 @@
+/* search.h - executes a search on the keys of one shard, at one point of its log. Runs in a task on the leader.
+ *
+ * A short search runs within one iteration, on the applied keys and a current index (indexer.h). A long one becomes a
+ * job, which locks the database against writes, waits until the index is current, and pins it. Either way a search
+ * skips the keys that have expired, that belong to another shard, or that its user may not read.
+ *
+ *   search.c        access to an index, and the selection of rows
+ *   search_load.c   the fields of rows
+ *   search_info.c   FT.INFO */
+#ifndef KV_SEARCH_SEARCH_H
+#define KV_SEARCH_SEARCH_H
+
+#include "node/search/indexer.h"
+#include "node/search/search_match.h"
+#include "node/search/search_rows.h"
+
+struct search {
+    struct eval *eval; /* Its task has the memory. */
+    struct document_context context;
+    struct slice key; /* Of the definition. */
+    struct slice definition;
+    /* Whose permissions apply. NULL: those of the session. Empty: all keys may be read. */
+    const struct slice *user;
+    struct search_request request;
+    const struct indexer_index *index;
+    struct buf *scratch;
+    char error[ARGUMENTS_ERROR_SIZE];
+};
+
+/* Copies the definition of the index @name in @database. False: search.error has the reply. */
+bool search_open(struct search *search, struct eval *eval, uint8_t database, struct slice name);
+/* Parses the FT.SEARCH or FT.AGGREGATE @args. Errors as search_open(). */
+bool search_parse(struct search *search, const struct slice *args, uint32_t count);
+
+/* These wait, and end the task if the index is stalled or is replaced meanwhile. The first takes no lock, and waits
+ * only until the index is built. The second sets search.index, until search_release(). */
+void search_await_build(struct search *search);
+void search_acquire(struct search *search);
+void search_release(struct search *search);
+/* Sets search.index once it has followed the writes applied so far, or at once if it is being built or is stalled. */
+void search_await_writes(struct search *search);
+
+/* Adds this shard's @statistics (search_match.h). */
+void search_count(struct search *search, uint64_t *statistics);
+/* Offers all matches to @rows. @statistics may be NULL, for those of this shard. */
+void search_select(struct search *search, const uint64_t *statistics, struct search_rows *rows);
+/* Deletes the keys of all documents. Requires a write set. */
+void search_delete_documents(struct search *search);
+
+/* ---- search_load.c --------------------------------------------------------------------------- */
+
+/* What the document of @row sorts by. */
+struct cell search_load_sort_cell(struct search *search, const struct search_row *row);
+void search_load_fields(struct search *search, struct search_rows *rows);
+
+/* ---- search_info.c --------------------------------------------------------------------------- */
+
+/* Appends the state of search.index in this shard. */
+void search_info_encode(const struct search *search, struct buf *out);
+/* Appends the reply of FT.INFO, for the @states of one or more shards. Errors as search_open(). */
+bool search_info_reply(struct search *search, struct slice states, struct buf *out, int protocol);
+
+#endif

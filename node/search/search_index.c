@@ -1,0 +1,280 @@
+#include "node/search/search_index.h"
+
+#include <stddef.h>
+
+#include "node/search/words.h"
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+#include "storage/format/element.h"
+
+#define TERM_OVERHEAD_SIZE 160u /* Of a new term, with its entry in the dictionary. */
+#define ALLOCATION_OVERHEAD_SIZE 16u
+#define NEW_TERM_UNITS 4u
+#define POINTER_SIZE sizeof(void *)
+
+/* mem_size() would depend on the allocator's history, and replicas should agree on when they are full. */
+static void *allocate(struct search_index *index, uint64_t size)
+{
+    index->size += size + ALLOCATION_OVERHEAD_SIZE;
+    return mem_alloc(size);
+}
+
+static void release(struct search_index *index, void *memory, uint64_t size)
+{
+    index->size -= size + ALLOCATION_OVERHEAD_SIZE;
+    mem_free(memory);
+}
+
+/* ---- terms ----------------------------------------------------------------------------------- */
+
+uint64_t search_term_begin(struct buf *out, uint32_t field)
+{
+    buf_u8(out, (uint8_t)(field + 1)); /* Only reserved keys begin with 0. */
+    return out->size - 1;
+}
+
+void search_term_end(struct buf *out, uint64_t begin)
+{
+    if (out->size - begin <= SEARCH_TERM_SIZE_MAX) return;
+    const uint64_t hash = hash64(out->data + begin, out->size - begin);
+    out->size = begin + SEARCH_TERM_SIZE_MAX;
+    buf_u64(out, hash);
+}
+
+void search_term_number(struct buf *out, uint32_t field, double number)
+{
+    (void)search_term_begin(out, field);
+    buf_u64(out, __builtin_bswap64(element_score_order(number)));
+}
+
+struct search_term *search_term_of(const struct keydir_entry *entry)
+{
+    struct search_term *term = NULL;
+    memcpy(&term, keydir_info(entry).inline_value.data, POINTER_SIZE);
+    return term;
+}
+
+struct search_term *search_term_find(const struct search_index *index, struct slice bytes)
+{
+    const struct keydir_entry *entry = index->terms != NULL ? keydir_find(index->terms, bytes)
+                                                            : NULL;
+    return entry != NULL ? search_term_of(entry) : NULL;
+}
+
+static struct search_term *add_term(struct search_index *index, struct slice bytes)
+{
+    struct search_term *term = allocate(index, sizeof *term + bytes.size);
+    term->postings = &term->only;
+    term->count = 0;
+    term->capacity = 1;
+    term->size = (uint16_t)bytes.size;
+    memcpy(term->bytes, bytes.data, bytes.size);
+    if (index->terms == NULL) index->terms = keydir_create(index->hash_seed);
+    keydir_put(index->terms, bytes, slice_of(&term, POINTER_SIZE), 0, 0, 0, (struct place){0},
+               NULL);
+    return term;
+}
+
+static void free_term(struct search_index *index, struct search_term *term)
+{
+    if (term->capacity > 1) release(index, term->postings, term->capacity * POINTER_SIZE);
+    release(index, term, sizeof *term + term->size);
+}
+
+/* @capacity is above 1. */
+static void resize_postings(struct search_index *index, struct search_term *term, uint32_t capacity)
+{
+    if (term->capacity == 1) {
+        term->postings = allocate(index, capacity * POINTER_SIZE);
+        term->postings[0] = term->only;
+    } else {
+        term->postings = mem_resize(term->postings, capacity * POINTER_SIZE);
+        index->size += capacity * POINTER_SIZE - term->capacity * POINTER_SIZE;
+    }
+    term->capacity = capacity;
+}
+
+/* ---- documents ------------------------------------------------------------------------------- */
+
+static uint64_t size_of(const struct search_document *document)
+{
+    return document->occurrences_offset +
+           document->occurrence_count * sizeof(struct search_occurrence);
+}
+
+static void link_terms(const struct document_context *context, struct search_index *index,
+                       struct search_document *document, const uint8_t *terms)
+{
+    struct search_occurrence *occurrence = search_occurrences_of(document);
+    for (uint32_t i = 0; i < document->occurrence_count; i++, occurrence++) {
+        const struct slice bytes = slice_of(terms + sizeof(uint16_t), get_u16(terms));
+        terms = bytes.data + bytes.size;
+        *occurrence = (struct search_occurrence){
+            .posting = SEARCH_REPEATED,
+            .offset = (uint32_t)((uint8_t *)occurrence - (uint8_t *)document)};
+        if (bytes.size == 0) continue;
+        struct search_term *term = search_term_find(index, bytes);
+        words_charge(context, term != NULL ? 1 : NEW_TERM_UNITS);
+        if (term == NULL) term = add_term(index, bytes);
+        occurrence->term = term;
+        /* An earlier occurrence in this document is the term's last posting. */
+        if (term->count > 0 &&
+            (uintptr_t)term->postings[term->count - 1] - (uintptr_t)document < occurrence->offset)
+            continue;
+        if (term->count == term->capacity) resize_postings(index, term, 2 * term->capacity);
+        occurrence->posting = term->count;
+        term->postings[term->count++] = occurrence;
+        index->posting_count++;
+    }
+}
+
+static void unlink_terms(const struct document_context *context, struct search_index *index,
+                         const struct search_document *document)
+{
+    const struct search_occurrence *occurrence = search_occurrences_of(document);
+    for (uint32_t i = 0; i < document->occurrence_count; i++, occurrence++) {
+        struct search_term *term = occurrence->term;
+        words_charge(context, 1);
+        if (occurrence->posting == SEARCH_REPEATED) continue;
+        struct search_occurrence *last = term->postings[--term->count];
+        term->postings[occurrence->posting] = last;
+        last->posting = occurrence->posting;
+        index->posting_count--;
+        if (term->count == 0) {
+            (void)keydir_remove(index->terms, search_term_bytes(term), NULL);
+            free_term(index, term);
+        } else if (term->count < term->capacity / 4) {
+            resize_postings(index, term, term->capacity / 2);
+        }
+    }
+}
+
+static struct search_document *create_document(struct search_index *index,
+                                               const struct search_draft *draft)
+{
+    struct search_document head = *draft->head;
+    const uint64_t values_size = index->schema.field_count * sizeof(struct search_value);
+    head.data_offset = (uint32_t)(sizeof head + values_size);
+    head.occurrences_offset = (uint32_t)align_up(head.data_offset + draft->data.size, 8);
+    struct search_document *document = allocate(index, size_of(&head));
+    *document = head;
+    memcpy(document->values, draft->head->values, values_size);
+    if (draft->data.size > 0)
+        memcpy((uint8_t *)document + head.data_offset, draft->data.data, draft->data.size);
+    return document;
+}
+
+/* ---- entries --------------------------------------------------------------------------------- */
+
+static void resize_slots(struct search_index *index, uint32_t capacity)
+{
+    index->slots = mem_resize(index->slots, capacity * sizeof *index->slots);
+    index->slot_capacity = capacity;
+}
+
+static struct search_entry *find_or_add(struct search_index *index, struct slice key)
+{
+    const uint64_t hash = hash64_seeded(key.data, key.size, index->hash_seed);
+    HASHTABLE_EACH(struct search_entry, entry, &index->entries, hash, link) {
+        if (slice_equal(search_key_of(entry), key)) return entry;
+    }
+    struct search_entry *entry = allocate(index, sizeof *entry + key.size);
+    *entry = (struct search_entry){.slot = index->slot_count, .key_size = (uint32_t)key.size};
+    memcpy(entry->key, key.data, key.size);
+    hashtable_insert(&index->entries, &entry->link, hash);
+    if (index->slot_count == index->slot_capacity) resize_slots(index, 2 * index->slot_count + 4);
+    index->slots[index->slot_count++] = (struct search_slot){.entry = entry};
+    return entry;
+}
+
+static void remove_entry(struct search_index *index, struct search_entry *entry)
+{
+    const struct search_slot last = index->slots[--index->slot_count];
+    index->slots[entry->slot] = last;
+    last.entry->slot = entry->slot;
+    hashtable_remove(&index->entries, &entry->link);
+    release(index, entry, sizeof *entry + entry->key_size);
+    if (index->slot_count + 4 < index->slot_capacity / 4)
+        resize_slots(index, index->slot_capacity / 2);
+}
+
+void search_index_queue(struct search_index *index, struct slice key)
+{
+    struct search_entry *entry = find_or_add(index, key);
+    if (entry->is_queued) return;
+    entry->is_queued = true;
+    entry->next = NULL;
+    *(index->queue_head != NULL ? &index->queue_tail->next : &index->queue_head) = entry;
+    index->queue_tail = entry;
+    index->queued_count++;
+}
+
+struct search_entry *search_index_take(struct search_index *index)
+{
+    struct search_entry *entry = index->queue_head;
+    if (entry == NULL) return NULL;
+    index->queue_head = entry->next;
+    index->taken_count++;
+    entry->is_queued = false;
+    return entry;
+}
+
+uint64_t search_index_cost(const struct search_draft *draft)
+{
+    return draft->data.size + 2 * draft->terms.size +
+           (uint64_t)draft->head->occurrence_count * TERM_OVERHEAD_SIZE;
+}
+
+/* The new document comes first, so that the terms which both have stay in the dictionary. */
+void search_index_put(const struct document_context *context, struct search_index *index,
+                      struct search_entry *entry, const struct search_draft *draft, bool has_failed)
+{
+    struct search_document *document = draft != NULL ? create_document(index, draft) : NULL;
+    struct search_document *replaced = index->slots[entry->slot].document;
+    index->replaced = replaced;
+    index->slots[entry->slot].document = document;
+    index->failure_count += (uint64_t)has_failed - (uint64_t)entry->has_failed;
+    entry->has_failed = has_failed;
+    if (document != NULL) {
+        document->entry = entry;
+        index->document_count++;
+        index->word_count += document->word_count;
+        link_terms(context, index, document, draft->terms.data);
+    }
+    if (replaced != NULL) {
+        index->document_count--;
+        index->word_count -= replaced->word_count;
+        unlink_terms(context, index, replaced);
+        release(index, replaced, size_of(replaced));
+        index->replaced = NULL;
+    }
+    if (document == NULL && !has_failed && !entry->is_queued) remove_entry(index, entry);
+}
+
+uint64_t search_index_size(const struct search_index *index)
+{
+    return index->size + index->slot_capacity * sizeof *index->slots +
+           index->entries.used * POINTER_SIZE +
+           (index->terms != NULL ? keydir_used(index->terms) : 0);
+}
+
+bool search_index_free_some(struct search_index *index, uint64_t count)
+{
+    for (; count > 0 && index->slot_count > 0; count--) {
+        const struct search_slot last = index->slots[index->slot_count - 1];
+        if (last.document != NULL) release(index, last.document, size_of(last.document));
+        remove_entry(index, last.entry);
+    }
+    if (index->slot_count > 0) return false;
+    if (!index->is_freeing_terms && index->terms != NULL)
+        index->next_term = keydir_seek(index->terms, (struct slice){0}, &index->cursor);
+    index->is_freeing_terms = true;
+    for (; count > 0 && index->next_term != NULL; count--) {
+        free_term(index, search_term_of(index->next_term));
+        index->next_term = keydir_next(&index->cursor);
+    }
+    if (index->next_term != NULL) return false;
+    mem_free(index->replaced);
+    mem_free(index->slots);
+    return true;
+}

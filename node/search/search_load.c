@@ -1,0 +1,121 @@
+/* search_load.c - reads the fields of the rows from their keys. See search.h. */
+#include "node/search/extract.h"
+#include "node/search/search.h"
+#include "node/types/collection.h"
+#include "node/types/json_key.h"
+
+/* The value of one key, which is read when it is first needed. */
+struct source {
+    struct search *search;
+    struct slice key;
+    struct collection *hash;
+    struct slice text;
+};
+
+static struct collection *hash_of(struct source *source)
+{
+    if (source->hash == NULL)
+        source->hash = collection_open(source->search->eval, source->key, KEY_HASH);
+    return source->hash;
+}
+
+static struct slice text_of(struct source *source)
+{
+    if (source->text.size == 0 && !json_key_get(source->search->eval, source->key, &source->text))
+        source->text = slice_text("null");
+    return source->text;
+}
+
+/* False if the key lacks the value. A path gives its first match, and a string has no quotes. */
+static bool read_value(struct source *source, const struct search_column *column,
+                       struct slice *value)
+{
+    const struct document_context *context = &source->search->context;
+    struct element element;
+    if (source->search->request.schema.type == KEY_HASH) {
+        if (!collection_get(hash_of(source), column->identifier, &element)) return false;
+        *value = element.value;
+        return true;
+    }
+    if (column->path == NULL) return false;
+    const struct jsonpath_matches matches = jsonpath_select(context, column->path, text_of(source));
+    if (matches.exceeds_limit)
+        task_fail(source->search->eval,
+                  "TOOBIG a path of RETURN or LOAD has too many matches: use a narrower path");
+    if (matches.count == 0 || document_kind_of(matches.values[0]) == DOCUMENT_NULL) return false;
+    *value = document_kind_of(matches.values[0]) == DOCUMENT_STRING
+                 ? document_string(context, matches.values[0])
+                 : matches.values[0];
+    return true;
+}
+
+struct cell search_load_sort_cell(struct search *search, const struct search_row *row)
+{
+    const struct search_column *column = &search->request.sort;
+    struct source source = {.search = search, .key = row->key};
+    double number = 0;
+    if (column->source == SEARCH_FROM_DISTANCE) return cell_number(row->distance);
+    if (!search_has_value(search->eval, row->document, column->field)) return cell_none();
+    const struct schema_field *field = &search->request.schema.fields[column->field];
+    struct slice data = search_data_of(row->document, column->field);
+    if (field->kind == SCHEMA_NUMERIC) {
+        memcpy(&number, data.data, sizeof number);
+        return cell_number(number);
+    }
+    if (row->document->values[column->field].has_data) return cell_text(data);
+    if (!read_value(&source, column, &data)) return cell_none();
+    search->scratch->size = 0;
+    extract_sort_text(&search->context, field, data, search->scratch);
+    return cell_text(task_copy(search->eval, buf_slice(search->scratch)));
+}
+
+static void put_pair(struct eval *eval, struct buf *out, struct slice name, struct slice value)
+{
+    buf_sized(out, name);
+    buf_u32(out, (uint32_t)value.size);
+    task_append(eval, out, value);
+}
+
+static void put_column(struct source *source, const struct search_row *row,
+                       const struct search_column *column, struct buf *out)
+{
+    char room[CELL_TEXT_SIZE];
+    struct slice value = row->key;
+    if (column->source == SEARCH_FROM_VALUE && !read_value(source, column, &value)) return;
+    if (column->source > SEARCH_FROM_KEY) {
+        const struct cell number = cell_number(column->source == SEARCH_FROM_SCORE ? row->score
+                                                                                   : row->distance);
+        if (number.kind == CELL_NONE) return;
+        value = cell_as_text(&number, room);
+    }
+    put_pair(source->search->eval, out, column->name, value);
+}
+
+static void put_whole_value(struct source *source, struct buf *out)
+{
+    struct eval *eval = source->search->eval;
+    if (source->search->request.schema.type == KEY_JSON) {
+        put_pair(eval, out, slice_text("$"), text_of(source));
+        return;
+    }
+    struct collection *hash = hash_of(source);
+    struct collection_walk *walk = collection_walk(hash, 0, collection_count(hash), 0);
+    for (struct element element; collection_next(walk, &element);)
+        put_pair(eval, out, element.name, element.value);
+}
+
+void search_load_fields(struct search *search, struct search_rows *rows)
+{
+    const struct search_request *request = &search->request;
+    struct buf *fields = search->scratch;
+    for (struct search_row *row = rows->rows; row < rows->rows + rows->count; row++) {
+        struct source source = {.search = search, .key = row->key};
+        fields->size = 0;
+        for (uint32_t i = 0; i < request->column_count; i++) {
+            task_work(search->eval, 1);
+            put_column(&source, row, &request->columns[i], fields);
+        }
+        if (request->loads_all) put_whole_value(&source, fields);
+        row->fields = task_copy(search->eval, buf_slice(fields));
+    }
+}

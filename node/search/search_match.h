@@ -1,0 +1,56 @@
+/* search_match.h - finds the documents of an index that pass a filter, and scores them. Runs in a task.
+ *
+ * The candidates are the postings of the filter's most selective part, or else all documents. The whole filter is then
+ * tested on each, so a query costs in proportion to that part. Scores are Redis' BM25STD. */
+#ifndef KV_SEARCH_SEARCH_MATCH_H
+#define KV_SEARCH_SEARCH_MATCH_H
+
+#include "node/search/search_query.h"
+#include "node/shard/task.h"
+
+struct search_match {
+    struct eval *eval;
+    const struct search_index *index;
+    const struct search_query *query;
+    struct search_step *steps; /* One for each node of the filter. */
+    struct search_outcome *stack;
+    double average_length; /* 0: scores are not wanted. */
+    /* The candidates; NULL: those in the slots of the index. */
+    const struct search_document **candidates;
+    uint64_t candidate_count, next;
+    uint64_t steps_done; /* Not yet charged. */
+    /* Of the document that passed last. The distance is NaN unless a range has yielded one. */
+    double score, distance;
+};
+
+void search_match_open(struct search_match *match, struct eval *eval,
+                       const struct search_index *index, const struct search_query *query);
+
+/* Scores depend on statistics: the number of documents, of words, and of the documents that each node finds. Those of
+ * several shards add up. */
+static inline uint64_t search_statistics_count(const struct search_query *query)
+{
+    return 2 + (uint64_t)query->node_count;
+}
+void search_match_count(const struct search_match *match, uint64_t *statistics);
+void search_match_use_statistics(struct search_match *match, const uint64_t *statistics);
+
+/* Call before the next function. */
+void search_match_find_candidates(struct search_match *match);
+/* Returns the next candidate, or NULL. */
+const struct search_document *search_match_next(struct search_match *match);
+/* True if that @document passes the filter. Ignores whether its key has expired. */
+bool search_match_test(struct search_match *match, const struct search_document *document);
+/* The distance from @vector of the document returned last, or NaN if it has no vector in @field. */
+double search_match_distance(struct search_match *match, const struct search_document *document,
+                             uint32_t field, const float *vector);
+
+/* False if @document lacks @field, or that has expired. */
+static inline bool search_has_value(const struct eval *eval, const struct search_document *document,
+                                    uint32_t field)
+{
+    const struct search_value *value = &document->values[field];
+    return value->is_present && !moment_passed(eval->gone, value->expiry_ms);
+}
+
+#endif

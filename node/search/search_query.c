@@ -1,0 +1,389 @@
+/* search_query.c - an operator-precedence parser. See search_query_inner.h.
+ *
+ * In dialect 2, negation and a field bind tightest, then intersection, then union. In dialect 1, adjacent words form
+ * one operand, and intersection and union have the same precedence. */
+#include <inttypes.h>
+#include <math.h>
+
+#include "node/search/search_query_inner.h"
+#include "node/types/score.h"
+
+#define GROUP SEARCH_ALL /* On the stack, an opening parenthesis. */
+
+/* An operator that waits for its operands. */
+struct pending {
+    enum search_node_kind kind;
+    struct search_fields outer; /* Of a group: the text fields to return to. */
+};
+
+struct state {
+    struct search_parser *parser;
+    struct buf *stack;
+    struct search_fields fields; /* Where words are looked for. */
+};
+
+/* ---- tokens ---------------------------------------------------------------------------------- */
+
+bool search_syntax_error(const struct search_parser *parser, const char *expected)
+{
+    const struct slice rest = slice_of(parser->text.data + parser->at,
+                                       parser->text.size - parser->at);
+    return arguments_fail(parser->error,
+                          "Syntax error at offset %" PRIu64 " near '%.*s': expected %s. Escape "
+                          "punctuation in a word or tag with a backslash",
+                          parser->at, ARGUMENTS_SHOW(rest), expected);
+}
+
+bool search_unsupported(const struct search_parser *parser, const char *feature)
+{
+    return arguments_fail(parser->error,
+                          "the query uses %s, which is not supported: see docs/using/search.md",
+                          feature);
+}
+
+uint8_t search_peek(struct search_parser *parser)
+{
+    for (; parser->at < parser->text.size; parser->at++) {
+        const uint8_t byte = parser->text.data[parser->at];
+        if (byte != ' ' && (byte < '\t' || byte > '\r')) return byte;
+    }
+    return 0;
+}
+
+bool search_accept(struct search_parser *parser, const char *text)
+{
+    const uint64_t size = strlen(text);
+    if (search_peek(parser) == 0 || size > parser->text.size - parser->at ||
+        !slice_equal_fold(slice_of(parser->text.data + parser->at, size), text))
+        return false;
+    parser->at += size;
+    return true;
+}
+
+bool search_expect(struct search_parser *parser, const char *text)
+{
+    return search_accept(parser, text) || search_syntax_error(parser, text);
+}
+
+struct slice search_read_word(struct search_parser *parser)
+{
+    struct slice rest = slice_of(parser->text.data + parser->at, parser->text.size - parser->at);
+    struct slice word = slice_of(rest.data, 0);
+    if (rest.size > 0 && !words_is_separator(rest.data[0]))
+        (void)words_next(parser->context, &rest, &word); /* There is one. */
+    parser->at += word.size;
+    return word;
+}
+
+bool search_read_value(struct search_parser *parser, struct slice *value)
+{
+    const struct arguments *parameters = &parser->options->parameters;
+    const bool is_parameter = search_accept(parser, "$");
+    const uint64_t begin = parser->at;
+    *value = slice_text("");
+    if (!is_parameter) {
+        while (parser->at < parser->text.size && parser->text.data[parser->at] > ' ' &&
+               strchr("[](){}|,;", parser->text.data[parser->at]) == NULL)
+            parser->at++;
+        *value = slice_of(parser->text.data + begin, parser->at - begin);
+        return value->size > 0 || search_syntax_error(parser, "a value");
+    }
+    const struct slice name = search_read_word(parser);
+    words_charge(parser->context, parameters->left / 32);
+    for (uint32_t i = 0; i + 1 < parameters->left; i += 2) {
+        *value = parameters->at[i + 1];
+        if (slice_equal(parameters->at[i], name)) return true;
+    }
+    return arguments_fail(parser->error, "No such parameter '%.*s': pass it with PARAMS",
+                          ARGUMENTS_SHOW(name));
+}
+
+bool search_read_field(struct search_parser *parser, uint32_t *field)
+{
+    parser->scratch->size = 0;
+    words_append(parser->context, parser->scratch, search_read_word(parser), WORDS_UNESCAPE);
+    const struct slice name = buf_slice(parser->scratch);
+    if (name.size == 0) return search_syntax_error(parser, "the name of a field");
+    *field = schema_find(parser->schema, name);
+    if (*field == SCHEMA_NO_FIELD)
+        return arguments_fail(parser->error, "Unknown field '%.*s': FT.INFO lists the fields",
+                              ARGUMENTS_SHOW(name));
+    return !schema_has(&parser->schema->fields[*field], SCHEMA_NOINDEX) ||
+           arguments_fail(parser->error, "the field '%.*s' is NOINDEX, and cannot be searched",
+                          ARGUMENTS_SHOW(name));
+}
+
+/* ---- nodes ----------------------------------------------------------------------------------- */
+
+static uint32_t node_count(const struct search_parser *parser)
+{
+    return (uint32_t)(parser->nodes->size / sizeof(struct search_node));
+}
+
+static struct search_node *node_at(const struct search_parser *parser, uint32_t at)
+{
+    return (struct search_node *)(void *)parser->nodes->data + at;
+}
+
+static bool add_node(struct search_parser *parser, struct search_node node)
+{
+    if (node_count(parser) == SEARCH_QUERY_NODES_MAX)
+        return arguments_fail(parser->error,
+                              "the query has more than %u terms and operators: split it",
+                              SEARCH_QUERY_NODES_MAX);
+    words_charge(parser->context, 1);
+    buf_append(parser->nodes, &node, sizeof node);
+    return true;
+}
+
+bool search_add_leaf(struct search_parser *parser, struct search_node node)
+{
+    node.first = node_count(parser);
+    node.weight = 1;
+    return add_node(parser, node);
+}
+
+bool search_add_operator(struct search_parser *parser, enum search_node_kind kind)
+{
+    const uint32_t count = node_count(parser);
+    const struct search_node right = *node_at(parser, count - 1);
+    if (kind == SEARCH_NOT || kind == SEARCH_OPTIONAL)
+        return right.kind == SEARCH_IGNORED ||
+               add_node(parser, (struct search_node){.kind = kind, .first = right.first});
+    struct search_node *left = node_at(parser, right.first - 1);
+    if (right.kind != SEARCH_IGNORED && left->kind != SEARCH_IGNORED)
+        return add_node(parser, (struct search_node){.kind = kind, .first = left->first});
+    /* The stop word is a single node. */
+    if (right.kind != SEARCH_IGNORED) {
+        for (uint32_t at = right.first; at < count; at++, left++) {
+            left[0] = left[1];
+            left->first--;
+        }
+    }
+    parser->nodes->size -= sizeof right;
+    words_charge(parser->context, (count - right.first) / 16);
+    return true;
+}
+
+/* ---- operators ------------------------------------------------------------------------------- */
+
+static struct pending *top_of(const struct state *state)
+{
+    return state->stack->size > 0
+               ? (struct pending *)(void *)(state->stack->data + state->stack->size) - 1
+               : NULL;
+}
+
+static bool push(struct state *state, enum search_node_kind kind)
+{
+    const struct pending pending = {.kind = kind, .outer = state->fields};
+    if (state->stack->size / sizeof pending == SEARCH_QUERY_DEPTH_MAX)
+        return arguments_fail(state->parser->error, "the query is nested more than %u levels deep",
+                              SEARCH_QUERY_DEPTH_MAX);
+    buf_append(state->stack, &pending, sizeof pending);
+    return true;
+}
+
+/* Applies the operators of the current group that bind at least as tightly as @kind. */
+static bool reduce(struct state *state, enum search_node_kind kind)
+{
+    if (state->parser->options->dialect == 1) kind = SEARCH_OR;
+    for (const struct pending *top = top_of(state);
+         top != NULL && top->kind != GROUP && top->kind <= kind; top = top_of(state)) {
+        if (!search_add_operator(state->parser, top->kind)) return false;
+        state->stack->size -= sizeof *top;
+    }
+    return true;
+}
+
+/* ---- operands -------------------------------------------------------------------------------- */
+
+static bool parse_words(struct search_parser *parser, const struct search_fields *fields)
+{
+    const bool is_word = search_peek(parser) != '"';
+    if (!search_parse_text(parser, fields)) return false;
+    while (parser->options->dialect == 1 && is_word && !words_is_separator(search_peek(parser))) {
+        if (!search_parse_text(parser, fields) || !search_add_operator(parser, SEARCH_AND))
+            return false;
+    }
+    return true;
+}
+
+static bool wrong_kind(const struct search_parser *parser, uint32_t field)
+{
+    static const char *const forms[SCHEMA_KINDS] = {":word", ":{tag}", ":[min max]",
+                                                    ":[VECTOR_RANGE radius $vector]"};
+    const struct schema_field *wrong = &parser->schema->fields[field];
+    return arguments_fail(parser->error, "Syntax error: '%.*s' is a %s field, so write @%.*s%s",
+                          ARGUMENTS_SHOW(wrong->name), schema_kind_names[wrong->kind],
+                          ARGUMENTS_SHOW(wrong->name), forms[wrong->kind]);
+}
+
+/* What follows an @. @is_complete is false if that only opens a group. */
+static bool parse_field(struct state *state, bool *is_complete)
+{
+    struct search_parser *parser = state->parser;
+    struct search_fields fields = {0};
+    uint32_t field = 0;
+    if (!search_read_field(parser, &field)) return false;
+    const enum schema_kind kind = parser->schema->fields[field].kind;
+    if (kind == SCHEMA_NUMERIC && search_peek(parser) != ':')
+        return search_parse_comparison(parser, field);
+    if (kind != SCHEMA_TEXT) {
+        if (!search_expect(parser, ":")) return false;
+        if (!search_accept(parser, kind == SCHEMA_TAG ? "{" : "["))
+            return wrong_kind(parser, field);
+        if (kind == SCHEMA_TAG) return search_parse_tags(parser, field);
+        return (kind == SCHEMA_NUMERIC ? search_parse_range : search_parse_radius)(parser, field);
+    }
+    for (;;) {
+        fields.bits[field / 64] |= UINT64_C(1) << field % 64;
+        if (!search_accept(parser, "|")) break;
+        if (!search_read_field(parser, &field)) return false;
+        if (parser->schema->fields[field].kind != SCHEMA_TEXT) return wrong_kind(parser, field);
+    }
+    if (!search_expect(parser, ":")) return false;
+    if (search_peek(parser) == '{' || search_peek(parser) == '[') return wrong_kind(parser, field);
+    if (search_accept(parser, "-") && !push(state, SEARCH_NOT)) return false;
+    if (!search_accept(parser, "(")) return parse_words(parser, &fields);
+    *is_complete = false;
+    if (!push(state, GROUP)) return false;
+    state->fields = fields;
+    return true;
+}
+
+static bool parse_missing(struct search_parser *parser)
+{
+    uint32_t field = 0;
+    return search_expect(parser, "@") && search_read_field(parser, &field) &&
+           search_expect(parser, ")") &&
+           search_add_leaf(parser, (struct search_node){.kind = SEARCH_MISSING, .field = field});
+}
+
+/* Parses one leaf, with the prefixes and parentheses before it. */
+static bool parse_operand(struct state *state)
+{
+    struct search_parser *parser = state->parser;
+    for (;;) {
+        const uint8_t byte = search_peek(parser);
+        bool is_complete = true;
+        if (byte == '(' || byte == '-' || byte == '~') {
+            parser->at++;
+            if (!push(state, byte == '(' ? GROUP : byte == '-' ? SEARCH_NOT : SEARCH_OPTIONAL))
+                return false;
+        } else if (search_accept(parser, "@")) {
+            if (!parse_field(state, &is_complete)) return false;
+            if (is_complete) return true;
+        } else if (search_accept(parser, "ismissing(")) {
+            return parse_missing(parser);
+        } else if (byte == '*' && (parser->at + 1 == parser->text.size ||
+                                   words_is_separator(parser->text.data[parser->at + 1]))) {
+            parser->at++;
+            return search_add_leaf(parser, (struct search_node){.kind = SEARCH_ALL});
+        } else {
+            return parse_words(parser, &state->fields);
+        }
+    }
+}
+
+static bool set_weight(struct search_parser *parser, struct slice value)
+{
+    const uint32_t count = node_count(parser);
+    const uint32_t first = node_at(parser, count - 1)->first;
+    double weight = 0;
+    if (!score_parse(value, &weight) || !isfinite(weight) || weight < 0)
+        return search_syntax_error(parser, "a weight that is not negative");
+    for (uint32_t at = first; at < count; at++) node_at(parser, at)->weight *= weight;
+    words_charge(parser->context, (count - first) / 64);
+    return true;
+}
+
+/* After the opening brace: $name: value; ... They belong to the KNN clause, or else to the last subtree. */
+static bool parse_attributes(struct search_parser *parser)
+{
+    struct search_node *node = parser->query->vector == NULL
+                                   ? node_at(parser, node_count(parser) - 1)
+                                   : NULL;
+    while (!search_accept(parser, "}")) {
+        struct slice value;
+        if (!search_expect(parser, "$")) return false;
+        const struct slice name = search_read_word(parser);
+        if (!search_expect(parser, ":") || !search_read_value(parser, &value)) return false;
+        if (node != NULL && slice_equal_fold(name, "weight")
+                ? !set_weight(parser, value)
+                : !search_set_vector_attribute(parser, node, name, value))
+            return false;
+        (void)search_accept(parser, ";"); /* It is optional. */
+    }
+    return true;
+}
+
+/* Parses the closing parentheses, attributes and KNN clause after an operand. */
+static bool parse_suffixes(struct state *state)
+{
+    struct search_parser *parser = state->parser;
+    for (;;) {
+        if (search_peek(parser) == ')') {
+            if (!reduce(state, SEARCH_OR)) return false;
+            if (top_of(state) == NULL) return search_syntax_error(parser, "no closing parenthesis");
+            parser->at++;
+            state->fields = top_of(state)->outer;
+            state->stack->size -= sizeof(struct pending);
+        } else if (!search_accept(parser, "=>")) {
+            return true;
+        } else if (search_accept(parser, "{")) {
+            if (!parse_attributes(parser)) return false;
+        } else if (!search_expect(parser, "[") || !search_parse_knn(parser)) {
+            return false;
+        }
+    }
+}
+
+static bool select_fields(const struct search_parser *parser, struct search_fields *fields)
+{
+    const struct schema *schema = parser->schema;
+    const struct arguments *names = &parser->options->fields;
+    for (uint32_t i = 0; i < (names->left > 0 ? names->left : schema->field_count); i++) {
+        const uint32_t field = names->left > 0 ? schema_find(schema, names->at[i]) : i;
+        if (field != SCHEMA_NO_FIELD && schema->fields[field].kind == SCHEMA_TEXT) {
+            fields->bits[field / 64] |= UINT64_C(1) << field % 64;
+        } else if (names->left > 0) {
+            return arguments_fail(parser->error, "INFIELDS names '%.*s', which is no TEXT field",
+                                  ARGUMENTS_SHOW(names->at[i]));
+        }
+    }
+    return true;
+}
+
+bool search_query_parse(const struct document_context *context, const struct schema *schema,
+                        struct slice text, const struct search_query_options *options,
+                        struct search_query *query, char error[ARGUMENTS_ERROR_SIZE])
+{
+    struct search_parser parser = {.context = context,
+                                   .schema = schema,
+                                   .options = options,
+                                   .query = query,
+                                   .text = text.size > 0 ? text : slice_text(""),
+                                   .nodes = arena_buf(context->arena),
+                                   .scratch = arena_buf(context->arena),
+                                   .terms = arena_buf(context->arena),
+                                   .error = error};
+    struct state state = {.parser = &parser, .stack = arena_buf(context->arena)};
+    *query = (struct search_query){0};
+    if (text.size > SEARCH_QUERY_SIZE_MAX)
+        return arguments_fail(error, "a query has at most %u bytes: pass vectors with PARAMS",
+                              SEARCH_QUERY_SIZE_MAX);
+    if (!select_fields(&parser, &state.fields)) return false;
+    for (;;) {
+        if (!parse_operand(&state) || !parse_suffixes(&state)) return false;
+        if (search_peek(&parser) == 0 && parser.at == text.size) break;
+        if (query->vector != NULL) return search_syntax_error(&parser, "the end after KNN");
+        const enum search_node_kind kind = search_accept(&parser, "|") ? SEARCH_OR : SEARCH_AND;
+        if (!reduce(&state, kind) || !push(&state, kind)) return false;
+    }
+    if (!reduce(&state, SEARCH_OR)) return false;
+    if (state.stack->size > 0) return search_syntax_error(&parser, ")");
+    query->nodes = node_at(&parser, 0);
+    query->node_count = node_count(&parser);
+    return true;
+}

@@ -1,0 +1,293 @@
+/* search_query_leaf.c - see search_query_inner.h. */
+#include <math.h>
+
+#include "node/search/search_query_inner.h"
+#include "node/types/score.h"
+
+/* A word or tag, in the form that its terms have. */
+struct pattern {
+    struct slice text;
+    bool is_open_start, is_open_end; /* It has a * there. */
+};
+
+static bool is_next(const struct search_parser *parser, uint8_t byte)
+{
+    return parser->at < parser->text.size && parser->text.data[parser->at] == byte;
+}
+
+static bool take(struct search_parser *parser, uint8_t byte)
+{
+    const bool is_there = is_next(parser, byte);
+    parser->at += is_there;
+    return is_there;
+}
+
+static struct slice normalize(const struct search_parser *parser, struct slice text, uint32_t flags)
+{
+    parser->scratch->size = 0;
+    words_append(parser->context, parser->scratch, text, flags);
+    return words_keep(parser->context, buf_slice(parser->scratch));
+}
+
+/* ---- terms ----------------------------------------------------------------------------------- */
+
+/* Adds parser.scratch to the terms of the current leaf. */
+static void keep_term(const struct search_parser *parser)
+{
+    const struct slice term = words_keep(parser->context, buf_slice(parser->scratch));
+    buf_append(parser->terms, &term, sizeof term);
+    words_charge(parser->context, 1 + term.size / 256);
+}
+
+static void add_term(const struct search_parser *parser, uint32_t field, struct slice text)
+{
+    parser->scratch->size = 0;
+    (void)search_term_begin(parser->scratch, field);
+    buf_append(parser->scratch, text.data, text.size);
+    search_term_end(parser->scratch, 0);
+    keep_term(parser);
+}
+
+/* Adds the first term after all those that begin with parser.scratch. */
+static void add_successor(const struct search_parser *parser)
+{
+    struct buf *term = parser->scratch;
+    uint64_t size = term->size;
+    while (size > 0 && term->data[size - 1] == 0xFF) size--;
+    if (size > 0) {
+        term->data[size - 1]++;
+        term->size = size;
+    } else {
+        memset(buf_extend(term, SEARCH_TERM_SIZE_MAX + 16), 0xFF, SEARCH_TERM_SIZE_MAX + 16);
+    }
+    keep_term(parser);
+}
+
+/* Makes a leaf of the terms from the byte offset @begin of parser.terms on, and removes them. */
+static bool add_leaf(struct search_parser *parser, enum search_node_kind kind, uint32_t field,
+                     uint64_t begin)
+{
+    const struct slice terms = words_keep(
+        parser->context, slice_of(parser->terms->data + begin, parser->terms->size - begin));
+    parser->terms->size = begin;
+    return search_add_leaf(
+        parser, (struct search_node){.kind = kind,
+                                     .field = field,
+                                     .terms = (const void *)terms.data,
+                                     .term_count = (uint32_t)(terms.size / sizeof terms)});
+}
+
+static bool add_pattern(struct search_parser *parser, uint32_t field, struct pattern pattern)
+{
+    const uint64_t begin = parser->terms->size;
+    const bool is_exact = !pattern.is_open_start && !pattern.is_open_end;
+    if (!is_exact && pattern.text.size >= SEARCH_TERM_SIZE_MAX)
+        return search_unsupported(parser, "a * next to 1,024 bytes or more");
+    add_term(parser, field, pattern.is_open_start ? slice_text("") : pattern.text);
+    if (is_exact) return add_leaf(parser, SEARCH_TERMS, field, begin);
+    add_successor(parser);
+    if (!pattern.is_open_start || pattern.text.size == 0)
+        return add_leaf(parser, SEARCH_RANGE, field, begin);
+    buf_append(parser->terms, &pattern.text, sizeof pattern.text);
+    return add_leaf(parser, pattern.is_open_end ? SEARCH_INFIX : SEARCH_SUFFIX, field, begin);
+}
+
+/* ---- text ------------------------------------------------------------------------------------ */
+
+/* After the opening @quote. @text keeps its backslashes. */
+static bool read_quoted(struct search_parser *parser, uint8_t quote, struct slice *text)
+{
+    const uint64_t begin = parser->at;
+    while (parser->at < parser->text.size && !is_next(parser, quote))
+        parser->at += is_next(parser, '\\') && parser->at + 1 < parser->text.size ? 2 : 1;
+    *text = slice_of(parser->text.data + begin, parser->at - begin);
+    return take(parser, quote) || search_syntax_error(parser, "a closing quote");
+}
+
+/* Splits @text as a document's text is split, and returns the number of @words that are not stop words. */
+static uint32_t split(const struct search_parser *parser, struct slice text, struct slice **words)
+{
+    struct buf *list = arena_buf(parser->context->arena);
+    struct slice word = text;
+    if (text.size == 0) buf_append(list, &word, sizeof word);
+    while (words_next(parser->context, &text, &word)) {
+        word = normalize(parser, word, WORDS_UNESCAPE | WORDS_FOLD);
+        if (!schema_is_stop_word(parser->schema, word)) buf_append(list, &word, sizeof word);
+        words_charge(parser->context, 1);
+    }
+    *words = (void *)list->data;
+    return (uint32_t)(list->size / sizeof word);
+}
+
+static bool read_word(struct search_parser *parser, struct pattern *pattern)
+{
+    if (is_next(parser, '%')) return search_unsupported(parser, "fuzzy matching (%word%)");
+    if (search_accept(parser, "w'")) return search_unsupported(parser, "a wildcard (w'pattern')");
+    pattern->is_open_start = take(parser, '*');
+    if (is_next(parser, '$')) {
+        if (!search_read_value(parser, &pattern->text)) return false;
+        pattern->text = normalize(parser, pattern->text, WORDS_FOLD);
+    } else {
+        const struct slice word = search_read_word(parser);
+        if (word.size == 0 && !pattern->is_open_start) return search_syntax_error(parser, "a word");
+        pattern->text = normalize(parser, word, WORDS_UNESCAPE | WORDS_FOLD);
+    }
+    pattern->is_open_end = take(parser, '*');
+    return true;
+}
+
+bool search_parse_text(struct search_parser *parser, const struct search_fields *fields)
+{
+    const struct schema *schema = parser->schema;
+    const uint8_t quote = search_peek(parser);
+    struct pattern pattern = {0};
+    struct slice *words = &pattern.text;
+    uint32_t count = 1;
+    if (take(parser, '"') || take(parser, '\'')) {
+        if (!read_quoted(parser, quote, &pattern.text)) return false;
+        count = split(parser, pattern.text, &words);
+    } else if (!read_word(parser, &pattern)) {
+        return false;
+    } else if (!pattern.is_open_start && !pattern.is_open_end) {
+        count = !schema_is_stop_word(schema, pattern.text);
+    }
+    if (count == 0) return search_add_leaf(parser, (struct search_node){.kind = SEARCH_IGNORED});
+    pattern.text = words[0];
+    parser->query->has_text = true;
+    uint32_t field_count = 0;
+    for (uint32_t field = 0; field < schema->field_count; field++) {
+        if ((fields->bits[field / 64] >> field % 64 & 1) == 0) continue;
+        for (uint32_t i = 0; count > 1 && i < count; i++) add_term(parser, field, words[i]);
+        if (!(count > 1 ? add_leaf(parser, SEARCH_PHRASE, field, 0)
+                        : add_pattern(parser, field, pattern)) ||
+            (field_count++ > 0 && !search_add_operator(parser, SEARCH_OR)))
+            return false;
+    }
+    /* Without a text field, nothing matches. */
+    return field_count > 0 || search_add_leaf(parser, (struct search_node){.kind = SEARCH_TERMS});
+}
+
+/* ---- tags ------------------------------------------------------------------------------------ */
+
+/* Unlike in Redis, only the bytes that would end a tag need a backslash. */
+static struct slice read_bare_tag(struct search_parser *parser, bool *is_open_end)
+{
+    const uint64_t begin = parser->at;
+    uint64_t end = begin;
+    while (parser->at < parser->text.size && !is_next(parser, '|') && !is_next(parser, '}')) {
+        const bool is_escaped = is_next(parser, '\\') && parser->at + 1 < parser->text.size;
+        const bool is_space = is_next(parser, ' ');
+        if (!is_space) *is_open_end = is_next(parser, '*');
+        parser->at += is_escaped ? 2 : 1;
+        if (!is_space) end = parser->at - *is_open_end;
+    }
+    return slice_of(parser->text.data + begin, end - begin);
+}
+
+static bool read_tag(struct search_parser *parser, uint32_t field, struct pattern *pattern)
+{
+    uint32_t flags = schema_has(&parser->schema->fields[field], SCHEMA_CASESENSITIVE) ? 0
+                                                                                      : WORDS_FOLD;
+    const uint8_t quote = search_peek(parser);
+    if (search_accept(parser, "w'")) return search_unsupported(parser, "a wildcard (w'pattern')");
+    pattern->is_open_start = take(parser, '*');
+    if (is_next(parser, '$')) {
+        if (!search_read_value(parser, &pattern->text)) return false;
+        pattern->is_open_end = take(parser, '*');
+    } else if (!pattern->is_open_start && (take(parser, '"') || take(parser, '\''))) {
+        if (!read_quoted(parser, quote, &pattern->text)) return false;
+        pattern->is_open_end = take(parser, '*');
+        flags |= WORDS_UNESCAPE;
+    } else {
+        pattern->text = read_bare_tag(parser, &pattern->is_open_end);
+        if (pattern->text.size == 0 && !pattern->is_open_start)
+            return search_syntax_error(parser, "a tag");
+        flags |= WORDS_UNESCAPE;
+    }
+    pattern->text = normalize(parser, pattern->text, flags);
+    /* The tags of documents are trimmed too. */
+    if (!pattern->is_open_start && !pattern->is_open_end) pattern->text = words_trim(pattern->text);
+    return true;
+}
+
+/* All exact tags share one leaf, so that a long list costs a binary search for each candidate. */
+bool search_parse_tags(struct search_parser *parser, uint32_t field)
+{
+    uint32_t leaf_count = 0;
+    do {
+        struct pattern pattern = {0};
+        if (!read_tag(parser, field, &pattern)) return false;
+        if (!pattern.is_open_start && !pattern.is_open_end) {
+            add_term(parser, field, pattern.text);
+        } else if (!add_pattern(parser, field, pattern) ||
+                   (leaf_count++ > 0 && !search_add_operator(parser, SEARCH_OR))) {
+            return false;
+        }
+    } while (search_accept(parser, "|"));
+    if (!search_expect(parser, "}")) return false;
+    if (parser->terms->size == 0) return true;
+    return add_leaf(parser, SEARCH_TERMS, field, 0) &&
+           (leaf_count == 0 || search_add_operator(parser, SEARCH_OR));
+}
+
+/* ---- numbers --------------------------------------------------------------------------------- */
+
+struct bound {
+    double number;
+    bool is_exclusive;
+};
+
+static bool read_bound(struct search_parser *parser, struct bound *bound)
+{
+    struct slice text;
+    bound->is_exclusive = search_accept(parser, "(");
+    const bool is_negated = search_accept(parser, "-$");
+    parser->at -= is_negated;
+    const uint64_t begin = parser->at;
+    if (!search_read_value(parser, &text)) return false;
+    if (!score_parse(text, &bound->number)) {
+        parser->at = begin;
+        return search_syntax_error(parser, "a number");
+    }
+    if (is_negated) bound->number = -bound->number;
+    return true;
+}
+
+static bool add_range(struct search_parser *parser, uint32_t field, struct bound low,
+                      struct bound high)
+{
+    for (uint32_t i = 0; i < 2; i++) {
+        parser->scratch->size = 0;
+        search_term_number(parser->scratch, field, (i == 0 ? low : high).number);
+        /* A longer term follows the number itself. */
+        if (i == 0 ? low.is_exclusive : !high.is_exclusive) buf_u8(parser->scratch, 0);
+        keep_term(parser);
+    }
+    return add_leaf(parser, SEARCH_RANGE, field, 0);
+}
+
+bool search_parse_range(struct search_parser *parser, uint32_t field)
+{
+    struct bound low = {0};
+    if (!read_bound(parser, &low)) return false;
+    struct bound high = low;
+    (void)search_accept(parser, ","); /* It is optional. */
+    return (search_peek(parser) == ']' || read_bound(parser, &high)) &&
+           search_expect(parser, "]") && add_range(parser, field, low, high);
+}
+
+bool search_parse_comparison(struct search_parser *parser, uint32_t field)
+{
+    const uint8_t sign = search_peek(parser);
+    struct bound bound = {0};
+    if (sign == 0 || strchr("=!<>", sign) == NULL)
+        return search_syntax_error(parser, ":[min max] or a comparison");
+    parser->at++;
+    const bool has_equal = take(parser, '=');
+    if (!has_equal && (sign == '=' || sign == '!')) return search_syntax_error(parser, "=");
+    if (!read_bound(parser, &bound)) return false;
+    bound.is_exclusive = !has_equal;
+    return add_range(parser, field, sign == '<' ? (struct bound){.number = -INFINITY} : bound,
+                     sign == '>' ? (struct bound){.number = INFINITY} : bound) &&
+           (sign != '!' || search_add_operator(parser, SEARCH_NOT));
+}

@@ -1,0 +1,86 @@
+#include "node/search/words.h"
+
+#include <utf8proc.h>
+
+#define STEP_SIZE 4096u
+#define STEP_UNITS 32u
+#define CHARACTER_SIZE_MAX 4u
+
+static bool is_space(uint8_t byte)
+{
+    return byte == ' ' || (byte >= '\t' && byte <= '\r');
+}
+
+bool words_is_separator(uint8_t byte)
+{
+    if (byte >= 0x80 || (byte >= '0' && byte <= '9')) return false;
+    const uint32_t lower = byte | 0x20u;
+    return (lower < 'a' || lower > 'z') && byte != '_' && byte != '\\';
+}
+
+bool words_next(const struct document_context *context, struct slice *text, struct slice *word)
+{
+    uint64_t begin = 0;
+    uint64_t at = 0;
+    for (bool is_escaped = false; at < text->size; at++) {
+        const uint8_t byte = text->data[at];
+        if (at % STEP_SIZE == STEP_SIZE - 1) words_charge(context, STEP_UNITS);
+        if (is_escaped || !words_is_separator(byte)) {
+            is_escaped = !is_escaped && byte == '\\';
+        } else if (at > begin) {
+            break;
+        } else {
+            begin++;
+        }
+    }
+    if (at == begin) return false;
+    *word = slice_of(text->data + begin, at - begin);
+    *text = slice_of(text->data + at, text->size - at);
+    return true;
+}
+
+struct slice words_trim(struct slice text)
+{
+    while (text.size > 0 && is_space(text.data[0])) text = slice_of(text.data + 1, text.size - 1);
+    while (text.size > 0 && is_space(text.data[text.size - 1])) text.size--;
+    return text;
+}
+
+/* Appends the character at the start of @text in lower case, and returns its size in @text. */
+static uint64_t append_lower(struct buf *out, struct slice text)
+{
+    utf8proc_int32_t code = 0;
+    const utf8proc_ssize_t size = utf8proc_iterate(text.data, (utf8proc_ssize_t)text.size, &code);
+    if (size <= 0) {
+        buf_u8(out, text.data[0]);
+        return 1;
+    }
+    uint8_t *end = buf_reserve(out, CHARACTER_SIZE_MAX);
+    out->size += (uint64_t)utf8proc_encode_char(utf8proc_tolower(code), end);
+    return (uint64_t)size;
+}
+
+void words_append(const struct document_context *context, struct buf *out, struct slice text,
+                  uint32_t flags)
+{
+    const bool folds = (flags & WORDS_FOLD) != 0;
+    for (uint64_t at = 0, step = 1; at < text.size; step++) {
+        if (step % STEP_SIZE == 0) words_charge(context, STEP_UNITS);
+        if (text.data[at] == '\\' && (flags & WORDS_UNESCAPE) != 0 && at + 1 < text.size) at++;
+        const uint8_t byte = text.data[at];
+        if (folds && byte >= 0x80) {
+            at += append_lower(out, slice_of(text.data + at, text.size - at));
+            continue;
+        }
+        if (out->size == out->capacity) (void)buf_reserve(out, 1);
+        out->data[out->size++] = folds && byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte + 32) : byte;
+        at++;
+    }
+}
+
+struct slice words_keep(const struct document_context *context, struct slice text)
+{
+    uint8_t *copy = arena_alloc(context->arena, text.size + 1);
+    if (text.size > 0) memcpy(copy, text.data, text.size);
+    return slice_of(copy, text.size);
+}

@@ -1,0 +1,34 @@
+/* words.h - splits text into words, and folds their case. Documents and queries both use this. */
+#ifndef KV_SEARCH_WORDS_H
+#define KV_SEARCH_WORDS_H
+
+#include "node/json/document.h"
+
+/* True for ASCII white space and punctuation, except the underscore and the backslash. */
+bool words_is_separator(uint8_t byte);
+/* Consumes the next @word of @text, with its backslashes, which make the following byte part of it. False at the
+ * end. */
+bool words_next(const struct document_context *context, struct slice *text, struct slice *word);
+/* Returns @text without white space at either end. */
+struct slice words_trim(struct slice text);
+
+enum words_flag {
+    WORDS_UNESCAPE = 1,
+    WORDS_FOLD = 2, /* To lower case. Bytes that are not UTF-8 stay as they are. */
+};
+void words_append(const struct document_context *context, struct buf *out, struct slice text,
+                  uint32_t flags);
+
+/* Returns a copy of @text in the arena. */
+struct slice words_keep(const struct document_context *context, struct slice text);
+
+static inline bool words_has_prefix(struct slice text, struct slice prefix)
+{
+    return text.size >= prefix.size && slice_equal_short(slice_of(text.data, prefix.size), prefix);
+}
+static inline void words_charge(const struct document_context *context, uint64_t units)
+{
+    if (context->charge != NULL) context->charge(context->argument, units);
+}
+
+#endif

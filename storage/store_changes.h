@@ -1,0 +1,26 @@
+/* store_changes.h - lets derived data, the search indexes of node/search/, follow the applied keys.
+ *
+ * The store only lists which keys have changed. The reader takes their current values when it has time. */
+#ifndef KV_STORAGE_STORE_CHANGES_H
+#define KV_STORAGE_STORE_CHANGES_H
+
+#include "storage/store.h"
+
+struct store_changes {
+    /* Set by the reader: a bit for each key space to list. */
+    uint32_t spaces;
+    /* Set by the store, and cleared by the reader. */
+    bool is_due;              /* One of the following has news. */
+    bool is_opened;           /* Nothing that was derived from an earlier store is valid. */
+    bool has_new_definitions; /* A key of RESERVED_INDEX or RESERVED_DATABASES has changed. */
+    struct buf keys;       /* u8 stored database, then the sized key, which is empty for a flush. */
+    uint64_t derived_size; /* See store_set_derived_size(). */
+};
+
+struct store_changes *store_changes(struct store *store);
+/* The derived data takes @size bytes, which count as part of store_memory(), and so toward every limit of the index. */
+void store_set_derived_size(struct store *store, uint64_t size);
+/* The revision of the newest flush of the stored @database; 0: none is known. */
+uint64_t store_flush_revision(const struct store *store, uint32_t database);
+
+#endif

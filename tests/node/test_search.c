@@ -1,0 +1,372 @@
+/* Search on one node. tests/cluster/test_search.py has shards, failover and random queries. */
+#include "node/search/search.h"
+
+#include <math.h>
+
+#include "node/shard/shard.h"
+#include "storage/base/mem.h"
+#include "tests/node/core_fixture.h"
+#include "tests/test.h"
+
+#define EXPECT_HAS(text, part)                                                                     \
+    do {                                                                                           \
+        const char *whole = (text);                                                                \
+        if (strstr(whole, part) == NULL) EXPECT_TEXT(whole, part);                                 \
+    } while (0)
+#define ORIGIN "PARAMS 2 q \"\\x00\\x00\" DIALECT 2"
+
+static struct fixture node;
+
+/* The strings, integers and errors of the reply that client @at waits for, separated by spaces. */
+static const char *reply_of(int at)
+{
+    static char text[4096];
+    struct resp_reply reply = {0};
+    struct buf words = {0};
+    for (int i = 0; i < 20000 && node.clients[at].out.size == 0; i++) fixture_run(&node, 1);
+    CHECK(resp_read(&reply, buf_slice(&node.clients[at].out)) == RESP_OK);
+    for (const struct resp_node *item = reply.nodes; item < reply.nodes + reply.nodes->span;
+         item++) {
+        if (item->kind == RESP_INT) {
+            buf_printf(&words, " %d", (int)item->integer);
+        } else if (item->kind != RESP_ARRAY && item->kind != RESP_MAP && item->kind != RESP_SET) {
+            buf_u8(&words, ' ');
+            buf_append(&words, item->text.data, item->text.size);
+        }
+    }
+    buf_append(&words, "\0", 2);
+    (void)snprintf(text, sizeof text, "%.4000s", (const char *)words.data + 1);
+    buf_close(&words);
+    resp_reply_close(&reply);
+    return text;
+}
+
+/* Sends an inline command, and runs one iteration. */
+static void send_as(int at, const char *line)
+{
+    fixture_client(&node, at)->out.size = 0;
+    fixture_put(&node, at, line);
+    fixture_put(&node, at, "\r\n");
+    fixture_run(&node, 1);
+}
+
+static __attribute__((format(printf, 1, 2))) const char *ask(const char *format, ...)
+{
+    char line[2048];
+    va_list list;
+    va_start(list, format);
+    (void)vsnprintf(line, sizeof line, format, list);
+    va_end(list);
+    send_as(0, line);
+    return reply_of(0);
+}
+
+static const char *find(const char *query)
+{
+    return ask("FT.SEARCH i '%s' NOCONTENT SORTBY n " ORIGIN, query);
+}
+
+static void open_with_documents(void)
+{
+    fixture_open_sized(&node, MIB);
+    EXPECT_TEXT(ask("FT.CREATE i PREFIX 1 k SCHEMA t TEXT u TEXT WEIGHT 3 g TAG n NUMERIC "
+                    "v VECTOR HNSW 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2"),
+                "OK");
+    ask("HSET k1 n 1 t 'The quick, brown fox' g 'Red, dark-blue' v \"\\x03\\x00\"");
+    ask("HSET k2 n 2 t 'brown quick foxes' u fox g red v \"\\x01\\xff\"");
+    ask("HSET k3 n 3.5 t '\xC3\x84RGER a\\-b' g '' v \"\\x00\\x05\"");
+    ask("HSET k4 n -inf");
+    ask("HSET other n 1 t fox");
+    ask("SET k5 fox");
+}
+
+static void add_many(uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) ask("HSET k:%u n %u t 'word%u all' g g%u", i, i, i, i % 2);
+}
+
+TEST(search, words_prefixes_and_phrases)
+{
+    open_with_documents();
+    EXPECT_TEXT(find("*"), "4 k4 k1 k2 k3");
+    EXPECT_TEXT(find("FOX"), "2 k1 k2");
+    EXPECT_TEXT(find("@t:fox"), "1 k1");
+    EXPECT_TEXT(find("@t|u:(fox foxes)"), "1 k2");
+    EXPECT_TEXT(find("@t:fox*"), "2 k1 k2");
+    EXPECT_TEXT(find("*xes | *rge*"), "2 k2 k3");
+    EXPECT_TEXT(find("\"quick brown\""), "1 k1");
+    EXPECT_TEXT(find("\"the brown quick\""), "1 k2");
+    EXPECT_TEXT(find("the"), "0");
+    EXPECT_TEXT(find("the (a | foxes) -the"), "1 k2");
+    EXPECT_TEXT(find("\xC3\xA4rger a\\-b"), "1 k3");
+    EXPECT_TEXT(find("ismissing(@t) | ismissing(@v)"), "1 k4");
+    fixture_close(&node);
+}
+
+TEST(search, tags_and_numbers)
+{
+    open_with_documents();
+    EXPECT_TEXT(find("@g:{RED}"), "2 k1 k2");
+    EXPECT_TEXT(find("@g:{ none | dark\\-blue }"), "1 k1");
+    EXPECT_TEXT(find("@g:{dark* | \"\"}"), "2 k1 k3");
+    EXPECT_TEXT(find("@g:{dark\\*}"), "0");
+    EXPECT_TEXT(find("@n:[(1 3.5]"), "2 k2 k3");
+    EXPECT_TEXT(find("@n:[-inf (2]"), "2 k4 k1");
+    EXPECT_TEXT(find("@n:[3 1]"), "0");
+    EXPECT_TEXT(find("@n!=2 @n>=1"), "2 k1 k3");
+    fixture_close(&node);
+}
+
+TEST(search, the_dialects_differ_in_precedence)
+{
+    open_with_documents();
+    EXPECT_TEXT(find("@u:fox brown"), "1 k2");
+    EXPECT_TEXT(ask("FT.SEARCH i '@u:fox brown' NOCONTENT"), "0");
+    EXPECT_TEXT(find("@n:[1 1] | @n:[2 4] @g:{\"\"}"), "2 k1 k3");
+    EXPECT_TEXT(ask("FT.SEARCH i '@n:[1 1] | @n:[2 4] @g:{\"\"}' NOCONTENT"), "1 k3");
+    fixture_close(&node);
+}
+
+TEST(search, nearest_vectors_and_ranges)
+{
+    open_with_documents();
+    EXPECT_TEXT(ask("FT.SEARCH i '*=>[KNN 2 @v $q]' RETURN 1 __v_score " ORIGIN),
+                "2 k2 __v_score 2 k1 __v_score 9");
+    EXPECT_TEXT(ask("FT.SEARCH i '(-@n:[2 2])=>[KNN 5 @v $q EF_RUNTIME 1 AS d]' RETURN 2 d d "
+                    "SORTBY d DESC LIMIT 1 5 " ORIGIN),
+                "2 k1 d 9");
+    EXPECT_TEXT(ask("FT.SEARCH i '@v:[VECTOR_RANGE 9 $q]=>{$yield_distance_as: d} brown' SORTBY d "
+                    "RETURN 1 d " ORIGIN),
+                "2 k2 d 2 k1 d 9");
+    fixture_close(&node);
+}
+
+TEST(search, distances_agree_with_a_plain_sum)
+{
+    float a[70];
+    float b[70];
+    for (uint32_t count = 1; count <= 70; count += 23) {
+        double products = 0;
+        double squares = 0;
+        for (uint32_t i = 0; i < count; i++) {
+            a[i] = (float)(i % 7) - 2;
+            b[i] = (float)(i % 5) / 4;
+            products += a[i] * b[i];
+            squares += (a[i] - b[i]) * (a[i] - b[i]);
+        }
+        struct vector_format format = {.metric = VECTOR_L2, .dimensions = count};
+        EXPECT_TRUE(vector_distance(&format, a, b, 0) == squares);
+        format.metric = VECTOR_IP;
+        EXPECT_TRUE(vector_distance(&format, a, b, 0) == 1 - products);
+    }
+    const struct vector_format half = {VECTOR_FLOAT16, VECTOR_COSINE, 2};
+    EXPECT_TRUE(vector_decode(&half, slice_of("\x00\x42\x00\xC4", 4), a)); /* 3 and -4 */
+    EXPECT_TRUE(a[0] == 0.6F && a[1] == -0.8F);
+    EXPECT_TRUE(!vector_decode(&half, slice_of("\x00\x42\x00\x7C", 4), a)); /* infinity */
+}
+
+TEST(search, scores_are_bm25)
+{
+    open_with_documents();
+    EXPECT_TEXT(ask("FT.SEARCH i fox NOCONTENT"), "2 k2 k1"); /* The field u has more weight. */
+    /* One of four documents has the word. It has 3 words, and all have 9. */
+    const double score = log(1 + 3.5 / 1.5) * 2.2 / (1 + 1.2 * (0.25 + 0.75 * 3 / 2.25));
+    const char *reply = ask("FT.SEARCH i @t:fox WITHSCORES NOCONTENT");
+    EXPECT_TRUE(fabs(strtod(reply + strlen("1 k1 "), NULL) - score) < 1e-9);
+    EXPECT_TEXT(ask("FT.SEARCH i '(@t:fox=>{$weight:9}) | @u:fox' NOCONTENT DIALECT 2"), "2 k1 k2");
+    fixture_close(&node);
+}
+
+TEST(search, json_documents)
+{
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE i ON JSON SCHEMA $.g[*] AS g TAG $.on AS on TAG $.n AS n NUMERIC $.t AS t TEXT "
+        "$.v AS v VECTOR FLAT 6 TYPE UINT8 DIM 2 DISTANCE_METRIC IP");
+    ask("JSON.SET a $ '{\"g\":[\"x,y\",\"z\"],\"on\":true,\"n\":[1,9],\"t\":[\"b c\",\"d\"]}'");
+    ask("JSON.SET b $ '{\"n\":2,\"on\":null,\"v\":[0.5,1]}'");
+    ask("JSON.SET c $ '{\"n\":\"3\"}'");
+    ask("HSET d n 1");
+    EXPECT_TEXT(find("*"), "2 a b");
+    EXPECT_TEXT(find("@g:{x\\,y} @on:{true} @n:[5 9] \"b c\""), "1 a");
+    EXPECT_TEXT(find("\"c d\""), "0");
+    EXPECT_TEXT(ask("FT.SEARCH i '*=>[KNN 9 @v $q AS d]' PARAMS 2 q \"\\x02\\x03\" DIALECT 2"),
+                "1 b d -3 $ {\"n\":2,\"on\":null,\"v\":[0.5,1]}");
+    EXPECT_TEXT(ask("FT.SEARCH i @g:{z} RETURN 6 g $.t AS text absent on"),
+                "1 a g x,y text [\"b c\",\"d\"] on true");
+    EXPECT_HAS(ask("FT.INFO i"), "failures 1 last indexing error n: the value is not a number last "
+                                 "indexing error key c");
+    ask("JSON.SET c $.n 3");
+    ask("JSON.DEL b $.n");
+    EXPECT_TEXT(find("*"), "3 a c b");
+    EXPECT_HAS(ask("FT.INFO i"), "hash_indexing_failures 0");
+    fixture_close(&node);
+}
+
+TEST(search, aggregation)
+{
+    open_with_documents();
+    ask("HSET k6 n 6 g red");
+    EXPECT_TEXT(ask("FT.AGGREGATE i @n>0 GROUPBY 1 @g REDUCE COUNT 0 REDUCE AVG 1 n AS mean "
+                    "FILTER \"@g == 'red' || @mean > 3\" APPLY '-2^2 + floor(@mean) * 2' AS x "
+                    "SORTBY 2 @x DESC MAX 1"),
+                "2 g red __generated_aliascount 2 mean 4 x 4");
+    EXPECT_TEXT(ask("FT.AGGREGATE i * APPLY lower(@g) AS l GROUPBY 0 REDUCE TOLIST 1 l AS all "
+                    "REDUCE COUNT_DISTINCT 1 g AS kinds REDUCE MAX 1 n AS top"),
+                "1 all  red red, dark-blue kinds 3 top 6");
+    EXPECT_TEXT(ask("FT.AGGREGATE i '*=>[KNN 2 @v $q AS d]' LOAD 3 @__key AS k LIMIT 1 1 " ORIGIN),
+                "2 k k1 d 9");
+    EXPECT_TEXT(ask("FT.AGGREGATE i @n>5 LOAD *"), "1 n 6 g red");
+    fixture_close(&node);
+}
+
+TEST(search, what_is_not_supported_is_rejected_by_name)
+{
+    static const char *const cases[][2] = {
+        {"FT.CREATE j FILTER x SCHEMA a TEXT", "'FILTER'"},
+        {"FT.CREATE j SKIPINITIALSCAN SCHEMA a TEXT", "'SKIPINITIALSCAN'"},
+        {"FT.CREATE j SCHEMA a GEO", "'GEO'"},
+        {"FT.CREATE j SCHEMA a TEXT PHONETIC dm:en", "'PHONETIC'"},
+        {"FT.CREATE j SCHEMA a VECTOR FLAT 6 TYPE FLOAT64 DIM 1 DISTANCE_METRIC L2", "'FLOAT64'"},
+        {"FT.CREATE j SCHEMA a VECTOR FLAT 2 DIM 1", "needs TYPE"},
+        {"FT.CREATE j SCHEMA a TEXT a TAG", "Duplicate field"},
+        {"FT.CREATE j ON JSON SCHEMA $[ TEXT", "Invalid JSONPath"},
+        {"FT.CREATE i SCHEMA a TEXT", "Index already exists"},
+        {"FT.SEARCH j *", "no such index"},
+        {"FT.DROPINDEX j", "no such index"},
+        {"FT.SEARCH i * SLOP 1", "'SLOP'"},
+        {"FT.SEARCH i * DIALECT 3", "DIALECT"},
+        {"FT.SEARCH i fox SCORER TFIDF", "'TFIDF'"},
+        {"FT.SEARCH i %fox%", "fuzzy"},
+        {"FT.SEARCH i fox=>{$slop:1}", "'slop'"},
+        {"FT.SEARCH i @x:fox", "Unknown field 'x'"},
+        {"FT.SEARCH i @g:red", "write @g:{tag}"},
+        {"FT.SEARCH i (fox", "Syntax error"},
+        {"FT.SEARCH i * SORTBY x", "'x' not loaded"},
+        {"FT.SEARCH i '*=>[KNN 1 @v $q]' PARAMS 2 q abc", "blob size (3)"},
+        {"FT.SEARCH i '*=>[KNN 1 @v $q]'", "No such parameter 'q'"},
+        {"FT.AGGREGATE i * WITHCURSOR", "'WITHCURSOR'"},
+        {"FT.AGGREGATE i * GROUPBY 0 REDUCE QUANTILE 2 n 1", "'QUANTILE'"},
+        {"FT.AGGREGATE i * APPLY upper(@t) AS x", "upper"},
+        {"EVAL \"return redis.call('FT.SEARCH', 'i', '*')\" 0", "not allowed"}};
+    open_with_documents();
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++)
+        EXPECT_HAS(ask("%s", cases[i][0]), cases[i][1]);
+    EXPECT_TEXT(ask("FT._LIST"), "i");
+    fixture_close(&node);
+}
+
+TEST(search, expired_keys_and_fields_do_not_match)
+{
+    open_with_documents();
+    node.config.sweep_interval_ms = 60000;
+    ask("PEXPIRE k1 50");
+    ask("HPEXPIRE k2 50 FIELDS 1 g");
+    ask("HPEXPIRE k4 50 FIELDS 1 n");
+    EXPECT_TEXT(find("@g:{red}"), "2 k1 k2");
+    node.now_ms += 50;
+    node.wall_ms += 50;
+    EXPECT_TEXT(find("-@g:{red}"), "2 k2 k3");
+    fixture_close(&node);
+}
+
+TEST(search, a_user_finds_and_drops_only_permitted_keys)
+{
+    open_with_documents();
+    ask("ACL SETUSER u on nopass %%R~k[23] +@search");
+    ask("AUTH u any");
+    EXPECT_TEXT(find("*"), "2 k2 k3");
+    EXPECT_TEXT(find("*=>[KNN 2 @v $q]"), "2 k2 k3");
+    EXPECT_HAS(ask("FT.DROPINDEX i DD"), "NOPERM");
+    EXPECT_TEXT(find("*"), "2 k2 k3");
+    fixture_close(&node);
+}
+
+TEST(search, indexes_follow_flushes_swaps_and_restarts)
+{
+    open_with_documents();
+    ask("SWAPDB 0 1");
+    EXPECT_TEXT(find("*"), "0");
+    ask("SWAPDB 0 1");
+    fixture_restart(&node);
+    EXPECT_TEXT(find("fox"), "2 k1 k2");
+    ask("FLUSHALL");
+    ask("HSET k7 n 1 t fox");
+    EXPECT_TEXT(find("fox"), "1 k7");
+    EXPECT_TEXT(ask("FT.CREATE i SCHEMA n NUMERIC"), "OK");
+    EXPECT_TEXT(ask("FT.CREATE i SCHEMA n NUMERIC"), "ERR Index already exists");
+    EXPECT_TEXT(find("fox"), "0");
+    fixture_close(&node);
+}
+
+TEST(search, dropping_deletes_the_documents_only_with_dd)
+{
+    open_with_documents();
+    ask("FT.CREATE j PREFIX 1 o SCHEMA n NUMERIC");
+    EXPECT_TEXT(ask("FT.DROPINDEX j"), "OK");
+    EXPECT_TEXT(ask("FT.DROPINDEX i DD"), "OK");
+    EXPECT_TEXT(ask("FT._LIST"), "");
+    EXPECT_TEXT(ask("EXISTS k1 k2 k3 k4"), "0");
+    EXPECT_TEXT(ask("EXISTS other k5"), "2");
+    EXPECT_EQ(store_changes(node.core->shard->store)->derived_size, 0);
+    fixture_close(&node);
+}
+
+TEST(search, a_build_shows_progress_and_a_search_waits_for_it)
+{
+    fixture_open_sized(&node, MIB);
+    add_many(400);
+    node.config.slice_units = 64;
+    ask("FT.CREATE i SCHEMA t TEXT n NUMERIC");
+    send_as(1, "FT.SEARCH i all LIMIT 0 0");
+    fixture_run(&node, 20);
+    EXPECT_HAS(ask("FT.INFO i"), "indexing 1 percent_indexed 0.");
+    EXPECT_TEXT(ask("DEL k:0 k:399"), "2");
+    EXPECT_EQ(node.clients[1].out.size, 0);
+    EXPECT_TEXT(reply_of(1), "398");
+    EXPECT_HAS(ask("FT.INFO i"), "indexing 0 percent_indexed 1 ");
+    fixture_close(&node);
+}
+
+TEST(search, a_long_search_runs_in_slices_and_sees_one_state)
+{
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE i SCHEMA t TEXT n NUMERIC");
+    add_many(400);
+    node.config.slice_units = 8;
+    send_as(1, "FT.SEARCH i all SORTBY n DESC LIMIT 0 200 RETURN 1 n");
+    fixture_run(&node, 5);
+    send_as(2, "DEL k:399 k:200");
+    EXPECT_TEXT(ask("HGET k:399 n"), "399");
+    EXPECT_TEXT(ask("FT.DROPINDEX i"), "OK");
+    EXPECT_EQ(node.clients[1].out.size + node.clients[2].out.size, 0);
+    EXPECT_HAS(reply_of(1), "400 k:399 n 399 k:398 ");
+    EXPECT_HAS(reply_of(1), " k:200 n 200");
+    EXPECT_TEXT(reply_of(2), "2");
+    fixture_close(&node);
+}
+
+TEST(search, an_index_counts_toward_the_memory_limit)
+{
+    fixture_open_sized(&node, MIB);
+    add_many(600);
+    const uint64_t used = store_memory(node.core->shard->store)->load;
+    node.config.max_index_memory = used + 64 * KIB;
+    ask("FT.CREATE i SCHEMA t TEXT n NUMERIC");
+    EXPECT_HAS(find("all"), "OOM the search index does not fit");
+    EXPECT_HAS(ask("FT.INFO i"), "OOM failure");
+    EXPECT_TRUE(store_memory(node.core->shard->store)->load <= node.config.max_index_memory);
+    node.config.max_index_memory = used + MIB;
+    fixture_run(&node, 400);
+    EXPECT_HAS(find("all"), "600 k:0 k:1 ");
+    /* Writes are rejected before the index would have to stall. */
+    uint32_t count = 600;
+    while (count < 9000 &&
+           ask("HSET k:%u t 'a%u b%u c%u all'", count, count, count, count)[0] == '1')
+        count++;
+    EXPECT_HAS(reply_of(0), "OOM");
+    EXPECT_EQ(strtoul(find("all"), NULL, 10), count);
+    EXPECT_TEXT(ask("FT.DROPINDEX i"), "OK");
+    fixture_run(&node, 10);
+    EXPECT_TEXT(ask("HSET another t 1"), "1");
+    fixture_close(&node);
+}
