@@ -218,6 +218,8 @@ check_python() {
         --ignore-missing-imports tests/bench/undo || status=1
     MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
         tests/bench/longrun || status=1
+    MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
+        --ignore-missing-imports tests/bench/search || status=1
     return $status
 }
 
