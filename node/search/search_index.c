@@ -50,7 +50,9 @@ void search_term_number(struct buf *out, uint32_t field, double number)
 struct search_term *search_term_of(const struct keydir_entry *entry)
 {
     struct search_term *term = NULL;
-    memcpy(&term, keydir_info(entry).inline_value.data, POINTER_SIZE);
+    const struct slice pointer = keydir_info(entry).inline_value;
+    CHECK(pointer.data != NULL);
+    memcpy(&term, pointer.data, POINTER_SIZE);
     return term;
 }
 

@@ -91,14 +91,14 @@ static uint64_t estimate_range(const struct search_match *match, const struct se
     if (terms == NULL) return 0;
     const uint64_t first = keydir_rank(terms, node->terms[0]);
     const uint64_t end = keydir_rank(terms, node->terms[1]);
-    if (end <= first) return 0;
-    const uint64_t samples = end - first < SAMPLES ? end - first : SAMPLES;
+    const uint64_t count = end > first ? end - first : 0;
+    if (count == 0) return 0;
+    const uint64_t samples = count < SAMPLES ? count : SAMPLES;
     uint64_t sum = 0;
     task_work(match->eval, samples);
     for (uint64_t i = 0; i < samples; i++)
-        sum +=
-            search_term_of(keydir_at(terms, first + i * (end - first) / samples, &cursor))->count;
-    return sum * (end - first) / samples;
+        sum += search_term_of(keydir_at(terms, first + i * count / samples, &cursor))->count;
+    return sum * count / samples;
 }
 
 /* ---- planning -------------------------------------------------------------------------------- */
