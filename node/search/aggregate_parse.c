@@ -121,6 +121,8 @@ static bool parse_keys(struct aggregate *aggregate, struct arguments *arguments,
         key->is_descending = is_sort && !arguments_take(&list, "ASC") &&
                              arguments_take(&list, "DESC");
     }
+    if (is_sort && (arguments_take(arguments, "ASC") || arguments_take(arguments, "DESC")))
+        return arguments_fail(arguments->error, "the count of SORTBY must include ASC and DESC");
     return true;
 }
 
@@ -185,8 +187,8 @@ bool aggregate_parse_step(struct aggregate *aggregate, struct arguments *argumen
     *step = (struct aggregate_step){.kind = kind, .count = INT64_MAX};
     if (kind == AGGREGATE_GROUPBY) return parse_group(aggregate, arguments, step);
     if (kind == AGGREGATE_LIMIT)
-        return arguments_count(arguments, "LIMIT", INT64_MAX, &step->offset) &&
-               arguments_count(arguments, "LIMIT", INT64_MAX, &step->count);
+        return arguments_count(arguments, "the offset of LIMIT", INT64_MAX, &step->offset) &&
+               arguments_count(arguments, "the count of LIMIT", INT64_MAX, &step->count);
     if (kind != AGGREGATE_SORTBY) return parse_expression(aggregate, arguments, step);
     if (!parse_keys(aggregate, arguments, step) ||
         (arguments_take(arguments, "MAX") &&

@@ -1,11 +1,12 @@
 #include "node/search/cell.h"
 
+#include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
 
 #include "node/types/score.h"
 
-#define INTEGER_MAX 1e18
+#define INTEGER_MAX 0x1p63
 
 struct cell cell_number(double number)
 {
@@ -24,9 +25,9 @@ double cell_as_number(const struct cell *cell)
 struct slice cell_as_text(const struct cell *cell, char room[CELL_TEXT_SIZE])
 {
     if (cell->kind != CELL_NUMBER) return cell->kind == CELL_TEXT ? cell->text : slice_text("");
-    const bool is_integer = fabs(cell->number) < INTEGER_MAX && cell->number == trunc(cell->number);
-    /* Adding zero removes the sign of -0. */
-    (void)snprintf(room, CELL_TEXT_SIZE, "%.*g", is_integer ? 19 : 12, cell->number + 0.0);
+    if (fabs(cell->number) >= INTEGER_MAX || cell->number != trunc(cell->number))
+        return slice_of(room, score_text(cell->number, room));
+    (void)snprintf(room, CELL_TEXT_SIZE, "%" PRId64, (int64_t)cell->number);
     return slice_text(room);
 }
 

@@ -28,7 +28,7 @@ static inline struct cell cell_text(struct slice text)
 
 /* The value of a number, or of text that is one; otherwise NaN. */
 double cell_as_number(const struct cell *cell);
-/* The text, or the number with 12 significant digits as in Redis; otherwise empty. */
+/* The text, or the number in a form that round-trips; otherwise empty. */
 struct slice cell_as_text(const struct cell *cell, char room[CELL_TEXT_SIZE]);
 /* A total order, apart from lists, which are all equal. A missing value comes last in both directions. */
 int cell_compare(const struct cell *a, const struct cell *b, bool is_descending);

@@ -126,7 +126,9 @@ static bool parse_vector(struct arguments *arguments, struct schema_field *field
     if (field->vector.type != VECTOR_TYPES && field->vector.metric != VECTOR_METRICS &&
         field->vector.dimensions > 0)
         return true;
-    return arguments_fail(arguments->error, "the vector '%.*s' needs TYPE, DIM and DISTANCE_METRIC",
+    return arguments_fail(arguments->error,
+                          "the vector '%.*s' needs TYPE, DIM and DISTANCE_METRIC, after a count of "
+                          "all names and values",
                           ARGUMENTS_SHOW(field->name));
 }
 

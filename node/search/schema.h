@@ -24,7 +24,7 @@ enum schema_flag {
     SCHEMA_WITHSUFFIXTRIE,
     SCHEMA_INDEXEMPTY,
     SCHEMA_INDEXMISSING,
-    SCHEMA_NOINDEX, /* Queries cannot use the field. */
+    SCHEMA_NOINDEX, /* The field has no terms, so no query matches it. */
     SCHEMA_FLAGS,
 };
 extern const char *const schema_kind_names[SCHEMA_KINDS];

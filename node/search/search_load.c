@@ -1,4 +1,7 @@
 /* search_load.c - reads the fields of the rows from their keys. See search.h. */
+#include <math.h>
+#include <stdio.h>
+
 #include "node/search/extract.h"
 #include "node/search/search.h"
 #include "node/types/collection.h"
@@ -83,10 +86,11 @@ static void put_column(struct source *source, const struct search_row *row,
     struct slice value = row->key;
     if (column->source == SEARCH_FROM_VALUE && !read_value(source, column, &value)) return;
     if (column->source > SEARCH_FROM_KEY) {
-        const struct cell number = cell_number(column->source == SEARCH_FROM_SCORE ? row->score
-                                                                                   : row->distance);
-        if (number.kind == CELL_NONE) return;
-        value = cell_as_text(&number, room);
+        const double number = column->source == SEARCH_FROM_SCORE ? row->score : row->distance;
+        if (isnan(number)) return;
+        /* As in Redis. Adding zero removes the sign of -0. */
+        (void)snprintf(room, sizeof room, "%.12g", number + 0.0);
+        value = slice_text(room);
     }
     put_pair(source->search->eval, out, column->name, value);
 }

@@ -14,7 +14,7 @@
 #define STEPS_PER_DOCUMENT 24u
 #define STEPS_PER_TERM 8u /* That has to be read. */
 #define CHARGE_UNITS 32u
-#define PREFETCH_DISTANCE 2u
+#define PREFETCH_DISTANCE UINT64_C(6)
 
 /* A node of the filter, bound to the index. */
 struct search_step {
@@ -206,7 +206,7 @@ struct collector {
 static void collect(const struct collector *collector, const struct search_term *term)
 {
     for (uint32_t i = 0; i < term->count; i++) {
-        if (i + 8 < term->count) __builtin_prefetch(term->postings[i + 8]);
+        if (i + 16 < term->count) __builtin_prefetch(term->postings[i + 16]);
         if (i % 64 == 63) task_work(collector->match->eval, 16);
         const struct search_document *document = search_document_of(term->postings[i]);
         if (collector->seen != NULL) {
@@ -395,11 +395,24 @@ bool search_match_test(struct search_match *match, const struct search_document 
     return stack[0].is_match;
 }
 
+/* The candidates of a large index are scattered over memory. Each needs its document, and then its key. */
+static void prefetch(const struct search_match *match)
+{
+    const struct search_document *far = candidate_at(match, match->next + 2 * PREFETCH_DISTANCE);
+    const struct search_document *near = candidate_at(match, match->next + PREFETCH_DISTANCE);
+    if (far != NULL) {
+        __builtin_prefetch(far);
+        __builtin_prefetch(far->values + 1);
+    }
+    /* KNN needs few of the keys. */
+    if (near != NULL && match->query->vector == NULL) __builtin_prefetch(near->entry->key);
+}
+
 const struct search_document *search_match_next(struct search_match *match)
 {
     while (match->next < match->candidate_count) {
         const struct search_document *document = candidate_at(match, match->next++);
-        __builtin_prefetch(candidate_at(match, match->next + PREFETCH_DISTANCE));
+        prefetch(match);
         charge(match, STEPS_PER_DOCUMENT + 2 * (uint64_t)match->query->node_count);
         if (document != NULL) return document;
     }

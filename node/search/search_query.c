@@ -29,8 +29,8 @@ bool search_syntax_error(const struct search_parser *parser, const char *expecte
     const struct slice rest = slice_of(parser->text.data + parser->at,
                                        parser->text.size - parser->at);
     return arguments_fail(parser->error,
-                          "Syntax error at offset %" PRIu64 " near '%.*s': expected %s. Escape "
-                          "punctuation in a word or tag with a backslash",
+                          "Syntax error at offset %" PRIu64 " near '%.*s': expected %s. See "
+                          "docs/using/search.md, and put text with punctuation in quotes",
                           parser->at, ARGUMENTS_SHOW(rest), expected);
 }
 
@@ -67,12 +67,12 @@ bool search_expect(struct search_parser *parser, const char *text)
 
 struct slice search_read_word(struct search_parser *parser)
 {
-    struct slice rest = slice_of(parser->text.data + parser->at, parser->text.size - parser->at);
-    struct slice word = slice_of(rest.data, 0);
-    if (rest.size > 0 && !words_is_separator(rest.data[0]))
-        (void)words_next(parser->context, &rest, &word); /* There is one. */
-    parser->at += word.size;
-    return word;
+    const struct slice text = parser->text;
+    const uint64_t begin = parser->at;
+    while (parser->at < text.size && !words_is_separator(text.data[parser->at]))
+        parser->at += text.data[parser->at] == '\\' && parser->at + 1 < text.size ? 2 : 1;
+    words_charge(parser->context, (parser->at - begin) / 128);
+    return slice_of(text.data + begin, parser->at - begin);
 }
 
 bool search_read_value(struct search_parser *parser, struct slice *value)
@@ -105,11 +105,8 @@ bool search_read_field(struct search_parser *parser, uint32_t *field)
     const struct slice name = buf_slice(parser->scratch);
     if (name.size == 0) return search_syntax_error(parser, "the name of a field");
     *field = schema_find(parser->schema, name);
-    if (*field == SCHEMA_NO_FIELD)
-        return arguments_fail(parser->error, "Unknown field '%.*s': FT.INFO lists the fields",
-                              ARGUMENTS_SHOW(name));
-    return !schema_has(&parser->schema->fields[*field], SCHEMA_NOINDEX) ||
-           arguments_fail(parser->error, "the field '%.*s' is NOINDEX, and cannot be searched",
+    return *field != SCHEMA_NO_FIELD ||
+           arguments_fail(parser->error, "Unknown field '%.*s': FT.INFO lists the fields",
                           ARGUMENTS_SHOW(name));
 }
 

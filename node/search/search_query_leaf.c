@@ -119,20 +119,42 @@ static uint32_t split(const struct search_parser *parser, struct slice text, str
     return (uint32_t)(list->size / sizeof word);
 }
 
-static bool read_word(struct search_parser *parser, struct pattern *pattern)
+/* Reads text such as covid-19, 3.5 or don't, which a document has as several words. */
+static struct slice read_compound(struct search_parser *parser)
+{
+    const uint64_t begin = parser->at;
+    while (search_read_word(parser).size > 0 && parser->at + 1 < parser->text.size &&
+           !words_is_separator(parser->text.data[parser->at + 1]) &&
+           (take(parser, '-') || take(parser, '.') || take(parser, '\'')))
+        words_charge(parser->context, 1);
+    return slice_of(parser->text.data + begin, parser->at - begin);
+}
+
+/* Sets @words and @count as split(), unless the text is a parameter or has a *. It is then in @pattern. */
+static bool read_unquoted(struct search_parser *parser, struct pattern *pattern,
+                          struct slice **words, uint32_t *count)
 {
     if (is_next(parser, '%')) return search_unsupported(parser, "fuzzy matching (%word%)");
     if (search_accept(parser, "w'")) return search_unsupported(parser, "a wildcard (w'pattern')");
     pattern->is_open_start = take(parser, '*');
-    if (is_next(parser, '$')) {
-        if (!search_read_value(parser, &pattern->text)) return false;
-        pattern->text = normalize(parser, pattern->text, WORDS_FOLD);
+    const bool is_parameter = is_next(parser, '$');
+    struct slice text = read_compound(parser);
+    if (is_parameter && !search_read_value(parser, &text)) return false;
+    if (!is_parameter && text.size == 0 && !pattern->is_open_start)
+        return search_syntax_error(parser, "a word");
+    pattern->is_open_end = take(parser, '*');
+    const bool is_exact = !pattern->is_open_start && !pattern->is_open_end;
+    if (is_parameter) {
+        pattern->text = normalize(parser, text, WORDS_FOLD);
+        *count = !is_exact || !schema_is_stop_word(parser->schema, pattern->text);
+    } else if (is_exact) {
+        *count = split(parser, text, words);
     } else {
-        const struct slice word = search_read_word(parser);
-        if (word.size == 0 && !pattern->is_open_start) return search_syntax_error(parser, "a word");
+        struct slice word = text;
+        if (words_next(parser->context, &text, &word) && text.size > 0)
+            return search_unsupported(parser, "a * next to text with punctuation");
         pattern->text = normalize(parser, word, WORDS_UNESCAPE | WORDS_FOLD);
     }
-    pattern->is_open_end = take(parser, '*');
     return true;
 }
 
@@ -146,10 +168,8 @@ bool search_parse_text(struct search_parser *parser, const struct search_fields 
     if (take(parser, '"') || take(parser, '\'')) {
         if (!read_quoted(parser, quote, &pattern.text)) return false;
         count = split(parser, pattern.text, &words);
-    } else if (!read_word(parser, &pattern)) {
+    } else if (!read_unquoted(parser, &pattern, &words, &count)) {
         return false;
-    } else if (!pattern.is_open_start && !pattern.is_open_end) {
-        count = !schema_is_stop_word(schema, pattern.text);
     }
     if (count == 0) return search_add_leaf(parser, (struct search_node){.kind = SEARCH_IGNORED});
     pattern.text = words[0];

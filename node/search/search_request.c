@@ -61,8 +61,12 @@ static bool parse_search_option(struct parser *parser)
     } else if (arguments_take(arguments, "INFIELDS")) {
         return arguments_list(arguments, "INFIELDS", SCHEMA_FIELDS_MAX, &parser->query.fields);
     } else if (arguments_take(arguments, "LIMIT")) {
-        return arguments_count(arguments, "LIMIT", INT64_MAX, &request->offset) &&
-               arguments_count(arguments, "LIMIT", INT64_MAX, &request->count);
+        return arguments_count(arguments, "the offset of LIMIT", INT64_MAX, &request->offset) &&
+               arguments_count(arguments, "the count of LIMIT", INT64_MAX, &request->count);
+    } else if (arguments_take(arguments, "FILTER")) {
+        return arguments_fail(
+            arguments->error,
+            "FT.SEARCH does not support 'FILTER': add @field:[min max] to the query");
     } else if (arguments_take(arguments, "SORTBY")) {
         if (request->is_sorted) return arguments_fail(arguments->error, "SORTBY is repeated");
         request->is_sorted = true;

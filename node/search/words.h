@@ -6,8 +6,8 @@
 
 /* True for ASCII white space and punctuation, except the underscore and the backslash. */
 bool words_is_separator(uint8_t byte);
-/* Consumes the next @word of @text, with its backslashes, which make the following byte part of it. False at the
- * end. */
+/* Consumes the next @word of @text, which Unicode's white space and punctuation also end. It keeps its backslashes,
+ * which make the following character part of it. False at the end. */
 bool words_next(const struct document_context *context, struct slice *text, struct slice *word);
 /* Returns @text without white space at either end. */
 struct slice words_trim(struct slice text);

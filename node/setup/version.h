@@ -6,4 +6,8 @@
 
 #define KV_REDIS_VERSION "7.4.7"
 
+/* The modules whose commands are built in, and the versions whose replies they follow. Clients check for these before
+ * they use JSON.* or FT.*. */
+#define KV_MODULES(X) X("ReJSON", 20800) X("search", 21000)
+
 #endif

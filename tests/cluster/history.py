@@ -357,6 +357,8 @@ class Load:
 
     def check(self, nodes, ok_min=200):
         """Final reads from the nodes, then every checker. A run in which too little happened proves nothing."""
+        if self.threads and self.count("ok") < ok_min:
+            self.wait_ok(ok_min - self.count("ok"))
         self.stop()
         good = self.count("ok")
         counters = self.final_reads(nodes)

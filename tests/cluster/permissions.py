@@ -60,7 +60,13 @@ CALLS = [call.split() for call in f"""
     GEOADD <w> 0 0 x, GEODIST <r> x y, GEOHASH <r> x, GEOPOS <r> x, GEORADIUS <r> 0 0 1 m,
     GEORADIUS <r> 0 0 1 m ASC STORE <w>, GEORADIUSBYMEMBER <r> store 1 m STOREDIST <w>, GEORADIUSBYMEMBER_RO <r> x 1 m,
     GEORADIUS_RO <r> 0 0 1 m, GEOSEARCH <r> FROMMEMBER x BYRADIUS 1 m,
-    GEOSEARCHSTORE <w> <r> FROMMEMBER x BYRADIUS 1 m STOREDIST
+    GEOSEARCHSTORE <w> <r> FROMMEMBER x BYRADIUS 1 m STOREDIST,
+
+    JSON.ARRAPPEND <rw> $ 1, JSON.ARRINDEX <r> $ 1, JSON.ARRINSERT <rw> $ 0 1, JSON.ARRLEN <r>, JSON.ARRPOP <rw>,
+    JSON.ARRTRIM <rw> $ 0 1, JSON.CLEAR <rw>, JSON.DEBUG MEMORY <r>, JSON.DEL <rw>, JSON.FORGET <rw>, JSON.GET <r>,
+    JSON.MERGE <rw> $ 1, JSON.MGET <r> <r> $, JSON.MSET <rw> $ 1 <rw> $ 1, JSON.NUMINCRBY <rw> $ 1,
+    JSON.NUMMULTBY <rw> $ 1, JSON.OBJKEYS <r>, JSON.OBJLEN <r>, JSON.RESP <r>, JSON.SET <rw> $ 1, JSON.STRAPPEND <rw> $ x,
+    JSON.STRLEN <r>, JSON.TOGGLE <rw> $, JSON.TYPE <r>
 """.split(",")]
 
 OF_REDIS_8 = """HEXPIRE HEXPIREAT HEXPIRETIME HGETDEL HGETEX HPERSIST HPEXPIRE HPEXPIREAT HPEXPIRETIME HPTTL HSETEX HTTL
@@ -72,7 +78,8 @@ ALLOWED = {"r": ("r", "rw"), "w": ("w", "rw"), "rw": ("rw",), "e": ("r", "w", "r
 
 def is_of_redis_7(call):
     """Redis 7 has the command, and asks as much for it as is asked here (docs/operating/acl.md)."""
-    return not any(word.startswith(("KV.", "DELEX", "DELIFEQ", "DIGEST", "EVAL", "FCALL", "IFEQ", *OF_REDIS_8)) for word in call)
+    others = ("KV.", "JSON.", "DELEX", "DELIFEQ", "DIGEST", "EVAL", "FCALL", "IFEQ", *OF_REDIS_8)
+    return not any(word.startswith(others) for word in call)
 
 
 def cases():

@@ -148,6 +148,15 @@ class Sharded(unittest.TestCase):
         self.assertEqual([0, 1, []], client.pipeline([("EXISTS", *keys), ("DEL", "doc:string"), ("FT._LIST",)]))
         self.assertRaisesRegex(ReplyError, "no such index", client.call, "FT.SEARCH", "i", "*")
 
+    def test_dropping_with_dd_works_when_shard_0_has_none_of_the_database(self):
+        self.cluster.run("MOVE", 3, 1)
+        client = self.connect(3)
+        client.call("FT.CREATE", "i", *SCHEMA)
+        fill(client, 50)
+        self.assertEqual("OK", client.call("FT.DROPINDEX", "i", "DD"))
+        self.assertEqual([0, []], client.pipeline([("DBSIZE",), ("FT._LIST",)]))
+        self.assertRaisesRegex(ReplyError, "no such index", client.call, "FT.SEARCH", "i", "*")
+
 
 class Failures(unittest.TestCase):
     def test_a_new_leader_needs_no_build_and_a_restart_builds_again(self):

@@ -7,7 +7,7 @@ import unittest
 
 import harness
 import typed
-from harness import EXIT_CLEAN, ReplyError, wait_until
+from harness import ReplyError, wait_until
 from history import Load
 from sharding import PATIENT, ShardedCluster
 from test_catchup import make_leader
@@ -42,8 +42,12 @@ class Unsharded(RollingUpgrade):
             self.assertEqual([1, b"doc:1"], last.call("FT.SEARCH", "idx", "@tag:{a}", "NOCONTENT", timeout=60))
             cluster.wait_converged()
             logged = len(last.log())
-            self.assertNotEqual(EXIT_CLEAN, start_other(last, RELEASE_0_3).wait_exit())
-            self.assertIn("newer version", last.log()[logged:])
+            start_other(last, RELEASE_0_3)
+            wait_until("the old release is rejected", lambda: "too old for this cluster" in last.log()[logged:], 60)
+            self.assertEqual((0, ""), (last.status()["keys"], last.status()["leader"]))
+            replace(last, TODAY)
+            make_leader(cluster, last)
+            self.assertEqual([1, b"doc:1"], last.call("FT.SEARCH", "idx", "@tag:{a}", "NOCONTENT", timeout=60))
 
 
 class Sharded(unittest.TestCase):

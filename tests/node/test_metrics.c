@@ -140,9 +140,10 @@ TEST(metrics, metrics_have_every_released_name_and_type)
 
 TEST(metrics, sections_of_info_come_in_the_order_of_redis)
 {
-    static const char *const titles[] = {
-        "Server", "Clients",      "Memory",     "Persistence",  "Stats",   "Replication", "Raft",
-        "CPU",    "Commandstats", "Errorstats", "Latencystats", "Cluster", "Keyspace"};
+    static const char *const titles[] = {"Server",  "Clients",      "Memory",     "Persistence",
+                                         "Stats",   "Replication",  "Raft",       "CPU",
+                                         "Modules", "Commandstats", "Errorstats", "Latencystats",
+                                         "Cluster", "Keyspace"};
     struct fixture fixture;
     fixture_open(&fixture);
     const char *at = fixture_say(&fixture, "INFO all");

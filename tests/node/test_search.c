@@ -103,6 +103,29 @@ TEST(search, words_prefixes_and_phrases)
     fixture_close(&node);
 }
 
+TEST(search, punctuation_splits_documents_and_queries_alike)
+{
+    open_with_documents();
+    ask("HSET k6 n 6 t 'said \u201chello\u201d\u00a0COVID-19 v3.5 \u039f\u03a3'");
+    ask("HSET k7 n 7 t 'covid vaccine'");
+    EXPECT_TEXT(find("hello"), "1 k6");
+    EXPECT_TEXT(find("\u201csaid\u2026hello\u201d"), "1 k6");
+    EXPECT_TEXT(find("covid-19 v3.5 \u03bf\u03c2"), "1 k6");
+    EXPECT_TEXT(find("covid -19"), "1 k7");
+    EXPECT_TEXT(find("19-covid"), "0");
+    EXPECT_HAS(find("covid-1*"), "punctuation");
+    fixture_close(&node);
+}
+
+TEST(search, a_noindex_field_sorts_but_matches_nothing)
+{
+    open_with_documents();
+    ask("FT.CREATE j PREFIX 1 k SCHEMA t TEXT NOINDEX n NUMERIC SORTABLE NOINDEX");
+    EXPECT_TEXT(ask("FT.SEARCH j '(@t:fox) | @n:[1 2]'"), "0");
+    EXPECT_TEXT(ask("FT.SEARCH j * NOCONTENT SORTBY n DESC LIMIT 0 2"), "4 k3 k2");
+    fixture_close(&node);
+}
+
 TEST(search, tags_and_numbers)
 {
     open_with_documents();
@@ -216,6 +239,9 @@ TEST(search, aggregation)
     EXPECT_TEXT(ask("FT.AGGREGATE i '*=>[KNN 2 @v $q AS d]' LOAD 3 @__key AS k LIMIT 1 1 " ORIGIN),
                 "2 k k1 d 9");
     EXPECT_TEXT(ask("FT.AGGREGATE i @n>5 LOAD *"), "1 n 6 g red");
+    ask("HSET k6 n 1767119114.123");
+    EXPECT_TEXT(ask("FT.AGGREGATE i @n>5 APPLY 2^62 AS x LOAD 1 n"),
+                "1 x 4611686018427387904 n 1767119114.123");
     fixture_close(&node);
 }
 
@@ -231,6 +257,9 @@ TEST(search, what_is_not_supported_is_rejected_by_name)
         {"FT.CREATE j SCHEMA a TEXT a TAG", "Duplicate field"},
         {"FT.CREATE j ON JSON SCHEMA $[ TEXT", "Invalid JSONPath"},
         {"FT.CREATE i SCHEMA a TEXT", "Index already exists"},
+        {"FT.ALTER i SCHEMA ADD a TEXT", "create it again"},
+        {"FT.AGGREGATE i * SORTBY 1 @n DESC", "count of SORTBY"},
+        {"FT.SEARCH i * FILTER n 1 2", "@field:[min max]"},
         {"FT.SEARCH j *", "no such index"},
         {"FT.DROPINDEX j", "no such index"},
         {"FT.SEARCH i * SLOP 1", "'SLOP'"},

@@ -14,13 +14,14 @@ void cmd_lolwut(struct eval *eval)
     eval_page(eval, &text);
 }
 
-/* Clients check for these before they use JSON.* or FT.*. The versions are those whose replies the commands follow. */
+#define MODULE_ROW(name, version) {name, version},
+
 void cmd_module_list(struct eval *eval)
 {
     static const struct {
         const char *name;
         uint64_t version;
-    } modules[] = {{"ReJSON", 20800}, {"search", 21000}};
+    } modules[] = {KV_MODULES(MODULE_ROW)};
     resp_put_array(eval->out, sizeof modules / sizeof modules[0]);
     for (uint32_t i = 0; i < sizeof modules / sizeof modules[0]; i++) {
         resp_put_map(eval->out, 4, eval->protocol);

@@ -40,9 +40,9 @@ bool metrics_of_stages(struct core *core, uint32_t at, struct metric_series *ser
 /* ---- families: the groups of COMMAND DOCS --------------------------------------------------------------------- */
 
 static const char *const families[] = {
-    "string", "hash",   "list",        "set",     "sorted-set",   "stream",
-    "geo",    "bitmap", "hyperloglog", "generic", "transactions", "scripting",
-    "kv",     "pubsub", "connection",  "server",  "cluster",      "sentinel",
+    "string",     "hash",        "list",    "set",          "sorted-set", "stream", "geo",
+    "bitmap",     "hyperloglog", "generic", "transactions", "scripting",  "kv",     "pubsub",
+    "connection", "server",      "cluster", "sentinel",     "json",       "search",
 };
 
 struct family_sum {

@@ -643,6 +643,20 @@ static const struct metric cpu[] = {
              .needs_no_store = true, .help = "Total user and system CPU time used by the node.")},
 };
 
+#define MODULE_LINE(name, version)                                                                 \
+    "module:name=" name ",ver=" #version ",api=1,filters=0,usedby=[],using=[],options=[]\r\n"
+
+static void list_modules(struct core *core, struct buf *out)
+{
+    (void)core;
+    buf_text(out, KV_MODULES(MODULE_LINE));
+}
+
+static const struct metric modules[] = {
+    {LIST(.info = "module", .list = list_modules,
+          .help = "One line per module of Redis whose commands are built in.")},
+};
+
 static const struct metric commandstats[] = {
     {LIST(.info = "cmdstat_*", .list = cmd_latency_commands,
           .help = "One line per command: calls, time in microseconds, rejected calls and failed "
@@ -767,6 +781,7 @@ static const struct metrics_section sections[] = {
     {"Security", ROWS(security)},
     {"TLS", ROWS(tls)},
     {"CPU", ROWS(cpu)},
+    {"Modules", ROWS(modules)},
     {"Commandstats", ROWS(commandstats), .is_extra = true},
     {"Errorstats", ROWS(errorstats)},
     {"Latencystats", ROWS(latencystats), .is_extra = true},
