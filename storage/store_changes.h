@@ -15,6 +15,10 @@ struct store_changes {
     bool has_new_definitions; /* A key of RESERVED_INDEX or RESERVED_DATABASES has changed. */
     struct buf keys;       /* u8 stored database, then the sized key, which is empty for a flush. */
     uint64_t derived_size; /* See store_set_derived_size(). */
+    /* Kept for the reader. */
+    uint64_t
+        database_sizes[SPACE_DATABASES]; /* The part of derived_size of each stored database. */
+    uint64_t opened_index;               /* The last index of the log when the store was opened. */
 };
 
 struct store_changes *store_changes(struct store *store);

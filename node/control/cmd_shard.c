@@ -325,10 +325,10 @@ static void warn_of_split(struct request *request)
     }
     const struct control_usage *usage =
         &control_of(request->eval->core)->root->usage[map->owners[database][0]];
-    buf_text(
-        &request->warnings,
-        "commands on keys of several shards stay atomic but are slower, which hash tags avoid");
-    if (usage->cross_slot_counts[database] > 0)
+    buf_text(&request->warnings, "commands on keys of several shards stay atomic but are slower");
+    /* The count says nothing about new rules. */
+    if (!request->operation.has_rules) buf_text(&request->warnings, ", which hash tags avoid");
+    if (!request->operation.has_rules && usage->cross_slot_counts[database] > 0)
         buf_printf(&request->warnings,
                    "; about %" PRIu64 " recent commands used several hash slots",
                    usage->cross_slot_counts[database]);

@@ -10,6 +10,7 @@
 #include "node/shard/ownership_filter.h"
 #include "node/shard/view.h"
 #include "node/util/context.h"
+#include "storage/store_changes.h"
 
 #define SLICE_ROUNDS 64u /* Calls of victims_choose() per slice. */
 /* Eviction continues to 1/128 below a limit, so that not every write is followed by a log entry of evictions. */
@@ -221,7 +222,10 @@ uint64_t eviction_unevictable_size(const struct shard *shard)
         if ((shard->eviction.evictable >> database & 1) == 0) continue;
         const uint64_t count = keydir_count(store_keydir(shard->store, space_of_keys(database)));
         const uint64_t percent = count > 0 ? 100 * victims_population(shard, database) / count : 0;
-        size = minus(size, keydir_used(spaces->keydirs[space]) / 100 * percent);
+        const uint64_t search_size = space_has_elements(space)
+                                         ? 0
+                                         : store_changes(shard->store)->database_sizes[database];
+        size = minus(size, (keydir_used(spaces->keydirs[space]) + search_size) / 100 * percent);
     }
     return size;
 }
@@ -295,6 +299,14 @@ static uint64_t excess_of(const struct shard *shard, uint32_t at)
     return is_wanted ? margin : 0;
 }
 
+/* The average that a key of the stored @database takes in search indexes. */
+static uint64_t search_size_per_key(const struct shard *shard, uint32_t database)
+{
+    const uint64_t size = store_changes(shard->store)->database_sizes[database];
+    if (size == 0) return 0;
+    return 1 + size / keydir_count(store_keydir(shard->store, space_of_keys(database)));
+}
+
 /* Evicts for the limit @at, in at most @rounds_max rounds. Returns the number of rounds used. */
 static uint32_t evict_for(struct shard *shard, uint32_t at, uint32_t rounds_max)
 {
@@ -311,7 +323,10 @@ static uint32_t evict_for(struct shard *shard, uint32_t at, uint32_t rounds_max)
         struct victim victims[VICTIMS_MAX];
         const uint32_t count = victims_choose(shard, databases, victims);
         for (uint32_t i = 0; i < count && freed < excess; i++) {
-            const struct eviction_cost cost = victims_evict(shard, &victims[i]);
+            const uint64_t search_size = search_size_per_key(shard, victims[i].database);
+            struct eviction_cost cost = victims_evict(shard, &victims[i]);
+            cost.memory += search_size;
+            if (search_size > 0) eviction->awaits_indexer = true;
             deduct(eviction, victims[i].database, cost);
             freed += at == EVICTION_INDEX ? cost.memory : cost.size;
             eviction->batch = shard->batches.open->number;
@@ -334,8 +349,8 @@ bool eviction_is_due(const struct shard *shard)
     const struct eviction *eviction = &shard->eviction;
     const uint64_t retired = shard->batches.retired_number;
     /* A SWAPDB in flight changes which policy applies to a key. */
-    return eviction->is_due && eviction->batch <= retired && shard->swap_number <= retired &&
-           shard_ready(shard);
+    return eviction->is_due && eviction->batch <= retired && !eviction->awaits_indexer &&
+           shard->swap_number <= retired && shard_ready(shard);
 }
 
 NOINLINE void eviction_turn(struct shard *shard)
@@ -352,6 +367,7 @@ NOINLINE void eviction_turn(struct shard *shard)
         rounds += evict_for(shard, (first + i) % SPACE_DATABASES, SLICE_ROUNDS * 3 / 4 - rounds);
     rounds += evict_for(shard, EVICTION_CLUSTER, SLICE_ROUNDS * 7 / 8 - rounds);
     rounds += evict_for(shard, EVICTION_INDEX, SLICE_ROUNDS - rounds);
+    store_changes(shard->store)->is_due |= eviction->awaits_indexer;
     /* Without progress, the writes keep waiting until the next tick or applied entry. */
     if (rounds > 0 && eviction->batch <= shard->batches.retired_number &&
         eviction->evictable == evictable)

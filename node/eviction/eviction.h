@@ -1,9 +1,9 @@
 /* eviction.h - keeps databases within their budgets (budget.h), and the key index below its limit, by deleting keys.
  *
  * Only the leader evicts, between commands and through the log. It runs one bounded slice at a time and waits until
- * that slice is applied, so it never evicts twice for the same excess. Only what clients can see
- * counts (budget_size.h). Writes wait while they are too far ahead of eviction.
- * See docs/internals/decisions/0024-eviction.md. */
+ * that slice is applied, also to the search indexes, so it never evicts twice for the same excess. Only what clients
+ * can see counts (budget_size.h). Writes wait while they are too far ahead of eviction. See
+ * docs/internals/decisions/0024-eviction.md. */
 #ifndef KV_EVICTION_EVICTION_H
 #define KV_EVICTION_EVICTION_H
 

@@ -23,6 +23,11 @@ struct document_context {
     void *argument;
 };
 
+static inline void document_charge(const struct document_context *context, uint64_t units)
+{
+    if (units > 0 && context->charge != NULL) context->charge(context->argument, units);
+}
+
 enum document_kind {
     DOCUMENT_NULL,
     DOCUMENT_BOOLEAN,
@@ -38,6 +43,11 @@ bool document_parse(const struct document_context *context, struct slice text, s
                     char error[DOCUMENT_ERROR_SIZE]);
 
 enum document_kind document_kind_of(struct slice value);
+static inline bool document_is_number(struct slice value)
+{
+    const enum document_kind kind = document_kind_of(value);
+    return kind == DOCUMENT_INTEGER || kind == DOCUMENT_NUMBER;
+}
 /* The bytes of a string, without quotes or escapes. Borrows from @value or the arena. */
 struct slice document_string(const struct document_context *context, struct slice value);
 double document_number(struct slice value);

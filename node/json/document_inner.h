@@ -13,11 +13,6 @@
 #define DOCUMENT_WINDOW_SIZE 4096u /* A scanner charges its work at least this often. */
 #define DOCUMENT_EACH_BYTE(byte) (UINT64_C(0x0101010101010101) * (uint8_t)(byte))
 
-static inline void document_charge(const struct document_context *context, uint64_t units)
-{
-    if (units > 0 && context->charge != NULL) context->charge(context->argument, units);
-}
-
 struct document_scanner {
     const struct document_context *context;
     const uint8_t *at, *end;

@@ -171,17 +171,11 @@ static struct operand_result evaluate_operand(struct selection *selection, int64
 
 enum order { ORDER_LESS, ORDER_EQUAL, ORDER_GREATER, ORDER_NONE };
 
-static bool is_number(struct slice value)
-{
-    const enum document_kind kind = document_kind_of(value);
-    return kind == DOCUMENT_INTEGER || kind == DOCUMENT_NUMBER;
-}
-
 static enum order compare(const struct document_context *context, struct slice a, struct slice b,
                           bool needs_order)
 {
     int sign = 0;
-    if (is_number(a) && is_number(b)) {
+    if (document_is_number(a) && document_is_number(b)) {
         sign = document_compare_numbers(a, b);
     } else if (needs_order && document_kind_of(a) == DOCUMENT_STRING &&
                document_kind_of(b) == DOCUMENT_STRING) {

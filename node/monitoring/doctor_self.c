@@ -5,6 +5,7 @@
 #include "node/cluster/peering.h"
 #include "node/eviction/eviction.h"
 #include "node/monitoring/doctor_inner.h"
+#include "node/search/indexer.h"
 #include "node/setup/exposure.h"
 #include "node/shard/databases.h"
 #include "node/shard/memory.h"
@@ -191,8 +192,10 @@ static void check_memory_limit(struct core *core, uint64_t percent)
         "Delete keys, or give the members more memory: raise the limit of their containers, and "
         "the "
         "option memory-limit if it is set. Or add nodes and run `kvctl grow` before it is full.",
-        "The key index uses %" PRIu64
+        "%s %" PRIu64
         " %% of the %s that the memory limit of %s allows. %s that add data are rejected with OOM.",
+        memory->has_search_indexes ? "The key index and the search indexes (see FT.INFO) use"
+                                   : "The key index uses",
         is_full ? 100 : size * 100 / memory->index_size_max,
         finding_size_text(memory->index_size_max, index),
         memory->least_id == core->identity->node_id ? core->identity->name
@@ -234,6 +237,23 @@ static void check_index(struct core *core)
         "The key index uses more than %" PRIu64
         " %% of max-index-memory (%s). At the limit, writes that may add keys are rejected.",
         percent, text);
+}
+
+static void check_search(struct core *core)
+{
+    const struct indexer_index *index = indexer_find_stalled(core);
+    if (index == NULL) return;
+    const struct slice name = schema_key_name(index->key);
+    const bool is_full = index->stall == INDEXER_NO_MEMORY;
+    doctor_observe(
+        core, DOCTOR_SEARCH_STALLED,
+        replica_role(core->shard->replica) == REPLICA_LEADER ? FINDING_CRITICAL : FINDING_WARNING,
+        NULL, 0,
+        is_full ? "Delete keys, drop an index with `FT.DROPINDEX`, or give the members more memory."
+                : "Wait until the file is repaired, and check this member's disk.",
+        "The search index '%.*s' of database %u %s. Its searches fail while this member leads.",
+        ARGUMENTS_SHOW(name), schema_key_database(index->key),
+        is_full ? "does not fit in memory" : "cannot read a value");
 }
 
 static void check_budgets(struct core *core)
@@ -323,6 +343,7 @@ void doctor_check_self(struct core *core)
     check_corruption(core);
     check_past_corruption(core);
     check_index(core);
+    check_search(core);
     check_budgets(core);
     check_listeners(core);
 }

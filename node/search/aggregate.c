@@ -3,6 +3,7 @@
 
 #include "client/resp/resp.h"
 #include "node/search/aggregate_inner.h"
+#include "node/search/extract.h"
 
 struct run {
     struct eval *eval;
@@ -42,44 +43,64 @@ static void fill_cells(struct eval *eval, const struct aggregate *aggregate,
 
 static int compare_rows(const void *a, const void *b, void *context)
 {
-    const struct aggregate_step *step = ((const struct run *)context)->step;
-    const struct cell *left = ((const struct aggregate_row *)a)->cells;
-    const struct cell *right = ((const struct aggregate_row *)b)->cells;
+    const struct run *run = context;
+    const struct cell *left = ((const struct aggregate_row *)a)->keys;
+    const struct cell *right = ((const struct aggregate_row *)b)->keys;
     int order = 0;
-    for (uint32_t i = 0; i < step->key_count && order == 0; i++) {
-        const struct aggregate_key key = step->keys[i];
-        order = cell_compare(&left[key.slot], &right[key.slot], key.is_descending);
-    }
+    for (uint32_t i = 0; i < run->step->key_count && order == 0; i++)
+        order = cell_compare(run->aggregate->context, &left[i], &right[i],
+                             run->step->keys[i].is_descending);
     return order;
+}
+
+static void sort_rows(struct run *run)
+{
+    const struct aggregate_step *step = run->step;
+    struct aggregate_table *table = run->table;
+    struct buf *text = task_buf(run->eval);
+    for (struct aggregate_row *row = table->rows; row < table->rows + table->count; row++) {
+        row->keys = task_alloc(run->eval, step->key_count * sizeof *row->keys);
+        task_work(run->eval, 1 + step->key_count / 8);
+        for (uint32_t i = 0; i < step->key_count; i++) {
+            const struct schema_field *field = run->aggregate->properties[step->keys[i].slot].field;
+            row->keys[i] = row->cells[step->keys[i].slot];
+            if (step->kind != AGGREGATE_SORTBY || field == NULL || row->keys[i].kind != CELL_TEXT)
+                continue;
+            text->size = 0;
+            extract_sort_text(run->aggregate->context, field, row->keys[i].text, text);
+            row->keys[i].text = task_copy(run->eval, buf_slice(text));
+        }
+    }
+    task_sort(run->eval, table->rows, table->count, sizeof *table->rows, compare_rows, run);
 }
 
 static int compare_cells(const void *a, const void *b, void *context)
 {
-    (void)context;
-    return cell_compare(a, b, false);
+    return cell_compare(((const struct run *)context)->aggregate->context, a, b, false);
 }
 
-static struct cell list_distinct(struct eval *eval, const struct aggregate_row *rows,
-                                 uint64_t count, uint32_t slot)
+static struct cell list_distinct(struct run *run, const struct aggregate_row *rows, uint64_t count,
+                                 uint32_t slot)
 {
+    struct eval *eval = run->eval;
     struct cell *cells = task_alloc(eval, count * sizeof *cells);
     uint64_t distinct = 0;
     for (uint64_t i = 0; i < count; i++) cells[i] = rows[i].cells[slot];
-    task_sort(eval, cells, count, sizeof *cells, compare_cells, NULL);
+    task_sort(eval, cells, count, sizeof *cells, compare_cells, run);
     for (uint64_t i = 0; i < count && cells[i].kind <= CELL_TEXT; i++) {
-        if (distinct == 0 || cell_compare(&cells[distinct - 1], &cells[i], false) != 0)
+        if (distinct == 0 || compare_cells(&cells[distinct - 1], &cells[i], run) != 0)
             cells[distinct++] = cells[i];
         task_work(eval, 1);
     }
     return (struct cell){.kind = CELL_LIST, .text = slice_of(cells, distinct * sizeof *cells)};
 }
 
-static struct cell reduce(struct eval *eval, struct aggregate_reducer reducer,
+static struct cell reduce(struct run *run, struct aggregate_reducer reducer,
                           const struct aggregate_row *rows, uint64_t count)
 {
     if (reducer.function == AGGREGATE_COUNT) return cell_number((double)count);
     if (reducer.function < AGGREGATE_SUM) {
-        const struct cell list = list_distinct(eval, rows, count, reducer.slot);
+        const struct cell list = list_distinct(run, rows, count, reducer.slot);
         const uint64_t distinct = list.text.size / sizeof list;
         return reducer.function == AGGREGATE_TOLIST ? list : cell_number((double)distinct);
     }
@@ -87,7 +108,7 @@ static struct cell reduce(struct eval *eval, struct aggregate_reducer reducer,
     uint64_t number_count = 0;
     for (uint64_t i = 0; i < count; i++) {
         const double number = cell_as_number(&rows[i].cells[reducer.slot]);
-        task_work(eval, i % 2);
+        task_work(run->eval, i % 2);
         if (isnan(number)) continue;
         number_count++;
         if (reducer.function == AGGREGATE_MIN) result = fmin(result, number);
@@ -111,7 +132,7 @@ static void group(struct run *run)
         for (uint32_t i = 0; i < step->key_count; i++)
             *results++ = rows[begin].cells[step->keys[i].slot];
         for (uint32_t i = 0; i < step->reducer_count; i++)
-            *results++ = reduce(run->eval, step->reducers[i], &rows[begin], end - begin);
+            *results++ = reduce(run, step->reducers[i], &rows[begin], end - begin);
         rows[group_count++] = rows[begin];
     }
     run->table->count = group_count;
@@ -139,11 +160,9 @@ void aggregate_run(struct eval *eval, const struct aggregate *aggregate,
 {
     struct run run = {.eval = eval, .aggregate = aggregate, .table = table};
     for (uint64_t i = 0; i < table->count; i++) fill_cells(eval, aggregate, &table->rows[i]);
-    table->total = table->count;
     for (uint32_t i = 0; i < aggregate->step_count; i++) {
         const struct aggregate_step *step = run.step = &aggregate->steps[i];
-        if (step->key_count > 0)
-            task_sort(eval, table->rows, table->count, sizeof *table->rows, compare_rows, &run);
+        if (step->key_count > 0) sort_rows(&run);
         if (step->kind == AGGREGATE_GROUPBY) group(&run);
         if (step->kind == AGGREGATE_APPLY || step->kind == AGGREGATE_FILTER) evaluate(&run);
         if (step->kind == AGGREGATE_GROUPBY || step->kind == AGGREGATE_FILTER)
@@ -156,12 +175,16 @@ void aggregate_run(struct eval *eval, const struct aggregate *aggregate,
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
+static void put_bulk(struct eval *eval, struct slice text, struct buf *out)
+{
+    task_work(eval, 1 + text.size / 512);
+    resp_put_bulk(out, text);
+}
+
 static void put_text(struct eval *eval, const struct cell *cell, struct buf *out)
 {
     char room[CELL_TEXT_SIZE];
-    const struct slice text = cell_as_text(cell, room);
-    task_work(eval, 1 + text.size / 512);
-    resp_put_bulk(out, text);
+    put_bulk(eval, cell_as_text(cell, room), out);
 }
 
 static void put_cell(struct eval *eval, const struct cell *cell, struct buf *out, int protocol)
@@ -187,7 +210,7 @@ static uint64_t put_pairs(struct eval *eval, const struct aggregate *aggregate,
         if (row->cells[slot].kind == CELL_NONE && aggregate->properties[slot].is_input) continue;
         count++;
         if (out == NULL) continue;
-        resp_put_bulk(out, aggregate->properties[slot].name);
+        put_bulk(eval, aggregate->properties[slot].name, out);
         put_cell(eval, &row->cells[slot], out, protocol);
     }
     if (aggregate->is_grouped || !aggregate->loads_all) return count;
@@ -199,7 +222,7 @@ static uint64_t put_pairs(struct eval *eval, const struct aggregate *aggregate,
         if (is_input(aggregate, name, &slot)) continue;
         count++;
         if (out == NULL) continue;
-        resp_put_bulk(out, name);
+        put_bulk(eval, name, out);
         put_text(eval, &value, out);
     }
     return count;

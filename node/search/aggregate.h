@@ -7,6 +7,7 @@
 #define KV_SEARCH_AGGREGATE_H
 
 #include "node/search/expression.h"
+#include "node/search/schema.h"
 #include "node/shard/task.h"
 
 #define AGGREGATE_PROPERTIES_MAX 512u
@@ -16,7 +17,8 @@ struct aggregate_property {
     struct slice name;
     bool is_input;
     /* Of an input. */
-    struct slice identifier; /* What LOAD names; empty: the name must be in the schema. */
+    struct slice identifier;          /* What LOAD names; empty: the name must be in the schema. */
+    const struct schema_field *field; /* NULL: it is not in the schema. */
     bool is_number;
 };
 
@@ -38,12 +40,17 @@ struct aggregate *aggregate_create(const struct document_context *context);
 bool aggregate_parse_step(struct aggregate *aggregate, struct arguments *arguments, bool *is_step);
 /* Returns the @slot of the property @name, which becomes an input if it is new. False: @error has the reply. */
 bool aggregate_use(struct aggregate *aggregate, struct slice name, uint32_t *slot, char *error);
+/* The number of matches, from the first on, that can affect the result. Their order is that of the input @property, or
+ * any order if that is NULL. INT64_MAX: all. */
+uint64_t aggregate_needed_count(const struct aggregate *aggregate,
+                                const struct aggregate_property **property, bool *is_descending);
 
 /* ---- aggregate.c ----------------------------------------------------------------------------- */
 
 struct aggregate_row {
     struct slice fields; /* As search_row.fields. */
     struct cell *cells;
+    struct cell *keys; /* What the current step sorts by. */
 };
 
 struct aggregate_table {
@@ -52,7 +59,8 @@ struct aggregate_table {
     uint64_t total; /* The count before the last LIMIT or MAX. */
 };
 
-/* Runs the pipeline on @table, whose rows have only their fields. Uses the task of @eval. */
+/* Runs the pipeline on @table, whose total is the number of matches, and whose rows have only their fields. Uses the
+ * task of @eval. */
 void aggregate_run(struct eval *eval, const struct aggregate *aggregate,
                    struct aggregate_table *table);
 /* Appends the properties of @row as a map. */

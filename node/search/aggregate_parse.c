@@ -18,7 +18,7 @@ struct aggregate *aggregate_create(const struct document_context *context)
 
 static bool find(const struct aggregate *aggregate, struct slice name, uint32_t *slot)
 {
-    words_charge(aggregate->context, aggregate->property_count / 32);
+    document_charge(aggregate->context, aggregate->property_count / 32);
     for (*slot = aggregate->first_visible; *slot < aggregate->property_count; ++*slot) {
         if (slice_equal(aggregate->properties[*slot].name, name)) return true;
     }
@@ -31,6 +31,9 @@ static bool add(struct aggregate *aggregate, struct aggregate_property property,
     if (find(aggregate, property.name, &slot))
         return arguments_fail(error, "Property '%.*s' specified more than once",
                               ARGUMENTS_SHOW(property.name));
+    if (property.name.size > SCHEMA_NAME_SIZE_MAX)
+        return arguments_fail(error, "the name of a property has at most %u bytes",
+                              SCHEMA_NAME_SIZE_MAX);
     if (aggregate->property_count == AGGREGATE_PROPERTIES_MAX)
         return arguments_fail(error, "a pipeline has at most %u properties",
                               AGGREGATE_PROPERTIES_MAX);
@@ -69,8 +72,16 @@ static bool parse_load(struct aggregate *aggregate, struct arguments *arguments)
         if (!arguments_text(&list, "LOAD", &identifier)) return false;
         struct slice name = identifier = arguments_field(identifier);
         if (arguments_take(&list, "AS") && !arguments_text(&list, "AS", &name)) return false;
+        const uint32_t count = aggregate->property_count;
         if (!aggregate_use(aggregate, name, &slot, list.error)) return false;
-        aggregate->properties[slot].identifier = identifier;
+        struct aggregate_property *property = &aggregate->properties[slot];
+        /* All inputs are loaded before the first step, so a name cannot change its meaning. */
+        if (slot < count &&
+            (!property->is_input ||
+             !slice_equal(identifier, property->identifier.size > 0 ? property->identifier : name)))
+            return arguments_fail(list.error, "Property '%.*s' specified more than once",
+                                  ARGUMENTS_SHOW(name));
+        property->identifier = identifier;
     }
     return true;
 }
@@ -196,4 +207,21 @@ bool aggregate_parse_step(struct aggregate *aggregate, struct arguments *argumen
         return false;
     if (step->count == 0) step->count = INT64_MAX;
     return true;
+}
+
+uint64_t aggregate_needed_count(const struct aggregate *aggregate,
+                                const struct aggregate_property **property, bool *is_descending)
+{
+    const struct aggregate_step *step = aggregate->steps;
+    const struct aggregate_step *end = step + aggregate->step_count;
+    uint64_t count = INT64_MAX;
+    *property = NULL;
+    if (step < end && step->kind == AGGREGATE_SORTBY && step->key_count == 1) {
+        *property = &aggregate->properties[step->keys[0].slot];
+        *is_descending = step->keys[0].is_descending;
+        count = step++->count;
+    }
+    if (step < end && step->kind == AGGREGATE_LIMIT && step->offset + step->count < count)
+        count = step->offset + step->count;
+    return count;
 }

@@ -31,11 +31,16 @@ struct slice cell_as_text(const struct cell *cell, char room[CELL_TEXT_SIZE])
     return slice_text(room);
 }
 
-int cell_compare(const struct cell *a, const struct cell *b, bool is_descending)
+int cell_compare(const struct document_context *context, const struct cell *a, const struct cell *b,
+                 bool is_descending)
 {
     int order = (a->kind > b->kind) - (a->kind < b->kind);
     if (a->kind == CELL_NONE || b->kind == CELL_NONE) return order;
-    if (order == 0 && a->kind == CELL_TEXT) order = slice_compare(a->text, b->text);
+    if (order == 0 && a->kind == CELL_TEXT) {
+        document_charge(context,
+                        (a->text.size < b->text.size ? a->text.size : b->text.size) / 1024);
+        order = slice_compare(a->text, b->text);
+    }
     if (order == 0 && a->kind == CELL_NUMBER)
         order = (a->number > b->number) - (a->number < b->number);
     if (order == 0) return 0;

@@ -2,7 +2,7 @@
 #ifndef KV_SEARCH_CELL_H
 #define KV_SEARCH_CELL_H
 
-#include "storage/base/bytes.h"
+#include "node/json/document.h"
 
 #define CELL_TEXT_SIZE 32u
 
@@ -31,6 +31,7 @@ double cell_as_number(const struct cell *cell);
 /* The text, or the number in a form that round-trips; otherwise empty. */
 struct slice cell_as_text(const struct cell *cell, char room[CELL_TEXT_SIZE]);
 /* A total order, apart from lists, which are all equal. A missing value comes last in both directions. */
-int cell_compare(const struct cell *a, const struct cell *b, bool is_descending);
+int cell_compare(const struct document_context *context, const struct cell *a, const struct cell *b,
+                 bool is_descending);
 
 #endif

@@ -67,7 +67,7 @@ static void skip(struct parser *parser, uint64_t size)
 
 static bool take(struct parser *parser, const char *symbol)
 {
-    if (!words_has_prefix(parser->rest, slice_text(symbol))) return false;
+    if (!slice_has_prefix(parser->rest, slice_text(symbol))) return false;
     skip(parser, strlen(symbol));
     return true;
 }
@@ -92,7 +92,7 @@ static bool fail(const struct parser *parser)
 static void emit(const struct parser *parser, struct expression_step step)
 {
     buf_append(parser->steps, &step, sizeof step);
-    words_charge(parser->context, 1);
+    document_charge(parser->context, 1);
 }
 
 /* Moves the operators of at least @precedence to the output. A group stops that. */
@@ -190,7 +190,8 @@ static bool compare(enum operation operation, struct cell a, struct cell b)
         b = cell_number(cell_as_number(&b));
     }
     if (a.kind > CELL_TEXT || b.kind > CELL_TEXT) return operation == UNEQUAL;
-    const int order = cell_compare(&a, &b, false);
+    /* The operands have been charged for. */
+    const int order = cell_compare(&(struct document_context){0}, &a, &b, false);
     if (order == 0) return operation == EQUAL || operation == AT_MOST || operation == AT_LEAST;
     return operation == UNEQUAL || (order < 0 ? operation == LESS || operation == AT_MOST
                                               : operation == GREATER || operation == AT_LEAST);
@@ -237,7 +238,7 @@ static struct cell lower(const struct document_context *context, struct buf *scr
     if (cell->kind != CELL_TEXT) return cell_none();
     scratch->size = 0;
     words_append(context, scratch, cell->text, WORDS_FOLD);
-    return cell_text(words_keep(context, buf_slice(scratch)));
+    return cell_text(arena_copy(context->arena, buf_slice(scratch)));
 }
 
 struct cell expression_evaluate(const struct document_context *context,
@@ -250,7 +251,7 @@ struct cell expression_evaluate(const struct document_context *context,
         const enum operation operation = step->operation;
         if (operation == OPERAND) {
             stack[count] = step->is_property ? row[step->slot] : step->constant;
-            words_charge(context, 1 + stack[count++].text.size / 1024);
+            document_charge(context, 1 + stack[count++].text.size / 1024);
             continue;
         }
         count -= operation < NOT;

@@ -21,7 +21,7 @@ void extract_begin(struct extract *extract, uint64_t expiry_ms)
     struct search_draft *draft = extract->draft;
     const uint64_t size = sizeof *draft->head +
                           extract->schema->field_count * sizeof(struct search_value);
-    draft->head = memset(arena_alloc(extract->context->arena, size), 0, size);
+    draft->head = memset(buf_reserve(&draft->head_room, size), 0, size);
     draft->head->expiry_ms = expiry_ms;
     draft->data.size = draft->terms.size = 0;
     extract->failure = NULL;
@@ -53,7 +53,7 @@ static void add_term(struct extract *extract, struct slice text, uint32_t flags)
     const uint64_t begin = begin_occurrence(extract);
     (void)search_term_begin(terms, extract->field);
     words_append(extract->context, terms, text, flags);
-    words_charge(extract->context, 1 + text.size / 128);
+    document_charge(extract->context, 1 + text.size / 128);
     if (is_word && schema_is_stop_word(extract->schema, slice_of(terms->data + begin + 1,
                                                                  terms->size - begin - 1))) {
         terms->size = begin - sizeof(uint16_t);
@@ -147,7 +147,7 @@ static float *add_vector(struct extract *extract)
         extract->failure = "the path matches several vectors, which is not supported";
         return NULL;
     }
-    words_charge(extract->context, 1 + dimensions / DIMENSIONS_PER_UNIT);
+    document_charge(extract->context, 1 + dimensions / DIMENSIONS_PER_UNIT);
     float *vector = (void *)buf_extend(&extract->draft->data, dimensions * sizeof *vector);
     end_data(extract);
     return vector;
@@ -175,12 +175,6 @@ void extract_hash_field(struct extract *extract, uint32_t number, struct slice v
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-static bool is_number(struct slice value)
-{
-    const enum document_kind kind = document_kind_of(value);
-    return kind == DOCUMENT_INTEGER || kind == DOCUMENT_NUMBER;
-}
-
 static void add_json_vector(struct extract *extract, struct slice array)
 {
     const struct vector_format *format = &field_of(extract)->vector;
@@ -191,9 +185,9 @@ static void add_json_vector(struct extract *extract, struct slice array)
     struct document_iterator iterator = document_iterate(array);
     uint32_t count = 0;
     for (struct slice element; document_next(extract->context, &iterator, NULL, &element);) {
-        if (count == format->dimensions || !is_number(element)) return;
+        if (count == format->dimensions || !document_is_number(element)) return;
         vector[count++] = (float)document_number(element);
-        words_charge(extract->context, 1);
+        document_charge(extract->context, 1);
     }
     if (count == format->dimensions && vector_prepare(format, vector)) extract->failure = NULL;
 }
@@ -202,9 +196,9 @@ static void add_json_scalar(struct extract *extract, struct slice value)
 {
     const enum schema_kind wanted = field_of(extract)->kind;
     const enum document_kind kind = document_kind_of(value);
-    words_charge(extract->context, 1);
+    document_charge(extract->context, 1);
     if (kind == DOCUMENT_NULL) return;
-    if (wanted == SCHEMA_NUMERIC && is_number(value)) {
+    if (wanted == SCHEMA_NUMERIC && document_is_number(value)) {
         add_number(extract, document_number(value));
     } else if (wanted != SCHEMA_NUMERIC && kind == DOCUMENT_STRING) {
         add_text(extract, document_string(extract->context, value));
@@ -230,15 +224,12 @@ static void add_json(struct extract *extract, struct slice value)
     }
 }
 
-void extract_json(struct extract *extract, struct slice text)
+void extract_json_field(struct extract *extract, uint32_t number, struct slice text)
 {
-    for (uint32_t number = 0; number < extract->schema->field_count && extract->failure == NULL;
-         number++) {
-        extract->field = number;
-        const struct jsonpath_matches matches = jsonpath_select(extract->context,
-                                                                field_of(extract)->path, text);
-        if (matches.exceeds_limit) extract->failure = "the path has too many matches";
-        for (uint64_t i = 0; i < matches.count && extract->failure == NULL; i++)
-            add_json(extract, matches.values[i]);
-    }
+    extract->field = number;
+    const struct jsonpath_matches matches = jsonpath_select(extract->context,
+                                                            field_of(extract)->path, text);
+    if (matches.exceeds_limit) extract->failure = "the path has too many matches";
+    for (uint64_t i = 0; i < matches.count && extract->failure == NULL; i++)
+        add_json(extract, matches.values[i]);
 }

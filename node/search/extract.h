@@ -13,13 +13,13 @@ struct extract {
     uint32_t field;
 };
 
-/* Empties the draft, whose head then lies in the arena. */
+/* Empties the draft. */
 void extract_begin(struct extract *extract, uint64_t expiry_ms);
 /* Adds @value, of a hash, as the field @number. Call in the order of the schema. */
 void extract_hash_field(struct extract *extract, uint32_t number, struct slice value,
                         uint64_t expiry_ms);
-/* Adds all fields from the JSON @text. */
-void extract_json(struct extract *extract, struct slice text);
+/* Likewise, from the JSON @text of the whole document. The draft borrows nothing from the arena. */
+void extract_json_field(struct extract *extract, uint32_t number, struct slice text);
 
 /* Appends the form of @text by which @field sorts. */
 void extract_sort_text(const struct document_context *context, const struct schema_field *field,

@@ -1,7 +1,7 @@
 #include "node/search/indexer.h"
 
+#include "node/eviction/eviction.h"
 #include "node/search/indexer_inner.h"
-#include "node/search/words.h"
 #include "node/shard/databases.h"
 #include "node/shard/shard.h"
 #include "node/util/fiber.h"
@@ -28,6 +28,13 @@ static void charge(void *argument, uint64_t units)
     if (indexer->units < 0) fiber_pause(indexer->fiber);
 }
 
+void indexer_clear_arena(struct indexer *indexer)
+{
+    arena_close(&indexer->arena, &indexer->core->shard->jobs.to_free);
+    indexer->arena = (struct arena){.room = (uint8_t *)indexer->room,
+                                    .room_size = sizeof indexer->room};
+}
+
 static void end_document(struct indexer *indexer)
 {
     struct buf *bufs[] = {&indexer->value, &indexer->draft.data, &indexer->draft.terms};
@@ -35,9 +42,8 @@ static void end_document(struct indexer *indexer)
     indexer->current = NULL;
     fetch_end(indexer->fetch);
     indexer->fetch = NULL;
-    arena_close(&indexer->arena, &indexer->core->shard->jobs.to_free);
-    indexer->arena = (struct arena){.room = (uint8_t *)indexer->room,
-                                    .room_size = sizeof indexer->room};
+    indexer->reading = NULL;
+    indexer_clear_arena(indexer);
     for (uint32_t i = 0; i < sizeof bufs / sizeof bufs[0]; i++) {
         if (bufs[i]->capacity > KEPT_SIZE) buf_close(bufs[i]);
     }
@@ -55,7 +61,7 @@ static void scan(struct indexer *indexer, struct indexer_index *index)
     index->next_key.size = 0;
     for (uint32_t i = 0; entry != NULL; i++, entry = keydir_next(&cursor)) {
         const struct keydir_info info = keydir_info(entry);
-        if (!words_has_prefix(info.key, prefix)) break;
+        if (!slice_has_prefix(info.key, prefix)) break;
         if (i == SCAN_KEYS) {
             buf_append(&index->next_key, info.key.data, info.key.size);
             return;
@@ -78,6 +84,14 @@ static bool has_memory(const struct indexer *indexer, const struct indexer_index
     if (own > index->measured_size) size += own - index->measured_size;
     return memory_admits(shard, index->is_new && index->is_building ? bulk : MEMORY_STAGED_REMOVAL,
                          size);
+}
+
+/* The closer bound costs a lookup for each term. */
+static bool draft_fits(const struct indexer *indexer, const struct indexer_index *index)
+{
+    return has_memory(indexer, index, search_index_cost_max(&indexer->draft)) ||
+           has_memory(indexer, index,
+                      search_index_cost(&indexer->context, &index->contents, &indexer->draft));
 }
 
 /* The entry waits behind the others, which may free memory. The index stalls once all have been rejected. */
@@ -103,11 +117,12 @@ static void update(struct indexer *indexer, struct indexer_index *index, struct 
     const struct slice key = search_key_of(entry);
     struct extract extract = {
         .context = &indexer->context, .schema = &index->contents.schema, .draft = &indexer->draft};
+    indexer->reading = entry;
     const enum err err = indexer_read(indexer, index->stored, key, &extract);
+    indexer->reading = NULL;
     const bool has_failed = err == OK && extract.failure != NULL;
-    const bool is_rejected = err == OK && !has_failed
-                                 ? !has_memory(indexer, index, search_index_cost(&indexer->draft))
-                                 : err != OK && err != ERR_NOT_FOUND;
+    const bool is_rejected = err == OK && !has_failed ? !draft_fits(indexer, index)
+                                                      : err != OK && err != ERR_NOT_FOUND;
     if (has_failed) {
         index->failure = extract.failure;
         index->failed_field = extract.field;
@@ -128,14 +143,17 @@ static void update(struct indexer *indexer, struct indexer_index *index, struct 
 static bool is_runnable(const struct indexer *indexer, const struct indexer_index *index)
 {
     return !indexer_is_current(index) && indexer->core->now_ms >= index->retry_ms &&
-           !jobs_pin(&indexer->core->shard->jobs, index);
+           !jobs_is_pinned(&indexer->core->shard->jobs, index);
 }
 
 static void measure(const struct indexer *indexer)
 {
+    struct store_changes *changes = store_changes(indexer->core->shard->store);
     uint64_t size = 0;
+    memset(changes->database_sizes, 0, sizeof changes->database_sizes);
     EACH_INDEX(index, &indexer->indexes) {
         index->measured_size = search_index_size(&index->contents);
+        changes->database_sizes[index->stored] += index->measured_size;
         size += index->measured_size;
     }
     EACH_INDEX(index, &indexer->retired) size += search_index_size(&index->contents);
@@ -176,14 +194,30 @@ static void run(void *argument)
     }
 }
 
+static void abandon_document(struct indexer *indexer)
+{
+    end_document(indexer);
+    indexer->fiber = fiber_reuse(indexer->fiber, run, indexer);
+}
+
+/* The matches of a path, and the terms of many fields, can take far more memory than their document. */
+static void limit_working_memory(struct indexer *indexer)
+{
+    struct indexer_index *index = indexer->current;
+    if (indexer->reading == NULL ||
+        arena_size(&indexer->arena) + indexer->draft.terms.size <= MEMORY_SMALL_SIZE ||
+        memory_is_available(indexer->core->shard, 0))
+        return;
+    search_index_queue(&index->contents, search_key_of(indexer->reading));
+    abandon_document(indexer);
+    reject(indexer, index, INDEXER_NO_MEMORY);
+}
+
 /* ---- definitions ----------------------------------------------------------------------------- */
 
 static void retire(struct indexer *indexer, struct indexer_index *index)
 {
-    if (indexer->current == index) {
-        end_document(indexer);
-        indexer->fiber = fiber_reuse(indexer->fiber, run, indexer);
-    }
+    if (indexer->current == index) abandon_document(indexer);
     list_remove(&index->link);
     list_append(&indexer->retired, &index->link);
 }
@@ -221,8 +255,8 @@ static bool add(struct indexer *indexer, struct slice key, struct slice definiti
     index->arena = (struct arena){.room = (uint8_t *)(index + 1),
                                   .room_size = 8 * definition.size + 2 * KIB};
     list_append(&indexer->indexes, &index->link);
-    index->key = words_keep(&context, key);
-    index->definition = words_keep(&context, definition);
+    index->key = arena_copy(context.arena, key);
+    index->definition = arena_copy(context.arena, definition);
     index->stored = databases_stored(shard, schema_key_database(key));
     index->contents.hash_seed = shard->storage_id;
     index->is_listed = index->is_building = true;
@@ -254,8 +288,22 @@ static const struct keydir_entry *first_definition(struct store *store,
     return entry != NULL && reserved_is_index(keydir_entry_key(entry)) ? entry : NULL;
 }
 
+/* Nothing else records how to create the index again. */
+static void log_drop(const struct indexer *indexer, const struct indexer_index *index)
+{
+    const struct slice name = schema_key_name(index->key);
+    struct buf text = {0};
+    if (indexer->core->shard->id != 0) return;
+    schema_describe(index->definition, &text);
+    logger_write(indexer->core, CONFIG_INFO, "search_index_dropped",
+                 "the search index '%.*s' of database %u was dropped; its definition was:%.*s",
+                 ARGUMENTS_SHOW(name), schema_key_database(index->key), (int)text.size,
+                 (const char *)text.data);
+    buf_close(&text);
+}
+
 /* Definitions are few and small, and change rarely, so this may wait for the disk. */
-static void read_definitions(struct indexer *indexer, bool is_opened)
+static void read_definitions(struct indexer *indexer)
 {
     struct shard *shard = indexer->core->shard;
     struct keydir_cursor cursor;
@@ -271,7 +319,9 @@ static void read_definitions(struct indexer *indexer, bool is_opened)
             is_complete = false;
         } else if (index == NULL || !slice_equal(index->definition, value) ||
                    index->stored != databases_stored(shard, schema_key_database(key))) {
-            is_complete &= add(indexer, key, value, !is_opened);
+            is_complete &= add(indexer, key, value,
+                               revision_index(keydir_info(entry).revision) >
+                                   store_changes(shard->store)->opened_index);
         } else {
             index->is_listed = true;
         }
@@ -280,7 +330,9 @@ static void read_definitions(struct indexer *indexer, bool is_opened)
     EACH_INDEX(index, &indexer->indexes) {
         if (index->is_listed)
             store_changes(shard->store)->spaces |= 1u << space_of_keys(index->stored);
-        if (!index->is_listed) retire(indexer, index);
+        if (index->is_listed) continue;
+        if (keydir_find(store_keys(shard->store), index->key) == NULL) log_drop(indexer, index);
+        retire(indexer, index);
     }
     indexer->definitions_ms = is_complete ? 0 : indexer->core->now_ms + RETRY_MS;
 }
@@ -324,6 +376,7 @@ static struct indexer *follow(struct core *core)
     struct store_changes *changes = store_changes(core->shard->store);
     struct keydir_cursor cursor;
     if (!changes->is_due) return core->indexer;
+    if (changes->is_opened) changes->opened_index = store_last_index(core->shard->store);
     if (core->indexer == NULL && first_definition(core->shard->store, &cursor) != NULL)
         core->indexer = create(core);
     struct indexer *indexer = core->indexer;
@@ -334,7 +387,7 @@ static struct indexer *follow(struct core *core)
         queue_changes(indexer, changes);
         if (changes->is_opened || changes->has_new_definitions ||
             (indexer->definitions_ms != 0 && core->now_ms >= indexer->definitions_ms))
-            read_definitions(indexer, changes->is_opened);
+            read_definitions(indexer);
     }
     changes->is_opened = changes->has_new_definitions = false;
     changes->is_due = indexer != NULL;
@@ -354,11 +407,34 @@ static void run_slice(struct indexer *indexer)
     indexer->units = (int64_t)((slices < SLICES_MAX ? slices : SLICES_MAX) *
                                indexer->core->shard->config->slice_units);
     (void)fiber_resume(indexer->fiber); /* It never returns. */
+    limit_working_memory(indexer);
     /* The next slice begins with another index, so that a long build delays no other. */
     if (indexer->units >= 0 || list_empty(&indexer->indexes)) return;
     struct list *first = indexer->indexes.next;
     list_remove(first);
     list_append(&indexer->indexes, first);
+}
+
+/* Lets eviction continue once its victims have left the indexes, so that it does not evict twice for one excess. */
+static void follow_eviction(struct indexer *indexer)
+{
+    struct shard *shard = indexer->core->shard;
+    struct eviction *eviction = &shard->eviction;
+    if (!eviction->awaits_indexer || eviction->batch > shard->batches.retired_number) return;
+    bool is_followed = list_empty(&indexer->retired);
+    EACH_INDEX(index, &indexer->indexes) {
+        if (indexer->eviction_batch != eviction->batch) {
+            index->eviction_count = index->contents.queued_count;
+            index->retry_ms = 0;
+        }
+        is_followed &= index->contents.taken_count - index->is_being_changed >=
+                       index->eviction_count;
+    }
+    indexer->core->more |= indexer->eviction_batch != eviction->batch;
+    indexer->eviction_batch = eviction->batch;
+    if (!is_followed) return;
+    eviction->awaits_indexer = false;
+    eviction_refresh(shard);
 }
 
 NOINLINE void indexer_turn(struct core *core)
@@ -375,7 +451,7 @@ NOINLINE void indexer_turn(struct core *core)
         indexer->has_waiters = false;
     }
     EACH_INDEX(index, &indexer->retired) {
-        if (jobs_pin(&shard->jobs, index)) continue;
+        if (jobs_is_pinned(&shard->jobs, index)) continue;
         (void)free_some(indexer, index, FREE_COUNT); /* The rest follows. */
         core->more = true;
         break;
@@ -388,7 +464,9 @@ NOINLINE void indexer_turn(struct core *core)
                                      is_runnable(indexer, index);
     }
     measure(indexer);
-    store_changes(shard->store)->is_due = is_behind || !list_empty(&indexer->retired);
+    follow_eviction(indexer);
+    store_changes(shard->store)->is_due = is_behind || shard->eviction.awaits_indexer ||
+                                          !list_empty(&indexer->retired);
 }
 
 void indexer_catch_up(struct core *core)
@@ -404,6 +482,15 @@ struct indexer_index *indexer_find(struct core *core, struct slice key)
 {
     const struct indexer *indexer = follow(core);
     return indexer != NULL ? find(indexer, key) : NULL;
+}
+
+const struct indexer_index *indexer_find_stalled(const struct core *core)
+{
+    if (core->indexer == NULL) return NULL;
+    EACH_INDEX(index, &core->indexer->indexes) {
+        if (index->stall != INDEXER_RUNNING) return index;
+    }
+    return NULL;
 }
 
 bool indexer_lacks_definitions(const struct core *core)
@@ -426,8 +513,7 @@ void indexer_close(struct core *core)
     fiber_destroy(indexer->fiber);
     buf_close(&indexer->value);
     buf_close(&indexer->subkey);
-    buf_close(&indexer->draft.data);
-    buf_close(&indexer->draft.terms);
+    search_draft_close(&indexer->draft);
     mem_free(indexer);
     core->indexer = NULL;
 }

@@ -32,7 +32,8 @@ struct indexer_index {
     uint32_t prefix;
     struct buf next_key; /* Empty at the start of a prefix. */
     uint64_t scanned_count, expected_count;
-    uint64_t measured_size; /* Its part of store_changes.derived_size. */
+    uint64_t measured_size;  /* Its part of store_changes.derived_size. */
+    uint64_t eviction_count; /* contents.queued_count after the last eviction. */
     enum indexer_stall stall;
     uint64_t retry_ms;
     uint64_t rejected_count; /* Consecutive entries that went back into the queue. */
@@ -48,6 +49,8 @@ void indexer_turn(struct core *core);
 void indexer_catch_up(struct core *core);
 /* Returns the index with the reserved @key, or NULL. It is valid until the caller pauses, unless it is pinned. */
 struct indexer_index *indexer_find(struct core *core, struct slice key);
+/* Returns an index that is not being updated, or NULL. */
+const struct indexer_index *indexer_find_stalled(const struct core *core);
 /* True if some definition could not be read from the disk. */
 bool indexer_lacks_definitions(const struct core *core);
 static inline bool indexer_is_current(const struct indexer_index *index)

@@ -16,12 +16,14 @@ struct indexer {
     struct list retired;     /* Dropped or replaced, and not yet freed. */
     uint64_t definitions_ms; /* When to read an unreadable definition again; 0: there is none. */
     uint64_t caught_up_turn;
+    uint64_t eviction_batch; /* To which indexer_index.eviction_count refers. */
     bool has_waiters;
 
     /* The fiber, and what it holds while it is paused. */
     struct fiber *fiber;
-    struct indexer_index *current; /* NULL: it is between two documents. */
-    int64_t units;                 /* Left in this slice. */
+    struct indexer_index *current;      /* NULL: it is between two documents. */
+    const struct search_entry *reading; /* Set until the index begins to change. */
+    int64_t units;                      /* Left in this slice. */
     struct document_context context;
     struct arena arena;
     struct fetch *fetch;
@@ -30,6 +32,7 @@ struct indexer {
     uint64_t room[INDEXER_ROOM_SIZE / sizeof(uint64_t)];
 };
 
+void indexer_clear_arena(struct indexer *indexer);
 /* Fills extract.draft from the applied @key, in the stored @database. May pause. ERR_NOT_FOUND: it is absent, or has
  * another type. Any other error: it cannot be read. */
 enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice key,

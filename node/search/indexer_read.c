@@ -5,7 +5,6 @@
 #include <sodium.h>
 
 #include "node/search/indexer_inner.h"
-#include "node/search/words.h"
 #include "node/shard/shard.h"
 #include "node/util/fiber.h"
 #include "storage/format/compress.h"
@@ -48,7 +47,7 @@ static enum err get(struct indexer *indexer, uint16_t space, struct slice key, e
             return ERR_NOT_FOUND;
         *expiry_ms = keydir_info(entry).expiry_ms;
         const enum err err = load(indexer, entry, value);
-        if (err == OK) words_charge(&indexer->context, 1 + value->size / KIB);
+        if (err == OK) document_charge(&indexer->context, 1 + value->size / KIB);
         if (err != ERR_AGAIN) return err;
     }
 }
@@ -116,7 +115,7 @@ static enum err read_hash(struct indexer *indexer, uint32_t database, struct sli
                                        &element);
         if (err != OK && err != ERR_NOT_FOUND) return err;
         if (err == OK) extract_hash_field(extract, i, element.value, element.expiry_ms);
-        words_charge(&indexer->context, 1);
+        document_charge(&indexer->context, 1);
     }
     return OK;
 }
@@ -131,6 +130,9 @@ enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice k
     if (err != OK) return err;
     extract_begin(extract, expiry_ms);
     if (type == KEY_HASH) return read_hash(indexer, database, value, extract);
-    extract_json(extract, value);
+    for (uint32_t i = 0; i < extract->schema->field_count && extract->failure == NULL; i++) {
+        extract_json_field(extract, i, value);
+        indexer_clear_arena(indexer);
+    }
     return OK;
 }

@@ -50,6 +50,18 @@ void schema_encode(const struct slice *args, uint32_t count, uint64_t created_in
     for (uint32_t i = 0; i < count; i++) buf_sized(out, args[i]);
 }
 
+void schema_describe(struct slice stored, struct buf *out)
+{
+    struct reader reader = reader_of(stored);
+    (void)reader_u8(&reader);
+    (void)reader_u64(&reader);
+    while (reader.at != reader.end && !reader.bad) {
+        const struct slice argument = reader_sized(&reader);
+        buf_u8(out, ' ');
+        buf_append(out, argument.data, argument.size);
+    }
+}
+
 static bool decode(struct arena *arena, struct slice stored, struct schema *schema,
                    struct arguments *arguments)
 {
@@ -216,7 +228,7 @@ static bool parse_stop_words(const struct document_context *context, struct argu
     for (uint32_t i = 0; i < list.left; i++) {
         folded->size = 0;
         words_append(context, folded, list.at[i], WORDS_FOLD);
-        schema->stop_words[i] = words_keep(context, buf_slice(folded));
+        schema->stop_words[i] = arena_copy(context->arena, buf_slice(folded));
     }
     qsort(schema->stop_words, list.left, sizeof *list.at, compare_words);
     return true;
@@ -289,8 +301,8 @@ uint32_t schema_find(const struct schema *schema, struct slice name)
 bool schema_covers(const struct schema *schema, struct slice key)
 {
     for (uint32_t i = 0; i < schema->prefix_count; i++) {
-        if (words_has_prefix(key, schema->prefixes[i]))
-            return !reserved_key(key) && !words_has_prefix(key, slice_text(RESERVED_IMPORT_PREFIX));
+        if (slice_has_prefix(key, schema->prefixes[i]))
+            return !reserved_key(key) && !slice_has_prefix(key, slice_text(RESERVED_IMPORT_PREFIX));
     }
     return false;
 }

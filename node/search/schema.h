@@ -64,6 +64,8 @@ struct slice schema_key_name(struct slice key);
 /* Appends the stored form of the arguments that follow the name. */
 void schema_encode(const struct slice *args, uint32_t count, uint64_t created_index,
                    struct buf *out);
+/* Appends the arguments of the @stored definition, each after a space. */
+void schema_describe(struct slice stored, struct buf *out);
 /* Parses a stored form. @schema borrows from it and from the arena. False: @error has the reply. */
 bool schema_parse(const struct document_context *context, struct slice stored,
                   struct schema *schema, char error[ARGUMENTS_ERROR_SIZE]);

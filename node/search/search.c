@@ -68,7 +68,7 @@ static const struct indexer_index *find_running(const struct search *search)
     const struct indexer_index *index = find_again(search);
     if (index->stall == INDEXER_NO_MEMORY)
         task_fail(search->eval, "OOM the search index does not fit in memory: delete keys, drop an "
-                                "index or raise memory-limit");
+                                "index without DD, or raise memory-limit");
     if (index->stall == INDEXER_UNREADABLE)
         task_fail_broken(search->eval, "ERR the search index is incomplete until a corrupt value "
                                        "on the leader is repaired: see kvctl doctor");
@@ -122,6 +122,15 @@ void search_acquire(struct search *search)
     lock_database(search->eval);
     while (!indexer_is_current(search->index = find_running(search))) await_indexer(search->eval);
     if (job_of(search->eval) != NULL) job_pin(job_of(search->eval), search->index);
+    search_start_timer(search);
+}
+
+void search_start_timer(const struct search *search)
+{
+    const uint64_t timeout_ms = search->request.timeout_ms;
+    task_set_timeout(search->eval, timeout_ms != SEARCH_DEFAULT_TIMEOUT
+                                       ? timeout_ms
+                                       : search->eval->shard->config->search_timeout_ms);
 }
 
 void search_release(struct search *search)
@@ -197,7 +206,8 @@ static bool is_visible(const struct search *search, struct visibility visibility
         const bool is_hidden = (visibility.has_foreign_keys &&
                                 ownership_is_foreign(eval->shard, eval->database, key)) ||
                                (visibility.is_restricted &&
-                                !user_sees_key(user_of(search), eval->selected, key, &steps));
+                                !user_reads_key(user_of(search), search->place, eval->selected, key,
+                                                &steps));
         task_work(eval, 1 + steps / WORK_STEPS_PER_UNIT);
         if (is_hidden) return false;
     }

@@ -21,6 +21,7 @@ struct search {
     struct slice definition;
     /* Whose permissions apply. NULL: those of the session. Empty: all keys may be read. */
     const struct slice *user;
+    uint32_t place; /* Of the client's command, for user_has_command(). */
     struct search_request request;
     const struct indexer_index *index;
     struct buf *scratch;
@@ -37,6 +38,8 @@ bool search_parse(struct search *search, const struct slice *args, uint32_t coun
 void search_await_build(struct search *search);
 void search_acquire(struct search *search);
 void search_release(struct search *search);
+/* Limits the time for which the parsed search holds its locks. search_acquire() calls this. */
+void search_start_timer(const struct search *search);
 /* Sets search.index once it has followed the writes applied so far, or at once if it is being built or is stalled. */
 void search_await_writes(struct search *search);
 

@@ -2,13 +2,14 @@
 
 #include <stddef.h>
 
-#include "node/search/words.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/format/element.h"
 
 #define TERM_OVERHEAD_SIZE 160u /* Of a new term, with its entry in the dictionary. */
 #define ALLOCATION_OVERHEAD_SIZE 16u
+#define RARE_POSTINGS_MAX 32u
+#define RECENT_TERMS 1024u
 #define NEW_TERM_UNITS 4u
 #define POINTER_SIZE sizeof(void *)
 
@@ -104,26 +105,56 @@ static uint64_t size_of(const struct search_document *document)
            document->occurrence_count * sizeof(struct search_occurrence);
 }
 
+/* Consumes one of search_draft.terms. */
+static struct slice next_term(const uint8_t **terms)
+{
+    const struct slice bytes = slice_of(*terms + sizeof(uint16_t), get_u16(*terms));
+    *terms = bytes.data + bytes.size;
+    return bytes;
+}
+
+static void remove_posting(struct search_index *index, struct search_occurrence *occurrence)
+{
+    struct search_term *term = occurrence->term;
+    struct search_occurrence *last = term->postings[--term->count];
+    term->postings[occurrence->posting] = last;
+    last->posting = occurrence->posting;
+    occurrence->posting = SEARCH_REPEATED;
+    index->posting_count--;
+}
+
+/* Makes room in the full postings of @term. Most terms are rare, and must not grow because a document is rewritten. */
+static void make_room(struct search_index *index, struct search_term *term)
+{
+    const struct search_document *replaced = index->replaced;
+    for (uint32_t i = 0; replaced != NULL && term->count <= RARE_POSTINGS_MAX && i < term->count;
+         i++) {
+        if ((uintptr_t)term->postings[i] - (uintptr_t)replaced >= size_of(replaced)) continue;
+        remove_posting(index, term->postings[i]);
+        return;
+    }
+    resize_postings(index, term, 2 * term->capacity);
+}
+
 static void link_terms(const struct document_context *context, struct search_index *index,
                        struct search_document *document, const uint8_t *terms)
 {
     struct search_occurrence *occurrence = search_occurrences_of(document);
     for (uint32_t i = 0; i < document->occurrence_count; i++, occurrence++) {
-        const struct slice bytes = slice_of(terms + sizeof(uint16_t), get_u16(terms));
-        terms = bytes.data + bytes.size;
+        const struct slice bytes = next_term(&terms);
         *occurrence = (struct search_occurrence){
             .posting = SEARCH_REPEATED,
             .offset = (uint32_t)((uint8_t *)occurrence - (uint8_t *)document)};
         if (bytes.size == 0) continue;
         struct search_term *term = search_term_find(index, bytes);
-        words_charge(context, term != NULL ? 1 : NEW_TERM_UNITS);
+        document_charge(context, term != NULL ? 1 : NEW_TERM_UNITS);
         if (term == NULL) term = add_term(index, bytes);
         occurrence->term = term;
         /* An earlier occurrence in this document is the term's last posting. */
         if (term->count > 0 &&
             (uintptr_t)term->postings[term->count - 1] - (uintptr_t)document < occurrence->offset)
             continue;
-        if (term->count == term->capacity) resize_postings(index, term, 2 * term->capacity);
+        if (term->count == term->capacity) make_room(index, term);
         occurrence->posting = term->count;
         term->postings[term->count++] = occurrence;
         index->posting_count++;
@@ -133,15 +164,12 @@ static void link_terms(const struct document_context *context, struct search_ind
 static void unlink_terms(const struct document_context *context, struct search_index *index,
                          const struct search_document *document)
 {
-    const struct search_occurrence *occurrence = search_occurrences_of(document);
+    struct search_occurrence *occurrence = search_occurrences_of(document);
     for (uint32_t i = 0; i < document->occurrence_count; i++, occurrence++) {
         struct search_term *term = occurrence->term;
-        words_charge(context, 1);
+        document_charge(context, 1);
         if (occurrence->posting == SEARCH_REPEATED) continue;
-        struct search_occurrence *last = term->postings[--term->count];
-        term->postings[occurrence->posting] = last;
-        last->posting = occurrence->posting;
-        index->posting_count--;
+        remove_posting(index, occurrence);
         if (term->count == 0) {
             (void)keydir_remove(index->terms, search_term_bytes(term), NULL);
             free_term(index, term);
@@ -221,10 +249,38 @@ struct search_entry *search_index_take(struct search_index *index)
     return entry;
 }
 
-uint64_t search_index_cost(const struct search_draft *draft)
+uint64_t search_index_cost_max(const struct search_draft *draft)
 {
     return draft->data.size + 2 * draft->terms.size +
            (uint64_t)draft->head->occurrence_count * TERM_OVERHEAD_SIZE;
+}
+
+uint64_t search_index_cost(const struct document_context *context, const struct search_index *index,
+                           const struct search_draft *draft)
+{
+    /* The hashes of the terms that have been counted. One that has been displaced is counted again. */
+    const uint64_t size = RECENT_TERMS * sizeof(uint64_t);
+    uint64_t *recent = memset(arena_alloc(context->arena, size), 0, size);
+    uint64_t cost = draft->data.size;
+    const uint8_t *terms = draft->terms.data;
+    for (uint32_t i = 0; i < draft->head->occurrence_count; i++) {
+        const struct slice bytes = next_term(&terms);
+        const uint64_t hash = hash64_seeded(bytes.data, bytes.size, index->hash_seed);
+        document_charge(context, 1);
+        cost += sizeof(struct search_occurrence);
+        if (recent[hash % RECENT_TERMS] == hash) continue;
+        recent[hash % RECENT_TERMS] = hash;
+        cost += search_term_find(index, bytes) != NULL ? 2 * POINTER_SIZE
+                                                       : TERM_OVERHEAD_SIZE + 2 * bytes.size;
+    }
+    return cost;
+}
+
+void search_draft_close(struct search_draft *draft)
+{
+    buf_close(&draft->head_room);
+    buf_close(&draft->data);
+    buf_close(&draft->terms);
 }
 
 /* The new document comes first, so that the terms which both have stay in the dictionary. */

@@ -73,6 +73,7 @@ struct search_slot {
 /* A document before it joins an index. The buffers are reused. */
 struct search_draft {
     struct search_document *head; /* With its values, whose offsets are into `data`. */
+    struct buf head_room;
     struct buf data;
     struct buf terms; /* For each occurrence: u16 size, which is 0 for a gap, and the term. */
 };
@@ -141,8 +142,11 @@ static inline struct slice search_data_of(const struct search_document *document
 void search_index_queue(struct search_index *index, struct slice key);
 /* Takes the oldest entry off the queue; NULL: it is empty. Call search_index_put() for it, or queue it again. */
 struct search_entry *search_index_take(struct search_index *index);
-/* An upper bound on the memory that @draft takes in an index. */
-uint64_t search_index_cost(const struct search_draft *draft);
+/* Upper bounds on the memory that @draft takes: in any index, and in @index. */
+uint64_t search_index_cost_max(const struct search_draft *draft);
+uint64_t search_index_cost(const struct document_context *context, const struct search_index *index,
+                           const struct search_draft *draft);
+void search_draft_close(struct search_draft *draft);
 /* Replaces the document of @entry. Without @draft, it has none, and is freed unless it is queued or @has_failed. */
 void search_index_put(const struct document_context *context, struct search_index *index,
                       struct search_entry *entry, const struct search_draft *draft,

@@ -52,6 +52,27 @@ static bool read_value(struct source *source, const struct search_column *column
     return true;
 }
 
+/* The first string among the matches of a path and their elements, as extract_json_field() finds it. */
+static bool read_first_string(struct source *source, const struct search_column *column,
+                              struct slice *text)
+{
+    const struct document_context *context = &source->search->context;
+    const struct jsonpath_matches matches = jsonpath_select(context, column->path, text_of(source));
+    for (uint64_t i = 0; i < matches.count; i++) {
+        struct slice value = matches.values[i];
+        if (document_kind_of(value) == DOCUMENT_ARRAY) {
+            struct document_iterator elements = document_iterate(value);
+            while (document_next(context, &elements, NULL, &value) &&
+                   document_kind_of(value) == DOCUMENT_NULL)
+                document_charge(context, 1);
+        }
+        if (document_kind_of(value) != DOCUMENT_STRING) continue;
+        *text = document_string(context, value);
+        return true;
+    }
+    return false;
+}
+
 struct cell search_load_sort_cell(struct search *search, const struct search_row *row)
 {
     const struct search_column *column = &search->request.sort;
@@ -66,7 +87,9 @@ struct cell search_load_sort_cell(struct search *search, const struct search_row
         return cell_number(number);
     }
     if (row->document->values[column->field].has_data) return cell_text(data);
-    if (!read_value(&source, column, &data)) return cell_none();
+    if (search->request.schema.type == KEY_JSON ? !read_first_string(&source, column, &data)
+                                                : !read_value(&source, column, &data))
+        return cell_none();
     search->scratch->size = 0;
     extract_sort_text(&search->context, field, data, search->scratch);
     return cell_text(task_copy(search->eval, buf_slice(search->scratch)));
@@ -74,6 +97,7 @@ struct cell search_load_sort_cell(struct search *search, const struct search_row
 
 static void put_pair(struct eval *eval, struct buf *out, struct slice name, struct slice value)
 {
+    task_work(eval, name.size / 512);
     buf_sized(out, name);
     buf_u32(out, (uint32_t)value.size);
     task_append(eval, out, value);

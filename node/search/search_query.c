@@ -71,7 +71,7 @@ struct slice search_read_word(struct search_parser *parser)
     const uint64_t begin = parser->at;
     while (parser->at < text.size && !words_is_separator(text.data[parser->at]))
         parser->at += text.data[parser->at] == '\\' && parser->at + 1 < text.size ? 2 : 1;
-    words_charge(parser->context, (parser->at - begin) / 128);
+    document_charge(parser->context, (parser->at - begin) / 128);
     return slice_of(text.data + begin, parser->at - begin);
 }
 
@@ -89,7 +89,7 @@ bool search_read_value(struct search_parser *parser, struct slice *value)
         return value->size > 0 || search_syntax_error(parser, "a value");
     }
     const struct slice name = search_read_word(parser);
-    words_charge(parser->context, parameters->left / 32);
+    document_charge(parser->context, parameters->left / 32);
     for (uint32_t i = 0; i + 1 < parameters->left; i += 2) {
         *value = parameters->at[i + 1];
         if (slice_equal(parameters->at[i], name)) return true;
@@ -128,7 +128,7 @@ static bool add_node(struct search_parser *parser, struct search_node node)
         return arguments_fail(parser->error,
                               "the query has more than %u terms and operators: split it",
                               SEARCH_QUERY_NODES_MAX);
-    words_charge(parser->context, 1);
+    document_charge(parser->context, 1);
     buf_append(parser->nodes, &node, sizeof node);
     return true;
 }
@@ -158,7 +158,7 @@ bool search_add_operator(struct search_parser *parser, enum search_node_kind kin
         }
     }
     parser->nodes->size -= sizeof right;
-    words_charge(parser->context, (count - right.first) / 16);
+    document_charge(parser->context, (count - right.first) / 16);
     return true;
 }
 
@@ -239,6 +239,8 @@ static bool parse_field(struct state *state, bool *is_complete)
         if (!search_read_field(parser, &field)) return false;
         if (parser->schema->fields[field].kind != SCHEMA_TEXT) return wrong_kind(parser, field);
     }
+    for (uint32_t i = 0; i < sizeof fields.bits / sizeof fields.bits[0]; i++)
+        fields.bits[i] &= state->fields.bits[i];
     if (!search_expect(parser, ":")) return false;
     if (search_peek(parser) == '{' || search_peek(parser) == '[') return wrong_kind(parser, field);
     if (search_accept(parser, "-") && !push(state, SEARCH_NOT)) return false;
@@ -291,7 +293,7 @@ static bool set_weight(struct search_parser *parser, struct slice value)
     if (!score_parse(value, &weight) || !isfinite(weight) || weight < 0)
         return search_syntax_error(parser, "a weight that is not negative");
     for (uint32_t at = first; at < count; at++) node_at(parser, at)->weight *= weight;
-    words_charge(parser->context, (count - first) / 64);
+    document_charge(parser->context, (count - first) / 64);
     return true;
 }
 
@@ -315,6 +317,19 @@ static bool parse_attributes(struct search_parser *parser)
     return true;
 }
 
+/* KNN applies to the whole query, which differs from what a | (b=>[KNN ...]) says. */
+static bool may_begin_knn(const struct state *state)
+{
+    const struct pending *stack = (const void *)state->stack->data;
+    bool is_filter = true;
+    for (uint64_t i = 0; i < state->stack->size / sizeof *stack; i++) {
+        if (stack[i].kind == GROUP && !is_filter)
+            return search_unsupported(state->parser, "KNN within a union or negation");
+        is_filter &= stack[i].kind == GROUP || stack[i].kind == SEARCH_AND;
+    }
+    return true;
+}
+
 /* Parses the closing parentheses, attributes and KNN clause after an operand. */
 static bool parse_suffixes(struct state *state)
 {
@@ -330,7 +345,8 @@ static bool parse_suffixes(struct state *state)
             return true;
         } else if (search_accept(parser, "{")) {
             if (!parse_attributes(parser)) return false;
-        } else if (!search_expect(parser, "[") || !search_parse_knn(parser)) {
+        } else if (!search_expect(parser, "[") || !may_begin_knn(state) ||
+                   !search_parse_knn(parser)) {
             return false;
         }
     }
@@ -364,6 +380,7 @@ bool search_query_parse(const struct document_context *context, const struct sch
                                    .nodes = arena_buf(context->arena),
                                    .scratch = arena_buf(context->arena),
                                    .terms = arena_buf(context->arena),
+                                   .words = arena_buf(context->arena),
                                    .error = error};
     struct state state = {.parser = &parser, .stack = arena_buf(context->arena)};
     *query = (struct search_query){0};

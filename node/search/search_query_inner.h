@@ -24,6 +24,7 @@ struct search_parser {
     struct buf *nodes;
     struct buf *scratch; /* For one term. */
     struct buf *terms;   /* The slices of the current leaf. */
+    struct buf *words;   /* The slices of the current phrase. */
     char *error;
 };
 

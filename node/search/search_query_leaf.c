@@ -26,7 +26,7 @@ static struct slice normalize(const struct search_parser *parser, struct slice t
 {
     parser->scratch->size = 0;
     words_append(parser->context, parser->scratch, text, flags);
-    return words_keep(parser->context, buf_slice(parser->scratch));
+    return arena_copy(parser->context->arena, buf_slice(parser->scratch));
 }
 
 /* ---- terms ----------------------------------------------------------------------------------- */
@@ -34,9 +34,9 @@ static struct slice normalize(const struct search_parser *parser, struct slice t
 /* Adds parser.scratch to the terms of the current leaf. */
 static void keep_term(const struct search_parser *parser)
 {
-    const struct slice term = words_keep(parser->context, buf_slice(parser->scratch));
+    const struct slice term = arena_copy(parser->context->arena, buf_slice(parser->scratch));
     buf_append(parser->terms, &term, sizeof term);
-    words_charge(parser->context, 1 + term.size / 256);
+    document_charge(parser->context, 1 + term.size / 256);
 }
 
 static void add_term(const struct search_parser *parser, uint32_t field, struct slice text)
@@ -67,8 +67,8 @@ static void add_successor(const struct search_parser *parser)
 static bool add_leaf(struct search_parser *parser, enum search_node_kind kind, uint32_t field,
                      uint64_t begin)
 {
-    const struct slice terms = words_keep(
-        parser->context, slice_of(parser->terms->data + begin, parser->terms->size - begin));
+    const struct slice terms = arena_copy(
+        parser->context->arena, slice_of(parser->terms->data + begin, parser->terms->size - begin));
     parser->terms->size = begin;
     return search_add_leaf(
         parser, (struct search_node){.kind = kind,
@@ -107,13 +107,14 @@ static bool read_quoted(struct search_parser *parser, uint8_t quote, struct slic
 /* Splits @text as a document's text is split, and returns the number of @words that are not stop words. */
 static uint32_t split(const struct search_parser *parser, struct slice text, struct slice **words)
 {
-    struct buf *list = arena_buf(parser->context->arena);
+    struct buf *list = parser->words;
     struct slice word = text;
+    list->size = 0;
     if (text.size == 0) buf_append(list, &word, sizeof word);
     while (words_next(parser->context, &text, &word)) {
         word = normalize(parser, word, WORDS_UNESCAPE | WORDS_FOLD);
         if (!schema_is_stop_word(parser->schema, word)) buf_append(list, &word, sizeof word);
-        words_charge(parser->context, 1);
+        document_charge(parser->context, 1);
     }
     *words = (void *)list->data;
     return (uint32_t)(list->size / sizeof word);
@@ -126,7 +127,7 @@ static struct slice read_compound(struct search_parser *parser)
     while (search_read_word(parser).size > 0 && parser->at + 1 < parser->text.size &&
            !words_is_separator(parser->text.data[parser->at + 1]) &&
            (take(parser, '-') || take(parser, '.') || take(parser, '\'')))
-        words_charge(parser->context, 1);
+        document_charge(parser->context, 1);
     return slice_of(parser->text.data + begin, parser->at - begin);
 }
 

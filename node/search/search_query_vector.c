@@ -12,7 +12,7 @@ static bool read_vector(struct search_parser *parser, uint32_t field, const floa
         return search_syntax_error(parser, "a parameter with the vector");
     if (!search_read_value(parser, &blob)) return false;
     float *decoded = arena_alloc(parser->context->arena, format->dimensions * sizeof *decoded);
-    words_charge(parser->context, 1 + format->dimensions / 32);
+    document_charge(parser->context, 1 + format->dimensions / 32);
     *vector = decoded;
     if (vector_decode(format, blob, decoded)) return true;
     if (blob.size == vector_blob_size(format))
@@ -88,7 +88,7 @@ bool search_parse_knn(struct search_parser *parser)
     buf_text(parser->scratch, "__");
     buf_append(parser->scratch, field->name.data, field->name.size);
     buf_text(parser->scratch, "_score");
-    query->distance_name = words_keep(parser->context, buf_slice(parser->scratch));
+    query->distance_name = arena_copy(parser->context->arena, buf_slice(parser->scratch));
     while (!search_accept(parser, "]")) {
         const struct slice name = search_read_word(parser);
         if (name.size == 0) return search_syntax_error(parser, "]");

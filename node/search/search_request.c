@@ -1,7 +1,5 @@
 #include "node/search/search_request.h"
 
-#include "node/search/words.h"
-
 #define RETURN_ARGUMENTS_MAX 1024u
 #define PARAMETER_ARGUMENTS_MAX 65536u
 #define DEFAULT_COUNT 10u
@@ -27,7 +25,6 @@ static bool is(struct slice text, const char *word)
 static bool parse_common(struct parser *parser)
 {
     struct arguments *arguments = &parser->arguments;
-    uint64_t unused = 0;
     if (arguments_take(arguments, "PARAMS"))
         return arguments_list(arguments, "PARAMS", PARAMETER_ARGUMENTS_MAX,
                               &parser->query.parameters) &&
@@ -39,9 +36,9 @@ static bool parse_common(struct parser *parser)
                 arguments_fail(arguments->error, "only DIALECT 1 and 2 are supported"));
     if (arguments_take(arguments, "SCORER"))
         return arguments_text(arguments, "SCORER", &parser->scorer);
-    /* A result is never partial, and words are never stemmed. */
     if (arguments_take(arguments, "TIMEOUT"))
-        return arguments_count(arguments, "TIMEOUT", INT64_MAX, &unused);
+        return arguments_count(arguments, "TIMEOUT", INT64_MAX, &parser->request->timeout_ms);
+    /* Words are never stemmed, and the count is always exact. */
     return arguments_take(arguments, "VERBATIM") || arguments_take(arguments, "WITHCOUNT") ||
            arguments_reject(arguments,
                             parser->request->aggregate != NULL ? "FT.AGGREGATE" : "FT.SEARCH");
@@ -108,7 +105,7 @@ static bool resolve(const struct parser *parser, struct slice identifier, struct
         column->source = SEARCH_FROM_KEY;
     } else if (request->aggregate != NULL && request->with_scores && is(identifier, "__score")) {
         column->source = SEARCH_FROM_SCORE;
-    } else if (request->schema.type == KEY_JSON && words_has_prefix(identifier, slice_text("$"))) {
+    } else if (request->schema.type == KEY_JSON && slice_has_prefix(identifier, slice_text("$"))) {
         column->path = jsonpath_parse(parser->context, identifier, reason);
         if (column->path == NULL)
             return arguments_fail(parser->arguments.error, "Invalid JSONPath '%.*s': %s",
@@ -121,7 +118,7 @@ static bool resolve(const struct parser *parser, struct slice identifier, struct
 static bool add_column(const struct parser *parser, struct slice identifier, struct slice name)
 {
     struct search_request *request = parser->request;
-    words_charge(parser->context, 1 + request->column_count / 32);
+    document_charge(parser->context, 1 + request->column_count / 32);
     for (uint32_t i = 0; i < request->column_count; i++) {
         if (slice_equal(request->columns[i].name, name)) return true;
     }
@@ -164,6 +161,25 @@ static bool resolve_search(struct parser *parser)
     return parser->has_return || distance.size == 0 || add_column(parser, distance, distance);
 }
 
+/* If the pipeline begins by taking the first rows, only those are selected and loaded. */
+static void limit_aggregate(struct search_request *request)
+{
+    const struct aggregate_property *property = NULL;
+    bool is_descending = false;
+    const uint64_t count = aggregate_needed_count(request->aggregate, &property, &is_descending);
+    if (count == INT64_MAX || request->query.vector != NULL) return;
+    if (property != NULL && (property->field == NULL || property->field->kind == SCHEMA_VECTOR))
+        return;
+    request->count = count;
+    if (property == NULL) return;
+    request->is_sorted = true;
+    request->is_descending = is_descending;
+    request->sort = (struct search_column){
+        .identifier = property->field->identifier,
+        .path = property->field->path,
+        .field = (uint32_t)(property->field - request->schema.fields)};
+}
+
 static bool resolve_aggregate(const struct parser *parser)
 {
     struct search_request *request = parser->request;
@@ -189,10 +205,12 @@ static bool resolve_aggregate(const struct parser *parser)
             (!is_loaded && !aggregate->loads_all && !is_indexed(parser, column)))
             return false;
         request->column_count++;
-        property->is_number = column->field != SCHEMA_NO_FIELD
-                                  ? request->schema.fields[column->field].kind == SCHEMA_NUMERIC
-                                  : column->source > SEARCH_FROM_KEY;
+        if (column->field != SCHEMA_NO_FIELD)
+            property->field = &request->schema.fields[column->field];
+        property->is_number = property->field != NULL ? property->field->kind == SCHEMA_NUMERIC
+                                                      : column->source > SEARCH_FROM_KEY;
     }
+    limit_aggregate(request);
     return true;
 }
 
@@ -206,10 +224,13 @@ bool search_request_parse(const struct document_context *context, struct slice d
                             .query = {.dialect = 1},
                             .returned = {.error = error},
                             .scorer = slice_text("BM25STD")};
-    *request = (struct search_request){.has_content = true, .count = DEFAULT_COUNT};
+    *request = (struct search_request){.context = context,
+                                       .timeout_ms = SEARCH_DEFAULT_TIMEOUT,
+                                       .has_content = true,
+                                       .count = DEFAULT_COUNT};
     if (is_aggregate) request->aggregate = aggregate_create(context);
     while (parser.arguments.left > 0) {
-        words_charge(context, 1);
+        document_charge(context, 1);
         if (!(is_aggregate ? parse_aggregate_option : parse_search_option)(&parser)) return false;
     }
     if (!schema_parse(context, definition, &request->schema, error) ||

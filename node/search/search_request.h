@@ -5,6 +5,8 @@
 #include "node/search/aggregate.h"
 #include "node/search/search_query.h"
 
+#define SEARCH_DEFAULT_TIMEOUT UINT64_MAX
+
 enum search_source {
     SEARCH_FROM_VALUE, /* A field of the hash, or a path. */
     SEARCH_FROM_KEY,
@@ -22,6 +24,7 @@ struct search_column {
 };
 
 struct search_request {
+    const struct document_context *context;
     struct schema schema;
     struct search_query query;
     struct aggregate *aggregate; /* NULL for FT.SEARCH. */
@@ -34,6 +37,7 @@ struct search_request {
     bool is_sorted, is_descending;
     struct search_column sort;
     uint64_t offset, count;
+    uint64_t timeout_ms; /* 0: none. */
 };
 
 /* Parses the @count arguments from the query on, for the index with the stored @definition. @request borrows from both,

@@ -17,7 +17,8 @@ static int compare_final(const void *a, const void *b, void *context)
     const struct search_request *request = ((const struct search_rows *)context)->request;
     const struct search_row *left = a;
     const struct search_row *right = b;
-    int order = request->is_sorted ? cell_compare(&left->sort, &right->sort, request->is_descending)
+    int order = request->is_sorted ? cell_compare(request->context, &left->sort, &right->sort,
+                                                  request->is_descending)
                                    : 0;
     if (!request->is_sorted)
         order = request->query.vector != NULL ? compare_numbers(left->distance, right->distance)
@@ -103,7 +104,7 @@ void search_rows_encode(const struct search_rows *rows, struct buf *out)
         buf_sized(out, row->sort.text);
         buf_u32(out, (uint32_t)row->fields.size);
         task_append(rows->eval, out, row->fields);
-        task_work(rows->eval, 1);
+        task_work(rows->eval, 1 + (row->key.size + row->sort.text.size) / 512);
     }
 }
 
@@ -186,7 +187,8 @@ static void reply_aggregate(const struct search_rows *rows, struct buf *out, int
     const struct aggregate *aggregate = rows->request->aggregate;
     struct aggregate_table table = {
         .rows = task_alloc(rows->eval, (rows->count + 1) * sizeof *table.rows),
-        .count = rows->count};
+        .count = rows->count,
+        .total = rows->total};
     for (uint64_t i = 0; i < rows->count; i++) table.rows[i].fields = rows->rows[i].fields;
     aggregate_run(rows->eval, aggregate, &table);
     put_begin(table.total, table.count, 1, out, protocol);
@@ -208,7 +210,7 @@ void search_rows_reply(const struct search_rows *rows, struct buf *out, int prot
     }
     put_begin(rows->total, rows->count, item_count, out, protocol);
     for (const struct search_row *row = rows->rows; row < rows->rows + rows->count; row++) {
-        task_work(rows->eval, 1);
+        task_work(rows->eval, 1 + row->key.size / 512);
         put_row_begin(item_count, out, protocol);
         put_name(out, "id", protocol);
         resp_put_bulk(out, row->key);

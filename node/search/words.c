@@ -45,7 +45,7 @@ bool words_next(const struct document_context *context, struct slice *text, stru
         const uint64_t separator_size = byte < 0x80 ? words_is_separator(byte)
                                                     : unicode_separator_size(slice_of(
                                                           text->data + at, text->size - at));
-        if (step % STEP_SIZE == 0) words_charge(context, STEP_UNITS);
+        if (step % STEP_SIZE == 0) document_charge(context, STEP_UNITS);
         if (is_escaped || separator_size == 0) {
             is_escaped = !is_escaped && byte == '\\';
             at++;
@@ -88,7 +88,7 @@ void words_append(const struct document_context *context, struct buf *out, struc
 {
     const bool folds = (flags & WORDS_FOLD) != 0;
     for (uint64_t at = 0, step = 1; at < text.size; step++) {
-        if (step % STEP_SIZE == 0) words_charge(context, STEP_UNITS);
+        if (step % STEP_SIZE == 0) document_charge(context, STEP_UNITS);
         if (text.data[at] == '\\' && (flags & WORDS_UNESCAPE) != 0 && at + 1 < text.size) at++;
         const uint8_t byte = text.data[at];
         if (folds && byte >= 0x80) {
@@ -99,11 +99,4 @@ void words_append(const struct document_context *context, struct buf *out, struc
         out->data[out->size++] = folds && byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte + 32) : byte;
         at++;
     }
-}
-
-struct slice words_keep(const struct document_context *context, struct slice text)
-{
-    uint8_t *copy = arena_alloc(context->arena, text.size + 1);
-    if (text.size > 0) memcpy(copy, text.data, text.size);
-    return slice_of(copy, text.size);
 }

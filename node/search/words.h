@@ -19,16 +19,4 @@ enum words_flag {
 void words_append(const struct document_context *context, struct buf *out, struct slice text,
                   uint32_t flags);
 
-/* Returns a copy of @text in the arena. */
-struct slice words_keep(const struct document_context *context, struct slice text);
-
-static inline bool words_has_prefix(struct slice text, struct slice prefix)
-{
-    return text.size >= prefix.size && slice_equal_short(slice_of(text.data, prefix.size), prefix);
-}
-static inline void words_charge(const struct document_context *context, uint64_t units)
-{
-    if (context->charge != NULL) context->charge(context->argument, units);
-}
-
 #endif

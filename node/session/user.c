@@ -114,6 +114,18 @@ bool user_sees_key(const struct user *user, uint32_t database, struct slice key,
     return sees;
 }
 
+bool user_reads_key(const struct user *user, uint32_t place, uint32_t database, struct slice key,
+                    uint64_t *steps)
+{
+    for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
+        const struct user_selector *selector = &user->selectors[i];
+        if (user_has_command(selector, place) && user_has_database(selector, database) &&
+            user_has_key(selector, key, USER_READ, steps))
+            return true;
+    }
+    return false;
+}
+
 bool user_sees_channel(const struct user *user, struct slice name, bool is_pattern)
 {
     for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {

@@ -79,6 +79,9 @@ bool user_has_channel(const struct user_selector *selector, struct slice name, b
 
 /* Returns whether a listing or notification may name @key: some selector can read it. A NULL @user sees nothing. */
 bool user_sees_key(const struct user *user, uint32_t database, struct slice key, uint64_t *steps);
+/* Returns whether the command at @place may return the value of @key, which is not among its arguments. */
+bool user_reads_key(const struct user *user, uint32_t place, uint32_t database, struct slice key,
+                    uint64_t *steps);
 bool user_sees_channel(const struct user *user, struct slice name, bool is_pattern);
 
 #endif

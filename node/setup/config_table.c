@@ -187,6 +187,9 @@ const struct row config_rows[] = {
          "memory limit of one script, above which it is aborted without effect; the default is "
          "lower with less than 8 GiB of memory",
          "1mb to 2gb", .min = MIB, .max = 2048ull * MIB),
+    LIVE(search_timeout_ms, KIND_MS, "search-timeout", "10000",
+         "milliseconds after which a search without TIMEOUT fails; 0: never", "0 to 3600000",
+         .max = 3600000),
     LIVE(transaction_memory_size, KIND_SIZE, "transaction-memory-limit", "0",
          "memory for the uncommitted changes of all long scripts and transactions together; 0: "
          "half of memory-limit",

@@ -36,6 +36,7 @@ struct eviction {
     bool is_enabled;        /* A budget or a policy is set, or is being set. */
     bool is_due;            /* Usage was measured after the last slice. */
     bool has_waiters;       /* A write has been delayed since the last slice. */
+    bool awaits_indexer;    /* The search indexes may still have the victims of the last slice. */
     uint32_t evictable;     /* Databases that have an eviction policy and may have a candidate. */
     uint32_t full;          /* Databases for which eviction_is_full() holds. */
     uint32_t next_database; /* The budget that the next slice serves first. */

@@ -353,7 +353,7 @@ void job_pin(struct job *job, const void *object)
     job_make_scanned(job);
 }
 
-bool jobs_pin(const struct jobs *jobs, const void *object)
+bool jobs_is_pinned(const struct jobs *jobs, const void *object)
 {
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         if (jobs->list[i]->pinned == object) return true;

@@ -108,9 +108,9 @@ void job_add_shadow(struct job *job, const struct element_id *id);
 void job_limit_replies(struct job *job, uint64_t size);
 uint64_t job_reply_limit(const struct job *job, uint64_t shard_limit);
 
-/* Keeps @object, or nothing if NULL, from changing until the job is dropped. Its owner asks jobs_pin(). */
+/* Keeps @object, or nothing if NULL, from changing until the job is dropped. Its owner asks jobs_is_pinned(). */
 void job_pin(struct job *job, const void *object);
-bool jobs_pin(const struct jobs *jobs, const void *object);
+bool jobs_is_pinned(const struct jobs *jobs, const void *object);
 
 /* True if a job is writing the shadow collection @id. */
 bool jobs_shadow(const struct jobs *jobs, const struct element_id *id);

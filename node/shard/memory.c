@@ -170,7 +170,8 @@ bool memory_throttles_writes(const struct shard *shard)
     if (store_hint_backlog_size(shard->store) > shard->memory.log_buffer_size) return true;
     const uint64_t max = shard->memory.index_size_max;
     /* The size of a search index is known only once it has followed the writes. */
-    if (shard->memory.is_indexing && memory_index_size(shard) > max - max / 8) return true;
+    if (shard->memory.is_indexing && memory_index_size(shard) > memory_index_limit(shard) / 8 * 7)
+        return true;
     /* A key takes at most twice as much in the index as in the log, and text far more in a search index. */
     const uint64_t size = (shard->memory.has_search_indexes ? SEARCH_GROWTH_FACTOR : 2) *
                           (batches->in_flight_size + batches_open_size(batches));

@@ -175,6 +175,10 @@ static void check_memory(struct eval *eval, uint64_t used, uint64_t more)
 static void check_limits(struct eval *eval)
 {
     const struct task *task = eval->task;
+    if (task->deadline_ms != 0 && eval->core->now_ms > task->deadline_ms)
+        task_fail(
+            eval,
+            "ERR Timeout limit was reached: narrow the query, or raise TIMEOUT or search-timeout");
     check_reply(eval);
     check_memory(eval, arena_size(&task->arena), 0);
     if (eval->out->size - task->reply_begin > MEMORY_SMALL_SIZE &&
@@ -203,6 +207,11 @@ void task_work(struct eval *eval, uint64_t units)
     }
     if (eval->job == NULL) task_exit(eval, TASK_LONG);
     job_pause(eval->job, false);
+}
+
+void task_set_timeout(struct eval *eval, uint64_t timeout_ms)
+{
+    eval->task->deadline_ms = timeout_ms != 0 ? eval->core->now_ms + timeout_ms : 0;
 }
 
 void task_await(struct eval *eval)
@@ -278,10 +287,9 @@ void *task_alloc(struct eval *eval, uint64_t size)
 /* Never pauses, because @bytes may be borrowed from the store. */
 struct slice task_copy(struct eval *eval, struct slice bytes)
 {
-    uint8_t *copy = task_alloc(eval, bytes.size);
-    if (bytes.size > 0) memcpy(copy, bytes.data, bytes.size);
+    check_memory(eval, eval->task->arena.size, bytes.size);
     eval->task->units -= (int64_t)(bytes.size / KIB);
-    return slice_of(copy, bytes.size);
+    return arena_copy(&eval->task->arena, bytes);
 }
 
 struct buf *task_buf(struct eval *eval)

@@ -26,6 +26,8 @@ _Noreturn void task_abort(struct eval *eval);
 /* Charges @units of work that the task is about to do. A unit is about 250 ns: one element in a reply, or 256 bytes
  * examined one by one. The collection functions charge their own work. Do long work before the first eval_put(). */
 void task_work(struct eval *eval, uint64_t units);
+/* Makes a task that only reads fail if it still runs after @timeout_ms; 0: never. */
+void task_set_timeout(struct eval *eval, uint64_t timeout_ms);
 
 /* Allocates uninitialized, 8-byte aligned memory that lasts until the task ends. Too much fails with TOOBIG. */
 void *task_alloc(struct eval *eval, uint64_t size);

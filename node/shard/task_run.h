@@ -23,6 +23,7 @@ struct task {
     struct eval_mark mark; /* The state at the task's last pause. */
     int64_t units;         /* Work left until the next pause. */
     uint64_t reply_begin;
+    uint64_t deadline_ms; /* See task_set_timeout(). */
     bool uses_delta;
     bool is_committed; /* Its write set is committed, even if the reply is an error. */
     enum task_end end;

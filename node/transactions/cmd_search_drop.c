@@ -9,33 +9,14 @@
 #include "node/shard/shard.h"
 #include "node/transactions/eval_job.h"
 
-static bool may_delete(const struct user *user, uint32_t database, struct slice prefix)
-{
-    for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
-        if (user_has_database(&user->selectors[i], database) &&
-            user_has_prefix(&user->selectors[i], prefix, USER_WRITE))
-            return true;
-    }
-    return false;
-}
-
 static void lock_definition(struct eval *part)
 {
     struct search search;
-    struct schema schema;
-    if (!search_open(&search, part, part->selected, part->args[1]) ||
-        !schema_parse(&search.context, search.definition, &schema, search.error))
-        task_fail(part, search.error);
-    for (uint32_t i = 0; i < schema.prefix_count; i++) {
-        if (!may_delete(part->session->user, part->selected, schema.prefixes[i]))
-            task_fail(part,
-                      "NOPERM DD needs write permission for all keys with the prefixes of the "
-                      "index: nothing was changed");
-    }
+    if (!search_open(&search, part, part->selected, part->args[1])) task_fail(part, search.error);
+    if (!cmd_search_permits(part, search.definition, USER_WRITE)) task_abort(part);
     /* If it is in flight, the part runs again. */
     if (!eval_peek(part, search.key).exists) task_fail(part, "ERR no such index");
-    eval_job_of(part)->dropped_key = words_keep(
-        &(struct document_context){.arena = &part->write_set->arena}, search.key);
+    eval_job_of(part)->dropped_key = arena_copy(&part->write_set->arena, search.key);
 }
 
 void cmd_search_drop_definition(struct eval *part)
@@ -50,6 +31,17 @@ static void drop_with_documents(struct eval *part)
     cmd_search_shard_delete(part);
 }
 
+static void drop_definition(struct eval *eval, struct slice key, struct item *item)
+{
+    struct slice definition;
+    /* A definition that cannot be read must remain removable. */
+    if (!eval->session->is_unrestricted &&
+        (!eval_value(eval, item, &definition) || !cmd_search_permits(eval, definition, USER_READ)))
+        return;
+    eval_delete(eval, key, item);
+    eval_ok(eval);
+}
+
 static void drop(struct eval *eval)
 {
     struct buf key = {0};
@@ -61,8 +53,7 @@ static void drop(struct eval *eval)
     if (!item.exists) {
         eval_errorf(eval, "ERR %.*s: no such index", ARGUMENTS_SHOW(eval->args[1]));
     } else if (eval->count == 2) {
-        eval_delete(eval, buf_slice(&key), &item);
-        eval_ok(eval);
+        drop_definition(eval, buf_slice(&key), &item);
     } else if (eval->shard->ownership != NULL) {
         ownership_distribute(eval);
     } else {

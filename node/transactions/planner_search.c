@@ -111,9 +111,11 @@ void planner_search(struct planner *planner)
         if (!take_result(planner, shard, &result)) return;
         if (!search_rows_merge(&rows, result)) task_fail(planner->job, MALFORMED_TEXT);
     }
+    search_start_timer(&search);
     search_rows_finish(&rows);
     struct buf *reply = task_buf(planner->job);
     search_rows_reply(&rows, reply, part->protocol);
+    task_set_timeout(planner->job, 0);
     planner_check_reply_size(planner, reply->size);
     coordinator_release(&planner->coordinator);
     planner_reply(planner, buf_slice(reply));

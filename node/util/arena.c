@@ -44,6 +44,13 @@ void *arena_alloc(struct arena *arena, uint64_t size)
     return arena->room - size;
 }
 
+struct slice arena_copy(struct arena *arena, struct slice bytes)
+{
+    uint8_t *copy = arena_alloc(arena, bytes.size);
+    if (bytes.size > 0) memcpy(copy, bytes.data, bytes.size);
+    return slice_of(copy, bytes.size);
+}
+
 struct buf *arena_buf(struct arena *arena)
 {
     struct arena_buf *made = arena_alloc(arena, sizeof *made);

@@ -16,6 +16,7 @@ struct arena {
 };
 
 void *arena_alloc(struct arena *arena, uint64_t size); /* aligned to 8 */
+struct slice arena_copy(struct arena *arena, struct slice bytes);
 struct buf *arena_buf(struct arena *arena);
 uint64_t arena_size(const struct arena *arena);
 /* Freeing a gigabyte takes a tenth of a second, so a large arena is moved to the list @free_list instead. */

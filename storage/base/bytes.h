@@ -106,6 +106,11 @@ static inline bool slice_equal_short(struct slice a, struct slice b)
     return get_u64(a.data + a.size - 8) == get_u64(b.data + a.size - 8);
 }
 
+static inline bool slice_has_prefix(struct slice text, struct slice prefix)
+{
+    return text.size >= prefix.size && slice_equal_short(slice_of(text.data, prefix.size), prefix);
+}
+
 /* A bounded reader: past the end every get gives zero and @bad is set, checked once at the end. */
 struct reader {
     const uint8_t *at;

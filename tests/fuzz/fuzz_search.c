@@ -48,8 +48,7 @@ static void check_schema(const struct document_context *context, const struct sc
     CHECK(index.posting_count == 0);
     CHECK(search_index_free_some(&index, 1));
     keydir_destroy(index.terms);
-    buf_close(&draft.data);
-    buf_close(&draft.terms);
+    search_draft_close(&draft);
 }
 
 static void check_filter(const struct search_query *query)
@@ -76,7 +75,7 @@ static void check_expressions(const struct aggregate *aggregate)
         if (aggregate->steps[i].expression.count == 0) continue;
         const struct cell result = expression_evaluate(aggregate->context,
                                                        &aggregate->steps[i].expression, row);
-        CHECK(cell_compare(&result, &result, false) == 0);
+        CHECK(cell_compare(aggregate->context, &result, &result, false) == 0);
     }
 }
 

@@ -512,6 +512,25 @@ TEST(doctor, the_index_nears_its_limit_and_reaches_it)
     fixture_close(&fixture);
 }
 
+TEST(doctor, a_search_index_that_does_not_fit_is_reported)
+{
+    struct fixture fixture;
+    char command[96];
+    fixture_open(&fixture);
+    for (int i = 0; i < 300; i++) {
+        (void)snprintf(command, sizeof command, "HSET k%d t a%d,b%d,c%d,d%d,e%d", i, i, i, i, i, i);
+        EXPECT_TEXT(fixture_say(&fixture, command), ":1\r\n");
+    }
+    fixture.config.max_index_memory = store_memory(core_store(fixture.core))->load + 64 * KIB;
+    EXPECT_TEXT(fixture_say(&fixture, "FT.CREATE i SCHEMA t TEXT"), "+OK\r\n");
+    pass(&fixture, 6);
+    EXPECT_TRUE(strstr(fixture_say(&fixture, "KV.DOCTOR"), "search_index_stalled") != NULL);
+    EXPECT_TEXT(fixture_say(&fixture, "FT.DROPINDEX i"), "+OK\r\n");
+    pass(&fixture, 8);
+    EXPECT_FOUND(fixture.core, "");
+    fixture_close(&fixture);
+}
+
 TEST(doctor, a_budget_that_rejects_writes_is_reported)
 {
     struct fixture fixture;

@@ -93,6 +93,7 @@ TEST(search, words_prefixes_and_phrases)
     EXPECT_TEXT(find("@t:fox"), "1 k1");
     EXPECT_TEXT(find("@t|u:(fox foxes)"), "1 k2");
     EXPECT_TEXT(find("@t:fox*"), "2 k1 k2");
+    EXPECT_TEXT(ask("FT.SEARCH i @u:fox INFIELDS 1 t"), "0");
     EXPECT_TEXT(find("*xes | *rge*"), "2 k2 k3");
     EXPECT_TEXT(find("\"quick brown\""), "1 k1");
     EXPECT_TEXT(find("\"the brown quick\""), "1 k2");
@@ -245,6 +246,38 @@ TEST(search, aggregation)
     fixture_close(&node);
 }
 
+TEST(search, both_commands_sort_alike)
+{
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE i ON JSON SCHEMA $.a AS a TEXT SORTABLE $.b[*] AS b TEXT");
+    ask("JSON.SET k1 $ '{\"a\":\"Banana\",\"b\":[null,\"z%0200d\"]}'", 0);
+    ask("JSON.SET k2 $ '{\"a\":\"apple\",\"b\":[\"zz\"]}'");
+    ask("JSON.SET k3 $ '{\"a\":\"cherry\",\"b\":[\"b\"]}'");
+    EXPECT_TEXT(ask("FT.SEARCH i * NOCONTENT SORTBY b"), "3 k3 k1 k2");
+    EXPECT_TEXT(ask("FT.SEARCH i * NOCONTENT SORTBY a"), "3 k2 k1 k3");
+    EXPECT_TEXT(ask("FT.AGGREGATE i * SORTBY 1 @a"), "3 a apple a Banana a cherry");
+    EXPECT_TEXT(ask("FT.AGGREGATE i * SORTBY 2 @a DESC LIMIT 1 1"), "3 a Banana");
+    fixture_close(&node);
+}
+
+TEST(search, an_aggregation_loads_only_the_rows_within_its_limit)
+{
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE i SCHEMA n NUMERIC");
+    add_many(400);
+    node.config.slice_units = 32;
+    uint64_t turns[2];
+    for (uint32_t i = 0; i < 2; i++) {
+        const uint64_t before = node.core->stats.turns_total;
+        EXPECT_TEXT(
+            ask("FT.AGGREGATE i * %s SORTBY 2 @n ASC MAX 2 LOAD 1 g", i == 0 ? "" : "FILTER 1"),
+            "400 n 0 g g0 n 1 g g1");
+        turns[i] = node.core->stats.turns_total - before;
+    }
+    EXPECT_TRUE(2 * turns[0] < turns[1]);
+    fixture_close(&node);
+}
+
 TEST(search, what_is_not_supported_is_rejected_by_name)
 {
     static const char *const cases[][2] = {
@@ -260,6 +293,8 @@ TEST(search, what_is_not_supported_is_rejected_by_name)
         {"FT.ALTER i SCHEMA ADD a TEXT", "create it again"},
         {"FT.AGGREGATE i * SORTBY 1 @n DESC", "count of SORTBY"},
         {"FT.SEARCH i * FILTER n 1 2", "@field:[min max]"},
+        {"FT.AGGREGATE i * APPLY @n*2 AS x LOAD 3 g AS n", "more than once"},
+        {"FT.SEARCH i 'fox | (red=>[KNN 1 @v $q])' " ORIGIN, "KNN within"},
         {"FT.SEARCH j *", "no such index"},
         {"FT.DROPINDEX j", "no such index"},
         {"FT.SEARCH i * SLOP 1", "'SLOP'"},
@@ -307,6 +342,24 @@ TEST(search, a_user_finds_and_drops_only_permitted_keys)
     EXPECT_TEXT(find("*=>[KNN 2 @v $q]"), "2 k2 k3");
     EXPECT_HAS(ask("FT.DROPINDEX i DD"), "NOPERM");
     EXPECT_TEXT(find("*"), "2 k2 k3");
+    fixture_close(&node);
+}
+
+TEST(search, a_selector_grants_keys_only_with_its_commands)
+{
+    open_with_documents();
+    ask("ACL SETUSER u on nopass ~k1* +@all '(+exists ~*)'");
+    ask("AUTH u any");
+    EXPECT_TEXT(find("*"), "1 k1");
+    EXPECT_TEXT(ask("FT.AGGREGATE i * LOAD 1 n"), "1 n 1");
+    EXPECT_HAS(ask("FT.DROPINDEX i DD"), "NOPERM");
+    EXPECT_HAS(ask("FT.DROPINDEX i"), "NOPERM");
+    EXPECT_HAS(ask("FT.CREATE j PREFIX 2 k1 k2 SCHEMA n NUMERIC"), "NOPERM");
+    EXPECT_TEXT(ask("FT.CREATE j PREFIX 1 k1 SCHEMA n NUMERIC"), "OK");
+    EXPECT_TEXT(ask("FT.DROPINDEX j"), "OK");
+    send_as(1, "FLUSHDB");
+    EXPECT_TEXT(reply_of(1), "OK");
+    EXPECT_HAS(ask("FT.CREATE i PREFIX 1 k1 SCHEMA n NUMERIC"), "NOPERM");
     fixture_close(&node);
 }
 
@@ -371,6 +424,90 @@ TEST(search, a_long_search_runs_in_slices_and_sees_one_state)
     EXPECT_HAS(reply_of(1), "400 k:399 n 399 k:398 ");
     EXPECT_HAS(reply_of(1), " k:200 n 200");
     EXPECT_TEXT(reply_of(2), "2");
+    fixture_close(&node);
+}
+
+TEST(search, a_search_that_times_out_releases_the_writers)
+{
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE i SCHEMA t TEXT");
+    add_many(400);
+    node.config.slice_units = 8;
+    for (uint32_t i = 0; i < 3; i++) {
+        static const char *const options[] = {"", "TIMEOUT 200", "TIMEOUT 0"};
+        struct buf line = {0};
+        buf_text(&line, "FT.SEARCH i '");
+        for (uint32_t word = 0; word < 100; word++) buf_text(&line, "*ord* ");
+        buf_printf(&line, "' NOCONTENT %s%c", options[i], 0);
+        node.config.search_timeout_ms = i == 1 ? 0 : 200;
+        send_as(1, (const char *)line.data);
+        buf_close(&line);
+        fixture_run(&node, 100);
+        send_as(2, "INCR writes");
+        fixture_run(&node, 10);
+        EXPECT_EQ(node.clients[2].out.size, 0);
+        EXPECT_HAS(reply_of(1), i < 2 ? "Timeout limit was reached" : "400");
+        EXPECT_EQ(strtoul(reply_of(2), NULL, 10), i + 1);
+    }
+    fixture_close(&node);
+}
+
+static void add_unique_words(uint32_t count)
+{
+    struct buf text = {0};
+    for (uint32_t i = 0; i < count; i++) {
+        text.size = 0;
+        for (uint32_t word = 0; word < 100; word++) buf_printf(&text, "x%uy%u,", i, word);
+        EXPECT_TEXT(ask("HSET k:%u t %.*s", i, (int)text.size, (const char *)text.data), "1");
+    }
+    buf_close(&text);
+}
+
+TEST(search, eviction_frees_no_more_than_an_index_needs)
+{
+    for (uint32_t is_created_first = 0; is_created_first < 2; is_created_first++) {
+        fixture_open_sized(&node, MIB);
+        node.config.max_index_memory = 2 * MIB;
+        EXPECT_TEXT(ask("CONFIG SET maxmemory-policy allkeys-lru"), "OK");
+        if (is_created_first) ask("FT.CREATE i SCHEMA t TEXT");
+        add_unique_words(400);
+        if (!is_created_first) ask("FT.CREATE i SCHEMA t TEXT");
+        fixture_run(&node, 1000);
+        const uint64_t count = strtoul(ask("DBSIZE"), NULL, 10);
+        EXPECT_TRUE(count < 400);
+        EXPECT_EQ(strtoul(ask("FT.SEARCH i * LIMIT 0 0"), NULL, 10), count);
+        EXPECT_TRUE(store_memory(node.core->shard->store)->used_size > 1700 * KIB);
+        fixture_close(&node);
+    }
+}
+
+TEST(search, an_index_that_was_full_fits_after_a_restart)
+{
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE i SCHEMA t TEXT");
+    add_unique_words(100);
+    EXPECT_TEXT(ask("FT.SEARCH i * LIMIT 0 0"), "100");
+    const uint64_t size = store_changes(node.core->shard->store)->derived_size;
+    node.config.max_index_memory = store_memory(node.core->shard->store)->load;
+    fixture_restart(&node);
+    EXPECT_TEXT(ask("FT.SEARCH i * LIMIT 0 0"), "100");
+    /* A key may be indexed twice, as after the replay of its write. */
+    for (uint32_t i = 0; i < 100; i++) EXPECT_TEXT(ask("EXPIRE k:%u 999", i), "1");
+    EXPECT_TEXT(ask("FT.SEARCH i x7y7 NOCONTENT"), "1 k:7");
+    EXPECT_TRUE(store_changes(node.core->shard->store)->derived_size < size + size / 50);
+    fixture_close(&node);
+}
+
+TEST(search, a_repeated_word_is_not_priced_as_new)
+{
+    struct buf text = {0};
+    for (uint32_t i = 0; i < 900; i++) buf_text(&text, "x,");
+    fixture_open_sized(&node, MIB);
+    ask("HSET k t %.*s", (int)text.size, (const char *)text.data);
+    node.config.max_index_memory = store_memory(node.core->shard->store)->load + 128 * KIB;
+    ask("FT.CREATE i SCHEMA t TEXT");
+    EXPECT_TEXT(ask("FT.SEARCH i x NOCONTENT"), "1 k");
+    buf_close(&text);
     fixture_close(&node);
 }
 

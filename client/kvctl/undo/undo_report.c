@@ -101,7 +101,8 @@ static void print_notes(const struct undo *undo)
     if (undo->kind == UNDO_FLUSH && undo->earlier_flush_ms < undo->run.mistake_ms &&
         undo->earlier_flush_ms + UNDO_EARLIER_FLUSH_MS > undo->run.mistake_ms)
         ctl_note(import->ctl, &import->progress,
-                 "this does not reverse the earlier flush at %s; kvctl doctor shows how to",
+                 "this does not reverse the earlier flush at %s; if that is still to be undone, "
+                 "kvctl doctor shows how",
                  timestamp_format(undo->earlier_flush_ms, time));
     if (undo->undo_start_ms != 0)
         ctl_note(import->ctl, &import->progress,

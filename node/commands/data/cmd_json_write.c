@@ -212,11 +212,6 @@ void cmd_json_toggle(struct eval *eval)
     update(&call, &visitor);
 }
 
-static bool is_number(struct slice value)
-{
-    return (NUMBERS >> document_kind_of(value) & 1) != 0;
-}
-
 static struct slice calculate(struct json_call *call, struct slice value)
 {
     char text[DOCUMENT_NUMBER_SIZE];
@@ -248,7 +243,7 @@ static void reply_results_as_text(struct json_call *call)
         task_work(call->eval, 1);
         if (i > 0) buf_u8(text, ',');
         task_append(call->eval, text,
-                    is_number(value) ? calculate(call, value) : slice_text("null"));
+                    document_is_number(value) ? calculate(call, value) : slice_text("null"));
     }
     buf_u8(text, ']');
     cmd_json_reply_bulk(call->eval, buf_slice(text));
@@ -261,7 +256,8 @@ static void update_numbers(struct eval *eval, enum document_operator operation)
     struct json_call call = cmd_json_begin(eval, 2, 4);
     call.operation = operation;
     cmd_json_parse_value(&call, 3);
-    if (!is_number(call.value)) task_fail(eval, "ERR bad input number: expected a JSON number");
+    if (!document_is_number(call.value))
+        task_fail(eval, "ERR bad input number: expected a JSON number");
     load_existing(&call);
     if (eval->protocol == 3) {
         cmd_json_visit_all(&call, &visitor);

@@ -1,8 +1,10 @@
 /* cmd_search.c - the search commands, except FT.DROPINDEX (node/transactions/cmd_search_drop.c). */
 #include "node/commands/data/cmd_search.h"
 
+#include "node/commands/catalog.h"
+#include "node/commands/command.h"
 #include "node/search/search.h"
-#include "node/search/words.h"
+#include "node/session/user.h"
 #include "node/shard/eval_reserved.h"
 #include "node/shard/shard.h"
 #include "storage/base/hash.h"
@@ -20,7 +22,7 @@ static uint64_t list_indexes(const struct eval *eval, struct buf *out)
     const struct slice prefix = schema_key(&key, eval->selected, slice_text(""));
     for (const struct keydir_entry *entry =
              keydir_seek(store_keys(eval->shard->store), prefix, &cursor);
-         entry != NULL && words_has_prefix(keydir_entry_key(entry), prefix);
+         entry != NULL && slice_has_prefix(keydir_entry_key(entry), prefix);
          entry = keydir_next(&cursor), count++) {
         if (out != NULL) resp_put_bulk(out, schema_key_name(keydir_entry_key(entry)));
     }
@@ -34,6 +36,41 @@ void cmd_ft_list(struct eval *eval)
     (void)list_indexes(eval, eval->out);
 }
 
+static bool selector_covers(const struct user_selector *selector, const struct schema *schema,
+                            uint8_t need)
+{
+    for (uint32_t i = 0; i < schema->prefix_count; i++) {
+        if (!user_has_prefix(selector, schema->prefixes[i], need)) return false;
+    }
+    return true;
+}
+
+bool cmd_search_permits(struct eval *eval, struct slice definition, uint8_t need)
+{
+    char error[ARGUMENTS_ERROR_SIZE];
+    struct arena arena = {0};
+    struct schema schema;
+    const struct user *user = eval->session->user;
+    const uint32_t place = catalog_index(eval->command, NULL);
+    bool permits = user != NULL && user->is_unrestricted;
+    if (!permits && user != NULL &&
+        schema_parse(&(struct document_context){.arena = &arena}, definition, &schema, error)) {
+        for (uint32_t i = 0; i < user->selector_count && !permits; i++) {
+            const struct user_selector *selector = &user->selectors[i];
+            permits = user_has_command(selector, place) &&
+                      user_has_database(selector, eval->selected) &&
+                      selector_covers(selector, &schema, need);
+        }
+    }
+    arena_close(&arena, &eval->shard->jobs.to_free);
+    if (!permits)
+        eval_errorf(eval,
+                    "NOPERM this needs %s permission for all keys with the prefixes of the index: "
+                    "nothing was changed",
+                    need == USER_READ ? "read" : "write");
+    return permits;
+}
+
 /* In Redis, a flush drops the indexes, and test suites then create them again. Here it keeps them, so that undoing the
  * flush restores everything. Both work if such an index may be replaced. */
 static bool is_replaceable(struct eval *eval, struct item *item)
@@ -43,9 +80,9 @@ static bool is_replaceable(struct eval *eval, struct item *item)
     struct reader reader = reader_of(stored);
     (void)reader_u8(&reader);
     const uint64_t created_index = reader_u64(&reader);
-    return revision_index(store_flush_revision(eval->shard->store, eval->database)) >
-               created_index ||
-           eval_error(eval, "ERR Index already exists");
+    if (revision_index(store_flush_revision(eval->shard->store, eval->database)) <= created_index)
+        return eval_error(eval, "ERR Index already exists");
+    return cmd_search_permits(eval, stored, USER_READ);
 }
 
 static void create(struct eval *eval, struct slice key, struct slice definition)
@@ -87,7 +124,8 @@ void cmd_ft_create(struct eval *eval)
     if (!schema_parse(&(struct document_context){.arena = &arena}, buf_slice(definition), &schema,
                       error)) {
         eval_error(eval, error);
-    } else if (eval_allows_json(eval)) {
+    } else if (cmd_search_permits(eval, buf_slice(definition), USER_READ) &&
+               eval_allows_json(eval)) {
         create(eval, schema_key(arena_buf(&arena), eval->selected, eval->args[1]),
                buf_slice(definition));
     }
@@ -104,6 +142,7 @@ void cmd_ft_search(struct eval *eval)
     if (!search_open(&search, eval, eval->selected, eval->args[1]) ||
         !search_parse(&search, eval->args, eval->count))
         task_fail(eval, search.error);
+    search.place = catalog_index(eval->command, NULL);
     search_acquire(&search);
     search_rows_open(&rows, eval, &search.request);
     search_select(&search, NULL, &rows);
@@ -137,6 +176,9 @@ static void count_or_select(struct search *search, bool is_count, struct buf *re
     const uint64_t size = search_statistics_count(&search->request.query) * sizeof(uint64_t);
     uint64_t *statistics = memset(task_alloc(eval, size), 0, size);
     if (given.size == size) memcpy(statistics, given.data, size);
+    search->place = catalog_index(
+        command_find(slice_text(search->request.aggregate != NULL ? "ft.aggregate" : "ft.search")),
+        NULL);
     search_acquire(search);
     if (is_count) {
         search_count(search, statistics);

@@ -8,6 +8,8 @@
 #ifndef KV_COMMANDS_DATA_CMD_SEARCH_H
 #define KV_COMMANDS_DATA_CMD_SEARCH_H
 
+#include "storage/base/bytes.h"
+
 #define SEARCH_SHARD_READ "\r\nft-read"
 #define SEARCH_SHARD_DELETE "\r\nft-delete"
 #define SEARCH_SHARD_COMMAND_AT 5u
@@ -21,6 +23,9 @@ enum cmd_search_step {
 
 struct eval;
 
+/* True if a selector that allows the command has @need (enum user_need) for all keys that the index with the stored
+ * @definition can cover. Even its counters would otherwise reveal values. False after an error reply. */
+bool cmd_search_permits(struct eval *eval, struct slice definition, uint8_t need);
 void cmd_search_shard_delete(struct eval *eval);
 
 #endif
