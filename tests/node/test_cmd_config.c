@@ -72,6 +72,7 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
                                             {"max-output", "128mb"},
                                             {"once-retention", "5000"},
                                             {"script-time-limit", "2000"},
+                                            {"search-timeout", "500"},
                                             {"script-memory-limit", "32mb"},
                                             {"transaction-memory-limit", "1gb"},
                                             {"flush-grace", "600000"},
