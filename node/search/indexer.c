@@ -16,6 +16,8 @@
 /* A slice grows by its normal size for so many queued keys, so that the indexer keeps up with the writers. */
 #define BACKLOG_PER_SLICE 256u
 #define SLICES_MAX 8u
+#define LOGGED_SIZE_MAX 800u /* Of a definition. */
+#define TOO_LARGE_TEXT "the document does not fit in memory"
 
 #define EACH_INDEX(index, list) LIST_EACH(struct indexer_index, index, list, link)
 
@@ -99,6 +101,7 @@ static void reject(struct indexer *indexer, struct indexer_index *index, enum in
 {
     const struct search_index *contents = &index->contents;
     const struct slice name = schema_key_name(index->key);
+    index->awaited_count = contents->queued_count;
     if (++index->rejected_count < contents->queued_count - contents->taken_count) return;
     if (index->stall != stall)
         logger_write(indexer->core, CONFIG_WARN, "search_index_stalled",
@@ -112,6 +115,15 @@ static void reject(struct indexer *indexer, struct indexer_index *index, enum in
     index->rejected_count = 0;
 }
 
+static void note_failure(struct indexer_index *index, struct slice key, uint32_t field,
+                         const char *failure)
+{
+    index->failure = failure;
+    index->failed_field = field;
+    index->failed_key.size = 0;
+    buf_append(&index->failed_key, key.data, key.size);
+}
+
 static void update(struct indexer *indexer, struct indexer_index *index, struct search_entry *entry)
 {
     const struct slice key = search_key_of(entry);
@@ -123,12 +135,8 @@ static void update(struct indexer *indexer, struct indexer_index *index, struct 
     const bool has_failed = err == OK && extract.failure != NULL;
     const bool is_rejected = err == OK && !has_failed ? !draft_fits(indexer, index)
                                                       : err != OK && err != ERR_NOT_FOUND;
-    if (has_failed) {
-        index->failure = extract.failure;
-        index->failed_field = extract.field;
-        index->failed_key.size = 0;
-        buf_append(&index->failed_key, key.data, key.size);
-    }
+    if (has_failed) note_failure(index, key, extract.field, extract.failure);
+    if (is_rejected && err == OK) note_failure(index, key, extract.field, TOO_LARGE_TEXT);
     if (is_rejected) search_index_queue(&index->contents, key);
     search_index_put(&indexer->context, &index->contents, entry,
                      err == OK && !has_failed && !is_rejected ? &indexer->draft : NULL, has_failed);
@@ -136,7 +144,7 @@ static void update(struct indexer *indexer, struct indexer_index *index, struct 
         reject(indexer, index, err == OK ? INDEXER_NO_MEMORY : INDEXER_UNREADABLE);
     } else {
         index->rejected_count = 0;
-        if (index->contents.queue_head == NULL) index->stall = INDEXER_RUNNING;
+        if (index->contents.taken_count >= index->awaited_count) index->stall = INDEXER_RUNNING;
     }
 }
 
@@ -160,22 +168,39 @@ static void measure(const struct indexer *indexer)
     store_set_derived_size(indexer->core->shard->store, size);
 }
 
+static bool is_scanning(const struct indexer_index *index)
+{
+    return index->prefix < index->contents.schema.prefix_count;
+}
+
+/* The scan gets half of the work, so that writers cannot starve it. */
+static bool is_scan_due(const struct indexer_index *index)
+{
+    const bool is_its_turn = index->contents.taken_count - index->scan_taken_count >=
+                                 UINT64_C(2) * SCAN_KEYS &&
+                             index->rejected_count == 0 && index->stall == INDEXER_RUNNING;
+    return is_scanning(index) && (index->contents.queue_head == NULL || is_its_turn);
+}
+
 /* Serves the first index that has work, and returns false if there is none. */
 static bool step(struct indexer *indexer)
 {
     EACH_INDEX(index, &indexer->indexes) {
         if (!is_runnable(indexer, index)) continue;
-        struct search_entry *entry = search_index_take(&index->contents);
-        if (entry != NULL) {
+        struct search_index *contents = &index->contents;
+        if (is_scan_due(index)) {
+            scan(indexer, index);
+            index->scan_taken_count = contents->taken_count;
+            index->awaited_count = contents->queued_count;
+            indexer->units -= SCAN_KEYS / 2;
+        } else if (index->is_building && !is_scanning(index) &&
+                   contents->taken_count >= index->awaited_count) {
+            index->is_building = false;
+        } else {
             indexer->current = index;
             index->is_being_changed = true;
-            update(indexer, index, entry);
+            update(indexer, index, search_index_take(contents));
             end_document(indexer);
-        } else if (index->prefix < index->contents.schema.prefix_count) {
-            scan(indexer, index);
-            indexer->units -= SCAN_KEYS / 2;
-        } else {
-            index->is_building = false;
         }
         return true;
     }
@@ -208,6 +233,7 @@ static void limit_working_memory(struct indexer *indexer)
         arena_size(&indexer->arena) + indexer->draft.terms.size <= MEMORY_SMALL_SIZE ||
         memory_is_available(indexer->core->shard, 0))
         return;
+    note_failure(index, search_key_of(indexer->reading), 0, TOO_LARGE_TEXT);
     search_index_queue(&index->contents, search_key_of(indexer->reading));
     abandon_document(indexer);
     reject(indexer, index, INDEXER_NO_MEMORY);
@@ -295,10 +321,12 @@ static void log_drop(const struct indexer *indexer, const struct indexer_index *
     struct buf text = {0};
     if (indexer->core->shard->id != 0) return;
     schema_describe(index->definition, &text);
+    const bool is_long = text.size > LOGGED_SIZE_MAX;
     logger_write(indexer->core, CONFIG_INFO, "search_index_dropped",
-                 "the search index '%.*s' of database %u was dropped; its definition was:%.*s",
-                 ARGUMENTS_SHOW(name), schema_key_database(index->key), (int)text.size,
-                 (const char *)text.data);
+                 "the search index '%.*s' of database %u was dropped; its definition was:%.*s%s",
+                 ARGUMENTS_SHOW(name), schema_key_database(index->key),
+                 (int)(is_long ? LOGGED_SIZE_MAX : text.size), (const char *)text.data,
+                 is_long ? " ... (truncated)" : "");
     buf_close(&text);
 }
 
@@ -437,6 +465,16 @@ static void follow_eviction(struct indexer *indexer)
     eviction_refresh(shard);
 }
 
+/* True if writes should wait near the memory limit. A build always has a few keys queued, and a stall may never end
+ * unless eviction is making room. */
+static bool lags_behind_writes(const struct indexer *indexer, const struct indexer_index *index)
+{
+    const uint64_t backlog = index->contents.queued_count - index->contents.taken_count;
+    if (index->stall != INDEXER_RUNNING)
+        return backlog > SCAN_KEYS && eviction_is_freeing_index(&indexer->core->shard->eviction);
+    return index->is_building ? backlog > SCAN_KEYS : is_runnable(indexer, index);
+}
+
 NOINLINE void indexer_turn(struct core *core)
 {
     struct shard *shard = core->shard;
@@ -460,8 +498,7 @@ NOINLINE void indexer_turn(struct core *core)
     shard->memory.is_indexing = false;
     EACH_INDEX(index, &indexer->indexes) {
         is_behind |= !indexer_is_current(index);
-        shard->memory.is_indexing |= !index->is_building && index->stall == INDEXER_RUNNING &&
-                                     is_runnable(indexer, index);
+        shard->memory.is_indexing |= lags_behind_writes(indexer, index);
     }
     measure(indexer);
     follow_eviction(indexer);

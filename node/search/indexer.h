@@ -32,8 +32,11 @@ struct indexer_index {
     uint32_t prefix;
     struct buf next_key; /* Empty at the start of a prefix. */
     uint64_t scanned_count, expected_count;
-    uint64_t measured_size;  /* Its part of store_changes.derived_size. */
-    uint64_t eviction_count; /* contents.queued_count after the last eviction. */
+    uint64_t measured_size; /* Its part of store_changes.derived_size. */
+    /* contents.queued_count after the last scanned or rejected key. Builds and stalls end when that has been taken. */
+    uint64_t awaited_count;
+    uint64_t scan_taken_count; /* contents.taken_count at the last step of the scan. */
+    uint64_t eviction_count;   /* contents.queued_count after the last eviction. */
     enum indexer_stall stall;
     uint64_t retry_ms;
     uint64_t rejected_count; /* Consecutive entries that went back into the queue. */

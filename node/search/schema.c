@@ -57,8 +57,11 @@ void schema_describe(struct slice stored, struct buf *out)
     (void)reader_u64(&reader);
     while (reader.at != reader.end && !reader.bad) {
         const struct slice argument = reader_sized(&reader);
-        buf_u8(out, ' ');
+        const bool is_quoted = argument.size == 0 ||
+                               memchr(argument.data, ' ', argument.size) != NULL;
+        buf_text(out, is_quoted ? " '" : " ");
         buf_append(out, argument.data, argument.size);
+        if (is_quoted) buf_u8(out, '\'');
     }
 }
 

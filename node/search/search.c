@@ -67,8 +67,9 @@ static const struct indexer_index *find_running(const struct search *search)
 {
     const struct indexer_index *index = find_again(search);
     if (index->stall == INDEXER_NO_MEMORY)
-        task_fail(search->eval, "OOM the search index does not fit in memory: delete keys, drop an "
-                                "index without DD, or raise memory-limit");
+        task_fail(search->eval,
+                  "OOM the search index does not fit in memory: delete keys, drop an "
+                  "index without DD, or raise memory-limit. FT.INFO names the last key");
     if (index->stall == INDEXER_UNREADABLE)
         task_fail_broken(search->eval, "ERR the search index is incomplete until a corrupt value "
                                        "on the leader is repaired: see kvctl doctor");

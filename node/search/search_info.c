@@ -41,7 +41,8 @@ void search_info_encode(const struct search *search, struct buf *out)
 {
     const struct indexer_index *index = search->index;
     const struct search_index *contents = &index->contents;
-    const bool has_failure = contents->failure_count > 0 && index->failure != NULL;
+    const bool has_failure = (contents->failure_count > 0 || index->stall == INDEXER_NO_MEMORY) &&
+                             index->failure != NULL;
     const uint64_t counters[COUNTERS] = {
         [DOCUMENTS] = contents->document_count,
         [TERMS] = contents->terms != NULL ? keydir_count(contents->terms) : 0,

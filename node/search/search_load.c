@@ -29,6 +29,23 @@ static struct slice text_of(struct source *source)
     return source->text;
 }
 
+/* The first of the @matches and their elements that is not null, as extract_json_field() finds it; or else null. */
+static struct slice first_scalar(const struct document_context *context,
+                                 struct jsonpath_matches matches)
+{
+    for (uint64_t i = 0; i < matches.count; i++) {
+        struct slice value = matches.values[i];
+        document_charge(context, 1);
+        if (document_kind_of(value) == DOCUMENT_NULL) continue;
+        if (document_kind_of(value) != DOCUMENT_ARRAY) return value;
+        struct document_iterator elements = document_iterate(value);
+        while (document_next(context, &elements, NULL, &value)) {
+            if (document_kind_of(value) != DOCUMENT_NULL) return value;
+        }
+    }
+    return slice_text("null");
+}
+
 /* False if the key lacks the value. A path gives its first match, and a string has no quotes. */
 static bool read_value(struct source *source, const struct search_column *column,
                        struct slice *value)
@@ -45,32 +62,11 @@ static bool read_value(struct source *source, const struct search_column *column
     if (matches.exceeds_limit)
         task_fail(source->search->eval,
                   "TOOBIG a path of RETURN or LOAD has too many matches: use a narrower path");
-    if (matches.count == 0 || document_kind_of(matches.values[0]) == DOCUMENT_NULL) return false;
-    *value = document_kind_of(matches.values[0]) == DOCUMENT_STRING
-                 ? document_string(context, matches.values[0])
-                 : matches.values[0];
+    if (matches.count == 0) return false;
+    *value = column->is_first_scalar ? first_scalar(context, matches) : matches.values[0];
+    if (document_kind_of(*value) == DOCUMENT_NULL) return false;
+    if (document_kind_of(*value) == DOCUMENT_STRING) *value = document_string(context, *value);
     return true;
-}
-
-/* The first string among the matches of a path and their elements, as extract_json_field() finds it. */
-static bool read_first_string(struct source *source, const struct search_column *column,
-                              struct slice *text)
-{
-    const struct document_context *context = &source->search->context;
-    const struct jsonpath_matches matches = jsonpath_select(context, column->path, text_of(source));
-    for (uint64_t i = 0; i < matches.count; i++) {
-        struct slice value = matches.values[i];
-        if (document_kind_of(value) == DOCUMENT_ARRAY) {
-            struct document_iterator elements = document_iterate(value);
-            while (document_next(context, &elements, NULL, &value) &&
-                   document_kind_of(value) == DOCUMENT_NULL)
-                document_charge(context, 1);
-        }
-        if (document_kind_of(value) != DOCUMENT_STRING) continue;
-        *text = document_string(context, value);
-        return true;
-    }
-    return false;
 }
 
 struct cell search_load_sort_cell(struct search *search, const struct search_row *row)
@@ -87,9 +83,7 @@ struct cell search_load_sort_cell(struct search *search, const struct search_row
         return cell_number(number);
     }
     if (row->document->values[column->field].has_data) return cell_text(data);
-    if (search->request.schema.type == KEY_JSON ? !read_first_string(&source, column, &data)
-                                                : !read_value(&source, column, &data))
-        return cell_none();
+    if (!read_value(&source, column, &data)) return cell_none();
     search->scratch->size = 0;
     extract_sort_text(&search->context, field, data, search->scratch);
     return cell_text(task_copy(search->eval, buf_slice(search->scratch)));

@@ -141,6 +141,7 @@ static bool resolve_search(struct parser *parser)
         const struct slice name = arguments_field(request->sort.name);
         if (!resolve(parser, name, name, &request->sort) || !is_indexed(parser, &request->sort))
             return false;
+        request->sort.is_first_scalar = true;
         if (request->sort.field != SCHEMA_NO_FIELD &&
             request->schema.fields[request->sort.field].kind == SCHEMA_VECTOR)
             return arguments_fail(returned->error, "SORTBY cannot sort by a vector: use KNN");
@@ -170,11 +171,16 @@ static void limit_aggregate(struct search_request *request)
     if (count == INT64_MAX || request->query.vector != NULL) return;
     if (property != NULL && (property->field == NULL || property->field->kind == SCHEMA_VECTOR))
         return;
+    /* Scores break ties, and LOAD gives a whole array. */
+    if (property != NULL && (request->with_scores ||
+                             (request->schema.type == KEY_JSON && property->identifier.size > 0)))
+        return;
     request->count = count;
     if (property == NULL) return;
     request->is_sorted = true;
     request->is_descending = is_descending;
     request->sort = (struct search_column){
+        .is_first_scalar = true,
         .identifier = property->field->identifier,
         .path = property->field->path,
         .field = (uint32_t)(property->field - request->schema.fields)};
@@ -207,6 +213,8 @@ static bool resolve_aggregate(const struct parser *parser)
         request->column_count++;
         if (column->field != SCHEMA_NO_FIELD)
             property->field = &request->schema.fields[column->field];
+        column->is_first_scalar = !is_loaded && property->field != NULL &&
+                                  property->field->kind != SCHEMA_VECTOR;
         property->is_number = property->field != NULL ? property->field->kind == SCHEMA_NUMERIC
                                                       : column->source > SEARCH_FROM_KEY;
     }

@@ -20,6 +20,7 @@ struct search_column {
     enum search_source source;
     struct slice identifier;
     const struct jsonpath *path; /* NULL in an index of hashes, or if the identifier is no path. */
+    bool is_first_scalar;        /* An array yields its first element, as in the index. */
     uint32_t field;              /* In the schema, or SCHEMA_NO_FIELD. */
 };
 

@@ -54,6 +54,13 @@ static inline bool eviction_frees_index(const struct eviction *eviction)
     return eviction->evictable != 0;
 }
 
+/* Leader: true while it does. */
+static inline bool eviction_is_freeing_index(const struct eviction *eviction)
+{
+    return eviction_frees_index(eviction) &&
+           eviction->limits[EVICTION_INDEX].used > eviction->limits[EVICTION_INDEX].max;
+}
+
 /* Leader: true if the database's budget or maxmemory is exceeded, and eviction cannot help. */
 static inline bool eviction_is_full(const struct eviction *eviction, uint8_t stored_database)
 {

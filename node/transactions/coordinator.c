@@ -236,17 +236,22 @@ static _Noreturn void restart_serial(const struct coordinator *coordinator)
     task_exit(coordinator->job, TASK_WAITS);
 }
 
+void coordinator_flush(struct coordinator *coordinator)
+{
+    TWOPC_EACH(shard, coordinator->participants & ~coordinator->voted) {
+        coordinator->links[shard]->is_corked = false;
+        twopc_link_flush(coordinator->links[shard]);
+    }
+    coordinator->twopc->contacted |= coordinator->participants;
+}
+
 static void await_message(struct coordinator *coordinator)
 {
     if (coordinator->error.size > 0) {
         growth_reject(coordinator->job, (const char *)coordinator->error.data);
         task_abort(coordinator->job);
     }
-    TWOPC_EACH(shard, coordinator->participants & ~coordinator->voted) {
-        coordinator->links[shard]->is_corked = false;
-        twopc_link_flush(coordinator->links[shard]);
-    }
-    coordinator->twopc->contacted |= coordinator->participants;
+    coordinator_flush(coordinator);
     job_sleep(coordinator->job->job);
 }
 

@@ -57,6 +57,8 @@ uint64_t coordinator_owners(struct coordinator *coordinator, uint32_t databases)
 void coordinator_synchronize(struct coordinator *coordinator);
 void coordinator_send(struct coordinator *coordinator, uint64_t shard,
                       const struct operation *operation);
+/* Optional, once all locks are held: lets the participants begin before the job executes a long operation itself. */
+void coordinator_flush(struct coordinator *coordinator);
 /* Optional: no more keys will be locked, and no more operations sent to participants. Saves a round trip. */
 void coordinator_finish_early(struct coordinator *coordinator);
 /* The result is valid until the next one of @shard. */

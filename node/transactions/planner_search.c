@@ -5,6 +5,7 @@
 #include "node/commands/data/cmd_search.h"
 #include "node/search/search.h"
 #include "node/session/user.h"
+#include "node/shard/shard.h"
 #include "node/transactions/cmd_search_drop.h"
 #include "node/transactions/operation_run.h"
 #include "node/transactions/planner_inner.h"
@@ -31,10 +32,15 @@ static void send_step(struct planner *planner, const struct search *search, uint
         slice_text(session->user != NULL && session->user->is_unrestricted ? ""
                                                                            : login_name(session)),
         statistics};
-    TWOPC_EACH(shard, shards) {
-        planner_add_args(planner, args, SEARCH_SHARD_COMMAND_AT);
-        planner_add_args(planner, planner->part->args, is_query ? planner->part->count : 2);
-        planner_call(planner, shard);
+    /* This shard comes last, so that all of them work at the same time. */
+    const uint64_t own = shards & TWOPC_BIT(planner->job->shard->id);
+    for (uint32_t pass = 0; pass < 2; pass++) {
+        TWOPC_EACH(shard, pass == 0 ? shards & ~own : own) {
+            planner_add_args(planner, args, SEARCH_SHARD_COMMAND_AT);
+            planner_add_args(planner, planner->part->args, is_query ? planner->part->count : 2);
+            planner_call(planner, shard);
+        }
+        if (pass == 0 && is_query) coordinator_flush(&planner->coordinator);
     }
 }
 

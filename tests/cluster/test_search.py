@@ -125,13 +125,20 @@ class Sharded(unittest.TestCase):
 
     def test_permissions_apply_before_the_limit_in_every_shard(self):
         client, documents = self.indexed(0, 100)
-        client.call("ACL", "SETUSER", "reader", "on", ">secret", "%R~doc:?7", "+@search")
+        client.call("ACL", "SETUSER", "reader", "on", ">secret", "%R~doc:?7", "+@search", "(+exists ~*)")
         reader = self.connect()
         reader.call("AUTH", "reader", "secret")
         keys = sorted(key for key in documents if len(key) == 6 and key.endswith(b"7"))
         self.assertEqual([9, *keys[:4]], reader.call("FT.SEARCH", "i", "*", "NOCONTENT", "LIMIT", 0, 4))
         self.assertRaisesRegex(ReplyError, "NOPERM", reader.call, "FT.DROPINDEX", "i", "DD")
         self.assertRaisesRegex(ReplyError, "NOPERM|unknown", client.call, "\r\nft-delete", "i")
+
+    def test_a_search_that_times_out_releases_all_shards(self):
+        client, documents = self.indexed(0, 2000)
+        query = " ".join(["-*zz*"] * 4000)
+        self.assertRaisesRegex(ReplyError, "Timeout limit", client.call, "FT.SEARCH", "i", query, "TIMEOUT", 1, "DIALECT", 2)
+        self.assertEqual(20, client.call("DEL", *list(documents)[:20]))
+        self.assertEqual([1980], client.call("FT.SEARCH", "i", "-*zz*", "LIMIT", 0, 0))
 
     def test_a_search_works_in_a_transaction_that_only_reads(self):
         client, _ = self.indexed(0, 20)
@@ -177,6 +184,19 @@ class Failures(unittest.TestCase):
                 node.kill()
             cluster.start()
             self.assertEqual(expected, cluster.leader().call(*query, timeout=PATIENCE))
+
+    def test_a_cache_keeps_the_documents_that_fit_with_their_index(self):
+        with Cluster(1, max_index_memory="4mb", park=60000) as cluster, cluster.leader().client(PATIENCE) as client:
+            client.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+            for batch in range(30):
+                replies = client.pipeline([("HSET", f"k{batch}:{key}", "t", " ".join(f"w{batch}x{key}x{n}" for n in range(100)))
+                                           for key in range(50)])
+                self.assertEqual({1}, set(replies))
+                if batch == 15:
+                    client.call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+            wait_until("all remaining keys are indexed",
+                       lambda: client.call("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [client.call("DBSIZE")], PATIENCE)
+            self.assertIn(client.call("DBSIZE"), range(200, 400), "each document takes about 14 KB")
 
 
 if __name__ == "__main__":

@@ -249,7 +249,7 @@ TEST(search, aggregation)
 TEST(search, both_commands_sort_alike)
 {
     fixture_open_sized(&node, MIB);
-    ask("FT.CREATE i ON JSON SCHEMA $.a AS a TEXT SORTABLE $.b[*] AS b TEXT");
+    ask("FT.CREATE i ON JSON SCHEMA $.a AS a TEXT SORTABLE $.b AS b TEXT");
     ask("JSON.SET k1 $ '{\"a\":\"Banana\",\"b\":[null,\"z%0200d\"]}'", 0);
     ask("JSON.SET k2 $ '{\"a\":\"apple\",\"b\":[\"zz\"]}'");
     ask("JSON.SET k3 $ '{\"a\":\"cherry\",\"b\":[\"b\"]}'");
@@ -257,6 +257,8 @@ TEST(search, both_commands_sort_alike)
     EXPECT_TEXT(ask("FT.SEARCH i * NOCONTENT SORTBY a"), "3 k2 k1 k3");
     EXPECT_TEXT(ask("FT.AGGREGATE i * SORTBY 1 @a"), "3 a apple a Banana a cherry");
     EXPECT_TEXT(ask("FT.AGGREGATE i * SORTBY 2 @a DESC LIMIT 1 1"), "3 a Banana");
+    EXPECT_TEXT(ask("FT.AGGREGATE i * SORTBY 1 @b MAX 1"), "3 b b");
+    EXPECT_TEXT(ask("FT.AGGREGATE i * FILTER 1 SORTBY 1 @b MAX 1"), "3 b b");
     fixture_close(&node);
 }
 
@@ -409,6 +411,26 @@ TEST(search, a_build_shows_progress_and_a_search_waits_for_it)
     fixture_close(&node);
 }
 
+TEST(search, writers_do_not_starve_a_build)
+{
+    fixture_open_sized(&node, MIB);
+    add_many(400);
+    node.config.slice_units = 64;
+    ask("FT.CREATE i SCHEMA t TEXT");
+    send_as(1, "FT.SEARCH i word399 NOCONTENT");
+    for (uint32_t i = 0; i < 3000 && node.clients[1].out.size == 0; i++) {
+        char line[64];
+        for (uint32_t key = 0; key < 20; key++) {
+            (void)snprintf(line, sizeof line, "HSET k:%u t a%u,b,c,d,e,f,g,h\r\n", key, i);
+            fixture_put(&node, 2, line);
+        }
+        fixture_run(&node, 1);
+    }
+    EXPECT_TRUE(node.clients[1].out.size > 0);
+    EXPECT_TEXT(reply_of(1), "1 k:399");
+    fixture_close(&node);
+}
+
 TEST(search, a_long_search_runs_in_slices_and_sees_one_state)
 {
     fixture_open_sized(&node, MIB);
@@ -520,6 +542,7 @@ TEST(search, an_index_counts_toward_the_memory_limit)
     ask("FT.CREATE i SCHEMA t TEXT n NUMERIC");
     EXPECT_HAS(find("all"), "OOM the search index does not fit");
     EXPECT_HAS(ask("FT.INFO i"), "OOM failure");
+    EXPECT_HAS(ask("FT.INFO i"), "does not fit in memory last indexing error key k:");
     EXPECT_TRUE(store_memory(node.core->shard->store)->load <= node.config.max_index_memory);
     node.config.max_index_memory = used + MIB;
     fixture_run(&node, 400);
