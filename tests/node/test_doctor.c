@@ -524,7 +524,7 @@ TEST(doctor, a_search_index_that_does_not_fit_is_reported)
     fixture.config.max_index_memory = store_memory(core_store(fixture.core))->load + 64 * KIB;
     EXPECT_TEXT(fixture_say(&fixture, "FT.CREATE i SCHEMA t TEXT"), "+OK\r\n");
     pass(&fixture, 6);
-    EXPECT_TRUE(strstr(fixture_say(&fixture, "KV.DOCTOR"), "search_index_stalled") != NULL);
+    EXPECT_FOUND(fixture.core, "index_full: search_index_stalled:alone");
     EXPECT_TEXT(fixture_say(&fixture, "FT.DROPINDEX i"), "+OK\r\n");
     pass(&fixture, 8);
     EXPECT_FOUND(fixture.core, "");
