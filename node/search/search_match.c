@@ -14,7 +14,7 @@
 #define STEPS_PER_DOCUMENT 24u
 #define STEPS_PER_TERM 8u /* That has to be read. */
 #define CHARGE_UNITS 32u
-#define PREFETCH_DISTANCE UINT64_C(6)
+#define PREFETCH_DISTANCE UINT64_C(8)
 
 /* A node of the filter, bound to the index. */
 struct search_step {
@@ -205,8 +205,9 @@ struct collector {
 
 static void collect(const struct collector *collector, const struct search_term *term)
 {
-    for (uint32_t i = 0; i < term->count; i++) {
-        if (i + 16 < term->count) __builtin_prefetch(term->postings[i + 16]);
+    for (uint32_t i = 0, ahead = 0; i < term->count; i++) {
+        for (; ahead < term->count && ahead < i + 2 * PREFETCH_DISTANCE; ahead++)
+            __builtin_prefetch(&term->postings[ahead]->offset);
         if (i % 64 == 63) task_work(collector->match->eval, 16);
         const struct search_document *document = search_document_of(term->postings[i]);
         if (collector->seen != NULL) {
@@ -395,24 +396,27 @@ bool search_match_test(struct search_match *match, const struct search_document 
     return stack[0].is_match;
 }
 
-/* The candidates of a large index are scattered over memory. Each needs its document, and then its key. */
-static void prefetch(const struct search_match *match)
-{
-    const struct search_document *far = candidate_at(match, match->next + 2 * PREFETCH_DISTANCE);
-    const struct search_document *near = candidate_at(match, match->next + PREFETCH_DISTANCE);
-    if (far != NULL) {
-        __builtin_prefetch(far);
-        __builtin_prefetch(far->values + 1);
-    }
-    /* KNN needs few of the keys. */
-    if (near != NULL && match->query->vector == NULL) __builtin_prefetch(near->entry->key);
-}
-
+/* The candidates of a large index are scattered over memory, so this prefetches their documents, and then their keys.
+ * gcc would remove the calls of a function that does nothing else. */
 const struct search_document *search_match_next(struct search_match *match)
 {
     while (match->next < match->candidate_count) {
+        for (; match->prefetched_count < match->next + 2 * PREFETCH_DISTANCE;
+             match->prefetched_count++) {
+            const struct search_document *far = candidate_at(match, match->prefetched_count);
+            __builtin_prefetch(far);
+            if (far != NULL) __builtin_prefetch(far->values + 1);
+        }
+        /* KNN needs few of the keys. */
+        const struct search_document *near = match->query->vector == NULL
+                                                 ? candidate_at(match,
+                                                                match->next + PREFETCH_DISTANCE)
+                                                 : NULL;
+        if (near != NULL) {
+            __builtin_prefetch(&near->entry->key_size);
+            __builtin_prefetch(near->entry->key);
+        }
         const struct search_document *document = candidate_at(match, match->next++);
-        prefetch(match);
         charge(match, STEPS_PER_DOCUMENT + 2 * (uint64_t)match->query->node_count);
         if (document != NULL) return document;
     }

@@ -17,7 +17,7 @@ struct search_match {
     double average_length; /* 0: scores are not wanted. */
     /* The candidates; NULL: those in the slots of the index. */
     const struct search_document **candidates;
-    uint64_t candidate_count, next;
+    uint64_t candidate_count, next, prefetched_count;
     uint64_t steps_done; /* Not yet charged. */
     /* Of the document that passed last. The distance is NaN unless a range has yielded one. */
     double score, distance;
