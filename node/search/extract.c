@@ -59,7 +59,7 @@ static void add_term(struct extract *extract, struct slice text, uint32_t flags)
         terms->size = begin - sizeof(uint16_t);
         return;
     }
-    extract->draft->head->word_count += is_word;
+    if (is_word) extract->draft->head->word_count++;
     end_occurrence(extract, begin);
 }
 

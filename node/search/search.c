@@ -184,7 +184,7 @@ static bool has_expired_fields(const struct eval *eval, const struct search_docu
 /* As any read, this logs the expiry that it finds, so that no later leader can show the key again. */
 static bool is_alive(struct eval *eval, const struct search_document *document)
 {
-    const struct slice key = search_key_of(document->entry);
+    const struct slice key = search_document_key(document);
     if (moment_passed(eval->gone, document->expiry_ms)) {
         task_work(eval, DELETE_UNITS);
         const struct keydir_entry *entry = keydir_find(eval_keys(eval), key);
@@ -203,7 +203,7 @@ static bool is_visible(const struct search *search, struct visibility visibility
     struct eval *eval = search->eval;
     uint64_t steps = 0;
     if (visibility.has_foreign_keys || visibility.is_restricted) {
-        const struct slice key = search_key_of(document->entry);
+        const struct slice key = search_document_key(document);
         const bool is_hidden = (visibility.has_foreign_keys &&
                                 ownership_is_foreign(eval->shard, eval->database, key)) ||
                                (visibility.is_restricted &&
@@ -254,7 +254,7 @@ void search_select(struct search *search, const uint64_t *statistics, struct sea
             distance = search_match_distance(&match, document, query->vector_field, query->vector);
             if (isnan(distance) || !search_rows_may_be_near(rows, distance)) continue;
         }
-        struct search_row row = {.key = search_key_of(document->entry),
+        struct search_row row = {.key = search_document_key(document),
                                  .score = match.score,
                                  .distance = distance,
                                  .document = document};

@@ -8,6 +8,7 @@
 
 #define TERM_OVERHEAD_SIZE 160u /* Of a new term, with its entry in the dictionary. */
 #define ALLOCATION_OVERHEAD_SIZE 16u
+#define COPIED_KEY_SIZE_MAX 48u
 #define RARE_POSTINGS_MAX 32u
 #define RECENT_TERMS 1024u
 #define NEW_TERM_UNITS 4u
@@ -102,7 +103,7 @@ static void resize_postings(struct search_index *index, struct search_term *term
 static uint64_t size_of(const struct search_document *document)
 {
     return document->occurrences_offset +
-           document->occurrence_count * sizeof(struct search_occurrence);
+           document->occurrence_count * sizeof(struct search_occurrence) + document->key_size;
 }
 
 /* Consumes one of search_draft.terms. */
@@ -180,9 +181,10 @@ static void unlink_terms(const struct document_context *context, struct search_i
 }
 
 static struct search_document *create_document(struct search_index *index,
-                                               const struct search_draft *draft)
+                                               const struct search_draft *draft, struct slice key)
 {
     struct search_document head = *draft->head;
+    head.key_size = key.size <= COPIED_KEY_SIZE_MAX ? (uint8_t)key.size : 0;
     const uint64_t values_size = index->schema.field_count * sizeof(struct search_value);
     head.data_offset = (uint32_t)(sizeof head + values_size);
     head.occurrences_offset = (uint32_t)align_up(head.data_offset + draft->data.size, 8);
@@ -191,6 +193,7 @@ static struct search_document *create_document(struct search_index *index,
     memcpy(document->values, draft->head->values, values_size);
     if (draft->data.size > 0)
         memcpy((uint8_t *)document + head.data_offset, draft->data.data, draft->data.size);
+    memcpy(search_occurrences_of(document) + head.occurrence_count, key.data, head.key_size);
     return document;
 }
 
@@ -287,7 +290,9 @@ void search_draft_close(struct search_draft *draft)
 void search_index_put(const struct document_context *context, struct search_index *index,
                       struct search_entry *entry, const struct search_draft *draft, bool has_failed)
 {
-    struct search_document *document = draft != NULL ? create_document(index, draft) : NULL;
+    struct search_document *document = draft != NULL
+                                           ? create_document(index, draft, search_key_of(entry))
+                                           : NULL;
     struct search_document *replaced = index->slots[entry->slot].document;
     index->replaced = replaced;
     index->slots[entry->slot].document = document;

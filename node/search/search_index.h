@@ -44,14 +44,15 @@ struct search_value {
     uint32_t has_data : 1; /* False for long text, which is read from the key when it is needed. */
 };
 
-/* One allocation: this, the values, their data, and the occurrences. */
+/* One allocation: this, the values, their data, the occurrences, and a copy of a short key. */
 struct search_document {
     struct search_entry *entry;
     uint64_t expiry_ms;
     uint64_t field_dues[2]; /* As metadata.dues. */
     uint32_t data_offset, occurrences_offset;
     uint32_t occurrence_count;
-    uint32_t word_count;
+    uint32_t word_count : 24;
+    uint32_t key_size : 8; /* Of the copy; 0: there is none. */
     struct search_value values[];
 };
 
@@ -124,6 +125,14 @@ static inline struct search_occurrence *
 search_occurrences_of(const struct search_document *document)
 {
     return (void *)((uint8_t *)document + document->occurrences_offset);
+}
+/* The copy saves each match of a query a cache miss. */
+static inline struct slice search_document_key(const struct search_document *document)
+{
+    return document->key_size > 0
+               ? slice_of(search_occurrences_of(document) + document->occurrence_count,
+                          document->key_size)
+               : search_key_of(document->entry);
 }
 static inline struct search_document *search_document_of(const struct search_occurrence *occurrence)
 {

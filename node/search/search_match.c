@@ -412,10 +412,7 @@ const struct search_document *search_match_next(struct search_match *match)
                                                  ? candidate_at(match,
                                                                 match->next + PREFETCH_DISTANCE)
                                                  : NULL;
-        if (near != NULL) {
-            __builtin_prefetch(&near->entry->key_size);
-            __builtin_prefetch(near->entry->key);
-        }
+        if (near != NULL) __builtin_prefetch(search_document_key(near).data);
         const struct search_document *document = candidate_at(match, match->next++);
         charge(match, STEPS_PER_DOCUMENT + 2 * (uint64_t)match->query->node_count);
         if (document != NULL) return document;
