@@ -91,7 +91,8 @@ class Differ(unittest.TestCase):
         self.assertEqual(0, told.returncode, told.stdout + told.stderr)
 
     def test_f52_a_follower_applied_something_else(self):
-        with Cluster(**OPTIONS) as cluster:
+        """The leader keeps its log, because a snapshot would replace the planted value before any check sees it."""
+        with Cluster(**{**OPTIONS, "retention": "1gb"}) as cluster:
             self.prepare(cluster)
             victim = cluster.followers()[0]
             self.assertEqual(0, victim.terminate())
