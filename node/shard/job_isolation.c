@@ -9,6 +9,8 @@
 #include "node/util/context.h"
 #include "storage/base/hash.h"
 
+/* Each restart may find another changed key. A command then locks the database, before it would fail (job.c). */
+#define KEY_RESTARTS_MAX 6u
 #define CONTENDED_SIZE_MAX (4u * KIB) /* No key is added to a longer head_restart.contended. */
 #define EARLY_RESTART_MS 1000u        /* See restart_before_expiry(). */
 #define STALE_COUNT_MAX 3u            /* See time_conflict(). */
@@ -79,6 +81,7 @@ static void time_conflict(struct job *job, uint32_t database, struct slice key)
     if (!job_is_distributed(job)) {
         /* A lock on the database would wait for any long command. Only a script has keys without end. */
         if (job->eval.command->kind != COMMAND_SCRIPT && key.size > 0 &&
+            job->eval.session->head.task.restarts < KEY_RESTARTS_MAX &&
             job_add_contended(job, database, key)) {
             abort_as(job, TASK_CONFLICT);
         } else {

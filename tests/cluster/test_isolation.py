@@ -81,6 +81,13 @@ class SlicedWork(unittest.TestCase):
             pages = self.client.call("SORT", "ids", "GET", "page:*")
         self.assertEqual((20000, b"v"), (len(pages), pages[-1]))
 
+    def test_sort_is_answered_while_many_of_its_keys_are_written(self):
+        """Each attempt finds another changed key."""
+        self.client.call("SADD", "ids", *range(20000))
+        self.fill_cache(20000)
+        with repeating(self.node, ("MSET", *(word for i in range(19950, 20000) for word in (f"page:{i}", "v")))):
+            self.assertEqual(20000, len(self.client.call("SORT", "ids", "GET", "page:*")))
+
     def test_time_does_not_go_back_between_a_short_script_and_a_long_one(self):
         stamp = " local last = redis.call('get', 'stamp') or now redis.call('set', 'stamp', now) return now - last"
         work = self.work_of(0.05)
