@@ -11,6 +11,7 @@
 #define SCAN_KEYS 64u
 #define DOCUMENT_UNITS 4u
 #define RETRY_MS 250u
+#define YIELD_MS 3000u /* The replay of the log may stall a build for a moment. */
 #define FREE_COUNT 4096u
 #define KEPT_SIZE (256u * KIB) /* Of each buffer, between documents. */
 /* A slice grows by its normal size for so many queued keys, so that the indexer keeps up with the writers. */
@@ -103,6 +104,7 @@ static void reject(struct indexer *indexer, struct indexer_index *index, enum in
     const struct slice name = schema_key_name(index->key);
     index->awaited_count = contents->queued_count;
     if (++index->rejected_count < contents->queued_count - contents->taken_count) return;
+    if (index->stall == INDEXER_RUNNING) index->stalled_ms = indexer->core->now_ms;
     if (index->stall != stall)
         logger_write(indexer->core, CONFIG_WARN, "search_index_stalled",
                      "the search index '%.*s' cannot be updated, and its searches fail: %s",
@@ -475,6 +477,19 @@ static bool lags_behind_writes(const struct indexer *indexer, const struct index
     return index->is_building ? backlog > SCAN_KEYS : is_runnable(indexer, index);
 }
 
+/* A restart forgets that an index has never fitted. Its build then takes the memory that was left for writes, so it
+ * begins again within the limit for new indexes. */
+static void yield_to_writes(struct indexer *indexer, struct indexer_index *index)
+{
+    const struct shard *shard = indexer->core->shard;
+    if (index->stall != INDEXER_NO_MEMORY || !index->is_building || index->is_new ||
+        indexer->core->now_ms < index->stalled_ms + YIELD_MS || !memory_is_full(shard) ||
+        eviction_frees_index(&shard->eviction))
+        return;
+    (void)add(indexer, index->key, index->definition, true); /* It has been parsed before. */
+    retire(indexer, index);
+}
+
 NOINLINE void indexer_turn(struct core *core)
 {
     struct shard *shard = core->shard;
@@ -482,6 +497,7 @@ NOINLINE void indexer_turn(struct core *core)
     if (indexer == NULL) return;
     bool has_work = false;
     bool is_behind = indexer->definitions_ms != 0;
+    EACH_INDEX(index, &indexer->indexes) yield_to_writes(indexer, index);
     EACH_INDEX(index, &indexer->indexes) has_work |= is_runnable(indexer, index);
     if (has_work || indexer->current != NULL) {
         run_slice(indexer);

@@ -28,7 +28,8 @@ struct indexer_index {
     bool is_being_changed;        /* The fiber is in the middle of a document. */
     /* The scan of the existing keys, one prefix after the other. */
     bool is_building;
-    bool is_new; /* It was created while this replica ran, so nothing has made room for it yet. */
+    bool
+        is_new; /* Nothing has made room for it: it was created while this replica ran, or has not fitted. */
     uint32_t prefix;
     struct buf next_key; /* Empty at the start of a prefix. */
     uint64_t scanned_count, expected_count;
@@ -38,7 +39,7 @@ struct indexer_index {
     uint64_t scan_taken_count; /* contents.taken_count at the last step of the scan. */
     uint64_t eviction_count;   /* contents.queued_count after the last eviction. */
     enum indexer_stall stall;
-    uint64_t retry_ms;
+    uint64_t stalled_ms, retry_ms;
     uint64_t rejected_count; /* Consecutive entries that went back into the queue. */
     /* The last key that did not fit the schema. */
     struct buf failed_key;

@@ -186,7 +186,7 @@ class Failures(unittest.TestCase):
             self.assertEqual(expected, cluster.leader().call(*query, timeout=PATIENCE))
 
     def test_a_cache_keeps_the_documents_that_fit_with_their_index(self):
-        with Cluster(1, max_index_memory="4mb", park=60000) as cluster, cluster.leader().client(PATIENCE) as client:
+        with Cluster(3, max_index_memory="4mb", park=60000) as cluster, cluster.followers()[0].client(PATIENCE) as client:
             client.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
             for batch in range(30):
                 replies = client.pipeline([("HSET", f"k{batch}:{key}", "t", " ".join(f"w{batch}x{key}x{n}" for n in range(100)))
@@ -194,6 +194,9 @@ class Failures(unittest.TestCase):
                 self.assertEqual({1}, set(replies))
                 if batch == 15:
                     client.call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+                if batch == 22:
+                    cluster.leader().kill()
+                    cluster.leader()
             wait_until("all remaining keys are indexed",
                        lambda: client.call("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [client.call("DBSIZE")], PATIENCE)
             self.assertIn(client.call("DBSIZE"), range(200, 400), "each document takes about 14 KB")

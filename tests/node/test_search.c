@@ -520,6 +520,63 @@ TEST(search, an_index_that_was_full_fits_after_a_restart)
     fixture_close(&node);
 }
 
+TEST(search, an_index_that_never_fitted_leaves_room_for_writes_after_a_restart)
+{
+    fixture_open_sized(&node, MIB);
+    node.config.memory_size = 8 * MIB; /* 1 MiB of index. */
+    add_unique_words(200);
+    ask("FT.CREATE i SCHEMA t TEXT");
+    for (uint32_t i = 0; i < 2; i++) {
+        if (i > 0) fixture_restart(&node);
+        fixture_run(&node, 5000);
+        EXPECT_HAS(ask("FT.SEARCH i x7y7"), "OOM the search index does not fit");
+        EXPECT_TEXT(ask("SET other%u 1", i), "OK");
+    }
+    node.config.memory_size = 64 * MIB;
+    fixture_run(&node, 1000);
+    EXPECT_TEXT(ask("FT.SEARCH i * LIMIT 0 0"), "200");
+    fixture_close(&node);
+}
+
+TEST(search, the_matches_of_a_path_may_not_exhaust_the_heap)
+{
+    fixture_open_sized(&node, MIB);
+    /* Each of the nested arrays has all numbers among its descendants. */
+    ask("EVAL \"redis.call('JSON.SET', 'k', '$', ('['):rep(40) .. ('1,'):rep(3000) .. '[1' .. "
+        "(']'):rep(41))\" 1 k");
+    const uint64_t heap_size_max = node.config.heap_size_max;
+    node.config.memory_size = 1024 * MIB;
+    node.config.heap_size_max = mem_used() + node.config.memory_size / 16 + MIB;
+    EXPECT_TEXT(ask("FT.CREATE i ON JSON SCHEMA $..*..[?(@==1)] AS n NUMERIC"), "OK");
+    EXPECT_HAS(ask("FT.SEARCH i @n==1 NOCONTENT"), "OOM the search index does not fit");
+    EXPECT_HAS(ask("FT.INFO i"), "does not fit in memory last indexing error key k");
+    node.config.heap_size_max = heap_size_max;
+    fixture_run(&node, 1000);
+    EXPECT_TEXT(ask("FT.SEARCH i @n==1 NOCONTENT"), "1 k");
+    fixture_close(&node);
+}
+
+static char last_line[1024];
+
+static void keep_line(void *context, const struct net_line *line)
+{
+    (void)context;
+    (void)snprintf(last_line, sizeof last_line, "%s", line->text);
+}
+
+TEST(search, the_log_has_the_definition_of_a_dropped_index)
+{
+    fixture_open_sized(&node, MIB);
+    node.net.log = keep_line;
+    ask("SELECT 2");
+    ask("FT.CREATE i PREFIX 1 k: SCHEMA t TEXT n NUMERIC");
+    EXPECT_TEXT(ask("FT.DROPINDEX i"), "OK");
+    fixture_run(&node, 10);
+    EXPECT_HAS(last_line, "'i' of database 2 was dropped; its definition was: PREFIX 1 k: SCHEMA t "
+                          "TEXT n NUMERIC");
+    fixture_close(&node);
+}
+
 TEST(search, a_repeated_word_is_not_priced_as_new)
 {
     struct buf text = {0};
