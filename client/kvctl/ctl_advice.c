@@ -324,6 +324,45 @@ static bool advise_split(const struct ctl *ctl, const struct ctl_args *args,
     return has_samples && !is_slow;
 }
 
+/* True only if it is certain that no key begins with @prefix. */
+static bool lacks_prefix(struct kv *kv, struct slice prefix)
+{
+    const struct kv_reply *keys = NULL;
+    const struct kv_bytes words[] = {kv_text("KV.RANGE"), {prefix.data, prefix.size},
+                                     kv_text(""),         kv_text("LIMIT"),
+                                     kv_text("1"),        kv_text("KEYS")};
+    if (kv_command(kv, KV_READ, words, sizeof words / sizeof words[0], &keys) != KV_OK)
+        return false;
+    return ctl_count_of(keys, 1) == 0 ||
+           !slice_has_prefix(slice_of(keys->items[0].data, keys->items[0].size), prefix);
+}
+
+static void check_pattern(const struct ctl *ctl, struct kv *kv, struct kv_bytes pattern,
+                          struct ctl_advice *advice)
+{
+    const size_t size = strcspn(pattern.data, "*");
+    if (lacks_prefix(kv, slice_of(pattern.data, size)))
+        say(ctl, advice, "warnings", "no key begins with '%.*s' yet: check its spelling", (int)size,
+            (const char *)pattern.data);
+}
+
+/* A misspelled prefix leaves its keys in one shard. */
+static void advise_only(const struct ctl *ctl, const struct ctl_args *args, uint32_t database,
+                        struct ctl_advice *advice)
+{
+    struct kv_options options = ctl_access_options(ctl, kv_address(ctl->kv));
+    struct kv_bytes pattern;
+    struct kv *kv = NULL;
+    options.database = (int)database;
+    begin_advice(advice);
+    if (kv_connect(&options, &kv) == KV_OK && !lacks_prefix(kv, slice_text(""))) {
+        for (size_t at = 0; ctl_next_value(args, CTL_ONLY, &at, &pattern);)
+            check_pattern(ctl, kv, pattern, advice);
+        for (size_t i = 1; i < args->count; i++) check_pattern(ctl, kv, args->words[i], advice);
+    }
+    kv_close(kv);
+}
+
 enum ctl_exit ctl_advice_split(const struct ctl *ctl, const struct ctl_args *args,
                                struct ctl_advice *advice)
 {
@@ -337,10 +376,12 @@ enum ctl_exit ctl_advice_split(const struct ctl *ctl, const struct ctl_args *arg
                             "--group takes only auto: add rules with `kvctl database group`");
     if (is_auto && ctl_is_given(args, CTL_ONLY))
         return ctl_complain(ctl, CTL_USAGE, "usage", "use either --only or --group auto");
-    if (ctl_is_given(args, CTL_ONLY) ||
-        !ctl_number(args->words[0], 0, SPACE_DATABASES - 1, &number))
-        return CTL_DONE;
+    if (!ctl_number(args->words[0], 0, SPACE_DATABASES - 1, &number)) return CTL_DONE;
     const uint32_t database = (uint32_t)number;
+    if (ctl_is_given(args, CTL_ONLY)) {
+        advise_only(ctl, args, database, advice);
+        return CTL_DONE;
+    }
     struct survey *survey = survey_create(ctl, false, &err);
     if (survey == NULL) return is_auto ? ctl_shard_failed(ctl, err) : CTL_DONE;
     begin_advice(advice);

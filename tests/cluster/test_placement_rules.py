@@ -78,6 +78,11 @@ class PlacementRules(unittest.TestCase):
         for words, hint in ((("split", 0, "--only", "a:,b:"), "separate arguments"), (("group", 0, "q?:"), "only wildcard"),
                             (("group", 0, "{q}:"), "ignores all rules"), (("ungroup", 0, "cache:"), "in one shard")):
             self.assertIn(hint, " ".join(self.kvctl("database", *words, "--dry-run")["warnings"]))
+        only = ("database", "split", 1, "--only", "cahce:", "cache:*:", "zone:", "--dry-run")
+        self.assertEqual([], self.kvctl(*only)["advice"]["warnings"], "the database is empty")
+        self.client.pipeline([("SET", "zone:1", 1), ("SELECT", 1), ("MSET", "cache:a:1", 1, "other", 1)])
+        self.assertEqual([f"no key begins with '{prefix}' yet: check its spelling" for prefix in ("cahce:", "zone:")],
+                         self.kvctl(*only)["advice"]["warnings"])
 
     def test_a_change_of_rules_keeps_the_shards_and_the_keys(self):
         self.start(shards=3)
