@@ -84,7 +84,9 @@ const char *pubsub_add(struct core *core, struct push *push, struct slice name,
                        enum pubsub_kind kind);
 /* Removes a subscription if it exists. */
 void pubsub_remove(struct core *core, struct push *push, struct slice name, enum pubsub_kind kind);
-/* Holds the replies just added to @session until the peers count its subscriptions. */
+/* Asks the peers to acknowledge all that has been sent to them, as for a change of subscriptions. */
+void pubsub_request_acks(struct core *core);
+/* Holds the replies just added to @session until the peers that are not stalled have acknowledged all changes. */
 void pubsub_hold_replies(struct core *core, struct session *session);
 /* Releases the replies of scripts that wait for the messages up to outbox.sealed_count @count. */
 void pubsub_release_scripts(struct core *core, uint32_t count);

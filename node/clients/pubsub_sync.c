@@ -35,6 +35,12 @@ uint64_t pubsub_sync_next_sequence(struct pubsub *pubsub)
     return pubsub->sequence;
 }
 
+void pubsub_request_acks(struct core *core)
+{
+    (void)pubsub_sync_next_sequence(core->pubsub);
+    core->pubsub->is_due = core->more = true;
+}
+
 void pubsub_sync_note(struct pubsub *pubsub, struct channel *channel)
 {
     bool has_peers = false;

@@ -2,6 +2,7 @@
 
 #include "node/bus/shard_status.h"
 #include "node/bus/topology.h"
+#include "node/clients/pubsub.h"
 #include "node/cluster/workers.h"
 #include "node/session/session.h"
 #include "node/util/context.h"
@@ -218,8 +219,9 @@ void slot_share_note_topology(struct core *core, const struct session *session,
         buf_u64(&record, share.hash);
         left &= ~share.shards;
     }
-    (void)store_record(state, buf_slice(&record)); /* The peers need the new version in any case. */
-    broadcast(core, buf_slice(&record), 0);
+    const bool has_new_shares = store_record(state, buf_slice(&record));
+    broadcast(core, buf_slice(&record), 0); /* The peers need the new version in any case. */
+    if (has_new_shares) pubsub_request_acks(core);
     buf_close(&record);
 }
 

@@ -41,7 +41,8 @@ struct slot_share {
 
 /* Returns the current share. Call it periodically, so that a change gets the right time. */
 struct slot_share slot_share_get(struct core *core);
-/* Call when @session has been sent a topology. @masters has the node that it lists for each shard, or 0. */
+/* Call when @session is sent a topology. @masters has the node that it lists for each shard, or 0. Hold the reply with
+ * pubsub_hold_replies(), so that the client cannot reach a master before the record does. */
 void slot_share_note_topology(struct core *core, const struct session *session,
                               const uint64_t masters[SHARDS_MAX]);
 /* True while this node, after a restart or a lost connection, fetches the records that it may have missed. The next

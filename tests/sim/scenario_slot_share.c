@@ -117,7 +117,6 @@ TEST(slot_share, scripts_without_keys_cover_the_share)
                STALE));
     EXPECT_TRUE(begins(scenario_call(nodes[2], COUNT_SCRIPT), STALE));
     EXPECT_TRUE(begins(scenario_call(nodes[1], "CLUSTER NODES"), "$"));
-    sim_run_for(sim, 100);
     EXPECT_EQ(sum_of(nodes, COUNT_SCRIPT), KEY_COUNT);
     const uint64_t count = strtoull(scenario_call(nodes[1], "DBSIZE") + 1, NULL, 10);
     EXPECT_TEXT(scenario_call(nodes[1], "EVAL \"return redis.call('FLUSHDB')\" 0"), "+OK\r\n");
@@ -202,6 +201,33 @@ TEST(slot_share, a_third_node_relays_the_topology)
     EXPECT_TRUE(replies(sim, 0, "CLUSTER NODES", "$"));
     EXPECT_TRUE(replies(sim, 2, "DBSIZE", ":"));
     sim_net_heal(sim);
+    scenario_end(sim);
+}
+
+TEST(slot_share, a_new_topology_is_returned_when_all_nodes_have_its_record)
+{
+    static const char *const lines[] = {"CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES"};
+    struct sim *sim = begin(11);
+    struct sim_session *session = connect_cluster(sim, 0);
+    for (uint32_t i = 0; i < 4; i++) {
+        transfer(sim, 1, i % 2);
+        /* The last time, the node is stalled, and the reply does not wait for it. */
+        sim_freeze(sim, 2, i < 3 ? 200 : 2500);
+        sim_session_send(session, "%s", lines[i % 3]);
+        EXPECT_TEXT(sim_session_receive(session, 150), "");
+        EXPECT_TRUE(sim_session_receive(session, 1200)[0] == (i == 2 ? '$' : '*'));
+        sim_run_for(sim, 3000);
+    }
+    sim_freeze(sim, 2, 200);
+    sim_session_send(session, "CLUSTER SLOTS"); /* The topology is unchanged. */
+    EXPECT_TRUE(begins(sim_session_receive(session, 100), "*"));
+    /* The replies of a pipeline keep their order, also around a transaction. */
+    transfer(sim, 1, 0);
+    sim_freeze(sim, 2, 200);
+    sim_session_send(session, "CLUSTER NODES\r\nMULTI\r\nCLUSTER SLOTS\r\nEXEC\r\nSET b 1\r\nPING");
+    static const char *const prefixes[] = {"$", "+OK", "+QUEUED", "*1\r\n*", "+OK", "+PONG"};
+    for (uint32_t i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++)
+        EXPECT_TRUE(begins(sim_session_receive(session, SCENARIO_REPLY_MS), prefixes[i]));
     scenario_end(sim);
 }
 

@@ -6,6 +6,7 @@
 #include "client/resp/slot.h"
 #include "node/bus/shard_status.h"
 #include "node/bus/topology.h"
+#include "node/clients/pubsub.h"
 #include "node/clients/slot_share.h"
 #include "node/cluster/leader.h"
 #include "node/commands/server/cmd_discovery.h"
@@ -146,11 +147,18 @@ static uint32_t master_count(const struct view *view)
     return count;
 }
 
+/* Call after a reply with the topology. */
+static void note_topology(struct eval *eval, const struct view *view)
+{
+    slot_share_note_topology(eval->core, eval->session, view->master_ids);
+    const bool is_whole_reply = eval->whole == NULL && eval->out == &eval->session->out;
+    if (view->map != NULL && is_whole_reply) pubsub_hold_replies(eval->core, eval->session);
+}
+
 void cmd_cluster_slots(struct eval *eval)
 {
     const struct view view = look(eval);
     uint32_t run_count = 0;
-    slot_share_note_topology(eval->core, eval->session, view.master_ids);
     RUNS_EACH(run, &view) run_count++;
     resp_put_array(eval->out, run_count);
     RUNS_EACH(run, &view)
@@ -169,6 +177,7 @@ void cmd_cluster_slots(struct eval *eval)
             resp_put_array(eval->out, 0);
         }
     }
+    note_topology(eval, &view);
 }
 
 static void put_shard(struct eval *eval, const struct view *view, uint32_t master)
@@ -206,10 +215,10 @@ static void put_shard(struct eval *eval, const struct view *view, uint32_t maste
 void cmd_cluster_shards(struct eval *eval)
 {
     const struct view view = look(eval);
-    slot_share_note_topology(eval->core, eval->session, view.master_ids);
     resp_put_array(eval->out, master_count(&view));
     for (uint32_t i = 0; i < view.count; i++)
         if (view.node_masters[i] == i) put_shard(eval, &view, i);
+    note_topology(eval, &view);
 }
 
 static void describe_node(const struct view *view, uint32_t at, struct buf *text)
@@ -233,12 +242,12 @@ void cmd_cluster_nodes(struct eval *eval)
 {
     const struct view view = look(eval);
     struct buf text = {0};
-    slot_share_note_topology(eval->core, eval->session, view.master_ids);
     for (uint32_t i = 0; i < view.count; i++) {
         describe_node(&view, i, &text);
         buf_text(&text, "\n");
     }
     eval_page(eval, &text);
+    note_topology(eval, &view);
 }
 
 void cmd_cluster_replicas(struct eval *eval)

@@ -128,11 +128,7 @@ static void take_topology(struct mixed_sweep *sweep, const struct resp_node *rep
     }
     for (uint32_t i = 0; i < sim->node_count; i++) sweep->lives[i] = sim->nodes[i].life;
     sim_note(sim, "sweep: masters %x", sweep->masters);
-    /* The guarantee holds once the record of this topology has reached the masters (node/clients/slot_share.h). */
-    sweep->asked = NULL;
-    sim_session_wake_in(sweep->sessions[0],
-                        1 + mixed_below(sweep->client.mixed, PAUSE_MS) +
-                            (sim->net.delay_max + sim->net.delay_rare) / SIM_MS);
+    pause_sweep(sweep);
 }
 
 static void take_keys(struct mixed_sweep *sweep, const struct resp_node *reply)
