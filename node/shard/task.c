@@ -79,6 +79,12 @@ static void roll_back(struct eval *eval)
     out->size = task->reply_begin + error_size;
 }
 
+void task_keep_expiries(struct eval *eval)
+{
+    CHECK(!eval->wrote);
+    eval->task->mark = eval_here(eval);
+}
+
 static NOINLINE void check_growth(struct eval *eval)
 {
     const char *rejection = growth_settle(eval->shard);

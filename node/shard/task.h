@@ -23,6 +23,8 @@ _Noreturn void task_fail(struct eval *eval, const char *text);
 _Noreturn void task_fail_broken(struct eval *eval, const char *text);
 /* Ends the task after a function of eval.h returned false or set eval.waits. */
 _Noreturn void task_abort(struct eval *eval);
+/* Call before the first write. A rollback then keeps the deletions of the keys that were found expired so far. */
+void task_keep_expiries(struct eval *eval);
 /* Charges @units of work that the task is about to do. A unit is about 250 ns: one element in a reply, or 256 bytes
  * examined one by one. The collection functions charge their own work. Do long work before the first eval_put(). */
 void task_work(struct eval *eval, uint64_t units);

@@ -3,6 +3,7 @@
 #include <math.h>
 
 #include "node/json/jsonpath.h"
+#include "node/shard/shard.h"
 #include "storage/base/prng.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
@@ -394,6 +395,24 @@ TEST(json, mset_is_atomic)
         {"JSON.MGET a b c .", "*3 {'n':1} 2 $-1"},
         {NULL, NULL}};
     expect_replies(rows);
+}
+
+TEST(json, a_failed_mset_logs_the_expiry_that_it_reveals)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    fixture.config.sweep_interval_ms = 60000;
+    fixture_run(&fixture, 200);
+    expect_reply(&fixture, "JSON.SET b $ {}", NULL, "+OK");
+    expect_reply(&fixture, "PEXPIRE b 50", NULL, ":1");
+    fixture.now_ms += 50;
+    fixture.wall_ms += 50;
+    expect_reply(&fixture, "JSON.MSET a $ 1 b $.n 1", NULL,
+                 "-ERR new objects must be created at the root");
+    EXPECT_EQ(fixture.core->shard->expired_count, 1);
+    expect_reply(&fixture, "EXISTS a", NULL, ":0");
+    fixture_close(&fixture);
+    release();
 }
 
 TEST(json, merge_follows_rfc_7396)
