@@ -129,8 +129,8 @@ void cmd_json_mset(struct eval *eval)
 {
     if (eval->count % 3 != 1) cmd_json_fail_arity(eval);
     struct json_call call = cmd_json_begin(eval, UINT32_MAX, UINT32_MAX);
-    /* An error may reveal that a later key has expired. */
-    for (uint32_t at = 4; at < eval->count; at += 3) (void)json_key_exists(eval, eval->args[at]);
+    /* An error may reveal that a key has expired. */
+    for (uint32_t at = 1; at < eval->count; at += 3) (void)json_key_exists(eval, eval->args[at]);
     task_keep_expiries(eval);
     for (uint32_t at = 1; at < eval->count; at += 3) {
         call.key = eval->args[at];
