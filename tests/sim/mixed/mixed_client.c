@@ -27,6 +27,8 @@ enum mixed_refusal mixed_client_refusal(const struct resp_node *reply)
                   {"LOADING", MIXED_UNAVAILABLE},
                   {"NOSPACE", MIXED_UNAVAILABLE},
                   {"NOSCRIPT", MIXED_UNAVAILABLE},
+                  /* For the first document, a new leader must have heard from all members. */
+                  {"JSON keys and search indexes require", MIXED_UNAVAILABLE},
                   {"OOM ", MIXED_OOM},
                   {"NOPERM", MIXED_DENIED},
                   {"ACL failure", MIXED_DENIED},
