@@ -246,10 +246,14 @@ static NOINLINE enum core_result read_locally(struct shard *shard, struct sessio
                                               const struct call *call, enum where where)
 {
     const uint64_t end = session_end(session);
-    const enum core_result result = where == WHERE_SLICES
-                                        ? done_if(query_run(shard, session, call->command,
-                                                            call->args, call->count))
-                                        : run_applied(shard, session, call, where == WHERE_INDEXED);
+    enum core_result result;
+    if (where == WHERE_LOCAL) {
+        result = run_local(shard, session, call);
+    } else if (where == WHERE_SLICES) {
+        result = done_if(query_run(shard, session, call->command, call->args, call->count));
+    } else {
+        result = run_applied(shard, session, call, where == WHERE_INDEXED);
+    }
     if (result == CORE_DONE && session->client.is_worker && session->kind == SESSION_CLIENT)
         (void)pending_withhold_output(shard->core, session, end); /* The command is over anyway. */
     return result;
@@ -265,7 +269,9 @@ static enum core_result execute(struct core *core, struct session *session, cons
     if (where <= WHERE_INDEXED && session_is_forwarding(session))
         return follow_forwarded(core, session, call);
     switch (where) {
-    case WHERE_LOCAL: return run_local(shard, session, call);
+    case WHERE_LOCAL:
+        return call->command->routing == ROUTING_FEED ? read_locally(shard, session, call, where)
+                                                      : run_local(shard, session, call);
     case WHERE_LEADER: return run_on_leader(shard, session, call);
     case WHERE_SLICES:
     case WHERE_APPLIED:

@@ -47,6 +47,20 @@ TEST(workers, blocking_commands_wait_through_an_outage)
     }
 }
 
+TEST(workers, a_feed_that_cannot_start_disconnects_only_a_worker)
+{
+    struct stage stage;
+    open_with_worker(&stage, 1);
+    freeze_others(&stage, true);
+    put(&stage, 0, "KV.WATCH KEY k\n");
+    put(&stage, 1, "KV.WATCH KEY k\n");
+    trio_run(&stage.trio, 10000);
+    EXPECT_TEXT(got(&stage, 0), "");
+    EXPECT_TRUE(stage.clients[0].is_closed);
+    EXPECT_TRUE(strstr(got(&stage, 1), "-CLUSTERDOWN") != NULL);
+    stage_close(&stage);
+}
+
 TEST(workers, only_connections_of_a_worker_wait_longer_than_park)
 {
     struct stage stage;
