@@ -99,6 +99,7 @@ static void expire_fields(const struct trial *trial, struct mixed_comparison *co
     if ((command->flags & CMD_TASK) == 0 ||
         (strcmp(command->group, "hash") != 0 && strcmp(command->group, "generic") != 0))
         return;
+    if (strcmp(command->name, "restore") == 0) return; /* It reads no fields. */
     for (const struct mixed_event *event = comparison->expiries; event < comparison->expiries_end;
          event++) {
         if (event->kind == MIXED_FIELD_EXPIRY && (keys >> event->key & 1) != 0 &&
