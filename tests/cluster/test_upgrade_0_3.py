@@ -73,6 +73,15 @@ class Sharded(unittest.TestCase):
                 return False
             wait_until(f"{node.name} leads shard {shard}", leads, 60, 0.1)
 
+    def test_a_cluster_client_gets_each_new_topology_beside_an_old_node(self):
+        new, other, old = self.start(TODAY, TODAY, RELEASE_0_3)
+        with harness.Client(new.cluster_client_port, 60) as client:
+            for leaders in (new, old), (old, other):
+                self.lead(*leaders)
+                ports = {node.cluster_client_port for node in leaders}
+                wait_until("the topology lists the leaders",
+                           lambda ports=ports: {row[2][1] for row in client.call("CLUSTER", "SLOTS")} == ports, 60)
+
     def expect_transactions(self):
         """Through each node, a script writes to both shards exactly once, and every node reads the result."""
         for node in self.cluster.nodes:
