@@ -28,8 +28,8 @@ struct indexer_index {
     bool is_being_changed;        /* The fiber is in the middle of a document. */
     /* The scan of the existing keys, one prefix after the other. */
     bool is_building;
-    bool
-        is_new; /* Nothing has made room for it: it was created while this replica ran, or has not fitted. */
+    /* It was created while this replica ran, or has not fitted after a restart, so no memory is reserved for it. */
+    bool is_new;
     uint32_t prefix;
     struct buf next_key; /* Empty at the start of a prefix. */
     uint64_t scanned_count, expected_count;
