@@ -2,8 +2,12 @@
 #   cmake --preset release && cmake --build --preset release
 cmake_minimum_required(VERSION 3.25)
 
-# The version of everything here: programs, library, packages.
-project(flashkv VERSION 0.3.0 DESCRIPTION "Replicated key-value cluster" LANGUAGES C)
+# client/kv.h defines the version of the programs, the library and the packages.
+file(STRINGS client/kv.h kv_version REGEX "^#define KV_VERSION_(MAJOR|MINOR|PATCH) ")
+list(TRANSFORM kv_version REPLACE "^.* " "")
+list(JOIN kv_version . kv_version)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS client/kv.h)
+project(flashkv VERSION ${kv_version} DESCRIPTION "Replicated key-value cluster" LANGUAGES C)
 
 # Projects that take these sources in (FetchContent, add_subdirectory) want flashkv::kvclient and nothing else.
 option(KV_SERVER "Build the node, its tools and the tests; off: the client library alone" ${PROJECT_IS_TOP_LEVEL})

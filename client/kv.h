@@ -98,7 +98,7 @@ enum kv_err {
 KV_API const char *kv_err_name(enum kv_err err);
 /* Of this header, for the preprocessor. KV_VERSION_NUMBER is 100 for 0.1.0, 10203 for 1.2.3. */
 #define KV_VERSION_MAJOR 0
-#define KV_VERSION_MINOR 3
+#define KV_VERSION_MINOR 5
 #define KV_VERSION_PATCH 0
 #define KV_VERSION_NUMBER (KV_VERSION_MAJOR * 10000 + KV_VERSION_MINOR * 100 + KV_VERSION_PATCH)
 /* The version of the library that runs, such as "0.1.0", and as a number to compare with KV_VERSION_NUMBER, which is
