@@ -272,7 +272,7 @@ static COLD enum core_result run_unusual(struct core *core, struct session *sess
     struct resp_parser *parser = &session->parser;
     if (!parser->too_big) {
         if (parser->arg_count == 0) return CORE_DONE;
-        const struct command *command = command_find(parser->args[0]);
+        const struct command *command = call_find_command(session, parser->args[0]);
         if (command != NULL && command->kind != COMMAND_WATCH &&
             (command->flags & (CMD_LOCAL | CMD_SUBCOMMANDS)) == 0)
             return core_run(core, session, parser->args, parser->arg_count, request);

@@ -300,7 +300,7 @@ static enum core_result queue(struct core *core, struct session *session, const 
     const struct command *command = call->command;
     const bool is_local = (command->flags & CMD_LOCAL) != 0;
     /* The command will run where EXEC does, so report routing errors for EXEC now. */
-    const struct call exec = {.command = command_find(slice_text(TXN_EXEC_WRITE))};
+    const struct call exec = {.command = command_find_trusted(slice_text(TXN_EXEC_WRITE))};
     const enum where where = where_of(core, group_of(core), session, &exec);
     if (!is_local && where == WHERE_REDIRECTED) {
         txn_break(session);
@@ -383,22 +383,10 @@ static bool is_http(struct slice name)
     return slice_equal_fold(name, "post") || slice_equal_fold(name, "host:");
 }
 
-/* Rejects an unknown command, unless its name is an internal placeholder. */
 static COLD enum core_result reject_unknown(struct core *core, struct session *session,
                                             const struct call *call)
 {
-    const char *known = pending_placeholder_text(call->args[0]);
-    if (known != NULL) return core_fail(session, known);
-    if (barrier_is_next(session, call->args[0])) return done_if(barrier_run(core, session));
-    if (relay_is_recall(session, call->args[0]))
-        return result_of(session, relay_answer_recall(core, session));
-    if (role_is_probe(session, call->args, call->count))
-        return done_if(role_answer_probe(core, &core->sessions->all, session, call->args[1]));
     if (session_awaits_replies(session)) return CORE_LATER;
-    if (routed_is_message(session, call)) {
-        routed_receive(core, session, call->args[1]);
-        return CORE_DONE;
-    }
     if (is_http(call->args[0])) {
         core->stats.protocol_errors_total++;
         session->closing = true;
@@ -406,6 +394,26 @@ static COLD enum core_result reject_unknown(struct core *core, struct session *s
     }
     txn_break(session);
     core_unknown_command(session, call->args, call->count);
+    return CORE_DONE;
+}
+
+/* Handles a request without a row in the command table. Nodes use such requests as placeholders and messages. */
+static COLD enum core_result run_unlisted(struct core *core, struct session *session,
+                                          const struct call *call)
+{
+    if (!session_is_trusted(session)) return reject_unknown(core, session, call);
+
+    const char *known = pending_placeholder_text(call->args[0]);
+    if (known != NULL) return core_fail(session, known);
+    if (barrier_is_next(session, call->args[0])) return done_if(barrier_run(core, session));
+    if (relay_is_recall(session, call->args[0]))
+        return result_of(session, relay_answer_recall(core, session));
+    if (role_is_probe(session, call->args, call->count))
+        return done_if(role_answer_probe(core, &core->sessions->all, session, call->args[1]));
+    if (!routed_is_message(session, call)) return reject_unknown(core, session, call);
+
+    if (session_awaits_replies(session)) return CORE_LATER;
+    routed_receive(core, session, call->args[1]);
     return CORE_DONE;
 }
 
@@ -566,7 +574,7 @@ static enum core_result dispatch(struct core *core, struct session *session,
         if (step == BLOCKING_DONE && core->successor.size > 0) return CORE_EXEC;
         if (step != BLOCKING_RUNS) return result_of(session, step);
     }
-    if (command == NULL) return reject_unknown(core, session, call);
+    if (command == NULL) return run_unlisted(core, session, call);
     if (session->exec_selects && !settle_select(group_of(core), session, command))
         return CORE_LATER;
     if (!command_arity_fits(command, call->count)) return reject_arity(core, session, command);
@@ -619,13 +627,13 @@ static FLATTEN NOINLINE enum core_result run_with_stats(struct core *core, struc
                                                         struct slice request)
 {
     struct commandstats *commandstats = core->commandstats;
-    const struct command *command = command_find_again(args[0], session->guess);
+    const struct command *command = call_find_command(session, args[0]);
     STATIC_CHECK(RELAY_WRAP_COUNT == ROUTED_WRAP_COUNT, "both wrappers are removed alike");
-    if (command == NULL &&
+    if (command == NULL && session_is_trusted(session) &&
         (relay_unwrap(core, session, args, count) || routed_is_gather(session))) {
         args += RELAY_WRAP_COUNT;
         count -= RELAY_WRAP_COUNT;
-        command = command_find_again(args[0], session->guess);
+        command = call_find_command(session, args[0]);
     }
     const struct call call = {.command = command, .args = args, .count = count, .request = request};
     const uint64_t end = session_end(session);

@@ -16,7 +16,8 @@ set(hot_sources client/resp/resp.c storage/base/bytes.c
   node/core.c node/core_access.c node/core_client.c node/core_dispatch.c node/core_peer.c node/core_session.c node/where.c
   node/core_forward.c node/runtime/shard_run.c node/gc/gc_turn.c node/shard/session_head.c node/twopc/twopc_state.c
   node/clients/feed.c node/clients/pubsub_notify.c node/clients/query.c
-  node/commands/command.c node/commands/data/cmd_set.c node/commands/data/cmd_string.c node/monitoring/metrics/latency_monitor.c)
+  node/commands/call.c node/commands/command.c node/commands/data/cmd_set.c node/commands/data/cmd_string.c
+  node/monitoring/metrics/latency_monitor.c)
 kv_hot(node/cluster audit follow integrity leader loss readindex)
 kv_hot(node/batch batch fetch prepare)
 kv_hot(node/shard eval eval_reply expiry gc shard shard_log task view warm)

@@ -32,7 +32,7 @@ static bool is_hello_secret(const struct slice *args, uint32_t at)
 
 bool audited_is_secret(const struct slice *args, uint32_t at)
 {
-    const struct command *command = at > 0 ? command_find(args[0]) : NULL;
+    const struct command *command = at > 0 ? command_find_trusted(args[0]) : NULL;
     switch (command != NULL ? command->secrets : SECRETS_NONE) {
     case SECRETS_ALL: return true;
     case SECRETS_HELLO: return at > 1 && is_hello_secret(args, at);
@@ -80,7 +80,7 @@ static bool precedes_secret(const struct slice *args, uint32_t at)
 
 uint32_t audited_secret_tail(const struct slice *args, uint32_t count)
 {
-    const struct command *command = command_find(args[0]);
+    const struct command *command = command_find_trusted(args[0]);
     if (command != NULL && command->secrets != SECRETS_NESTED) return count;
     /* Arguments are searched, not parsed, because a malformed command may also contain a password. */
     for (uint32_t at = 1; at < count; at++) {
@@ -107,7 +107,7 @@ static bool has_event(const struct command *command, const struct slice *args, u
 void audited_note(struct core *core, const struct session *session, const struct slice *args,
                   uint32_t count, struct slice reply)
 {
-    const struct command *command = core->net->audit_log != NULL ? command_find(args[0]) : NULL;
+    const struct command *command = core->net->audit_log != NULL ? command_find_trusted(args[0]) : NULL;
     struct slice outcome = slice_text(reply.size == 0 ? "forwarded" : "ok");
     if (command == NULL || !has_event(command, args, count)) return;
     if (slice_equal(reply, slice_text("+QUEUED\r\n"))) return;

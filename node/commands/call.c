@@ -7,6 +7,14 @@
 #include "node/session/session.h"
 #include "node/shard/blocking.h"
 #include "node/users/login.h"
+#include "storage/base/check.h"
+
+const struct command *call_find_command(const struct session *session, struct slice name)
+{
+    const struct command *command = command_find_again(name, session->guess);
+    if (command != NULL || !session_is_trusted(session)) return command;
+    return command_find_trusted(name);
+}
 
 bool call_is_blocking_pop(const struct call *call)
 {
@@ -34,6 +42,7 @@ bool call_has(const struct call *call, uint32_t flags)
 
 bool call_may_be_internal(const struct session *session, const struct call *call)
 {
+    CHECK(session_is_trusted(session));
     if (traits_has(call->command, TRAIT_BATCH))
         return session->client.is_routed || session_is_proxy(session);
     return (call->command->flags & CMD_INTERNAL) == 0 || session->login->way == LOGIN_SYSTEM;

@@ -156,6 +156,7 @@ static void add(struct catalog *catalog, const struct command *command,
     const int size = snprintf(word->name, sizeof word->name, "%s%s%s", command->name,
                               part != NULL ? "|" : "", part != NULL ? part->name : "");
     CHECK(size < (int)sizeof word->name);
+    word->is_internal = traits_is_internal(command);
     word->categories = is_hidden ? 0 : categories_of(command, part);
     catalog->databases[place] = databases_of(command, part);
     catalog->rows[place] = (struct catalog_row){.reach = scope_of(command),

@@ -23,7 +23,7 @@ void cmd_monitor(struct eval *eval)
 static bool is_hidden(const struct core *core, const struct slice *args, uint32_t count)
 {
     const struct command *command = command_find(args[0]);
-    if (command == NULL || traits_is_internal(command)) return true;
+    if (command == NULL) return true;
     const struct subcommand *part = count > 1 ? subcommand_find(command, args[1]) : NULL;
     const uint32_t categories = core->catalog->words.list[catalog_index(command, part)].categories;
     return (categories & rules_category_bit(slice_text("admin"))) != 0;

@@ -59,6 +59,7 @@ __attribute__((constructor)) static void index_table(void)
         hidden_count += traits_is_internal(&table[i]);
     qsort(table, command_count_all(), sizeof table[0], compare_names);
     for (uint32_t i = 0; i < command_count(); i++) {
+        CHECK(!traits_is_internal(&table[i]));
         uint32_t slot = slot_of(slice_text(table[i].name));
         while (slots[slot] != NULL) slot = (slot + 1) % SLOT_COUNT;
         slots[slot] = &table[i];
@@ -83,12 +84,17 @@ static int compare_fold(struct slice name, const char *text)
 
 NOINLINE const struct command *command_find(struct slice name)
 {
-    const uint32_t high = command_count();
-    for (uint32_t i = 0; name.size > 0 && name.data[0] == '\r' && i < hidden_count; i++) {
-        if (slice_equal(name, slice_text(table[high + i].name))) return &table[high + i];
-    }
     for (uint32_t slot = slot_of(name); slots[slot] != NULL; slot = (slot + 1) % SLOT_COUNT) {
         if (compare_fold(name, slots[slot]->name) == 0) return slots[slot];
+    }
+    return NULL;
+}
+
+NOINLINE const struct command *command_find_trusted(struct slice name)
+{
+    if (name.size == 0 || name.data[0] != '\r') return command_find(name);
+    for (uint32_t i = command_count(); i < command_count_all(); i++) {
+        if (slice_equal(name, slice_text(table[i].name))) return &table[i];
     }
     return NULL;
 }

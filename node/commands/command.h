@@ -9,8 +9,11 @@
 #include "node/session/traits.h"
 #include "storage/base/bytes.h"
 
-/* Returns NULL if there is no such command. Names are case-insensitive. */
+/* Returns NULL if clients have no such command, so it never returns an internal one. Names are case-insensitive. */
 const struct command *command_find(struct slice name);
+/* Also finds internal commands. Only for the name of a whole request that a node has generated or already dispatched,
+ * and never for that of a nested command. See call_find_command(). */
+const struct command *command_find_trusted(struct slice name);
 /* Like command_find(), but faster if the result is @guess, as is usual for busy clients. @guess may be NULL. */
 const struct command *command_find_again(struct slice name, const struct command *guess);
 const struct command *command_at(uint32_t at); /* NULL past the end */

@@ -211,7 +211,7 @@ static const char *known(const struct getkeys_part *range, const struct command 
     char text[192];
     const struct command *command = command_find(range->args[0]);
     *found = command;
-    if (command == NULL || command->syntax[0] == 0) return "ERR Invalid command specified";
+    if (command == NULL) return "ERR Invalid command specified";
     if (subcommand_has(command) &&
         (range->count < 2 || subcommand_find(command, range->args[1]) == NULL)) {
         return "ERR Invalid command specified";
@@ -255,7 +255,7 @@ const char *getkeys_find(const struct slice *args, uint32_t count, struct buf *k
         struct getkeys_part range;
         memcpy(&range, ranges.data + at, sizeof range);
         command = command_find(range.args[0]);
-        if (command == NULL || command->syntax[0] == 0) {
+        if (command == NULL) {
             is_fine = false;
         } else if (known(&range, &command) == NULL) {
             is_fine = look(&range, command, keys, &ranges);

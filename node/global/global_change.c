@@ -131,7 +131,7 @@ bool global_change_run(struct core *core, struct session *session, const struct 
                                            : copy_state(core, session, change);
     if (state == READINDEX_WAITS) return false;
     /* Applications load scripts at startup, also while a shard is down, and recover from NOSCRIPT. */
-    const bool is_optional = (subcommand_flags(command_find(args[0]), args, count) &
+    const bool is_optional = (subcommand_flags(command_find_trusted(args[0]), args, count) &
                               SUBCOMMAND_LOADS_SCRIPT) != 0;
     if (state == READINDEX_FAILED && !is_optional) {
         resp_put_error(&session->out, NOT_COPIED_TEXT);

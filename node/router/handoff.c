@@ -143,7 +143,7 @@ static bool can_start(struct core *core, struct session *session, enum resp_stat
     if (parser->too_big) return false;
     if (status == RESP_MORE) return session_input(session) <= PARTIAL_SIZE_MAX;
     if (status != RESP_OK || parser->arg_count == 0) return false;
-    const struct call call = {.command = command_find_again(parser->args[0], session->guess),
+    const struct call call = {.command = call_find_command(session, parser->args[0]),
                               .args = parser->args,
                               .count = parser->arg_count};
     if (call.command == NULL || !command_arity_fits(call.command, call.count)) return false;
@@ -248,6 +248,7 @@ static void keep_input(struct core *core, struct session *session, uint64_t size
         return;
     }
     session->in.size = session->in_start + size;
+    if (session->trusted_size > size) session->trusted_size = size;
     /* The router cancels the pop in the same way, but an element could arrive before that. */
     if (blocked != NULL && !blocked->is_ordinary) session->is_eof = session->client.handoff->is_eof;
 }
@@ -265,6 +266,7 @@ static void return_socket(struct core *core, struct handoff *handoff)
     const struct handoff_report report = {.is_last = true,
                                           .txn_size = txn.size,
                                           .input_size = input.size,
+.trusted_size = session->trusted_size,
                                           .output_size = unsent.size + session_end(session) -
                                                          session->sent,
                                           .begun_size = begun_size(session),

@@ -29,6 +29,7 @@ struct handoff_report {
     uint64_t received_size, sent_size; /* Likewise. */
     /* The bytes that follow the last report. */
     uint64_t txn_size, input_size, output_size;
+    uint64_t trusted_size; /* As in struct session, of that input. */
     /* The size of the input's first command if the upstream session goes on with it, and how long it has blocked. */
     uint64_t begun_size, waited_ms;
 };

@@ -37,6 +37,7 @@ static bool is_possible(const struct router_client *client)
     if (session->head.is_wrong_shard || session->head.blocked != NULL ||
         session_input(session) > INPUT_SIZE_MAX)
         return false;
+    if (session->trusted_size > 0) return false; /* The shard treats all input as the client's. */
     if (client->is_state_stale || client->database != session->database) return false;
     return upstream != NULL && upstream->to.node == bus_self(core).node &&
            upstream->to.node == shard_status_leader(core, upstream->to.shard) &&
@@ -204,6 +205,7 @@ static void take_over(struct router_client *client)
     }
     txn_import(core, session, slice_of(session_input_bytes(session).data, report->txn_size));
     session_consume(session, report->txn_size);
+    session->trusted_size = report->trusted_size;
     if (report->begun_size > 0) {
         router_queue_adopt(client, client->upstreams[client->handoff.shard],
                            slice_of(session_input_bytes(session).data, report->begun_size),

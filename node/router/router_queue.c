@@ -245,7 +245,7 @@ COLD void router_queue_adopt(struct router_client *client, struct router_upstrea
 {
     struct resp_parser parser;
     struct call call = router_parse(&parser, bytes);
-    call.command = command_find(call.args[0]);
+    call.command = command_find_trusted(call.args[0]);
     const struct target target = target_of(client->router, client->session, &call);
     client->route.wait = wait_of(&call);
     client->route.since_ms = client->router->core->now_ms - waited_ms;

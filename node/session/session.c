@@ -185,6 +185,7 @@ static void prepend_in_place(struct session *session, struct slice requests)
 NOINLINE void session_unread(struct session *session, struct buf *requests)
 {
     const struct slice left = session_input_bytes(session);
+    session->trusted_size += requests->size;
     if (left.size <= OUTPUT_LIMIT_COPY_SIZE_MAX) {
         buf_append(requests, left.data, left.size);
         buf_close(&session->in);
@@ -224,6 +225,7 @@ void session_check(const struct session *session)
     pending_check(&session->forward.queue);
     CHECK(session->forward.unsent <= session->forward.queue.count);
     CHECK(session->in_start <= session->in.size);
+    CHECK(session->trusted_size <= session_input(session));
     if (session_is_forwarding(session)) CHECK(session->wait_count == 0);
 }
 

@@ -124,6 +124,7 @@ struct session {
     /* Input. */
     struct buf in;
     uint64_t in_start;        /* Where the next request begins. */
+    uint64_t trusted_size;    /* The bytes from there on that session_unread() has put in. */
     uint64_t request_counted; /* Its share of sessions.request_size. */
     uint64_t backlog_size;    /* Its share of sessions.backlog_size. */
     uint64_t begun_ms;        /* When an incomplete request began to arrive; 0: none. */
@@ -194,6 +195,12 @@ static inline bool session_is_upstream(const struct session *session)
 {
     return session->kind == SESSION_UPSTREAM;
 }
+/* True if the next request comes from a node, and not directly from a client's socket. */
+static inline bool session_is_trusted(const struct session *session)
+{
+    const bool has_socket = session->kind == SESSION_CLIENT || session->client.handoff != NULL;
+    return !has_socket || session->trusted_size > 0;
+}
 
 /* Appends a bulk string to out: the @size bytes at @offset of @bytes (taken, empty afterwards). They become out, in
  * place, if what is there fits in front of them; former pointers into out are invalid. False: nothing happened. */
@@ -214,7 +221,8 @@ bool session_release(struct session *session, uint64_t retired_batch, uint64_t c
 void session_fail_waits(struct session *session, uint64_t retired_batch, uint64_t confirmed_read,
                         uint64_t open_batch);
 
-/* Puts @requests (taken, empty afterwards) in front of the input. */
+/* Puts @requests (taken, empty afterwards) in front of the input. They may name internal commands, so they must be
+ * complete requests that this node has generated or already dispatched. */
 void session_unread(struct session *session, struct buf *requests);
 /* The host took @size more bytes of what is released. */
 void session_sent(struct session *session, uint64_t size);

@@ -40,6 +40,8 @@ void session_consume(struct session *session, uint64_t size)
 {
     end_head(session);
     session->indexed_size -= size < session->indexed_size ? size : session->indexed_size;
+    if (session->trusted_size > 0)
+        session->trusted_size -= size < session->trusted_size ? size : session->trusted_size;
     session->in_start += size;
     CHECK(session->in_start <= session->in.size);
     if (session->in_start == session->in.size) {

@@ -16,6 +16,7 @@
 #include "node/shard/shard.h"
 #include "node/shard/task_run.h"
 #include "node/transactions/eval_job.h"
+#include "node/twopc/operation.h"
 #include "node/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
@@ -55,6 +56,8 @@ struct eval eval_part(struct eval *eval, const struct command *command, const st
                       uint32_t count, struct buf *out)
 {
     CHECK(eval->root != NULL);
+    /* Only the operations of a cross-shard plan may nest an internal command. */
+    if (command != NULL && traits_is_internal(command)) CHECK(eval->command == &operation_command);
     eval->part = command;
     struct eval part = eval_begin(eval->shard, eval->session, command, args, count);
     part.out = out;

@@ -101,7 +101,7 @@ static const char *call_error(const struct command *command, const struct slice 
                               uint32_t count, const char *unknown, const char *bad_arity)
 {
     char text[192];
-    if (command == NULL || traits_is_internal(command)) return unknown;
+    if (command == NULL) return unknown;
     if (!command_arity_fits(command, count)) return bad_arity;
     if ((command->flags & CMD_SUBCOMMANDS) == 0 || count < 2) return NULL;
     if (subcommand_find(command, args[1]) == NULL) return unknown;

@@ -58,7 +58,7 @@ static void require(const struct run *run, bool is_well_formed)
 static struct eval *begin_part(struct run *run, const struct slice *args, uint32_t count)
 {
     require(run, count > 0);
-    run->part = eval_part(&run->whole, command_find(args[0]), args, count, run->reply);
+    run->part = eval_part(&run->whole, command_find_trusted(args[0]), args, count, run->reply);
     run->part.protocol = (run->operation->flags & OPERATION_RESP3) != 0 ? 3 : 2;
     run->part.is_scripted = (run->operation->flags & OPERATION_SCRIPTED) != 0;
     require(run, run->part.command != NULL);

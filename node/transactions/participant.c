@@ -287,7 +287,7 @@ static struct operation next_operation(struct participant *participant, struct e
 
 static void add_waiter(const struct participant *participant, const struct operation *call)
 {
-    const struct command *command = command_find(call->args[0]);
+    const struct command *command = command_find_trusted(call->args[0]);
     if (!command_arity_fits(command, call->count)) return;
     distributed_add_waiter(participant->twopc->shard,
                            getkeys_first(command, call->args, call->count),

@@ -173,6 +173,7 @@ static bool set_command_bits(const struct rules_commands *words, struct slice na
     bool is_known = category != 0;
     for (uint32_t at = 0; at < words->count; at++) {
         const struct rules_command *word = &words->list[at];
+        if (word->is_internal) continue;
         const bool is_named = (uint8_t)word->name[0] == name.data[0] &&
                               name.size < sizeof word->name &&
                               memcmp(word->name, name.data, name.size) == 0 &&

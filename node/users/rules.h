@@ -19,6 +19,7 @@ struct rules_commands {
     struct rules_command {
         char name[40];       /* get, config|set */
         uint32_t categories; /* One bit per rules_category(). */
+        bool is_internal;    /* No rule grants it, not even +@all. */
     } list[USER_COMMANDS_MAX];
     uint32_t count;
     /* Returns whether @name is an unsupported Redis command. Rules may still name it. */

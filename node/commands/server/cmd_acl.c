@@ -177,7 +177,7 @@ void cmd_acl_dryrun(struct eval *eval)
     const struct command *command = command_find(args[0]);
     if (user == NULL) {
         eval_errorf(eval, "ERR User '%.*s' not found", SHOWN(eval->args[2]));
-    } else if (command == NULL || traits_is_internal(command)) {
+    } else if (command == NULL) {
         eval_errorf(eval, "ERR Command '%.*s' not found", SHOWN(args[0]));
     } else if (!command_arity_fits(command, count)) {
         eval_errorf(eval, "ERR wrong number of arguments for '%s' command", command->name);

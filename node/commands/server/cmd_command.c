@@ -282,7 +282,7 @@ static const struct command *find_listed(struct slice name, const struct subcomm
     const uint64_t size = bar == NULL ? name.size : (uint64_t)(bar - name.data);
     const struct command *command = command_find(slice_of(name.data, size));
     *part = NULL;
-    if (command == NULL || command->syntax[0] == 0) return NULL;
+    if (command == NULL) return NULL;
     if (bar == NULL) return command;
     *part = subcommand_find(command, slice_of(bar + 1, name.size - size - 1));
     return *part == NULL || ((*part)->flags & SUBCOMMAND_REFUSED) != 0 ? NULL : command;
