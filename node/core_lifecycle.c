@@ -206,6 +206,7 @@ enum err core_start_shard(struct core *core, const struct net_shard *shard, uint
 {
     message[0] = 0;
     core->shard->id = shard->id;
+    core->users->is_partial = shard->id != 0;
     core->shard->random = core->seed;
     core->sharding->node_id = shard->node_id;
     const enum err err = control_prepare(core, core->disk,

@@ -107,7 +107,8 @@ static bool has_event(const struct command *command, const struct slice *args, u
 void audited_note(struct core *core, const struct session *session, const struct slice *args,
                   uint32_t count, struct slice reply)
 {
-    const struct command *command = core->net->audit_log != NULL ? command_find_trusted(args[0]) : NULL;
+    const struct command *command = core->net->audit_log != NULL ? command_find_trusted(args[0])
+                                                                 : NULL;
     struct slice outcome = slice_text(reply.size == 0 ? "forwarded" : "ok");
     if (command == NULL || !has_event(command, args, count)) return;
     if (slice_equal(reply, slice_text("+QUEUED\r\n"))) return;

@@ -266,7 +266,7 @@ static void return_socket(struct core *core, struct handoff *handoff)
     const struct handoff_report report = {.is_last = true,
                                           .txn_size = txn.size,
                                           .input_size = input.size,
-.trusted_size = session->trusted_size,
+                                          .trusted_size = session->trusted_size,
                                           .output_size = unsent.size + session_end(session) -
                                                          session->sent,
                                           .begun_size = begun_size(session),

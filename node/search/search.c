@@ -162,8 +162,15 @@ struct visibility {
 /* A user may be replaced at any pause. */
 static const struct user *user_of(const struct search *search)
 {
-    return search->user != NULL ? users_find(search->eval->core->users, *search->user)
-                                : search->eval->session->user;
+    if (search->legacy_user.size == 0) return search->eval->session->user;
+
+    /* If the replicated user is missing or unrestricted, the name is that of a local user. */
+    const struct user *user = users_find_replicated(search->eval->core->users, search->legacy_user);
+    if (user == NULL || user->is_unrestricted)
+        task_fail(search->eval,
+                  "TRYAGAIN a node of release 0.4 has not sent the permissions of this "
+                  "user: retry when all nodes are upgraded");
+    return user;
 }
 
 static struct visibility visibility_of(const struct search *search)
@@ -171,8 +178,7 @@ static struct visibility visibility_of(const struct search *search)
     const struct user *user = user_of(search);
     return (struct visibility){
         .has_foreign_keys = ownership_has_foreign_keys(search->eval->shard, search->eval->database),
-        .is_restricted = search->user != NULL ? search->user->size > 0
-                                              : user == NULL || !user->is_unrestricted};
+        .is_restricted = user == NULL || !user->is_unrestricted};
 }
 
 static bool has_expired_fields(const struct eval *eval, const struct search_document *document)

@@ -19,8 +19,8 @@ struct search {
     struct document_context context;
     struct slice key; /* Of the definition. */
     struct slice definition;
-    /* Whose permissions apply. NULL: those of the session. Empty: all keys may be read. */
-    const struct slice *user;
+    /* Empty unless a coordinator of release 0.4 has sent the name of a restricted user instead of its rules. */
+    struct slice legacy_user;
     uint32_t place; /* Of the client's command, for user_has_command(). */
     struct search_request request;
     const struct indexer_index *index;

@@ -154,6 +154,16 @@ static void note_unavailable(const struct coordinator *coordinator, uint64_t sha
 
 /* ---- operations ------------------------------------------------------------------------------ */
 
+/* A participant could not look the user up: its core lacks the local users, and may lag behind the replicated ones. */
+static void put_rules(const struct user *user, struct buf *out)
+{
+    if (user == NULL) {
+        buf_text(out, "off");
+    } else if (!user->is_unrestricted) {
+        rules_describe(user, false, out);
+    }
+}
+
 static void open_link(struct coordinator *coordinator, uint64_t shard)
 {
     struct eval *job = coordinator->job;
@@ -178,10 +188,14 @@ static void open_link(struct coordinator *coordinator, uint64_t shard)
                       (traits_has(job->command, TRAIT_BATCH) ? OPERATION_BATCH : 0) |
                       (job->session->no_touch ? OPERATION_NO_TOUCH : 0) |
                       (job->session->mode == CLIENT_MODE_CLUSTER ? OPERATION_CLUSTER_MODE : 0);
+    struct buf rules = {0};
+    put_rules(job->session->user, &rules);
     operation_encode(&(struct operation){.kind = OPERATION_BEGIN,
                                          .flags = (uint8_t)flags,
-                                         .number = head->restart->priority},
+                                         .number = head->restart->priority,
+                                         .data = buf_slice(&rules)},
                      &link->out);
+    buf_close(&rules);
 }
 
 bool coordinator_is_serial(const struct coordinator *coordinator)

@@ -15,6 +15,7 @@
 #include "node/transactions/operation_run.h"
 #include "node/twopc/operation.h"
 #include "node/users/audit_log.h"
+#include "node/users/users.h"
 #include "node/util/context.h"
 #include "storage/base/mem.h"
 #include "storage/store_value.h"
@@ -40,8 +41,9 @@ struct participant {
     bool commits;
     uint64_t decided_ms; /* The Unix time of the decision; 0: unknown. */
     struct twopc_link link;
-    struct session *session; /* It has no client, and holds the job. */
-    struct buf record;       /* Of the intent. A new leader reads it when it has the outcome. */
+    struct session *session;       /* It has no client, and holds the job. */
+    struct user_cache_entry *user; /* The client's; NULL: it is unrestricted. */
+    struct buf record; /* Of the intent. A new leader reads it when it has the outcome. */
     struct buf args;
     uint64_t due_ms;               /* The next step of its stage. */
     uint64_t due_batch, due_round; /* What its vote or its acknowledgment waits for. */
@@ -49,7 +51,7 @@ struct participant {
     struct audit_log_flush flush; /* Who flushes. A new leader does not know. */
 };
 
-/* The coordinator checks the client's permissions. */
+/* The coordinator checks commands and their arguments. A participant's user decides which other keys they may see. */
 static const struct user any_user = {.is_on = true, .is_unrestricted = true};
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
@@ -76,6 +78,8 @@ static struct participant *create(struct twopc *twopc, const struct intent_id *i
 static void destroy(struct participant *participant)
 {
     session_destroy(participant->session);
+    if (participant->user != NULL)
+        user_cache_release(&participant->twopc->users, participant->user);
     twopc_remove(&participant->twopc->participants, &participant->entry);
     twopc_link_close(&participant->link);
     buf_close(&participant->record);
@@ -181,6 +185,16 @@ void participant_tick_all(struct twopc *twopc, uint64_t lost_node)
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
+static bool set_user(struct participant *participant, struct slice rules)
+{
+    struct twopc *twopc = participant->twopc;
+    if (rules.size == 0) return true;
+    participant->user = user_cache_acquire(&twopc->users, twopc->core->users->words, rules);
+    if (participant->user == NULL) return false;
+    participant->session->user = participant->user->user;
+    return true;
+}
+
 /* Reads the first operation. False if it is malformed. */
 static bool begin(struct participant *participant)
 {
@@ -189,7 +203,8 @@ static bool begin(struct participant *participant)
     struct operation operation;
     struct slice frame;
     if (!twopc_link_read(&participant->link, &frame) ||
-        !operation_decode(frame, &participant->args, &operation))
+        !operation_decode(frame, &participant->args, &operation) ||
+        !set_user(participant, operation.data))
         return false;
     restart->priority = operation.number;
     restart->is_shared = (operation.flags & OPERATION_SHARED) != 0;

@@ -31,6 +31,7 @@ static COLD struct twopc *create(struct core *core)
     list_init(&twopc->decisions.all);
     list_init(&twopc->unadmitted);
     list_init(&twopc->run_queue);
+    user_cache_init(&twopc->users);
     return twopc;
 }
 
@@ -63,7 +64,9 @@ struct twopc *twopc_of(struct core *core)
 void twopc_close(struct core *core)
 {
     struct sharding *sharding = core->sharding;
-    if (sharding->twopc != NULL) begin_term(sharding->twopc, 0);
+    if (sharding->twopc == NULL) return;
+    begin_term(sharding->twopc, 0);
+    user_cache_close(&sharding->twopc->users);
     mem_free(sharding->twopc);
     sharding->twopc = NULL;
 }

@@ -38,7 +38,9 @@ enum operation_kind {
     OPERATION_LOCK,
     OPERATION_FLUSH, /* The same, and the intent flushes them. */
     /* These begin and end the stream of a participant. */
-    OPERATION_BEGIN, /* The number is the priority. */
+    /* The number is the priority. The data has the rules of the client's user, unless that is unrestricted. Releases
+     * before 0.5 neither send nor read them. */
+    OPERATION_BEGIN,
     OPERATION_PREPARE,
     OPERATION_VALIDATE,
 };

@@ -4,6 +4,7 @@
 
 #include "node/shard/shard.h"
 #include "node/twopc/twopc_link.h"
+#include "node/users/user_cache.h"
 
 #define TWOPC_RETRY_MS 100u
 #define TWOPC_BIT(shard) (UINT64_C(1) << (shard))
@@ -44,6 +45,7 @@ struct twopc {
     struct twopc_table coordinators, participants, decisions;
     /* The sessions of the participants that wait to start, oldest first, and of those that are not parked. */
     struct list unadmitted, run_queue;
+    struct user_cache users;         /* Of the participants. */
     struct buf answers;              /* Those of twopc_answer() that wait for their read round. */
     uint64_t retired, confirmed;     /* The batch and the read round that twopc_serve() saw. */
     uint64_t tick_ms, deadline_ms;   /* For heartbeats; for the next resolution or retry. */

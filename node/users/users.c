@@ -76,15 +76,21 @@ struct user *users_find_replicated(const struct users *users, struct slice name)
     return user == NULL && slice_equal(name, slice_text(USER_DEFAULT)) ? users->open : user;
 }
 
-struct user *users_find(const struct users *users, struct slice name)
+static struct user *find_any(const struct users *users, struct slice name)
 {
     struct user *user = find(&users->configured, name);
     return user != NULL ? user : users_find_replicated(users, name);
 }
 
+struct user *users_find(const struct users *users, struct slice name)
+{
+    CHECK(!users->is_partial);
+    return find_any(users, name);
+}
+
 bool users_are_open(const struct users *users)
 {
-    const struct user *user = users_find(users, slice_text(USER_DEFAULT));
+    const struct user *user = find_any(users, slice_text(USER_DEFAULT));
     return user != NULL && user->is_on && user->is_nopass;
 }
 

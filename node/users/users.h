@@ -36,6 +36,7 @@ struct users_table {
 struct users {
     const struct rules_commands *words;
     struct users_table logged, configured;
+    bool is_partial;         /* Only core 0 has the `configured` users. */
     struct user *open;       /* The default user, while the log has no user of that name. */
     uint64_t version;        /* Version of `logged`, or USERS_ANY_VERSION. */
     bool is_ahead;           /* `logged` is newer than the applied state. */
@@ -55,7 +56,7 @@ static inline bool users_are_unknown(const struct users *users)
     return users->version == USERS_ANY_VERSION;
 }
 /* Return NULL if the user does not exist or is currently unknown. The result is valid until users_follow() or
- * users_configure() changes a user. */
+ * users_configure() changes a user. Only core 0 may call users_find(): other cores get the rules with the request. */
 struct user *users_find(const struct users *users, struct slice name);
 struct user *users_find_replicated(const struct users *users, struct slice name);
 bool users_are_open(const struct users *users); /* The default user needs no password. */

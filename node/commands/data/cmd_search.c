@@ -205,7 +205,8 @@ void cmd_search_shard_read(struct eval *eval)
         resp_put_null(eval->out, eval->protocol);
         return;
     }
-    search.user = &eval->args[3];
+    const struct user *user = eval->session->user;
+    if (user != NULL && user->is_unrestricted) search.legacy_user = eval->args[3];
     if (is_query) {
         count_or_select(&search, step == CMD_SEARCH_COUNT, result);
     } else if (step == CMD_SEARCH_INFO) {

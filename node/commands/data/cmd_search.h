@@ -3,8 +3,9 @@
  *   SEARCH_SHARD_READ  step  definition  user  statistics  the client's command...
  *   SEARCH_SHARD_DELETE  name
  *
- * The step is one byte, and the definition the u64 hash of the coordinator's. The user is a name, or empty if all keys
- * may be read. The reply is a bulk string, or null if this shard does not have that definition yet. */
+ * The step is one byte, and the definition the u64 hash of the coordinator's. The user is the name of a
+ * restricted user, for release 0.4; later ones get its rules with OPERATION_BEGIN. The reply is a bulk string, or null
+ * if this shard does not have that definition yet. */
 #ifndef KV_COMMANDS_DATA_CMD_SEARCH_H
 #define KV_COMMANDS_DATA_CMD_SEARCH_H
 
