@@ -9,7 +9,6 @@
 #include "node/shard/eval.h"
 #include "node/shard/session_head.h"
 #include "node/shard/shard.h"
-#include "node/transactions/cmd_script.h"
 #include "node/transactions/cmd_txn.h"
 #include "node/util/context.h"
 #include "node/util/net.h"
@@ -124,7 +123,7 @@ static NOINLINE bool is_script_stored(struct core *core, struct session *session
     struct eval eval = eval_begin(core->shard, session, call->command, call->args, call->count);
     eval.is_local = true;
     sha1_text(call->args[1], sha);
-    return cmd_script_lock_is_known(sha) || scripts_find(&eval, sha).exists;
+    return scripts_find(&eval, sha).exists;
 }
 
 static NOINLINE bool is_admitted_without_key(const struct session *session, const struct call *call)

@@ -71,7 +71,7 @@ static bool is_stored(const struct router_client *client, const struct call *cal
     struct eval eval = eval_begin(core->shard, client->session, call->command, call->args,
                                   call->count);
     eval.is_local = true;
-    if (scripts_find(&eval, script->sha).exists || cmd_script_lock_is_known(script->sha)) {
+    if (scripts_find(&eval, script->sha).exists) {
         script->was_stored = true;
         return true;
     }
@@ -85,7 +85,7 @@ static void distribute(struct router *router, struct shared_script *script, stru
     sha1_text(text, script->sha);
     script->ticket = ++scripts->sent_ticket;
     script->sent_ms = router->core->now_ms;
-    ROUTER_EACH(shard, cmd_script_lock_is_known(script->sha) ? 0 : router->shards) {
+    ROUTER_EACH(shard, router->shards) {
         const struct bus_address to = {.node = router_replica(router, shard),
                                        .shard = (uint8_t)shard};
         if (to.node == 0 || shard_status_leader(router->core, to.shard) == 0) continue;

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "node/scripting/libraries.h"
+#include "node/scripting/lock_scripts.h"
 #include "node/scripting/scripts.h"
 #include "node/shard/shard.h"
 #include "node/transactions/eval_script.h"
@@ -94,7 +95,6 @@ void cmd_eval(struct eval *eval)
     if (!cmd_script_text_fits(eval, script.text.size)) return;
     if (script.text.size == 0) script.text = slice_text("");
     sha1_text(script.text, sha);
-    if (cmd_script_lock_run(eval, &script.call)) return;
     scripts_use(eval->core, sha);
     eval_script_run(eval, &script);
 }
@@ -105,10 +105,15 @@ void cmd_evalsha(struct eval *eval)
     struct eval_script script = {.call.sha = sha};
     if (eval_script_resume_job(eval)) return;
     const bool is_sha = read_sha(eval->args[1], sha);
-    if (is_sha && (!read_call(eval, &script.call) || cmd_script_lock_run(eval, &script.call)))
-        return;
+    if (is_sha && !read_call(eval, &script.call)) return;
     if (is_sha && (eval_script_is_pending(eval, sha) || scripts_find(eval, sha).exists)) {
         scripts_use(eval->core, sha);
+        eval_script_run(eval, &script);
+    } else if (is_sha && lock_scripts_find(sha) != NULL) {
+        /* It is compiled under its own SHA-1, so that it never shadows the original text. */
+        script.text = slice_text(lock_scripts_find(sha));
+        script.is_builtin = true;
+        sha1_text(script.text, sha);
         eval_script_run(eval, &script);
     } else {
         eval_error(eval, SCRIPTS_UNKNOWN_TEXT);
@@ -135,8 +140,7 @@ void cmd_script_load(struct eval *eval)
     char sha[SHA1_TEXT_SIZE + 1];
     if (!cmd_script_text_fits(eval, eval->args[2].size)) return;
     sha1_text(eval->args[2], sha);
-    if (cmd_script_lock_is_known(sha) || load(eval, sha, eval->args[2]))
-        resp_put_text(eval->out, sha);
+    if (load(eval, sha, eval->args[2])) resp_put_text(eval->out, sha);
 }
 
 void cmd_script_exists(struct eval *eval)
@@ -144,7 +148,7 @@ void cmd_script_exists(struct eval *eval)
     char sha[SHA1_TEXT_SIZE + 1];
     resp_put_array(eval->out, eval->count - 2);
     for (uint32_t i = 2; i < eval->count; i++) {
-        resp_put_int(eval->out, read_sha(eval->args[i], sha) && (cmd_script_lock_is_known(sha) ||
+        resp_put_int(eval->out, read_sha(eval->args[i], sha) && (lock_scripts_find(sha) != NULL ||
                                                                  scripts_find(eval, sha).exists));
     }
 }

@@ -18,8 +18,4 @@ bool cmd_script_text_fits(struct eval *eval, uint64_t size);
  * read. */
 bool cmd_script_has_no_writes(struct eval *eval);
 
-/* cmd_script_lock.c. False if the script does not belong to a known lock library. */
-bool cmd_script_lock_is_known(const char *sha);
-bool cmd_script_lock_run(struct eval *eval, const struct script_call *call);
-
 #endif

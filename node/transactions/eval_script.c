@@ -119,7 +119,8 @@ static void store_script(struct eval *eval, enum scripts_queue which,
                          const struct eval_script *script)
 {
     struct shard *shard = eval->shard;
-    if (script->text.data == NULL || eval->is_local || eval->is_applied) return;
+    if (script->text.data == NULL || script->is_builtin || eval->is_local || eval->is_applied)
+        return;
     if (which == SCRIPTS_SEEN && scripts_find(eval, script->call.sha).exists) return;
     const bool writes = (eval->command->flags & CMD_WRITE) != 0;
     if (replica_nospace(shard->replica) || (!writes && shard_is_full(shard))) return;
@@ -477,7 +478,7 @@ static bool run_in_job(struct eval *eval, const struct eval_script *script,
     *eval = *whole;
     if (end <= SCRIPT_FAILED) {
         buf_append(&state->messages, run->messages.data, run->messages.size);
-        if (is_compiled) note_used(scripts, script, which);
+        if (is_compiled && !script->is_builtin) note_used(scripts, script, which);
     } else {
         if (end == SCRIPT_NO_MEMORY)
             report_limit(eval, run->refusal != NULL ? "was ended by memory-limit"
@@ -502,8 +503,7 @@ void eval_script_load_at_commit(struct eval *eval)
     const struct eval_script script = {.call.sha = sha, .text = eval->args[2]};
     if (!cmd_script_text_fits(eval, script.text.size)) return;
     sha1_text(script.text, sha);
-    if (cmd_script_lock_is_known(sha) || run_in_job(eval, &script, SCRIPTS_LOADED))
-        resp_put_text(eval->out, sha);
+    if (run_in_job(eval, &script, SCRIPTS_LOADED)) resp_put_text(eval->out, sha);
 }
 
 void eval_script_run(struct eval *eval, const struct eval_script *script)

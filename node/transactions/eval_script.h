@@ -21,6 +21,7 @@ struct eval_script {
     uint32_t flags; /* A function's flags: enum script_flag. */
     /* Source passed to EVAL, which stores it. Otherwise data is NULL, and the cluster has the source. */
     struct slice text;
+    bool is_builtin; /* The text is not stored (node/scripting/lock_scripts.h). */
 };
 
 /* The command's function calls this first. True if the script runs as a job, which calls that function again. */

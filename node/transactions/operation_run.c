@@ -5,6 +5,7 @@
 #include "node/commands/getkeys.h"
 #include "node/commands/txn.h"
 #include "node/monitoring/metrics/commandstats.h"
+#include "node/scripting/lock_scripts.h"
 #include "node/shard/databases.h"
 #include "node/shard/keys_in_flight.h"
 #include "node/shard/lock_queue.h"
@@ -13,7 +14,6 @@
 #include "node/shard/ownership_filter.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
-#include "node/transactions/cmd_script.h"
 #include "node/transactions/cmd_watch.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/eval_nested.h"
@@ -22,6 +22,7 @@
 #include "node/types/collection.h"
 #include "node/types/number.h"
 #include "node/util/reply_scan.h"
+#include "storage/base/sha1.h"
 #include "storage/store_past.h"
 
 #define MALFORMED_TEXT "ERR another shard has sent a malformed operation: nothing was changed"
@@ -189,10 +190,11 @@ static bool import_all(struct run *run)
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
+/* Before release 0.5, a coordinator has each owner run such a script, with copies of the other keys. */
 static bool is_lock_script(const struct eval *part)
 {
     return part->command->script == SCRIPT_BY_SHA && part->args[1].size == SHA1_TEXT_SIZE &&
-           cmd_script_lock_is_known((const char *)part->args[1].data);
+           lock_scripts_find((const char *)part->args[1].data) != NULL;
 }
 
 static bool is_callable(const struct eval *part)
@@ -200,7 +202,7 @@ static bool is_callable(const struct eval *part)
     const struct command *command = part->command;
     if (command->kind == COMMAND_KV_TXN)
         return part->count <= CONDITION_ARGS_MAX && slice_equal_fold(part->args[1], "if");
-    if (command->kind != COMMAND_ORDINARY) return false;
+    if (command->kind != COMMAND_ORDINARY) return is_lock_script(part);
     if (traits_has(command, TRAIT_SHARD_PART)) return true;
     return command->key_first != 0 || getkeys_moves(command) ||
            ((command->flags & (CMD_SCANS | CMD_FREES)) != 0 &&
@@ -221,8 +223,6 @@ static void call(struct run *run)
     } else if (run->operation->kind == OPERATION_STREAM_START) {
         require(run, getkeys_of_streams(part->command));
         write_set_run(part, reply_stream_start);
-    } else if (is_lock_script(part)) {
-        write_set_run(part, eval_part_run);
     } else {
         require(run, is_callable(part));
         part->is_applied = part->command->query == QUERY_RANGE;

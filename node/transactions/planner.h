@@ -33,7 +33,5 @@ void planner_complete_exec(struct eval *exec);
 /* KV.TXN: evaluates the condition @args. False after an error reply. */
 bool planner_check_condition(struct eval *eval, const struct slice *args, uint32_t count,
                              bool *holds);
-/* Runs the script @sha of a lock library (node/transactions/cmd_script_lock.c). */
-void planner_run_lock_script(struct eval *eval, const char *sha);
 
 #endif
