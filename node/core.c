@@ -30,6 +30,7 @@
 #include "node/search/indexer.h"
 #include "node/setup/config_shards.h"
 #include "node/shard/ceiling.h"
+#include "node/shard/cluster_version.h"
 #include "node/transactions/twopc.h"
 #include "node/util/sharding.h"
 #include "storage/base/check.h"
@@ -382,6 +383,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     blocking_tick(core);
     scripts_tick(core);
     eviction_tick(core->shard);
+    cluster_version_tick(core->shard);
     core_access_tick(core);
     core_tick_links(core);
     commandstats_tick(core);

@@ -75,7 +75,7 @@ struct member_check_view {
     /* Another change in progress, such as "node3 is being replaced"; NULL: none. */
     const char *intent;
     uint64_t stalled_ms; /* how long the local disk has been stalled; 0: not stalled */
-    uint8_t level;       /* cluster version in the log, which all members supported */
+    uint8_t level;       /* level that all members supported when they last reported */
     uint64_t last;       /* last log index */
     /* Last log index one election timeout ago; 0: this node was not the leader then. */
     uint64_t last_before;

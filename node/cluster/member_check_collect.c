@@ -124,7 +124,7 @@ void member_check_collect(const struct core *core, struct guard_configuration *m
     *view = (struct member_check_view){.self = core->identity->node_id};
     if (replica == NULL) return;
     *view = (struct member_check_view){.self = core->identity->node_id,
-                                       .level = cluster_version_logged(shard),
+                                       .level = cluster_version_assumed(shard),
                                        .election_ms = core->config->election_timeout_ms,
                                        .last = store_last_index(shard->store),
                                        .leader = replica_leader(replica),

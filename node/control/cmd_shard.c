@@ -217,7 +217,7 @@ bool cmd_shard_supports(struct eval *eval, uint8_t level, const char *feature)
     for (uint32_t i = 0; i < shard->peers->count; i++) {
         const struct peer *peer = &shard->peers->list[i];
         if (!peer_exists(peer) ||
-            (peer->is_known ? peer->level : cluster_version_logged(shard)) >= level)
+            (peer->is_known ? peer->level : cluster_version_assumed(shard)) >= level)
             continue;
         return eval_errorf(
             eval,

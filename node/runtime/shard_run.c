@@ -193,6 +193,7 @@ static void follow_role(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     if (ready && !shard->was_ready && !shard->lost) {
         shard->was_ready = true;
         expiry_become_leader(shard, now_ms);
+        cluster_version_become_leader(shard);
         intents_inherit_promises(shard);
         eviction_refresh(shard);
         clock_lead(replica_clock(replica), term, store_last_stamp(shard->store), now_ms,
@@ -557,7 +558,7 @@ void shard_end(struct shard *shard, uint64_t now_ms)
         block_writer_turn(shard, now_ms);
     if (shard->ownership != NULL && shard_ready(shard)) ownership_split_turn(shard);
     if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
-    if (shard->level_wanted != 0) cluster_version_turn(shard);
+    if (shard->level_wanted != 0 || shard->is_level_unlogged) cluster_version_turn(shard);
     if (!batches_open_empty(&shard->batches)) propose_gathered(shard, now_ms);
     if (shard->transfer_wanted) transfer(shard, now_ms);
 }

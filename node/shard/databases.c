@@ -46,8 +46,7 @@ void databases_select(struct eval *eval, uint32_t name)
 
 bool databases_have_level(struct eval *eval)
 {
-    return cluster_version_has(eval->shard, WIRE_LEVEL_TYPES) ||
-           eval_error_broken(eval, DATABASES_TOO_OLD_TEXT);
+    return eval_requires_level(eval, WIRE_LEVEL_TYPES, DATABASES_TOO_OLD_TEXT);
 }
 
 bool databases_read_name(struct eval *eval, uint32_t at, const char *what, uint8_t *name)

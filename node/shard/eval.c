@@ -581,12 +581,21 @@ bool eval_flush(struct eval *eval, uint32_t databases)
     return ok;
 }
 
+bool eval_requires_level(struct eval *eval, uint8_t level, const char *error)
+{
+    if (cluster_version_has(eval->shard, level)) return true;
+    if (cluster_version_is_unknown(eval->shard, level))
+        error = "TRYAGAIN a member that may still run an older release has not connected: start it "
+                "or remove it, see kvctl status";
+    return eval_error_broken(eval, error);
+}
+
 bool eval_allows_json(struct eval *eval)
 {
-    return cluster_version_has(eval->shard, WIRE_LEVEL_JSON) ||
-           eval_error_broken(eval, "ERR JSON keys and search indexes require that all members run "
-                                   "a version that supports them and have connected since "
-                                   "upgrading: see kvctl status");
+    return eval_requires_level(eval, WIRE_LEVEL_JSON,
+                               "ERR JSON keys and search indexes require that all members run "
+                               "a version that supports them and have connected since "
+                               "upgrading: see kvctl status");
 }
 
 bool eval_key_fits(struct eval *eval, struct slice key)

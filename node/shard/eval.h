@@ -162,6 +162,8 @@ bool eval_flush(struct eval *eval, uint32_t databases) __attribute__((warn_unuse
 
 /* Leader: checks that all members of this shard support JSON keys and search indexes. False after an error reply. */
 bool eval_allows_json(struct eval *eval);
+/* Likewise for any @level. The reply is @error if a member lacks it, and TRYAGAIN if that is unknown. */
+bool eval_requires_level(struct eval *eval, uint8_t level, const char *error);
 
 /* Key and value sizes; false when refused (an error was replied). */
 bool eval_key_fits(struct eval *eval, struct slice key);

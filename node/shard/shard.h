@@ -94,6 +94,8 @@ struct shard {
     struct eviction eviction;
     uint8_t level;             /* The cluster version according to the log; may be too low. */
     uint8_t level_wanted;      /* A cluster version to be logged; 0: none. */
+    uint8_t level_supported;   /* By all members (cluster_version.h). */
+    bool is_level_unlogged;    /* The log has another supported level. */
     struct replica_stats past; /* Counters of the replicas before the last restart of the store. */
 
     /* What the server log has last reported. */

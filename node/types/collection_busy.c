@@ -5,6 +5,7 @@
  * insertion order in one more subkey, the order record, which has a tag for each name. The record is only advisory,
  * because release 0.3 changes the elements without it: an element that has no tag comes last. */
 #include "node/shard/budget.h"
+#include "node/shard/cluster_version.h"
 #include "node/types/collection_inner.h"
 #include "node/types/collection_raw.h"
 #include "storage/base/hash.h"
@@ -225,7 +226,7 @@ void collection_busy_convert(struct collection *collection)
     if (slot == NULL || (eval->command->flags & CMD_FREES) != 0) return;
     slot->change_count = 0;
     /* An older release would serve the elements in stored order. */
-    if (peers_level(shard->peers, shard->level, 0) < WIRE_LEVEL_RULES ||
+    if (peers_level(shard->peers, cluster_version_assumed(shard), 0) < WIRE_LEVEL_RULES ||
         !fits_command(collection) || !fits_memory(eval))
         return;
     struct order_record order = {0};

@@ -163,6 +163,8 @@ TEST(flushes, outcome_is_uncertain_if_a_snapshot_replaces_the_entry)
     EXPECT_TEXT(trio_ask(&trio, 1, "CONFIG SET retention 1mb\r\n", 100), "+OK\r\n");
     for (int i = 0; i < 300 && store_first_index(leader->store) < 10; i++)
         (void)trio_ask(&trio, 1, line, 50);
+    /* The first segment has a live internal key, and would be part of the snapshot. */
+    EXPECT_NE(trio_ask(&trio, 1, "KV.COMPACT\r\n", 2000)[0], '-');
     trio.members[0].to[1].is_swallowed = trio.members[0].to[2].is_swallowed = false;
     trio.members[0].is_frozen = false;
     for (int i = 0; i < 100 && audit.count == 0; i++) trio_run(&trio, 100);

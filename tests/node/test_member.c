@@ -230,10 +230,12 @@ TEST(member, an_uncommitted_removal_is_not_listed_yet)
     trio_close(&trio);
 }
 
-/* The others were started again since, so that they do not know what it understands. */
+/* The others were started again since, so that they do not know whether it was upgraded. */
 TEST(member, who_was_lost_before_the_first_change_can_be_replaced)
 {
     trio_open(&trio);
+    core_at(&trio, 2)->peers->self_level = WIRE_LEVEL_CLOCK;
+    trio_run(&trio, 500);
     expect_set(&trio, 0);
     freeze(&trio, 2);
     start_member(&trio, 1);

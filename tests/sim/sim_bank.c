@@ -296,7 +296,6 @@ static void take_error(struct sim *sim, struct sim_bank_client *client, struct s
             outcome = SIM_BANK_NOT_DONE;
         }
     }
-    if (sim_large_is_premature(sim, text)) outcome = SIM_BANK_NOT_DONE;
     if (outcome == SIM_BANK_UNKNOWN && !(text.size > 9 && memcmp(text.data, "UNCERTAIN", 9) == 0)) {
         sim_fail(sim, "bank client: unexpected error %.*s", (int)text.size,
                  (const char *)text.data);

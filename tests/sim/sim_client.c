@@ -369,7 +369,7 @@ static void take_error(struct sim *sim, const struct sim_client *client,
                        const struct sim_pending *pending, struct slice text)
 {
     static const char *const refusals[] = {"CLUSTERDOWN", "TRYAGAIN", "NOSPACE", "LOADING"};
-    bool is_refusal = sim_large_is_premature(sim, slice_of(text.data + 1, text.size - 1));
+    bool is_refusal = false;
     for (uint32_t i = 0; i < sizeof refusals / sizeof refusals[0]; i++) {
         const uint64_t size = strlen(refusals[i]);
         if (text.size > size && memcmp(text.data + 1, refusals[i], size) == 0) is_refusal = true;

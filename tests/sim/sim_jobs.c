@@ -362,7 +362,6 @@ static bool begins_with(struct slice text, const char *prefix)
 static bool is_error(struct sim *sim, const struct resp_node *node)
 {
     if (node->kind != RESP_ERROR) return false;
-    if (sim_large_is_premature(sim, node->text)) return true;
     if (begins_with(node->text, "TOOBIG") || begins_with(node->text, "ERR user_script") ||
         begins_with(node->text, "TRYAGAIN the command was restarted"))
         sim_fail(sim, "jobs: %.*s", (int)node->text.size, (const char *)node->text.data);

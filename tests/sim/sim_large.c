@@ -292,19 +292,12 @@ static void judge(struct sim *sim, struct sim_large_client *client, const struct
     }
 }
 
-bool sim_large_is_premature(const struct sim *sim, struct slice error)
-{
-    return sim->large.is_on &&
-           begins_with(error, "TOOBIG more than 32768 changes or 15 MiB at once");
-}
-
 static void judge_error(struct sim *sim, const struct sim_large_client *client, struct slice text)
 {
     if (!client->is_selected || client->op != SIM_LARGE_WRITE || begins_with(text, "UNCERTAIN"))
         return;
     if (begins_with(text, "ERR user_script") ||
-        (begins_with(text, "TOOBIG") && !begins_with(text, "TOOBIG the script ran for") &&
-         !sim_large_is_premature(sim, text)))
+        (begins_with(text, "TOOBIG") && !begins_with(text, "TOOBIG the script ran for")))
         sim_fail(sim, "large: %.*s", (int)text.size, (const char *)text.data);
     note_write(sim, client->write, WRITE_REFUSED);
 }

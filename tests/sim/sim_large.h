@@ -66,8 +66,6 @@ void sim_large_lost(struct sim *sim, uint32_t client);
 void sim_large_effect(struct sim *sim, uint32_t database, const struct effect *effect);
 /* Call it for both databases of a committed SWAPDB. */
 void sim_large_swap(struct sim *sim, uint32_t database);
-/* True if @error refuses a large transaction because the leader has not met all members yet. */
-bool sim_large_is_premature(const struct sim *sim, struct slice error);
 /* In a healthy cluster: every client must get its reply. */
 void sim_large_finish(struct sim *sim);
 void sim_large_close(struct sim *sim);

@@ -203,7 +203,6 @@ static void take_reply(struct sim *sim, struct sim_once_client *client,
         take_stale(sim, client, node->text);
         return;
     }
-    if (sim_large_is_premature(sim, node->text)) return;
     if (sim->once.has_mirror && begins(node, "TOOBIG the script ran for")) return;
     client->doubt = client->doubt || begins(node, "UNCERTAIN");
     for (uint32_t i = 0; i < sizeof expected / sizeof expected[0]; i++) {

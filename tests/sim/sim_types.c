@@ -230,13 +230,12 @@ static bool begins(struct slice text, const char *prefix)
 
 static enum outcome outcome_of(struct sim *sim, const struct resp_node *reply)
 {
-    static const char *const refusals[] = {"CLUSTERDOWN", "TRYAGAIN",  "NOSPACE",
-                                           "LOADING",     "EXECABORT", (DATABASES_TOO_OLD_TEXT)};
+    static const char *const refusals[] = {"CLUSTERDOWN", "TRYAGAIN", "NOSPACE", "LOADING",
+                                           "EXECABORT"};
     if (reply->kind != RESP_ERROR) return ANSWERED;
     for (uint32_t i = 0; i < sizeof refusals / sizeof refusals[0]; i++) {
         if (begins(reply->text, refusals[i])) return REFUSED;
     }
-    if (sim_large_is_premature(sim, reply->text)) return REFUSED;
     if (sim->large.is_on && begins(reply->text, "TOOBIG the script ran for")) return REFUSED;
     if (sim_decay_any(sim) && begins(reply->text, "ERR the value could not be read"))
         return REFUSED;

@@ -216,7 +216,7 @@ void cmd_acl_save(struct eval *eval)
 /* A version without ACL support would serve unauthenticated clients. */
 static bool cluster_supports_users(struct eval *eval)
 {
-    return cluster_version_has(eval->shard, WIRE_LEVEL_USERS) || eval_error(eval, ACL_TOO_OLD_TEXT);
+    return eval_requires_level(eval, WIRE_LEVEL_USERS, ACL_TOO_OLD_TEXT);
 }
 
 static void count_change(struct eval *eval)

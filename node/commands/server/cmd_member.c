@@ -448,8 +448,8 @@ static enum member_check_answer check_remove(struct request *request, uint64_t i
 {
     const struct core *core = request->core;
     request->leaving_id = id;
-    request->view.member_check.level = peers_level(core->peers, cluster_version_logged(core->shard),
-                                                   id);
+    request->view.member_check.level = peers_level(core->peers,
+                                                   cluster_version_assumed(core->shard), id);
     note_intent(request, id);
     member_reconcile_remove(&request->next, member_reconcile_member(&request->next, id));
     const enum member_check_answer answer = check_change(request);
