@@ -1,9 +1,12 @@
 #include "node/search/extract.h"
 
+#include "node/search/stop_words.h"
 #include "node/search/words.h"
 #include "node/types/score.h"
+#include "storage/base/check.h"
 
 #define SORT_TEXT_SIZE_MAX 128u
+#define DATA_SIZE_MAX (256u << 20)
 #define DIMENSIONS_PER_UNIT 64u
 
 static const struct schema_field *field_of(const struct extract *extract)
@@ -46,6 +49,23 @@ static void end_occurrence(struct extract *extract, uint64_t begin)
         extract->failure = "the document has more than 2,000,000 words, tags and numbers";
 }
 
+static void add_stop_word(struct extract *extract, uint32_t number)
+{
+    struct search_value *value = value_of(extract);
+    struct buf *data = &extract->draft->data;
+    const uint64_t size_offset = (uint64_t)value->offset + value->size;
+    if (!value->has_stop_words) {
+        CHECK(data->size == size_offset);
+        buf_u32(data, 0);
+        value->has_stop_words = true;
+    }
+
+    stop_words_append(data, value->count, number);
+    put_u32(data->data + size_offset, (uint32_t)(data->size - size_offset - sizeof(uint32_t)));
+    /* Many fields can index the same text, and a document's offsets have 32 bits. */
+    if (data->size > DATA_SIZE_MAX) extract->failure = "the document has too many stop words";
+}
+
 static void add_term(struct extract *extract, struct slice text, uint32_t flags)
 {
     struct buf *terms = &extract->draft->terms;
@@ -54,8 +74,11 @@ static void add_term(struct extract *extract, struct slice text, uint32_t flags)
     (void)search_term_begin(terms, extract->field);
     words_append(extract->context, terms, text, flags);
     document_charge(extract->context, 1 + text.size / 128);
-    if (is_word && schema_is_stop_word(extract->schema, slice_of(terms->data + begin + 1,
-                                                                 terms->size - begin - 1))) {
+    uint32_t number = 0;
+    if (is_word && schema_find_stop_word(extract->schema,
+                                         slice_of(terms->data + begin + 1, terms->size - begin - 1),
+                                         &number)) {
+        add_stop_word(extract, number);
         terms->size = begin - sizeof(uint16_t);
         return;
     }
@@ -65,7 +88,8 @@ static void add_term(struct extract *extract, struct slice text, uint32_t flags)
 
 static void add_words(struct extract *extract, struct slice text)
 {
-    if (value_of(extract)->count > 0) end_occurrence(extract, begin_occurrence(extract));
+    if (value_of(extract)->count > 0 || value_of(extract)->has_stop_words)
+        end_occurrence(extract, begin_occurrence(extract));
     if (text.size == 0) add_term(extract, text, 0);
     for (struct slice word; extract->failure == NULL && words_next(extract->context, &text, &word);)
         add_term(extract, word, WORDS_UNESCAPE | WORDS_FOLD);
@@ -104,7 +128,7 @@ static bool begin_value(const struct extract *extract)
 static void end_data(const struct extract *extract)
 {
     struct search_value *value = value_of(extract);
-    value->size = (uint32_t)(extract->draft->data.size - value->offset) & 0x3FFFFFFFu;
+    value->size = (uint32_t)(extract->draft->data.size - value->offset) & 0x1FFFFFFFu;
     value->has_data = true;
 }
 

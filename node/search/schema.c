@@ -7,7 +7,6 @@
 
 #define VERSION 1u
 #define PREFIXES_MAX 64u
-#define STOP_WORDS_MAX 1024u
 #define VECTOR_ARGUMENTS_MAX 32u
 #define INDEX_PREFIX_SIZE (sizeof RESERVED_INDEX - 1)
 /* Those of Redis, sorted. */
@@ -223,7 +222,7 @@ static bool parse_stop_words(const struct document_context *context, struct argu
     struct arguments list;
     if (schema->has_own_stop_words)
         return arguments_fail(arguments->error, "STOPWORDS is repeated");
-    if (!arguments_list(arguments, "STOPWORDS", STOP_WORDS_MAX, &list)) return false;
+    if (!arguments_list(arguments, "STOPWORDS", SCHEMA_STOP_WORDS_MAX, &list)) return false;
     struct buf *folded = arena_buf(context->arena);
     schema->has_own_stop_words = true;
     schema->stop_word_count = list.left;
@@ -310,14 +309,20 @@ bool schema_covers(const struct schema *schema, struct slice key)
     return false;
 }
 
-bool schema_is_stop_word(const struct schema *schema, struct slice word)
+bool schema_find_stop_word(const struct schema *schema, struct slice word, uint32_t *number)
 {
+    if (schema->stop_word_count > DEFAULT_STOP_WORD_COUNT) {
+        const struct slice *found = bsearch(&word, schema->stop_words, schema->stop_word_count,
+                                            sizeof word, compare_words);
+        if (found != NULL) *number = (uint32_t)(found - schema->stop_words);
+        return found != NULL;
+    }
+
     /* The linear search compares few bytes, since most words differ in size. */
-    if (schema->stop_word_count > DEFAULT_STOP_WORD_COUNT)
-        return bsearch(&word, schema->stop_words, schema->stop_word_count, sizeof word,
-                       compare_words) != NULL;
     for (uint32_t i = 0; i < schema->stop_word_count; i++) {
-        if (slice_equal_short(schema->stop_words[i], word)) return true;
+        if (!slice_equal_short(schema->stop_words[i], word)) continue;
+        *number = i;
+        return true;
     }
     return false;
 }

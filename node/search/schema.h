@@ -9,6 +9,7 @@
 #include "node/search/vector.h"
 #include "storage/format/space.h"
 
+#define SCHEMA_STOP_WORDS_MAX 1024u
 #define SCHEMA_FIELDS_MAX 255u
 #define SCHEMA_NAME_SIZE_MAX 1024u        /* Of an index, a field or a path. */
 #define SCHEMA_SIZE_MAX (64u * 1024u)     /* Of a stored definition. */
@@ -78,6 +79,7 @@ static inline bool schema_has(const struct schema_field *field, enum schema_flag
 uint32_t schema_find(const struct schema *schema, struct slice name);
 /* True if the index covers @key, given that it has the right type. */
 bool schema_covers(const struct schema *schema, struct slice key);
-bool schema_is_stop_word(const struct schema *schema, struct slice word);
+/* True if @word is a stop word. @number is then its index in schema.stop_words. */
+bool schema_find_stop_word(const struct schema *schema, struct slice word, uint32_t *number);
 
 #endif

@@ -39,7 +39,8 @@ struct search_value {
     uint32_t first, count; /* Its occurrences. */
     /* Its data: the vector, the first number, or the text by which it sorts. */
     uint32_t offset;
-    uint32_t size : 30;
+    uint32_t size : 29;
+    uint32_t has_stop_words : 1; /* A u32 size and a list (stop_words.h) follow its data. */
     uint32_t is_present : 1;
     uint32_t has_data : 1; /* False for long text, which is read from the key when it is needed. */
 };
@@ -143,6 +144,14 @@ static inline struct slice search_data_of(const struct search_document *document
 {
     const struct search_value *value = &document->values[field];
     return slice_of((const uint8_t *)document + document->data_offset + value->offset, value->size);
+}
+static inline struct slice search_stop_words_of(const struct search_document *document,
+                                                uint32_t field)
+{
+    const struct slice data = search_data_of(document, field);
+    const uint8_t *end = data.data + data.size;
+    if (!document->values[field].has_stop_words) return slice_of(end, 0);
+    return slice_of(end + sizeof(uint32_t), get_u32(end));
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */

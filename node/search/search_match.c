@@ -3,6 +3,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "node/search/stop_words.h"
 #include "node/search/words.h"
 
 #define ALL UINT64_MAX /* In place of an estimate: every document is a candidate. */
@@ -140,7 +141,7 @@ static uint64_t estimate_of(const struct search_match *match, uint32_t at)
 {
     const struct search_node *nodes = match->query->nodes;
     if (is_range(nodes[at].kind)) return estimate_range(match, &nodes[at]);
-    if (nodes[at].kind == SEARCH_IGNORED) return 0;
+    if (nodes[at].kind == SEARCH_STOP_WORDS) return 0;
     if (nodes[at].kind < SEARCH_AND) return ALL;
     const uint64_t right = match->steps[at - 1].estimate;
     const uint64_t left = match->steps[nodes[at - 1].first - 1].estimate;
@@ -331,7 +332,11 @@ static uint32_t count_places(struct search_match *match, const struct search_doc
          left--, occurrence++) {
         uint64_t steps = 1;
         if (node->kind == SEARCH_PHRASE) {
-            count += starts_phrase(step, occurrence, left, &steps);
+            if (starts_phrase(step, occurrence, left, &steps)) {
+                steps += stop_words_count(node->stop_words);
+                count += stop_words_match_phrase(search_stop_words_of(document, node->field),
+                                                 node->stop_words, value->count - left);
+            }
         } else if (node->kind != SEARCH_TERMS) {
             steps = STEPS_PER_TERM;
             count += occurrence->term != NULL && is_in_range(node, occurrence->term);
@@ -347,6 +352,18 @@ static uint32_t count_places(struct search_match *match, const struct search_doc
     return count;
 }
 
+static bool has_stop_words(struct search_match *match, const struct search_document *document,
+                           const struct search_node *node)
+{
+    if (!search_has_value(match->eval, document, node->field)) return false;
+    const struct slice text = search_stop_words_of(document, node->field);
+    for (uint64_t first = 0; first < stop_words_count(text); first++) {
+        charge(match, 1 + stop_words_count(node->stop_words));
+        if (stop_words_match_alone(text, node->stop_words, first)) return true;
+    }
+    return false;
+}
+
 static struct search_outcome test_leaf(struct search_match *match,
                                        const struct search_document *document, uint32_t at)
 {
@@ -359,6 +376,9 @@ static struct search_outcome test_leaf(struct search_match *match,
     if (node->kind == SEARCH_MISSING)
         return (struct search_outcome){
             .is_match = !search_has_value(match->eval, document, node->field)};
+    if (node->kind == SEARCH_STOP_WORDS)
+        return (struct search_outcome){.is_match = node->is_negated &&
+                                                   has_stop_words(match, document, node)};
     if (node->kind > SEARCH_INFIX)
         return (struct search_outcome){.is_match = node->kind == SEARCH_ALL};
     const uint32_t count = count_places(match, document, at);

@@ -7,6 +7,7 @@
 
 #include "node/search/search_query_inner.h"
 #include "node/types/score.h"
+#include "storage/base/check.h"
 
 #define GROUP SEARCH_ALL /* On the stack, an opening parenthesis. */
 
@@ -14,6 +15,7 @@
 struct pending {
     enum search_node_kind kind;
     struct search_fields outer; /* Of a group: the text fields to return to. */
+    bool is_condition;          /* The group follows the name of a field. */
 };
 
 struct state {
@@ -140,26 +142,51 @@ bool search_add_leaf(struct search_parser *parser, struct search_node node)
     return add_node(parser, node);
 }
 
+static struct search_node *last_node(const struct search_parser *parser)
+{
+    return node_at(parser, node_count(parser) - 1);
+}
+
+/* Removes the subtree whose root is at @root. Its parent does not exist yet. */
+static void drop_noise(struct search_parser *parser, uint32_t root)
+{
+    CHECK(node_at(parser, root)->is_noise);
+    const uint32_t count = node_count(parser);
+    const uint32_t dropped_count = root + 1 - node_at(parser, root)->first;
+    for (uint32_t at = root + 1; at < count; at++) {
+        struct search_node *moved = node_at(parser, at - dropped_count);
+        *moved = *node_at(parser, at);
+        moved->first -= dropped_count;
+    }
+    parser->nodes->size -= dropped_count * sizeof(struct search_node);
+    document_charge(parser->context, (count - root) / 16);
+}
+
 bool search_add_operator(struct search_parser *parser, enum search_node_kind kind)
 {
     const uint32_t count = node_count(parser);
-    const struct search_node right = *node_at(parser, count - 1);
-    if (kind == SEARCH_NOT || kind == SEARCH_OPTIONAL)
-        return right.kind == SEARCH_IGNORED ||
-               add_node(parser, (struct search_node){.kind = kind, .first = right.first});
-    struct search_node *left = node_at(parser, right.first - 1);
-    if (right.kind != SEARCH_IGNORED && left->kind != SEARCH_IGNORED)
-        return add_node(parser, (struct search_node){.kind = kind, .first = left->first});
-    /* The stop word is a single node. */
-    if (right.kind != SEARCH_IGNORED) {
-        for (uint32_t at = right.first; at < count; at++, left++) {
-            left[0] = left[1];
-            left->first--;
+    const struct search_node *right = last_node(parser);
+    struct search_node node = {.kind = kind, .first = right->first, .is_noise = right->is_noise};
+
+    if (kind == SEARCH_NOT) {
+        for (uint32_t at = node.first; at < count; at++)
+            node_at(parser, at)->is_negated = !node_at(parser, at)->is_negated;
+        document_charge(parser->context, (count - node.first) / 64);
+    } else if (kind != SEARCH_OPTIONAL) {
+        const struct search_node *left = node_at(parser, right->first - 1);
+        if (left->is_noise != right->is_noise) {
+            drop_noise(parser, left->is_noise ? right->first - 1 : count - 1);
+            return true;
         }
+        node.first = left->first;
     }
-    parser->nodes->size -= sizeof right;
-    document_charge(parser->context, (count - right.first) / 16);
-    return true;
+    return add_node(parser, node);
+}
+
+/* The last subtree is the whole condition on a field. Dropping it would widen the filter. */
+static void end_condition(const struct search_parser *parser)
+{
+    last_node(parser)->is_noise = false;
 }
 
 /* ---- operators ------------------------------------------------------------------------------- */
@@ -244,9 +271,14 @@ static bool parse_field(struct state *state, bool *is_complete)
     if (!search_expect(parser, ":")) return false;
     if (search_peek(parser) == '{' || search_peek(parser) == '[') return wrong_kind(parser, field);
     if (search_accept(parser, "-") && !push(state, SEARCH_NOT)) return false;
-    if (!search_accept(parser, "(")) return parse_words(parser, &fields);
+    if (!search_accept(parser, "(")) {
+        if (!parse_words(parser, &fields)) return false;
+        end_condition(parser);
+        return true;
+    }
     *is_complete = false;
     if (!push(state, GROUP)) return false;
+    top_of(state)->is_condition = true;
     state->fields = fields;
     return true;
 }
@@ -339,6 +371,7 @@ static bool parse_suffixes(struct state *state)
             if (!reduce(state, SEARCH_OR)) return false;
             if (top_of(state) == NULL) return search_syntax_error(parser, "no closing parenthesis");
             parser->at++;
+            if (top_of(state)->is_condition) end_condition(parser);
             state->fields = top_of(state)->outer;
             state->stack->size -= sizeof(struct pending);
         } else if (!search_accept(parser, "=>")) {
@@ -381,6 +414,7 @@ bool search_query_parse(const struct document_context *context, const struct sch
                                    .scratch = arena_buf(context->arena),
                                    .terms = arena_buf(context->arena),
                                    .words = arena_buf(context->arena),
+                                   .stop_words = arena_buf(context->arena),
                                    .error = error};
     struct state state = {.parser = &parser, .stack = arena_buf(context->arena)};
     *query = (struct search_query){0};
@@ -397,6 +431,10 @@ bool search_query_parse(const struct document_context *context, const struct sch
     }
     if (!reduce(&state, SEARCH_OR)) return false;
     if (state.stack->size > 0) return search_syntax_error(&parser, ")");
+    if (last_node(&parser)->is_noise) {
+        drop_noise(&parser, node_count(&parser) - 1);
+        if (!search_add_leaf(&parser, (struct search_node){.kind = SEARCH_TERMS})) return false;
+    }
     query->nodes = node_at(&parser, 0);
     query->node_count = node_count(&parser);
     return true;

@@ -22,7 +22,8 @@ enum search_node_kind {
     SEARCH_ALL,
     SEARCH_MISSING,
     SEARCH_RADIUS,
-    SEARCH_IGNORED, /* A stop word. Unless it is the whole filter, which then matches nothing, it is removed. */
+    /* Text without any term. As in Redis it matches nothing, but its negation excludes the documents that have it. */
+    SEARCH_STOP_WORDS,
     /* Operators. */
     SEARCH_NOT,
     SEARCH_OPTIONAL,
@@ -36,10 +37,14 @@ struct search_node {
     uint32_t field;
     const struct slice *terms;
     uint32_t term_count;
+    struct slice stop_words; /* Of a phrase, or of SEARCH_STOP_WORDS (stop_words.h). */
     double weight;
     const float *vector;
     double radius;
     bool yields_distance;
+    bool is_negated; /* It is below an odd number of SEARCH_NOT. */
+    bool
+        is_noise; /* Its subtree has only unquoted stop words, which the parser drops next to other operands. */
 };
 
 struct search_query {

@@ -22,9 +22,10 @@ struct search_parser {
     struct slice text;
     uint64_t at;
     struct buf *nodes;
-    struct buf *scratch; /* For one term. */
-    struct buf *terms;   /* The slices of the current leaf. */
-    struct buf *words;   /* The slices of the current phrase. */
+    struct buf *scratch;    /* For one term. */
+    struct buf *terms;      /* The slices of the current leaf. */
+    struct buf *words;      /* The slices of the current phrase. */
+    struct buf *stop_words; /* Of the current phrase. */
     char *error;
 };
 

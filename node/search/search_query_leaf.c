@@ -2,6 +2,7 @@
 #include <math.h>
 
 #include "node/search/search_query_inner.h"
+#include "node/search/stop_words.h"
 #include "node/types/score.h"
 
 /* A word or tag, in the form that its terms have. */
@@ -64,17 +65,20 @@ static void add_successor(const struct search_parser *parser)
 }
 
 /* Makes a leaf of the terms from the byte offset @begin of parser.terms on, and removes them. */
-static bool add_leaf(struct search_parser *parser, enum search_node_kind kind, uint32_t field,
-                     uint64_t begin)
+static bool add_terms(struct search_parser *parser, struct search_node node, uint64_t begin)
 {
     const struct slice terms = arena_copy(
         parser->context->arena, slice_of(parser->terms->data + begin, parser->terms->size - begin));
     parser->terms->size = begin;
-    return search_add_leaf(
-        parser, (struct search_node){.kind = kind,
-                                     .field = field,
-                                     .terms = (const void *)terms.data,
-                                     .term_count = (uint32_t)(terms.size / sizeof terms)});
+    node.terms = (const void *)terms.data;
+    node.term_count = (uint32_t)(terms.size / sizeof terms);
+    return search_add_leaf(parser, node);
+}
+
+static bool add_leaf(struct search_parser *parser, enum search_node_kind kind, uint32_t field,
+                     uint64_t begin)
+{
+    return add_terms(parser, (struct search_node){.kind = kind, .field = field}, begin);
 }
 
 static bool add_pattern(struct search_parser *parser, uint32_t field, struct pattern pattern)
@@ -104,6 +108,17 @@ static bool read_quoted(struct search_parser *parser, uint8_t quote, struct slic
     return take(parser, quote) || search_syntax_error(parser, "a closing quote");
 }
 
+/* Adds @word to parser.stop_words if it is one. @position counts the other words before it. */
+static bool take_stop_word(const struct search_parser *parser, struct slice word, uint64_t position)
+{
+    uint32_t number = 0;
+    if (!schema_find_stop_word(parser->schema, word, &number)) return false;
+    /* No document has a longer phrase. */
+    if (position <= SEARCH_OCCURRENCES_MAX)
+        stop_words_append(parser->stop_words, (uint32_t)position, number);
+    return true;
+}
+
 /* Splits @text as a document's text is split, and returns the number of @words that are not stop words. */
 static uint32_t split(const struct search_parser *parser, struct slice text, struct slice **words)
 {
@@ -113,7 +128,8 @@ static uint32_t split(const struct search_parser *parser, struct slice text, str
     if (text.size == 0) buf_append(list, &word, sizeof word);
     while (words_next(parser->context, &text, &word)) {
         word = normalize(parser, word, WORDS_UNESCAPE | WORDS_FOLD);
-        if (!schema_is_stop_word(parser->schema, word)) buf_append(list, &word, sizeof word);
+        if (!take_stop_word(parser, word, list->size / sizeof word))
+            buf_append(list, &word, sizeof word);
         document_charge(parser->context, 1);
     }
     *words = (void *)list->data;
@@ -147,7 +163,7 @@ static bool read_unquoted(struct search_parser *parser, struct pattern *pattern,
     const bool is_exact = !pattern->is_open_start && !pattern->is_open_end;
     if (is_parameter) {
         pattern->text = normalize(parser, text, WORDS_FOLD);
-        *count = !is_exact || !schema_is_stop_word(parser->schema, pattern->text);
+        *count = !is_exact || !take_stop_word(parser, pattern->text, 0);
     } else if (is_exact) {
         *count = split(parser, text, words);
     } else {
@@ -159,33 +175,49 @@ static bool read_unquoted(struct search_parser *parser, struct pattern *pattern,
     return true;
 }
 
+static bool add_phrase(struct search_parser *parser, struct search_node node,
+                       const struct slice *words, uint32_t count)
+{
+    node.kind = count > 0 ? SEARCH_PHRASE : SEARCH_STOP_WORDS;
+    if (count == 0) return search_add_leaf(parser, node);
+    for (uint32_t i = 0; i < count; i++) add_term(parser, node.field, words[i]);
+    return add_terms(parser, node, 0);
+}
+
 bool search_parse_text(struct search_parser *parser, const struct search_fields *fields)
 {
-    const struct schema *schema = parser->schema;
-    const uint8_t quote = search_peek(parser);
+    const uint8_t first = search_peek(parser);
+    const bool is_quoted = take(parser, '"') || take(parser, '\'');
     struct pattern pattern = {0};
     struct slice *words = &pattern.text;
     uint32_t count = 1;
-    if (take(parser, '"') || take(parser, '\'')) {
-        if (!read_quoted(parser, quote, &pattern.text)) return false;
+    parser->stop_words->size = 0;
+    if (is_quoted) {
+        if (!read_quoted(parser, first, &pattern.text)) return false;
         count = split(parser, pattern.text, &words);
     } else if (!read_unquoted(parser, &pattern, &words, &count)) {
         return false;
     }
-    if (count == 0) return search_add_leaf(parser, (struct search_node){.kind = SEARCH_IGNORED});
-    pattern.text = words[0];
-    parser->query->has_text = true;
+
+    struct search_node node = {.kind = SEARCH_TERMS,
+                               .is_noise = count == 0 && !is_quoted && first != '$'};
+    if (parser->stop_words->size > 0)
+        node.stop_words = arena_copy(parser->context->arena, buf_slice(parser->stop_words));
+    const bool is_word = count == 1 && node.stop_words.size == 0;
+    if (is_word) pattern.text = words[0];
+    if (count > 0) parser->query->has_text = true;
+
     uint32_t field_count = 0;
-    for (uint32_t field = 0; field < schema->field_count; field++) {
+    for (uint32_t field = 0; field < parser->schema->field_count; field++) {
         if ((fields->bits[field / 64] >> field % 64 & 1) == 0) continue;
-        for (uint32_t i = 0; count > 1 && i < count; i++) add_term(parser, field, words[i]);
-        if (!(count > 1 ? add_leaf(parser, SEARCH_PHRASE, field, 0)
-                        : add_pattern(parser, field, pattern)) ||
-            (field_count++ > 0 && !search_add_operator(parser, SEARCH_OR)))
+        node.field = field;
+        if (!(is_word ? add_pattern(parser, field, pattern)
+                      : add_phrase(parser, node, words, count)))
             return false;
+        if (field_count++ > 0 && !search_add_operator(parser, SEARCH_OR)) return false;
     }
     /* Without a text field, nothing matches. */
-    return field_count > 0 || search_add_leaf(parser, (struct search_node){.kind = SEARCH_TERMS});
+    return field_count > 0 || search_add_leaf(parser, node);
 }
 
 /* ---- tags ------------------------------------------------------------------------------------ */

@@ -96,11 +96,74 @@ TEST(search, words_prefixes_and_phrases)
     EXPECT_TEXT(ask("FT.SEARCH i @u:fox INFIELDS 1 t"), "0");
     EXPECT_TEXT(find("*xes | *rge*"), "2 k2 k3");
     EXPECT_TEXT(find("\"quick brown\""), "1 k1");
-    EXPECT_TEXT(find("\"the brown quick\""), "1 k2");
+    EXPECT_TEXT(find("\"the brown quick\""), "0");
     EXPECT_TEXT(find("the"), "0");
     EXPECT_TEXT(find("the (a | foxes) -the"), "1 k2");
     EXPECT_TEXT(find("\xC3\xA4rger a\\-b"), "1 k3");
     EXPECT_TEXT(find("ismissing(@t) | ismissing(@v)"), "1 k4");
+    fixture_close(&node);
+}
+
+static void open_with_departments(void)
+{
+    static const char *const names[] = {
+        "IT", "HR", "IT support", "HR support", "in the state of the art it", "state art"};
+    open_with_documents();
+    ask("DEL k1 k2 k3 k4");
+    for (uint32_t i = 0; i < sizeof names / sizeof names[0]; i++)
+        ask("HSET k%u n %u t '%s' u staff", 10 + i, i, names[i]);
+}
+
+TEST(search, a_stop_word_never_removes_a_condition)
+{
+    static const char *const conditions[] = {
+        "\"IT\"",        "@t:\"IT\"", "@t:(\"IT\")", "@t:it",
+        "@t:(it)",       "@t:((it))", "@t:(it a)",   "@t:(it|a)",
+        "@t|u:it",       "$p",        "@t:$p",       "@t:($p)",
+        "@t:\"of the\"", "@t:\"!?\"", "-(-@t:it)",   "@t:(staff \"it\")"};
+    open_with_departments();
+    for (size_t i = 0; i < sizeof conditions / sizeof conditions[0]; i++) {
+        for (int dialect = 1; dialect <= 2; dialect++) {
+            EXPECT_TEXT(ask("FT.SEARCH i '%s @n:[0 9]' NOCONTENT PARAMS 2 p IT DIALECT %d",
+                            conditions[i], dialect),
+                        "0");
+            EXPECT_TEXT(ask("FT.SEARCH i '@n:[1 1] | %s' NOCONTENT PARAMS 2 p IT DIALECT %d",
+                            conditions[i], dialect),
+                        "1 k11");
+        }
+    }
+    EXPECT_TEXT(find("@t:(the support)"), "2 k12 k13");
+    EXPECT_TEXT(find("(the a) (hr | -it) of"), "2 k11 k13");
+    EXPECT_TEXT(find("-the"), "0");
+    fixture_close(&node);
+}
+
+TEST(search, a_negated_stop_word_excludes_its_documents)
+{
+    open_with_departments();
+    EXPECT_TEXT(find("-@t:\"IT\""), "3 k11 k13 k15");
+    EXPECT_TEXT(find("@n:[0 2] -@t:(a | it)"), "1 k11");
+    EXPECT_TEXT(find("state -\"of the\""), "1 k15");
+    EXPECT_TEXT(find("state -\"the of\""), "2 k14 k15");
+    EXPECT_TEXT(find("state -@u:it"), "2 k14 k15");
+    fixture_close(&node);
+}
+
+TEST(search, a_phrase_needs_its_stop_words)
+{
+    open_with_departments();
+    EXPECT_TEXT(find("@t:\"IT support\""), "1 k12");
+    EXPECT_TEXT(find("@t:it.support"), "1 k12");
+    EXPECT_TEXT(find("support -@t:\"IT support\""), "1 k13");
+    EXPECT_TEXT(find("\"support it\" | \"a support\" | \"in state\" | \"it staff\""), "0");
+    EXPECT_TEXT(find("\"the state of the art it\""), "1 k14");
+    EXPECT_TEXT(find("\"state of an art\""), "0");
+    EXPECT_TEXT(find("\"state art\""), "2 k14 k15");
+
+    ask("FT.CREATE j ON JSON PREFIX 1 j SCHEMA $.t[*] AS t TEXT");
+    ask("JSON.SET j1 $ '{\"t\":[\"it\",\"support\"]}'");
+    ask("JSON.SET j2 $ '{\"t\":[\"a\",\"it support\"]}'");
+    EXPECT_TEXT(ask("FT.SEARCH j '\"it support\"' NOCONTENT"), "1 j2");
     fixture_close(&node);
 }
 
