@@ -5,7 +5,15 @@
 #ifndef KV_SCRIPTING_LOCK_SCRIPTS_H
 #define KV_SCRIPTING_LOCK_SCRIPTS_H
 
-/* Returns a script with the same effects and reply as the one with the lowercase @sha, or NULL. */
-const char *lock_scripts_find(const char *sha);
+/* Such a script uses only its declared keys. */
+struct lock_script {
+    /* As in those releases, a user who may run GET and this command on all its keys may run the script, even if it
+     * also calls PTTL or EXISTS. NULL: it only reads. */
+    const char *write;
+    const char *text; /* It has the same effects and reply as the original. */
+};
+
+/* @sha is in lowercase. Returns NULL for any other script. */
+const struct lock_script *lock_scripts_find(const char *sha);
 
 #endif

@@ -3,6 +3,8 @@
 
 #include <inttypes.h>
 
+#include "node/commands/access.h"
+#include "node/commands/command.h"
 #include "node/scripting/libraries.h"
 #include "node/scripting/lock_scripts.h"
 #include "node/scripting/scripts.h"
@@ -87,6 +89,32 @@ bool cmd_script_has_no_writes(struct eval *eval)
     return item.has_value && !item.is_packed && declares_no_writes(item.value);
 }
 
+/* @name is GET, DEL, SET or PEXPIRE. */
+static bool permits(const struct eval *eval, const char *name, struct slice key, uint64_t *steps)
+{
+    const struct slice args[] = {slice_text(name), key, slice_text("0")};
+    const struct command *command = command_find(args[0]);
+    const uint32_t count = command_arity_fits(command, 2) ? 2 : 3;
+    return access_check(eval->core->catalog, eval->session->user, eval->selected, command, args,
+                        count, steps)
+               .reason == DENIAL_NONE;
+}
+
+/* See lock_script.write. */
+static bool permits_lock_script(const struct eval *eval, const struct script_call *call)
+{
+    if (eval->session->is_unrestricted) return false;
+    const struct lock_script *lock = lock_scripts_find(call->sha);
+    if (lock == NULL) return false;
+
+    uint64_t steps = 0;
+    for (uint32_t i = 0; i < call->key_count; i++) {
+        if (!permits(eval, "get", call->keys[i], &steps)) return false;
+        if (lock->write != NULL && !permits(eval, lock->write, call->keys[i], &steps)) return false;
+    }
+    return call->key_count > 0;
+}
+
 void cmd_eval(struct eval *eval)
 {
     char sha[SHA1_TEXT_SIZE + 1];
@@ -95,6 +123,7 @@ void cmd_eval(struct eval *eval)
     if (!cmd_script_text_fits(eval, script.text.size)) return;
     if (script.text.size == 0) script.text = slice_text("");
     sha1_text(script.text, sha);
+    script.is_authorized = permits_lock_script(eval, &script.call);
     scripts_use(eval->core, sha);
     eval_script_run(eval, &script);
 }
@@ -106,12 +135,13 @@ void cmd_evalsha(struct eval *eval)
     if (eval_script_resume_job(eval)) return;
     const bool is_sha = read_sha(eval->args[1], sha);
     if (is_sha && !read_call(eval, &script.call)) return;
+    script.is_authorized = is_sha && permits_lock_script(eval, &script.call);
     if (is_sha && (eval_script_is_pending(eval, sha) || scripts_find(eval, sha).exists)) {
         scripts_use(eval->core, sha);
         eval_script_run(eval, &script);
     } else if (is_sha && lock_scripts_find(sha) != NULL) {
         /* It is compiled under its own SHA-1, so that it never shadows the original text. */
-        script.text = slice_text(lock_scripts_find(sha));
+        script.text = slice_text(lock_scripts_find(sha)->text);
         script.is_builtin = true;
         sha1_text(script.text, sha);
         eval_script_run(eval, &script);

@@ -192,7 +192,8 @@ void eval_job_run_part(struct eval *part)
     struct eval_job *state = eval_job_of(part);
     if (state->planner != NULL) {
         if (planner_run_part(part)) return;
-    } else if (part->shard->ownership != NULL && !ownership_admits(part)) {
+    } else if (part->session->kind != SESSION_PARTICIPANT && part->shard->ownership != NULL &&
+               !ownership_admits(part)) {
         job_exit_if_aborted(part->write_set->job->job);
     }
     const struct commandstats_timer timer = commandstats_timer_start(part->core, part->session,

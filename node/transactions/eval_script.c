@@ -203,6 +203,7 @@ static enum script_end execute(struct script_machine *machine, struct eval *eval
     const uint64_t begin = eval->out->size;
     CHECK(script_is_compiled(machine, script->call.sha, is_library(script), &flags));
     if (!admit(eval, run, is_library(script) ? script->flags : flags)) return SCRIPT_DONE;
+    run->is_authorized = script->is_authorized;
     struct script_host host = eval_script_host(run);
     host.keeps_heap = run->write_set != NULL;
     const enum script_end end = script_run(machine, &host, &script->call, eval->out);
@@ -330,7 +331,8 @@ static struct eval_script_job *scripts_of(struct eval_job *state)
     job->shard->jobs.script_count++;
     job->shard->distributed.script_count += state->planner != NULL;
     state->scripts = scripts;
-    job_order_time(job->job);
+    /* A participant runs only lock scripts (operation_run.c), which do not call TIME, and it could not restart. */
+    if (job->session->kind != SESSION_PARTICIPANT) job_order_time(job->job);
     return scripts;
 }
 

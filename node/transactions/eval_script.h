@@ -21,7 +21,9 @@ struct eval_script {
     uint32_t flags; /* A function's flags: enum script_flag. */
     /* Source passed to EVAL, which stores it. Otherwise data is NULL, and the cluster has the source. */
     struct slice text;
-    bool is_builtin; /* The text is not stored (node/scripting/lock_scripts.h). */
+    /* Only for the scripts of node/scripting/lock_scripts.h. */
+    bool is_builtin;    /* The text is a substitute, and is not stored. */
+    bool is_authorized; /* The user may access its declared keys with any of its commands. */
 };
 
 /* The command's function calls this first. True if the script runs as a job, which calls that function again. */

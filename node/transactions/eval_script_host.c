@@ -130,8 +130,9 @@ static bool may_call(struct eval_script_run *run, struct eval *part, uint64_t *s
     if (error != NULL) return eval_error(part, error);
     if (!is_scriptable(part))
         return eval_error(part, "ERR This Redis command is not allowed from script");
-    error = access_check_part(part->core, part->session, part->selected, part->args, part->count,
-                              "lua", steps, text);
+    if (!run->is_authorized)
+        error = access_check_part(part->core, part->session, part->selected, part->args,
+                                  part->count, "lua", steps, text);
     if (error != NULL)
         return eval_errorf(part, "ERR ACL failure in script: %s", strchr(error, ' ') + 1);
     if (run->is_read_only &&

@@ -96,7 +96,7 @@ TEST(atomic, a_limit_that_one_command_exceeds_discards_the_transaction)
     end();
 }
 
-TEST(atomic, a_native_lock_script_reads_each_value_once)
+TEST(atomic, a_lock_script_reads_each_value_once)
 {
     struct buf line = {0};
     begin();

@@ -266,6 +266,8 @@ static void make_keys(void)
 
 static void expect_reply(const char *line, const char *reply, const char *wanted)
 {
+    char *location = strstr(reply, " script: "); /* Of an error in Lua. */
+    if (location != NULL) *location = 0;
     if (strcmp(reply, wanted) != 0) printf("at %s\n", line);
     EXPECT_TEXT(reply, wanted);
 }

@@ -5,6 +5,10 @@
 #include "storage/base/sha1.h"
 
 #define RELEASE "c3f8721cbb97f72bc19e972846bd7aaf91901658"
+#define RELEASE_EACH "e4612211c9f8f51c257e26e056b0a654b3187242"
+#define USUAL_UNLOCK                                                                               \
+    "\"if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) else return " \
+    "0 end\""
 #define EXTEND "a4e8783852e6b949f9ef3a97212805108459a890"
 #define REACQUIRE "1cac51482acf5858da00f6d685d68f886cd6b6b2"
 #define PROLONG "f335028e570b0f7f958d558097d9857b8dd9b09b"
@@ -48,7 +52,9 @@ static void walk(const struct step *steps, size_t count)
     struct fixture f;
     fixture_open(&f);
     for (size_t i = 0; i < count; i++) {
-        const char *got = fixture_say(&f, steps[i].ask);
+        char *got = (char *)fixture_say(&f, steps[i].ask);
+        char *location = strstr(got, " script: "); /* Of an error. */
+        if (location != NULL) memcpy(location, "\r\n", 3);
         if (strcmp(got, steps[i].want) != 0) printf("at %s\n", steps[i].ask);
         EXPECT_TEXT(got, steps[i].want);
     }
@@ -104,7 +110,7 @@ TEST(script, each_does_what_its_library_means)
         {"EVALSHA " EXTEND_ALL " 2 a b other 30000", ":0\r\n"},
         {"EVALSHA " EXTEND_ALL " 2 a b me 30000", ":2\r\n"},
         {"TTL b", ":30\r\n"},
-        {"EVALSHA " RELEASE " 3 a b c me", ":2\r\n"},
+        {"EVALSHA " RELEASE_EACH " 3 a b c me", ":2\r\n"},
         {"EVALSHA " REDSYNC_DELETE " 1 a me", ":-1\r\n"},
         {"EVALSHA " REDSYNC_TOUCH_SET " 1 a me 40000", ":1\r\n"},
         {"TTL a", ":40\r\n"},
@@ -142,6 +148,34 @@ TEST(script, each_does_what_its_library_means)
     walk(steps, sizeof steps / sizeof steps[0]);
 }
 
+TEST(script, a_lock_script_uses_only_the_keys_that_its_text_names)
+{
+    static const struct step steps[] = {
+        {"MSET a me b me c me", "+OK\r\n"},
+        {"EVAL " USUAL_UNLOCK " 2 a c me", ":1\r\n"},
+        {"EVALSHA " REACQUIRE " 2 b c me 5000", ":1\r\n"},
+        {"EVALSHA " RELEASE " 2 b c me", ":1\r\n"},
+        {"EVALSHA " OLD_GO_OBTAIN " 2 d e me 2 5000", "+OK\r\n"},
+        {"EXISTS a b e", ":0\r\n"},
+        {"TTL c", ":-1\r\n"},
+    };
+    walk(steps, sizeof steps / sizeof steps[0]);
+}
+
+TEST(script, a_lock_script_needs_only_get_and_its_write)
+{
+    static const struct step steps[] = {
+        {"ACL SETUSER u on nopass ~* +evalsha +eval (~l +get +set +pexpire)", "+OK\r\n"},
+        {"AUTH u any", "+OK\r\n"},
+        {"EVALSHA " ACQUIRE_ALL " 2 l other me 5000", "-ERR ACL failure in\r\n"},
+        {"EVALSHA " ACQUIRE_ALL " 1 l me 5000", ":1\r\n"},
+        {"EVALSHA " EXTEND " 1 l me 5000 0", ":1\r\n"},
+        {"EVALSHA " RELEASE " 1 l me", "-ERR ACL failure in\r\n"},
+        {"EVAL \"return redis.call('pttl', KEYS[1])\" 1 l", "-ERR ACL failure in\r\n"},
+    };
+    walk(steps, sizeof steps / sizeof steps[0]);
+}
+
 TEST(script, others_are_refused)
 {
     static const struct step steps[] = {
@@ -150,7 +184,8 @@ TEST(script, others_are_refused)
         {"EVALSHA " RELEASE " 2 l", "-ERR Number of keys can't be greater than number of args\r\n"},
         {"EVALSHA " RELEASE " -1 l", "-ERR Number of keys can't be negative\r\n"},
         {"EVALSHA " RELEASE " x l", "-ERR value is not an integer or out of range\r\n"},
-        {"EVALSHA " RELEASE " 1 l", "-ERR wrong number of keys or arguments for this script\r\n"},
+        {"EVALSHA " RELEASE " 1 l", ":0\r\n"},
+        {"SET l me", "+OK\r\n"},
         {"EVALSHA " REACQUIRE " 1 l me x", "-ERR value is not an integer or out of range\r\n"},
         {"EVALSHA_RO " RELEASE " 1 l me",
          "-ERR Write commands are not allowed from read-only scripts.\r\n"},
