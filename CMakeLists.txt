@@ -60,6 +60,11 @@ add_custom_command(OUTPUT page_files.c DEPENDS ${page_files} deploy/cmake/page.c
   COMMAND ${CMAKE_COMMAND} "-DFILES=${page_files}" -DOUT=page_files.c -P ${PROJECT_SOURCE_DIR}/deploy/cmake/page.cmake)
 list(APPEND core_sources ${PROJECT_BINARY_DIR}/page_files.c)
 
+# The output commit.always is never created, so every build checks the commit.
+add_custom_command(OUTPUT commit.c commit.always VERBATIM COMMENT "Checking the commit"
+  COMMAND ${CMAKE_COMMAND} -DTOP=${PROJECT_SOURCE_DIR} -DOUT=commit.c -P ${PROJECT_SOURCE_DIR}/deploy/cmake/commit.cmake)
+list(APPEND core_sources ${PROJECT_BINARY_DIR}/commit.c)
+
 # Checksums take twenty times as long without the optimizer.
 set_property(SOURCE storage/base/hash.c storage/base/hash_wide.c APPEND PROPERTY COMPILE_OPTIONS -O2)
 # Fused multiply-add rounds differently, and all nodes must compute the same distances.

@@ -4,6 +4,8 @@ WORKDIR /src
 COPY deploy/deps deploy/deps
 RUN deploy/deps
 COPY . .
+# The context has no git history: --build-arg KV_COMMIT=$(git rev-parse --short=12 HEAD)
+ARG KV_COMMIT
 RUN cmake --preset release -DKV_TESTS=OFF \
     && cmake --build --preset release --target kvnode kvctl \
     && deploy/rootfs build/release/bin /image \

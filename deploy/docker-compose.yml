@@ -34,6 +34,7 @@ services:
     build:
       context: ..
       dockerfile: deploy/Dockerfile
+      args: [KV_COMMIT]
     environment:
       <<: *environment
       KVNODE_NAME: node1

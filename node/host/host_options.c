@@ -339,7 +339,8 @@ void host_options_print(enum host_action wish)
     struct buf page = {0};
     if (wish == HOST_ACTION_HELP) print_usage();
     if (wish == HOST_ACTION_VERSION) {
-        printf("kvnode %s (answers as Redis %s)\n", KV_VERSION, KV_REDIS_VERSION);
+        printf("kvnode %s (answers as Redis %s) commit %s\n", KV_VERSION, KV_REDIS_VERSION,
+               version_commit);
     }
     if (wish == HOST_ACTION_COMMANDS) manual_page(&page);
     if (wish == HOST_ACTION_METRICS) metrics_page(&page);

@@ -6,6 +6,9 @@
 
 #define KV_REDIS_VERSION "7.4.7"
 
+/* The commit that this build is from, with "-dirty" if it has changes, or "unknown". KV_VERSION comes from client/kv.h. */
+extern const char version_commit[];
+
 /* The modules whose commands are built in, and the versions whose replies they follow. Clients check for these before
  * they use JSON.* or FT.*. */
 #define KV_MODULES(X) X("ReJSON", 20800) X("search", 21000)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The defaults that the documents and kvnode.conf name are those of kvnode. tests/tidy.py checks the rest."""
+"""The version and defaults that the documents and kvnode.conf name are those of kvnode. tests/tidy.py checks the rest."""
 
 import os
 import re
@@ -37,6 +37,30 @@ def defaults():
         elif name and line.startswith(" " * 20):
             texts[name] += " " + line.strip()
     return {name: re.search(r"default: (.*)$", text).group(1) for name, text in texts.items() if "default: " in text}
+
+
+class Version(unittest.TestCase):
+    def setUp(self):
+        self.version, *self.released = re.findall(r"(?m)^## (\S+)", read("CHANGELOG.md"))
+
+    def test_the_changelog_begins_with_a_new_version(self):
+        numbers = [tuple(map(int, version.split("."))) for version in (self.version, *self.released)]
+        self.assertEqual(sorted(set(numbers), reverse=True), numbers)
+
+    def test_the_header_and_the_chart_have_that_version(self):
+        self.assertEqual(self.version.split("."), re.findall(r"#define KV_VERSION_\w+ (\d+)", read("client/kv.h")))
+        self.assertEqual([self.version] * 2, re.findall(r"(?m)^(?:appV|v)ersion: (.*)", read("deploy/helm/Chart.yaml")))
+
+    def test_the_programs_report_it_with_their_commit(self):
+        with harness.Cluster(1) as cluster:
+            info = dict(re.findall(r"(\w+):(\S+)", cluster.nodes[0].call("INFO", "server").decode()))
+        self.assertEqual(self.version, info["flashkv_version"])
+        commit = info["flashkv_git_sha1"]
+        for program in "kvnode", "kvctl":
+            words = subprocess.check_output([os.path.join(harness.BIN, program), "--version"], text=True).split()
+            self.assertEqual([program, self.version, "commit", commit], words[:2] + words[-2:])
+        if os.path.exists(os.path.join(harness.TOP, ".git")):
+            subprocess.run(["git", "cat-file", "-e", commit.removesuffix("-dirty")], cwd=harness.TOP, check=True)
 
 
 class Documents(unittest.TestCase):

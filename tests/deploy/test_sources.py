@@ -36,7 +36,11 @@ class Archive(unittest.TestCase):
         done = self.package(has_git)
         self.assertEqual(0, done.returncode, done.stderr)
         with tarfile.open(done.stdout.strip()) as file:
-            return {name.partition("/")[2] for name in file.getnames()}
+            members = {member.name.partition("/")[2]: member for member in file}
+            if has_git:
+                commit = file.extractfile(members.pop("COMMIT")).read().decode()
+                self.assertEqual(checkout.git(self.top, "rev-parse", "HEAD")[:12], commit[:12])
+            return set(members)
 
     def test_what_people_leave_in_a_checkout_stays_out(self):
         litter = checkout.litter(self.top)

@@ -86,6 +86,8 @@ static const struct metric server[] = {
     {TEXT(.info = "redis_version", .text = KV_REDIS_VERSION,
           .help = "Redis version that the node is compatible with.")},
     {TEXT(.info = "flashkv_version", .text = KV_VERSION, .help = "FlashKV version.")},
+    {TEXT(.info = "flashkv_git_sha1", .text = version_commit,
+          .help = "Commit that the node was built from.")},
     {TEXT(.info = "redis_mode", NODE(mode),
           .help = "`cluster` on the `cluster-client` listener, otherwise `standalone`.")},
     {TEXT(.info = "os", .text = "Linux",
