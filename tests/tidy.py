@@ -22,6 +22,10 @@ FUNCTION_LINES_MAX = 70
 COLUMNS_MAX = 100
 COMMENT_COLUMNS_MAX = 120
 
+# These look up the names of requests that a node has generated or already dispatched.
+TRUSTED_LOOKUPS = ("node/commands/command.c", "node/commands/command.h", "node/commands/call.c", "node/commands/audited.c",
+                   "node/core_dispatch.c", "node/global/global_change.c", "node/router/router_queue.c",
+                   "node/transactions/operation_run.c", "node/transactions/participant.c")
 # These look up the subcommands of a command, and its origin for the manual.
 NAME_COMPARERS = ("node/commands/subcommand.c", "node/commands/manual.c")
 
@@ -279,6 +283,8 @@ class Tidy:
             if (deterministic and path not in NAME_COMPARERS
                     and re.search(r"\b(strn?cmp|manual_lists|slice_equal\w*)\(.*command->name\b", line)):
                 self.problem(path, number, "command", "do not classify a command by its name: use a column of commands.def")
+            if deterministic and path not in TRUSTED_LOOKUPS and "command_find_trusted" in line:
+                self.problem(path, number, "command", "a client's bytes must not name an internal command: use command_find()")
             if re.search(r"\bgoto\s+(?!cleanup\b)", line):
                 self.problem(path, number, "goto", "goto only to cleanup")
             if re.match(r"\s*#\s*if(def|ndef)?\b.*\bTEST", line):
@@ -382,6 +388,7 @@ CLEAN = {
 LONG = "    x++;\n" * (FUNCTION_LINES_MAX + 1)
 PLANTED = [
     ("size", "storage/log.c", "int x;\n" * (SOURCE_LINES_MAX + 1)),
+    ("command", "node/core.c", "void *x = command_find_trusted(name);\n"),
     ("command", "node/core.c", 'int x = strcmp(call->command->name, "get");\n'),
     ("size", "storage/log.h", "#ifndef KV_STORAGE_LOG_H\n#define KV_STORAGE_LOG_H\n" + "int x;\n" * HEADER_LINES_MAX + "#endif\n"),
     ("width", "storage/log.c", "/* " + "x" * 120 + " */\n"),

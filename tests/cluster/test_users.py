@@ -85,7 +85,6 @@ class Users(unittest.TestCase):
                 ways = {"multi": [("MULTI",), command, ("EXEC",)],
                         "txn": [("KV.TXN", "ELSE", 1, len(command), *command)],
                         "once": [("KV.ONCE", f"{node.name}{number}", 1, *command)],
-                        "spelled": [("\r\nexec.w", "", 0, len(command), *command)],
                         "direct": [command]}
                 with self.connect(node) as client:
                     for way, commands in ways.items():
@@ -127,7 +126,8 @@ class Users(unittest.TestCase):
             self.assertEqual("NOPERM", code(ask(client, *command)))
         self.assertEqual([b"mine.1"], client.call("PUBSUB", "CHANNELS"))
         client.pipeline([("MULTI",), ("PING",), ("EXEC",)])
-        client.send("\r\npublish", "theirs", "x", "mine." + "x" * 5000, "x", "mine.1", "first")
+        self.assertEqual("ERR", code(ask(client, "\r\npublish", "theirs", "x")))
+        client.call("PUBLISH", "mine.1", "first")
         self.assertEqual([b"mine.1", b"first"], listener.read()[1:])
         self.assertEqual(1, client.call("PSUBSCRIBE", "mine.*")[2])
         self.assertEqual(2, client.call("SUBSCRIBE", "+switch-master")[2])
@@ -279,7 +279,7 @@ class Users(unittest.TestCase):
         for rule in ("+nosuch", "+@nosuch", "%X~a", "~a b", "#abc", "<other", "(+get", "word", ">" + "x" * 1025, "~" + "x" * 1025):
             self.assertEqual("ERR", code(ask(self.admin, "ACL", "SETUSER", "app", "+get", rule)), rule)
         self.assertEqual("ERR", code(ask(self.admin, "ACL", "DELUSER", "app", "default")))
-        self.assertEqual("NOPERM", code(ask(self.connect(self.follower), "\r\nacl", "setuser", "app", "+@all")))
+        self.assertEqual("ERR", code(ask(self.connect(self.follower), "\r\nacl", "setuser", "app", "+@all")))
         self.assertEqual(before, self.admin.call("ACL", "LIST"))
 
 

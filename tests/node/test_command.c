@@ -1,7 +1,7 @@
 #include "node/commands/command.h"
-#include "node/commands/txn.h"
 #include "storage/base/check.h"
 
+#include "node/commands/catalog.h"
 #include "tests/test.h"
 
 TEST(command, rows_are_in_the_order_of_their_names)
@@ -87,14 +87,22 @@ TEST(command, the_last_one_is_found_again_and_only_it)
     EXPECT_TRUE(command_find_again(slice_text("setex"), set) == command_find(slice_text("setex")));
     EXPECT_TRUE(command_find_again(slice_text("se"), set) == NULL);
     EXPECT_TRUE(command_find_again(slice_text(""), set) == NULL);
-    /* Between nodes there are some that nobody else can name, whatever was asked before. */
-    const struct command *hidden = command_find(slice_text(TXN_EXEC_WRITE));
-    CHECK(hidden != NULL);
-    EXPECT_TRUE(command_find_again(slice_text(TXN_EXEC_WRITE), hidden) == hidden);
-    char other_case[32] = "";
-    for (uint32_t i = 0; TXN_EXEC_WRITE[i] != 0; i++) {
-        const char letter = TXN_EXEC_WRITE[i];
-        other_case[i] = (char)(letter >= 'a' && letter <= 'z' ? letter - 32 : letter);
+}
+
+TEST(command, no_name_or_rule_of_a_client_reaches_an_internal_command)
+{
+    static struct catalog catalog;
+    catalog_init(&catalog);
+    struct user *user = rules_read(&catalog.words, slice_text("u"), slice_text(RULES_OPEN));
+    for (uint32_t i = 0; i < command_count_all(); i++) {
+        const struct command *command = command_at(0) + i;
+        const struct slice name = slice_text(command->name);
+        const bool is_public = !traits_is_internal(command);
+        EXPECT_TRUE(command_find_trusted(name) == command);
+        EXPECT_EQ(command_find(name) != NULL, is_public);
+        EXPECT_EQ(command_find_again(name, command) != NULL, is_public);
+        EXPECT_EQ(user_has_command(user->selectors, i), is_public);
     }
-    EXPECT_TRUE(command_find_again(slice_text(other_case), hidden) == NULL);
+    EXPECT_TRUE(command_find_trusted(slice_text("\r\nEXEC.W")) == NULL);
+    user_destroy(user);
 }

@@ -239,7 +239,10 @@ TEST(databases, a_transaction_may_select_what_its_user_may_and_no_other)
     EXPECT_TEXT(fixture_say(&alone, "acl setuser u on nopass ~* +@all -select +select|0"),
                 "+OK\r\n");
     EXPECT_TEXT(fixture_say_as(&alone, 1, "auth u any"), "+OK\r\n");
-    EXPECT_TRUE(strstr(fixture_ask_args(&alone, 1, 8, spelt), "NOPERM") != NULL);
+    struct buf request = {0};
+    resp_put_command(&request, spelt, 8);
+    session_unread(fixture_client(&alone, 1)->session, &request);
+    EXPECT_TRUE(strstr(fixture_ask(&alone, 1, "", 0), "NOPERM") != NULL);
     EXPECT_TEXT(fixture_say(&alone, "acl setuser u -select +select|2"), "+OK\r\n");
     EXPECT_TRUE(strstr(fixture_say_as(&alone, 1, "multi\r\nselect 2\r\nget k\r\nexec"), "secret") !=
                 NULL);

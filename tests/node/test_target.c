@@ -32,7 +32,7 @@ static struct target target(const char *line)
         args[call.count] = slice_of(line, strcspn(line, " "));
         line += args[call.count++].size;
     } while (*line++ != 0);
-    call.command = command_find(args[0]);
+    call.command = command_find_trusted(args[0]);
     return target_of(plain_router(), &session, &call);
 }
 

@@ -468,10 +468,31 @@ TEST(txn, the_internal_command_is_checked)
             count++;
         }
         resp_put_command(&text, args, count);
-        EXPECT_TEXT(fixture_ask(&f, 0, text.data, text.size), "-ERR malformed transaction\r\n");
-        buf_close(&text);
+        EXPECT_TRUE(strstr(fixture_ask(&f, 0, text.data, text.size), "unknown command") != NULL);
+        session_unread(fixture_client(&f, 0)->session, &text);
+        EXPECT_TEXT(fixture_ask(&f, 0, "", 0), "-ERR malformed transaction\r\n");
     }
     EXPECT_TEXT(fixture_say(&f, "DBSIZE"), ":0\r\n");
+    fixture_close(&f);
+}
+
+/* The user may have lost a channel since EXEC. */
+TEST(txn, each_message_is_checked_when_it_is_published)
+{
+    const struct slice args[] = {slice_text(TXN_PUBLISH), slice_text("theirs"), slice_text("x"),
+                                 slice_text("mine"), slice_text("y")};
+    struct buf request = {0};
+    struct fixture f;
+    fixture_open(&f);
+    (void)fixture_say_as(&f, 1, "SUBSCRIBE theirs mine");
+    (void)fixture_got(&f, 1);
+    EXPECT_TEXT(fixture_say(&f, "ACL SETUSER u on nopass &mine +@all\r\nAUTH u any"),
+                "+OK\r\n+OK\r\n");
+    EXPECT_TEXT(fixture_say(&f, "MULTI\r\nPING\r\nEXEC"), "+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n");
+    resp_put_command(&request, args, 5);
+    session_unread(fixture_client(&f, 0)->session, &request);
+    EXPECT_TEXT(fixture_say(&f, "PING"), "+PONG\r\n");
+    EXPECT_TEXT(fixture_got_flat(&f, 1), "*3 $7 message $4 mine $1 y ");
     fixture_close(&f);
 }
 

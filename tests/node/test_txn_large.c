@@ -439,8 +439,8 @@ TEST(txn_large, the_upload_of_an_earlier_transaction_is_not_executed)
                                  slice_text(TXN_UPLOAD),     slice_text("0"), slice_text("30"),
                                  slice_text(parts)};
     resp_put_command(&text, args, 7);
-    say_bytes(&trio, 1, text.data, text.size);
-    buf_close(&text);
+    say(&trio, 1, "");
+    session_unread(trio.members[1].client.session, &text);
     trio_run(&trio, 20);
     queue_on(&trio, 1);
     const struct upload *upload = trio.members[0].core->shard->jobs.uploads;
@@ -513,8 +513,8 @@ TEST(txn_large, a_malformed_upload_is_refused)
         args[3] = slice_text(TXN_STAGED);
         resp_put_command(&text, args, 4);
         resp_put_command(&text, args, 4);
-        say_bytes(&trio, 1, text.data, text.size);
-        buf_close(&text);
+        say(&trio, 1, "");
+        session_unread(trio.members[1].client.session, &text);
         trio_run(&trio, 100);
         EXPECT_TEXT(heard(&trio, 1),
                     "+OK\r\n-ERR malformed transaction\r\n-" TXN_MISSING_TEXT "\r\n");

@@ -8,7 +8,7 @@
 
 static enum where where(const char *name, struct where_state state)
 {
-    return where_runs(command_find(slice_text(name)), &state);
+    return where_runs(command_find_trusted(slice_text(name)), &state);
 }
 
 static const struct where_state leader = {.leads = true};
