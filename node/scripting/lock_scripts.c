@@ -112,7 +112,7 @@ static const struct lock_script acquire_by_prefix = {"set", PROLOGUE
 static const struct lock_script acquire_all_by_prefix = {"set", PROLOGUE
     HAS_PREFIX
     "local args = {} "
-    "for i = 1, #KEYS do args[2 * i - 1], args[2 * i] = KEYS[i], token end "
+    "for i = 1, #KEYS do args[#args + 1] = KEYS[i] args[#args + 1] = token end "
     "if call('msetnx', unpack(args)) == 0 then "
     "  for i = 1, #KEYS do if not has_prefix(KEYS[i]) then return false end end "
     "  call('mset', unpack(args)) "

@@ -1,8 +1,8 @@
 /* stop_words.h - where a text has stop words.
  *
- * Stop words are not terms: they have no postings and no score. But the phrase "IT support" must not match "HR support",
- * so documents and phrases list their stop words in text order. An entry is a u32 with the number of occurrences
- * (search_index.h) before the word, and the word's number in the schema. */
+ * Stop words are not terms: they have no postings and no score. But the phrase "IT support" must not match
+ * "HR support", so documents and phrases list their stop words in text order. An entry is a u32 with the number of
+ * occurrences (search_index.h) before the word, and the word's number in the schema. */
 #ifndef KV_SEARCH_STOP_WORDS_H
 #define KV_SEARCH_STOP_WORDS_H
 

@@ -6,7 +6,7 @@
 
 #define KV_REDIS_VERSION "7.4.7"
 
-/* The commit that this build is from, with "-dirty" if it has changes, or "unknown". KV_VERSION comes from client/kv.h. */
+/* The commit that this build is from, with "-dirty" if it has changes, or "unknown". */
 extern const char version_commit[];
 
 /* The modules whose commands are built in, and the versions whose replies they follow. Clients check for these before
