@@ -49,8 +49,9 @@ struct ctl_args {
         struct kv_bytes value;
     } given[CTL_WORDS_MAX];
     size_t given_count;
-    const char *database; /* The value of --db after the command's name, or NULL. */
-    const char *nodes;    /* The same for --nodes. */
+    const char *database;   /* The value of --db after the command's name, or NULL. */
+    const char *nodes;      /* The same for --nodes. */
+    const char *overridden; /* One of these two options that has several values there, or NULL. */
 };
 
 struct ctl_command {

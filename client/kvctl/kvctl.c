@@ -1,6 +1,7 @@
 /* kvctl - the admin CLI: reads the command line, finds the command in its table and runs it. */
 #include "client/kvctl/ctl_complete.h"
 
+#include <ctype.h>
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
@@ -154,9 +155,9 @@ static const struct ctl_command commands[] = {
 /* What follows an option, and what it means to repeat the option with another value. */
 enum value {
     VALUE_NONE,
-    VALUE_ONE,   /* A second value is rejected. */
+    VALUE_ONE,   /* The last value applies. */
     VALUE_SET,   /* The command reads all values with ctl_next_value(). */
-    VALUE_LIST,  /* The values are joined with commas. */
+    VALUE_LIST,  /* The values are joined with commas, unless two name the same item. */
     VALUE_PAIRS, /* VALUE_LIST for SHARD:REVISION pairs, otherwise VALUE_ONE. */
     VALUE_KEYS,  /* The values are joined with CTL_KEY_SEPARATOR. */
 };
@@ -362,21 +363,22 @@ static enum value value_of(size_t option, const char *command)
 }
 
 /* The values are not shown: they may contain a password. */
-static enum ctl_exit complain_of_repeat(const struct ctl *ctl, const char *name)
+static void warn_of_repeat(const struct ctl *ctl, const char *name)
 {
-    return ctl_complain(ctl, CTL_USAGE, "usage",
-                        "%s is given twice with different values; give it once", name);
+    ctl_note(ctl, &(struct ctl_progress){0},
+             "warning: %s is given more than once; the last value applies", name);
 }
 
 /* A later global option overrides an earlier one, because wrapper scripts put their defaults before the command. For
  * the same reason --nodes does not accumulate, which could mix two clusters. After the command's name no wrapper is
- * involved, so a second database or cluster is a mistake. */
+ * involved, so a second database or cluster may be a mistake. */
 static enum ctl_exit take_global(struct ctl *ctl, struct ctl_args *args, const char *name,
                                  const char *value)
 {
     if (args->count > 0 && (is_database(name) || strcasecmp(name, "--nodes") == 0)) {
         const char **earlier = is_database(name) ? &args->database : &args->nodes;
-        if (*earlier != NULL && strcmp(*earlier, value) != 0) return complain_of_repeat(ctl, name);
+        if (*earlier != NULL && strcmp(*earlier, value) != 0)
+            args->overridden = is_database(name) ? "--db" : "--nodes";
         *earlier = value;
     }
     return set_global(ctl, name, value);
@@ -408,6 +410,8 @@ static enum ctl_exit take_option(struct ctl *ctl, struct ctl_args *args,
         return ctl_complain(ctl, CTL_USAGE, "usage", "%s takes no value", name);
     }
     if (global) return take_global(ctl, args, name, value.data);
+
+    args->options[option] = value;
     struct kv_bytes earlier;
     for (size_t i = 0; ctl_next_value(args, (enum ctl_option)option, &i, &earlier);) {
         if (slice_equal(slice_of(earlier.data, earlier.size), slice_of(value.data, value.size)))
@@ -416,7 +420,6 @@ static enum ctl_exit take_option(struct ctl *ctl, struct ctl_args *args,
     if (args->given_count == CTL_WORDS_MAX)
         return ctl_complain(ctl, CTL_USAGE, "usage", "more than %u options", CTL_WORDS_MAX);
     args->given[args->given_count++] = (struct ctl_given){(enum ctl_option)option, value};
-    args->options[option] = value;
     return CTL_DONE;
 }
 
@@ -492,25 +495,71 @@ static enum ctl_exit check_args(const struct ctl *ctl, const struct ctl_command 
                         command->usage);
 }
 
-/* Rejects or joins the different values of a repeated option. @joined keeps the result. */
-static enum ctl_exit join_values(const struct ctl *ctl, const struct ctl_command *command,
-                                 struct ctl_args *args, enum ctl_option option, struct buf *joined)
+static bool is_same_until(const char *a, const char *b, const char *ends)
+{
+    return slice_equal(slice_of(a, strcspn(a, ends)), slice_of(b, strcspn(b, ends)));
+}
+
+/* Whether two items of a comma-separated @list name the same member or shard. Equal revisions do not conflict. */
+static bool has_conflict(const char *list, enum value kind)
+{
+    for (const char *item = list; item != NULL; item = strchr(item, ',')) {
+        item += strspn(item, ", ");
+        for (const char *other = strchr(item, ','); other != NULL; other = strchr(other, ',')) {
+            other += strspn(other, ", ");
+            if (kind == VALUE_PAIRS && is_same_until(item, other, ",")) continue;
+            if (is_same_until(item, other, ",:= ")) return true;
+        }
+    }
+    return false;
+}
+
+/* Joins the different values of a repeated option, or leaves the last if they conflict. @joined keeps the result. */
+static void join_values(const struct ctl *ctl, const struct ctl_command *command,
+                        struct ctl_args *args, enum ctl_option option, struct buf *joined)
 {
     const enum value kind = value_of(option, command->name);
     bool is_single = kind <= VALUE_ONE;
     size_t count = 0;
     struct kv_bytes value;
-    if (kind == VALUE_SET) return CTL_DONE;
+    if (kind == VALUE_SET) return;
+
     for (size_t at = 0; ctl_next_value(args, option, &at, &value); count++) {
         if (kind == VALUE_PAIRS && strchr(value.data, ':') == NULL) is_single = true;
         if (count > 0) buf_text(joined, kind == VALUE_KEYS ? CTL_KEY_SEPARATOR : ",");
         buf_append(joined, value.data, value.size);
     }
-    if (count < 2) return CTL_DONE;
-    if (is_single) return complain_of_repeat(ctl, options[option].name);
+    if (count < 2) return;
+
     buf_u8(joined, 0);
-    args->options[option] = kv_bytes_of(joined->data, joined->size - 1);
-    return CTL_DONE;
+    if (is_single || (kind != VALUE_KEYS && has_conflict((const char *)joined->data, kind))) {
+        warn_of_repeat(ctl, options[option].name);
+    } else {
+        args->options[option] = kv_bytes_of(joined->data, joined->size - 1);
+    }
+}
+
+/* input_period_ms() rejects the unit M, which other tools read as months. These options have accepted it as minutes
+ * since release 0.3, so it is replaced with a warning. @copy keeps the result. */
+static void accept_minutes(const struct ctl *ctl, struct ctl_args *args, enum ctl_option option,
+                           struct buf *copy)
+{
+    const struct kv_bytes value = args->options[option];
+    if (option != CTL_KEEP && option != CTL_AT && option != CTL_SNAPSHOT_INTERVAL) return;
+    if (value.size == 0) return;
+
+    copy->size = 0;
+    buf_append(copy, value.data, value.size);
+    buf_u8(copy, 0);
+    for (uint8_t *at = copy->data + 1; *at != 0; at++) {
+        if (*at == 'M' && !isalpha(at[-1]) && !isalpha(at[1])) *at = 'm';
+    }
+    if (memcmp(copy->data, value.data, value.size) == 0) return;
+
+    args->options[option] = kv_bytes_of(copy->data, value.size);
+    ctl_note(ctl, &(struct ctl_progress){0},
+             "warning: M in %s means minutes; write m for minutes, or mo for months",
+             options[option].name);
 }
 
 /* ---- running --------------------------------------------------------------------------------- */
@@ -623,9 +672,15 @@ static enum ctl_exit run_command(struct ctl *ctl, struct ctl_args *args,
     args->count -= taken;
     memmove(args->words, args->words + taken, args->count * sizeof args->words[0]);
     enum ctl_exit exit = check_args(ctl, command, args);
-    for (enum ctl_option i = 0; i < CTL_OPTION_COUNT && exit == CTL_DONE; i++)
-        exit = join_values(ctl, command, args, i, &joined[i]);
-    if (exit == CTL_DONE && !command->offline) exit = ctl_connect(ctl);
+    if (exit != CTL_DONE) return exit;
+
+    if (args->overridden != NULL) warn_of_repeat(ctl, args->overridden);
+    for (enum ctl_option i = 0; i < CTL_OPTION_COUNT; i++) {
+        join_values(ctl, command, args, i, &joined[i]);
+        accept_minutes(ctl, args, i, &joined[i]);
+    }
+
+    if (!command->offline) exit = ctl_connect(ctl);
     if (exit != CTL_DONE) return exit;
     return makes_change(command, args) ? run_change(ctl, command, args)
                                        : execute(ctl, command, args);

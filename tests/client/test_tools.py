@@ -48,23 +48,26 @@ class Kvctl(unittest.TestCase):
             for path in files[:2]:
                 self.ctl(cluster, "backup", "verify", backup, "--identity", path, "--identity", files[2])
             self.assertNotEqual(DONE, cluster.kvctl("backup", "verify", backup, "--identity", files[2]).returncode)
-            done = self.ctl(cluster, "backup", "restore", backup, "--data", os.path.join(folder, "data"), "--name", "a",
-                            "--cluster", "a=127.0.0.1:1", "--cluster", "a=127.0.0.1:2", code=USAGE)
-            self.assertIn("its name occurs twice", done.stderr)
-            for keep in "6M", "3600":
-                done = self.ctl(cluster, "backup", "stream", f"file://{folder}/archive", "--keep", keep, code=USAGE)
-                self.assertIn("6mo", done.stderr)
+            for name, second, is_joined in (("joined", "b=127.0.0.1:2", True), ("replaced", "a=127.0.0.1:2", False)):
+                done = self.ctl(cluster, "backup", "restore", backup, "--identity", files[0], "--data", os.path.join(folder, name),
+                                "--name", "a", "--cluster", "a=127.0.0.1:1", "--cluster", second)
+                self.assertEqual(is_joined, "the last value applies" not in done.stderr)
+            done = self.ctl(cluster, "backup", "stream", f"file://{folder}/archive", "--keep", "3600", code=USAGE)
+            self.assertIn("6mo", done.stderr)
 
-    def test_second_value_of_an_option_is_rejected(self):
-        nowhere = f"127.0.0.1:{harness.free_port()}"
-        for line in ("set k v --ttl 1s --ttl=1h", "scan --prefix a --prefix b", "--prefix a scan --prefix b",
-                     "get k --rev 1 --rev 2", "import file --rev 0:1 --rev 2", "import file --at 1h --at 2h",
-                     "backup stream file:///dev/null/archive --keep 30d --keep 1h", "del k --db 1 -n 2",
-                     f"del k --nodes {nowhere} --nodes {nowhere},{nowhere}"):
-            done = subprocess.run([os.path.join(harness.BIN, "kvctl"), "--nodes", nowhere, *line.split()],
+    def test_doubtful_options_are_accepted_with_a_warning(self):
+        folder, nowhere = harness.work_directory(), f"127.0.0.1:{harness.free_port()}"
+        repeats = ("set k v --ttl 1s --ttl=1h", "scan --prefix a --prefix b", "--prefix a scan --prefix b",
+                   "get k --rev 1 --rev 2", "import archive --rev 0:1 --rev 2", "import archive --rev 0:1,1:1 --rev 1:2",
+                   "import archive --at 1h --at 2h", "backup stream archive --keep 30d --keep 1h", "del k --db 1 -n 2",
+                   f"del k --nodes {nowhere} --nodes {nowhere},{nowhere}")
+        minutes = ("backup stream archive --keep 30M", "backup stream archive --snapshot-interval 1H30M", "import archive --at 10M")
+        for line in repeats + minutes:
+            words = [f"file://{folder}" if word == "archive" else word for word in line.split()]
+            done = subprocess.run([os.path.join(harness.BIN, "kvctl"), "--nodes", nowhere, *words],
                                   capture_output=True, text=True, timeout=60, check=False)
-            self.assertEqual(USAGE, done.returncode, line)
-            self.assertIn("is given twice", done.stderr)
+            self.assertNotEqual(USAGE, done.returncode, done)
+            self.assertIn("the last value applies" if line in repeats else "means minutes", done.stderr)
 
     def test_data(self):
         with Cluster() as cluster:

@@ -25,24 +25,17 @@ static bool parse_shard_revisions(const char *text, uint64_t *revisions)
 static enum ctl_exit parse_revisions(const struct ctl *ctl, const struct ctl_args *args,
                                      struct source_options *options)
 {
-    bool has_pairs = false;
-    struct kv_bytes value;
-    for (size_t at = 0; ctl_next_value(args, CTL_REV, &at, &value);) {
-        const uint64_t earlier = options->point.revision;
-        const bool is_pairs = strchr(value.data, ':') != NULL;
-        int64_t revision = 0;
-        if (is_pairs ? !parse_shard_revisions(value.data, options->shard_revisions)
-                     : !ctl_number(value, 1, INT64_MAX, &revision))
-            return ctl_complain(ctl, CTL_USAGE, "usage",
-                                "--rev %s: expected a revision, or SHARD:REVISION pairs separated "
-                                "by commas with each shard once, as `kvctl history` prints them",
-                                (const char *)value.data);
-        if (earlier != 0 ? earlier != (uint64_t)revision : has_pairs && !is_pairs)
-            return ctl_complain(ctl, CTL_USAGE, "usage",
-                                "--rev can be repeated only with SHARD:REVISION pairs");
-        has_pairs = is_pairs;
-        options->point.revision = (uint64_t)revision;
-    }
+    const struct kv_bytes value = args->options[CTL_REV];
+    int64_t revision = 0;
+    if (value.data == NULL) return CTL_DONE;
+    if (strchr(value.data, ':') != NULL
+            ? !parse_shard_revisions(value.data, options->shard_revisions)
+            : !ctl_number(value, 1, INT64_MAX, &revision))
+        return ctl_complain(ctl, CTL_USAGE, "usage",
+                            "--rev %s: expected a revision, or SHARD:REVISION pairs separated "
+                            "by commas with each shard once, as `kvctl history` prints them",
+                            (const char *)value.data);
+    options->point.revision = (uint64_t)revision;
     return CTL_DONE;
 }
 
