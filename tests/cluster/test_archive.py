@@ -266,14 +266,12 @@ class Objects(unittest.TestCase):
             for state in json.loads((archive.directory / "states.json").read_text()):
                 archive.check(state)
 
-    def test_an_archive_of_release_0_3_is_continued_and_that_release_rejects_it(self):
+    def test_an_archive_of_release_0_3_stays_readable_by_that_release_until_it_is_converted(self):
         old = os.path.join(harness.TOP, "build/release-0.3/bin/kvctl")
         if not os.path.exists(old):
             self.skipTest("release 0.3 is not built")
         with ShardedCluster(1, 1, **OPTIONS) as cluster, Cluster(1, **OPTIONS) as standby, Archive() as archive:
             counts = {}
-            cluster.run("ADD")
-            cluster.run("SPLIT", "0")
 
             def start_old(target, *words):
                 archive.archivers.append(Archiver([old, *command(target, *words)[1:]], archive.directory / f"{words[0]}.log"))
@@ -284,17 +282,39 @@ class Objects(unittest.TestCase):
                     client.pipeline([("SET", f"{len(counts)}:{number}", 1) for number in range(20)])
                 archiver.stop()
                 counts[archive.list()["cut_time"]] = 20 * (len(counts) + 1)
-            write_and_stop(start_old(cluster, "backup", "stream", archive.url).wait_for())
+
+            def read_with_old(code):
+                for words in (("list",), ("verify",), ("restore", "--data", archive.directory / f"old{code}", "--name", "old")):
+                    done = subprocess.run([old, "backup", words[0], archive.url, *words[1:]], capture_output=True, text=True,
+                                          timeout=PATIENCE, check=False)
+                    self.assertEqual((code, code != 0), (done.returncode, "upgrade kvctl" in done.stderr), done)
+
+            def wait_followed(key):
+                wait_until("the standby has the key", lambda: standby.nodes[0].call("EXISTS", key), PATIENCE)
+
+            start_old(cluster, "backup", "stream", archive.url).wait_for().stop()
             follower = start_old(standby, "import", archive.url, "--follow").wait_for("following changes")
             archiver = archive.stream(cluster).wait_for()
+            cluster.nodes[0].call("SET", "0:0", 1, timeout=PATIENCE)
+            wait_followed("0:0")
+
+            # Each release continues what the other has written, also with shards.
+            cluster.run("ADD")
+            cluster.run("SPLIT", "0")
+            write_and_stop(archiver.wait_for("with 2 shards"))
+            (archive.directory / "backup.log").unlink()
+            write_and_stop(start_old(cluster, "backup", "stream", archive.url).wait_for())
+            write_and_stop(archive.stream(cluster).wait_for())
+            wait_followed("2:19")
+            read_with_old(0)
+
+            archiver = archive.stream(cluster).wait_for()
+            write_and_stop(archive.stream(cluster, "--format", 3).wait_for())
             follower.wait_for("upgrade kvctl")
-            write_and_stop(archiver)
+            write_and_stop(archiver.wait_for("continuing in format 3"))
             archive.verify()
             check_counts(archive, counts)
-            for words in (("list",), ("verify",), ("restore", "--data", archive.directory / "old", "--name", "old")):
-                done = subprocess.run([old, "backup", words[0], archive.url, *words[1:]], capture_output=True, text=True,
-                                      timeout=PATIENCE, check=False)
-                self.assertEqual((1, True), (done.returncode, "upgrade kvctl" in done.stderr), done)
+            read_with_old(1)
 
     def test_the_golden_archive_of_version_3_restores(self):
         with Archive() as archive, tarfile.open(GOLDEN / "v3.tar.gz") as packed:

@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 import unittest
+import unittest.mock
 
 import archived
 import harness
@@ -17,6 +18,7 @@ from archiving import state_of, wipe
 from harness import Cluster, wait_until
 from s3 import FAULTS, S3, error, serve
 from sharding import ShardedCluster
+from test_upgrade import build_release
 
 QUICK_FAULTS = [fault for fault in FAULTS if fault != "stall"]
 
@@ -224,6 +226,21 @@ class ArchiveInS3(unittest.TestCase):
             self.assertLess(resident_mib("VmHWM"), before + 110)
         self.stop()
         self.backup("verify")
+
+    def test_an_archive_of_release_0_3_is_converted_once_the_bucket_rejects_overwrites(self):
+        old = os.path.join(harness.TOP, "build/release-0.3/bin")
+        build_release("release-0.3")
+        with unittest.mock.patch.object(harness, "BIN", old):
+            self.stream()
+            self.stop()
+
+        self.stream()
+        self.wait_for_line("format of release 0.3")
+        self.s3.write_once = True
+        self.write_until("it is converted", lambda: "continuing in format 3" in self.log.read_text())
+        self.stop()
+        self.backup("verify")
+        self.assert_restores(self.data)
 
     def test_a_write_once_bucket_is_archived_to_despite_keep_and_restarts(self):
         self.s3.write_once = True

@@ -229,7 +229,7 @@ enum err archive_put_marker(struct archive *archive, const struct archive_object
     return archive_put(archive, object, slice_text(""), 0, message);
 }
 
-enum err archive_register(struct archive *archive, char *message)
+enum err archive_register(struct archive *archive, bool fences, char *message)
 {
     const struct archive_object markers[] = {
         {.kind = ARCHIVE_CLUSTER, .cluster_id = archive->cluster_id},
@@ -237,7 +237,8 @@ enum err archive_register(struct archive *archive, char *message)
     struct buf payload = {0};
     enum err err = OK;
     /* Every reader starts with the head of shard 0. */
-    for (size_t i = 0; i < (archive->parent_id == 0 ? 2u : 1u) && err == OK; i++) {
+    if (fences) CHECK(archive->parent_id == 0);
+    for (size_t i = 0; i < (fences ? 2u : 1u) && err == OK; i++) {
         err = archive_get(archive, &markers[i], &payload, message);
         if (err != ERR_NOT_FOUND && err != ERR_CORRUPT && payload.size == 0) continue;
         err = archive_put_marker(archive, &markers[i], message);

@@ -74,9 +74,9 @@ enum err archive_put(struct archive *archive, const struct archive_object *objec
 /* Writes an object that has no payload. */
 enum err archive_put_marker(struct archive *archive, const struct archive_object *object,
                             char *message);
-/* Writes the markers that list the history and make release 0.3 reject the archive, unless they exist.
+/* Writes the marker that lists the history and, if @fences, the head that release 0.3 rejects, unless they exist.
  * ERR_EXISTS: the store does not allow replacing the head of release 0.3. */
-enum err archive_register(struct archive *archive, char *message);
+enum err archive_register(struct archive *archive, bool fences, char *message);
 enum err archive_delete(struct archive *archive, const struct archive_object *object,
                         char *message);
 

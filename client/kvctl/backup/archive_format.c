@@ -11,7 +11,6 @@
 #include "storage/format/record.h"
 
 #define MAGIC UINT64_C(0x564948435241564b) /* "KVARCHIV" */
-#define VERSION_SHARDED 2u                 /* The head of a sharded cluster, in release 0.3. */
 #define SHARD "shard-0000"
 #define FIELDS_MAX 7u
 #define FIELD(name) offsetof(struct archive_object, name)
@@ -231,7 +230,7 @@ enum err archive_format_decode(const struct archive_object *object, struct slice
     if (get_u64(bytes.data + 8) != checksum_of(object, bytes)) return ERR_CORRUPT;
     const uint32_t version = get_u32(bytes.data + 16);
     if (version != 1 && version != ARCHIVE_VERSION &&
-        (version != VERSION_SHARDED || object->kind != ARCHIVE_HEAD))
+        (version != ARCHIVE_VERSION_SHARDED || object->kind != ARCHIVE_HEAD))
         return ERR_NEWER;
     const uint32_t size = get_u32(bytes.data + 20);
     if (size > ARCHIVE_PAYLOAD_SIZE_MAX || size > bytes.size * LZ4_RATIO_MAX) return ERR_CORRUPT;

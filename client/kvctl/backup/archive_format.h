@@ -16,6 +16,7 @@
 #define ARCHIVE_PAYLOAD_SIZE_MAX (112u * MIB)
 #define ARCHIVE_PART_SIZE (16u * MIB)
 #define ARCHIVE_VERSION 3u /* Of bundles, cuts and the head marker. Other objects have version 1. */
+#define ARCHIVE_VERSION_SHARDED 2u /* Of the head of a sharded cluster without a journal. */
 #define ARCHIVE_HEARTBEAT_MS                                                                       \
     10000u /* An idle archiver writes to the journal at least this often. */
 #define ARCHIVE_CLUSTERS_PREFIX "clusters/"

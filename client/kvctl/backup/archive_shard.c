@@ -128,7 +128,7 @@ static enum err write_step(struct archive_shard *shard, bool is_urgent, char *me
     struct archiver *archiver = shard->archiver;
     const uint64_t goal = shard->goal_index;
     archiver_lock(archiver);
-    const bool is_direct = shard->records.size >= DIRECT_SIZE ||
+    const bool is_direct = archiver->is_legacy || shard->records.size >= DIRECT_SIZE ||
                            archiver->outbox.size >= OUTBOX_SIZE ||
                            archiver->journal_size >= archiver_journal_size(archiver) + OUTBOX_SIZE;
     /* An object that overtook the outbox would leave a hole after a crash. */
@@ -293,6 +293,19 @@ static enum err check_history(struct archive_shard *shard, const struct archive_
         shard->id.cluster_id);
 }
 
+static enum err choose_format(struct archiver *archiver, struct archive *archive, char *message)
+{
+    bool is_legacy = false;
+    if (archiver->options->converts) return OK;
+    const enum err err = archive_legacy_detect(archive, &is_legacy, message);
+    archiver->is_legacy = is_legacy;
+    if (is_legacy)
+        ctl_note(archiver->ctl, &(struct ctl_progress){0},
+                 "keeping the archive in the format of release 0.3; once every kvctl that reads it "
+                 "is upgraded, add --format 3, which needs fewer requests");
+    return err;
+}
+
 enum err archive_shard_resume(struct archive_shard *shard, char *message)
 {
     struct archiver *archiver = shard->archiver;
@@ -305,7 +318,8 @@ enum err archive_shard_resume(struct archive_shard *shard, char *message)
     err = archive_catalog_load(archive, ARCHIVE_CATALOG_RECENT, &catalog, message);
     if (err == OK && catalog.logs.count == 0 && catalog.from_index > 0)
         err = archive_catalog_load(archive, 0, &catalog, message);
-    if (err == OK && shard->id.id != 0) err = archive_register(archive, message);
+    if (err == OK && shard->id.id != 0) err = archive_register(archive, false, message);
+    if (err == OK && shard->id.id == 0) err = choose_format(archiver, archive, message);
     if (leave_lane(shard, err) == OK) err = check_history(shard, &catalog, message);
     uint64_t index = archive_objects_last_index(&catalog.logs);
     if (index < archive_objects_last_index(&catalog.gaps))

@@ -119,6 +119,41 @@ static void note_written(struct archiver *archiver, uint64_t size)
     archiver->ready.count = 0;
 }
 
+/* Makes release 0.3 reject the archive, because it would miss the journal. */
+static enum err fence(struct archiver *archiver, char *message)
+{
+    const enum err err = archive_register(archiver->archive, true, message);
+    archiver->is_fenced = err == OK;
+    archiver->is_registered = err == OK || err == ERR_EXISTS;
+    if (err != ERR_EXISTS) return err;
+    ctl_note(archiver->ctl, &(struct ctl_progress){0},
+             "warning: the store does not allow replacing the head of release 0.3; upgrade every "
+             "kvctl that reads this archive");
+    return OK;
+}
+
+/* Takes @payload. */
+static enum err write_payload(struct archiver *archiver, struct buf *payload, char *message)
+{
+    struct archive *archive = archiver->archive;
+    if (archiver->is_legacy) {
+        const enum err err = archive_legacy_append(archive, &archiver->legacy, buf_slice(payload),
+                                                   message);
+        if (err != ERR_EXISTS) {
+            buf_close(payload);
+            return err;
+        }
+        archiver->is_legacy = false;
+        ctl_note(archiver->ctl, &(struct ctl_progress){0},
+                 "continuing in format 3: another archiver has converted the archive, or the store "
+                 "does not allow overwrites");
+    }
+
+    /* The journal must have the head before the marker replaces that of release 0.3. */
+    const enum err err = archive_journal_append(archive, &archiver->last, payload, message);
+    return err == OK && !archiver->is_registered ? fence(archiver, message) : err;
+}
+
 /* Writes for each cut that has changes, for a log that has waited too long, and as a heartbeat. */
 static enum err write_step(struct archiver *archiver, bool is_forced, char *message)
 {
@@ -143,9 +178,7 @@ static enum err write_step(struct archiver *archiver, bool is_forced, char *mess
     if (!is_due && cut->count > 0) archiver->current = *cut;
     const uint64_t size = archiver->outbox.size;
     archiver_unlock(archiver);
-    const enum err err = is_due ? archive_journal_append(archiver->archive, &archiver->last,
-                                                         &payload, message)
-                                : OK;
+    const enum err err = is_due ? write_payload(archiver, &payload, message) : OK;
     archiver->journal_size = archive_compact_size(archiver->archive, archiver->last.writer_id);
     if (!is_due) return OK;
     archiver_lock(archiver);
@@ -392,15 +425,7 @@ static enum err start(struct archiver *archiver, char *message)
     if (err == OK)
         err = archive_prune_configure(archive, archiver->ctl, options->keep_ms,
                                       options->is_confirmed, &archiver->keep, message);
-    /* The journal must have the head before the marker replaces that of release 0.3. */
-    if (err == OK) err = write_step(archiver, true, message);
-    if (err == OK) err = archive_register(archive, message);
-    archiver->is_fenced = err == OK;
-    if (err != ERR_EXISTS) return err;
-    ctl_note(archiver->ctl, &(struct ctl_progress){0},
-             "warning: the store does not allow replacing the head of release 0.3; upgrade every "
-             "kvctl that reads this archive");
-    return OK;
+    return err == OK ? write_step(archiver, true, message) : err;
 }
 
 /* Objects may have disappeared. A final snapshot then replaces them, but it is newer than the cut. */
@@ -483,6 +508,7 @@ enum err archive_stream_run(struct ctl *ctl, const struct archive_stream_options
     archive_objects_close(&archiver->compact.covers);
     archive_objects_close(&archiver->compact.superseded);
     buf_close(&archiver->outbox);
+    buf_close(&archiver->legacy.cuts.payload);
     mem_free(archiver);
     return err;
 }

@@ -15,6 +15,7 @@ struct archive_stream_options {
     const char *keep; /* --keep as given, or NULL. */
     uint64_t keep_ms, snapshot_interval_ms;
     bool is_confirmed; /* --yes */
+    bool converts;     /* --format 3 */
 };
 
 /* Returns OK once the writes that were acknowledged before *@is_stopping became true can be restored, up to @cut.

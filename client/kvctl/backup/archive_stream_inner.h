@@ -13,6 +13,7 @@
 #include <pthread.h>
 
 #include "client/kvctl/backup/archive_compact.h"
+#include "client/kvctl/backup/archive_legacy.h"
 #include "client/kvctl/backup/archive_retry.h"
 #include "client/kvctl/backup/archive_stream.h"
 #include "client/kvctl/backup/fetch_log.h"
@@ -90,10 +91,13 @@ struct archiver {
     struct archive_object last; /* Its newest journal object. */
     struct cut ready;           /* Restorable with the outbox; count 0: none. */
     struct cut archived;
+    struct archive_legacy legacy;
+    bool is_registered;
     bool is_ready_sharded, is_ready_final, is_dirty;
     int64_t written_ms, changed_ms;
 
     atomic_bool is_sharded;   /* A node has reported it. */
+    atomic_bool is_legacy;    /* The archive has no journal, so the outbox stays empty. */
     atomic_bool is_fenced;    /* Release 0.3 rejects the head. */
     atomic_bool is_done;      /* A cut from after the signal is archived. */
     atomic_bool is_ending;    /* Ends the threads other than the shards'. */

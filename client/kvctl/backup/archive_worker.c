@@ -38,7 +38,7 @@ static enum err ensure_snapshot(struct archive_shard *shard, struct archive_cata
     }
     /* An archiver of release 0.3 that still runs rewrites its head. */
     if (is_lost || (shard->id.id == 0 && archiver->is_fenced))
-        err = archive_register(archive, message);
+        err = archive_register(archive, shard->id.id == 0 && !archiver->is_legacy, message);
     if (err != OK && err != ERR_EXISTS) return err;
     shard->snapshot_index = is_usable ? newest->index : 0;
     if (is_usable &&

@@ -42,10 +42,16 @@ static enum err configure(struct archive_stream_options *options, const struct c
                           char *message)
 {
     const char *recipient = args->options[CTL_RECIPIENT].data;
+    const char *format = args->options[CTL_FORMAT].data;
     *options = (struct archive_stream_options){
         .archive = {.location = args->words[0].data, .endpoint = args->options[CTL_ENDPOINT].data},
         .keep = args->options[CTL_KEEP].data,
+        .converts = format != NULL,
         .is_confirmed = args->options[CTL_YES].data != NULL};
+    if (format != NULL && strcmp(format, "3") != 0)
+        return err_say(ERR_INVALID, message,
+                       "--format takes only 3; omit it to keep the format of the archive");
+
     enum err err = parse_duration(args, CTL_KEEP, &options->keep_ms, message);
     options->snapshot_interval_ms = options->keep_ms > 0 && options->keep_ms < SNAPSHOT_INTERVAL_MS
                                         ? options->keep_ms
