@@ -12,6 +12,7 @@ import harness
 from certs import Certs
 from harness import wait_until
 from importing import EVENTS, LATER, NO_ANSWER, REFUSED, USAGE, ImportTest, content, run
+from sharding import ShardedCluster
 
 
 def random_writes(prng):
@@ -59,6 +60,40 @@ class Moving(ImportTest):
     # ---- a server ----
 
     def test_a_server_is_copied_under_writes_while_the_leader_dies(self):
+        self.copy_while_the_leader_dies()
+
+    def test_a_user_without_transactions_copies_while_the_leader_dies(self):
+        self.copy_while_the_leader_dies(*self.user("~* +@read +@write +@connection"))
+
+    def user(self, rules):
+        self.ours.call("ACL", "SETUSER", "mover", "reset", "on", ">secret", *rules.split())
+        return "--user", "mover", "--pass", "secret"
+
+    def test_a_file_needs_only_the_permission_to_write_its_keys(self):
+        self.fill()
+        for rules, verifies in (("~* +@read +@write", True), ("~* +@all -exec", True), ("~* +@write +get", False),
+                                ("%W~* ~kvctl-import:* +@all", False)):
+            with self.subTest(rules):
+                self.ours.call("FLUSHALL")
+                self.assertEqual(verifies, "not verified" not in self.copy(self.saved(), *self.user(rules)).stderr)
+                self.assert_same()
+
+    def test_a_user_without_transactions_sees_a_rejected_write_and_resumes(self):
+        run(self.theirs, [("SET", "a", 1), ("SADD", "b", 1)])
+        path = self.saved()
+        self.assertRegex(self.copy(path, *self.user("~* +get +set +del"), code=REFUSED).stderr, 'write "b".*NOPERM')
+        self.assertIn("resuming", self.copy(path, *self.user("~* +get +set +del +restore")).stderr)
+        self.assert_same()
+
+    def test_a_file_is_imported_through_replicas_with_local_reads(self):
+        self.fill()
+        with ShardedCluster(3, 3, [0], reads="local", park=60000) as self.cluster, self.cluster.leader().client(60) as self.ours:
+            for rules in ("~* +@all", "~* +@read +@write"):
+                self.ours.call("FLUSHALL")
+                totals = json.loads(self.copy(self.saved(), *self.user(rules), "-o", "json").stdout)
+                self.assertEqual(self.theirs.call("DBSIZE"), totals["verified"])
+
+    def copy_while_the_leader_dies(self, *user):
         self.fill()
         self.fill(15)
         self.theirs.call("CONFIG", "SET", EVENTS, "Kx")
@@ -67,7 +102,7 @@ class Moving(ImportTest):
         def write_until(what, condition):
             wait_until(what, lambda: self.theirs.pipeline(random_writes(prng)) and condition(), 30, 0.002)
 
-        process = self.start(self.url, "--follow")
+        process = self.start(self.url, "--follow", *user)
         write_until("it copies", lambda: self.ours.call("DBSIZE") > 2)
         leader.kill()
         leader.start()

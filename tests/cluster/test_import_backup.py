@@ -165,6 +165,7 @@ class Room(RepairTest):
         self.assertRegex(self.repair("--yes"), r"keys: 1401 copied .*, \d+ evicted")
         self.assertEqual(len(own), self.ours.call("EXISTS", *own))
         self.assertIn(self.ours.call("LLEN", "list"), (0, 1000))
+        self.assertIn("even in an empty cache", self.repair(code=REFUSED))
 
 
 class Interference(RepairTest):

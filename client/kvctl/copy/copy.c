@@ -96,7 +96,9 @@ bool copy_check_room(struct copy *copy)
     if (copy->needs_key && copy->key_count == 0 && target_is_ok(copy->target))
         ctl_import_reject_selection(copy->target->import);
     if (room_judge(&copy->room) != ROOM_FITS) {
+        const bool overflows = copy->room.overflows; /* The next pass measures only the growth. */
         room_reset(&copy->room);
+        copy->room.overflows = overflows;
         copy->skips_equal = true;
         copy->verifier.model = &copy->room.model;
         run_pass(copy, "comparing sizes", true, measure_change);
@@ -140,6 +142,7 @@ static bool update_expiries(struct copy *copy, const struct verifier_key *key,
     struct target *target = copy->target;
     const uint64_t due_ms = ctl_digest_due_ms(&key->copy);
     struct rdb_reader reader;
+    if (target->is_pipelined) return false; /* Its user may lack the commands below. */
     if (!verifier_exists(key) || source->content != key->copy.content ||
         source->counters != key->copy.counters || due_ms < target_now_ms(target) + EXPIRY_MARGIN_MS)
         return false;
@@ -218,6 +221,18 @@ void copy_update(struct copy *copy)
 
 /* ---- verification ---------------------------------------------------------------------------- */
 
+/* Compares @key with @entry, and reads it again while the difference may be a replica's lag. */
+static bool differs(struct copy *copy, struct verifier_key key, const struct rdb_entry *entry,
+                    int64_t *since_ms)
+{
+    while (verifier_match(&copy->verifier, &key, entry, NULL) == CTL_MATCH_DIFFERENT) {
+        if (copy->difference_count > 0 || !target_await_replica(copy->target, since_ms) ||
+            !verifier_read(&copy->verifier, &key, 1))
+            return true;
+    }
+    return false;
+}
+
 /* The key's transaction succeeded, so either the commands for this value are wrong, or another client has changed the
  * key since. To find out, the value is written under a name that no client uses. */
 static bool is_written_correctly(struct copy *copy, const struct verifier_key *key,
@@ -238,7 +253,7 @@ static bool is_written_correctly(struct copy *copy, const struct verifier_key *k
     import->copied_size = totals[1];
     if (!target_commit(target, NULL) || !verifier_read(&copy->verifier, &probe, 1)) return true;
     target_delete(target, probe.key);
-    return verifier_match(&copy->verifier, &probe, entry, NULL) != CTL_MATCH_DIFFERENT;
+    return !differs(copy, probe, entry, &(int64_t){0});
 }
 
 static void verify_key(struct copy *copy, const struct verifier_key *key)
@@ -246,8 +261,8 @@ static void verify_key(struct copy *copy, const struct verifier_key *key)
     struct ctl_import *import = copy->target->import;
     struct rdb_entry entry;
     const bool exists = copy->load(copy, key, &entry);
-    if (!exists && !copy->is_exclusive) return;
-    if (verifier_match(&copy->verifier, key, exists ? &entry : NULL, NULL) != CTL_MATCH_DIFFERENT) {
+    if (copy->target->is_unreadable || (!exists && !copy->is_exclusive)) return;
+    if (!differs(copy, *key, exists ? &entry : NULL, &copy->stale_ms)) {
         import->verified_count++;
     } else if (exists && import->skipped_count > 0 &&
                target_value_error(copy->target, &entry) != NULL) {
@@ -273,6 +288,10 @@ void copy_verify(struct copy *copy, const char *advice)
          copy->is_exclusive && next_extra(copy, &scan, &key);)
         verifier_report(import, &key, ++copy->difference_count);
     if (copy->target->batch.count > 0) (void)target_commit(copy->target, NULL);
+    if (copy->target->is_unreadable)
+        ctl_note(import->ctl, &import->progress,
+                 "warning: the keys were written but not verified, because the user may not read "
+                 "them; that needs +@read");
     if (import->changed_count > 0)
         ctl_note(import->ctl, &import->progress,
                  "other clients have changed or deleted %" PRIu64

@@ -35,6 +35,7 @@ struct copy {
     bool
         has_shrinking; /* Memory is short, and some keys are larger on the target than in the source. */
     uint64_t key_count, difference_count, probe_count;
+    int64_t stale_ms;     /* For target_await_replica(), which the whole verification shares. */
     uint64_t deadline_ms; /* The batch relies on keys that expire then; 0: on none. */
 };
 

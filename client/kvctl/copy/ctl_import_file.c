@@ -370,7 +370,10 @@ void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
 {
     struct buf key = {0};
     struct input source = {
-        .import = import, .args = args, .target = {.import = import, .is_cluster = true}};
+        .import = import,
+        .args = args,
+        .target = {
+            .import = import, .is_cluster = true, .may_pipeline = true, .may_be_unreadable = true}};
     open_source(&source, args->words[0].data);
     if (source.bytes == NULL) return;
     import->room.work = on_read;

@@ -118,6 +118,14 @@ static void delete_imported(struct ctl_import *import, struct slice libraries, b
 
 /* ---- all libraries --------------------------------------------------------------------------- */
 
+/* A user without this permission cannot have imported a library. */
+static bool may_read_ledger(struct ctl_import *import)
+{
+    char ledger[TARGET_NAME_SIZE];
+    return !target_is_denied(target_try(import->target, ctl_import_state_database(import),
+                                        TARGET_COMMAND("SMEMBERS", ledger_of(import, ledger))));
+}
+
 /* With --prune, all of the cluster's libraries count as imported. */
 static void adopt_all(struct ctl_import *import)
 {
@@ -159,7 +167,8 @@ void ctl_import_libraries(struct ctl_import *import, struct slice libraries)
     import->library_count = 0;
     import->skipped_library_count = 0;
     const bool prunes = import->prunes && ctl_import_selects_all(import);
-    import->has_libraries |= libraries.size > 0 || prunes || import->is_resumed;
+    import->has_libraries |= libraries.size > 0 || prunes ||
+                             (import->is_resumed && may_read_ledger(import));
     /* The marker comes first, because only a run that finds it looks at the ledger. */
     if (!import->has_libraries || ctl_import_has_prefix(import) ||
         !target_commit(import->target, NULL))

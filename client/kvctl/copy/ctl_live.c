@@ -342,11 +342,13 @@ static void claim(struct ctl_live *live)
     ctl_import_note_resume(import, target_claim(&live->target));
     live->saved = live->target.checkpoint;
     for (uint32_t i = 0; i < SPACE_DATABASES && import->is_resumed; i++) {
-        if ((live->target.databases >> i & 1) != 0 &&
-            ctl_import_target(import, ctl_import_source(import, i)) == i &&
-            target_call(&live->target, i, TARGET_COMMAND("EXISTS", ctl_live_ledger(live, ledger)))
-                    ->integer != 0)
-            live->ledgers |= 1u << i;
+        if ((live->target.databases >> i & 1) == 0 ||
+            ctl_import_target(import, ctl_import_source(import, i)) != i)
+            continue;
+        const struct resp_node *found = target_try(
+            &live->target, i, TARGET_COMMAND("EXISTS", ctl_live_ledger(live, ledger)));
+        /* If the user may not find out, the ledger may exist. */
+        if (found->kind == RESP_ERROR || found->integer != 0) live->ledgers |= 1u << i;
     }
 }
 
@@ -437,11 +439,12 @@ static bool parse_options(struct ctl_live *live, const struct ctl_args *args)
 
 void ctl_import_live(struct ctl_import *import, const struct ctl_args *args)
 {
-    struct ctl_live live = {.import = import,
-                            .target = {.import = import, .is_cluster = true, .is_bulk = true},
-                            .verifier = {.target = &live.target},
-                            .written_ms = ctl_now_ms() - IDLE_MS,
-                            .has_other_keys = ctl_import_has_prefix(import)};
+    struct ctl_live live = {
+        .import = import,
+        .target = {.import = import, .is_cluster = true, .may_pipeline = true, .is_bulk = true},
+        .verifier = {.target = &live.target},
+        .written_ms = ctl_now_ms() - IDLE_MS,
+        .has_other_keys = ctl_import_has_prefix(import)};
     if (parse_options(&live, args)) ctl_live_connect(&live);
     ctl_import_name(import, hash64(live.url.address, strlen(live.url.address)));
     const bool is_open = ctl_live_is_healthy(&live) && ctl_import_connect(import) &&

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 #include <jansson.h>
+#include <unistd.h>
 
 #include "client/kvctl/copy/ctl_live.h"
 #include "client/kvctl/ctl_shard.h"
@@ -171,6 +172,7 @@ static void judge_limit(const struct survey *survey, const struct limit *limit)
     const int64_t margin = limit->max / ERROR_DIVISOR * (limit->is_memory ? 2 : 1);
     const bool is_near = evicting != 0 && needed + margin > limit->free;
     if (is_near) survey->room->evicting |= evicting;
+    if (is_near && limit->max > 0 && needed > limit->max) survey->room->overflows = true;
     if (needed <= 0) return;
     if ((lasting > 0 && lasting - lasting / ERROR_DIVISOR > limit->free + evictable) ||
         largest - largest / ERROR_DIVISOR > limit->max) {
@@ -387,7 +389,8 @@ bool room_check(struct room *room, bool asks)
         ctl_sleep_ms(SETTLE_MS);
         (void)room_judge(room);
     }
-    if (room->verdict == ROOM_LACKING && !import->is_forced) {
+    /* The estimate is too high if the copy replaces keys that the user may not read. */
+    if (room->verdict == ROOM_LACKING && !import->is_forced && !room->target->is_unreadable) {
         ctl_import_fail(import, CTL_REFUSED, "no_room",
                         "%s, so no key was changed; raise that limit or select fewer keys, or give "
                         "--force if this estimate is too high",
@@ -401,7 +404,14 @@ bool room_check(struct room *room, bool asks)
     }
     if (asks && room->verdict != ROOM_FITS && room->evicting != 0 && import->exit == CTL_DONE &&
         !import->is_dry_run) {
-        import->exit = ctl_confirm(import->ctl, import->is_confirmed,
+        /* A cache is normally full, and any write evicts from it, so that alone does not stop a script. */
+        const bool is_attended = isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1;
+        if (room->overflows)
+            ctl_note(
+                import->ctl, &import->progress,
+                "the selected keys would not fit even in an empty cache, so some will be lost");
+        import->exit = ctl_confirm(import->ctl,
+                                   import->is_confirmed || (!is_attended && !room->overflows),
                                    "Copy, and let it evict keys?");
         import->is_confirmed = true;
     }

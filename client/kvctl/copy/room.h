@@ -28,6 +28,7 @@ struct room {
     /* The results of room_judge(). */
     enum room_verdict verdict;
     uint32_t evicting; /* A bit for each database that is near a limit at which it evicts. */
+    bool overflows;    /* The copied keys alone exceed such a limit, so some of them are lost. */
     bool is_unknown;   /* The user may not read some limits. */
     bool may_be_stale; /* The verdict rests on usage that nodes report periodically. */
     bool is_rejudged;  /* room_count_evicted() has updated these. */
@@ -50,8 +51,8 @@ void room_add_cost(struct room *room, uint64_t database, struct slice key, struc
 void room_add_total(struct room *room, uint64_t database, struct room_cost cost);
 /* Compares what was added with the target's current limits and usage. Prints nothing. */
 enum room_verdict room_judge(struct room *room);
-/* Judges again. Fails the import if there is no room, unless it is forced. Warns of eviction, and if @asks, requires a
- * confirmation of it. Then like target_is_ok(). */
+/* Judges again. Fails the import if there is no room, unless it is forced. Warns of eviction. If @asks, that needs a
+ * confirmation on a terminal, or if the copy overflows. Then like target_is_ok(). */
 bool room_check(struct room *room, bool asks);
 /* Call for a copied key that is missing from @database. Returns true, and counts it, if eviction explains that. */
 bool room_count_evicted(struct room *room, uint64_t database);

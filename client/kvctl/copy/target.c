@@ -132,7 +132,12 @@ static void append_marker(struct target *target, struct target_batch *batch,
                    checkpoint->offset_ms, checkpoint->state_hash,
                    checkpoint->has_events ? " =" : "",
                    checkpoint->has_events ? checkpoint->events : "");
-    resp_put_command(out, TARGET_COMMAND("SET", name, slice_text(next)));
+
+    /* Without WATCH, the condition keeps this run from taking the marker back from its successor. */
+    const bool is_new = target->marker[0] == 0;
+    const struct slice args[] = {slice_text("SET"), name, slice_text(next),
+                                 slice_text(is_new ? "NX" : "IFEQ"), slice_text(target->marker)};
+    resp_put_command(out, args, !target->is_pipelined ? 3 : is_new ? 4 : 5);
 }
 
 static void check_owner(struct target *target, const char *found)
@@ -159,10 +164,23 @@ static void watch_keys(struct target *target)
             (void)reader_u8(&in);
             args[count++] = reader_sized(&in);
         }
-        target_put_select(&target->redis.out, database);
+        target_select(target, database);
         resp_put_command(&target->redis.out, args, count);
     }
     for (; reply_count > 0; reply_count--) (void)target_expect(target, "WATCH");
+}
+
+/* Watches the key @args[1] if the user may, and returns the reply to the command @args. */
+static const struct resp_node *read_watched(struct target *target, uint64_t database,
+                                            const struct slice *args, uint32_t count)
+{
+    target_select(target, database);
+    if (!target->is_pipelined) ctl_redis_put(&target->redis, "WATCH", args[1]);
+    resp_put_command(&target->redis.out, args, count);
+
+    (void)target_expect(target, "SELECT");
+    if (!target->is_pipelined) (void)target_expect(target, "WATCH");
+    return target_read(target);
 }
 
 /* Watches the staged values, so that they cannot change before they are renamed. Returns one that is incomplete. */
@@ -172,12 +190,12 @@ static const struct staged *watch_staged(struct target *target)
     for (const struct staged *at = staged_begin(target); at != staged_end(target); at++) {
         const struct slice args[] = {slice_text(at->command), slice_text(at->name),
                                      slice_text(target->sentinel)};
-        target_put_select(&target->redis.out, at->database);
-        ctl_redis_put(&target->redis, "WATCH", args[1]);
-        resp_put_command(&target->redis.out, args, at->has_sentinel ? 3 : 2);
-        (void)target_expect(target, "SELECT");
-        (void)target_expect(target, "WATCH");
-        if ((uint64_t)target_expect(target, at->command)->integer != at->count) incomplete = at;
+        const struct resp_node *reply = read_watched(target, at->database, args,
+                                                     at->has_sentinel ? 3 : 2);
+        /* Without the count, the marker still reveals a takeover, and a flush of its database. */
+        if (target->may_pipeline && target_is_denied(reply)) continue;
+        if ((uint64_t)ctl_redis_check(&target->redis, reply, at->command)->integer != at->count)
+            incomplete = at;
     }
     return incomplete;
 }
@@ -185,7 +203,7 @@ static const struct staged *watch_staged(struct target *target)
 /* Watches the marker, and the keys on which the batch depends. The marker is read last, so it shows whether an earlier
  * attempt has already renamed the staged values. */
 static enum outcome watch(struct target *target, const struct target_batch *batch, const char *next,
-                          bool was_sent)
+                          bool was_sent, int64_t *stale_ms)
 {
     struct ctl_import *import = target->import;
     char found[CTL_IMPORT_TEXT_SIZE];
@@ -194,18 +212,21 @@ static enum outcome watch(struct target *target, const struct target_batch *batc
         watch_keys(target);
         incomplete = watch_staged(target);
     }
-    target_put_select(&target->redis.out, ctl_import_state_database(import));
-    ctl_redis_put(&target->redis, "WATCH", slice_text(import->name));
-    ctl_redis_put(&target->redis, "GET", slice_text(import->name));
-    (void)target_expect(target, "SELECT");
-    (void)target_expect(target, "WATCH");
-    (void)ctl_import_key_text(target_expect(target, "GET")->text, found);
+    const struct resp_node *marker = read_watched(target, ctl_import_state_database(import),
+                                                  TARGET_COMMAND("GET", slice_text(import->name)));
+    (void)ctl_import_key_text(ctl_redis_check(&target->redis, marker, "GET")->text, found);
     if (target->redis.state != CTL_REDIS_OPEN) return OUTCOME_FAILED;
     if (found[0] != 0 && streq(found, target->in_doubt)) {
         memcpy(target->marker, found, sizeof found);
         target->in_doubt[0] = 0;
     }
     if (streq(found, target->marker) && incomplete == NULL) return OUTCOME_DUE;
+    /* A Redis server without the marker may have restarted instead of executing the last batch. */
+    if (was_sent && !streq(found, target->marker) && streq(found, next) &&
+        (next[0] != 0 || target->is_cluster))
+        return OUTCOME_EXECUTED;
+    if (target_await_replica(target, stale_ms)) return OUTCOME_FAILED; /* The caller retries. */
+
     if (streq(found, target->marker)) {
         ctl_import_fail(import, CTL_REFUSED, "target",
                         "the target has evicted or deleted the temporary copy of \"%s\", so that "
@@ -213,9 +234,6 @@ static enum outcome watch(struct target *target, const struct target_batch *batc
                         incomplete->key);
         return OUTCOME_FAILED;
     }
-    /* A Redis server without the marker may have restarted instead of executing the last batch. */
-    if (was_sent && streq(found, next) && (next[0] != 0 || target->is_cluster))
-        return OUTCOME_EXECUTED;
     check_owner(target, found);
     target->has_lost_data = true;
     target_diverge(target,
@@ -248,6 +266,12 @@ static void reject(struct target *target, const struct target_batch *batch, uint
 static enum outcome send_batch(struct target *target, const struct target_batch *batch)
 {
     struct ctl_redis *redis = &target->redis;
+    if (target->is_pipelined) {
+        CHECK(target->watched.size == 0);
+        return target_run_pipeline(target, buf_slice(&batch->commands)) ? OUTCOME_EXECUTED
+                                                                        : OUTCOME_FAILED;
+    }
+
     /* If MULTI were rejected in the same pipeline, the commands would be executed one by one. */
     ctl_redis_put(redis, "MULTI", (struct slice){0});
     (void)target_expect(target, "MULTI");
@@ -300,11 +324,12 @@ static enum outcome execute(struct target *target, struct target_batch *batch,
     char next[CTL_IMPORT_TEXT_SIZE];
     enum outcome outcome = target->import->is_dry_run ? OUTCOME_EXECUTED : OUTCOME_FAILED;
     int64_t lost_ms = 0;
+    int64_t stale_ms = 0;
     int64_t rejected_ms = 0;
     append_marker(target, batch, checkpoint, next);
     for (bool was_sent = false; outcome != OUTCOME_EXECUTED && target_is_ok(target);) {
         const uint64_t connection = target->connection_count;
-        outcome = watch(target, batch, next, was_sent);
+        outcome = watch(target, batch, next, was_sent, &stale_ms);
         if (outcome == OUTCOME_DUE && is_guarded && target->confirm != NULL &&
             !target->confirm(target->context))
             outcome = OUTCOME_ABORTED;
@@ -312,7 +337,7 @@ static enum outcome execute(struct target *target, struct target_batch *batch,
             target_is_ok(target)) {
             was_sent = true;
             outcome = send_batch(target, batch);
-        } else if (target->redis.state == CTL_REDIS_OPEN) {
+        } else if (target->redis.state == CTL_REDIS_OPEN && !target->is_pipelined) {
             ctl_redis_put(&target->redis, "UNWATCH", (struct slice){0});
             (void)target_expect(target, "UNWATCH");
         }
@@ -398,13 +423,17 @@ void target_finish(struct target *target, bool keeps_marker)
 void target_close(struct target *target)
 {
     for (const struct staged *at = staged_begin(target); at != staged_end(target); at++) {
-        target_put_select(&target->redis.out, at->database);
+        target_select(target, at->database);
         ctl_redis_put(&target->redis, "DEL", slice_text(at->name));
         (void)target_expect(target, "SELECT");
         (void)target_expect(target, "DEL");
     }
     target->import->target = NULL;
     ctl_redis_close(&target->redis);
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        kv_close(target->writers[i]);
+        target->writers[i] = NULL;
+    }
     buf_close(&target->batch.commands);
     buf_close(&target->staging.commands);
     buf_close(&target->staged);
@@ -414,11 +443,29 @@ void target_close(struct target *target)
     explicit_bzero(target->url.password, sizeof target->url.password);
 }
 
+static bool may_list(struct target *target, const char *prefix)
+{
+    struct ctl_import *import = target->import;
+    char end[TARGET_NAME_SIZE + 1];
+    (void)snprintf(end, sizeof end, "%s0", prefix);
+    if (!target_is_denied(target_try(
+            target, ctl_import_state_database(import),
+            TARGET_COMMAND("KV.RANGE", slice_text(prefix), slice_text(end), slice_text("KEYS")))))
+        return true;
+
+    ctl_note(import->ctl, &import->progress,
+             "warning: the user may not run KV.RANGE; after the import, delete any keys that start "
+             "with %s",
+             prefix);
+    return false;
+}
+
 /* Temporary names have a digit after the marker's name and a colon. */
 static void delete_temporary(struct target *target)
 {
     char prefix[TARGET_NAME_SIZE];
     (void)snprintf(prefix, sizeof prefix, "%s:", target->import->name);
+    if (target->may_pipeline && !may_list(target, prefix)) return;
     for (struct target_scan scan = {.target = target, .own_prefix = slice_text(prefix)};
          target_scan_next(&scan);) {
         const uint8_t byte = scan.key.size > strlen(prefix) ? scan.key.data[strlen(prefix)] : 0;
@@ -596,8 +643,10 @@ void target_stage(struct target *target, struct slice key, enum key_type type, u
 void target_publish(struct target *target, const struct rdb_entry *entry, bool has_field_ttls)
 {
     target->is_staging = false;
+    target_begin_atomic(target);
     target_add(target, TARGET_COMMAND("RENAME", slice_text(target->partial), entry->key));
     if (has_field_ttls)
         target_add(target, TARGET_COMMAND("HDEL", entry->key, slice_text(target->sentinel)));
     if (entry->expiry_ms != 0) target_add_expiry(target, entry->key, entry->expiry_ms);
+    target_end_atomic(target);
 }

@@ -8,12 +8,15 @@
  * A large value is staged: earlier transactions build it under a temporary name, and the batch renames it if it has all
  * of its elements. Database numbers are the target's.
  *
+ * If the user may not run MULTI, and only single keys need to be atomic, target_pipeline.c executes the batches.
+ *
  * The connection is a struct ctl_redis, because libkvclient has no transactions across databases. */
 #ifndef KV_KVCTL_COPY_TARGET_H
 #define KV_KVCTL_COPY_TARGET_H
 
 #include "client/kvctl/copy/ctl_import.h"
 #include "client/kvctl/ctl_redis.h"
+#include "storage/format/space.h"
 
 #define TARGET_NAME_SIZE 128u
 #define TARGET_PIECE_SIZE (128u * KIB) /* Bytes per command that has many arguments. */
@@ -47,9 +50,18 @@ struct target {
     void *context;
     bool is_bulk;       /* Batches need not be atomic. */
     bool deletes_first; /* With is_bulk: a key is deleted before its new value is staged. */
+    bool
+        may_pipeline; /* Only each key must be written atomically, and target_watch() is not used. */
+    bool
+        may_be_unreadable; /* The copy is correct even if all of the target's keys appear to be absent. */
+
+    /* The user lacks the permission for transactions, for SELECT, or to read the copied keys. */
+    bool is_pipelined, lacks_select, is_unreadable;
+    struct kv *writers[SPACE_DATABASES]; /* With is_pipelined; connected on first use. */
 
     struct ctl_redis redis;
     uint64_t connection_count;
+    bool may_be_stale;        /* The node has reads = local, or the user may not find out. */
     uint16_t version;         /* RDB version */
     bool has_json;            /* target_require_json() has succeeded. */
     uint32_t databases;       /* A bit for each one that can be selected. */
@@ -100,6 +112,9 @@ uint32_t target_slot(const struct target *target, uint64_t database, struct slic
 /* Call after each exchange. Returns true after reconnecting: repeat the exchange. A permanent error, or the timeout,
  * fails the import. *@since_ms is 0 before the first attempt. */
 bool target_retry(struct target *target, int64_t *since_ms);
+/* Call if a read lacks one of kvctl's writes. Returns true after a pause if a lagging replica may be the reason: repeat
+ * the read. *@since_ms is 0 before the first attempt. */
+bool target_await_replica(struct target *target, int64_t *since_ms);
 /* Like ctl_redis_read(). After a temporary error, the connection counts as lost and the reply is null. */
 const struct resp_node *target_read(struct target *target);
 /* The same. Any other error fails the connection. */
@@ -113,7 +128,19 @@ const struct resp_node *target_call(struct target *target, uint64_t database,
 /* Fails the import if the target has no JSON commands, which the document @key needs. */
 void target_require_json(struct target *target, struct slice key);
 void target_put_select(struct buf *out, uint64_t database);
+/* Queues a command with one reply, after which the connection is in @database. */
+void target_select(struct target *target, uint64_t database);
+/* Whether @reply is an error about the user's permissions. */
+bool target_is_denied(const struct resp_node *reply);
 uint64_t target_now_ms(const struct target *target);
+
+/* ---- target_pipeline.c ----------------------------------------------------------------------- */
+
+/* The commands between these two calls are atomic even if their batch is not. They use one database and one slot. */
+void target_begin_atomic(struct target *target);
+void target_end_atomic(struct target *target);
+/* Executes each of a batch's @commands once, in order. Then like target_is_ok(). */
+bool target_run_pipeline(struct target *target, struct slice commands);
 
 /* ---- target_scan.c --------------------------------------------------------------------------- */
 

@@ -13,6 +13,8 @@
 #include "storage/format/space.h"
 
 #define RETRY_MS 100
+#define STALE_MS 5000 /* How long a replica may lag. */
+#define STALE_RETRY_MS 5
 #define SKEW_NOTED_MS 5000
 #define VALUE_SIZE_DEFAULT (8u * MIB) /* The lowest default of max-value in any release. */
 
@@ -42,6 +44,24 @@ void target_put_select(struct buf *out, uint64_t database)
     resp_put_array(out, 2);
     resp_put_text(out, "SELECT");
     resp_put_decimal(out, database);
+}
+
+/* Every user may run PING. */
+void target_select(struct target *target, uint64_t database)
+{
+    if (target->lacks_select) {
+        CHECK(database == 0);
+        ctl_redis_put(&target->redis, "PING", CTL_NO_WORD);
+    } else {
+        target_put_select(&target->redis.out, database);
+    }
+}
+
+/* EXEC reports it inside an EXECABORT error. */
+bool target_is_denied(const struct resp_node *reply)
+{
+    return reply->kind == RESP_ERROR &&
+           memmem(reply->text.data, reply->text.size, "NOPERM", 6) != NULL;
 }
 
 uint64_t target_now_ms(const struct target *target)
@@ -99,6 +119,7 @@ static void find_databases(struct target *target)
 {
     const uint64_t own = ctl_import_state_database(target->import);
     uint32_t found = 0;
+    if (target->lacks_select) return;
     for (uint64_t i = 0; i < SPACE_DATABASES; i++) target_put_select(&target->redis.out, i);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         const struct resp_node *reply = i == 0 && own == 0 ? target_expect(target, "SELECT")
@@ -108,6 +129,35 @@ static void find_databases(struct target *target)
     if ((target->databases & ~found) != 0)
         ctl_redis_fail(&target->redis, CTL_REDIS_REFUSED, "it has fewer databases than before");
     if (target->redis.state == CTL_REDIS_OPEN) target->databases = found;
+}
+
+static void inspect_cluster(struct target *target)
+{
+    ctl_redis_put(&target->redis, "CONFIG GET", slice_text("reads"));
+    const struct resp_node *reply = target_read(target);
+    target->may_be_stale = reply->kind == RESP_ERROR ||
+                           slice_equal_fold(ctl_redis_item(reply, 1)->text, "local");
+}
+
+/* Runs an empty transaction, or as much of it as the user may. */
+static void probe_permissions(struct target *target)
+{
+    static const char *const commands[] = {"WATCH", "UNWATCH", "MULTI", "EXEC"};
+    const uint64_t own = ctl_import_state_database(target->import);
+    target_put_select(&target->redis.out, own);
+    if (target_is_denied(target_read(target)) && own == 0) {
+        target->is_pipelined = target->lacks_select = true;
+        target->databases = 1;
+    }
+
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0] && !target->is_pipelined; i++) {
+        ctl_redis_put(&target->redis, commands[i],
+                      i == 0 ? slice_text(target->import->name) : CTL_NO_WORD);
+        target->is_pipelined = target_is_denied(target_read(target));
+    }
+
+    /* The connection may be left inside the transaction. */
+    if (target->is_pipelined) ctl_redis_open(&target->redis, &target->url);
 }
 
 /* The estimate is never behind the target's clock. If the user may not read it, the clocks must agree. */
@@ -159,7 +209,8 @@ static void reconnect(struct target *target)
     target->url.timeout_ms = target->import->timeout_ms;
     target->connection_count++;
     ctl_redis_open(&target->redis, &target->url);
-    if (!target->is_cluster) inspect_redis(target);
+    (target->is_cluster ? inspect_cluster : inspect_redis)(target);
+    if (target->may_pipeline && target->databases == 0) probe_permissions(target);
     find_databases(target);
     measure_skew(target);
 }
@@ -191,13 +242,22 @@ bool target_retry(struct target *target, int64_t *since_ms)
     return target->redis.state == CTL_REDIS_OPEN || fail(target);
 }
 
+bool target_await_replica(struct target *target, int64_t *since_ms)
+{
+    if (*since_ms == 0) *since_ms = ctl_now_ms();
+    if (!target->may_be_stale || !target_is_ok(target) || ctl_now_ms() - *since_ms > STALE_MS)
+        return false;
+    ctl_sleep_ms(STALE_RETRY_MS);
+    return true;
+}
+
 const struct resp_node *target_try(struct target *target, uint64_t database,
                                    const struct slice *args, uint32_t count)
 {
     struct ctl_import *import = target->import;
     if (import->on_exchange != NULL) import->on_exchange(import->context);
     for (int64_t since_ms = 0; import->exit == CTL_DONE;) {
-        target_put_select(&target->redis.out, database);
+        target_select(target, database);
         resp_put_command(&target->redis.out, args, count);
         (void)target_expect(target, "SELECT");
         const struct resp_node *reply = target_read(target);

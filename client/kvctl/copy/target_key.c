@@ -103,9 +103,11 @@ static void put_document(struct target *target, const struct rdb_entry *entry)
     struct element document;
     rdb_read_begin(&reader, &entry->value, &target->import->room);
     (void)ctl_import_next(&reader, &document); /* summarize() has validated the value. */
+    target_begin_atomic(target);
     target_add(target, TARGET_COMMAND("DEL", entry->key));
     target_add(target, TARGET_COMMAND("JSON.SET", entry->key, slice_text("$"), document.value));
     if (entry->expiry_ms != 0) target_add_expiry(target, entry->key, entry->expiry_ms);
+    target_end_atomic(target);
 }
 
 /* A cluster supports the value's encoding, although it may not know its RDB version. */

@@ -44,7 +44,7 @@ static uint32_t read_dumps(const struct verifier *verifier, struct verifier_key 
 {
     struct target *target = verifier->target;
     uint32_t end = 0;
-    target_put_select(&target->redis.out, keys[0].database);
+    target_select(target, keys[0].database);
     for (; end < count && keys[end].database == keys[0].database; end++) {
         keys[end].copy.horizon_ms = 0;
         if (!is_dumped(target, &keys[end])) continue;
@@ -63,15 +63,17 @@ bool verifier_read(const struct verifier *verifier, struct verifier_key *keys, u
 {
     struct target *target = verifier->target;
     int64_t since_ms = 0;
-    for (uint32_t at = 0; at < count && target_is_ok(target);) {
+    for (uint32_t at = 0; at < count && target_is_ok(target) && !target->is_unreadable;) {
         at += read_dumps(verifier, keys + at, count - at);
         (void)target_retry(target, &since_ms); /* The loop requests the remaining keys again. */
     }
-    for (uint32_t at = 0; at < count && target_is_ok(target); at++) {
+    for (uint32_t at = 0; at < count && target_is_ok(target) && !target->is_unreadable; at++) {
         if (keys[at].copy.horizon_ms != 0) continue;
         keys[at].copy = empty_digest(verifier, PAGES_MS + keys[at].size / MIB * 1000);
         verifier_read_pages(target, &keys[at]);
     }
+    for (uint32_t at = 0; at < count && target->is_unreadable; at++)
+        keys[at].copy = empty_digest(verifier, 0);
     return target_is_ok(target);
 }
 

@@ -44,6 +44,10 @@ static const struct resp_node *request(struct pager *pager, bool may_shrink,
     for (size_t i = 0; i < sizeof races / sizeof races[0]; i++) {
         if (dataset_has_prefix(reply->text, slice_text(races[i]))) return &null;
     }
+    if (pager->target->may_be_unreadable && target_is_denied(reply)) {
+        pager->target->is_unreadable = true;
+        return &null;
+    }
     if (may_shrink && pager->page_count > 1) {
         pager->page_count /= 2;
         return NULL;
