@@ -12,6 +12,7 @@
 
 struct check {
     const struct ctl *ctl;
+    struct ctl_check_report *report;
     char where[32]; /* "shard 2: " before each message, or empty. */
     bool repairs;
     int64_t wait_ms;
@@ -27,6 +28,14 @@ struct finding {
     struct kv_bytes key; /* Its data is NULL if the user has no permission for the key. */
     const char *type, *reason;
 };
+
+void ctl_check_put_report(const struct ctl *ctl, struct ctl_check_report *report)
+{
+    if (report->headline.size == 0) return;
+    (void)printf("%.*s\n", (int)report->headline.size, (const char *)report->headline.data);
+    ctl_table_print(&report->table, ctl->colour);
+    buf_close(&report->headline);
+}
 
 static bool parse_finding(const struct kv_reply *row, struct finding *finding)
 {
@@ -108,6 +117,7 @@ static bool handle_page(struct check *check, const struct kv_reply *page)
         struct finding finding;
         if (!parse_finding(&rows->items[i], &finding)) return false;
         ctl_progress_end(&check->progress);
+        ctl_check_put_report(check->ctl, check->report);
         const struct kv_reply *repaired = check->repairs && finding.key.data != NULL
                                               ? repair(check, &finding)
                                               : NULL;
@@ -169,15 +179,25 @@ static void put_totals(const struct check *check, const char *result)
         ctl_json_uint("checked", check->checked_count);
         ctl_json_uint("approximate", check->approximate_count);
         ctl_json_end();
-    } else if (!check->is_unsupported) {
-        (void)printf("large collections: %" PRIu64 " checked, %" PRIu64 " corrupt",
-                     check->checked_count, check->corrupt_count);
-        if (check->repairs) (void)printf(", %" PRIu64 " repaired", check->repaired_count);
-        if (check->approximate_count > 0)
-            (void)printf("; %" PRIu64 " too fragmented for an exact count",
-                         check->approximate_count);
-        (void)fputc('\n', stdout);
+        return;
     }
+
+    struct buf totals = {0};
+    buf_printf(&totals, "large collections: %" PRIu64 " checked, %" PRIu64 " corrupt",
+               check->checked_count, check->corrupt_count);
+    if (check->repairs) buf_printf(&totals, ", %" PRIu64 " repaired", check->repaired_count);
+    if (check->approximate_count > 0)
+        buf_printf(&totals, "; %" PRIu64 " too fragmented for an exact count",
+                   check->approximate_count);
+    buf_u8(&totals, 0);
+
+    /* Scripts read every line after the header as a node, so a check without findings ends with the table. */
+    const bool is_last = check->repairs || check->corrupt_count > 0;
+    if (!is_last && !check->is_unsupported)
+        buf_printf(&check->report->headline, " (%s)", (const char *)totals.data);
+    ctl_check_put_report(check->ctl, check->report);
+    if (is_last && !check->is_unsupported) (void)puts((const char *)totals.data);
+    buf_close(&totals);
 }
 
 /* Scripts compare the replicas during a rolling upgrade, so an old leader fails only a repair. */
@@ -191,9 +211,10 @@ static enum ctl_exit report_unsupported(struct check *check)
     return CTL_DONE;
 }
 
-enum ctl_exit ctl_check_collections(const struct ctl *ctl, bool repairs, int64_t wait_ms)
+enum ctl_exit ctl_check_collections(const struct ctl *ctl, struct ctl_check_report *report,
+                                    bool repairs, int64_t wait_ms)
 {
-    struct check check = {.ctl = ctl, .repairs = repairs, .wait_ms = wait_ms};
+    struct check check = {.ctl = ctl, .report = report, .repairs = repairs, .wait_ms = wait_ms};
     if (ctl->shard != NULL)
         (void)snprintf(check.where, sizeof check.where, "shard %s: ", ctl->shard);
     ctl_progress_begin(&check.progress, ctl, "checking");

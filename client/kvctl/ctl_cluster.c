@@ -9,6 +9,7 @@
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
+#include "storage/base/bytes.h"
 
 #define LOOK_MS 20          /* between two looks whether the leadership has moved */
 #define CONFIRM_MIN_MS 1000 /* for confirming a quorum, even if silent nodes used up the timeout */
@@ -112,9 +113,9 @@ static void put_status_row(struct ctl_table *table, const struct kv_node *node)
     ctl_table_cell(table, 9, CTL_PLAIN, "%s", node->version);
 }
 
-/* With shards, the role and the lag of the row's node cover all its replicas. */
+/* With shards, the lag of the row's node covers all its replicas. Adds how many of them lead to @leads. */
 static void put_replication(struct ctl_table *table, const struct kv_node *node,
-                            const struct kv_reply *members)
+                            const struct kv_reply *members, struct buf *leads)
 {
     for (size_t i = 0; has_answered(node) && i < ctl_count_of(members, SIZE_MAX); i++) {
         const struct kv_reply *member = &members->items[i];
@@ -123,8 +124,8 @@ static void put_replication(struct ctl_table *table, const struct kv_node *node,
         if (!streq(ctl_field_text(member, "name"), node->name) ||
             ctl_field(member, "leads")->type != KV_INTEGER)
             continue;
-        ctl_table_cell(table, 1, count > 0 ? CTL_GREEN : CTL_PLAIN, "leads %" PRIu64 "/%" PRIu64,
-                       count, ctl_field_number(member, "replicas"));
+        buf_printf(leads, "%s%s leads %" PRIu64 "/%" PRIu64, leads->size > 0 ? ", " : "",
+                   node->name, count, ctl_field_number(member, "replicas"));
         /* Entries that are merely in flight are no lag. */
         if (lag > node->lag && ctl_field_number(member, "lag_ms") > 0)
             ctl_table_cell(table, 6, CTL_PLAIN, "%" PRIu64, lag);
@@ -147,6 +148,7 @@ static void put_warnings(const struct ctl *ctl, const struct kv_cluster *cluster
 static void put_status_text(const struct ctl *ctl, const struct kv_cluster *cluster, uint64_t level,
                             bool has_shards)
 {
+    struct buf leads = {0};
     const struct kv_reply *overview = NULL;
     const bool has_overview = has_shards &&
                               ctl_query(ctl->kv, "KV.OVERVIEW", NULL, &overview) == KV_OK;
@@ -158,7 +160,7 @@ static void put_status_text(const struct ctl *ctl, const struct kv_cluster *clus
     for (size_t i = 0; i < cluster->node_count; i++) {
         put_status_row(&table, &cluster->nodes[i]);
         if (has_overview)
-            put_replication(&table, &cluster->nodes[i], ctl_field(overview, "members"));
+            put_replication(&table, &cluster->nodes[i], ctl_field(overview, "members"), &leads);
     }
     (void)printf("cluster %s, leader %s", cluster->cluster,
                  cluster->leader[0] != 0 ? cluster->leader : "none");
@@ -166,6 +168,10 @@ static void put_status_text(const struct ctl *ctl, const struct kv_cluster *clus
     (void)puts(has_shards ? " (leader, term and indexes of shard 0)" : "");
     ctl_table_print(&table, ctl->colour);
     put_warnings(ctl, cluster);
+
+    /* This is not a column, because HEALTH has any number of words and must stay last. */
+    if (leads.size > 0) (void)printf("\nshards: %.*s\n", (int)leads.size, (const char *)leads.data);
+    buf_close(&leads);
 }
 
 /* The node with @id; NULL: any node. */

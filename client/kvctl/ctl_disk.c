@@ -462,29 +462,28 @@ static void put_check_json(const struct ctl *ctl, const struct kv_reply *round)
     ctl_json_end();
 }
 
-static void put_check_text(const struct ctl *ctl, const struct kv_reply *round)
+static void build_report(struct ctl_check_report *report, const struct kv_reply *round)
 {
     static const char *const names[] = {"NAME", "RESULT", "STATE HASH", "RECOUNT"};
-    static struct ctl_table table;
+    struct ctl_table *table = &report->table;
     const struct kv_reply *nodes = ctl_field(round, "nodes");
-    ctl_table_head(&table, names, sizeof names / sizeof names[0]);
+    ctl_table_head(table, names, sizeof names / sizeof names[0]);
     for (size_t i = 0; is_list(nodes) && i < nodes->count; i++) {
         const struct kv_reply *node = &nodes->items[i];
         const bool is_equal = strcmp(node_text(node, 1), "equal") == 0;
         const bool is_different = strcmp(node_text(node, 1), "different") == 0;
-        ctl_table_row(&table);
-        ctl_table_cell(&table, 0, CTL_PLAIN, "%s", node_text(node, 0));
-        ctl_table_cell(&table, 1,
+        ctl_table_row(table);
+        ctl_table_cell(table, 0, CTL_PLAIN, "%s", node_text(node, 0));
+        ctl_table_cell(table, 1,
                        is_equal       ? CTL_GREEN
                        : is_different ? CTL_RED
                                       : CTL_YELLOW,
                        "%s", node_text(node, 1));
-        ctl_table_cell(&table, 2, CTL_PLAIN, "%s", node_text(node, 2));
-        ctl_table_cell(&table, 3, CTL_PLAIN, "%s", node_text(node, 3));
+        ctl_table_cell(table, 2, CTL_PLAIN, "%s", node_text(node, 2));
+        ctl_table_cell(table, 3, CTL_PLAIN, "%s", node_text(node, 3));
     }
-    (void)printf("%s at index %" PRIu64 "\n", ctl_field_text(round, "result"),
-                 ctl_field_number(round, "index"));
-    ctl_table_print(&table, ctl->colour);
+    buf_printf(&report->headline, "%s at index %" PRIu64, ctl_field_text(round, "result"),
+               ctl_field_number(round, "index"));
 }
 
 static enum ctl_exit judge_round(const struct ctl *ctl, const struct kv_reply *round)
@@ -505,6 +504,7 @@ static enum ctl_exit judge_round(const struct ctl *ctl, const struct kv_reply *r
 
 enum ctl_exit ctl_check(struct ctl *ctl, const struct ctl_args *args)
 {
+    static struct ctl_check_report report;
     const struct kv_reply *round = NULL;
     const int64_t wait_ms = ctl->has_timeout ? ctl->timeout_ms : CHECK_MS;
     enum ctl_exit exit = run_check(ctl, wait_ms, &round);
@@ -512,15 +512,16 @@ enum ctl_exit ctl_check(struct ctl *ctl, const struct ctl_args *args)
     if (ctl->json) {
         put_check_json(ctl, round);
     } else {
-        put_check_text(ctl, round);
+        build_report(&report, round);
     }
     exit = judge_round(ctl, round);
     /* Only the leader's collections are checked, and it may be the replica that differs. */
     if (exit != CTL_REFUSED) {
-        const enum ctl_exit found = ctl_check_collections(ctl, ctl_is_given(args, CTL_REPAIR),
-                                                          wait_ms);
+        const enum ctl_exit found = ctl_check_collections(ctl, &report,
+                                                          ctl_is_given(args, CTL_REPAIR), wait_ms);
         if (found != CTL_DONE) exit = found;
     }
+    ctl_check_put_report(ctl, &report);
     if (ctl->json) ctl_json_end_line();
     return exit;
 }

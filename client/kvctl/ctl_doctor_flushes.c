@@ -91,19 +91,24 @@ static bool next_flush(struct merger *merger, struct merged *flush)
     }
 }
 
-/* Prints the text of @report without the parts that apply to one shard only. */
-static void put_summary(const struct ctl_doctor_flush *report, size_t width)
+/* Scripts find the shard and the revision on the line that names the command, so that part is never wrapped. The
+ * nodes' releases differ in what they put in the parentheses and after the client's address. */
+static void put_report(const struct ctl_doctor_flush *report, size_t width)
 {
     char date[TIMESTAMP_SIZE];
-    char summary[EVENTS_TEXT_SIZE];
+    char client[EVENTS_TEXT_SIZE];
     const char *text = report->text;
-    if (text[0] == '(' && strstr(text, ") ") != NULL) text = strstr(text, ") ") + 2;
-    const char *point = text + strcspn(text, "(");
-    const char *rest = strstr(point, ") ");
-    (void)snprintf(summary, sizeof summary, "%.*s%s", (int)(point - text), text,
-                   rest != NULL ? rest + 2 : point);
-    (void)printf("  %s ", timestamp_format(report->time_ms, date));
-    ctl_put_words(summary, strlen(date) + 3, sizeof INDENT - 1, width, false);
+    const char *point = strstr(text, " (revision before: ");
+    if (point == NULL) point = text + strlen(text);
+    const char *rest = point + strcspn(point, ")");
+    (void)snprintf(client, sizeof client, "%s", rest + strspn(rest, ") "));
+    char *end = strstr(client, "; state before: ");
+    if (end != NULL) *end = 0;
+
+    (void)printf("  %s %.*s (revision before: %" PRIu64 ")\n" INDENT,
+                 timestamp_format(report->time_ms, date), (int)(point - text), text,
+                 report->revision_before);
+    ctl_put_words(client, sizeof INDENT - 1, sizeof INDENT - 1, width, false);
 }
 
 void ctl_doctor_put_flushes(const struct ctl_doctor_backups *backups, size_t width)
@@ -113,7 +118,7 @@ void ctl_doctor_put_flushes(const struct ctl_doctor_backups *backups, size_t wid
     if (backups->flush_count > 0) (void)puts("recent flushes:");
     /* Commands and points are never wrapped, so that they can be copied. */
     for (struct merged flush; next_flush(&merger, &flush);) {
-        put_summary(flush.reports[0], width);
+        for (size_t i = 0; i < flush.count; i++) put_report(flush.reports[i], width);
         if (flush.undo[0] != 0) {
             (void)printf(INDENT "undo: %s\n", flush.undo);
         } else {

@@ -231,6 +231,8 @@ static void show_live(struct top *top, int64_t interval_ms)
                                    : top->reply_ms + (is_capped ? WORKLOAD_MS_MAX : interval_ms);
         if (!wait_until(top, due_ms)) break;
         refresh(top);
+        /* The first page has the busiest commands. */
+        if (top->view.page == CTL_TOP_CLUSTER && !top->view.is_stale) query_workload(top);
         show(top);
     }
     ctl_top_leave();

@@ -36,6 +36,12 @@ static size_t rows_left(const struct canvas *canvas)
     return canvas->viewport.rows != 0 ? canvas->viewport.rows - canvas->row : SIZE_MAX;
 }
 
+/* Scripts read the printed view, so its first line and its roles have the same words with and without shards. */
+static bool is_printed(const struct canvas *canvas)
+{
+    return canvas->viewport.rows == 0;
+}
+
 static size_t columns_left(const struct canvas *canvas)
 {
     return rows_left(canvas) > 0 ? canvas->viewport.columns - canvas->column : 0;
@@ -161,11 +167,19 @@ static void draw_leadership(struct canvas *canvas, const struct ctl_top_view *vi
         put(canvas, RED, "  NO LEADER in %zu of %zu shards", leaderless, view->shard_count);
     } else if (view->leader[0] == 0) {
         put(canvas, RED, "  NO LEADER");
-    } else if (view->shard_count > 1) {
+    } else if (view->shard_count > 1 && !is_printed(canvas)) {
         put(canvas, PLAIN, "  %zu shards", view->shard_count);
     } else {
         put(canvas, PLAIN, "  leader %s", view->leader);
     }
+}
+
+static void draw_tolerance(struct canvas *canvas, const struct ctl_top_view *view)
+{
+    char text[NUMBER_SIZE];
+    if (view->fault_tolerance == CTL_TOP_UNKNOWN) return;
+    put_part(canvas, view->fault_tolerance == 0 ? YELLOW : PLAIN, "may lose",
+             text_of(view->fault_tolerance, COUNT, text));
 }
 
 static void draw_head(struct canvas *canvas, const struct ctl_top_view *view)
@@ -183,10 +197,11 @@ static void draw_head(struct canvas *canvas, const struct ctl_top_view *view)
     put(canvas, BOLD, "%.*s", (int)(canvas->viewport.columns / 4), view->cluster);
     draw_leadership(canvas, view);
     put_part(canvas, reached < view->member_count ? RED : PLAIN, up, word);
-    if (view->shard_count == 0) put_part(canvas, PLAIN, "term", text_of(view->term, COUNT, text));
-    if (view->shard_count > 0 && view->fault_tolerance != CTL_TOP_UNKNOWN)
-        put_part(canvas, view->fault_tolerance == 0 ? YELLOW : PLAIN, "may lose",
-                 text_of(view->fault_tolerance, COUNT, text));
+    if (view->shard_count == 0 || is_printed(canvas)) {
+        put_part(canvas, PLAIN, "term", text_of(view->term, COUNT, text));
+    } else {
+        draw_tolerance(canvas, view);
+    }
     put_part(canvas, PLAIN, "keys", text_of(view->total[CTL_TOP_KEYS], COUNT, text));
     const size_t size = strlen("  00:00:00 from ") + strlen(view->node);
     if (size <= columns_left(canvas)) {
@@ -277,7 +292,7 @@ static void draw_member(struct canvas *canvas, const struct ctl_top_member *memb
         end_line(canvas);
         return;
     }
-    if (member->led_count == CTL_TOP_UNKNOWN) {
+    if (member->led_count == CTL_TOP_UNKNOWN || is_printed(canvas)) {
         put(canvas, streq(member->role, "leader") ? GREEN : PLAIN, "%-*.*s", ROLE_WIDTH, ROLE_WIDTH,
             member->role);
     } else if (member->led_count == 0) {
@@ -337,6 +352,15 @@ static const char *style_of(char mark)
                          : CYAN;
 }
 
+/* The live view has this in its first line. */
+static void draw_shard_count(struct canvas *canvas, const struct ctl_top_view *view)
+{
+    end_line(canvas);
+    put(canvas, PLAIN, "%zu shards", view->shard_count);
+    draw_tolerance(canvas, view);
+    end_line(canvas);
+}
+
 /* One row per member and one column per shard. 64 shards fit into 80 columns. */
 static void draw_grid(struct canvas *canvas, const struct ctl_top_view *view, size_t lines)
 {
@@ -374,12 +398,12 @@ static void draw_shard(struct canvas *canvas, const struct ctl_top_shard *shard,
         !has_leader          ? RED
         : shard->has_trouble ? YELLOW
                              : PLAIN,
-        "%-5s %4s/%-2s %5s %5s %6s %7s %5s  %-*s %s", text_of(shard->id, COUNT, texts[0]),
+        "%-5s %4s/%-2s %5s %5s %6s %7s  %-*s %5s %s", text_of(shard->id, COUNT, texts[0]),
         text_of(shard->in_sync, COUNT, texts[1]), text_of(shard->voters, COUNT, texts[2]),
         text_of(shard->keys, COUNT, texts[3]), text_of(shard->size, BYTES, texts[4]),
         text_of(shard->reads_s, COUNT, texts[5]), text_of(shard->writes_s, COUNT, texts[6]),
-        text_of(shard->lag_entries, COUNT, texts[7]), name_width,
-        has_leader ? shard->leader : "NO LEADER", shard->data);
+        name_width, has_leader ? shard->leader : "NO LEADER",
+        text_of(shard->lag_entries, COUNT, texts[7]), shard->data);
     end_line(canvas);
 }
 
@@ -391,7 +415,7 @@ static void draw_shards(struct canvas *canvas, const struct ctl_top_view *view, 
     const size_t name_width = name_width_of(canvas, view);
     const int width = name_width > strlen("NO LEADER") ? (int)name_width : (int)strlen("NO LEADER");
     end_line(canvas);
-    put(canvas, BOLD, "SHARD IN SYNC  KEYS  SIZE READ/S WRITE/S   LAG  %-*s DATA", width, "LEADER");
+    put(canvas, BOLD, "SHARD IN SYNC  KEYS  SIZE READ/S WRITE/S  %-*s   LAG DATA", width, "LEADER");
     end_line(canvas);
     for (size_t i = 0, drawn = 0; drawn < count; i++) {
         const struct ctl_top_shard *shard = &view->shards[i % view->shard_count];
@@ -619,7 +643,7 @@ static size_t unless_empty(size_t lines)
 static void want_rows(const struct ctl_top_view *view, const struct canvas *canvas,
                       size_t wanted[SECTIONS])
 {
-    const bool is_live = canvas->viewport.rows != 0;
+    const bool is_live = !is_printed(canvas);
     const size_t move_count = view->move_count + view->action_count;
     bool has_grid = false;
     for (size_t i = 0; i < SECTIONS; i++) wanted[i] = OMITTED;
@@ -635,6 +659,7 @@ static void want_rows(const struct ctl_top_view *view, const struct canvas *canv
     wanted[SHARDS] = unless_empty(view->shard_count);
     wanted[AUTOPILOT] = view->autopilot[0] != 0 ? move_count : unless_empty(move_count);
     if (view->page == CTL_TOP_SHARDS) return;
+    wanted[CTL_TOP_BUSIEST] = unless_empty(view->workload.counts[CTL_TOP_BUSIEST]);
     wanted[FINDINGS] = finding_lines(view, canvas->viewport);
     if (view->throughput.count > 0) wanted[CHARTS] = is_live ? 10 : 3;
     wanted[EVENTS] = unless_empty(is_live ? view->event_count
@@ -648,10 +673,10 @@ static void allocate_rows(const size_t wanted[SECTIONS], size_t rows, size_t lin
         uint32_t section;
         size_t up_to;
     } steps[] = {
-        {FINDINGS, 4},  {GRID, 1000},   {SHARDS, 5}, {AUTOPILOT, 2}, {CHARTS, 2},
-        {EVENTS, 3},    {FINDINGS, 12}, {CHARTS, 3}, {EVENTS, 6},    {FINDINGS, 1000},
-        {AUTOPILOT, 5}, {SHARDS, 1000}, {CHARTS, 6}, {EVENTS, 12},   {AUTOPILOT, 1000},
-        {CHARTS, 10},   {EVENTS, 1000},
+        {FINDINGS, 4},     {GRID, 1000},   {SHARDS, 5},    {AUTOPILOT, 2},       {CHARTS, 2},
+        {EVENTS, 3},       {FINDINGS, 12}, {CHARTS, 3},    {CTL_TOP_BUSIEST, 3}, {EVENTS, 6},
+        {FINDINGS, 1000},  {AUTOPILOT, 5}, {SHARDS, 1000}, {CHARTS, 6},          {EVENTS, 12},
+        {AUTOPILOT, 1000}, {CHARTS, 10},   {EVENTS, 1000},
     };
     const size_t count = sizeof steps / sizeof steps[0];
     for (size_t i = 0; i < SECTIONS; i++) lines[i] = OMITTED;
@@ -665,7 +690,7 @@ static void allocate_rows(const size_t wanted[SECTIONS], size_t rows, size_t lin
             rows -= TITLE_ROWS;
             lines[section] = 0;
         }
-        const size_t more = min_size(goal - lines[section], rows);
+        const size_t more = goal > lines[section] ? min_size(goal - lines[section], rows) : 0;
         lines[section] += more;
         rows -= more;
     }
@@ -693,6 +718,7 @@ void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_viewport viewp
     if (view->page == CTL_TOP_CLUSTER) {
         if (rows_left(&canvas) > view->member_count + 1) draw_total(&canvas, view->total);
         draw_members(&canvas, view);
+        if (is_printed(&canvas) && view->shard_count > 1) draw_shard_count(&canvas, view);
     } else if (view->page == CTL_TOP_WORKLOAD) {
         draw_sampling(&canvas, view);
     } else if (view->shard_count == 0) {
@@ -700,14 +726,14 @@ void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_viewport viewp
     }
     want_rows(view, &canvas, wanted);
     allocate_rows(wanted, rows_left(&canvas), lines);
-    for (enum ctl_top_ranking kind = 0; kind < CTL_TOP_RANKINGS; kind++)
-        if (lines[kind] != OMITTED) draw_ranking(&canvas, view, kind, lines[kind]);
     if (lines[GRID] != OMITTED) draw_grid(&canvas, view, lines[GRID]);
     if (lines[SHARDS] != OMITTED) draw_shards(&canvas, view, lines[SHARDS]);
     if (lines[AUTOPILOT] != OMITTED) draw_autopilot(&canvas, view, lines[AUTOPILOT]);
     if (lines[CHARTS] != OMITTED) draw_charts(&canvas, view, lines[CHARTS]);
     if (lines[FINDINGS] != OMITTED) draw_findings(&canvas, view, lines[FINDINGS]);
     if (lines[EVENTS] != OMITTED) draw_events(&canvas, view, lines[EVENTS]);
+    for (enum ctl_top_ranking kind = 0; kind < CTL_TOP_RANKINGS; kind++)
+        if (lines[kind] != OMITTED) draw_ranking(&canvas, view, kind, lines[kind]);
     canvas.viewport.rows += has_menu;
     if (has_menu) draw_menu(&canvas, view->page);
 }

@@ -40,6 +40,10 @@ void ctl_put_commit(const struct ctl_commit *commit, size_t column_count, size_t
     if (commit->before != NULL) (void)printf("\tbefore=%s", commit->before);
     if (commit->before_time_ms > 0)
         (void)printf("\tbefore_time=%s", timestamp_format((uint64_t)commit->before_time_ms, text));
+
+    /* Scripts for release 0.3 read the time from the last column, and others from its fixed position. */
+    if (commit->position != NULL)
+        (void)printf("\t%s", timestamp_format((uint64_t)commit->time_ms, text));
 }
 
 static struct ctl_commit commit_of(const struct kv_feed_news *news)

@@ -198,7 +198,7 @@ static void write_log_line(struct core *core, const struct audit_log_flush *line
                    points->before_time);
 }
 
-/* The restore points come first, because a narrow terminal truncates the text. */
+/* The revision comes first, because a narrow terminal truncates the text. Scripts expect it as a plain number. */
 static void record_event(struct core *core, const struct audit_log_flush *line,
                          const struct audit_log_points *points)
 {
@@ -210,10 +210,16 @@ static void record_event(struct core *core, const struct audit_log_flush *line,
         .shard = strchr(points->before, ':') != NULL ? (uint8_t)core->shard->id : EVENTS_NO_SHARD};
     /* The events of other shards get their label when they are reported to core 0. */
     if (core->shard->is_sharded && core->shard->id == 0) buf_text(&text, "(shard 0) ");
-    buf_printf(&text, "%s %s (revision before: %s%s%s) in database %u for user %s at %s",
+    buf_printf(&text, "%s %s (revision before: %" PRIu64 ") in database %u for user %s at %s",
                line->revision != 0 ? "executed" : "may have executed", line->command,
-               points->before, line->time_ms != 0 ? "; time before: " : "", points->before_time,
-               line->database, line->user, line->address);
+               line->revision_before, line->database, line->user, line->address);
+
+    /* A truncated point could name another state. */
+    const uint64_t size = text.size;
+    buf_printf(&text, "; state before: --rev %s%s%s", points->before,
+               line->time_ms != 0 ? " or --at " : "", points->before_time);
+    if (text.size >= sizeof event.text) text.size = size;
+
     finding_copy(event.text, sizeof event.text, buf_slice(&text));
     finding_copy(event.member, sizeof event.member, slice_text(core->config->name));
     buf_close(&text);

@@ -520,11 +520,11 @@ TEST(kvctl, check_waits_and_fails_when_nodes_differ)
     fake_step(&fake, FAKE_REPLY, CHECK_PAGE("9", "0", "1", "*0\r\n"));
     fake_step(&fake, FAKE_REPLY, CHECK_PAGE("0", "1", "0", "*0\r\n"));
     struct result result = RUN(&fake, "check");
-    expect(
-        &result, 0,
-        "equal at index 70\nNAME   RESULT  STATE HASH  RECOUNT\nnode1  equal   aa          right\n"
-        "node2  equal   aa          right\nlarge collections: 4 checked, 0 corrupt\n",
-        "");
+    expect(&result, 0,
+           "equal at index 70 (large collections: 4 checked, 0 corrupt)\n"
+           "NAME   RESULT  STATE HASH  RECOUNT\nnode1  equal   aa          right\n"
+           "node2  equal   aa          right\n",
+           "");
     expect_log(&fake, "KV.CHECK START\nKV.CHECK\nKV.CHECK\nKV.CHECK COLLECTIONS 0\n"
                       "KV.CHECK COLLECTIONS 9\n");
     /* One that counted nothing anew was under way already: another one is begun. */

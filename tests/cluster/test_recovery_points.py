@@ -72,7 +72,8 @@ class Points(Case):
                 client.pipeline([("SET", "k", writes), ("EVAL", script, 0)])
             large, small = (flush["revision_before"] for flush in self.doctor(cluster)["flushes"])
             host, port = client.socket.getsockname()
-            self.assertIn(f"FLUSHALL in database 0 for user default at {host}:{port} undo: kvctl import BACKUP --rev {small} ",
+            self.assertIn(f"FLUSHALL (revision before: {small}) in database 0 for user default at {host}:{port} "
+                          f"undo: kvctl import BACKUP --rev {small} ",
                           self.doctor(cluster, "text"))
             wait_until("it is logged", lambda: f"revision before: {large}" in cluster.nodes[0].log(), 60)
             path = self.save(cluster)
@@ -93,7 +94,7 @@ class Points(Case):
             deleted, two, one = (row["time"] for row in rows)
 
             def columns(*arguments):
-                return [line.split("\t")[1:-3] for line in self.kvctl(cluster, *arguments).splitlines()]
+                return [line.split("\t")[1:-4] for line in self.kvctl(cluster, *arguments).splitlines()]
 
             self.assertEqual([["delete", "", "", deleted], ["put", "two", "", two]], columns("history", "k", "--count", "2"))
             self.assertEqual([["put", "k", "one", "", one], ["put", "k", "two", "before: one", two],
@@ -162,7 +163,7 @@ class Commits(Case):
         events = {event["key"]: event for event in map(json.loads, self.kvctl(self.cluster, "-o", "json", *watch).splitlines())}
         for key, row in rows.items():
             self.assertEqual([row[name] for name in FIELDS], [events[key][name] for name in FIELDS])
-        columns = "{time}\tcommit={commit}\tbefore={before}\tbefore_time={before_time}\n".format(**rows[KEYS[3]])
+        columns = "{time}\tcommit={commit}\tbefore={before}\tbefore_time={before_time}\t{time}\n".format(**rows[KEYS[3]])
         self.assertIn(columns, self.kvctl(self.cluster, "history", KEYS[3]))
         self.assertIn(columns, self.kvctl(self.cluster, *watch))
         return self.check(rows.values()), rows
@@ -188,7 +189,7 @@ class Commits(Case):
         self.assertEqual(b"first", self.target.nodes[0].call("GET", KEYS[0]))
         pairs = [word for before in {row["before"] for row in rows.values()} for word in ("--rev", before)]
         self.assertEqual(len(KEYS), self.imported(backup, *pairs, "--rev", rows[KEYS[0]]["before"])[0])
-        for wrong in ("5", pairs[1] + "0"):
+        for wrong in ("5", f"{pairs[1]},{pairs[1]}0"):
             self.assertEqual(2, self.target.kvctl("import", backup, *pairs, "--rev", wrong, timeout=90).returncode)
 
     def check_flush(self, shard_count, undo, *commands):
@@ -207,7 +208,7 @@ class Commits(Case):
         lines = wait_until("the flush is audited", lambda: len(audited()) == earlier + shard_count and audited()[earlier:], 60)
         for line in lines:
             wait_until("it is logged", lambda line=line: f"--rev {line['before']} or --at {before_time}" in self.cluster.nodes[0].log(), 60)
-            self.assertIn(f"revision before: {line['before']}; time before: {before_time}", self.cluster.nodes[0].http("/overview", 30)[1].decode())
+            self.assertIn(f"state before: --rev {line['before']} or --at {before_time}", self.cluster.nodes[0].http("/overview", 30)[1].decode())
         shown = [flushes[0], {**lines[-1], "time": lines[-1]["commit_time"]}, self.history(KEYS[0]), self.history(KEYS[1])]
         self.assertEqual(1, len({row["time"] for row in shown}))
         self.check(shown)

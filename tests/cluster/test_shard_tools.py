@@ -158,7 +158,7 @@ class Tools(unittest.TestCase):
         eventually("metrics", lambda: sum(map(int, re.findall(rb'\nflashkv_shard_keys{.*} (\d+)', node.http("/metrics")[1]))) == 300)
         self.assertEqual(["shard0", "shard1", "shard2"], list(info(node, "shards")))
         self.assertEqual([0, 1, 2], [shard["id"] for shard in json.loads(node.http("/status", 60)[1])["shards"]])
-        eventually("top", lambda: re.search(r"\n2 +3/3 +1\d\d .* node\d +db 0 \(\d+ slots\)", cluster.kvctl("top", "--once").stdout))
+        eventually("top", lambda: re.search(r"\n2 +3/3 +1\d\d .* node\d +\d+ db 0 \(\d+ slots\)", cluster.kvctl("top", "--once").stdout))
         eventually("the slow log", lambda: node.call("STRLEN", KEYS[0]) and any(
             entry[3][0] == b"STRLEN" for other in cluster.nodes for entry in other.call("SLOWLOG", "GET", 128)))
 

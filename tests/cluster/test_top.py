@@ -215,8 +215,10 @@ class Shards(unittest.TestCase):
                 node.call("CONFIG", "SET", "slowlog-log-slower-than", 0, timeout=30)
             with Terminal(top(asked, "--interval", "200ms"), 100, 40) as terminal, asked.client(60) as client:
                 terminal.wait(r"2 shards  4 of 4 up  may lose 1", r"^node[234] +leads [12] ", r"^node1 +[Lo] +\.$",
-                              r"^node[234] +[Lo] +L$", r"^1 +3/3 +2 .* node[234] +db 0$", r"^0 .* db 1-15$", "^AUTOPILOT on")
-                self.assertRegex(cluster.kvctl("status", timeout=60).stdout, r"\nnode[234] +leads [12]/2 ")
+                              r"^node[234] +[Lo] +L$", r"^1 +3/3 +2 .* node[234] +\d+ db 0$", r"^0 .* db 1-15$", "^AUTOPILOT on")
+                self.assertRegex(cluster.kvctl("status", timeout=60).stdout, r"\nshards: .*node[234] leads [12]/2")
+                wait_until("the first page has the busiest commands", lambda: client.pipeline([("GET", "hot\x1b[2J")] * 20) and re.search(
+                    r"BUSIEST COMMANDS\n(.*\n)*.*  get\n", terminal.screen()), 60, 0.1)
                 terminal.type("3")
                 wait_until("the key is hot", lambda: client.pipeline([("GET", "hot\x1b[2J")] * 20) and re.search(
                     r"HOTTEST KEYS\n +\S+ +0 +1  hot\\x1b\[2J\n", terminal.screen()), 60, 0.1)
