@@ -189,8 +189,9 @@ class Commits(Case):
         self.assertEqual(b"first", self.target.nodes[0].call("GET", KEYS[0]))
         pairs = [word for before in {row["before"] for row in rows.values()} for word in ("--rev", before)]
         self.assertEqual(len(KEYS), self.imported(backup, *pairs, "--rev", rows[KEYS[0]]["before"])[0])
-        for wrong in ("5", f"{pairs[1]},{pairs[1]}0"):
-            self.assertEqual(2, self.target.kvctl("import", backup, *pairs, "--rev", wrong, timeout=90).returncode)
+        for wrong, code, text in (("5", 1, "--rev 5 is ambiguous"), (f"{pairs[1]},{pairs[1]}0", 2, "each shard once")):
+            done = self.target.kvctl("import", backup, *pairs, "--rev", wrong, timeout=90)
+            self.assertEqual((code, True), (done.returncode, text in done.stderr), done)
 
     def check_flush(self, shard_count, undo, *commands):
         def audited():
