@@ -140,6 +140,7 @@ static const struct ctl_command commands[] = {
 
 #include "client/kvctl/commands_migrate.def"
 #include "client/kvctl/commands_undo.def"
+#include "node/setup/version.h"
     {"dump", NULL, "FILE... [--values]",
      "decode files of a data directory or a backup, even corrupt ones", 1, CTL_WORDS_MAX,
      BIT(CTL_VALUES), ctl_dump, true},
@@ -726,7 +727,7 @@ static bool answer_questions(int argc, char **argv)
     const char *second = NULL;
     for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++) {
         if (strcmp(argv[i], "--version") == 0) {
-            (void)printf("kvctl %s\n", kv_version());
+            (void)printf("kvctl %s commit %s\n", kv_version(), version_commit);
             return true;
         }
         if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
