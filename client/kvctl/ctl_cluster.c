@@ -313,7 +313,12 @@ static enum ctl_exit await_leader(struct ctl *ctl, const char *name)
 enum ctl_exit ctl_leader_transfer(struct ctl *ctl, const struct ctl_args *args)
 {
     const char *name = args->words[0].data;
-    const enum kv_err err = kv_leader_transfer(ctl->kv, name);
+    enum kv_err err = kv_leader_transfer(ctl->kv, name);
+    if (err == KV_ERR_FAILED && strstr(kv_message(ctl->kv), "is a learner") != NULL) {
+        const enum ctl_exit promotion = ctl_member_promote_standby(ctl, name);
+        if (promotion != CTL_DONE) return promotion;
+        err = kv_leader_transfer(ctl->kv, name);
+    }
     if (err != KV_OK) return ctl_failed(ctl, err);
     const enum ctl_exit exit = await_leader(ctl, name);
     if (exit != CTL_DONE) return exit;

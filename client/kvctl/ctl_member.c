@@ -232,15 +232,21 @@ static const struct member *subject(const struct members *members, const struct 
                                             : find_id(members, change->before.id);
 }
 
+/* A standby is a learner by the autopilot's choice, not by the operator's. */
+static bool is_standby(const struct member *member)
+{
+    return strncmp(member->note, "standby", strlen("standby")) == 0;
+}
+
 static bool is_done(const struct members *members, const struct change *change)
 {
     const struct member *member = subject(members, change);
     if (streq(change->verb, "REMOVE") || change->is_removal) return member == NULL;
     if (member == NULL) return false;
     if (streq(change->verb, "ADDRESS")) return streq(member->peer, change->address);
-    /* A standby is a full member, whose vote the autopilot does not need. */
-    const bool may_follow = change->is_learner || (!streq(change->verb, "PROMOTE") &&
-                                                   strncmp(member->note, "standby", 7) == 0);
+    /* Release 0.4 may keep a new member as a standby. */
+    const bool may_follow = change->is_learner ||
+                            (!streq(change->verb, "PROMOTE") && is_standby(member));
     return streq(member->role, "voter") || (may_follow && streq(member->role, "learner"));
 }
 
@@ -505,7 +511,8 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct ch
     /* A node that is already expected is not the one being removed. */
     if (adds_node && streq(change->before.role, "expected")) change->before.id[0] = 0;
     change->is_learner = args->options[CTL_LEARNER].data != NULL ||
-                         (streq(change->verb, "REPLACE") && streq(change->before.role, "learner"));
+                         (streq(change->verb, "REPLACE") && streq(change->before.role, "learner") &&
+                          !is_standby(&change->before));
     enum ctl_exit exit = submit(ctl, change);
     if (exit == CTL_DONE && !change->is_dry_run)
         exit = await_removal(ctl, change, wait_ms, &members);
@@ -537,11 +544,27 @@ enum ctl_exit ctl_member_add(struct ctl *ctl, const struct ctl_args *args)
     return run(ctl, args, &change);
 }
 
+static enum ctl_exit promote_member(struct ctl *ctl, const struct ctl_args *args, bool is_quiet)
+{
+    struct change change = {.verb = "PROMOTE",
+                            .dry_run_text = "be promoted",
+                            .pending_text = "does not vote yet",
+                            .is_quiet = is_quiet};
+    return run(ctl, args, &change);
+}
+
 enum ctl_exit ctl_member_promote(struct ctl *ctl, const struct ctl_args *args)
 {
-    struct change change = {
-        .verb = "PROMOTE", .dry_run_text = "be promoted", .pending_text = "does not vote yet"};
-    return run(ctl, args, &change);
+    return promote_member(ctl, args, false);
+}
+
+enum ctl_exit ctl_member_promote_standby(struct ctl *ctl, const char *name)
+{
+    static struct members members;
+    if (fetch_members(ctl, ctl->timeout_ms, &members) != KV_OK) return CTL_DONE;
+    const struct member *member = find_name(&members, name);
+    if (member == NULL || !member->is_connected || !is_standby(member)) return CTL_DONE;
+    return promote_member(ctl, &(struct ctl_args){.words = {kv_text(name)}, .count = 1}, true);
 }
 
 static enum ctl_exit remove_member(struct ctl *ctl, const struct ctl_args *args, bool is_quiet)

@@ -16,7 +16,7 @@ func (n *Nemesis) transfer() (*trouble, error) {
 	for deadline := time.Now().Add(leaderLimit); leader == nil && time.Now().Before(deadline); {
 		leader = n.cluster.Leader()
 	}
-	nodes := n.candidates()
+	nodes := n.running()
 	if leader == nil || len(nodes) < 2 {
 		return nil, nil
 	}
@@ -56,7 +56,7 @@ func restartWith(nodes []*cluster.Node, options ...string) error {
 }
 
 func (n *Nemesis) isolateSlowLeader(restartsFollowers bool) (*trouble, error) {
-	nodes := n.candidates()
+	nodes := n.running()
 	if len(nodes) < 3 {
 		return nil, nil
 	}

@@ -2,8 +2,6 @@ package nemesis
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"flashkv/jepsen/cluster"
@@ -46,30 +44,12 @@ func (n *Nemesis) row(node *cluster.Node) (id, role, waits string) {
 	return "", "", "it is no member"
 }
 
-// isStandby tells whether the autopilot keeps a member as a learner, so that shard 0 has an odd number of voters.
-func (n *Nemesis) isStandby(node *cluster.Node) bool {
-	if !n.reshards {
-		return false
-	}
-	_, role, note := n.row(node)
-	return role == "learner" && strings.HasPrefix(note, "standby")
-}
-
-// candidates are the running nodes in any order, except that the first two are no standbys, which cannot lead shard 0.
-func (n *Nemesis) candidates() []*cluster.Node {
-	nodes := n.running()
-	if at := slices.IndexFunc(nodes[:min(2, len(nodes))], n.isStandby); at >= 0 {
-		nodes[at], nodes[len(nodes)-1] = nodes[len(nodes)-1], nodes[at]
-	}
-	return nodes
-}
-
-// waitVoter waits until a node votes or is a standby, and is not the one that had its name before.
+// waitVoter waits until a node votes, and is not the one that had its name before.
 func (n *Nemesis) waitVoter(node *cluster.Node, idBefore string) error {
 	var waits string
 	for deadline := time.Now().Add(memberLimit); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
 		var id, role string
-		if id, role, waits = n.row(node); id != idBefore && (role == "voter" || n.isStandby(node)) {
+		if id, role, waits = n.row(node); id != idBefore && role == "voter" {
 			return nil
 		}
 	}

@@ -179,7 +179,7 @@ func (n *Nemesis) waitReplicas(node *cluster.Node) error {
 		if !slices.Contains(shard.Replicas, node.Name) {
 			return len(shard.Replicas) < Replicas
 		}
-		return !hasHealthyVoter(node, shard.ID) && !(shard.ID == 0 && n.isStandby(node))
+		return !hasHealthyVoter(node, shard.ID)
 	}
 	if n.reshards && !within(memberLimit, func() bool { return !slices.ContainsFunc(n.cluster.Shards().Shards, isMissing) }) {
 		return fmt.Errorf("%s has not rebuilt its replicas after %v", node.Name, memberLimit)

@@ -11,7 +11,7 @@
 #define FORMAT 1u
 #define VALUE_SIZE 36u
 
-enum { VOTE_WANTED = 1, VOTE_STANDBY = 2, VOTE_CHOSEN = 4 };
+enum { VOTE_WANTED = 1, VOTE_STANDBY = 2 };
 
 static bool copy_text(const uint8_t *from, uint64_t size, char *to, uint64_t to_size)
 {
@@ -48,7 +48,6 @@ static bool decode(const struct core *core, const struct keydir_entry *entry,
     const uint8_t vote = reader_u8(&reader);
     row->auto_promote = vote != 0;
     row->is_standby = (vote & VOTE_STANDBY) != 0;
-    row->is_chosen = (vote & VOTE_CHOSEN) != 0;
     row->level = reader_u8(&reader);
     const uint64_t cluster_id = reader_u64(&reader);
     row->directory_id = reader_u64(&reader);
@@ -101,8 +100,7 @@ void conf_change_encode(const struct core *core, const struct conf_change *row, 
     encode_key(row, key);
     buf_u8(value, FORMAT);
     buf_u8(value, (uint8_t)row->state);
-    const uint8_t vote = VOTE_WANTED | (row->is_standby ? VOTE_STANDBY : 0) |
-                         (row->is_chosen ? VOTE_CHOSEN : 0);
+    const uint8_t vote = VOTE_WANTED | (row->is_standby ? VOTE_STANDBY : 0);
     buf_u8(value, row->auto_promote ? vote : 0);
     buf_u8(value, row->level);
     buf_u64(value, core->identity->cluster_id);
@@ -120,6 +118,20 @@ void conf_change_put(struct core *core, const struct conf_change *row)
     shard_put_own(core->shard, buf_slice(&key), buf_slice(&value));
     buf_close(&key);
     buf_close(&value);
+}
+
+bool conf_change_set_standby(struct core *core, const struct conf_change *row, bool is_standby)
+{
+    struct buf key = {0};
+    encode_key(row, &key);
+    const bool is_in_flight = batches_find(&core->shard->batches, 0, buf_slice(&key)).is_in_flight;
+    buf_close(&key);
+    if (is_in_flight) return false;
+
+    struct conf_change changed = *row;
+    changed.is_standby = is_standby;
+    conf_change_put(core, &changed);
+    return true;
 }
 
 void conf_change_drop(struct core *core, const struct conf_change *row)

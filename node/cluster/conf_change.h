@@ -9,7 +9,8 @@
  *           4 u64 cluster id   12 u64 directory id   20 u64 id of the replaced member
  *          28 u64 time of removal, in milliseconds since the epoch
  *
- * The bits of the vote are 1: shall vote, 2: standby, 4: chosen. Release 0.3 takes any of them for the first.
+ * The bits of the vote are 1: shall vote, 2: standby, 4: used only by release 0.4. Release 0.3 takes any of them for
+ * the first.
  * Rows with another cluster id come from a backup or a forced recovery and are ignored. */
 #ifndef KV_CLUSTER_CONF_CHANGE_H
 #define KV_CLUSTER_CONF_CHANGE_H
@@ -41,8 +42,7 @@ struct conf_change {
     char address[ADDRESS_SIZE_MAX + 1];
     enum conf_change_state state;
     bool auto_promote; /* promote the node automatically */
-    bool is_standby;   /* but not now: the autopilot has enough voters */
-    bool is_chosen;    /* an operator has promoted it, so it becomes a standby only if it dies */
+    bool is_standby;   /* but not while it is unreachable; cleared once it votes again */
     uint8_t level;
     uint64_t directory_id; /* 0: unknown */
     uint64_t replaces;     /* id of the replaced member; 0: none */
@@ -58,6 +58,9 @@ void conf_change_encode(const struct core *core, const struct conf_change *row, 
                         struct buf *value);
 /* Leader only: adds the change to the entry being batched, without a client command. */
 void conf_change_put(struct core *core, const struct conf_change *row);
+/* Likewise, for the applied @row with another is_standby. Returns false, and changes nothing, while a newer version of
+ * the row is in flight, which may be an operator's removal. */
+bool conf_change_set_standby(struct core *core, const struct conf_change *row, bool is_standby);
 void conf_change_drop(struct core *core, const struct conf_change *row);
 
 #endif

@@ -12,7 +12,6 @@
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "node/util/logger.h"
-#include "node/util/sharding.h"
 #include "raft/guard.h"
 
 #define INTERVAL_MS 100u
@@ -39,6 +38,16 @@ void member_reconcile_collect(const struct core *core, struct member_reconcile_v
     member_check_collect(core, &view->members, &view->member_check);
     view->count = conf_change_list(core, view->rows);
     for (uint32_t i = 0; i < view->count; i++) add_row(view, &view->rows[i]);
+}
+
+bool member_reconcile_is_reachable(const struct member_reconcile_view *view, uint64_t id)
+{
+    for (uint32_t i = 0; i < view->member_check.count; i++) {
+        const struct member_check_node *node = &view->member_check.nodes[i];
+        if (node->id == id)
+            return node->is_connected && node->silent_ms <= view->member_check.election_ms;
+    }
+    return false;
 }
 
 const char *member_reconcile_why(const struct core *core, uint64_t id)
@@ -78,7 +87,8 @@ static bool next_step(const struct member_reconcile_view *view, const struct con
             .id = row->id, .address = row->address, .role = GUARD_STANDBY};
         return true;
     }
-    const uint8_t role = row->is_standby ? GUARD_STANDBY : GUARD_VOTER;
+    const bool is_absent = row->is_standby && !member_reconcile_is_reachable(view, row->id);
+    const uint8_t role = is_absent ? GUARD_STANDBY : GUARD_VOTER;
     if (member->role == role || !row->auto_promote) return false;
     member->role = role;
     return true;
@@ -139,11 +149,7 @@ static bool is_drained(struct core *core, const struct member_reconcile_view *vi
         member_reconcile->leaver = row->id;
         member_reconcile->leaver_ms = core->now_ms;
     }
-    for (uint32_t i = 0; i < view->member_check.count; i++) {
-        const struct member_check_node *node = &view->member_check.nodes[i];
-        if (node->id != row->id) continue;
-        if (!node->is_connected || node->silent_ms > view->member_check.election_ms) return true;
-    }
+    if (!member_reconcile_is_reachable(view, row->id)) return true;
     return reach_has_left(core, row->id) || core->now_ms - member_reconcile->leaver_ms >= LEAVE_MS;
 }
 
@@ -162,20 +168,15 @@ static bool advance(struct core *core, struct member_reconcile_view *view,
                     const struct conf_change *row)
 {
     struct guard_configuration next;
-    const struct shard_map *map = core->sharding->map;
-    /* With one shard, no autopilot promotes a standby when it is needed. */
-    if (row->is_standby && map != NULL && !member_shards_exist(map)) {
-        struct conf_change voter = *row;
-        voter.is_standby = false;
-        conf_change_put(core, &voter);
-        return true;
-    }
     if (next_step(view, row, &next)) {
         core->member_reconcile->is_busy = true;
         if (row->state == CONF_CHANGE_LEAVING && !is_drained(core, view, row)) return false;
         member_reconcile_add_joiner(view, row);
         return submit_step(core, view, row->id, row->name, &next);
     }
+    if (row->is_standby && guard_role(&view->members, row->id) == GUARD_VOTER)
+        return conf_change_set_standby(core, row, false);
+
     const bool is_out = row->state == CONF_CHANGE_LEAVING && !view->member_check.is_changing;
     core->member_reconcile->is_busy |= is_out;
     if (is_out) record_removal(core, row);

@@ -6,6 +6,8 @@
  * retried.
  *
  * - A node that has joined is added as a learner, and is promoted when it has caught up.
+ * - A standby is a learner only while it is unreachable. Its vote returns even if the autopilot is off, and also if
+ *   release 0.4 has demoted it while it was healthy.
  * - A leaving member drains its clients and transfers leadership. It is then removed, and its name is reserved.
  *
  * On the leaving node, this module notifies the core, which does the rest. */

@@ -404,7 +404,7 @@ static bool act(struct pass *pass)
         return false;
     if (track_deaths(pass)) return true;
     const bool is_settled = !awaits_node(pass);
-    const bool has_acted = autopilot_voters_advance(core, &pass->view, pass->map, is_settled) ||
+    const bool has_acted = autopilot_voters_advance(core, &pass->view, pass->map) ||
                            rebuild(pass, &obstacle) || (is_settled && balance(pass));
     if (!has_acted && obstacle.size > 0)
         control_leader_progress(core, "%.*s", (int)obstacle.size, (const char *)obstacle.data);

@@ -33,9 +33,8 @@ void autopilot_release(struct core *core, const struct shard_map *map, uint32_t 
 void autopilot_record(struct core *core, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* autopilot_voters.c. Promotes or demotes one member of shard 0, and returns true if it did. Healthy voters are demoted
- * only if @is_settled. */
+/* autopilot_voters.c. Makes one dead voter of shard 0 a standby, and returns true if it did. */
 bool autopilot_voters_advance(struct core *core, const struct member_reconcile_view *view,
-                              const struct shard_map *map, bool is_settled);
+                              const struct shard_map *map);
 
 #endif

@@ -382,7 +382,7 @@ static void check_voters(struct core *core)
 {
     const uint32_t count = peers_voters(core->peers);
     char text[FINDING_TEXT_SIZE];
-    /* With shards, the added ones limit the tolerance, and the autopilot adjusts the voters. */
+    /* With shards, the added ones limit the tolerance, and every node adds capacity. */
     if (count == 0 || count % 2 != 0 || (count > 2 && is_controlling_shards(core))) return;
     const bool has_lasted = doctor_open_ms(core, DOCTOR_EVEN_VOTERS, "") > EVEN_MS;
     doctor_observe(core, DOCTOR_EVEN_VOTERS, has_lasted ? FINDING_WARNING : FINDING_NOTE, "", 0,

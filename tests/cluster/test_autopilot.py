@@ -1,13 +1,16 @@
 """The autopilot, capacity checks, and kvctl grow and shrink, with real processes."""
 
 import json
+import os
 import unittest
 
 import harness
 from harness import wait_until
 from sharding import ShardedCluster
+from test_upgrade import build_release
 
 KEYS = 200
+RELEASE_0_4 = os.path.join(harness.TOP, "build/release-0.4/bin")
 
 
 def fill(node):
@@ -34,13 +37,22 @@ class Autopilot(unittest.TestCase):
         values = wait_until("the keys are readable", lambda: node.call("MGET", *keys, timeout=30), 60)
         self.assertEqual([int(value) for value in values], list(range(KEYS)))
 
+    def transfer(self, cluster, name):
+        """On a loaded machine, a transfer may time out. It must not be rejected."""
+        def leads():
+            done = cluster.kvctl("leader", "transfer", name, timeout=180)
+            return done if done.returncode == 0 or "promote it" in done.stderr else None
+
+        done = wait_until(f"{name} leads", leads, 90)
+        self.assertEqual(f"{name} leads\n", done.stdout, done.stderr)
+
     def test_a_dead_node_is_replaced_and_used_again(self):
         with ShardedCluster(4, shards=3, autopilot="on", dead_after=3000) as cluster:
             cluster.run("SPLIT", 0, "SHARDS", "1,2")
             fill(cluster.nodes[0])
-            wait_until("one member is a standby", lambda: list(self.roles(cluster).values()).count("voter") == 3, 90)
-            self.assertIn("standby", self.kvctl(cluster, "member", "list"))
-            victim = next(node for node in cluster.nodes if self.roles(cluster)[node.name] == "voter")
+            wait_until("the autopilot is idle", lambda: "nothing to do" in cluster.listing()["autopilot"]["status"], 90)
+            self.assertEqual(["voter"] * 4, list(self.roles(cluster).values()))
+            victim = cluster.node(cluster.shards()[1]["replicas"][0])
             others = [node.name for node in cluster.nodes if node is not victim]
             self.kvctl(cluster, "autopilot", "pause")
             victim.kill()
@@ -48,16 +60,46 @@ class Autopilot(unittest.TestCase):
             wait_until("there is a leader", lambda: cluster.kvctl("autopilot", "resume").returncode == 0, 60)
             for shard in (1, 2):
                 cluster.wait_replicas(shard, *others)
-            wait_until("the standby votes", lambda: all(self.roles(cluster)[name] == "voter" for name in others), 90)
+            roles = {victim.name: "learner", **dict.fromkeys(others, "voter")}
+            wait_until("only the dead node is a standby", lambda: self.roles(cluster) == roles, 90)
             wait_until("doctor sees the repair", lambda: "fault tolerance over all shards: 1 node\n" in cluster.kvctl("doctor").stdout, 60)
             self.assertRegex(self.kvctl(cluster, "autopilot", "status"),
                              rf"move a replica of shard \d from {victim.name} to node\d, because {victim.name} is dead")
             self.expect_keys(cluster.alive()[0])
             victim.start()
+            wait_until("it is connected", lambda: all(row[5] for row in victim.call("KV.MEMBER", "LIST")), 60)
+            self.transfer(cluster, victim.name)
             wait_until("it is used again", lambda: f"use {victim.name} again" in str(self.status(cluster)["actions"]), 90, 0.5)
             wait_until("it has a replica again",
                        lambda: any(victim.name in cluster.shards()[shard]["replicas"] for shard in (1, 2)), 120, 0.5)
             self.expect_keys(victim)
+
+    def test_a_member_that_release_0_4_demoted_votes_again_but_a_learner_does_not(self):
+        def standbys():
+            rows = cluster.nodes[0].call("KV.MEMBER", "LIST")
+            return [row[0].decode() for row in rows if row[4] == b"learner" and row[6].startswith(b"standby")]
+
+        build_release("release-0.4")
+        cluster = ShardedCluster(4, autopilot="on")
+        for node in cluster.nodes:
+            node.bin = RELEASE_0_4
+        with cluster:
+            voters = {node.name: "voter" for node in cluster.nodes}
+            self.transfer(cluster, wait_until("a member is demoted", standbys, 90)[0])
+            wait_until("another one is demoted instead", standbys, 90)
+
+            learner = cluster.joiner("learner")
+            self.kvctl(cluster, "member", "add", learner.name, f"{learner.host}:{learner.peer_port}", "--learner")
+            learner.start()
+            wait_until("the learner has joined", lambda: learner.name in self.roles(cluster), 90)
+
+            for node in map(cluster.node, voters):
+                node.kill()
+                node.bin = harness.BIN
+                node.start()
+            wait_until("no standby is left", lambda: not standbys(), 90)
+            self.assertIn("promote it first", self.kvctl(cluster, "leader", "transfer", learner.name, code=1))
+            self.assertEqual({**voters, learner.name: "learner"}, self.roles(cluster))
 
     def test_grow_and_shrink_take_one_command_each(self):
         with ShardedCluster(3, shards=1, autopilot="on") as cluster:

@@ -1,6 +1,7 @@
 /* Scenarios of the autopilot and of the capacity checks. */
 #include "node/bus/shard_status.h"
 #include "node/cluster/autopilot_state.h"
+#include "node/cluster/conf_change.h"
 #include "node/util/context.h"
 #include "node/util/sharding.h"
 #include "raft/replica.h"
@@ -143,7 +144,7 @@ static void write_for(struct sim *sim, uint32_t ms, uint64_t *value)
 
 TEST(autopilot, nodes_die_one_after_another_and_writes_go_on)
 {
-    static const uint32_t voters[] = {5, 5, 3, 3};
+    static const uint32_t voters[] = {6, 5, 4, 3};
     struct sim *sim = begin(7, 2, "");
     uint64_t value = 0;
     await_idle(sim);
@@ -176,7 +177,7 @@ TEST(autopilot, a_replica_is_rebuilt_in_its_zone_and_not_before_dead_after)
 {
     struct sim *sim = begin(6, 1, "abcabc");
     await_idle(sim);
-    EXPECT_EQ(voter_count(sim, 0), 5);
+    EXPECT_EQ(voter_count(sim, 0), 6);
     const uint32_t victim = some_replica(sim);
     const uint64_t count = action_count(sim);
     sim_crash(sim, victim, false);
@@ -235,38 +236,68 @@ TEST(autopilot, it_keeps_the_choices_of_an_operator_until_a_rebalance)
     scenario_end(sim);
 }
 
-TEST(autopilot, a_standby_takes_over_and_a_promoted_member_keeps_its_vote)
+/* Crashes one of four voters, and returns it once it is a standby. */
+static uint32_t make_standby(struct sim *sim, struct conf_change *row)
 {
+    await_idle(sim);
+    expect_still(sim);
+    EXPECT_EQ(voter_count(sim, 0), 4);
+
+    const uint32_t victim = some_replica(sim);
+    const uint64_t id = sim->nodes[victim].core->peers->self.node_id;
+    sim_crash(sim, victim, false);
+    await_text(sim, "a standby of shard 0, because it is dead");
+    await_idle(sim);
+    EXPECT_EQ(voter_count(sim, 0), 3);
+    EXPECT_TRUE(conf_change_find(controller(sim), id, row));
+    EXPECT_TRUE(row->is_standby);
+    return victim;
+}
+
+TEST(autopilot, only_a_dead_voter_is_demoted_and_it_votes_again_even_in_a_pause)
+{
+    struct conf_change row;
     struct sim *sim = begin(4, 1, "");
-    await_idle(sim);
-    EXPECT_EQ(voter_count(sim, 0), 3);
-    uint32_t standby = 0;
-    while (sim->nodes[standby].core->peers->self_votes != 0) standby++;
-    EXPECT_EQ(ask(sim, "KV.MEMBER PROMOTE", standby)[0], '*');
-    await_idle(sim);
-    sim_run_for(sim, STILL_MS);
-    EXPECT_NE(sim->nodes[standby].core->peers->self_votes, 0);
-    EXPECT_EQ(voter_count(sim, 0), 3);
+    const uint32_t standby = make_standby(sim, &row);
     EXPECT_TEXT(scenario_ask(sim, NOBODY, "KV.SHARD PAUSE"), "+OK\r\n");
-    EXPECT_EQ(ask(sim, "KV.MEMBER REMOVE", standby)[0], '*');
+    EXPECT_TRUE(sim_start(sim, standby));
+    expect_still(sim);
+    EXPECT_EQ(voter_count(sim, 0), 4);
+    EXPECT_TRUE(conf_change_find(controller(sim), row.id, &row));
+    EXPECT_FALSE(row.is_standby);
+
+    EXPECT_TEXT(ask(sim, "KV.TRANSFER", standby), "+OK\r\n");
+    sim_run_for(sim, 2000);
+    EXPECT_EQ(sim_leader(sim), standby);
+    scenario_end(sim);
+}
+
+TEST(autopilot, the_return_of_a_standby_does_not_overwrite_its_removal)
+{
+    struct conf_change row;
+    struct sim *sim = begin(4, 1, "");
+    (void)make_standby(sim, &row); /* The row identifies it. */
+    struct core *core = controller(sim);
+    struct conf_change leaving = row;
+    leaving.state = CONF_CHANGE_LEAVING;
+    conf_change_put(core, &leaving);
+    EXPECT_FALSE(conf_change_set_standby(core, &row, false));
+
     sim_run_for(sim, STILL_MS);
     EXPECT_EQ(sim_shard_map(sim)->shards[0].replica_count, 3);
-    EXPECT_EQ(voter_count(sim, 0), 3);
     scenario_healthy(sim);
     sim_destroy(sim);
 }
 
-TEST(autopilot, without_added_shards_it_does_nothing_and_standbys_vote_again)
+TEST(autopilot, without_added_shards_it_does_nothing)
 {
     struct sim *sim = scenario_shard_begin(4, 1, 1);
+    const uint32_t victim = (sim_leader(sim) + 1) % 4;
     enable(sim);
+    sim_crash(sim, victim, false);
     expect_still(sim);
-    scenario_shard_run(sim, "ADD");
-    await_idle(sim);
-    EXPECT_EQ(voter_count(sim, 0), 3);
-    scenario_shard_run(sim, "REMOVE 1");
-    expect_still(sim);
-    EXPECT_EQ(voter_count(sim, 0), 4);
+    EXPECT_EQ(peers_voters(controller(sim)->peers), 4);
+    EXPECT_TRUE(sim_start(sim, victim));
     scenario_end(sim);
 }
 

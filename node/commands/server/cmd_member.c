@@ -266,20 +266,6 @@ static uint64_t new_id(struct request *request)
     return id != 0 ? id : 1;
 }
 
-/* A standby takes the place of the voter @id, also if the autopilot is paused. */
-static void recall_standby(struct request *request, uint64_t id)
-{
-    const struct member_check_view *view = &request->view.member_check;
-    for (uint32_t i = 0; i < view->count; i++) {
-        const struct member_check_node *node = &view->nodes[i];
-        if (!node->is_standby || !node->is_connected || node->id == id) continue;
-        struct conf_change row = row_of(request, node);
-        row.is_standby = false;
-        write_intent(request, &row, PUT);
-        return;
-    }
-}
-
 /* Records a leaving member at its current address. The address is part of the intent's key, which is not updated
  * when a member moves. */
 static void put_leaving(struct request *request, struct conf_change *row)
@@ -289,8 +275,6 @@ static void put_leaving(struct request *request, struct conf_change *row)
         write_intent(request, row, DELETE);
         (void)snprintf(row->address, sizeof row->address, "%s", member->address);
     }
-    if (row->state != CONF_CHANGE_LEAVING && member->role == GUARD_VOTER)
-        recall_standby(request, row->id);
     row->state = CONF_CHANGE_LEAVING;
     write_intent(request, row, PUT);
 }
@@ -579,7 +563,7 @@ static void promote(struct request *request)
         (void)reject(request, member_check_code(MEMBER_CHECK_BUSY));
         return;
     }
-    row.auto_promote = row.is_chosen = true;
+    row.auto_promote = true;
     row.is_standby = false;
     for (uint32_t i = 0; i < request->view.member_check.count; i++) {
         if (request->view.member_check.nodes[i].id == row.id)
@@ -666,6 +650,7 @@ static void put_member(struct request *request, const struct guard_member *membe
     const char *note = member_reconcile_why(core, row.id);
     const char *client = peer != NULL ? status_client(&peer->identity, false) : "";
     char text[128];
+    char standby_note[sizeof "standby: " + sizeof core->member_reconcile->why];
     if (row.state == CONF_CHANGE_LEAVING && note[0] == 0)
         note = member_shards_note(core, row.id, text, sizeof text);
     if (note[0] == 0 && is_hung(request, &node)) {
@@ -675,10 +660,15 @@ static void put_member(struct request *request, const struct guard_member *membe
                        node.silent_ms / 1000);
         note = text;
     }
-    if (note[0] == 0 && row.is_standby)
-        note = node.is_connected
-                   ? "standby: the autopilot promotes it when shard 0 needs another voter"
-                   : "standby, and unreachable: start, replace or remove it";
+
+    /* kvctl and the Helm chart recognize a standby by the first word. */
+    if (row.is_standby && row.state == CONF_CHANGE_MEMBER && member->role != GUARD_VOTER) {
+        (void)snprintf(standby_note, sizeof standby_note, "standby: %s",
+                       note[0] != 0 ? note : "it votes again once it has caught up");
+        note = node.is_connected ? standby_note
+                                 : "standby, and unreachable: start, replace or remove it";
+    }
+
     (void)snprintf(row.address, sizeof row.address, "%s", member->address);
     put_row(request->eval, &row, is_self ? status_client(&core->peers->self, false) : client,
             member->role == GUARD_VOTER ? "voter" : "learner", node.is_connected, note);
