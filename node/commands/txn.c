@@ -25,6 +25,7 @@
 #define ANSWERS_SIZE_MAX (32u * MIB) /* and of the whole request */
 #define COUNT_STEPS_MAX (1u * MIB)   /* of comparing channels with patterns, in one transaction */
 #define REQUEST_ARGS_MAX 131072u     /* Leaders below WIRE_LEVEL_LARGE accept no more. */
+#define ANSWER_TOO_BIG_TEXT "TOOBIG the reply is too long inside a transaction"
 
 STATIC_CHECK(TXN_COMMANDS_MAX >= COMMAND_EFFECTS_MAX, "each change may be a command of its own");
 STATIC_CHECK(3 + 2 * TXN_WATCHES_MAX + 2 +
@@ -101,7 +102,7 @@ bool txn_is_large(const struct session *session)
 static uint64_t size_of(const struct txn *txn)
 {
     return txn->queue.size + txn->watched.size + txn->capacity * sizeof *txn->list +
-           txn->parts.size + txn->messages.bulks.size;
+           txn->parts.size + txn->messages.bulks.size + txn->diagnostics.replies.size;
 }
 
 void txn_count_size(struct core *core, struct txn *txn)
@@ -160,6 +161,7 @@ void txn_drop(struct core *core, struct session *session)
     buf_close(&txn->queue);
     buf_close(&txn->watched);
     buf_close(&txn->slot_key);
+    buf_close(&txn->diagnostics.replies);
     mem_free(txn->list);
     mem_free(txn);
     session->txn = NULL;
@@ -212,6 +214,7 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     *queued = (struct txn_queued){.offset = txn->queue.size,
                                   .arg_count = count,
                                   .is_local = (command->flags & CMD_LOCAL) != 0};
+    queued->is_diagnostic = queued->is_local && command->routing == ROUTING_REPLICA;
     for (uint32_t i = 0; i < count; i++) resp_put_bulk(&txn->queue, args[i]);
     queued->size = txn->queue.size - queued->offset;
     txn->arg_count += count + 1;
@@ -352,9 +355,35 @@ const char *txn_denial(struct core *core, const struct session *session, char *t
     return refusal;
 }
 
+void txn_add_diagnostic_reply(struct core *core, struct txn *txn, struct slice reply)
+{
+    struct buf *replies = &txn->diagnostics.replies;
+    if (reply.size > ANSWER_SIZE_MAX || replies->size > ANSWERS_SIZE_MAX)
+        reply = slice_text("-" ANSWER_TOO_BIG_TEXT "\r\n");
+    buf_u32(replies, (uint32_t)reply.size);
+    buf_append(replies, reply.data, reply.size);
+    txn_count_size(core, txn);
+}
+
+/* Returns false if no replica has executed the diagnostic. */
+static bool put_diagnostic_reply(struct txn_diagnostics *diagnostics, struct buf *out)
+{
+    if (diagnostics->used_size == diagnostics->replies.size) return false;
+    const uint8_t *at = diagnostics->replies.data + diagnostics->used_size;
+    const struct slice reply = slice_of(at + sizeof(uint32_t), get_u32(at));
+    diagnostics->used_size += sizeof(uint32_t) + reply.size;
+
+    resp_put_text(out, "0"); /* It selects no database. */
+    resp_put_bulk(out, out->size <= ANSWERS_SIZE_MAX ? reply
+                                                     : slice_text("-" ANSWER_TOO_BIG_TEXT "\r\n"));
+    return true;
+}
+
 void txn_answer_here(struct core *core, struct session *session, const struct txn_queued *queued,
                      struct buf *out, struct txn_messages *messages)
 {
+    if (queued->is_diagnostic && put_diagnostic_reply(&session->txn->diagnostics, out)) return;
+
     struct resp_parser parser;
     struct buf request = {0};
     struct buf reply = {0};
@@ -378,7 +407,7 @@ void txn_answer_here(struct core *core, struct session *session, const struct tx
     }
     if (reply.size == 0 || reply.size > ANSWER_SIZE_MAX) {
         reply.size = 0;
-        resp_put_error(&reply, "TOOBIG the reply is too long inside a transaction");
+        resp_put_error(&reply, ANSWER_TOO_BIG_TEXT);
     }
     if (core->monitors != NULL) {
         struct monitors_lines lines = {0};

@@ -20,7 +20,15 @@ struct txn_queued {
     uint64_t offset;
     uint64_t size;
     uint32_t arg_count;
-    bool is_local; /* Answered by this node, at EXEC. */
+    bool is_local;      /* Answered by this node, at EXEC. */
+    bool is_diagnostic; /* Local, but after KV.ROUTE it reports on the pinned replica. */
+};
+
+/* The pinned replica's replies to the diagnostics, which the router collects before EXEC (router_pin.h). */
+struct txn_diagnostics {
+    uint32_t next;      /* The first command that the router has not examined. */
+    struct buf replies; /* u32 size and bytes of each, in queue order. */
+    uint64_t used_size; /* What txn_answer_here() has consumed. */
 };
 
 /* What the transaction will publish. */
@@ -59,6 +67,7 @@ struct txn {
     struct buf watched;                /* Key and token of each, as bulk strings. */
     uint64_t recent[TXN_RECENT_COUNT]; /* Their hashes, the last ones. */
     uint64_t counted;                  /* What it has in sessions.txn_size. */
+    struct txn_diagnostics diagnostics;
 
     /* A large transaction, from its EXEC on. */
     enum txn_stage stage;
@@ -85,6 +94,8 @@ void txn_read_queued(const struct txn *txn, const struct txn_queued *queued, str
 /* As txn_denial(), for one command. */
 const char *txn_denial_of(struct core *core, const struct session *session,
                           const struct txn_queued *queued, uint64_t *steps, char *text);
+/* Copies the reply to the next diagnostic, which txn_answer_here() then does not execute. */
+void txn_add_diagnostic_reply(struct core *core, struct txn *txn, struct slice reply);
 /* Executes a queued command about the connection or this node, and appends the part that stands for it. */
 void txn_answer_here(struct core *core, struct session *session, const struct txn_queued *queued,
                      struct buf *out, struct txn_messages *messages);

@@ -176,6 +176,8 @@ static NOINLINE enum router_result to_pin(struct router *router, struct session 
     if (command->kind == COMMAND_SCRIPT && !router_scripts_share(client, call)) return ROUTER_LATER;
     if (command->kind == COMMAND_TRANSACTION) /* As in router_dispatch(). */
         router_note_local(router->core, session, call, session_end(session));
+    if (command->kind == COMMAND_EXEC && !router_pin_collect_diagnostics(client))
+        return ROUTER_LATER;
     if (stays(router->core, session, call, target)) return direct(session);
     if (!router_pin_takes(call)) return to_node(router, session, call);
     if (session_is_forwarding(session) || session->wait_count > 0) return ROUTER_LATER;

@@ -62,7 +62,14 @@ struct router_upstream {
     uint64_t taken_size; /* Bytes of the channel's input that the reader has borrowed. */
 };
 
-enum router_request_kind { REQUEST_PLAIN, REQUEST_WATCH, REQUEST_EXEC, REQUEST_FEED, REQUEST_POP };
+enum router_request_kind {
+    REQUEST_PLAIN,
+    REQUEST_WATCH,
+    REQUEST_EXEC,
+    REQUEST_FEED,
+    REQUEST_POP,
+    REQUEST_DIAGNOSTIC, /* Its reply goes into the open transaction (router_pin.h). */
+};
 
 /* Whether a request may be part of a batch. */
 enum router_batching { BATCHING_NEVER, BATCHING_ALLOWED };

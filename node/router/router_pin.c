@@ -4,8 +4,10 @@
 #include <stdio.h>
 
 #include "node/cluster/readindex.h"
+#include "node/commands/access.h"
+#include "node/commands/command.h"
 #include "node/commands/subcommand.h"
-#include "node/commands/txn.h"
+#include "node/commands/txn_inner.h"
 #include "node/global/global.h"
 #include "node/router/router_split.h"
 #include "node/shard/budget.h"
@@ -102,7 +104,6 @@ static bool changes_users_or_budgets(const struct call *call)
 
 const char *router_pin_refusal(const struct router_client *client, const struct call *call)
 {
-    const bool is_queued = txn_is_open(client->session);
     if ((call->command->query == QUERY_RANGE || call->command->routing == ROUTING_FEED) &&
         token_is_text(router_split_revision(call)))
         return "ERR a revision token cannot be used after KV.ROUTE";
@@ -110,14 +111,6 @@ const char *router_pin_refusal(const struct router_client *client, const struct 
     if (changes_users_or_budgets(call))
         return "ERR users and budgets apply to all shards: change them on a connection without "
                "KV.ROUTE";
-    /* Core 0 executes the local commands of a transaction, and the replica all others. */
-    if (is_queued && is_for_replica(call))
-        return "ERR after KV.ROUTE, this command is not allowed inside a transaction: send it "
-               "outside MULTI";
-    if ((is_queued || !global_is_change(call->command, call->args, call->count)) &&
-        global_contains_change(call->command, call->args, call->count))
-        return "ERR after KV.ROUTE, a change that applies to all shards is not allowed inside "
-               "MULTI, KV.TXN or KV.ONCE: send it as a command of its own";
     return NULL;
 }
 
@@ -141,6 +134,43 @@ bool router_pin_send(struct router_client *client, const struct call *call, stru
     const bool is_sent = router_queue_add(client, &wrapped, target);
     buf_close(&request);
     return is_sent;
+}
+
+bool router_pin_collect_diagnostics(struct router_client *client)
+{
+    char denial[ACCESS_TEXT_SIZE];
+    struct session *session = client->session;
+    if (client->pin.shard == 0 || !txn_is_open(session) || txn_is_broken(session)) return true;
+    if (session_awaits_replies(session)) return false;
+
+    struct txn *txn = session->txn;
+    uint32_t *next = &txn->diagnostics.next;
+    while (*next < txn->count && !txn->list[*next].is_diagnostic) ++*next;
+    if (*next == txn->count) return true;
+    /* A transaction that EXEC is about to reject must have no effect, such as that of SLOWLOG RESET. */
+    if (txn->diagnostics.replies.size == 0 &&
+        txn_denial(client->router->core, session, denial) != NULL)
+        return true;
+
+    struct resp_parser parser;
+    struct buf request = {0};
+    txn_read_queued(txn, &txn->list[(*next)++], &request, &parser);
+    const struct call call = {.command = command_find(parser.args[0]),
+                              .args = parser.args,
+                              .count = parser.arg_count,
+                              .request = buf_slice(&request)};
+    /* Nothing is pending, so the queue accepts it. */
+    CHECK(router_pin_send(client, &call, (struct target){.database = session->database}));
+    router_request_at(client, 0)->kind = REQUEST_DIAGNOSTIC;
+    resp_parser_close(&parser);
+    buf_close(&request);
+    return false;
+}
+
+void router_pin_receive_diagnostic(struct router_client *client, struct slice reply)
+{
+    if (!txn_is_open(client->session)) return; /* The client has been killed. */
+    txn_add_diagnostic_reply(client->router->core, client->session->txn, reply);
 }
 
 void router_pin_reject(struct router_client *client, uint8_t hint)

@@ -17,6 +17,10 @@ const char *router_pin_refusal(const struct router_client *client, const struct 
 bool router_pin_takes(const struct call *call);
 /* Like router_queue_add(). */
 bool router_pin_send(struct router_client *client, const struct call *call, struct target target);
+/* Call for EXEC. Core 0 executes the local commands of a transaction first, but diagnostics must report on the replica.
+ * This sends them there, one at a time, and returns false until the transaction has all their replies. */
+bool router_pin_collect_diagnostics(struct router_client *client);
+void router_pin_receive_diagnostic(struct router_client *client, struct slice reply);
 /* Ends the first request, which the replica has returned because it belongs to the shard @hint. */
 void router_pin_reject(struct router_client *client, uint8_t hint);
 /* Disconnects the client, whose replica has stopped or is unreachable. */

@@ -302,7 +302,12 @@ void router_refuse(struct session *session, enum session_answer answer)
 
 COLD void router_queue_reject(struct router_client *client, const char *error)
 {
-    if (pending_fail(client->router->core, client->session, router_request_at(client, 0), error)) {
+    const struct pending_request *request = router_request_at(client, 0);
+    if (request->kind ==
+        REQUEST_DIAGNOSTIC) { /* It has no reply of its own, so EXEC reports the failure. */
+        txn_break(client->session);
+        pop(client);
+    } else if (pending_fail(client->router->core, client->session, request, error)) {
         pop(client);
     } else {
         router_disconnect(client);
@@ -358,6 +363,10 @@ static NOINLINE void put_special(struct router_client *client, struct pending_re
 {
     struct session *session = client->session;
     struct core *core = client->router->core;
+    if (request->kind == REQUEST_DIAGNOSTIC) {
+        router_pin_receive_diagnostic(client, reply);
+        return;
+    }
     if (request->kind == REQUEST_WATCH) {
         if (!txn_watched(core, session, pending_bytes(&client->route.queue, 0), reply,
                          &session->out))

@@ -175,11 +175,34 @@ class AnyReplica:
 
     def test_nested_changes_are_rejected(self):
         client = self.pinned("admin")
-        for command in (("SCRIPT", "LOAD", "return 3"), ("SCRIPT", "FLUSH"), ("FUNCTION", "LOAD", LIBRARY),
-                        ("KV.BUDGET", 0, "MAXBYTES", 1), ("ACL", "DELUSER", "app")):
+        scripts = [("SCRIPT", "FLUSH"), ("FUNCTION", "LOAD", LIBRARY)]
+        others = [("KV.BUDGET", 0, "MAXBYTES", 1), ("ACL", "DELUSER", "app")]
+        for command in scripts:
+            self.assertRegex(str(client.pipeline([("MULTI",), command, ("EXEC",)])[-1][0]), "^ERR with several shards")
+        for command in others:
             self.assertEqual(["OK", "ERR", "EXECABORT"], outcomes(client, ("MULTI",), command, ("EXEC",)), command)
+        for command in scripts + others:
             self.assertRaises(ReplyError, client.call, "KV.ONCE", "client", 1, *command)
             self.assertRaises(ReplyError, client.call, "EVAL", "return redis.call(unpack(ARGV))", 0, *command)
+
+    def test_a_transaction_loads_a_script_and_runs_it(self):
+        digest = hashlib.sha1(b"return 3").hexdigest().encode()
+        commands = [("MULTI",), ("SCRIPT", "LOAD", "return 3"), ("EVALSHA", digest, 1, "k"), ("EXEC",)]
+        self.assertEqual([digest, 3], self.pinned("app").pipeline(commands)[-1])
+
+    def test_diagnostics_inside_a_transaction_report_on_the_replica(self):
+        def replica_id(status):
+            return status[status.index(b"id") + 1]
+
+        client = self.pinned("app")
+        expected = replica_id(client.call("KV.STATUS"))
+        self.assertNotEqual(expected, replica_id(self.admin.call("KV.STATUS")))
+        for count in (0, 1, 20):  # The last transaction does not fit in one request.
+            writes = [("SET", f"key{at}", b"x" * 2**20) for at in range(count)]
+            *_, replies, after = client.pipeline(
+                [("MULTI",), ("INFO", "keyspace"), ("ECHO", "a"), *writes, ("KV.STATUS",), ("EXEC",), ("PING",)])
+            self.assertRegex(replies[0], b"^# Keyspace")
+            self.assertEqual(([b"a", *["OK"] * count], expected, "PONG"), (replies[1:-1], replica_id(replies[-1]), after))
 
     def test_other_commands_address_the_replica(self):
         client = self.pinned("admin")
@@ -187,7 +210,6 @@ class AnyReplica:
         self.assertEqual(["OK", "OK", "QUEUED", ["OK"], [b"private"], 0], outcomes(
             client, ("WATCH", "private"), ("MULTI",), ("SET", "private", 2), ("EXEC",), ("KEYS", "*"), ("WAIT", 0, 0)))
         self.assertEqual(["OK", 0, "OK"], outcomes(client, ("SELECT", 1), ("DBSIZE",), ("SELECT", 0)))
-        self.assertEqual(["OK", "ERR", "EXECABORT"], outcomes(client, ("MULTI",), ("INFO",), ("EXEC",)))
         large = [("MULTI",), *[("SET", f"key{at}", b"x" * 2**20) for at in range(20)], ("EXEC",)]
         self.assertEqual(["OK"] * 20, client.pipeline(large)[-1])
         client.call("KV.WATCH", "KEY", "private")
@@ -216,6 +238,27 @@ class LocalReplica(AnyReplica, Fixture):
             client = self.handed_off("app")
             self.admin.call(*command)
             self.assertRaises(Lost, client.call, "GET", "private")
+
+    def test_a_transaction_that_is_not_executed_runs_no_diagnostic(self):
+        threshold = self.admin.call("CONFIG", "GET", "slowlog-log-slower-than")
+        self.addCleanup(self.admin.call, "CONFIG", "SET", *threshold)
+        self.admin.call("CONFIG", "SET", threshold[0], 0)
+        client = self.pinned("app")
+
+        def is_logged():
+            return "marker" in str(client.call("SLOWLOG", "GET", 100))
+
+        wait_until("a command is logged", lambda: client.call("SET", "marker", 1) and is_logged())
+        reset = [("MULTI",), ("SLOWLOG", "RESET"), ("GET", "private")]
+        self.assertEqual("OK", outcomes(client, *reset, ("DISCARD",))[-1])
+        self.assertEqual("EXECABORT", outcomes(client, *reset, ("GET",), ("EXEC",))[-1])
+        client.pipeline(reset)
+        self.set_user("app", f"{ALL} -get")
+        self.assertEqual(["EXECABORT"], outcomes(client, ("EXEC",)))
+        self.assertTrue(is_logged())
+
+        self.assertEqual(["OK"], outcomes(client, *reset[:2], ("EXEC",))[-1])
+        self.assertFalse(is_logged())
 
     def test_a_pause_holds_pinned_connections(self):
         client = self.pinned("app")
