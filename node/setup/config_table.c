@@ -152,7 +152,7 @@ const struct row config_rows[] = {
          "remove a range of more sorted set members with one tombstone, and purge them in the "
          "background",
          "0 to 1000000000", .max = 1000000000),
-    LIVE(busy_change_count, KIND_COUNT, "subkeys-after-changes", "8",
+    LIVE(busy_change_count, KIND_COUNT, "subkeys-after-changes", "0",
          "store a small hash, set or sorted set as subkeys after this many small changes in quick "
          "succession; 0: never",
          "0 to 1000000", .max = 1000000),

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A small hash that changes often is stored as subkeys, and every node still serves it like a small one."""
+"""A small hash that changes often can be stored as subkeys, and every node still serves it like a small one."""
 
 import unittest
 
@@ -10,8 +10,17 @@ FIELDS = [b"field:%02d" % (n * 37 % 100) for n in range(22)]
 
 
 class BusyCollections(unittest.TestCase):
+    def test_by_default_every_change_has_the_whole_hash_in_order(self):
+        with Cluster(1) as cluster, cluster.leader().client(30) as client:
+            client.call("HSET", "h", *(word for field in FIELDS for word in (field, "v" * 30)), "hits", 0)
+            client.pipeline([("HINCRBY", "h", "hits", 1)] * 20)
+            history = client.call("KV.HISTORY", "h")
+            self.assertEqual([b"whole"] * 21, [row[7] for row in history])
+            for elements in (history[0][8], client.call("KV.GET", "h")[4]):
+                self.assertEqual([*FIELDS, b"hits"], [element[0] for element in elements])
+
     def test_a_busy_hash_keeps_its_order_after_a_failover(self):
-        with Cluster() as cluster:
+        with Cluster(subkeys_after_changes=8) as cluster:
             leader = cluster.leader()
             leader.call("HSET", "h", *(word for field in FIELDS for word in (field, "v" * 30)))
 

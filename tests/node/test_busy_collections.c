@@ -4,6 +4,12 @@
 #define BUSY_CHANGES 8u
 #define TEXT_SIZE 8192u
 
+static void begin_converting(void)
+{
+    begin();
+    EXPECT_TEXT(ask("config set subkeys-after-changes %u", BUSY_CHANGES), "+OK ");
+}
+
 static uint64_t subkey_count(void)
 {
     UNTIL(shard()->batches.in_flight_count == 0 && batches_open_empty(&shard()->batches))
@@ -62,9 +68,18 @@ __attribute__((format(printf, 2, 3))) static void on_both_with(const char *verb,
     on_both(verb, rest);
 }
 
-TEST(busy_collections, a_hash_is_converted_after_eight_changes_and_then_logs_one_field)
+TEST(busy_collections, nothing_is_converted_by_default)
 {
     begin();
+    make_busy_hash("h");
+    increment("h", 4 * BUSY_CHANGES);
+    EXPECT_EQ(subkey_count(), 0);
+    end();
+}
+
+TEST(busy_collections, a_hash_is_converted_after_eight_changes_and_then_logs_one_field)
+{
+    begin_converting();
     fill_hash("h", 22);
     increment("h", BUSY_CHANGES - 1);
     assert_true(logged_size("hincrby h hits 1") > 900);
@@ -81,7 +96,7 @@ TEST(busy_collections, a_hash_is_converted_after_eight_changes_and_then_logs_one
 
 TEST(busy_collections, a_hash_keeps_its_order_and_encoding)
 {
-    begin();
+    begin_converting();
     for (uint32_t i = 0; i < 20; i++) on_both_with("hset", "field:%02u %030u", i * 37 % 100, i);
     for (uint32_t i = 0; i <= BUSY_CHANGES; i++) on_both("hincrby", "hits 1");
     EXPECT_EQ(subkey_count(), 21 + 1);
@@ -105,7 +120,7 @@ TEST(busy_collections, a_hash_keeps_its_order_and_encoding)
 
 static void expect_set_like_embedded(const char *prefix)
 {
-    begin();
+    begin_converting();
     for (uint32_t i = 0; i < 45; i++) on_both_with("sadd", "%s1%09u", prefix, i * 37 % 100);
     for (uint32_t i = 0; i < BUSY_CHANGES; i++) {
         on_both_with("srem", "%s1%09u", prefix, i * 74 % 100);
@@ -132,7 +147,7 @@ TEST(busy_collections, a_set_keeps_insertion_order_and_a_set_of_integers_ascends
 
 TEST(busy_collections, a_sorted_set_is_scanned_in_one_call)
 {
-    begin();
+    begin_converting();
     for (uint32_t i = 0; i < 45; i++) on_both_with("zadd", "%u user:%05u", i * 37 % 100, i);
     for (uint32_t i = 0; i < BUSY_CHANGES; i++) on_both("zincrby", "1 user:00007");
     EXPECT_EQ(subkey_count(), 2 * 45);
@@ -145,7 +160,7 @@ TEST(busy_collections, a_sorted_set_is_scanned_in_one_call)
 
 TEST(busy_collections, growth_or_a_field_expiry_ends_the_small_form)
 {
-    begin();
+    begin_converting();
     make_busy_hash("h");
     for (uint32_t i = 23; i < 128; i++) EXPECT_TEXT(ask("hset h %u 1", i), ":1 ");
     EXPECT_TEXT(ask("object encoding h"), "$8 listpack ");
@@ -163,7 +178,7 @@ TEST(busy_collections, growth_or_a_field_expiry_ends_the_small_form)
 TEST(busy_collections, a_change_of_thousands_of_fields_leaves_no_order_record)
 {
     struct buf request = {0};
-    begin();
+    begin_converting();
     make_busy_hash("h");
     resp_put_array(&request, 2 + 2 * 5000);
     resp_put_text(&request, "hset");
@@ -180,7 +195,7 @@ TEST(busy_collections, a_change_of_thousands_of_fields_leaves_no_order_record)
 
 TEST(busy_collections, changes_that_subkeys_would_not_make_cheaper_convert_nothing)
 {
-    begin();
+    begin_converting();
     fill_hash("tiny", 5);
     increment("tiny", 3 * BUSY_CHANGES);
     fill_hash("slow", 22);
@@ -202,7 +217,7 @@ TEST(busy_collections, changes_that_subkeys_would_not_make_cheaper_convert_nothi
 TEST(busy_collections, conversions_stay_within_a_share_of_the_index_and_out_of_a_budget)
 {
     char key[16];
-    begin();
+    begin_converting();
     EXPECT_TEXT(ask("config set maxmemory 100mb"), "+OK ");
     make_busy_hash("budgeted");
     EXPECT_EQ(subkey_count(), 0);
@@ -220,7 +235,7 @@ TEST(busy_collections, conversions_stay_within_a_share_of_the_index_and_out_of_a
 
 TEST(busy_collections, a_script_reads_the_order_of_a_hash_that_it_has_converted)
 {
-    begin();
+    begin_converting();
     fill_hash("h", 22);
     increment("h", 1);
     EXPECT_TEXT(run("for i = 1, 20 do redis.call('hincrby', 'h', 'hits', 1) end "
