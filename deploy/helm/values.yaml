@@ -98,6 +98,11 @@ recover:
   shard: 0 # recover only this shard, if the rest of the cluster has a quorum
   lostShards: [] # shards of which the pod has no replica: their keys are given up
 
+rbac:
+  # Creates a Role with which one Job records in a ConfigMap that the cluster has formed. Useful with `helm template` and
+  # Argo CD: see "Protection against an empty cluster" in docs/operating/kubernetes.md.
+  create: false
+
 service:
   type: ClusterIP
   annotations: {}

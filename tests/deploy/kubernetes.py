@@ -30,10 +30,13 @@ CONTROLLERS = (
     "deployment-controller",
     "replicaset-controller",
     "job-controller",
+    "clusterrole-aggregation-controller",
     "disruption-controller",
     "persistentvolumeclaim-protection-controller",
 )
 USER = 7379
+CHART_YAML = pathlib.Path(harness.TOP, "deploy", "helm", "Chart.yaml").read_text(encoding="utf-8")
+(IMAGE_TAG,) = re.findall(r"^appVersion: (\S+)$", CHART_YAML, re.MULTILINE)
 API = f"https://{network.MIDDLE}:6443"
 PROBE_SECONDS = 0.5
 MOUNTS = """
@@ -117,11 +120,8 @@ class ControlPlane:
             f"--service-account-key-file={key}",
             f"--service-account-signing-key-file={key}",
             f"--token-auth-file={tokens}",
-            *(
-                ("--authorization-mode=RBAC", "--kubelet-preferred-address-types=InternalIP")
-                if self.has_kubelets
-                else ("--authorization-mode=AlwaysAllow", "--disable-admission-plugins=ServiceAccount")
-            ),
+            "--authorization-mode=RBAC",
+            "--kubelet-preferred-address-types=InternalIP" if self.has_kubelets else "--disable-admission-plugins=ServiceAccount",
         )
         harness.wait_until("the API serves", self.is_ready, 90, 0.2)
         self.start(
@@ -148,6 +148,22 @@ class ControlPlane:
             *self.processes,
             harness.spawn([path, *arguments], log, harness.clean_environment()),
         ]
+
+    def add_editor(self, namespace):
+        """Returns the variables with which Helm acts as a user who has the `edit` role, and so cannot create Roles."""
+        rbac = "/apis/rbac.authorization.k8s.io/v1"
+        self.call("POST", f"{rbac}/namespaces/{namespace}/rolebindings", {
+            "metadata": {"name": "editor"},
+            "roleRef": {"kind": "ClusterRole", "name": "edit"},
+            "subjects": [{"kind": "User", "name": "editor"}],
+        })
+
+        def may_read():  # These rules are aggregated last.
+            rules = self.call("GET", f"{rbac}/clusterroles/edit")["rules"] or []
+            return any("configmaps" in rule["resources"] and "get" in rule["verbs"] for rule in rules)
+
+        harness.wait_until("the role has its rules", may_read, 90, 0.2)
+        return {"HELM_KUBEASUSER": "editor"}
 
     def is_ready(self):
         try:

@@ -63,7 +63,7 @@ class Templates(unittest.TestCase):
             self.assertRegex(name, "^secret-[a-z0-9]+$")
 
     def test_insecure_with_the_values_of_an_older_chart(self):
-        text = self.render("--set", "tls=null,users=null,rollout=null,backup=null,restore=null,recover=null,firstMembers=3").stdout
+        text = self.render("--set", "tls=null,users=null,rollout=null,backup=null,restore=null,recover=null,rbac=null,firstMembers=3").stdout
         self.assertIn('/etc/flashkv/stop, "3600"', text)
         self.assertRegex(text, 'KVNODE_INSECURE\n +value: "yes"')
         self.assertEqual(3, text.count("scheme: HTTP }"))
@@ -84,10 +84,24 @@ class Templates(unittest.TestCase):
         self.assertNotIn("--keep", text)
 
     def test_shards_and_zones(self):
-        self.assertNotRegex(self.render().stdout, "db-joined|name: KVNODE_ZONE")
+        self.assertNotRegex(self.render().stdout, "db-joined|db-shards|name: KVNODE_ZONE")
         text = self.render("--set", "shards=4,zoneLabel=topology.kubernetes.io/zone").stdout
-        self.assertIn('command: [bash, /etc/flashkv/joined, "3", "4", "240"]', text)
+        self.assertIn('command: [bash, /etc/flashkv/joined, "3", "240"]', text)
+        self.assertIn("name: db-shards", text)
+        self.assertIn('command: [bash, /etc/flashkv/shards, "4", "3"]', text)
         self.assertIn("fieldPath: metadata.labels['topology.kubernetes.io/zone']", text)
+
+    def test_the_defaults_need_no_role_and_only_the_ports_of_a_node(self):
+        text = self.render().stdout
+        self.assertNotRegex(text, "kind: (Role|ServiceAccount)|serviceAccountToken")
+        self.assertEqual({"6379", "6380", "7379", "8379"}, set(re.findall(r"(?:containerPort:|-accept) (\d+)", text)))
+
+    def test_backups_are_kept_for_any_duration_of_kvctl(self):
+        source = pathlib.Path(harness.TOP, "storage", "base", "input.c").read_text(encoding="utf-8")
+        _microseconds, *rows = re.findall(r'"(.*?)"', source.partition("time_units[] =")[2].partition(";")[0])
+        every_unit = " ".join(f"1{unit}" for row in rows for unit in row.split())
+        for keep in ("2w", "30M", "1.5 Days", "1h30m", every_unit):
+            self.assertIn(f'"--keep={keep}"', self.render("--set", f"backup.enabled=true,backup.keep={keep}").stdout)
 
     def test_lint(self):
         done = helm("lint", "--strict", CHART, *INSECURE)
@@ -104,6 +118,8 @@ class Templates(unittest.TestCase):
             (["--set", "insecure=false,tls.secret=a,users.secret=b"], "tls.peerSecret"),
             (["--set", "users.secret=a,users.admin=root"], "users.file"),
             (["--set", "tls.secret=a,options.tls-key-file=b"], "itself sets 'tls-key-file'"),
+            (["--set-string", "backup.keep=7"], "keep"),
+            (["--set", "backup.keep=7x"], "keep"),
             (["--set", "replica=3"], "replica"),
             (["--set", "options.name=x"], "the chart itself sets 'name'"),
             (["--set", "options.Retention=1"], "Retention"),
@@ -173,7 +189,7 @@ class Scripts(unittest.TestCase):
     def test_a_pod_that_never_started_blocks_no_deletion(self):
         self.assertFalse(self.waits("db-0", [VOTER] * 3, expected=["db-3"], ready=range(3)))
         self.assertTrue(self.waits("db-0", [VOTER] * 2, expected=["db-2"], ready=range(2)))
-        self.assertEqual(9, self.run_script(["joined", "4", "1", "100"], [VOTER] * 3, expected=["db-3"])[0])
+        self.assertEqual(9, self.run_script(["joined", "4", "100"], [VOTER] * 3, expected=["db-3"])[0])
 
     def test_what_each_pod_with_data_does_for_a_recovery(self):
         def start(pod, members):
@@ -187,6 +203,29 @@ class Scripts(unittest.TestCase):
         self.assertEqual((["add db-1", node], 1), start("db-1", [VOTER]), "another survivor")
         for pod in ("db-0", "db-1"):
             self.assertEqual(([node], 0), start(pod, [VOTER] * 5), "there is a quorum")
+
+    def test_empty_pods_start_a_cluster_only_with_permission_and_together(self):
+        def starts(is_permitted, empty, decided):
+            """The other pods give these replies."""
+            folder = pathlib.Path(harness.work_directory())
+            self.addCleanup(shutil.rmtree, folder)
+            (folder / "bootstrap").mkdir()
+            script = f"""
+                volume={folder} number=0 KVNODE_NAME=db-0 KVNODE_DATA={folder}/node empty={empty} decided={decided}
+                . {CHART}/files/common && . {CHART}/files/bootstrap
+                setting() {{ [ $1 != replicas ] || echo 3; }}
+                start_confirming() {{ note_permission <<<FILE:db-0.{'permit' if is_permitted else 'empty'}; }}
+                ask_pod() {{ echo "${{!2}}"; }}
+                run_node() {{ echo "$1" && exit; }}
+                try_bootstrap
+            """
+            return subprocess.check_output(["bash", "-ec", script], text=True, timeout=60) == "--cluster\n"
+
+        self.assertTrue(starts(True, "3", "yes"))
+        self.assertTrue(starts(True, "3", "running"))
+        self.assertFalse(starts(False, "3", "yes"), "the release has had a cluster")
+        self.assertFalse(starts(True, "running", "running"), "another pod has data")
+        self.assertFalse(starts(True, "3", ""), "another pod still needs this one's confirmation")
 
     def test_a_rejected_removal_readmits_the_members_removed_before(self):
         code, folder = self.run_script(["members"], [VOTER] * 6, refused="db-4", FLASHKV_REPLICAS="3", FLASHKV_REPLICAS_BEFORE="6")
@@ -209,6 +248,7 @@ EVERYTHING = {
         "env": {"AWS_MAX_ATTEMPTS": 9},
     },
     "restore": {"url": "s3://backups/old", "at": "2026-03-01T14:30:00Z", "identitySecret": "key"},
+    "rbac": {"create": True},
     "service": {"type": "LoadBalancer", "annotations": {"a": "b"}},
     "networkPolicy": {
         "clients": [{"namespaceSelector": {"matchLabels": {"team": "web"}}}]
@@ -241,7 +281,7 @@ PLACES = {
 
 
 class Release(unittest.TestCase):
-    """Each test begins with three members."""
+    """Each test begins with three members. Helm runs as a user who cannot create Roles."""
 
     @classmethod
     def setUpClass(cls):
@@ -260,6 +300,7 @@ class Release(unittest.TestCase):
                 }
             },
         )
+        cls.editor = cls.control.add_editor("prod")
         cls.machine = kubernetes.Machine(cls.control, net, "prod")
         *preparing, install, _ = pages.commands("Installing", "kubernetes")
         cls.make_secrets(preparing)
@@ -326,7 +367,7 @@ class Release(unittest.TestCase):
         process = harness.spawn(
             [tools.program(*HELM), *arguments, *where],
             log,
-            harness.clean_environment({"HOME": cls.machine.folder}),
+            harness.clean_environment({"HOME": cls.machine.folder, **cls.editor}),
         )
         cls.machine.until("helm is done", lambda: process.poll() is not None, 120)
         with open(log, encoding="utf-8") as file:
@@ -401,6 +442,7 @@ class Release(unittest.TestCase):
         self.change("uninstall", "db")
         claims = f"{self.machine.path}/persistentvolumeclaims"
         self.control.call("DELETE", f"{self.machine.path}/pods")  # No collector of garbage runs.
+        self.control.call("DELETE", f"{self.machine.path}/configmaps/db-formed")
         self.control.call("DELETE", claims)
         self.machine.until("it is gone", lambda: not self.pods() and not self.control.call("GET", claims)["items"])
 
@@ -486,7 +528,7 @@ class Release(unittest.TestCase):
 
     def test_a_bad_image_is_rolled_back(self):
         before = {name: self.pods()[name] for name in ("db-0", "db-1")}
-        for remedy in (lambda: self.change("rollback", "db"), lambda: self.upgrade("image.tag=0.3.0")):
+        for remedy in (lambda: self.change("rollback", "db"), lambda: self.upgrade(f"image.tag={kubernetes.IMAGE_TAG}")):
             self.upgrade("image.tag=broken")
             self.machine.until("db-2 crashes", lambda: any(pod.is_broken() and pod.restarts for pod in self.pods().values()))
             remedy()
@@ -641,7 +683,6 @@ class Release(unittest.TestCase):
     def test_two_lost_volumes_need_a_recovery_which_runs_once(self):
         self.machine.until("a write succeeds", lambda: self.call("db-0", "SET", "k", "survives") == "OK")
         self.assertEqual(b"survives", self.call("db-2", "GET", "k"))
-        self.machine.until("the cluster is recorded", lambda: self.control.call("GET", f"{self.machine.path}/configmaps/db-state").get("data"))
         self.assertIn("needs no recovery", self.upgrade("recover.pod=db-2", code=1))
         self.assertIn("already has a cluster", self.upgrade("restore.url=s3://a", code=1))
         self.lose_volumes("db-0", "db-1")
@@ -656,6 +697,38 @@ class Release(unittest.TestCase):
         self.lose_volumes()
         self.wait_members(3)
         self.assertNotIn("new cluster", pathlib.Path(self.pods()["db-2"].log_path).read_text("utf-8"))
+
+    def wait_jobs(self):
+        def are_complete():
+            jobs = self.control.call("GET", "/apis/batch/v1/namespaces/prod/jobs")["items"]
+            return jobs and all(job["status"].get("succeeded") for job in jobs)
+
+        self.machine.until("the Jobs are complete", are_complete)
+
+    def test_a_release_that_has_lost_all_volumes_starts_no_second_cluster(self):
+        if not harness.LONG:
+            self.skipTest("only with --long")
+        self.uninstall()
+        self.change("install", "db", CHART, *SETTINGS, "--set", SECRETS)
+        self.wait_members(3)
+        self.wait_jobs()
+
+        self.lose_volumes("db-0", "db-1", "db-2")
+        for name in self.pods():
+            self.wait_log(name, "once the Job")
+        self.upgrade("replicas=3")
+        self.assertEqual("true", self.control.call("GET", f"{self.machine.path}/configmaps/db-scripts")["data"]["has-formed"])
+        self.change("rollback", "db", "1")
+        self.wait_jobs()
+        for pod in self.pods().values():
+            volume = pathlib.Path(self.machine.volume(pod.told["spec"]["volumes"]))
+            self.assertEqual([], [*volume.glob("node/identity"), *volume.glob("bootstrap/permitted")])
+
+        self.uninstall()
+        self.change("install", "db", CHART, *SETTINGS, "--set", f"{SECRETS},rbac.create=true", "--kube-as-user=")
+        self.wait_jobs()
+        self.assertEqual({"formed": "true"}, self.control.call("GET", f"{self.machine.path}/configmaps/db-state")["data"])
+        self.change("upgrade", "db", CHART, "--reuse-values", "--set", "rbac.create=false", "--kube-as-user=")
 
     def test_a_crash_and_a_start_of_all(self):
         self.assertEqual("OK", self.call("db-2", "SET", "k", "kept"))

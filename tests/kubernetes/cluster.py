@@ -70,7 +70,7 @@ def build_images(folder: Path) -> list[Path]:
     variables = next(line.split()[1:] for line in dockerfile.splitlines() if line.startswith("ENV "))
     idle = ["/usr/bin/bash", "-c", "trap exit TERM; read -r <> <(:)"]
     return [
-        write_image(folder / "flashkv.tar", f"{IMAGE}:0.3.0", layer, {"Env": variables, "User": "7379:7379"}),
+        write_image(folder / "flashkv.tar", f"{IMAGE}:{kubernetes.IMAGE_TAG}", layer, {"Env": variables, "User": "7379:7379"}),
         write_image(folder / "sandbox.tar", SANDBOX_IMAGE, layer, {"Entrypoint": idle, "User": "65535:65535"}),
     ]
 
@@ -155,6 +155,7 @@ class Cluster(contextlib.ExitStack):
         self.callback(self.stop_dns)
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         self.control.call("POST", "/api/v1/namespaces", {"metadata": {"name": "prod", "labels": labels}})
+        self.environment.update(self.control.add_editor("prod"))
         self.shell("kubectl config set-context --current --namespace prod")
         self.machines = [Machine(number, self.folder) for number in (1, 2, 3)]
         self.connect_machines()

@@ -25,6 +25,7 @@ from harness import Client, Lost, ReplyError, Unsent
 
 STATEFUL_SET = "/apis/apps/v1/namespaces/prod/statefulsets/db"
 RELEASE_0_3 = "97b0f5a2"
+RELEASE_0_4 = "9e2b4db6"
 # Small enough that six pods fit on any host.
 SMALL = "--set options.segment-size=1mb,options.retention=16mb,resources.requests.cpu=10m,resources.requests.memory=64Mi"
 
@@ -114,9 +115,12 @@ class Chart(unittest.TestCase):
             if state["status"].get("observedGeneration") != state["metadata"]["generation"] or current != [True] * count:
                 return False
             rows = self.call("KV.MEMBER", "LIST")
-            return [row[5] and (row[4] == b"voter" or row[6].startswith(b"standby")) for row in rows] == [True] * count
+            return [row[5] and row[4] == b"voter" for row in rows] == [True] * count
 
         self.until(f"{count} members serve", is_complete)
+
+    def wait_formed(self) -> None:
+        self.shell("kubectl wait --for=condition=Complete job --all --timeout 200s")
 
     # ---- clients ----------------------------------------------------------------------------------------
 
@@ -178,13 +182,28 @@ class Chart(unittest.TestCase):
 
     # ---- the tests --------------------------------------------------------------------------------------
 
-    def test_life_cycle_from_the_chart_of_release_0_3(self) -> None:
-        old = subprocess.run(["git", "-C", harness.TOP, "archive", "--prefix=old/", RELEASE_0_3, "deploy/helm"],
+    def old_chart(self, commit: str) -> str:
+        old = subprocess.run(["git", "-C", harness.TOP, "archive", f"--prefix={commit}/", commit, "deploy/helm"],
                              capture_output=True, check=False)
         if old.returncode != 0:
-            self.skipTest("git does not have release 0.3")
+            self.skipTest(f"the history of these sources lacks {commit}")
         subprocess.run(["tar", "-x", "-C", self.cluster.folder], input=old.stdout, check=True)
-        self.install("replicas=3", "old/deploy/helm")
+        return f"{commit}/deploy/helm"
+
+    def test_an_editor_upgrades_the_chart_of_release_0_4(self) -> None:
+        chart = self.old_chart(RELEASE_0_4)
+        self.assertIn("forbidden", self.shell(self.install_command.replace("deploy/helm", chart), code=1))
+        self.install("replicas=3", f"{chart} --kube-as-user=")
+        self.wait_members(3)
+        self.until("the cluster is recorded", lambda: self.get("configmaps/db-state").get("data"))
+        with self.writing():
+            self.upgrade("replicas=3")
+            self.wait_members(3)
+        self.crash(0, 1, 2, lost=(0, 1, 2))
+        self.assert_nothing_served("db-0", "db-1", "db-2", reason="the cluster has no quorum")
+
+    def test_life_cycle_from_the_chart_of_release_0_3(self) -> None:
+        self.install("replicas=3", self.old_chart(RELEASE_0_3))
         self.wait_members(3)
         with self.writing():
             self.upgrade("replicas=3")
@@ -248,7 +267,7 @@ class Chart(unittest.TestCase):
         self.wait_members(3)
         self.assert_nothing_lost()
         self.assertEqual((0, 2), (self.count(late), len(self.shards()["shards"])))
-        self.until("the cluster is recorded", lambda: self.get("configmaps/db-state").get("data"))
+        self.wait_formed()
         self.crash(0, 1, 2, lost=(0, 1, 2))
         self.assert_nothing_served("db-0", "db-1", "db-2", reason="the cluster has no quorum")
 

@@ -1,9 +1,32 @@
-{{- /* Not empty if the release is known to have had a cluster. `helm template` knows nothing, so the pods also read the
-ConfigMap themselves. A release of an earlier chart has no such ConfigMap. */ -}}
+{{- /* Not empty if the release is known to have had a cluster. `helm template` knows nothing, so the pods do not depend on
+this (files/bootstrap). */ -}}
 {{- define "flashkv.hasFormed" }}
-{{- $state := lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-state") }}
-{{- $scripts := lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-scripts") }}
-{{- if or ($state.data).formed (dig "data" "has-formed" "" $scripts) (and $scripts (not $state)) }}true{{ end }}
+{{- $release := .Release }}
+{{- $state := lookup "v1" "ConfigMap" $release.Namespace (print $release.Name "-state") }}
+{{- $scripts := lookup "v1" "ConfigMap" $release.Namespace (print $release.Name "-scripts") }}
+{{- $jobName := dig "data" "formed-job" "" $scripts }}
+{{- $isRecorded := or ($state.data).formed (dig "data" "has-formed" "" $scripts) }}
+{{- $predatesRecords := and $scripts (not $state) }}
+{{- $isServing := dig "status" "readyReplicas" 0 (lookup "apps/v1" "StatefulSet" $release.Namespace $release.Name) }}
+{{- if or $isRecorded $predatesRecords $isServing }}true
+{{- else if $jobName }}
+{{- /* A missing Job may have been deleted after it had completed. */}}
+{{- $job := lookup "batch/v1" "Job" $release.Namespace $jobName }}
+{{- if or (not $job) (dig "status" "succeeded" 0 $job) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{- /* The spec of the Job that runs files/formed. With --reuse-values `rbac` may be missing. */ -}}
+{{- define "flashkv.formedJob" }}
+{{- $name := print .Release.Name "-formed" }}
+{{- $record := dict "configMapKeyRef" (dict "name" $name "key" "formed" "optional" true) }}
+{{- $env := list (dict "name" "FLASHKV_NAMESPACE" "value" .Release.Namespace) (dict "name" "FLASHKV_FORMED" "valueFrom" $record) }}
+{{- include "flashkv.job" (dict "top" . "name" "formed" "retries" 100 "env" $env "account" (and (.Values.rbac).create $name)) }}
+{{- end }}
+
+{{- /* A Job cannot be changed, so its name depends on its contents. */ -}}
+{{- define "flashkv.formedJobName" }}
+{{- .Release.Name }}-formed-{{ include "flashkv.formedJob" . | sha256sum | trunc 5 }}
 {{- end }}
 
 {{- /* The arguments of `kvctl backup restore` for files/bootstrap, one per line. Empty without a restore. */ -}}

@@ -1,12 +1,31 @@
-# The Job below adds the key `formed` once the release has a cluster. After that, no pod bootstraps another one.
+# No pod bootstraps a cluster once this has the key `formed`. The Job below adds it with rbac.create, and in chart 0.4.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ .Release.Name }}-state
   labels:
     {{- include "flashkv.labels" . | nindent 4 }}
-{{- if not (include "flashkv.hasFormed" .) }}
 {{- $name := print .Release.Name "-formed" }}
+{{- if include "flashkv.hasFormed" . }}
+{{- with dig "metadata" "uid" "" (lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-scripts")) }}
+---
+# A rollback to the first revision creates the Job again, which must then permit nothing. As a hook, this record survives
+# rollbacks. Kubernetes deletes it with its owner.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "flashkv.labels" $ | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-upgrade
+  ownerReferences:
+    - { apiVersion: v1, kind: ConfigMap, name: {{ $.Release.Name }}-scripts, uid: {{ . | quote }} }
+data:
+  formed: "true"
+{{- end }}
+{{- else }}
+{{- if (.Values.rbac).create }}
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -33,17 +52,15 @@ metadata:
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
 subjects:
   - { kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }} }
+{{- end }}
 ---
-{{- $env := list (dict "name" "FLASHKV_NAMESPACE" "value" .Release.Namespace) }}
-{{- $job := include "flashkv.job" (dict "top" . "name" "formed" "retries" 100 "env" $env "account" $name) }}
-# This is no hook, because `helm install --wait` and GitOps tools differ in when they run hooks. A Job cannot be changed,
-# so its name depends on its contents.
+# This is no hook, because `helm install --wait` and GitOps tools differ in when they run hooks.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}-{{ sha256sum $job | trunc 5 }}
+  name: {{ include "flashkv.formedJobName" . }}
   labels:
     {{- include "flashkv.labels" . | nindent 4 }}
 spec:
-  {{- $job | nindent 2 }}
+  {{- include "flashkv.formedJob" . | nindent 2 }}
 {{- end }}

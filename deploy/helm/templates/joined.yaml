@@ -13,6 +13,6 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  {{- $arguments := list .Values.replicas $shards ((.Values.rollout).joinSeconds | default 240 | int) }}
+  {{- $arguments := list .Values.replicas ((.Values.rollout).joinSeconds | default 240 | int) }}
   {{- include "flashkv.job" (dict "top" . "name" "joined" "retries" 6 "arguments" $arguments) | nindent 2 }}
 {{- end }}

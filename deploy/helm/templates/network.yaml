@@ -20,7 +20,6 @@ spec:
       ports:
         - { port: client }
         - { port: peer }
-        - { port: bootstrap }
     {{- with .Values.networkPolicy.clients }}
     - from:
         {{- toYaml . | nindent 8 }}

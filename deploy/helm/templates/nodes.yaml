@@ -152,7 +152,6 @@
             - { name: cluster-client, containerPort: 6380 }
             - { name: peer, containerPort: 7379 }
             - { name: http, containerPort: 8379 }
-            - { name: bootstrap, containerPort: 7380 }
           # Allow an hour for startup: a node may be waiting to join, or loading many keys. Allow a day for a restore.
           startupProbe:
             httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }

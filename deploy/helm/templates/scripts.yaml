@@ -9,6 +9,7 @@ metadata:
 data:
   replicas: {{ .Values.replicas | quote }}
   has-formed: {{ include "flashkv.hasFormed" . | quote }}
+  formed-job: {{ include "flashkv.formedJobName" . | quote }}
   restore: {{ include "flashkv.restore" . | quote }}
   recover: {{ include "flashkv.recover" . | quote }}
   {{- range list "bootstrap" "check" "common" "formed" "joined" "recovery" "shards" "start" "stop" }}
