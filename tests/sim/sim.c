@@ -194,6 +194,7 @@ static void configure(struct sim *sim, struct sim_node *node)
     config->once_retention_ms = sim_once_retention_ms(sim);
     config->drain_ms = 200;
     config->autopilot = CONFIG_AUTOPILOT_OFF; /* Most scenarios place the leaders themselves. */
+    config->busy_change_count = 8; /* Off by default, so nothing else would cover conversions. */
     config->dead_after_ms = 30000;
     config->handoff_count = sim->options.seed % 4 != 0; /* Off, or as often as possible. */
     config->max_value_size = 16 * 1024;
