@@ -437,9 +437,9 @@ class Machine:
             return self.volume([])
         folder = os.path.join(self.folder, name)
         os.makedirs(folder, exist_ok=True)
-        for key, text in self.control.call("GET", f"{self.path}/configmaps/{name}")[
-            "data"
-        ].items():
+        # A container may restart during `helm uninstall`. It keeps the files of a deleted ConfigMap.
+        config_map = self.control.call("GET", f"{self.path}/configmaps/{name}") or {"data": {}}
+        for key, text in config_map["data"].items():
             # Replaced in one step, as a kubelet does: other pods are executing these scripts.
             with open(os.path.join(folder, ".new"), "w", encoding="utf-8") as file:
                 file.write(text)
