@@ -19,6 +19,7 @@
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 #include "storage/format/space.h"
+#include "node/setup/version.h"
 
 #define TIMEOUT_MAX_MS 86400000
 #define NAME_SIZE 32u /* of a command */
@@ -140,7 +141,6 @@ static const struct ctl_command commands[] = {
 
 #include "client/kvctl/commands_migrate.def"
 #include "client/kvctl/commands_undo.def"
-#include "node/setup/version.h"
     {"dump", NULL, "FILE... [--values]",
      "decode files of a data directory or a backup, even corrupt ones", 1, CTL_WORDS_MAX,
      BIT(CTL_VALUES), ctl_dump, true},
