@@ -16,10 +16,10 @@
 #include "client/kvctl/ctl_foreign.h"
 #include "client/kvctl/ctl_help.h"
 #include "client/kvctl/ctl_shard.h"
+#include "node/setup/version.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 #include "storage/format/space.h"
-#include "node/setup/version.h"
 
 #define TIMEOUT_MAX_MS 86400000
 #define NAME_SIZE 32u /* of a command */
