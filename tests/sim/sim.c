@@ -268,6 +268,14 @@ static enum err start_core(struct sim_node *node)
     return err;
 }
 
+void sim_load_acl_file(struct sim_node *node)
+{
+    struct sim *sim = node->sim;
+    if (sim->acl_file.size == 0) return;
+    if (core_configure_users(node->core, buf_slice(&sim->acl_file), node->message) != OK)
+        sim_fail(sim, "n%u rejects the aclfile: %s", node->number + 1, node->message);
+}
+
 bool sim_start(struct sim *sim, uint32_t id)
 {
     struct sim_node *node = &sim->nodes[id];
@@ -304,6 +312,7 @@ bool sim_start(struct sim *sim, uint32_t id)
         if (err == ERR_NOSPACE || id != number) sim_restart_later(sim, number, 100);
         return false;
     }
+    if (id == number) sim_load_acl_file(node);
     node->was_repairing = core_repairing(node->core);
     check_started(sim, node);
     sim_net_dial_peers(sim, id);
@@ -554,6 +563,7 @@ void sim_run_until(struct sim *sim, uint64_t time)
         sim_trace(sim, event.target + event.argument * 4096);
         dispatch(sim, &event);
         sim->noted_shard = 0;
+        if (sim->on_event != NULL) sim->on_event(event.kind);
     }
     if (!sim->has_failed) sim->now = time;
 }
@@ -698,6 +708,7 @@ void sim_destroy(struct sim *sim)
     sim_large_close(sim);
     sim_member_close(sim);
     sim_shard_close(sim);
+    buf_close(&sim->acl_file);
     mem_free(sim->heap);
     mem_free(sim);
 }

@@ -161,6 +161,8 @@ struct sim_counts {
     uint64_t mixed_ooms, mixed_denials, mixed_blocks, mixed_jobs;
     uint64_t mixed_messages, mixed_times, mixed_stalls, mixed_foreign_onces, mixed_workers_closed;
     uint64_t mixed_sweeps, autopilot_actions;
+    /* Replies that were verified to deny a key, to omit one, and to reject an internal command. */
+    uint64_t mixed_forbidden, mixed_filtered, mixed_internal;
     uint64_t mixed_matches; /* Documents that verified searches have found. */
     uint64_t
         mixed_commands[SIM_COMMANDS_MAX]; /* Successful calls, by place in the command table. */
@@ -203,6 +205,8 @@ struct sim {
      * effect belongs to a transaction that an earlier entry has committed. */
     void (*on_commit)(struct sim *sim, struct sim_shard *shard, const struct record *record,
                       const struct effect *effect, bool is_deferred);
+    void (*on_event)(enum sim_event_kind kind); /* Called after each event; may be NULL. */
+    struct buf acl_file;                        /* The local users of every node. */
     uint64_t slice_time;       /* How long an iteration takes if the next one follows at once. */
     uint64_t disk_latency_max; /* Of the cores that are added from now on. */
     uint64_t quiet_until;      /* Nobody but these asks for anything. */
@@ -264,6 +268,8 @@ uint64_t sim_node_wall_ms(const struct sim_node *node);
 uint64_t sim_right_ms(const struct sim *sim); /* what a wall clock that is right shows */
 /* False: it refuses; node->message says why. A failure of the run unless may_refuse. */
 bool sim_start(struct sim *sim, uint32_t node);
+/* Loads sim.acl_file into core 0 of a running node. sim_start() does that too. */
+void sim_load_acl_file(struct sim_node *node);
 /* @power: unsynced bytes may be lost; else only the process is killed. */
 void sim_crash(struct sim *sim, uint32_t node, bool power);
 void sim_restart_later(struct sim *sim, uint32_t node, uint64_t ms);

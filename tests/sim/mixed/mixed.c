@@ -56,6 +56,8 @@ static void choose_features(struct mixed *mixed)
     for (uint32_t family = 0; family <= FAMILY_SERVER; family++)
         features->families |= (uint32_t)one_in(mixed, family < FAMILY_KEY ? rarity : 2) << family;
     const uint32_t searchable = 1u << FAMILY_HASH | 1u << FAMILY_JSON;
+    /* By chance alone, few searches would match a key that their user may not read. */
+    if (one_in(mixed, 8)) features->families |= searchable | 1u << FAMILY_SEARCH | 1u << FAMILY_ACL;
     if ((features->families & searchable) == 0) features->families &= ~(1u << FAMILY_SEARCH);
     features->database_count = 1 + mixed_below(mixed, MIXED_DATABASES);
     features->member_count = CHOOSE(mixed, 4, 16, 60, MIXED_MEMBERS_MAX);
@@ -66,8 +68,9 @@ static void choose_features(struct mixed *mixed)
     mixed->client_count = 3 + mixed_below(mixed, MIXED_CLIENTS_MAX - 2);
     const bool has_budgets = one_in(mixed, 4);
     for (uint32_t i = 0; i < MIXED_DATABASES; i++) {
-        if (has_budgets && !one_in(mixed, 3)) features->budgeted |= 1u << i;
-        if (((features->budgeted >> i & 1) != 0 || features->has_index_limit) && !one_in(mixed, 4))
+        if (has_budgets && !one_in(mixed, 3))
+            features->budgets[i] = CHOOSE(mixed, 300, 2000, 10000);
+        if ((features->budgets[i] != 0 || features->has_index_limit) && !one_in(mixed, 4))
             features->policies[i] =
                 policies[mixed_below(mixed, sizeof policies / sizeof *policies)];
     }
@@ -122,10 +125,11 @@ static void choose_thresholds(struct mixed *mixed)
     }
     sim_note(sim,
              "faults %u, migrations %u, families %x; entry effects %u, slice %u, task effects %u, "
-             "index limit %" PRIu64 ", budgets %x, connection order %u",
+             "index limit %" PRIu64 ", budgets %u %u %u, connection order %u",
              mixed->features.has_faults, mixed->features.migrates, mixed->features.families,
              chosen.entry_effects_max, chosen.slice_units, chosen.task_effects_max,
-             chosen.max_index_memory, mixed->features.budgeted, mixed->features.is_ordered);
+             chosen.max_index_memory, mixed->features.budgets[0], mixed->features.budgets[1],
+             mixed->features.budgets[2], mixed->features.is_ordered);
 }
 
 /* ---- the run --------------------------------------------------------------------------------- */
@@ -140,7 +144,7 @@ static const char *set_up(struct mixed *mixed, struct buf *line)
     for (;; sim_run_for(sim, STEP_MS)) {
         const char *reply = sim_ask(sim, 0, SETUP_MS, (const char *)line->data);
         if (reply[0] == '+' || reply[0] == '$' || sim->has_failed) return reply;
-        if (mixed_now_ms(mixed) > end_ms)
+        if (mixed_now_ms(mixed) > end_ms || strncmp(reply, "-ERR", strlen("-ERR")) == 0)
             sim_fail(sim, "%.20s fails in a healthy cluster: %s", (const char *)line->data, reply);
     }
 }
@@ -149,8 +153,13 @@ static void set_up_cluster(struct mixed *mixed)
 {
     const struct mixed_features *features = &mixed->features;
     struct buf line = {0};
-    buf_text(&line, "ACL SETUSER limited on nopass allkeys allchannels +@all");
-    (void)set_up(mixed, &line);
+    const bool has_users = (features->families >> FAMILY_ACL & 1) != 0;
+    for (uint32_t i = MIXED_LIMITED; i < (has_users ? MIXED_FIRST_LOCAL : MIXED_FIRST_REPLICATED);
+         i++) {
+        buf_text(&line, "ACL SETUSER ");
+        mixed_access_rules(mixed, &mixed->users[i], &line);
+        (void)set_up(mixed, &line);
+    }
     buf_printf(&line, "SCRIPT LOAD \"return (%s)(KEYS, ARGV)\"", mixed_request_script);
     (void)sscanf(set_up(mixed, &line), "$40\r\n%40s", mixed->sha);
     buf_printf(&line,
@@ -160,10 +169,8 @@ static void set_up_cluster(struct mixed *mixed)
                mixed_request_script);
     (void)set_up(mixed, &line);
     for (uint32_t i = 0; i < MIXED_DATABASES; i++) {
-        const bool has_budget = (features->budgeted >> i & 1) != 0;
-        if (!has_budget && features->policies[i] == NULL) continue;
-        buf_printf(&line, "KV.BUDGET %u MAXBYTES %u POLICY %s", i,
-                   has_budget ? CHOOSE(mixed, 300, 2000, 10000) : 0,
+        if (features->budgets[i] == 0 && features->policies[i] == NULL) continue;
+        buf_printf(&line, "KV.BUDGET %u MAXBYTES %u POLICY %s", i, features->budgets[i],
                    features->policies[i] != NULL ? features->policies[i] : "noeviction");
         (void)set_up(mixed, &line);
         mixed->sim->counts.mixed_commands[command_find(slice_text("kv.budget")) - command_at(0)]++;
@@ -190,6 +197,7 @@ static void start_cluster(struct mixed *mixed)
     for (uint32_t i = 0; i < sim->node_count; i++) sim_restart_later(sim, i, sim_below(sim, 50));
     if (!sim_wait_leader(sim, SETUP_MS)) sim_fail(sim, "a healthy cluster elects no leader");
     set_up_cluster(mixed);
+    mixed_access_load_file(mixed);
     if (!sim->options.shards) return;
     sim->reshard.is_calm = !mixed->features.has_faults;
     sim->reshard.database_count = mixed->features.database_count;
@@ -206,6 +214,7 @@ static void run_workload(struct mixed *mixed)
 {
     struct sim *sim = mixed->sim;
     const uint64_t end_ms = mixed_now_ms(mixed) + sim->options.time_ms;
+    mixed_cause_start(mixed);
     if (mixed->features.publishes) mixed_message_subscribe(mixed);
     if (mixed->features.sweeps) mixed_sweep_start(mixed);
     mixed_client_start_all(mixed);
@@ -230,6 +239,7 @@ static void run_workload(struct mixed *mixed)
 static void destroy(struct mixed *mixed)
 {
     mixed_order_close(mixed);
+    mixed_cause_close(mixed);
     mixed_message_close(mixed);
     mixed_sweep_close(mixed);
     for (uint32_t i = 0; i < mixed->client_count; i++) {
@@ -253,6 +263,7 @@ bool mixed_run(struct sim *sim)
     choose_features(mixed);
     choose_thresholds(mixed);
     mixed_form_start(mixed);
+    mixed_access_start(mixed);
     mixed_order_start(mixed);
     start_cluster(mixed);
     if (!sim->has_failed) run_workload(mixed);
@@ -279,6 +290,9 @@ void mixed_print_counts(const struct sim_counts *counts)
            counts->mixed_ooms, counts->mixed_denials, counts->large_committed,
            counts->mixed_messages, counts->mixed_times, counts->mixed_stalls, counts->mixed_sweeps,
            counts->faults, counts->autopilot_actions);
+    printf("%" PRIu64 " forbidden keys denied, %" PRIu64 " searches filtered, %" PRIu64
+           " internal commands rejected\n",
+           counts->mixed_forbidden, counts->mixed_filtered, counts->mixed_internal);
 }
 
 bool mixed_has_all_happened(const struct sim_counts *counts)
@@ -294,7 +308,8 @@ bool mixed_has_all_happened(const struct sim_counts *counts)
                                counts->mixed_times,         counts->mixed_stalls,
                                counts->mixed_foreign_onces, counts->mixed_workers_closed,
                                counts->mixed_sweeps,        counts->autopilot_actions,
-                               counts->mixed_matches};
+                               counts->mixed_matches,       counts->mixed_forbidden,
+                               counts->mixed_filtered,      counts->mixed_internal};
     bool has_all = true;
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) has_all &= floors[i] > 0;
     for (uint32_t i = 0; i < command_count(); i++) {

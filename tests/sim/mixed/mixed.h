@@ -6,7 +6,9 @@
  * The oracle knows none of these features. After the run, it replays the committed commands in commit order on a plain
  * reference, and compares every reply. A command that committed nothing must be correct at some point of that order
  * between its request and its reply. Expiry and eviction are events of the same order, which the oracle accepts only
- * if the key's TTL or the database's policy allows them. */
+ * if the key's TTL or the database's policy allows them.
+ *
+ * The oracle judges permissions itself (mixed_access.h). It excuses only what mixed_exemptions.def lists. */
 #ifndef KV_TESTS_SIM_MIXED_MIXED_H
 #define KV_TESTS_SIM_MIXED_MIXED_H
 

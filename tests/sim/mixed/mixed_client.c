@@ -8,13 +8,7 @@
 /* A healthy client also waits for this many disk operations: a simulated disk serves one read at a
  * time, and every attempt of a transaction may read hundreds of elements. */
 #define HEALTHY_PATIENCE_READS 2000u
-#define FAULT_PATIENCE_MS 2500u
 #define PIPELINE_MAX 5u
-
-static bool has_word(struct slice text, const char *word)
-{
-    return memmem(text.data, text.size, word, strlen(word)) != NULL;
-}
 
 enum mixed_refusal mixed_client_refusal(const struct resp_node *reply)
 {
@@ -27,14 +21,16 @@ enum mixed_refusal mixed_client_refusal(const struct resp_node *reply)
                   {"LOADING", MIXED_UNAVAILABLE},
                   {"NOSPACE", MIXED_UNAVAILABLE},
                   {"NOSCRIPT", MIXED_UNAVAILABLE},
-                  /* For the first document, a new leader must have heard from all members. */
-                  {"JSON keys and search indexes require", MIXED_UNAVAILABLE},
                   {"OOM ", MIXED_OOM},
                   {"NOPERM", MIXED_DENIED},
                   {"ACL failure", MIXED_DENIED},
+                  {"insufficient ACL permissions", MIXED_DENIED},
+                  {"ERR unknown command", MIXED_UNKNOWN_COMMAND},
+                  {"ERR Unknown Redis command", MIXED_UNKNOWN_COMMAND},
+                  {"ERR KV.ONCE inside a transaction", MIXED_FOREIGN_ONCE},
                   {"TOOBIG", MIXED_TOO_BIG}};
     for (size_t i = 0; reply->kind == RESP_ERROR && i < sizeof errors / sizeof errors[0]; i++) {
-        if (has_word(reply->text, errors[i].word)) return errors[i].refusal;
+        if (mixed_has_text(reply->text, errors[i].word)) return errors[i].refusal;
     }
     return MIXED_EXECUTED;
 }
@@ -69,12 +65,32 @@ uint64_t mixed_client_patience_ms(const struct mixed *mixed)
     return HEALTHY_PATIENCE_MS + HEALTHY_PATIENCE_READS * mixed->sim->disk_latency_max / 2 / SIM_MS;
 }
 
+static void begin_wait(struct mixed_client *client)
+{
+    client->due_ms = mixed_now_ms(client->mixed) + MIXED_WAIT_MS;
+    client->reading_ms = mixed_cause_reading_ms(client->mixed);
+}
+
 static void begin_pipeline(struct mixed_client *client)
 {
-    struct mixed *mixed = client->mixed;
-    client->next = client->end = mixed_op_count(mixed);
-    client->due_ms = mixed_now_ms(mixed) +
-                     (mixed->sim->has_faults ? FAULT_PATIENCE_MS : mixed_client_patience_ms(mixed));
+    client->next = client->end = mixed_op_count(client->mixed);
+    begin_wait(client);
+}
+
+static bool connect_anywhere(struct mixed_client *client)
+{
+    client->node = mixed_below(client->mixed, client->mixed->sim->node_count);
+    client->user = mixed_access_default(client->mixed);
+    return sim_session_connect(client->session, client->node);
+}
+
+static void authenticate(struct mixed_client *client, const struct mixed_user *user)
+{
+    char text[32];
+    if (user == client->user) return;
+    (void)snprintf(text, sizeof text, "AUTH %s any", user->name);
+    (void)mixed_request_fixed(client, CHECK_SUCCEEDS, text, 0);
+    client->user = user;
 }
 
 static void select_database(struct mixed_client *client, uint32_t database)
@@ -93,10 +109,7 @@ static void set_up_connection(struct mixed_client *client)
     if (client->is_worker)
         (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "CLIENT SETNAME bull:queue", 0);
     client->protocol = mixed_below(mixed, 4) == 0 ? 3 : 2;
-    client->is_restricted = (mixed->features.families >> FAMILY_ACL & 1) != 0 &&
-                            mixed_below(mixed, 3) == 0;
-    if (client->is_restricted)
-        (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "AUTH limited any", 0);
+    authenticate(client, mixed_access_choose(mixed));
     if (client->protocol == 3) (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "HELLO 3", 0);
     if (mixed_below(mixed, 3) == 0)
         (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "READONLY", 0);
@@ -122,7 +135,7 @@ static void send_next(struct mixed_client *client)
     struct mixed *mixed = client->mixed;
     begin_pipeline(client);
     if (client->session->conn == NULL || (client->watch == NULL && mixed_below(mixed, 60) == 0)) {
-        if (!sim_session_connect(client->session, mixed_below(mixed, mixed->sim->node_count))) {
+        if (!connect_anywhere(client)) {
             disconnect(client);
             return;
         }
@@ -146,7 +159,8 @@ static void check_worker(struct mixed_client *client, const struct mixed_op *op)
     if (reply->kind != RESP_ERROR) {
         client->is_worker |= pops;
     } else if ((client->is_worker || pops) && op->keys != 0 &&
-               (has_word(reply->text, "CLUSTERDOWN") || has_word(reply->text, "UNCERTAIN"))) {
+               (mixed_has_text(reply->text, "CLUSTERDOWN") ||
+                mixed_has_text(reply->text, "UNCERTAIN"))) {
         sim_fail(client->mixed->sim, "a worker's operation %u (%s) gets %.*s", op->id,
                  op->parts[0].command->name, (int)reply->text.size, (const char *)reply->text.data);
     }
@@ -162,7 +176,8 @@ static bool take_reply(struct mixed_client *client)
     const bool is_queued = op->wrapper == MIXED_MULTI || op->wrapper == MIXED_DISCARD;
     const bool is_last = ++client->reply_count == (is_queued ? op->part_count + 3 : 1);
     /* The error of a command that was not queued says more than the EXECABORT that follows. */
-    const bool is_explained = is_error && has_word(session->reply.nodes->text, "previous errors");
+    const bool is_explained = is_error &&
+                              mixed_has_text(session->reply.nodes->text, "previous errors");
     check_worker(client, op);
     if ((is_last || is_error) && !is_explained) {
         op->reply.size = 0;
@@ -174,20 +189,51 @@ static bool take_reply(struct mixed_client *client)
     op->answered_ms = mixed_now_ms(mixed);
     op->answered_position = mixed_position(mixed);
     op->is_uncertain = mixed_client_refusal(session->reply.nodes) == MIXED_UNCERTAIN;
+    mixed_cause_collect(mixed, op);
+    begin_wait(client);
     if (!op->is_uncertain) mixed_order_answered(mixed, op);
     mixed_request_note(mixed, "reply", op, buf_slice(&op->reply));
     return op->parts[0].check != CHECK_LAST && !(op->is_setup && is_error);
 }
 
-static void give_up(struct mixed_client *client, const char *reason)
+/* Returns the first operation that awaits its reply. */
+static const struct mixed_op *collect_causes(const struct mixed_client *client)
+{
+    for (uint32_t id = client->next; id < client->end; id++)
+        mixed_cause_collect(client->mixed, mixed_op_at(client->mixed, id));
+    return mixed_op_at(client->mixed, client->next);
+}
+
+static void check_disconnect(struct mixed_client *client)
 {
     struct mixed *mixed = client->mixed;
-    if (!mixed->features.has_faults && client->next < client->end) {
-        const struct mixed_op *op = mixed_op_at(mixed, client->next);
-        sim_fail(mixed->sim, "operation %u (%s) %s in a healthy cluster", op->id,
-                 op->parts[0].command->name, reason);
-    }
+    const struct mixed_op *op = collect_causes(client);
+    bool is_exempt = false;
+    for (uint32_t id = client->next; id < client->end; id++)
+        is_exempt |= MIXED_IS_EXEMPT(mixed, ANOMALY_DISCONNECT, .op = mixed_op_at(mixed, id));
+    if (!is_exempt)
+        sim_fail(mixed->sim, "operation %u (%s) loses its connection without a cause", op->id,
+                 op->parts[0].command->name);
     disconnect(client);
+}
+
+static void check_wait(struct mixed_client *client)
+{
+    struct mixed *mixed = client->mixed;
+    const struct mixed_op *op = collect_causes(client);
+    const uint64_t waited_ms = mixed_now_ms(mixed) - op->sent_ms;
+    const uint64_t reading_ms = mixed_cause_reading_ms(mixed) - client->reading_ms;
+    if (MIXED_IS_EXEMPT(mixed, ANOMALY_TIMEOUT, .op = op)) {
+        disconnect(client);
+        return;
+    }
+
+    if (waited_ms >= mixed_client_patience_ms(mixed) ||
+        !MIXED_IS_EXEMPT(mixed, ANOMALY_DELAY, .op = op, .ms = (int64_t)reading_ms))
+        sim_fail(mixed->sim, "operation %u (%s) gets no reply for %u ms without a cause", op->id,
+                 op->parts[0].command->name, (uint32_t)waited_ms);
+    begin_wait(client);
+    flush(client);
 }
 
 static void wake(struct sim_session *session, bool is_timer)
@@ -205,9 +251,9 @@ static void wake(struct sim_session *session, bool is_timer)
         if (is_timer && !mixed->is_stopping) send_next(client);
     } else if (session->conn == NULL) {
         mixed->sim->counts.mixed_workers_closed += client->is_worker;
-        give_up(client, "loses its connection");
+        check_disconnect(client);
     } else if (mixed_now_ms(mixed) >= client->due_ms) {
-        give_up(client, "gets no reply");
+        check_wait(client);
     } else if (is_timer) {
         flush(client);
     }
@@ -271,6 +317,7 @@ static void read_database(struct mixed_client *client, uint32_t database)
     struct mixed *mixed = client->mixed;
     const uint32_t first = mixed_op_count(mixed);
     begin_pipeline(client);
+    authenticate(client, &mixed->users[MIXED_ADMIN]);
     select_database(client, database);
     (void)mixed_request_fixed(client, CHECK_LISTING, "KEYS *", 0);
     for (uint32_t name = 0; name < MIXED_NAMES; name++) read_key(client, name);
@@ -293,8 +340,8 @@ void mixed_client_finish_all(struct mixed *mixed)
     for (uint32_t i = 0; i < mixed->client_count; i++) await_replies(&mixed->clients[i]);
     for (uint32_t i = 0; i < mixed->client_count; i++) disconnect(&mixed->clients[i]);
     reader->protocol = 2;
-    reader->is_restricted = reader->is_worker = false;
-    if (!sim_session_connect(reader->session, mixed_below(mixed, mixed->sim->node_count)))
+    reader->is_worker = false;
+    if (!connect_anywhere(reader))
         sim_fail(mixed->sim, "a node accepts no connection after the faults have ended");
     for (uint32_t i = 0; i < MIXED_DATABASES && !mixed->sim->has_failed; i++)
         read_database(reader, i);

@@ -8,12 +8,6 @@
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/mixed/mixed_reference.h"
 
-/* By this much a TTL may run out early (docs/using/guarantees.md), */
-#define ROUNDING_MS 3
-#define WALL_CLOCK_MS 60
-#define DRIFT_MS 1000
-/* and late: it grows with each copy to another shard. */
-#define LATE_MS 1500
 #define NOTE_SIZE 500u
 
 struct trial {
@@ -34,28 +28,29 @@ static const struct mixed_timer *timer_of(const struct mixed *mixed, int64_t ttl
     return mixed_form_timer(mixed, (uint32_t)(ttl_ms / 1000 - MIXED_TIMER_FIRST_S));
 }
 
-static int64_t earliest_ms(const struct mixed *mixed, const struct mixed_timer *timer)
+/* @is_absolute: the wall clock was used to set the timer or to report @time_ms. */
+static bool may_end_by(const struct mixed *mixed, const struct mixed_timer *timer, int64_t time_ms,
+                       bool is_absolute)
 {
-    const struct mixed_features *features = &mixed->features;
-    const int64_t drift_ms = features->has_drift ? DRIFT_MS : 0;
-    if (timer->unit == 'a')
-        return features->has_faults ? 0 : (int64_t)timer->ms - WALL_CLOCK_MS - drift_ms;
-    const uint64_t set_ms = mixed_op_at(mixed, timer->op)->sent_ms;
-    return (int64_t)(set_ms + timer->ms) - ROUNDING_MS - drift_ms;
+    const uint64_t set_ms = timer->unit == 'a' ? 0 : mixed_op_at(mixed, timer->op)->sent_ms;
+    const int64_t early_ms = (int64_t)(set_ms + timer->ms) - time_ms;
+    return early_ms <= 0 ||
+           MIXED_IS_EXEMPT(mixed, is_absolute ? ANOMALY_EARLY_DEADLINE : ANOMALY_EARLY_TTL,
+                           .ms = early_ms);
 }
 
-/* An outage extends a TTL by any amount. */
-static int64_t latest_ms(const struct mixed *mixed, const struct mixed_timer *timer)
+static bool may_last_until(const struct mixed *mixed, const struct mixed_timer *timer,
+                           int64_t time_ms)
 {
-    if (mixed->features.has_faults) return MIXED_LONG_TTL_S * 1000 / 2;
-    return (int64_t)((timer->unit == 'a' ? 0 : mixed_op_at(mixed, timer->op)->committed_ms) +
-                     timer->ms + LATE_MS);
+    const uint64_t set_ms = timer->unit == 'a' ? 0 : mixed_op_at(mixed, timer->op)->committed_ms;
+    const int64_t late_ms = time_ms - (int64_t)(set_ms + timer->ms);
+    return late_ms <= 0 || MIXED_IS_EXEMPT(mixed, ANOMALY_LATE_EXPIRY, .ms = late_ms);
 }
 
 bool mixed_compare_is_due(const struct mixed *mixed, int64_t ttl_ms, uint64_t time_ms)
 {
     const struct mixed_timer *timer = timer_of(mixed, ttl_ms);
-    return timer != NULL && earliest_ms(mixed, timer) <= (int64_t)time_ms;
+    return timer != NULL && may_end_by(mixed, timer, (int64_t)time_ms, timer->unit == 'a');
 }
 
 static struct mixed_reference_key find(struct mixed *mixed, uint32_t key)
@@ -115,20 +110,19 @@ static bool is_same_ttl(const struct trial *trial, int64_t actual, int64_t expec
     const int64_t unit_ms = check == CHECK_TTL || check == CHECK_DEADLINE ? 1000 : 1;
     int64_t first = (int64_t)trial->op->sent_ms;
     int64_t last = (int64_t)trial->end_ms;
-    int64_t slack_ms = unit_ms;
+    const bool is_deadline = check == CHECK_DEADLINE || check == CHECK_DEADLINE_MS;
     if (actual < 0 || expected < 0) return actual == expected;
     actual *= unit_ms;
     expected *= unit_ms;
-    if (check == CHECK_DEADLINE || check == CHECK_DEADLINE_MS) {
+    if (is_deadline) {
         actual -= (int64_t)(sim_right_ms(mixed->sim) - mixed_now_ms(mixed));
         expected -= (int64_t)mixed_reference_wall_ms(mixed->reference);
         first = last = 0;
-        slack_ms += mixed->features.has_faults ? MIXED_LONG_TTL_S * 1000 / 4 : WALL_CLOCK_MS;
     }
     const struct mixed_timer *timer = timer_of(mixed, expected);
     if (timer == NULL) return llabs(actual - expected) < MIXED_LONG_TTL_S * 1000 / 2;
-    return last + actual + slack_ms >= earliest_ms(mixed, timer) &&
-           first + actual - slack_ms <= latest_ms(mixed, timer);
+    return may_end_by(mixed, timer, last + actual + unit_ms, is_deadline || timer->unit == 'a') &&
+           may_last_until(mixed, timer, first + actual - unit_ms);
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
@@ -231,11 +225,10 @@ static uint64_t existing_keys(const struct trial *trial)
     return keys;
 }
 
-/* Outside a transaction, these commands visit one shard after another (docs/using/split-databases.md). */
 static bool is_snapshot(const struct trial *trial)
 {
-    return !trial->mixed->sim->options.shards || trial->op->wrapper != MIXED_ALONE ||
-           trial->part->command->query == QUERY_RANGE;
+    return !MIXED_IS_EXEMPT(trial->mixed, ANOMALY_NO_SNAPSHOT, .op = trial->op,
+                            .part = trial->part);
 }
 
 /* Returns false if @list has a key that nobody wrote, has one twice, or has a wrong value. */
@@ -264,7 +257,8 @@ static bool is_right_listing(struct trial *trial, const struct resp_node *actual
         return false;
     const bool is_partial = actual->kind == RESP_BULK ||
                             (has_cursor && !slice_equal(actual[1].text, slice_text("0")));
-    const uint64_t existing = existing_keys(trial);
+    const uint64_t existing = existing_keys(trial) &
+                              mixed_access_visible(op->user, trial->part->database);
     if (is_snapshot(trial)) op->agreed = 0;
     op->agreed |= ~((listed & ~existing) | (is_partial ? 0 : existing & ~listed));
     const uint64_t hidden = mixed_compare_due_keys(trial->mixed, ~op->agreed & existing,
@@ -294,10 +288,9 @@ static bool is_right_key(const struct trial *trial, const struct resp_node *actu
     const struct mixed_reference_key key = mixed_reference_find(
         trial->mixed->reference, trial->part->database, trial->args[1]);
     if (key.is_string) return is_same(trial, actual, call(trial));
-    /* An earlier command of the transaction has deleted expired fields, which changes the revision. */
     if (actual->kind == RESP_ERROR)
-        return (trial->comparison->expired & trial->part->keys) != 0 &&
-               mixed_has_text(actual->text, "the revision is not known");
+        return MIXED_IS_EXEMPT(trial->mixed, ANOMALY_NO_REVISION, .text = actual->text,
+                               .keys = trial->comparison->expired & trial->part->keys);
     return actual->kind == RESP_ARRAY ||
            (actual->kind == RESP_NULL &&
             mixed_compare_is_due(trial->mixed, key.field_ttl_ms, trial->end_ms));
@@ -321,13 +314,13 @@ static bool is_right_after_blocking(struct trial *trial, const struct resp_node 
     return is_same(trial, actual, call(trial));
 }
 
-static bool is_foreign_once(const struct trial *trial, const struct resp_node *actual)
+/* The script ignores its other keys. Lua adds its position to an error. */
+static bool is_right_unlock(const struct trial *trial, const struct resp_node *actual)
 {
-    struct sim *sim = trial->mixed->sim;
-    const bool is_foreign = sim->options.shards && actual->kind == RESP_ERROR &&
-                            mixed_has_text(actual->text, "ERR KV.ONCE inside a transaction");
-    sim->counts.mixed_foreign_onces += is_foreign;
-    return is_foreign;
+    const struct slice *owner = &trial->args[trial->part->arg_count - 1];
+    const struct resp_node *expected = ask(trial, "DELIFEQ", trial->args[3], owner);
+    if (expected->kind != RESP_ERROR) return is_same(trial, actual, expected);
+    return actual->kind == RESP_ERROR && mixed_has_text(actual->text, "WRONGTYPE");
 }
 
 static void set_timer(struct trial *trial, char *text, size_t size)
@@ -338,7 +331,7 @@ static void set_timer(struct trial *trial, char *text, size_t size)
                      (timer->unit == 'T' ? 1 : 1000);
     if (timer->unit == 'a') value += mixed_reference_wall_ms(trial->mixed->reference);
     if (timer->unit == 'a' && !timer->is_logged &&
-        earliest_ms(trial->mixed, timer) <= (int64_t)trial->end_ms)
+        may_end_by(trial->mixed, timer, (int64_t)trial->end_ms, true))
         value = 1;
     (void)snprintf(text, size, "%" PRIu64, value);
     trial->args[part->timer_arg] = slice_text(text);
@@ -349,6 +342,7 @@ static bool is_right_part(struct trial *trial, const struct resp_node *actual)
     char timer[24];
     const struct resp_node *expected = NULL;
     if (mixed_client_refusal(actual) != MIXED_EXECUTED) return true; /* The oracle checks these. */
+    if (trial->part->rejection != MIXED_EXECUTED) return false;
     (void)mixed_form_args(trial->part, trial->args);
     if (trial->part->timer_arg != 0) set_timer(trial, timer, sizeof timer);
     switch (trial->part->check) {
@@ -369,9 +363,9 @@ static bool is_right_part(struct trial *trial, const struct resp_node *actual)
     case CHECK_LISTING: return is_right_listing(trial, actual);
     case CHECK_COUNT: return is_right_count(trial, actual);
     case CHECK_SEARCH:
-        return mixed_search_is_right(trial->mixed, trial->part, trial->args, actual, trial->end_ms,
-                                     &trial->hidden);
-    case CHECK_ONCE: return is_foreign_once(trial, actual) || is_same(trial, actual, call(trial));
+        return mixed_search_is_right(trial->mixed, trial->op->user, trial->part, trial->args,
+                                     actual, trial->end_ms, &trial->hidden);
+    case CHECK_UNLOCK: return is_right_unlock(trial, actual);
     case CHECK_TIME:
     case CHECK_SUCCEEDS: return actual->kind != RESP_ERROR;
     default:
@@ -390,6 +384,18 @@ static void note_mismatch(const struct trial *trial)
     buf_close(&text);
 }
 
+const struct resp_node *mixed_compare_first_reply(const struct mixed_op *op,
+                                                  const struct resp_node *reply)
+{
+    if (op->wrapper <= MIXED_ONCE) return reply;
+    if (op->wrapper == MIXED_TXN) {
+        if (reply->kind != RESP_ARRAY || reply->count != 2 || reply[1].integer != 1) return NULL;
+        reply += 2;
+    }
+    const uint32_t count = op->part_count + (op->wrapper == MIXED_MULTI);
+    return reply->kind == RESP_ARRAY && reply->count == count ? reply + 1 : NULL;
+}
+
 bool mixed_compare_op(struct mixed *mixed, struct mixed_op *op, const struct resp_node *reply,
                       struct mixed_comparison *comparison)
 {
@@ -399,16 +405,8 @@ bool mixed_compare_op(struct mixed *mixed, struct mixed_op *op, const struct res
     trial.end_ms = op->committed_ms != MIXED_NEVER ? op->committed_ms : op->answered_ms;
     trial.hidden = 0;
     trial.comparison = comparison;
-    if (op->wrapper == MIXED_TXN) {
-        if (reply->kind != RESP_ARRAY || reply->count != 2 || reply[1].integer != 1) return false;
-        reply += 2;
-    }
-    if (op->wrapper > MIXED_ONCE) {
-        if (reply->kind != RESP_ARRAY ||
-            reply->count != op->part_count + (op->wrapper == MIXED_MULTI))
-            return false;
-        reply++;
-    }
+    reply = mixed_compare_first_reply(op, reply);
+    if (reply == NULL) return false;
     const struct resp_node *first = reply;
     for (trial.part = op->parts; trial.part < op->parts + op->part_count; trial.part++) {
         expire_fields(&trial, comparison);
@@ -420,9 +418,10 @@ bool mixed_compare_op(struct mixed *mixed, struct mixed_op *op, const struct res
         comparison->effect_count += mixed_reference_effect_count(mixed->reference);
         reply += reply->span;
     }
-    for (uint32_t i = 0; i < op->part_count; i++, first += first->span)
-        mixed->sim->counts.mixed_commands[op->parts[i].command - command_at(0)] += first->kind !=
-                                                                                   RESP_ERROR;
+    for (uint32_t i = 0; i < op->part_count; i++, first += first->span) {
+        if (first->kind != RESP_ERROR)
+            mixed->sim->counts.mixed_commands[op->parts[i].command - command_at(0)]++;
+    }
     comparison->hidden = trial.hidden;
     return true;
 }

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "node/commands/command.h"
 #include "storage/base/check.h"
@@ -12,6 +13,10 @@
 #define LONG_TTL_COUNT 200003u /* A prime, so that any step visits each number once. */
 #define LONG_TTL_STEP 77377u
 #define TEXT_SIZE 160u
+/* Lock libraries send exactly this text. */
+#define UNLOCK_SCRIPT                                                                              \
+    "if redis.call(\"get\",KEYS[1]) == ARGV[1] then return redis.call(\"del\",KEYS[1]) else "      \
+    "return 0 end"
 
 static const struct form {
     enum mixed_family family;
@@ -245,6 +250,7 @@ static void add_other(struct expansion *to, char letter)
     case 'e': add_number(part, "1-", mixed_below(mixed, 2 + mixed_below(mixed, 40))); break;
     case 'b': add_number(part, mixed_below(mixed, 8) == 0 ? "0." : "0.0", 1 + database); break;
     case 'B': add_number(part, "", 1 + mixed_below(mixed, 40)); break;
+    case 'U': add(part, slice_text(UNLOCK_SCRIPT)); break;
     case '_': add(part, slice_text("")); break;
     case 'r':
         add(part, buf_slice(&mixed->generator.payloads[mixed_below(mixed, MIXED_PAYLOADS)]));
@@ -333,6 +339,32 @@ void mixed_form_choose(struct mixed *mixed, struct mixed_part *part,
         mixed_form_expand(mixed, part, forms[at].text, 0);
         return;
     }
+}
+
+void mixed_form_add_internal(struct mixed *mixed, struct mixed_part *part)
+{
+    static const struct command unknown = {.name = "an internal command", .group = ""};
+    static const char *const words[] = {"docs", "hashes", "0"};
+    const struct command *internal = command_at(0) + command_count() +
+                                     mixed_below(mixed, command_count_all() - command_count());
+    const int arg_count = abs(internal->arity);
+
+    if (part->command == NULL) part->command = &unknown;
+    if (mixed_form_is(part, "kv.txn")) add_number(part, "", arg_count);
+    add(part, slice_text(internal->name));
+    for (int i = 1; i < arg_count; i++)
+        add(part, slice_text(words[mixed_below(mixed, sizeof words / sizeof words[0])]));
+    part->rejection = MIXED_UNKNOWN_COMMAND;
+}
+
+bool mixed_form_is(const struct mixed_part *part, const char *names)
+{
+    const char *name = part->command->name;
+    const size_t size = strlen(name);
+    for (const char *at = strstr(names, name); at != NULL; at = strstr(at + 1, name)) {
+        if ((at == names || at[-1] == ' ') && (at[size] == ' ' || at[size] == 0)) return true;
+    }
+    return false;
 }
 
 uint32_t mixed_form_args(const struct mixed_part *part, struct slice *args)

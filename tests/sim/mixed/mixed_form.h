@@ -65,15 +65,27 @@ enum mixed_check {
     CHECK_LISTING, /* Keys of the database. */
     CHECK_COUNT,   /* Their number. */
     CHECK_SEARCH,  /* What a scan of them finds (mixed_search.c). */
-    CHECK_ONCE, /* KV.ONCE inside MULTI: exactly, unless it is rejected because its key is in another shard. */
+    CHECK_UNLOCK,  /* The usual unlock script: like DELIFEQ of its first key. */
     /* The reference does not execute the following. */
     CHECK_SUCCEEDS, /* The reply is no error. */
     CHECK_TIME,     /* Likewise. A script's time does not go back for a key. */
-    CHECK_GRANT,    /* Likewise. It changes the permissions of the restricted user. */
+    CHECK_GRANT,    /* Likewise. It changes the permissions of the user `limited`. */
     CHECK_REVOKE,
     CHECK_ANY,      /* Any reply. */
-    CHECK_DISRUPTS, /* Any reply. It transfers leadership, which counts as a fault. */
+    CHECK_DISRUPTS, /* Any reply. It transfers leadership, and only runs with faults have it. */
     CHECK_LAST,     /* Any reply. The connection is unfit for other commands afterwards. */
+};
+
+/* The errors that do not come from a command's own function. */
+enum mixed_refusal {
+    MIXED_EXECUTED, /* Any other reply. The reference must give it too. */
+    MIXED_UNCERTAIN,
+    MIXED_UNAVAILABLE,
+    MIXED_OOM,
+    MIXED_DENIED,
+    MIXED_TOO_BIG,
+    MIXED_UNKNOWN_COMMAND,
+    MIXED_FOREIGN_ONCE,
 };
 
 /* One command. */
@@ -82,6 +94,9 @@ struct mixed_part {
     enum mixed_check check;
     uint8_t database;
     bool may_block;
+    enum mixed_refusal rejection; /* The error that it must get. */
+    /* It gets that only when it runs, so the rest of its transaction is executed. */
+    bool is_rejected_late;
     uint64_t keys;
     struct buf args; /* Each with its size. */
     uint32_t arg_count;
@@ -121,6 +136,11 @@ void mixed_form_choose(struct mixed *mixed, struct mixed_part *part,
 /* Likewise from @text, in which $k stands for the name of @key. */
 void mixed_form_expand(struct mixed *mixed, struct mixed_part *part, const char *text,
                        uint32_t key);
+/* Appends the name of an internal command to @part, with arguments. @part is empty, or the start of a KV.ONCE or of
+ * a KV.TXN. */
+void mixed_form_add_internal(struct mixed *mixed, struct mixed_part *part);
+/* Returns true if the command of @part is one of @names, which spaces separate. */
+bool mixed_form_is(const struct mixed_part *part, const char *names);
 /* Sets @args, which borrow from @part, and returns their number. */
 uint32_t mixed_form_args(const struct mixed_part *part, struct slice *args);
 

@@ -3,12 +3,16 @@
 #define KV_TESTS_SIM_MIXED_MIXED_INNER_H
 
 #include "tests/sim/mixed/mixed.h"
+#include "tests/sim/mixed/mixed_access.h"
+#include "tests/sim/mixed/mixed_cause.h"
+#include "tests/sim/mixed/mixed_exemption.h"
 #include "tests/sim/mixed/mixed_form.h"
 
 #define MIXED_CLIENTS_MAX 10u
 #define MIXED_PARTS_MAX 8u
 #define MIXED_SHA_SIZE 41u
 #define MIXED_NEVER UINT64_MAX
+#define MIXED_WAIT_MS 2500u /* Each such period without a reply needs an exemption. */
 
 /* What a seed has chosen. */
 struct mixed_features {
@@ -24,7 +28,7 @@ struct mixed_features {
     uint32_t ttl_max_ms;                   /* Of short TTLs. */
     uint32_t think_ms;                     /* A client's longest pause. */
     uint32_t transaction_percent;          /* Of operations that have several commands. */
-    uint32_t budgeted;                     /* A bit for each database that has a budget. */
+    uint32_t budgets[MIXED_DATABASES];     /* In bytes; 0: none. */
     const char *policies[MIXED_DATABASES]; /* NULL: nothing is evicted. */
 };
 
@@ -39,8 +43,13 @@ struct mixed_op {
     struct mixed_part *parts;
     uint32_t part_count;
     uint8_t database, protocol;
-    bool is_restricted; /* It was sent as the user whose permissions change. */
-    bool is_setup;      /* The commands that follow it depend on its success. */
+    uint32_t node; /* The one that it was sent to. */
+    const struct mixed_user *user;
+    /* A bit for each enum mixed_refusal with which the whole request must be rejected. Any one of them will do. */
+    uint32_t rejections;
+    bool uses_cluster_port;
+    bool is_writing_function; /* FCALL of a function without the flag no-writes. */
+    bool is_setup;            /* The commands that follow it depend on its success. */
     uint64_t keys;
     uint64_t first_key;           /* The bit of the first key that its script declares; 0: none. */
     const struct mixed_op *watch; /* The WATCH before it; NULL: none. */
@@ -51,6 +60,7 @@ struct mixed_op {
     uint64_t executed_at; /* When a leader executed what it has committed, in microseconds. */
     struct buf reply;
     bool is_uncertain; /* The reply leaves open whether it was executed. */
+    struct mixed_causes causes;
     /* The oracle's state. */
     bool is_placed; /* It has a position in the order. */
     bool is_tried;  /* It was compared since its keys last changed. */
@@ -79,14 +89,16 @@ struct mixed_client {
     struct mixed *mixed;
     struct sim_session *session;
     uint8_t database, protocol;
-    bool is_restricted;
+    uint32_t node;
+    const struct mixed_user *user;
     bool is_worker; /* Its node must know that by now. */
     uint32_t connection;
     struct buf out;       /* Not yet sent. */
     uint32_t next, end;   /* The operations that await their replies. */
     uint32_t reply_count; /* Received so far for the first of them. */
     const struct mixed_op *watch;
-    uint64_t due_ms; /* When it gives up waiting, or sends the next request. */
+    uint64_t due_ms;     /* When its current wait ends, or it sends the next request. */
+    uint64_t reading_ms; /* mixed_cause_reading_ms() when that wait began. */
 };
 
 struct mixed {
@@ -95,6 +107,8 @@ struct mixed {
     struct mixed_features features;
     struct mixed_generator generator;
     struct mixed_reference *reference;
+    struct mixed_monitor *monitor;
+    struct mixed_user users[MIXED_USERS];
     char sha[MIXED_SHA_SIZE];
     struct mixed_client clients[MIXED_CLIENTS_MAX];
     uint32_t client_count;
@@ -122,7 +136,7 @@ static inline uint64_t mixed_now_ms(const struct mixed *mixed)
 }
 static inline bool mixed_has_text(struct slice text, const char *part)
 {
-    return memmem(text.data, text.size, part, strlen(part)) != NULL;
+    return text.size > 0 && memmem(text.data, text.size, part, strlen(part)) != NULL;
 }
 
 static inline uint32_t mixed_op_count(const struct mixed *mixed)
@@ -132,6 +146,13 @@ static inline uint32_t mixed_op_count(const struct mixed *mixed)
 static inline struct mixed_op *mixed_op_at(const struct mixed *mixed, uint32_t id)
 {
     return ((struct mixed_op **)mixed->ops.data)[id];
+}
+static inline bool mixed_op_has_check(const struct mixed_op *op, enum mixed_check check)
+{
+    for (uint32_t i = 0; i < op->part_count; i++) {
+        if (op->parts[i].check == check) return true;
+    }
+    return false;
 }
 static inline uint64_t mixed_position(const struct mixed *mixed)
 {
@@ -158,16 +179,8 @@ void mixed_request_note(const struct mixed *mixed, const char *what, const struc
 
 /* ---- mixed_client.c -------------------------------------------------------------------------- */
 
-enum mixed_refusal {
-    MIXED_EXECUTED, /* The reply is one that Redis could give. */
-    MIXED_UNCERTAIN,
-    MIXED_UNAVAILABLE,
-    MIXED_OOM,
-    MIXED_DENIED,
-    MIXED_TOO_BIG,
-};
 enum mixed_refusal mixed_client_refusal(const struct resp_node *reply);
-/* Returns how long a reply may take in a healthy cluster. */
+/* Returns the time after which no exemption excuses a delay. */
 uint64_t mixed_client_patience_ms(const struct mixed *mixed);
 void mixed_client_start_all(struct mixed *mixed);
 /* Returns true if no client awaits a reply. */
@@ -207,9 +220,9 @@ void mixed_search_definition(const struct mixed *mixed, bool is_of_hashes, struc
 const char *mixed_search_query(struct mixed *mixed, bool is_of_hashes);
 /* Compares the @reply of the search @args with the reference. Adds to @hidden the keys that must have expired by
  * @end_ms for it to be correct. */
-bool mixed_search_is_right(struct mixed *mixed, const struct mixed_part *part,
-                           const struct slice *args, const struct resp_node *reply, uint64_t end_ms,
-                           uint64_t *hidden);
+bool mixed_search_is_right(struct mixed *mixed, const struct mixed_user *user,
+                           const struct mixed_part *part, const struct slice *args,
+                           const struct resp_node *reply, uint64_t end_ms, uint64_t *hidden);
 
 /* ---- mixed_order.c --------------------------------------------------------------------------- */
 
@@ -231,6 +244,9 @@ struct mixed_comparison {
     uint64_t hidden;       /* Set to the keys that must have expired for the reply to be correct. */
     uint32_t effect_count; /* Set to the number of changes that the commands made. */
 };
+/* Returns the reply to the first command of @op within @reply, which the others follow. NULL: it has another shape. */
+const struct resp_node *mixed_compare_first_reply(const struct mixed_op *op,
+                                                  const struct resp_node *reply);
 /* Executes @op on the reference, and returns true if @reply is correct. */
 bool mixed_compare_op(struct mixed *mixed, struct mixed_op *op, const struct resp_node *reply,
                       struct mixed_comparison *comparison);

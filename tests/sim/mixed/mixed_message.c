@@ -23,19 +23,14 @@ void mixed_message_form(const struct mixed *mixed, uint32_t part, char text[MIXE
                    mixed_op_count(mixed) * PARTS_PER_OP + part);
 }
 
-/* A script's messages come from the leader, and the others from the client's node (docs/using/change-feeds.md). */
-static bool is_same_stream(const struct mixed_op *a, const struct mixed_op *b)
-{
-    return a->connection == b->connection &&
-           (a->wrapper == MIXED_SCRIPT) == (b->wrapper == MIXED_SCRIPT);
-}
-
 static void deliver(struct mixed *mixed, struct mixed_delivery next)
 {
     const struct mixed_delivery *deliveries = (const struct mixed_delivery *)mixed->deliveries.data;
     for (uint64_t i = mixed->deliveries.size / sizeof next; i-- > 0;) {
         const struct mixed_delivery *last = &deliveries[i];
-        if (!is_same_stream(last->op, next.op)) continue;
+        if (last->op->connection != next.op->connection ||
+            MIXED_IS_EXEMPT(mixed, ANOMALY_MESSAGE_ORDER, .op = last->op, .earlier = next.op))
+            continue;
         if (last->op == next.op ? last->part >= next.part : last->op->id > next.op->id)
             sim_fail(mixed->sim,
                      "message %u of operation %u arrives after message %u of operation %u",
@@ -87,9 +82,10 @@ void mixed_message_check(struct mixed *mixed)
     const struct mixed_delivery *deliveries = (const struct mixed_delivery *)mixed->deliveries.data;
     for (uint64_t i = 0; i < mixed->deliveries.size / sizeof *deliveries; i++) {
         const struct mixed_op *op = deliveries[i].op;
-        for (uint32_t id = mixed->features.is_ordered ? op->pipeline_first : op->id; id <= op->id;
-             id++) {
-            if (is_overtaken(mixed_op_at(mixed, id), &deliveries[i]))
+        for (uint32_t id = op->pipeline_first; id <= op->id; id++) {
+            const struct mixed_op *write = mixed_op_at(mixed, id);
+            if (is_overtaken(write, &deliveries[i]) &&
+                !MIXED_IS_EXEMPT(mixed, ANOMALY_EARLY_MESSAGE, .op = op, .earlier = write))
                 sim_fail(mixed->sim,
                          "a message of operation %u overtakes the write of operation %u", op->id,
                          id);

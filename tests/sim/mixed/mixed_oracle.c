@@ -11,7 +11,12 @@
 #include "tests/sim/mixed/mixed_reference.h"
 
 #define SHOWN_SIZE 60u
-#define OPEN_BATCH_MS 100u /* How long a change waits for the log on a slow disk. */
+
+/* A script that has read the clock and changed keys. */
+struct timed_write {
+    const struct mixed_op *op;
+    uint64_t keys, time_us;
+};
 
 struct oracle {
     struct mixed *mixed;
@@ -21,12 +26,10 @@ struct oracle {
     struct buf changes; /* Pointers to the operations that change permissions. */
     uint64_t revisions[MIXED_KEYS];
     uint64_t changed[MIXED_KEYS]; /* The position after the last change of each key, */
-    uint64_t written[MIXED_KEYS]; /* after the last one that is not the expiry of a field, */
-    uint64_t touched[MIXED_KEYS]; /* and after the last write that may have changed it. */
+    uint64_t written[MIXED_KEYS]; /* and after the last one that is not the expiry of a field. */
     uint64_t locks;               /* The keys that KV.LOCK has written last. */
     uint64_t expired;             /* The keys whose fields have expired within the last write. */
-    /* The TIME of the last script that has changed each key, by the clock that it has used. */
-    uint64_t times_us[SIM_SHARDS_MAX][MIXED_KEYS];
+    struct buf timed_writes;
     struct resp_reply reply;
 };
 
@@ -109,8 +112,8 @@ static bool may_apply(const struct oracle *oracle, enum mixed_check check,
                       const struct mixed_op *op)
 {
     const uint64_t end_ms = op->committed_ms != MIXED_NEVER ? op->committed_ms : op->answered_ms;
-    /* A node that reaches no leader denies by the rules that it has. */
-    const bool may_be_stale = check == CHECK_REVOKE && oracle->mixed->features.has_faults;
+    const bool may_be_stale = check == CHECK_REVOKE &&
+                              MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_STALE_DENIAL, .op = op);
     EACH_OP(change, &oracle->changes)
     {
         if (change->parts[0].check == check && change->sent_ms <= end_ms &&
@@ -120,36 +123,58 @@ static bool may_apply(const struct oracle *oracle, enum mixed_check check,
     return check == CHECK_GRANT && !is_overridden(oracle, 0, op->sent_ms);
 }
 
-/* KV.ONCE stores only short replies. With a blocking command, it must fit in one entry, as must a SWAPDB's
- * transaction. A new leader allows large transactions once all members have reported their version. */
-static bool may_be_too_big(const struct mixed *mixed, const struct mixed_op *op, struct slice error)
+static bool is_limited(const struct oracle *oracle, const struct mixed_op *op)
 {
-    const bool can_block = (op->parts[0].command->flags & CMD_BLOCKS) != 0;
-    return mixed_has_text(error, "with 'swapdb'") ||
-           (mixed->features.has_faults && mixed_has_text(error, "all members run version")) ||
-           (op->wrapper == MIXED_ONCE && (can_block || mixed_has_text(error, "for KV.ONCE")));
+    return op->user == &oracle->mixed->users[MIXED_LIMITED];
 }
 
-/* Checks the errors in @reply that Redis would not have given. */
+/* Returns what is wrong with the @reply to @part, or to the whole request if that is NULL. NULL: nothing, or only the
+ * reference can tell. */
+static const char *judge_refusal(const struct oracle *oracle, const struct mixed_op *op,
+                                 const struct mixed_part *part, const struct resp_node *reply)
+{
+    struct sim_counts *counts = &oracle->mixed->sim->counts;
+    const enum mixed_refusal refusal = mixed_client_refusal(reply);
+    const uint32_t expected = part != NULL ? 1u << part->rejection : op->rejections;
+    counts->mixed_ooms += refusal == MIXED_OOM;
+    counts->mixed_foreign_onces += refusal == MIXED_FOREIGN_ONCE;
+
+    if ((expected >> refusal & 1) != 0) {
+        counts->mixed_forbidden += refusal == MIXED_DENIED;
+        counts->mixed_internal += refusal == MIXED_UNKNOWN_COMMAND;
+        return NULL;
+    }
+    if (refusal == MIXED_EXECUTED) {
+        if ((expected >> MIXED_DENIED & 1) != 0) return "a forbidden command is not denied";
+        return expected != 0 ? "an internal command is not rejected as unknown" : NULL;
+    }
+    if (part != NULL && part->check >= CHECK_ANY) return NULL;
+
+    if (refusal == MIXED_DENIED) {
+        counts->mixed_denials++;
+        const bool is_revoked = is_limited(oracle, op) && may_apply(oracle, CHECK_REVOKE, op);
+        return is_revoked ? NULL : "a permitted command is denied";
+    }
+    if (MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_ERROR, .op = op, .part = part, .text = reply->text))
+        return NULL;
+    return "no exemption permits an error";
+}
+
+/* Checks the errors that the reference never gives: the predicted ones must occur, and others need an exemption. */
 static void check_refusals(struct oracle *oracle, const struct mixed_op *op,
                            const struct buf *reply)
 {
-    const struct mixed_features *features = &oracle->mixed->features;
-    struct sim_counts *counts = &oracle->mixed->sim->counts;
-    const struct resp_node *nodes = parse(oracle, reply);
-    for (uint32_t i = 0; i < nodes->span; i++) {
-        const enum mixed_refusal refusal = mixed_client_refusal(&nodes[i]);
-        counts->mixed_ooms += refusal == MIXED_OOM;
-        counts->mixed_denials += refusal == MIXED_DENIED;
-        if ((refusal == MIXED_UNCERTAIN || refusal == MIXED_UNAVAILABLE) && !features->has_faults)
-            fail(oracle, op, buf_slice(reply), "an availability error in a healthy cluster");
-        if (refusal == MIXED_OOM && features->budgeted == 0 && !features->has_index_limit)
-            fail(oracle, op, buf_slice(reply), "OOM without a limit");
-        if (refusal == MIXED_TOO_BIG && !may_be_too_big(oracle->mixed, op, nodes[i].text))
-            fail(oracle, op, buf_slice(reply), "a small command is too big");
-        if (refusal == MIXED_DENIED && !(op->is_restricted && may_apply(oracle, CHECK_REVOKE, op)))
-            fail(oracle, op, buf_slice(reply), "a permitted command is denied");
+    const struct resp_node *whole = parse(oracle, reply);
+    const struct resp_node *next = mixed_compare_first_reply(op, whole);
+    const char *problem = NULL;
+    if (op->wrapper == MIXED_DISCARD && whole->kind != RESP_ERROR) return;
+
+    if (op->wrapper > MIXED_ONCE) problem = judge_refusal(oracle, op, NULL, whole);
+    for (uint32_t i = 0; next != NULL && i < op->part_count; i++) {
+        for (const struct resp_node *end = next + next->span; next < end && problem == NULL; next++)
+            problem = judge_refusal(oracle, op, &op->parts[i], next);
     }
+    if (problem != NULL) fail(oracle, op, buf_slice(reply), problem);
 }
 
 /* ---- reads ----------------------------------------------------------------------------------- */
@@ -160,17 +185,13 @@ static bool is_scan_of_shards(const struct oracle *oracle, const struct mixed_op
            (op->parts[0].command->flags & CMD_SCANS) != 0;
 }
 
-/* Returns an earlier operation of the same pipeline that must take effect first and has not, or NULL. With
- * `pipeline-order = key`, that holds across shards only for operations on the same key. */
+/* Returns an earlier operation of the same pipeline that must take effect first and has not, or NULL. */
 static const struct mixed_op *blocker_of(const struct oracle *oracle, const struct mixed_op *op)
 {
     for (uint32_t id = op->pipeline_first; id < op->id; id++) {
         const struct mixed_op *earlier = mixed_op_at(oracle->mixed, id);
-        /* After UNCERTAIN, a write may still be on its way. */
-        if (earlier->is_uncertain || earlier->is_placed) continue;
-        if ((earlier->keys & op->keys) != 0 || !oracle->mixed->sim->options.shards) return earlier;
-        /* A reply that was lost may have been UNCERTAIN. */
-        if (oracle->mixed->features.is_ordered && earlier->answered_ms != MIXED_NEVER)
+        if (!earlier->is_placed &&
+            !MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_OVERTAKES, .op = op, .earlier = earlier))
             return earlier;
     }
     return NULL;
@@ -185,54 +206,33 @@ static bool is_watch_broken(const uint64_t *positions, const struct mixed_op *op
     return false;
 }
 
-/* As in Redis, a field may also expire within EXEC, after the watched keys were compared. */
 static bool must_abort(const struct oracle *oracle, const struct mixed_op *op)
 {
+    if (is_watch_broken(oracle->written, op, op->watch->answered_position)) return true;
     EACH_KEY(key, op->watch->keys)
     {
-        const bool is_concurrent = oracle->changed[key] > op->sent_position;
-        if ((is_concurrent ? oracle->written : oracle->changed)[key] > op->watch->answered_position)
+        if (oracle->changed[key] > op->watch->answered_position &&
+            !MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_MISSED_EXPIRY, .op = op,
+                             .position = oracle->changed[key]))
             return true;
     }
     return false;
 }
 
-static bool has_check(const struct mixed_op *op, enum mixed_check check)
+static bool may_abort(const struct oracle *oracle, const struct mixed_op *op)
 {
-    for (uint32_t i = 0; i < op->part_count; i++) {
-        if (op->parts[i].check == check) return true;
-    }
-    return false;
-}
-
-/* EXEC also aborts for a change that the leader has executed but not yet appended to its log, for a SWAPDB that it
- * has rolled back, and for the consumer that a blocked XREADGROUP creates. */
-static bool is_watch_raced(const struct oracle *oracle, const struct mixed_op *op)
-{
-    const struct mixed_event *events = (const struct mixed_event *)oracle->mixed->events.data;
-    for (uint64_t at = op->answered_position; at < mixed_position(oracle->mixed); at++) {
-        if (events[at].kind == MIXED_WRITE) continue;
-        if (events[at].time_ms > op->answered_ms + OPEN_BATCH_MS) break;
-        if ((op->watch->keys >> events[at].key & 1) != 0) return true;
-    }
-    for (uint32_t id = 0; id < mixed_op_count(oracle->mixed); id++) {
-        const struct mixed_op *other = mixed_op_at(oracle->mixed, id);
-        if (other->sent_ms > op->answered_ms) break;
-        if ((other->keys & op->watch->keys) == 0) continue;
-        if (other->committed_ms != MIXED_NEVER && other->committed_ms >= op->sent_ms) return true;
-        if (other->answered_ms < op->watch->sent_ms) continue;
-        if (has_check(other, CHECK_UPKEEP) ||
-            (other->reply.size > 0 && mixed_has_text(buf_slice(&other->reply), "with 'swapdb'")))
-            return true;
-    }
-    return false;
+    uint64_t absent = 0;
+    if (is_watch_broken(oracle->changed, op, op->watch->sent_position)) return true;
+    EACH_KEY(key, op->watch->keys) absent |= (uint64_t)(oracle->revisions[key] == 0) << key;
+    return MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_ABORT, .op = op, .keys = absent);
 }
 
 /* Returns true if the reference has just executed @op without a change. A flush of empty databases is none. */
 static bool is_unchanged(const struct oracle *oracle, const struct mixed_op *op, uint64_t expired,
                          uint32_t effect_count)
 {
-    if (!has_check(op, CHECK_FLUSH)) return effect_count == 0 || has_check(op, CHECK_UPKEEP);
+    if (!mixed_op_has_check(op, CHECK_FLUSH))
+        return effect_count == 0 || mixed_op_has_check(op, CHECK_UPKEEP);
     EACH_KEY(key, MIXED_ALL_KEYS & ~expired)
     {
         if (find(oracle, key).revision != oracle->revisions[key]) return false;
@@ -274,14 +274,10 @@ static bool try_without(struct oracle *oracle, struct mixed_op *op, uint64_t exp
 
 static void try_read(struct oracle *oracle, struct mixed_op *op)
 {
-    const struct mixed_features *features = &oracle->mixed->features;
     const struct resp_node *reply = parse(oracle, &op->reply);
     op->is_tried = true;
     if (op->watch != NULL && reply->kind == RESP_NULL) {
-        /* A failover or a migration may count as a change. */
-        op->is_placed = features->has_faults || features->migrates ||
-                        is_watch_broken(oracle->touched, op, op->watch->sent_position) ||
-                        is_watch_raced(oracle, op);
+        op->is_placed = may_abort(oracle, op);
         return;
     }
     if (op->watch != NULL && is_watch_broken(oracle->changed, op, op->watch->answered_position))
@@ -304,7 +300,7 @@ static void admit(struct oracle *oracle, struct mixed_op *op)
 {
     const enum mixed_check check = op->wrapper == MIXED_ALONE ? op->parts[0].check : CHECK_EXACT;
     const bool is_answered = op->answered_ms != MIXED_NEVER;
-    if (is_answered && check < CHECK_ANY) check_refusals(oracle, op, &op->reply);
+    if (is_answered) check_refusals(oracle, op, &op->reply);
     if (op->committed_ms != MIXED_NEVER) return;
     op->is_placed = true; /* Unless it is a read, the order has no place for it. */
     if (!is_answered || check >= CHECK_ANY) return;
@@ -338,8 +334,11 @@ static void try_reads(struct oracle *oracle)
         if (!is_done && !op->is_tried && oracle->position <= op->answered_position &&
             blocker_of(oracle, op) == NULL)
             try_read(oracle, op);
-        if (!op->is_placed && oracle->position >= op->answered_position)
-            fail(oracle, op, buf_slice(&op->reply), "a reply fits no state of the reference");
+        if (!op->is_placed && oracle->position >= op->answered_position) {
+            op->is_placed = MIXED_IS_EXEMPT(mixed, ANOMALY_WRONG_SCAN, .op = op);
+            if (!op->is_placed)
+                fail(oracle, op, buf_slice(&op->reply), "a reply fits no state of the reference");
+        }
         if (!op->is_placed || op->assumptions.size > 0)
             ((struct mixed_op **)oracle->reads.data)[kept++] = op;
     }
@@ -373,7 +372,6 @@ static uint64_t commit(struct oracle *oracle, uint64_t keys, bool finds_keys)
     EACH_KEY(key, keys)
     {
         const uint64_t revision = find(oracle, key).revision;
-        oracle->touched[key] = oracle->position + 1;
         if (revision == oracle->revisions[key]) continue;
         oracle->revisions[key] = revision;
         oracle->changed[key] = oracle->position + 1;
@@ -396,8 +394,7 @@ static void check_reply(struct oracle *oracle, const struct mixed_event *event)
 {
     const struct mixed_op *op = event->op;
     /* Its repetition is another execution, with another reply. */
-    if ((op->parts[0].command->flags & CMD_RETRYABLE) != 0 && oracle->mixed->features.has_faults)
-        return;
+    if (MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_REPEATED, .op = op)) return;
     if (op->is_placed) fail(oracle, op, buf_slice(&event->reply), "a write is committed twice");
     if (op->answered_ms == MIXED_NEVER || op->is_uncertain) return;
     if (op->answered_position <= oracle->position)
@@ -420,32 +417,23 @@ static uint64_t time_of(const struct mixed_op *op, const struct resp_node *reply
     return (uint64_t)(seconds * SIM_SECOND + micros);
 }
 
-/* A script uses the clock of its first key's shard, which only a clock fault sets back. While slots move, only that key
- * is known to have one clock. */
 static void check_time(struct oracle *oracle, const struct mixed_event *event, uint64_t changed)
 {
     struct sim *sim = oracle->mixed->sim;
-    const struct mixed_features *features = &oracle->mixed->features;
     const struct mixed_op *op = event->op;
-    if (op->first_key == 0 || features->has_faults || features->has_drift || sim->has_failed)
-        return;
-    const uint64_t time_us = time_of(op, parse(oracle, &event->reply));
-    if (time_us == 0) return;
-    uint32_t shard = 0;
-    if (features->migrates) {
-        changed &= op->first_key;
-    } else if (sim->options.shards) {
-        const struct slice first = name_of(oracle, (uint64_t)__builtin_ctzll(op->first_key));
-        const struct shard_map *map = sim_shard_map(sim);
-        shard = map->owners[op->database][slot_rules_place(&map->rules[op->database], first)];
+    if (!mixed_op_has_check(op, CHECK_TIME) || sim->has_failed) return;
+
+    const struct timed_write write = {op, changed, time_of(op, parse(oracle, &event->reply))};
+    for (uint64_t i = 0; i < oracle->timed_writes.size / sizeof write; i++) {
+        const struct timed_write *earlier = (struct timed_write *)oracle->timed_writes.data + i;
+        const uint64_t keys = earlier->keys & changed;
+        if (keys != 0 && write.time_us < earlier->time_us &&
+            !MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_TIME_GOES_BACK, .op = op,
+                             .earlier = earlier->op, .keys = keys))
+            fail(oracle, op, buf_slice(&event->reply), "TIME goes back");
     }
-    EACH_KEY(key, changed)
-    {
-        uint64_t *last_us = &oracle->times_us[shard][key];
-        if (time_us < *last_us) fail(oracle, op, buf_slice(&event->reply), "TIME goes back");
-        sim->counts.mixed_times += *last_us != 0;
-        *last_us = time_us;
-    }
+    buf_append(&oracle->timed_writes, &write, sizeof write);
+    sim->counts.mixed_times += changed != 0;
 }
 
 static void replay_write(struct oracle *oracle, const struct mixed_event *event)
@@ -455,7 +443,8 @@ static void replay_write(struct oracle *oracle, const struct mixed_event *event)
     const struct mixed_op *blocker = blocker_of(oracle, op);
     struct mixed_comparison comparison = with_expiries(oracle, oracle->position + 1, true);
     check_reply(oracle, event);
-    if (op->answered_ms == MIXED_NEVER) check_refusals(oracle, op, &event->reply);
+    if (op->answered_ms == MIXED_NEVER || op->is_uncertain)
+        check_refusals(oracle, op, &event->reply);
     if (blocker != NULL)
         fail(oracle, blocker, buf_slice(&blocker->reply),
              "a later write of its pipeline overtakes");
@@ -466,9 +455,9 @@ static void replay_write(struct oracle *oracle, const struct mixed_event *event)
     note(oracle, op, reply);
     op->is_placed = true;
     oracle->expired = comparison.expired;
-    const uint64_t changed = commit(oracle, op->keys, !has_check(op, CHECK_FLUSH));
+    const uint64_t changed = commit(oracle, op->keys, !mixed_op_has_check(op, CHECK_FLUSH));
     check_time(oracle, event, changed);
-    if (changed != 0 && op->is_restricted && !may_apply(oracle, CHECK_GRANT, op))
+    if (changed != 0 && is_limited(oracle, op) && !may_apply(oracle, CHECK_GRANT, op))
         fail(oracle, op, reply, "a user writes without permission");
     if (op->part_count == 1 && strcmp(op->parts[0].command->name, "kv.lock") == 0)
         oracle->locks |= changed;
@@ -546,5 +535,6 @@ void mixed_oracle_check(struct mixed *mixed)
     }
     buf_close(&oracle.reads);
     buf_close(&oracle.changes);
+    buf_close(&oracle.timed_writes);
     resp_reply_close(&oracle.reply);
 }

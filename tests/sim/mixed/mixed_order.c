@@ -253,6 +253,8 @@ static bool commit_executions(struct mixed *mixed, const struct sim_shard *group
             if (!execution.blocks) {
                 execution.op->committed_ms = mixed_now_ms(mixed);
                 execution.op->executed_at = execution.time;
+                if (execution.op->answered_ms == MIXED_NEVER)
+                    mixed_cause_collect(mixed, execution.op);
             }
             add_event(mixed, (struct mixed_event){.kind = MIXED_WRITE,
                                                   .op = execution.op,

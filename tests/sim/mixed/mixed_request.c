@@ -8,6 +8,7 @@
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define SPIN_MAX 20000u
+#define INTERNAL_RARITY 150u
 #define NOTE_SIZE 500u
 
 /* The second argument is a number of idle iterations, which can make the script a job. */
@@ -43,12 +44,14 @@ static bool fits(const struct command *command, enum mixed_check check, const vo
     const struct request *request = context;
     const enum mixed_wrapper wrapper = request->op->wrapper;
     if (request->only_reads && (command->flags & CMD_WRITE) != 0) return false;
-    /* KV.REPAIR is for operators, and in no category that the restricted user loses. */
+    /* KV.REPAIR is for operators, and in no category that the user `limited` loses. */
     if (check == CHECK_GRANT || check == CHECK_REVOKE || is_named(command, "kv.repair"))
-        return wrapper == MIXED_ALONE && !request->client->is_restricted;
+        return wrapper == MIXED_ALONE &&
+               request->op->user == &request->client->mixed->users[MIXED_ADMIN];
     if (request->client->mixed->is_stalled && locks_database(command, check, wrapper)) return false;
     if (wrapper == MIXED_ALONE) return true;
-    if (check >= CHECK_SUCCEEDS || (command->flags & CMD_ALONE) != 0) return false;
+    if (check >= CHECK_SUCCEEDS || check == CHECK_UNLOCK || (command->flags & CMD_ALONE) != 0)
+        return false;
     /* The commit order names an expired key by its database after the swap. */
     if (is_named(command, "swapdb")) return request->is_last;
 
@@ -69,7 +72,8 @@ static struct mixed_op *create(struct mixed_client *client, enum mixed_wrapper w
                             .wrapper = wrapper,
                             .database = client->database,
                             .protocol = client->protocol,
-                            .is_restricted = client->is_restricted,
+                            .node = client->node,
+                            .user = client->user,
                             .sent_ms = mixed_now_ms(mixed),
                             .sent_position = mixed_position(mixed),
                             .answered_ms = MIXED_NEVER,
@@ -125,8 +129,27 @@ static void add_special(const struct request *request, uint32_t database)
         add_fixed(mixed, op, database, CHECK_TIME, "TIME");
     } else if (roll >= 98) {
         (void)snprintf(text, sizeof text, "KV.ONCE part%u.%u 1 INCR $N", op->id, op->part_count);
-        add_fixed(mixed, op, database, CHECK_ONCE, text);
+        add_fixed(mixed, op, database, CHECK_EXACT, text);
     }
+}
+
+/* Names an internal command, directly or inside as many commands as the request allows. */
+static void choose_internal(const struct request *request, struct mixed_part *part)
+{
+    char text[48];
+    struct mixed *mixed = request->client->mixed;
+    const struct mixed_op *op = request->op;
+    const bool is_multi = op->wrapper == MIXED_MULTI && !request->only_reads;
+    const uint32_t roll = mixed_below(mixed, 3);
+
+    if (roll == 0 && is_multi) {
+        (void)snprintf(text, sizeof text, "KV.ONCE part%u.%u 1", op->id, op->part_count - 1);
+        mixed_form_expand(mixed, part, text, 0);
+    } else if (roll == 1 && (is_multi || op->wrapper == MIXED_ONCE)) {
+        mixed_form_expand(mixed, part, "KV.TXN THEN 1", 0);
+    }
+    part->is_rejected_late = part->arg_count > 0;
+    mixed_form_add_internal(mixed, part);
 }
 
 static void choose_parts(struct request *request)
@@ -144,7 +167,11 @@ static void choose_parts(struct request *request)
         if (may_select) add_special(request, database);
         struct mixed_part *part = add_part(op, database);
         request->is_last = left == 1;
-        mixed_form_choose(mixed, part, fits, request);
+        if (mixed_below(mixed, INTERNAL_RARITY) == 0) {
+            choose_internal(request, part);
+        } else {
+            mixed_form_choose(mixed, part, fits, request);
+        }
         op->keys |= part->keys;
     }
     if (database != op->database) add_select(mixed, op, op->database);
@@ -187,6 +214,9 @@ static void wrap_in_script(struct request *request)
     uint64_t declared = request->op->keys >> request->op->database * MIXED_NAMES &
                         mixed_form_database_keys(0);
     if (!mixed->is_stalled && mixed_below(mixed, 2) == 0) declared &= prng_next(&mixed->prng);
+    if (!mixed_access_may_declare(request->op->user, (uint32_t)declared, request->only_reads))
+        request->op->rejections |= 1u << MIXED_DENIED;
+    request->op->is_writing_function = form == 2 && !request->only_reads;
     if (form == 0) buf_printf(&text, "return (%s)(KEYS, ARGV)", mixed_request_script);
     if (form > 0) buf_text(&text, form == 1 ? mixed->sha : request->only_reads ? "read" : "write");
     add_arg(whole, slice_text(names[2 * form + request->only_reads]));
@@ -261,6 +291,17 @@ static void put_word(const struct request *request, const char *word, struct buf
     count_command(request->client->mixed, name);
 }
 
+/* A script checks each command when it calls it. Other requests check all their commands first. */
+static void predict_rejections(const struct mixed *mixed, struct mixed_op *op)
+{
+    for (struct mixed_part *part = op->parts; part < op->parts + op->part_count; part++) {
+        mixed_access_judge(mixed, op->user, part);
+        if (part->rejection != MIXED_EXECUTED && !part->is_rejected_late &&
+            op->wrapper != MIXED_SCRIPT)
+            op->rejections |= 1u << part->rejection;
+    }
+}
+
 /* Returns false, and sends nothing, if the same request may still be executed for another operation. */
 static bool submit(struct request *request)
 {
@@ -269,6 +310,7 @@ static bool submit(struct request *request)
     struct mixed_op *op = request->op;
     const uint64_t begin = client->out.size;
     const bool is_queued = op->wrapper == MIXED_MULTI || op->wrapper == MIXED_DISCARD;
+    predict_rejections(mixed, op);
     wrap(request);
     /* The case of its name tells most requests apart from equal ones. */
     for (uint32_t i = 0; i < get_u32(request->whole.args.data); i++) {
@@ -362,8 +404,8 @@ void mixed_request_describe(const struct mixed_op *op, struct slice reply, uint6
 {
     static const char *const wrappers[] = {"",           "KV.ONCE ", "MULTI ",
                                            "discarded ", "script ",  "KV.TXN "};
-    buf_printf(out, "operation %u in database %u, sent at position %" PRIu64 ": %s", op->id,
-               op->database, op->sent_position, wrappers[op->wrapper]);
+    buf_printf(out, "operation %u of %s in database %u, sent at position %" PRIu64 ": %s", op->id,
+               op->user->name, op->database, op->sent_position, wrappers[op->wrapper]);
     for (uint32_t i = 0; i < op->part_count; i++) {
         struct reader args = reader_of(buf_slice(&op->parts[i].args));
         for (uint32_t k = 0; args.at != args.end && k < size_max / 6; k++)

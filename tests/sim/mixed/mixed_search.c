@@ -30,6 +30,8 @@ enum query {
     WORD,
     PREFIX,
     PHRASE,
+    QUOTED_STOP_WORD,
+    STOP_WORD_PARAMETER,
     NO_NUMBER,
     NEAREST,
     NEAREST_WITH_TAG,
@@ -49,6 +51,8 @@ static const char *const queries[QUERIES] = {"*",
                                              "fox",
                                              "@text:(fo*) -red",
                                              "@text:\"red fox\"",
+                                             "@text:\"the\" @n:[0 9]",
+                                             "@tag:{a|b} @text:$w",
                                              "ismissing(@n)",
                                              "*=>[KNN 2 @v $q]",
                                              "(-@tag:{a})=>[KNN 2 @v $q]",
@@ -131,6 +135,8 @@ static bool passes(enum query query, const struct document *document)
     case WORD: return strstr(document->text, " fox ") != NULL;
     case PREFIX: return strstr(document->text, " fo") != NULL && !strstr(document->text, " red ");
     case PHRASE: return strstr(document->text, " red fox ") != NULL;
+    case QUOTED_STOP_WORD:
+    case STOP_WORD_PARAMETER: return false;
     case NO_NUMBER: return isnan(document->n);
     case NEAREST: return !isnan(document->distance);
     case NEAREST_WITH_TAG: return !isnan(document->distance) && tag != 'a';
@@ -203,7 +209,7 @@ static struct request request_of(const struct slice *args, uint32_t count)
     return request;
 }
 
-/* Appends the total, and then the key and the id of each row, as if the keys @gone had expired. */
+/* Appends the total, and then the key and the id of each row, without the keys @gone. */
 static void describe_expected(struct request request, const struct document *matches,
                               uint32_t count, uint64_t gone, struct buf *out)
 {
@@ -238,9 +244,9 @@ static void describe_actual(const struct mixed *mixed, const struct resp_node *r
     }
 }
 
-bool mixed_search_is_right(struct mixed *mixed, const struct mixed_part *part,
-                           const struct slice *args, const struct resp_node *reply, uint64_t end_ms,
-                           uint64_t *hidden)
+bool mixed_search_is_right(struct mixed *mixed, const struct mixed_user *user,
+                           const struct mixed_part *part, const struct slice *args,
+                           const struct resp_node *reply, uint64_t end_ms, uint64_t *hidden)
 {
     struct document matches[MIXED_NAMES];
     struct buf actual = {0};
@@ -251,11 +257,12 @@ bool mixed_search_is_right(struct mixed *mixed, const struct mixed_part *part,
     uint64_t gone = 0;
     bool is_right = false;
     for (uint32_t i = 0; i < count; i++) keys |= UINT64_C(1) << matches[i].key;
-    const uint64_t due = mixed_compare_due_keys(mixed, keys, end_ms);
+    const uint64_t forbidden = keys & ~mixed_access_visible(user, part->database);
+    const uint64_t due = mixed_compare_due_keys(mixed, keys & ~forbidden, end_ms);
     describe_actual(mixed, reply, &actual);
     do {
         expected.size = 0;
-        describe_expected(request, matches, count, gone, &expected);
+        describe_expected(request, matches, count, gone | forbidden, &expected);
         is_right = slice_equal(buf_slice(&actual), buf_slice(&expected));
         if (is_right) *hidden |= gone;
         gone = (gone - due) & due;
@@ -263,6 +270,7 @@ bool mixed_search_is_right(struct mixed *mixed, const struct mixed_part *part,
     sim_note(mixed->sim, "oracle: the search gives %.*s", (int)expected.size,
              (const char *)expected.data);
     mixed->sim->counts.mixed_matches += is_right ? count : 0;
+    mixed->sim->counts.mixed_filtered += is_right && forbidden != 0;
     buf_close(&actual);
     buf_close(&expected);
     return is_right;

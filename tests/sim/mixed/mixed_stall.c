@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "node/commands/command.h"
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "tests/sim/mixed/mixed_inner.h"
@@ -18,14 +19,14 @@
 #define STALL_MS 250u
 /* Longer than a command waits for a shard that is unavailable. */
 #define LONG_STALL_MS 2500u
-#define TTL_SLACK_MS 60 /* By this much, a replica's clock may differ from its leader's. */
 
 struct stall {
     struct mixed *mixed;
     struct sim_session *script, *range, *stamper, *prober;
     struct sim_session *waiters[WAITERS];
     struct sim_node *core; /* It runs the script. */
-    uint32_t salt;         /* It varies the slots. */
+    uint64_t begin_ms;
+    uint32_t salt; /* It varies the slots. */
 };
 
 static struct sim_session *open_session(struct mixed *mixed)
@@ -43,7 +44,17 @@ static void run_for(struct sim *sim, uint64_t ms)
     sim_run_for(sim, ms);
 }
 
-/* Returns the next reply of @session, which may be an error only because of a memory limit. */
+/* The requests of this file are not in the history. They count as writes to database 0. */
+static bool is_exempt(const struct stall *stall, const char *error)
+{
+    struct mixed_part write = {.command = command_find(slice_text("set")),
+                               .keys = mixed_form_database_keys(0)};
+    struct mixed_op op = {.parts = &write, .part_count = 1, .sent_ms = stall->begin_ms};
+    mixed_cause_collect(stall->mixed, &op);
+    return MIXED_IS_EXEMPT(stall->mixed, ANOMALY_ERROR, .op = &op, .text = slice_text(error));
+}
+
+/* Returns the next reply of @session. */
 static const char *receive(const struct stall *stall, struct sim_session *session, const char *what)
 {
     struct sim *sim = stall->mixed->sim;
@@ -53,9 +64,8 @@ static const char *receive(const struct stall *stall, struct sim_session *sessio
         run_for(sim, 1);
         reply = sim_session_receive(session, 0);
     }
-    if (reply[0] == 0 ||
-        (reply[0] == '-' && session != stall->script && strstr(reply, "OOM ") == NULL &&
-         strstr(reply, "previous errors") == NULL))
+    if (reply[0] == 0 || (reply[0] == '-' && session != stall->script && !is_exempt(stall, reply) &&
+                          strstr(reply, "previous errors") == NULL))
         sim_fail(sim, "a slow script makes %s fail: %s", what, reply[0] == 0 ? "no reply" : reply);
     return reply;
 }
@@ -165,7 +175,8 @@ static void finish_waiter(const struct stall *stall, uint32_t number)
         (void)receive(stall, stall->waiters[number], "a waiting transaction");
     narrow_deadline(stall, 'a', id, &first_ms, &last_ms);
     narrow_deadline(stall, 'b', id, &first_ms, &last_ms);
-    if (first_ms - last_ms > TTL_SLACK_MS && !mixed->features.has_drift)
+    if (first_ms > last_ms &&
+        !MIXED_IS_EXEMPT(mixed, ANOMALY_UNEQUAL_TTLS, .ms = first_ms - last_ms))
         sim_fail(mixed->sim, "equal TTLs of one transaction end %lld ms apart",
                  (long long)(first_ms - last_ms));
     sim_session_send(stall->prober, "DEL a%u b%u", id, id);
@@ -194,7 +205,8 @@ static void finish(const struct stall *stall)
     (void)receive(stall, stall->prober, "a script on other keys");
     end_script(stall);
     const char *elapsed = receive(stall, stall->stamper, "a waiting script");
-    if (strncmp(elapsed, ":-", 2) == 0 && !stall->mixed->features.has_drift)
+    if (strncmp(elapsed, ":-", 2) == 0 &&
+        !MIXED_IS_EXEMPT(stall->mixed, ANOMALY_TIME_GOES_BACK, .op = NULL))
         sim_fail(sim, "TIME goes back by %ld ms for a key", strtol(elapsed + 2, NULL, 10));
     (void)receive(stall, stall->range, "KV.RANGE");
     for (uint32_t i = 0; i < WAITERS; i++) finish_waiter(stall, i);
@@ -211,6 +223,7 @@ void mixed_stall_run(struct mixed *mixed)
     struct sim *sim = mixed->sim;
     const uint64_t slice_time = sim->slice_time;
     struct stall stall = {.mixed = mixed, .salt = mixed_below(mixed, 1000)};
+    stall.begin_ms = mixed_now_ms(mixed);
     pause_clients(mixed);
     stall.script = open_session(mixed);
     stall.range = open_session(mixed);

@@ -8,7 +8,6 @@
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define FIRST_PORT 7000u
-#define PATIENCE_MS 2500u
 #define PAUSE_MS 100u
 
 struct mixed_sweep {
@@ -18,6 +17,7 @@ struct mixed_sweep {
     uint32_t masters;                            /* A bit for each; 0: the topology is unknown. */
     uint32_t left;                               /* Those that have not finished the operation. */
     uint64_t lives[SIM_NODES_MAX];               /* When the topology was loaded. */
+    bool is_undelivered; /* The node that sent the topology was cut off from a master. */
     struct mixed_op *op;
     struct buf keys;
     uint64_t key_count;
@@ -46,6 +46,8 @@ static void abandon(struct mixed_sweep *sweep)
 static void ask(struct mixed_sweep *sweep, uint32_t node, const char *line)
 {
     struct sim_session *session = sweep->asked = sweep->sessions[node];
+    sweep->op->node = node;
+    sweep->op->uses_cluster_port = true;
     const bool reconnects = session->conn == NULL || mixed_below(sweep->client.mixed, 10) == 0;
     if (reconnects && !sim_session_connect(session, node)) {
         abandon(sweep);
@@ -53,7 +55,7 @@ static void ask(struct mixed_sweep *sweep, uint32_t node, const char *line)
     }
     sim_note(session->sim, "sweep: %s to n%u%s", line, node + 1, reconnects ? ", reconnected" : "");
     sim_session_send(session, "%s", line);
-    sim_session_wake_in(sweep->sessions[0], PATIENCE_MS);
+    sim_session_wake_in(sweep->sessions[0], MIXED_WAIT_MS);
 }
 
 static void ask_next_master(struct mixed_sweep *sweep, struct slice cursor)
@@ -68,11 +70,12 @@ static void ask_next_master(struct mixed_sweep *sweep, struct slice cursor)
 static void begin(struct mixed_sweep *sweep)
 {
     struct mixed *mixed = sweep->client.mixed;
+    sweep->client.next = mixed_op_count(mixed);
     if (sweep->masters == 0) {
+        sweep->op = mixed_request_fixed(&sweep->client, CHECK_ANY, "CLUSTER SLOTS", 0);
         ask(sweep, mixed_below(mixed, mixed->sim->node_count), "CLUSTER SLOTS");
         return;
     }
-    sweep->client.next = mixed_op_count(mixed);
     sweep->op = mixed_below(mixed, 3) == 0
                     ? mixed_request_fixed(&sweep->client, CHECK_COUNT, "DBSIZE", 0)
                     : mixed_request_fixed(&sweep->client, CHECK_LISTING, "SCAN 0 COUNT 1000", 0);
@@ -94,10 +97,10 @@ static void finish(struct mixed_sweep *sweep)
 {
     struct mixed *mixed = sweep->client.mixed;
     struct mixed_op *op = sweep->op;
-    if (have_all_restarted(sweep)) {
-        pause_sweep(sweep); /* The operation stays without a reply. */
-        return;
-    }
+    mixed_cause_collect(mixed, op);
+    op->causes.is_topology_forgotten = have_all_restarted(sweep);
+    op->causes.is_topology_undelivered = sweep->is_undelivered;
+
     if (op->parts[0].check == CHECK_COUNT) {
         resp_put_int(&op->reply, (int64_t)sweep->key_count);
     } else {
@@ -117,6 +120,7 @@ static void finish(struct mixed_sweep *sweep)
 static void take_topology(struct mixed_sweep *sweep, const struct resp_node *reply)
 {
     struct sim *sim = sweep->client.mixed->sim;
+    sweep->is_undelivered = false;
     for (const struct resp_node *range = reply + 1; range < reply + reply->span;
          range += range->span) {
         const uint64_t node = (uint64_t)range[5].integer - FIRST_PORT;
@@ -125,6 +129,8 @@ static void take_topology(struct mixed_sweep *sweep, const struct resp_node *rep
             return;
         }
         sweep->masters |= 1u << node;
+        sweep->is_undelivered |= mixed_cause_was_cut(sweep->client.mixed, sweep->op->node,
+                                                     (uint32_t)node, sweep->op->sent_ms);
     }
     for (uint32_t i = 0; i < sim->node_count; i++) sweep->lives[i] = sim->nodes[i].life;
     sim_note(sim, "sweep: masters %x", sweep->masters);
@@ -146,6 +152,16 @@ static void take_keys(struct mixed_sweep *sweep, const struct resp_node *reply)
     }
 }
 
+static void give_up(struct mixed_sweep *sweep, enum mixed_anomaly_kind kind, struct slice text)
+{
+    struct mixed *mixed = sweep->client.mixed;
+    mixed_cause_collect(mixed, sweep->op);
+    if (!MIXED_IS_EXEMPT(mixed, kind, .op = sweep->op, .text = text))
+        sim_fail(mixed->sim, "operation %u of a Cluster client gets %.*s", sweep->op->id,
+                 (int)text.size, (const char *)text.data);
+    abandon(sweep);
+}
+
 static void wake(struct sim_session *session, bool is_timer)
 {
     struct mixed_sweep *sweep = session->context;
@@ -153,7 +169,7 @@ static void wake(struct sim_session *session, bool is_timer)
         if (!sweep->client.mixed->is_stopping) begin(sweep);
     } else if (is_timer || (session == sweep->asked && session->conn == NULL)) {
         sim_session_disconnect(sweep->asked);
-        abandon(sweep);
+        give_up(sweep, is_timer ? ANOMALY_TIMEOUT : ANOMALY_DISCONNECT, slice_text("no reply"));
     } else if (session == sweep->asked && sim_session_receive(session, 0)[0] != 0) {
         const struct resp_node *reply = session->reply.nodes;
         if (reply->kind != RESP_ERROR) {
@@ -161,17 +177,15 @@ static void wake(struct sim_session *session, bool is_timer)
             return;
         }
         sim_note(session->sim, "sweep: %s", (const char *)session->text.data);
-        if (!sweep->client.mixed->features.has_faults &&
-            !mixed_has_text(reply->text, "reload the topology"))
-            sim_fail(session->sim, "a Cluster client gets %s", (const char *)session->text.data);
-        abandon(sweep);
+        give_up(sweep, ANOMALY_ERROR, reply->text);
     }
 }
 
 void mixed_sweep_start(struct mixed *mixed)
 {
     struct mixed_sweep *sweep = mixed->sweep = mem_zero(sizeof *sweep);
-    sweep->client = (struct mixed_client){.mixed = mixed, .protocol = 2};
+    sweep->client = (struct mixed_client){
+        .mixed = mixed, .protocol = 2, .user = mixed_access_default(mixed)};
     for (uint32_t i = 0; i < mixed->sim->node_count; i++) {
         sweep->sessions[i] = sim_session_create(mixed->sim);
         sweep->sessions[i]->uses_cluster_port = true;

@@ -1,0 +1,375 @@
+#include "tests/sim/mixed/mixed_cause.h"
+
+#include "node/shard/budget_size.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "raft/replica.h"
+#include "storage/base/mem.h"
+#include "tests/sim/mixed/mixed_inner.h"
+
+#define SAMPLE_MS 2u
+/* After a fault: 250 ms to reconnect, and the election timeout plus one second of docs/using/guarantees.md. */
+#define RECOVERY_MS 1550u
+#define USAGE_REPORT_MS 1000u /* For this long, a shard may act on another's earlier usage. */
+#define HEALTHY_DELAY (5u * SIM_MS)
+#define HEALTHY_DELAY_RARE (20u * SIM_MS)
+#define ALL_SHARDS ((1u << SIM_SHARDS_MAX) - 1)
+
+/* Each time in these structs is when the condition last held; 0: never. */
+struct core_history {
+    uint64_t faulty_ms, leading_ms;
+    uint64_t life;
+};
+
+struct shard_history {
+    const struct sim_node *leader; /* The last one, even if it is down. */
+    uint64_t term, elected_ms;
+    uint64_t
+        fragile_ms; /* It needed every voter: it had fewer than three, or was electing a leader. */
+    uint64_t full_disk_ms;
+    uint64_t migrating_ms;
+    uint64_t owning_ms[MIXED_KEYS];
+};
+
+struct mixed_monitor {
+    uint64_t sampled_ms, reading_ms;
+    uint64_t bad_network_ms;
+    uint64_t cut_ms[SIM_NODES_MAX][SIM_NODES_MAX];
+    uint64_t client_reset_ms[SIM_NODES_MAX];
+    uint64_t full_index_ms, full_budget_ms[MIXED_DATABASES];
+    uint64_t moved_ms[MIXED_KEYS];
+    struct core_history cores[SIM_CORES_MAX];
+    struct shard_history shards[SIM_SHARDS_MAX];
+    /* By Raft group: the keys that it owns, and the versions of its ownership that they were computed from. */
+    uint64_t owned[SIM_GROUPS_MAX];
+    uint64_t versions[SIM_GROUPS_MAX][MIXED_DATABASES];
+    bool is_split[SIM_GROUPS_MAX][MIXED_DATABASES];
+};
+
+static struct mixed *observed;
+
+/* ---- sampling -------------------------------------------------------------------------------- */
+
+static void sample_network(const struct sim *sim, struct mixed_monitor *monitor, uint64_t now_ms)
+{
+    const struct sim_net *net = &sim->net;
+    if (net->drop_share > 0 || net->swap_share > 0 || net->delay_max > HEALTHY_DELAY ||
+        net->delay_rare > HEALTHY_DELAY_RARE)
+        monitor->bad_network_ms = now_ms;
+
+    for (uint32_t from = 0; from < sim->node_count; from++) {
+        for (uint32_t to = 0; to < sim->node_count; to++) {
+            if (net->is_blocked[from][to]) monitor->cut_ms[from][to] = now_ms;
+        }
+    }
+
+    /* A half-open connection loses everything until its other end notices. */
+    for (const struct sim_conn *conn = net->conns; conn < net->conns + SIM_CONNS_MAX; conn++) {
+        if (conn->kind == SIM_CONN_PEER && conn->is_reset)
+            monitor->cut_ms[conn->from % sim->node_count][conn->to] = now_ms;
+        if (conn->kind == SIM_CONN_CLIENT && conn->is_reset)
+            monitor->client_reset_ms[conn->to] = now_ms;
+    }
+}
+
+static bool is_faulty(const struct sim *sim, const struct sim_node *node)
+{
+    if (node->core == NULL) return sim_member_is(sim, node->id);
+    const struct sim_disk *disk = &node->disk;
+    return sim_node_frozen(node) || node->host.is_stopping || disk->stalled_until > sim->now ||
+           disk->capacity != UINT64_MAX ||
+           (disk->latency_max > sim->disk_latency_max && disk->latency_max > 10 * SIM_MS);
+}
+
+static void sample_cores(const struct sim *sim, struct mixed_monitor *monitor, uint64_t now_ms)
+{
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        struct core_history *core = &monitor->cores[node->id];
+        const uint64_t life = sim->nodes[node->number].life;
+        const bool has_restarted = core->life != 0 && core->life != life;
+        core->life = life;
+
+        if (has_restarted || is_faulty(sim, node)) core->faulty_ms = now_ms;
+        if (node->disk.capacity != UINT64_MAX)
+            monitor->shards[node->shard_id].full_disk_ms = now_ms;
+    }
+}
+
+static uint32_t voter_count(const struct replica *replica)
+{
+    struct replica_member members[SIM_NODES_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = replica_members(replica, members, SIM_NODES_MAX); i-- > 0;)
+        count += members[i].is_voter;
+    return count;
+}
+
+static void sample_leaders(struct sim *sim, struct mixed_monitor *monitor, uint64_t now_ms)
+{
+    for (uint32_t id = 0; id < sim->core_count / sim->node_count; id++) {
+        struct shard_history *shard = &monitor->shards[id];
+        const struct sim_node *leader = sim_shard_leader(sim, id);
+        if (leader != NULL) {
+            const struct replica *replica = core_replica(leader->core);
+            if (replica_term(replica) != shard->term) shard->elected_ms = now_ms;
+            if (voter_count(replica) < 3) shard->fragile_ms = now_ms;
+            shard->term = replica_term(replica);
+            shard->leader = leader;
+        } else {
+            shard->fragile_ms = now_ms;
+        }
+        if (shard->leader != NULL) monitor->cores[shard->leader->id].leading_ms = now_ms;
+    }
+}
+
+static void update_owned(const struct mixed *mixed, uint32_t group, uint32_t database)
+{
+    struct mixed_monitor *monitor = mixed->monitor;
+    const struct ownership_state *state = &mixed->sim->shards[group].owner.states[database];
+    if (monitor->versions[group][database] == state->version + 1) return;
+    monitor->versions[group][database] = state->version + 1;
+
+    const bool ends_merge = monitor->is_split[group][database] && ownership_state_is_whole(state);
+    monitor->is_split[group][database] = state->record.is_split;
+
+    for (uint32_t name = 0; name < MIXED_NAMES; name++) {
+        const uint32_t key = database * MIXED_NAMES + name;
+        const bool owns = ownership_has_key(&state->record,
+                                            slice_text(mixed->generator.names[name]));
+        if (ends_merge) monitor->moved_ms[key] = mixed_now_ms(mixed);
+        if (owns == ((monitor->owned[group] >> key & 1) != 0)) continue;
+        monitor->owned[group] ^= UINT64_C(1) << key;
+        monitor->moved_ms[key] = mixed_now_ms(mixed);
+    }
+}
+
+static void sample_owners(const struct mixed *mixed, uint64_t now_ms)
+{
+    struct mixed_monitor *monitor = mixed->monitor;
+    for (uint32_t group = 0; group < mixed->sim->shard_count; group++) {
+        const struct sim_shard *owner = &mixed->sim->shards[group];
+        struct shard_history *shard = &monitor->shards[owner->id];
+        for (uint32_t database = 0; database < MIXED_DATABASES; database++)
+            update_owned(mixed, group, database);
+
+        for (uint64_t keys = monitor->owned[group]; keys != 0; keys &= keys - 1)
+            shard->owning_ms[__builtin_ctzll(keys)] = now_ms;
+        if (!owner->owner.migration.is_clean) shard->migrating_ms = now_ms;
+    }
+}
+
+/* Returns the sum of each shard's largest replica: its bytes in @database, or with MIXED_DATABASES in the index. */
+static uint64_t usage_of(const struct sim *sim, uint32_t database)
+{
+    uint64_t largest[SIM_SHARDS_MAX] = {0};
+    uint64_t sum = 0;
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        if (node->core == NULL || core_store(node->core) == NULL) continue;
+        const struct shard *shard = node->core->shard;
+        const uint64_t size = database < MIXED_DATABASES
+                                  ? budget_stored_size(shard,
+                                                       store_databases(shard->store)[database])
+                                  : memory_own_size(shard);
+        if (size <= largest[node->shard_id]) continue;
+        sum += size - largest[node->shard_id];
+        largest[node->shard_id] = size;
+    }
+    return sum;
+}
+
+static void sample_limits(const struct mixed *mixed, uint64_t now_ms)
+{
+    const uint64_t index_max = mixed->sim->nodes[0].config.max_index_memory;
+    /* Eviction keeps the index at 15/16 of its limit. */
+    if (index_max != 0 && usage_of(mixed->sim, MIXED_DATABASES) >= index_max / 16 * 15)
+        mixed->monitor->full_index_ms = now_ms;
+
+    for (uint32_t i = 0; i < MIXED_DATABASES; i++) {
+        const uint64_t budget = mixed->features.budgets[i];
+        if (budget != 0 && usage_of(mixed->sim, i) >= budget)
+            mixed->monitor->full_budget_ms[i] = now_ms;
+    }
+}
+
+static bool is_reading(const struct sim *sim)
+{
+    for (uint32_t i = 0; i < sim->core_count; i++) {
+        if (sim->nodes[i].disk.lanes[DISK_LANE_READ].first != NULL) return true;
+    }
+    return false;
+}
+
+static void sample(const struct mixed *mixed)
+{
+    struct sim *sim = mixed->sim;
+    struct mixed_monitor *monitor = mixed->monitor;
+    const uint64_t now_ms = mixed_now_ms(mixed);
+    if (is_reading(sim)) monitor->reading_ms += now_ms - monitor->sampled_ms;
+    monitor->sampled_ms = now_ms;
+
+    if (mixed->features.has_faults) {
+        sample_network(sim, monitor, now_ms);
+        sample_cores(sim, monitor, now_ms);
+    }
+    sample_leaders(sim, monitor, now_ms);
+    sample_owners(mixed, now_ms);
+    sample_limits(mixed, now_ms);
+}
+
+static void on_event(enum sim_event_kind kind)
+{
+    if (kind == SIM_EVENT_FAULT ||
+        mixed_now_ms(observed) >= observed->monitor->sampled_ms + SAMPLE_MS)
+        sample(observed);
+}
+
+void mixed_cause_start(struct mixed *mixed)
+{
+    observed = mixed;
+    mixed->monitor = mem_zero(sizeof *mixed->monitor);
+    mixed->sim->on_event = on_event;
+    sample(mixed);
+}
+
+void mixed_cause_close(struct mixed *mixed)
+{
+    observed = NULL;
+    mixed->sim->on_event = NULL;
+    mem_free(mixed->monitor);
+}
+
+/* ---- what concerns an operation -------------------------------------------------------------- */
+
+static uint64_t before(uint64_t time_ms, uint64_t span_ms)
+{
+    return time_ms > span_ms ? time_ms - span_ms : 1;
+}
+
+uint64_t mixed_cause_reading_ms(const struct mixed *mixed)
+{
+    return mixed->monitor->reading_ms;
+}
+
+bool mixed_cause_was_cut(const struct mixed *mixed, uint32_t from, uint32_t to, uint64_t since_ms)
+{
+    const struct mixed_monitor *monitor = mixed->monitor;
+    return monitor->cut_ms[from][to] >= since_ms || monitor->cut_ms[to][from] >= since_ms;
+}
+
+static uint32_t owners_of(const struct mixed_monitor *monitor, uint32_t key, uint64_t since_ms)
+{
+    uint32_t shards = 0;
+    for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++)
+        shards |= (uint32_t)(monitor->shards[id].owning_ms[key] >= since_ms) << id;
+    return shards;
+}
+
+/* Returns a bit for each shard that @op needs. */
+static uint32_t shards_of(const struct mixed *mixed, const struct mixed_op *op, uint64_t since_ms)
+{
+    const struct mixed_monitor *monitor = mixed->monitor;
+    uint32_t shards = 0;
+    uint64_t keys = op->keys | (op->watch != NULL ? op->watch->keys : 0);
+
+    /* Scripts are stored in all shards, and the patterns of SORT can name any key. */
+    if (op->keys == 0 || op->wrapper == MIXED_SCRIPT) return ALL_SHARDS;
+    for (const struct mixed_part *part = op->parts; part < op->parts + op->part_count; part++) {
+        if ((part->command->flags & CMD_SCANS) != 0 || part->check == CHECK_FLUSH ||
+            mixed_form_is(part, "eval sort"))
+            return ALL_SHARDS;
+        /* A shard of the connection's database coordinates (docs/using/transactions.md). */
+        if (part->database != op->database) keys |= mixed_form_database_keys(op->database);
+    }
+
+    for (; keys != 0; keys &= keys - 1) {
+        const uint32_t owners = owners_of(monitor, (uint32_t)__builtin_ctzll(keys), since_ms);
+        if (owners == 0) return ALL_SHARDS; /* Its cutover has not finished. */
+        shards |= owners;
+    }
+
+    /* A cutover also needs the other shard, and the map in shard 0. */
+    for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++) {
+        if ((shards >> id & 1) != 0 && monitor->shards[id].migrating_ms >= since_ms)
+            return ALL_SHARDS;
+    }
+    return shards;
+}
+
+static bool may_have_lost_quorum(const struct mixed *mixed, const struct sim_node *leader,
+                                 uint64_t since_ms)
+{
+    const struct mixed_monitor *monitor = mixed->monitor;
+    uint32_t lost_count = 0;
+    for (uint32_t i = 0; i < mixed->sim->node_count; i++) {
+        const struct sim_node *replica = sim_core(mixed->sim, leader->shard_id, i);
+        lost_count += monitor->cores[replica->id].faulty_ms >= since_ms ||
+                      mixed_cause_was_cut(mixed, leader->number, i, since_ms);
+    }
+    return lost_count > (monitor->shards[leader->shard_id].fragile_ms >= since_ms ? 0 : 1);
+}
+
+static bool has_outage(const struct mixed *mixed, uint32_t client_node, uint32_t shards,
+                       uint64_t since_ms)
+{
+    const struct sim *sim = mixed->sim;
+    const struct mixed_monitor *monitor = mixed->monitor;
+    uint32_t path = 1u << client_node; /* The nodes that the request passes. */
+    if (monitor->bad_network_ms >= since_ms) return true;
+
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        if ((shards >> node->shard_id & 1) == 0 || monitor->cores[node->id].leading_ms < since_ms)
+            continue;
+        if (may_have_lost_quorum(mixed, node, since_ms)) return true;
+        path |= 1u << node->number;
+    }
+
+    /* On each of them, core 0 carries the messages between shards. */
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        if (((shards | 1) >> node->shard_id & 1) == 0 || (path >> node->number & 1) == 0) continue;
+        if (monitor->cores[node->id].faulty_ms >= since_ms) return true;
+        for (uint32_t other = 0; other < sim->node_count; other++) {
+            if ((path >> other & 1) != 0 &&
+                mixed_cause_was_cut(mixed, node->number, other, since_ms))
+                return true;
+        }
+    }
+    return false;
+}
+
+static void collect_watch(const struct mixed_monitor *monitor, struct mixed_op *op)
+{
+    const uint64_t since_ms = op->watch->sent_ms;
+    for (uint64_t keys = op->watch->keys; keys != 0; keys &= keys - 1) {
+        const uint32_t key = (uint32_t)__builtin_ctzll(keys);
+        const uint32_t owners = owners_of(monitor, key, since_ms);
+        if (monitor->moved_ms[key] >= since_ms) op->causes.moved |= UINT64_C(1) << key;
+        for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++) {
+            if ((owners >> id & 1) != 0 && monitor->shards[id].elected_ms >= since_ms)
+                op->causes.failed_over |= UINT64_C(1) << key;
+        }
+    }
+}
+
+void mixed_cause_collect(struct mixed *mixed, struct mixed_op *op)
+{
+    const struct mixed_monitor *monitor = mixed->monitor;
+    struct mixed_causes *causes = &op->causes;
+    const uint64_t since_ms = before(op->sent_ms, RECOVERY_MS);
+    sample(mixed);
+
+    const uint32_t shards = shards_of(mixed, op, since_ms);
+    causes->has_outage |= has_outage(mixed, op->node, shards, since_ms);
+    causes->is_reset |= monitor->client_reset_ms[op->node] >= before(op->sent_ms, SAMPLE_MS);
+    causes->has_any_outage |= has_outage(mixed, op->node, ALL_SHARDS, since_ms);
+    for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++)
+        causes->has_full_disk |= (shards >> id & 1) != 0 &&
+                                 monitor->shards[id].full_disk_ms >= since_ms;
+
+    /* During an outage, the last report of a shard's usage can be of any age. */
+    const uint64_t reported_ms = causes->has_any_outage ? 1 : before(op->sent_ms, USAGE_REPORT_MS);
+    causes->has_full_index |= monitor->full_index_ms >= reported_ms;
+    for (uint32_t i = 0; i < MIXED_DATABASES; i++)
+        causes->full_budgets |= (uint32_t)(monitor->full_budget_ms[i] >= reported_ms) << i;
+
+    if (op->watch != NULL) collect_watch(monitor, op);
+}

@@ -1,0 +1,387 @@
+#include "tests/sim/mixed/mixed_exemption.h"
+
+#include "tests/sim/mixed/mixed_inner.h"
+
+#define OPEN_BATCH_MS 100u /* How long a change waits for the log on a slow disk. */
+#define ROUNDING_MS 3
+#define WALL_CLOCK_MS 60
+#define DRIFT_MS 1000
+#define LATE_MS 1500 /* A TTL also grows with each copy to another shard. */
+
+/* ---- operations ------------------------------------------------------------------------------ */
+
+static bool may_write(const struct mixed_part *part)
+{
+    return (part->command->flags & CMD_WRITE) != 0;
+}
+
+static uint64_t written_keys(const struct mixed_op *op)
+{
+    uint64_t keys = 0;
+    for (const struct mixed_part *part = op->parts; part < op->parts + op->part_count; part++) {
+        if (may_write(part)) keys |= part->keys;
+    }
+    return keys;
+}
+
+static uint64_t used_keys(const struct mixed_op *op)
+{
+    return op->keys | (op->watch != NULL ? op->watch->keys : 0);
+}
+
+/* Returns the keys to which the failed command, or else any command of the request, might add data. */
+static uint64_t grown_keys(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed_op *op = anomaly->op;
+    uint64_t keys = 0;
+    for (const struct mixed_part *part = op->parts; part < op->parts + op->part_count; part++) {
+        if (!may_write(part) || (anomaly->part != NULL && anomaly->part != part)) continue;
+        if (!mixed_form_is(part, "del unlink getdel flushdb flushall expire pexpire expireat "
+                                 "pexpireat persist lpop rpop blpop brpop spop zpopmin zpopmax "
+                                 "hdel srem zrem kv.unlock kv.renew"))
+            keys |= part->keys;
+    }
+    return keys;
+}
+
+static bool has_keys(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->keys != 0;
+}
+
+/* ---- availability and waits ------------------------------------------------------------------ */
+
+static bool has_outage(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->op->causes.has_outage;
+}
+
+static bool has_any_outage(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->op->causes.has_any_outage;
+}
+
+/* All simulated nodes run one release, so a quorum is enough for every feature. */
+static bool is_about_outage(const struct mixed_anomaly *anomaly)
+{
+    return has_outage(anomaly) && !mixed_has_text(anomaly->text, "release");
+}
+
+static bool is_read(const struct mixed_op *op)
+{
+    return op->wrapper == MIXED_ALONE && op->keys != 0 && !may_write(op->parts);
+}
+
+static bool writes_in_outage(const struct mixed_anomaly *anomaly)
+{
+    return has_outage(anomaly) && !is_read(anomaly->op);
+}
+
+static bool is_batched(const struct mixed *mixed, const struct mixed_op *op)
+{
+    const bool has_successor = op->id + 1 < mixed_op_count(mixed) &&
+                               mixed_op_at(mixed, op->id + 1)->pipeline_first == op->pipeline_first;
+    return mixed->sim->options.shards && mixed->features.is_ordered &&
+           (op->id > op->pipeline_first || has_successor);
+}
+
+static bool is_batched_in_outage(const struct mixed_anomaly *anomaly)
+{
+    return has_any_outage(anomaly) && is_batched(anomaly->mixed, anomaly->op);
+}
+
+static bool writes_in_lost_batch(const struct mixed_anomaly *anomaly)
+{
+    return is_batched_in_outage(anomaly) && !is_read(anomaly->op);
+}
+
+/* A transaction's locks can outlast its reply. */
+static bool may_be_locked_by_outage(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed *mixed = anomaly->mixed;
+    const struct mixed_op *op = anomaly->op;
+    if (!has_any_outage(anomaly)) return false;
+    if (mixed_has_text(anomaly->text, "a key is locked by a transaction")) return true;
+
+    for (uint32_t id = 0; id < mixed_op_count(mixed); id++) {
+        const struct mixed_op *other = mixed_op_at(mixed, id);
+        const uint64_t keys = used_keys(other);
+        if (other->sent_ms > op->answered_ms) break;
+        if (other == op || (keys & used_keys(op)) == 0) continue;
+        if (other->answered_ms < op->sent_ms && !other->causes.has_any_outage) continue;
+        if (__builtin_popcountll(keys) > 1 || other->wrapper == MIXED_SCRIPT ||
+            is_batched(mixed, other))
+            return true;
+    }
+    return false;
+}
+
+static bool shares_outage(const struct mixed_anomaly *anomaly)
+{
+    return is_batched_in_outage(anomaly) || may_be_locked_by_outage(anomaly);
+}
+
+static bool is_reset(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->op->causes.is_reset;
+}
+
+static bool uses_cluster_port(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->op->uses_cluster_port;
+}
+
+/* A write to one of its keys has committed during the last wait. */
+static bool is_queue_moving(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed *mixed = anomaly->mixed;
+    for (uint32_t id = 0; id < mixed_op_count(mixed) && mixed->sim->options.shards; id++) {
+        const struct mixed_op *other = mixed_op_at(mixed, id);
+        if ((other->keys & used_keys(anomaly->op)) != 0 && other->committed_ms != MIXED_NEVER &&
+            other->committed_ms + MIXED_WAIT_MS >= mixed_now_ms(mixed))
+            return true;
+    }
+    return false;
+}
+
+/* A simulated disk serves one read at a time, and a command may read hundreds of elements. */
+static bool are_disks_reading(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->ms >= MIXED_WAIT_MS / 2;
+}
+
+/* ---- limits ---------------------------------------------------------------------------------- */
+
+static bool has_full_disk(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->op->causes.has_full_disk;
+}
+
+static bool has_full_index(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->op->causes.has_full_index;
+}
+
+static bool grows_full_index(const struct mixed_anomaly *anomaly)
+{
+    return has_full_index(anomaly) && grown_keys(anomaly) != 0;
+}
+
+static bool starts_function_with_full_index(const struct mixed_anomaly *anomaly)
+{
+    return has_full_index(anomaly) && anomaly->op->is_writing_function && anomaly->part == NULL;
+}
+
+static bool grows_full_database(const struct mixed_anomaly *anomaly)
+{
+    for (uint32_t i = 0; i < MIXED_DATABASES; i++) {
+        if ((anomaly->op->causes.full_budgets >> i & 1) != 0 &&
+            (grown_keys(anomaly) & mixed_form_database_keys(i)) != 0)
+            return true;
+    }
+    return false;
+}
+
+static bool swaps_in_transaction(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed_op *op = anomaly->op;
+    for (uint32_t i = 0; i < op->part_count && op->wrapper != MIXED_ALONE; i++) {
+        if (mixed_form_is(&op->parts[i], "swapdb")) return true;
+    }
+    return false;
+}
+
+static bool is_once(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->op->wrapper == MIXED_ONCE;
+}
+
+static bool is_blocking_once(const struct mixed_anomaly *anomaly)
+{
+    return is_once(anomaly) && (anomaly->op->parts[0].command->flags & CMD_BLOCKS) != 0;
+}
+
+static bool is_once_among_shards(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->mixed->sim->options.shards && anomaly->part != NULL &&
+           mixed_form_is(anomaly->part, "kv.once");
+}
+
+/* ---- WATCH ----------------------------------------------------------------------------------- */
+
+static bool has_watched_key_moved(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->op->causes.moved != 0;
+}
+
+static bool has_absent_key_failed_over(const struct mixed_anomaly *anomaly)
+{
+    return (anomaly->op->causes.failed_over & anomaly->keys) != 0;
+}
+
+static bool is_watched_key_written(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed_op *op = anomaly->op;
+    for (uint32_t id = 0; id < mixed_op_count(anomaly->mixed); id++) {
+        const struct mixed_op *other = mixed_op_at(anomaly->mixed, id);
+        const uint64_t keys = written_keys(other) & op->watch->keys;
+        if (other->sent_ms > op->answered_ms) break;
+        if (other == op || keys == 0) continue;
+
+        if (other->committed_ms != MIXED_NEVER) {
+            if (other->committed_ms >= op->watch->sent_ms) return true;
+        } else if (other->answered_ms >= op->watch->sent_ms) {
+            /* It was lost with its leader, has only created a consumer, or is a SWAPDB that was rolled back. */
+            if ((keys & op->causes.failed_over) != 0 || mixed_op_has_check(other, CHECK_UPKEEP) ||
+                mixed_has_text(buf_slice(&other->reply), "with 'swapdb'"))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool is_watched_key_being_removed(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed_op *op = anomaly->op;
+    const struct mixed_event *events = (const struct mixed_event *)anomaly->mixed->events.data;
+    for (uint64_t at = op->answered_position; at < mixed_position(anomaly->mixed); at++) {
+        if (events[at].time_ms > op->answered_ms + OPEN_BATCH_MS && !has_outage(anomaly)) break;
+        if (events[at].kind != MIXED_WRITE && (op->watch->keys >> events[at].key & 1) != 0)
+            return true;
+    }
+    return false;
+}
+
+static bool is_during_request(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->position > anomaly->op->sent_position;
+}
+
+/* ---- order and scans ------------------------------------------------------------------------- */
+
+static bool locks_in_outage(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed_op *op = anomaly->op;
+    return op->wrapper == MIXED_ALONE && mixed_form_is(op->parts, "kv.lock") && has_outage(anomaly);
+}
+
+static bool may_be_in_other_shard(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->mixed->sim->options.shards && (anomaly->earlier->keys & anomaly->op->keys) == 0;
+}
+
+/* After UNCERTAIN, a write may still be on its way. A reply that was lost may have been UNCERTAIN. */
+static bool is_earlier_unknown(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->earlier->is_uncertain ||
+           (anomaly->earlier->answered_ms == MIXED_NEVER && may_be_in_other_shard(anomaly));
+}
+
+static bool has_key_order(const struct mixed_anomaly *anomaly)
+{
+    return !anomaly->mixed->features.is_ordered && anomaly->earlier != anomaly->op;
+}
+
+static bool has_other_keys_in_key_order(const struct mixed_anomaly *anomaly)
+{
+    return has_key_order(anomaly) && may_be_in_other_shard(anomaly);
+}
+
+static bool is_one_a_script(const struct mixed_anomaly *anomaly)
+{
+    return (anomaly->op->wrapper == MIXED_SCRIPT) != (anomaly->earlier->wrapper == MIXED_SCRIPT);
+}
+
+static bool scans_shards(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->mixed->sim->options.shards && anomaly->op->wrapper == MIXED_ALONE &&
+           mixed_form_is(anomaly->part, "scan keys dbsize randomkey");
+}
+
+static bool is_topology_unknown(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed_causes *causes = &anomaly->op->causes;
+    return causes->is_topology_undelivered || causes->is_topology_forgotten;
+}
+
+/* ---- time ------------------------------------------------------------------------------------ */
+
+static int64_t drift_ms(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->mixed->features.has_drift ? DRIFT_MS : 0;
+}
+
+static bool has_clock_jumped(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->mixed->sim->counts.jumps > 0;
+}
+
+static bool is_within_drift(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->ms <= ROUNDING_MS + drift_ms(anomaly);
+}
+
+static bool is_within_clock_error(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->ms <= WALL_CLOCK_MS + drift_ms(anomaly) || has_clock_jumped(anomaly);
+}
+
+static bool is_slightly_late(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->ms <= LATE_MS;
+}
+
+static bool is_within_downtime(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->mixed->features.has_faults &&
+           anomaly->ms <= (int64_t)mixed_now_ms(anomaly->mixed);
+}
+
+static uint32_t shard_of_first_key(const struct mixed *mixed, const struct mixed_op *op)
+{
+    const struct shard_map *map = sim_shard_map(mixed->sim);
+    const char *name =
+        mixed->generator.names[(uint32_t)__builtin_ctzll(op->first_key) % MIXED_NAMES];
+    return map->owners[op->database][slot_rules_place(&map->rules[op->database], slice_text(name))];
+}
+
+/* While slots move, only the first key itself is known to have one clock. */
+static bool may_have_other_clock(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed *mixed = anomaly->mixed;
+    const struct mixed_op *op = anomaly->op;
+    const struct mixed_op *earlier = anomaly->earlier;
+    if (op == NULL || !mixed->sim->options.shards) return false;
+    if (op->first_key == 0 || earlier->first_key == 0) return true;
+    if (mixed->features.migrates) return (op->first_key & earlier->first_key & anomaly->keys) == 0;
+    return shard_of_first_key(mixed, op) != shard_of_first_key(mixed, earlier);
+}
+
+static bool may_clock_be_wrong(const struct mixed_anomaly *anomaly)
+{
+    return has_clock_jumped(anomaly) || anomaly->mixed->features.has_drift;
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+static const struct exemption {
+    enum mixed_anomaly_kind kind;
+    const char *text;
+    bool (*condition)(const struct mixed_anomaly *anomaly);
+} exemptions[] = {
+#define EXEMPTION(kind, text, condition, page, quotation) {ANOMALY_##kind, text, condition},
+#include "tests/sim/mixed/mixed_exemptions.def"
+#undef EXEMPTION
+};
+
+bool mixed_exemption_applies(const struct mixed *mixed, struct mixed_anomaly anomaly)
+{
+    anomaly.mixed = mixed;
+    for (size_t i = 0; i < sizeof exemptions / sizeof exemptions[0]; i++) {
+        const struct exemption *row = &exemptions[i];
+        if (row->kind != anomaly.kind) continue;
+        if (row->text[0] != 0 && !mixed_has_text(anomaly.text, row->text)) continue;
+        if (row->condition(&anomaly)) return true;
+    }
+    return false;
+}
