@@ -15,6 +15,7 @@ import shutil
 import sys
 import tempfile
 
+import mutants_access
 import mutants_build
 import mutants_expiry
 import mutants_judge
@@ -25,6 +26,14 @@ import mutants_sharding
 MUTANTS = [
     *mutants_sharding.MUTANTS,
     *mutants_expiry.MUTANTS,
+    *mutants_access.MUTANTS,
+    (
+        "version: the first use of a feature needs every member",
+        "node/shard/cluster_version.c",
+        "assumed = higher_of(shard->level_supported, shard->level);",
+        "assumed = shard->level;",
+        ["sim --mixed --seed 159 --seeds 400"],  # The first is in tests/sim/seeds.txt.
+    ),
     (
         "blocks: a write leaves the entry in its block",
         "node/types/collection_rank.c",
@@ -939,6 +948,7 @@ CI = [
     "large: a follower ignores locks",
     "lock: a token is given twice",
     "expiry, intents: a scan deletes a locked key",
+    "acl, mixed: a nested command may be an internal one",
 ]
 
 

@@ -293,7 +293,7 @@ lint() {
 
 run_sim() {
     # In one run of six the members change.
-    local changing=$(($1 / 6)) status=0 ok=0 bad=0 output line range first count option o b
+    local changing=$(($1 / 6)) status=0 ok=0 bad=0 output line range first count option o b recorded
     local staying=$(($1 - changing))
     # The same seeds every time, so that a green commit is green for everybody; the long run adds as many that nobody saw.
     local fresh=$((1000000 + $(date +%s) % 100000000))
@@ -310,10 +310,13 @@ run_sim() {
     done
     # A run is a function of its seed: twice the same seed, twice the same trace.
     if build/release/bin/sim --seed 1 --seeds 5 --twice; then ok=$((ok + 1)); else bad=$((bad + 1)) status=1; fi
-    while read -r first _; do
-        case "$first" in '' | '#'*) continue ;; esac
-        if build/release/bin/sim --seed "$first" --seeds 1; then ok=$((ok + 1)); else bad=$((bad + 1)); fi
-    done < <(cat tests/sim/seeds.txt 2>/dev/null)
+    # Each line has a seed and its options, and then a comment.
+    while read -r line || [ -n "$line" ]; do
+        read -r -a recorded <<<"${line%%#*}"
+        [ ${#recorded[@]} -gt 0 ] || continue
+        if build/release/bin/sim --seed "${recorded[@]}"; then ok=$((ok + 1)); else bad=$((bad + 1)) status=1; fi
+    done <tests/sim/seeds.txt || bad=$((bad + 1)) status=1
+    if python3 tests/sim/mixed/check_quotes.py; then ok=$((ok + 1)); else bad=$((bad + 1)) status=1; fi
     printf '%d passed, %d failed\n' "$ok" "$bad"
     return $status
 }

@@ -23,6 +23,7 @@
 #include "tests/sim/mixed/mixed.h"
 #include "tests/sim/sim_run.h"
 
+#define DEFAULT_TIME_MS 12000u
 #define SEED_SECONDS_MAX 120u
 #define TWICE_SEEDS                                                                                \
     5u /* of such long runs the first ones are done twice, to see that they do not differ */
@@ -70,7 +71,7 @@ static bool *flag_of(struct arguments *arguments, const char *name)
 
 static bool arguments_read(int argc, char **argv, struct arguments *arguments)
 {
-    *arguments = (struct arguments){.seed = 1, .seeds = 1, .options = {.time_ms = 12000}};
+    *arguments = (struct arguments){.seed = 1, .seeds = 1, .options = {.time_ms = DEFAULT_TIME_MS}};
     for (int i = 1; i < argc; i++) {
         uint64_t number = 0;
         if (strcmp(argv[i], "-v") == 0) {
@@ -117,12 +118,16 @@ static void run_once(const struct arguments *arguments, uint64_t seed, struct ou
     sim_destroy(sim);
 }
 
+static bool runs_twice(const struct arguments *arguments, uint64_t seed)
+{
+    return arguments->twice ||
+           (arguments->seeds >= FIGURES_SEEDS_MIN && seed - arguments->seed < TWICE_SEEDS);
+}
+
 static void run_seed(const struct arguments *arguments, uint64_t seed, struct outcome *outcome)
 {
     run_once(arguments, seed, outcome);
-    const bool twice = arguments->twice || (arguments->seeds >= FIGURES_SEEDS_MIN &&
-                                            seed - arguments->seed < TWICE_SEEDS);
-    if (!twice || outcome->failure[0] != 0) return;
+    if (!runs_twice(arguments, seed) || outcome->failure[0] != 0) return;
     const uint64_t trace = outcome->trace;
     run_once(arguments, seed, outcome);
     if (outcome->trace == trace) return;
@@ -136,6 +141,24 @@ static void add_counts(struct sim_counts *sum, const struct sim_counts *counts)
     uint64_t *to = (uint64_t *)sum;
     const uint64_t *from = (const uint64_t *)counts;
     for (size_t i = 0; i < sizeof *sum / sizeof *to; i++) to[i] += from[i];
+}
+
+/* Prints @seed with the options that repeat its run. */
+static void print_seed(const struct arguments *arguments, uint64_t seed)
+{
+    const struct sim_options *options = &arguments->options;
+    printf("%" PRIu64, seed);
+    if (options->time_ms != DEFAULT_TIME_MS) printf(" --time %" PRIu64, options->time_ms);
+    if (options->nodes > 0) printf(" --nodes %u", options->nodes);
+    if (options->clients > 0) printf(" --clients %u", options->clients);
+    if (options->members) printf(" --members");
+    if (options->shards) printf(" --shards");
+    if (options->types) printf(" --types");
+    if (options->jobs) printf(" --jobs");
+    if (options->large) printf(" --large");
+    if (options->leases) printf(" --leases");
+    if (options->mixed) printf(" --mixed");
+    if (runs_twice(arguments, seed)) printf(" --twice");
 }
 
 /* True when the seed passed. */
@@ -167,17 +190,11 @@ static bool try_seed(const struct arguments *arguments, uint64_t seed, struct ou
     }
     printf("seed %" PRIu64 " failed at %" PRIu64 " ms: %s\n", seed, outcome->now / SIM_MS,
            outcome->failure);
-    printf("  repeat it: sim --seed %" PRIu64 " --time %" PRIu64, seed, arguments->options.time_ms);
-    if (arguments->options.nodes > 0) printf(" --nodes %u", arguments->options.nodes);
-    if (arguments->options.clients > 0) printf(" --clients %u", arguments->options.clients);
-    if (arguments->options.members) printf(" --members");
-    if (arguments->options.shards) printf(" --shards");
-    if (arguments->options.types) printf(" --types");
-    if (arguments->options.jobs) printf(" --jobs");
-    if (arguments->options.large) printf(" --large");
-    if (arguments->options.leases) printf(" --leases");
-    if (arguments->options.mixed) printf(" --mixed");
-    printf(" -v\n");
+    printf("  repeat it: sim --seed ");
+    print_seed(arguments, seed);
+    printf(" -v\n  once it is fixed, add to tests/sim/seeds.txt: ");
+    print_seed(arguments, seed);
+    printf(" # what went wrong\n");
     return false;
 }
 
