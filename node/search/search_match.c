@@ -141,7 +141,6 @@ static uint64_t estimate_of(const struct search_match *match, uint32_t at)
 {
     const struct search_node *nodes = match->query->nodes;
     if (is_range(nodes[at].kind)) return estimate_range(match, &nodes[at]);
-    if (nodes[at].kind == SEARCH_STOP_WORDS) return 0;
     if (nodes[at].kind < SEARCH_AND) return ALL;
     const uint64_t right = match->steps[at - 1].estimate;
     const uint64_t left = match->steps[nodes[at - 1].first - 1].estimate;
@@ -377,8 +376,7 @@ static struct search_outcome test_leaf(struct search_match *match,
         return (struct search_outcome){
             .is_match = !search_has_value(match->eval, document, node->field)};
     if (node->kind == SEARCH_STOP_WORDS)
-        return (struct search_outcome){.is_match = node->is_negated &&
-                                                   has_stop_words(match, document, node)};
+        return (struct search_outcome){.is_match = has_stop_words(match, document, node)};
     if (node->kind > SEARCH_INFIX)
         return (struct search_outcome){.is_match = node->kind == SEARCH_ALL};
     const uint32_t count = count_places(match, document, at);

@@ -168,11 +168,7 @@ bool search_add_operator(struct search_parser *parser, enum search_node_kind kin
     const struct search_node *right = last_node(parser);
     struct search_node node = {.kind = kind, .first = right->first, .is_noise = right->is_noise};
 
-    if (kind == SEARCH_NOT) {
-        for (uint32_t at = node.first; at < count; at++)
-            node_at(parser, at)->is_negated = !node_at(parser, at)->is_negated;
-        document_charge(parser->context, (count - node.first) / 64);
-    } else if (kind != SEARCH_OPTIONAL) {
+    if (kind == SEARCH_AND || kind == SEARCH_OR) {
         const struct search_node *left = node_at(parser, right->first - 1);
         if (left->is_noise != right->is_noise) {
             drop_noise(parser, left->is_noise ? right->first - 1 : count - 1);

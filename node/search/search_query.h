@@ -22,8 +22,7 @@ enum search_node_kind {
     SEARCH_ALL,
     SEARCH_MISSING,
     SEARCH_RADIUS,
-    /* Text without any term. As in Redis it matches nothing, but its negation excludes the documents that have it. */
-    SEARCH_STOP_WORDS,
+    SEARCH_STOP_WORDS, /* A phrase without any term, and thus without postings. */
     /* Operators. */
     SEARCH_NOT,
     SEARCH_OPTIONAL,
@@ -42,9 +41,8 @@ struct search_node {
     const float *vector;
     double radius;
     bool yields_distance;
-    bool is_negated; /* It is below an odd number of SEARCH_NOT. */
-    bool
-        is_noise; /* Its subtree has only unquoted stop words, which the parser drops next to other operands. */
+    /* Its subtree has only unquoted stop words, which the parser drops next to other operands. */
+    bool is_noise;
 };
 
 struct search_query {

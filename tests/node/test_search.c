@@ -117,21 +117,19 @@ static void open_with_departments(void)
 TEST(search, a_stop_word_never_removes_a_condition)
 {
     static const char *const conditions[] = {
-        "\"IT\"",        "@t:\"IT\"", "@t:(\"IT\")", "@t:it",
-        "@t:(it)",       "@t:((it))", "@t:(it a)",   "@t:(it|a)",
-        "@t|u:it",       "$p",        "@t:$p",       "@t:($p)",
-        "@t:\"of the\"", "@t:\"!?\"", "-(-@t:it)",   "@t:(staff \"it\")"};
+        "\"IT\"",  "@t:\"IT\"", "@t:(\"IT\")", "@t:it",   "@t:(it)",     "@t:((it))",   "@t:(it|a)",
+        "@t|u:it", "$p",        "@t:$p",       "@t:($p)", "(-(-@t:it))", "staff \"it\""};
     open_with_departments();
     for (size_t i = 0; i < sizeof conditions / sizeof conditions[0]; i++) {
         for (int dialect = 1; dialect <= 2; dialect++) {
-            EXPECT_TEXT(ask("FT.SEARCH i '%s @n:[0 9]' NOCONTENT PARAMS 2 p IT DIALECT %d",
+            EXPECT_TEXT(ask("FT.SEARCH i '%s @n:[0 3]' NOCONTENT SORTBY n PARAMS 2 p IT DIALECT %d",
                             conditions[i], dialect),
-                        "0");
-            EXPECT_TEXT(ask("FT.SEARCH i '@n:[1 1] | %s' NOCONTENT PARAMS 2 p IT DIALECT %d",
-                            conditions[i], dialect),
-                        "1 k11");
+                        "2 k10 k12");
         }
     }
+    EXPECT_TEXT(find("@t:it | @n:[1 1]"), "4 k10 k11 k12 k14");
+    EXPECT_TEXT(find("@t:(it a) staff"), "0");
+    EXPECT_TEXT(find("@t:\"!?\" staff"), "0");
     EXPECT_TEXT(find("@t:(the support)"), "2 k12 k13");
     EXPECT_TEXT(find("(the a) (hr | -it) of"), "2 k11 k13");
     EXPECT_TEXT(find("-the"), "0");
