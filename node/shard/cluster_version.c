@@ -87,9 +87,22 @@ static uint8_t recorded_level(const struct shard *shard)
     return newest_level(shard, SUPPORTED_KEY);
 }
 
+/* True if a member has connected before this node's start, but not since. */
+static bool misses_member(const struct peers *peers)
+{
+    for (uint32_t i = 0; i < peers->count; i++) {
+        const struct peer *peer = &peers->list[i];
+        if (peer_exists(peer) && !peer->is_known && peer->identity.directory_id != 0) return true;
+    }
+    return false;
+}
+
 void cluster_version_become_leader(struct shard *shard)
 {
     shard->level_supported = recorded_level(shard);
+    /* A restored cluster is new too, but has keys. Its backup may have no record. */
+    if (shard->level_supported == 0 && !misses_member(shard->peers))
+        shard->level_supported = shard->peers->self_level;
     cluster_version_tick(shard);
 }
 

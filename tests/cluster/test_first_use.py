@@ -7,6 +7,7 @@ import harness
 from harness import wait_until
 from sharding import PATIENT, ShardedCluster
 from test_cross_shard import spread
+from test_upgrade import kvctl
 
 
 class FirstUse(unittest.TestCase):
@@ -29,6 +30,17 @@ class FirstUse(unittest.TestCase):
             self.expect_features(first)
             last.start().wait_serving(60)
             self.assertEqual(b"{}", last.call("JSON.GET", spread("j")[0], timeout=60))
+
+    def test_a_member_of_a_restored_cluster_has_never_started(self):
+        with harness.Cluster(1) as source, harness.Cluster(3, start=False, **PATIENT) as cluster:
+            backup = f"{source.directory}/backup"
+            source.leader().call("SET", "a", 1, timeout=60)
+            self.assertEqual(0, source.kvctl("backup", "save", backup, timeout=60).returncode)
+            for node in cluster.nodes[:2]:
+                kvctl(None, "backup", "restore", backup, "--data", node.data, "--name", node.name,
+                      "--cluster", node.options["cluster"])
+                node.start()
+            self.expect_features(cluster.nodes[0])
 
     def test_a_member_stays_down_after_a_restart_of_all_shards(self):
         with ShardedCluster(3, shards=3, split=[0], **PATIENT) as cluster:

@@ -219,6 +219,14 @@ static bool cluster_supports_users(struct eval *eval)
     return eval_requires_level(eval, WIRE_LEVEL_USERS, ACL_TOO_OLD_TEXT);
 }
 
+static bool cluster_supports_rules(struct eval *eval, const struct user *user)
+{
+    return !user_is_confined(user) ||
+           eval_requires_level(eval, WIRE_LEVEL_LARGE,
+                               "ERR database rules require that all members run a version that "
+                               "supports them: see kvctl status");
+}
+
 static void count_change(struct eval *eval)
 {
     users_count_change(eval->core->users, eval->shard);
@@ -239,10 +247,7 @@ static void leader_setuser(struct eval *eval)
         eval_ok(eval);
     } else if (!users_have_capacity(users, before, after)) {
         eval_error(eval, "TOOBIG a cluster must not exceed 4096 users or 3 MiB of rules in total");
-    } else if (user_is_confined(after) && !cluster_version_has(eval->shard, WIRE_LEVEL_LARGE)) {
-        eval_error(eval, "ERR database rules require that all members run a version that supports "
-                         "them: see kvctl status");
-    } else if (cluster_supports_users(eval)) {
+    } else if (cluster_supports_rules(eval, after) && cluster_supports_users(eval)) {
         users_propose(users, eval->shard, before, after);
         count_change(eval);
         eval_ok(eval);

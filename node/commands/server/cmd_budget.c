@@ -36,9 +36,7 @@ static void change(struct eval *eval, uint32_t scope, struct budget budget)
 {
     if (is_applied(eval, scope, budget)) {
         eval_ok(eval);
-    } else if (!cluster_version_has(eval->shard, WIRE_LEVEL_LARGE)) {
-        eval_error(eval, "ERR " TOO_OLD_TEXT);
-    } else {
+    } else if (eval_requires_level(eval, WIRE_LEVEL_LARGE, "ERR " TOO_OLD_TEXT)) {
         budget_store(eval, scope, budget);
         eviction_note_change(eval->shard);
         eval_ok(eval);
