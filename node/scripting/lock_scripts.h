@@ -8,7 +8,7 @@
 /* Such a script uses only its declared keys. */
 struct lock_script {
     /* As in those releases, a user who may run GET and this command on all its keys may run the script, even if it
-     * also calls PTTL or EXISTS. NULL: it only reads. */
+     * also calls PTTL or EXISTS. With PEXPIRE, it runs on a full disk too. NULL: it only reads. */
     const char *write;
     const char *text; /* It has the same effects and reply as the original. */
 };

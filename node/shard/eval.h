@@ -57,8 +57,9 @@ struct eval {
     uint8_t failure;              /* The worst enum eval_failure of it and its parts. */
     bool has_failed_write;        /* One of the parts that failed so is a write. */
     bool is_scripted;             /* A script has called it. */
-    bool is_outer, is_sliced;     /* See write_set.h; with the second, eval_find() may pause. */
-    struct write_set *write_set;  /* NULL: it uses the shared batches. */
+    bool keeps_lock; /* That script renews a lock, and is admitted on a full disk like a delete. */
+    bool is_outer, is_sliced;    /* See write_set.h; with the second, eval_find() may pause. */
+    struct write_set *write_set; /* NULL: it uses the shared batches. */
 };
 
 /* A command that is about to be evaluated: its reply goes to @session, and it sees what the leader does. */

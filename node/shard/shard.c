@@ -162,7 +162,8 @@ bool shard_admits(struct eval *eval)
     const uint32_t flags = eval->command->flags;
     if ((flags & CMD_WRITE) == 0) return true;
     const bool is_nospace = replica_nospace(eval->shard->replica);
-    const char *refusal = write_refusal(eval->shard, flags, is_nospace);
+    const char *refusal = write_refusal(
+        eval->shard, is_nospace && eval->keeps_lock ? flags | CMD_FREES : flags, is_nospace);
     if (refusal != NULL) return eval_error(eval, refusal);
     if (eval->database != 0 && !databases_have_level(eval)) return false;
     if (is_nospace) return true;

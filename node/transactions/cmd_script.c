@@ -100,19 +100,25 @@ static bool permits(const struct eval *eval, const char *name, struct slice key,
                .reason == DENIAL_NONE;
 }
 
-/* See lock_script.write. */
-static bool permits_lock_script(const struct eval *eval, const struct script_call *call)
+static bool permits_lock_script(const struct eval *eval, const struct lock_script *lock,
+                                const struct script_call *call)
 {
-    if (eval->session->is_unrestricted) return false;
-    const struct lock_script *lock = lock_scripts_find(call->sha);
-    if (lock == NULL) return false;
-
     uint64_t steps = 0;
     for (uint32_t i = 0; i < call->key_count; i++) {
         if (!permits(eval, "get", call->keys[i], &steps)) return false;
         if (lock->write != NULL && !permits(eval, lock->write, call->keys[i], &steps)) return false;
     }
     return call->key_count > 0;
+}
+
+/* A lock script runs wherever it did before release 0.5. See lock_script.write. */
+static void admit_lock_script(const struct eval *eval, struct eval_script *script)
+{
+    if (eval->session->is_unrestricted && !replica_nospace(eval->shard->replica)) return;
+    const struct lock_script *lock = lock_scripts_find(script->call.sha);
+    if (lock == NULL) return;
+    script->is_authorized = permits_lock_script(eval, lock, &script->call);
+    script->keeps_lock = lock->write != NULL && strcmp(lock->write, "pexpire") == 0;
 }
 
 void cmd_eval(struct eval *eval)
@@ -123,7 +129,7 @@ void cmd_eval(struct eval *eval)
     if (!cmd_script_text_fits(eval, script.text.size)) return;
     if (script.text.size == 0) script.text = slice_text("");
     sha1_text(script.text, sha);
-    script.is_authorized = permits_lock_script(eval, &script.call);
+    admit_lock_script(eval, &script);
     scripts_use(eval->core, sha);
     eval_script_run(eval, &script);
 }
@@ -135,7 +141,7 @@ void cmd_evalsha(struct eval *eval)
     if (eval_script_resume_job(eval)) return;
     const bool is_sha = read_sha(eval->args[1], sha);
     if (is_sha && !read_call(eval, &script.call)) return;
-    script.is_authorized = is_sha && permits_lock_script(eval, &script.call);
+    if (is_sha) admit_lock_script(eval, &script);
     if (is_sha && (eval_script_is_pending(eval, sha) || scripts_find(eval, sha).exists)) {
         scripts_use(eval->core, sha);
         eval_script_run(eval, &script);
@@ -150,6 +156,11 @@ void cmd_evalsha(struct eval *eval)
     }
 }
 
+static bool exists(struct eval *eval, const char *sha)
+{
+    return lock_scripts_find(sha) != NULL || scripts_find(eval, sha).exists;
+}
+
 /* False after an error reply, or if eval.overflows is set. */
 static bool load(struct eval *eval, const char *sha, struct slice text)
 {
@@ -159,10 +170,11 @@ static bool load(struct eval *eval, const char *sha, struct slice text)
     const char *rejection = replica_nospace(eval->shard->replica)
                                 ? shard_refusal(eval->shard, CMD_WRITE)
                                 : NULL;
-    if (rejection != NULL) return scripts_find(eval, sha).exists || eval_error(eval, rejection);
+    if (rejection != NULL) return exists(eval, sha) || eval_error(eval, rejection);
     /* Only shard 0 decides which scripts are loaded (node/global/global.h). */
     const enum scripts_queue queue = eval->shard->id == 0 ? SCRIPTS_LOADED : SCRIPTS_SEEN;
-    return scripts_add(eval, queue, sha, text) || eval_error(eval, SCRIPTS_FULL_TEXT);
+    return scripts_add(eval, queue, sha, text) || lock_scripts_find(sha) != NULL ||
+           eval_error(eval, SCRIPTS_FULL_TEXT);
 }
 
 void cmd_script_load(struct eval *eval)
@@ -178,8 +190,7 @@ void cmd_script_exists(struct eval *eval)
     char sha[SHA1_TEXT_SIZE + 1];
     resp_put_array(eval->out, eval->count - 2);
     for (uint32_t i = 2; i < eval->count; i++) {
-        resp_put_int(eval->out, read_sha(eval->args[i], sha) && (lock_scripts_find(sha) != NULL ||
-                                                                 scripts_find(eval, sha).exists));
+        resp_put_int(eval->out, read_sha(eval->args[i], sha) && exists(eval, sha));
     }
 }
 

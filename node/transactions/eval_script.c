@@ -203,6 +203,7 @@ static enum script_end execute(struct script_machine *machine, struct eval *eval
     const uint64_t begin = eval->out->size;
     CHECK(script_is_compiled(machine, script->call.sha, is_library(script), &flags));
     if (!admit(eval, run, is_library(script) ? script->flags : flags)) return SCRIPT_DONE;
+    run->keeps_lock = script->keeps_lock;
     run->is_authorized = script->is_authorized;
     struct script_host host = eval_script_host(run);
     host.keeps_heap = run->write_set != NULL;

@@ -24,6 +24,7 @@ struct eval_script {
     /* Only for the scripts of node/scripting/lock_scripts.h. */
     bool is_builtin;    /* The text is a substitute, and is not stored. */
     bool is_authorized; /* The user may access its declared keys with any of its commands. */
+    bool keeps_lock;    /* As in struct eval. */
 };
 
 /* The command's function calls this first. True if the script runs as a job, which calls that function again. */

@@ -209,6 +209,7 @@ static bool call(void *context, const struct slice *args, uint32_t count, int pr
     struct eval part = eval_part(run->whole, command, args, count, &run->reply);
     part.protocol = protocol;
     part.is_scripted = true;
+    part.keeps_lock = run->keeps_lock;
     if (may_call(run, &part, &steps)) {
         if ((command->flags & CMD_LOCAL) == 0) {
             run_on_keys(run, &part);

@@ -15,9 +15,9 @@ struct eval_script_run {
     struct write_set *write_set; /* NULL: the script runs inline. */
     bool is_unsliced;            /* The script has the work budget of a transaction. */
     bool is_read_only;
-    bool is_authorized; /* As in struct eval_script. */
-    uint64_t units;     /* Work so far, excluding that of tasks. */
-    uint64_t steps;     /* Steps spent matching published messages against patterns. */
+    bool is_authorized, keeps_lock; /* As in struct eval_script. */
+    uint64_t units;                 /* Work so far, excluding that of tasks. */
+    uint64_t steps;                 /* Steps spent matching published messages against patterns. */
     /* State when the clock was last compared with the units; 0: not in this event loop iteration. */
     uint64_t timed_turn, timed_ns, timed_busy_ns, timed_units;
     struct buf reply; /* Reply of the last call. */

@@ -64,6 +64,7 @@ class OneNode(unittest.TestCase):
                 Cluster(1, data_root=[mount.path], **SMALL) as cluster:
             node = cluster.nodes[0]
             data.fill(node, "early", 300, 4000)
+            node.call("SET", "lock", "me")
             mount.balloon(3 << 20)
             written = write_until_refused(node)
             mount.balloon(0)
@@ -78,6 +79,11 @@ class OneNode(unittest.TestCase):
                               1, data.key("early", 0), work)
             with self.assertRaisesRegex(ReplyError, "NOSPACE"):
                 node.call("SCRIPT", "LOAD", "return 1")
+            # The holder of a lock can renew and release it.
+            for command, *arguments in ("pexpire", 900000), ("del",):
+                call = f'redis.call("{command}", KEYS[1]{", ARGV[2]" * len(arguments)})'
+                script = f'if redis.call("get", KEYS[1]) == ARGV[1] then return {call} else return 0 end'
+                self.assertEqual(1, node.call("EVALSHA", node.call("SCRIPT", "LOAD", script), 1, "lock", "me", *arguments))
             # Deletes go on, so that space can be made.
             self.assertEqual(1, node.call("EVAL", "return redis.call('del', KEYS[1])", 1, data.key("early", 0)))
             for number in range(1, 20):
