@@ -204,12 +204,32 @@ static bool push(struct state *state, enum search_node_kind kind)
     return true;
 }
 
+/* Within a field's condition, an excluded stop word must stay, as in @f:(a -the) and -@f:(a | the). */
+static void keep_exclusions(const struct state *state)
+{
+    const struct pending *top = top_of(state);
+    const struct search_parser *parser = state->parser;
+    if (top->kind != SEARCH_NOT && top->kind != SEARCH_OR) return;
+
+    bool is_negated = false;
+    bool is_in_condition = false;
+    for (const struct pending *at = (const void *)state->stack->data; at <= top; at++) {
+        is_negated |= at->kind == SEARCH_NOT;
+        is_in_condition |= at->is_condition;
+    }
+    if (!is_negated || !is_in_condition) return;
+
+    last_node(parser)->is_noise = false;
+    if (top->kind == SEARCH_OR) node_at(parser, last_node(parser)->first - 1)->is_noise = false;
+}
+
 /* Applies the operators of the current group that bind at least as tightly as @kind. */
 static bool reduce(struct state *state, enum search_node_kind kind)
 {
     if (state->parser->options->dialect == 1) kind = SEARCH_OR;
     for (const struct pending *top = top_of(state);
          top != NULL && top->kind != GROUP && top->kind <= kind; top = top_of(state)) {
+        keep_exclusions(state);
         if (!search_add_operator(state->parser, top->kind)) return false;
         state->stack->size -= sizeof *top;
     }

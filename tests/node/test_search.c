@@ -143,6 +143,9 @@ TEST(search, a_negated_stop_word_excludes_its_documents)
     EXPECT_TEXT(find("@n:[0 2] -@t:(a | it)"), "1 k11");
     EXPECT_TEXT(find("state -\"of the\""), "1 k15");
     EXPECT_TEXT(find("state -\"the of\""), "2 k14 k15");
+    EXPECT_TEXT(find("-@t:(it | hr)"), "1 k15");
+    EXPECT_TEXT(find("@t:(-(hr | it))"), "1 k15");
+    EXPECT_TEXT(find("@t:(support -it)"), "1 k13");
     EXPECT_TEXT(find("state -@u:it"), "2 k14 k15");
     fixture_close(&node);
 }
