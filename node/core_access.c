@@ -75,8 +75,9 @@ void core_access_turn(struct core *core)
         return;
     users->looked_index = applied;
     if (!list_empty(&core->flushes->confirmed)) flushes_report(core);
+    /* Most clusters without users have fewer bytes of reserved values than the version of the users takes. */
     if (users->version == 0 && users->saved == 0 &&
-        keydir_reserved(store_keys(core->shard->store)).count == 0)
+        keydir_reserved(store_keys(core->shard->store)).size < sizeof users->version)
         return;
     reload_users(core);
 }

@@ -84,9 +84,11 @@ static COLD void create(struct shard *shard)
 NOINLINE void ownership_refresh(struct shard *shard)
 {
     const struct keydir *keys = store_keys(shard->store);
-    const struct keydir_entry *marker = keydir_reserved(keys).count > 0
-                                            ? keydir_find(keys, ownership_marker_key())
-                                            : NULL;
+    /* This runs for every entry. Many clusters have only one reserved key, which unlike the marker has a value. */
+    const struct keydir_reserved reserved = keydir_reserved(keys);
+    const bool may_have_marker = reserved.count > (reserved.size > 0 ? 1 : 0);
+    const struct keydir_entry *marker = may_have_marker ? keydir_find(keys, ownership_marker_key())
+                                                        : NULL;
     const uint64_t revision = marker != NULL ? marker->revision : 0;
     shard->ownership_index = store_applied_index(shard->store);
     if (marker != NULL || shard->id != 0) shard->is_sharded = true;
