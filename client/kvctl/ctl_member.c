@@ -563,7 +563,10 @@ enum ctl_exit ctl_member_promote_standby(struct ctl *ctl, const char *name)
     static struct members members;
     if (fetch_members(ctl, ctl->timeout_ms, &members) != KV_OK) return CTL_DONE;
     const struct member *member = find_name(&members, name);
-    if (member == NULL || !member->is_connected || !is_standby(member)) return CTL_DONE;
+    if (member == NULL || !is_standby(member)) return CTL_DONE;
+    if (!member->is_connected)
+        return ctl_complain(ctl, CTL_REFUSED, "failed",
+                            "%s is unreachable: start it, and try again", name);
     return promote_member(ctl, &(struct ctl_args){.words = {kv_text(name)}, .count = 1}, true);
 }
 

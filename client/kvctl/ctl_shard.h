@@ -59,7 +59,7 @@ enum ctl_exit ctl_autopilot_resume(struct ctl *ctl, const struct ctl_args *args)
 
 /* ctl_member.c: as `member remove`, but prints only progress and errors. */
 enum ctl_exit ctl_member_remove_quietly(struct ctl *ctl, const char *name);
-/* Promotes @name and waits for its vote, if it is listed as a reachable standby. Prints only errors. */
+/* Promotes @name and waits for its vote, if it is listed as a standby. Prints only errors. */
 enum ctl_exit ctl_member_promote_standby(struct ctl *ctl, const char *name);
 /* ctl_member.c: splits "REFUSED busy node3 is being removed" into its code and its text. Returns NULL for any other
  * message. */

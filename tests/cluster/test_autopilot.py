@@ -62,6 +62,7 @@ class Autopilot(unittest.TestCase):
                 cluster.wait_replicas(shard, *others)
             roles = {victim.name: "learner", **dict.fromkeys(others, "voter")}
             wait_until("only the dead node is a standby", lambda: self.roles(cluster) == roles, 90)
+            self.assertIn("is unreachable", self.kvctl(cluster, "leader", "transfer", victim.name, code=1))
             wait_until("doctor sees the repair", lambda: "fault tolerance over all shards: 1 node\n" in cluster.kvctl("doctor").stdout, 60)
             self.assertRegex(self.kvctl(cluster, "autopilot", "status"),
                              rf"move a replica of shard \d from {victim.name} to node\d, because {victim.name} is dead")
