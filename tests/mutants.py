@@ -28,6 +28,13 @@ MUTANTS = [
     *mutants_expiry.MUTANTS,
     *mutants_access.MUTANTS,
     (
+        "search: a job keeps its database across a SWAPDB in flight",
+        "node/search/search.c",
+        "if (eval->database != databases_stored(eval->shard, eval->selected)) job_abort(eval->job);",
+        "",
+        ["test_search swap_in_flight"],
+    ),
+    (
         "version: the first use of a feature needs every member",
         "node/shard/cluster_version.c",
         "assumed = higher_of(shard->level_supported, shard->level);",

@@ -3,6 +3,7 @@
 #include <math.h>
 
 #include "node/session/user.h"
+#include "node/shard/databases.h"
 #include "node/shard/ownership_filter.h"
 #include "node/shard/shard.h"
 #include "node/shard/task_run.h"
@@ -112,6 +113,8 @@ static void lock_database(struct eval *eval)
             job_pause(eval->job, true);
         }
         job_await_applied(eval->job);
+        /* A SWAPDB that was in flight when the job began is no conflict, but the index now covers other keys. */
+        if (eval->database != databases_stored(eval->shard, eval->selected)) job_abort(eval->job);
         job_observe_all(eval->job, eval->database);
         job_exit_if_aborted(eval->job);
     }

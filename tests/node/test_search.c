@@ -513,6 +513,28 @@ TEST(search, a_long_search_runs_in_slices_and_sees_one_state)
     fixture_close(&node);
 }
 
+/* The search waits for one write, restarts as a job and waits for another. The job begins with the swap in flight. */
+TEST(search, a_swap_in_flight_does_not_mix_two_databases)
+{
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE i SCHEMA t TEXT n NUMERIC");
+    ask("HSET k:0 t all n 0 g other");
+    ask("SWAPDB 0 1");
+    add_many(400);
+    EXPECT_TEXT(ask("FT.SEARCH i all LIMIT 0 0"), "400");
+    node.config.slice_units = 100;
+
+    node.disk.latency_min = node.disk.latency_max = 20;
+    send_as(1, "SET earlier 1");
+    send_as(2, "FT.SEARCH i all SORTBY n LIMIT 0 1 RETURN 1 g");
+    send_as(3, "SET later 1");
+    EXPECT_TEXT(reply_of(1), "OK");
+    fixture_run(&node, 10);
+    send_as(1, "SWAPDB 0 1");
+    EXPECT_TEXT(reply_of(2), "1 k:0 g other");
+    fixture_close(&node);
+}
+
 TEST(search, a_search_that_times_out_releases_the_writers)
 {
     fixture_open_sized(&node, MIB);
