@@ -129,14 +129,16 @@ static void update_owned(const struct mixed *mixed, uint32_t group, uint32_t dat
     if (monitor->versions[group][database] == state->version + 1) return;
     monitor->versions[group][database] = state->version + 1;
 
-    const bool ends_merge = monitor->is_split[group][database] && ownership_state_is_whole(state);
+    /* The start of a split and the end of a merge change the revisions of all keys. */
+    const bool moves_all = state->slot_count == SLOT_COUNT &&
+                           state->record.is_split != monitor->is_split[group][database];
     monitor->is_split[group][database] = state->record.is_split;
 
     for (uint32_t name = 0; name < MIXED_NAMES; name++) {
         const uint32_t key = database * MIXED_NAMES + name;
         const bool owns = ownership_has_key(&state->record,
                                             slice_text(mixed->generator.names[name]));
-        if (ends_merge) monitor->moved_ms[key] = mixed_now_ms(mixed);
+        if (moves_all) monitor->moved_ms[key] = mixed_now_ms(mixed);
         if (owns == ((monitor->owned[group] >> key & 1) != 0)) continue;
         monitor->owned[group] ^= UINT64_C(1) << key;
         monitor->moved_ms[key] = mixed_now_ms(mixed);

@@ -131,6 +131,21 @@ static bool uses_cluster_port(const struct mixed_anomaly *anomaly)
     return anomaly->op->uses_cluster_port;
 }
 
+/* The restart locks the database, and therefore waits for the script of mixed_stall.c. */
+static bool restarts_behind_endless_script(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed_op *op = anomaly->op;
+    const struct mixed_event *events = (const struct mixed_event *)anomaly->mixed->events.data;
+    if (!anomaly->mixed->is_stalled || op->wrapper != MIXED_SCRIPT) return false;
+
+    for (uint64_t at = op->sent_position; at < mixed_position(anomaly->mixed); at++) {
+        const bool expires = events[at].kind == MIXED_EXPIRY ||
+                             events[at].kind == MIXED_FIELD_EXPIRY;
+        if (expires && (op->keys >> events[at].key & 1) != 0) return true;
+    }
+    return false;
+}
+
 /* A write to one of its keys has committed during the last wait. */
 static bool is_queue_moving(const struct mixed_anomaly *anomaly)
 {
