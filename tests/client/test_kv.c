@@ -128,7 +128,8 @@ TEST(kv, a_timeout_of_the_next_call_is_that_of_no_other)
     struct kv_cluster cluster;
     fake_start(&fake);
     struct kv *kv = connect_to(fake.address, 600);
-    for (int i = 0; i < 3; i++) fake_step(&fake, FAKE_SILENT, NULL);
+    /* The client may retry an unanswered read within its timeout, so the number of requests varies. */
+    for (int i = 0; i < FAKE_STEPS_MAX; i++) fake_step(&fake, FAKE_SILENT, NULL);
     int64_t begun = now_ms();
     kv_next_timeout(kv, 50);
     EXPECT_EQ(get(kv, "k", &value), KV_ERR_TIMEOUT);
