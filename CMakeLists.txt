@@ -46,12 +46,12 @@ endif()
 file(GLOB storage_sources CONFIGURE_DEPENDS storage/base/*.c storage/format/*.c storage/index/*.c storage/*.c)
 file(GLOB raft_sources CONFIGURE_DEPENDS raft/*.c)
 file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS node/*.c)
-list(FILTER core_sources EXCLUDE REGEX "/node/host/[^/]+$")
-file(GLOB host_sources CONFIGURE_DEPENDS node/host/*.c)
+list(FILTER core_sources EXCLUDE REGEX "/node/(resp|server/host)/[^/]+$")
+file(GLOB host_sources CONFIGURE_DEPENDS node/server/host/*.c)
 file(GLOB_RECURSE ctl_sources CONFIGURE_DEPENDS client/kvctl/*.c)
 # What the server shares with the client library: the protocol and the key slots.
-file(GLOB protocol_sources CONFIGURE_DEPENDS client/resp/*.c)
-list(REMOVE_ITEM host_sources ${PROJECT_SOURCE_DIR}/node/host/main.c)
+file(GLOB protocol_sources CONFIGURE_DEPENDS node/resp/*.c)
+list(REMOVE_ITEM host_sources ${PROJECT_SOURCE_DIR}/node/server/host/main.c)
 
 # The page at / is part of the program.
 file(GLOB page_files CONFIGURE_DEPENDS node/monitoring/page/*.html node/monitoring/page/*.css node/monitoring/page/*.js
@@ -98,8 +98,8 @@ endif()
 
 # ---- programs ------------------------------------------------------------------------------------------
 
-if(EXISTS ${PROJECT_SOURCE_DIR}/node/host/main.c)
-  add_executable(kvnode node/host/main.c)
+if(EXISTS ${PROJECT_SOURCE_DIR}/node/server/host/main.c)
+  add_executable(kvnode node/server/host/main.c)
   target_link_libraries(kvnode PRIVATE kv_host)
   # Names instead of addresses in the stack that a failed CHECK prints.
   target_link_options(kvnode PRIVATE -rdynamic)
@@ -122,7 +122,7 @@ if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/kvbench.c)
   # Without libnghttp2 it measures Redis servers only.
   pkg_check_modules(NGHTTP2 QUIET IMPORTED_TARGET libnghttp2)
   file(GLOB bench_sources CONFIGURE_DEPENDS tests/bench/bench_*.c)
-  add_library(kv_bench STATIC ${bench_sources} client/resp/resp_read.c client/resp/slot.c)
+  add_library(kv_bench STATIC ${bench_sources} node/resp/resp_read.c node/resp/slot.c)
   target_link_libraries(kv_bench PUBLIC kv_flags PkgConfig::SSL Threads::Threads m)
   if(NGHTTP2_FOUND)
     target_compile_definitions(kv_bench PRIVATE KV_NGHTTP2)

@@ -6,7 +6,7 @@
 #include <sys/socket.h>
 
 #include "client/kv.h"
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 
 #define KV_ADDRESS_SIZE 264u /* "host:port" and its zero byte */
 #define KV_MESSAGE_SIZE 512u

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "client/resp/slot.h"
+#include "node/resp/slot.h"
 
 #define PROGRESS_DEFAULT_MS 2000
 #define SILENCE_ROUNDS 3 /* so many missing progress marks: the node is gone */

@@ -4,7 +4,7 @@
 #include <strings.h>
 
 #include "client/kv_engine_inner.h"
-#include "client/resp/slot.h"
+#include "node/resp/slot.h"
 
 #define RETRY_MS 5000
 #define WORDS_MAX 9u /* KV.ONCE and its two arguments, then the command up to its first key. */

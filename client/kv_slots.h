@@ -6,7 +6,7 @@
 #define KV_CLIENT_KV_SLOTS_H
 
 #include "client/kv_engine.h"
-#include "client/resp/slot.h"
+#include "node/resp/slot.h"
 
 #define KV_SLOTS_LEADERS_MAX 16u
 #define KV_SLOTS_NO_LEADER 0xFFu

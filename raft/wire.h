@@ -27,13 +27,14 @@
 enum wire_level {
     WIRE_LEVEL_CLOCK =
         1, /* CLOCK, and keys that expire by the wall clock (storage/format/moment.h) */
-    WIRE_LEVEL_MEMBERS = 2, /* REACH, and members that come and go (node/cluster/member_check.h) */
-    WIRE_LEVEL_USERS = 3,   /* FORWARD_LOGIN, and users in the log (node/users/users.h) */
+    WIRE_LEVEL_MEMBERS =
+        2, /* REACH, and members that come and go (node/replication/membership/member_check.h) */
+    WIRE_LEVEL_USERS = 3, /* FORWARD_LOGIN, and users in the log (node/server/acl/users.h) */
     WIRE_LEVEL_TYPES =
         4, /* collections and databases (storage/format/space.h); frames from 91 on */
     WIRE_LEVEL_LARGE =
         5, /* large transactions (storage/prewrite.h), eviction; frames from 100 on */
-    WIRE_LEVEL_RULES = 6, /* placement rules (client/resp/slot_rules.h) */
+    WIRE_LEVEL_RULES = 6, /* placement rules (node/resp/slot_rules.h) */
     WIRE_LEVEL_JSON = 7,  /* JSON keys (storage/format/space.h), search indexes */
 };
 #define WIRE_LEVEL WIRE_LEVEL_JSON /* our own */
@@ -64,27 +65,27 @@ enum wire_type {
     WIRE_SNAPSHOT_WANT = 48,
     WIRE_SNAPSHOT_CHUNK = 49,
     WIRE_SNAPSHOT_NONE = 50,
-    /* Commands forwarded to the leader, see node/cluster/forward.h. */
+    /* Commands forwarded to the leader, see node/replication/forwarding/forward.h. */
     WIRE_FORWARD = 64,
     WIRE_FORWARD_REPLY = 65,
     WIRE_FORWARD_CLOSE = 66,
     WIRE_FORWARD_CREDIT = 67,
     WIRE_FORWARD_LOGIN = 90,
-    /* Comparing and repairing, see node/cluster/audit.h and node/cluster/repair_values.h. */
+    /* Comparing and repairing, see node/replication/repair/audit.h and node/replication/repair/repair_values.h. */
     WIRE_CHECK_ASK = 68,
     WIRE_CHECK_TELL = 69,
     WIRE_VALUE_WANT = 70,
     WIRE_VALUE_GIVE = 71,
     WIRE_RECORDS_WANT = 72,
     WIRE_RECORDS_GIVE = 73,
-    /* A message to subscribers, see node/clients/pubsub_peer.h. */
+    /* A message to subscribers, see node/pubsub/pubsub_peer.h. */
     WIRE_PUBLISH = 80,
-    /* What a linearizable read must have applied, see node/cluster/readindex.h. */
+    /* What a linearizable read must have applied, see node/replication/readindex.h. */
     WIRE_READ_ASK = 84,
     WIRE_READ_TELL = 85,
-    /* Whom the sender is connected to, see node/cluster/reach.h. */
+    /* Whom the sender is connected to, see node/replication/reach.h. */
     WIRE_REACH = 89,
-    /* Round trips, see node/cluster/ping.h. */
+    /* Round trips, see node/replication/ping.h. */
     WIRE_PING = 91,
     WIRE_PONG = 92,
     /* What a node says of itself, and the last hour, see node/monitoring/vitals.h. */
@@ -94,13 +95,13 @@ enum wire_type {
     WIRE_MONITOR_WANT = 95,
     WIRE_MONITOR_LINES = 96,
     WIRE_SLOW = 97,
-    /* Pub/sub from WIRE_LEVEL_LARGE on, see node/clients/pubsub_peer.h. */
+    /* Pub/sub from WIRE_LEVEL_LARGE on, see node/pubsub/pubsub_peer.h. */
     WIRE_MESSAGE = 100,
     WIRE_SUBSCRIPTIONS = 101,
     WIRE_PUBSUB_ACK = 102,
-    /* Key accesses, for eviction, see node/shard/touches.h. */
+    /* Key accesses, for eviction, see node/engine/touches.h. */
     WIRE_TOUCHES = 104,
-    /* A message between shards, see node/bus/bus.h. */
+    /* A message between shards, see node/sharding/bus/bus.h. */
     WIRE_BUS = 105,
     /* A piece of a frame that is too big to travel whole, see fragment.h. */
     WIRE_FRAGMENT = 76,

@@ -1,8 +1,8 @@
 /* damage.h - what is known to be wrong with the files of a replica.
  *
  * Two things that have the word in common. A *fault* is why a start cannot go on: which part of the state is
- * lost decides whether the replica may be rebuilt from the others (node/cluster/loss.h). A *spot* is a range of a
- * sealed file that cannot be read or verified, while the log and the index are whole: the replica goes on and the
+ * lost decides whether the replica may be rebuilt from the others (node/replication/repair/loss.h). A *spot* is a range
+ * of a sealed file that cannot be read or verified, while the log and the index are whole: the replica goes on and the
  * file is repaired. Spots are found at a start, by the scrub, and by reads of values; they live in memory and
  * are found again after a restart. */
 #ifndef KV_STORAGE_DAMAGE_H

@@ -1,6 +1,6 @@
 /* disk.h - the one interface through which the core touches files.
  *
- * A node binds it to the operating system (node/host/host_disk.c), the simulator to virtual disks
+ * A node binds it to the operating system (node/server/host/host_disk.c), the simulator to virtual disks
  * (tests/sim/sim_disk.c). Names are relative to the data directory and use '/'.
  *
  * Calls that return an enum err are synchronous: they are used at start-up, for the rare ballot, and

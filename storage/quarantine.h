@@ -2,7 +2,7 @@
  *
  * The file is written, durably, before anything else is done about the loss, and removed when the replica is whole
  * again. As long as it is there the replica neither votes nor stands for election nor serves (raft/guard.h);
- * whatever happens meanwhile, a start finds the file and resumes from there (node/cluster/loss.h).
+ * whatever happens meanwhile, a start finds the file and resumes from there (node/replication/repair/loss.h).
  *
  *    0  u64 magic              8  u32 format version (1)     12  u32 size of everything
  *   16  u64 cluster id        24  u64 node id                32  u64 incarnation: of the start that noticed the loss

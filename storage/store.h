@@ -31,7 +31,7 @@ struct store_config {
     struct disk *disk;  /* keeps, until store_close */
     const char *folder; /* "shard-0000"; keeps */
     uint16_t shard;
-    uint64_t cluster_id; /* in all files: the storage id of node/setup/identity.h */
+    uint64_t cluster_id; /* in all files: the storage id of node/replication/bootstrap/identity.h */
     uint64_t node_id;
     uint64_t hash_seed;       /* of the keydir; the same on all nodes of a cluster */
     uint64_t random_seed;     /* for the ids of new files */
@@ -188,7 +188,7 @@ void store_note_entry(struct store *store, uint64_t index);
 const struct damage *store_damage(const struct store *store);
 /* Is a sealed file damaged beyond repair: neither it nor its hint says what was in it? A restart would be refused. */
 bool store_lost(struct store *store, struct damage_fault *fault);
-/* Values that have to come from others, for node/cluster/repair_values.h. */
+/* Values that have to come from others, for node/replication/repair/repair_values.h. */
 struct value_repair *store_value_repair(struct store *store);
 /* The state hash after entry @index; false when that is not remembered or not reached. */
 bool store_hash_at(const struct store *store, uint64_t index, uint64_t *hash);

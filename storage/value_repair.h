@@ -3,7 +3,7 @@
  * Compaction meets effects that it can neither read nor verify although they are in force. Changes other than puts, and
  * small values, it makes anew from the hint and the keydir; for the rest it asks here, by key and revision: what
  * every replica that has applied the same entries holds in the same bytes.
- * node/cluster/repair_values.h asks the others. */
+ * node/replication/repair/repair_values.h asks the others. */
 #ifndef KV_STORAGE_VALUE_REPAIR_H
 #define KV_STORAGE_VALUE_REPAIR_H
 
@@ -26,7 +26,7 @@ struct value_want {
     enum value_repair_state state;
     struct buf stored; /* as in the put */
     bool is_packed;
-    uint64_t asked_ms;   /* by whoever asks: see node/cluster/repair_values.h */
+    uint64_t asked_ms;   /* by whoever asks: see node/replication/repair/repair_values.h */
     uint32_t asked_last; /* place of the peer that was asked */
     uint32_t none_mask;  /* peers that do not have it */
 };

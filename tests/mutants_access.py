@@ -31,7 +31,7 @@ MUTANTS = [
     ),
     (
         "acl, mixed: a participant runs as an unrestricted user",
-        "node/transactions/participant.c",
+        "node/transactions/twopc/participant.c",
         "    participant->session->user = participant->user->user;\n",
         "",
         SEEDS,

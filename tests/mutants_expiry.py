@@ -12,7 +12,7 @@ IS_SWEEPING = "(shard->expiry.sweep_ms == shard->core->now_ms + shard->config->s
 MUTANTS = [
     (
         "expiry, intents: a scan deletes a locked key",
-        "node/shard/eval_expiry.c",
+        "node/engine/eval_expiry.c",
         "    if (deletes) {\n",
         """    if (deletes && (eval->command->flags & CMD_SCANS) != 0) {
         batches_add(&shard->batches, &effect);
@@ -22,7 +22,7 @@ MUTANTS = [
     ),
     (
         "expiry, intents: a read deletes a key whose wide lock is in flight",
-        "node/shard/lock_intents.c",
+        "node/engine/locks/lock_intents.c",
         IN_FLIGHT,
         IN_FLIGHT + f"""        if (!{IS_SWEEPING} &&
             moment_passed(shard->now, view_find(shard, space_of_keys(database), key, false).expiry_ms))
@@ -32,7 +32,7 @@ MUTANTS = [
     ),
     (
         "expiry, intents: active expiry deletes a key whose wide lock is in flight",
-        "node/shard/expiry.c",
+        "node/engine/expiry.c",
         SWEEP,
         """        const uint64_t locks_size = shard->intents.wide_in_flight.size;
         shard->intents.wide_in_flight.size = 0;

@@ -24,41 +24,73 @@ COMMENT_COLUMNS_MAX = 120
 
 # These look up the names of requests that a node has generated or already dispatched.
 TRUSTED_LOOKUPS = ("node/commands/command.c", "node/commands/command.h", "node/commands/call.c", "node/commands/audited.c",
-                   "node/core_dispatch.c", "node/global/global_change.c", "node/router/router_queue.c",
-                   "node/transactions/operation_run.c", "node/transactions/participant.c")
+                   "node/server/core_dispatch.c", "node/sharding/global/global_change.c", "node/sharding/router/router_queue.c",
+                   "node/transactions/twopc/operation_run.c", "node/transactions/twopc/participant.c")
 # These look up the subcommands of a command, and its origin for the manual.
 NAME_COMPARERS = ("node/commands/subcommand.c", "node/commands/manual.c")
 
 CODE = ("storage", "raft", "node", "client", "tests")
 PRODUCT = ("storage", "raft", "node", "client")
 
-# The directories of the server, from the lowest layer up. Each is a layer of its own, and may include only itself and the
-# ones before it, so no directories can form a cycle.
-ROOMS = ("storage/base", "storage/format", "storage/index", "storage", "raft", "node/setup", "node/lua", "node/util",
-         "node/json", "node/batch", "node/session", "node/shard", "node/eviction", "node/gc", "node/runtime",
-         "node/types", "node/users", "node/search", "node/bus", "node/cluster", "node/clients", "node/monitoring",
-         "node/commands", "node/scripting", "node/monitoring/metrics", "node/commands/data", "node/twopc",
-         "node/transactions", "node/migration",
-         "node/global", "node/router", "node/control", "node/commands/server", "node", "node/host")
+# The layers of the server, from the lowest up. Each is one directory, or several whose modules call each other. Code may use
+# only its own layer and the ones before it.
+LAYERS = (
+    "storage/base",
+    "storage/format",
+    "storage/index",
+    "storage",
+    "raft",
+    "node/resp",
+    "node/server/config",
+    "node/replication/bootstrap node/sharding/map",
+    "node/scripting/lua",
+    "node/server/util",
+    "node/types/json",
+    "node/engine/batch",
+    "node/server/session",
+    "node/engine node/engine/jobs node/engine/locks node/engine/memory node/engine/slots",
+    "node/engine/eviction",
+    "node/engine/gc",
+    "node/engine/run",
+    "node/types",
+    "node/server/acl",
+    "node/search",
+    "node/sharding/bus",
+    "node/replication node/replication/forwarding node/replication/membership node/replication/repair",
+    "node/pubsub node/pubsub/feeds node/pubsub/tracking node/engine/ranges node/server/discovery",
+    "node/monitoring",
+    "node/commands node/transactions/multi",
+    "node/scripting/cache",
+    "node/monitoring/metrics",
+    "node/commands/data",
+    "node/transactions/twopc/protocol",
+    "node/transactions node/transactions/planner node/transactions/twopc node/scripting",
+    "node/sharding/migration",
+    "node/sharding/global",
+    "node/sharding/router",
+    "node/sharding/control",
+    "node/commands/server",
+    "node/server",
+    "node/server/host",
+)
+LAYER_OF = {room: number for number, layer in enumerate(LAYERS, 1) for room in layer.split()}
+ROOMS = tuple(LAYER_OF)
 # The same for kvctl.
 KVCTL = ("client/kvctl", "client/kvctl/backup", "client/kvctl/copy", "client/kvctl/undo")
 # Who else may include whom; a folder always sees itself.
 MAY_INCLUDE = {
-    **{room: ROOMS[:at + 1] for at, room in enumerate(ROOMS)},
-    "client/resp": ("client/resp",),
-    "client": ("client", "client/resp"),
+    **{room: tuple(other for other in ROOMS if LAYER_OF[other] <= LAYER_OF[room]) for room in ROOMS},
+    "node/resp": ("node/resp",),
+    "client": ("client", "node/resp"),
     # kvctl works on the files of stopped nodes, too.
-    **{name: (*KVCTL[:at + 1], "client", "client/resp", *ROOMS[:-1]) for at, name in enumerate(KVCTL)},
-    "tests": (*ROOMS, "client", "client/resp", *KVCTL, "tests"),
+    **{name: (*KVCTL[:at + 1], "client", *ROOMS[:-1]) for at, name in enumerate(KVCTL)},
+    "tests": (*ROOMS, "client", *KVCTL, "tests"),
 }
-# Single headers that cross the lines above. The server and its clients share the protocol, and the bytes that it is
-# made of.
-PROTOCOL = ("client/resp/resp.h", "client/resp/slot.h", "client/resp/slot_rules.h")
+# Single headers that cross the lines above. The server and its clients share the bytes that the protocol is made of.
 BASE = tuple(f"storage/base/{name}.h" for name in ("bytes", "err", "input", "limits"))
 ALSO_ALLOWED = {
-    **{room: PROTOCOL for room in ROOMS if room.startswith("node")},
-    "node/host": (*PROTOCOL, "client/kv.h"),  # A node that joins is a client of the cluster first.
-    "client/resp": (*BASE, "storage/base/check.h", "storage/base/mem.h"),
+    "node/server/host": ("client/kv.h",),  # A node that joins is a client of the cluster first.
+    "node/resp": (*BASE, "storage/base/check.h", "storage/base/mem.h"),
     "client": BASE,
 }
 
@@ -69,6 +101,7 @@ BANNED = ("time clock_gettime gettimeofday rand random srand getenv setenv "
 BANNED_EXCEPTIONS = {
     "storage/base/mem.c": {"malloc", "calloc", "realloc", "free"},
     "storage/base/check.c": {"printf", "fprintf"},
+    "node/resp/resp_read.c": {"realloc", "free"},  # It is part of libkvclient, which must survive a failed allocation.
 }
 
 # The asynchronous client runs on the loop of its program.
@@ -80,7 +113,7 @@ PREFIXES = {
     "storage/base/hash": ("hash",),
     "storage/base/check": ("check_", "fatal"),
     "client/kvctl/kvctl": ("main", "ctl_"),
-    "node/host/main": ("main",),
+    "node/server/host/main": ("main",),
     "client/examples/config": ("main",),
     "client/examples/counter": ("main",),
     "client/examples/loop": ("main",),
@@ -205,8 +238,9 @@ class Tidy:
 
     def check_code(self, path, text):
         code = without_comments(text)
-        if self.folder(path) in ROOMS and os.path.dirname(path) not in ROOMS:
-            self.problem(path, 1, "order", "give this directory a layer in ROOMS")
+        if path.startswith(("storage/", "raft/", "node/")) and os.path.dirname(path) not in ROOMS:
+            self.problem(path, 1, "order", "give this directory a layer in LAYERS")
+            return
         if path.endswith(".c") and self.folder(path) in ROOMS:
             self.sources[path] = code
         lines = text.split("\n")
@@ -249,10 +283,10 @@ class Tidy:
             system = re.match(r"\s*#\s*include\s+<([^>]+)>", line)
             if system:
                 header = system.group(1)
-                if header == "uv.h" and folder not in ("node/host", "tests") and path not in UV_ALSO and "/examples/" not in path:
-                    self.problem(path, number, "include", "<uv.h> only in node/host/")
-                if header.startswith("openssl/") and not path.startswith(("node/host/", "client/", "tests/")):
-                    self.problem(path, number, "include", "of the server only node/host/ uses OpenSSL")
+                if header == "uv.h" and folder not in ("node/server/host", "tests") and path not in UV_ALSO and "/examples/" not in path:
+                    self.problem(path, number, "include", "<uv.h> only in node/server/host/")
+                if header.startswith("openssl/") and not path.startswith(("node/server/host/", "client/", "tests/")):
+                    self.problem(path, number, "include", "of the server only node/server/host/ uses OpenSSL")
                 if (header == "raft.h" or header.startswith("raft/")) and folder not in ("raft", "tests"):
                     self.problem(path, number, "include", "<raft.h> only in raft/")
                 if header == "assert.h":
@@ -271,7 +305,7 @@ class Tidy:
 
     def check_words(self, path, code):
         folder = self.folder(path)
-        deterministic = folder in ROOMS and folder != "node/host"
+        deterministic = folder in ROOMS and folder != "node/server/host"
         allowed = BANNED_EXCEPTIONS.get(path, set())
         for number, line in enumerate(code.split("\n"), 1):
             if deterministic:
@@ -327,7 +361,7 @@ class Tidy:
         for path, code in self.sources.items():
             for found in re.finditer(r"(?<![\w.>])[a-z]\w+", code):
                 home = homes.get(found.group(), path)
-                if ROOMS.index(self.folder(home)) > ROOMS.index(self.folder(path)):
+                if LAYER_OF[self.folder(home)] > LAYER_OF[self.folder(path)]:
                     line = code.count("\n", 0, found.start()) + 1
                     self.problem(path, line, "call", f"{found.group()} stands above this room, in {home}")
 
@@ -356,7 +390,7 @@ class Tidy:
 # ---- the rules' own test ---------------------------------------------------------------------------
 
 LAYOUT_TABLE = ("# Rules\n\n## Layout\n\n| `storage/base/` | bytes |\n| `storage/` | files |\n"
-                "| `node/host/` | libuv |\n| `tests/` | tests |\n")
+                "| `node/server/host/` | libuv |\n| `tests/` | tests |\n")
 
 
 def mutant_table(old="a + 1", new="a", path="storage/log.c", tests=("test_log log.adds", "scenarios disk.", "sim --seeds 2"),
@@ -371,7 +405,7 @@ CLEAN = {
                      'static int helper(void)\n{\n    return log_add(1);\n}\n\n'
                      'int log_get(void)\n{\n    return helper();\n}\n',
     "storage/base/mem.c": "void *mem_get(unsigned long n)\n{\n    return malloc(n);\n}\n",
-    "node/host/host_loop.c": "#include <uv.h>\n\nvoid host_go(void)\n{\n    time(0);\n}\n",
+    "node/server/host/host_loop.c": "#include <uv.h>\n\nvoid host_go(void)\n{\n    time(0);\n}\n",
     "README.md": "Words.\n",
     "docs/internals/conventions.md": LAYOUT_TABLE,
     "docs/images/page-dark.png": "\udcff",
@@ -388,8 +422,8 @@ CLEAN = {
 LONG = "    x++;\n" * (FUNCTION_LINES_MAX + 1)
 PLANTED = [
     ("size", "storage/log.c", "int x;\n" * (SOURCE_LINES_MAX + 1)),
-    ("command", "node/core.c", "void *x = command_find_trusted(name);\n"),
-    ("command", "node/core.c", 'int x = strcmp(call->command->name, "get");\n'),
+    ("command", "node/server/core.c", "void *x = command_find_trusted(name);\n"),
+    ("command", "node/server/core.c", 'int x = strcmp(call->command->name, "get");\n'),
     ("size", "storage/log.h", "#ifndef KV_STORAGE_LOG_H\n#define KV_STORAGE_LOG_H\n" + "int x;\n" * HEADER_LINES_MAX + "#endif\n"),
     ("width", "storage/log.c", "/* " + "x" * 120 + " */\n"),
     ("width", "storage/log.c", "int " + "x" * 100 + ";\n"),
@@ -399,24 +433,26 @@ PLANTED = [
     ("recursion", "storage/log.c", "int log_deep(int n)\n{\n    return log_deep(n - 1);\n}\n"),
     ("include", "storage/log.c", "#include <uv.h>\n"),
     ("include", "storage/log.c", "#include <openssl/ssl.h>\n"),
-    ("include", "node/core.c", "#include <raft.h>\n"),
+    ("include", "node/server/core.c", "#include <raft.h>\n"),
     ("include", "storage/log.c", "#include <assert.h>\n"),
     ("include", "storage/log.c", '#include "log.h"\n'),
     ("order", "storage/log.c", '#include "raft/wire.h"\n'),
-    ("order", "node/shard/shard.c", '#include "node/core_inner.h"\n'),
-    ("order", "node/commands/call.c", '#include "node/router/router.h"\n'),
+    ("order", "node/engine/shard.c", '#include "node/server/core_inner.h"\n'),
+    ("order", "node/commands/call.c", '#include "node/sharding/router/router.h"\n'),
     ("order", "node/commands/other/call.c", "int x;\n"),
+    ("order", "node/other.c", "int x;\n"),
+    ("order", "node/engine/locks/lock_queue.c", '#include "node/engine/gc/purge.h"\n'),
     ("order", "client/kvctl/ctl.c", '#include "client/kvctl/copy/mirror.h"\n'),
-    ("order", "raft/wire.c", '#include "node/core.h"\n'),
-    ("order", "node/core.c", '#include "node/host/host_loop.h"\n'),
-    ("order", "node/shard/shard.h", '#ifndef KV_SHARD_SHARD_H\n#define KV_SHARD_SHARD_H\n#include "node/core_inner.h"\n#endif\n'),
+    ("order", "raft/wire.c", '#include "node/server/core.h"\n'),
+    ("order", "node/server/core.c", '#include "node/server/host/host_loop.h"\n'),
+    ("order", "node/engine/shard.h", '#ifndef KV_SHARD_SHARD_H\n#define KV_SHARD_SHARD_H\n#include "node/server/core_inner.h"\n#endif\n'),
     ("call", "storage/log.c", "void log_go(void)\n{\n    host_go();\n}\n"),
-    ("order", "client/kv.c", '#include "node/core.h"\n'),
-    ("order", "node/core.c", '#include "client/kv.h"\n'),
+    ("order", "client/kv.c", '#include "node/server/core.h"\n'),
+    ("order", "node/server/core.c", '#include "client/kv.h"\n'),
     ("banned", "storage/log.c", "void log_go(void)\n{\n    printf(0);\n}\n"),
-    ("banned", "node/core.c", "void core_go(void)\n{\n    x = time(0);\n}\n"),
+    ("banned", "node/server/core.c", "void core_go(void)\n{\n    x = time(0);\n}\n"),
     ("banned", "raft/wire.c", "void wire_go(void)\n{\n    x = malloc (3);\n}\n"),
-    ("assert", "node/host/host_loop.c", "void host_go(void)\n{\n    assert(1);\n}\n"),
+    ("assert", "node/server/host/host_loop.c", "void host_go(void)\n{\n    assert(1);\n}\n"),
     ("goto", "storage/log.c", "void log_go(void)\n{\n    goto out;\n}\n"),
     ("typedef", "storage/log.c", "typedef struct log log;\n"),
     ("name", "storage/log.h", "#ifndef KV_STORAGE_LOG_H\n#define KV_STORAGE_LOG_H\nstruct log_t {\n};\n#endif\n"),

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 
 static const char *const extents[] = {"untold", "whole", "changes"};
 

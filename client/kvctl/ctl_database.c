@@ -5,11 +5,11 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl_data.h"
-#include "client/kvctl/ctl_sync.h"
-#include "client/kvctl/ctl_util.h"
-#include "node/shard/budget.h"
 #include "client/kvctl/ctl_rules.h"
 #include "client/kvctl/ctl_shard.h"
+#include "client/kvctl/ctl_sync.h"
+#include "client/kvctl/ctl_util.h"
+#include "node/engine/memory/budget.h"
 
 static void put_list_json(const struct ctl *ctl, const struct kv_reply *reply, const json_t *list)
 {

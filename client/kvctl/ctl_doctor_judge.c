@@ -8,7 +8,7 @@
 
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_util.h"
-#include "node/cluster/peering.h"
+#include "node/replication/peering.h"
 
 #define SEE_LOG "Read its log, and see docs/operating/troubleshooting.md."
 #define REFUSED_BY "refused by "

@@ -10,7 +10,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "node/setup/identity.h"
+#include "node/replication/bootstrap/identity.h"
 
 #define NAME_SIZE 512u
 #define LOCK_NAME "LOCK"

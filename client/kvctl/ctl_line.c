@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "storage/base/input.h"
 
 bool ctl_number(struct kv_bytes text, int64_t least, int64_t most, int64_t *value)

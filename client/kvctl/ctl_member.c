@@ -1,7 +1,8 @@
 /* kvctl's membership commands.
  *
- * A node records the requested change, and the leader executes it step by step (node/cluster/member_reconcile.h). The
- * reply therefore only means that the change was accepted; the member list shows when it is complete. */
+ * A node records the requested change, and the leader executes it step by step
+ * (node/replication/membership/member_reconcile.h). The reply therefore only means that the change was accepted; the
+ * member list shows when it is complete. */
 #include "client/kvctl/ctl_access.h"
 
 #include <poll.h>

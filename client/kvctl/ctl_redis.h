@@ -6,7 +6,7 @@
 #define KV_KVCTL_CTL_REDIS_H
 
 #include "client/kvctl/ctl_access.h"
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 
 #define CTL_HOST_SIZE 256u
 

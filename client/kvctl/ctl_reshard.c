@@ -10,7 +10,7 @@
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
-#include "client/resp/slot_rules.h"
+#include "node/resp/slot_rules.h"
 #include "storage/base/input.h"
 #include "storage/format/space.h"
 

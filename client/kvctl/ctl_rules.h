@@ -3,7 +3,7 @@
 #define KV_KVCTL_CTL_RULES_H
 
 #include "client/kvctl/ctl.h"
-#include "client/resp/slot_rules.h"
+#include "node/resp/slot_rules.h"
 
 struct json_t;
 

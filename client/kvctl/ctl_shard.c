@@ -6,10 +6,10 @@
 #include <strings.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_rules.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
-#include "node/setup/shard_loss.h"
-#include "client/kvctl/ctl_rules.h"
+#include "node/sharding/map/shard_loss.h"
 
 #define POLL_MS 100
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl_util.h"
-#include "client/resp/slot.h"
+#include "node/resp/slot.h"
 #include "storage/base/json.h"
 
 #define NESTING_MAX 6u /* deeper maps and lists are printed as null */

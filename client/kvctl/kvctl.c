@@ -16,7 +16,7 @@
 #include "client/kvctl/ctl_foreign.h"
 #include "client/kvctl/ctl_help.h"
 #include "client/kvctl/ctl_shard.h"
-#include "node/setup/version.h"
+#include "node/server/config/version.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 #include "storage/format/space.h"

@@ -1,6 +1,6 @@
 # The client library: flashkv::kvclient for CMake projects, kvclient for pkg-config. It holds nothing that may abort, so of
 # the server's code only the reading of replies and the hash slots.
-file(GLOB client_sources CONFIGURE_DEPENDS client/kv*.c client/resp/resp_read.c client/resp/slot.c)
+file(GLOB client_sources CONFIGURE_DEPENDS client/kv*.c node/resp/resp_read.c node/resp/slot.c)
 list(REMOVE_ITEM client_sources ${PROJECT_SOURCE_DIR}/client/kv_async_static.c
   ${PROJECT_SOURCE_DIR}/client/kv_ssl_linked.c)
 set(kvclient_headers client/kv.h client/kv_async.h client/kv_cluster.h client/kv_lock.h client/kv_pool.h

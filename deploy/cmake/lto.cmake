@@ -8,29 +8,41 @@ endif()
 
 macro(kv_hot directory)
   foreach(name ${ARGN})
+    if(NOT EXISTS ${PROJECT_SOURCE_DIR}/${directory}/${name}.c)
+      message(FATAL_ERROR "${directory}/${name}.c does not exist: update deploy/cmake/lto.cmake")
+    endif()
     list(APPEND hot_sources ${directory}/${name}.c)
   endforeach()
 endmacro()
 
-set(hot_sources client/resp/resp.c storage/base/bytes.c
-  node/core.c node/core_access.c node/core_client.c node/core_dispatch.c node/core_peer.c node/core_session.c node/where.c
-  node/core_forward.c node/runtime/shard_run.c node/gc/gc_turn.c node/shard/session_head.c node/twopc/twopc_state.c
-  node/clients/feed.c node/clients/pubsub_notify.c node/clients/query.c
-  node/commands/call.c node/commands/command.c node/commands/data/cmd_set.c node/commands/data/cmd_string.c
-  node/monitoring/metrics/latency_monitor.c)
-kv_hot(node/cluster audit follow integrity leader loss readindex)
-kv_hot(node/batch batch fetch prepare)
-kv_hot(node/shard eval eval_reply expiry gc shard shard_log task view warm)
-list(APPEND hot_sources node/shard/order.c node/util/arena.c storage/format/element.c storage/format/metadata.c)
+kv_hot(node/commands call command)
+kv_hot(node/commands/data cmd_set cmd_string)
+kv_hot(node/engine eval eval_reply expiry gc order session_head shard shard_log view warm)
+kv_hot(node/engine/batch batch fetch prepare)
+kv_hot(node/engine/gc gc_turn)
+kv_hot(node/engine/jobs task)
+kv_hot(node/engine/ranges query)
+kv_hot(node/engine/run shard_run)
+kv_hot(node/engine/slots ownership_guard)
+kv_hot(node/monitoring/metrics latency_monitor)
+kv_hot(node/pubsub pubsub_notify)
+kv_hot(node/pubsub/feeds feed)
+kv_hot(node/replication leader readindex)
+kv_hot(node/replication/membership follow)
+kv_hot(node/replication/repair audit integrity loss)
+kv_hot(node/resp resp)
+kv_hot(node/server core core_access core_client core_dispatch core_forward core_peer core_session core_sharding where)
+kv_hot(node/server/session preparse session sessions)
+kv_hot(node/server/util arena reply_scan)
+kv_hot(node/sharding/bus bus channel shard_status)
+kv_hot(node/sharding/router handoff router router_dispatch router_handoff router_queue router_table router_upstream
+  target)
+kv_hot(node/transactions/twopc twopc)
+kv_hot(node/transactions/twopc/protocol twopc_state)
 kv_hot(node/types collection collection_embedded collection_name collection_rank collection_raw collection_subkeys
   collection_walk)
-# Each iteration in a sharded cluster passes through these.
-list(APPEND hot_sources node/bus/bus.c node/core_sharding.c node/transactions/twopc.c)
-# A command for another shard also passes through these.
-list(APPEND hot_sources node/bus/channel.c node/bus/shard_status.c node/shard/ownership_guard.c)
-kv_hot(node/router handoff router router_dispatch router_handoff router_queue router_table router_upstream target)
-kv_hot(node/util reply_scan)
-kv_hot(node/session preparse session sessions)
+kv_hot(storage/base bytes)
+kv_hot(storage/format element metadata)
 kv_hot(raft clock fragment guard link message peer readgate replica replica_receive replica_retain replica_send
   replica_step snapshot wire)
 kv_hot(storage/format effect record)
@@ -41,8 +53,10 @@ set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-l
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
   # Left to itself gcc clears and copies structs of 100 bytes with `rep`, which takes 35 cycles to begin. The code still
   # runs on any processor.
-  file(GLOB tuned_sources node/transactions/*.c node/commands/data/*.c node/lua/*.c node/scripting/*.c node/types/*.c
-    node/shard/intents*.c node/shard/job*.c node/shard/write_set*.c node/twopc/*.c storage/index/*.c)
+  file(GLOB tuned_sources node/commands/data/*.c node/engine/jobs/job*.c node/engine/jobs/write_set*.c
+    node/engine/locks/intents*.c node/scripting/*.c node/scripting/*/*.c node/transactions/*.c
+    node/transactions/planner/*.c node/transactions/twopc/*.c node/transactions/twopc/protocol/*.c node/types/*.c
+    storage/index/*.c)
   set_property(SOURCE ${hot_sources} ${tuned_sources} APPEND PROPERTY COMPILE_OPTIONS -mtune=skylake -mstringop-strategy=libcall)
 endif()
 

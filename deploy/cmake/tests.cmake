@@ -62,7 +62,7 @@ if(NOT KV_FUZZ)
   add_library(kv_test_shared SHARED)
   foreach(library kv_sim kv_core kv_protocol kv_raft kv_storage)
     # Lua's archive cannot be part of a shared library, so it stays in each program with the code that uses its internals.
-    target_sources(kv_test_shared PRIVATE $<FILTER:$<TARGET_OBJECTS:${library}>,EXCLUDE,/node/lua/[^/]+$>)
+    target_sources(kv_test_shared PRIVATE $<FILTER:$<TARGET_OBJECTS:${library}>,EXCLUDE,/node/scripting/lua/[^/]+$>)
   endforeach()
   target_link_libraries(kv_test_shared INTERFACE ${test_libraries}
     PRIVATE kv_flags PkgConfig::RAFT PkgConfig::SODIUM PkgConfig::LZ4 PkgConfig::XXHASH PkgConfig::UTF8PROC

@@ -1,13 +1,13 @@
 /* access.h - the ACL check for commands, keys, channels and databases.
  *
- * The check runs on the client's node (node/core_access.c), again on the leader for forwarded commands, and for every
- * nested command (eval_nested.h). Key listings and notifications omit keys that the user may not read
+ * The check runs on the client's node (node/server/core_access.c), again on the leader for forwarded commands, and for
+ * every nested command (eval_nested.h). Key listings and notifications omit keys that the user may not read
  * (user_sees_key()). */
 #ifndef KV_COMMANDS_ACCESS_H
 #define KV_COMMANDS_ACCESS_H
 
 #include "node/commands/catalog.h"
-#include "node/users/denials.h"
+#include "node/server/acl/denials.h"
 
 #define ACCESS_TEXT_SIZE 256u
 #define ACCESS_STEPS_MAX (8u * MIB) /* Pattern matching budget per command or transaction. */

@@ -4,11 +4,11 @@
 
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
-#include "node/session/session.h"
-#include "node/users/audit_log.h"
-#include "node/users/rules.h"
-#include "node/util/context.h"
-#include "node/util/net.h"
+#include "node/server/acl/audit_log.h"
+#include "node/server/acl/rules.h"
+#include "node/server/session/session.h"
+#include "node/server/util/context.h"
+#include "node/server/util/net.h"
 #include "storage/base/mem.h"
 
 #define ARGS_MAX (RULES_COUNT_MAX + 3)

@@ -2,13 +2,13 @@
 
 #include <inttypes.h>
 
-#include "node/clients/push.h"
-#include "node/clients/tracking.h"
-#include "node/commands/txn.h"
-#include "node/session/session.h"
-#include "node/shard/blocking.h"
-#include "node/users/login.h"
-#include "node/util/context.h"
+#include "node/engine/blocking.h"
+#include "node/pubsub/push.h"
+#include "node/pubsub/tracking/tracking.h"
+#include "node/server/acl/login.h"
+#include "node/server/session/session.h"
+#include "node/server/util/context.h"
+#include "node/transactions/multi/txn.h"
 #include "raft/peer.h"
 
 #define FLAGS_SIZE 12u

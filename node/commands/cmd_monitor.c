@@ -1,14 +1,14 @@
 #include "node/commands/cmd_monitor.h"
 
-#include "node/clients/push.h"
 #include "node/commands/audited.h"
 #include "node/commands/catalog.h"
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
-#include "node/session/sessions.h"
-#include "node/shard/blocking.h"
-#include "node/shard/eval.h"
-#include "node/util/context.h"
+#include "node/engine/blocking.h"
+#include "node/engine/eval.h"
+#include "node/pubsub/push.h"
+#include "node/server/session/sessions.h"
+#include "node/server/util/context.h"
 
 void cmd_monitor(struct eval *eval)
 {

@@ -4,7 +4,7 @@
 
 #include <stdbool.h>
 
-#include "node/clients/pubsub.h"
+#include "node/pubsub/pubsub.h"
 
 struct eval;
 

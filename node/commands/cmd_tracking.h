@@ -1,8 +1,8 @@
-/* cmd_tracking.h - decides which reads of a client are tracked (node/clients/tracking.h). */
+/* cmd_tracking.h - decides which reads of a client are tracked (node/pubsub/tracking/tracking.h). */
 #ifndef KV_COMMANDS_CMD_TRACKING_H
 #define KV_COMMANDS_CMD_TRACKING_H
 
-#include "node/shard/eval.h"
+#include "node/engine/eval.h"
 
 /* Call before every attempt to run the head command of @session, which has tracking on. For a script that
  * @is_forwarded, the declared keys count as read. False: the command must wait for the invalidations of earlier

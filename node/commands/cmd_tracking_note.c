@@ -1,12 +1,12 @@
 #include "node/commands/cmd_tracking.h"
 
-#include "node/clients/push.h"
-#include "node/clients/tracking.h"
-#include "node/commands/txn.h"
 #include "node/commands/within.h"
-#include "node/session/sessions.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/shard.h"
+#include "node/pubsub/push.h"
+#include "node/pubsub/tracking/tracking.h"
+#include "node/server/session/sessions.h"
+#include "node/server/util/context.h"
+#include "node/transactions/multi/txn.h"
 
 #define ANY_DATABASE ((1u << SPACE_DATABASES) - 1)
 

@@ -1,12 +1,12 @@
 /* command.h - the command table. A command consists of one row (commands.def) and one function (cmd_*.c), which uses
- * node/shard/eval.h. */
+ * node/engine/eval.h. */
 #ifndef KV_COMMANDS_COMMAND_H
 #define KV_COMMANDS_COMMAND_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/session/traits.h"
+#include "node/server/session/traits.h"
 #include "storage/base/bytes.h"
 
 /* Returns NULL if clients have no such command, so it never returns an internal one. Names are case-insensitive. */

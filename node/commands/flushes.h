@@ -40,7 +40,7 @@ void flushes_confirm(struct core *core, const struct session *session, bool is_d
 void flushes_begin_grace(const struct eval *job, struct flushes_by_key flushes);
 /* Call after @job has committed its write set to the open batch, starting at @ordinal. */
 void flushes_confirm_job(const struct eval *job, struct flushes_by_key flushes, uint32_t ordinal);
-/* The same for the flush of an intent (node/transactions/participant.h). @line lacks only the revisions. */
+/* The same for the flush of an intent (node/transactions/twopc/participant.h). @line lacks only the revisions. */
 void flushes_confirm_intent(struct core *core, const struct audit_log_flush *line,
                             uint32_t ordinal);
 /* Call before the batches in flight are dropped. */

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "node/shard/eval.h"
+#include "node/engine/eval.h"
 
 #define PART(container, name, function, ...) void function(struct eval *eval);
 #include "node/commands/subcommands.def"

@@ -2,7 +2,7 @@
 
 #include "node/commands/cmd_parts.h"
 #include "node/commands/command.h"
-#include "node/shard/eval.h"
+#include "node/engine/eval.h"
 
 void within_init(struct within *within, const struct command *command, const struct slice *args,
                  uint32_t count)

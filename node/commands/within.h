@@ -3,8 +3,8 @@
 #ifndef KV_COMMANDS_WITHIN_H
 #define KV_COMMANDS_WITHIN_H
 
-#include "client/resp/resp.h"
 #include "node/commands/getkeys.h"
+#include "node/resp/resp.h"
 
 struct within {
     struct getkeys_part whole; /* Its count is 0 once it has been returned. */

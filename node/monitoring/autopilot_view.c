@@ -1,12 +1,12 @@
 #include "node/monitoring/autopilot_view.h"
 
-#include "node/bus/topology.h"
-#include "node/cluster/autopilot_state.h"
-#include "node/cluster/member_shards.h"
 #include "node/monitoring/shard_view.h"
-#include "node/setup/config.h"
-#include "node/util/context.h"
-#include "node/util/sharding.h"
+#include "node/replication/membership/autopilot_state.h"
+#include "node/replication/membership/member_shards.h"
+#include "node/server/config/config.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/bus/topology.h"
 
 enum autopilot_mode autopilot_view_mode(const struct core *core)
 {

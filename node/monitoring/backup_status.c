@@ -1,9 +1,9 @@
 #include "node/monitoring/backup_status.h"
 
+#include "node/engine/shard.h"
 #include "node/monitoring/shard_view.h"
-#include "node/setup/identity.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/server/util/context.h"
 #include "storage/format/reserved.h"
 
 #define SAVE_KEY RESERVED_PREFIX "backup:save"

@@ -4,12 +4,12 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "node/cluster/repair_records.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/shard_view.h"
-#include "node/setup/identity.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
-#include "node/util/logger.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/repair/repair_records.h"
+#include "node/server/util/context.h"
+#include "node/server/util/logger.h"
 #include "storage/base/mem.h"
 
 #define FLAG_STOPPING 1u

@@ -1,9 +1,9 @@
 /* doctor_backup.c - findings about missing and stale backups. deploy/monitoring/alerts.yml has the same age limits. */
 #include "node/monitoring/doctor_inner.h"
 
+#include "node/engine/shard.h"
 #include "node/monitoring/backup_status.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/server/util/context.h"
 
 #define MINUTE_MS UINT64_C(60000)
 #define STREAM_AGE_MAX_MS (5 * MINUTE_MS)

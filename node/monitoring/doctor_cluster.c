@@ -2,18 +2,18 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/bus/topology.h"
-#include "node/cluster/conf_change.h"
-#include "node/cluster/leader.h"
-#include "node/cluster/member_shards.h"
-#include "node/cluster/outage.h"
-#include "node/cluster/peering.h"
-#include "node/cluster/skew.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/monitoring/shard_view.h"
-#include "node/setup/identity.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/leader.h"
+#include "node/replication/membership/conf_change.h"
+#include "node/replication/membership/member_shards.h"
+#include "node/replication/outage.h"
+#include "node/replication/peering.h"
+#include "node/replication/skew.h"
+#include "node/server/util/context.h"
+#include "node/sharding/bus/topology.h"
 
 #define SILENT_MS 3000u
 #define SILENT_HEARTBEATS 10u

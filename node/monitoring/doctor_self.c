@@ -1,18 +1,18 @@
 /* doctor_self.c - health checks of this node's disk, data, certificates and listeners. */
 #include <inttypes.h>
 
-#include "node/cluster/integrity.h"
-#include "node/cluster/peering.h"
-#include "node/eviction/eviction.h"
+#include "node/engine/databases.h"
+#include "node/engine/eviction/eviction.h"
+#include "node/engine/memory/memory.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/doctor_inner.h"
+#include "node/replication/peering.h"
+#include "node/replication/repair/integrity.h"
 #include "node/search/indexer.h"
-#include "node/setup/exposure.h"
-#include "node/shard/databases.h"
-#include "node/shard/memory.h"
-#include "node/shard/shard.h"
-#include "node/users/login.h"
-#include "node/users/users.h"
-#include "node/util/context.h"
+#include "node/server/acl/login.h"
+#include "node/server/acl/users.h"
+#include "node/server/config/exposure.h"
+#include "node/server/util/context.h"
 #include "storage/store_disk.h"
 
 #define FREE_SEGMENTS 8u /* free space is low below this many segments */

@@ -4,13 +4,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/bus/topology.h"
-#include "node/cluster/member_shards.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/autopilot_view.h"
 #include "node/monitoring/shard_view.h"
-#include "node/setup/shard_loss.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/replication/membership/member_shards.h"
+#include "node/server/util/context.h"
+#include "node/sharding/bus/topology.h"
+#include "node/sharding/map/shard_loss.h"
 #include "storage/base/hash.h"
 
 #define REPLICAS_WANTED 3u

@@ -3,9 +3,9 @@
 
 #include <inttypes.h>
 
+#include "node/engine/shard.h"
 #include "node/monitoring/vitals.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/server/util/context.h"
 #include "storage/store_past.h"
 
 #define CROSS_SHARD_RATE 50u /* commands per second */

@@ -4,10 +4,10 @@
  * cause occurred at that check. */
 #include <stdio.h>
 
+#include "node/engine/shard.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/monitoring/stalls.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/server/util/context.h"
 
 #define WINDOW ((UINT64_C(1) << 60) - 1) /* a minute */
 /* an open finding stays open while one of these bits is set */

@@ -3,11 +3,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/bus/bus.h"
-#include "node/clients/push.h"
-#include "node/cluster/leader.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/shard.h"
+#include "node/pubsub/push.h"
+#include "node/replication/leader.h"
+#include "node/server/util/context.h"
+#include "node/sharding/bus/bus.h"
 #include "storage/base/mem.h"
 
 #define RENEW_MS 500u

@@ -7,7 +7,7 @@
  *   MONITOR_LINES  u8 1: relay to the other nodes with monitors; then the lines as monitors receive them
  *
  * Monitors exert no backpressure. A monitor that does not read is disconnected at output-limit
- * (node/clients/push.h). Lines for a node with a backlogged connection are dropped, and a later line reports how
+ * (node/pubsub/push.h). Lines for a node with a backlogged connection are dropped, and a later line reports how
  * many. core.monitors is NULL while there are no monitors. */
 #ifndef KV_MONITORING_MONITORS_H
 #define KV_MONITORING_MONITORS_H

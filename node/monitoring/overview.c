@@ -2,9 +2,7 @@
 
 #include <stdio.h>
 
-#include "node/bus/shard_status.h"
-#include "node/bus/topology.h"
-#include "node/clients/advertise.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/autopilot_view.h"
 #include "node/monitoring/backup_status.h"
 #include "node/monitoring/doctor.h"
@@ -12,9 +10,11 @@
 #include "node/monitoring/history.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
-#include "node/util/sharding.h"
+#include "node/server/discovery/advertise.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/bus/shard_status.h"
+#include "node/sharding/bus/topology.h"
 
 #define LAGGING_MS 1000u
 

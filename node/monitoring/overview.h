@@ -5,7 +5,7 @@
 
 #include "storage/base/json.h"
 
-#include "node/shard/budget.h"
+#include "node/engine/memory/budget.h"
 
 struct core;
 struct session;

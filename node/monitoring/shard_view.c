@@ -2,14 +2,14 @@
 
 #include <stdio.h>
 
-#include "node/bus/shard_status.h"
-#include "node/bus/topology.h"
-#include "node/eviction/pins.h"
-#include "node/shard/ceiling.h"
-#include "node/shard/databases.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
-#include "node/util/sharding.h"
+#include "node/engine/databases.h"
+#include "node/engine/eviction/pins.h"
+#include "node/engine/memory/ceiling.h"
+#include "node/engine/shard.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/bus/shard_status.h"
+#include "node/sharding/bus/topology.h"
 #include "storage/base/mem.h"
 
 #define REPORT_TTL_MS 10000u

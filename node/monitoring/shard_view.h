@@ -4,9 +4,9 @@
 #ifndef KV_MONITORING_SHARD_VIEW_H
 #define KV_MONITORING_SHARD_VIEW_H
 
+#include "node/engine/distributed.h"
 #include "node/monitoring/finding.h"
-#include "node/setup/shard_map.h"
-#include "node/shard/distributed.h"
+#include "node/sharding/map/shard_map.h"
 
 #define SHARD_VIEW_HEALTH_SIZE 200u
 

@@ -1,10 +1,10 @@
 #include "node/monitoring/stages.h"
 
-#include "node/session/session.h"
-#include "node/session/sessions.h"
-#include "node/shard/blocking.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/blocking.h"
+#include "node/engine/shard.h"
+#include "node/server/session/session.h"
+#include "node/server/session/sessions.h"
+#include "node/server/util/context.h"
 #include "storage/base/hash.h"
 #include "storage/store_disk.h"
 

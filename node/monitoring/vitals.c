@@ -1,13 +1,13 @@
 #include "node/monitoring/vitals.h"
 
-#include "node/cluster/forward.h"
+#include "node/engine/memory/memory.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/history.h"
 #include "node/monitoring/vitals_inner.h"
-#include "node/setup/identity.h"
-#include "node/shard/memory.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/forwarding/forward.h"
+#include "node/server/util/context.h"
 #include "storage/base/mem.h"
 
 #define HISTORY_RETRY_MS 5000u

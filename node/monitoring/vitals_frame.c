@@ -4,7 +4,7 @@
 #include "node/monitoring/events.h"
 #include "node/monitoring/history.h"
 #include "node/monitoring/vitals_inner.h"
-#include "node/util/context.h"
+#include "node/server/util/context.h"
 #include "raft/peer.h"
 
 #define NUMBER_MAX ((uint64_t)1 << 53) /* exact in JavaScript; sums cannot overflow */
@@ -24,7 +24,7 @@ enum field {
     FIELD_WANT = 8,
     FIELD_POINTS = 9,
     FIELD_HTTP = 10,
-    /* 11 is taken by node/scripting/scripts.c, and 12 by node/monitoring/metrics/workload.c. */
+    /* 11 is taken by node/scripting/cache/scripts.c, and 12 by node/monitoring/metrics/workload.c. */
 };
 
 /* ---- writing -------------------------------------------------------------------------------------------- */

@@ -2,16 +2,16 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/cluster/loss.h"
-#include "node/cluster/outage.h"
-#include "node/cluster/peering.h"
-#include "node/cluster/ping.h"
-#include "node/cluster/repair_records.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/vitals_inner.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/replication/outage.h"
+#include "node/replication/peering.h"
+#include "node/replication/ping.h"
+#include "node/replication/repair/loss.h"
+#include "node/replication/repair/repair_records.h"
+#include "node/server/util/context.h"
 #include "storage/base/hash.h"
 
 #define PAUSE_MS 2000u /* a longer gap between ticks means that this process was paused */

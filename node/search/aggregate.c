@@ -1,7 +1,7 @@
 /* aggregate.c - runs a pipeline. See aggregate.h. */
 #include <math.h>
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "node/search/aggregate_inner.h"
 #include "node/search/extract.h"
 

@@ -6,9 +6,9 @@
 #ifndef KV_SEARCH_AGGREGATE_H
 #define KV_SEARCH_AGGREGATE_H
 
+#include "node/engine/jobs/task.h"
 #include "node/search/expression.h"
 #include "node/search/schema.h"
-#include "node/shard/task.h"
 
 #define AGGREGATE_PROPERTIES_MAX 512u
 #define AGGREGATE_STEPS_MAX 64u

@@ -2,7 +2,7 @@
 #ifndef KV_SEARCH_CELL_H
 #define KV_SEARCH_CELL_H
 
-#include "node/json/document.h"
+#include "node/types/json/document.h"
 
 #define CELL_TEXT_SIZE 32u
 

@@ -3,9 +3,9 @@
 #ifndef KV_SEARCH_EXPRESSION_H
 #define KV_SEARCH_EXPRESSION_H
 
-#include "node/json/document.h"
 #include "node/search/arguments.h"
 #include "node/search/cell.h"
+#include "node/types/json/document.h"
 
 #define EXPRESSION_SIZE_MAX (64u * 1024u)
 

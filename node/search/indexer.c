@@ -1,11 +1,11 @@
 #include "node/search/indexer.h"
 
-#include "node/eviction/eviction.h"
+#include "node/engine/databases.h"
+#include "node/engine/eviction/eviction.h"
+#include "node/engine/shard.h"
 #include "node/search/indexer_inner.h"
-#include "node/shard/databases.h"
-#include "node/shard/shard.h"
-#include "node/util/fiber.h"
-#include "node/util/logger.h"
+#include "node/server/util/fiber.h"
+#include "node/server/util/logger.h"
 #include "storage/base/mem.h"
 
 #define SCAN_KEYS 64u

@@ -4,9 +4,9 @@
  * applied state as it is. The key may change at any pause. It is then queued again, so a mixed result is never used. */
 #include <sodium.h>
 
+#include "node/engine/shard.h"
 #include "node/search/indexer_inner.h"
-#include "node/shard/shard.h"
-#include "node/util/fiber.h"
+#include "node/server/util/fiber.h"
 #include "storage/format/compress.h"
 #include "storage/format/long_name.h"
 #include "storage/store_value.h"

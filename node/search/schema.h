@@ -4,9 +4,9 @@
 #ifndef KV_SEARCH_SCHEMA_H
 #define KV_SEARCH_SCHEMA_H
 
-#include "node/json/jsonpath.h"
 #include "node/search/arguments.h"
 #include "node/search/vector.h"
+#include "node/types/json/jsonpath.h"
 #include "storage/format/space.h"
 
 #define SCHEMA_STOP_WORDS_MAX 1024u

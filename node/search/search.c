@@ -2,15 +2,15 @@
 
 #include <math.h>
 
-#include "node/session/user.h"
-#include "node/shard/databases.h"
-#include "node/shard/ownership_filter.h"
-#include "node/shard/shard.h"
-#include "node/shard/task_run.h"
-#include "node/shard/write_set.h"
+#include "node/engine/databases.h"
+#include "node/engine/jobs/task_run.h"
+#include "node/engine/jobs/write_set.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/ownership_filter.h"
+#include "node/server/acl/users.h"
+#include "node/server/session/user.h"
 #include "node/types/collection.h"
 #include "node/types/json_key.h"
-#include "node/users/users.h"
 
 #define DELETE_UNITS 8u
 

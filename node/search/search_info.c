@@ -1,7 +1,7 @@
 /* search_info.c - FT.INFO, in the form that clients of RediSearch parse. See search.h. */
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "node/search/search.h"
-#include "node/session/user.h"
+#include "node/server/session/user.h"
 #include "node/types/score.h"
 
 /* A shard's state is these u64, and then the sized key, field and reason of its last failure. */

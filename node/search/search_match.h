@@ -5,8 +5,8 @@
 #ifndef KV_SEARCH_SEARCH_MATCH_H
 #define KV_SEARCH_SEARCH_MATCH_H
 
+#include "node/engine/jobs/task.h"
 #include "node/search/search_query.h"
-#include "node/shard/task.h"
 
 struct search_match {
     struct eval *eval;

@@ -2,7 +2,7 @@
 
 #include <math.h>
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "node/types/score.h"
 
 /* ---- order ----------------------------------------------------------------------------------- */

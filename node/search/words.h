@@ -2,7 +2,7 @@
 #ifndef KV_SEARCH_WORDS_H
 #define KV_SEARCH_WORDS_H
 
-#include "node/json/document.h"
+#include "node/types/json/document.h"
 
 /* True for ASCII white space and punctuation, except the underscore and the backslash. */
 bool words_is_separator(uint8_t byte);

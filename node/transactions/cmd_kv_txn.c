@@ -9,12 +9,12 @@
 
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
-#include "node/shard/eval.h"
-#include "node/shard/ownership_filter.h"
+#include "node/engine/eval.h"
+#include "node/engine/slots/ownership_filter.h"
 #include "node/transactions/cmd_txn.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/eval_nested.h"
-#include "node/transactions/planner.h"
+#include "node/transactions/planner/planner.h"
 #include "storage/base/check.h"
 
 #define ARGS_PER_PART 4u /* An estimate, from 3 SET key value. */

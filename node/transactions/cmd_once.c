@@ -5,7 +5,7 @@
  * What the command answered is remembered under the client's id in a key of the server's own, in the same entry as what
  * it changed, hence on every node and through every change of leader. The same sequence again gets the same answer.
  * The newest ONCE_WINDOW answers of a client are kept, until nothing was heard of it for `once-retention`. A command
- * that comes again after that is executed again, unless the client's sequences are times (node/shard/once_timed.h).
+ * that comes again after that is executed again, unless the client's sequences are times (node/engine/once_timed.h).
  *
  *   value   u8 form (1)   u64 highest sequence that is forgotten, 0: none   entries, the lowest sequence first
  *   entry   u64 sequence   u32 hash of database and command   u32 size, the reply as RESP2 */
@@ -16,14 +16,14 @@
 #include "node/commands/cmd_parts.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
-#include "node/shard/eval_reserved.h"
-#include "node/shard/once_timed.h"
-#include "node/shard/ownership_filter.h"
-#include "node/shard/ownership_guard.h"
-#include "node/shard/shard.h"
+#include "node/engine/eval_reserved.h"
+#include "node/engine/once_timed.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/ownership_filter.h"
+#include "node/engine/slots/ownership_guard.h"
+#include "node/server/acl/login.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/eval_nested.h"
-#include "node/users/login.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 

@@ -2,7 +2,7 @@
 #ifndef KV_TRANSACTIONS_CMD_ONCE_H
 #define KV_TRANSACTIONS_CMD_ONCE_H
 
-#include "node/shard/eval.h"
+#include "node/engine/eval.h"
 
 /* Merges another shard's record @value into the one at @key, so that no sequence of either is executed again.
  *   ERR_TOO_BIG  there is no room for the record

@@ -1,12 +1,12 @@
 #include "node/transactions/cmd_search_drop.h"
 
 #include "node/commands/data/cmd_search.h"
+#include "node/engine/eval_reserved.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/ownership_guard.h"
 #include "node/search/search.h"
 #include "node/search/words.h"
-#include "node/session/user.h"
-#include "node/shard/eval_reserved.h"
-#include "node/shard/ownership_guard.h"
-#include "node/shard/shard.h"
+#include "node/server/session/user.h"
 #include "node/transactions/eval_job.h"
 
 static void lock_definition(struct eval *part)

@@ -1,4 +1,4 @@
-/* eval_job.h - runs a command that has parts (eval_nested.h) as a job with a write set (node/shard/write_set.h).
+/* eval_job.h - runs a command that has parts (eval_nested.h) as a job with a write set (node/engine/jobs/write_set.h).
  *
  * EXEC, KV.TXN, KV.ONCE and scripts first run inline. One that exceeds a log entry or its work budget is rolled back,
  * and its function is called again in a job. The job can be dropped at any pause, so that function keeps its memory in
@@ -11,8 +11,8 @@
 #define KV_TRANSACTIONS_EVAL_JOB_H
 
 #include "node/commands/flushes.h"
+#include "node/engine/jobs/write_set.h"
 #include "node/monitoring/monitors.h"
-#include "node/shard/write_set.h"
 
 struct eval_job {
     struct write_set write_set;      /* Must be first: see eval_job_of(). */

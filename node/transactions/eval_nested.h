@@ -7,7 +7,7 @@
 #ifndef KV_TRANSACTIONS_EVAL_NESTED_H
 #define KV_TRANSACTIONS_EVAL_NESTED_H
 
-#include "node/shard/eval.h"
+#include "node/engine/eval.h"
 
 /* Like eval_mark(), for a transaction. */
 void eval_mark_transaction(struct eval *eval, struct eval_mark *mark);

@@ -1,9 +1,9 @@
 #include "node/types/blocks.h"
 
-#include "node/gc/block_writer.h"
+#include "node/engine/gc/block_writer.h"
+#include "node/server/util/context.h"
+#include "node/server/util/counters.h"
 #include "node/types/collection_raw.h"
-#include "node/util/context.h"
-#include "node/util/counters.h"
 
 #define CACHE_SIZE (32u * MIB)
 #define CACHE_SHARE 64u /* Of the node's memory. */

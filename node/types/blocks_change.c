@@ -2,7 +2,7 @@
  *
  * Removing an entry from a block also logs a delete of its loose subkey, which does not exist. Change feeds and
  * histories thus report the entry without reading the block. */
-#include "node/gc/block_writer.h"
+#include "node/engine/gc/block_writer.h"
 #include "node/types/blocks.h"
 #include "node/types/collection_raw.h"
 

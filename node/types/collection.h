@@ -1,5 +1,5 @@
 /* collection.h - the interface through which commands access hashes, lists, sets and sorted sets. A command runs as
- * a task (node/shard/task.h), so no function here returns an error and nothing needs closing.
+ * a task (node/engine/jobs/task.h), so no function here returns an error and nothing needs closing.
  *
  * Elements are ranked from 0: a list by position, a sorted set by score and name. A small hash or set uses insertion
  * order, except that a set of integers is ascending. The order in a large one is arbitrary. Access by name takes
@@ -13,7 +13,7 @@
 #ifndef KV_TYPES_COLLECTION_H
 #define KV_TYPES_COLLECTION_H
 
-#include "node/shard/task.h"
+#include "node/engine/jobs/task.h"
 #include "storage/format/metadata.h"
 
 #define COLLECTION_CORRUPT_TEXT                                                                    \

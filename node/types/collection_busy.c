@@ -4,8 +4,8 @@
  * Such a collection has METADATA_SMALL, and commands present it as if it were embedded. A hash or set keeps its
  * insertion order in one more subkey, the order record, which has a tag for each name. The record is only advisory,
  * because release 0.3 changes the elements without it: an element that has no tag comes last. */
-#include "node/shard/budget.h"
-#include "node/shard/cluster_version.h"
+#include "node/engine/cluster_version.h"
+#include "node/engine/memory/budget.h"
 #include "node/types/collection_inner.h"
 #include "node/types/collection_raw.h"
 #include "storage/base/hash.h"

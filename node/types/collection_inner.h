@@ -14,8 +14,8 @@
 #ifndef KV_TYPES_COLLECTION_INNER_H
 #define KV_TYPES_COLLECTION_INNER_H
 
-#include "node/shard/task_run.h"
-#include "node/shard/view.h"
+#include "node/engine/jobs/task_run.h"
+#include "node/engine/view.h"
 #include "node/types/collection.h"
 #include "storage/base/hashtable.h"
 

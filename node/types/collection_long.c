@@ -2,7 +2,7 @@
 #include <inttypes.h>
 #include <sodium.h>
 
-#include "node/shard/cluster_version.h"
+#include "node/engine/cluster_version.h"
 #include "node/types/collection_members.h"
 #include "storage/store_disk.h"
 

@@ -3,8 +3,8 @@
  *   in place   together with the metadata, in one entry
  *   a shadow   when a job creates a collection: also in place, but no metadata refers to the id yet
  *   a delta    when a job changes much of an existing collection: the GC merges it once the metadata refers to it */
-#include "node/shard/ownership_filter.h"
-#include "node/shard/write_set.h"
+#include "node/engine/jobs/write_set.h"
+#include "node/engine/slots/ownership_filter.h"
 #include "node/types/collection_inner.h"
 
 #define POSITION_FIRST (UINT64_C(1) << 63)

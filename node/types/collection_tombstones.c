@@ -1,12 +1,12 @@
 /* collection_tombstones.c - removes a range of a sorted set in logarithmic time.
  *
  * The command writes only the two bounds of a range tombstone (storage/format/element.h). The members that it covers
- * are invisible from then on, and the garbage collector purges them (node/gc/purge.h). A member that is added within a
- * tombstone splits it.
+ * are invisible from then on, and the garbage collector purges them (node/engine/gc/purge.h). A member that is added
+ * within a tombstone splits it.
  *
  * The purge ignores the locks of jobs, since it changes nothing that they can observe. Deltas and write sets name
  * subkeys long before they take effect, so a job that has one waits until the purge is complete. */
-#include "node/shard/cluster_version.h"
+#include "node/engine/cluster_version.h"
 #include "node/types/collection_members.h"
 
 #define BOUNDS_MAX 128u /* Each bound adds a search to an access by rank. */

@@ -21,7 +21,7 @@ struct consistency_counts {
 };
 
 /* Counts the @subkeys of a collection that has no unmerged delta and no roll forward in progress. Overwrites @key.
- * Returns the work done, in the units of node/batch/work_budget.h. */
+ * Returns the work done, in the units of node/engine/batch/work_budget.h. */
 uint64_t consistency_count(const struct keydir *subkeys, enum key_type type,
                            const struct metadata *metadata, struct buf *key,
                            struct consistency_counts *counts);

@@ -1,7 +1,7 @@
 #include "node/types/json_key.h"
 
-#include "node/shard/shard.h"
-#include "node/shard/task_run.h"
+#include "node/engine/jobs/task_run.h"
+#include "node/engine/shard.h"
 #include "storage/format/compress.h"
 
 #define LOOKUP_UNITS 2u

@@ -1,10 +1,10 @@
-/* json_key.h - keys of type JSON, for commands that run as tasks. The value is canonical text (node/json/document.h),
- * which is stored like a string. */
+/* json_key.h - keys of type JSON, for commands that run as tasks. The value is canonical text
+ * (node/types/json/document.h), which is stored like a string. */
 #ifndef KV_TYPES_JSON_KEY_H
 #define KV_TYPES_JSON_KEY_H
 
-#include "node/json/document.h"
-#include "node/shard/task.h"
+#include "node/engine/jobs/task.h"
+#include "node/types/json/document.h"
 
 /* Allocates from the task's memory, and charges work to the task. */
 struct document_context json_key_context(struct eval *eval);

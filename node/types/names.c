@@ -1,6 +1,6 @@
 #include "node/types/names.h"
 
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
 #include "storage/base/hash.h"
 
 #define SLOTS_PER_UNIT 32u /* Slots cleared per work unit; also the initial table size. */

@@ -1,8 +1,8 @@
-/* names.h - a set of byte strings, copied into the memory of a task (node/shard/task.h). */
+/* names.h - a set of byte strings, copied into the memory of a task (node/engine/jobs/task.h). */
 #ifndef KV_TYPES_NAMES_H
 #define KV_TYPES_NAMES_H
 
-#include "node/shard/task.h"
+#include "node/engine/jobs/task.h"
 
 /* To initialize, set eval and zero the rest. */
 struct names {

@@ -5,7 +5,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "storage/base/check.h"
 #include "storage/base/decimal.h"
 

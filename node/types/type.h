@@ -2,7 +2,7 @@
  *
  * Code that handles several types reads their properties here instead of comparing types. The layers below cannot use
  * the table: storage/format/element.c and storage/format/metadata.c define how elements are stored, and
- * node/shard/blocking.c has the queues of blocked clients. rdb_read.c maps the many RDB encodings to types. */
+ * node/engine/blocking.c has the queues of blocked clients. rdb_read.c maps the many RDB encodings to types. */
 #ifndef KV_TYPES_TYPE_H
 #define KV_TYPES_TYPE_H
 

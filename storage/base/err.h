@@ -1,7 +1,7 @@
 /* err.h - the server's only error type.
  *
  * A function that can fail returns an enum err; OK is zero. Codes of other libraries are translated
- * where they enter: those of libc and libuv in node/host/ and client/ctl_*, those of libraft in raft/. */
+ * where they enter: those of libc and libuv in node/server/host/ and client/ctl_*, those of libraft in raft/. */
 #ifndef KV_BASE_ERR_H
 #define KV_BASE_ERR_H
 

@@ -19,7 +19,7 @@
  * A delta has its own id. It holds changes to another collection, under the keys that they will have there. Each
  * value is prefixed with one byte: the effect kind.
  *
- * GC tasks (node/shard/gc.h) start with a byte that no slot starts with:
+ * GC tasks (node/engine/gc.h) start with a byte that no slot starts with:
  *
  *   MERGE     id of a delta                  id of the collection to merge it into
  *   PURGE     id                             none: the sorted set has range tombstones

@@ -1,5 +1,5 @@
 /* reserved.h - keys that are the server's own: replicated, kept and hashed like any, but no client can name or see
- * them. They outlive a FLUSH, since the leader puts them again behind it (node/shard/eval_reserved.h).
+ * them. They outlive a FLUSH, since the leader puts them again behind it (node/engine/eval_reserved.h).
  * They live in one space. In a space of elements their prefix means nothing. */
 #ifndef KV_FORMAT_RESERVED_H
 #define KV_FORMAT_RESERVED_H
@@ -45,7 +45,7 @@ static inline bool reserved_is_index(struct slice key)
 /* kvctl keeps the state of a copy in ordinary keys with this prefix. They are neither evicted nor indexed. */
 #define RESERVED_IMPORT_PREFIX "kvctl-import:"
 
-/* Keys of users (node/users/users.h) hold the hashes of passwords: no tool shows them. */
+/* Keys of users (node/server/acl/users.h) hold the hashes of passwords: no tool shows them. */
 #define RESERVED_USER RESERVED_PREFIX "user:"
 static inline bool reserved_is_user(struct slice key)
 {

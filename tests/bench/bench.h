@@ -17,7 +17,7 @@
 #include <stddef.h>
 #include <sys/types.h>
 
-#include "client/resp/slot.h"
+#include "node/resp/slot.h"
 #include "tests/bench/bench_keys.h"
 #include "tests/bench/bench_options.h"
 #include "tests/bench/bench_schedule.h"

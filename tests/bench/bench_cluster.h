@@ -2,7 +2,7 @@
 #ifndef KV_TESTS_BENCH_CLUSTER_H
 #define KV_TESTS_BENCH_CLUSTER_H
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "tests/bench/bench.h"
 
 /* Replaces the targets of @options with the masters in a reply to CLUSTER SLOTS, and sets @masters to the position of

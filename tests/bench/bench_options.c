@@ -10,7 +10,7 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "client/resp/slot.h"
+#include "node/resp/slot.h"
 #include "tests/bench/bench.h"
 
 /* Split into parts, because C guarantees string literals of only 4095 bytes. */

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <valgrind/callgrind.h>
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "storage/base/sha1.h"
 #include "tests/node/trio.h"
 
@@ -253,7 +253,7 @@ static void measure_roles(const struct load *load)
     if (!load->has_io_threads) measure(load, "follower", 6);
 }
 
-/* The counts cover two ticks, which send the hints and age the sketch (node/shard/touches.h). */
+/* The counts cover two ticks, which send the hints and age the sketch (node/engine/touches.h). */
 static void measure_policy(const char *command, const char *role)
 {
     static const struct load gets[] = {{&get, 1, 1, 1000, 100, false},

@@ -16,7 +16,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "storage/base/check.h"
 
 #define FAKE_STEPS_MAX 64

@@ -1,6 +1,6 @@
 /* The protocol: requests as the server reads them, replies as both sides do. Expected texts are those of a
  * Redis 7.0.15 server given the same bytes. */
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* Key slots. The expected numbers are those that CLUSTER KEYSLOT of a Redis 7.0.15 server gives. */
-#include "client/resp/slot.h"
+#include "node/resp/slot.h"
 
 #include "tests/test.h"
 

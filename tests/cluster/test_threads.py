@@ -147,7 +147,7 @@ class Workers(unittest.TestCase):
 
 class Descriptors(unittest.TestCase):
     def test_files_and_clients_take_over_each_others_numbers(self):
-        """Under ThreadSanitizer this also shows that it is told of each new descriptor (node/host/host_tsan.h)."""
+        """Under ThreadSanitizer this also shows that it is told of each new descriptor (node/server/host/host_tsan.h)."""
         with Cluster(1, io_threads=3, segment_size="1mb") as cluster:
             for number in range(150):
                 with cluster.nodes[0].client(60) as writer, cluster.nodes[0].client(60) as reader:

@@ -297,7 +297,7 @@ class Data(unittest.TestCase):
 
 
 class Afterwards(unittest.TestCase):
-    """All members had today's level once (node/shard/cluster_version.h): the log may hold what the release before does not know.
+    """All members had today's level once (node/engine/cluster_version.h): the log may hold what the release before does not know.
     Each level has a test here that says what becomes of a node that goes back."""
 
     def test_a_node_that_goes_back_serves_but_does_not_end_keys_at_a_time_of_day(self):

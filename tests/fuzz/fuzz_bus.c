@@ -1,13 +1,13 @@
 /* fuzz_bus.c - feeds a node the bus messages of a peer: channel records, logins, router and control messages,
  * keyspace events, snapshots of global keys and two-phase commits. Nothing may crash, and no upstream session or
  * distributed job may remain once the peer is gone. */
-#include "node/bus/channel_inner.h"
-#include "node/core_inner.h"
-#include "node/global/global_keys.h"
-#include "node/router/routed.h"
-#include "node/shard/ownership.h"
-#include "node/twopc/operation.h"
-#include "node/twopc/twopc_link.h"
+#include "node/engine/slots/ownership.h"
+#include "node/server/core_inner.h"
+#include "node/sharding/bus/channel_inner.h"
+#include "node/sharding/global/global_keys.h"
+#include "node/sharding/router/routed.h"
+#include "node/transactions/twopc/protocol/operation.h"
+#include "node/transactions/twopc/protocol/twopc_link.h"
 #include "tests/node/core_fixture.h"
 
 #define STEPS_MAX 16

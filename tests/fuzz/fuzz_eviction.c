@@ -1,12 +1,12 @@
 /* fuzz_eviction.c - any bytes as a TOUCHES frame, as the history of a migration, as a report of usage, as stored
  * eviction settings, and as the values of CONFIG SET. */
 #include "node/commands/server/cmd_budget.h"
-#include "node/control/control_budget.h"
-#include "node/control/control_inner.h"
-#include "node/shard/eval.h"
-#include "node/shard/ownership.h"
-#include "node/shard/ownership_budget.h"
-#include "node/shard/touches_history.h"
+#include "node/engine/eval.h"
+#include "node/engine/slots/ownership.h"
+#include "node/engine/slots/ownership_budget.h"
+#include "node/engine/touches_history.h"
+#include "node/sharding/control/control_budget.h"
+#include "node/sharding/control/control_inner.h"
 #include "tests/node/core_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -1,7 +1,7 @@
 /* fuzz_findings.c - a node hears any bytes as the doctor's part of a member's vitals, and looks. Nothing may crash, and
  * what it then shows is printable. */
-#include "node/core_inner.h"
 #include "node/monitoring/doctor.h"
+#include "node/server/core_inner.h"
 #include "tests/node/core_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

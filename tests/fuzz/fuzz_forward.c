@@ -2,10 +2,10 @@
  * FORWARD, FORWARD_REPLY, FORWARD_CLOSE, READ_ASK, READ_TELL, REACH, PING, PONG and PUBLISH frames of other nodes,
  * and of those with which nodes compare their states and repair their files. Nothing may crash, every invariant holds
  * after every step (core_check), and a client that says PING on a fresh connection is answered at the end. */
-#include "node/cluster/forward.h"
-#include "node/cluster/proxy.h"
-#include "node/core_inner.h"
 #include "node/monitoring/monitors.h"
+#include "node/replication/forwarding/forward.h"
+#include "node/replication/forwarding/proxy.h"
+#include "node/server/core_inner.h"
 #include "storage/format/compress.h"
 #include "storage/value_repair.h"
 #include "tests/node/core_fixture.h"

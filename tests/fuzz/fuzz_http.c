@@ -3,7 +3,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "node/host/host_access.h"
+#include "node/server/host/host_access.h"
 #include "storage/base/check.h"
 
 static void judge(const struct host_http_request *request)

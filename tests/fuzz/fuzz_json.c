@@ -2,7 +2,7 @@
  * other functions stay within any bytes. */
 #include <stdlib.h>
 
-#include "node/json/document.h"
+#include "node/types/json/document.h"
 #include "storage/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

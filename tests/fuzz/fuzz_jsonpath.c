@@ -1,6 +1,6 @@
 /* fuzz_jsonpath.c - any bytes as a path, optionally followed by a newline and a document. Each match is a whole value
  * of the document, and a legacy path has the same matches as its JSONPath form. */
-#include "node/json/jsonpath.h"
+#include "node/types/json/jsonpath.h"
 #include "storage/base/check.h"
 
 #define DOCUMENT                                                                                   \

@@ -1,5 +1,5 @@
 /* fuzz_ownership.c - any bytes as the record of a shard's slots. */
-#include "node/shard/ownership_record.h"
+#include "node/engine/slots/ownership_record.h"
 #include "storage/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

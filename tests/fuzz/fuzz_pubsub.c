@@ -1,7 +1,7 @@
 /* fuzz_pubsub.c - feeds a node MESSAGE, SUBSCRIPTIONS and PUBSUB_ACK frames, mixed with commands and lost connections.
  * Nothing may crash, and no memory for subscriptions may remain once the clients and the peer are gone. */
-#include "node/clients/pubsub.h"
-#include "node/core_inner.h"
+#include "node/pubsub/pubsub.h"
+#include "node/server/core_inner.h"
 #include "tests/node/core_fixture.h"
 
 #define STEPS_MAX 64

@@ -2,8 +2,8 @@
  * cut, and merging any reply must give a well-formed one. */
 #include <stddef.h>
 
-#include "node/router/merge.h"
-#include "node/util/reply_scan.h"
+#include "node/server/util/reply_scan.h"
+#include "node/sharding/router/merge.h"
 #include "storage/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -2,8 +2,8 @@
  * counter of fencing tokens. Whatever they are, each command gets one whole reply of its protocol, the same command
  * under the same sequence gets the same one, and a flush keeps all. The first input byte chooses which it is. */
 #include "node/commands/command.h"
-#include "node/core_inner.h"
-#include "node/shard/eval_reserved.h"
+#include "node/engine/eval_reserved.h"
+#include "node/server/core_inner.h"
 #include "storage/base/hash.h"
 #include "tests/node/core_fixture.h"
 

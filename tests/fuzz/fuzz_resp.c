@@ -1,10 +1,10 @@
 /* Any bytes, both directions: never a read outside the input, and the outcome does not depend on how the
  * bytes were cut, nor on outlines of the pieces. The first input byte chooses the direction, the second the cuts. */
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 
 #include <stdlib.h>
 
-#include "node/session/preparse.h"
+#include "node/server/session/preparse.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"

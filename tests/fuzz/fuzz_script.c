@@ -1,7 +1,7 @@
 /* fuzz_script.c - any arguments for EVAL, EVALSHA, their read-only forms and SCRIPT, alone, within KV.TXN and KV.ONCE
  * and as a question to COMMAND GETKEYS: each gets one whole reply, every invariant holds afterwards, and a form that
  * only reads changes nothing. So do any command that a script calls, at once or as a job, and FUNCTION. */
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "node/types/rdb_function.h"
 #include "tests/node/core_fixture.h"
 
@@ -10,7 +10,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 #define ARGS_MAX 16u
 #define COMMANDS_MAX 24
 
-/* One script for each thing that scripts do here (node/scripting/lock_scripts.c). */
+/* One script for each thing that scripts do here (node/scripting/cache/lock_scripts.c). */
 static const char *const shas[] = {
     "c3f8721cbb97f72bc19e972846bd7aaf91901658", "a4e8783852e6b949f9ef3a97212805108459a890",
     "1cac51482acf5858da00f6d685d68f886cd6b6b2", "96da70f7716f27d278a5218544df37fd8b0a5e4c",

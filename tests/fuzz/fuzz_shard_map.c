@@ -1,7 +1,7 @@
 /* fuzz_shard_map.c - any bytes as a shard map, and as a node's status report. */
 #include <stddef.h>
 
-#include "node/control/gossip.h"
+#include "node/sharding/control/gossip.h"
 #include "storage/base/hash.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

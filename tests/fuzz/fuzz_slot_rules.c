@@ -1,5 +1,5 @@
 /* fuzz_slot_rules.c - any bytes as encoded placement rules, and as lines that are both patterns and keys. */
-#include "client/resp/slot.h"
+#include "node/resp/slot.h"
 #include "storage/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

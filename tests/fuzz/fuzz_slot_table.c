@@ -4,7 +4,7 @@
 
 #include "client/kv_engine_inner.h"
 #include "client/kv_slots.h"
-#include "client/resp/slot.h"
+#include "node/resp/slot.h"
 #include "storage/base/check.h"
 
 #define SLOT_STEP 127u /* Divides the last slot. */

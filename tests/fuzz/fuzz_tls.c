@@ -11,7 +11,7 @@
 
 #include <openssl/x509v3.h>
 
-#include "node/host/host_tls.h"
+#include "node/server/host/host_tls.h"
 #include "storage/base/input.h"
 #include "storage/base/mem.h"
 #include "tests/node/core_fixture.h"

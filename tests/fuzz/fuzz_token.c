@@ -1,7 +1,7 @@
 /* fuzz_token.c - revision tokens. One that is accepted has an owner for each slot, and survives encoding. */
 #include <stddef.h>
 
-#include "node/clients/token.h"
+#include "node/pubsub/feeds/token.h"
 #include "storage/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

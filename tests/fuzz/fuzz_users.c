@@ -1,7 +1,7 @@
 /* fuzz_users.c - any bytes as an aclfile, as the file `users`, and as the login that another node tells. Each user
  * that is taken is the same when its rules are read again, as other nodes do. */
-#include "node/cluster/proxy.h"
-#include "node/setup/sealed.h"
+#include "node/replication/bootstrap/sealed.h"
+#include "node/replication/forwarding/proxy.h"
 #include "tests/node/core_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -2,12 +2,12 @@
  * JSON without a raw control byte; kvctl top takes the same bytes for a text. Each input is tried as a whole body, and
  * behind its first byte as the field of that tag. Reports of script calls and of the workload are such bodies, too. */
 #include "client/kvctl/ctl_top.h"
-#include "node/core_inner.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/overview.h"
 #include "node/monitoring/vitals.h"
-#include "node/users/users.h"
+#include "node/server/acl/users.h"
+#include "node/server/core_inner.h"
 #include "tests/node/core_fixture.h"
 
 #define REPORT_SIZE 46u

@@ -17,8 +17,8 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "node/cluster/integrity.h"
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
+#include "node/replication/repair/integrity.h"
 #include "raft/lease.h"
 #include "raft/link.h"
 #include "raft/replica_inner.h"

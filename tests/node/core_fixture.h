@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/resp/resp.h"
-#include "node/core.h"
-#include "node/core_inner.h"
+#include "node/resp/resp.h"
+#include "node/server/core.h"
+#include "node/server/core_inner.h"
 #include "storage/base/check.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_hash.h"

@@ -2,7 +2,7 @@
 #ifndef KV_TESTS_NODE_IMPORT_FIXTURE_H
 #define KV_TESTS_NODE_IMPORT_FIXTURE_H
 
-#include "node/migration/migration_inner.h"
+#include "node/sharding/migration/migration_inner.h"
 #include "tests/node/core_fixture.h"
 
 struct import_fixture {

@@ -3,14 +3,14 @@
 #ifndef KV_TESTS_NODE_OWNERSHIP_FIXTURE_H
 #define KV_TESTS_NODE_OWNERSHIP_FIXTURE_H
 
-#include "node/clients/query.h"
 #include "node/commands/command.h"
-#include "node/gc/ownership_split.h"
-#include "node/runtime/shard_run.h"
-#include "node/shard/ownership.h"
-#include "node/shard/ownership_filter.h"
-#include "node/shard/session_head.h"
-#include "node/shard/view.h"
+#include "node/engine/gc/ownership_split.h"
+#include "node/engine/ranges/query.h"
+#include "node/engine/run/shard_run.h"
+#include "node/engine/session_head.h"
+#include "node/engine/slots/ownership.h"
+#include "node/engine/slots/ownership_filter.h"
+#include "node/engine/view.h"
 #include "tests/node/turn_fixture.h"
 
 #define OTHER_SHARD 7

@@ -1,6 +1,6 @@
 /* Input behind a blocked command: it is read on, within a budget. */
-#include "node/backlog.h"
-#include "node/shard/session_head.h"
+#include "node/engine/session_head.h"
+#include "node/server/backlog.h"
 #include "tests/node/stage.h"
 
 #define CHUNK_SIZE 60000u

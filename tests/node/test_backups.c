@@ -1,5 +1,5 @@
-/* Tests of node/runtime/backups.c and the commands over it: KV.INDEX and KV.BACKUP. */
-#include "node/runtime/backups.h"
+/* Tests of node/engine/run/backups.c and the commands over it: KV.INDEX and KV.BACKUP. */
+#include "node/engine/run/backups.h"
 
 #include "storage/backup.h"
 #include "tests/node/core_fixture.h"

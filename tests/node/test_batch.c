@@ -1,4 +1,4 @@
-#include "node/batch/batch.h"
+#include "node/engine/batch/batch.h"
 
 #include <stdio.h>
 

@@ -1,4 +1,4 @@
-#include "node/batch/work_budget.h"
+#include "node/engine/batch/work_budget.h"
 
 #include "tests/test.h"
 

@@ -1,7 +1,7 @@
 /* Channels between cores: delivery, flow control, permissions, and what each kind of failure reports. */
-#include "node/bus/channel_inner.h"
-#include "node/bus/rpc.h"
-#include "node/global/global_keys.h"
+#include "node/sharding/bus/channel_inner.h"
+#include "node/sharding/bus/rpc.h"
+#include "node/sharding/global/global_keys.h"
 #include "tests/node/trio.h"
 
 #define FROM 1

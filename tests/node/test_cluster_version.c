@@ -1,5 +1,5 @@
 /* Tests of the supported level: the first use of a feature needs only a quorum. */
-#include "node/shard/cluster_version.h"
+#include "node/engine/cluster_version.h"
 #include "tests/node/trio.h"
 #include "tests/test.h"
 

@@ -1,5 +1,5 @@
 /* Tests of CONFIG: what can be seen, what can be changed while the node runs, and what becomes of that. */
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "storage/store_inner.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"

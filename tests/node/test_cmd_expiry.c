@@ -1,5 +1,5 @@
 /* test_cmd_expiry.c - expired keys are deleted at a pace, and gone at once. */
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 

@@ -2,8 +2,8 @@
 #include <float.h>
 #include <math.h>
 
-#include "node/json/jsonpath.h"
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
+#include "node/types/json/jsonpath.h"
 #include "storage/base/prng.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"

@@ -1,5 +1,5 @@
 /* Tests of what a node says of the commands that it carried out, with clocks that the test sets. */
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 

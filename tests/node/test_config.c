@@ -1,9 +1,9 @@
 #include "tests/test.h"
 
-#include "node/setup/config.h"
+#include "node/server/config/config.h"
+#include "node/server/config/config_memory.h"
+#include "node/server/config/config_share.h"
 #include "storage/base/bytes.h"
-#include "node/setup/config_memory.h"
-#include "node/setup/config_share.h"
 
 static char message[CONFIG_MESSAGE_SIZE];
 

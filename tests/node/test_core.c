@@ -1,4 +1,4 @@
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "storage/base/hash.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"

@@ -1,8 +1,8 @@
 /* Databases: the same replies at the leader and through a follower, in a pipeline and one by one; and what they are
  * after a start and under another leader. */
-#include "node/shard/databases.h"
+#include "node/engine/databases.h"
 
-#include "node/commands/txn.h"
+#include "node/transactions/multi/txn.h"
 #include "storage/index/keydir_entry.h"
 #include "tests/node/trio.h"
 

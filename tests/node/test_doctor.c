@@ -2,8 +2,8 @@
  * programs are in tests/cluster/test_doctor.py, which also sees to it that none is without a test. */
 #include "node/monitoring/doctor.h"
 
+#include "node/engine/jobs/write_set.h"
 #include "node/monitoring/stalls.h"
-#include "node/shard/write_set.h"
 #include "tests/node/trio.h"
 
 #define HOUR_MS 3600000

@@ -1,5 +1,5 @@
 /* When a stopping node closes which connection. */
-#include "node/drain.h"
+#include "node/server/drain.h"
 #include "tests/node/stage.h"
 
 static void cork(void *context, void *connection)

@@ -1,7 +1,7 @@
 /* Budgets and eviction policies on one node. */
-#include "node/eviction/pins.h"
-#include "node/shard/budget_size.h"
-#include "node/shard/view.h"
+#include "node/engine/eviction/pins.h"
+#include "node/engine/memory/budget_size.h"
+#include "node/engine/view.h"
 #include "storage/base/hash.h"
 #include "tests/node/turn_fixture.h"
 

@@ -1,7 +1,7 @@
 /* KV.WATCH: what is told, in which messages, where it goes on; slow readers, retention, limits. */
 #include <inttypes.h>
 
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
 #include "storage/store_inner.h"

@@ -1,4 +1,4 @@
-#include "node/util/glob.h"
+#include "node/server/util/glob.h"
 
 #include "storage/base/prng.h"
 #include "tests/test.h"

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "node/host/host_access.h"
+#include "node/server/host/host_access.h"
 
 static struct config config;
 static const struct host_access_client far = {.is_tls = true};

@@ -14,9 +14,9 @@
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 
-#include "node/host/host_disk.h"
+#include "node/server/host/host_disk.h"
+#include "node/server/host/host_ring.h"
 #include "storage/base/mem.h"
-#include "node/host/host_ring.h"
 
 #define BLOCK UINT64_C(4096)
 #define FILE_SIZE (320 * BLOCK)

@@ -11,7 +11,7 @@
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 
-#include "node/host/host_batch.h"
+#include "node/server/host/host_batch.h"
 #include "storage/base/limits.h"
 
 static struct host_batch batch;

@@ -14,8 +14,8 @@
 
 #include <uv.h>
 
-#include "node/host/host_disk.h"
-#include "node/host/host_folder.h"
+#include "node/server/host/host_disk.h"
+#include "node/server/host/host_folder.h"
 #include "storage/base/limits.h"
 
 struct fixture {

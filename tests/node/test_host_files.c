@@ -7,7 +7,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "node/host/host_files.h"
+#include "node/server/host/host_files.h"
 
 #define COUNT 40
 #define OPEN_MAX 5u

@@ -5,7 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "node/host/host_http.h"
+#include "node/server/host/host_http.h"
 #include "storage/base/limits.h"
 
 /* ---- the parser ------------------------------------------------------------------------------------------- */

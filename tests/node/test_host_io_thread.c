@@ -1,5 +1,5 @@
 /* Letters between threads, and a worker with this test in place of the thread that decides. */
-#include "node/host/host_io_thread.h"
+#include "node/server/host/host_io_thread.h"
 
 #include <poll.h>
 #include <signal.h>
@@ -9,10 +9,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/host/host_io_threads.h"
-#include "node/host/host_memory.h"
-#include "node/host/host_process.h"
-#include "node/setup/config_memory.h"
+#include "node/server/config/config_memory.h"
+#include "node/server/host/host_io_threads.h"
+#include "node/server/host/host_memory.h"
+#include "node/server/host/host_process.h"
 #include "storage/base/mem.h"
 #include "tests/test.h"
 

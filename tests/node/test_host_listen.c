@@ -8,7 +8,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "node/host/host_listen.h"
+#include "node/server/host/host_listen.h"
 
 #define HANDLES_MAX 64
 #define CLIENTS 3

@@ -8,7 +8,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "node/host/host_maps.h"
+#include "node/server/host/host_maps.h"
 #include "storage/base/limits.h"
 #include "storage/base/prng.h"
 

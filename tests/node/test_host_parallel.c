@@ -1,11 +1,11 @@
 /* Parts of a start on threads: an index made so is whole, and thread sanitizer finds nothing in common. */
-#include "node/host/host_parallel.h"
+#include "node/server/host/host_parallel.h"
 
 #include <errno.h>
 #include <sched.h>
 #include <unistd.h>
 
-#include "node/host/host_process.h"
+#include "node/server/host/host_process.h"
 #include "storage/base/bytes.h"
 #include "storage/index/keydir.h"
 #include "tests/test.h"

@@ -1,10 +1,10 @@
-/* Tests of node/host/host_poll.c: when a loop polls, and that it then misses nothing. */
+/* Tests of node/server/host/host_poll.c: when a loop polls, and that it then misses nothing. */
 #include "tests/test.h"
 
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include "node/host/host_poll.h"
+#include "node/server/host/host_poll.h"
 
 #define WINDOW_US UINT64_C(200)
 #define WINDOW_NS (WINDOW_US * 1000)

@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/host/host_reclaim.h"
+#include "node/server/host/host_reclaim.h"
 
 #define FILE_SIZE (HOST_RECLAIM_STEP_SIZE + 5)
 

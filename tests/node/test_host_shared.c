@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/host/host_disk.h"
-#include "node/host/host_shard_folder.h"
-#include "node/host/host_shared.h"
+#include "node/server/host/host_disk.h"
+#include "node/server/host/host_shard_folder.h"
+#include "node/server/host/host_shared.h"
 #include "storage/reserve.h"
 
 #define THREADS 3u

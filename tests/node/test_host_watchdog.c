@@ -6,7 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "node/host/host_watchdog.h"
+#include "node/server/host/host_watchdog.h"
 #include "storage/base/check.h"
 
 #define LIMIT_MS 1000u

@@ -1,5 +1,5 @@
-/* Tests of node/setup/identity.c: whose directory it is, in all versions of the file. */
-#include "node/setup/identity.h"
+/* Tests of node/replication/bootstrap/identity.c: whose directory it is, in all versions of the file. */
+#include "node/replication/bootstrap/identity.h"
 
 #include <stdio.h>
 

@@ -1,5 +1,5 @@
 /* Tests of INFO: figures that are more than a counter. */
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 

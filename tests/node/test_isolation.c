@@ -1,7 +1,7 @@
-/* test_isolation.c - what a job may observe, and what others observe of it (node/shard/job.h). */
+/* test_isolation.c - what a job may observe, and what others observe of it (node/engine/jobs/job.h). */
 #include <inttypes.h>
 
-#include "node/batch/recent_keys.h"
+#include "node/engine/batch/recent_keys.h"
 #include "tests/node/turn_fixture.h"
 
 /* About 250 turns, of a millisecond each. */

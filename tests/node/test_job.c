@@ -1,6 +1,6 @@
 /* test_job.c - what is under the commands of collections: ranks in flight, jobs, drafts, stages, and the sweeper. */
-#include "node/shard/order.h"
-#include "node/shard/view.h"
+#include "node/engine/order.h"
+#include "node/engine/view.h"
 #include "storage/base/prng.h"
 #include "tests/node/turn_fixture.h"
 

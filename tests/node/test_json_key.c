@@ -1,7 +1,7 @@
 /* JSON as a data type: what the commands for all keys do with a document. tests/cluster/test_json.py has more. */
 #include "node/types/json_key.h"
 
-#include "node/shard/cluster_version.h"
+#include "node/engine/cluster_version.h"
 #include "node/types/rdb.h"
 #include "tests/node/import_fixture.h"
 #include "tests/test.h"

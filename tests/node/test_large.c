@@ -1,7 +1,7 @@
 /* Large commands: what all connections may hold together, and what is not done twice. */
 #include "tests/test.h"
 
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "tests/node/core_fixture.h"
 
 #define PIECE_SIZE (64u * KIB)

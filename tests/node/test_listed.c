@@ -2,8 +2,8 @@
 
 #include <stdio.h>
 
-#include "node/cluster/log_backoff.h"
-#include "node/setup/listed.h"
+#include "node/replication/bootstrap/listed.h"
+#include "node/replication/log_backoff.h"
 
 static char message[512];
 

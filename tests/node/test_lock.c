@@ -1,7 +1,7 @@
 /* Tests of KV.LOCK, KV.RENEW and KV.UNLOCK, and of those who wait for a lock. */
 #include "tests/node/trio.h"
 
-#include "node/shard/kvlock.h"
+#include "node/engine/kvlock.h"
 
 static uint32_t waiting(const struct fixture *f)
 {

@@ -1,7 +1,7 @@
 /* Tests of KV.MEMBER and KV.JOIN on three nodes: what is agreed comes true, and what is refused changes nothing. */
-#include "node/cluster/conf_change.h"
-#include "node/setup/removal.h"
-#include "node/shard/cluster_version.h"
+#include "node/engine/cluster_version.h"
+#include "node/replication/bootstrap/removal.h"
+#include "node/replication/membership/conf_change.h"
 #include "tests/node/comers.h"
 
 static struct trio trio;

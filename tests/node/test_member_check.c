@@ -1,5 +1,5 @@
 /* Tests of member_check.c: each refusal with its sentence, and random wishes beside a plain model. */
-#include "node/cluster/member_check.h"
+#include "node/replication/membership/member_check.h"
 #include "raft/wire.h"
 #include "storage/base/prng.h"
 #include "tests/test.h"

@@ -1,8 +1,8 @@
 /* Tests of member_check_collect.c: what a leader of three knows of the others, and what member_check.c makes of it. */
-#include "node/cluster/member_check.h"
-#include "node/cluster/member_check_collect.h"
-#include "node/core_inner.h"
-#include "node/shard/cluster_version.h"
+#include "node/engine/cluster_version.h"
+#include "node/replication/membership/member_check.h"
+#include "node/replication/membership/member_check_collect.h"
+#include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 
 /* All of them know changes of members, and the log says so. */

@@ -1,5 +1,5 @@
 /* memory-limit: which writes a full node accepts, and how commands and clients share the free heap. */
-#include "node/shard/ceiling.h"
+#include "node/engine/memory/ceiling.h"
 #include "tests/node/turn_fixture.h"
 
 #include "storage/base/mem.h"

@@ -1,8 +1,8 @@
 /* A leader counts the other shards of every member's node toward the limits of the index. */
 #include "tests/node/trio.h"
 
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/shard.h"
+#include "node/server/util/context.h"
 
 static struct trio trio;
 

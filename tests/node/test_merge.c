@@ -1,9 +1,9 @@
-#include "node/router/merge.h"
+#include "node/sharding/router/merge.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "storage/base/hash.h"
 
 #include "tests/test.h"

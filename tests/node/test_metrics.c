@@ -1,6 +1,6 @@
 /* Tests of the table of figures: what INFO and /metrics tell by which names. */
-#include "node/core_inner.h"
 #include "node/monitoring/metrics/metrics.h"
+#include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 
 /* Names that programs may rely on, since a released node told them. None is ever taken out here. */

@@ -1,12 +1,12 @@
 /* The parts of a migration, and its target against a scripted source. tests/sim/scenario_handover.c has both sides. */
-#include "node/eviction/pins.h"
-#include "node/migration/migration_changes.h"
-#include "node/migration/migration_clock.h"
-#include "node/migration/migration_throttle.h"
-#include "node/shard/once_timed.h"
+#include "node/engine/eviction/pins.h"
+#include "node/engine/once_timed.h"
+#include "node/resp/slot.h"
+#include "node/sharding/migration/migration_changes.h"
+#include "node/sharding/migration/migration_clock.h"
+#include "node/sharding/migration/migration_throttle.h"
 #include "tests/node/import_fixture.h"
 #include "tests/test.h"
-#include "client/resp/slot.h"
 
 #define EXPECT_ACCEPTED(fixture, kind)                                                             \
     EXPECT_EQ(import_send(fixture, kind).status, MIGRATION_ACCEPTED)

@@ -1,5 +1,5 @@
 /* The pacer of a migration, against a model of a target that imports chunks one after another. */
-#include "node/migration/migration_pacer.h"
+#include "node/sharding/migration/migration_pacer.h"
 #include "tests/test.h"
 
 #define RUN_MS 10000u

@@ -1,6 +1,6 @@
 /* Tests of what users see of commands, wherever they ran: MONITOR, the slow log with its trace ids, CLIENT INFO. */
-#include "node/core_inner.h"
 #include "node/monitoring/monitors.h"
+#include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 
 #define TRACE "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"

@@ -3,7 +3,7 @@
 #include "tests/test.h"
 
 #include "node/commands/command.h"
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "node/transactions/eval_nested.h"
 
 #define PARTS_MAX 8

@@ -4,7 +4,7 @@
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "storage/format/reserved.h"
 #include "storage/offsets.h"
 

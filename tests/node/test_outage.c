@@ -1,5 +1,5 @@
 /* Tests of outage.c: who counts as missing, and why. */
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 
 static const char *told(struct trio *trio, int at, struct buf *text)

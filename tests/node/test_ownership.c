@@ -1,8 +1,8 @@
 /* test_ownership.c - the record of a shard's slots, and what it means for commands. */
-#include "node/clients/query_inner.h"
-#include "node/shard/migration_record.h"
+#include "node/engine/ranges/query_inner.h"
+#include "node/engine/slots/migration_record.h"
+#include "node/resp/slot.h"
 #include "tests/node/ownership_fixture.h"
-#include "client/resp/slot.h"
 
 #define COUNT(items) (sizeof(items) / sizeof((items)[0]))
 

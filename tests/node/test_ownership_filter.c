@@ -1,9 +1,9 @@
 /* test_ownership_filter.c - background work, notifications and revisions when slots have migrated. */
 #include <inttypes.h>
 
-#include "node/control/control_budget.h"
-#include "node/control/control_inner.h"
-#include "node/shard/ownership_budget.h"
+#include "node/engine/slots/ownership_budget.h"
+#include "node/sharding/control/control_budget.h"
+#include "node/sharding/control/control_inner.h"
 #include "storage/base/mem.h"
 #include "tests/node/ownership_fixture.h"
 

@@ -1,7 +1,7 @@
 /* test_ownership_split.c - renamed collections get the slot of their key before a database is split. */
+#include "node/resp/slot.h"
 #include "storage/base/hash.h"
 #include "tests/node/ownership_fixture.h"
-#include "client/resp/slot.h"
 
 /* Lua for repeat(), and an expression for the whole contents. */
 struct kind {

@@ -1,6 +1,6 @@
 /* Tests of ping.c: round trips, lag, and the stop of a node that has led. */
-#include "node/cluster/ping.h"
-#include "node/core_inner.h"
+#include "node/replication/ping.h"
+#include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 
 static struct peer *peer_at(struct trio *trio, int from, int to)

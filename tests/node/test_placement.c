@@ -1,4 +1,4 @@
-#include "node/control/placement.h"
+#include "node/sharding/control/placement.h"
 
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"

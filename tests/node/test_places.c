@@ -1,5 +1,5 @@
 /* Effects of long entries, found by their numbers. */
-#include "node/batch/places.h"
+#include "node/engine/batch/places.h"
 
 #include <stdio.h>
 

@@ -1,5 +1,5 @@
 /* Channels, patterns, messages across nodes, keyspace notifications, with Redis' shapes and words. */
-#include "node/clients/pubsub.h"
+#include "node/pubsub/pubsub.h"
 #include "tests/node/trio.h"
 
 /* What an inline command is answered, flat. */

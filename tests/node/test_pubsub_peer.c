@@ -1,5 +1,5 @@
 /* Pub/sub between nodes: subscriber counts, large messages, flow control, and peers that fail. */
-#include "node/clients/pubsub.h"
+#include "node/pubsub/pubsub.h"
 #include "tests/node/trio.h"
 
 static struct pubsub *pubsub_at(struct trio *trio, int at)

@@ -1,5 +1,5 @@
 /* KV.RANGE, KEYS, KV.GET AT and KV.HISTORY against a model: random writes, any revision that is kept, small windows. */
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "storage/base/prng.h"
 #include "storage/store_inner.h"
 #include "tests/node/core_fixture.h"

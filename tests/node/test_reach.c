@@ -1,8 +1,8 @@
 /* Tests of reach.c: what a leader is told of who reaches whom, and what member_check.c makes of it. */
-#include "node/cluster/member_check.h"
-#include "node/cluster/member_check_collect.h"
-#include "node/core_inner.h"
-#include "node/shard/cluster_version.h"
+#include "node/engine/cluster_version.h"
+#include "node/replication/membership/member_check.h"
+#include "node/replication/membership/member_check_collect.h"
+#include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 
 static void set_levels(struct trio *trio, uint8_t level)

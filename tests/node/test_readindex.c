@@ -1,5 +1,5 @@
 /* Tests of readindex.c: tickets, rounds, questions that are lost, leaders that go, frames that are wrong. */
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 
 static struct core *core_at(struct trio *trio, int at)

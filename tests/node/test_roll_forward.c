@@ -1,7 +1,7 @@
 /* test_roll_forward.c - large transactions: prewrite, commit point, roll forward, and the locks in between. */
 #include <inttypes.h>
 
-#include "node/shard/view.h"
+#include "node/engine/view.h"
 #include "tests/node/trio.h"
 #include "tests/node/turn_fixture.h"
 

@@ -3,7 +3,7 @@
 
 #include <math.h>
 
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
 #include "storage/base/mem.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"

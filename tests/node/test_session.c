@@ -1,6 +1,6 @@
-#include "node/session/session.h"
+#include "node/server/session/session.h"
 
-#include "node/shard/session_head.h"
+#include "node/engine/session_head.h"
 #include "tests/test.h"
 
 static int connection;

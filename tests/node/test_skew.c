@@ -1,6 +1,6 @@
 /* Tests of skew.c: a node whose wall clock is wrong, as follower and as leader. */
-#include "node/core_inner.h"
 #include "node/monitoring/metrics/status.h"
+#include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 
 #define HOUR_MS 3600000

@@ -1,5 +1,5 @@
 /* Which of many ranges hold a key. */
-#include "node/clients/span.h"
+#include "node/pubsub/span.h"
 
 #include <stdio.h>
 

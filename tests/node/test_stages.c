@@ -1,8 +1,8 @@
 /* Tests of stages.c and of the metrics with labels: a delay that is caused shows where it is. */
 #include "node/commands/command.h"
-#include "node/core_inner.h"
 #include "node/monitoring/metrics/metrics.h"
 #include "node/monitoring/stages.h"
+#include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 
 static uint64_t last_ms(const struct core *core, enum stages_stage stage)

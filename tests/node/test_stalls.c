@@ -1,6 +1,6 @@
 /* Tests of the line that names the cause of a stall. Disk and processor: also tests/cluster/test_logs.py. */
-#include "node/core_inner.h"
 #include "node/monitoring/stalls.h"
+#include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 
 static char said[2048];

@@ -1,10 +1,10 @@
-#include "node/router/target.h"
+#include "node/sharding/router/target.h"
 
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
-#include "node/commands/txn.h"
-#include "node/router/router_inner.h"
-#include "node/session/session.h"
+#include "node/server/session/session.h"
+#include "node/sharding/router/router_inner.h"
+#include "node/transactions/multi/txn.h"
 
 #include "tests/test.h"
 

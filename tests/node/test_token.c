@@ -1,4 +1,4 @@
-#include "node/clients/token.h"
+#include "node/pubsub/feeds/token.h"
 
 #include "tests/test.h"
 

@@ -1,6 +1,6 @@
 /* test_twopc_codec.c - the wire and storage formats of two-phase commit. */
-#include "node/twopc/operation.h"
-#include "node/twopc/twopc_link.h"
+#include "node/transactions/twopc/protocol/operation.h"
+#include "node/transactions/twopc/protocol/twopc_link.h"
 #include "tests/test.h"
 
 #define BYTES(text) slice_of(text, sizeof(text) - 1)

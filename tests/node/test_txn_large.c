@@ -2,8 +2,8 @@
 #include "tests/node/trio.h"
 #include "tests/node/turn_fixture.h"
 
-#include "node/commands/txn.h"
-#include "node/shard/uploads.h"
+#include "node/engine/jobs/uploads.h"
+#include "node/transactions/multi/txn.h"
 #include "storage/base/mem.h"
 
 #define ENTRY_MAX 64u /* config.entry_effects_max */

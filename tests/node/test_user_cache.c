@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "node/commands/catalog.h"
-#include "node/users/user_cache.h"
+#include "node/server/acl/user_cache.h"
 #include "tests/test.h"
 
 static struct catalog catalog;

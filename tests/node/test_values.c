@@ -2,7 +2,7 @@
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
 #include "storage/store_value.h"

@@ -1,7 +1,7 @@
-#include "node/shard/warm.h"
+#include "node/engine/warm.h"
 
-#include "client/resp/resp.h"
-#include "node/shard/view.h"
+#include "node/engine/view.h"
+#include "node/resp/resp.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"

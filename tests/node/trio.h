@@ -2,9 +2,9 @@
 #ifndef KV_TESTS_NODE_TRIO_H
 #define KV_TESTS_NODE_TRIO_H
 
-#include "node/cluster/forward.h"
-#include "node/cluster/proxy.h"
-#include "node/core_inner.h"
+#include "node/replication/forwarding/forward.h"
+#include "node/replication/forwarding/proxy.h"
+#include "node/server/core_inner.h"
 #include "raft/replica_inner.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"

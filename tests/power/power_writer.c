@@ -22,8 +22,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/host/host_disk.h"
-#include "node/host/host_folder.h"
+#include "node/server/host/host_disk.h"
+#include "node/server/host/host_folder.h"
 #include "storage/base/limits.h"
 #include "storage/segment.h"
 #include "tests/storage/crash_world.h"

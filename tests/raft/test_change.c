@@ -115,7 +115,8 @@ TEST(change, a_member_gets_another_address)
 
 TEST(change, a_change_whose_voters_cannot_answer_stops_all_writes_for_good)
 {
-    /* Why node/cluster/member_check.h asks first: the library takes such a change, and no other one after it. */
+    /* Why node/replication/membership/member_check.h asks first: the library takes such a change, and no other one
+     * after it. */
     uint64_t index = 0;
     struct cluster *cluster = cluster_start(3, 3, 33);
     const uint32_t leader = cluster_elect(cluster);

@@ -1,4 +1,5 @@
-/* check_jobs.h - the model of sliced work (node/shard/job.h): each command takes effect at one point of a serial order.
+/* check_jobs.h - the model of sliced work (node/engine/jobs/job.h): each command takes effect at one point of a serial
+ * order.
  *
  * Long scripts increment one counter last, which gives them an exact position in that order. Other commands are
  * bracketed by two reads of the counter. Two things must hold:

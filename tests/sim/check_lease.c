@@ -1,6 +1,6 @@
 #include "tests/sim/check_lease.h"
 
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
 #include "raft/lease.h"
 #include "raft/replica.h"
 #include "tests/sim/sim.h"

@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
 #include "raft/replica.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"

@@ -1,6 +1,6 @@
 #include "tests/sim/check_majority.h"
 
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
 #include "raft/guard.h"
 #include "storage/base/check.h"
 #include "storage/store.h"

@@ -8,8 +8,8 @@
 #ifndef KV_TESTS_SIM_CHECK_OWNER_H
 #define KV_TESTS_SIM_CHECK_OWNER_H
 
-#include "node/shard/migration_record.h"
-#include "node/shard/ownership_record.h"
+#include "node/engine/slots/migration_record.h"
+#include "node/engine/slots/ownership_record.h"
 #include "storage/format/effect.h"
 
 struct sim;

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/format/compress.h"

@@ -2,8 +2,8 @@
 
 #include <inttypes.h>
 
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/shard.h"
+#include "node/server/util/context.h"
 #include "storage/base/mem.h"
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_fault.h"

@@ -1,9 +1,9 @@
 /* Scenarios of the autopilot and of the capacity checks. */
-#include "node/bus/shard_status.h"
-#include "node/cluster/autopilot_state.h"
-#include "node/cluster/conf_change.h"
-#include "node/util/context.h"
-#include "node/util/sharding.h"
+#include "node/replication/membership/autopilot_state.h"
+#include "node/replication/membership/conf_change.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/bus/shard_status.h"
 #include "raft/replica.h"
 #include "tests/sim/scenario_shard.h"
 

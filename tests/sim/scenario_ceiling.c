@@ -1,6 +1,6 @@
-/* Replicas that do not fit in their node (node/shard/ceiling.h). Database N is in shard N. */
-#include "node/control/control_inner.h"
-#include "node/shard/ceiling.h"
+/* Replicas that do not fit in their node (node/engine/memory/ceiling.h). Database N is in shard N. */
+#include "node/engine/memory/ceiling.h"
+#include "node/sharding/control/control_inner.h"
 #include "tests/sim/scenario_shard.h"
 
 #define NODES 3u

@@ -1,7 +1,7 @@
 /* Scenarios of the control plane: operations and replicas under crashes. */
-#include "node/bus/shard_status.h"
-#include "node/util/context.h"
-#include "node/util/sharding.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/bus/shard_status.h"
 #include "tests/sim/scenario_shard.h"
 
 /* Returns the newest map of any running node. */

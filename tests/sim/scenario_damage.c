@@ -1,7 +1,7 @@
 /* Disks that change or lose what was acknowledged: the node recovers from the others, and nothing is undone. */
 #include "tests/sim/scenario.h"
 
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "raft/replica.h"
 #include "storage/store.h"
 #include "storage/store_space.h"

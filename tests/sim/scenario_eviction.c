@@ -4,8 +4,8 @@
  * found again, on any node, and that a lock is never evicted. */
 #include "tests/sim/scenario_shard.h"
 
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/shard.h"
+#include "node/server/util/context.h"
 
 #define KEYS 250u
 #define BUDGET_KEYS 12u /* A key and its value have 10 bytes. */

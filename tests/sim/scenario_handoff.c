@@ -1,4 +1,4 @@
-/* scenario_handoff.c - client connections that a shard's core serves directly (node/router/handoff.h). */
+/* scenario_handoff.c - client connections that a shard's core serves directly (node/sharding/router/handoff.h). */
 #include "tests/sim/scenario_shard.h"
 
 #define RUN 8u /* More than the option handoff-after. */

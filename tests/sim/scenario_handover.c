@@ -1,8 +1,8 @@
 /* scenario_handover.c - how long a migration makes writers wait, and how it copes with slow or full shards. */
-#include "node/session/session.h"
-#include "node/shard/migration_record.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/migration_record.h"
+#include "node/server/session/session.h"
+#include "node/server/util/context.h"
 #include "tests/sim/scenario_shard.h"
 
 #define NODES 3u

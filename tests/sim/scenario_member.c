@@ -1,7 +1,7 @@
 /* Members come and go while the worst happens: what was acknowledged stays, and who is no member elects nobody. */
-#include "node/core_inner.h"
-#include "node/setup/identity.h"
-#include "node/setup/removal.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/bootstrap/removal.h"
+#include "node/server/core_inner.h"
 #include "raft/guard.h"
 #include "raft/replica.h"
 #include "storage/store.h"

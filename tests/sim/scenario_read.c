@@ -1,4 +1,4 @@
-/* Reads that a node answers from its own applied keys (node/cluster/readindex.h). */
+/* Reads that a node answers from its own applied keys (node/replication/readindex.h). */
 #include "raft/replica.h"
 #include "tests/sim/scenario.h"
 

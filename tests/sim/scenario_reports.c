@@ -1,9 +1,9 @@
 /* scenario_reports.c - what core 0 reports about the other shards. */
-#include "node/core_inner.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/stalls.h"
 #include "node/monitoring/vitals_inner.h"
+#include "node/server/core_inner.h"
 #include "tests/sim/scenario_shard.h"
 
 #define NODES 3u

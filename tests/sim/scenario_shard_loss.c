@@ -1,8 +1,8 @@
 /* Forced removal of a shard at each stage of a migration. */
-#include "node/bus/shard_status.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
-#include "node/util/sharding.h"
+#include "node/engine/shard.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/bus/shard_status.h"
 #include "tests/sim/scenario_shard.h"
 
 #define STEP_US 10u

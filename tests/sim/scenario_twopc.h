@@ -5,8 +5,8 @@
 #ifndef KV_TESTS_SIM_SCENARIO_TWOPC_H
 #define KV_TESTS_SIM_SCENARIO_TWOPC_H
 
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/shard.h"
+#include "node/server/util/context.h"
 #include "storage/store.h"
 #include "tests/sim/scenario_shard.h"
 

@@ -1,5 +1,5 @@
 /* Cross-shard transactions under faults. tests/mutants_sharding.py has bugs that these scenarios must find. */
-#include "node/twopc/twopc_link.h"
+#include "node/transactions/twopc/protocol/twopc_link.h"
 #include "tests/sim/check_elements.h"
 #include "tests/sim/scenario_twopc.h"
 

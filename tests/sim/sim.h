@@ -2,7 +2,7 @@
  *
  * Everything happens in events, taken from a heap in the order of their time and then of their making. Every choice
  * comes from one seed, so a run can be repeated bit by bit; `trace` is a hash of all that happened. The
- * code under test is the node itself (node/core.h): the same objects that kvnode is linked from.
+ * code under test is the node itself (node/server/core.h): the same objects that kvnode is linked from.
  *
  * The first violation of anything that is checked ends the run: sim_fail() keeps its text. */
 #ifndef KV_TESTS_SIM_SIM_H
@@ -11,7 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/core.h"
+#include "node/server/core.h"
 #include "storage/base/prng.h"
 #include "tests/sim/check_durable.h"
 #include "tests/sim/check_twopc.h"

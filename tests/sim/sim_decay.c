@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "raft/replica.h"
 #include "storage/segment.h"
 #include "storage/store.h"

@@ -10,7 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "storage/base/bytes.h"
 #include "storage/base/prng.h"
 #include "tests/sim/check_owner.h"

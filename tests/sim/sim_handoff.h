@@ -1,4 +1,4 @@
-/* sim_handoff.h - client connections that core 0 lends to another core (node/router/handoff.h). */
+/* sim_handoff.h - client connections that core 0 lends to another core (node/sharding/router/handoff.h). */
 #ifndef KV_TESTS_SIM_SIM_HANDOFF_H
 #define KV_TESTS_SIM_SIM_HANDOFF_H
 

@@ -1,12 +1,12 @@
-/* sim_host.h - runs the cores of the shards other than shard 0, as node/host/ does with threads.
+/* sim_host.h - runs the cores of the shards other than shard 0, as node/server/host/ does with threads.
  *
  * Each core is a struct sim_node with its own disk, events and peer connections. The cores of a node share its clocks,
  * and they crash together. */
 #ifndef KV_TESTS_SIM_SIM_HOST_H
 #define KV_TESTS_SIM_SIM_HOST_H
 
-#include "node/shard/ceiling.h"
-#include "node/util/net.h"
+#include "node/engine/memory/ceiling.h"
+#include "node/server/util/net.h"
 #include "storage/base/bytes.h"
 
 struct sim;

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "storage/base/hash.h"
 #include "tests/sim/sim.h"
 

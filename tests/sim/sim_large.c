@@ -2,7 +2,7 @@
 
 #include <inttypes.h>
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "storage/base/hash.h"
 #include "tests/sim/sim.h"
 

@@ -1,7 +1,7 @@
 /* sim_machine.h - what runs on a machine before a node has a core, and after.
  *
  * With the option join a process whose data directory is empty asks to be let in, and the directory of a node that was
- * removed is set aside. That is what node/host/host_join.c does, through the same functions. */
+ * removed is set aside. That is what node/server/host/host_join.c does, through the same functions. */
 #ifndef KV_TESTS_SIM_SIM_MACHINE_H
 #define KV_TESTS_SIM_SIM_MACHINE_H
 

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/core_inner.h"
+#include "node/server/core_inner.h"
 #include "raft/guard.h"
 #include "raft/replica.h"
 #include "storage/base/check.h"

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/session/preparse.h"
+#include "node/server/session/preparse.h"
 #include "raft/wire.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"

@@ -2,7 +2,7 @@
 #ifndef KV_TESTS_SIM_SIM_SESSION_H
 #define KV_TESTS_SIM_SIM_SESSION_H
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 
 #define SIM_SESSIONS_MAX 24u
 

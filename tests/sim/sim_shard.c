@@ -3,10 +3,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/setup/identity.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
-#include "node/util/sharding.h"
+#include "node/engine/shard.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
 #include "raft/replica.h"
 #include "storage/base/check.h"
 #include "tests/sim/sim.h"

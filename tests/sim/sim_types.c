@@ -1,6 +1,6 @@
 #include "tests/sim/sim_types.h"
 
-#include "node/shard/databases.h"
+#include "node/engine/databases.h"
 #include "node/types/type.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"

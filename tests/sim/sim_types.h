@@ -8,7 +8,7 @@
 #ifndef KV_TESTS_SIM_SIM_TYPES_H
 #define KV_TESTS_SIM_SIM_TYPES_H
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 #include "tests/sim/check_linear.h"
 #include "tests/sim/model.h"
 

@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "node/clients/commit.h"
+#include "node/pubsub/feeds/commit.h"
 #include "storage/intent_parse.h"
 #include "storage/store_space.h"
 

@@ -5,9 +5,9 @@
 
 #include "client/kvctl/backup/backup_shards.h"
 #include "client/kvctl/ctl.h"
-#include "node/setup/identity.h"
-#include "node/setup/roster.h"
-#include "node/users/users.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/bootstrap/roster.h"
+#include "node/server/acl/users.h"
 #include "storage/backup.h"
 #include "storage/ballot.h"
 #include "storage/base/hash.h"

@@ -7,7 +7,7 @@
 #include "storage/format/long_name.h"
 #include "storage/intent.h"
 
-#define LIBRARY_PREFIX RESERVED_PREFIX "code:" /* See node/scripting/libraries.h. */
+#define LIBRARY_PREFIX RESERVED_PREFIX "code:" /* See node/scripting/cache/libraries.h. */
 #define BAD_TRANSACTION "a large transaction is malformed"
 #define BAD_ELEMENT "an element is malformed"
 #define LAYER_COUNT 4u

@@ -6,8 +6,8 @@
 #include <stdio.h>
 
 #include "client/kvctl/backup/replay.h"
-#include "node/setup/restore.h"
-#include "node/setup/shard_store.h"
+#include "node/replication/bootstrap/restore.h"
+#include "node/sharding/map/shard_store.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"

@@ -5,7 +5,7 @@
 #define KV_KVCTL_BACKUP_SOURCE_H
 
 #include "client/kvctl/ctl.h"
-#include "node/setup/cut.h"
+#include "node/sharding/map/cut.h"
 #include "storage/manifest.h"
 
 /* Where a restore stops. Zero-initialized: at the newest state. */

@@ -5,7 +5,7 @@
 
 #include "client/kvctl/backup/archive_cuts.h"
 #include "client/kvctl/backup/backup_input.h"
-#include "node/shard/slot_owners.h"
+#include "node/engine/slots/slot_owners.h"
 
 struct source_set {
     struct ctl *ctl;

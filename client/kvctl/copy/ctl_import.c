@@ -9,7 +9,7 @@
 
 #include "client/kvctl/backup/temporary.h"
 #include "client/kvctl/copy/target.h"
-#include "node/json/document.h"
+#include "node/types/json/document.h"
 #include "storage/base/hash.h"
 #include "storage/base/input.h"
 

@@ -16,7 +16,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl_data.h"
-#include "client/resp/slot_rules.h"
+#include "node/resp/slot_rules.h"
 #include "node/types/rdb_stream.h"
 #include "storage/base/limits.h"
 #include "storage/format/reserved.h"

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/copy/target.h"
-#include "node/scripting/scripts.h"
+#include "node/scripting/cache/scripts.h"
 #include "storage/base/hash.h"
 
 void ctl_import_add_library(struct buf *libraries, struct slice name, struct slice code)

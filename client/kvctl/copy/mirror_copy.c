@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
 #include "node/types/rdb_function.h"
 #include "storage/base/hash.h"
 #include "storage/base/list.h"

@@ -7,8 +7,8 @@
 #include "client/kvctl/copy/ctl_live.h"
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_util.h"
-#include "node/setup/cut.h"
-#include "node/shard/budget.h"
+#include "node/engine/memory/budget.h"
+#include "node/sharding/map/cut.h"
 #include "storage/base/mem.h"
 
 #define ERROR_DIVISOR                                                                              \

@@ -6,9 +6,9 @@
 #include <stdlib.h>
 
 #include "client/kvctl/ctl_util.h"
+#include "node/resp/slot.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
-#include "client/resp/slot.h"
 #include "storage/base/mem.h"
 
 /* A copy commits at either of these limits. */

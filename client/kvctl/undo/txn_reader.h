@@ -6,8 +6,8 @@
 #define KV_KVCTL_UNDO_TXN_READER_H
 
 #include "client/kvctl/backup/source.h"
-#include "node/shard/migration_record.h"
-#include "node/shard/ownership_record.h"
+#include "node/engine/slots/migration_record.h"
+#include "node/engine/slots/ownership_record.h"
 #include "storage/intent.h"
 
 /* The effects of one transaction in one log entry. A large transaction has several parts in its shard, and a

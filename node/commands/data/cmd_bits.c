@@ -1,7 +1,7 @@
 #include "node/commands/data/cmd_bits.h"
 
 #include "node/commands/data/cmd_string.h"
-#include "node/shard/task.h"
+#include "node/engine/jobs/task.h"
 #include "node/types/bitmap.h"
 #include "storage/base/limits.h"
 

@@ -4,7 +4,7 @@
 #ifndef KV_COMMANDS_DATA_CMD_BITS_H
 #define KV_COMMANDS_DATA_CMD_BITS_H
 
-#include "node/shard/eval.h"
+#include "node/engine/eval.h"
 
 /* Parses argument @at as a bit offset. "#n" means n * @width, unless @width is 0. False: an error reply was written. */
 bool cmd_bits_offset(struct eval *eval, uint32_t at, uint32_t width, uint64_t *place);

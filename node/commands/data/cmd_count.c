@@ -1,7 +1,7 @@
 /* cmd_count.c - commands on values that are numbers. */
 #include <math.h>
 
-#include "node/shard/eval.h"
+#include "node/engine/eval.h"
 #include "node/types/number.h"
 
 static void add_to(struct eval *eval, int64_t delta)

@@ -3,8 +3,8 @@
 
 #include <inttypes.h>
 
-#include "node/shard/shard.h"
-#include "node/shard/write_set.h"
+#include "node/engine/jobs/write_set.h"
+#include "node/engine/shard.h"
 #include "node/types/collection.h"
 #include "node/types/json_key.h"
 #include "node/types/type.h"

@@ -2,7 +2,7 @@
 #ifndef KV_COMMANDS_DATA_CMD_DUMP_H
 #define KV_COMMANDS_DATA_CMD_DUMP_H
 
-#include "node/shard/task.h"
+#include "node/engine/jobs/task.h"
 #include "node/types/rdb.h"
 
 #define DUMP_BAD_FORMAT "ERR Bad data format"

@@ -2,11 +2,11 @@
 
 #include <inttypes.h>
 
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
+#include "node/server/util/glob.h"
 #include "node/types/names.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
-#include "node/util/glob.h"
 
 #define SCAN_COUNT_DEFAULT 10u
 #define MATCH_WINDOW_SIZE (64u * KIB)

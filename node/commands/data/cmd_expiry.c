@@ -1,7 +1,7 @@
 /* cmd_expiry.c - commands on when keys expire. */
 #include "node/commands/data/cmd_expiry.h"
 
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
 
 #define OPTION_SHOWN_MAX 4096u
 

@@ -2,7 +2,7 @@
 #ifndef KV_COMMANDS_DATA_CMD_EXPIRY_H
 #define KV_COMMANDS_DATA_CMD_EXPIRY_H
 
-#include "node/shard/eval.h"
+#include "node/engine/eval.h"
 
 /* Seconds or milliseconds, from now or since the epoch. */
 enum expiry_kind { EXPIRY_NONE, EXPIRY_EX, EXPIRY_PX, EXPIRY_EXAT, EXPIRY_PXAT };

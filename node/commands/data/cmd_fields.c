@@ -1,7 +1,7 @@
 /* cmd_fields.c - the Redis 8 hash commands that take FIELDS, mostly for field expiry. Error texts match Redis 8.8. */
 #include "node/commands/data/cmd_elements.h"
 #include "node/commands/data/cmd_expiry.h"
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
 
 #define FIELD_EXPIRY_MS_MAX ((INT64_C(1) << 46) - 1) /* Redis' upper limit. */
 #define WORD_SHOWN_MAX 128u

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "node/commands/data/cmd_zset.h"
-#include "node/shard/write_set.h"
+#include "node/engine/jobs/write_set.h"
 #include "node/types/geo.h"
 #include "node/types/score.h"
 #include "node/types/zrange.h"

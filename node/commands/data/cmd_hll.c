@@ -1,5 +1,5 @@
 /* cmd_hll.c - HyperLogLog commands. Redis' PFCOUNT caches its count in the value; this PFCOUNT is read-only. */
-#include "node/shard/task.h"
+#include "node/engine/jobs/task.h"
 #include "node/types/hll.h"
 #include "storage/base/limits.h"
 

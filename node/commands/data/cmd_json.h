@@ -9,7 +9,7 @@
 #ifndef KV_COMMANDS_DATA_CMD_JSON_H
 #define KV_COMMANDS_DATA_CMD_JSON_H
 
-#include "node/json/jsonpath.h"
+#include "node/types/json/jsonpath.h"
 #include "node/types/json_key.h"
 
 #define CMD_JSON_NO_KEY "ERR could not perform this operation on a key that doesn't exist"

@@ -1,11 +1,11 @@
 /* cmd_key.c - commands on keys as such: whether they exist, and their names. */
 
 #include "node/commands/data/cmd_string.h"
-#include "node/shard/databases.h"
-#include "node/shard/eval.h"
-#include "node/shard/ownership.h"
-#include "node/shard/ownership_filter.h"
-#include "node/shard/shard.h"
+#include "node/engine/databases.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/ownership.h"
+#include "node/engine/slots/ownership_filter.h"
 #include "node/types/collection.h"
 #include "node/types/json_key.h"
 #include "node/types/type.h"
@@ -135,7 +135,7 @@ static void transfer_collection(struct eval *eval, struct collection *from,
         collection_event(collection_rename(from, target->key), target->to_event);
         return;
     }
-    /* The owner of a foreign target has made the copy (node/transactions/planner_fetch.c). */
+    /* The owner of a foreign target has made the copy (node/transactions/planner/planner_fetch.c). */
     if (!ownership_is_foreign(eval->shard, target->database, target->key))
         collection_event(collection_copy(from, target->database, target->key), target->to_event);
     if (leaves) collection_delete(from);

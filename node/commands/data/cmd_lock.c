@@ -7,10 +7,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/eviction/pins.h"
-#include "node/shard/eval.h"
-#include "node/shard/kvlock.h"
-#include "node/util/context.h"
+#include "node/engine/eval.h"
+#include "node/engine/eviction/pins.h"
+#include "node/engine/kvlock.h"
+#include "node/server/util/context.h"
 
 #define TTL_MS_MAX (365ull * 24 * 3600 * 1000)
 #define WAIT_MS_MAX (24ull * 3600 * 1000)

@@ -1,8 +1,8 @@
 /* cmd_memory_usage.c - MEMORY USAGE: the size of a key, as its index entries plus its uncompressed values.
  *
  * Most values are on disk, but tools use this command to find large keys, so they count all the same. */
-#include "node/shard/order.h"
-#include "node/shard/view.h"
+#include "node/engine/order.h"
+#include "node/engine/view.h"
 #include "storage/base/limits.h"
 
 /* A large collection is estimated from runs of adjacent elements, spread evenly over each of its sections. */

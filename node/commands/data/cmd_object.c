@@ -1,6 +1,6 @@
 /* cmd_object.c - how a value is kept. */
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
 #include "node/types/collection.h"
 #include "node/types/type.h"
 

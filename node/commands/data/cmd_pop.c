@@ -2,7 +2,7 @@
 #include "node/commands/data/cmd_pop.h"
 
 #include "node/commands/data/cmd_elements.h"
-#include "node/shard/blocking.h"
+#include "node/engine/blocking.h"
 #include "node/types/score.h"
 
 #define SYNTAX_TEXT "ERR syntax error"

@@ -3,10 +3,10 @@
 
 #include "node/commands/catalog.h"
 #include "node/commands/command.h"
+#include "node/engine/eval_reserved.h"
+#include "node/engine/shard.h"
 #include "node/search/search.h"
-#include "node/session/user.h"
-#include "node/shard/eval_reserved.h"
-#include "node/shard/shard.h"
+#include "node/server/session/user.h"
 #include "storage/base/hash.h"
 
 #define INDEXES_MAX 512u /* Of one database. Each write compares its key with their prefixes. */

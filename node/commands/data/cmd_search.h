@@ -1,4 +1,4 @@
-/* cmd_search.h - what one shard does for a search of a split database (node/transactions/planner_search.c).
+/* cmd_search.h - what one shard does for a search of a split database (node/transactions/planner/planner_search.c).
  *
  *   SEARCH_SHARD_READ  step  definition  user  statistics  the client's command...
  *   SEARCH_SHARD_DELETE  name

@@ -2,8 +2,8 @@
 
 #include "node/commands/data/cmd_expiry.h"
 #include "node/commands/data/cmd_string.h"
-#include "node/shard/eval.h"
-#include "node/shard/ownership_filter.h"
+#include "node/engine/eval.h"
+#include "node/engine/slots/ownership_filter.h"
 
 struct set_options {
     bool if_absent, if_present, get, keep_ttl, persist, if_revision;

@@ -2,10 +2,10 @@
 #include <math.h>
 
 #include "node/commands/access.h"
+#include "node/server/util/context.h"
 #include "node/types/collection.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
-#include "node/util/context.h"
 #include "storage/format/reserved.h"
 
 /* A BY or GET pattern. It maps an element to the key @front + element + @back, or to a field of that key. */

@@ -1,7 +1,7 @@
 /* cmd_stream.c - the entries of streams: adding, ranges, trimming. */
 #include "node/commands/data/cmd_stream.h"
 
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
 #include "node/types/number.h"
 #include "node/types/stream_references.h"
 #include "storage/base/limits.h"

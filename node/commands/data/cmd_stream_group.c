@@ -1,6 +1,6 @@
 /* cmd_stream_group.c - XGROUP: manages consumer groups and consumers. */
 #include "node/commands/data/cmd_stream.h"
-#include "node/shard/shard.h"
+#include "node/engine/shard.h"
 
 /* ---- shared helpers -------------------------------------------------------------------------------------- */
 

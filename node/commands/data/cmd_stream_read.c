@@ -1,8 +1,8 @@
 /* cmd_stream_read.c - XREAD and XREADGROUP: blocking and non-blocking reads of new stream entries. */
 #include "node/commands/data/cmd_stream.h"
-#include "node/shard/blocking.h"
-#include "node/shard/ownership_guard.h"
-#include "node/shard/shard.h"
+#include "node/engine/blocking.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/ownership_guard.h"
 
 #define SYNTAX_TEXT "ERR syntax error"
 #define ONLY_TEXT " option is only supported by XREADGROUP. You called XREAD instead."

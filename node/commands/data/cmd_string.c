@@ -3,8 +3,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
 #include "storage/base/hash.h"
 
 #define DIGEST_SIZE 16u

@@ -7,10 +7,10 @@
 #include "node/commands/access.h"
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
-#include "node/shard/eval.h"
-#include "node/users/login.h"
-#include "node/users/users.h"
-#include "node/util/context.h"
+#include "node/engine/eval.h"
+#include "node/server/acl/login.h"
+#include "node/server/acl/users.h"
+#include "node/server/util/context.h"
 
 #define GENPASS_BITS_MAX 4096
 #define SHOWN(text) (int)((text).size < 64 ? (text).size : 64), (const char *)(text).data

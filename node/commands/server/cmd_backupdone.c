@@ -1,9 +1,9 @@
 /* cmd_backupdone.c - KV.BACKUPDONE: records or clears the time of the last backup (node/monitoring/backup_status.h). */
 #include <inttypes.h>
 
+#include "node/engine/eval_reserved.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/backup_status.h"
-#include "node/shard/eval_reserved.h"
-#include "node/shard/shard.h"
 
 /* A recorded report is a log entry, which the archiver ships and reports in turn. This interval slows that loop. */
 #define STREAM_INTERVAL_MS 60000u

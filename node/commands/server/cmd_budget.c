@@ -1,15 +1,15 @@
 #include "node/commands/server/cmd_budget.h"
 
-#include "node/cluster/leader.h"
 #include "node/commands/audited.h"
 #include "node/commands/barrier.h"
 #include "node/commands/command.h"
-#include "node/commands/txn.h"
-#include "node/eviction/eviction.h"
+#include "node/engine/cluster_version.h"
+#include "node/engine/databases.h"
+#include "node/engine/eviction/eviction.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/overview.h"
-#include "node/shard/cluster_version.h"
-#include "node/shard/databases.h"
-#include "node/shard/shard.h"
+#include "node/replication/leader.h"
+#include "node/transactions/multi/txn.h"
 
 #define TOO_OLD_TEXT                                                                               \
     "budgets and eviction require that all members run a version that supports them: see kvctl "   \

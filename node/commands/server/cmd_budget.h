@@ -1,4 +1,4 @@
-/* cmd_budget.h - the commands for budgets and eviction policies (node/shard/budget.h).
+/* cmd_budget.h - the commands for budgets and eviction policies (node/engine/memory/budget.h).
  *
  * CONFIG SET is a local command. It passes maxmemory and maxmemory-policy to the leader as the internal command
  * CONFIG_CHANGE, which has the same syntax, and replies once this node has applied the change (barrier.h). */

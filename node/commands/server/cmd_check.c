@@ -2,12 +2,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/cluster/audit.h"
-#include "node/cluster/integrity.h"
 #include "node/commands/server/cmd_check_collections.h"
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/replication/repair/audit.h"
+#include "node/replication/repair/integrity.h"
+#include "node/server/util/context.h"
 
 static const char *result_of(const struct audit_round *round)
 {

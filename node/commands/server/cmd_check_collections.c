@@ -3,10 +3,10 @@
  * forward: the scan stops before such a key, and the client repeats the call. */
 #include "node/commands/server/cmd_check_collections.h"
 
-#include "node/session/user.h"
-#include "node/shard/lock_manager.h"
-#include "node/shard/ownership_filter.h"
-#include "node/shard/view.h"
+#include "node/engine/locks/lock_manager.h"
+#include "node/engine/slots/ownership_filter.h"
+#include "node/engine/view.h"
+#include "node/server/session/user.h"
 #include "node/types/consistency.h"
 #include "node/types/type.h"
 #include "storage/prewrite.h"

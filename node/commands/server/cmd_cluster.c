@@ -1,20 +1,20 @@
-/* cmd_cluster.c - the topology for Redis Cluster clients (node/bus/topology.h), in the reply shapes of Redis 7. Without
- * shards, the leader is the master of every slot. */
+/* cmd_cluster.c - the topology for Redis Cluster clients (node/sharding/bus/topology.h), in the reply shapes of Redis
+ * 7. Without shards, the leader is the master of every slot. */
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "client/resp/slot.h"
-#include "node/bus/shard_status.h"
-#include "node/bus/topology.h"
-#include "node/clients/pubsub.h"
-#include "node/clients/slot_share.h"
-#include "node/cluster/leader.h"
 #include "node/commands/server/cmd_discovery.h"
 #include "node/commands/subcommand.h"
-#include "node/setup/identity.h"
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/pubsub/pubsub.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/leader.h"
+#include "node/resp/slot.h"
+#include "node/server/discovery/slot_share.h"
+#include "node/server/util/context.h"
+#include "node/sharding/bus/shard_status.h"
+#include "node/sharding/bus/topology.h"
 
 /* The known members that have a listener for Cluster clients. The small numbers are indexes of nodes. */
 struct view {

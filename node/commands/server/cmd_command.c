@@ -7,9 +7,9 @@
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/syntax.h"
-#include "node/shard/eval.h"
-#include "node/util/context.h"
-#include "node/util/glob.h"
+#include "node/engine/eval.h"
+#include "node/server/util/context.h"
+#include "node/server/util/glob.h"
 #include "storage/base/check.h"
 
 #define WORDS_MAX 9u

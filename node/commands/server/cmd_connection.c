@@ -1,19 +1,19 @@
 /* cmd_connection.c - commands about the connection itself; answered by the node that the client talks to. */
 #include <inttypes.h>
 
-#include "node/clients/push.h"
-#include "node/cluster/role.h"
 #include "node/commands/access.h"
 #include "node/commands/server/cmd_acl.h"
 #include "node/commands/server/cmd_discovery.h"
-#include "node/commands/txn.h"
-#include "node/session/traceparent.h"
-#include "node/setup/version.h"
-#include "node/shard/databases.h"
-#include "node/shard/eval.h"
-#include "node/users/login.h"
-#include "node/users/users.h"
-#include "node/util/context.h"
+#include "node/engine/databases.h"
+#include "node/engine/eval.h"
+#include "node/pubsub/push.h"
+#include "node/replication/role.h"
+#include "node/server/acl/login.h"
+#include "node/server/acl/users.h"
+#include "node/server/config/version.h"
+#include "node/server/session/traceparent.h"
+#include "node/server/util/context.h"
+#include "node/transactions/multi/txn.h"
 
 void cmd_ping(struct eval *eval)
 {

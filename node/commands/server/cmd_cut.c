@@ -1,12 +1,12 @@
 /* cmd_cut.c - a shard leader's side of a consistent cut (cut_round.h). */
 #include "node/commands/command.h"
 #include "node/commands/server/cut_round.h"
-#include "node/setup/identity.h"
-#include "node/shard/eval.h"
-#include "node/shard/ownership.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
-#include "node/util/sharding.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/ownership.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
 #include "storage/base/hash.h"
 
 static void put_report(struct eval *eval, struct cut_round_report report)

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/clients/advertise.h"
+#include "node/server/discovery/advertise.h"
 #include "storage/base/bytes.h"
 #include "storage/base/limits.h"
 

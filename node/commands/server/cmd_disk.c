@@ -2,10 +2,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/setup/identity.h"
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/server/util/context.h"
 #include "storage/store_space.h"
 
 static const char *state_name(enum store_file_state state)

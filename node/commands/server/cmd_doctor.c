@@ -1,14 +1,14 @@
 /* cmd_doctor.c - KV.DOCTOR: the findings of this node and of the members that it hears from. */
-#include "node/bus/topology.h"
-#include "node/cluster/member_shards.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/backup_status.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/shard_view.h"
-#include "node/setup/identity.h"
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/membership/member_shards.h"
+#include "node/server/util/context.h"
+#include "node/sharding/bus/topology.h"
 
 static void put_finding(struct eval *eval, const struct finding *finding)
 {

@@ -1,8 +1,8 @@
 /* cmd_failover.c - FAILOVER: a leadership transfer in Redis' syntax. It loses no write, even with FORCE. */
-#include "node/setup/config.h"
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/server/config/config.h"
+#include "node/server/util/context.h"
 
 struct failover {
     const struct slice *host; /* NULL: TO was not given. */

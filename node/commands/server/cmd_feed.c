@@ -1,16 +1,16 @@
 /* cmd_feed.c - KV.WATCH and KV.UNWATCH; answered by the node that the client talks to. */
 #include <inttypes.h>
 
-#include "node/clients/feed.h"
-#include "node/clients/token.h"
-#include "node/cluster/readindex.h"
-#include "node/shard/eval.h"
-#include "node/shard/migration_record.h"
-#include "node/shard/ownership_filter.h"
-#include "node/shard/ownership_guard.h"
-#include "node/shard/ownership_record.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/migration_record.h"
+#include "node/engine/slots/ownership_filter.h"
+#include "node/engine/slots/ownership_guard.h"
+#include "node/engine/slots/ownership_record.h"
+#include "node/pubsub/feeds/feed.h"
+#include "node/pubsub/feeds/token.h"
+#include "node/replication/readindex.h"
+#include "node/server/util/context.h"
 #include "storage/base/mem.h"
 
 struct request {

@@ -2,21 +2,21 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/clients/advertise.h"
-#include "node/clients/contents.h"
-#include "node/clients/query.h"
 #include "node/commands/server/cmd_discovery.h"
+#include "node/engine/eval.h"
+#include "node/engine/ranges/query.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/ownership_filter.h"
 #include "node/monitoring/metrics/key_samples.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/overview.h"
-#include "node/setup/identity.h"
-#include "node/setup/roster.h"
-#include "node/shard/eval.h"
-#include "node/shard/ownership_filter.h"
-#include "node/shard/shard.h"
+#include "node/pubsub/feeds/contents.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/bootstrap/roster.h"
+#include "node/server/discovery/advertise.h"
+#include "node/server/util/context.h"
 #include "node/types/collection.h"
-#include "node/util/context.h"
 
 /* ---- keys --------------------------------------------------------------------------------------------------- */
 

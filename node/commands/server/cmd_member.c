@@ -6,17 +6,17 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "node/cluster/member_admission.h"
-#include "node/cluster/member_reconcile.h"
-#include "node/cluster/member_reconcile_view.h"
-#include "node/cluster/member_shards.h"
-#include "node/control/control_capacity.h"
+#include "node/engine/cluster_version.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/metrics/status.h"
-#include "node/setup/identity.h"
-#include "node/shard/cluster_version.h"
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/membership/member_admission.h"
+#include "node/replication/membership/member_reconcile.h"
+#include "node/replication/membership/member_reconcile_view.h"
+#include "node/replication/membership/member_shards.h"
+#include "node/server/util/context.h"
+#include "node/sharding/control/control_capacity.h"
 #include "raft/guard.h"
 
 #define DAY_SIZE 11u

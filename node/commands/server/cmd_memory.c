@@ -1,11 +1,11 @@
 /* cmd_memory.c - the subcommands of MEMORY that describe a node: STATS, MALLOC-STATS, DOCTOR and PURGE. */
 #include <inttypes.h>
 
-#include "node/eviction/eviction.h"
+#include "node/engine/eval.h"
+#include "node/engine/eviction/eviction.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/shard_view.h"
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
 #include "node/types/score.h"
 
 #define DOCTOR_SIZE_MIN (64 * MIB) /* DOCTOR ignores less memory than this. */

@@ -3,11 +3,11 @@
 #include "node/commands/cmd_parts.h"
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
-#include "node/commands/txn.h"
 #include "node/commands/within.h"
-#include "node/session/sessions.h"
-#include "node/transactions/cmd_script.h"
-#include "node/util/context.h"
+#include "node/scripting/cmd_script.h"
+#include "node/server/session/sessions.h"
+#include "node/server/util/context.h"
+#include "node/transactions/multi/txn.h"
 
 void cmd_client_pause(struct eval *eval)
 {

@@ -1,8 +1,8 @@
 /* cmd_persistence.c - SAVE, BGSAVE, LASTSAVE and BGREWRITEAOF.
  *
  * A write is on a quorum of disks before it is acknowledged, so there is never anything to save. */
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
 #include "storage/store_space.h"
 
 void cmd_save(struct eval *eval)

@@ -1,14 +1,14 @@
 /* cmd_pubsub.c - SUBSCRIBE and its kin; answered by the node that the client talks to. */
 #include <inttypes.h>
 
-#include "client/resp/slot.h"
-#include "node/clients/pubsub.h"
 #include "node/commands/access.h"
 #include "node/commands/cmd_push.h"
-#include "node/commands/txn.h"
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/pubsub/pubsub.h"
+#include "node/resp/slot.h"
+#include "node/server/util/context.h"
+#include "node/transactions/multi/txn.h"
 
 #define SLICE_COUNT 2048u /* subscriptions that one command changes per iteration */
 

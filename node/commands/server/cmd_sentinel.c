@@ -5,14 +5,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/clients/pubsub.h"
-#include "node/cluster/leader.h"
 #include "node/commands/server/cmd_discovery.h"
 #include "node/commands/subcommand.h"
-#include "node/setup/identity.h"
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/pubsub/pubsub.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/leader.h"
+#include "node/server/util/context.h"
 
 static bool place_of_leader(const struct core *core, struct advertise advertise,
                             struct cmd_node *place)

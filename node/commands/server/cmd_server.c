@@ -1,11 +1,11 @@
 /* cmd_server.c - INFO, TIME and ROLE: the commands that describe this node to Redis clients. */
-#include "node/bus/topology.h"
-#include "node/clients/advertise.h"
-#include "node/cluster/role.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/metrics/metrics.h"
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/replication/role.h"
+#include "node/server/discovery/advertise.h"
+#include "node/server/util/context.h"
+#include "node/sharding/bus/topology.h"
 
 /* ---- INFO ------------------------------------------------------------------------------------------------- */
 

@@ -1,8 +1,8 @@
 /* cmd_slowlog.c - SLOWLOG and KV.SLOWLOG: slow commands that ran on this node or came from its clients. */
+#include "node/engine/eval.h"
 #include "node/monitoring/finding.h"
 #include "node/monitoring/metrics/commandstats.h"
-#include "node/shard/eval.h"
-#include "node/util/context.h"
+#include "node/server/util/context.h"
 #include "storage/base/check.h"
 
 #define ENTRIES_DEFAULT 10

@@ -1,8 +1,8 @@
 /* cmd_wait.c - waiting until followers have what this connection wrote. What a node acknowledges is synced on its
  * disk, so that WAIT promises here what WAITAOF does in Redis. */
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/server/util/context.h"
 
 /* Other members whose disks have everything up to @index. */
 static int64_t count_of(const struct eval *eval, uint64_t index)

@@ -1,12 +1,12 @@
 #include "node/commands/server/shard_backup.h"
 
-#include "node/bus/shard_status.h"
 #include "node/commands/server/cut_round.h"
-#include "node/runtime/backups.h"
-#include "node/session/session.h"
-#include "node/shard/eval.h"
-#include "node/util/context.h"
-#include "node/util/sharding.h"
+#include "node/engine/eval.h"
+#include "node/engine/run/backups.h"
+#include "node/server/session/session.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/bus/shard_status.h"
 #include "raft/peer.h"
 #include "storage/base/mem.h"
 

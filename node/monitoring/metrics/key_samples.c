@@ -3,10 +3,10 @@
 #include "node/commands/access.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
+#include "node/engine/eval.h"
 #include "node/monitoring/metrics/commandstats.h"
-#include "node/shard/eval.h"
-#include "node/util/context.h"
-#include "node/util/reply_scan.h"
+#include "node/server/util/context.h"
+#include "node/server/util/reply_scan.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
 

@@ -1,9 +1,9 @@
 #include "node/monitoring/metrics/large_keys.h"
 
-#include "node/shard/budget_size.h"
-#include "node/shard/databases.h"
-#include "node/shard/ownership_filter.h"
-#include "node/shard/view.h"
+#include "node/engine/databases.h"
+#include "node/engine/memory/budget_size.h"
+#include "node/engine/slots/ownership_filter.h"
+#include "node/engine/view.h"
 
 #define TICK_STEPS 4096u     /* A step is about one cache miss. */
 #define COLLECTION_STEPS 64u /* To estimate the size of a collection that is stored as subkeys. */

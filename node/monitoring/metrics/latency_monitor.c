@@ -1,9 +1,9 @@
 #include "node/monitoring/metrics/latency_monitor.h"
 
-#include "node/cluster/leader.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/stalls.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/replication/leader.h"
+#include "node/server/util/context.h"
 #include "storage/base/check.h"
 #include "storage/store_disk.h"
 

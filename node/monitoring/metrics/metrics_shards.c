@@ -2,14 +2,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/bus/shard_status.h"
-#include "node/bus/topology.h"
-#include "node/clients/slot_share.h"
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/shard_view.h"
-#include "node/session/session.h"
-#include "node/session/user.h"
-#include "node/util/context.h"
+#include "node/server/discovery/slot_share.h"
+#include "node/server/session/session.h"
+#include "node/server/session/user.h"
+#include "node/server/util/context.h"
+#include "node/sharding/bus/shard_status.h"
+#include "node/sharding/bus/topology.h"
 
 static void set_series(struct metric_series *series, uint32_t shard, uint64_t value)
 {

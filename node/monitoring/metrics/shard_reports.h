@@ -8,7 +8,7 @@
 #ifndef KV_MONITORING_METRICS_SHARD_REPORTS_H
 #define KV_MONITORING_METRICS_SHARD_REPORTS_H
 
-#include "node/bus/bus.h"
+#include "node/sharding/bus/bus.h"
 
 struct metric;
 struct denial;

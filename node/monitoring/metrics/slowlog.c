@@ -3,17 +3,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/bus/report.h"
 #include "node/commands/audited.h"
+#include "node/engine/distributed.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/metrics/commandstats.h"
 #include "node/monitoring/metrics/shard_reports.h"
 #include "node/monitoring/stalls.h"
-#include "node/session/sessions.h"
-#include "node/session/traceparent.h"
-#include "node/setup/identity.h"
-#include "node/shard/distributed.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/server/session/sessions.h"
+#include "node/server/session/traceparent.h"
+#include "node/server/util/context.h"
+#include "node/sharding/bus/report.h"
 #include "storage/base/mem.h"
 
 #define BODY_SIZE_MAX (8u * KIB)

@@ -3,21 +3,21 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/cluster/leader.h"
-#include "node/cluster/outage.h"
-#include "node/cluster/repair_records.h"
+#include "node/engine/cluster_version.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/metrics/metrics.h"
 #include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/overview.h"
 #include "node/monitoring/page.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
-#include "node/setup/exposure.h"
-#include "node/shard/cluster_version.h"
-#include "node/shard/shard.h"
-#include "node/users/login.h"
-#include "node/users/users.h"
-#include "node/util/context.h"
+#include "node/replication/leader.h"
+#include "node/replication/outage.h"
+#include "node/replication/repair/repair_records.h"
+#include "node/server/acl/login.h"
+#include "node/server/acl/users.h"
+#include "node/server/config/exposure.h"
+#include "node/server/util/context.h"
 
 static const char *role_of(const struct core *core)
 {

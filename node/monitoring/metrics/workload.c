@@ -2,16 +2,16 @@
 
 #include <stdio.h>
 
-#include "node/bus/bus.h"
-#include "node/bus/report.h"
 #include "node/commands/access.h"
+#include "node/engine/databases.h"
+#include "node/engine/shard.h"
 #include "node/monitoring/metrics/commandstats.h"
 #include "node/monitoring/metrics/large_keys.h"
 #include "node/monitoring/shard_view.h"
-#include "node/shard/databases.h"
-#include "node/shard/shard.h"
+#include "node/server/util/context.h"
+#include "node/sharding/bus/bus.h"
+#include "node/sharding/bus/report.h"
 #include "node/types/type.h"
-#include "node/util/context.h"
 #include "storage/base/mem.h"
 
 #define VITALS_TAG 12u

@@ -8,7 +8,7 @@
 #ifndef KV_MONITORING_METRICS_WORKLOAD_REPORT_H
 #define KV_MONITORING_METRICS_WORKLOAD_REPORT_H
 
-#include "node/shard/hot_keys.h"
+#include "node/engine/hot_keys.h"
 #include "storage/base/limits.h"
 
 #define WORKLOAD_REPORT_TOP 10u /* Entries per list that are sent and shown. */

@@ -1,8 +1,8 @@
 #include "tests/sim/mixed/mixed_cause.h"
 
-#include "node/shard/budget_size.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/memory/budget_size.h"
+#include "node/engine/shard.h"
+#include "node/server/util/context.h"
 #include "raft/replica.h"
 #include "storage/base/mem.h"
 #include "tests/sim/mixed/mixed_inner.h"

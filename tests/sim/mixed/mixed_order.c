@@ -5,10 +5,10 @@
  * entries of all shards are ordered by the simulated time of their commit. */
 #include <sodium.h>
 
-#include "node/session/session.h"
-#include "node/shard/blocking.h"
-#include "node/shard/eval.h"
-#include "node/shard/shard.h"
+#include "node/engine/blocking.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/server/session/session.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/format/long_name.h"
@@ -159,8 +159,8 @@ static bool is_blocked(struct shard *shard, struct session *session)
     return blocking_is_queued(&(struct eval){.shard = shard, .session = session});
 }
 
-/* A router has combined pipelined commands into one transaction (node/router/router_batch.c). Each of them that may
- * write becomes an event, in their order. */
+/* A router has combined pipelined commands into one transaction (node/sharding/router/router_batch.c). Each of them
+ * that may write becomes an event, in their order. */
 static void take_pipeline(const struct evaluation *evaluation, const struct slice *args,
                           uint32_t count, struct slice replies)
 {

@@ -1,11 +1,11 @@
 #include "tests/sim/mixed/mixed_reference.h"
 
 #include "node/commands/command.h"
-#include "node/core.h"
-#include "node/shard/databases.h"
-#include "node/shard/view.h"
+#include "node/engine/databases.h"
+#include "node/engine/view.h"
+#include "node/server/core.h"
+#include "node/server/util/context.h"
 #include "node/transactions/eval_nested.h"
-#include "node/util/context.h"
 #include "storage/base/mem.h"
 #include "tests/sim/sim_disk.h"
 

@@ -6,7 +6,7 @@
 #ifndef KV_TESTS_SIM_MIXED_MIXED_REFERENCE_H
 #define KV_TESTS_SIM_MIXED_MIXED_REFERENCE_H
 
-#include "client/resp/resp.h"
+#include "node/resp/resp.h"
 
 struct mixed_reference;
 

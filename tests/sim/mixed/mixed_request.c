@@ -349,7 +349,7 @@ static enum mixed_wrapper choose_wrapper(const struct mixed_client *client)
 }
 
 /* A script that has read the clock, and then finds that an undeclared key has changed, restarts with a lock on the
- * database (node/shard/job.h). It cannot declare the keys of other databases. */
+ * database (node/engine/jobs/job.h). It cannot declare the keys of other databases. */
 static bool may_lock_database(const struct mixed_op *op)
 {
     return op->wrapper == MIXED_SCRIPT && (op->keys & ~mixed_form_database_keys(op->database)) != 0;

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 
 #include "node/commands/command.h"
-#include "node/shard/shard.h"
-#include "node/util/context.h"
+#include "node/engine/shard.h"
+#include "node/server/util/context.h"
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define RANGE_REQUEST "KV.RANGE hot hou KEYS"

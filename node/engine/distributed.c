@@ -1,0 +1,297 @@
+#include "node/engine/distributed.h"
+
+#include "node/engine/jobs/job_inner.h"
+#include "node/engine/jobs/write_set.h"
+#include "node/engine/slots/ownership_inner.h"
+#include "node/scripting/lua/script.h"
+#include "node/server/session/sessions.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+
+#define STARVED_MS 20u
+#define COPY_STARVED_MS                                                                            \
+    1000u /* For RENAME and SWAPDB, which a distributed job executes by copying. */
+#define DELAY_MS_MAX 50u
+#define RESOLUTION_MS 1000u /* After an election, for finding the leader and resolving intents. */
+#define WORKER_FACTOR 15u   /* As for a leader: see node/replication/forwarding/workers.h. */
+#define HOT_KEY_MS 60000u
+#define WAITER_BUCKETS 1024u
+#define WAITER_PERIOD_MS (4u * DISTRIBUTED_POLL_MS)
+
+struct head_restart *distributed_restart_of(struct session *session)
+{
+    struct head_task *head = &session->head.task;
+    if (head->restart == NULL) head->restart = mem_zero(sizeof *head->restart);
+    return head->restart;
+}
+
+void distributed_forget(struct session *session)
+{
+    struct head_restart *restart = session->head.task.restart;
+    *restart = (struct head_restart){.contended = restart->contended};
+}
+
+/* ---- promotion ------------------------------------------------------------------------------- */
+
+static uint64_t timeout_ms(const struct eval *eval)
+{
+    const struct session *session = eval->session;
+    const bool is_worker = session->client.is_worker || session->head.blocked != NULL;
+    return eval->shard->config->park_ms * (is_worker ? WORKER_FACTOR : 1) + RESOLUTION_MS;
+}
+
+uint64_t distributed_clock_ms(struct shard *shard, uint64_t seen_ms)
+{
+    const uint64_t now_ms = shard->core->wall_ms + shard->distributed.clock_offset_ms;
+    /* An absurd time must not make priorities overflow. */
+    if (seen_ms <= now_ms || seen_ms > INT64_MAX >> DISTRIBUTED_PRIORITY_SHIFT) return now_ms;
+    shard->distributed.clock_offset_ms += seen_ms - now_ms;
+    return seen_ms;
+}
+
+/* The priorities of different shards differ. */
+static uint64_t next_priority(struct shard *shard)
+{
+    const uint64_t last_ms = shard->distributed.last_priority >> DISTRIBUTED_PRIORITY_SHIFT;
+    const uint64_t now = distributed_clock_ms(shard, last_ms) << DISTRIBUTED_PRIORITY_SHIFT |
+                         shard->id;
+    const uint64_t next = shard->distributed.last_priority + SHARDS_MAX;
+    return shard->distributed.last_priority = now > next ? now : next;
+}
+
+COLD void distributed_promote(struct eval *eval)
+{
+    struct shard *shard = eval->shard;
+    struct head_task *head = &eval->session->head.task;
+    struct head_restart *restart = distributed_restart_of(eval->session);
+    job_drop(head->job);
+    if (restart->last_failure_ms - restart->first_failure_ms >= timeout_ms(eval)) {
+        shard->distributed.stats.failure_count++;
+        eval->waits = false;
+        eval_errorf(eval,
+                    "CLUSTERDOWN keys in shard %u are not available: the command was not executed, "
+                    "try again later",
+                    restart->failed_shard);
+        return;
+    }
+    if (restart->long_wait_count > 0 && traits_has(eval->command, TRAIT_BATCH)) {
+        eval->waits = false;
+        eval_error(eval, "TRYAGAIN the keys are locked: send the commands one by one");
+        return;
+    }
+    head->is_unsliced = head->is_large = head->needs_write_set = false;
+    head->ended_count = head->dropped_count = 0;
+    head->held_databases = restart->held_databases;
+    write_set_promote(eval);
+    if (eval->is_local) return; /* The command now goes to the leader. */
+    restart->is_distributed = true;
+    restart->is_starved = false;
+    restart->is_shared = (eval->command->flags & CMD_WRITE) == 0;
+    restart->ownership_revision = shard->ownership->marker_revision;
+    if (restart->priority != 0) return;
+    restart->priority = next_priority(shard);
+    restart->promoted_ms = eval->core->now_ms;
+}
+
+/* A command on one key gets its turn whenever the lock changes hands (lock_queue.c). */
+static bool may_starve(const struct eval *eval)
+{
+    const struct command *command = eval->command;
+    if (eval->is_local || eval->session->head.slots.is_partial) return false;
+    if (command->kind != COMMAND_ORDINARY) return command->kind != COMMAND_ACL_CHANGE;
+    if ((command->flags & (CMD_LOCAL | CMD_ALONE | CMD_FORWARDED | CMD_SCANS)) != 0) return false;
+    return command->key_first != command->key_last || command->key_first == 0 ||
+           command->key_count_arg != 0 || eval->session->head.task.is_long;
+}
+
+static uint64_t patience_ms(const struct command *command)
+{
+    const bool copies = command->plan == PLAN_RENAME || command->plan == PLAN_SWAPDB;
+    return copies ? COPY_STARVED_MS : STARVED_MS;
+}
+
+COLD void distributed_wait(struct eval *eval, bool is_in_doubt)
+{
+    struct shard *shard = eval->shard;
+    struct head_restart *restart = distributed_restart_of(eval->session);
+    const uint64_t now_ms = eval->core->now_ms;
+    shard->intents.has_waiters = eval->waits = true;
+    if (restart->locked_ms == 0) restart->locked_ms = now_ms;
+    /* A follower may never see a busy key between two intents, so the read goes to the leader. */
+    if (eval->is_local && (eval->command->flags & (CMD_HERE | CMD_LOCAL)) == 0)
+        write_set_promote(eval);
+    if (!is_in_doubt || restart->in_doubt_ms == 0) restart->in_doubt_ms = is_in_doubt ? now_ms : 0;
+    if (is_in_doubt && now_ms - restart->in_doubt_ms >= timeout_ms(eval)) {
+        shard->distributed.stats.failure_count++;
+        eval->waits = false;
+        eval_error(eval, "CLUSTERDOWN a key is locked by a transaction whose coordinator shard is "
+                         "not available: the command was not executed, try again later");
+    } else if (!is_in_doubt && now_ms - restart->locked_ms >= patience_ms(eval->command) &&
+               may_starve(eval) && !restart->cannot_queue && !restart->is_distributed &&
+               shard->distributed.coordinator_count < DISTRIBUTED_COORDINATORS_MAX / 2) {
+        distributed_promote(eval);
+        restart->is_starved = true;
+    }
+}
+
+static uint64_t priority_at(struct list *node)
+{
+    return LIST_ITEM(node, struct session, ready)->head.task.restart->priority;
+}
+
+void distributed_park(struct list *queue, struct session *session)
+{
+    struct list *behind = queue;
+    list_remove(&session->ready);
+    while (behind->prev != queue && priority_at(behind->prev) > priority_at(&session->ready))
+        behind = behind->prev;
+    sessions_park(behind, session);
+}
+
+void distributed_unpark(struct core *core, struct session *session)
+{
+    if (!session->is_parked) return;
+    struct list *run_queue = session->head.task.restart->run_queue;
+    if (run_queue == NULL) {
+        sessions_mark_ready(core, session);
+        return;
+    }
+    session->is_parked = false;
+    list_remove(&session->ready);
+    list_append(run_queue, &session->ready);
+}
+
+void distributed_admit_next(struct shard *shard)
+{
+    struct list *queue = &shard->jobs.unadmitted;
+    if (!list_empty(queue))
+        distributed_unpark(shard->core, LIST_ITEM(queue->next, struct session, ready));
+}
+
+bool distributed_may_begin(struct eval *eval)
+{
+    struct shard *shard = eval->shard;
+    struct sharding *sharding = eval->core->sharding;
+    struct head_task *head = &eval->session->head.task;
+    struct head_restart *restart = head->restart;
+    if (restart->ownership_revision != shard->ownership->marker_revision) {
+        restart->is_distributed = head->is_long = false;
+        eval->core->more = true;
+        return false;
+    }
+    if (eval->core->now_ms < restart->retry_ms) {
+        if (restart->retry_ms < sharding->deadline_ms) sharding->deadline_ms = restart->retry_ms;
+        return false;
+    }
+    if (shard->distributed.coordinator_count < DISTRIBUTED_COORDINATORS_MAX)
+        return !ownership_is_paused(shard);
+    /* The command holds no locks yet, so it can wait for any time. */
+    distributed_park(&shard->jobs.unadmitted, eval->session);
+    return false;
+}
+
+void distributed_back_off(struct shard *shard, struct session *session, uint8_t failed_shard)
+{
+    struct head_restart *restart = session->head.task.restart;
+    const uint64_t now_ms = shard->core->now_ms;
+    /* Failures that are further apart are unrelated. */
+    const uint64_t outage_ms = 2 * shard->config->election_timeout_ms + RESOLUTION_MS;
+    if (restart->last_failure_ms == 0 || now_ms - restart->last_failure_ms > outage_ms)
+        restart->first_failure_ms = now_ms;
+    const uint64_t delay_ms = 1 + (now_ms - restart->first_failure_ms) / 8;
+    restart->last_failure_ms = now_ms;
+    restart->retry_ms = now_ms + (delay_ms < DELAY_MS_MAX ? delay_ms : DELAY_MS_MAX);
+    restart->failed_shard = failed_shard;
+    restart->timed_shards = 0; /* One of them may have been removed. */
+}
+
+/* The Misra-Gries algorithm: a count is never too high. */
+void distributed_note_conflict(struct shard *shard, uint32_t database, struct slice key)
+{
+    struct distributed_hot_key *keys = shard->distributed.stats.hot_keys;
+    struct distributed_hot_key *unused = NULL;
+    const uint64_t now_ms = shard->core->now_ms;
+    shard->distributed.stats.lock_wait_count++;
+    if (reserved_key(key)) return;
+    if (key.size > sizeof keys->name) key.size = sizeof keys->name;
+    for (struct distributed_hot_key *hot = keys; hot < keys + DISTRIBUTED_HOT_KEYS; hot++) {
+        if (hot->count == 0 || now_ms - hot->last_ms > HOT_KEY_MS) {
+            hot->count = 0;
+            unused = hot;
+        } else if (hot->database == database && slice_equal(slice_of(hot->name, hot->size), key)) {
+            hot->count++;
+            hot->last_ms = now_ms;
+            return;
+        }
+    }
+    if (unused == NULL) {
+        for (uint32_t i = 0; i < DISTRIBUTED_HOT_KEYS; i++) keys[i].count--;
+        return;
+    }
+    *unused = (struct distributed_hot_key){
+        .count = 1, .last_ms = now_ms, .database = (uint8_t)database, .size = (uint8_t)key.size};
+    memcpy(unused->name, key.data, key.size);
+}
+
+/* ---- blocked clients of other shards --------------------------------------------------------- */
+
+/* By hash of the key. A collision costs only a needless message. */
+struct distributed_waiters {
+    struct {
+        uint64_t shards, until_ms;
+    } buckets[WAITER_BUCKETS];
+};
+
+void distributed_add_waiter(struct shard *shard, struct slice key, uint8_t waiting_shard)
+{
+    struct distributed *distributed = &shard->distributed;
+    const uint64_t at = hash64(key.data, key.size) % WAITER_BUCKETS;
+    const uint64_t now_ms = shard->core->now_ms;
+    if (distributed->waiters == NULL) distributed->waiters = mem_zero(sizeof *distributed->waiters);
+    if (distributed->waiters->buckets[at].until_ms < now_ms)
+        distributed->waiters->buckets[at].shards = 0;
+    distributed->waiters->buckets[at].shards |= UINT64_C(1) << waiting_shard;
+    distributed->waiters->buckets[at].until_ms = now_ms + WAITER_PERIOD_MS;
+}
+
+NOINLINE void distributed_signal(struct shard *shard, uint32_t database, struct slice key)
+{
+    struct distributed *distributed = &shard->distributed;
+    const uint64_t at = hash64(key.data, key.size) % WAITER_BUCKETS;
+    if (distributed->waiters->buckets[at].until_ms < shard->core->now_ms) return;
+    if (shard->batches.arena != NULL) return; /* A write set signals again when it commits. */
+    buf_u64(&distributed->wakeups, distributed->waiters->buckets[at].shards);
+    buf_u8(&distributed->wakeups, (uint8_t)database);
+    buf_sized(&distributed->wakeups, key);
+}
+
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+void *distributed_take_spare(struct buf *spares)
+{
+    void *spare = NULL;
+    if (spares->size == 0) return NULL;
+    spares->size -= sizeof spare;
+    memcpy(&spare, spares->data + spares->size, sizeof spare);
+    return spare;
+}
+
+void distributed_free_spares(struct distributed *distributed)
+{
+    while (distributed->spare_jobs.size > 0)
+        job_free(distributed_take_spare(&distributed->spare_jobs));
+    while (distributed->spare_machines.size > 0)
+        script_destroy(distributed_take_spare(&distributed->spare_machines));
+    buf_close(&distributed->spare_jobs);
+    buf_close(&distributed->spare_machines);
+}
+
+void distributed_close(struct distributed *distributed)
+{
+    distributed_free_spares(distributed);
+    buf_close(&distributed->wakeups);
+    mem_free(distributed->waiters);
+    distributed->waiters = NULL;
+}

@@ -1,0 +1,128 @@
+/* distributed.h - what a shard keeps for distributed transactions (node/transactions/twopc/twopc.h), and how a command
+ * becomes one.
+ *
+ * Every command first runs inline. One that needs a key of another shard is rolled back and promoted: it continues as
+ * a distributed job (job.h), the coordinator of a transaction. If that job is dropped, the command runs inline again,
+ * since the slots may have moved. A command that distributed jobs keep waiting is promoted too, so that it queues for
+ * its locks like them. */
+#ifndef KV_ENGINE_DISTRIBUTED_H
+#define KV_ENGINE_DISTRIBUTED_H
+
+#include "node/server/session/head.h"
+#include "storage/base/bytes.h"
+#include "storage/base/hashtable.h"
+
+#define DISTRIBUTED_COORDINATORS_MAX 256u
+#define DISTRIBUTED_PARTICIPANTS_MAX 768u
+#define DISTRIBUTED_SCRIPTS_MAX 128u
+/* A transaction does not keep a database locked in some shards while it waits this long for another. */
+#define DISTRIBUTED_LONG_WAIT_MS 50u
+#define DISTRIBUTED_PRIORITY_SHIFT 20u /* Above it, a priority has the time in milliseconds. */
+#define DISTRIBUTED_HOT_KEYS 8u
+#define DISTRIBUTED_POLL_MS 500u /* A blocked command checks the keys of other shards this often. */
+
+struct core;
+struct eval;
+struct session;
+struct shard;
+
+/* What a command has learned from its earlier attempts. */
+struct head_restart {
+    struct buf contended; /* Keys that its next job locks first: u8 stored database, sized key. */
+    bool is_distributed;
+    bool is_shared;              /* Its distributed job only reads. */
+    bool is_starved;             /* It was promoted only to queue for a lock. */
+    bool cannot_queue;           /* It has a part that no distributed job can execute. */
+    uint8_t failed_shard;        /* The one that was unavailable last. */
+    uint64_t priority;           /* The lower one wins a lock conflict; 0: none yet. */
+    uint64_t ownership_revision; /* Of the shard's slots, at the promotion. */
+    uint64_t locked_ms;          /* Since when it waits for a lock; 0: it does not. */
+    uint64_t in_doubt_ms;        /* The same for an intent that has lost its coordinator. */
+    uint64_t scan_revision;      /* A scan waits for the intents up to this revision. */
+    uint64_t first_failure_ms, last_failure_ms, retry_ms;
+    uint64_t promoted_ms; /* The time of the first promotion. */
+    uint64_t shards;      /* The other shards of its last attempt. */
+    uint32_t attempt_count;
+    /* How often it has waited too long for a database lock, and the bit of the shard in which it last did. */
+    uint32_t long_wait_count;
+    uint64_t slow_shard;
+    /* For a participant, the list to which its session returns when it is unparked. */
+    struct list *run_queue;
+    bool runs_script; /* It may call TIME, so its time is ordered like that of an ordinary job. */
+    /* Its job locks the contended keys, and then fixes the time in all shards at once
+     * (node/transactions/twopc/coordinator.h). */
+    bool is_synchronized;
+    uint8_t stale_count;     /* Attempts that met a key which was used after their time. */
+    uint16_t held_databases; /* As in head_task, for its distributed jobs. */
+    uint64_t timed_shards;   /* The other shards in which it has read the clock. */
+    bool is_serial; /* Its replies are large, so the shards build them one after another. */
+};
+
+/* A key for which transactions have waited. The name may be truncated. */
+struct distributed_hot_key {
+    uint64_t count, last_ms;
+    uint8_t database, size; /* The stored database. */
+    uint8_t name[62];
+};
+
+struct distributed_stats {
+    uint64_t read_count, write_count; /* Completed as the coordinator. */
+    uint64_t restart_count, failure_count, lock_wait_count, prepare_count;
+    uint64_t violation_count; /* Keys that changed although a transaction had locked them. */
+    struct distributed_hot_key hot_keys[DISTRIBUTED_HOT_KEYS];
+};
+
+/* Zero-initialized. */
+struct distributed {
+    /* Starts or resumes the job of a promoted command that has no parts. Set by the higher layer. */
+    bool (*run)(struct eval *eval);
+    uint32_t coordinator_count, write_set_count, script_count;
+    uint64_t last_priority;
+    uint64_t clock_offset_ms;              /* See distributed_clock_ms(). */
+    struct hashtable lock_queues;          /* lock_queue.c */
+    struct buf spare_jobs, spare_machines; /* Pointers, kept for the next jobs. */
+    struct distributed_waiters *waiters;   /* NULL: no other shard waits for elements. */
+    struct buf wakeups;                    /* For those: u64 shards, u8 database, sized key. */
+    struct distributed_stats stats;
+};
+
+static inline bool distributed_is_promoted(const struct head *head)
+{
+    return head->task.restart != NULL && head->task.restart->is_distributed;
+}
+struct head_restart *distributed_restart_of(struct session *session);
+/* Call when a command blocks: its age and its failures do not count when it wakes. */
+void distributed_forget(struct session *session);
+
+/* Call after the outermost command @eval was rolled back. Sets eval.waits, or replies with an error if a shard has
+ * been unavailable for too long. */
+void distributed_promote(struct eval *eval);
+/* Likewise if it has hit a lock. @is_in_doubt: that of an intent which no running job accounts for. */
+void distributed_wait(struct eval *eval, bool is_in_doubt);
+/* False if the promoted command @eval cannot start its job now. */
+bool distributed_may_begin(struct eval *eval);
+/* Call when a coordinator has ended: the oldest command that waits to become one may run. */
+void distributed_admit_next(struct shard *shard);
+/* Parks @session in @queue, which is in the order of age. */
+void distributed_park(struct list *queue, struct session *session);
+/* Does nothing unless @session is parked. */
+void distributed_unpark(struct core *core, struct session *session);
+/* Returns the time for priorities: a hybrid logical clock, which runs with the wall clock but is first advanced to
+ * @seen_ms if it is behind. A shard whose clock is or was ahead would otherwise lose every conflict. */
+uint64_t distributed_clock_ms(struct shard *shard, uint64_t seen_ms);
+/* Delays the next attempt of the head command of @session, because @failed_shard is unavailable. */
+void distributed_back_off(struct shard *shard, struct session *session, uint8_t failed_shard);
+/* Counts a wait for @key of the stored @database. */
+void distributed_note_conflict(struct shard *shard, uint32_t database, struct slice key);
+
+/* A client of @waiting_shard is blocked on @key. That lasts for a few times DISTRIBUTED_POLL_MS. */
+void distributed_add_waiter(struct shard *shard, struct slice key, uint8_t waiting_shard);
+/* @key of @database, as clients name it, may have new elements. Requires distributed.waiters. */
+void distributed_signal(struct shard *shard, uint32_t database, struct slice key);
+
+/* Takes a pointer from one of the lists of spares; NULL if that is empty. */
+void *distributed_take_spare(struct buf *spares);
+void distributed_free_spares(struct distributed *distributed);
+void distributed_close(struct distributed *distributed); /* Keeps the statistics. */
+
+#endif

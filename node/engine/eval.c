@@ -1,0 +1,718 @@
+/* eval.c - what a command's function may use: the view of keys and effects. See eval.h. */
+#include "node/engine/eval.h"
+
+#include <inttypes.h>
+
+#include "node/engine/blocking.h"
+#include "node/engine/cluster_version.h"
+#include "node/engine/eval_inner.h"
+#include "node/engine/eval_reserved.h"
+#include "node/engine/jobs/task_run.h"
+#include "node/engine/jobs/write_set.h"
+#include "node/engine/locks/lock_manager.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/ownership_guard.h"
+#include "node/engine/view.h"
+#include "storage/base/check.h"
+#include "storage/base/limits.h"
+#include "storage/format/compress.h"
+#include "storage/format/reserved.h"
+#include "storage/store_disk.h"
+#include "storage/store_value.h"
+
+#define GC_TASKS_MAX 3u      /* for one key: its garbage, and two timers */
+#define SLICED_KEYS_MIN 256u /* A part with fewer keys does not pause. */
+#define INLINE_READ_KEYS_MAX 65536u
+#define NAMES_COUNT_MAX 1024u
+#define NAMES_SIZE_MAX (16u * KIB)
+#define FLUSH_WALK_KEYS 500u /* A flush counts as a look at so many keys. */
+#define REDIS_STRING_SIZE_MAX (512u * MIB)
+
+struct eval eval_begin(struct shard *shard, struct session *session, const struct command *command,
+                       const struct slice *args, uint32_t count)
+{
+    const uint8_t database = shard->store != NULL ? store_databases(shard->store)[session->database]
+                                                  : 0;
+    return (struct eval){.core = shard->core,
+                         .shard = shard,
+                         .session = session,
+                         .command = command,
+                         .args = args,
+                         .count = count,
+                         .out = &session->out,
+                         .protocol = session->protocol,
+                         .selected = session->database,
+                         .database = database,
+                         .now = shard->now,
+                         .gone = shard->now};
+}
+
+struct keydir *eval_keys(const struct eval *eval)
+{
+    return store_keydir(eval->shard->store, space_of_keys(eval->database));
+}
+
+uint8_t eval_joined(const struct eval *eval)
+{
+    for (const struct eval *at = eval; at != NULL; at = at->whole) {
+        if (at->wrote) return EFFECT_FLAG_JOINED;
+        if (at->write_set != NULL)
+            break; /* A write set keeps its commands apart until it commits. */
+    }
+    return 0;
+}
+
+static NOINLINE void look_for_script(struct eval *eval, struct slice key)
+{
+    if (eval->write_set != NULL) {
+        write_set_lock_key(eval, key);
+    } else {
+        jobs_note_read(eval->shard, eval->database, key);
+    }
+}
+
+/* True if a roll forward has locked @key. The key's state may be inconsistent, so a task ends here, and any other
+ * command sees no key and is rolled back. A distributed job is queued for the key, and repeats only its stale part. */
+static COLD bool waits_for_roll_forward(struct eval *eval, struct slice key)
+{
+    if ((lock_check_read(eval, key) & LOCK_BY_ROLL_FORWARD) == 0) return false;
+    if (eval->write_set == NULL || !eval->write_set->is_stale)
+        lock_wait(eval, LOCK_BY_ROLL_FORWARD);
+    if (eval->job != NULL) job_exit_if_aborted(eval->job);
+    if (eval->task == NULL) return true;
+    eval->waits = true;
+    task_exit(eval, TASK_WAITS);
+}
+
+/* @is_counted: as a hit or a miss. */
+static struct item find(struct eval *eval, struct slice key, bool is_counted)
+{
+    const uint16_t space = eval_space(eval, key);
+    if (eval->shard->ownership != NULL && !ownership_admits_key(eval, key)) return (struct item){0};
+    if (eval->is_scripted || eval->write_set != NULL) look_for_script(eval, key);
+    if (eval->shard->jobs.roll_forward != NULL && waits_for_roll_forward(eval, key))
+        return (struct item){0};
+    if (eval->job != NULL && !job_lock_key(eval->job, space_database(space), key))
+        job_exit_if_aborted(eval->job);
+    struct item item = view_find(eval->shard, space, key, eval->is_local || eval->is_applied);
+    eval_saw(eval, item.flight);
+    if (!item.exists) item.flight = 0;
+    if (moment_passed(eval->gone, item.expiry_ms)) {
+        eval_expire_found(eval, key, item.entry, item.previous, item.expiry_ms);
+        item = (struct item){.is_left_over = item.type != KEY_STRING};
+    }
+    if (eval->job != NULL) job_observe(eval->job, &item);
+    if (item.exists && touches_is_sampled(&eval->shard->touches)) touches_record(eval, key);
+    if (is_counted) eval_note_read(eval, item.exists);
+    return item;
+}
+
+FLATTEN struct item eval_peek(struct eval *eval, struct slice key)
+{
+    return find(eval, key, false);
+}
+
+FLATTEN struct item eval_find(struct eval *eval, struct slice key)
+{
+    return find(eval, key, (eval->command->flags & (CMD_WRITE | CMD_ALONE)) == 0);
+}
+
+struct moment eval_now(const struct eval *eval)
+{
+    if (eval->shard->jobs.running != NULL) job_fix_time(eval->shard->jobs.running);
+    eval->shard->has_read_clock = true;
+    return eval->now;
+}
+
+/* ---- values ------------------------------------------------------------------------------------------ */
+
+/* False in any case: what a command does that did not get a value. */
+static NOINLINE bool no_value(struct eval *eval, enum err err)
+{
+    if (err == ERR_AGAIN) {
+        eval->waits = true;
+        return false;
+    }
+    if (err != ERR_TOO_BIG) {
+        return eval_error_broken(
+            eval, "ERR the value could not be read from the disk of this node: it is "
+                  "corrupt; see the node's log");
+    }
+    if (eval->shard->work.value_left == 0 && eval->whole != NULL && write_set_may_promote(eval))
+        eval->overflows = true;
+    return eval_error(
+        eval, eval->shard->work.value_left == 0
+                  ? "TOOBIG the values to read exceed output-limit: read fewer at once"
+                  : "TOOBIG the reply would be longer than output-limit: request less at once");
+}
+
+/* From the disk, or in slices, while the session waits. */
+static NOINLINE enum err fetch(struct eval *eval, const struct keydir_entry *entry,
+                               struct slice *value)
+{
+    struct shard *shard = eval->shard;
+    struct fetch **own = &eval->session->head.fetch;
+    /* A plain read of one key has no use for a value that was overwritten while it waited. */
+    if (eval->whole == NULL && eval->count == 2 && eval->command->key_last == 1 &&
+        eval->task == NULL && eval->command->query == QUERY_NONE)
+        fetch_keep_only(own, entry);
+    return fetch_value(&shard->fetches, own, shard->store, entry, memory_fetch_limits(shard),
+                       value);
+}
+
+/* Replaces the packed @value of @entry. */
+static NOINLINE enum err unpack(struct eval *eval, const struct keydir_entry *entry,
+                                struct slice *value)
+{
+    struct shard *shard = eval->shard;
+    if (compress_raw_size(*value) > FETCH_UNPACK_NOW_MAX) return fetch(eval, entry, value);
+    if (shard->work.value_left == 0) return ERR_TOO_BIG;
+    shard->unpacked.size = 0;
+    const enum err err = compress_unpack(*value, &shard->unpacked);
+    *value = buf_slice(&shard->unpacked);
+    work_charge_read(&shard->work, value->size);
+    return err;
+}
+
+/* The value of @entry, which does not hold it itself. */
+static enum err entry_value(struct eval *eval, const struct keydir_entry *entry, bool is_packed,
+                            struct slice *value)
+{
+    struct shard *shard = eval->shard;
+    const struct fetch *fetched = eval->session->head.fetch;
+    if (fetched != NULL && fetch_has(&shard->fetches, fetched, entry, value)) return OK;
+    if (shard->work.value_left == 0) return ERR_TOO_BIG;
+    const enum err err = store_value_now(shard->store, entry, value);
+    if (err != OK) return err == ERR_AGAIN ? fetch(eval, entry, value) : err;
+    work_charge_read(&shard->work, value->size);
+    if (is_packed) return unpack(eval, entry, value);
+    /* In memory; but it is fetched into memory of its own, which becomes the reply. */
+    return value->size > FETCH_COPY_NOW_MAX ? fetch(eval, entry, value) : OK;
+}
+
+enum err eval_entry_try(struct eval *eval, const struct keydir_entry *entry, struct slice *value)
+{
+    const struct keydir_info info = keydir_info(entry);
+    if (!info.is_inline) return entry_value(eval, entry, info.is_packed, value);
+    *value = info.inline_value;
+    return OK;
+}
+
+bool eval_entry_value(struct eval *eval, const struct keydir_entry *entry, struct slice *value)
+{
+    const enum err err = eval_entry_try(eval, entry, value);
+    return err == OK ? true : no_value(eval, err);
+}
+
+/* A value on its way of which only the log has the bytes, or that takes long to unpack. */
+static bool is_far(const struct item *item)
+{
+    if (!item->has_value) return true;
+    return item->is_packed && compress_raw_size(item->value) > FETCH_UNPACK_NOW_MAX;
+}
+
+/* Returns whether the output buffer limits admit the value of @item. Only large values of read commands are checked. */
+static bool has_room(struct eval *eval, const struct item *item)
+{
+    const uint64_t size = item->has_value ? item->value.size : keydir_info(item->entry).value_size;
+    if (size < OUTPUT_LIMIT_LARGE_SIZE || (eval->command->flags & CMD_READ) == 0) return true;
+    return output_limit_admits(eval->core, eval->session, size);
+}
+
+bool eval_value(struct eval *eval, struct item *item, struct slice *value)
+{
+    if (item->type != KEY_STRING) return eval_error(eval, EVAL_WRONGTYPE_TEXT);
+    return eval_any_value(eval, item, value);
+}
+
+bool eval_any_value(struct eval *eval, struct item *item, struct slice *value)
+{
+    CHECK(item->exists);
+    if (item->batch != 0 && is_far(item)) {
+        /* Once its entry is applied it can be fetched by its place. */
+        eval->session->head.applied_batch = item->batch;
+        return no_value(eval, ERR_AGAIN);
+    }
+    if (!has_room(eval, item)) return no_value(eval, ERR_AGAIN);
+    if (item->has_value) *value = item->value;
+    if (item->has_value && !item->is_packed) return true;
+    const enum err err = item->has_value ? unpack(eval, item->entry, value)
+                                         : entry_value(eval, item->entry, item->is_packed, value);
+    if (err != OK) return no_value(eval, err);
+    item->value = *value;
+    item->has_value = true;
+    item->is_packed = false;
+    return true;
+}
+
+bool eval_revision(struct eval *eval, const struct item *item, uint64_t *revision)
+{
+    const struct batches *batches = &eval->shard->batches;
+    *revision = item->revision != 0 ? item->revision : item->flight_revision;
+    if (!item->exists || *revision != 0) return true;
+    CHECK(item->flight == batches->open->number);
+    if (eval->root != NULL && item->flight_ordinal >= eval->root->batches.effect_count) {
+        return eval_error(eval, "ERR the revision is not known until the transaction that changes "
+                                "this key has been executed");
+    }
+    /* It is when what gathers is proposed. */
+    eval->session->head.wants_alone = true;
+    eval->waits = true;
+    return false;
+}
+
+static NOINLINE void reply_fetched(struct eval *eval, struct slice value)
+{
+    struct buf bytes = {0};
+    uint64_t offset = 0;
+    /* A reply that may be undone stays where it is. */
+    const bool is_final = eval->whole == NULL && eval->task == NULL && eval->write_set == NULL &&
+                          eval->shard->jobs.paused_ms == 0 &&
+                          eval->shard->jobs.roll_forward == NULL &&
+                          ((eval->shard->jobs.count == 0 && !eval->shard->measures_growth) ||
+                           (eval->command->flags & CMD_WRITE) == 0);
+    if (!is_final || !fetch_take(eval->session->head.fetch, value, &bytes, &offset)) {
+        resp_put_bulk(eval->out, value);
+        return;
+    }
+    if (!session_take_bulk(eval->session, &bytes, offset, value.size)) {
+        resp_put_bulk(eval->out, slice_of(bytes.data + offset, value.size));
+        buf_close(&bytes);
+    }
+}
+
+void eval_reply(struct eval *eval, struct slice value)
+{
+    if (eval->session->head.fetch != NULL) {
+        reply_fetched(eval, value);
+    } else {
+        resp_put_bulk(eval->out, value);
+    }
+}
+
+bool eval_wants_more(const struct eval *eval)
+{
+    return !eval->waits || !fetch_is_full(eval->session->head.fetch);
+}
+
+int64_t eval_ttl(const struct eval *eval, uint64_t expiry_ms)
+{
+    if (expiry_ms == 0) return -1;
+    const int64_t left_ms = moment_left(eval_now(eval), expiry_ms);
+    return left_ms > 0 ? left_ms : 0;
+}
+
+uint64_t eval_expiry_at(struct eval *eval, uint64_t wall_ms)
+{
+    const int64_t offset_ms = eval->shard->expiry.offset_ms;
+    int64_t log_ms = 0;
+    if (cluster_version_has(eval->shard, WIRE_LEVEL_CLOCK)) return EXPIRY_WALL | wall_ms;
+    if (__builtin_sub_overflow((int64_t)wall_ms, offset_ms, &log_ms)) return INT64_MAX;
+    return log_ms > 0 ? (uint64_t)log_ms : 1;
+}
+
+bool eval_value_size(struct eval *eval, struct item *item, uint64_t *size)
+{
+    struct slice value = item->value;
+    CHECK(item->exists);
+    enum err err = OK;
+    if (item->type != KEY_STRING) return eval_error(eval, EVAL_WRONGTYPE_TEXT);
+    if (item->batch != 0 && !item->has_value) return eval_value(eval, item, &value);
+    if (!item->has_value && !item->is_packed) {
+        *size = keydir_info(item->entry).value_size;
+        return true;
+    }
+    if (!item->has_value) err = store_value_now(eval->shard->store, item->entry, &value);
+    if (err == OK) {
+        *size = item->is_packed ? compress_raw_size(value) : value.size;
+        return true;
+    }
+    if (err != ERR_AGAIN) return no_value(eval, err);
+    if (!eval_value(eval, item, &value)) return false;
+    *size = value.size;
+    return true;
+}
+
+/* Effects that it takes to leave the collections among its keys to the sweeper. */
+static uint64_t gc_tasks_of_keys(const struct eval *eval)
+{
+    struct metadata metadata;
+    uint64_t count = 0;
+    const uint32_t step = eval->command->key_step > 1 ? (uint32_t)eval->command->key_step : 1;
+    for (uint32_t at = 1; at < eval->count; at += step) {
+        const enum key_type type = view_subkeys(eval->shard, space_of_keys(eval->database),
+                                                eval->args[at], &metadata);
+        count += type != KEY_STRING;
+        if (type == KEY_HASH)
+            count += (metadata.dues[0] != 0 ? 1u : 0u) + (metadata.dues[1] != 0 ? 1u : 0u);
+    }
+    return count;
+}
+
+bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes)
+{
+    /* A single value is bounded by max-value; many changes at once would hold up everybody else. */
+    const uint64_t max = eval->shard->config->entry_effects_max;
+    if (effects <= 1) return true;
+    if (eval->write_set != NULL)
+        return (effects < SLICED_KEYS_MIN && bytes < MIB) || write_set_slice_keys(eval);
+    if (write_set_is_promoted(eval)) return write_set_slice_keys(eval);
+    if (effects > max / (1 + GC_TASKS_MAX) && effects <= max) effects += gc_tasks_of_keys(eval);
+    return (effects <= max && bytes <= COMMAND_SIZE_MAX) || write_set_slice_keys(eval);
+}
+
+bool eval_can_read(struct eval *eval)
+{
+    const uint32_t max = eval->write_set != NULL ? SLICED_KEYS_MIN : INLINE_READ_KEYS_MAX;
+    return eval->count <= max || write_set_slice_keys(eval);
+}
+
+static bool may_have_elements(const struct item *item)
+{
+    return item->type != KEY_STRING || item->is_left_over;
+}
+
+/* False if a command that has parts has changed too much. */
+static bool has_capacity_for(const struct eval *eval, const struct effect *effect)
+{
+    const struct batches *batches = &eval->shard->batches;
+    const struct batches_mark *root = &eval->root->batches;
+    const uint32_t count = batches->open->effect_count - root->effect_count + 1;
+    const uint64_t size = batches_open_size(batches) - root->size + effect_size(effect);
+    if (eval->write_set != NULL) return write_set_grow(eval->write_set, count, size);
+    return count <= eval->shard->config->entry_effects_max && size <= COMMAND_SIZE_MAX;
+}
+
+/* @built: NULL, or the value laid out (prepare.h). */
+static void add(struct eval *eval, struct effect effect, bool replaces, struct buf *built)
+{
+    struct jobs *jobs = &eval->shard->jobs;
+    struct batches *batches = &eval->shard->batches;
+    effect.flags |= eval_joined(eval);
+    CHECK(!eval->is_local);
+    CHECK((eval->command->flags & CMD_WRITE) != 0);
+    CHECK(!eval->waits);
+    if (eval->root != NULL && !eval->overflows) eval->overflows = !has_capacity_for(eval, &effect);
+    if (eval->overflows) return; /* It will be undone. */
+    if (eval->shard->measures_growth || eval->write_set != NULL) growth_add(eval, &effect);
+    if (jobs->count > 0 && !space_has_elements(effect.space) && eval->write_set == NULL)
+        jobs->is_hit |= lock_check_write(eval->shard, eval->job, space_database(effect.space),
+                                         effect.key) != 0;
+    if (replaces) {
+        gc_replace(eval->shard, &effect);
+    } else if (built != NULL && batches_open_empty(batches) && !jobs->is_hit) {
+        batches_add_built(batches, &effect, built);
+    } else {
+        view_add(eval->shard, &effect);
+    }
+    eval_saw(eval, batches->open->number);
+    eval->wrote = true;
+}
+
+void eval_add(struct eval *eval, struct effect effect, bool replaces)
+{
+    add(eval, effect, replaces, NULL);
+}
+
+/* What is stored of @value: decided here, once for all nodes. */
+static struct slice stored_form(struct eval *eval, struct slice value, bool *is_packed,
+                                struct buf **built)
+{
+    struct shard *shard = eval->shard;
+    const uint64_t above = shard->config->compress_above_size;
+    struct prepare_value prepared;
+    if (eval->session->head.prepare != NULL && eval->whole == NULL && eval->write_set == NULL &&
+        prepare_find(eval->session->head.prepare, eval->args, value, &prepared)) {
+        *is_packed = prepared.is_packed;
+        *built = prepared.built;
+        return prepared.stored;
+    }
+    /* A large value that is not an argument was put together in this turn: that is enough work for it. */
+    if (above == 0 || value.size <= above || value.size > PREPARE_ABOVE) return value;
+    shard->packed.size = 0;
+    work_drain(&shard->work.pack_left, value.size);
+    *is_packed = compress_pack(value, &shard->packed);
+    return *is_packed ? buf_slice(&shard->packed) : value;
+}
+
+void eval_pack(struct eval *eval, struct effect *effect)
+{
+    bool is_packed = false;
+    struct buf *built = NULL;
+    effect->value = stored_form(eval, effect->value, &is_packed, &built);
+    if (is_packed) effect->flags |= EFFECT_FLAG_LZ4;
+}
+
+FLATTEN void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
+                      const struct item *before)
+{
+    struct shard *shard = eval->shard;
+    bool is_packed = false;
+    struct buf *built = NULL;
+    const struct slice stored = stored_form(eval, value, &is_packed, &built);
+    const struct effect effect = {.kind = EFFECT_PUT,
+                                  .flags = is_packed ? EFFECT_FLAG_LZ4 : 0,
+                                  .expiry_ms = expiry_ms,
+                                  .previous_revision = before->previous,
+                                  .space = eval_space(eval, key),
+                                  .key = key,
+                                  .value = stored};
+    shard->value_raw_size += value.size;
+    shard->value_stored_size += stored.size;
+    shard->packed_count += is_packed;
+    add(eval, effect, may_have_elements(before), built);
+}
+
+bool eval_fits_disk(struct eval *eval, uint64_t size)
+{
+    const struct shard *shard = eval->shard;
+    const uint64_t heads = (uint64_t)eval->count * (EFFECT_HEADER_SIZE + 8);
+    if (store_fits(shard->store, batches_open_size(&shard->batches) + heads + size)) return true;
+    return eval_error(eval, "NOSPACE not enough disk space for this value: nothing was changed");
+}
+
+static uint64_t size_of_pieces(const struct slice *pieces, uint32_t count)
+{
+    uint64_t size = 0;
+    for (uint32_t i = 0; i < count; i++) size += pieces[i].size;
+    return size;
+}
+
+static void join(struct buf *out, const struct slice *pieces, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (pieces[i].data != NULL) {
+            buf_append(out, pieces[i].data, pieces[i].size);
+        } else if (pieces[i].size > 0) {
+            memset(buf_extend(out, pieces[i].size), 0, pieces[i].size);
+        }
+    }
+}
+
+/* Joined where it will be logged, and not packed: one copy is work enough for a turn. */
+static bool put_pieces_large(struct eval *eval, struct slice key, const struct slice *pieces,
+                             uint32_t count, uint64_t expiry_ms, const struct item *before)
+{
+    struct shard *shard = eval->shard;
+    struct buf built = {0};
+    const uint64_t front = BATCH_BUILT_SIZE + key.size;
+    if (!eval_fits_disk(eval, front + size_of_pieces(pieces, count))) return false;
+    if (!batches_open_empty(&shard->batches)) {
+        eval->session->head.wants_alone = true;
+        eval->waits = true;
+        return false;
+    }
+    (void)buf_reserve_exact(&built, front + size_of_pieces(pieces, count) + 8);
+    (void)buf_extend(&built, BATCH_BUILT_SIZE);
+    buf_append(&built, key.data, key.size);
+    join(&built, pieces, count);
+    const struct effect effect = {.kind = EFFECT_PUT,
+                                  .expiry_ms = expiry_ms,
+                                  .previous_revision = before->previous,
+                                  .space = eval_space(eval, key),
+                                  .key = key,
+                                  .value = slice_of(built.data + front, built.size - front)};
+    shard->value_raw_size += effect.value.size;
+    shard->value_stored_size += effect.value.size;
+    add(eval, effect, may_have_elements(before), &built);
+    buf_close(&built);
+    return true;
+}
+
+bool eval_put_pieces(struct eval *eval, struct slice key, const struct slice *pieces,
+                     uint32_t count, uint64_t expiry_ms, const struct item *before)
+{
+    struct buf value = {0};
+    const uint64_t size = size_of_pieces(pieces, count);
+    if (eval->root != NULL && eval->write_set == NULL && size > COMMAND_SIZE_MAX) {
+        eval->overflows = true;
+        return true;
+    }
+    if (size > PREPARE_BUILD_SIZE && eval->root == NULL) {
+        return put_pieces_large(eval, key, pieces, count, expiry_ms, before);
+    }
+    join(&value, pieces, count);
+    eval_put(eval, key, buf_slice(&value), expiry_ms, before);
+    buf_close(&value);
+    return true;
+}
+
+NOINLINE void eval_delete(struct eval *eval, struct slice key, const struct item *before)
+{
+    add(eval,
+        (struct effect){.kind = EFFECT_DELETE,
+                        .previous_revision = before->previous,
+                        .space = eval_space(eval, key),
+                        .key = key},
+        may_have_elements(before), NULL);
+}
+
+void eval_expire(struct eval *eval, struct slice key, uint64_t expiry_ms, const struct item *before)
+{
+    add(eval,
+        (struct effect){.kind = EFFECT_EXPIRE_AT,
+                        .expiry_ms = expiry_ms,
+                        .previous_revision = before->previous,
+                        .space = eval_space(eval, key),
+                        .key = key},
+        false, NULL);
+}
+
+bool eval_flush(struct eval *eval, uint32_t databases)
+{
+    struct buf kept = {0};
+    if (lock_blocks_flush(eval, databases)) return false;
+    const bool has_reserved = (databases & 1u << space_database(RESERVED_SPACE)) != 0;
+    const uint64_t keys = has_reserved ? eval_reserved_count(eval) : 0;
+    /* In a transaction the first one may always; each looks at all keys that stay. */
+    const uint64_t walk = FLUSH_WALK_KEYS + keys;
+    if (!eval_may_walk(eval, walk < WORK_WALK_KEYS ? walk : WORK_WALK_KEYS)) return false;
+    work_charge(&eval->shard->work, walk / WORK_EFFECTS_PER_COMMAND);
+    const bool ok = !has_reserved || eval_reserved_gather(eval, &kept);
+    if (ok) {
+        SPACES_EACH(space, SPACES_OF_KEYS) {
+            if ((databases & 1u << space_database(space)) == 0) continue;
+            add(eval, (struct effect){.kind = EFFECT_FLUSH, .space = space}, false, NULL);
+        }
+        eval_reserved_put_back(eval, buf_slice(&kept));
+        blocking_signal_all(eval->shard); /* Groups of streams are gone. */
+    }
+    buf_close(&kept);
+    return ok;
+}
+
+bool eval_requires_level(struct eval *eval, uint8_t level, const char *error)
+{
+    if (cluster_version_has(eval->shard, level)) return true;
+    if (cluster_version_is_unknown(eval->shard, level))
+        error = "TRYAGAIN a member that may still run an older release has not connected: start it "
+                "or remove it, see kvctl status";
+    return eval_error_broken(eval, error);
+}
+
+bool eval_allows_json(struct eval *eval)
+{
+    return eval_requires_level(eval, WIRE_LEVEL_JSON,
+                               "ERR JSON keys and search indexes require that all members run "
+                               "a version that supports them and have connected since "
+                               "upgrading: see kvctl status");
+}
+
+bool eval_key_fits(struct eval *eval, struct slice key)
+{
+    if (reserved_key(key)) {
+        return eval_error(
+            eval,
+            "KEYS_RESERVED keys that begin with the bytes 00 6b 76 00 are reserved for the server");
+    }
+    if (key.size > 0 && key.size <= KEY_SIZE_MAX) return true;
+    return eval_errorf(eval, "TOOBIG a key must have 1 to %u bytes, got %" PRIu64, KEY_SIZE_MAX,
+                       key.size);
+}
+
+bool eval_value_fits(struct eval *eval, uint64_t size)
+{
+    uint64_t max = eval->shard->config->max_value_size;
+    if (size > MIB && eval->shard->memory.value_size_max < max)
+        max = eval->shard->memory.value_size_max;
+    if (size <= max) return true;
+    const uint8_t failure = eval->failure;
+    eval_errorf(eval,
+                "TOOBIG a value must not exceed %" PRIu64 " bytes (max-value), got %" PRIu64
+                ": string exceeds maximum allowed size",
+                max, size);
+    /* Redis rejects that size, too, and executes the rest of a transaction. */
+    if (size > REDIS_STRING_SIZE_MAX && !eval->is_scripted) eval->failure = failure;
+    return false;
+}
+
+bool eval_pattern_fits(struct eval *eval, struct slice pattern)
+{
+    if (pattern.size <= PATTERN_SIZE_MAX) return true;
+    return eval_errorf(eval, "TOOBIG a pattern must not exceed %u bytes, got %" PRIu64,
+                       PATTERN_SIZE_MAX, pattern.size);
+}
+
+bool eval_names_fit(struct eval *eval, uint32_t first)
+{
+    uint64_t size = 0;
+    for (uint32_t i = first; i < eval->count; i++) size += eval->args[i].size;
+    if (eval->count > first + NAMES_COUNT_MAX || size > NAMES_SIZE_MAX) {
+        return eval_errorf(eval, "TOOBIG at most %u names or patterns, of %u bytes together",
+                           NAMES_COUNT_MAX, (unsigned)NAMES_SIZE_MAX);
+    }
+    work_charge(&eval->shard->work, size); /* Each byte is compared with hundreds of names. */
+    return true;
+}
+
+/* ---- commands within commands ------------------------------------------------------------------------ */
+
+struct eval_mark eval_here(const struct eval *eval)
+{
+    const struct shard *shard = eval->shard;
+    return (struct eval_mark){.batches = batches_mark(&shard->batches),
+                              .batch = eval->batch,
+                              .wrote = eval->wrote,
+                              .outbox_size = shard->outbox.bytes.size,
+                              .expired_count = shard->expired_count,
+                              .value_raw_size = shard->value_raw_size,
+                              .value_stored_size = shard->value_stored_size,
+                              .packed_count = shard->packed_count};
+}
+
+void eval_mark(struct eval *eval, struct eval_mark *mark)
+{
+    *mark = eval_here(eval);
+    if (eval->root != NULL) return;
+    eval->root = mark;
+    work_begin_transaction(&eval->shard->work);
+}
+
+bool eval_may_walk(struct eval *eval, uint64_t keys)
+{
+    struct work_budget *budget = &eval->shard->work;
+    if (eval->is_scripted || eval->write_set != NULL) work_charge_units(budget, keys);
+    if (eval->whole == NULL || eval->is_scripted || work_take(&budget->walk_left, keys))
+        return true;
+    eval->overflows = eval->write_set == NULL;
+    if (eval->overflows) return false;
+    return eval_errorf(eval,
+                       "TOOBIG a command in a transaction may scan at most %u keys: run this "
+                       "command outside the transaction",
+                       WRITE_SET_WALK_KEYS);
+}
+
+bool eval_may_digest(struct eval *eval, uint64_t size)
+{
+    struct work_budget *budget = &eval->shard->work;
+    work_charge(budget, size / WORK_VALUE_BYTES_PER_COMMAND);
+    const bool is_charged = eval->is_scripted || eval->write_set != NULL;
+    if (is_charged) work_charge_units(budget, size / WORK_DIGEST_BYTES_PER_UNIT);
+    if (eval->whole == NULL || is_charged || work_take(&budget->digest_left, size)) return true;
+    eval->overflows = true;
+    return false;
+}
+
+NOINLINE void eval_rollback(struct eval *eval, const struct eval_mark *mark)
+{
+    struct shard *shard = eval->shard;
+    if (eval->is_outer) {
+        eval->write_set->is_discarded |= eval->wrote || (eval->whole == NULL && !eval->waits);
+        eval->wrote = false;
+        return;
+    }
+    /* A write set that overflows is discarded as a whole, which is much faster. */
+    if (eval->write_set == NULL || !eval->overflows) {
+        batches_rollback(&shard->batches, &mark->batches);
+        order_rollback(shard);
+    }
+    eval->batch = mark->batch;
+    eval->wrote = mark->wrote;
+    if (eval->root == mark) eval->root = NULL;
+    if (eval->write_set != NULL) return; /* Others may have run since the mark. */
+    shard->outbox.bytes.size = mark->outbox_size;
+    shard->expired_count = mark->expired_count;
+    shard->value_raw_size = mark->value_raw_size;
+    shard->value_stored_size = mark->value_stored_size;
+    shard->packed_count = mark->packed_count;
+}

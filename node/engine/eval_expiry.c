@@ -1,0 +1,110 @@
+/* eval_expiry.c - lazy expiry: what a command does when it meets an expired key or field. See eval.h. */
+#include "node/engine/eval_inner.h"
+#include "node/engine/jobs/write_set.h"
+#include "node/engine/locks/lock_manager.h"
+#include "node/engine/shard.h"
+
+#define EXPIRED_EFFECTS_MAX 24576u /* Expired keys that reads may still delete in one batch. */
+
+static bool has_capacity_to_expire(const struct batches *batches)
+{
+    return batches->open->effect_count < EXPIRED_EFFECTS_MAX &&
+           batches_open_size(batches) < BATCH_SIZE_SOFT + MIB;
+}
+
+/* While a job pauses expiry, the stamp of the next entry may not say that a key is gone. */
+static COLD bool is_stamped(const struct shard *shard, uint64_t expiry_ms)
+{
+    return moment_passed(moment_of(shard->jobs.paused_ms, shard->expiry.offset_ms), expiry_ms);
+}
+
+/* The @holders of an expired key may renew it, so the command must not report it as gone. */
+static COLD void await_holders(struct eval *eval, uint32_t holders)
+{
+    /* A part of a write set is stale already, and waits for the lock. */
+    if (eval->write_set == NULL || (holders & LOCK_BY_JOB) != 0) lock_wait(eval, holders);
+}
+
+/* The clock says that the key is gone. The delete goes into the log, so that no later leader, whose clock may be
+ * behind, can show the key again: the reply waits for it. Any entry would do, its stamp is what counts. */
+static void expire_now(struct eval *eval, struct slice key, uint64_t revision, uint64_t expiry_ms)
+{
+    struct shard *shard = eval->shard;
+    const struct effect effect = {.kind = EFFECT_DELETE,
+                                  .flags = (uint8_t)(EFFECT_FLAG_EXPIRED | eval_joined(eval)),
+                                  .space = eval_space(eval, key),
+                                  .expiry_ms = expiry_ms,
+                                  .previous_revision = revision,
+                                  .key = key};
+    const bool deletes = !eval->is_local && has_capacity_to_expire(&shard->batches);
+    uint32_t holders = 0;
+    if (deletes) {
+        holders = gc_remove(shard, &effect);
+    } else if (!eval->is_local && shard->jobs.paused_ms != 0 && !is_stamped(shard, expiry_ms)) {
+        holders = LOCK_BY_JOB;
+    } else {
+        holders = lock_check(shard,
+                             &(struct lock_request){.access = LOCK_EXPIRE,
+                                                    .database = space_database(effect.space),
+                                                    .key = key,
+                                                    .expiry_ms = eval->is_local ? 0 : expiry_ms});
+    }
+    if (holders != 0) {
+        await_holders(eval, holders);
+        return;
+    }
+    shard->expired_count += deletes;
+    if (!eval->is_local) eval_saw(eval, shard->batches.open->number);
+}
+
+void eval_note_expired(struct eval *eval, const struct keydir_info *info)
+{
+    const struct batch_hit hit = batches_find(&eval->shard->batches, eval_space(eval, info->key),
+                                              info->key);
+    /* The effect in flight may be the resolution of an intent, which has the transaction's earlier time. */
+    const uint32_t holders = hit.is_in_flight && !eval->is_local && eval->write_set == NULL
+                                 ? lock_check_read(eval, info->key)
+                                 : 0;
+    if (holders != 0) {
+        lock_wait(eval, holders);
+    } else if (!eval->is_local && (hit.is_in_flight || hit.is_hidden)) {
+        eval_saw(eval, hit.number); /* Whatever is in flight carries a stamp that is late enough. */
+    } else if (eval->write_set != NULL) {
+        write_set_note_expired(eval, info);
+    } else {
+        expire_now(eval, info->key, info->revision, info->expiry_ms);
+    }
+}
+
+NOINLINE void eval_expire_found(struct eval *eval, struct slice key,
+                                const struct keydir_entry *entry, uint64_t previous,
+                                uint64_t expiry_ms)
+{
+    if (eval->is_applied) {
+        const struct keydir_info info = keydir_info(entry);
+        eval_note_expired(eval, &info);
+    } else {
+        expire_now(eval, key, previous, expiry_ms);
+    }
+}
+
+bool eval_expire_fields(struct eval *eval, struct slice key)
+{
+    struct shard *shard = eval->shard;
+    if (eval->is_local || eval->is_applied || !has_capacity_to_expire(&shard->batches))
+        return false;
+    if (lock_check_write(shard, shard->jobs.running, eval->database, key) != 0) return false;
+    gc_fields(shard, eval->database, key, eval->gone, eval_joined(eval));
+    return true;
+}
+
+void eval_note_count(struct eval *eval)
+{
+    uint32_t holders = lock_check(
+        eval->shard, &(struct lock_request){.access = eval->is_local ? LOCK_READ : LOCK_EXPIRE,
+                                            .scope = LOCK_EXPIRED_KEYS,
+                                            .database = eval->database,
+                                            .time = eval->gone});
+    if (eval->shard->jobs.running != NULL) holders &= LOCK_BY_JOB; /* It has awaited the intents. */
+    if (holders != 0) lock_wait(eval, holders);
+}

@@ -1,0 +1,49 @@
+/* pins.h - protects the keys of KV.LOCK from eviction.
+ *
+ * A lock is an ordinary key, so a reserved key without a value marks it. This pin expires together with the lock:
+ *
+ *   RESERVED_PREFIX "pin:", u8 stored database, u64 XXH3-64 of the lock's key, seeded with the storage id
+ *
+ * Locks are pinned in every database, because a policy may be set while they are held. If there is no room for a
+ * pin, the pin of the empty key covers the whole database until that lock would expire.
+ *
+ * Leaders before 0.3 write no pins, and their locks look like any short string with a TTL. All such strings are
+ * therefore protected up to a watermark, which is logged once a lock has been granted and all members run 0.3:
+ *
+ *   RESERVED_PREFIX "unpinned"   u64 the last log index that may hold a lock without a pin; 0: none */
+#ifndef KV_ENGINE_EVICTION_PINS_H
+#define KV_ENGINE_EVICTION_PINS_H
+
+#include "node/engine/eval.h"
+
+/* Pins share RESERVED_COUNT_MAX with KV.ONCE. Beyond this count, only databases with an eviction policy get pins. */
+#define PINS_OPTIONAL_MAX 2048u
+#define PINS_MAX 8192u
+#define LOCK_OWNER_SIZE_MAX 1024u
+#define LOCK_TOKEN_KEY RESERVED_PREFIX "token" /* The fencing token counter. */
+
+static inline struct slice pins_token_key(void)
+{
+    return slice_of(LOCK_TOKEN_KEY, sizeof LOCK_TOKEN_KEY - 1);
+}
+
+/* Call before a lock is granted. Returns false after an error reply if the lock needs a pin and there is no room. */
+bool pins_admit(struct eval *eval, struct slice key);
+/* Creates or extends the pin of @key, or that of its database. */
+void pins_put(struct eval *eval, struct slice key, uint64_t expiry_ms);
+void pins_remove(struct eval *eval, struct slice key);
+/* The same outside a command. */
+void pins_drop(struct shard *shard, uint32_t database, struct slice key);
+/* Returns the expiry of the applied pin of @key, else that of its database, else 0. */
+uint64_t pins_expiry_ms(const struct shard *shard, uint32_t database, struct slice key);
+uint64_t pins_count(const struct shard *shard); /* Applied pins. */
+/* True if the expiring string @key, with @item, may be a lock. Includes the effects in flight. */
+bool pins_has(const struct shard *shard, uint32_t database, struct slice key,
+              const struct item *item);
+
+/* Call before the fencing token counter is created. */
+void pins_note_first_lock(struct eval *eval);
+/* Call periodically. The leader logs the watermark after an upgrade. */
+void pins_tick(struct shard *shard);
+
+#endif

@@ -1,0 +1,341 @@
+#include "node/engine/expiry.h"
+
+#include "node/engine/batch/batch.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/ownership_filter.h"
+#include "storage/offsets.h"
+
+/* How many expired keys are deleted per batch, and how often: 50,000 per second alongside client commands, which
+ * hardly notice; four times as many when the node is idle or expiry falls behind. */
+#define SWEEP_EFFECTS_GENTLE 500u
+#define SWEEP_REPEAT_GENTLE_MS 10u
+#define SWEEP_EFFECTS_MAX 1000u
+#define SWEEP_REPEAT_MS 5u
+#define SWEEP_SKIPS_MAX 32768u /* Keys skipped per run while a job pauses expiry. */
+#define SWEEP_LAG_MS 30000u
+#define SWEEP_IDLE_MS 100u /* The node is idle this long after the last command. */
+
+#define OFFSET_STEP_MS 50u     /* Smaller wall clock steps are ignored. */
+#define OFFSET_REPEAT_MS 1000u /* Minimum interval between offset changes. */
+/* Maximum age of the log's newest stamp while keys have an expiry. */
+#define QUIET_MS 60000u
+
+/* ---- active expiry --------------------------------------------------------------------------- */
+
+/* Expired elements are left to the garbage collector (gc.h). */
+static uint32_t swept_spaces(const struct shard *shard)
+{
+    return store_spaces(shard->store)->made & SPACES_OF_KEYS;
+}
+
+/* Like keydir_expiry_first(), over all databases. */
+static NOINLINE uint64_t first_expiry(const struct shard *shard, bool by_wall)
+{
+    const uint32_t spaces = swept_spaces(shard);
+    uint64_t first = 0;
+    SPACES_EACH(space, spaces) {
+        const uint64_t own = keydir_expiry_first(store_keydir(shard->store, space), by_wall);
+        if (own != 0 && (first == 0 || own < first)) first = own;
+    }
+    return first;
+}
+
+/* Iterator over the expired applied keys, database by database. */
+struct expired {
+    struct moment now;
+    uint32_t spaces; /* Spaces not yet visited. */
+    uint16_t space;
+    struct keydir_cursor cursor;
+    const struct keydir_entry *entry; /* NULL: the end */
+};
+
+static void expired_next(const struct shard *shard, struct expired *expired)
+{
+    struct keydir *const *keydirs = store_spaces(shard->store)->keydirs;
+    if (expired->entry != NULL) {
+        expired->entry = keydir_expired_next(keydirs[expired->space], expired->now,
+                                             &expired->cursor);
+    }
+    while (expired->entry == NULL && expired->spaces != 0) {
+        expired->space = spaces_from(expired->spaces, expired->space + 1u);
+        if (expired->space == SPACE_COUNT) expired->space = spaces_from(expired->spaces, 0);
+        expired->spaces &= ~(1u << expired->space);
+        expired->entry = keydir_expired(keydirs[expired->space], expired->now, &expired->cursor);
+    }
+}
+
+/* Starts after the database in which the last run stopped, so that no database starves. */
+static struct expired expired_first_in(const struct shard *shard, struct moment now,
+                                       uint32_t spaces)
+{
+    struct expired expired = {.now = now, .spaces = spaces, .space = shard->expiry.swept_space};
+    expired_next(shard, &expired);
+    return expired;
+}
+
+static struct expired expired_first(const struct shard *shard, struct moment now)
+{
+    return expired_first_in(shard, now, swept_spaces(shard));
+}
+
+static void delete_expired(struct shard *shard, uint16_t space, struct slice key,
+                           uint64_t expiry_ms, uint64_t revision)
+{
+    const struct effect effect = {.kind = EFFECT_DELETE,
+                                  .flags = EFFECT_FLAG_EXPIRED,
+                                  .space = space,
+                                  .expiry_ms = expiry_ms,
+                                  .previous_revision = revision,
+                                  .key = key};
+    shard->expired_count += gc_remove(shard, &effect) == 0;
+}
+
+/* Deletes an expired applied key, unless a newer effect is in flight or the key is locked against expiry. */
+static void delete_applied(struct shard *shard, const struct expired *expired)
+{
+    const struct keydir_info info = keydir_info(expired->entry);
+    const struct batch_hit hit = batches_find(&shard->batches, expired->space, info.key);
+    if (hit.is_in_flight || hit.is_hidden) return;
+    if (!ownership_is_active(shard, space_database(expired->space), info.key)) return;
+    delete_expired(shard, expired->space, info.key, info.expiry_ms, info.revision);
+}
+
+uint64_t expiry_lag(const struct shard *shard)
+{
+    uint64_t lag_ms = 0;
+    for (int by_wall = 0; by_wall <= 1; by_wall++) {
+        const uint64_t first = first_expiry(shard, by_wall == 1);
+        const int64_t left_ms = first != 0 ? moment_left(shard->now, first) : 0;
+        if (left_ms < 0 && (uint64_t)-left_ms > lag_ms) lag_ms = (uint64_t)-left_ms;
+    }
+    return lag_ms;
+}
+
+static bool sweeps_gently(struct shard *shard, uint64_t now_ms)
+{
+    struct expiry *expiry = &shard->expiry;
+    const uint64_t evaluated = shard->read_count + shard->write_count;
+    if (evaluated != expiry->swept_command_count) expiry->active_ms = now_ms;
+    expiry->swept_command_count = evaluated;
+    return now_ms < expiry->active_ms + SWEEP_IDLE_MS && expiry_lag(shard) < SWEEP_LAG_MS;
+}
+
+/* The number of keys that expire by log time. They precede those that expire by the wall clock. */
+static uint64_t first_wall_rank(const struct keydir *keys)
+{
+    uint64_t low = 0;
+    for (uint64_t high = keydir_expiring(keys); low < high;) {
+        const uint64_t middle = (low + high) / 2;
+        if ((keydir_entry_expiry(keydir_expiring_at(keys, middle)) & EXPIRY_WALL) == 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+/* Sweeps @space from the expiring key at *@resume on. True if the pass is incomplete. */
+static bool sweep_from(struct shard *shard, uint16_t space, uint64_t *resume)
+{
+    const struct keydir *keys = store_keydir(shard->store, space);
+    const uint64_t before = shard->expired_count;
+    for (uint64_t rank = *resume, steps = 0; rank < keydir_expiring(keys); steps++) {
+        if (steps == SWEEP_EFFECTS_MAX || shard_is_full(shard)) {
+            *resume = rank - (shard->expired_count - before);
+            return true;
+        }
+        const struct expired expired = {.space = space, .entry = keydir_expiring_at(keys, rank)};
+        const uint64_t expiry_ms = keydir_entry_expiry(expired.entry);
+        if (moment_passed(shard->now, expiry_ms)) {
+            delete_applied(shard, &expired);
+            rank++;
+        } else {
+            rank = (expiry_ms & EXPIRY_WALL) == 0 ? first_wall_rank(keys) : UINT64_MAX;
+        }
+    }
+    *resume = 0;
+    return false;
+}
+
+/* Sweeps the databases that have inactive keys, which stay at the front. Returns the other spaces. */
+static uint32_t sweep_migrating(struct shard *shard, uint64_t now_ms)
+{
+    uint32_t others = 0;
+    SPACES_EACH(space, swept_spaces(shard)) {
+        struct ownership_cursors *cursors = ownership_cursors(shard, space_database(space));
+        if (cursors == NULL) {
+            others |= 1u << space;
+        } else if (sweep_from(shard, space, &cursors->expiry_rank)) {
+            shard->expiry.sweep_ms = now_ms + SWEEP_REPEAT_GENTLE_MS;
+        }
+    }
+    return others;
+}
+
+NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
+{
+    struct expiry *expiry = &shard->expiry;
+    uint32_t count = 0;
+    uint32_t skips = 0;
+    expiry->sweep_ms = now_ms + shard->config->sweep_interval_ms;
+    if (!shard_may_delete(shard)) return;
+    struct expired expired = expired_first_in(shard, shard->now, sweep_migrating(shard, now_ms));
+    const bool is_gentle = sweeps_gently(shard, now_ms);
+    const uint32_t max = is_gentle ? SWEEP_EFFECTS_GENTLE : SWEEP_EFFECTS_MAX;
+    while (expired.entry != NULL && count < max && skips < SWEEP_SKIPS_MAX &&
+           !shard_is_full(shard)) {
+        const uint64_t before = shard->expired_count;
+        delete_applied(shard, &expired);
+        /* The job's keys stay at the front, and must not use up every slice. */
+        const bool is_skipped = (shard->jobs.paused_ms != 0 || shard->jobs.roll_forward != NULL ||
+                                 shard->intents.databases != 0) &&
+                                shard->expired_count == before;
+        skips += is_skipped;
+        count += !is_skipped;
+        expired_next(shard, &expired);
+    }
+    if (expired.entry == NULL) return;
+    expiry->swept_space = expired.space;
+    if (skips == SWEEP_SKIPS_MAX) return;
+    expiry->sweep_ms = now_ms + (is_gentle ? SWEEP_REPEAT_GENTLE_MS : SWEEP_REPEAT_MS);
+}
+
+static void log_offset(struct shard *shard, int64_t offset_ms);
+
+uint64_t expiry_log(struct shard *shard, uint32_t keys_max)
+{
+    struct batches *batches = &shard->batches;
+    struct expired expired = expired_first(shard, shard->now);
+    if (expired.entry == NULL) return 0;
+    /* A batch in flight may be the one that records the expiry. */
+    const uint64_t newest = batches->open->number - 1;
+    const bool is_stamped = shard->now.log_ms <= store_last_stamp(shard->store);
+    for (uint32_t i = 0; !is_stamped && shard_may_delete(shard) && batches_open_empty(batches);
+         i++) {
+        if (expired.entry == NULL || i == keys_max) break;
+        delete_applied(shard, &expired);
+        expired_next(shard, &expired);
+    }
+    /* Inactive keys cannot be deleted, but any entry records the time. */
+    if (shard->ownership != NULL && !is_stamped && shard_may_delete(shard) &&
+        batches_open_empty(batches) && (expired.entry != NULL || ownership_is_paused(shard)))
+        log_offset(shard, shard->expiry.offset_ms);
+    return newest + (batches_open_empty(batches) ? 0 : 1);
+}
+
+/* ---- time in the log ------------------------------------------------------------------------- */
+
+/* Deletes the keys that have expired by the wall clock, including keys in flight. False if more remain. */
+static COLD bool delete_wall_expired(struct shard *shard)
+{
+    struct buf in_flight = {0};
+    const struct moment now = {.wall_ms = shard->now.wall_ms}; /* Nothing expires by log time. */
+    batches_keys(&shard->batches, true, &in_flight);
+    struct reader reader = reader_of(buf_slice(&in_flight));
+    while (reader.at != reader.end && !shard_is_full(shard)) {
+        const struct slice key = reader_sized(&reader);
+        const uint16_t space = reader_u16(&reader);
+        const struct batch_hit hit = batches_find(&shard->batches, space, key);
+        if (!hit.is_in_flight || !hit.exists || !moment_passed(now, hit.expiry_ms)) continue;
+        if (ownership_is_foreign(shard, space_database(space), key)) continue;
+        delete_expired(shard, space, key, hit.expiry_ms, batch_hit_revision(&hit));
+    }
+    const bool is_done = reader.at == reader.end;
+    buf_close(&in_flight);
+    struct expired expired = expired_first(shard, now);
+    for (uint32_t i = 0; is_done && expired.entry != NULL;) {
+        if (i == SWEEP_EFFECTS_MAX || shard_is_full(shard)) return false;
+        i += !ownership_is_foreign(shard, space_database(expired.space),
+                                   keydir_entry_key(expired.entry));
+        delete_applied(shard, &expired);
+        expired_next(shard, &expired);
+    }
+    return is_done;
+}
+
+/* Logs that the wall clock is now @offset_ms ahead of log time. */
+static COLD void log_offset(struct shard *shard, int64_t offset_ms)
+{
+    struct buf value = {0};
+    offsets_encode(offset_ms, shard->expiry.offset_ms, &value);
+    shard_put_own(shard, slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE), buf_slice(&value));
+    buf_close(&value);
+    shard->expiry.offset_ms = offset_ms;
+    shard->expiry.is_logged = true;
+    shard->now = moment_of(shard->now.log_ms, offset_ms);
+}
+
+COLD void expiry_become_leader(struct shard *shard, uint64_t now_ms)
+{
+    const struct slice key = slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE);
+    shard->expiry.is_logged = keydir_find(store_keys(shard->store), key) != NULL;
+    shard->expiry.noted_ms = 0;
+    shard->expiry.sweep_ms = now_ms;
+}
+
+static bool is_restored(const struct shard *shard)
+{
+    const struct slice key = slice_of(OFFSETS_RESTORED_KEY, OFFSETS_RESTORED_KEY_SIZE);
+    return keydir_find(store_keys(shard->store), key) != NULL;
+}
+
+COLD uint64_t expiry_restored_ms(const struct shard *shard, uint64_t wall_ms)
+{
+    const int64_t log_ms = (int64_t)wall_ms - shard->expiry.offset_ms;
+    return log_ms > 0 && is_restored(shard) ? (uint64_t)log_ms : 0;
+}
+
+COLD void expiry_end_restore(struct shard *shard)
+{
+    if (!is_restored(shard) || !shard_ready(shard) || !shard_may_delete(shard)) return;
+    shard_drop_own(shard, slice_of(OFFSETS_RESTORED_KEY, OFFSETS_RESTORED_KEY_SIZE));
+}
+
+void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct expiry *expiry = &shard->expiry;
+    const int64_t offset_ms = (int64_t)wall_ms - (int64_t)shard->now.log_ms;
+    const int64_t moved_ms = offset_ms - expiry->offset_ms;
+    const bool is_due = expiry->noted_ms == 0 || now_ms - expiry->noted_ms >= OFFSET_REPEAT_MS;
+    const bool is_moved = is_due && (moved_ms > (int64_t)OFFSET_STEP_MS ||
+                                     moved_ms < -(int64_t)OFFSET_STEP_MS);
+    const bool is_expiring = spaces_have_expiry(store_spaces(shard->store));
+    const bool is_quiet = is_expiring && jobs_stamp_ms(&shard->jobs, shard->now) >=
+                                             store_last_stamp(shard->store) + QUIET_MS;
+    const bool needs_offset = !expiry->is_logged && is_expiring;
+    if (!is_moved && !is_quiet && !needs_offset) return;
+    if (!shard_ready(shard) || shard_is_full(shard) || !shard_may_delete(shard)) return;
+    /* A locked key that has expired cannot be deleted yet, and a lower offset would revive it. */
+    if (is_moved && moved_ms < 0 && shard->jobs.roll_forward != NULL) return;
+    if (is_moved && moved_ms < 0 && ownership_is_paused(shard)) return;
+    if (is_moved) jobs_abort_timed(&shard->jobs);
+    /* If more keys remain, the next call continues. */
+    if (is_moved && moved_ms < 0 && !delete_wall_expired(shard)) return;
+    if (is_moved) expiry->noted_ms = now_ms;
+    log_offset(shard, is_moved ? offset_ms : expiry->offset_ms);
+}
+
+void expiry_mark(struct shard *shard, bool is_alone)
+{
+    if (shard->expiry.is_logged || !(is_alone || shard->batches.open->has_expiry)) return;
+    log_offset(shard, shard->expiry.offset_ms);
+}
+
+uint64_t expiry_deadline(const struct shard *shard, uint64_t now_ms)
+{
+    if (!spaces_have_expiry(store_spaces(shard->store))) return UINT64_MAX;
+    const uint64_t age_ms = shard->now.log_ms - store_last_stamp(shard->store);
+    uint64_t deadline = now_ms + (age_ms < QUIET_MS ? QUIET_MS - age_ms : OFFSET_REPEAT_MS);
+    for (int by_wall = 0; by_wall <= 1; by_wall++) {
+        const uint64_t first = first_expiry(shard, by_wall == 1);
+        if (first == 0) continue;
+        const int64_t left_ms = moment_left(shard->now, first);
+        uint64_t due = now_ms + (left_ms > 0 ? (uint64_t)left_ms : 0);
+        /* The wall clock may be corrected before then. */
+        if (by_wall == 1 && due > now_ms + OFFSET_REPEAT_MS) due = now_ms + OFFSET_REPEAT_MS;
+        if (due < shard->expiry.sweep_ms) due = shard->expiry.sweep_ms;
+        if (due < deadline) deadline = due;
+    }
+    return deadline;
+}

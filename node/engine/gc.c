@@ -1,0 +1,209 @@
+#include "node/engine/gc.h"
+
+#include "node/engine/blocking.h"
+#include "node/engine/locks/lock_manager.h"
+#include "node/engine/slots/ownership.h"
+#include "node/engine/slots/ownership_filter.h"
+#include "node/engine/view.h"
+#include "node/server/util/context.h"
+#include "node/server/util/counters.h"
+#include "storage/base/limits.h"
+#include "storage/format/long_name.h"
+#include "storage/store_value.h"
+
+#define TIMER_HEADER_SIZE 9u
+#define DUE_HEADER_SIZE (ELEMENT_PREFIX_SIZE + 8)
+
+/* ---- GC tasks -------------------------------------------------------------------------------- */
+
+static void change_joined(struct shard *shard, uint32_t database, uint8_t kind, struct slice key,
+                          struct slice value)
+{
+    view_change(shard, (struct effect){.kind = kind,
+                                       .flags = EFFECT_FLAG_JOINED,
+                                       .space = space_of_elements(database),
+                                       .key = key,
+                                       .value = value});
+}
+
+void gc_change_task(struct shard *shard, uint32_t database, uint8_t kind,
+                    enum element_gc_task gc_task, const struct element_id *id, struct slice value)
+{
+    change_joined(shard, database, kind, element_key_gc_task(&shard->gc.key, gc_task, id), value);
+}
+
+/* The number is the revision that the mark would have in the next entry, as in node/types/collection_subkeys.c. */
+struct element_id gc_new_garbage_in(struct shard *shard, uint32_t database, uint16_t slot)
+{
+    const uint64_t number = revision_of(store_last_index(shard->store) + 1,
+                                        shard->batches.open->effect_count);
+    const struct element_id id = element_id_make(slot, number + ownership_id_offset(shard));
+    view_add(shard,
+             &(struct effect){.kind = EFFECT_PUT,
+                              .space = space_of_elements(database),
+                              .key = element_key_gc_task(&shard->gc.key, ELEMENT_GARBAGE, &id)});
+    return id;
+}
+
+struct element_id gc_new_garbage(struct shard *shard, uint32_t database)
+{
+    return gc_new_garbage_in(shard, database, shard->ownership != NULL ? OWNERSHIP_LOCAL_SLOT : 0);
+}
+
+static void set_timer(struct shard *shard, uint32_t database, uint8_t kind, struct slice key,
+                      uint64_t due)
+{
+    if (due == 0) return;
+    change_joined(shard, database, kind, element_key_timer(&shard->gc.key, due, key),
+                  (struct slice){0});
+}
+
+void gc_retime(struct shard *shard, uint32_t database, struct slice key, const uint64_t *before,
+               const uint64_t *after)
+{
+    for (uint32_t i = 0; i < 2; i++) {
+        if (before != NULL && after != NULL && before[i] == after[i]) continue;
+        if (before != NULL) set_timer(shard, database, EFFECT_DELETE, key, before[i]);
+        if (after != NULL) set_timer(shard, database, EFFECT_PUT, key, after[i]);
+    }
+}
+
+static void replace(struct shard *shard, const struct effect *effect)
+{
+    struct metadata metadata;
+    const uint32_t database = space_database(effect->space);
+    const enum key_type type = view_subkeys(shard, effect->space, effect->key, &metadata);
+    view_add(shard, effect);
+    if (type == KEY_STRING) return;
+    gc_change_task(shard, database, EFFECT_PUT, ELEMENT_GARBAGE, &metadata.id, (struct slice){0});
+    if (type == KEY_HASH) gc_retime(shard, database, effect->key, metadata.dues, NULL);
+    if (type == KEY_STREAM)
+        blocking_signal(shard, database, effect->key); /* The consumer groups are deleted too. */
+}
+
+NOINLINE void gc_replace(struct shard *shard, const struct effect *effect)
+{
+    /* A delete with an expiry or an event is that of an expired or evicted key: see gc_remove(). */
+    if (effect->kind == EFFECT_DELETE && effect_type(effect) == KEY_STRING)
+        CHECK(effect->expiry_ms == 0);
+    replace(shard, effect);
+}
+
+NOINLINE uint32_t gc_remove(struct shard *shard, const struct effect *effect)
+{
+    const bool is_expired = (effect->flags & EFFECT_FLAG_EXPIRED) != 0;
+    const uint32_t holders = lock_check(
+        shard, &(struct lock_request){.access = is_expired ? LOCK_EXPIRE : LOCK_WRITE,
+                                      .database = space_database(effect->space),
+                                      .key = effect->key,
+                                      .expiry_ms = effect->expiry_ms});
+    if (holders == 0) replace(shard, effect);
+    return holders;
+}
+
+/* ---- fields that expire ---------------------------------------------------------------------------------- */
+
+/* Appends to @keys the ELEMENT_DUE keys that have expired by one clock, and removes them from the count and dues of
+ * @metadata. */
+static void list_due(struct shard *shard, uint16_t space, struct metadata *metadata,
+                     uint32_t by_wall, struct moment now, struct buf *keys)
+{
+    const struct keydir_entry *entries[GC_FIELDS_MAX + 1];
+    const struct order_range range = order_range(shard, space, &metadata->id, ELEMENT_DUE, false);
+    const uint64_t middle = order_rank(
+        &range,
+        element_key(&shard->gc.key, &metadata->id, ELEMENT_DUE, EXPIRY_WALL, (struct slice){0}));
+    uint64_t count = by_wall ? order_count(&range) - middle : middle;
+    if (count > GC_FIELDS_MAX) count = GC_FIELDS_MAX + 1;
+    order_list(&range, by_wall ? middle : 0, (uint32_t)count, entries);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct slice key = keydir_info(entries[i]).key;
+        metadata->dues[by_wall] = element_number(key.data + ELEMENT_PREFIX_SIZE);
+        if (i == GC_FIELDS_MAX || keys->size >= BATCH_SIZE_SOFT / 4) return;
+        if (!moment_passed(now, metadata->dues[by_wall])) return;
+        buf_sized(keys, key);
+        /* Only a disk read could tell change feeds a long name. */
+        if (long_name_is_reference(
+                slice_of(key.data + DUE_HEADER_SIZE, key.size - DUE_HEADER_SIZE)))
+            metadata->flags |= METADATA_UNTOLD;
+        metadata->count--;
+    }
+    metadata->dues[by_wall] = 0;
+}
+
+static void delete_fields(struct shard *shard, uint32_t database, struct slice keys, uint8_t joined)
+{
+    for (struct reader reader = reader_of(keys); reader.at != reader.end;
+         joined = EFFECT_FLAG_JOINED) {
+        struct element field;
+        const struct slice due = reader_sized(&reader);
+        const struct element_id id = element_id_at(due.data);
+        CHECK(element_decode(KEY_HASH, due, (struct slice){0}, &field));
+        view_change(shard, (struct effect){.kind = EFFECT_DELETE,
+                                           .flags = joined,
+                                           .space = space_of_elements(database),
+                                           .key = due});
+        change_joined(shard, database, EFFECT_DELETE,
+                      element_key_name(&shard->gc.key, &id, shard->storage_id, field.name),
+                      (struct slice){0});
+    }
+}
+
+NOINLINE void gc_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
+                        uint8_t joined)
+{
+    struct metadata before;
+    struct buf bytes = {0};
+    struct effect effect = {.kind = EFFECT_DELETE,
+                            .space = space_of_keys(database),
+                            .key = key,
+                            .expiry_ms = EVENT_HEXPIRED};
+    if (view_subkeys(shard, effect.space, key, &before) != KEY_HASH) return;
+    const struct lock_request request = {
+        .access = LOCK_EXPIRE, .database = database, .key = key, .metadata = &before};
+    if (lock_check(shard, &request) != 0) return;
+
+    struct metadata after = {.flags = before.flags & (METADATA_SUBKEYS | METADATA_LONG_NAMES),
+                             .id = before.id,
+                             .count = before.count};
+    list_due(shard, space_of_elements(database), &after, 0, now, &bytes);
+    list_due(shard, space_of_elements(database), &after, 1, now, &bytes);
+    delete_fields(shard, database, buf_slice(&bytes), joined);
+    effect.flags = EFFECT_FLAGS_OF(KEY_HASH) | (bytes.size > 0 ? EFFECT_FLAG_JOINED : joined);
+    if (bytes.size > 0) after.events[0] = EVENT_HEXPIRED;
+    if (after.count > 0) {
+        bytes.size = 0;
+        metadata_encode(&after, &bytes);
+        effect.kind = EFFECT_PUT;
+        effect.value = buf_slice(&bytes);
+        effect.expiry_ms = view_find(shard, effect.space, key, false).expiry_ms;
+    }
+    view_change(shard, effect);
+    gc_retime(shard, database, key, before.dues, after.dues);
+    buf_close(&bytes);
+}
+
+bool gc_timer_next(struct shard *shard, uint32_t database, struct gc_timer *timer)
+{
+    const uint16_t space = space_of_elements(database);
+    if ((store_spaces(shard->store)->made & 1u << space) == 0) return false;
+    if (timer->entry == NULL) {
+        const struct slice first = element_key_timer(&shard->gc.key, timer->due, (struct slice){0});
+        timer->entry = keydir_seek(store_keydir(shard->store, space), first, &timer->cursor);
+    } else {
+        timer->entry = keydir_next(&timer->cursor);
+    }
+    if (timer->entry == NULL) return false;
+    const struct slice key = keydir_info(timer->entry).key;
+    if (key.data[0] != ELEMENT_TIMER || key.size <= TIMER_HEADER_SIZE) return false;
+    timer->due = element_number(key.data + 1);
+    timer->key = slice_of(key.data + TIMER_HEADER_SIZE, key.size - TIMER_HEADER_SIZE);
+    return true;
+}
+
+void gc_close(struct gc *gc)
+{
+    fetch_end(gc->fetch);
+    buf_close(&gc->key);
+    *gc = (struct gc){0};
+}

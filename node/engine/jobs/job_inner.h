@@ -1,0 +1,81 @@
+/* job_inner.h - internals shared by the source files of job.h.
+ *
+ *   job.c             creating a job, running its slices, restarting it
+ *   job_isolation.c   a job's locked keys, time and conflicts
+ *   lock_*.c          the lock manager */
+#ifndef KV_ENGINE_JOBS_JOB_INNER_H
+#define KV_ENGINE_JOBS_JOB_INNER_H
+
+#include "node/engine/jobs/job.h"
+#include "node/engine/jobs/task_run.h"
+
+struct job {
+    struct eval eval; /* Has its own arguments and reply, because the session's buffers move. */
+    struct task task;
+    struct fiber *fiber;
+    void (*function)(struct eval *eval);
+    struct slice *args;
+    uint32_t copied_count; /* Arguments copied so far. The job starts when it has all. */
+    uint64_t created_ms;
+    /* The first is moved forward by the time that the job waits for locks. */
+    uint64_t begun_ms, ran_ms;
+    bool is_timer_stopped;
+    void (*close)(void *context); /* NULL: none */
+    void *context;
+    struct buf *shadows; /* struct element_id */
+
+    /* TASK_LOCKED, TASK_CONFLICT or TASK_WAITS once the job is aborted; otherwise TASK_DONE. */
+    enum task_end abort;
+    /* Locked keys; NULL: none. A declared key carries the expiry that it had when declared. */
+    struct keydir *held[SPACE_DATABASES];
+    uint32_t wanted_all, held_all, held_some; /* A bit for each database. */
+    /* Earliest expiry that the job depends on, by log time and by wall clock; 0: none. */
+    uint64_t expiries[2];
+    /* batches.change_count when the job started, and when its time last advanced. */
+    uint64_t change_count, time_change_count;
+    uint64_t time_ms; /* The monotonic time of that advance. */
+    uint64_t rules_hash;
+    bool has_read_clock;
+    bool is_time_fixed; /* It has read the clock or pauses expiry, and later changes are tracked. */
+    bool has_called_time;
+    bool pauses_expiry;
+    const void *pinned; /* See job_pin(). */
+
+    uint32_t at; /* Its index in jobs.list. */
+    bool is_asleep, is_complete;
+    /* The remaining fields are for distributed jobs. */
+    uint64_t priority; /* 0: an ordinary job. */
+    bool is_shared, uses_table;
+    bool has_waiter; /* A command that does not queue waits for one of its locks. */
+    struct job_lock *locks;
+    uint64_t locks_size;
+    /* The number of keys that it queues for, and a bit for each of their databases. */
+    uint32_t awaited_count, wanted_some;
+    /* It is behind another job in a queue, and sleeps until it is the head. */
+    bool is_queued;
+    /* It waits for a lock until jobs.dropped_count differs from this, or until poll_ms. */
+    uint64_t dropped_count, poll_ms;
+    uint64_t in_doubt_ms;
+    uint64_t reply_size_max; /* See job_limit_replies(). */
+};
+
+/* True if a lock of @holder excludes @job, which is NULL for any other command. */
+static inline bool job_conflicts(const struct job *holder, const struct job *job)
+{
+    return holder != job && !(holder->is_shared && job != NULL && job->is_shared);
+}
+void job_free(struct job *job); /* It has been dropped. */
+/* Makes the job one of the first jobs.scanned_count. */
+void job_make_scanned(struct job *job);
+/* Adds @key to job.held. */
+void job_hold(struct job *job, uint32_t database, struct slice key);
+
+void job_isolation_open(struct job *job);
+/* The job has left jobs.list. */
+void job_isolation_close(struct job *job);
+/* Before a slice: aborts the job if something that it observed has changed, and advances its time. */
+void job_validate(struct job *job);
+/* Call after each slice except the last. */
+void job_track_changes(struct job *job);
+
+#endif

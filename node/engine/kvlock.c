@@ -1,0 +1,160 @@
+#include "node/engine/kvlock.h"
+
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/engine/slots/ownership_record.h"
+#include "node/server/session/sessions.h"
+#include "node/server/util/context.h"
+#include "storage/base/check.h"
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+
+void kvlock_init(struct kvlocks *locks)
+{
+    *locks = (struct kvlocks){.deadline_ms = UINT64_MAX};
+    list_init(&locks->all);
+}
+
+/* The first that waits for @name; NULL: nobody does. */
+static struct kvlock_waiter *first_of(const struct kvlocks *locks, uint8_t database,
+                                      struct slice name)
+{
+    const uint64_t hash = hash64(name.data, name.size);
+    HASHTABLE_EACH(struct kvlock_waiter, wait, &locks->firsts, hash, link) {
+        if (wait->database == database && slice_equal(buf_slice(&wait->name), name)) return wait;
+    }
+    return NULL;
+}
+
+bool kvlock_waited(const struct eval *eval, struct slice name)
+{
+    struct kvlocks *locks = eval->core->kvlocks;
+    return locks->count > 0 && first_of(locks, eval->selected, name) != NULL;
+}
+
+bool kvlock_wait(const struct eval *eval, struct slice name, uint64_t until_ms)
+{
+    struct kvlocks *locks = eval->core->kvlocks;
+    struct session *session = eval->session;
+    struct kvlock_waiter *wait = session->head.lock;
+    if (wait == NULL) {
+        if (locks->count >= KVLOCK_WAITERS_MAX) return false;
+        struct kvlock_waiter *first = first_of(locks, eval->selected, name);
+        wait = mem_zero(sizeof *wait);
+        wait->locks = locks;
+        wait->session = session;
+        wait->until_ms = until_ms;
+        wait->database = eval->selected;
+        wait->is_first = first == NULL;
+        buf_append(&wait->name, name.data, name.size);
+        list_append(&locks->all, &wait->all);
+        list_init(&wait->queue);
+        if (first != NULL) list_append(&first->queue, &wait->queue);
+        if (first == NULL)
+            hashtable_insert(&locks->firsts, &wait->link, hash64(name.data, name.size));
+        locks->count++;
+        if (until_ms < locks->deadline_ms) locks->deadline_ms = until_ms;
+        session->head.lock = wait;
+    }
+    wait->is_woken = false;
+    wait->space = eval_space(eval, name);
+    wait->since = eval->shard->batches.change_count;
+    return true;
+}
+
+bool kvlock_sleeps(const struct session *session)
+{
+    return session->head.lock != NULL && !session->head.lock->is_woken;
+}
+
+void kvlock_leave(struct kvlock_waiter *wait)
+{
+    struct kvlocks *locks = wait->locks;
+    struct kvlock_waiter *next = LIST_NEXT(struct kvlock_waiter, &wait->queue, &wait->queue, queue);
+    list_remove(&wait->all);
+    list_remove(&wait->queue);
+    CHECK(locks->count > 0);
+    locks->count--;
+    if (wait->is_first) {
+        if (next != NULL) {
+            hashtable_insert(&locks->firsts, &next->link, wait->link.hash);
+            next->is_first = true;
+            next->since = 0; /* It has not looked at the key as the first. */
+            locks->change_count = 0;
+        }
+        hashtable_remove(&locks->firsts, &wait->link);
+    }
+    buf_close(&wait->name);
+    mem_free(wait);
+}
+
+static void wake(struct core *core, struct kvlock_waiter *wait)
+{
+    if (wait->is_woken) return;
+    wait->is_woken = true;
+    sessions_mark_ready(core, wait->session);
+}
+
+void kvlock_drop(struct core *core)
+{
+    struct kvlocks *locks = core->kvlocks;
+    while (!list_empty(&locks->all)) {
+        struct kvlock_waiter *wait = LIST_ITEM(locks->all.next, struct kvlock_waiter, all);
+        struct session *session = wait->session;
+        sessions_mark_ready(core, session);
+        session->head.lock = NULL;
+        kvlock_leave(wait);
+    }
+}
+
+void kvlock_wake_foreign(struct core *core, uint32_t database, const struct ownership_record *owned)
+{
+    if (core->kvlocks->count == 0) return;
+    LIST_EACH(struct kvlock_waiter, wait, &core->kvlocks->all, all) {
+        if (wait->database == database && !ownership_has_key(owned, buf_slice(&wait->name)))
+            wake(core, wait);
+    }
+}
+
+/* Whether @wait is the first in its queue, and its key may have changed since it last tried. */
+static bool should_retry(const struct batches *batches, const struct kvlock_waiter *wait)
+{
+    return wait->is_first &&
+           (wait->since == 0 ||
+            batches_touched(batches, wait->space, buf_slice(&wait->name), wait->since, true));
+}
+
+void kvlock_turn(struct core *core)
+{
+    struct kvlocks *locks = core->kvlocks;
+    const struct batches *batches = &core->shard->batches;
+    if (locks->count == 0) return;
+    if (!shard_ready(core->shard)) {
+        kvlock_drop(core);
+        return;
+    }
+    if (locks->change_count == batches->change_count && core->now_ms < locks->deadline_ms) return;
+    locks->change_count = batches->change_count;
+    locks->deadline_ms = UINT64_MAX;
+    LIST_EACH(struct kvlock_waiter, wait, &locks->all, all) {
+        if (core->now_ms >= wait->until_ms || should_retry(batches, wait)) {
+            wake(core, wait);
+        } else if (wait->until_ms < locks->deadline_ms) {
+            locks->deadline_ms = wait->until_ms;
+        }
+    }
+}
+
+uint64_t kvlock_deadline(const struct core *core)
+{
+    const struct kvlocks *locks = core->kvlocks;
+    const struct batches *batches = &core->shard->batches;
+    if (locks->count == 0) return UINT64_MAX;
+    if (locks->change_count == batches->change_count) return locks->deadline_ms;
+    /* The count alone is no reason for another iteration: a transaction that waits for a key raises
+     * it in every iteration, with the writes that it then rolls back. */
+    LIST_EACH(struct kvlock_waiter, wait, &locks->all, all) {
+        if (should_retry(batches, wait)) return core->now_ms;
+    }
+    return locks->deadline_ms;
+}

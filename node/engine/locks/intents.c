@@ -1,0 +1,207 @@
+#include "node/engine/locks/intents.h"
+
+#include "node/engine/jobs/write_set.h"
+#include "node/engine/view.h"
+#include "node/server/util/context.h"
+#include "storage/store_disk.h"
+
+static bool has_bit(uint32_t databases, uint32_t database)
+{
+    return (databases >> database & 1) != 0;
+}
+
+static bool has_applied(const struct shard *shard, uint32_t database, uint8_t section)
+{
+    struct intent_walk walk = intent_walk(shard->store, database, section);
+    return intent_next(&walk);
+}
+
+bool intents_are_in_flight(const struct shard *shard, uint32_t database)
+{
+    return shard->intents.put_batches[database] > shard->batches.retired_number;
+}
+
+static void wake_waiters(struct shard *shard)
+{
+    shard->jobs.ended_count++;
+    shard->jobs.dropped_count++;
+    if (shard->intents.has_waiters) shard->core->more = true;
+}
+
+NOINLINE void intents_refresh(struct shard *shard)
+{
+    struct intents *intents = &shard->intents;
+    const uint32_t spaces = store_spaces(shard->store)->made & ~SPACES_OF_KEYS;
+    uint32_t candidates = intents->databases;
+    if (candidates != 0) wake_waiters(shard);
+    /* A leader has logged all newer intents itself. */
+    if (!shard->was_ready || replica_term(shard->replica) != shard->term) {
+        SPACES_EACH(space, spaces) candidates |= 1u << space_database(space);
+    }
+    intents->databases = intents->wide_databases = 0;
+    for (; candidates != 0; candidates &= candidates - 1) {
+        const uint32_t database = (uint32_t)__builtin_ctz(candidates);
+        if (!intents_are_in_flight(shard, database) && !has_applied(shard, database, 0)) continue;
+        intents->databases |= 1u << database;
+        if (has_applied(shard, database, ELEMENT_WIDE_LOCK))
+            intents->wide_databases |= 1u << database;
+    }
+}
+
+void intents_close(struct intents *intents)
+{
+    buf_close(&intents->wide_in_flight);
+    buf_close(&intents->key);
+}
+
+struct slice intents_lock_key(struct shard *shard, uint32_t database, struct slice key)
+{
+    const struct prewrite locks = intent_key_locks(database);
+    return prewrite_lock_key(&shard->intents.key, &locks.id, database, key);
+}
+
+/* ---- the leader ------------------------------------------------------------------------------ */
+
+static uint64_t chunk_count(struct shard *shard, const struct prewrite *prewrite)
+{
+    const struct keydir *subkeys = store_keydir(shard->store,
+                                                space_of_elements(prewrite->database));
+    struct buf *key = &shard->intents.key;
+    const uint64_t first = keydir_rank(subkeys, element_prefix(key, &prewrite->id, ELEMENT_CHUNK));
+    return keydir_rank(subkeys, element_prefix(key, &prewrite->id, ELEMENT_CHUNK + 1)) - first;
+}
+
+/* A key takes at most twice as much in the index as in the log. */
+static void inherit(struct shard *shard, struct slice id, uint64_t log_size)
+{
+    memory_release(shard, id, UINT64_MAX); /* It may have a lock in several databases. */
+    memory_promise(shard, id, 2 * log_size, true);
+}
+
+COLD void intents_inherit_promises(struct shard *shard)
+{
+    struct prewrite prewrite;
+    if (prewrite_applied(shard->store, &prewrite))
+        inherit(shard, prewrite_name(&prewrite), prewrite.size - prewrite.offset);
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        struct intent_walk walk = intent_walk(shard->store, database, ELEMENT_INTENT);
+        while (intent_next(&walk)) inherit(shard, walk.name, keydir_info(walk.entry).value_size);
+        for (walk = intent_walk(shard->store, database, ELEMENT_WIDE_LOCK); intent_next(&walk);) {
+            const struct slice lock = keydir_info(walk.entry).inline_value;
+            if (lock.size != INTENTS_WIDE_LOCK_SIZE ||
+                lock.data[ELEMENT_ID_SIZE] >= SPACE_DATABASES)
+                continue;
+            prewrite.id = element_id_at(lock.data);
+            prewrite.database = lock.data[ELEMENT_ID_SIZE];
+            inherit(shard, prewrite_name(&prewrite),
+                    chunk_count(shard, &prewrite) * PREWRITE_CHUNK_SIZE);
+        }
+    }
+}
+
+static void change(struct shard *shard, uint32_t database, struct effect effect)
+{
+    effect.space = space_of_elements(database);
+    const struct item before = view_find(shard, effect.space, effect.key, false);
+    if (effect.kind == EFFECT_PUT) {
+        shard->intents.put_batches[database] = shard->batches.open->number;
+        shard->intents.databases |= 1u << database;
+    } else if (!before.exists) {
+        return; /* The transaction has flushed it. */
+    }
+    effect.previous_revision = before.previous;
+    batches_add(&shard->batches, &effect);
+}
+
+/* The record goes to the highest locked database: a lock in database 0 may be for a reserved key only, and does not
+ * show that the shard owns slots there. */
+static void change_all(struct shard *shard, const struct intent_id *id, const struct intent *intent,
+                       struct effect record, uint32_t whole_databases)
+{
+    const uint8_t kind = record.kind;
+    struct buf *key = &shard->intents.key;
+    uint8_t wide[INTENTS_WIDE_LOCK_SIZE];
+    uint32_t databases = intent->wide_databases;
+    memcpy(wide, intent->prewrite.id.bytes, ELEMENT_ID_SIZE);
+    wide[ELEMENT_ID_SIZE] = intent->prewrite.database;
+    for (uint32_t left = databases; left != 0; left &= left - 1) {
+        const uint32_t database = (uint32_t)__builtin_ctz(left);
+        const bool has_value = kind == EFFECT_PUT && !has_bit(whole_databases, database);
+        change(shard, database,
+               (struct effect){.kind = kind,
+                               .key = intent_key(key, ELEMENT_WIDE_LOCK, id),
+                               .value = slice_of(wide, has_value ? sizeof wide : 0)});
+    }
+    for (struct reader locks = reader_of(intent->locks); locks.at != locks.end;) {
+        const uint32_t database = reader_u8(&locks);
+        const struct slice lock = intents_lock_key(shard, database, reader_sized(&locks));
+        change(shard, database, (struct effect){.kind = kind, .key = lock});
+        databases |= 1u << database;
+    }
+    record.key = intent_key(key, ELEMENT_INTENT, id);
+    change(shard, 31 - (uint32_t)__builtin_clz(databases | 1), record);
+}
+
+static void mark_garbage(struct shard *shard, uint8_t kind, const struct prewrite *prewrite)
+{
+    if (element_id_is_none(&prewrite->id)) return;
+    gc_change_task(shard, prewrite->database, kind, ELEMENT_GARBAGE, &prewrite->id,
+                   (struct slice){0});
+}
+
+static void add_wide_lock(struct shard *shard, const struct prewrite *prewrite,
+                          uint32_t whole_databases)
+{
+    struct buf *locks = &shard->intents.wide_in_flight;
+    const struct intents_wide_lock lock = {.batch = shard->batches.open->number,
+                                           .whole_databases = whole_databases,
+                                           .prewrite = *prewrite};
+    while (locks->size > 0 &&
+           ((const struct intents_wide_lock *)locks->data)->batch <= shard->batches.retired_number)
+        buf_shift(locks, sizeof lock);
+    buf_append(locks, &lock, sizeof lock);
+}
+
+void intents_put(struct shard *shard, const struct intent_id *id, struct slice record,
+                 uint32_t whole_databases)
+{
+    struct intent intent;
+    CHECK(intent_decode(record, &intent));
+    change_all(shard, id, &intent, (struct effect){.kind = EFFECT_PUT, .value = record},
+               whole_databases);
+    mark_garbage(shard, EFFECT_DELETE, &intent.prewrite);
+    if (intent.wide_databases != 0) add_wide_lock(shard, &intent.prewrite, whole_databases);
+}
+
+bool intents_may_resolve(const struct shard *shard, const struct intent *intent, bool commits)
+{
+    if (shard_is_full(shard) || !shard_may_delete(shard)) return false;
+    if (!commits) return true;
+    /* A flush would remove another transaction's lock of a reserved key. */
+    if (has_bit(intent->flushed_databases, 0) &&
+        (intents_are_in_flight(shard, 0) || has_applied(shard, 0, ELEMENT_LOCK)))
+        return false;
+    return (intent->prewrite.size == 0 || shard->jobs.roll_forward == NULL) &&
+           store_fits(shard->store, batches_open_size(&shard->batches) + intent->effects.size);
+}
+
+void intents_resolve(struct shard *shard, const struct intent_id *id, const struct intent *intent,
+                     bool commits, uint64_t decided_ms)
+{
+    uint8_t bytes[PREWRITE_RECORD_SIZE];
+    /* Readers give the time to the next transaction in the entry (node/pubsub/feeds/commit.h). */
+    const bool has_changes = commits && intent->effects.size + intent->prewrite.size > 0;
+    change_all(shard, id, intent,
+               (struct effect){.kind = EFFECT_DELETE, .expiry_ms = has_changes ? decided_ms : 0},
+               0);
+    memory_release(shard, slice_of(id->bytes, INTENT_ID_SIZE), UINT64_MAX);
+    if (commits && intent->prewrite.size > 0) {
+        shard_put_own(shard, prewrite_key(), prewrite_encode(&intent->prewrite, bytes));
+        roll_forward_refresh(shard);
+    } else {
+        memory_release(shard, prewrite_name(&intent->prewrite), UINT64_MAX);
+        mark_garbage(shard, EFFECT_PUT, &intent->prewrite);
+        if (commits) write_set_apply(shard, intent->effects);
+    }
+    wake_waiters(shard);
+}

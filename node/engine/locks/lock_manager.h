@@ -1,0 +1,103 @@
+/* lock_manager.h - decides whether a key, a range or a database may be read or changed.
+ *
+ * lock_check() is the only function that knows all kinds of holders. Commands, expiry, eviction, garbage collection
+ * and migration say what they want to do, and it determines who is in the way:
+ *
+ *                   read    expire                    write
+ *   job             -       if it pauses expiry       yes      It can still be aborted (job.h).
+ *   intent          yes     yes                       yes      The transaction may be acknowledged (intents.h).
+ *   roll forward    yes     yes                       yes      It is committed, and partly applied (roll_forward.h).
+ *   merge           yes     yes                       yes      Only the elements of a collection (gc.h).
+ *
+ * Short commands take no locks. Jobs take them through job.h.
+ *
+ * One rule prevents deadlock: a job that holds locks waits only for older jobs. Distributed jobs have the age of their
+ * first attempt, and queue (lock_queue.h). Ordinary jobs count as the oldest, so one that meets a lock releases its own
+ * and restarts. Between the two ranks the single ordinary job that may wait for a whole database. */
+#ifndef KV_ENGINE_LOCKS_LOCK_MANAGER_H
+#define KV_ENGINE_LOCKS_LOCK_MANAGER_H
+
+#include "node/sharding/map/shard_map.h"
+#include "storage/format/moment.h"
+
+struct eval;
+struct job;
+struct metadata;
+struct shard;
+
+enum lock_access {
+    LOCK_READ,
+    /* A read that does not see the effects in flight. */
+    LOCK_READ_APPLIED,
+    /* The removal of an expired key or field. */
+    LOCK_EXPIRE,
+    LOCK_WRITE,
+};
+
+enum lock_scope {
+    /* The key, and its elements if the request has metadata. */
+    LOCK_KEY,
+    /* Only the elements, for a caller that has checked the key. */
+    LOCK_ELEMENTS,
+    /* From the key up to the end. Only applied locks count. */
+    LOCK_RANGE,
+    /* The keys that have expired at the request's time. */
+    LOCK_EXPIRED_KEYS,
+    /* The keys of slots that are about to leave. The migration aborts jobs, so they do not count. */
+    LOCK_SLOTS,
+    /* Any key of the databases. Jobs do not count, because they detect a flush themselves. */
+    LOCK_ANY_KEY,
+    /* Keys that do not exist yet, which only a distributed transaction with a database lock holds. */
+    LOCK_NEW_KEYS,
+};
+
+/* The bits of the result of lock_check(). */
+enum {
+    LOCK_BY_JOB = 1,
+    LOCK_BY_INTENT = 2,
+    LOCK_BY_ROLL_FORWARD = 4,
+    LOCK_BY_MERGE = 8,
+    /* No job accounts for the intent, so its coordinator may be unavailable. */
+    LOCK_IN_DOUBT = 16,
+};
+
+/* Databases have their stored numbers here. Each scope reads only the fields that it needs. */
+struct lock_request {
+    enum lock_access access;
+    enum lock_scope scope;
+    /* The job that asks, whose own locks do not count. */
+    const struct job *job;
+    uint32_t database;
+    /* For LOCK_ANY_KEY, a bit for each. */
+    uint32_t databases;
+    struct slice key;
+    struct slice end;
+    const struct metadata *metadata;
+    /* For LOCK_EXPIRE of a key: its expiry, which a job may have paused. 0: jobs do not count. */
+    uint64_t expiry_ms;
+    struct moment time;
+    /* Its database is named as clients do. */
+    struct slot_range slots;
+    /* For LOCK_ANY_KEY: if nonzero, only the intents up to this revision count. */
+    uint64_t revision;
+    /* If not NULL, it is raised to a batch in flight that releases the key. */
+    uint64_t *batch;
+};
+
+/* Returns the holders that exclude @request; 0: it may proceed. */
+uint32_t lock_check(struct shard *shard, const struct lock_request *request);
+
+/* The same for the read of @key by the command @eval, whose reply then depends on a release that is in flight. */
+uint32_t lock_check_read(struct eval *eval, struct slice key);
+/* The same for a write of @key by @job, which may be NULL. */
+uint32_t lock_check_write(struct shard *shard, const struct job *job, uint32_t database,
+                          struct slice key);
+
+/* Rolls back the command @eval, which may run as a job, and makes it wait for @holders. */
+void lock_wait(struct eval *eval, uint32_t holders);
+/* True if the command @eval scans a database in which a roll forward has locked keys. It then waits. */
+bool lock_blocks_scan(struct eval *eval);
+/* The same for a command that flushes the stored @databases. */
+bool lock_blocks_flush(struct eval *eval, uint32_t databases);
+
+#endif

@@ -1,0 +1,366 @@
+#include "node/engine/locks/lock_queue.h"
+
+#include "node/engine/jobs/job_inner.h"
+#include "node/engine/locks/lock_inner.h"
+#include "node/engine/view.h"
+#include "node/server/util/context.h"
+#include "node/server/util/counters.h"
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+
+#define LOCK_OVERHEAD_SIZE 128u
+#define LOCKS_SIZE_MAX (256u * KIB) /* A job with more spills its locks. */
+#define POLL_MS 10u
+/* A job gives up its other locks after waiting this long for an intent that has lost its coordinator. */
+#define IN_DOUBT_MS 50u
+
+/* The empty key stands for the whole database. Its queue has no holders: those are found by job.held_all. */
+struct lock_queue {
+    struct hashtable_node link;
+    struct list holders;
+    struct list waiters; /* Oldest first. */
+    uint8_t database;
+    uint32_t key_size;
+    uint8_t key[];
+};
+
+struct job_lock {
+    struct list in_queue;
+    struct job_lock *next; /* Of the same job. */
+    struct job *job;
+    struct lock_queue *queue; /* NULL: the job has left it. */
+    uint64_t free_turn; /* The iteration in which a waiter found the key free; 0: it has not. */
+    bool is_granted;
+};
+
+/* ---- queues ---------------------------------------------------------------------------------- */
+
+static struct slice key_of(const struct lock_queue *queue)
+{
+    return slice_of(queue->key, queue->key_size);
+}
+
+static uint64_t hash_of(const struct shard *shard, uint32_t database, struct slice key)
+{
+    return hash64_seeded(key.data, key.size, shard->storage_id + database);
+}
+
+static struct lock_queue *find_queue(const struct shard *shard, uint32_t database, struct slice key)
+{
+    const uint64_t hash = hash_of(shard, database, key);
+    HASHTABLE_EACH(struct lock_queue, queue, &shard->distributed.lock_queues, hash, link) {
+        if (queue->database == database && slice_equal(key_of(queue), key)) return queue;
+    }
+    return NULL;
+}
+
+static struct lock_queue *create_queue(struct shard *shard, uint32_t database, struct slice key)
+{
+    struct lock_queue *queue = mem_alloc(sizeof *queue + key.size);
+    *queue = (struct lock_queue){.database = (uint8_t)database, .key_size = (uint32_t)key.size};
+    list_init(&queue->holders);
+    list_init(&queue->waiters);
+    if (key.size > 0) memcpy(queue->key, key.data, key.size);
+    hashtable_insert(&shard->distributed.lock_queues, &queue->link, hash_of(shard, database, key));
+    return queue;
+}
+
+static struct job_lock *lock_at(struct list *node)
+{
+    return LIST_ITEM(node, struct job_lock, in_queue);
+}
+
+/* Most jobs that ask are either the head or new, and new ones are mostly the youngest. */
+static struct job_lock *find_waiter(const struct lock_queue *queue, const struct job *job)
+{
+    if (queue == NULL || list_empty(&queue->waiters)) return NULL;
+    if (lock_at(queue->waiters.next)->job == job) return lock_at(queue->waiters.next);
+    for (struct list *at = queue->waiters.prev; at != &queue->waiters; at = at->prev) {
+        if (lock_at(at)->job == job) return lock_at(at);
+        if (lock_at(at)->job->priority < job->priority) break;
+    }
+    return NULL;
+}
+
+/* Returns the place of @job among the waiters for @key, which it may have already. */
+static struct job_lock *enqueue(struct job *job, uint32_t database, struct slice key)
+{
+    struct shard *shard = job->eval.shard;
+    struct lock_queue *queue = find_queue(shard, database, key);
+    struct job_lock *lock = find_waiter(queue, job);
+    if (lock != NULL) return lock;
+    if (queue == NULL) queue = create_queue(shard, database, key);
+    lock = arena_alloc(&job->task.arena, sizeof *lock);
+    *lock = (struct job_lock){.next = job->locks, .job = job, .queue = queue};
+    struct list *behind = &queue->waiters;
+    while (behind->prev != &queue->waiters && lock_at(behind->prev)->job->priority > job->priority)
+        behind = behind->prev;
+    list_append(behind, &lock->in_queue);
+    job->locks_size += LOCK_OVERHEAD_SIZE + key.size;
+    if (key.size > 0) {
+        job->awaited_count++;
+        job->wanted_some |= 1u << database;
+    }
+    return job->locks = lock;
+}
+
+/* Wakes the head, and the readers that can share the lock with it. */
+static void wake_head(struct lock_queue *queue)
+{
+    LIST_EACH(struct job_lock, lock, &queue->waiters, in_queue) {
+        struct job *job = lock->job;
+        if (&lock->in_queue != queue->waiters.next && !(job->is_shared && job->is_queued)) return;
+        if (job->is_queued) {
+            job->is_queued = false;
+            job_unpark(job);
+            job->eval.core->more = true;
+        }
+        if (!job->is_shared) return;
+    }
+}
+
+static void stop_waiting(struct job_lock *lock)
+{
+    list_remove(&lock->in_queue);
+    if (lock->queue->key_size > 0 && --lock->job->awaited_count == 0) lock->job->wanted_some = 0;
+    wake_head(lock->queue);
+}
+
+static void leave(struct job_lock *lock)
+{
+    struct lock_queue *queue = lock->queue;
+    if (queue == NULL) return;
+    if (lock->is_granted) {
+        list_remove(&lock->in_queue);
+    } else {
+        stop_waiting(lock);
+    }
+    lock->queue = NULL;
+    if (!list_empty(&queue->holders) || !list_empty(&queue->waiters)) return;
+    hashtable_remove(&lock->job->eval.shard->distributed.lock_queues, &queue->link);
+    mem_free(queue);
+}
+
+/* ---- holders --------------------------------------------------------------------------------- */
+
+bool lock_queue_holds(const struct job *job, uint32_t database, struct slice key)
+{
+    struct lock_queue *queue = job->locks != NULL ? find_queue(job->eval.shard, database, key)
+                                                  : NULL;
+    if (queue == NULL) return false;
+    LIST_EACH(struct job_lock, lock, &queue->holders, in_queue) {
+        if (lock->job == job) return true;
+    }
+    return false;
+}
+
+bool lock_queue_is_held(const struct shard *shard, const struct job *own, uint32_t database,
+                        struct slice key)
+{
+    struct lock_queue *queue = find_queue(shard, database, key);
+    bool is_held = false;
+    if (queue == NULL) return false;
+    LIST_EACH(struct job_lock, lock, &queue->holders, in_queue) {
+        if (job_conflicts(lock->job, own)) is_held = lock->job->has_waiter = true;
+    }
+    return is_held;
+}
+
+void lock_queue_release(struct job *job)
+{
+    for (; job->locks != NULL; job->locks = job->locks->next) leave(job->locks);
+    job->is_queued = false;
+}
+
+void lock_queue_spill(struct job *job)
+{
+    for (const struct job_lock *lock = job->locks; lock != NULL; lock = lock->next) {
+        if (lock->is_granted) job_hold(job, lock->queue->database, key_of(lock->queue));
+    }
+    lock_queue_release(job);
+    job_make_scanned(job);
+    job->uses_table = false;
+}
+
+void lock_queue_grant(struct job *job, uint32_t database, struct slice key)
+{
+    if (lock_queue_holds(job, database, key)) return;
+    struct job_lock *lock = enqueue(job, database, key);
+    stop_waiting(lock);
+    list_append(&lock->queue->holders, &lock->in_queue);
+    lock->is_granted = true;
+    job->held_some |= 1u << database;
+    /* The stored locks of very long keys are truncated, and two intents must not share one. */
+    if (job->locks_size > LOCKS_SIZE_MAX || key.size >= ELEMENT_NAME_SIZE_MAX)
+        lock_queue_spill(job);
+}
+
+bool lock_queue_list(const struct job *job, struct buf *out)
+{
+    for (const struct job_lock *lock = job->locks; lock != NULL; lock = lock->next) {
+        if (!lock->is_granted) continue;
+        buf_u8(out, lock->queue->database);
+        buf_sized(out, key_of(lock->queue));
+    }
+    return job->uses_table;
+}
+
+/* ---- waiting --------------------------------------------------------------------------------- */
+
+void lock_queue_wound(uint64_t priority, struct job *holder)
+{
+    if (holder->priority <= priority || job_is_aborted(holder)) return;
+    job_abort(holder);
+    holder->eval.core->more = true;
+}
+
+/* Returns false. The job is not resumed until a lock may have been released. */
+static bool wait_for_release(struct job *job, bool is_in_doubt)
+{
+    struct shard *shard = job->eval.shard;
+    const uint64_t now_ms = shard->core->now_ms;
+    shard->intents.has_waiters = true;
+    job->dropped_count = shard->jobs.dropped_count;
+    job->poll_ms = now_ms + POLL_MS;
+    if (!is_in_doubt) return false;
+    if (job->in_doubt_ms == 0) job->in_doubt_ms = now_ms;
+    if (now_ms - job->in_doubt_ms >= IN_DOUBT_MS) {
+        distributed_back_off(shard, job->eval.session, shard->id);
+        job_abort(job);
+    }
+    return false;
+}
+
+/* Returns false. The job is not resumed until wake_head(). */
+static bool wait_in_queue(struct job *job)
+{
+    job->is_queued = true;
+    job->poll_ms = job->eval.core->now_ms;
+    return false;
+}
+
+/* Overlapping readers would starve a write that does not queue. So no reader joins an older one for which such a
+ * write waits, and readers yield for an iteration after that one has ended. */
+static bool excludes(const struct job *holder, const struct job *job)
+{
+    return job_conflicts(holder, job) || (holder->has_waiter && holder->priority < job->priority);
+}
+
+static bool yields(const struct job *job)
+{
+    const struct shard *shard = job->eval.shard;
+    if (!job->is_shared || shard->core->stats.turns_total >= shard->jobs.open_turn) return false;
+    shard->core->more = true;
+    return true;
+}
+
+static bool is_behind(struct lock_queue *queue, const struct job *job)
+{
+    if (queue == NULL) return false;
+    LIST_EACH(struct job_lock, lock, &queue->waiters, in_queue) {
+        if (lock->job->priority >= job->priority) return false;
+        if (excludes(lock->job, job)) return true;
+    }
+    return false;
+}
+
+/* Wounds the younger holders of @key. True if a job holds it, or an older one waits for its database. */
+static bool wound_holders(const struct job *job, struct lock_queue *queue, uint32_t database,
+                          struct slice key)
+{
+    const struct jobs *jobs = &job->eval.shard->jobs;
+    bool result = false;
+    for (uint32_t i = 0; i < jobs->scanned_count; i++) {
+        struct job *other = jobs->list[i];
+        if (!excludes(other, job)) continue;
+        const bool is_held = job_holds(other, database, key);
+        if (is_held) lock_queue_wound(job->priority, other);
+        /* A database lock does not cover reserved keys, but it is not granted while one is locked. */
+        const bool is_exempt = reserved_key(key) && (other->held_all >> database & 1) != 0;
+        result |= is_held || ((other->wanted_all >> database & 1) != 0 &&
+                              other->priority < job->priority && !is_exempt);
+    }
+    if (queue == NULL) return result;
+    LIST_EACH(struct job_lock, lock, &queue->holders, in_queue) {
+        if (!excludes(lock->job, job)) continue;
+        lock_queue_wound(job->priority, lock->job);
+        result = true;
+    }
+    return result;
+}
+
+bool lock_queue_request(struct job *job, uint32_t database, struct slice key)
+{
+    struct shard *shard = job->eval.shard;
+    const uint64_t turn = shard->core->stats.turns_total;
+    if (key.size == 0 || key.size > KEY_SIZE_MAX || job_holds(job, database, key)) return true;
+    if (job_is_aborted(job)) return false;
+    struct lock_queue *queue = find_queue(shard, database, key);
+    struct job_lock *lock = find_waiter(queue, job);
+    const bool is_held = wound_holders(job, queue, database, key);
+    const bool is_queued = is_behind(queue, job);
+    const uint32_t holders = is_held || is_queued
+                                 ? LOCK_BY_JOB
+                                 : lock_check(shard, &(struct lock_request){.database = database,
+                                                                            .key = key});
+    if (holders != 0) {
+        if (lock == NULL) distributed_note_conflict(shard, database, key);
+        enqueue(job, database, key)->free_turn = 0;
+        return is_queued ? wait_in_queue(job)
+                         : wait_for_release(job, (holders & LOCK_BY_INTENT) != 0);
+    }
+    if (yields(job)) return false;
+    if (lock == NULL) return true;
+    /* The key stays free for one iteration, in which the commands that do not queue can run. */
+    if (lock->free_turn == 0) lock->free_turn = turn;
+    if (lock->free_turn >= turn) {
+        shard->core->more = true;
+        return false;
+    }
+    job->in_doubt_ms = 0;
+    if (!job->uses_table) leave(lock); /* The lock goes to job.held. */
+    return true;
+}
+
+bool lock_queue_request_database(struct job *job, uint32_t database)
+{
+    struct shard *shard = job->eval.shard;
+    const uint32_t bit = 1u << database;
+    if ((job->held_all & bit) != 0) return true;
+    struct job_lock *lock = enqueue(job, database, (struct slice){0});
+    if (is_behind(lock->queue, job)) return wait_in_queue(job);
+    const uint32_t holders = lock_check(
+        shard, &(struct lock_request){.scope = LOCK_ANY_KEY, .databases = bit});
+    bool is_held = (holders & LOCK_BY_ROLL_FORWARD) != 0;
+    job_make_scanned(job);
+    job->wanted_all |= bit;
+    for (uint32_t i = 0; i < shard->jobs.count; i++) {
+        struct job *other = shard->jobs.list[i];
+        if (!excludes(other, job)) continue;
+        if ((other->held_some & bit) != 0) lock_queue_wound(job->priority, other);
+        is_held |= (other->held_some & bit) != 0 ||
+                   (((other->wanted_all | other->wanted_some) & bit) != 0 &&
+                    other->priority < job->priority);
+    }
+    if (is_held || holders != 0) return wait_for_release(job, !is_held);
+    if (yields(job)) return false;
+    leave(lock);
+    job->in_doubt_ms = 0;
+    job->held_all |= bit;
+    job->held_some |= bit;
+    return true;
+}
+
+/* Only jobs that started earlier count, so a series of long jobs cannot starve this one. */
+bool lock_queue_awaits_long_job(struct job *job, uint32_t databases)
+{
+    const struct jobs *jobs = &job->eval.shard->jobs;
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        const struct job *other = jobs->list[i];
+        if (job_conflicts(other, job) && other->priority < job->priority &&
+            (other->held_some & databases & ~job->held_all) != 0 &&
+            other->created_ms + DISTRIBUTED_LONG_WAIT_MS <= job->created_ms)
+            return !wait_for_release(job, false);
+    }
+    return false;
+}

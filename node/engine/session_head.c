@@ -1,0 +1,71 @@
+#include "node/engine/session_head.h"
+
+#include "node/engine/batch/fetch.h"
+#include "node/engine/batch/prepare.h"
+#include "node/engine/blocking.h"
+#include "node/engine/distributed.h"
+#include "node/engine/jobs/job.h"
+#include "node/engine/kvlock.h"
+#include "node/server/session/buffers.h"
+#include "storage/base/check.h"
+#include "storage/base/mem.h"
+
+static NOINLINE void release_head(struct head *head)
+{
+    if (head->task.job != NULL) job_drop(head->task.job);
+    if (head->task.restart != NULL) buf_close(&head->task.restart->contended);
+    mem_free(head->task.restart);
+    fetch_end(head->fetch);
+    prepare_end(head->prepare);
+    if (head->lock != NULL) kvlock_leave(head->lock);
+    if (head->blocked != NULL) blocking_end(head->blocked);
+}
+
+/* The first command is over. A query is ended by who runs it. */
+static void end_head(struct session *session)
+{
+    struct head *head = &session->head;
+    CHECK(head->query == NULL);
+    /* One branch instead of six, since this runs for every command. */
+    if (((uintptr_t)head->task.job | (uintptr_t)head->fetch | (uintptr_t)head->prepare |
+         (uintptr_t)head->lock | (uintptr_t)head->blocked | (uintptr_t)head->task.restart) != 0)
+        release_head(head);
+    /* The compiler clears these two parts inline, but would call memset() for the whole. */
+    STATIC_CHECK(offsetof(struct head, slots) + sizeof head->slots == sizeof *head, "it is last");
+    memset(head, 0, offsetof(struct head, slots));
+    head->slots = (struct head_slots){0};
+}
+
+void session_consume(struct session *session, uint64_t size)
+{
+    end_head(session);
+    session->indexed_size -= size < session->indexed_size ? size : session->indexed_size;
+    if (session->trusted_size > 0)
+        session->trusted_size -= size < session->trusted_size ? size : session->trusted_size;
+    session->in_start += size;
+    CHECK(session->in_start <= session->in.size);
+    if (session->in_start == session->in.size) {
+        session->in_start = 0;
+        session->in.size = 0;
+        buf_trim(&session->in, 64 * KIB);
+    } else if (session->in_start > 8 * KIB && session->in_start > session->in.size / 2) {
+        buffers_shift(&session->in, session->in_start);
+        session->in_start = 0;
+    }
+}
+
+void session_discard_input(struct session *session)
+{
+    session_consume(session, session_input(session));
+    resp_parser_close(&session->parser);
+    preparse_forget(&session->preparse);
+    session->begun_ms = session->work_ns = 0;
+}
+
+void session_destroy(struct session *session)
+{
+    list_remove(&session->ready);
+    session->is_parked = false;
+    end_head(session);
+    session_free(session);
+}

@@ -1,0 +1,71 @@
+#include "node/engine/slots/ownership_budget.h"
+
+#include "node/engine/slots/ownership_inner.h"
+
+#define URGENT_DIVISOR 128u /* A change by this fraction of the budget is reported at once. */
+
+struct ownership_budget *ownership_budget_of(const struct shard *shard)
+{
+    return &shard->ownership->budget;
+}
+
+void ownership_budget_note(struct shard *shard, uint32_t database, uint64_t size_max,
+                           struct ownership_usage usage)
+{
+    struct ownership_budget *state = ownership_budget_of(shard);
+    const struct ownership_usage *sent = &state->sent[database];
+    const uint64_t change = usage.size > sent->size ? usage.size - sent->size
+                                                    : sent->size - usage.size;
+    state->usages[shard->id][database] = usage;
+    state->shared &= ~(1u << database);
+    state->shared |= (uint32_t)(usage.slot_count > 0) << database;
+    if (!shard->was_ready) return;
+    state->has_change |= change > 0 || usage.stuck_policy != sent->stuck_policy;
+    if (usage.slot_count != sent->slot_count || change > size_max / URGENT_DIVISOR)
+        state->is_urgent = shard->core->more = true;
+}
+
+uint64_t ownership_budget_part(uint64_t size, uint32_t slot_count, uint32_t total_count)
+{
+    return size / total_count * slot_count + size % total_count * slot_count / total_count;
+}
+
+uint64_t ownership_budget_limit(const struct shard *shard, uint32_t database, struct budget budget)
+{
+    const struct ownership_budget *state = ownership_budget_of(shard);
+    const struct ownership_usage *own = &state->usages[shard->id][database];
+    uint64_t left = budget.size_max;
+    uint64_t evicting = 0; /* A bit for each other shard that would evict down to the level. */
+    uint32_t evicting_slots = own->slot_count;
+    uint32_t all_slots = own->slot_count;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        const struct ownership_usage *usage = &state->usages[id][database];
+        if (id == shard->id || usage->slot_count == 0) continue;
+        all_slots += usage->slot_count;
+        /* A shard that has not applied a new policy yet may be able to evict under it. */
+        if (usage->stuck_policy == budget.policy) {
+            left -= usage->size < left ? usage->size : left;
+        } else {
+            evicting |= UINT64_C(1) << id;
+            evicting_slots += usage->slot_count;
+        }
+    }
+    /* Slots have migrated, and their former owner's report still counts them. */
+    if (all_slots > SLOT_COUNT) return budget.size_max;
+    if (own->stuck_policy != 0) return left > 0 ? left : 1;
+    /* A shard below the level keeps its keys, which raises the level for the rest. */
+    for (uint64_t before = 0; before != evicting;) {
+        before = evicting;
+        for (uint64_t ids = evicting; ids != 0; ids &= ids - 1) {
+            const uint32_t id = (uint32_t)__builtin_ctzll(ids);
+            const struct ownership_usage *usage = &state->usages[id][database];
+            if (usage->size > ownership_budget_part(left, usage->slot_count, evicting_slots))
+                continue;
+            left -= usage->size;
+            evicting_slots -= usage->slot_count;
+            evicting &= ~(UINT64_C(1) << id);
+        }
+    }
+    left = ownership_budget_part(left, own->slot_count, evicting_slots);
+    return left > 0 ? left : 1;
+}

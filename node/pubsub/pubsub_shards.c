@@ -1,0 +1,355 @@
+#include "node/pubsub/pubsub_shards.h"
+
+#include "node/engine/shard.h"
+#include "node/pubsub/pubsub_inner.h"
+#include "node/server/discovery/slot_share.h"
+#include "node/server/session/session.h"
+#include "node/server/session/sessions.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/bus/shard_status.h"
+#include "node/sharding/map/shard_map.h"
+#include "storage/base/mem.h"
+
+#define WINDOW_SIZE (1u * MIB)
+#define EVENTS_SIZE (64u * KIB) /* Per message, plus one event. */
+#define RENEW_MS 500u
+#define HOLD_MS 10000u
+#define CLASS_OWN (1u << 31) /* Release 0.3 ignores it. */
+#define NOTIFICATION_PREFIX "__key"
+
+enum kind { KIND_MESSAGE = 1, KIND_ACK, KIND_SUBSCRIBE, KIND_EVENTS, KIND_BARRIER, KIND_CONFIRMED };
+
+/* The messages that a barrier covers. */
+struct barrier_batch {
+    uint64_t shards;
+    uint32_t counts[SHARDS_MAX]; /* outbox.taken_count of each. */
+    bool has_subscribers;        /* Otherwise no peer need confirm them. */
+};
+
+struct event_subscriber {
+    uint64_t node, until_ms;
+    uint32_t classes;
+};
+
+struct pubsub_shards {
+    uint32_t classes; /* Requested by core 0, or from any other core. */
+    /* Core 0, by shard. */
+    uint64_t sources[SHARDS_MAX]; /* The node whose events are accepted. */
+    uint64_t delivered_sizes[SHARDS_MAX];
+    uint64_t owed_acks; /* A bit for each shard. */
+    uint64_t renew_ms, map_version;
+    uint64_t new_master_ms;                  /* Of the share, when subscribers were last checked. */
+    struct barrier_batch requested, awaited; /* One barrier is pending at a time. */
+    uint64_t awaited_costs[PEERS_MAX]; /* pubsub_sender.sent_cost after the awaited messages. */
+    uint64_t awaited_sequence;         /* 0: they are not all sent. */
+    /* Other cores. */
+    uint64_t unacknowledged_size;
+    struct event_subscriber subscribers[SHARD_NODES_MAX];
+    struct buf events;
+};
+
+static struct pubsub_shards *state_of(struct core *core)
+{
+    struct sharding *sharding = core->sharding;
+    if (sharding->pubsub == NULL) sharding->pubsub = mem_zero(sizeof *sharding->pubsub);
+    return sharding->pubsub;
+}
+
+/* ---- messages of scripts ---------------------------------------------------------------------- */
+
+bool pubsub_shards_is_full(struct core *core)
+{
+    return state_of(core)->unacknowledged_size >= WINDOW_SIZE;
+}
+
+void pubsub_shards_publish(struct core *core, const struct pubsub_message *message)
+{
+    struct buf body = {0};
+    buf_u8(&body, KIND_MESSAGE);
+    buf_u8(&body, message->kind == PUBSUB_SHARD);
+    buf_sized(&body, message->channel);
+    buf_sized(&body, message->text);
+    state_of(core)->unacknowledged_size += body.size;
+    bus_send(core, (struct bus_address){.node = bus_self(core).node}, BUS_PUBSUB, buf_slice(&body));
+    buf_close(&body);
+}
+
+static void receive_message(struct core *core, const struct bus_message *message,
+                            struct reader *reader)
+{
+    struct pubsub_shards *state = state_of(core);
+    uint64_t count = 0;
+    struct pubsub_message published = {.kind = reader_u8(reader) != 0 ? PUBSUB_SHARD
+                                                                      : PUBSUB_CHANNEL};
+    published.channel = reader_sized(reader);
+    published.text = reader_sized(reader);
+    pubsub_shards_note_message(core, &published);
+    (void)pubsub_publish(core, NULL, &published, &count); /* Nobody waits for the count. */
+    state->delivered_sizes[message->from.shard] += message->body.size;
+    if (state->delivered_sizes[message->from.shard] >= WINDOW_SIZE / 4)
+        state->owed_acks |= 1ull << message->from.shard;
+}
+
+static void send_acks(struct core *core, struct pubsub_shards *state)
+{
+    if (pubsub_of(core)->queue_size >= PUBLISH_QUEUE_SIZE || pubsub_has_backlog(core)) return;
+    for (; state->owed_acks != 0; state->owed_acks &= state->owed_acks - 1) {
+        uint8_t body[9] = {KIND_ACK};
+        const struct bus_address to = {.node = bus_self(core).node,
+                                       .shard = (uint8_t)__builtin_ctzll(state->owed_acks)};
+        put_u64(body + 1, state->delivered_sizes[to.shard]);
+        state->delivered_sizes[to.shard] = 0;
+        bus_send(core, to, BUS_PUBSUB, slice_of(body, sizeof body));
+    }
+}
+
+/* The size may include messages of an earlier replica of this shard. */
+static void receive_ack(struct pubsub_shards *state, uint64_t size)
+{
+    state->unacknowledged_size -= size < state->unacknowledged_size ? size
+                                                                    : state->unacknowledged_size;
+}
+
+/* ---- the barrier ------------------------------------------------------------------------------ */
+
+static void send_count(struct core *core, uint8_t shard, enum kind kind, uint32_t count)
+{
+    uint8_t body[5] = {(uint8_t)kind};
+    put_u32(body + 1, count);
+    bus_send(core, (struct bus_address){.node = bus_self(core).node, .shard = shard}, BUS_PUBSUB,
+             slice_of(body, sizeof body));
+}
+
+static void receive_barrier(struct core *core, uint8_t shard, uint32_t count)
+{
+    struct barrier_batch *requested = &state_of(core)->requested;
+    requested->shards |= 1ull << shard;
+    requested->counts[shard] = count;
+    pubsub_of(core)->is_due = true;
+}
+
+void pubsub_shards_request_barrier(struct core *core)
+{
+    const uint32_t count = core->shard->outbox.taken_count;
+    if (bus_self(core).shard == 0) {
+        receive_barrier(core, 0, count);
+    } else {
+        send_count(core, 0, KIND_BARRIER, count);
+    }
+}
+
+void pubsub_shards_note_message(struct core *core, const struct pubsub_message *message)
+{
+    const struct pubsub *pubsub = pubsub_of(core);
+    if (pubsub_find(pubsub, message->channel, message->kind) != NULL ||
+        spans_first(&pubsub->patterns, message->channel) != NULL)
+        state_of(core)->requested.has_subscribers = true;
+}
+
+/* A peer acknowledges a sequence number after the messages that were sent before it, but not those in the backlog. */
+static bool is_confirmed(struct core *core, struct pubsub_shards *state)
+{
+    struct pubsub *pubsub = pubsub_of(core);
+    if (state->awaited_sequence != 0) return pubsub->confirmed_sequence >= state->awaited_sequence;
+    for (uint32_t place = 0; place < PEERS_MAX; place++) {
+        const struct pubsub_sender *sender = &pubsub->senders[place];
+        /* The cost of a large message is added when its first fragment is sent. */
+        if (sender->count > 0 && !sender->is_stalled &&
+            sender->sent_cost <= state->awaited_costs[place])
+            return false;
+    }
+    state->awaited_sequence = pubsub_sync_next_sequence(pubsub);
+    core->more = true;
+    return false;
+}
+
+bool pubsub_shards_serve_barrier(struct core *core)
+{
+    struct pubsub_shards *state = state_of(core);
+    const struct pubsub_sender *senders = pubsub_of(core)->senders;
+    while ((state->awaited.shards | state->requested.shards) != 0) {
+        if (state->awaited.shards == 0) {
+            state->awaited = state->requested;
+            state->requested = (struct barrier_batch){0};
+            state->awaited_sequence = 0;
+            for (uint32_t place = 0; place < PEERS_MAX; place++)
+                state->awaited_costs[place] = senders[place].sent_cost +
+                                              senders[place].backlog_size;
+        }
+        if (state->awaited.has_subscribers && !is_confirmed(core, state)) return true;
+        for (; state->awaited.shards != 0; state->awaited.shards &= state->awaited.shards - 1) {
+            const uint8_t shard = (uint8_t)__builtin_ctzll(state->awaited.shards);
+            if (shard == 0) {
+                pubsub_release_scripts(core, state->awaited.counts[0]);
+            } else {
+                send_count(core, shard, KIND_CONFIRMED, state->awaited.counts[shard]);
+            }
+        }
+    }
+    return false;
+}
+
+/* ---- keyspace notifications ------------------------------------------------------------------- */
+
+uint32_t pubsub_shards_classes(struct core *core)
+{
+    return state_of(core)->classes;
+}
+
+void pubsub_shards_send_events(struct core *core)
+{
+    struct pubsub_shards *state = state_of(core);
+    for (uint32_t i = 0; i < SHARD_NODES_MAX && state->events.size > 0; i++) {
+        if (state->subscribers[i].classes == 0) continue;
+        bus_send(core, (struct bus_address){.node = state->subscribers[i].node}, BUS_PUBSUB,
+                 buf_slice(&state->events));
+    }
+    state->events.size = 0;
+}
+
+void pubsub_shards_add_event(struct core *core, const struct pubsub_event *event)
+{
+    struct buf *events = &state_of(core)->events;
+    if (events->size == 0) buf_u8(events, KIND_EVENTS);
+    buf_u32(events, event->class | (event->is_own ? CLASS_OWN : 0));
+    buf_u8(events, event->database);
+    buf_sized(events, event->name);
+    buf_sized(events, event->key);
+    if (events->size >= EVENTS_SIZE) pubsub_shards_send_events(core);
+}
+
+static void receive_events(struct core *core, struct bus_address from, struct reader *reader)
+{
+    const uint64_t self = bus_self(core).node;
+    if (state_of(core)->sources[from.shard] != from.node) return;
+    if (pubsub_of(core)->queue_size >= 2 * PUBLISH_QUEUE_SIZE) {
+        pubsub_of(core)->missed++;
+        return;
+    }
+    while (reader->at != reader->end) {
+        struct pubsub_event event = {.class = reader_u32(reader)};
+        /* A remote source does not know which entries this node's replica has written. */
+        event.is_own = from.node == self ? (event.class & CLASS_OWN) != 0
+                                         : shard_status_leader(core, from.shard) == self;
+        event.class &= ~CLASS_OWN;
+        event.database = reader_u8(reader);
+        event.name = reader_sized(reader);
+        event.key = reader_sized(reader);
+        if (reader->bad || event.database >= SPACE_DATABASES) return;
+        pubsub_notify_event(core, &event);
+    }
+}
+
+static void receive_subscription(struct core *core, uint64_t node, uint32_t classes)
+{
+    struct pubsub_shards *state = state_of(core);
+    struct event_subscriber *chosen = state->subscribers;
+    for (uint32_t i = 1; i < SHARD_NODES_MAX && chosen->node != node; i++) {
+        struct event_subscriber *other = &state->subscribers[i];
+        if (other->node == node || other->until_ms < chosen->until_ms) chosen = other;
+    }
+    *chosen = (struct event_subscriber){
+        .node = node, .until_ms = core->now_ms + HOLD_MS, .classes = classes};
+    state->classes |= classes;
+}
+
+static void expire_subscriptions(struct pubsub_shards *state, uint64_t now_ms)
+{
+    state->classes = 0;
+    for (uint32_t i = 0; i < SHARD_NODES_MAX; i++) {
+        if (now_ms >= state->subscribers[i].until_ms) state->subscribers[i].classes = 0;
+        state->classes |= state->subscribers[i].classes;
+    }
+}
+
+/* Changing the source can drop or repeat events, so a source is kept for as long as it is up. */
+static void subscribe(struct core *core, struct pubsub_shards *state, uint8_t shard)
+{
+    uint8_t body[5] = {KIND_SUBSCRIBE};
+    const uint64_t self = bus_self(core).node;
+    uint64_t *source = &state->sources[shard];
+    if (*source == 0 || !shard_status_is_up(core, shard, *source))
+        *source = shard_status_is_up(core, shard, self) ? self
+                                                        : shard_status_address(core, shard).node;
+    put_u32(body + 1, state->classes);
+    bus_send(core, (struct bus_address){.node = *source, .shard = shard}, BUS_PUBSUB,
+             slice_of(body, sizeof body));
+    if (state->classes == 0) *source = 0;
+}
+
+static bool excludes_notifications(const struct user *user, struct slice name,
+                                   enum pubsub_kind kind)
+{
+    (void)user;
+    const uint64_t size = strlen(NOTIFICATION_PREFIX);
+    if (kind == PUBSUB_SHARD) return true;
+    return name.size < size || memcmp(name.data, NOTIFICATION_PREFIX, size) != 0;
+}
+
+/* A client that has subscribed on every master would miss the notifications of a new one. A subscriber cannot be sent
+ * an error, so it is disconnected. */
+static void disconnect_stale_subscribers(struct core *core, struct pubsub_shards *state)
+{
+    const uint64_t changed_ms = slot_share_get(core).new_master_ms;
+    if (changed_ms == state->new_master_ms) return;
+    state->new_master_ms = changed_ms;
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
+        if (session->mode != CLIENT_MODE_CLUSTER || session->push == NULL ||
+            session->opened_ms >= changed_ms ||
+            pubsub_all_pass(session->push, excludes_notifications))
+            continue;
+        session->closing = true;
+        sessions_mark_dirty(core, session);
+    }
+}
+
+void pubsub_shards_turn(struct core *core)
+{
+    struct pubsub_shards *state = state_of(core);
+    const struct shard_map *map = core->sharding->map;
+    const uint64_t now_ms = core->now_ms;
+    if (bus_self(core).shard != 0) {
+        if (state->classes != 0) expire_subscriptions(state, now_ms);
+        return;
+    }
+    if (state->owed_acks != 0) send_acks(core, state);
+    const uint32_t classes = pubsub_notify_classes(core);
+    if (map == NULL || (classes | state->classes) == 0) return;
+    if (classes == state->classes && now_ms < state->renew_ms && map->version == state->map_version)
+        return;
+    if (state->classes == 0) state->new_master_ms = slot_share_get(core).new_master_ms;
+    disconnect_stale_subscribers(core, state);
+    state->classes = classes;
+    state->renew_ms = now_ms + RENEW_MS;
+    state->map_version = map->version;
+    for (uint32_t shard = 1; shard < SHARDS_MAX; shard++) {
+        if (map->shards[shard].state != SHARD_ABSENT) subscribe(core, state, (uint8_t)shard);
+    }
+}
+
+void pubsub_shards_receive(struct core *core, const struct bus_message *message)
+{
+    struct reader reader = reader_of(message->body);
+    const uint8_t kind = reader_u8(&reader);
+    const bool is_local = message->from.node == message->to.node;
+    if (message->to.shard == 0) {
+        if (kind == KIND_MESSAGE && is_local) receive_message(core, message, &reader);
+        if (kind == KIND_BARRIER && is_local)
+            receive_barrier(core, message->from.shard, reader_u32(&reader));
+        if (kind == KIND_EVENTS) receive_events(core, message->from, &reader);
+    } else {
+        if (kind == KIND_ACK && is_local) receive_ack(state_of(core), reader_u64(&reader));
+        if (kind == KIND_CONFIRMED && is_local) pubsub_release_scripts(core, reader_u32(&reader));
+        if (kind == KIND_SUBSCRIBE)
+            receive_subscription(core, message->from.node, reader_u32(&reader));
+    }
+}
+
+void pubsub_shards_close(struct core *core)
+{
+    struct sharding *sharding = core->sharding;
+    if (sharding->pubsub != NULL) buf_close(&sharding->pubsub->events);
+    mem_free(sharding->pubsub);
+    sharding->pubsub = NULL;
+}

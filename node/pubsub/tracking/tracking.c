@@ -1,0 +1,433 @@
+#include "node/pubsub/tracking/tracking.h"
+
+#include "node/engine/shard.h"
+#include "node/engine/slots/ownership.h"
+#include "node/pubsub/push.h"
+#include "node/pubsub/tracking/tracking_inner.h"
+#include "node/server/session/session.h"
+#include "node/server/session/sessions.h"
+#include "node/server/session/user.h"
+#include "node/server/util/context.h"
+#include "storage/base/mem.h"
+
+/* One work unit is the cost of examining one effect. */
+#define TURN_UNITS 8192
+#define MESSAGE_UNITS 2
+#define DUE_SIZE_MAX (256u * KIB) /* Above this size, the client's whole cache is invalidated. */
+
+void tracking_init(struct tracking *tracking)
+{
+    list_init(&tracking->trackers);
+    list_init(&tracking->busy);
+    list_init(&tracking->ages);
+    list_init(&tracking->gathering);
+}
+
+/* ---- trackers ------------------------------------------------------------------------------------------------ */
+
+static void mark_busy(struct tracking *tracking, struct tracker *tracker)
+{
+    if (list_empty(&tracker->busy)) list_append(&tracking->busy, &tracker->busy);
+}
+
+struct tracker *tracking_of(const struct session *session)
+{
+    return session->push != NULL ? session->push->tracker : NULL;
+}
+
+struct tracker *tracking_start(struct core *core, struct session *session)
+{
+    struct tracking *tracking = core->tracking;
+    struct push *push = push_of(session);
+    if (push->tracker != NULL) return push->tracker;
+    struct tracker *tracker = mem_zero(sizeof *tracker);
+    tracker->session = session;
+    tracker->serial = ++tracking->serial;
+    list_init(&tracker->busy);
+    list_init(&tracker->prefixes);
+    list_init(&tracker->reads);
+    list_append(&tracking->trackers, &tracker->all);
+    if (core->sessions->tracking_count++ == 0) tracking_log_begin(core);
+    push->tracker = tracker;
+    return tracker;
+}
+
+static void drop_prefixes(struct tracking *tracking, struct tracker *tracker)
+{
+    LIST_EACH(struct tracking_prefix, prefix, &tracker->prefixes, of_tracker) {
+        spans_remove(&tracking->prefixes, &prefix->span);
+        mem_free(prefix);
+    }
+    tracking->prefix_count -= tracker->prefix_count;
+    tracker->prefix_count = 0;
+    list_init(&tracker->prefixes);
+}
+
+void tracking_stop(struct core *core, struct session *session)
+{
+    struct tracking *tracking = core->tracking;
+    struct tracker *tracker = tracking_of(session);
+    if (tracker == NULL) return;
+    drop_prefixes(tracking, tracker);
+    buf_close(&tracker->due);
+    list_remove(&tracker->all);
+    tracker->session = NULL;
+    tracker->void_number = UINT64_MAX;
+    mark_busy(tracking, tracker);
+    session->push->tracker = NULL;
+    core->more = true;
+    if (--core->sessions->tracking_count == 0) tracking_log_end(tracking);
+}
+
+void tracking_add_prefix(struct core *core, struct tracker *tracker, struct slice prefix)
+{
+    struct tracking_prefix *added = mem_zero(sizeof *added);
+    added->tracker = tracker;
+    spans_add_prefix(&core->tracking->prefixes, &added->span, prefix);
+    list_append(&tracker->prefixes, &added->of_tracker);
+    tracker->prefix_count++;
+    core->tracking->prefix_count++;
+}
+
+void tracking_match_all_keys(struct core *core, struct tracker *tracker)
+{
+    drop_prefixes(core->tracking, tracker);
+    tracking_add_prefix(core, tracker, slice_text(""));
+}
+
+uint64_t tracking_number(const struct session *session)
+{
+    return session->command_count - session->returned_count + 1;
+}
+
+/* Returns a command number up to which all replies are sent or precede any new output. The number may be too low
+ * while replies are pending. */
+static uint64_t answered_number(const struct session *session)
+{
+    /* A request forwarded for a blocking pop represents the head command (node/replication/forwarding/relay.h). */
+    const uint64_t forwarded = session->head.blocked != NULL ? 0 : session->forward.queue.count;
+    const uint64_t open = 1 + forwarded + session->wait_count;
+    return tracking_number(session) > open ? tracking_number(session) - open : 0;
+}
+
+/* ---- writes through this node -------------------------------------------------------------------------------- */
+
+void tracking_executed(struct core *core, const struct session *session, uint64_t begin)
+{
+    if (session_is_proxy(session) || session->wait_count == 0) return;
+    const struct session_wait *wait = session_last_wait(session);
+    if (!wait->wrote) return;
+    reply_holds_add(&core->sessions->reply_holds, session,
+                    (struct held_writes){.begin = begin, .batch = wait->batch});
+}
+
+bool tracking_has_key(struct core *core, struct slice key)
+{
+    return tracking_table_find(core, key) != NULL ||
+           spans_first(&core->tracking->prefixes, key) != NULL;
+}
+
+bool tracking_delays(struct core *core, struct tracker *tracker, bool is_write)
+{
+    return tracker->write_number != 0 &&
+           tracking_hold_delays(core, tracker, is_write, core->shard->batches.open->number);
+}
+
+/* ---- messages ------------------------------------------------------------------------------------------------ */
+
+/* Takes @message. */
+static void send_to(struct core *core, struct session *session, struct buf *message)
+{
+    struct push_text *text = push_make(core, buf_slice(message));
+    core->tracking->left -= MESSAGE_UNITS + (int64_t)(message->size / WORK_BYTES_PER_TRACKING_UNIT);
+    if (!session->closing) push_send(core, push_of(session), text);
+    push_release(core, text);
+    buf_close(message);
+}
+
+/* Returns the session that receives the invalidations of @tracker, or NULL if none can. */
+static struct session *listener_of(struct core *core, struct tracker *tracker)
+{
+    struct session *own = tracker->session;
+    struct buf message = {0};
+    if (own->client.is_routed) return own;
+    if (tracker->redirect == 0) return own->protocol == 3 ? own : NULL;
+    struct session *other = sessions_find(core, tracker->redirect);
+    if (other != NULL && !other->closing && other->user != NULL)
+        return other->protocol == 3 || push_subscriptions(other) > 0 ? other : NULL;
+    tracker->is_broken = true;
+    if (own->protocol != 3) return NULL;
+    resp_put_push(&message, 2, own->protocol);
+    resp_put_text(&message, "tracking-redir-broken");
+    resp_put_int(&message, (int64_t)tracker->redirect);
+    send_to(core, own, &message);
+    return NULL;
+}
+
+void tracking_send(struct core *core, struct tracker *tracker, struct slice keys, uint64_t count)
+{
+    struct buf message = {0};
+    struct session *listener = listener_of(core, tracker);
+    if (listener == NULL) return;
+    /* A router tells messages from replies by their RESP3 form. */
+    const int protocol = listener->client.is_routed ? 3 : listener->protocol;
+    if (protocol == 3) {
+        resp_put_push(&message, 2, protocol);
+        resp_put_text(&message, "invalidate");
+    } else {
+        resp_put_array(&message, 3);
+        resp_put_text(&message, "message");
+        resp_put_text(&message, TRACKING_CHANNEL);
+    }
+    /* Another user may not be allowed to know these names. */
+    if (count == 0 || (!listener->is_unrestricted && listener->user != tracker->session->user)) {
+        resp_put_null(&message, protocol);
+    } else {
+        resp_put_array(&message, count);
+        buf_append(&message, keys.data, keys.size);
+    }
+    send_to(core, listener, &message);
+}
+
+static void invalidate_client_key(struct core *core, struct tracker *tracker, struct slice key)
+{
+    struct buf bulk = {0};
+    resp_put_bulk(&bulk, key);
+    tracking_send(core, tracker, buf_slice(&bulk), 1);
+    buf_close(&bulk);
+}
+
+/* ---- deferred invalidations -------------------------------------------------------------------------------------- */
+
+static void defer(struct tracking *tracking, struct tracker *tracker, uint64_t number,
+                  struct slice key)
+{
+    mark_busy(tracking, tracker);
+    if (tracker->due.size + key.size > DUE_SIZE_MAX) {
+        if (tracker->all_number == 0 || number < tracker->all_number) tracker->all_number = number;
+        if (number > tracker->all_last) tracker->all_last = number;
+        return;
+    }
+    if (tracker->due.size == 0 || number < tracker->due_number) tracker->due_number = number;
+    buf_u64(&tracker->due, number);
+    buf_sized(&tracker->due, key);
+}
+
+static void send_deferred(struct core *core, struct tracker *tracker, uint64_t answered)
+{
+    if (tracker->all_number != 0 && tracker->all_number <= answered) {
+        tracker->all_number = tracker->all_last > answered ? tracker->all_last : 0;
+        tracking_send(core, tracker, slice_text(""), 0);
+    }
+    if (tracker->due.size == 0 || tracker->due_number > answered) return;
+    struct buf due = tracker->due;
+    tracker->due = (struct buf){0};
+    for (struct reader reader = reader_of(buf_slice(&due)); reader.at != reader.end;) {
+        const uint64_t number = reader_u64(&reader);
+        const struct slice key = reader_sized(&reader);
+        if (number <= answered) {
+            invalidate_client_key(core, tracker, key);
+        } else {
+            defer(core->tracking, tracker, number, key);
+        }
+    }
+    buf_close(&due);
+}
+
+/* ---- accesses ------------------------------------------------------------------------------------------------ */
+
+static bool may_cache(struct tracking *tracking, const struct tracker *tracker, struct slice key)
+{
+    if ((tracker->flags & TRACKING_BCAST) == 0) return true;
+    for (struct span *span = spans_first(&tracking->prefixes, key); span != NULL;
+         span = spans_next(span, key)) {
+        if (LIST_ITEM(span, struct tracking_prefix, span)->tracker == tracker) return true;
+    }
+    return false;
+}
+
+/* A follower's ownership may be outdated, but it invalidates all keys when it applies the release of a slot. */
+static bool is_foreign(struct shard *shard, uint32_t databases, struct slice key)
+{
+    if (shard->ownership == NULL) return false;
+    for (; databases != 0; databases &= databases - 1) {
+        if (!ownership_has_key(ownership_get(shard, (uint32_t)__builtin_ctz(databases)), key))
+            return true;
+    }
+    return false;
+}
+
+void tracking_read(struct core *core, struct tracker *tracker, uint32_t databases, struct slice key)
+{
+    const uint64_t number = tracking_number(tracker->session);
+    if (key.size == 0 || key.size > KEY_SIZE_MAX) return; /* Such a key cannot exist. */
+    if (is_foreign(core->shard, databases, key)) {
+        /* Also in broadcast mode, where the owner's invalidation could overtake the reply. */
+        if (may_cache(core->tracking, tracker, key)) defer(core->tracking, tracker, number, key);
+        return;
+    }
+    tracking_table_add(core, tracker, key, number);
+    /* In broadcast mode a read matters only until it is answered. */
+    if ((tracker->flags & TRACKING_BCAST) != 0) mark_busy(core->tracking, tracker);
+}
+
+/* The key's owner applies the write, and invalidates the key, only after the coordinator has replied. */
+void tracking_write(struct core *core, struct tracker *tracker, uint32_t databases,
+                    struct slice key)
+{
+    const uint64_t number = tracking_number(tracker->session);
+    if ((tracker->flags & TRACKING_NOLOOP) == 0 && is_foreign(core->shard, databases, key) &&
+        may_cache(core->tracking, tracker, key))
+        defer(core->tracking, tracker, number > 1 ? number - 1 : number, key);
+}
+
+/* ---- changes ------------------------------------------------------------------------------------------------- */
+
+static void invalidate(struct core *core, struct tracking_read *read)
+{
+    struct tracker *tracker = read->tracker;
+    const struct slice key = slice_of(read->key->bytes, read->key->size);
+    core->tracking->left--;
+    if (tracker->session != NULL && read->number > tracker->void_number) {
+        const bool is_answered = read->number <= answered_number(tracker->session);
+        /* A copy cached by an earlier read is invalidated at once, because the pending command may be slow. */
+        if ((is_answered || read->is_again) && (tracker->flags & TRACKING_BCAST) == 0)
+            invalidate_client_key(core, tracker, key);
+        if (!is_answered) defer(core->tracking, tracker, read->number, key);
+    }
+    tracking_table_remove(core->tracking, read);
+}
+
+/* The read of @writer stays tracked, so that another client's next change invalidates it. */
+static void invalidate_key(struct core *core, struct tracking_key *key, uint64_t writer)
+{
+    LIST_EACH(struct tracking_read, read, &key->reads, of_key) {
+        const struct session *session = read->tracker->session;
+        if (session == NULL || session->id != writer) invalidate(core, read);
+    }
+}
+
+static void add_to_broadcast(struct tracking *tracking, struct tracking_prefix *prefix,
+                             struct slice key)
+{
+    uint64_t steps = 0;
+    const bool is_seen = user_sees_key(prefix->tracker->session->user, USER_ANY_DATABASE, key,
+                                       &steps);
+    tracking->left -= 1 + (int64_t)(steps / WORK_STEPS_PER_TRACKING_UNIT +
+                                    key.size / WORK_BYTES_PER_TRACKING_UNIT);
+    if (!is_seen) return;
+    if (prefix->key_count++ == 0) list_append(&tracking->gathering, &prefix->gathering);
+    resp_put_bulk(&prefix->keys, key);
+}
+
+void tracking_changed(struct core *core, struct slice key, uint64_t writer)
+{
+    struct tracking *tracking = core->tracking;
+    struct tracking_key *read = tracking_table_find(core, key);
+    if (read != NULL) invalidate_key(core, read, writer);
+    for (struct span *span = spans_first(&tracking->prefixes, key); span != NULL;
+         span = spans_next(span, key)) {
+        struct tracking_prefix *prefix = LIST_ITEM(span, struct tracking_prefix, span);
+        if (prefix->tracker->session->id != writer) add_to_broadcast(tracking, prefix, key);
+    }
+}
+
+static void invalidate_all(struct core *core, struct tracker *tracker)
+{
+    const uint64_t answered = answered_number(tracker->session);
+    tracking_send(core, tracker, slice_text(""), 0);
+    for (struct list *at = tracker->reads.prev; at != &tracker->reads; at = at->prev) {
+        const struct tracking_read *read = LIST_ITEM(at, struct tracking_read, of_tracker);
+        if (read->number <= answered) break;
+        defer(core->tracking, tracker, read->number, slice_of(read->key->bytes, read->key->size));
+        core->tracking->left--;
+    }
+    if (answered > tracker->void_number) tracker->void_number = answered;
+    mark_busy(core->tracking, tracker);
+}
+
+void tracking_changed_all(struct core *core)
+{
+    if (core->tracking->is_all_invalidated) return; /* No reply was sent since then. */
+    core->tracking->is_all_invalidated = true;
+    LIST_EACH(struct tracker, tracker, &core->tracking->trackers, all) {
+        invalidate_all(core, tracker);
+    }
+}
+
+void tracking_follow_user(struct core *core, const struct session *session)
+{
+    struct tracker *tracker = tracking_of(session);
+    if (tracker != NULL && !session->is_unrestricted) invalidate_all(core, tracker);
+}
+
+/* ---- scheduling ---------------------------------------------------------------------------------------------- */
+
+static void serve(struct core *core, struct tracker *tracker)
+{
+    const bool has_prefixes = (tracker->flags & TRACKING_BCAST) != 0;
+    if (tracker->session != NULL) {
+        const uint64_t answered = answered_number(tracker->session);
+        send_deferred(core, tracker, answered);
+        if (has_prefixes && answered > tracker->void_number) tracker->void_number = answered;
+    }
+    LIST_EACH(struct tracking_read, read, &tracker->reads, of_tracker) {
+        if (read->number > tracker->void_number) break;
+        if (core->tracking->left-- <= 0) {
+            core->more = true;
+            return;
+        }
+        tracking_table_remove(core->tracking, read);
+    }
+    if (tracker->session == NULL) {
+        list_remove(&tracker->busy);
+        mem_free(tracker);
+    } else if (tracker->due.size == 0 && tracker->all_number == 0 &&
+               (!has_prefixes || list_empty(&tracker->reads))) {
+        list_remove(&tracker->busy);
+    }
+}
+
+static void evict(struct core *core)
+{
+    struct tracking *tracking = core->tracking;
+    const uint64_t max = core->config->tracking_keys_max;
+    while ((max != 0 && tracking->keys.count > max) ||
+           tracking->size > config_buffer_limit(core->config, TRACKING_SIZE_MAX)) {
+        if (tracking->left <= 0) {
+            core->more = true;
+            return;
+        }
+        tracking->evicted_total++;
+        invalidate_key(core, LIST_ITEM(tracking->ages.next, struct tracking_key, age), 0);
+    }
+}
+
+void tracking_turn(struct core *core)
+{
+    struct tracking *tracking = core->tracking;
+    if (!tracking_is_used(core)) return;
+    const int64_t share = TURN_UNITS + (int64_t)tracking->added * (1 + MESSAGE_UNITS);
+    tracking->added = 0;
+    tracking->is_all_invalidated = false;
+    tracking->left = TURN_UNITS;
+    if (core->sessions->tracking_count > 0) tracking_log_turn(core);
+    LIST_EACH(struct tracking_prefix, prefix, &tracking->gathering, gathering) {
+        tracking_send(core, prefix->tracker, buf_slice(&prefix->keys), prefix->key_count);
+        buf_close(&prefix->keys);
+        prefix->key_count = 0;
+        list_remove(&prefix->gathering);
+    }
+    tracking->left = share;
+    LIST_EACH(struct tracker, tracker, &tracking->busy, busy) serve(core, tracker);
+    tracking->left = share;
+    evict(core);
+    tracking_hold_turn(core, tracking, core->stage >= CORE_CLOSING ? 0 : TRACKING_HOLD_TIMEOUT_MS);
+}
+
+void tracking_close(struct core *core)
+{
+    core->tracking->left = INT64_MAX;
+    tracking_hold_turn(core, core->tracking, 0);
+    LIST_EACH(struct tracker, tracker, &core->tracking->busy, busy) serve(core, tracker);
+}

@@ -1,0 +1,53 @@
+/* outage.h - tracks which members are unreachable, since when and why, and logs the outage.
+ *
+ * A member is reachable while the connections in both directions have completed their handshake and, if this node
+ * leads, the member responds. When there is no leader for several seconds, or a member is unreachable, the node logs
+ * the affected members, the duration, the cause and the quorum size. The line repeats with backoff. A last line
+ * reports the end of the outage. */
+#ifndef KV_REPLICATION_OUTAGE_H
+#define KV_REPLICATION_OUTAGE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "node/replication/log_backoff.h"
+#include "storage/base/json.h"
+#include "storage/base/limits.h"
+
+#define OUTAGE_WHY_SIZE 256u
+
+struct core;
+
+enum outage_state { OUTAGE_NONE, OUTAGE_MEMBER, OUTAGE_LEADER };
+
+struct outage_member {
+    uint64_t since_ms;         /* unreachable since (monotonic); 0: reachable */
+    char why[OUTAGE_WHY_SIZE]; /* error of the last connection attempt; empty: none */
+};
+
+struct outage {
+    enum outage_state state;
+    uint64_t since_ms;    /* time at which the state began */
+    uint64_t look_ms;     /* time of the next check */
+    uint64_t followed_ms; /* last check at which this node was not the leader */
+    bool is_logged;
+    /* Indexed by state. An outage that recurs at once continues the backoff of the previous one. */
+    struct log_backoff paces[OUTAGE_LEADER + 1];
+    uint64_t ended_ms[OUTAGE_LEADER + 1];
+    struct outage_member members[PEERS_MAX]; /* indexed like struct peers */
+};
+
+/* Records why an attempt to reach @node_id just failed. */
+void outage_note(struct core *core, uint64_t node_id, const char *why);
+/* Call once per event loop iteration; cheap. */
+void outage_turn(struct core *core);
+uint64_t outage_deadline(const struct core *core);
+
+/* Returns the number of reachable members, including this node, and sets @needed to the quorum size. */
+uint32_t outage_in_reach(const struct core *core, uint32_t *needed);
+/* Appends "1 of 3 nodes reachable, 2 needed", then the name, duration and cause for each unreachable member. */
+void outage_describe(const struct core *core, struct buf *text);
+/* Adds the same information to the open map of @json. */
+void outage_json(const struct core *core, struct json *json);
+
+#endif

@@ -1,0 +1,199 @@
+#include "node/replication/peering.h"
+
+#include <stdio.h>
+
+#include "node/engine/cluster_version.h"
+#include "node/engine/shard.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/forwarding/forward.h"
+#include "node/replication/membership/follow.h"
+#include "node/replication/outage.h"
+#include "node/replication/readindex.h"
+#include "node/server/util/context.h"
+#include "node/server/util/logger.h"
+#include "node/sharding/bus/bus.h"
+#include "storage/base/check.h"
+#include "storage/base/hash.h"
+#include "storage/store_disk.h"
+
+/* A full disk must not prevent startup: the log reserves space for this write. */
+enum err peering_save(struct core *core)
+{
+    enum err err = identity_save(core->disk, core->identity);
+    const bool has_store = core->shard->store != NULL;
+    if (err == ERR_NOSPACE && has_store && store_spend_reserve(core->shard->store)) {
+        err = identity_save(core->disk, core->identity);
+    }
+    return err;
+}
+
+uint64_t peering_known(const struct core *core)
+{
+    uint64_t known = 0;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer_identity *identity = &core->peers->list[i].identity;
+        known = known * 31 + identity->directory_id + 7 * identity->incarnation;
+        known = known * 31 + identity->start_id;
+    }
+    return known;
+}
+
+enum err peering_remember(struct core *core, uint64_t before)
+{
+    if (peering_known(core) != before) {
+        core->peering->peers_unsaved = true;
+        follow_record_peers(core);
+    }
+    if (!core->peering->peers_unsaved) return OK;
+    enum err err = identity_save_peers(core->disk, core->peers);
+    const bool has_store = core->shard->store != NULL;
+    if (err == ERR_NOSPACE && has_store && store_spend_reserve(core->shard->store)) {
+        err = identity_save_peers(core->disk, core->peers);
+    }
+    if (err == ERR_IO || err == ERR_READ_ONLY) {
+        fatal(EXIT_DISK, "file peers: %s", err_name(err));
+    }
+    core->peering->peers_unsaved = err != OK;
+    return err;
+}
+
+/* Persists @flag about this node before it promises anything that an earlier copy of the directory would not know. */
+static enum err persist_flag(struct core *core, bool *flag)
+{
+    if (*flag) return OK;
+    *flag = true;
+    const enum err err = peering_save(core);
+    if (err == ERR_IO || err == ERR_READ_ONLY) {
+        fatal(EXIT_DISK, "file identity: %s", err_name(err));
+    }
+    *flag = err == OK;
+    return err;
+}
+
+enum err peering_accepted(struct core *core)
+{
+    return persist_flag(core, &core->identity->is_accepted);
+}
+
+void peering_outdated(struct core *core)
+{
+    if (core->peers->self_refused) (void)persist_flag(core, &core->identity->is_outdated);
+}
+
+void peering_announce_start(struct core *core)
+{
+    struct peers *peers = core->peers;
+    const struct identity *identity = core->identity;
+    peers->self.incarnation = identity->incarnation;
+    peers->self.start_id = identity->start_id;
+    peers->self_past_count = identity->past_count;
+    memcpy(peers->self_past, identity->past, sizeof peers->self_past);
+}
+
+void peering_prepare_handshake(struct core *core)
+{
+    struct store *store = core->shard->store;
+    struct peer_promise *promise = &core->peers->self_promise;
+    *promise = (struct peer_promise){0};
+    if (store == NULL) return;
+    const uint8_t level = cluster_version_logged(core->shard);
+    core->peers->level_needed = level >= WIRE_LEVEL_MEMBERS ? level : 0;
+    promise->term = store_term(store);
+    promise->vote = store_voted_for(store);
+    promise->last_index = store_last_index(store);
+}
+
+bool peering_is_refused_by(const struct core *core, const struct peer *peer)
+{
+    uint32_t agreeing = 1;
+    uint32_t refusing = 0;
+    if (peer->refusal[0] == 0) return false;
+    if (!peering_is_disagreement(peer->refusal)) return true;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        agreeing += core->peers->list[i].is_connected;
+        refusing += core->peers->list[i].refusal[0] != 0;
+    }
+    return agreeing <= refusing;
+}
+
+uint32_t peering_refusal(const struct core *core, char *text, uint64_t size)
+{
+    uint32_t count = 0;
+    const char *why = "";
+    struct buf names = {0};
+    text[0] = 0;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
+        if (!peering_is_refused_by(core, peer)) continue;
+        buf_printf(&names, "%s%s", count > 0 ? ", " : "", peer->identity.name);
+        const char *reason = strstr(peer->refusal, "): ");
+        why = reason != NULL ? reason + 3 : peer->refusal;
+        count++;
+    }
+    if (count > 0) {
+        (void)snprintf(text, size, "refused by %.*s: %s", (int)names.size, (const char *)names.data,
+                       why);
+    } else if (core->peers->self_refused) {
+        (void)snprintf(text, size,
+                       "refused before: its data directory is an older copy, so it does not vote");
+    }
+    buf_close(&names);
+    /* Sanitize the peer's text, which ends up in JSON and HTML. */
+    for (char *at = text; *at != 0; at++) {
+        if (strchr("\"\\<>&", *at) != NULL) *at = '\'';
+    }
+    return count;
+}
+
+static const struct core_link *find_link(const struct core *core, uint64_t node_id)
+{
+    LIST_EACH(const struct core_link, link, &core->peering->links, all) {
+        if (link->link.from == node_id) return link;
+    }
+    return NULL;
+}
+
+bool peering_linked(const struct core *core, uint64_t node_id)
+{
+    return find_link(core, node_id) != NULL;
+}
+
+void *peering_connection(const struct core *core, uint64_t node_id)
+{
+    const struct core_link *link = find_link(core, node_id);
+    return link != NULL ? link->connection : NULL;
+}
+
+void peering_lost(struct core *core, uint64_t node_id)
+{
+    struct peer *peer = peers_find(core->peers, node_id);
+    if (peer == NULL) return;
+    if (peer->is_connected) {
+        logger_write(core, CONFIG_INFO, "peer_lost", "connection to %s lost", peer->identity.name);
+        outage_note(core, node_id, "the connection broke");
+        bus_peer_lost(core, node_id);
+    }
+    peer_down(peer);
+    forward_lost(core, node_id);
+    readindex_lost(core, node_id);
+}
+
+enum err peering_reincarnate(struct core *core)
+{
+    identity_reincarnate(core->identity, hash64_seeded("renew", 5, core->seed));
+    const enum err err = peering_save(core);
+    if (err != OK) return err;
+    peering_announce_start(core);
+    peering_reconnect(core);
+    return OK;
+}
+
+void peering_reconnect(struct core *core)
+{
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const uint64_t node_id = core->peers->list[i].identity.node_id;
+        if (node_id == 0) continue;
+        peering_lost(core, node_id);
+        core->net->peer_close(core->net->context, node_id);
+    }
+}

@@ -1,0 +1,87 @@
+/* peering.h - the identities of this node and its peers: the contents of HELLO and WELCOME (raft/handshake.h), the
+ * part that is persisted, and the connection state. */
+#ifndef KV_REPLICATION_PEERING_H
+#define KV_REPLICATION_PEERING_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <string.h>
+
+#include "raft/link.h"
+#include "raft/peer.h"
+#include "storage/base/err.h"
+#include "storage/base/list.h"
+
+struct core;
+struct peer;
+
+/* The last message logged about a node. An identical one is suppressed for a minute. */
+struct peering_logged {
+    uint64_t text; /* its hash; 0: nothing was logged */
+    uint64_t ms;
+};
+
+/* An incoming connection of a peer. */
+struct core_link {
+    struct link link; /* first: the host knows only this */
+    struct list all;
+    void *connection;
+    uint64_t opened_ms;
+    uint64_t welcomed; /* our start id, as sent to its node */
+};
+
+struct peering {
+    struct list links; /* Of struct core_link. */
+    uint32_t link_count;
+    bool peers_unsaved;         /* The peer list has changes that are not on disk. */
+    bool roster_unsaved;        /* The roster has changes that are not on disk. */
+    uint64_t roster_ms;         /* The earliest retry of that save. */
+    uint64_t non_member_log_ms; /* When a rejected non-member was last logged. */
+    struct peering_logged non_member_logged;
+    struct peering_logged link_logged[PEERS_MAX]; /* Per peer: incoming connections. */
+    struct peering_logged dial_logged[PEERS_MAX]; /* Per peer: outgoing connections. */
+};
+
+/* Saves the identity, using the log's reserved space if the disk is full. Returns disk errors. */
+enum err peering_save(struct core *core);
+/* Starts a new incarnation, as a restart does, so that earlier frames are rejected. Returns disk errors. */
+enum err peering_reincarnate(struct core *core);
+/* Closes the outgoing peer connections, so that new handshakes send this node's identity again. */
+void peering_reconnect(struct core *core);
+/* Makes subsequent frames identify the current start of this node. */
+void peering_announce_start(struct core *core);
+/* Call before each handshake. Updates this node's promises and the cluster version that the peer must support. */
+void peering_prepare_handshake(struct core *core);
+
+/* Returns a number that changes whenever this node's record of the peers' data directories changes. */
+uint64_t peering_known(const struct core *core);
+/* Persists what peers reported about themselves, before they get a reply. A wiped, restored or cloned data directory
+ * is then rejected even after this node restarts. @before is the earlier result of peering_known(). */
+enum err peering_remember(struct core *core, uint64_t before);
+/* Records that a peer has seen the current start, so the next start must be distinct from it. */
+enum err peering_accepted(struct core *core);
+/* Records a peer's report that this data directory is an outdated copy. The mark persists after that peer is gone. */
+void peering_outdated(struct core *core);
+
+/* True if the incoming connection from @node_id is open. */
+bool peering_linked(const struct core *core, uint64_t node_id);
+/* Returns the host's object for that connection, or NULL. */
+void *peering_connection(const struct core *core, uint64_t node_id);
+/* Call when the outgoing connection to @node_id has failed. */
+void peering_lost(struct core *core, uint64_t node_id);
+/* True if the rejection text (raft/handshake.c) only means that two nodes disagree about the cluster or its members.
+ * Either node may be wrong. Other rejections concern the rejected node's own data or version. */
+static inline bool peering_is_disagreement(const char *refusal)
+{
+    return strstr(refusal, "cluster-token") != NULL || strstr(refusal, "node id") != NULL ||
+           strstr(refusal, "for another node") != NULL ||
+           strstr(refusal, "no member that we know") != NULL;
+}
+/* True if @peer rejects this node and this node is at fault. In a disagreement with a minority, the minority is at
+ * fault. */
+bool peering_is_refused_by(const struct core *core, const struct peer *peer);
+/* Writes to @text which peers reject or rejected this node in that sense, and why; empty if none. Returns the number
+ * of peers that reject it now. */
+uint32_t peering_refusal(const struct core *core, char *text, uint64_t size);
+
+#endif

@@ -1,0 +1,154 @@
+#include "node/replication/ping.h"
+
+#include "node/engine/shard.h"
+#include "node/replication/forwarding/forward.h"
+#include "node/server/util/context.h"
+
+#define BODY_SIZE 12u
+#define FLAG 1u
+#define STOPPING_MS 2u       /* PING interval while the node is stopping */
+#define SHARD_PING_MS 30000u /* Shard 0 measures the round trips between the same nodes. */
+#define LOST_MS 10000u       /* a PONG is dropped while the peer's own connection is down */
+
+static uint64_t clock_ns(const struct core *core)
+{
+    const struct net *net = core->net;
+    return net->clock_ns != NULL ? net->clock_ns(net->context) : core->now_ms * 1000000;
+}
+
+static bool send(struct core *core, struct peer *peer, uint8_t type, uint64_t number, bool flag)
+{
+    uint8_t body[BODY_SIZE];
+    put_u64(body, number);
+    put_u32(body + 8, flag ? FLAG : 0);
+    return peer_send(core->peers, peer, type, slice_of(body, sizeof body));
+}
+
+static void ping_if_due(struct core *core, struct peer *peer, struct ping_row *row)
+{
+    const bool is_parting = core->stage >= CORE_DRAINING && core->led_ms != 0 &&
+                            !row->has_stopped_forwarding;
+    const uint64_t interval_ms = core->shard->id == 0 ? PING_MS : SHARD_PING_MS;
+    const uint64_t waited_ms = core->now_ms - row->sent_ms;
+    if (!peer->is_connected || row->link_count != peer->link_count) {
+        *row = (struct ping_row){.link_count = peer->link_count, .lacks_ms = row->lacks_ms};
+    } else if (row->number != 0 ? waited_ms < LOST_MS && is_parting == row->is_parting
+                                : waited_ms < (is_parting ? STOPPING_MS : interval_ms)) {
+        return;
+    }
+    if (!peer->is_connected || peer->level < WIRE_LEVEL_TYPES ||
+        core->peers->self_level < WIRE_LEVEL_TYPES)
+        return;
+    if (!send(core, peer, WIRE_PING, ++core->pings->count, is_parting)) return;
+    row->number = core->pings->count;
+    row->sent_ms = core->now_ms;
+    row->sent_ns = clock_ns(core);
+    row->is_parting = is_parting;
+}
+
+static uint64_t match_of(const struct core *core, const struct peer *peer)
+{
+    const uint64_t match = replica_match(core->shard->replica, peer->identity.node_id);
+    const bool is_heard = peer->heard_ms > core->pings->led_ms && core->pings->mark_count > 0;
+    if (match != 0 || is_heard) return match;
+    return core->pings->mark_count > 0 ? core->pings->led_index
+                                       : store_applied_index(core->shard->store);
+}
+
+/* A peer that lacks an entry present at a mark lags by at least the age of that mark. For lag beyond the ring
+ * buffer, it is only known that the peer has not caught up since. */
+static void note_lag(const struct core *core, const struct peer *peer, struct ping_row *row)
+{
+    const struct pings *pings = core->pings;
+    const uint64_t match = match_of(core, peer);
+    const uint64_t first = pings->mark_count > PING_MARKS ? pings->mark_count - PING_MARKS : 0;
+    uint64_t at = pings->mark_count;
+    while (at > first && pings->marks[(at - 1) % PING_MARKS].index > match) at--;
+    if (at == pings->mark_count) {
+        row->lacks_ms = 0;
+    } else if (at > first || row->lacks_ms == 0) {
+        row->lacks_ms = pings->marks[at % PING_MARKS].ms;
+    }
+}
+
+static void mark_log(struct core *core)
+{
+    struct pings *pings = core->pings;
+    if (replica_role(core->shard->replica) != REPLICA_LEADER) {
+        pings->mark_count = 0;
+        /* By its first tick, a new leader may already have applied its own entries. */
+        pings->led_index = store_applied_index(core->shard->store);
+        return;
+    }
+    if (pings->mark_count == 0) pings->led_ms = core->now_ms;
+    const uint64_t last_ms = pings->marks[(pings->mark_count - 1) % PING_MARKS].ms;
+    if (pings->mark_count > 0 && core->now_ms - last_ms < PING_MS) return;
+    pings->marks[pings->mark_count % PING_MARKS].index = store_last_index(core->shard->store);
+    pings->marks[pings->mark_count++ % PING_MARKS].ms = core->now_ms;
+}
+
+void ping_tick(struct core *core)
+{
+    mark_log(core);
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        struct peer *peer = &core->peers->list[i];
+        struct ping_row *row = &core->pings->rows[i];
+        if (!peer_exists(peer)) {
+            *row = (struct ping_row){.number = 0};
+            continue;
+        }
+        note_lag(core, peer, row);
+        ping_if_due(core, peer, row);
+    }
+}
+
+/* A relayed pop does not count, because it determines its own outcome (relay.h). */
+static bool forwards_nothing_to(const struct core *core, uint64_t node_id)
+{
+    LIST_EACH(const struct session, session, &core->forwarding->sessions, waiting) {
+        if (session->forward.node == node_id && session->forward.retry_ms == 0) return false;
+    }
+    return replica_leader(core->shard->replica) != node_id;
+}
+
+enum err ping_receive(struct core *core, const struct wire_frame *frame)
+{
+    struct peer *peer = peers_find(core->peers, frame->from);
+    if (frame->body.size < BODY_SIZE) return ERR_CORRUPT;
+    if (peer == NULL) return OK;
+    struct ping_row *row = &core->pings->rows[peer - core->peers->list];
+    const uint64_t number = get_u64(frame->body.data);
+    const bool flag = (get_u32(frame->body.data + 8) & FLAG) != 0;
+    if (frame->type == WIRE_PING) {
+        (void)send(core, peer, WIRE_PONG, number, flag && forwards_nothing_to(core, frame->from));
+    } else if (number == row->number && number != 0) {
+        row->number = 0;
+        row->round_trip_us = (clock_ns(core) - row->sent_ns) / 1000 + 1;
+        if (row->is_parting) row->has_stopped_forwarding = flag;
+    }
+    return OK;
+}
+
+uint64_t ping_lag_entries(const struct core *core, const struct peer *peer)
+{
+    const uint64_t last = store_last_index(core->shard->store);
+    const uint64_t match = match_of(core, peer);
+    return last > match ? last - match : 0;
+}
+
+uint64_t ping_lag_ms(const struct core *core, const struct peer *peer)
+{
+    const uint64_t since_ms = core->pings->rows[peer - core->peers->list].lacks_ms;
+    return since_ms != 0 && core->now_ms >= since_ms + PING_MS ? core->now_ms - since_ms : 0;
+}
+
+bool ping_none_forwarding(const struct core *core)
+{
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
+        /* An older version does not answer this request, so it gets the full timeout. */
+        if (peer_exists(peer) && peer->is_connected && !core->pings->rows[i].has_stopped_forwarding)
+            return false;
+    }
+    return true;
+}

@@ -1,0 +1,116 @@
+#include "node/replication/repair/integrity.h"
+
+#include <stdio.h>
+
+#include "node/engine/run/shard_run.h"
+#include "node/engine/shard.h"
+#include "node/replication/membership/follow.h"
+#include "node/server/util/logger.h"
+
+#define REREAD_MS 60000u /* minimum interval between reopens for an unreadable log */
+
+/* The node adopts the membership in its log before it sends anything. */
+static enum err start(struct shard *shard, uint64_t now_ms, char *message)
+{
+    const enum err err = shard_start(shard, loss_quarantined(shard), now_ms, message);
+    if (err == OK) follow_turn(shard->core);
+    return err;
+}
+
+enum err integrity_open(struct shard *shard, const struct replica_member *members, uint32_t count,
+                        bool is_begun, uint64_t now_ms, char *message)
+{
+    struct integrity *integrity = shard->integrity;
+    enum err err = loss_load(shard, message);
+    if (err == OK) err = loss_open_store(shard, is_begun, message);
+    if (err != OK) return err;
+    const bool is_quarantined = loss_quarantined(shard);
+    if (is_begun && (is_quarantined ? store_term(shard->store) == 0 : store_blank(shard->store))) {
+        (void)snprintf(message, 512,
+                       "folder shard-0000: the log and the vote of this node are gone; nothing was "
+                       "changed: restore the folder, or replace this node");
+        return ERR_CORRUPT;
+    }
+    if (message[0] != 0) logger_write(shard->core, CONFIG_WARN, "recovery", "%s", message);
+    message[0] = 0;
+    if (store_blank(shard->store) && count > 0 && !is_quarantined) {
+        err = shard_bootstrap(shard, members, count, message);
+        if (err != OK) return err;
+    }
+    batches_init(&shard->batches);
+    fetches_init(&shard->fetches);
+    repair_records_clean(shard);
+    shard->leaderless_ms = now_ms;
+    integrity->audit.counted_ms = now_ms;
+    integrity->loss.is_running = true;
+    return start(shard, now_ms, message);
+}
+
+void integrity_close(struct shard *shard)
+{
+    shard_close(shard);
+    repair_values_close(&shard->integrity->values);
+    repair_records_close(&shard->integrity->records);
+}
+
+/* Restarts from the state on disk, after a snapshot was installed or its source was lost. */
+static enum err reopen(struct shard *shard, uint64_t now_ms, char *message)
+{
+    shard_stop(shard);
+    audit_void(&shard->integrity->audit);
+    repair_values_void(&shard->integrity->values);
+    enum err err = loss_open_store(shard, true, message);
+    if (err != OK) return err;
+    message[0] = 0;
+    err = start(shard, now_ms, message);
+    if (err != OK) return err;
+    logger_write(shard->core, CONFIG_INFO, "state_reopened",
+                 "state reopened from the disk at index %llu",
+                 (unsigned long long)store_applied_index(shard->store));
+    return OK;
+}
+
+/* Handles a replica that has failed with @err. */
+static COLD enum err recover(struct shard *shard, enum err err, uint64_t now_ms, char *message)
+{
+    struct loss *loss = &shard->integrity->loss;
+    const bool is_unreadable = (err == ERR_CORRUPT || err == ERR_IO) &&
+                               replica_stalled_ms(shard->replica) <= REPLICA_STALL_FATAL_MS;
+    if (is_unreadable && peers_other_voters(shard->peers) > 0 && now_ms >= loss->reread_ms) {
+        /* Reopening from disk determines what is lost and how to repair it. */
+        loss->reread_ms = now_ms + REREAD_MS;
+        logger_write(shard->core, CONFIG_ERROR, "log_unreadable",
+                     "the log cannot be read back from the disk (%s): reopening the state",
+                     err_name(err));
+        err = ERR_AGAIN;
+    }
+    if (err == ERR_AGAIN) err = reopen(shard, now_ms, message);
+    if (err != OK && message[0] == 0) shard_explain(shard, err, message);
+    return err;
+}
+
+enum err integrity_advance(struct shard *shard, uint64_t now_ms, char *message)
+{
+    follow_turn(shard->core);
+    const enum err err = replica_turn(shard->replica, now_ms);
+    return err == OK ? OK : recover(shard, err, now_ms, message);
+}
+
+void integrity_turn(struct shard *shard, uint64_t now_ms)
+{
+    shard_log(shard, now_ms);
+    loss_turn(shard, now_ms);
+    audit_turn(shard, now_ms);
+    if (repair_values_is_busy(&shard->integrity->values, shard->store))
+        repair_values_turn(shard, now_ms);
+}
+
+uint64_t integrity_deadline(const struct shard *shard)
+{
+    uint64_t deadline = loss_deadline(shard);
+    const uint64_t audit = audit_deadline(shard);
+    if (audit < deadline) deadline = audit;
+    if (shard->integrity->values.ask_count == 0) return deadline;
+    const uint64_t repair = repair_values_deadline(shard);
+    return repair < deadline ? repair : deadline;
+}

@@ -1,0 +1,126 @@
+/* core_access.c - ACL work in the event loop: applies user changes to sessions and limits unauthenticated clients. */
+#include "node/commands/access.h"
+#include "node/commands/server/cmd_discovery.h"
+#include "node/server/config/exposure.h"
+#include "node/server/core_inner.h"
+#include "node/sharding/bus/channel.h"
+#include "node/sharding/router/router.h"
+
+#define UNAUTHENTICATED_SHARE 4u /* Unauthenticated clients may use 1/4 of all connections. */
+#define HOST_SHARE 8u            /* Those from one address may use 1/8. */
+#define GRACE_MS 1000u /* Newer connections are spared, because pools open many at once. */
+
+void core_access_open(struct core *core)
+{
+    catalog_init(core->catalog);
+    users_init(core->users, &core->catalog->words);
+    passwords_init(core->passwords, core->net, core->seed);
+    list_init(&core->logins->unauthenticated);
+}
+
+void core_access_close(struct core *core)
+{
+    users_close(core->users);
+    passwords_close(core->passwords);
+    denials_clear(core->denials);
+}
+
+/* ---- changes ---------------------------------------------------------------------------------------------- */
+
+static void resolve_all(struct core *core)
+{
+    LIST_EACH(struct session, proxy, &core->proxies->all, all) {
+        (void)login_resolve(core, proxy); /* The origin node closes the connection. */
+    }
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
+        const uint64_t rules_hash = session->login->rules_hash;
+        if (!login_resolve(core, session)) access_disconnect(core, session);
+        access_follow_user(core, session, rules_hash);
+    }
+    channel_refresh_logins(core);
+    router_recall(core);
+    core->more = true;
+}
+
+/* Returns whether the applied state includes all user changes, regardless of what this node saw earlier. */
+static bool is_current(struct core *core)
+{
+    if (!core->users->is_ahead || !leader_in_reach(core)) return false;
+    return readindex_ready(core, &core->users->read) == READINDEX_OK;
+}
+
+static NOINLINE void reload_users(struct core *core)
+{
+    struct users *users = core->users;
+    if (!users_follow(users, core->shard, is_current(core), core->now_ms)) return;
+    if (core->net->keep_secret != NULL) core->net->keep_secret(core->net->context);
+    resolve_all(core);
+    if (shard_ready(core->shard)) {
+        /* Followers would otherwise learn of the commit with the next heartbeat. */
+        for (uint32_t i = 0; i < core->peers->count; i++)
+            replica_tell_committed(core->shard->replica, core->peers->list[i].identity.node_id);
+    }
+    char text[ERR_MESSAGE_SIZE];
+    const bool is_opened = users_are_open(users) && !core->config->insecure &&
+                           core->stats.turns_total > 0;
+    if (is_opened && exposure_warning(core->config, true, text))
+        logger_write(core, CONFIG_WARN, "exposed", "%s", text);
+}
+
+void core_access_turn(struct core *core)
+{
+    struct users *users = core->users;
+    const uint64_t applied = store_applied_index(core->shard->store);
+    if (applied == users->looked_index && users->version == users->saved && !users->is_ahead)
+        return;
+    users->looked_index = applied;
+    if (!list_empty(&core->flushes->confirmed)) flushes_report(core);
+    /* Most clusters without users have fewer bytes of reserved values than the version of the users takes. */
+    if (users->version == 0 && users->saved == 0 &&
+        keydir_reserved(store_keys(core->shard->store)).size < sizeof users->version)
+        return;
+    reload_users(core);
+}
+
+enum err core_configure_users(struct core *core, struct slice file, char *message)
+{
+    const enum err err = users_configure(core->users, file, core->config->requirepass, message);
+    if (err == OK) resolve_all(core);
+    return err;
+}
+
+bool core_is_open(const struct core *core)
+{
+    return users_are_open(core->users);
+}
+
+/* ---- unauthenticated clients ------------------------------------------------------------------------------ */
+
+static void disconnect(struct core *core, struct login *login)
+{
+    core->logins->closed_count++;
+    cmd_client_close(core, login->session);
+}
+
+void core_access_evict(struct core *core)
+{
+    const struct logins *logins = core->logins;
+    if (logins->unauthenticated_count <= sessions_max(core) / UNAUTHENTICATED_SHARE) return;
+    disconnect(core, LIST_ITEM(logins->unauthenticated.next, struct login, unauthenticated));
+}
+
+void core_access_tick(struct core *core)
+{
+    const struct logins *logins = core->logins;
+    const uint64_t max = sessions_max(core);
+    LIST_EACH(struct login, login, &logins->unauthenticated, unauthenticated) {
+        if (login->unauthenticated_ms == 0) login->unauthenticated_ms = core->now_ms;
+        const uint64_t age_ms = core->now_ms - login->unauthenticated_ms;
+        const uint32_t of_host = logins->unauthenticated_of[login->host % LOGIN_SLOTS];
+        const bool is_crowded = logins->unauthenticated_count > 1 &&
+                                (logins->unauthenticated_count > max / UNAUTHENTICATED_SHARE ||
+                                 of_host > max / HOST_SHARE);
+        if (age_ms >= core->config->handshake_timeout_ms || (is_crowded && age_ms >= GRACE_MS))
+            disconnect(core, login);
+    }
+}

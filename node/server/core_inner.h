@@ -1,0 +1,148 @@
+/* core_inner.h - the memory of a core, and the functions that the files directly in node/ share.
+ *
+ * The modules in the subdirectories see only struct core (node/server/util/context.h). */
+#ifndef KV_SERVER_CORE_INNER_H
+#define KV_SERVER_CORE_INNER_H
+
+#include "node/commands/catalog.h"
+#include "node/commands/flushes.h"
+#include "node/commands/server/cmd_pause.h"
+#include "node/engine/blocking.h"
+#include "node/engine/kvlock.h"
+#include "node/engine/ranges/query.h"
+#include "node/engine/run/backups.h"
+#include "node/engine/shard.h"
+#include "node/engine/warm.h"
+#include "node/monitoring/metrics/commandstats.h"
+#include "node/monitoring/metrics/latency_monitor.h"
+#include "node/monitoring/stages.h"
+#include "node/pubsub/feeds/feed.h"
+#include "node/pubsub/pubsub.h"
+#include "node/pubsub/tracking/tracking.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/replication/bootstrap/roster.h"
+#include "node/replication/forwarding/forward.h"
+#include "node/replication/forwarding/relay.h"
+#include "node/replication/leader.h"
+#include "node/replication/membership/member_check_collect.h"
+#include "node/replication/membership/member_reconcile.h"
+#include "node/replication/outage.h"
+#include "node/replication/peering.h"
+#include "node/replication/ping.h"
+#include "node/replication/reach.h"
+#include "node/replication/readindex.h"
+#include "node/replication/repair/integrity.h"
+#include "node/replication/skew.h"
+#include "node/scripting/cache/scripts.h"
+#include "node/server/acl/denials.h"
+#include "node/server/acl/login.h"
+#include "node/server/acl/users.h"
+#include "node/server/core.h"
+#include "node/server/core_reply.h"
+#include "node/server/session/session.h"
+#include "node/server/session/sessions.h"
+#include "node/server/util/context.h"
+#include "node/server/util/counters.h"
+#include "node/server/util/errors.h"
+#include "node/server/util/logger.h"
+#include "node/server/util/sharding.h"
+#include "raft/link.h"
+#include "raft/peer.h"
+#include "storage/latency.h"
+
+struct call;
+/* The modules whose state is allocated with the core. */
+#define CORE_MODULES                                                                               \
+    MODULE(peers, peers)                                                                           \
+    MODULE(identity, identity)                                                                     \
+    MODULE(roster, roster)                                                                         \
+    MODULE(sharding, sharding)                                                                     \
+    MODULE(sessions, sessions)                                                                     \
+    MODULE(proxies, proxies)                                                                       \
+    MODULE(shard, shard)                                                                           \
+    MODULE(kvlocks, kvlocks)                                                                       \
+    MODULE(blocking, blocking)                                                                     \
+    MODULE(backups, backups)                                                                       \
+    MODULE(users, users)                                                                           \
+    MODULE(logins, logins)                                                                         \
+    MODULE(passwords, passwords)                                                                   \
+    MODULE(denials, denials)                                                                       \
+    MODULE(peering, peering)                                                                       \
+    MODULE(forwarding, forwarding)                                                                 \
+    MODULE(relay, relay)                                                                           \
+    MODULE(readindex, readindex)                                                                   \
+    MODULE(integrity, integrity)                                                                   \
+    MODULE(member_reconcile, member_reconcile)                                                     \
+    MODULE(member_check_watch, member_check)                                                       \
+    MODULE(outage, outage)                                                                         \
+    MODULE(skew, skew)                                                                             \
+    MODULE(reach, reach)                                                                           \
+    MODULE(pings, pings)                                                                           \
+    MODULE(queries, queries)                                                                       \
+    MODULE(feeds, feeds)                                                                           \
+    MODULE(pubsub, pubsub)                                                                         \
+    MODULE(tracking, tracking)                                                                     \
+    MODULE(stages, stages)                                                                         \
+    MODULE(catalog, catalog)                                                                       \
+    MODULE(flushes, flushes)                                                                       \
+    MODULE(scripts, scripts)                                                                       \
+    MODULE(commandstats, commandstats)                                                             \
+    MODULE(latency_monitor, latency_monitor)                                                       \
+    MODULE(cmd_pause, pause)
+
+struct core_state {
+    struct core core;            /* Must be first: see core_state_of(). */
+    struct warm_guesses guesses; /* Keys of the next commands, for prefetching. */
+    uint32_t guessed_count;      /* How many of those commands have executed. */
+    uint64_t activity;           /* A sum of counters, for core.active_ms. */
+    uint64_t stage_ms;           /* The deadline of core.stage. */
+    bool is_held;                /* The drain lasts until core_stop(); see core_hand_over(). */
+#define MODULE(type, name) struct type name;
+    CORE_MODULES
+#undef MODULE
+};
+
+static inline struct core_state *core_state_of(const struct core *core)
+{
+    return (struct core_state *)core;
+}
+
+/* core_lifecycle.c */
+enum err core_open_shard(struct core *core, uint64_t now_ms, char *message);
+/* core_session.c, core_client.c */
+void core_note_input(struct core *core, struct session *session); /* Its input buffer has grown. */
+bool core_serve_clients(struct core *core); /* executes ready sessions; false: none was */
+void core_flush_clients(struct core *core); /* sends released replies */
+void core_tick_clients(struct core *core);  /* timeouts */
+/* core_access.c */
+void core_access_open(struct core *core);
+void core_access_close(struct core *core);
+void core_access_turn(struct core *core); /* after entries were applied */
+void core_access_tick(struct core *core);
+void core_access_evict(struct core *core); /* evicts an unauthenticated connection */
+/* core_dispatch.c */
+enum core_result {
+    CORE_DONE,  /* Answered or in flight: consume it. */
+    CORE_LATER, /* The session stays ready and retries after a state change. */
+    CORE_EXEC,  /* Consume it; core.successor, or the queued transaction, is the next command. */
+};
+/* Executes or rejects the first command of @session, whose bytes are @request. */
+enum core_result core_run(struct core *core, struct session *session, const struct slice *args,
+                          uint32_t count, struct slice request);
+/* Discards the replies added since the given positions, for CLIENT REPLY. */
+void core_drop_replies(struct session *session, uint64_t end, uint32_t waits, uint32_t forwards);
+/* core_forward.c */
+/* Replies with an error, once all forwarded commands are answered. */
+enum core_result core_fail(struct session *session, const char *text);
+/* Holds the command while there is no leader, up to the time in the option park. A worker waits longer. */
+enum core_result core_park(struct core *core, struct session *session, const struct call *call);
+/* Forwards the command to the leader, or redirects the client there. */
+enum core_result core_forward_or_redirect(struct core *core, struct session *session,
+                                          const struct call *call, bool is_redirect);
+/* core.c: writes the send queue and the lanes of @peer until the socket buffer is full. */
+void core_flush_peer(struct core *core, struct peer *peer);
+/* core_peer.c */
+void core_tick_links(struct core *core);
+void core_link_free(struct core *core, struct core_link *link);
+
+#endif

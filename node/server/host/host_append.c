@@ -1,0 +1,45 @@
+#include "node/server/host/host_append.h"
+
+#include <sys/vfs.h>
+
+#include <linux/magic.h>
+
+#include "storage/base/check.h"
+
+bool host_append_should_prezero(int folder)
+{
+    struct statfs status;
+    if (fstatfs(folder, &status) != 0) return false;
+    return status.f_type == EXT4_SUPER_MAGIC || status.f_type == XFS_SUPER_MAGIC;
+}
+
+struct slice host_append_zero(const struct disk_op *op)
+{
+    static uint8_t zeros[HOST_APPEND_ZEROS_SIZE]; /* Never written, so it takes no memory. */
+    CHECK(op->zeros <= sizeof zeros);
+    CHECK(op->zeros <= op->unused);
+    return slice_of(zeros, op->zeros);
+}
+
+/* A wrong guess about earlier writes only costs time. */
+uint64_t host_append_plan(struct host_append *append, const struct disk_op *op)
+{
+    if (!append->is_prewriting || op->unused == 0) return 0;
+    CHECK(op->kind == DISK_WRITE);
+    CHECK(op->sync);
+    const uint64_t end = op->offset + op->data.size;
+    if (op->offset != append->next_offset) append->zeros_end = 0; /* a different file */
+    append->next_offset = end;
+    append->mean_size = (7 * append->mean_size + op->data.size) / 8;
+    if (end < append->zeros_end || append->mean_size > HOST_APPEND_MEAN_SIZE) return 0;
+    const uint64_t size = op->unused < HOST_APPEND_ZEROS_SIZE ? op->unused : HOST_APPEND_ZEROS_SIZE;
+    append->zeros_end = end + size;
+    return size;
+}
+
+void host_append_init(struct host_append *append, bool is_prewriting)
+{
+    /* The few groups written at startup do not predict the workload. */
+    *append = (struct host_append){.is_prewriting = is_prewriting,
+                                   .mean_size = 4 * (uint64_t)HOST_APPEND_MEAN_SIZE};
+}

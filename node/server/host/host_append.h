@@ -1,0 +1,36 @@
+/* host_append.h - writes zeros ahead of small group commits.
+ * docs/internals/decisions/0012-log-write-path.md gives the reasons.
+ *
+ * The first write to a block reserved by fallocate() changes the file's extents, and the fsync
+ * must write those too. While groups are small, a group that reaches such blocks also writes HOST_APPEND_ZEROS_SIZE
+ * zeros, in the same operation and fsync. The zeros never extend beyond the range that the submitter declares
+ * `unused`.
+ *
+ * All functions except host_append_zero() run on the main thread. */
+#ifndef KV_SERVER_HOST_HOST_APPEND_H
+#define KV_SERVER_HOST_HOST_APPEND_H
+
+#include "storage/base/limits.h"
+#include "storage/disk.h"
+
+/* The group that carries the zeros waits for them. 1 MiB would save 5 % more, but double the p99 of a single client. */
+#define HOST_APPEND_ZEROS_SIZE (128u * KIB)
+/* Mean group size up to which zeros are prewritten. Writing larger groups twice costs more than updating extents. */
+#define HOST_APPEND_MEAN_SIZE (16u * KIB)
+
+struct host_append {
+    bool is_prewriting;
+    uint64_t mean_size;   /* moving average of the group size; the newest has weight 1/8 */
+    uint64_t next_offset; /* end of the last group */
+    uint64_t zeros_end;   /* end of the zeros in the last group's file */
+};
+
+/* True if prewriting helps on the file system of @folder. It does not help where every write goes to new blocks. */
+bool host_append_should_prezero(int folder);
+void host_append_init(struct host_append *append, bool is_prewriting);
+/* Returns how many zeros to write with @op, the next operation of the log. */
+uint64_t host_append_plan(struct host_append *append, const struct disk_op *op);
+/* Returns the zeros that op->zeros requests. */
+struct slice host_append_zero(const struct disk_op *op);
+
+#endif

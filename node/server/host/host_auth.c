@@ -1,0 +1,222 @@
+#include "node/server/host/host_auth.h"
+
+#include <arpa/inet.h>
+#include <netinet/in.h>
+#include <sodium.h>
+#include <sys/prctl.h>
+
+#include "node/commands/catalog.h"
+#include "node/replication/bootstrap/identity.h"
+#include "node/server/acl/audit_log.h"
+#include "node/server/acl/users.h"
+#include "node/server/config/exposure.h"
+#include "node/server/host/host_audit_log.h"
+#include "node/server/host/host_files.h"
+#include "node/server/host/host_hash.h"
+#include "node/server/host/host_log.h"
+#include "node/server/host/host_net.h"
+#include "node/server/host/host_options.h"
+#include "storage/base/mem.h"
+
+static struct {
+    struct config *config;
+    struct core *core;
+    bool may_be_exempt;
+    bool is_open; /* known to be open even before the log is read */
+} auth;
+
+/* ---- secrets ---------------------------------------------------------------------------------------------- */
+
+char **host_auth_mask_secrets(int argc, char **argv)
+{
+    char **copy = mem_zero(((size_t)argc + 1) * sizeof *copy);
+    for (int i = 0; i < argc; i++) copy[i] = mem_copy(argv[i], strlen(argv[i]) + 1);
+    for (int i = 1; i < argc; i++) {
+        const size_t size = strcspn(argv[i], "=");
+        if (strncmp(argv[i], "--", 2) != 0 || !config_is_secret(slice_of(argv[i] + 2, size - 2)))
+            continue;
+        char *value = argv[i][size] == '=' ? argv[i] + size + 1 : argv[i + 1];
+        if (value != NULL) memset(value, '*', strlen(value));
+    }
+    return copy;
+}
+
+/* Disables core dumps and debugging by anyone but root. */
+static void disable_dumps(void *context)
+{
+    (void)context;
+    (void)prctl(PR_SET_DUMPABLE, 0);
+}
+
+static void protect_secret_options(const struct config *config)
+{
+    const char *const secrets[] = {config->requirepass,   config->acl_file,
+                                   config->join_password, config->http_password,
+                                   config->tls_key_file,  config->peer_key_file};
+    for (uint32_t i = 0; i < sizeof secrets / sizeof secrets[0]; i++) {
+        if (secrets[i][0] != 0) disable_dumps(NULL);
+    }
+}
+
+/* ---- users defined by options ----------------------------------------------------------------------------- */
+
+/* Loads the users into the core, or into @users for validation. */
+static enum err read_users(struct users *users, char *message)
+{
+    char reason[HOST_OPTIONS_MESSAGE_SIZE];
+    const struct config *config = auth.config;
+    struct buf file = {0};
+    enum err err = config->acl_file[0] == 0
+                       ? OK
+                       : host_options_read("aclfile", config->acl_file, &file, reason);
+    if (err != OK) {
+        (void)err_say(err, message, "%s", reason);
+    } else {
+        err = users != NULL ? users_configure(users, buf_slice(&file), config->requirepass, reason)
+                            : core_configure_users(auth.core, buf_slice(&file), reason);
+        if (err != OK)
+            (void)err_say(err, message, "%s%.200s: %s",
+                          config->acl_file[0] != 0 ? "aclfile: " : "requirepass", config->acl_file,
+                          reason);
+    }
+    password_wipe(buf_slice(&file));
+    buf_close(&file);
+    return err;
+}
+
+static enum err validate_users(bool *is_open, char *message)
+{
+    struct users users;
+    struct catalog *catalog = mem_zero(sizeof *catalog);
+    catalog_init(catalog);
+    users_init(&users, &catalog->words);
+    const enum err err = read_users(&users, message);
+    *is_open = users_are_open(&users);
+    users_close(&users);
+    mem_free(catalog);
+    return err;
+}
+
+static bool load_users(void *context, char *message)
+{
+    (void)context;
+    return read_users(NULL, message) == OK;
+}
+
+void host_auth_reload(const struct config *fresh)
+{
+    char message[ERR_MESSAGE_SIZE];
+    struct config *config = auth.config;
+    const struct slice cause = slice_text("SIGHUP");
+    if (fresh != NULL) {
+        memcpy(config->requirepass, fresh->requirepass, sizeof config->requirepass);
+        memcpy(config->acl_file, fresh->acl_file, sizeof config->acl_file);
+        protect_secret_options(config);
+    }
+    if (config->audit[0] != 0 && host_audit_log_open(config->audit, message) != OK)
+        host_log_line(3, "audit_failed", message);
+    const enum err err = read_users(NULL, message);
+    if (err != OK) host_log_printf(3, "users_refused", "%s; the users are unchanged", message);
+    audit_log_command(auth.core, NULL, "config", &cause, 1,
+                      slice_text(err == OK && fresh != NULL ? "ok" : "ERR"));
+}
+
+/* ---- callbacks for the core ------------------------------------------------------------------------------- */
+
+static void hash(void *context, struct password_work *job)
+{
+    disable_dumps(context);
+    host_hash_submit(&((struct host_net *)context)->hash, job);
+}
+
+static void random_bytes(void *context, uint8_t *bytes, uint64_t size)
+{
+    (void)context;
+    randombytes_buf(bytes, size);
+}
+
+static void audit_log(void *context, const char *fields)
+{
+    (void)context;
+    host_audit_log_write(fields);
+}
+
+void host_auth_bind(struct net *net)
+{
+    net->hash = hash;
+    net->random = random_bytes;
+    net->keep_secret = disable_dumps;
+    net->load_users = load_users;
+    net->audit_log = auth.config->audit[0] != 0 ? audit_log : NULL;
+}
+
+/* ---- startup ---------------------------------------------------------------------------------------------- */
+
+/* Checks numeric addresses only. A host name is resolved when its listener opens. */
+static bool is_public_ip(const struct config_address *address)
+{
+    struct in_addr v4;
+    struct in6_addr v6;
+    if (inet_pton(AF_INET, address->host, &v4) == 1)
+        return ntohl(v4.s_addr) >> 24 != IN_LOOPBACKNET;
+    return inet_pton(AF_INET6, address->host, &v6) == 1 && !IN6_IS_ADDR_LOOPBACK(&v6);
+}
+
+static enum err check_exposure(bool is_open, char *message)
+{
+    char text[EXPOSURE_TEXT_SIZE];
+    struct config *config = auth.config;
+    if (config->insecure || !exposure_find(config, is_open, text)) return OK;
+    config->insecure = config->is_excepted = auth.may_be_exempt;
+    if (config->is_excepted) return OK;
+    return err_say(ERR_INVALID, message,
+                   "%s: set tls-cert-file, peer-cert-file and requirepass or aclfile "
+                   "(docs/operating/security.md), listen on 127.0.0.1, or pass --insecure",
+                   text);
+}
+
+enum err host_auth_check(struct config *config, char *message)
+{
+    bool is_open = true;
+    auth.config = config;
+    auth.may_be_exempt = host_files_exists(config->data, IDENTITY_FILE) &&
+                         !host_files_exists(config->data, EXPOSURE_FILE);
+    protect_secret_options(config);
+    for (enum config_listener at = 0; at < CONFIG_LISTENER_COUNT; at++) {
+        if (is_public_ip(config_listener_address(config, at))) config->public_listeners |= 1u << at;
+    }
+    enum err err = validate_users(&is_open, message);
+    /* The log of an existing node, or of the cluster being joined, may define users. That is checked later. */
+    auth.is_open = is_open && !host_files_exists(config->data, IDENTITY_FILE) &&
+                   config->join_password[0] == 0;
+    if (err == OK) err = check_exposure(auth.is_open, message);
+    if (err == OK && config->audit[0] != 0) err = host_audit_log_open(config->audit, message);
+    return err;
+}
+
+enum err host_auth_listen(uint32_t public_listeners, char *message)
+{
+    auth.config->public_listeners = public_listeners;
+    return check_exposure(auth.is_open, message);
+}
+
+enum err host_auth_start(struct core *core, struct disk *disk, char *message)
+{
+    auth.core = core;
+    enum err err = read_users(NULL, message);
+    if (err == OK) err = check_exposure(core_is_open(core), message);
+    const bool is_guarded = err == OK ? !auth.config->is_excepted : !auth.may_be_exempt;
+    /* On a full disk, the next start writes the file. */
+    if (is_guarded && !host_files_exists(auth.config->data, EXPOSURE_FILE) &&
+        exposure_guard(disk) == ERR_IO) {
+        return err_say(ERR_IO, message, "file " EXPOSURE_FILE ": %s", err_name(ERR_IO));
+    }
+    if (err == OK && auth.config->acl_file[0] != 0 && core_is_open(core)) {
+        host_log_line(2, "exposed",
+                      "aclfile: any client can connect as the user default; add the line `user "
+                      "default off` to prevent that");
+    }
+    if (err == OK && exposure_warning(auth.config, core_is_open(core), message))
+        host_log_line(2, "exposed", message);
+    return err;
+}

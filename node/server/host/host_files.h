@@ -1,0 +1,69 @@
+/* host_files.h - a file descriptor cache for the store's open files.
+ *
+ * A store keeps all its files open. There may be tens of thousands, while the process may be limited to a thousand
+ * descriptors. The descriptor of an idle file may therefore be closed transparently, and the file is reopened by
+ * name on its next use. An unlinked file stays open. So does a file with unsynced writes, because a write error is
+ * reported only on descriptors that were open at the time.
+ *
+ * All functions are thread-safe. */
+#ifndef KV_SERVER_HOST_HOST_FILES_H
+#define KV_SERVER_HOST_HOST_FILES_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "storage/base/err.h"
+#include "storage/disk.h"
+
+struct host_file {
+    char *name; /* relative to the directory; NULL: the slot is free */
+    int handle; /* file descriptor; -1: currently closed */
+    int flags;  /* flags for open() */
+    uint64_t device, inode;
+    uint32_t users;
+    bool is_recent; /* used since the last eviction scan */
+    bool is_unlinked;
+    bool is_unsynced;
+    bool is_mapped;
+};
+
+struct host_files {
+    pthread_mutex_t mutex;
+    int folder;
+    uint32_t open_max;      /* approximate limit on descriptors kept open for idle files */
+    struct host_file *list; /* indexed by disk_file */
+    uint32_t count;
+    uint32_t capacity;
+    uint32_t free_count;         /* free slots in the list */
+    uint32_t hand;               /* clock hand: where the eviction scan continues */
+    _Atomic uint64_t open_count; /* open file descriptors */
+};
+
+void host_files_init(struct host_files *files, int folder, uint32_t open_max);
+void host_files_destroy(struct host_files *files);
+/* Changes open_max, and closes the descriptors of idle files beyond it. */
+void host_files_limit(struct host_files *files, uint32_t open_max);
+bool host_files_exists(const char *folder, const char *name);
+/* Like openat(), but closes files that are only being read if no descriptor is available. Negative: see errno. */
+int host_files_openat(struct host_files *files, const char *name, int flags);
+/* Registers @handle (takes) as the file @name, opened with @flags. ERR_IO: not a regular file, or fstat() failed;
+ * @handle is closed. */
+enum err host_files_add(struct host_files *files, const char *name, int flags, int handle,
+                        disk_file *file);
+void host_files_close(struct host_files *files, disk_file file);
+/* Returns the file's descriptor, valid until host_files_release(). A negative result means that the file could not be
+ * reopened, and *@err has the cause. With @is_nonblocking a closed file is not reopened, and the error is ERR_AGAIN. */
+int host_files_acquire(struct host_files *files, disk_file file, bool is_nonblocking,
+                       enum err *err);
+void host_files_release(struct host_files *files, disk_file file);
+/* Records that @file was written to, or fully synced. */
+void host_files_synced(struct host_files *files, disk_file file, bool is_synced);
+/* Records whether host_maps.h has mapped @file. A mapped file must not be closed, because its number would be
+ * reused. */
+void host_files_mapped(struct host_files *files, disk_file file, bool is_mapped);
+/* Call before @name is unlinked or replaced, so that current users keep access to the old file. */
+void host_files_before_unlink(struct host_files *files, const char *name);
+
+#endif

@@ -1,0 +1,216 @@
+#include "node/server/host/host_lanes.h"
+
+#include <errno.h>
+#include <sys/eventfd.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "node/server/host/host_thread.h"
+#include "storage/base/check.h"
+
+static void host_lanes_enqueue(struct host_queue *queue, struct disk_op *op)
+{
+    op->next = NULL;
+    if (queue->first == NULL) {
+        queue->first = op;
+    } else {
+        queue->last->next = op;
+    }
+    queue->last = op;
+}
+
+static struct disk_op *host_lanes_dequeue(struct host_queue *queue)
+{
+    struct disk_op *op = queue->first;
+    if (op != NULL) queue->first = op->next;
+    return op;
+}
+
+static void host_lanes_wake(struct host_lanes *lanes)
+{
+    if (!atomic_exchange(&lanes->is_signalled, true)) CHECK(eventfd_write(lanes->wakeup, 1) == 0);
+}
+
+static void sleep_on(sem_t *semaphore)
+{
+    while (sem_wait(semaphore) != 0) CHECK(errno == EINTR);
+}
+
+/* ---- lane threads --------------------------------------------------------------------------------------- */
+
+/* Gives the bulk lane's thread the lowest I/O priority, where the I/O scheduler supports priorities. */
+static void lower_io_priority(void)
+{
+    const int lowest_best_effort = 2 << 13 | 7; /* IOPRIO_CLASS_BE, lowest level */
+    const int this_thread = 1;                  /* IOPRIO_WHO_PROCESS, which means a thread */
+    /* Best effort: the lane's users also limit their own rate. */
+    (void)syscall(SYS_ioprio_set, this_thread, 0, lowest_best_effort);
+}
+
+static void lane_complete(struct host_lane *lane, struct disk_op *op)
+{
+    (void)pthread_mutex_lock(&lane->mutex);
+    host_lanes_enqueue(&lane->complete, op);
+    const bool is_awaited = lane->is_awaited;
+    lane->is_awaited = false;
+    (void)pthread_mutex_unlock(&lane->mutex);
+    if (is_awaited) CHECK(sem_post(&lane->ready) == 0);
+    host_lanes_wake(lane->owner); /* even after a wait, an iteration must follow each completion */
+}
+
+static void lane_main(void *argument)
+{
+    struct host_lane *lane = argument;
+    struct host_lanes *lanes = lane->owner;
+    const bool is_log = lane == &lanes->list[DISK_LANE_LOG];
+    if (lane == &lanes->list[DISK_LANE_BULK]) lower_io_priority();
+    for (;;) {
+        sleep_on(&lane->work);
+        (void)pthread_mutex_lock(&lane->mutex);
+        struct disk_op *op = host_lanes_dequeue(&lane->queued);
+        (void)pthread_mutex_unlock(&lane->mutex);
+        if (op == NULL) return; /* the lane is stopping */
+        if (is_log) host_watchdog_begin(lanes->watch, HOST_WATCHDOG_LOG, "a write of the log");
+        const uint64_t started_ns = uv_hrtime();
+        op->result = lanes->run(lanes->context, op);
+        op->elapsed_us = (uv_hrtime() - started_ns) / 1000;
+        if (is_log) host_watchdog_end(lanes->watch, HOST_WATCHDOG_LOG);
+        lane_complete(lane, op);
+    }
+}
+
+/* ---- the main thread ------------------------------------------------------------------------------------ */
+
+static bool lane_grow(struct host_lane *lane)
+{
+    const int code = host_thread_create(&lane->threads[lane->thread_count],
+                                        HOST_THREAD_DISK_STACK_SIZE, lane_main, lane);
+    if (code == 0) lane->thread_count++;
+    if (code != 0) errno = -code;
+    return code == 0;
+}
+
+void host_lanes_submit(struct host_lanes *lanes, struct disk_op *op)
+{
+    CHECK(op->lane < DISK_LANE_COUNT);
+    CHECK(op->done != NULL);
+    struct host_lane *lane = &lanes->list[op->lane];
+    lane->open_count++;
+    if (op->lane == DISK_LANE_READ && lane->open_count > lane->thread_count &&
+        lane->thread_count < HOST_LANE_READERS) {
+        (void)lane_grow(lane); /* on failure the read waits for an existing thread */
+    }
+    (void)pthread_mutex_lock(&lane->mutex);
+    host_lanes_enqueue(&lane->queued, op);
+    (void)pthread_mutex_unlock(&lane->mutex);
+    CHECK(sem_post(&lane->work) == 0);
+}
+
+/* Reports the completed operations of @lane. Returns true if @awaited was among them. */
+static bool lane_report(struct host_lane *lane, const struct disk_op *awaited)
+{
+    bool found = false;
+    if (lane->open_count == 0) return false;
+    (void)pthread_mutex_lock(&lane->mutex);
+    struct disk_op *op = lane->complete.first;
+    lane->complete.first = NULL;
+    (void)pthread_mutex_unlock(&lane->mutex);
+    while (op != NULL) {
+        struct disk_op *next = op->next; /* done may submit the operation again */
+        if (op == awaited) found = true;
+        lane->open_count--;
+        op->done(op);
+        op = next;
+    }
+    return found;
+}
+
+void host_lanes_wait(struct host_lanes *lanes, const struct disk_op *op)
+{
+    struct host_lane *lane = &lanes->list[op->lane];
+    while (!lane_report(lane, op)) {
+        CHECK(lane->open_count > 0);
+        (void)pthread_mutex_lock(&lane->mutex);
+        const bool is_awaited = lane->complete.first == NULL;
+        lane->is_awaited = is_awaited;
+        (void)pthread_mutex_unlock(&lane->mutex);
+        if (!is_awaited) continue;
+        host_watchdog_begin(lanes->watch, HOST_WATCHDOG_LOOP,
+                            "an operation that blocks the main thread");
+        sleep_on(&lane->ready);
+        host_watchdog_end(lanes->watch, HOST_WATCHDOG_LOOP);
+    }
+}
+
+bool host_lanes_is_awaited(struct host_lanes *lanes, enum disk_lane which)
+{
+    struct host_lane *lane = &lanes->list[which];
+    (void)pthread_mutex_lock(&lane->mutex);
+    const bool is_awaited = lane->is_awaited;
+    (void)pthread_mutex_unlock(&lane->mutex);
+    return is_awaited;
+}
+
+static void on_wakeup(uv_poll_t *poll, int status, int events)
+{
+    struct host_lanes *lanes = poll->data;
+    eventfd_t count;
+    (void)events;
+    CHECK(status == 0);
+    /* The order matters: a thread that completes after its lane was scanned finds is_signalled cleared and
+     * signals again. */
+    (void)eventfd_read(lanes->wakeup, &count);
+    atomic_store(&lanes->is_signalled, false);
+    for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) (void)lane_report(&lanes->list[i], NULL);
+}
+
+bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop, struct host_watchdog *watch,
+                      enum err (*run)(void *context, struct disk_op *op), void *context)
+{
+    *lanes = (struct host_lanes){.run = run, .context = context, .watch = watch};
+    lanes->wakeup = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    if (lanes->wakeup < 0) return false;
+    if (uv_poll_init(loop, &lanes->poll, lanes->wakeup) != 0) {
+        (void)close(lanes->wakeup);
+        return false;
+    }
+    lanes->poll.data = lanes;
+    CHECK(uv_poll_start(&lanes->poll, UV_READABLE, on_wakeup) == 0);
+    for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
+        struct host_lane *lane = &lanes->list[i];
+        lane->owner = lanes;
+        CHECK(pthread_mutex_init(&lane->mutex, NULL) == 0);
+        CHECK(sem_init(&lane->work, 0, 0) == 0);
+        CHECK(sem_init(&lane->ready, 0, 0) == 0);
+    }
+    for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
+        if (lane_grow(&lanes->list[i])) continue;
+        const int code = errno;
+        host_lanes_stop(lanes);
+        errno = code;
+        return false;
+    }
+    return true;
+}
+
+void host_lanes_stop(struct host_lanes *lanes)
+{
+    for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
+        struct host_lane *lane = &lanes->list[i];
+        for (uint32_t k = 0; k < lane->thread_count; k++) CHECK(sem_post(&lane->work) == 0);
+    }
+    for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
+        struct host_lane *lane = &lanes->list[i];
+        for (uint32_t k = 0; k < lane->thread_count; k++) (void)uv_thread_join(&lane->threads[k]);
+        (void)lane_report(lane, NULL);
+    }
+    for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
+        struct host_lane *lane = &lanes->list[i];
+        (void)sem_destroy(&lane->work);
+        (void)sem_destroy(&lane->ready);
+        (void)pthread_mutex_destroy(&lane->mutex);
+    }
+    uv_close((uv_handle_t *)&lanes->poll,
+             NULL); /* polling stops at once, so the eventfd can be closed */
+    (void)close(lanes->wakeup);
+}

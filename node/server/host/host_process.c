@@ -1,0 +1,230 @@
+#include "node/server/host/host_process.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include <uv.h>
+
+#include "node/server/host/host_maps.h"
+#include "storage/base/check.h"
+
+static void net_process(void *context, struct net_process *process)
+{
+    (void)context;
+    struct rusage usage;
+    *process = (struct net_process){.id = (uint64_t)getpid()};
+    process->resident_size = host_maps_resident();
+    const long pages = sysconf(_SC_PHYS_PAGES);
+    if (pages > 0) process->host_memory_size = (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE);
+    if (getrusage(RUSAGE_SELF, &usage) != 0) return;
+    process->user_us = (uint64_t)usage.ru_utime.tv_sec * 1000000 + (uint64_t)usage.ru_utime.tv_usec;
+    process->system_us = (uint64_t)usage.ru_stime.tv_sec * 1000000 +
+                         (uint64_t)usage.ru_stime.tv_usec;
+}
+
+static bool net_files(void *context, uint64_t *open_count, uint64_t *open_max)
+{
+    struct rlimit limit;
+    struct stat status;
+    (void)context;
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || stat("/proc/self/fd", &status) != 0) return false;
+    *open_max = limit.rlim_cur;
+    *open_count = (uint64_t)status.st_size; /* since Linux 6.2 */
+    if (*open_count > 0) return true;
+    DIR *folder = opendir("/proc/self/fd");
+    if (folder == NULL) {
+        *open_count = *open_max;
+        return errno == EMFILE;
+    }
+    for (const struct dirent *entry = readdir(folder); entry != NULL; entry = readdir(folder)) {
+        *open_count += entry->d_name[0] != '.';
+    }
+    *open_count -= 1; /* the directory's own descriptor */
+    (void)closedir(folder);
+    return true;
+}
+
+static uint64_t net_clock_ns(void *context)
+{
+    (void)context;
+    return uv_hrtime();
+}
+
+static uint64_t net_boot_ms(void *context)
+{
+    struct timespec now;
+    (void)context;
+    CHECK(clock_gettime(CLOCK_BOOTTIME, &now) == 0);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+uint64_t host_process_busy_ns(void)
+{
+    struct timespec busy;
+    if (clock_gettime(CLOCK_THREAD_CPUTIME_ID, &busy) != 0) return 0;
+    return (uint64_t)busy.tv_sec * 1000000000 + (uint64_t)busy.tv_nsec;
+}
+
+uint64_t host_process_random(void)
+{
+    uint64_t number = 0;
+    while (getrandom(&number, sizeof number, 0) != (ssize_t)sizeof number) CHECK(errno == EINTR);
+    return number;
+}
+
+static uint64_t net_busy_ns(void *context)
+{
+    (void)context;
+    return host_process_busy_ns();
+}
+
+void host_process_bind(struct net *net)
+{
+    net->process = net_process;
+    net->files = net_files;
+    net->clock_ns = net_clock_ns;
+    net->busy_ns = net_busy_ns;
+    net->boot_ms = net_boot_ms;
+}
+
+/* ---- control groups: cgroup-v2.rst and sched-bwc.rst of Linux' documentation ----------------------------- */
+
+/* Reads up to two numbers. A field that is not a number, such as "max", gives 0. */
+static void read_numbers(const char *folder, const char *name, long long *first, long long *second)
+{
+    char path[PATH_MAX + 32];
+    char line[64] = "";
+    char *rest = NULL;
+    (void)snprintf(path, sizeof path, "%s/%s", folder, name);
+    FILE *file = fopen(path, "re");
+    if (file != NULL && fgets(line, sizeof line, file) == NULL) line[0] = 0;
+    if (file != NULL) (void)fclose(file);
+    *first = strtoll(line, &rest, 10);
+    if (second != NULL) *second = strtoll(rest, NULL, 10);
+}
+
+static uint64_t read_quota(const char *folder)
+{
+    long long quota_us = 0;
+    long long period_us = 0;
+    read_numbers(folder, "cpu.max", &quota_us, &period_us);
+    if (quota_us <= 0) {
+        read_numbers(folder, "cpu.cfs_quota_us", &quota_us, NULL);
+        read_numbers(folder, "cpu.cfs_period_us", &period_us, NULL);
+    }
+    if (quota_us <= 0 || period_us <= 0) return UINT64_MAX;
+    return quota_us < period_us ? 1 : (uint64_t)(quota_us / period_us);
+}
+
+/* Version 1 reports the lowest limit of all ancestors, including those outside the container's namespace. */
+static uint64_t read_hierarchical_limit(const char *folder)
+{
+    static const char name[] = "hierarchical_memory_limit ";
+    char path[PATH_MAX + 32];
+    char line[128];
+    uint64_t limit = UINT64_MAX;
+    (void)snprintf(path, sizeof path, "%s/memory.stat", folder);
+    FILE *file = fopen(path, "re");
+    if (file == NULL) return limit;
+    while (fgets(line, sizeof line, file) != NULL) {
+        if (strncmp(line, name, sizeof name - 1) == 0)
+            limit = strtoull(line + sizeof name - 1, NULL, 10);
+    }
+    (void)fclose(file);
+    return limit > 0 ? limit : UINT64_MAX;
+}
+
+/* Above memory.high the kernel throttles the process, which stalls the node. */
+static uint64_t read_memory_limit(const char *folder)
+{
+    static const char *const names[] = {"memory.max", "memory.high", "memory.limit_in_bytes"};
+    uint64_t least = UINT64_MAX;
+    long long size = 0;
+    for (uint32_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        read_numbers(folder, names[i], &size, NULL);
+        if (size > 0 && (uint64_t)size < least) least = (uint64_t)size;
+    }
+    /* The kernel sums memory.stat over all descendants, so skip it in version 2 and at the root of the machine, which
+     * alone has a release_agent. */
+    char path[PATH_MAX + 32];
+    (void)snprintf(path, sizeof path, "%s/release_agent", folder);
+    if (size <= 0 || access(path, F_OK) == 0) return least;
+    const uint64_t inherited = read_hierarchical_limit(folder);
+    return inherited < least ? inherited : least;
+}
+
+static uint64_t read_memory_less_sockets(const char *folder)
+{
+    char path[PATH_MAX + 32];
+    char line[128];
+    uint64_t sockets = 0;
+    const uint64_t limit = read_memory_limit(folder);
+    /* The kernel sums memory.stat over all descendants, so skip it without a limit. Version 1 shows none as 2^63. */
+    if (limit > INT64_MAX / 2) return limit;
+    (void)snprintf(path, sizeof path, "%s/memory.stat", folder);
+    FILE *file = fopen(path, "re");
+    if (file == NULL) return limit;
+    while (fgets(line, sizeof line, file) != NULL) {
+        if (strncmp(line, "sock ", 5) == 0) sockets = strtoull(line + 5, NULL, 10);
+    }
+    (void)fclose(file);
+    return sockets < limit ? limit - sockets : 0;
+}
+
+/* Returns the minimum of @least and the limits of the process's cgroup for @controller and of its ancestors. A
+ * container may see only its own cgroup, at the top. */
+static uint64_t cgroup_limit(const char *root, const char *controller,
+                             uint64_t (*read_limit)(const char *folder), uint64_t least)
+{
+    char text[4 * PATH_MAX];
+    char folder[PATH_MAX];
+    (void)snprintf(folder, sizeof folder, "%s/proc/self/cgroup", root);
+    FILE *file = fopen(folder, "re");
+    if (file == NULL) return least;
+    text[fread(text, 1, sizeof text - 1, file)] = 0;
+    (void)fclose(file);
+    /* "0::/path" of version 2, "4:cpu,cpuacct:/path" of version 1. */
+    for (char *lines = text; lines != NULL;) {
+        char *rest = strsep(&lines, "\n");
+        (void)strsep(&rest, ":");
+        char *controllers = strsep(&rest, ":");
+        if (rest == NULL) continue;
+        const bool is_unified = controllers[0] == 0;
+        bool is_wanted = is_unified;
+        while (controllers != NULL) is_wanted |= strcmp(strsep(&controllers, ","), controller) == 0;
+        const int size = snprintf(folder, sizeof folder, "%s/sys/fs/cgroup/%s%s", root,
+                                  is_unified ? "" : controller, rest);
+        if (!is_wanted || size < 0 || (size_t)size >= sizeof folder) continue;
+        for (char *end = folder + size; end != NULL;
+             end = strrchr(folder + size - strlen(rest), '/')) {
+            *end = 0;
+            const uint64_t limit = read_limit(folder);
+            if (limit < least) least = limit;
+        }
+    }
+    return least;
+}
+
+uint32_t host_process_quota(const char *root)
+{
+    return (uint32_t)cgroup_limit(root, "cpu", read_quota, UINT32_MAX);
+}
+
+uint64_t host_process_memory_limit(const char *root)
+{
+    return cgroup_limit(root, "memory", read_memory_limit, UINT64_MAX);
+}
+
+uint64_t host_process_memory_less_sockets(const char *root)
+{
+    return cgroup_limit(root, "memory", read_memory_less_sockets, UINT64_MAX);
+}

@@ -1,0 +1,20 @@
+/* host_process.h - process statistics from the kernel: memory, file descriptors, clocks and CPUs. */
+#ifndef KV_SERVER_HOST_HOST_PROCESS_H
+#define KV_SERVER_HOST_HOST_PROCESS_H
+
+#include "node/server/util/net.h"
+
+/* Sets the callbacks of @net that report these statistics. */
+void host_process_bind(struct net *net);
+/* Returns the CPU time of the calling thread; 0: unknown. */
+uint64_t host_process_busy_ns(void);
+uint64_t host_process_random(void); /* from the kernel */
+/* Returns the whole CPUs that the cgroup quota allows, at least 1, or UINT32_MAX without a quota. Reads /proc and
+ * /sys under the directory @root. */
+uint32_t host_process_quota(const char *root);
+/* Likewise the bytes of memory that the cgroup allows, or UINT64_MAX. */
+uint64_t host_process_memory_limit(const char *root);
+/* The same, less the socket buffers that cgroup v2 charges against that limit. Version 1 counts them separately. */
+uint64_t host_process_memory_less_sockets(const char *root);
+
+#endif

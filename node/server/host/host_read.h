@@ -1,0 +1,13 @@
+/* host_read.h - buffered and direct file reads; see struct disk. */
+#ifndef KV_SERVER_HOST_HOST_READ_H
+#define KV_SERVER_HOST_HOST_READ_H
+
+#include <stdint.h>
+
+#include "storage/base/err.h"
+
+enum err host_read(int handle, uint64_t offset, void *data, uint64_t size);
+/* Switches the open file to direct I/O for this read. No other thread may use @handle meanwhile. */
+enum err host_read_direct(int handle, uint64_t offset, void *data, uint64_t size);
+
+#endif

@@ -1,0 +1,35 @@
+/* main.c - kvnode: reads the options, then runs the node, or rescues one (kvnode recover). */
+#include <unistd.h>
+
+#include "node/server/host/host_auth.h"
+#include "node/server/host/host_log.h"
+#include "node/server/host/host_loop.h"
+#include "node/server/host/host_options.h"
+#include "node/server/host/host_rescue.h"
+#include "node/server/host/host_signal.h"
+#include "storage/base/check.h"
+
+int main(int argc, char **argv)
+{
+    static struct config config;
+    static struct host_options options;
+    char message[HOST_OPTIONS_MESSAGE_SIZE] = "";
+    if (host_rescue_wanted(argc, argv)) return host_rescue_run(argc, argv);
+    host_signal_begin();
+    options.argc = argc;
+    options.argv = host_auth_mask_secrets(argc, argv);
+    if (host_options_load(&options, &config, message) != OK) {
+        host_log_setup(CONFIG_ERROR, host_options_want_json(&options), "");
+        host_log_refusal(message);
+        return EXIT_BAD_CONFIG;
+    }
+    if (options.wish != HOST_ACTION_RUN) {
+        host_options_print(options.wish);
+        return 0;
+    }
+    host_log_setup((int)config.log_level, config.log_format == CONFIG_JSON, config.name);
+    const int code = host_loop_run(&options, &config);
+    /* A node that failed leaves at once: no destructor of a library may wait for a thread. */
+    if (code != 0) _exit(code);
+    return 0;
+}

@@ -1,0 +1,46 @@
+/* reply_holds.h - replies to writes that are complete, but wait for their invalidations
+ * (node/pubsub/tracking/tracking.h). */
+#ifndef KV_SERVER_SESSION_REPLY_HOLDS_H
+#define KV_SERVER_SESSION_REPLY_HOLDS_H
+
+#include "storage/base/hashtable.h"
+#include "storage/base/list.h"
+
+struct session;
+
+/* Consecutive writes of one session, which are released together. */
+struct held_writes {
+    uint64_t begin;    /* Output position of the first reply; 0: there are no writes. */
+    uint64_t batch;    /* The newest batch of the writes that this node executed; 0: none. */
+    uint64_t ticket;   /* A read index that covers the forwarded writes; 0: none. */
+    uint64_t reported; /* A log index that covers the writes without a batch or ticket; 0: none. */
+    uint64_t index;    /* No write has a later log index; 0: not known yet. */
+    uint64_t since_ms; /* When the wait for invalidations began; 0: not yet. */
+};
+
+/* Later writes gather in `next`, so that an endless pipeline cannot postpone the release of `first`. */
+struct reply_hold {
+    struct hashtable_node link; /* Its hash is the id of the session, which may be closed. */
+    struct list all;
+    uint64_t limit; /* Output from this position on is held. */
+    struct held_writes first, next;
+};
+
+/* At most one hold per session. */
+struct reply_holds {
+    struct hashtable table;
+    struct list list;
+};
+
+void reply_holds_init(struct reply_holds *holds);
+/* Holds the output of @session for @write, which has its begin and one of batch, ticket and reported. */
+void reply_holds_add(struct reply_holds *holds, const struct session *session,
+                     struct held_writes write);
+/* Returns NULL if nothing is held. */
+struct reply_hold *reply_holds_find(const struct reply_holds *holds, const struct session *session);
+/* Returns how many of the released bytes of @session may be sent. */
+uint64_t reply_holds_sendable(const struct reply_holds *holds, const struct session *session);
+/* Frees @hold. */
+void reply_holds_drop(struct reply_holds *holds, struct reply_hold *hold);
+
+#endif

@@ -1,0 +1,142 @@
+/* placement.h - the planner: decides where replicas, leaders and data belong.
+ *
+ * The planner has no state and does no I/O. The caller describes the cluster, executes the returned step (or only a
+ * part of its slot range) and calls again. A new controller therefore resumes an operation from its goal alone.
+ * Nodes, shards and databases are identified by their index in the arrays.
+ *
+ * Shard 0 has a replica on every node. The planner ignores its replica list and never transfers its leadership. */
+#ifndef KV_SHARDING_CONTROL_PLACEMENT_H
+#define KV_SHARDING_CONTROL_PLACEMENT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "node/resp/slot_rules.h"
+
+#define PLACEMENT_NONE UINT32_MAX
+#define PLACEMENT_REPLICAS 3u      /* Replicas of a new shard, if there are enough nodes. */
+#define PLACEMENT_REPLICAS_MAX 16u /* Replicas of any shard but shard 0. */
+#define PLACEMENT_REPLICA_FILES                                                                    \
+    24 /* File descriptors of an event loop, a few segments and the peers. */
+
+enum placement_resource { PLACEMENT_INDEX, PLACEMENT_MEMORY, PLACEMENT_DISK, PLACEMENT_FILES };
+
+struct placement_shortage {
+    uint64_t amount; /* Bytes or file descriptors. 0: nothing is missing. */
+    enum placement_resource resource;
+    uint32_t node;
+};
+
+struct placement_capacity {
+    uint64_t memory_size;    /* Without replicas of added shards. 0: unknown, so everything fits. */
+    uint64_t replica_size;   /* The memory of an empty replica. */
+    uint64_t index_size_max; /* A further limit; 0: none. */
+    int64_t disk_size, file_count; /* What is free. */
+};
+
+struct placement_node {
+    uint64_t zone; /* Equal for nodes of one zone, such as a hash of its name. 0: no zone. */
+    bool is_up;
+    bool is_draining;
+    bool is_slow; /* Its disk is, so it should lead nothing. */
+    struct placement_capacity capacity;
+};
+
+struct placement_shard {
+    bool exists;
+    uint32_t leader; /* PLACEMENT_NONE if unknown. */
+    uint32_t replica_count;
+    uint32_t replicas[PLACEMENT_REPLICAS_MAX];
+    uint64_t index_size, disk_size; /* Of each replica. */
+    uint32_t weight;                /* The load of its leader, in idle shards. 0 counts as 1. */
+    bool are_replicas_pinned, is_leader_pinned; /* They do not move for balance. */
+};
+
+struct placement_database {
+    bool is_split;
+    /* Of a whole database, in any one unit. 0: empty, so a rebalance leaves it in place. */
+    uint64_t size;
+    uint64_t index_size, data_size; /* In bytes, over all shards. */
+    uint16_t owners[SLOT_COUNT];
+};
+
+struct placement {
+    uint32_t node_count, shard_count, database_count; /* shard_count includes unused ids. */
+    struct placement_node *nodes;
+    struct placement_shard *shards;
+    struct placement_database *databases;
+    uint64_t empty_disk_size; /* Of a new shard's replica. */
+    bool evicts;      /* Full indexes are normal, and make room for what is small or temporary. */
+    bool is_optional; /* Nobody has asked for the moves, so they leave more room. */
+};
+
+enum placement_goal_kind {
+    PLACEMENT_REBALANCE,
+    PLACEMENT_SPREAD, /* The replicas and leaders of a rebalance, but no data. */
+    PLACEMENT_DRAIN,  /* No draining node has a replica. */
+    PLACEMENT_SPLIT,  /* The targets own equal shares of the database. */
+    PLACEMENT_GATHER, /* The shard owns all of the database: a move or a merge. */
+    PLACEMENT_VACATE, /* The shard, which is not shard 0, owns nothing. */
+};
+
+struct placement_goal {
+    enum placement_goal_kind kind;
+    uint32_t database, shard;
+    const bool *targets; /* By shard; at least one of them exists. NULL: all shards. */
+};
+
+enum placement_step_kind {
+    PLACEMENT_ADD_SHARD, /* shard, replicas; the first replica should lead */
+    PLACEMENT_MOVE_REPLICA, /* shard; nodes from (PLACEMENT_NONE: only add) and to (PLACEMENT_NONE: only remove) */
+    PLACEMENT_TRANSFER_LEADER, /* shard; nodes from and to */
+    PLACEMENT_MOVE_SLOTS, /* database, first, last; shards from and to; the database is split afterwards */
+    PLACEMENT_MOVE_DATABASE, /* the same fields, for all slots of a database that stays whole */
+};
+
+struct placement_step {
+    enum placement_step_kind kind;
+    uint32_t shard, from, to;
+    uint32_t database;
+    uint16_t first, last;
+    uint32_t replica_count;
+    uint32_t replicas[PLACEMENT_REPLICAS];
+    struct placement_shortage shortage; /* If no node has room: of the one that lacks the least. */
+};
+
+enum placement_result {
+    PLACEMENT_DONE,
+    PLACEMENT_STEP,
+    PLACEMENT_BLOCKED, /* The replica of step.shard must leave step.from, but no node that could replace it is up. */
+    PLACEMENT_NO_ROOM, /* The same, but step.shortage is in the way. */
+};
+
+/* Allocates zeroed arrays: shard 0 exists and owns everything, no leader is known and no node is up. */
+void placement_init(struct placement *placement, uint32_t node_count, uint32_t shard_count,
+                    uint32_t database_count);
+void placement_close(struct placement *placement);
+
+/* Returns the next @step towards @goal. */
+enum placement_result placement_next(const struct placement *placement,
+                                     const struct placement_goal *goal,
+                                     struct placement_step *step);
+/* Chooses the lowest unused id and the replicas of a new shard. Returns false if there is no such id, or if too few
+ * nodes are up and have room. */
+bool placement_new_shard(const struct placement *placement, struct placement_step *step);
+/* Chooses the node that replaces the replica of @shard on @from. */
+enum placement_result placement_replace(const struct placement *placement, uint32_t shard,
+                                        uint32_t from, struct placement_step *step);
+/* Applies the steps of a drain. Returns false, with the @step that has no room, unless they all fit. */
+bool placement_can_drain(struct placement *placement, struct placement_step *step);
+
+/* Returns what @step lacks. The planner chooses only replicas that fit, but does not check data. */
+struct placement_shortage placement_check(const struct placement *placement,
+                                          const struct placement_step *step);
+/* Returns what @node lacks for the replicas that it is assigned already. */
+struct placement_shortage placement_check_held(const struct placement *placement, uint32_t node);
+bool placement_is_nearly_full(const struct placement *placement, uint32_t node);
+/* Returns by how much the indexes of @node may grow, if its capacity is known. */
+int64_t placement_free_memory(const struct placement *placement, uint32_t node);
+/* Updates @placement as if @step had been executed. A dry run alternates this with placement_next(). */
+void placement_apply(struct placement *placement, const struct placement_step *step);
+
+#endif

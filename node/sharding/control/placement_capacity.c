@@ -1,0 +1,215 @@
+/* placement_capacity.c - decides whether a step fits in the memory, disks and file descriptors of the nodes. */
+#include "node/server/config/config_memory.h"
+#include "node/sharding/control/placement_inner.h"
+#include "node/sharding/migration/migration.h"
+
+#define FULL 1000u
+/* As for the target of a migration. The rest lets the shards of the node go on accepting writes. */
+#define FILL_REQUIRED 921u
+#define FILL_OPTIONAL 800u /* Below doctor's warning. */
+/* A full index exceeds its limit by the reserve for consumers (node/engine/memory/growth.h). */
+#define FILL_MAX 1100u
+
+/* What a node holds, or is to hold in addition. */
+struct demand {
+    uint64_t index_size, disk_size;
+    uint32_t replica_count;
+};
+
+bool placement_has_replica(const struct placement *placement, uint32_t shard, uint32_t node)
+{
+    const struct placement_shard *entry = &placement->shards[shard];
+    for (uint32_t i = 0; entry->exists && i < entry->replica_count; i++)
+        if (entry->replicas[i] == node) return true;
+    return shard == 0;
+}
+
+static struct demand add_held(const struct placement *placement, uint32_t node,
+                              struct demand demand)
+{
+    for (uint32_t id = 0; id < placement->shard_count; id++) {
+        if (!placement_has_replica(placement, id, node)) continue;
+        demand.index_size += placement->shards[id].index_size;
+        demand.replica_count += id != 0;
+    }
+    return demand;
+}
+
+/* As config_usable_memory(), which leaves at least half of the memory. */
+static uint64_t index_limit(const struct placement_capacity *capacity, uint32_t replica_count)
+{
+    const uint64_t fixed = replica_count * capacity->replica_size;
+    const uint64_t half = capacity->memory_size / 2;
+    const uint64_t limit = config_index_limit(fixed < half ? capacity->memory_size - fixed : half);
+    return capacity->index_size_max != 0 && capacity->index_size_max < limit
+               ? capacity->index_size_max
+               : limit;
+}
+
+int64_t placement_free_memory(const struct placement *placement, uint32_t node)
+{
+    const struct demand held = add_held(placement, node, (struct demand){0});
+    return (int64_t)index_limit(&placement->nodes[node].capacity, held.replica_count) -
+           (int64_t)held.index_size;
+}
+
+/* Checks @node with @extra. Its index may reach @fill thousandths of its limit; 0: any size. */
+static struct placement_shortage check_node(const struct placement *placement, uint32_t node,
+                                            struct demand extra, uint64_t fill)
+{
+    const struct placement_capacity *capacity = &placement->nodes[node].capacity;
+    if (capacity->memory_size == 0) return (struct placement_shortage){0};
+    const struct demand total = add_held(placement, node, extra);
+    const uint64_t fixed = total.replica_count * capacity->replica_size;
+    const uint64_t limit = index_limit(capacity, total.replica_count) * fill / FULL;
+    const int64_t missing[] = {
+        [PLACEMENT_INDEX] = fill != 0 ? (int64_t)total.index_size - (int64_t)limit : 0,
+        [PLACEMENT_MEMORY] = extra.replica_count > 0
+                                 ? 2 * (int64_t)fixed - (int64_t)capacity->memory_size
+                                 : 0,
+        [PLACEMENT_DISK] = extra.disk_size > 0 ? (int64_t)extra.disk_size - capacity->disk_size : 0,
+        [PLACEMENT_FILES] = extra.replica_count > 0 ? PLACEMENT_REPLICA_FILES - capacity->file_count
+                                                    : 0};
+    for (enum placement_resource resource = 0; resource <= PLACEMENT_FILES; resource++)
+        if (missing[resource] > 0)
+            return (struct placement_shortage){
+                .amount = (uint64_t)missing[resource], .resource = resource, .node = node};
+    return (struct placement_shortage){0};
+}
+
+/* A shard that has filled its nodes, as a cache does, may go to a node that it leaves no fuller than those. */
+static uint64_t allowed_fill(const struct placement *placement, const struct placement_shard *shard)
+{
+    uint64_t fill = FILL_REQUIRED;
+    if (placement->is_optional) return FILL_OPTIONAL;
+    for (uint32_t i = 0; i < shard->replica_count; i++) {
+        const struct placement_node *node = &placement->nodes[shard->replicas[i]];
+        if (node->capacity.memory_size == 0) continue;
+        const struct demand held = add_held(placement, shard->replicas[i], (struct demand){0});
+        const uint64_t own = held.index_size * FULL /
+                                 index_limit(&node->capacity, held.replica_count) +
+                             1;
+        if (own > fill) fill = own;
+    }
+    return fill < FILL_MAX ? fill : FILL_MAX;
+}
+
+struct placement_shortage placement_check_replica(const struct placement *placement, uint32_t shard,
+                                                  uint32_t node)
+{
+    const struct placement_shard *entry = &placement->shards[shard];
+    if (placement->nodes[node].capacity.memory_size == 0) return (struct placement_shortage){0};
+    if (entry->exists)
+        return check_node(placement, node, (struct demand){entry->index_size, entry->disk_size, 1},
+                          allowed_fill(placement, entry));
+    return check_node(placement, node, (struct demand){0, placement->empty_disk_size, 1},
+                      placement->evicts ? 0 : FULL);
+}
+
+struct placement_shortage placement_check_held(const struct placement *placement, uint32_t node)
+{
+    const struct placement_capacity *capacity = &placement->nodes[node].capacity;
+    const struct placement_shortage shortage = check_node(placement, node, (struct demand){0},
+                                                          FILL_MAX);
+    if (shortage.amount != 0 || capacity->memory_size == 0 || capacity->disk_size >= 0)
+        return shortage;
+    return (struct placement_shortage){
+        .amount = (uint64_t)-capacity->disk_size, .resource = PLACEMENT_DISK, .node = node};
+}
+
+bool placement_is_nearly_full(const struct placement *placement, uint32_t node)
+{
+    return check_node(placement, node, (struct demand){0}, FILL_REQUIRED).amount != 0;
+}
+
+bool placement_is_relieved(const struct placement *placement, uint32_t shard, uint32_t node)
+{
+    const struct demand held = add_held(placement, node, (struct demand){0});
+    return placement_is_nearly_full(placement, node) &&
+           placement->shards[shard].index_size >= held.index_size / 16;
+}
+
+/* An estimate, which assumes that the slots of a database are equally large. */
+static struct demand moved_by(const struct placement *placement, const struct placement_step *step)
+{
+    const struct placement_database *database = &placement->databases[step->database];
+    const uint64_t slots = step->last + 1u - step->first;
+    const uint64_t index_size = database->index_size * slots / SLOT_COUNT;
+    const uint64_t source_size = placement->shards[step->from].index_size;
+    return (struct demand){.index_size = index_size < source_size ? index_size : source_size,
+                           .disk_size = database->data_size * slots / SLOT_COUNT};
+}
+
+static struct placement_shortage check_migration(const struct placement *placement,
+                                                 const struct placement_step *step)
+{
+    const struct demand moved = moved_by(placement, step);
+    const uint64_t least = placement->databases[step->database].index_size * MIGRATION_SLOTS_MIN /
+                           SLOT_COUNT;
+    for (uint32_t node = 0; node < placement->node_count; node++) {
+        struct demand extra = moved;
+        if (!placement_has_replica(placement, step->to, node)) continue;
+        /* Such a node holds twice only what is in transit, and the controller can divide a range. */
+        const bool has_source = placement_has_replica(placement, step->from, node);
+        if (has_source && step->kind == PLACEMENT_MOVE_SLOTS && least < extra.index_size)
+            extra.index_size = least;
+        const bool needs_index = extra.index_size > 0 && !(has_source && placement->evicts &&
+                                                           step->kind == PLACEMENT_MOVE_SLOTS);
+        const struct placement_shortage shortage = check_node(placement, node, extra,
+                                                              needs_index ? FILL_REQUIRED : 0);
+        if (shortage.amount != 0) return shortage;
+    }
+    return (struct placement_shortage){0};
+}
+
+struct placement_shortage placement_check(const struct placement *placement,
+                                          const struct placement_step *step)
+{
+    struct placement_shortage shortage = {0};
+    switch (step->kind) {
+    case PLACEMENT_ADD_SHARD:
+        for (uint32_t i = 0; i < step->replica_count && shortage.amount == 0; i++)
+            shortage = placement_check_replica(placement, step->shard, step->replicas[i]);
+        break;
+    case PLACEMENT_MOVE_REPLICA:
+        if (step->to != PLACEMENT_NONE)
+            shortage = placement_check_replica(placement, step->shard, step->to);
+        break;
+    case PLACEMENT_MOVE_SLOTS:
+    case PLACEMENT_MOVE_DATABASE: shortage = check_migration(placement, step); break;
+    case PLACEMENT_TRANSFER_LEADER: break;
+    }
+    return shortage;
+}
+
+static void charge(struct placement *placement, uint32_t node, int64_t disk_size, int64_t replicas)
+{
+    if (node == PLACEMENT_NONE) return;
+    placement->nodes[node].capacity.disk_size -= disk_size;
+    placement->nodes[node].capacity.file_count -= replicas * PLACEMENT_REPLICA_FILES;
+}
+
+void placement_charge(struct placement *placement, const struct placement_step *step)
+{
+    if (step->kind == PLACEMENT_ADD_SHARD) {
+        placement->shards[step->shard].disk_size = placement->empty_disk_size;
+        for (uint32_t i = 0; i < step->replica_count; i++)
+            charge(placement, step->replicas[i], (int64_t)placement->empty_disk_size, 1);
+    } else if (step->kind == PLACEMENT_MOVE_REPLICA) {
+        charge(placement, step->to, (int64_t)placement->shards[step->shard].disk_size, 1);
+        charge(placement, step->from, -(int64_t)placement->shards[step->shard].disk_size, -1);
+    } else if (step->kind != PLACEMENT_TRANSFER_LEADER) {
+        const struct demand moved = moved_by(placement, step);
+        struct placement_shard *source = &placement->shards[step->from];
+        source->index_size -= moved.index_size;
+        source->disk_size -= moved.disk_size < source->disk_size ? moved.disk_size
+                                                                 : source->disk_size;
+        placement->shards[step->to].index_size += moved.index_size;
+        placement->shards[step->to].disk_size += moved.disk_size;
+        for (uint32_t node = 0; node < placement->node_count; node++) {
+            const int64_t sign = (int64_t)placement_has_replica(placement, step->to, node) -
+                                 (int64_t)placement_has_replica(placement, step->from, node);
+            charge(placement, node, sign * (int64_t)moved.disk_size, 0);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+/* global_change.c - a client's command that changes global keys.
+ *
+ * The command runs in an upstream session of shard 0, so that its reply can be held wherever the leader is. This node
+ * then catches up with shard 0, which gives it the change and the current list of shards, and copies to those. */
+#include "node/commands/command.h"
+#include "node/commands/subcommand.h"
+#include "node/commands/within.h"
+#include "node/engine/shard.h"
+#include "node/replication/forwarding/forward.h"
+#include "node/replication/readindex.h"
+#include "node/server/acl/login.h"
+#include "node/server/session/sessions.h"
+#include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/global/global_inner.h"
+#include "storage/base/mem.h"
+
+#define NOT_COPIED_TEXT                                                                            \
+    "UNCERTAIN the change is committed, but may not be in force in every shard yet: check kvctl "  \
+    "shard list"
+#define COPY_ELECTIONS 3u /* The wait outlasts a failover. */
+
+struct change {
+    struct list all;
+    uint64_t session_id;
+    struct rpc rpc;
+    struct buf reply; /* Empty until shard 0 has replied. */
+    uint64_t round;   /* 0: not started. */
+    uint64_t until_ms;
+};
+
+bool global_is_change(const struct command *command, const struct slice *args, uint32_t count)
+{
+    return command->routing == ROUTING_GLOBAL ||
+           (traits_has(command, TRAIT_MANAGES_SCRIPTS) &&
+            (subcommand_flags(command, args, count) & SUBCOMMAND_GLOBAL) != 0);
+}
+
+bool global_contains_change(const struct command *command, const struct slice *args, uint32_t count)
+{
+    struct within within;
+    struct getkeys_part part;
+    bool found = false;
+    within_init(&within, command, args, count);
+    while (!found && (command = within_next(&within, &part)) != NULL)
+        found = global_is_change(command, part.args, part.count);
+    within_close(&within);
+    return found;
+}
+
+bool global_change_matches(const struct core *core, const struct session *session,
+                           const struct command *command, const struct slice *args, uint32_t count)
+{
+    return global_is_change(command, args, count) && !session_is_upstream(session) &&
+           !session_is_proxy(session) && core->sharding->map != NULL;
+}
+
+static void destroy(struct change *change)
+{
+    list_remove(&change->all);
+    rpc_close(&change->rpc);
+    buf_close(&change->reply);
+    mem_free(change);
+}
+
+void global_change_reap(struct core *core, bool is_all)
+{
+    const struct global *global = global_of(core);
+    LIST_EACH(struct change, change, &global->changes, all) {
+        if (is_all || sessions_find(core, change->session_id) == NULL) destroy(change);
+    }
+}
+
+static struct change *find_or_start(struct core *core, struct session *session,
+                                    const struct slice *args, uint32_t count)
+{
+    struct global *global = global_of(core);
+    LIST_EACH(struct change, change, &global->changes, all) {
+        if (change->session_id == session->id) return change;
+    }
+    struct change *change = mem_zero(sizeof *change);
+    list_append(&global->changes, &change->all);
+    change->session_id = session->id;
+    change->rpc.to = bus_self(core);
+    change->rpc.channel = channel_open(core, change->rpc.to, session);
+    channel_forget_client(change->rpc.channel);
+    rpc_send(core, &change->rpc, change->rpc.to, args, count);
+    session->login->has_global_change = true;
+    return change;
+}
+
+/* The upstream session has its own timeouts. */
+static bool has_reply(struct core *core, const struct session *session, struct change *change)
+{
+    struct slice reply;
+    if (change->reply.size > 0) return true;
+    const enum rpc_result result = rpc_poll(core, &change->rpc, UINT64_MAX, &reply);
+    /* A Cluster client sends FUNCTION DELETE to every master, and only the first finds the library. */
+    if (result == RPC_REPLY && session->mode == CLIENT_MODE_CLUSTER &&
+        slice_equal(reply, slice_text("-ERR Library not found\r\n")))
+        reply = slice_text("+OK\r\n");
+    if (result == RPC_REPLY) buf_append(&change->reply, reply.data, reply.size);
+    if (result == RPC_FAILED)
+        resp_put_error(&change->reply, pending_answer_text(SESSION_UNCERTAIN));
+    return result != RPC_WAITING;
+}
+
+static enum readindex_state copy_state(struct core *core, struct session *session,
+                                       struct change *change)
+{
+    const struct config *config = core->config;
+    if (change->round == 0) {
+        const enum readindex_state state = readindex_ready(core, &session->head.read);
+        if (state != READINDEX_OK) return state;
+        change->until_ms = core->now_ms + config->park_ms +
+                           COPY_ELECTIONS * config->election_timeout_ms;
+        change->round = global_sync_start(core, change->until_ms);
+    }
+    if (global_of(core)->synced_round >= change->round) return READINDEX_OK;
+    return core->now_ms < change->until_ms ? READINDEX_WAITS : READINDEX_FAILED;
+}
+
+bool global_change_run(struct core *core, struct session *session, const struct slice *args,
+                       uint32_t count)
+{
+    if (session_is_forwarding(session)) return false;
+    struct change *change = find_or_start(core, session, args, count);
+    if (!has_reply(core, session, change)) return false;
+    const enum readindex_state state = change->reply.data[0] == '-'
+                                           ? READINDEX_OK
+                                           : copy_state(core, session, change);
+    if (state == READINDEX_WAITS) return false;
+    /* Applications load scripts at startup, also while a shard is down, and recover from NOSCRIPT. */
+    const bool is_optional = (subcommand_flags(command_find_trusted(args[0]), args, count) &
+                              SUBCOMMAND_LOADS_SCRIPT) != 0;
+    if (state == READINDEX_FAILED && !is_optional) {
+        resp_put_error(&session->out, NOT_COPIED_TEXT);
+    } else {
+        buf_append(&session->out, change->reply.data, change->reply.size);
+    }
+    session_add_wait(session, (struct session_wait){0});
+    session->login->has_global_change = false;
+    destroy(change);
+    return true;
+}

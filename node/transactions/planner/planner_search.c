@@ -1,0 +1,163 @@
+/* planner_search.c - searches of a split database. See planner.h.
+ *
+ * A search locks the database in every shard, so it sees each transaction and each migrating slot exactly once. Every
+ * shard returns its best rows (node/commands/data/cmd_search.h), and the coordinator merges them. */
+#include "node/commands/data/cmd_search.h"
+#include "node/engine/shard.h"
+#include "node/search/search.h"
+#include "node/server/acl/login.h"
+#include "node/server/session/user.h"
+#include "node/transactions/cmd_search_drop.h"
+#include "node/transactions/planner/planner_inner.h"
+#include "node/transactions/twopc/operation_run.h"
+#include "storage/base/hash.h"
+
+#define MALFORMED_TEXT "ERR another shard has sent a malformed search result"
+
+static uint64_t possible_owners(struct planner *planner)
+{
+    return coordinator_owners(&planner->coordinator, 1u << planner->part->selected);
+}
+
+static void send_step(struct planner *planner, const struct search *search, uint64_t shards,
+                      enum cmd_search_step step, struct slice statistics)
+{
+    const struct session *session = planner->job->session;
+    const bool is_query = step == CMD_SEARCH_COUNT || step == CMD_SEARCH_SELECT;
+    const uint8_t step_byte = (uint8_t)step;
+    uint8_t hash[sizeof(uint64_t)];
+    put_u64(hash, hash64(search->definition.data, search->definition.size));
+    const struct slice args[SEARCH_SHARD_COMMAND_AT] = {
+        slice_text(SEARCH_SHARD_READ), slice_of(&step_byte, 1), slice_of(hash, sizeof hash),
+        slice_text(session->user != NULL && session->user->is_unrestricted ? ""
+                                                                           : login_name(session)),
+        statistics};
+    /* This shard comes last, so that all of them work at the same time. */
+    const uint64_t own = shards & TWOPC_BIT(planner->job->shard->id);
+    for (uint32_t pass = 0; pass < 2; pass++) {
+        TWOPC_EACH(shard, pass == 0 ? shards & ~own : own) {
+            planner_add_args(planner, args, SEARCH_SHARD_COMMAND_AT);
+            planner_add_args(planner, planner->part->args, is_query ? planner->part->count : 2);
+            planner_call(planner, shard);
+        }
+        if (pass == 0 && is_query) coordinator_flush(&planner->coordinator);
+    }
+}
+
+/* The @result is valid until the next one of @shard. False after an error reply. */
+static bool take_result(struct planner *planner, uint64_t shard, struct slice *result)
+{
+    if (!planner_take(planner, shard, result)) return false;
+    /* A definition is being copied to the shards. */
+    if (planner_is_null(*result)) operation_give_up(planner->job, shard);
+    struct reader reader = reader_of(*result);
+    *result = reply_read_string(&reader, RESP_BULK);
+    if (reader.bad) task_fail(planner->job, MALFORMED_TEXT);
+    return true;
+}
+
+/* Runs @step without locks, and appends the results to planner.data. False after an error reply. */
+static bool ask_all(struct planner *planner, const struct search *search, enum cmd_search_step step)
+{
+    const uint64_t shards = possible_owners(planner);
+    struct slice result;
+    send_step(planner, search, shards, step, slice_text(""));
+    TWOPC_EACH(shard, shards) {
+        if (!take_result(planner, shard, &result)) return false;
+        buf_append(&planner->data, result.data, result.size);
+    }
+    /* These have just replied, so the lock need not check that they are available. */
+    planner->confirmed |= shards;
+    return true;
+}
+
+/* Writers must not wait for the build of an index. False after an error reply. */
+static bool lock_when_built(struct planner *planner, const struct search *search)
+{
+    if (!ask_all(planner, search, CMD_SEARCH_AWAIT)) return false;
+    planner_lock_database(planner);
+    return true;
+}
+
+/* Scores must not depend on how the documents are distributed. False after an error reply. */
+static bool sum_statistics(struct planner *planner, const struct search *search, struct slice *sums)
+{
+    const uint64_t count = search_statistics_count(&search->request.query);
+    uint64_t *statistics = task_alloc(planner->job, count * sizeof *statistics);
+    struct slice result;
+    memset(statistics, 0, count * sizeof *statistics);
+    *sums = slice_of(statistics, count * sizeof *statistics);
+    send_step(planner, search, planner->shards, CMD_SEARCH_COUNT, slice_text(""));
+    TWOPC_EACH(shard, planner->shards) {
+        if (!take_result(planner, shard, &result)) return false;
+        if (result.size != sums->size) task_fail(planner->job, MALFORMED_TEXT);
+        for (uint64_t i = 0; i < count; i++) statistics[i] += get_u64(result.data + 8 * i);
+    }
+    return true;
+}
+
+void planner_search(struct planner *planner)
+{
+    struct eval *part = planner->part;
+    struct search search;
+    struct search_rows rows;
+    struct slice statistics = slice_text("");
+    struct slice result;
+    if (!search_open(&search, planner->job, part->selected, part->args[1]) ||
+        !search_parse(&search, part->args, part->count)) {
+        eval_error(part, search.error);
+        return;
+    }
+    if (!lock_when_built(planner, &search) ||
+        (search.request.needs_scores && !sum_statistics(planner, &search, &statistics)))
+        return;
+    search_rows_open(&rows, planner->job, &search.request);
+    send_step(planner, &search, planner->shards, CMD_SEARCH_SELECT, statistics);
+    TWOPC_EACH(shard, planner->shards) {
+        if (!take_result(planner, shard, &result)) return;
+        if (!search_rows_merge(&rows, result)) task_fail(planner->job, MALFORMED_TEXT);
+    }
+    search_start_timer(&search);
+    search_rows_finish(&rows);
+    struct buf *reply = task_buf(planner->job);
+    search_rows_reply(&rows, reply, part->protocol);
+    task_set_timeout(planner->job, 0);
+    planner_check_reply_size(planner, reply->size);
+    coordinator_release(&planner->coordinator);
+    planner_reply(planner, buf_slice(reply));
+}
+
+void planner_search_info(struct planner *planner)
+{
+    struct eval *part = planner->part;
+    struct search search;
+    if (!search_open(&search, planner->job, part->selected, part->args[1]) ||
+        (ask_all(planner, &search, CMD_SEARCH_INFO) &&
+         !search_info_reply(&search, buf_slice(&planner->data), part->out, part->protocol)))
+        eval_error(part, search.error);
+}
+
+void planner_search_drop(struct planner *planner)
+{
+    struct eval *part = planner->part;
+    struct slice *dropped_key = &eval_job_of(part)->dropped_key;
+    struct search search;
+    struct slice reply;
+    write_set_run(part, cmd_search_drop_definition);
+    const struct slice key = *dropped_key;
+    *dropped_key = (struct slice){0};
+    if (part->out->size > planner->begin) return;
+    if (!search_open(&search, planner->job, part->selected, part->args[1]))
+        task_fail(planner->job, search.error);
+    if (!lock_when_built(planner, &search)) return;
+    TWOPC_EACH(shard, planner->shards) {
+        planner_add_text(planner, SEARCH_SHARD_DELETE);
+        planner_add_args(planner, &part->args[1], 1);
+        planner_call(planner, shard);
+    }
+    TWOPC_EACH(shard, planner->shards) {
+        if (!planner_take(planner, shard, &reply)) return;
+    }
+    *dropped_key = key;
+    eval_ok(part);
+}

@@ -1,0 +1,103 @@
+/* operation.h - what a coordinator has a shard do, which may be its own. Databases are numbered as clients name them.
+ *
+ *   operation   u8 kind   u8 flags   u8 database   u64 number   sized data   sized arguments...
+ *   result      u8 flags   u8 enum eval_failure   u32 hits   u32 misses   sized missing keys
+ *               u64 nanoseconds, only with OPERATION_MEASURED   one RESP reply
+ *   import      u8 database   sized key   sized reply to its EXPORT, or nothing for an absent key */
+#ifndef KV_TRANSACTIONS_TWOPC_PROTOCOL_OPERATION_H
+#define KV_TRANSACTIONS_TWOPC_PROTOCOL_OPERATION_H
+
+#include "node/engine/jobs/write_set.h"
+
+/* Shards that read their clocks within this time count as having read them at once. */
+#define OPERATION_SIMULTANEOUS_MS 10u
+
+/* The reply is one of several that are built at once, and may take the shard's share of its node's reply limit. */
+#define OPERATION_REPLY_SHARE 0u
+
+enum operation_kind {
+    /* These have a result. */
+    /* The arguments are a command. A nonzero number, which 0.3 ignores, requests its execution time. The data,
+     * which 0.3 ignores too, is empty or a u64: a lower limit for the reply, or OPERATION_REPLY_SHARE. */
+    OPERATION_CALL,
+    /* The same, with the imports in the data. A nonzero number is the position of a key whose EXPORT it returns. */
+    OPERATION_CALL_WITH,
+    OPERATION_STREAM_START, /* Checks an XREAD or XREADGROUP of one stream, and returns its start id. */
+    /* Returns the value and the expiry of the key in the data. If a collection has more elements than a nonzero
+     * number, returns their count instead. Release 0.3 ignores the number. */
+    OPERATION_EXPORT,
+    OPERATION_RESTORE, /* Creates that key. The argument is the reply to an EXPORT. */
+    /* Returns the revision for a token of that key. With a nonzero number, which 0.3 ignores, only locks the key. */
+    OPERATION_WATCH,
+    OPERATION_UNCHANGED, /* Compares that key with the token in the argument. */
+    OPERATION_LIST,      /* Returns the keys of a locked database, and possibly deleted ones. */
+    /* Waits for a read round. With a nonzero number, which 0.3 ignores, fixes the job's time instead. */
+    OPERATION_CONFIRM,
+    /* Locks the databases in the mask `number`. Returns the owned slots, the revision and the ownership version.
+     * For a flush or a SWAPDB, the arguments are the command, the user and the address to report. */
+    OPERATION_LOCK,
+    OPERATION_FLUSH, /* The same, and the intent flushes them. */
+    /* These begin and end the stream of a participant. */
+    /* The number is the priority. The data has the rules of the client's user, unless that is unrestricted. Releases
+     * before 0.5 neither send nor read them. */
+    OPERATION_BEGIN,
+    OPERATION_PREPARE,
+    OPERATION_VALIDATE,
+};
+
+enum operation_flag {
+    OPERATION_RESP3 = 1,
+    OPERATION_SCRIPTED = 2,
+    OPERATION_WAITS = 4,      /* The client may block on the first key of the call. */
+    OPERATION_RESTRICTED = 8, /* Its user may not read all keys. */
+    OPERATION_WROTE = 16,     /* Of a result. */
+    OPERATION_REMOVES = 32,   /* Of a result and of PREPARE: as growth.removes. */
+    OPERATION_DRAINS = 64,    /* Of PREPARE: as growth.drains_full. */
+};
+
+/* Further flags of a result. Release 0.3 neither sets nor reads them. */
+enum operation_result_flag {
+    OPERATION_TIMED = 1,    /* The job has read the clock, */
+    OPERATION_LATE = 2,     /* and not simultaneously with the arrival of OPERATION_BEGIN. */
+    OPERATION_MEASURED = 4, /* It has the execution time that the operation requested. */
+};
+
+enum operation_begin_flag {
+    OPERATION_SHARED = 1,
+    OPERATION_PAUSES_EXPIRY = 2,
+    OPERATION_NO_TOUCH = 4,
+    OPERATION_CLUSTER_MODE = 8,
+    OPERATION_SYNCHRONIZED = 16, /* An OPERATION_CONFIRM will fix its time. */
+    OPERATION_BATCH = 32, /* The client's command has TRAIT_BATCH. Release 0.3 ignores this. */
+};
+
+struct operation {
+    enum operation_kind kind;
+    uint8_t flags, database;
+    uint64_t number;
+    struct slice data;
+    const struct slice *args;
+    uint32_t count;
+};
+
+struct operation_result {
+    uint8_t flags, failure;
+    uint32_t hits, misses;
+    uint64_t work_ns;     /* 0 without OPERATION_MEASURED. */
+    struct slice missing; /* As write_set.missing. If there are any, the call was rolled back. */
+    struct slice reply;
+};
+
+/* These append a frame (twopc_link.h). */
+void operation_encode(const struct operation *operation, struct buf *out);
+void operation_encode_result(const struct operation_result *result, struct buf *out);
+/* These return false if @frame is malformed. The outputs borrow from it, and from @args. */
+bool operation_decode(struct slice frame, struct buf *args, struct operation *operation);
+bool operation_decode_result(struct slice frame, struct operation_result *result);
+
+/* ---- operation_run.c ------------------------------------------------------------------------- */
+
+/* These stand for the client's command, of which each operation is a part. */
+extern const struct command operation_command, operation_batch_command;
+
+#endif
