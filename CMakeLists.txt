@@ -47,7 +47,7 @@ file(GLOB storage_sources CONFIGURE_DEPENDS storage/base/*.c storage/format/*.c 
 file(GLOB raft_sources CONFIGURE_DEPENDS raft/*.c)
 file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS node/*.c)
 list(FILTER core_sources EXCLUDE REGEX "/node/(resp|server/host)/[^/]+$")
-file(GLOB host_sources CONFIGURE_DEPENDS node/server/host/*.c)
+file(GLOB host_sources CONFIGURE_DEPENDS node/server/host/*.c client/join/*.c)
 file(GLOB_RECURSE ctl_sources CONFIGURE_DEPENDS client/kvctl/*.c)
 # What the server shares with the client library: the protocol and the key slots.
 file(GLOB protocol_sources CONFIGURE_DEPENDS node/resp/*.c)

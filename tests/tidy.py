@@ -82,6 +82,7 @@ MAY_INCLUDE = {
     **{room: tuple(other for other in ROOMS if LAYER_OF[other] <= LAYER_OF[room]) for room in ROOMS},
     "node/resp": ("node/resp",),
     "client": ("client", "node/resp"),
+    "client/join": ("client", *ROOMS),
     # kvctl works on the files of stopped nodes, too.
     **{name: (*KVCTL[:at + 1], "client", *ROOMS[:-1]) for at, name in enumerate(KVCTL)},
     "tests": (*ROOMS, "client", *KVCTL, "tests"),
@@ -89,7 +90,6 @@ MAY_INCLUDE = {
 # Single headers that cross the lines above. The server and its clients share the bytes that the protocol is made of.
 BASE = tuple(f"storage/base/{name}.h" for name in ("bytes", "err", "input", "limits"))
 ALSO_ALLOWED = {
-    "node/server/host": ("client/kv.h",),  # A node that joins is a client of the cluster first.
     "node/resp": (*BASE, "storage/base/check.h", "storage/base/mem.h"),
     "client": BASE,
 }
@@ -104,8 +104,8 @@ BANNED_EXCEPTIONS = {
     "node/resp/resp_read.c": {"realloc", "free"},  # It is part of libkvclient, which must survive a failed allocation.
 }
 
-# The asynchronous client runs on the loop of its program.
-UV_ALSO = ("client/kv_async_uv.c", "client/kv_async_static.c")
+# The asynchronous client runs on the loop of its program, and a joining node sleeps between attempts.
+UV_ALSO = ("client/kv_async_uv.c", "client/kv_async_static.c", "client/join/join_client.c")
 
 # The base is many small things in few files; everywhere else the file's name is the prefix.
 PREFIXES = {
@@ -448,7 +448,7 @@ PLANTED = [
     ("order", "node/engine/shard.h", '#ifndef KV_SHARD_SHARD_H\n#define KV_SHARD_SHARD_H\n#include "node/server/core_inner.h"\n#endif\n'),
     ("call", "storage/log.c", "void log_go(void)\n{\n    host_go();\n}\n"),
     ("order", "client/kv.c", '#include "node/server/core.h"\n'),
-    ("order", "node/server/core.c", '#include "client/kv.h"\n'),
+    ("order", "node/server/host/host_loop.c", '#include "client/kv.h"\n'),
     ("banned", "storage/log.c", "void log_go(void)\n{\n    printf(0);\n}\n"),
     ("banned", "node/server/core.c", "void core_go(void)\n{\n    x = time(0);\n}\n"),
     ("banned", "raft/wire.c", "void wire_go(void)\n{\n    x = malloc (3);\n}\n"),
