@@ -150,6 +150,11 @@ def without_comments(text):
     return "".join(out)
 
 
+def code_lines(lines):
+    """Counts lines of without_comments(). Blank lines and comments are free, so that no limit squeezes them out."""
+    return sum(1 for line in lines if line.strip())
+
+
 def functions(code):
     """(name, first line, last line, is static) of every function; bodies begin and end in column one."""
     lines = code.split("\n")
@@ -244,14 +249,12 @@ class Tidy:
         if path.endswith(".c") and self.folder(path) in ROOMS:
             self.sources[path] = code
         lines = text.split("\n")
-        count = len(lines) - 1
+        count = code_lines(code.split("\n"))
         # Headers of tests hold fixtures, which are code.
         is_manual = path.endswith(".h") and not path.startswith("tests/")
         limit = HEADER_LINES_EXCEPTIONS.get(path, HEADER_LINES_MAX) if is_manual else SOURCE_LINES_MAX
-        if is_manual:  # Comments do not count, so that there is no reason to shorten them.
-            count = sum(1 for line in code.split("\n") if line.strip())
         if count > limit:
-            self.problem(path, count, "size", f"{count} lines, at most {limit}: split the module")
+            self.problem(path, count, "size", f"{count} lines of code, at most {limit}: split the module")
         for number, line in enumerate(lines, 1):
             if len(line) > COMMENT_COLUMNS_MAX and "://" not in line:
                 self.problem(path, number, "width", f"{len(line)} columns, at most {COMMENT_COLUMNS_MAX}")
@@ -329,14 +332,15 @@ class Tidy:
                 self.problem(path, number, "name", "no final _t")
 
     def check_functions(self, path, code):
+        lines = code.split("\n")
         for name, first, last, static in functions(code):
-            length = last - first + 1
+            length = code_lines(lines[first:last + 1])
             if length > FUNCTION_LINES_MAX:
                 self.problem(path, first + 1, "function",
-                             f"{name} has {length} lines, at most {FUNCTION_LINES_MAX}")
+                             f"{name} has {length} lines of code, at most {FUNCTION_LINES_MAX}")
             if not static and path.endswith(".c") and path.split("/")[0] in PRODUCT:
                 self.check_prefix(path, first, name)
-            body = "\n".join(code.split("\n")[first:last])
+            body = "\n".join(lines[first:last])
             if re.search(r"(?<![\w.>])" + re.escape(name) + r"\s*\(", body):
                 self.problem(path, first + 1, "recursion", f"{name} calls itself")
 
@@ -406,6 +410,8 @@ CLEAN = {
                      'int log_get(void)\n{\n    return helper();\n}\n',
     "storage/base/mem.c": "void *mem_get(unsigned long n)\n{\n    return malloc(n);\n}\n",
     "node/server/host/host_loop.c": "#include <uv.h>\n\nvoid host_go(void)\n{\n    time(0);\n}\n",
+    "storage/table.c": "void table_go(int x)\n{\n" + "    /* Why. */\n    x++;\n\n" * (FUNCTION_LINES_MAX - 2) + "}\n"
+                       + "/* Why. */\nint x;\n\n" * (SOURCE_LINES_MAX - FUNCTION_LINES_MAX - 1),
     "README.md": "Words.\n",
     "docs/internals/conventions.md": LAYOUT_TABLE,
     "docs/images/page-dark.png": "\udcff",
