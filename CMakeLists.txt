@@ -14,6 +14,7 @@ option(KV_SERVER "Build the node, its tools and the tests; off: the client libra
 option(KV_INSTALL "Install with `cmake --install`" ${PROJECT_IS_TOP_LEVEL})
 set(KV_SANITIZE "" CACHE STRING "Sanitizers for everything, as -fsanitize takes them")
 set(KV_OPTIMISE 2 CACHE STRING "What follows -O in release builds; less compiles faster")
+set(KV_DEBUG_INFO "" CACHE STRING "What follows -g in release builds; 1 has only line numbers, and compiles faster")
 option(KV_FUZZ "Build the fuzz targets as libFuzzer programs (clang only)" OFF)
 option(KV_TESTS "Build the tests; needs cmocka" ON)
 
@@ -28,8 +29,8 @@ set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
 set(CMAKE_LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
 set(CMAKE_ARCHIVE_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
 # -DNDEBUG and -O3 of CMake's own build types are not wanted: CHECK stays on, the level is chosen here.
-set(CMAKE_C_FLAGS_RELWITHDEBINFO "-O${KV_OPTIMISE} -g")
-set(CMAKE_C_FLAGS_RELEASE "-O${KV_OPTIMISE} -g")
+set(CMAKE_C_FLAGS_RELWITHDEBINFO "-O${KV_OPTIMISE} -g${KV_DEBUG_INFO}")
+set(CMAKE_C_FLAGS_RELEASE "-O${KV_OPTIMISE} -g${KV_DEBUG_INFO}")
 set(CMAKE_C_FLAGS_DEBUG "-O0 -g3")
 
 include(GNUInstallDirs)
