@@ -30,7 +30,7 @@ class Events(unittest.TestCase):
 
     def test_the_document_lists_those_of_the_sources(self):
         written = set()
-        for path in [*TOP.glob("node/**/*.c"), TOP / "storage/base/check.c"]:
+        for path in [*TOP.glob("node/**/*.c"), *TOP.glob("client/join/*.c"), TOP / "storage/base/check.c"]:
             for event in self.CALL.findall(path.read_text()):
                 if event[0] == '"':
                     written.add(event.strip('"'))
