@@ -1,0 +1,21 @@
+# Runs the gate on each change. docs/internals/testing.md describes it.
+name: gate
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: gate-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  gate:
+    uses: ./.github/workflows/tests.yml
+    with:
+      name: gate
+      command: .ci/run
