@@ -16,6 +16,7 @@ set(KV_SANITIZE "" CACHE STRING "Sanitizers for everything, as -fsanitize takes 
 set(KV_OPTIMISE 2 CACHE STRING "What follows -O in release builds; less compiles faster")
 set(KV_DEBUG_INFO "" CACHE STRING "What follows -g in release builds; 1 has only line numbers, and compiles faster")
 option(KV_FUZZ "Build the fuzz targets as libFuzzer programs (clang only)" OFF)
+option(KV_LTO "Optimise kvnode across its sources (gcc, without sanitizers)" ON)
 option(KV_TESTS "Build the tests; needs cmocka" ON)
 
 if(NOT CMAKE_BUILD_TYPE)

@@ -6,10 +6,16 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 jobs=$(nproc)
 PATH=/usr/lib/go-1.21/bin:$PATH # where deploy/deps puts the Go of jepsen/ on Debian 12
 
-# Compiling takes a third of the suites' CPU time. With these settings, all checkouts on a machine share one cache.
-if command -v ccache >/dev/null; then
-    export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
-fi
+# With these settings, all checkouts on a machine share one compiler cache.
+export CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
+
+# configure DIRECTORY OPTION...: only a new build gets ccache. Adding it to one that deploy/up has begun would change every
+# command line, and so compile everything again.
+configure() {
+    local launcher=()
+    if [ ! -e "$1/CMakeCache.txt" ] && command -v ccache >/dev/null; then launcher=(-DCMAKE_C_COMPILER_LAUNCHER=ccache); fi
+    cmake -B "$@" "${launcher[@]}"
+}
 
 # Released versions, whose nodes run in one cluster with those of today while it is upgraded.
 declare -A releases=([release-before]=8a11aaf [release-0.2]=1928528 [release-0.3]=97b0f5a2 [release-0.4]=9e2b4db6)
@@ -36,7 +42,7 @@ build_release_before() {
     [ "$name" = release-before ] || options+=(-DKV_OPTIMISE=g '-DCMAKE_C_FLAGS=-gtoggle -w')
     rm -rf "$folder" && mkdir -p "$folder/source" &&
         git archive "$commit" | tar -x -C "$folder/source" &&
-        cmake -S "$folder/source" --preset release -B "$folder" "${options[@]}" &&
+        configure "$folder" -S "$folder/source" --preset release "${options[@]}" &&
         cmake --build "$folder" --parallel "$jobs" --target kvnode kvctl &&
         echo "$commit" >"$folder/built"
 }
@@ -47,17 +53,18 @@ fuzz_build_targets() {
     printf '%s\n' kvnode kvctl
 }
 
-# configure_and_build NAME: a preset of CMakePresets.json, `tsan-client`, `clang`, or one of $releases.
+# configure_and_build NAME: a preset of CMakePresets.json, `tsan-client`, `clang`, `arm64`, or one of $releases.
 configure_and_build() {
     if [ -n "${releases[$1]:-}" ]; then
         build_release_before "$1"
         return
     fi
+    [ "$1" != arm64 ] || exec tests/arm64
     local options=(-DKV_TESTS=ON)
     local preset=${1%-client}
     case "$1" in
     # Its warnings do not depend on the optimizer, which takes most of the time: only who runs its programs needs that.
-    clang) options+=(-G Ninja -S . -B build/clang -DCMAKE_C_COMPILER=clang "-DCMAKE_BUILD_TYPE=${KV_CLANG_TYPE:-None}") ;;
+    clang) options+=(-G Ninja -S . -DCMAKE_C_COMPILER=clang "-DCMAKE_BUILD_TYPE=${KV_CLANG_TYPE:-None}") ;;
     # To optimise it takes longer than a short run fuzzes.
     fuzz) options+=(--preset fuzz "-DKV_OPTIMISE=${KV_FUZZ_OPTIMISE:-0}") ;;
     *) options+=(--preset "$preset") ;;
@@ -66,18 +73,18 @@ configure_and_build() {
     if [ "$1" = fuzz ]; then mapfile -t targets < <(fuzz_build_targets); fi
     if [ "$1" = clang ] && [ -z "${KV_CLANG_TYPE:-}" ]; then
         # Only --long runs its programs. The lint and check_clang_warnings need just the compile commands.
-        cmake "${options[@]}"
+        configure build/clang "${options[@]}"
         return
     fi
     if [ "$1" != "$preset" ]; then
-        # Only the tests of libkvclient, and the node for its shard threads.
-        targets=(test_abi kvnode)
+        # Only the tests of libkvclient, and the programs for the tests of shards.
+        targets=(test_abi kvnode kvctl)
         for file in tests/client/test_kv*.c; do
             file=$(basename "$file" .c)
             [[ "$file" = test_kvctl* ]] || targets+=("$file")
         done
     fi
-    cmake "${options[@]}" && cmake --build "build/$preset" --parallel "$jobs" --target "${targets[@]}"
+    configure "build/$preset" "${options[@]}" && cmake --build "build/$preset" --parallel "$jobs" --target "${targets[@]}"
 }
 
 # Reports clang's warnings, as errors, for the sources that the fuzz build has not compiled.
@@ -124,21 +131,27 @@ run_jepsen() {
     jepsen/run --programs "$programs" "$@"
 }
 
-# jepsen_attrition PROGRAMS [--long]: nodes die for good, and the autopilot rebuilds their replicas. The seed names the
-# run's directory, so it differs from those of the other runs.
-jepsen_attrition() {
-    local options=(--nodes 5 --seconds 20 --workload 'cas,once,bank,append,sadd')
-    [ "${2:-}" != --long ] || options=(--nodes 7 --seconds 280)
-    run_jepsen "$1" --nemesis attrition --seed $((4000000 + RANDOM)) "${options[@]}"
+check_go() {
+    local unformatted
+    has_go || return 0
+    unformatted=$(gofmt -l jepsen)
+    [ -z "$unformatted" ] || { printf 'gofmt -w %s\n' "$unformatted" && return 1; }
+    (cd jepsen && go vet ./...)
+}
+
+# The newest release that builds with the Go of Debian 12's backports.
+actionlint_version=1.7.1
+
+check_workflows() {
+    has_go || return 0
+    go run "github.com/rhysd/actionlint/cmd/actionlint@v$actionlint_version" .github/workflows/*.yml
 }
 
 # The packages of jepsen/ by themselves, without a cluster.
 jepsen_unit() {
-    local output status=0 unformatted
+    local output status=0
     has_go || return 0
-    unformatted=$(gofmt -l jepsen)
-    [ -z "$unformatted" ] || { printf 'gofmt -w %s\n' "$unformatted" && status=1; }
-    output=$(cd jepsen && go vet ./... 2>&1 && go test -v ./... 2>&1) || status=1
+    output=$(cd jepsen && go test -v ./... 2>&1) || status=1
     grep -v '^ *=== ' <<<"$output"
     printf '%d passed, %d failed\n' "$(grep -c '^--- PASS' <<<"$output")" "$(grep -c '^--- FAIL' <<<"$output")"
     return $status
@@ -164,14 +177,14 @@ check_format() {
     xargs -n 40 -P "$jobs" clang-format --dry-run -Werror <<<"$list"
 }
 
-# Pages that are made of tables in the sources: nobody writes them by hand.
-check_commands_page() { check_page docs/reference/commands.md --commands; }
-check_metrics_page() { check_page docs/reference/metrics.md --figures; }
-
-check_page() {
-    build/release/bin/kvnode "$2" | diff -u "$1" - && return 0
-    echo "$1 is not what the sources say: build/release/bin/kvnode $2 >$1"
-    return 1
+# check_generated_pages BUILD: pages that are made of tables in the sources. Nobody writes them by hand.
+check_generated_pages() {
+    local status=0 pair page command
+    for pair in commands.md:--commands metrics.md:--figures; do
+        page=docs/reference/${pair%:*} command=("$1/bin/kvnode" "${pair#*:}")
+        "${command[@]}" | diff -u "$page" - || { echo "error: $page is out of date: ${command[*]} >$page" && status=1; }
+    done
+    return $status
 }
 
 check_scripts() {
@@ -223,102 +236,16 @@ check_python() {
     return $status
 }
 
-product=('storage/*.c' 'raft/*.c' 'node/*.c' 'client/*.c')
-
-# check_lint [deep]: runs clang-tidy, including the static analyzer, on the product's sources. The analyzer follows each
-# function for 50,000 steps. `deep` uses clang's own limit, which takes four times as long, and checks unchanged sources too.
-check_lint() {
-    [ "${1:-}" = deep ] || depth=50000
-    lint_since_clean lint "${1:-}" "$(git ls-files --cached --others --exclude-standard -- "${product[@]}")"
-}
-
-# Tests that the first release did not have. The analyser is left out, since it takes cmocka's assertions for calls that
-# return. So are the libraries of tests/cluster/, which replace functions of libc and are no part of the build.
-check_lint_tests() {
-    local files first_release=8a11aaf
-    if ! files=$(git diff --name-only --find-renames --diff-filter=A $first_release -- 'tests/*.c' ':!tests/cluster'); then
-        echo "SKIPPED lint of tests: the history of these sources lacks the commit $first_release"
-        echo '0 passed, 0 failed'
-        return 0
-    fi
-    lint_since_clean lint-tests "${1:-}" "$files" '--checks=-clang-analyzer-*'
-}
-
-# The distinct compile commands of build/clang, without what depends on the source or on the checkout.
-clang_flags() {
-    grep '"command":' build/clang/compile_commands.json | sed -E 's/ -o .*//; s,(-I|=[\\"]*)/[^ ]*,\1,g' | LC_ALL=C sort -u
-}
-
-# lint_since_clean STEP MODE FILES [OPTION...]: lints those of FILES that may have changed since the step last passed
-# (tests/runner/linted.txt), or all of them if MODE is `deep`. Logs the commit for `tests/run --record` if they pass.
-lint_since_clean() {
-    local files=$3 settings commit='' head
-    [ -n "$files" ] || { echo 'no sources found' && return 1; }
-    settings=$(clang-tidy --version | grep -m 1 -oE '[0-9]+(\.[0-9]+)+')/${depth:-}/$(clang_flags | cksum | cut -d ' ' -f 1)
-    head=$([ -n "$(git status --porcelain)" ] || git rev-parse --short=12 HEAD)
-    [ "$2" = deep ] || commit=$(awk -v step="$1" -v with="$settings" '$1 == step && $3 == with { print $2 }' tests/runner/linted.txt)
-    if [ -n "$commit" ]; then files=$(python3 tests/runner/changed.py "$commit" <<<"$files") || return 1; fi
-    echo "checking $(wc -w <<<"$files") of $(wc -w <<<"$3") sources${commit:+; the others passed at $commit}"
-    [ -z "$files" ] || lint build/clang "$files" "${@:4}" || return 1
-    if [ -n "$head" ] && [ "$2" != deep ] && [ -d build/test-logs ]; then echo "$1 $head $settings" >>build/test-logs/linted.txt; fi
-}
-
-# Sources that are not committed, or only here.
-check_lint_changed() {
-    local files
-    files=$(
-        git diff --name-only --diff-filter=d "$(git merge-base HEAD '@{upstream}' 2>/dev/null || echo HEAD)" -- "${product[@]}"
-        git ls-files --others --exclude-standard -- "${product[@]}"
-    )
-    [ -n "$files" ] || { echo 'no source has changed' && return 0; }
-    # Without the flags of deploy/cmake/lto.cmake that clang refuses.
-    mkdir -p build/release/lint
-    sed 's/ -ffat-lto-objects//; s/ -mstringop-strategy=libcall//g' build/release/compile_commands.json \
-        >build/release/lint/compile_commands.json
-    lint build/release/lint "$files"
-}
-
-# lint BUILD FILES [OPTION...]: clang-tidy with the compile commands of a build.
-lint() {
-    local files=$2 output status=0 options=("${@:3}") word
-    if [ -n "${depth:-}" ]; then
-        for word in -Xclang -analyzer-config -Xclang "max-nodes=$depth"; do options+=("--extra-arg=$word"); done
-    fi
-    output=$(xargs -n 4 -P "$jobs" clang-tidy --quiet -p "$1" --warnings-as-errors='*' "${options[@]}" <<<"$files" 2>&1) || status=1
-    printf '%s\n' "$output"
-    # Once more without the explanations, since the end of a log is what is shown.
-    if [ $status != 0 ]; then grep -E '(warning|error):' <<<"$output" | sort -u; fi
-    return $status
-}
-
-run_sim() {
-    # In one run of six the members change.
-    local changing=$(($1 / 6)) status=0 ok=0 bad=0 output line range first count option o b recorded
-    local staying=$(($1 - changing))
-    # The same seeds every time, so that a green commit is green for everybody; the long run adds as many that nobody saw.
-    local fresh=$((1000000 + $(date +%s) % 100000000))
-    local ranges=("1 $staying" "1 $changing --members")
-    [ "$1" -le 1000 ] || ranges+=("$fresh $staying" "$fresh $changing --members")
-    for range in "${ranges[@]}"; do
-        read -r first count option <<<"$range"
-        output=$(build/release/bin/sim --seed "$first" --seeds "$count" ${option:+"$option"} 2>&1) || status=$?
-        printf '%s\n' "$output"
-        line=$(grep -E '^[0-9]+ passed, [0-9]+ failed$' <<<"$output" | tail -n 1)
-        [ -n "$line" ] || { echo "sim --seed $first --seeds $count $option ended without a count" && return 1; }
-        read -r o _ b _ <<<"${line//,/}"
-        ok=$((ok + o)) bad=$((bad + b))
-    done
-    # A run is a function of its seed: twice the same seed, twice the same trace.
-    if build/release/bin/sim --seed 1 --seeds 5 --twice; then ok=$((ok + 1)); else bad=$((bad + 1)) status=1; fi
-    # Each line has a seed and its options, and then a comment.
+# Each line of seeds.txt has a seed and its options, and then a comment.
+replay_seeds() {
+    local ok=0 bad=0 line recorded
     while read -r line || [ -n "$line" ]; do
         read -r -a recorded <<<"${line%%#*}"
         [ ${#recorded[@]} -gt 0 ] || continue
-        if build/release/bin/sim --seed "${recorded[@]}"; then ok=$((ok + 1)); else bad=$((bad + 1)) status=1; fi
-    done <tests/sim/seeds.txt || bad=$((bad + 1)) status=1
-    if python3 tests/sim/mixed/check_quotes.py; then ok=$((ok + 1)); else bad=$((bad + 1)) status=1; fi
+        if build/release/bin/sim --seed "${recorded[@]}"; then ok=$((ok + 1)); else bad=$((bad + 1)); fi
+    done <tests/sim/seeds.txt || bad=$((bad + 1))
     printf '%d passed, %d failed\n' "$ok" "$bad"
-    return $status
+    [ "$bad" = 0 ]
 }
 
 # Each target starts from its kept inputs; what it finds new stays in build/, a failing input is shown.

@@ -11,6 +11,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <cmocka.h>
@@ -30,6 +31,12 @@ void test_register(struct test_case *test);
         test_register(&test);                                                                      \
     }                                                                                              \
     static void test_##suite##_##title(void)
+
+/* The upper bound for an assertion on real time. In the gate it only detects a hang; the extended parts enforce it. */
+static inline int64_t time_limit_ms(int64_t limit_ms)
+{
+    return getenv("TEST_DETERMINISTIC") != NULL ? 60000 + limit_ms : limit_ms;
+}
 
 #define EXPECT_TRUE(value) assert_true(value)
 #define EXPECT_FALSE(value) assert_false(value)

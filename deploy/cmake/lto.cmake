@@ -1,6 +1,5 @@
 # Link-time optimisation of kvnode, for the sources that each turn and each common command pass through. The others would
 # make the link five times as long. The objects hold ordinary code as well, which all other programs take.
-option(KV_LTO "Optimise kvnode across its sources (gcc, without sanitizers)" ON)
 if(NOT KV_LTO OR KV_SANITIZE OR KV_OPTIMISE STREQUAL 0 OR NOT CMAKE_BUILD_TYPE MATCHES "^Rel"
     OR NOT CMAKE_C_COMPILER_ID STREQUAL GNU)
   return()

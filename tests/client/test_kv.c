@@ -133,7 +133,7 @@ TEST(kv, a_timeout_of_the_next_call_is_that_of_no_other)
     int64_t begun = now_ms();
     kv_next_timeout(kv, 50);
     EXPECT_EQ(get(kv, "k", &value), KV_ERR_TIMEOUT);
-    EXPECT_TRUE(now_ms() - begun < 590);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(590));
     begun = now_ms();
     EXPECT_EQ(get(kv, "k", &value), KV_ERR_TIMEOUT);
     EXPECT_TRUE(now_ms() - begun >= 500);
@@ -141,7 +141,7 @@ TEST(kv, a_timeout_of_the_next_call_is_that_of_no_other)
     EXPECT_EQ(kv_members(kv, &cluster), KV_OK); /* asks twice */
     begun = now_ms();
     EXPECT_EQ(get(kv, "k", &value), KV_ERR_TIMEOUT);
-    EXPECT_TRUE(now_ms() - begun < 2900);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(2900));
     kv_close(kv);
     fake_stop(&fake);
 }
@@ -289,7 +289,7 @@ TEST(kv, a_write_that_nobody_took_is_refused_at_the_deadline)
     EXPECT_EQ(set(kv, "k", "v"), KV_ERR_REFUSED);
     EXPECT_TEXT(kv_message(kv), "CLUSTERDOWN no leader");
     EXPECT_TRUE(now_ms() - begun >= 250);
-    EXPECT_TRUE(now_ms() - begun < 1500);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(1500));
     kv_close(kv);
     fake_stop(&fake);
 }
@@ -325,7 +325,7 @@ static void expect_unknown(enum fake_action action, const char *text)
     fake_step(&fake, action, text);
     const int64_t begun = now_ms();
     EXPECT_EQ(kv_incr(kv, kv_text("k"), 1, NULL), KV_ERR_UNKNOWN);
-    EXPECT_TRUE(now_ms() - begun < 1500);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(1500));
     EXPECT_TRUE(kv_message(kv)[0] != 0);
     expect_log(&fake, "INCRBY k 1\n");
     expect_log(&other, "");
@@ -393,7 +393,7 @@ TEST(kv, a_read_that_nobody_answers_ends_at_the_deadline)
     const int64_t begun = now_ms();
     EXPECT_EQ(get(kv, "k", &value), KV_ERR_TIMEOUT);
     EXPECT_TRUE(now_ms() - begun >= 250);
-    EXPECT_TRUE(now_ms() - begun < 1500);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(1500));
     kv_close(kv);
     fake_stop(&fake);
 }

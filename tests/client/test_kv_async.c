@@ -274,7 +274,7 @@ TEST(kv_async, a_write_that_nobody_took_is_refused_at_the_deadline)
     EXPECT_EQ(seen.err, KV_ERR_REFUSED);
     EXPECT_TEXT(seen.message, "CLUSTERDOWN no leader");
     EXPECT_TRUE(now_ms() - begun >= 200);
-    EXPECT_TRUE(now_ms() - begun < 1500);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(1500));
     world_close(&world);
     fake_stop(&fake);
 }
@@ -425,7 +425,7 @@ TEST(kv_async, without_a_node_everything_ends_at_its_own_deadline)
     world_wait(&world, &seen[0]);
     EXPECT_EQ(seen[0].err, KV_ERR_REFUSED);
     EXPECT_TRUE(now_ms() - begun >= 300);
-    EXPECT_TRUE(now_ms() - begun < 1500);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(1500));
     EXPECT_TEXT(kv_async_address(world.async), "");
     world_close(&world);
 }

@@ -80,7 +80,7 @@ TEST(kv_async, a_node_that_leaves_is_left_before_it_closes)
     fake_tell(&fake, ">1\r\n$10\r\nkv.leaving\r\n");
     const int64_t begun = now_ms();
     while (strcmp(kv_async_address(world.async), leader.address) != 0) {
-        EXPECT_TRUE(now_ms() - begun < 1000); /* Its patience is no longer. */
+        EXPECT_TRUE(now_ms() - begun < time_limit_ms(1000)); /* Its patience is no longer. */
         async_set(&world, "k", "w", &seen);
         EXPECT_EQ(seen.err, KV_OK);
     }
@@ -164,7 +164,7 @@ TEST(kv_async, a_node_that_wants_a_password_fails_what_waits)
     async_set(&world, "k", "v", &seen);
     EXPECT_EQ(seen.err, KV_ERR_FAILED);
     EXPECT_TRUE(strstr(seen.message, "NOAUTH") != NULL);
-    EXPECT_TRUE(now_ms() - begun < 2000);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(2000));
     world_close(&world);
     fake_stop(&fake);
 }

@@ -214,7 +214,7 @@ TEST(kv_feed, ends_when_nobody_serves_it_for_too_long)
     world_run(&world, &story.ended, 1);
     EXPECT_EQ(story.err, KV_ERR_TIMEOUT);
     EXPECT_TRUE(now_ms() - begun >= 200);
-    EXPECT_TRUE(now_ms() - begun < 2000);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(2000));
     world_close(&world);
 }
 

@@ -183,7 +183,7 @@ TEST(kv_names, who_says_that_clients_are_not_served_is_believed_at_once)
     CALL(kv_async_get(world.async, kv_text("k"), &then));
     world_wait(&world, &seen);
     EXPECT_EQ(seen.err, KV_ERR_FAILED);
-    EXPECT_TRUE(now_ms() - begun < 10000);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(10000));
     world_close(&world);
     door_close(&door);
 }

@@ -300,7 +300,7 @@ TEST(kv, nobody_listens_is_known_at_once)
     options.nodes = fake.address;
     const int64_t begun = now_ms();
     EXPECT_EQ(kv_connect(&options, &kv), KV_ERR_REFUSED);
-    EXPECT_TRUE(now_ms() - begun < 1000);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(1000));
     EXPECT_TRUE(strstr(kv_message(kv), fake.address) != NULL);
     EXPECT_TEXT(kv_address(kv), "");
     /* Later calls wait for a node until their deadline; nobody took them. */

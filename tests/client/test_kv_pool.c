@@ -72,7 +72,7 @@ TEST(kv_pool, a_handle_is_waited_for_no_longer_than_asked)
     const int64_t begun = now_ms();
     EXPECT_EQ(kv_pool_take(pool, 100, &second), KV_ERR_TIMEOUT);
     EXPECT_TRUE(now_ms() - begun >= 99);
-    EXPECT_TRUE(now_ms() - begun < 1500);
+    EXPECT_TRUE(now_ms() - begun < time_limit_ms(1500));
     /* What was changed of it is not what the next one gets. */
     EXPECT_EQ(kv_stay(first, fake.address), KV_OK);
     kv_pool_give(pool, first);

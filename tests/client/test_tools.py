@@ -139,7 +139,7 @@ class Kvctl(unittest.TestCase):
                 done = subprocess.run([os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{port}",
                                        "--timeout", "20s", "get", "k"], capture_output=True, text=True, check=False,
                                       timeout=30 * harness.SLOW)
-                self.assertLess(time.monotonic() - begun, 5 * harness.SLOW)
+                self.assertLess(time.monotonic() - begun, harness.time_limit(5))
                 self.assertEqual(REFUSED, done.returncode, done.stderr)
                 self.assertIn(f"this port is for {whose}; clients are served at 127.0.0.1:{node.client_port}",
                               done.stderr)
@@ -246,7 +246,7 @@ class Kvctl(unittest.TestCase):
             begin = time.monotonic()
             self.ctl(cluster, "--timeout", "1500", "get", "k", code=NO_ANSWER)
             self.ctl(cluster, "--timeout", "1500", "set", "k", "v", code=NO_ANSWER)
-            self.assertLess(time.monotonic() - begin, 6 * harness.SLOW)
+            self.assertLess(time.monotonic() - begin, harness.time_limit(6))
 
     def test_a_read_without_a_majority_says_why(self):
         with Cluster() as cluster:

@@ -4,6 +4,7 @@ A test is a program: it defines unittest classes and ends with harness.main(). O
     --bin DIR   where kvnode and kvctl are (default build/release/bin)
     --long      more rounds
     NAME...     only tests whose names contain one of these
+The environment variable SEED replaces the fixed seeds of random workloads.
 Only programs that the harness itself started are ever signalled, and none outlives it.
 """
 
@@ -26,6 +27,8 @@ BIN = os.path.join(TOP, "build/release/bin")
 LONG = False
 # Programs under a sanitizer are slower; waits are stretched, never what a test demands of the answers.
 SLOW = 1
+# Set by the gate and the default suite, whose results must not depend on the machine's speed or on downloads.
+DETERMINISTIC = "TEST_DETERMINISTIC" in os.environ
 
 # Small segments, so that sealing happens in every run, and a short log for nodes that lag behind.
 SMALL = {"segment_size": "256kb", "max_value": "64kb", "retention": "1mb"}
@@ -163,9 +166,14 @@ class Client:
         return [self.read() for _ in commands]
 
 
+def time_limit(seconds):
+    """The upper bound for an assertion on a duration. In the gate it only detects a hang; the extended parts enforce it."""
+    return max(4 * seconds * SLOW, 60) if DETERMINISTIC else seconds * SLOW
+
+
 def wait_until(what, condition, seconds=15.0, pause=0.05):
     """Polls until the condition returns something true, and returns that."""
-    deadline = time.monotonic() + seconds * SLOW
+    deadline = time.monotonic() + time_limit(seconds)
     problem = None
     while time.monotonic() < deadline:
         try:
@@ -176,7 +184,7 @@ def wait_until(what, condition, seconds=15.0, pause=0.05):
         if result:
             return result
         time.sleep(pause)
-    raise AssertionError(f"not within {seconds * SLOW:.0f} s: {what}" + (f" ({problem})" if problem else ""))
+    raise AssertionError(f"not within {time_limit(seconds):.0f} s: {what}" + (f" ({problem})" if problem else ""))
 
 
 # ---- ports and processes -------------------------------------------------------------------------------
@@ -704,6 +712,7 @@ def main():
             sys.exit(2)
         else:
             names.append(argument)
+    random.seed(os.environ.get("SEED", "1"))
     _remove_old_directories()
     if not os.access(os.path.join(BIN, "kvnode"), os.X_OK):
         print(f"there is no kvnode in {BIN}: build it first", file=sys.stderr)

@@ -146,7 +146,7 @@ class Sentinel(unittest.TestCase):
                 self.assertEqual(40, len(cluster_client.call("CLUSTER", "MYID")))
                 with self.assertRaises(ReplyError):
                     cluster_client.call("CLUSTER", "NOTHING")
-            self.assertLess(time.monotonic() - begin, 2 * harness.SLOW)
+            self.assertLess(time.monotonic() - begin, harness.time_limit(2))
             begin = time.monotonic()
             with self.assertRaises(ReplyError) as caught:
                 alone.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster", timeout=15)

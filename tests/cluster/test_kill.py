@@ -25,7 +25,7 @@ class Kill(unittest.TestCase):
                 leader.start().wait_serving()
             cluster.wait_converged()
             load.check(cluster.nodes, ok_min=800)
-            self.assertLess(load.longest_gap(), 8 * harness.SLOW)
+            self.assertLess(load.longest_gap(), harness.time_limit(8))
 
     def test_follower_is_killed_and_nobody_notices(self):
         with Cluster(**SMALL) as cluster:

@@ -151,7 +151,7 @@ class Locks(unittest.TestCase):
                 node.kill()
             began = time.monotonic()
             self.wait_said(file, "end", "only")
-            self.assertLess(time.monotonic() - began, 2.5 * harness.SLOW, "before the lock could be another's")
+            self.assertLess(time.monotonic() - began, harness.time_limit(2.5), "before the lock could be another's")
             for node in cluster.nodes:
                 node.start()
             two = self.wait_said(file, "begin", "only", 2)

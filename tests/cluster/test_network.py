@@ -205,7 +205,7 @@ class Crowds(unittest.TestCase):
                             pass
                     begin = time.monotonic()
                     self.assertEqual(1 << 20, len(good.call("GET", "big")))
-                    self.assertLess(time.monotonic() - begin, 2 * harness.SLOW)
+                    self.assertLess(time.monotonic() - begin, harness.time_limit(2))
                     highest = max(highest, node.memory())
                     time.sleep(0.05)
                 for client in slow:

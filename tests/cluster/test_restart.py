@@ -36,7 +36,7 @@ class Restart(unittest.TestCase):
             leader.process.send_signal(signal.SIGTERM)
             cluster.leader(among=others)
             # An election by timeout takes at least 3 s: this one was handed over.
-            self.assertLess(time.monotonic() - begin, 2.5 * harness.SLOW)
+            self.assertLess(time.monotonic() - begin, harness.time_limit(2.5))
             self.assertEqual(EXIT_CLEAN, leader.wait_exit())
 
     def test_all_stop_at_once_and_keep_everything(self):
@@ -78,7 +78,7 @@ class Restart(unittest.TestCase):
                 time.sleep(0.1)
             begin = time.monotonic()
             node.wait_exit()
-            self.assertLess(time.monotonic() - begin, 2 * harness.SLOW)
+            self.assertLess(time.monotonic() - begin, harness.time_limit(2))
             client.close()
 
     def test_a_stopping_node_that_serves_nobody_refuses_connections(self):

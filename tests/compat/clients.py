@@ -157,6 +157,7 @@ def wanted(name):
 
 def prepare(name):
     """Makes build/compat/NAME unless it is as wanted; raises Missing or BuildError when that cannot be."""
+    assert "TEST_DETERMINISTIC" not in os.environ, f"the gate downloads nothing: move the test that needs {name} out of it"
     os.makedirs(BUILD, exist_ok=True)
     with open(os.path.join(BUILD, name + ".lock"), "w", encoding="ascii") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # Several test programs run side by side.

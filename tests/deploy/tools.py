@@ -42,6 +42,7 @@ def _run(name, command, **more):
 
 def fetch(name, package, exact=False):
     """Installs a package, as micromamba names it, unless its program is here. What hinders that is printed."""
+    assert not harness.DETERMINISTIC, f"the gate downloads no application: move the test that needs {name} out of it"
     prefix = os.path.join(FOLDER, package)
     incomplete = prefix + ".incomplete"  # Exists during an installation, and after an interrupted one.
 

@@ -1,7 +1,8 @@
-"""execute.py - runs the plan that tests/run wrote, and reports the results.
+"""execute.py - runs a plan, and reports the results.
 
-    execute.py LOGS           runs LOGS/plan; writes STEP.log for each step, times.txt and summary to LOGS
-    execute.py --record LOGS  copies the step times and lint results of that run to tests/runner/
+    execute.py LOGS
+
+Runs LOGS/plan. Writes to LOGS: STEP.log for each step, times.txt, summary, and `failed`, the plan for tests/run --failed.
 """
 
 import os
@@ -28,7 +29,10 @@ def idle_prefix() -> list[str]:
 class Run:
     def __init__(self, logs: Path) -> None:
         self.logs = logs
-        self.schedule = Schedule(plan.read(logs / "plan", tables.HERE / "times.txt"), len(os.sched_getaffinity(0)))
+        self.steps = plan.read(logs / "plan")
+        if not self.steps:
+            raise ValueError("no step is selected")
+        self.schedule = Schedule(self.steps, len(os.sched_getaffinity(0)))
         self.permitted = skips.Permitted(tables.HERE / "skips.txt")
         self.idle = idle_prefix()
         self.begin = time.monotonic()
@@ -42,6 +46,12 @@ class Run:
         with open(self.logs / f"{step.name}.log", "wb") as log:
             process = subprocess.Popen([*prefix, *step.command], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.children[process.pid] = (process, step, time.monotonic())
+        if step.kind is Kind.FIRST and step.name.startswith("build-"):
+            print(f"{self.clock()}      {step.name} has started; its progress is in {log.name}", flush=True)
+
+    def clock(self) -> str:
+        minutes, seconds = divmod(int(time.monotonic() - self.begin), 60)
+        return f"{minutes:3}:{seconds:02}"
 
     def finish_one(self) -> None:
         pid, status, usage = os.wait4(-1, 0)
@@ -54,8 +64,7 @@ class Run:
         output = log.read_text(encoding="utf-8", errors="replace")
         verdict = self.verdicts[step.name] = judge(step, process.returncode, output, self.permitted)
         self.cpu_seconds[step.name] = cpu
-        minutes, seconds = divmod(int(time.monotonic() - self.begin), 60)
-        head = f"{minutes:3}:{seconds:02} {'FAIL' if verdict.problem else 'ok':4} {step.name:28} {wall:4.0f} s {cpu:4.0f} s CPU"
+        head = f"{self.clock()} {'FAIL' if verdict.problem else 'ok':4} {step.name:28} {wall:4.0f} s {cpu:4.0f} s CPU"
         if verdict.problem:
             # The reasons come first, because a log may end with the output of every node of a cluster.
             lines = [f"{head}  {verdict.problem}; the end of {log}:", *quote(">", verdict.reasons[:12]),
@@ -64,8 +73,14 @@ class Run:
             lines = [f"{head}  {verdict.passed} passed", *quote("SKIPPED", verdict.skipped)]
             with open(self.logs / "times.txt", "a", encoding="utf-8") as times:
                 print(f"{step.name} {wall:.0f} {cpu:.0f}", file=times)
-        lines += [f"       not run: {other.name}" for other in self.schedule.finish(step, not verdict.problem)]
+        if dropped := self.schedule.finish(step, not verdict.problem):
+            lines += quote("not run:", textwrap.wrap(" ".join(other.name for other in dropped), 100, break_on_hyphens=False))
+        self.note_unfinished()
         print("\n".join(lines), flush=True)
+
+    def note_unfinished(self) -> None:
+        """After every step, so that --failed also resumes a run that was interrupted."""
+        plan.write(self.logs / "failed", plan.unfinished(self.steps, self.schedule.passed))
 
     def stop(self, *_: object) -> None:
         for process, _step, _begin in self.children.values():
@@ -73,8 +88,7 @@ class Run:
         sys.exit(130)
 
     def execute(self) -> bool:
-        for name in ("times.txt", "linted.txt"):
-            (self.logs / name).write_text("", encoding="utf-8")
+        self.note_unfinished()
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, self.stop)
         while self.schedule.waiting or self.children:
@@ -93,6 +107,8 @@ class Run:
         for name, verdict in self.verdicts.items():
             if verdict.problem:
                 lines += [f"Failed: {name}: {verdict.problem}", *quote(">", verdict.reasons[:12])]
+        if failed:
+            lines.append("After a fix, tests/run --failed repeats the steps that failed or did not run.")
         lines += [f"{time.monotonic() - self.begin:.0f} s, {sum(self.cpu_seconds.values()):.0f} CPU seconds, "
                   f"{sum(len(verdict.skipped) for verdict in verdicts)} skips; logs in {self.logs}/",
                   f"{sum(verdict.passed for verdict in verdicts)} passed, {failed} failed"]
@@ -106,17 +122,11 @@ def quote(mark: str, lines: list[str]) -> list[str]:
 
 
 def main(arguments: list[str]) -> int:
+    if len(arguments) != 1:
+        print(__doc__, file=sys.stderr)
+        return 2
     try:
-        match arguments:
-            case ["--record", logs]:
-                for name in ("times.txt", "linted.txt"):
-                    print(f"tests/runner/{name}: {tables.merge(Path(logs, name), tables.HERE / name)} rows recorded")
-                return 0
-            case [logs]:
-                run = Run(Path(logs))
-            case _:
-                print(__doc__, file=sys.stderr)
-                return 2
+        run = Run(Path(arguments[0]))
     except (OSError, ValueError) as error:
         print(f"run: {error}", file=sys.stderr)
         return 2

@@ -1,7 +1,9 @@
 """test_runner.py - the runner fails what it must, and keeps apart the steps that would disturb each other."""
 
+import json
 import os
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -9,9 +11,12 @@ import tempfile
 import unittest
 from pathlib import Path
 
-import plan
+import affected
+import catalog
 import skips
+import suites
 import tables
+from catalog import Options
 from plan import Kind, Step
 from schedule import LOAD_MAX, SHARE_MIN, Schedule, share
 
@@ -24,14 +29,17 @@ class InCopy(unittest.TestCase):
 
     def setUp(self) -> None:
         self.top = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        self.runner, self.logs = self.top / "tests/runner", self.top / "logs"
+        self.runner, self.logs = self.top / "tests/runner", self.top / "build/test-logs"
         shutil.copytree(tables.HERE, self.runner)
-        self.logs.mkdir()
+        self.logs.mkdir(parents=True)
 
     def call(self, *command: str | Path, stdin: str = "") -> subprocess.CompletedProcess[str]:
         environment = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
         return subprocess.run(command, cwd=self.top, input=stdin, capture_output=True, text=True, timeout=200,
                               env=environment, check=False)
+
+    def main(self, *options: str) -> subprocess.CompletedProcess[str]:
+        return self.call(sys.executable, self.runner / "main.py", *options)
 
     def execute(self, *steps: str, permitted: str = "") -> tuple[int, str]:
         """Returns the exit code and the last line."""
@@ -90,10 +98,24 @@ class Verdicts(InCopy):
         times = self.runner / "times.txt"
         times.write_text("# Comment.\nbad 900 900\ngood 900 900\n", encoding="utf-8")
         self.execute(shell("true", "good"), shell("false", "bad"), shell("true", "new"))
-        self.assertEqual(0, self.call(sys.executable, self.runner / "execute.py", "--record", self.logs).returncode)
+        (self.logs / "mutant_seeds.txt").touch()
+        self.assertEqual(0, self.main("--record").returncode)
         self.assertEqual({"bad": True, "good": False, "new": False},
                          {name: wall == "900" for name, wall, _ in tables.rows(times, 3)})
         self.assertIn("# Comment.\n", times.read_text(encoding="utf-8"))
+
+    def test_failed_repeats_what_failed_or_did_not_run_after_its_build(self) -> None:
+        self.assertEqual(2, self.main("--failed").returncode)
+        steps = [shell(f"echo {name} >>ran; {script}", name, needs) for name, needs, script in (
+            ("check", "", ":"), ("build-a", "check", ":"), ("build-b", "", ":"), ("good", "build-b", ":"),
+            ("bad", "build-a", "test -e fixed"), ("later", "bad", ":"))]
+        self.assertEqual((1, "4 passed, 1 failed"), self.execute(*steps))
+        for is_fixed, code, ran in ((False, 1, "build-a bad"), (True, 0, "build-a bad later"), (True, 0, "")):
+            (self.top / "ran").write_text("", encoding="utf-8")
+            if is_fixed:
+                (self.top / "fixed").touch()
+            self.assertEqual(code, self.main("--failed").returncode)
+            self.assertEqual(ran.split(), (self.top / "ran").read_text(encoding="utf-8").split())
 
     def test_ctest_does_not_hide_a_skip(self) -> None:
         shutil.copy(TOP / "tests/steps.sh", self.top / "tests")
@@ -104,51 +126,98 @@ class Verdicts(InCopy):
         self.assertEqual((0, "1 passed, 0 failed"), self.execute(step, permitted=r"always step suite\.case"))
 
 
-class Plans(InCopy):
-    def planned(self, *options: str) -> set[str]:
-        """The steps that tests/run selects."""
-        if not (self.top / "tests/run").exists():
-            shutil.copy(TOP / "tests/run", self.top / "tests")
-            for folder in ("client", "cluster", "compat", "deploy", "power"):
-                (self.top / "tests" / folder).symlink_to(TOP / "tests" / folder)
-            (self.runner / "execute.py").write_text("", encoding="utf-8")
-        done = self.call("tests/run", "--no-install", *options)
-        self.assertEqual((0, ""), (done.returncode, done.stderr))
-        return {step.name for step in plan.read(self.top / "build/test-logs/plan", self.runner / "times.txt")}
+def names(steps: list[Step]) -> set[str]:
+    return {step.name for step in steps}
 
-    def test_ci_runs_both_suites_and_they_have_every_program(self) -> None:
-        both = self.planned("--all")
-        benchmarks = ("delay", "queues", "shards", "load", "startup", "compaction", "collections", "undo", "scale", "longrun",
-                      "search")
-        slow = {"kubernetes", "seeds-mixed", "seeds-plain", "seeds-shards-members", "compat-agent_frameworks",
-                *(f"{name}-smoke" for name in benchmarks)}
-        self.assertEqual(self.planned() | self.planned("--extended"), both | slow)
-        self.assertFalse(both & slow)
+
+class Suites(unittest.TestCase):
+    def test_the_parts_have_every_program_and_every_step_of_the_gate(self) -> None:
+        everything = names(suites.named([], Options()))
+        self.assertEqual(everything, names(suites.named(list(catalog.PARTS), Options())))
+        self.assertLess(names(suites.fixed("default")), names(suites.fixed("gate")))
+        self.assertLess(names(suites.fixed("gate")), everything)
+        self.assertLess(everything, names(suites.named([], Options(is_long=True))))
         for folder in ("client", "cluster", "compat", "deploy", "power"):
-            for path in (TOP / "tests" / folder).glob("test_*.py"):
-                parts = (folder, "sanitize") if folder == "cluster" else (folder,)
-                self.assertTrue((both | slow) & {f"{part}-{path.stem.removeprefix('test_')}" for part in parts}, path)
+            for path in Path("tests", folder).glob("test_*.py"):
+                self.assertIn(f"{folder}-{path.stem.removeprefix('test_')}", names(suites.named([folder], Options())))
 
-    def test_a_part_by_itself_and_the_long_run_omit_nothing(self) -> None:
-        self.assertIn("cluster-router", self.planned("cluster") & self.planned("--long"))
+    def test_the_kubernetes_parts_have_each_test_once(self) -> None:
+        filters = [word for step in suites.named(["kubernetes"], Options())[1:] for word in step.command[2:]]
+        for test in re.findall(r"def (test_\w+)", Path("tests/kubernetes/test_chart.py").read_text(encoding="utf-8")):
+            self.assertEqual(1, sum(word in test for word in filters), test)
+
+    def test_the_daily_workflow_runs_every_part(self) -> None:
+        listed = Path(".github/workflows/extended.yml").read_text(encoding="utf-8").partition("part:")[2].partition("]")[0]
+        self.assertEqual(list(catalog.PARTS), re.findall(r"[\w.-]+", listed))
+
+    def test_each_suite_and_part_fits_its_limit(self) -> None:
+        advice = "move steps out of it, or divide the part"
+        self.assertLessEqual(suites.minutes(suites.fixed("gate")) + suites.INSTALL_MINUTES, suites.GATE_MINUTES_MAX, advice)
+        for part in catalog.PARTS:
+            self.assertLessEqual(suites.minutes(suites.named([part], Options())), suites.PART_MINUTES_MAX, f"{part}: {advice}")
+
+    def test_every_step_of_the_gate_has_a_recorded_time(self) -> None:
+        recorded = {row[0] for row in tables.rows(tables.HERE / "times.txt", 3)}
+        self.assertEqual(set(), names(suites.fixed("gate")) - recorded, "run them by name, then tests/run --record")
+
+    def test_the_gate_begins_with_its_static_checks_and_takes_no_seed_from_outside(self) -> None:
+        gate = suites.fixed("gate")
+        self.assertEqual(suites.STATIC_CHECKS, [step.name for step in gate if not step.needs])
+        other_seed = {step.name: step.command for step in suites.named([], Options(seed=987654))}
+        for step in gate:
+            self.assertNotIn("987654", " ".join(other_seed[step.name]))
+
+    def test_an_extended_run_has_new_seeds(self) -> None:
+        for step in suites.named(["seeds", "jepsen", "cluster-mirror"], Options(seed=987000, is_random=True)):
+            self.assertTrue(step.name == "build-release" or "987" in " ".join(step.command), step)
+
+    def test_a_misspelled_name_is_rejected(self) -> None:
+        self.assertRaises(ValueError, suites.named, ["unit", "cluster-kil"], Options())
+
+    def test_quick_selects_changed_tests_and_those_of_the_changed_module(self) -> None:
+        def commands(*paths: str) -> str:
+            return " ".join(word for step in affected.select([Path(path) for path in paths]) for word in step.command)
+
+        self.assertNotIn("--tests-regex", commands("README.md"))
+        self.assertIn("node/test_feed", commands("node/pubsub/feeds/feed_gather.c"))
+        self.assertIn("tests/cluster/test_search.py", commands("node/search/words.c"))
+        self.assertIn("twopc.", commands("node/transactions/twopc/coordinator.c"))
+        self.assertIn("storage/test_every_flip", commands("tests/storage/test_every_flip.c"))
+        self.assertIn("tests/cluster/test_damage.py", commands("tests/cluster/test_damage.py"))
 
 
-class Changes(InCopy):
-    def select(self, commit: str = "HEAD") -> list[str]:
-        return self.call(sys.executable, self.runner / "changed.py", commit, stdin="a.c b.c").stdout.split()
+class Lint(InCopy):
+    """With a clang-tidy that logs its source, and objects to the word `bad`."""
 
-    def test_the_lint_selects_the_sources_that_a_change_can_reach(self) -> None:
-        for name, text in {"a.c": '#include "tests/a.h"', "tests/a.h": '#include "deep.def"', "tests/deep.def": "",
-                           "b.c": "#include <stdio.h>"}.items():
+    def lint(self, flags: str = "") -> tuple[int, list[str]]:
+        commands = [{"file": str(self.top / name), "command": f"cc {flags}"} for name in ("node/a.c", "node/b.c")]
+        self.write({"compile_commands.json": json.dumps(commands), "ran": ""})
+        done = self.call("env", f"PATH={self.top}:{os.environ['PATH']}", f"XDG_CACHE_HOME={self.cache}", sys.executable,
+                         self.runner / "lint.py", ".")
+        return done.returncode, sorted((self.top / "ran").read_text(encoding="utf-8").split())
+
+    def write(self, files: dict[str, str]) -> None:
+        for name, text in files.items():
+            (self.top / name).parent.mkdir(exist_ok=True)
             (self.top / name).write_text(text, encoding="utf-8")
-        for words in ("init", "add .", "-c user.name=test -c user.email=test@flashkv.invalid commit -m all"):
-            self.assertEqual(0, self.call("git", *words.split()).returncode)
-        self.assertEqual([], self.select())
-        self.assertEqual(["a.c", "b.c"], self.select("0" * 40))
-        (self.top / "tests/deep.def").write_text("x", encoding="utf-8")
-        self.assertEqual(["a.c"], self.select())
-        (self.top / ".clang-tidy").touch()
-        self.assertEqual(["a.c", "b.c"], self.select())
+
+    def test_a_source_is_checked_until_it_has_passed_with_the_same_input(self) -> None:
+        both = ["node/a.c", "node/b.c"]
+        self.cache = self.enterContext(tempfile.TemporaryDirectory())
+        self.write({"node/a.c": '#include "node/a.h"', "node/a.h": '#include "deep.def"', "node/deep.def": "",
+                    "node/b.c": "#include <stdio.h>",
+                    "clang-tidy": '#!/bin/sh\n[ $1 != --version ] || exit 0\nfor f; do :; done; echo $f >>ran; ! grep bad $f'})
+        (self.top / "clang-tidy").chmod(0o755)
+        self.assertEqual(0, self.call("git", "init").returncode)
+        self.assertEqual([(0, both), (0, [])], [self.lint(), self.lint()])
+
+        self.write({"node/deep.def": "x"})
+        self.assertEqual((0, ["node/a.c"]), self.lint())
+        self.write({".clang-tidy": ""})
+        self.assertEqual((0, both), self.lint())
+        self.assertEqual((0, both), self.lint("-DOTHER"))
+        self.write({"node/b.c": "bad"})
+        self.assertEqual([(1, ["node/b.c"])] * 2, [self.lint(), self.lint()])
 
 
 class Scheduling(unittest.TestCase):
@@ -190,6 +259,7 @@ class Scheduling(unittest.TestCase):
 
 
 if __name__ == "__main__":
+    os.chdir(TOP)
     result = unittest.main(exit=False).result
     failed = len({getattr(test, "test_case", test).id() for test, _ in result.failures + result.errors})
     print(f"{result.testsRun - failed} passed, {failed} failed")

@@ -1,0 +1,284 @@
+"""catalog.py - every step that tests/run knows, by part. A new test_*.py or C unit test is found without an entry here."""
+
+import re
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from plan import Kind, Step
+
+PARTS = {
+    "format": "C files are formatted according to .clang-format",
+    "tidy": "the rules of docs/internals/conventions.md, generated pages, script syntax, the runner",
+    "lint": "clang-tidy, shellcheck, ruff, mypy, go vet and actionlint",
+    "analyzer": "clang's static analyzer",
+    "build": "clang compiles everything without warnings",
+    "unit": "unit tests and simulator scenarios",
+    "sim": "deterministic simulation with fixed seeds, and the planted bugs that they must find",
+    "seeds": "the simulator with new random seeds",
+    "mutants.core": "the tests find planted bugs in storage, Raft and commands",
+    "mutants.shards": "the tests find planted bugs in sharding",
+    "sanitize.unit": "unit tests, scenarios and the fuzz corpora under ASan and UBSan",
+    "sanitize.cluster": "real processes under ASan and UBSan, above all kvctl's backup and export code",
+    "tsan": "libkvclient and sharded clusters under ThreadSanitizer",
+    "arm64": "an arm64 build under QEMU: unit tests, the simulator, real processes",
+    "fuzz": "each libFuzzer target, starting from its corpus",
+    "client": "kvctl and libkvclient against a real cluster",
+    "cluster.faults": "real processes: kill, pause, partition, full disk, corruption, overload",
+    "cluster.tools": "real processes: backup, import, export, undo, membership, sharding",
+    "cluster.upgrades": "real processes: clusters and files of earlier releases",
+    "cluster.features": "real processes: all other programs of tests/cluster/",
+    "power": "power loss under the store and real nodes, on ext4 and xfs",
+    "compat.redis": "replies compared with several releases of Redis",
+    "compat.clients": "third-party clients and libraries, during failovers",
+    "compat.queues": "job queues, with backlogs and outages",
+    "compat.agents": "frameworks for AI agents",
+    "deploy.local": "deploy/up, the tutorial, documented defaults, CMake projects, alerts",
+    "deploy.packages": "Debian packages, containers, the Helm chart",
+    "kubernetes.upgrades": "the Helm chart on a real Kubernetes: life cycle and upgrades",
+    "kubernetes.disasters": "the Helm chart on a real Kubernetes: lost volumes, recovery, restore",
+    "jepsen": "consistency of a real cluster under faults",
+    "jepsen-unit": "the Jepsen checkers detect planted anomalies and accept correct histories",
+    "bench-smoke": "the benchmark scripts run; instruction counts have not increased",
+}
+
+# The first pattern that matches DIRECTORY-PROGRAM gives the part of tests/DIRECTORY/test_PROGRAM.py.
+PROGRAM_PARTS = {
+    "cluster.faults": "cluster-(kill|pause|restart|partition|disk.*|damage|differ|copy|clock|catchup|ship|network|input"
+                      "|load|turns|memory.*|shard_memory|buffers|large|values|compaction|start|hosts)",
+    "cluster.upgrades": "cluster-(upgrade.*|golden|released_procedures|archive.*|shard_backup|doctor|autopilot)",
+    "cluster.tools": "cluster-(backup|restore|recovery_points|s3|import.*|export|undo.*|standby|members.*|migration"
+                     "|shard_.*|placement_rules|json_tools|top|page|kvbench|advice|administration|securing)",
+    "cluster.features": "cluster-.*",
+    "compat.redis": "compat-(.*like_redis|redis_tools)",
+    "compat.queues": "compat-(bad_day.*|job_queues|cache_beside_queues|split_applications)",
+    "compat.agents": "compat-(agents|agent_frameworks|examples)",
+    "compat.clients": "compat-.*",
+    "deploy.packages": "deploy-(package|containers|helm)",
+    "deploy.local": "deploy-.*",
+    "client": "client-.*",
+    "power": "power-.*",
+}
+
+# Programs that are not of the kind BESIDE.
+PROGRAM_KINDS = {
+    Kind.BUSY: "power-.*|tsan-.*|arm64-.*|compat-(bad_day|clients|job_queues|like_redis|redis_py|split_applications)"
+               "|deploy-(containers|helm|monitoring|package|projects)"
+               "|cluster-(catchup|compaction|damage|input|large|memory_limit|page|query|shard_memory|ship|values)",
+    Kind.APART: "compat-bad_day_sidekiq|cluster-expiry",
+    Kind.ALONE: "cluster-(turns|load)",
+}
+# These compile, so they yield the CPU to the other tests' nodes.
+NICE = "deploy-(package|projects)"
+# The earlier releases that a program runs. tests/steps.sh has their commits.
+RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3", "upgrade_0_4": "release-0.4",
+            "archive": "release-0.2 release-0.3", "archive_s3": "release-0.3", "shard_backup": "release-0.2",
+            "doctor": "release-before", "autopilot": "release-0.4"}
+
+# The programs of tests/cluster/ that also run with another build. Most of kvctl's backup and export code runs only in
+# tests with real processes, and shards have their own threads only there.
+UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|export|handoff|import_backup|lease"
+              "|long_names|migration|restore|router|s3|shard_backup|shard_global|shard_identity|split_ranges|standby|undo")
+UNDER_TSAN = ("shard_threads|handoff|cross_shard|migration|router|router_clients|pipeline_order|shard_global"
+              "|shard_identity|shard_control|split_ranges|slot_share|script_messages|search|placement_rules")
+UNDER_QEMU = "golden|json|search|scripts|cross_shard|transactions"
+
+# The gate's seeds. Only a range of 50 seeds or more checks that every kind of fault has occurred.
+SEEDS = {
+    "plain": "--seed 1 --seeds 50",
+    "members": "--seed 1 --seeds 56 --members",
+    "shards": "--seed 1 --seeds 68 --shards",
+    "shards-members": "--seed 1 --seeds 20 --shards --members",
+    "mixed": "--seed 1 --seeds 120 --mixed",
+    "twice": "--seed 1 --seeds 5 --twice",
+    "mixed-twice": "--seed 611 --seeds 10 --mixed --twice",
+}
+# For the part `seeds`: the options, and the number of seeds without and with --long.
+RANDOM_SEEDS = {"plain": ("", 214, 17000), "members": ("--members", 56, 3000), "mixed": ("--mixed", 280, 15000),
+                "shards": ("--shards", 68, 3000), "shards-members": ("--shards --members", 26, 300)}
+
+# The time limit of a step at idle priority. It includes the wait for all other steps.
+IDLE_SECONDS = 36000
+STEPS = "tests/steps.sh"
+
+
+@dataclass(frozen=True)
+class Options:
+    preset: str = "release"  # The build for tests with real processes.
+    is_long: bool = False
+    seed: int = 1  # The first seed of the part `seeds`.
+    is_random: bool = False  # Jepsen and the Python tests take `seed`, too, instead of their fixed ones.
+
+
+def step(kind: Kind, name: str, seconds: int, builds: str, *command: str) -> Step:
+    return Step(name, kind, seconds, tuple(f"build-{build}" for build in builds.split()), command)
+
+
+def spare(name: str, builds: str, *command: str) -> Step:
+    return step(Kind.SPARE, name, IDLE_SECONDS, builds, *command)
+
+
+def build(name: str, options: Options) -> Step:
+    """Most steps wait for the first builds. The others use the CPU time that tests with real processes leave idle."""
+    kind = Kind.FIRST if name in ("release", options.preset) else Kind.SPARE
+    optimized = ("env", "KV_CLANG_TYPE=RelWithDebInfo", "KV_FUZZ_OPTIMISE=2") if options.is_long else ()
+    return step(kind, f"build-{name}", IDLE_SECONDS, "", *optimized, STEPS, "configure_and_build", name)
+
+
+def program(name: str, path: Path, builds: str, folder: str, options: Options, *arguments: str) -> Step:
+    kind = next((kind for kind, pattern in PROGRAM_KINDS.items() if re.fullmatch(pattern, name)), Kind.BESIDE)
+    prefix = ["nice"] if re.fullmatch(NICE, name) else []
+    if options.is_random:
+        prefix += ["env", f"SEED={options.seed}", f"UNDO_SEED={options.seed}"]
+    releases = RELEASES.get(path.stem.removeprefix("test_"), "")
+    return step(kind, name, 14400 if options.is_long else 900, f"{builds} {releases}", *prefix, sys.executable, str(path),
+                "--bin", folder, *(["--long"] if options.is_long else []), *arguments)
+
+
+def programs(options: Options) -> Iterator[tuple[str, Step]]:
+    # tests/compat/clients.py prepares an environment when it is first used. This step does them all beforehand.
+    prepare = step(Kind.FIRST, "compat-prepare", 1200, "", sys.executable, "tests/compat/clients.py", "prepare")
+    yield from ((part, prepare) for part in ("compat.clients", "compat.queues"))
+
+    folder = f"build/{options.preset}/bin"
+    for directory in ("client", "cluster", "compat", "deploy", "power"):
+        for path in sorted(Path("tests", directory).glob("test_*.py")):
+            name = f"{directory}-{path.stem.removeprefix('test_')}"
+            part = next(part for part, pattern in PROGRAM_PARTS.items() if re.fullmatch(pattern, name))
+            builds = f"release {options.preset}" if directory == "deploy" else options.preset
+            yield part, program(name, path, builds, folder, options)
+
+    # The tests that compare with Debian's Redis, and therefore download nothing.
+    yield "compat.redis", program("compat-debian_redis", Path("tests/compat/test_like_redis.py"), options.preset, folder,
+                                  options, "test_strings_and_keys", "the_redis_of_this_machine", ".Monitoring.")
+
+    for part, pattern, name, folder in (("sanitize.cluster", UNDER_ASAN, "asan", "build/asan/bin"),
+                                        ("tsan", UNDER_TSAN, tsan_build(options), "build/tsan/bin"),
+                                        ("arm64", UNDER_QEMU, "arm64", "build/arm64/emulated")):
+        for path in sorted(Path("tests/cluster").glob("test_*.py")):
+            if re.fullmatch(pattern, stem := path.stem.removeprefix("test_")):
+                yield part, program(f"{part.partition('.')[0]}-{stem}", path, name, folder, options)
+
+    for part, tests in (("upgrades", ["chart_of_release"]), ("disasters", ["test_disasters", "test_six_pods"])):
+        yield f"kubernetes.{part}", step(Kind.APART, f"kubernetes-{part}", 3000, "release", sys.executable,
+                                         "tests/kubernetes/test_chart.py", *tests)
+
+
+def tsan_build(options: Options) -> str:
+    """Two builds must not write to build/tsan at the same time."""
+    return "tsan" if options.is_long or options.preset == "tsan" else "tsan-client"
+
+
+def checks(options: Options) -> Iterator[tuple[str, Step]]:
+    def first(name: str, *command: str, builds: str = "") -> Step:
+        return step(Kind.FIRST, name, 900, builds, *command)
+
+    yield "format", first("format", STEPS, "check_format")
+    yield "tidy", first("tidy", sys.executable, "tests/tidy.py")
+    yield "tidy", first("tidy-self-test", sys.executable, "tests/tidy.py", "--self-test")
+    yield "tidy", first("runner-self-test", sys.executable, "tests/runner/test_runner.py")
+    yield "tidy", first("scripts", STEPS, "check_scripts")
+    yield "tidy", first("sim-quotes", sys.executable, "tests/sim/mixed/check_quotes.py")
+    yield "tidy", first("generated-pages", STEPS, "check_generated_pages", "build/release", builds="release")
+
+    lint = (sys.executable, "tests/runner/lint.py", "build/clang")
+    yield "lint", first("lint-shell", STEPS, "check_shell")
+    yield "lint", first("lint-python", STEPS, "check_python")
+    yield "lint", spare("lint-go", "", STEPS, "check_go")
+    yield "lint", spare("lint-workflows", "", STEPS, "check_workflows")
+    yield "lint", spare("lint-c", "clang", *lint)
+    # The analyzer follows each function for this many steps. The larger number is clang's default.
+    yield "analyzer", spare("analyzer", "clang", *lint, "--analyze", "225000" if options.is_long else "50000")
+    yield "build", spare("clang-warnings", "clang fuzz", STEPS, "check_clang_warnings")
+
+
+def unit_tests(prefix: str, name: str, labels: str) -> Iterator[Step]:
+    """One step for each of these labels of deploy/cmake/tests.cmake."""
+    for label in labels.split():
+        command = (STEPS, "count_ctest", f"build/{name}", "--label-regex", f"^{label}$")
+        if label == "timed":
+            yield step(Kind.APART, f"{prefix}-timed", 900, name, *command)
+        elif (label, name) == ("fast", "release"):
+            yield step(Kind.FIRST, f"{prefix}-fast", 900, name, *command)
+        else:
+            yield spare(f"{prefix}-{label}", name, *command)
+
+
+def unit_parts(options: Options) -> Iterator[tuple[str, Step]]:
+    labels = "fast slow exhaustive scenarios timed"
+    # The kept inputs of the fuzz targets are for the sanitizers.
+    yield from (("unit", one) for one in unit_tests("unit", "release", labels + " fuzz" * options.is_long))
+    yield from (("sanitize.unit", one) for one in unit_tests("unit-asan", "asan", f"{labels} fuzz"))
+    yield from (("arm64", one) for one in unit_tests("unit-arm64", "arm64", "fast"))
+    yield "tsan", step(Kind.APART, "tsan-client", 900, tsan_build(options), STEPS, "count_ctest", "build/tsan", "-R",
+                       "^client/test_(kv(_.*)?|abi)$")
+    if options.is_long:
+        yield from (("unit", one) for one in unit_tests("unit-clang", "clang", f"{labels} fuzz"))
+        yield from (("tsan", one) for one in unit_tests("unit-tsan", "tsan", f"{labels} fuzz"))
+        yield "unit", spare("unit-every-case", "release", STEPS, "every_case", "build/release")
+    yield "fuzz", step(Kind.BUSY, "fuzz", IDLE_SECONDS, "fuzz", STEPS, "run_fuzz", "600" if options.is_long else "4")
+
+
+def simulation(options: Options) -> Iterator[tuple[str, Step]]:
+    sim, mutants = "build/release/bin/sim", (sys.executable, "tests/mutants.py")
+    for name, words in SEEDS.items():
+        yield "sim", spare(f"sim-{name}", "release", sim, *words.split())
+    yield "sim", spare("sim-recorded", "release", STEPS, "replay_seeds")
+    yield "sim", spare("mutants-gate", "release", *mutants, "--ci")
+    yield "sanitize.unit", spare("sim-mixed-asan", "asan", "build/asan/bin/sim", *"--seed 601 --seeds 10 --mixed".split())
+    yield "arm64", spare("sim-arm64", "arm64", "build/arm64/emulated/sim", *"--seed 1 --seeds 10 --mixed".split())
+
+    for name, (words, count, count_long) in RANDOM_SEEDS.items():
+        yield "seeds", spare(f"seeds-{name}", "release", sim, "--seed", str(options.seed), "--seeds",
+                             str(count_long if options.is_long else count), *words.split())
+
+    every_test = [] if options.is_long else ["--first"]
+    yield "mutants.core", spare("mutants-core", "release", *mutants, *every_test, "--without", "shards, ")
+    yield "mutants.shards", spare("mutants-shards", "release", *mutants, *every_test, "shards, ")
+
+
+def jepsen(options: Options) -> Iterator[tuple[str, Step]]:
+    runs = {
+        "": "",
+        "-large": "--workload large,bank --nemesis kill,kill-all,transfer,partition --seconds 14",
+        "-lease": "--leases --workload register,cas --nemesis transfer,pause,partition,kill,kill-all --seconds 20",
+        "-reshard": "--workload cas,once,bank,append,queue,rpush,sadd --nemesis reshard,kill,kill-all --seconds 12",
+        "-attrition": "--nemesis attrition --nodes 5 --seconds 20 --workload cas,once,bank,append,sadd",
+    }
+    kind, seconds, builds = Kind.APART, 600, options.preset
+    if options.is_long:
+        runs = {"": "--long", "-large": "--workload large,bank --seconds 280", "-lease": "--leases --seconds 280",
+                "-reshard": "--long --nemesis all-reshard", "-attrition": "--nemesis attrition --nodes 7 --seconds 280"}
+        kind, seconds, builds = Kind.ALONE, 7200, f"{options.preset} release-before"
+        yield "jepsen", step(kind, "jepsen-mutants", seconds, "release", "jepsen/mutants")
+
+    for number, (suffix, words) in enumerate(runs.items()):
+        # The seed names the run's directory, so each run has its own.
+        seed = (options.seed if options.is_random else 1) + 100 * number
+        yield "jepsen", step(kind, f"jepsen{suffix}", seconds, builds, STEPS, "run_jepsen", f"build/{options.preset}/bin",
+                             "--seed", str(seed), *words.split())
+    yield "jepsen-unit", step(Kind.BUSY, "jepsen-unit", 600, "", STEPS, "jepsen_unit")
+
+
+def benchmarks() -> Iterator[tuple[str, Step]]:
+    yield "bench-smoke", spare("instructions", "release", "tests/bench/instructions")
+    # They saturate the machine, and share build/bench-data.
+    for name, words in {
+        "bench": "run --smoke --systems flashkv,etcd,redis",
+        "delay": "run --smoke --delay 1 --seconds 1 --points set:1,get:1",
+        "queues": "queues --quick --systems flashkv,redis",
+        "shards": "shards --quick",
+        "collections": "collections --quick",
+        "undo": "undo --keys 20000 --rounds 1 --no-goal",
+        "longrun": "longrun --quick",
+        # The fourth row needs PostgreSQL, which deploy/deps does not install.
+        "search": "search --quick --rows knn,tag,json",
+    }.items():
+        python = [sys.executable] if name == "search" else []
+        yield "bench-smoke", step(Kind.APART, f"{name}-smoke", 900, "release", *python, *f"tests/bench/{words}".split())
+
+
+def steps(options: Options) -> list[tuple[str, Step]]:
+    """Each step with its part. Builds belong to no part: a step's needs name them."""
+    return [*checks(options), *unit_parts(options), *simulation(options), *programs(options), *jepsen(options), *benchmarks()]
