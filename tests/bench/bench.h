@@ -1,4 +1,4 @@
-/* bench.h - a load generator for Redis and etcd servers: an epoll loop on each thread. docs/internals/kvbench.md is its
+/* bench.h - a load generator for Redis and etcd servers: an epoll loop on each thread. docs/reference/kvbench.md is its
  * manual.
  *
  * Each connection keeps at most `pipeline` requests outstanding and sends the next ones when replies came. What

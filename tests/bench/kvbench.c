@@ -1,4 +1,4 @@
-/* kvbench - benchmarks FlashKV, Redis and etcd; see --help and docs/internals/kvbench.md.
+/* kvbench - benchmarks FlashKV, Redis and etcd; see --help and docs/reference/kvbench.md.
  *
  * Exit codes: 0 every request succeeded, 1 some did not, 2 nothing could be measured. */
 #include "tests/bench/bench.h"
