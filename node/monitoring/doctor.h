@@ -1,5 +1,5 @@
 /* doctor.h - health checks of this node and its cluster. The results are findings (finding.h,
- * docs/operating/troubleshooting.md).
+ * docs/reference/findings.md).
  *
  * Once per second, a node checks itself and what it can observe of the other members. It sends its findings in its
  * vitals, so each node has the findings of all members that it can reach. A finding opens after its cause has

@@ -28,7 +28,7 @@ enum finding_severity {
 
 /* The pair (code, member) identifies a finding and is unique within a list. */
 struct finding {
-    /* Stable identifier, listed in docs/operating/troubleshooting.md. Newer members may send unknown codes. */
+    /* Stable identifier, listed in docs/reference/findings.md. Newer members may send unknown codes. */
     char code[FINDING_CODE_SIZE];
     enum finding_severity severity;
     char member[NAME_SIZE_MAX + 1]; /* the affected member; empty: the cluster */

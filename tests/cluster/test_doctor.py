@@ -325,7 +325,7 @@ class Table(unittest.TestCase):
 
         codes = set(re.findall(r'^KIND\(\w+, "(\w+)"', read("node/monitoring/doctor.def"), re.M))
         codes |= set(re.findall(r'report\(\s*doctor,\s*"(\w+)"', read("client/kvctl/ctl_doctor_judge.c")))
-        self.assertEqual(codes, set(re.findall(r"^### (\w+)$", read("docs/operating/troubleshooting.md"), re.M)))
+        self.assertEqual(codes, set(re.findall(r"^### (\w+)$", read("docs/reference/findings.md"), re.M)))
         caused = set(re.findall(r'self\.finds\(cluster, "(\w+)"', read("tests/cluster/test_doctor.py")
                                 + read("tests/cluster/test_shard_tools.py") + read("tests/cluster/test_advice.py")))
         caused |= set(re.findall(r'EXPECT_TRUE\(has_finding\(sim, "(\w+)"', read("tests/sim/scenario_reports.c")

@@ -1,5 +1,5 @@
 /* audit_log.h - the audit log (option audit): successful and failed logins, and changes to the cluster. Each event is
- * one JSON object; docs/operating/security.md lists the fields. */
+ * one JSON object; docs/reference/audit-log.md lists the fields. */
 #ifndef KV_SERVER_ACL_AUDIT_LOG_H
 #define KV_SERVER_ACL_AUDIT_LOG_H
 
