@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A program keeps an exact copy of all types from a feed, by the rules of docs/using/change-feeds.md, under random commands."""
+"""A program keeps an exact copy of all types from a feed, by the rules of docs/reference/feeds.md, under random commands."""
 
 import contextlib
 import json
