@@ -495,6 +495,7 @@ PLANTED = [
     ("wording", "README.md", "```\ncode\n```\nIt fails for want of space.\n```\ncode\n```\n"),
     ("wording", "docs/reference/commands.md", "`GET` and its like.\n"),
     ("prose", "README.md", "word " * 21 + "end\n"),
+    *(("guide", f"docs/{page}.md", "word\n" * 2001) for page in ("tutorial", "using/long", "operating/long")),
     *(("mutant", "tests/mutants.py", mutant_table(**change)) for change in (
         {"old": "a + 2"}, {"old": "return"}, {"new": "a + 1"}, {"path": "storage/lost.c"}, {"tests": []},
         {"tests": ["test_gate"]}, {"tests": ["test_log log.adds log.subtracts"]}, {"tests": ["scenarios log.adds"]},

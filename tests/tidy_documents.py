@@ -5,6 +5,9 @@ import os
 import re
 
 PROSE_COLUMNS_MAX = 100
+# A guide takes at most ten minutes to read. Reference pages have no limit.
+GUIDES = ("docs/tutorial.md", "docs/using/", "docs/operating/")
+GUIDE_WORDS_MAX = 2000
 # Made by programs: whoever makes them decides how wide they are.
 GENERATED = ("docs/reference/commands.md",)
 # The page that lists every source directory under the heading Layout.
@@ -134,6 +137,8 @@ class Documents:
                 self.check_width(path, text)
             if path.endswith(".md") and not TEST_DATA.match(path):
                 self.check_wording(path, text)
+            if path.endswith(".md") and path.startswith(GUIDES):
+                self.check_length(path, text)
         self.check_layout()
 
     def code_of(self, path):
@@ -207,6 +212,14 @@ class Documents:
             if columns > PROSE_COLUMNS_MAX:
                 width = f"{columns} columns, at most {PROSE_COLUMNS_MAX}"
                 self.problem(path, number, "prose", width)
+
+    def check_length(self, path, text):
+        """Counts words as `wc -w` does, including those in tables and code."""
+        words = len(text.split())
+        if words > GUIDE_WORDS_MAX:
+            advice = "move look-up material to docs/reference/, or divide the page"
+            length = f"{words} words, at most {GUIDE_WORDS_MAX}: {advice}"
+            self.problem(path, 1, "guide", length)
 
     def check_wording(self, path, text):
         """Prose, headings and tables use the field's terms."""
