@@ -16,9 +16,10 @@ struct kv_node {
     const char *id;     /* 16 hexadecimal digits */
     const char *peer;   /* address for other nodes */
     const char *client; /* address for clients */
-    /* From kv_members(): "voter" or "learner". From kv_status(): "leader", "follower", "learner" or "down". */
+    /* From kv_members(): "voter" or "learner". From kv_status(): "leader", "follower", "candidate", "learner",
+     * "down" or "unknown". */
     const char *role;
-    /* Only kv_status() sets the remaining fields. They are zero or empty for a node that is down. */
+    /* Only kv_status() sets the remaining fields. For a node that is down, all but health are zero or empty. */
     uint64_t term;
     uint64_t committed; /* commit index known to this node */
     uint64_t applied;   /* last log index that this node has applied */
@@ -31,15 +32,16 @@ struct kv_node {
 };
 
 struct kv_cluster {
-    const char *cluster; /* cluster token */
+    const char *cluster; /* cluster token; only kv_status() sets it */
     const char *leader;  /* name; empty if there is no leader */
     const struct kv_node *nodes;
     size_t node_count;
 };
 
-/* Queries the status of every node. A node that does not answer has the role "down". A node that is running but rejects
- * the connection (authentication, TLS, too many clients) has the role that the other nodes report, or "unknown" if they
- * are not connected to it. Its version is empty, its numbers are zero, and its health is the error. */
+/* Queries the status of every node. Each gets at least 50 ms, even beyond the deadline. A node that does not reply
+ * has the role "down". A node that is running but rejects the connection (authentication, TLS, too many clients) has
+ * the role that the other nodes report, or "unknown" if they are not connected to it. Its version is empty, its
+ * numbers are zero, and its health is the error. */
 KV_API enum kv_err kv_status(struct kv *kv, struct kv_cluster *cluster);
 /* After kv_status(), returns warning number @at (from 0) of cluster->nodes[@node], or NULL after the last one. A
  * certificate that expires soon is one such warning. The result of kv_status() stays valid. */
@@ -48,7 +50,8 @@ KV_API const char *kv_status_warning(const struct kv *kv, size_t node, size_t at
 KV_API enum kv_err kv_members(struct kv *kv, struct kv_cluster *cluster);
 /* Returns the name and client address of the leader, or KV_ERR_NOT_FOUND if there is no leader. */
 KV_API enum kv_err kv_leader(struct kv *kv, const char **name, const char **client);
-/* Transfers leadership to the member @name. */
+/* Starts a transfer of leadership to the member @name. KV_OK means only that the leader has accepted the request;
+ * poll kv_leader() for the outcome. KV_ERR_FAILED: there is no such member, or it is a learner. */
 KV_API enum kv_err kv_leader_transfer(struct kv *kv, const char *name);
 
 #ifdef __cplusplus

@@ -6,14 +6,14 @@
  *     if (err == KV_OK) err = kv_lrem(kv, kv_text("taken"), 1, job.value, NULL);
  *
  * The calls have the names and argument order of the Redis commands; use kv_command() for all other commands. A missing
- * key is an empty collection. A key of another type gives KV_ERR_FAILED. Every result pointer may be NULL. Reads are
- * retried and writes carry ids, as described in kv.h. A reply may have up to a million elements. With options.once, a
- * pop of more than 16 KiB fails with KV_ERR_FAILED and leaves the element in place.
+ * key is an empty collection. A key of another type gives KV_ERR_FAILED. Every result pointer may be NULL. Retries and
+ * limits are as described in kv.h; its limit on the items of a reply allows at least a million elements. With
+ * options.once, a non-blocking pop of more than 16 KiB fails with KV_ERR_FAILED and leaves the element in place.
  *
  * Blocking calls. A call with @wait_ms waits that long for an element (0: no wait; INT64_MAX: forever), then returns
- * KV_ERR_NOT_FOUND. Its deadline is extended by @wait_ms. A blocking call carries no id, so after KV_ERR_UNKNOWN an
- * element may have been popped; kv_blmove() keeps that element in the destination list. A pop sent with kv_command()
- * has the usual deadline. */
+ * KV_ERR_NOT_FOUND. Its deadline is extended by @wait_ms. options.once does not cover blocking calls, so after
+ * KV_ERR_UNKNOWN an element may have been popped; kv_blmove() keeps that element in the destination list. A blocking
+ * pop sent with kv_command() has the usual deadline. */
 #ifndef KV_CLIENT_KV_COLLECTION_H
 #define KV_CLIENT_KV_COLLECTION_H
 
@@ -73,10 +73,11 @@ struct kv_collection {
 
 /* Returns the name that TYPE uses: "string", "list", "set", "zset", "hash", "stream" or "ReJSON-RL"; never NULL. */
 KV_API const char *kv_key_type_name(enum kv_key_type type);
-/* Like kv_get(), but reads a key of any type with all its elements, as of @revision (0: now). */
+/* Like kv_get(), but reads a key of any type with all its elements, as of @revision (0: now).
+ * KV_ERR_NOT_FOUND: the key did not exist then. KV_ERR_COMPACTED: the revision is no longer retained. */
 KV_API enum kv_err kv_read(struct kv *kv, struct kv_bytes key, uint64_t revision,
                            struct kv_value *value, struct kv_collection *collection);
-/* The same as of a revision @token. */
+/* Like kv_read(), as of the revision token @token. */
 KV_API enum kv_err kv_read_at(struct kv *kv, struct kv_bytes key, const char *token,
                               struct kv_value *value, struct kv_collection *collection);
 /* Returns the type and count of the key that kv_scan_next() returned last; all zero with keys_only. */
@@ -86,12 +87,13 @@ KV_API const struct kv_collection *kv_scan_collection(const struct kv_scan *scan
 #define KV_REVISION_SPLIT ((uint64_t)INT64_MAX)
 /* Returns the revision at which the scan reads. Valid once the scan has returned a key. */
 KV_API uint64_t kv_scan_revision(const struct kv_scan *scan);
-/* Returns its revision token, which lives as long as the scan, or NULL in a whole database. */
+/* Returns the scan's revision token, which is valid as long as the scan. NULL if the scan has an integer revision, or
+ * no revision yet. */
 KV_API const char *kv_scan_token(const struct kv_scan *scan);
 /* Decodes a @row of the reply to KV.HISTORY. The reply stays valid. */
 KV_API enum kv_err kv_history_collection(struct kv *kv, const struct kv_reply *row,
                                          struct kv_collection *collection);
-/* Makes @key expire in @ttl_ms. KV_ERR_NOT_FOUND: the key does not exist. */
+/* Makes @key expire in @ttl_ms; 0 or less deletes it. KV_ERR_NOT_FOUND: the key does not exist. */
 KV_API enum kv_err kv_pexpire(struct kv *kv, struct kv_bytes key, int64_t ttl_ms);
 
 /* ---- hashes ---------------------------------------------------------------------------------- */

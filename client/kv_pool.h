@@ -1,5 +1,4 @@
-/* kv_pool.h - libkvclient for a program with many threads: handles of kv.h to take and to give back. client/kv.h
- * includes it.
+/* kv_pool.h - libkvclient: a pool of handles for multithreaded programs. client/kv.h includes this header.
  *
  *     kv_pool_create(&options, 8, &pool);                   once
  *     …
@@ -8,8 +7,9 @@
  *     if (err == KV_OK) err = kv_incr(kv, kv_text("visits"), 1, NULL);
  *     kv_pool_give(pool, kv);
  *
- * Threads. Every function here may be called by any number of threads at the same time. A handle belongs to the thread
- * that took it until that one gives it back. An allocator in the options is called by all these threads. */
+ * Threads. Any number of threads may call kv_pool_take() and kv_pool_give() concurrently. A handle belongs to the
+ * thread that took it until that thread returns it. The allocator and the log hook in the options must be
+ * thread-safe. */
 #ifndef KV_CLIENT_KV_POOL_H
 #define KV_CLIENT_KV_POOL_H
 
@@ -23,19 +23,22 @@ extern "C" {
 
 struct kv_pool;
 
-/* A pool of at most @handles_max handles, which are made when they are needed. Connects to nobody yet.
- *   KV_ERR_INVALID  options.nodes is malformed, the options were not initialised, or handles_max is 0.
- *   KV_ERR_NOMEM */
+/* Creates a pool of up to @handles_max handles, which are created on demand. It does not connect.
+ *   KV_ERR_INVALID  The options are invalid (kv_options_check() gives the reason), or
+ *                   @handles_max is 0.
+ *   KV_ERR_NOMEM    An allocation failed.
+ * After an error, *@pool is NULL. */
 KV_API enum kv_err kv_pool_create(const struct kv_options *options, size_t handles_max,
                                   struct kv_pool **pool);
-/* Closes all handles. Every one must have been given back, and nobody may wait. NULL is allowed. */
+/* Closes all handles and frees the pool; NULL is allowed. All handles must have been returned, and no other thread
+ * may be using the pool. */
 KV_API void kv_pool_destroy(struct kv_pool *pool);
 
-/* A handle; its first call connects if it has to. When all are taken, waits up to @timeout_ms for one (0: not at all);
- * who came first gets the first one. KV_ERR_TIMEOUT, KV_ERR_NOMEM: *@kv is NULL. */
+/* Takes a handle, which connects on its first call if necessary. If all handles are in use, waits up to @timeout_ms
+ * (0: no wait). Waiting threads are served in arrival order. After KV_ERR_TIMEOUT or KV_ERR_NOMEM, *@kv is NULL. */
 KV_API enum kv_err kv_pool_take(struct kv_pool *pool, int64_t timeout_ms, struct kv **kv);
-/* Gives a handle back, NULL is allowed. Its pipelines and scans must be ended. kv_set_timeout() is undone, and a handle
- * that stays with one node (kv_stay()) is closed. */
+/* Returns a handle to the pool; NULL is allowed. Destroy its pipelines and close its scans first. The pool resets
+ * the handle's timeout, and closes a handle that kv_stay() has pinned. It does not undo KV.ROUTE. */
 KV_API void kv_pool_give(struct kv_pool *pool, struct kv *kv);
 
 #ifdef __cplusplus
