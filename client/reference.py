@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""reference.py - makes the reference of libkvclient from its headers: a manual page and a page of HTML.
+"""reference.py - generates the reference of libkvclient from its headers, as a manual page and as HTML.
 
     client/reference.py --man FILE --html FILE --version VERSION HEADER...
 
 The first comment of a header is its introduction. "/* ---- title ---- */" begins a section. A comment belongs to the
-declarations that follow it up to the next empty line. Every declaration of the headers appears; a public function
-without a word of explanation, its own or its section's, is an error, so that the reference cannot rot.
+declarations that follow it up to the next empty line. Every declaration appears, and so does every macro that has a
+comment. A public function that stands alone without a comment is an error.
 """
 
 import argparse
@@ -17,14 +17,14 @@ SECTION = re.compile(r"^/\* -+ (.*?) -+ \*/$")
 
 
 class Item:
-    """Text, then the code that it is about."""
+    """A comment and the declarations that it describes."""
 
     def __init__(self, title, text, code):
         self.title, self.text, self.code = title, text, code
 
 
 def comment_text(lines):
-    """The words of a comment, without its stars; the indentation of examples stays."""
+    """Returns the lines of a comment without its delimiters. Examples keep their indentation."""
     out = []
     for number, line in enumerate(lines):
         line = line.strip("\n")
@@ -55,14 +55,14 @@ def read_header(path):
             sections.append((section.group(1), []))
             at += 1
         elif not line.strip() or line.startswith(("#", "extern \"C\"", "}")) and not line.startswith("};"):
-            # What the preprocessor wants is no part of a reference.
+            # Skips include guards, conditionals and macros without a comment.
             while lines[at].endswith("\\"):
                 at += 1
             at += 1
         else:
             block = []
             while at < len(lines) and (lines[at].strip() or inside(block)) and not SECTION.match(lines[at]):
-                if not lines[at].startswith("#"):
+                if not lines[at].startswith("#") or lines[at].startswith("#define KV_"):
                     block.append(lines[at])
                 at += 1
             sections[-1][1].extend(items_of(block, path))
@@ -70,7 +70,7 @@ def read_header(path):
 
 
 def inside(block):
-    """A declaration or a comment that an empty line does not end."""
+    """Whether @block ends inside a declaration or a comment, which an empty line does not end."""
     text = "\n".join(block)
     return text.count("{") > text.count("}") or text.count("/*") > text.count("*/")
 
@@ -103,12 +103,15 @@ def items_of(block, path):
     for item in items:
         if item.title.startswith("kv_") and item.title.endswith("()") and not item.text and "/*" not in "\n".join(
                 item.code) and len(items) == 1 and "KV_API" in "\n".join(item.code):
-            raise ValueError(f"{path}: {item.title} has no word of explanation")
+            raise ValueError(f"{path}: {item.title} has no comment")
     return items
 
 
 def title_of(code):
     plain = re.sub(r"/\*.*?\*/", "", code, flags=re.S)
+    macro = re.match(r"#define (KV_\w+)", plain)
+    if macro:
+        return macro.group(1)
     function = re.search(r"\b(kv_\w+)\s*\(", plain)
     kind = re.match(r"\s*(?:KV_API\s+)?(struct|enum)\s+(kv_\w+)\s*[{;]", plain)
     if kind:
@@ -120,7 +123,7 @@ def title_of(code):
 
 
 def body_less(code):
-    """Inline functions without their bodies, and without what is the compiler's business."""
+    """Removes KV_API and the bodies of inline functions."""
     text = "\n".join(code)
     text = re.sub(r"\bKV_API\s+", "", text)
     text = re.sub(r"^static inline ([^{]*?)\n\{\n.*?^\}", r"\1;", text, flags=re.S | re.M)
@@ -128,7 +131,7 @@ def body_less(code):
 
 
 def paragraphs(lines):
-    """("text" | "code", lines): what is indented by four is code, or stands as it is."""
+    """Returns [("text" | "code" | "gap", lines)]; indented lines are preformatted."""
     out = []
     for line in lines:
         kind = "code" if line.startswith(("    ", "  ")) else "text"
@@ -162,7 +165,7 @@ def man_text(lines):
 
 
 def make_man(headers, version):
-    out = [f'.TH KV 3 "" "FlashKV {version}" "FlashKV"', ".SH NAME", "kv \\- client library of FlashKV", ".SH SYNOPSIS",
+    out = [f'.TH KV 3 "" "FlashKV {version}" "FlashKV"', ".SH NAME", "kv \\- the C client library of FlashKV", ".SH SYNOPSIS",
            ".nf", "#include <client/kv.h>", "", "cc program.c $(pkg\\-config \\-\\-cflags \\-\\-libs kvclient)", ".fi"]
     for path, (introduction, sections) in headers:
         out += [f'.SH "{path.upper()}"', *man_text(introduction)]
