@@ -159,12 +159,12 @@ static const char *file_contradiction(const struct log_file *file)
 /* What must hold between the numbers of a manifest, before encoding and after decoding. NULL: it does. */
 static const char *contradiction(const struct manifest *manifest)
 {
-    if (manifest->base_index < 2) return "the base index is below 2";
-    if (manifest->base_index >= INDEX_END) return "the base index is too large";
-    if (manifest->base_term == 0) return "the base has no term";
+    if (manifest->base_index < 2) return "the snapshot index is below 2";
+    if (manifest->base_index >= INDEX_END) return "the snapshot index is too large";
+    if (manifest->base_term == 0) return "the snapshot has no term";
     if (manifest->change_index == 0) return "there is no configuration";
     if (manifest->change_index > manifest->base_index)
-        return "the configuration is not in the base";
+        return "the configuration is newer than the snapshot";
     if (manifest->file_count == 0) return "there are no files";
     uint64_t last_index = 0;
     uint32_t segment_number = 0;
@@ -178,10 +178,11 @@ static const char *contradiction(const struct manifest *manifest)
         if (file->number <= segment_number) return "the files are out of order";
         segment_number = file->number;
     }
-    if (manifest_last(manifest)->is_table) return "the last file is no segment";
-    if (last_index != manifest->base_index) return "the last file does not end at the base index";
+    if (manifest_last(manifest)->is_table) return "the last file is not a segment";
+    if (last_index != manifest->base_index)
+        return "the last file does not end at the snapshot index";
     /* Two files of one number would have one hint. */
-    if (!manifest_unique(manifest, false)) return "two files have one number";
+    if (!manifest_unique(manifest, false)) return "two files have the same number";
     return NULL;
 }
 

@@ -445,7 +445,7 @@ static enum err load_sealed(struct recover *recover)
     if (newest->last_index != start->base_index || log->last_index != start->base_index ||
         log_term_at(log, start->base_index) != start->base_term) {
         return refuse(recover, ERR_CORRUPT, newest->number, newest->used,
-                      "the base is not where the manifest says");
+                      "the snapshot index or term in the manifest does not match the log");
     }
     return OK;
 }

@@ -75,7 +75,7 @@ TEST(recover_sealed, manifest_that_does_not_fit_the_files_is_refused)
     fixture_kill(&f);
     f.start.load_number = sealed[0].number;
     f.start.base_term++;
-    fixture_refused(&f, ERR_CORRUPT, "the base");
+    fixture_refused(&f, ERR_CORRUPT, "the snapshot index or term");
     f.start.base_term--;
     sealed[1].last_index += 1;
     f.start.base_index += 1;
