@@ -61,6 +61,7 @@ static void add_to_list(struct jobs *jobs, struct job *job)
         list_init(&jobs->parked);
         list_init(&jobs->unadmitted);
     }
+    CHECK(jobs->count < JOBS_MAX + JOBS_DISTRIBUTED_MAX);
     jobs->list[job->at = jobs->count++] = job;
     if (!distributed_is_promoted(head)) {
         job_make_scanned(job);
@@ -138,6 +139,9 @@ void job_drop(struct job *job)
     struct shard *shard = job->eval.shard;
     struct jobs *jobs = &shard->jobs;
     struct head_task *head = &job->eval.session->head.task;
+    CHECK(job->at < jobs->count);
+    CHECK(jobs->list[job->at] == job);
+
     if (job->at < jobs->scanned_count) swap_places(jobs, job, --jobs->scanned_count);
     swap_places(jobs, job, --jobs->count);
     head->job = NULL;
@@ -145,6 +149,7 @@ void job_drop(struct job *job)
     if (jobs->count == 0) unpark_all(shard->core, &jobs->unadmitted);
     jobs->dropped_count++;
     if (job_is_distributed(job)) {
+        CHECK(jobs->distributed_count > 0);
         jobs->distributed_count--;
         jobs->ended_count++;
         if (job->is_shared && job->has_waiter) jobs->open_turn = shard->core->stats.turns_total + 2;
@@ -157,6 +162,7 @@ void job_drop(struct job *job)
     /* The garbage collector would miss the in-flight elements of an abandoned shadow collection. */
     if (job->shadows->size > 0) shard->gc.batch = view_newest_batch(shard);
     if (job->close != NULL) job->close(job->context);
+    CHECK(job->write_set == NULL); /* The cleanup function has returned its memory. */
     job_isolation_close(job);
     arena_close(&job->task.arena, &jobs->to_free);
     if (job_is_distributed(job)) {
@@ -327,6 +333,11 @@ void job_wake(struct job *job)
 {
     if (job->is_asleep) job_unpark(job);
     job->is_asleep = false;
+}
+
+bool job_is_asleep(const struct job *job)
+{
+    return job->is_asleep;
 }
 
 void job_await_applied(struct job *job)

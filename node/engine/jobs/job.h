@@ -95,6 +95,7 @@ void job_pause(struct job *job, bool is_idle);
 /* Pauses until job_wake(), which does not schedule an iteration. */
 void job_sleep(struct job *job);
 void job_wake(struct job *job);
+bool job_is_asleep(const struct job *job);
 /* Makes the session of @job ready, if job_run() has parked it. */
 void job_unpark(struct job *job);
 /* True if job_run() would do nothing in this iteration. */

@@ -2,7 +2,8 @@
  *
  *   job.c             creating a job, running its slices, restarting it
  *   job_isolation.c   a job's locked keys, time and conflicts
- *   lock_*.c          the lock manager */
+ *   lock_*.c          the lock manager
+ *   memory_check.c    the memory of the jobs' write sets */
 #ifndef KV_ENGINE_JOBS_JOB_INNER_H
 #define KV_ENGINE_JOBS_JOB_INNER_H
 
@@ -22,7 +23,8 @@ struct job {
     bool is_timer_stopped;
     void (*close)(void *context); /* NULL: none */
     void *context;
-    struct buf *shadows; /* struct element_id */
+    struct buf *shadows;               /* struct element_id */
+    const struct write_set *write_set; /* NULL: it has none. */
 
     /* TASK_LOCKED, TASK_CONFLICT or TASK_WAITS once the job is aborted; otherwise TASK_DONE. */
     enum task_end abort;

@@ -314,6 +314,9 @@ static COLD void lock_conflict(struct job *job, uint32_t database, struct slice 
 
 void job_hold(struct job *job, uint32_t database, struct slice key)
 {
+    CHECK(database < SPACE_DATABASES);
+    CHECK(key.size > 0);
+
     if (job->held[database] == NULL)
         job->held[database] = keydir_create(job->eval.shard->storage_id);
     keydir_put(job->held[database], key, (struct slice){0}, 0, 0, 0, (struct place){0}, NULL);

@@ -2,6 +2,7 @@
 
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/shard.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 struct upload *uploads_find(const struct jobs *jobs, uint64_t session_id)
@@ -13,6 +14,7 @@ struct upload *uploads_find(const struct jobs *jobs, uint64_t session_id)
 
 static void discard_bytes(struct jobs *jobs, struct upload *upload)
 {
+    CHECK(jobs->queued_size >= upload->bytes.size);
     jobs->queued_size -= upload->bytes.size;
     jobs_discard_buf(jobs, &upload->bytes);
 }

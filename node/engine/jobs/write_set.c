@@ -33,7 +33,10 @@ static void swap_batches(struct write_set *write_set)
 void write_set_open(struct write_set *write_set, struct eval *job)
 {
     struct shard *shard = job->shard;
+    CHECK(job->job->write_set == NULL);
+
     *write_set = (struct write_set){.job = job};
+    job->job->write_set = write_set;
     /* Numbers given to write sets that never committed can be reused. */
     if (shard->jobs.write_set_count++ == 0 && batches_open_empty(&shard->batches))
         shard->jobs.write_set_id = 0;
@@ -51,17 +54,23 @@ void write_set_close(struct write_set *write_set)
 {
     struct shard *shard = write_set->job->shard;
     CHECK(write_set->batches.arena == &write_set->arena); /* It is not entered. */
+    CHECK(write_set->job->job->write_set == write_set);
+    CHECK(shard->jobs.write_set_count > 0);
+    CHECK(shard->jobs.write_set_size >= write_set->memory_size);
+
     if (write_set->part != NULL) arena_close(&write_set->part->arena, &shard->jobs.to_free);
     swap_batches(write_set);
     order_discard(shard);
     batches_close(&shard->batches);
     swap_batches(write_set);
     arena_close(&write_set->arena, &shard->jobs.to_free);
+
     if (write_set->holds_promise)
         memory_release(shard, prewrite_name(&write_set->prewrite), UINT64_MAX);
     shard->jobs.write_set_size -= write_set->memory_size;
     shard->jobs.write_set_count--;
     shard->distributed.write_set_count -= job_is_distributed(write_set->job->job);
+    write_set->job->job->write_set = NULL;
 }
 
 /* ---- a part ---------------------------------------------------------------------------------------------- */

@@ -166,7 +166,10 @@ void intents_put(struct shard *shard, const struct intent_id *id, struct slice r
                  uint32_t whole_databases)
 {
     struct intent intent;
+    CHECK(shard->batches.arena == NULL); /* No write set is entered. */
     CHECK(intent_decode(record, &intent));
+    CHECK((whole_databases & ~(uint32_t)intent.wide_databases) == 0);
+
     change_all(shard, id, &intent, (struct effect){.kind = EFFECT_PUT, .value = record},
                whole_databases);
     mark_garbage(shard, EFFECT_DELETE, &intent.prewrite);
@@ -189,6 +192,8 @@ void intents_resolve(struct shard *shard, const struct intent_id *id, const stru
                      bool commits, uint64_t decided_ms)
 {
     uint8_t bytes[PREWRITE_RECORD_SIZE];
+    CHECK(shard->batches.arena == NULL); /* No write set is entered. */
+
     /* Readers give the time to the next transaction in the entry (node/pubsub/feeds/commit.h). */
     const bool has_changes = commits && intent->effects.size + intent->prewrite.size > 0;
     change_all(shard, id, intent,
@@ -196,6 +201,7 @@ void intents_resolve(struct shard *shard, const struct intent_id *id, const stru
                0);
     memory_release(shard, slice_of(id->bytes, INTENT_ID_SIZE), UINT64_MAX);
     if (commits && intent->prewrite.size > 0) {
+        CHECK(shard->jobs.roll_forward == NULL); /* A shard has only one commit record. */
         shard_put_own(shard, prewrite_key(), prewrite_encode(&intent->prewrite, bytes));
         roll_forward_refresh(shard);
     } else {

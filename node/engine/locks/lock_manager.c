@@ -13,19 +13,28 @@ static bool has_bit(uint32_t databases, uint32_t database)
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
-static bool job_holds_key(const struct shard *shard, const struct job *own, uint32_t database,
-                          struct slice key)
+/* Sets job.has_waiter in the jobs that keep @own, which may be NULL, from @key. True if there is one. */
+static bool note_conflicts(const struct shard *shard, const struct job *own, uint32_t database,
+                           struct slice key)
 {
     const struct jobs *jobs = &shard->jobs;
-    bool is_held = jobs->distributed_count > 0 && lock_queue_is_held(shard, own, database, key);
+    bool is_held = false;
+    if (jobs->distributed_count > 0) is_held = lock_queue_note_conflicts(shard, own, database, key);
+
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         struct job *job = jobs->list[i];
         if (!job_conflicts(job, own)) continue;
+
         /* New jobs would starve one that waits for the whole database. */
         if (has_bit(job->wanted_all, database) && own != NULL && !job_is_distributed(own) &&
-            !has_bit(own->held_some, database) && !reserved_key(key))
-            return job->has_waiter = true;
-        if (job_holds(job, database, key)) is_held = job->has_waiter = true;
+            !has_bit(own->held_some, database) && !reserved_key(key)) {
+            job->has_waiter = true;
+            return true;
+        }
+        if (job_holds(job, database, key)) {
+            job->has_waiter = true;
+            is_held = true;
+        }
     }
     return is_held;
 }
@@ -58,8 +67,8 @@ static bool jobs_exclude(const struct shard *shard, const struct lock_request *r
     if (request->access == LOCK_EXPIRE) return job_pauses_expiry(&shard->jobs, request);
     if (request->access != LOCK_WRITE) return false;
     if (request->scope == LOCK_NEW_KEYS) return job_holds_database(&shard->jobs, request->database);
-    return request->scope == LOCK_KEY &&
-           job_holds_key(shard, request->job, request->database, request->key);
+    if (request->scope != LOCK_KEY) return false;
+    return note_conflicts(shard, request->job, request->database, request->key);
 }
 
 /* ---- the other holders ----------------------------------------------------------------------- */
@@ -103,7 +112,7 @@ static bool merge_excludes(struct shard *shard, const struct lock_request *reque
 static bool is_in_doubt(const struct shard *shard, const struct lock_request *request)
 {
     if (request->scope == LOCK_KEY)
-        return !job_holds_key(shard, NULL, request->database, request->key);
+        return !note_conflicts(shard, NULL, request->database, request->key);
     /* Under load some job is always running, so a wait for certain intents must time out regardless. */
     return request->scope == LOCK_RANGE || request->revision != 0 ||
            shard->jobs.distributed_count == 0;

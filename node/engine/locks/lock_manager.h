@@ -100,4 +100,7 @@ bool lock_blocks_scan(struct eval *eval);
 /* The same for a command that flushes the stored @databases. */
 bool lock_blocks_flush(struct eval *eval, uint32_t databases);
 
+/* Verifies the invariants of all locks. Call between event loop iterations. */
+void lock_manager_check(const struct shard *shard);
+
 #endif

@@ -14,25 +14,6 @@
 /* A job gives up its other locks after waiting this long for an intent that has lost its coordinator. */
 #define IN_DOUBT_MS 50u
 
-/* The empty key stands for the whole database. Its queue has no holders: those are found by job.held_all. */
-struct lock_queue {
-    struct hashtable_node link;
-    struct list holders;
-    struct list waiters; /* Oldest first. */
-    uint8_t database;
-    uint32_t key_size;
-    uint8_t key[];
-};
-
-struct job_lock {
-    struct list in_queue;
-    struct job_lock *next; /* Of the same job. */
-    struct job *job;
-    struct lock_queue *queue; /* NULL: the job has left it. */
-    uint64_t free_turn; /* The iteration in which a waiter found the key free; 0: it has not. */
-    bool is_granted;
-};
-
 /* ---- queues ---------------------------------------------------------------------------------- */
 
 static struct slice key_of(const struct lock_queue *queue)
@@ -40,12 +21,17 @@ static struct slice key_of(const struct lock_queue *queue)
     return slice_of(queue->key, queue->key_size);
 }
 
+static bool is_database_queue(const struct lock_queue *queue)
+{
+    return queue->key_size == 0;
+}
+
 static uint64_t hash_of(const struct shard *shard, uint32_t database, struct slice key)
 {
     return hash64_seeded(key.data, key.size, shard->storage_id + database);
 }
 
-static struct lock_queue *find_queue(const struct shard *shard, uint32_t database, struct slice key)
+struct lock_queue *lock_queue_find(const struct shard *shard, uint32_t database, struct slice key)
 {
     const uint64_t hash = hash_of(shard, database, key);
     HASHTABLE_EACH(struct lock_queue, queue, &shard->distributed.lock_queues, hash, link) {
@@ -85,10 +71,14 @@ static struct job_lock *find_waiter(const struct lock_queue *queue, const struct
 /* Returns the place of @job among the waiters for @key, which it may have already. */
 static struct job_lock *enqueue(struct job *job, uint32_t database, struct slice key)
 {
+    CHECK(job_is_distributed(job));
+    CHECK(database < SPACE_DATABASES);
+
     struct shard *shard = job->eval.shard;
-    struct lock_queue *queue = find_queue(shard, database, key);
+    struct lock_queue *queue = lock_queue_find(shard, database, key);
     struct job_lock *lock = find_waiter(queue, job);
     if (lock != NULL) return lock;
+
     if (queue == NULL) queue = create_queue(shard, database, key);
     lock = arena_alloc(&job->task.arena, sizeof *lock);
     *lock = (struct job_lock){.next = job->locks, .job = job, .queue = queue};
@@ -96,8 +86,9 @@ static struct job_lock *enqueue(struct job *job, uint32_t database, struct slice
     while (behind->prev != &queue->waiters && lock_at(behind->prev)->job->priority > job->priority)
         behind = behind->prev;
     list_append(behind, &lock->in_queue);
+
     job->locks_size += LOCK_OVERHEAD_SIZE + key.size;
-    if (key.size > 0) {
+    if (!is_database_queue(queue)) {
         job->awaited_count++;
         job->wanted_some |= 1u << database;
     }
@@ -121,8 +112,15 @@ static void wake_head(struct lock_queue *queue)
 
 static void stop_waiting(struct job_lock *lock)
 {
+    struct job *job = lock->job;
+    CHECK(!lock->is_granted);
+
     list_remove(&lock->in_queue);
-    if (lock->queue->key_size > 0 && --lock->job->awaited_count == 0) lock->job->wanted_some = 0;
+    if (!is_database_queue(lock->queue)) {
+        CHECK(job->awaited_count > 0);
+        job->awaited_count--;
+        if (job->awaited_count == 0) job->wanted_some = 0;
+    }
     wake_head(lock->queue);
 }
 
@@ -145,7 +143,7 @@ static void leave(struct job_lock *lock)
 
 bool lock_queue_holds(const struct job *job, uint32_t database, struct slice key)
 {
-    struct lock_queue *queue = job->locks != NULL ? find_queue(job->eval.shard, database, key)
+    struct lock_queue *queue = job->locks != NULL ? lock_queue_find(job->eval.shard, database, key)
                                                   : NULL;
     if (queue == NULL) return false;
     LIST_EACH(struct job_lock, lock, &queue->holders, in_queue) {
@@ -154,14 +152,16 @@ bool lock_queue_holds(const struct job *job, uint32_t database, struct slice key
     return false;
 }
 
-bool lock_queue_is_held(const struct shard *shard, const struct job *own, uint32_t database,
-                        struct slice key)
+bool lock_queue_note_conflicts(const struct shard *shard, const struct job *own, uint32_t database,
+                               struct slice key)
 {
-    struct lock_queue *queue = find_queue(shard, database, key);
+    struct lock_queue *queue = lock_queue_find(shard, database, key);
     bool is_held = false;
     if (queue == NULL) return false;
     LIST_EACH(struct job_lock, lock, &queue->holders, in_queue) {
-        if (job_conflicts(lock->job, own)) is_held = lock->job->has_waiter = true;
+        if (!job_conflicts(lock->job, own)) continue;
+        lock->job->has_waiter = true;
+        is_held = true;
     }
     return is_held;
 }
@@ -170,6 +170,9 @@ void lock_queue_release(struct job *job)
 {
     for (; job->locks != NULL; job->locks = job->locks->next) leave(job->locks);
     job->is_queued = false;
+
+    CHECK(job->awaited_count == 0);
+    CHECK(job->wanted_some == 0);
 }
 
 void lock_queue_spill(struct job *job)
@@ -184,7 +187,10 @@ void lock_queue_spill(struct job *job)
 
 void lock_queue_grant(struct job *job, uint32_t database, struct slice key)
 {
+    CHECK(job->uses_table);
+    CHECK(key.size > 0); /* A database lock is kept in job.held_all. */
     if (lock_queue_holds(job, database, key)) return;
+
     struct job_lock *lock = enqueue(job, database, key);
     stop_waiting(lock);
     list_append(&lock->queue->holders, &lock->in_queue);
@@ -234,6 +240,7 @@ static bool wait_for_release(struct job *job, bool is_in_doubt)
 /* Returns false. The job is not resumed until wake_head(). */
 static bool wait_in_queue(struct job *job)
 {
+    CHECK(job->locks != NULL); /* Only a queue can wake it. */
     job->is_queued = true;
     job->poll_ms = job->eval.core->now_ms;
     return false;
@@ -295,7 +302,7 @@ bool lock_queue_request(struct job *job, uint32_t database, struct slice key)
     const uint64_t turn = shard->core->stats.turns_total;
     if (key.size == 0 || key.size > KEY_SIZE_MAX || job_holds(job, database, key)) return true;
     if (job_is_aborted(job)) return false;
-    struct lock_queue *queue = find_queue(shard, database, key);
+    struct lock_queue *queue = lock_queue_find(shard, database, key);
     struct job_lock *lock = find_waiter(queue, job);
     const bool is_held = wound_holders(job, queue, database, key);
     const bool is_queued = is_behind(queue, job);

@@ -1,11 +1,11 @@
 #include "node/engine/memory/memory.h"
 
 #include "node/engine/memory/ceiling.h"
+#include "node/engine/memory/memory_inner.h"
 #include "node/engine/shard.h"
 #include "node/engine/view.h"
 #include "node/scripting/lua/script.h"
 #include "node/server/util/context.h"
-#include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/tail.h"
 
@@ -15,11 +15,6 @@
 #define DEFRAG_SIZE_MIN (16u * MIB)
 #define DEFRAG_STEPS 10u
 #define DEFRAG_PAUSE_MS 1000u
-
-struct promise {
-    uint64_t id_hash, size;
-    bool is_inherited;
-};
 
 /* Two files, or two of the largest values: what was just written is not read back to be applied. The tail
  * grows by itself for values above TAIL_LARGE_SIZE. */
@@ -132,8 +127,10 @@ bool memory_admits(const struct shard *shard, enum memory_use use, uint64_t size
 void memory_promise(struct shard *shard, struct slice id, uint64_t size, bool is_inherited)
 {
     struct memory *memory = &shard->memory;
-    const struct promise promise = {hash64(id.data, id.size), size, is_inherited};
+    const struct promise promise = {promise_hash(id), size, is_inherited};
+    CHECK(shard->was_ready); /* Only a leader has the transactions that release promises. */
     if (size == 0) return;
+
     buf_append(&memory->promises, &promise, sizeof promise);
     *(is_inherited ? &memory->inherited_size : &memory->promised_size) += size;
     memory->watch_size = memory->watch_size > size ? memory->watch_size - size : 0;
@@ -145,11 +142,14 @@ void memory_release(struct shard *shard, struct slice id, uint64_t size)
     struct memory *memory = &shard->memory;
     struct promise *promises = (void *)memory->promises.data;
     const uint64_t count = memory->promises.size / sizeof *promises;
-    const uint64_t id_hash = count > 0 ? hash64(id.data, id.size) : 0;
+    const uint64_t id_hash = count > 0 ? promise_hash(id) : 0;
     for (uint64_t i = 0; i < count; i++) {
         if (promises[i].id_hash != id_hash) continue;
         if (size > promises[i].size) size = promises[i].size;
-        *(promises[i].is_inherited ? &memory->inherited_size : &memory->promised_size) -= size;
+        uint64_t *total = promises[i].is_inherited ? &memory->inherited_size
+                                                   : &memory->promised_size;
+        CHECK(*total >= size);
+        *total -= size;
         promises[i].size -= size;
         if (promises[i].size > 0) return;
         promises[i] = promises[count - 1];

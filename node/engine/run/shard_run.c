@@ -12,6 +12,7 @@
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/memory/ceiling.h"
+#include "node/engine/memory/memory_check.h"
 #include "node/engine/run/backups.h"
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_guard.h"
@@ -616,6 +617,8 @@ void shard_check(const struct shard *shard)
     replica_check(shard->replica);
     batches_check(&shard->batches);
     jobs_check(shard);
+    lock_manager_check(shard);
+    memory_check(shard);
     if (shard->was_ready && !shard->lost) {
         CHECK(shard->batches.in_flight_count == 0 ||
               store_applied_index(shard->store) < store_last_index(shard->store));

@@ -1,0 +1,256 @@
+/* lock_manager_check.c - the invariants of the locks of jobs, the lock table and intents. See lock_manager.h. */
+#include "node/engine/jobs/job_inner.h"
+#include "node/engine/locks/lock_inner.h"
+#include "node/engine/view.h"
+
+/* A job may lock millions of keys. Only this many in each database are compared with the locks of other jobs. */
+#define COMPARED_KEYS_MAX 16u
+
+static bool has_bit(uint32_t databases, uint32_t database)
+{
+    return (databases >> database & 1) != 0;
+}
+
+/* No job in @jobs has a conflicting lock on @key outside the lock table. Both would write it, and one update would be
+ * lost. */
+static void check_exclusion(const struct jobs *jobs, const struct job *holder, uint32_t database,
+                            struct slice key)
+{
+    for (uint32_t i = 0; i < jobs->scanned_count; i++) {
+        const struct job *other = jobs->list[i];
+        if (job_conflicts(other, holder)) CHECK(!job_holds(other, database, key));
+    }
+}
+
+/* ---- the lock table -------------------------------------------------------------------------- */
+
+static void check_lock(const struct jobs *jobs, const struct lock_queue *queue,
+                       const struct job_lock *lock)
+{
+    CHECK(lock->queue == queue);
+    CHECK(lock->job->at < jobs->count);
+    CHECK(jobs->list[lock->job->at] ==
+          lock->job); /* Nobody would release the lock of a dropped job. */
+}
+
+/* Returns the number of holders and waiters. */
+static uint64_t check_lock_queue(const struct shard *shard, const struct lock_queue *queue)
+{
+    const struct slice key = slice_of(queue->key, queue->key_size);
+    uint64_t count = 0;
+    /* A second queue for the key would grant it a second time. */
+    CHECK(lock_queue_find(shard, queue->database, key) == queue);
+    if (key.size == 0) CHECK(list_empty(&queue->holders));
+
+    const struct job *previous = NULL;
+    LIST_EACH(const struct job_lock, lock, &queue->holders, in_queue) {
+        check_lock(&shard->jobs, queue, lock);
+        CHECK(lock->is_granted);
+        CHECK(lock->job != previous);
+        if (previous != NULL) CHECK(!job_conflicts(previous, lock->job));
+        check_exclusion(&shard->jobs, lock->job, queue->database, key);
+        previous = lock->job;
+        count++;
+    }
+
+    previous = NULL;
+    LIST_EACH(const struct job_lock, lock, &queue->waiters, in_queue) {
+        check_lock(&shard->jobs, queue, lock);
+        CHECK(!lock->is_granted);
+        CHECK(lock->job != previous);
+        /* A job that waits behind a younger one can deadlock with it. */
+        if (previous != NULL) CHECK(previous->priority <= lock->job->priority);
+        previous = lock->job;
+        count++;
+    }
+
+    CHECK(count > 0); /* The last one to leave frees the queue. */
+    return count;
+}
+
+/* @lock_count: the locks that the jobs have in the table, granted or not. */
+static void check_lock_table(const struct shard *shard, uint64_t lock_count)
+{
+    const struct hashtable *table = &shard->distributed.lock_queues;
+    uint64_t queue_count = 0;
+    uint64_t queued_count = 0;
+    for (uint64_t i = 0; i < table->used; i++) {
+        for (struct hashtable_node *node = table->buckets[i]; node != NULL; node = node->next) {
+            queued_count += check_lock_queue(shard, LIST_ITEM(node, struct lock_queue, link));
+            queue_count++;
+        }
+    }
+    CHECK(queue_count == table->count);
+    CHECK(queued_count == lock_count);
+}
+
+/* ---- jobs ------------------------------------------------------------------------------------ */
+
+/* Returns the number of locks that @job has in the table, and adds the databases of the granted ones to @databases. */
+static uint64_t check_table_locks(const struct job *job, uint32_t *databases)
+{
+    uint64_t count = 0;
+    uint32_t awaited_count = 0;
+    bool is_behind_another = false;
+    for (const struct job_lock *lock = job->locks; lock != NULL; lock = lock->next) {
+        const struct lock_queue *queue = lock->queue;
+        CHECK(lock->job == job);
+        if (queue == NULL) continue;
+
+        count++;
+        if (lock->is_granted) {
+            CHECK(job->uses_table); /* Otherwise job_holds() would not find it. */
+            *databases |= 1u << queue->database;
+            continue;
+        }
+        is_behind_another |= queue->waiters.next != &lock->in_queue;
+        if (queue->key_size == 0) continue;
+        /* Otherwise a younger job could lock the whole database ahead of this one. */
+        CHECK(has_bit(job->wanted_some, queue->database));
+        awaited_count++;
+    }
+
+    CHECK(awaited_count == job->awaited_count);
+    if (awaited_count == 0) CHECK(job->wanted_some == 0);
+    /* Only the departure of a waiter wakes the next one. A head that sleeps would block its queue for good. */
+    if (job->is_queued) CHECK(is_behind_another);
+    return count;
+}
+
+/* Adds the databases in which @job has keys in job.held to @databases. */
+static void check_held_keys(const struct jobs *jobs, const struct job *job, uint32_t *databases)
+{
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        if (job->held[database] == NULL) continue;
+        CHECK(!job->uses_table); /* Otherwise job_holds() would not find them. */
+        *databases |= 1u << database;
+        if (jobs->scanned_count < 2) continue;
+
+        struct keydir_cursor cursor;
+        const struct keydir_entry *entry = keydir_seek(job->held[database], (struct slice){0},
+                                                       &cursor);
+        for (uint32_t i = 0; entry != NULL && i < COMPARED_KEYS_MAX; i++) {
+            check_exclusion(jobs, job, database, keydir_entry_key(entry));
+            entry = keydir_next(&cursor);
+        }
+    }
+}
+
+static void check_database_locks(const struct jobs *jobs, const struct job *job)
+{
+    CHECK((job->held_all & ~job->wanted_all) == 0);
+    if (job->held_all == 0) return;
+
+    for (uint32_t i = 0; i < jobs->scanned_count; i++) {
+        const struct job *other = jobs->list[i];
+        if (job_conflicts(other, job)) CHECK((other->held_all & job->held_all) == 0);
+    }
+}
+
+/* Other commands find a job beyond jobs.scanned_count only through the lock table, and would ignore anything else. */
+static void check_unscanned_job(const struct job *job)
+{
+    CHECK(job->uses_table);
+    CHECK(job->wanted_all == 0);
+    CHECK(!job->is_time_fixed);
+    CHECK(!job->pauses_expiry);
+    CHECK(job->pinned == NULL);
+    CHECK(job->shadows->size == 0);
+}
+
+/* Returns the number of locks that @job has in the table. */
+static uint64_t check_job_locks(const struct jobs *jobs, const struct job *job)
+{
+    const struct session *session = job->eval.session;
+    CHECK(session->head.task.job == job);
+    /* A parked session does not run, so a job that was woken without it would stall with its locks. */
+    if (session->is_parked && !job->is_asleep) CHECK(job->is_queued);
+
+    if (job->at >= jobs->scanned_count) check_unscanned_job(job);
+    if (!job_is_distributed(job)) {
+        CHECK(!job->uses_table);
+        CHECK(!job->is_shared);
+        CHECK(job->locks == NULL);
+    }
+
+    uint32_t databases = job->held_all;
+    const uint64_t count = check_table_locks(job, &databases);
+    check_held_keys(jobs, job, &databases);
+    check_database_locks(jobs, job);
+    /* Flushes and database locks go by this summary alone. */
+    CHECK(databases == job->held_some);
+    return count;
+}
+
+/* Returns the number of locks that the jobs have in the table. */
+static uint64_t check_job_list(const struct jobs *jobs)
+{
+    uint64_t lock_count = 0;
+    uint32_t distributed_count = 0;
+    uint32_t waiting_count = 0;
+    CHECK(jobs->scanned_count <= jobs->count);
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        const struct job *job = jobs->list[i];
+        CHECK(job->at == i);
+        lock_count += check_job_locks(jobs, job);
+        distributed_count += job_is_distributed(job);
+        waiting_count += !job_is_distributed(job) && job->wanted_all != job->held_all;
+    }
+
+    /* The lock table is not consulted while this count is 0. */
+    CHECK(distributed_count == jobs->distributed_count);
+    CHECK(jobs->count - distributed_count <= JOBS_MAX);
+    /* Two ordinary jobs that wait for databases could wait for each other. */
+    CHECK(waiting_count <= 1);
+    return lock_count;
+}
+
+/* ---- intents --------------------------------------------------------------------------------- */
+
+static bool has_applied(const struct shard *shard, uint32_t database, uint8_t section)
+{
+    struct intent_walk walk = intent_walk(shard->store, database, section);
+    return intent_next(&walk);
+}
+
+/* lock_check() ignores the intents of a database whose bit is missing, and would let commands at their keys. */
+static void check_intent_databases(const struct shard *shard)
+{
+    const struct intents *intents = &shard->intents;
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        if (has_bit(intents->databases, database)) {
+            const bool has_wide_lock = has_applied(shard, database, ELEMENT_WIDE_LOCK);
+            CHECK(has_bit(intents->wide_databases, database) == has_wide_lock);
+        } else {
+            CHECK(!has_applied(shard, database, 0));
+            CHECK(!has_bit(intents->wide_databases, database));
+            if (shard->was_ready) CHECK(!intents_are_in_flight(shard, database));
+        }
+    }
+}
+
+static void check_wide_locks_in_flight(const struct shard *shard)
+{
+    const struct buf *locks = &shard->intents.wide_in_flight;
+    uint64_t batch = 0;
+    CHECK(locks->size % sizeof(struct intents_wide_lock) == 0);
+    for (uint64_t at = 0; at < locks->size; at += sizeof(struct intents_wide_lock)) {
+        const struct intents_wide_lock *lock = (const struct intents_wide_lock *)(locks->data + at);
+        CHECK(lock->batch >= batch); /* They are freed from the front. */
+        batch = lock->batch;
+        if (batch <= shard->batches.retired_number) continue;
+
+        const uint32_t databases = lock->whole_databases | lock->prewrite.databases;
+        CHECK((databases & ~shard->intents.databases) == 0);
+    }
+}
+
+void lock_manager_check(const struct shard *shard)
+{
+    check_lock_table(shard, check_job_list(&shard->jobs));
+    check_wide_locks_in_flight(shard);
+
+    /* The summary of the intents follows the applied entries only before commands run. */
+    if (shard->ownership != NULL && shard->ownership_index == store_applied_index(shard->store))
+        check_intent_databases(shard);
+}
