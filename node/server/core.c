@@ -32,6 +32,7 @@
 #include "node/sharding/global/global_options.h"
 #include "node/sharding/router/handoff.h"
 #include "node/sharding/router/router.h"
+#include "node/transactions/multi/txn.h"
 #include "node/transactions/twopc/twopc.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -692,9 +693,13 @@ void core_check(const struct core *core)
     uint64_t requests = 0;
     uint64_t backlogs = 0;
     uint64_t reserved = 0;
+    uint64_t unread = 0;
+    uint64_t queued = 0;
     if (core->failed != 0 || core->shard->store == NULL) return;
     shard_check(core->shard);
     follow_check(core);
+    twopc_check(core);
+
     for (const struct list *at = core->sessions->all.next; at != &core->sessions->all;
          at = at->next) {
         const struct session *session = LIST_ITEM(at, const struct session, all);
@@ -702,12 +707,17 @@ void core_check(const struct core *core)
         requests += session->request_counted;
         backlogs += session->backlog_size;
         reserved += session->unread.room - OUTPUT_PAUSE_SIZE;
+        unread += session->unread.counted;
+        queued += txn_counted_size(session);
         count++;
     }
     CHECK(count == core->sessions->count);
     CHECK(requests == core->sessions->request_size);
     CHECK(backlogs == core->sessions->backlog_size);
     CHECK(reserved == core->sessions->output_limits.reserved);
+    CHECK(unread == core->sessions->output_limits.size);
+    CHECK(queued == core->sessions->txn_size);
+
     count = 0;
     for (const struct list *at = core->proxies->all.next; at != &core->proxies->all;
          at = at->next) {

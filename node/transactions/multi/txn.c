@@ -113,6 +113,11 @@ void txn_count_size(struct core *core, struct txn *txn)
     txn->counted += change;
 }
 
+uint64_t txn_counted_size(const struct session *session)
+{
+    return session->txn != NULL ? session->txn->counted : 0;
+}
+
 static const char *no_room(const struct core *core, const struct txn *txn, uint64_t size)
 {
     const uint64_t now = txn != NULL ? size_of(txn) : 0;
@@ -155,6 +160,9 @@ void txn_drop(struct core *core, struct session *session)
 {
     struct txn *txn = session->txn;
     if (txn == NULL) return;
+    CHECK(core->sessions->txn_size >= txn->counted);
+    CHECK(core->shard->jobs.queued_size >= txn->counted);
+
     core->sessions->txn_size -= txn->counted;
     core->shard->jobs.queued_size -= txn->counted;
     if (txn->is_large) discard_large(core, session);

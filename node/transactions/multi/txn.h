@@ -82,8 +82,9 @@ struct txn; /* of a session; NULL: neither MULTI nor WATCH */
 
 bool txn_is_open(const struct session *session); /* between MULTI and EXEC */
 bool txn_is_broken(const struct session *session);
-uint32_t txn_count(const struct session *session); /* commands queued */
-uint64_t txn_size(const struct session *session);  /* their bytes */
+uint32_t txn_count(const struct session *session);        /* commands queued */
+uint64_t txn_size(const struct session *session);         /* their bytes */
+uint64_t txn_counted_size(const struct session *session); /* its share of sessions.txn_size */
 uint32_t txn_watches(const struct session *session);
 bool txn_has_key(const struct session *session); /* watched, or of a queued command */
 void txn_open(struct session *session);

@@ -51,6 +51,9 @@ void coordinator_init(struct coordinator *coordinator, struct write_set *write_s
     struct shard *shard = job->shard;
     struct twopc *twopc = twopc_of(job->core);
     const struct shard_map *map = job->core->sharding->map;
+    CHECK(job_is_distributed(job->job));
+    CHECK(twopc->term != 0);
+
     const struct intent_id id = intent_id_make(shard->id, map != NULL ? map->version : 0,
                                                twopc->term, ++twopc->last_number);
     *coordinator = (struct coordinator){.twopc = twopc,
@@ -77,6 +80,8 @@ void coordinator_init(struct coordinator *coordinator, struct write_set *write_s
 void coordinator_close(struct coordinator *coordinator)
 {
     struct twopc *twopc = coordinator->twopc;
+    CHECK(twopc->shard->distributed.coordinator_count > 0);
+
     const uint64_t locking = coordinator->prepared |
                              (coordinator->participants & ~coordinator->voted);
     TWOPC_EACH(shard, coordinator->participants | TWOPC_BIT(twopc->shard->id)) {
@@ -273,6 +278,8 @@ void coordinator_send(struct coordinator *coordinator, uint64_t shard,
                       const struct operation *operation)
 {
     CHECK((coordinator->asked & TWOPC_BIT(shard)) == 0);
+    CHECK(!coordinator->is_decided);
+
     if (coordinator->links[shard] == NULL) open_link(coordinator, shard);
     struct twopc_link *link = coordinator->links[shard];
     if (shard == coordinator->local) {
@@ -462,6 +469,9 @@ void coordinator_commit(struct coordinator *coordinator)
     struct eval *job = coordinator->job;
     struct distributed_stats *stats = &job->shard->distributed.stats;
     const bool wrote = coordinator->write_set->whole.wrote;
+    CHECK(coordinator->voted == coordinator->participants);
+    CHECK(!coordinator->is_decided);
+
     if (head_of(coordinator)->restart->shards != 0)
         ++*(wrote ? &stats->write_count : &stats->read_count);
     if (!wrote || coordinator->prepared == 0) return;

@@ -16,6 +16,7 @@
 #include "node/server/util/context.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/twopc/operation_run.h"
+#include "node/transactions/twopc/participant_inner.h"
 #include "node/transactions/twopc/protocol/operation.h"
 #include "storage/base/mem.h"
 #include "storage/store_value.h"
@@ -25,31 +26,6 @@
 #define CLOCK_LAG_MS 100u /* A coordinator whose priorities are further behind is corrected. */
 /* Unless a command waits, a resolution waits this long for an entry that it can share. */
 #define RESOLUTION_DELAY_MS 1u
-
-enum stage {
-    STAGE_QUEUED,
-    STAGE_RUNNING,
-    STAGE_IN_DOUBT, /* It has an intent, and no job. */
-    STAGE_DECIDED,  /* The outcome is known. The job may still exist. */
-    STAGE_RESOLVED, /* The resolution is in flight. */
-};
-
-struct participant {
-    struct twopc_entry entry;
-    struct twopc *twopc;
-    enum stage stage;
-    bool commits;
-    uint64_t decided_ms; /* The Unix time of the decision; 0: unknown. */
-    struct twopc_link link;
-    struct session *session;       /* It has no client, and holds the job. */
-    struct user_cache_entry *user; /* The client's; NULL: it is unrestricted. */
-    struct buf record; /* Of the intent. A new leader reads it when it has the outcome. */
-    struct buf args;
-    uint64_t due_ms;               /* The next step of its stage. */
-    uint64_t due_batch, due_round; /* What its vote or its acknowledgment waits for. */
-    bool is_batch, is_voting, has_reported_contention;
-    struct audit_log_flush flush; /* Who flushes. A new leader does not know. */
-};
 
 /* The coordinator checks commands and their arguments. A participant's user decides which other keys they may see. */
 static const struct user any_user = {.is_on = true, .is_unrestricted = true};
@@ -118,6 +94,9 @@ void participant_close_all(struct twopc *twopc)
 
 static void decide(struct participant *participant, bool commits)
 {
+    CHECK(participant->stage != STAGE_QUEUED); /* It has no intent to resolve. */
+    CHECK(participant->stage < STAGE_DECIDED); /* An outcome never changes. */
+
     distributed_unpark(participant->twopc->core, participant->session);
     participant->stage = STAGE_DECIDED;
     participant->commits = commits;
@@ -128,6 +107,8 @@ static void query(struct participant *participant)
 {
     struct twopc *twopc = participant->twopc;
     const struct intent_id *id = &participant->entry.id;
+    CHECK(participant->stage == STAGE_IN_DOUBT);
+
     if (twopc_is_removed(twopc, intent_id_shard(id), id)) {
         decide(participant, false);
         return;
@@ -139,6 +120,8 @@ static void query(struct participant *participant)
 /* Ends the job, and destroys @participant unless it has an intent. */
 static void fail(struct participant *participant, enum twopc_failure failure)
 {
+    CHECK(participant->stage <= STAGE_RUNNING);
+
     const struct buf *error = &participant->session->out;
     struct twopc_message message = {.peer = participant->link.peer,
                                     .type = TWOPC_FAILED,
@@ -236,6 +219,9 @@ static void await_admission(struct participant *participant)
 {
     struct twopc *twopc = participant->twopc;
     const uint64_t priority = participant->session->head.task.restart->priority;
+    CHECK(participant->stage == STAGE_QUEUED);
+    CHECK(priority != 0); /* Its job would count as an ordinary one. */
+
     synchronize_clocks(participant, priority);
     distributed_park(&twopc->unadmitted, participant->session);
     if (running_count(twopc->shard) == DISTRIBUTED_PARTICIPANTS_MAX)
@@ -325,6 +311,9 @@ static void note_flush(struct audit_log_flush *flush, const struct operation *op
  * leader can have changed the keys. */
 static void vote(struct participant *participant, struct eval *job)
 {
+    CHECK(participant->stage == STAGE_RUNNING);
+    CHECK(!participant->is_voting);
+
     const bool has_intent = participant->record.size > 0;
     participant->due_batch = has_intent ? job->shard->batches.open->number : job->batch;
     if (!has_intent) participant->due_round = replica_read_request(job->shard->replica);
@@ -388,6 +377,9 @@ static void run(struct participant *participant)
     struct job *job = job_of(participant);
     const bool starts = participant->stage == STAGE_QUEUED;
     struct twopc_link *link = &participant->link;
+    CHECK(participant->stage <= STAGE_RUNNING);
+    if (starts) CHECK(job == NULL);
+
     if (job != NULL && participant->is_voting && link->last_type == TWOPC_RESULTS &&
         has_log_caught_up(participant) && !job_is_aborted(job))
         twopc_link_finish(link, participant->record.size > 0 ? TWOPC_PREPARED : TWOPC_VALIDATED);
@@ -516,6 +508,8 @@ static void resolve(struct participant *participant)
     struct twopc *twopc = participant->twopc;
     struct shard *shard = twopc->shard;
     struct intent intent;
+    CHECK(participant->stage == STAGE_DECIDED);
+
     const bool is_urgent = is_awaited(participant) || !batches_open_empty(&shard->batches);
     if (!shard_ready(shard) || (!is_urgent && !twopc_is_due(twopc, participant->due_ms))) return;
     if (!load_intent(participant, &intent) ||

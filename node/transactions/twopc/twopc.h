@@ -25,5 +25,7 @@ bool twopc_serve(struct core *core);
 uint64_t twopc_flush(struct core *core);
 void twopc_close(struct core *core); /* Call after the sessions are closed. */
 struct twopc *twopc_of(struct core *core);
+/* Verifies the invariants of all transactions. Call between event loop iterations. */
+void twopc_check(const struct core *core);
 
 #endif

@@ -3,6 +3,7 @@
 #include "node/engine/view.h"
 #include "node/pubsub/feeds/commit.h"
 #include "node/server/util/context.h"
+#include "node/transactions/twopc/protocol/decisions_inner.h"
 #include "storage/base/mem.h"
 
 /* The client's reply does not depend on COMMIT, which therefore waits this long for a message that it can travel with.
@@ -10,16 +11,6 @@
 #define COMMIT_DELAY_MS 2u
 #define CONTENDED_MS 100u
 #define DELETE_DELAY_MS 10u /* The delete waits this long for an entry that it can share. */
-
-struct decision {
-    struct twopc_entry entry;
-    uint64_t waiting; /* The participants that have not acknowledged it. */
-    uint64_t batch;   /* The one that has it; 0: it is applied. */
-    bool is_checked;  /* Its command was not rolled back. */
-    bool is_delayed;
-    uint64_t due_ms;
-    uint64_t time_ms; /* The Unix time of its entry; 0: not known yet. */
-};
 
 static struct decision *create(struct twopc *twopc, const struct intent_id *id,
                                uint64_t participants)
@@ -60,6 +51,9 @@ void decisions_close(struct twopc *twopc)
 void decisions_add(struct twopc *twopc, const struct intent_id *id, uint64_t participants,
                    bool is_joined)
 {
+    CHECK(participants != 0);
+    CHECK(intent_id_shard(id) == twopc->shard->id); /* Participants query that shard. */
+
     struct decision *decision = create(twopc, id, participants);
     uint8_t value[sizeof participants];
     put_u64(value, participants);
@@ -74,6 +68,10 @@ void decisions_add(struct twopc *twopc, const struct intent_id *id, uint64_t par
 /* Participants log the time of the applied @decision, so that all keys of the transaction show the same one. */
 static void send_commit(struct twopc *twopc, struct decision *decision, struct bus_address to)
 {
+    /* A decision that is rolled back or lost with its leader counts as an abort. */
+    CHECK(decision->is_checked);
+    CHECK(decision->batch == 0);
+
     struct store *store = twopc->shard->store;
     const struct keydir_entry *entry = decision->time_ms == 0
                                            ? keydir_find(store_keys(store), key_of(twopc, decision))
@@ -88,6 +86,9 @@ static void send_commit(struct twopc *twopc, struct decision *decision, struct b
 
 void decisions_answer(struct twopc *twopc, const struct twopc_message *query)
 {
+    /* A running coordinator could still commit after the answer ABORT. */
+    CHECK(twopc_find(&twopc->coordinators, &query->id) == NULL);
+
     struct decision *decision = twopc_find(&twopc->decisions, &query->id);
     if (decision == NULL) {
         twopc_answer(twopc, query, TWOPC_ABORT);

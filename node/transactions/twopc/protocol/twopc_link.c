@@ -3,6 +3,7 @@
 #include "node/engine/shard.h"
 #include "node/server/util/context.h"
 #include "node/sharding/bus/shard_status.h"
+#include "storage/base/check.h"
 
 #define HEADER_SIZE 43u
 #define CHUNK_SIZE (128u * KIB)
@@ -88,6 +89,8 @@ static bool is_unused(const struct twopc_link *link)
 
 static void send_chunk(struct twopc_link *link, uint64_t size)
 {
+    CHECK(link->out_start + size <= link->out.size);
+
     const bool is_last = link->out_start + size == link->out.size;
     struct twopc_message message = {.peer = link->peer,
                                     .type = is_last ? link->last_type : link->type,
@@ -120,6 +123,9 @@ void twopc_link_flush(struct twopc_link *link)
 
 void twopc_link_finish(struct twopc_link *link, enum twopc_type type)
 {
+    CHECK(link->last_type == link->type); /* A participant votes once. */
+    CHECK(type != link->type);
+
     link->last_type = type;
     link->is_corked = false;
     if (link->out.size == 0) send_chunk(link, 0);
@@ -177,6 +183,7 @@ void twopc_link_release(struct twopc_link *link)
 
 bool twopc_link_has_frame(const struct twopc_link *link, uint64_t offset)
 {
+    CHECK(offset <= link->received);
     const uint64_t size = link->received - offset;
     return size >= sizeof(uint32_t) &&
            size - sizeof(uint32_t) >= get_u32(link->in.data + link->in.size - size);

@@ -6,6 +6,7 @@
 #include "node/sharding/map/shard_loss.h"
 #include "node/transactions/twopc/protocol/twopc_link.h"
 #include "raft/lease.h"
+#include "storage/base/check.h"
 #include "storage/base/hash.h"
 
 #define ANSWERS_MAX 4096u
@@ -28,6 +29,9 @@ void *twopc_find(const struct twopc_table *table, const struct intent_id *id)
 
 void twopc_remove(struct twopc_table *table, struct twopc_entry *entry)
 {
+    CHECK(table->by_id.count > 0);
+    CHECK(!list_empty(&entry->all));
+
     hashtable_remove(&table->by_id, &entry->node);
     list_remove(&entry->all);
 }

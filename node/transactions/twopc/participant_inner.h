@@ -1,0 +1,33 @@
+/* participant_inner.h - the state of a participant (participant.h), shared with twopc_check.c. */
+#ifndef KV_TRANSACTIONS_TWOPC_PARTICIPANT_INNER_H
+#define KV_TRANSACTIONS_TWOPC_PARTICIPANT_INNER_H
+
+#include "node/server/acl/audit_log.h"
+#include "node/transactions/twopc/protocol/twopc_state.h"
+
+enum stage {
+    STAGE_QUEUED,
+    STAGE_RUNNING,
+    STAGE_IN_DOUBT, /* It has an intent, and no job. */
+    STAGE_DECIDED,  /* The outcome is known. The job may still exist. */
+    STAGE_RESOLVED, /* The resolution is in flight. */
+};
+
+struct participant {
+    struct twopc_entry entry;
+    struct twopc *twopc;
+    enum stage stage;
+    bool commits;
+    uint64_t decided_ms; /* The Unix time of the decision; 0: unknown. */
+    struct twopc_link link;
+    struct session *session;       /* It has no client, and holds the job. */
+    struct user_cache_entry *user; /* The client's; NULL: it is unrestricted. */
+    struct buf record; /* Of the intent. A new leader reads it when it has the outcome. */
+    struct buf args;
+    uint64_t due_ms;               /* The next step of its stage. */
+    uint64_t due_batch, due_round; /* What its vote or its acknowledgment waits for. */
+    bool is_batch, is_voting, has_reported_contention;
+    struct audit_log_flush flush; /* Who flushes. A new leader does not know. */
+};
+
+#endif
