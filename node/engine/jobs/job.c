@@ -53,6 +53,13 @@ void job_make_scanned(struct job *job)
     if (job->at >= jobs->scanned_count) swap_places(jobs, job, jobs->scanned_count++);
 }
 
+/* Such a job counts from its creation, although it may copy its arguments for several iterations before it coordinates
+ * anything. Otherwise a shard would admit more jobs than its list holds. */
+static bool is_coordinator(const struct job *job)
+{
+    return job_is_distributed(job) && job->eval.session->kind != SESSION_PARTICIPANT;
+}
+
 static void add_to_list(struct jobs *jobs, struct job *job)
 {
     const struct head *head = &job->eval.session->head;
@@ -71,6 +78,7 @@ static void add_to_list(struct jobs *jobs, struct job *job)
     job->is_shared = head->task.restart->is_shared;
     job->uses_table = true;
     jobs->distributed_count++;
+    if (is_coordinator(job)) job->eval.shard->distributed.coordinator_count++;
 }
 
 static struct job *job_create(const struct eval *eval, void (*function)(struct eval *eval))
@@ -163,6 +171,11 @@ void job_drop(struct job *job)
     if (job->shadows->size > 0) shard->gc.batch = view_newest_batch(shard);
     if (job->close != NULL) job->close(job->context);
     CHECK(job->write_set == NULL); /* The cleanup function has returned its memory. */
+    if (is_coordinator(job)) {
+        CHECK(shard->distributed.coordinator_count > 0);
+        shard->distributed.coordinator_count--;
+        distributed_admit_next(shard);
+    }
     job_isolation_close(job);
     arena_close(&job->task.arena, &jobs->to_free);
     if (job_is_distributed(job)) {

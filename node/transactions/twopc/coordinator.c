@@ -72,7 +72,6 @@ void coordinator_init(struct coordinator *coordinator, struct write_set *write_s
     twopc_insert(&twopc->coordinators, &coordinator->entry, &id);
     twopc->is_active = true;
     work_charge(&shard->work, START_COMMANDS);
-    shard->distributed.coordinator_count++;
     shard->distributed.stats.restart_count += head_of(coordinator)->restart->attempt_count++ > 0;
     head_of(coordinator)->restart->shards = 0;
 }
@@ -80,8 +79,6 @@ void coordinator_init(struct coordinator *coordinator, struct write_set *write_s
 void coordinator_close(struct coordinator *coordinator)
 {
     struct twopc *twopc = coordinator->twopc;
-    CHECK(twopc->shard->distributed.coordinator_count > 0);
-
     const uint64_t locking = coordinator->prepared |
                              (coordinator->participants & ~coordinator->voted);
     TWOPC_EACH(shard, coordinator->participants | TWOPC_BIT(twopc->shard->id)) {
@@ -94,8 +91,6 @@ void coordinator_close(struct coordinator *coordinator)
     buf_close(&coordinator->error);
     buf_close(&coordinator->keys);
     twopc_remove(&twopc->coordinators, &coordinator->entry);
-    twopc->shard->distributed.coordinator_count--;
-    distributed_admit_next(twopc->shard);
 }
 
 /* ---- owners ---------------------------------------------------------------------------------- */

@@ -122,6 +122,19 @@ static void check_participant(const struct twopc *twopc, const struct participan
     }
 }
 
+/* These limits keep the jobs within their list. @participant_count: the participants that have a job. */
+static void check_admission(const struct twopc *twopc, uint64_t participant_count)
+{
+    const struct shard *shard = twopc->shard;
+    const uint32_t coordinator_count = shard->distributed.coordinator_count;
+    CHECK(participant_count + coordinator_count == shard->jobs.distributed_count);
+    CHECK(participant_count <= DISTRIBUTED_PARTICIPANTS_MAX);
+    CHECK(coordinator_count <= DISTRIBUTED_COORDINATORS_MAX);
+
+    /* A job copies its arguments before it creates its coordinator. */
+    CHECK(twopc->coordinators.by_id.count <= coordinator_count);
+}
+
 static void check_participant_queues(const struct twopc *twopc)
 {
     uint64_t queued_count = 0;
@@ -132,8 +145,7 @@ static void check_participant_queues(const struct twopc *twopc)
         runnable_count += !participant->session->is_parked;
         job_count += participant->session->head.task.job != NULL;
     }
-    /* A coordinator's job copies its arguments before it creates the coordinator. */
-    CHECK(job_count + twopc->coordinators.by_id.count <= twopc->shard->jobs.distributed_count);
+    check_admission(twopc, job_count);
 
     uint64_t count = 0;
     uint64_t priority = 0;
@@ -288,7 +300,6 @@ void twopc_check(const struct core *core)
     check_twopc_table(twopc, &twopc->coordinators);
     check_twopc_table(twopc, &twopc->participants);
     check_twopc_table(twopc, &twopc->decisions);
-    CHECK(twopc->coordinators.by_id.count == core->shard->distributed.coordinator_count);
     CHECK(twopc->answers.size % sizeof(struct twopc_queued_answer) == 0);
     if (!twopc->is_active) CHECK(twopc->answers.size == 0);
 

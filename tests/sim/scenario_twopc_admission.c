@@ -1,0 +1,57 @@
+/* The limits on the number of coordinators and participants that a shard runs. */
+#include "node/transactions/twopc/protocol/operation.h"
+#include "node/transactions/twopc/protocol/twopc_link.h"
+#include "tests/sim/scenario_twopc.h"
+
+#define WAITING_COUNT 300u
+#define KEY_COUNT 40000u /* A job copies this many arguments in two iterations. */
+
+/* The simulator has too few clients to fill a shard. These transactions begin, and send nothing else. */
+static void begin_participants(struct sim *sim, uint32_t count)
+{
+    struct core *from = leader_of(sim, BYSTANDER)->core;
+    struct twopc_message message = {.peer = bus_self(leader_of(sim, COORDINATOR)->core),
+                                    .type = TWOPC_REQUEST};
+    struct buf request = {0};
+    for (uint64_t number = 1; number <= count; number++) {
+        request.size = 0;
+        operation_encode(&(struct operation){.kind = OPERATION_BEGIN, .number = number}, &request);
+        message.id = intent_id_make(BYSTANDER, 0, 0, number);
+        message.data = buf_slice(&request);
+        twopc_link_send(from, &message);
+    }
+    buf_close(&request);
+}
+
+static void send_bytes(struct sim_session *client, struct slice bytes)
+{
+    struct sim *sim = client->sim;
+    uint64_t at = 0;
+    RUN_UNTIL(sim, (at += sim_net_send(sim, client->conn, 0, bytes.data + at, bytes.size - at)) ==
+                       bytes.size)
+}
+
+TEST(twopc_admission, coordinator_that_copies_its_arguments_admits_no_participant)
+{
+    struct sim *sim = begin(59);
+    struct sim_session *client = scenario_connect(sim, COORDINATOR);
+    const struct shard *shard = leader_of(sim, COORDINATOR);
+    struct buf request = {0};
+    resp_put_array(&request, 1 + KEY_COUNT);
+    resp_put_bulk(&request, slice_text("EXISTS"));
+    for (uint32_t i = 1; i < KEY_COUNT; i++) resp_put_bulk(&request, slice_text("c"));
+    send_bytes(client, buf_slice(&request));
+    buf_close(&request);
+    sim_run_for(sim, 100);
+
+    begin_participants(sim, DISTRIBUTED_PARTICIPANTS_MAX + WAITING_COUNT);
+    RUN_UNTIL(sim, shard->jobs.distributed_count > 0)
+    sim_run_for(sim, 20);
+    EXPECT_EQ(shard->jobs.distributed_count, DISTRIBUTED_PARTICIPANTS_MAX);
+
+    send_bytes(client, slice_text("$1\r\np\r\n"));
+    RUN_UNTIL(sim, shard->jobs.distributed_count != DISTRIBUTED_PARTICIPANTS_MAX)
+    EXPECT_EQ(shard->jobs.distributed_count, DISTRIBUTED_PARTICIPANTS_MAX + 1);
+    EXPECT_TEXT(receive(client), ":40000\r\n");
+    scenario_end(sim);
+}
