@@ -18,15 +18,18 @@ import tempfile
 import mutants_access
 import mutants_build
 import mutants_expiry
+import mutants_invariants
 import mutants_judge
 import mutants_sharding
 
 # Name, file, old text, new text, and the tests of which at least one must fail. A test is a program with its arguments:
 # parts of test names, or options of the simulator, where `--seed FIRST --seeds COUNT` overrides the default seeds.
+# An optional sixth element names the C function whose CHECK must be the one that fails.
 MUTANTS = [
     *mutants_sharding.MUTANTS,
     *mutants_expiry.MUTANTS,
     *mutants_access.MUTANTS,
+    *mutants_invariants.MUTANTS,
     (
         "search: a job keeps its database across a SWAPDB in flight",
         "node/search/search.c",

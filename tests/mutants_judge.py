@@ -2,8 +2,11 @@
 
 A crash or a failed CHECK inside a test is a failure of that test. A timeout is not, because a slow machine causes one
 too. If a mutant makes a test hang, give that test a bound that it asserts, such as a number of steps or virtual time.
+
+A mutant may name the C function whose CHECK must fail. Any other failure then counts as a miss.
 """
 import argparse
+import collections
 import os
 import re
 import resource
@@ -18,6 +21,9 @@ CPU_SECONDS_MAX = 600
 WALL_SECONDS_MAX = 3000
 # CPU limits, ours and the simulator's, and the kernel's OOM killer.
 LIMIT_SIGNALS = (signal.SIGXCPU, signal.SIGPROF, signal.SIGKILL)
+
+# function is the one whose CHECK failed, or None.
+Failure = collections.namedtuple("Failure", "text function")
 
 
 class NoVerdict(Exception):
@@ -37,7 +43,7 @@ class Judge:
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 
     def failure(self, path, arguments):
-        """Runs the program until its first failure, and describes that. Returns None if it passes."""
+        """Runs the program until its first failure, and returns that as a Failure, or None if it passes."""
         try:
             done = subprocess.run([path, *arguments], cwd=mutants_build.ROOT, stdin=subprocess.DEVNULL,
                                   stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
@@ -54,7 +60,9 @@ class Judge:
             raise NoVerdict(f"timed out or was killed in {test or ' '.join(arguments)}")
         if not seed and not test:
             raise NoVerdict(f"exit status {done.returncode} outside any test: {done.stdout.strip()[-200:]}")
-        return seed[0][:140] if seed else test
+        check = re.search(r"bug: \S+:\d+: (\w+): check failed: ", done.stdout)
+        text = seed[0][:140] if seed else test
+        return Failure(f"{text}, in {check[1]}()", check[1]) if check else Failure(text, None)
 
     def runs(self, program, arguments):
         """The arguments of each run. Seeds are independent, so each is a test of its own."""
@@ -73,10 +81,10 @@ class Judge:
         if key not in self.clean_failures:
             self.clean_failures[key] = self.failure(self.clean_programs[program], arguments)
         if self.clean_failures[key]:
-            raise NoVerdict(f"it also fails without the mutant: {self.clean_failures[key]}")
+            raise NoVerdict(f"it also fails without the mutant: {self.clean_failures[key].text}")
 
     def found_by(self, test, path, text, directory):
-        """How the test fails with this text in place of the file at path, or None if it passes."""
+        """The first Failure of the test with this text in place of the file at path, or None if it passes."""
         program, *arguments = test.split()
         mutated = mutants_build.build(program, directory, path, text)
         for run in self.runs(program, arguments):
@@ -87,8 +95,12 @@ class Judge:
 
     def verdict(self, mutant, stop_at_first=False):
         """Returns "found", "MISSED" or "FAILED", and the details."""
-        _, path, _, _, tests = mutant
+        _, path, _, _, tests, *functions = mutant
         results = {}
+
+        def counts(failure):
+            return failure is not None and (not functions or failure.function in functions)
+
         with tempfile.TemporaryDirectory(dir=self.directory) as directory:
             # Random runs cost the most.
             for test in sorted(tests, key=lambda test: test.split()[0] == "sim"):
@@ -98,14 +110,16 @@ class Judge:
                     return "FAILED", f"{test}: it does not build: {error}"
                 except NoVerdict as error:
                     return "FAILED", f"{test}: {error}"
-                if stop_at_first and results[test]:
+                if stop_at_first and counts(results[test]):
                     break
-        details = "; ".join(f"{test}: {failure or 'passes'}" for test, failure in results.items())
-        return "found" if any(results.values()) else "MISSED", details
+        details = "; ".join(f"{test}: {failure.text if failure else 'passes'}" for test, failure in results.items())
+        if any(map(counts, results.values())):
+            return "found", details
+        return "MISSED", f"no CHECK of {functions[0]}() failed: {details}" if functions else details
 
 
 def mutated_text(mutant):
-    _, path, old, new, _ = mutant
+    _, path, old, new, *_ = mutant
     with open(os.path.join(mutants_build.ROOT, path), encoding="utf-8") as file:
         text = file.read()
     if text.count(old) != 1:
@@ -131,3 +145,6 @@ def self_test(directory, mutant):
     ):
         result = " ".join(by.verdict((name, path, old, replacement, [named])))
         yield f"{title} does not count as found", bool(re.match(wanted, result)), result
+    for title, replacement in (("another oracle", new), ("a CHECK of another function", "CHECK(false);")):
+        result = " ".join(judge.verdict((name, path, old, replacement, [test], "no_such_function")))
+        yield f"{title} does not count as the named CHECK", bool(re.match("MISSED no CHECK .*(?<!passes)$", result)), result

@@ -25,8 +25,14 @@ def problems_of_test(test, texts):
                     if not any(part in name for name in names))
 
 
+def has_check(function, texts):
+    definition = re.compile(rf"^\w[^\n(]*\b{re.escape(function)}\([^;{{]*\n{{\n(.*?)^}}", re.M | re.S)
+    return any("CHECK(" in body for path, text in texts.items() if path.endswith(".c") and function in text
+               for body in definition.findall(text))
+
+
 def problems_of_mutant(mutant, texts):
-    _, path, old, new, tests = mutant
+    _, path, old, new, tests, *functions = mutant
     if (count := texts.get(path, "").count(old)) != 1:
         yield f"{path} contains the text to replace {count} times instead of once"
     if old == new:
@@ -35,6 +41,11 @@ def problems_of_mutant(mutant, texts):
         yield "it names no test"
     for test in tests:
         yield from problems_of_test(test, texts)
+    if len(functions) > 1:
+        yield "it has more than six elements"
+    for function in functions:
+        if not has_check(function, texts):
+            yield f"no function {function}() has a CHECK"
 
 
 def check(root, texts, problem):
