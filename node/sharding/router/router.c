@@ -7,6 +7,7 @@
 #include "node/server/util/context.h"
 #include "node/server/util/sharding.h"
 #include "node/sharding/router/router_split.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 #define TICK_MS 200u
@@ -75,6 +76,8 @@ static void close_all(struct router_client *client)
     router_queue_clear(client);
     router_feeds_close(client);
     close_upstreams(client);
+    CHECK(client->connected == 0);
+
     client->handoff.state = HANDOFF_NONE;
     client->route.pending_count = 0;
 }

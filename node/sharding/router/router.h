@@ -25,6 +25,8 @@ bool router_is_idle(const struct core *core);
 /* Ends all connection handoffs (handoff.h). No command that arrives after the next bus_flush() bypasses core 0. */
 void router_recall(struct core *core);
 void router_close(struct core *core);
+/* Verifies the routing table and all clients. Call between event loop iterations. */
+void router_check(const struct core *core);
 
 enum router_result {
     ROUTER_DIRECT, /* Core 0 executes the command. Nothing routed is pending. */

@@ -113,6 +113,8 @@ void router_batch_receive(struct router_client *client, struct slice reply)
 {
     struct router_upstream *upstream = router_request_at(client, 0)->upstream;
     struct reader reader = reader_of(reply);
+    CHECK(upstream->batch_count > 0);
+
     if (reply_read_number(&reader, RESP_ARRAY) == upstream->batch_count) {
         upstream->batch_count = 0;
         router_upstream_consume(upstream);

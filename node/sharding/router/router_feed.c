@@ -6,6 +6,7 @@
 #include "node/replication/forwarding/forward.h"
 #include "node/server/acl/login.h"
 #include "node/sharding/router/router_split.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 #define PROGRESS_MS 1000u
@@ -80,6 +81,9 @@ void router_feed_adopt(struct router_client *client, struct pending_request *req
 {
     struct reader reader = reader_of(reply);
     struct resp_parser parser;
+    CHECK(request->kind == REQUEST_FEED);
+    CHECK(request->upstream != NULL);
+
     if (reply_read_number(&reader, RESP_ARRAY) != 2) return;
     struct push *push = push_of(client->session);
     struct router_feed *feed = mem_zero(sizeof *feed);
@@ -246,4 +250,25 @@ NOINLINE void router_feeds_serve(struct router_client *client)
         router_disconnect(client); /* The client resumes as after the loss of its node. */
         return;
     }
+}
+
+void router_feeds_check(const struct router_client *client)
+{
+    const struct push *push = client->session->push;
+    uint32_t count = 0;
+    LIST_EACH(const struct router_feed, feed, &client->feeds, all) {
+        count++;
+        /* The next KV.WATCH would get the id of this feed. */
+        if (push != NULL) CHECK(feed->id <= push->last_watch);
+        if (feed->upstream == NULL) continue;
+
+        /* In a shared session, its messages would be taken for replies or invalidations. */
+        CHECK(feed->fanin == NULL);
+        CHECK(feed->upstream->is_feed);
+        CHECK(feed->upstream != client->upstreams[feed->upstream->to.shard]);
+        CHECK(feed->upstream->taken_size == 0);
+    }
+
+    /* That count enforces FEED_SESSION_MAX. It includes the feeds of shard 0. */
+    if (push != NULL) CHECK(count <= push->watch_count);
 }

@@ -7,6 +7,7 @@
 #include "node/server/util/context.h"
 #include "node/server/util/sharding.h"
 #include "node/sharding/router/router_inner.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 #define TOO_LONG_TEXT "TOOBIG the reply would be longer than output-limit: use SCAN"
@@ -145,6 +146,9 @@ static void send_queued(struct router_client *client)
 {
     struct router_gather *gather = client->gather;
     struct buf request = {0};
+    CHECK(gather->is_begun);
+    CHECK(gather->pending == 0);
+
     put_request(gather, &request);
     ROUTER_EACH(shard, gather->queued) {
         gather->queued &= ~ROUTER_BIT(shard);
@@ -195,6 +199,9 @@ void router_gather_begin(struct router_client *client, const struct call *call,
 {
     struct core *core = client->router->core;
     struct shard *shard = core->shard;
+    CHECK(client->gather == NULL);
+    CHECK(client->route.pending_count == 0);
+
     struct router_gather *gather = mem_zero(sizeof *gather);
     gather->merge.kind = kind;
     gather->merge.database = client->session->database;
@@ -222,6 +229,8 @@ void router_gather_begin(struct router_client *client, const struct call *call,
 NOINLINE void router_gather_end(struct router_client *client)
 {
     struct router_gather *gather = client->gather;
+    CHECK(client->route.pending_count > 0);
+
     ROUTER_EACH(shard, gather->pending) router_upstream_close(client, client->upstreams[shard]);
     merge_reset(&gather->merge);
     buf_close(&gather->request);
@@ -248,6 +257,7 @@ static bool receive(struct router_client *client)
             continue;
         }
         gather->pending &= ~ROUTER_BIT(shard);
+        CHECK(upstream->pending_count > 0);
         upstream->pending_count--;
         if (input == INPUT_REPLY) {
             merge_add(merge, reply);
@@ -316,4 +326,15 @@ NOINLINE void router_gather_serve(struct router_client *client)
         finish(client, fits);
         return;
     }
+}
+
+uint64_t router_gather_check(const struct router_client *client)
+{
+    const struct router_gather *gather = client->gather;
+
+    /* A shard that got the command twice would count twice in the merged reply. */
+    CHECK((gather->pending & gather->unsent) == 0);
+    CHECK((gather->pending & gather->queued) == 0);
+    if (!gather->is_begun) CHECK(gather->pending == 0);
+    return gather->pending;
 }

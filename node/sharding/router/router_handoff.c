@@ -12,6 +12,7 @@
 #include "node/sharding/router/router_inner.h"
 #include "node/transactions/cmd_txn.h"
 #include "node/transactions/multi/txn_transfer.h"
+#include "storage/base/check.h"
 
 #define INPUT_SIZE_MAX MIB
 /* A handoff drains the pipeline twice. It pays off if it lasts this many times the option handoff-after. */
@@ -74,6 +75,9 @@ static NOINLINE bool offer(struct router_client *client)
         return false;
     }
     if (session_awaits_replies(session) || session->sent != session_end(session)) return true;
+
+    CHECK(handoff->state == HANDOFF_NONE);
+    CHECK(client->route.queue.count == 0);
     if (!channel_ticket(client->upstreams[handoff->shard]->channel, &ticket) ||
         !net->client_lend(net->context, session->connection, handoff->shard, ticket, input.data,
                           input.size)) {
@@ -150,6 +154,8 @@ static void reclaim_socket(struct router_client *client)
 
 static void finish(struct router_client *client)
 {
+    CHECK(client->handoff.state != HANDOFF_NONE);
+
     client->handoff.state = HANDOFF_NONE;
     client->route.pending_count = 0;
     client->route.is_pipe = client->route.is_streaming = false;
@@ -161,6 +167,9 @@ static void apply_report(struct router_client *client, const struct handoff_repo
     struct core_stats *stats = &client->router->core->stats;
     struct session *session = client->session;
     struct router_handoff *handoff = &client->handoff;
+    CHECK(handoff->state != HANDOFF_NONE);
+    CHECK(handoff->state != HANDOFF_RETURNED);
+
     if (handoff->state == HANDOFF_OFFERED) {
         session_discard_input(session);
         stats->handoffs_total++;

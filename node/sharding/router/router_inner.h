@@ -220,6 +220,8 @@ void router_gather_begin(struct router_client *client, const struct call *call,
                          enum merge_kind kind);
 void router_gather_serve(struct router_client *client);
 void router_gather_end(struct router_client *client);
+/* Part of router_check(). Returns the shards whose reply the command awaits. */
+uint64_t router_gather_check(const struct router_client *client);
 
 /* router_feed.c */
 void router_feed_send(struct router_client *client, const struct pending_request *request,
@@ -230,5 +232,7 @@ void router_feed_adopt(struct router_client *client, struct pending_request *req
 bool router_feed_unwatch(struct router_client *client, struct slice id);
 void router_feeds_serve(struct router_client *client);
 void router_feeds_close(struct router_client *client);
+/* Part of router_check(). */
+void router_feeds_check(const struct router_client *client);
 
 #endif

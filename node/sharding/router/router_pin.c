@@ -15,6 +15,7 @@
 #include "node/sharding/global/global.h"
 #include "node/sharding/router/router_split.h"
 #include "node/transactions/multi/txn_inner.h"
+#include "storage/base/check.h"
 
 #define DOWN_TEXT "CLUSTERDOWN no replica of the shard is available: try again later"
 
@@ -40,6 +41,9 @@ uint64_t router_pin_replica(const struct router_client *client, uint64_t shard)
 /* The replica sends the OK, which proves that it is reachable. */
 static void begin(struct router_client *client, const struct eval *eval, struct bus_address to)
 {
+    CHECK(client->pin.node == 0);
+    CHECK(to.node != 0);
+
     struct buf request = {0};
     routed_put_message(slice_of(&(uint8_t){ROUTED_SYNC}, 1), &request);
     const struct call call = {.command = eval->command,

@@ -145,6 +145,9 @@ static NOINLINE void begin_wait(struct router_client *client, const struct call 
                                 enum route_wait wait)
 {
     const struct head *head = &client->session->head;
+    CHECK(client->route.pending_count == 1);
+    CHECK(client->route.wait == ROUTE_RUNS);
+
     client->route.wait = wait;
     client->route.since_ms = client->router->core->now_ms;
     if (wait == ROUTE_LOCKS && head->lock != NULL)
@@ -243,6 +246,9 @@ static struct pending_request *push_call(struct router_client *client, const str
 COLD void router_queue_adopt(struct router_client *client, struct router_upstream *upstream,
                              struct slice bytes, uint64_t waited_ms)
 {
+    CHECK(client->route.pending_count == 0);
+    CHECK(upstream->pending_count == 0);
+
     struct resp_parser parser;
     struct call call = router_parse(&parser, bytes);
     call.command = command_find_trusted(call.args[0]);
@@ -295,6 +301,7 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
 
 void router_refuse(struct session *session, enum session_answer answer)
 {
+    CHECK(session_is_routing(session));
     push((struct router_client *)session->route, (struct slice){0})->answer = (uint8_t)answer;
 }
 
@@ -302,6 +309,7 @@ void router_refuse(struct session *session, enum session_answer answer)
 
 COLD void router_queue_reject(struct router_client *client, const char *error)
 {
+    CHECK(client->route.queue.count > 0);
     const struct pending_request *request = router_request_at(client, 0);
     if (request->kind ==
         REQUEST_DIAGNOSTIC) { /* It has no reply of its own, so EXEC reports the failure. */
@@ -325,6 +333,8 @@ static bool is_cancelled(const struct router_client *client)
 static COLD bool cancel_pop(struct router_client *client, const struct pending_request *request)
 {
     struct session *session = client->session;
+    CHECK(client->route.wait == ROUTE_POPS);
+
     if (request->upstream != NULL) {
         if (!client->is_recalled) channel_shutdown(request->upstream->channel);
         router_upstream_retire(client, request->upstream);

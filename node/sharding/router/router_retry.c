@@ -4,6 +4,7 @@
 #include "node/server/util/context.h"
 #include "node/server/util/sharding.h"
 #include "node/sharding/router/router_inner.h"
+#include "storage/base/check.h"
 
 #define DELAY_MS_MAX 50u
 #define FORGET_MS 1000u      /* Failures that are further apart are unrelated. */
@@ -84,6 +85,9 @@ static void survey(struct router_client *client, const struct pending_request *r
 COLD void router_retry_elsewhere(struct router_client *client, uint8_t shard, uint8_t hint)
 {
     struct router_detour *detour = &client->detour;
+    CHECK(client->route.queue.count > 0);
+    CHECK(shard < SHARDS_MAX);
+
     if (!detour->is_active) *detour = (struct router_detour){.is_active = true};
     survey(client, router_request_at(client, 0));
     detour->tried |= ROUTER_BIT(shard);
@@ -128,6 +132,9 @@ static void take_back(struct router_client *client, const struct router_upstream
 COLD void router_retry_after(struct router_client *client, enum router_input input,
                              struct slice bytes)
 {
+    CHECK(input > INPUT_REPLY);
+    CHECK(client->route.queue.count > 0);
+
     const struct pending_request *first = router_request_at(client, 0);
     struct router_upstream *upstream = first->upstream;
     const uint8_t shard = upstream->to.shard;

@@ -11,6 +11,7 @@
 #include "node/sharding/bus/rpc.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"
+#include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/base/sha1.h"
@@ -145,6 +146,19 @@ void router_scripts_close(struct router *router)
     if (router->scripts == NULL) return;
     ROUTER_EACH(shard, router->scripts->pending) rpc_close(&router->scripts->rpcs[shard]);
     mem_free(router->scripts);
+}
+
+void router_scripts_check(const struct router *router)
+{
+    const struct router_scripts *scripts = router->scripts;
+    if (scripts == NULL) return;
+
+    /* An EVAL waits until its ticket is done, which only the replies of pending shards bring about. */
+    CHECK(scripts->done_ticket <= scripts->sent_ticket);
+    if (scripts->pending == 0) CHECK(scripts->done_ticket == scripts->sent_ticket);
+    ROUTER_EACH(shard, scripts->pending) CHECK(scripts->rpcs[shard].pending_count > 0);
+    LIST_EACH(const struct router_client, client, &router->clients, all)
+        CHECK(client->script_ticket <= scripts->sent_ticket);
 }
 
 /* Most scripts without keys use no command on all keys, so only those that do are rejected, by their shard. */

@@ -16,5 +16,7 @@ bool router_scripts_send_keyless(struct router_client *client, const struct call
                                  struct target target);
 void router_scripts_turn(struct router *router);
 void router_scripts_close(struct router *router);
+/* Part of router_check(). */
+void router_scripts_check(const struct router *router);
 
 #endif

@@ -11,6 +11,7 @@
 #include "node/server/util/context.h"
 #include "node/server/util/sharding.h"
 #include "node/transactions/twopc/twopc.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 /* A shorter reply is sent only when it is complete, so that the command can be retried. */
@@ -100,6 +101,9 @@ static enum split_step request_snapshot(struct router_client *client)
 {
     struct router *router = client->router;
     struct router_split *split = client->split;
+    CHECK(split->stage == SPLIT_UNSENT);
+    CHECK(split->snapshot.pending_count == 0);
+
     char database[4];
     (void)snprintf(database, sizeof database, "%u", split->token.database);
     const struct slice args[] = {slice_text(TWOPC_SNAPSHOT_COMMAND), slice_text(database)};
@@ -201,6 +205,8 @@ static void reset(struct router_client *client)
 
 NOINLINE void router_split_end(struct router_client *client)
 {
+    CHECK(client->route.pending_count > 0);
+
     reset(client);
     token_close(&client->split->token);
     buf_close(&client->split->request);
@@ -286,6 +292,9 @@ static void begin(struct router_client *client, const struct call *call, uint8_t
 {
     struct core *core = client->router->core;
     struct session *session = client->session;
+    CHECK(client->split == NULL);
+    CHECK(client->gather == NULL);
+
     struct router_split *split = mem_zero(sizeof *split);
     struct eval eval = eval_begin(core->shard, session, call->command, call->args, call->count);
     eval.out = &split->reply;

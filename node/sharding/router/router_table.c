@@ -3,6 +3,7 @@
 #include "node/server/util/sharding.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"
+#include "storage/base/check.h"
 
 #define AVOID_MS 1000u /* Time for the status of a failed replica to arrive. */
 
@@ -46,6 +47,10 @@ COLD void router_table_load(struct router *router, const struct shard_map *map)
 
 COLD void router_table_learn(struct router *router, struct slot_range range, uint8_t shard)
 {
+    CHECK(shard < SHARDS_MAX);
+    CHECK(range.first <= range.last);
+    CHECK(range.last < SLOT_COUNT);
+
     uint8_t *owners = &router->owners[range.database][range.first];
     if (*owners == shard) return;
     memset(owners, shard, range.last + 1u - range.first);

@@ -2,6 +2,7 @@
 #include "node/pubsub/tracking/tracking.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 /* A shorter reply is passed on only when it is complete, so that the connection survives a lost channel. */
@@ -9,6 +10,7 @@
 
 NOINLINE struct router_upstream *router_upstream_open(struct router_client *client, uint64_t shard)
 {
+    CHECK(shard < SHARDS_MAX);
     const struct bus_address to = {.node = router_pin_replica(client, shard),
                                    .shard = (uint8_t)shard};
     if (to.node == 0) return NULL;
@@ -62,6 +64,8 @@ static NOINLINE struct router_upstream *reconnect(struct router_client *client, 
     struct router_upstream *upstream = client->upstreams[shard];
     if (upstream != NULL && upstream->pending_count > 0) return NULL;
     if (upstream != NULL) router_upstream_close(client, upstream);
+    CHECK(client->upstreams[shard] == NULL);
+
     upstream = router_upstream_open(client, shard);
     if (upstream == NULL) return NULL;
     client->upstreams[shard] = upstream;
