@@ -8,6 +8,7 @@
 #include "node/server/util/context.h"
 #include "node/server/util/logger.h"
 #include "node/server/util/sharding.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 /* Raft may append entries of its own before the open batch. */
@@ -217,7 +218,9 @@ static void put(struct shard *shard, uint32_t database, const struct ownership_r
     struct ownership_state state;
     struct buf keys = {0};
     struct buf key = {0};
+    CHECK(database < SPACE_DATABASES);
     CHECK(record->revision_offset < OWNERSHIP_REVISION_MAX);
+
     ownership_of(shard)->put_batch = shard->batches.open->number;
     const struct slice old_key = newest_key(shard, database, &keys);
     (void)ownership_state_decode(old_key, shard->id, database, &before); /* load() reports it. */
@@ -285,6 +288,9 @@ void ownership_throttle(struct shard *shard, struct slot_range range)
 void ownership_pause(struct shard *shard, struct slot_range range)
 {
     struct ownership *ownership = ownership_of(shard);
+    CHECK(range.first <= range.last);
+    CHECK(range.last < SLOT_COUNT);
+
     const uint32_t holders = holders_of(shard, range);
     ownership->hold = OWNERSHIP_PAUSED;
     ownership->held = range;
@@ -336,4 +342,10 @@ void ownership_resume(struct shard *shard)
     if (shard->ownership == NULL || shard->ownership->hold == OWNERSHIP_OPEN) return;
     shard->ownership->hold = OWNERSHIP_OPEN;
     wake_background(shard);
+}
+
+const struct slot_range *ownership_held(const struct shard *shard)
+{
+    const struct ownership *ownership = shard->ownership;
+    return ownership != NULL && ownership->hold != OWNERSHIP_OPEN ? &ownership->held : NULL;
 }

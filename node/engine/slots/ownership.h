@@ -22,6 +22,8 @@ struct shard;
 /* Reads the applied records. Creates shard.ownership, and sets shard.is_sharded, if there are any. */
 void ownership_refresh(struct shard *shard);
 void ownership_close(struct shard *shard);
+/* Verifies the applied records, and that the applied migration record agrees with them. */
+void ownership_check(const struct shard *shard);
 
 /* ---- the applied state, on any replica --------------------------------------------------------- */
 
@@ -72,5 +74,7 @@ bool ownership_pause_is_cheap(struct shard *shard, struct slot_range range);
 /* Returns true once no further effect on the paused range can be added to a batch. */
 bool ownership_is_quiescent(struct shard *shard);
 void ownership_resume(struct shard *shard);
+/* The range that is throttled or paused, or NULL. */
+const struct slot_range *ownership_held(const struct shard *shard);
 
 #endif

@@ -1,5 +1,6 @@
 #include "node/engine/slots/ownership_record.h"
 
+#include "storage/base/check.h"
 #include "storage/format/effect.h"
 #include "storage/store.h"
 
@@ -129,6 +130,8 @@ void ownership_state_next(const struct ownership_state *before,
                           const struct ownership_record *record, uint64_t index,
                           struct ownership_state *state)
 {
+    CHECK(segment_count(before) > 0);
+
     const uint64_t offset = larger(record->revision_offset, before->record.revision_offset);
     const bool keeps_rules = slot_rules_equal(&record->rules, &before->record.rules);
     const bool is_same = keeps_rules && record->is_split == before->record.is_split &&
@@ -161,6 +164,7 @@ void ownership_state_next(const struct ownership_state *before,
     const bool needs_one = ownership_state_is_whole(state) || !keeps_rules;
     if (segment_count(state) > (needs_one ? 1 : OWNERSHIP_SEGMENTS_MAX))
         join_segments(state, index);
+    CHECK(segment_count(state) <= OWNERSHIP_SEGMENTS_MAX); /* No replica could decode more. */
 }
 
 /* ---- encoding -------------------------------------------------------------------------------- */

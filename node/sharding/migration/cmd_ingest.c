@@ -6,6 +6,7 @@
 #include "node/engine/databases.h"
 #include "node/engine/locks/lock_manager.h"
 #include "node/sharding/migration/migration_inner.h"
+#include "storage/base/check.h"
 
 static const struct migration_reply retry = {.status = MIGRATION_RETRY};
 
@@ -27,6 +28,9 @@ static void adopt(struct migration *migration, struct migration_record *record,
 {
     struct shard *shard = migration->shard;
     const struct slot_range range = request->record.range;
+    CHECK(record->is_clean); /* Its cleanup would be forgotten. */
+    CHECK(request->record.id > record->id);
+
     *record = (struct migration_record){.state = MIGRATION_INCOMING,
                                         .id = request->record.id,
                                         .range = range,
@@ -99,6 +103,9 @@ static struct migration_reply take_over(struct migration *migration,
                                         const struct migration_request *request)
 {
     struct shard *shard = migration->shard;
+    CHECK(record->state == MIGRATION_READY);
+    CHECK(record->id == request->record.id);
+
     if (!migration_ingest_expire(&migration->import, shard, record, request->record.released))
         return retry;
     struct ownership_record ownership = migration_ownership_with(shard, record->range, true);

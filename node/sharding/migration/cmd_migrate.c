@@ -7,6 +7,7 @@
  * The reason, or an error reply, appears in the operation's progress. The controller polls again after an error. */
 #include "node/engine/databases.h"
 #include "node/sharding/migration/migration_inner.h"
+#include "storage/base/check.h"
 
 enum { ARG_ID = 1, ARG_DATABASE, ARG_FIRST, ARG_LAST, ARG_TARGET, ARG_SPLIT, ARG_ABORT, ARG_RULES };
 
@@ -66,6 +67,9 @@ static void adopt_rules(struct shard *shard, uint8_t database, const struct slot
 static void start(struct migration *migration, struct migration_record *record,
                   const struct slot_rules *rules, bool is_canceled)
 {
+    CHECK(record->state == MIGRATION_OUTGOING);
+    CHECK(migration_is_settled(migration));
+
     if (is_canceled ||
         migration_owned_count(migration->shard, record->range) < slot_count(record->range)) {
         record->state = MIGRATION_ABORTED;

@@ -6,6 +6,7 @@
 #include "node/engine/slots/ownership_filter.h"
 #include "node/server/util/logger.h"
 #include "node/sharding/migration/migration_inner.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 #define BUSY_MS 100u
@@ -44,6 +45,8 @@ void migration_close(struct core *core)
 void migration_log(struct migration *migration, const struct migration_record *record)
 {
     struct buf value = {0};
+    CHECK(record->state != MIGRATION_NONE); /* It would not be decoded. */
+
     migration_record_encode(record, &value);
     shard_put_own(migration->shard, migration_record_key(), buf_slice(&value));
     buf_close(&value);
@@ -113,6 +116,8 @@ void migration_abort(struct migration *migration, struct migration_record *recor
     } else {
         return;
     }
+
+    CHECK(reason != MIGRATION_NO_REASON);
     record->reason = reason;
     migration_log(migration, record);
 }

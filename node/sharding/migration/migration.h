@@ -12,5 +12,7 @@
 /* Runs in every event loop iteration of a sharded cluster, before commands. Returns the next deadline. */
 uint64_t migration_turn(struct core *core);
 void migration_close(struct core *core);
+/* Verifies the leader's volatile state against the migration record. Call between event loop iterations. */
+void migration_check(const struct core *core);
 
 #endif

@@ -2,6 +2,7 @@
 
 #include "node/engine/eviction/pins.h"
 #include "node/engine/shard.h"
+#include "storage/base/check.h"
 
 #define SLICE_EFFECTS 16384u /* More than an event loop iteration usually applies. */
 #define EXPIRY_COST 1u       /* Marks a key of which only the expiry has changed. */
@@ -34,7 +35,10 @@ static void mark(struct migration_changes *changes, const struct effect *effect)
     struct keydir *keys = changes->keys[space_has_elements(effect->space)];
     const struct keydir_entry *before = keydir_find(keys, effect->key);
     if (before != NULL && effect->kind == EFFECT_EXPIRE_AT) return;
-    if (before != NULL) changes->cost -= cost_of(before);
+    if (before != NULL) {
+        CHECK(changes->cost >= cost_of(before));
+        changes->cost -= cost_of(before);
+    }
     /* After the scan, the target has the value of every key that is not in the set. */
     const bool is_expiry = effect->kind == EFFECT_EXPIRE_AT &&
                            changes->index > changes->scanned_index;
@@ -113,6 +117,8 @@ void migration_changes_drain(struct migration_changes *changes, struct shard *sh
         const struct keydir_entry *dirty = keydir_seek(keys, buf_slice(&changes->next), &cursor);
         changes->next.size = 0;
         if (dirty == NULL) {
+            /* With a cost but no keys, this loop would not end. */
+            CHECK(keydir_count(changes->keys[0]) + keydir_count(changes->keys[1]) > 0);
             changes->current ^= 1;
             continue;
         }
@@ -121,6 +127,7 @@ void migration_changes_drain(struct migration_changes *changes, struct shard *sh
                                : reserved_key(key)   ? RESERVED_SPACE
                                                      : space_of_keys(stored_database);
         add_current(chunk, shard, space, dirty);
+        CHECK(changes->cost >= cost_of(dirty));
         changes->cost -= cost_of(dirty);
         buf_append(&changes->next, key.data, key.size);
         CHECK(keydir_remove(keys, buf_slice(&changes->next), NULL));
@@ -131,4 +138,20 @@ void migration_changes_drain(struct migration_changes *changes, struct shard *sh
 uint64_t migration_changes_memory(const struct migration_changes *changes)
 {
     return keydir_used(changes->keys[0]) + keydir_used(changes->keys[1]);
+}
+
+void migration_changes_check(const struct migration_changes *changes, const struct shard *shard)
+{
+    CHECK(changes->index <= store_applied_index(shard->store));
+    CHECK(changes->current <= 1);
+
+    /* The set counts as empty at a cost of 0. With too low a cost, the slots are released before all keys are sent. */
+    uint64_t cost = 0;
+    for (uint32_t i = 0; i < 2; i++) {
+        struct keydir_cursor cursor;
+        const struct keydir_entry *dirty = keydir_seek(changes->keys[i], (struct slice){0},
+                                                       &cursor);
+        for (; dirty != NULL; dirty = keydir_next(&cursor)) cost += cost_of(dirty);
+    }
+    CHECK(cost == changes->cost);
 }

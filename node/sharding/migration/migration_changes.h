@@ -31,5 +31,7 @@ enum migration_reason migration_changes_follow(struct migration_changes *changes
 void migration_changes_drain(struct migration_changes *changes, struct shard *shard,
                              uint32_t stored_database, struct migration_chunk *chunk);
 uint64_t migration_changes_memory(const struct migration_changes *changes);
+/* Verifies a set that has been initialized. */
+void migration_changes_check(const struct migration_changes *changes, const struct shard *shard);
 
 #endif

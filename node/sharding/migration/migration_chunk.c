@@ -4,6 +4,7 @@
 #include "node/engine/once_timed.h"
 #include "node/engine/shard.h"
 #include "node/engine/touches_history.h"
+#include "storage/base/check.h"
 
 /* A chunk takes a fraction of a millisecond on either side, so that clients hardly wait for it. */
 #define COUNT_MAX 256u
@@ -128,8 +129,12 @@ uint64_t migration_chunk_consume(struct migration_chunk *chunk,
                                  const struct migration_request *request)
 {
     const uint64_t cost = migration_chunk_cost(chunk->count, request->payload.size);
+    CHECK(chunk->read_count == 0);
+    CHECK(!chunk->has_failed);
+
     chunk->bytes.size = 0;
     if (request->kind == MIGRATION_PIECE) chunk->large_offset += request->payload.size;
+    CHECK(chunk->large_offset <= chunk->large.size);
     chunk->size = chunk->large.size - chunk->large_offset;
     chunk->count = chunk->size > 0;
     if (chunk->count == 0) {

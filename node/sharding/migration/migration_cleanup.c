@@ -3,6 +3,7 @@
  * Nothing else writes to slots that the shard does not own, so one scan finds all keys. A new leader starts again. */
 #include "node/engine/eviction/pins.h"
 #include "node/sharding/migration/migration_inner.h"
+#include "storage/base/check.h"
 
 #define SLICE_KEYS 2048u
 #define SLICE_DELETES 256u /* One slice per millisecond while clients are active. */
@@ -32,6 +33,10 @@ static bool delete_entry(void *context, uint16_t space, const struct keydir_entr
 
 static void finish(struct migration *migration, struct migration_record *record)
 {
+    /* The flag is what hides the keys, so their deletes must have been applied. */
+    CHECK(migration->cleanup.scan.stage == MIGRATION_SCAN_END);
+    CHECK(migration->cleanup.batch <= migration->shard->batches.retired_number);
+
     struct ownership_record ownership = *ownership_get(migration->shard, record->range.database);
     ownership.has_foreign_keys = false;
     ownership_put(migration->shard, record->range.database, &ownership);
@@ -45,6 +50,9 @@ uint64_t migration_cleanup_turn(struct migration *migration, struct migration_re
     struct migration_cleanup *cleanup = &migration->cleanup;
     struct shard *shard = migration->shard;
     const uint64_t now_ms = shard->core->now_ms;
+    CHECK(!record->is_clean);
+    CHECK(migration_is_settled(migration));
+
     if (!shard_may_delete_elements(shard)) return now_ms + MIGRATION_RETRY_MS;
     if (now_ms < cleanup->next_ms || cleanup->batch > shard->batches.retired_number ||
         shard_is_full(shard) ||

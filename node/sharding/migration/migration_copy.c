@@ -1,6 +1,7 @@
 /* migration_copy.c - the source's work from MIGRATION_OUTGOING to the release: bulk copy, catch-up and pause. */
 #include "node/engine/databases.h"
 #include "node/engine/gc/ownership_split.h"
+#include "node/engine/slots/ownership_filter.h"
 #include "node/engine/touches_history.h"
 #include "node/server/util/sharding.h"
 #include "node/sharding/migration/migration_changes.h"
@@ -8,6 +9,7 @@
 #include "node/sharding/migration/migration_inner.h"
 #include "node/sharding/migration/migration_pacer.h"
 #include "node/sharding/migration/migration_throttle.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 #define WINDOW 16u /* Requests without a reply. */
@@ -159,6 +161,7 @@ static void receive(struct migration_copy *copy)
         const uint64_t latency_ms = shard->now.log_ms - pending->log_ms + 1;
         if (pending->cost > 0) migration_pacer_sample(&copy->pacer, latency_ms, copy->now_ms);
         fail(copy, reply.reason);
+        CHECK(copy->unacked_cost >= pending->cost);
         copy->unacked_cost -= pending->cost;
         copy->is_target_busy = reply.is_busy;
         migration_clock_sample(&copy->clock, pending->log_ms, reply.log_ms, shard->now.log_ms);
@@ -237,6 +240,8 @@ static bool copy_entry(void *context, uint16_t space, const struct keydir_entry 
 static void scan(struct migration_copy *copy)
 {
     struct store *store = copy->migration->shard->store;
+    CHECK(copy->phase == PHASE_SCAN);
+
     const uint64_t count = migration_keys_scan(&copy->scan, copy->migration->shard, &copy->record,
                                                SCAN_KEYS, copy_entry, copy);
     migration_pacer_charge(&copy->pacer, SKIP_COST * count);
@@ -269,6 +274,8 @@ static bool fill(struct migration_copy *copy)
 {
     struct migration *migration = copy->migration;
     const bool is_scanning = copy->phase == PHASE_SCAN;
+    CHECK(migration->chunk.count == 0);
+
     /* Changes wait for the end of the scan if they can, since hot keys would be sent many times. */
     const bool has_changes = copy->changes.cost > 0 &&
                              (!is_scanning || migration_changes_memory(&copy->changes) >
@@ -352,6 +359,8 @@ static bool may_pause(const struct migration_copy *copy)
 
 static void abandon_pause(struct migration_copy *copy)
 {
+    CHECK(copy->throttle.is_holding);
+
     ownership_resume(copy->migration->shard);
     copy->retry_ms = migration_throttle_resume(&copy->throttle, copy->now_ms);
     copy->retry_count = copy->sent_count;
@@ -378,6 +387,8 @@ static void hand_over(struct migration_copy *copy)
 {
     struct migration *migration = copy->migration;
     struct shard *shard = migration->shard;
+    CHECK(copy->phase >= PHASE_QUIESCE);
+
     wake_in(copy, 1);
     if (copy->phase == PHASE_QUIESCE && ownership_is_quiescent(shard)) {
         copy->pause_batch = view_newest_batch(shard);
@@ -424,6 +435,7 @@ static void advance(struct migration_copy *copy)
     if (copy->phase < PHASE_SCAN) return;
     const bool is_probing = copy->phase == PHASE_CATCH_UP && probes_clock(copy);
     if (copy->phase == PHASE_CATCH_UP && !is_probing && may_pause(copy)) {
+        CHECK(!ownership_is_paused(copy->migration->shard));
         copy->pause_until_ms = migration_throttle_pause(&copy->throttle, copy->now_ms);
         ownership_pause(copy->migration->shard, copy->record.range);
         copy->phase = PHASE_QUIESCE;
@@ -441,6 +453,9 @@ uint64_t migration_copy_turn(struct migration *migration, struct migration_recor
     struct migration_copy *copy = migration->copy;
     struct shard *shard = migration->shard;
     const uint64_t now_ms = shard->core->now_ms;
+    CHECK(record->state == MIGRATION_OUTGOING);
+    CHECK(migration_is_settled(migration));
+
     copy->record = *record;
     copy->now_ms = now_ms;
     copy->deadline_ms = now_ms + MIGRATION_RETRY_MS;
@@ -452,4 +467,64 @@ uint64_t migration_copy_turn(struct migration *migration, struct migration_recor
     if (shard_ready(shard) && shard_may_delete(shard))
         migration_abort(migration, record, copy->failure);
     return now_ms + MIGRATION_RETRY_MS;
+}
+
+/* ---- invariants ------------------------------------------------------------------------------ */
+
+static void check_window(const struct migration_copy *copy)
+{
+    CHECK(copy->reply_count <= copy->sent_count);
+    CHECK(copy->sent_count - copy->reply_count <= WINDOW);
+
+    /* A cost that is never subtracted keeps the backlog above the limit for the pause. */
+    uint64_t cost = 0;
+    for (uint64_t i = copy->reply_count; i < copy->sent_count; i++)
+        cost += copy->window[i % WINDOW].cost;
+    CHECK(cost == copy->unacked_cost);
+
+    /* Replies are matched by their order. The reply to another request would acknowledge data that has not arrived. */
+    if (copy->phase > PHASE_BEGIN && copy->failure == MIGRATION_NO_REASON)
+        CHECK(copy->migration->rpc.pending_count == copy->sent_count - copy->reply_count);
+}
+
+/* A write during the final phases would be lost. A hold that the copy does not know of would never end. */
+static void check_hold(const struct migration_copy *copy, struct slot_range range)
+{
+    const struct shard *shard = copy->migration->shard;
+    const struct slot_range *held = ownership_held(shard);
+    CHECK(ownership_is_paused(shard) == (copy->phase >= PHASE_QUIESCE));
+    CHECK(copy->throttle.is_holding == (held != NULL));
+    if (held == NULL) return;
+
+    CHECK(held->database == range.database);
+    CHECK(held->first == range.first);
+    CHECK(held->last == range.last);
+}
+
+void migration_copy_check(const struct migration *migration, const struct migration_record *record)
+{
+    const struct migration_copy *copy = migration->copy;
+    check_window(copy);
+    check_hold(copy, record->range);
+
+    /* The copy keeps the range paused until the release is applied. */
+    if (record->state != MIGRATION_OUTGOING) {
+        CHECK(record->state == MIGRATION_RELEASED);
+        CHECK(copy->phase == PHASE_FINAL);
+        CHECK(copy->reply_count == copy->sent_count);
+        CHECK(copy->changes.cost == 0);
+        CHECK(migration->chunk.count == 0);
+    }
+
+    if (copy->phase < PHASE_SCAN) return;
+    migration_changes_check(&copy->changes, migration->shard);
+    CHECK(copy->start_index <= copy->changes.index);
+
+    /* With a paused_index from an abandoned pause, later KV.ONCE records would not be sent. */
+    CHECK((copy->phase >= PHASE_DRAIN) == (copy->changes.paused_index != UINT64_MAX));
+
+    /* Before the scan has ended, the target may lack a key, so it needs more than the key's new expiry. */
+    const bool is_scanned = copy->scan.stage == MIGRATION_SCAN_END;
+    CHECK(is_scanned == (copy->changes.scanned_index != UINT64_MAX));
+    if (copy->failure == MIGRATION_NO_REASON) CHECK(is_scanned == (copy->phase > PHASE_SCAN));
 }

@@ -100,6 +100,8 @@ uint64_t migration_copy_turn(struct migration *migration, struct migration_recor
 uint64_t migration_copy_key_count(const struct migration *migration);
 /* Ends the copy, if any. The caller resumes the writers. */
 void migration_copy_stop(struct migration *migration);
+/* Part of migration_check(). @record includes the changes in flight. */
+void migration_copy_check(const struct migration *migration, const struct migration_record *record);
 
 /* ---- migration_ingest.c ---------------------------------------------------------------------- */
 

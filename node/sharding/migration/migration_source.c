@@ -1,11 +1,13 @@
 /* migration_source.c - the source's decision, and its delivery to the target by any leader. */
 #include <inttypes.h>
 
+#include "node/engine/slots/ownership_filter.h"
 #include "node/server/util/logger.h"
 #include "node/server/util/sharding.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/map/shard_loss.h"
 #include "node/sharding/migration/migration_inner.h"
+#include "storage/base/check.h"
 
 #define CALL_TIMEOUT_MS 5000u
 
@@ -61,6 +63,10 @@ bool migration_source_call(struct migration *migration, const struct migration_r
 void migration_source_release(struct migration *migration, struct migration_record *record)
 {
     struct shard *shard = migration->shard;
+    CHECK(record->state == MIGRATION_OUTGOING);
+    CHECK(migration_is_settled(migration));
+    CHECK(ownership_is_paused(shard)); /* A write until the release is applied would be lost. */
+
     struct ownership_record ownership = migration_ownership_with(shard, record->range, false);
     ownership.released_to = record->peer;
     ownership_put(shard, record->range.database, &ownership);
@@ -76,6 +82,8 @@ void migration_source_release(struct migration *migration, struct migration_reco
 /* The target is lost, or has lost its copy in a forced recovery and logged that it will never own the slots. */
 static void reclaim(struct shard *shard, struct migration_record *record)
 {
+    CHECK(record->state == MIGRATION_RELEASED);
+
     const struct ownership_record ownership = migration_ownership_with(shard, record->range, true);
     ownership_put(shard, record->range.database, &ownership);
     record->reason = MIGRATION_MISMATCH;
@@ -104,6 +112,9 @@ uint64_t migration_source_turn(struct migration *migration, struct migration_rec
     const struct migration_request request = {.kind = is_released ? MIGRATION_COMMIT
                                                                   : MIGRATION_ABORT,
                                               .number = ownership_revision_ceiling(shard)};
+    if (!is_released) CHECK(record->state == MIGRATION_ABORTING);
+    CHECK(migration->copy == NULL); /* It would share the rpc. */
+
     if (!is_target_removed(shard, record) &&
         !migration_source_call(migration, record, request, &reply))
         return now_ms + MIGRATION_RETRY_MS;
