@@ -6,6 +6,7 @@
 #include "node/search/indexer_inner.h"
 #include "node/server/util/fiber.h"
 #include "node/server/util/logger.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 #define SCAN_KEYS 64u
@@ -56,6 +57,9 @@ static void end_document(struct indexer *indexer)
 static void scan(struct indexer *indexer, struct indexer_index *index)
 {
     const struct schema *schema = &index->contents.schema;
+    CHECK(index->is_building);
+    CHECK(index->prefix < schema->prefix_count);
+
     const struct slice prefix = schema->prefixes[index->prefix];
     struct keydir_cursor cursor;
     const struct keydir_entry *entry = keydir_seek(
@@ -102,6 +106,9 @@ static void reject(struct indexer *indexer, struct indexer_index *index, enum in
 {
     const struct search_index *contents = &index->contents;
     const struct slice name = schema_key_name(index->key);
+    CHECK(stall != INDEXER_RUNNING);
+    CHECK(contents->queue_head != NULL);
+
     index->awaited_count = contents->queued_count;
     if (++index->rejected_count < contents->queued_count - contents->taken_count) return;
     if (index->stall == INDEXER_RUNNING) index->stalled_ms = indexer->core->now_ms;
@@ -199,6 +206,8 @@ static bool step(struct indexer *indexer)
                    contents->taken_count >= index->awaited_count) {
             index->is_building = false;
         } else {
+            CHECK(indexer->current == NULL);
+            CHECK(contents->queue_head != NULL);
             indexer->current = index;
             index->is_being_changed = true;
             update(indexer, index, search_index_take(contents));
@@ -254,6 +263,8 @@ static void retire(struct indexer *indexer, struct indexer_index *index)
 static bool free_some(struct indexer *indexer, struct indexer_index *index, uint64_t count)
 {
     struct jobs *jobs = &indexer->core->shard->jobs;
+    CHECK(indexer->current != index); /* The fiber would resume in freed memory. */
+
     if (!search_index_free_some(&index->contents, count)) return false;
     list_remove(&index->link);
     jobs_discard_keydir(jobs, index->contents.terms);

@@ -64,5 +64,7 @@ static inline bool indexer_is_current(const struct indexer_index *index)
 /* A command waits for an index, so another iteration must follow the next slice. */
 void indexer_note_waiter(struct core *core);
 void indexer_close(struct core *core);
+/* Verifies the indexes, and that they agree with the applied keys. Call between event loop iterations. */
+void indexer_check(const struct core *core);
 
 #endif

@@ -2,12 +2,12 @@
 
 #include <stddef.h>
 
+#include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/format/element.h"
 
 #define TERM_OVERHEAD_SIZE 160u /* Of a new term, with its entry in the dictionary. */
-#define ALLOCATION_OVERHEAD_SIZE 16u
 #define COPIED_KEY_SIZE_MAX 48u
 #define RARE_POSTINGS_MAX 32u
 #define RECENT_TERMS 1024u
@@ -17,13 +17,14 @@
 /* mem_size() would depend on the allocator's history, and replicas should agree on when they are full. */
 static void *allocate(struct search_index *index, uint64_t size)
 {
-    index->size += size + ALLOCATION_OVERHEAD_SIZE;
+    index->size += size + SEARCH_ALLOCATION_SIZE;
     return mem_alloc(size);
 }
 
 static void release(struct search_index *index, void *memory, uint64_t size)
 {
-    index->size -= size + ALLOCATION_OVERHEAD_SIZE;
+    CHECK(index->size >= size + SEARCH_ALLOCATION_SIZE);
+    index->size -= size + SEARCH_ALLOCATION_SIZE;
     mem_free(memory);
 }
 
@@ -85,9 +86,11 @@ static void free_term(struct search_index *index, struct search_term *term)
     release(index, term, sizeof *term + term->size);
 }
 
-/* @capacity is above 1. */
 static void resize_postings(struct search_index *index, struct search_term *term, uint32_t capacity)
 {
+    CHECK(capacity > 1);
+    CHECK(capacity >= term->count);
+
     if (term->capacity == 1) {
         term->postings = allocate(index, capacity * POINTER_SIZE);
         term->postings[0] = term->only;
@@ -117,6 +120,9 @@ static struct slice next_term(const uint8_t **terms)
 static void remove_posting(struct search_index *index, struct search_occurrence *occurrence)
 {
     struct search_term *term = occurrence->term;
+    CHECK(occurrence->posting < term->count);
+    CHECK(term->postings[occurrence->posting] == occurrence);
+
     struct search_occurrence *last = term->postings[--term->count];
     term->postings[occurrence->posting] = last;
     last->posting = occurrence->posting;
@@ -156,6 +162,7 @@ static void link_terms(const struct document_context *context, struct search_ind
             (uintptr_t)term->postings[term->count - 1] - (uintptr_t)document < occurrence->offset)
             continue;
         if (term->count == term->capacity) make_room(index, term);
+        CHECK(term->count < term->capacity);
         occurrence->posting = term->count;
         term->postings[term->count++] = occurrence;
         index->posting_count++;
@@ -222,6 +229,9 @@ static struct search_entry *find_or_add(struct search_index *index, struct slice
 
 static void remove_entry(struct search_index *index, struct search_entry *entry)
 {
+    CHECK(entry->slot < index->slot_count);
+    CHECK(index->slots[entry->slot].entry == entry);
+
     const struct search_slot last = index->slots[--index->slot_count];
     index->slots[entry->slot] = last;
     last.entry->slot = entry->slot;
@@ -233,6 +243,8 @@ static void remove_entry(struct search_index *index, struct search_entry *entry)
 
 void search_index_queue(struct search_index *index, struct slice key)
 {
+    CHECK(!index->is_freeing_terms);
+
     struct search_entry *entry = find_or_add(index, key);
     if (entry->is_queued) return;
     entry->is_queued = true;
@@ -246,6 +258,9 @@ struct search_entry *search_index_take(struct search_index *index)
 {
     struct search_entry *entry = index->queue_head;
     if (entry == NULL) return NULL;
+    CHECK(entry->is_queued);
+    CHECK(index->taken_count < index->queued_count);
+
     index->queue_head = entry->next;
     index->taken_count++;
     entry->is_queued = false;
@@ -290,6 +305,10 @@ void search_draft_close(struct search_draft *draft)
 void search_index_put(const struct document_context *context, struct search_index *index,
                       struct search_entry *entry, const struct search_draft *draft, bool has_failed)
 {
+    CHECK(index->replaced == NULL); /* No earlier call is paused. */
+    CHECK(index->slots[entry->slot].entry == entry);
+    if (has_failed) CHECK(draft == NULL);
+
     struct search_document *document = draft != NULL
                                            ? create_document(index, draft, search_key_of(entry))
                                            : NULL;
@@ -305,6 +324,8 @@ void search_index_put(const struct document_context *context, struct search_inde
         link_terms(context, index, document, draft->terms.data);
     }
     if (replaced != NULL) {
+        CHECK(index->document_count > 0);
+        CHECK(index->word_count >= replaced->word_count);
         index->document_count--;
         index->word_count -= replaced->word_count;
         unlink_terms(context, index, replaced);

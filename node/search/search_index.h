@@ -17,6 +17,8 @@
 #define SEARCH_TERM_SIZE_MAX 1024u     /* The rest of a longer term is replaced by a hash. */
 #define SEARCH_OCCURRENCES_MAX 2000000 /* Of one document. */
 #define SEARCH_REPEATED UINT32_MAX
+#define SEARCH_ALLOCATION_SIZE                                                                     \
+    16u /* The overhead that search_index.size counts for each allocation. */
 
 /* One place where a document has a term. */
 struct search_occurrence {
@@ -174,5 +176,9 @@ uint64_t search_index_size(const struct search_index *index);
 /* Frees up to @count documents or terms of an index that is no longer used. True: only index.terms is left, which the
  * caller destroys. */
 bool search_index_free_some(struct search_index *index, uint64_t count);
+
+/* Verifies an index that is not being freed. @is_being_changed: an entry has been taken, and search_index_put() has not
+ * returned for it. */
+void search_index_check(const struct search_index *index, bool is_being_changed);
 
 #endif
