@@ -133,6 +133,43 @@ static void note_failure(struct indexer_index *index, struct slice key, uint32_t
     buf_append(&index->failed_key, key.data, key.size);
 }
 
+enum update_outcome {
+    UPDATE_INDEXED,
+    UPDATE_DELETED, /* The key is absent, or has another type. */
+    UPDATE_INVALID, /* A value does not fit the schema. */
+    UPDATE_NO_MEMORY,
+    UPDATE_UNREADABLE,
+};
+
+/* @err is the result of indexer_read(). May pause. */
+static enum update_outcome classify(const struct indexer *indexer,
+                                    const struct indexer_index *index,
+                                    const struct extract *extract, enum err err)
+{
+    if (err == ERR_NOT_FOUND) return UPDATE_DELETED;
+    if (err != OK) return UPDATE_UNREADABLE;
+    if (extract->failure != NULL) return UPDATE_INVALID;
+    return draft_fits(indexer, index) ? UPDATE_INDEXED : UPDATE_NO_MEMORY;
+}
+
+/* Replaces the document of @entry as search_index_put() does. A stall ends with the last key that it has delayed. */
+static void complete(struct indexer *indexer, struct indexer_index *index,
+                     struct search_entry *entry, const struct search_draft *draft, bool has_failed)
+{
+    search_index_put(&indexer->context, &index->contents, entry, draft, has_failed);
+    index->rejected_count = 0;
+    if (index->contents.taken_count >= index->awaited_count) index->stall = INDEXER_RUNNING;
+}
+
+/* Removes the outdated document of @entry. The entry is queued first, so that this does not free it. */
+static void retry_later(struct indexer *indexer, struct indexer_index *index,
+                        struct search_entry *entry, enum indexer_stall stall)
+{
+    search_index_queue(&index->contents, search_key_of(entry));
+    search_index_put(&indexer->context, &index->contents, entry, NULL, false);
+    reject(indexer, index, stall);
+}
+
 static void update(struct indexer *indexer, struct indexer_index *index, struct search_entry *entry)
 {
     const struct slice key = search_key_of(entry);
@@ -141,19 +178,19 @@ static void update(struct indexer *indexer, struct indexer_index *index, struct 
     indexer->reading = entry;
     const enum err err = indexer_read(indexer, index->stored, key, &extract);
     indexer->reading = NULL;
-    const bool has_failed = err == OK && extract.failure != NULL;
-    const bool is_rejected = err == OK && !has_failed ? !draft_fits(indexer, index)
-                                                      : err != OK && err != ERR_NOT_FOUND;
-    if (has_failed) note_failure(index, key, extract.field, extract.failure);
-    if (is_rejected && err == OK) note_failure(index, key, extract.field, TOO_LARGE_TEXT);
-    if (is_rejected) search_index_queue(&index->contents, key);
-    search_index_put(&indexer->context, &index->contents, entry,
-                     err == OK && !has_failed && !is_rejected ? &indexer->draft : NULL, has_failed);
-    if (is_rejected) {
-        reject(indexer, index, err == OK ? INDEXER_NO_MEMORY : INDEXER_UNREADABLE);
-    } else {
-        index->rejected_count = 0;
-        if (index->contents.taken_count >= index->awaited_count) index->stall = INDEXER_RUNNING;
+
+    switch (classify(indexer, index, &extract, err)) {
+    case UPDATE_INDEXED: complete(indexer, index, entry, &indexer->draft, false); break;
+    case UPDATE_DELETED: complete(indexer, index, entry, NULL, false); break;
+    case UPDATE_INVALID:
+        note_failure(index, key, extract.field, extract.failure);
+        complete(indexer, index, entry, NULL, true);
+        break;
+    case UPDATE_NO_MEMORY:
+        note_failure(index, key, extract.field, TOO_LARGE_TEXT);
+        retry_later(indexer, index, entry, INDEXER_NO_MEMORY);
+        break;
+    case UPDATE_UNREADABLE: retry_later(indexer, index, entry, INDEXER_UNREADABLE); break;
     }
 }
 
