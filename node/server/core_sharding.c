@@ -1,6 +1,7 @@
 #include "node/server/core_sharding.h"
 
 #include "node/commands/server/shard_backup.h"
+#include "node/engine/slots/ownership.h"
 #include "node/engine/touches_history.h"
 #include "node/monitoring/metrics/shard_reports.h"
 #include "node/pubsub/pubsub_shards.h"
@@ -111,4 +112,11 @@ void core_sharding_close(struct core *core)
     handoff_close(core);
     channel_close_all(core);
     bus_close(core);
+}
+
+void core_sharding_check(const struct core *core)
+{
+    ownership_check(core->shard);
+    migration_check(core);
+    router_check(core);
 }

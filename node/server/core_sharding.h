@@ -14,5 +14,7 @@ void core_sharding_flush(struct core *core);
 void core_sharding_close(struct core *core);
 /* The core has failed alone: tells the other ends of its channels. */
 void core_sharding_abort(struct core *core);
+/* The part of core_check() for slot ownership, migration and the router. The core must have a store. */
+void core_sharding_check(const struct core *core);
 
 #endif
