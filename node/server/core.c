@@ -726,4 +726,6 @@ void core_check(const struct core *core)
     }
     CHECK(count == core->proxies->count);
     feeds_check(core->feeds);
+    indexer_check(core);
+    core_sharding_check(core);
 }
