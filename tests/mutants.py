@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
 """mutants - plants known bugs, one at a time, and expects the tests to find each.
 
-    tests/mutants.py [--seeds N] [--first] [PART-OF-A-NAME...]   all mutants, or those selected by name
-    tests/mutants.py --ci                               a few cheap ones, and a self-test of the verdicts
+    tests/mutants.py [OPTION...] [PART-OF-A-NAME...]    all mutants, or those selected by name
+    tests/mutants.py --ci                               those of the gate, and a self-test of the verdicts
     tests/mutants.py --kvnode FOLDER PART-OF-A-NAME     only puts a kvnode with that bug there, for jepsen/run
 
 A mutant replaces a text in one file. It counts as found if a test that it names fails with it and passes without it
-(mutants_judge.py). Mutants are linked from the objects of build/release, which is updated first. With --ci it is only
-read, and must be current. The sources never change. tests/tidy.py checks that each mutant applies and that its tests exist.
+(mutants_judge.py). Mutants are linked from the objects of build/release, which is updated first. With --ci or --no-build
+it is only read, and must be current. The sources never change.
+tests/tidy.py checks that each mutant applies and that its tests exist.
 """
 import argparse
 import os
@@ -19,7 +20,9 @@ import mutants_access
 import mutants_build
 import mutants_expiry
 import mutants_invariants
+import mutants_invariants_sharding
 import mutants_judge
+import mutants_seeds
 import mutants_sharding
 
 # Name, file, old text, new text, and the tests of which at least one must fail. A test is a program with its arguments:
@@ -30,6 +33,7 @@ MUTANTS = [
     *mutants_expiry.MUTANTS,
     *mutants_access.MUTANTS,
     *mutants_invariants.MUTANTS,
+    *mutants_invariants_sharding.MUTANTS,
     (
         "search: a job keeps its database across a SWAPDB in flight",
         "node/search/search.c",
@@ -955,11 +959,19 @@ CI = [
     "members: nobody asks whether the next voters can answer",
     "shards, order: a pipeline switches to the new owner at once",
     "shards, two-phase commit: an intent is dropped after a timeout",
-    "large: a follower ignores locks",
-    "lock: a token is given twice",
-    "expiry, intents: a scan deletes a locked key",
-    "acl, mixed: a nested command may be an internal one",
 ]
+# The gate also proves that each of its ranges of seeds still finds planted bugs. It runs these mutants with only that
+# range, instead of the tests that they name.
+CI_SEEDS = {
+    **{mutant[0]: mutants_seeds.MIXED for mutant in MUTANTS if mutant[4] == mutants_seeds.MIXED},
+    "version: the first use of a feature needs every member": ["sim --mixed --seed 159 --seeds 1"],  # In tests/sim/seeds.txt.
+    "lock: a token is given twice": mutants_seeds.of_gate("plain"),
+    "reads: a leader answers although the majority has left it": mutants_seeds.of_gate("plain"),
+    "large: a follower ignores locks": mutants_seeds.of_gate("plain"),
+    "members: a base has those of the base before it": mutants_seeds.of_gate("members"),
+    "shards, revisions: the target adds no offset": mutants_seeds.of_gate("shards"),
+    "shards, retries: the KV.ONCE records are left behind": mutants_seeds.of_gate("shards-members"),
+}
 
 
 def make_kvnode(folder, chosen, directory):
@@ -982,7 +994,7 @@ def run(arguments, chosen, directory):
         for name, is_right, details in mutants_judge.self_test(directory, chosen[0]):
             print(f"ok      {name}" if is_right else f"FAILED  {name}: {details}", flush=True)
             results.append(is_right)
-    else:
+    elif not arguments.no_build:
         mutants_build.update_release(sorted({test.split()[0] for mutant in chosen for test in mutant[4]}))
     judge = mutants_judge.Judge(directory, arguments.seeds)
     for mutant in chosen:
@@ -998,6 +1010,8 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seeds", type=int, default=200, help="seeds that the simulator may try (default: 200)")
     parser.add_argument("--first", action="store_true", help="skip a mutant's other tests once one has found it")
+    parser.add_argument("--without", metavar="PART-OF-A-NAME", help="omit these mutants")
+    parser.add_argument("--no-build", action="store_true")
     parser.add_argument("--ci", action="store_true")
     parser.add_argument("--kvnode", metavar="FOLDER")
     parser.add_argument("names", nargs="*", metavar="PART-OF-A-NAME")
@@ -1009,7 +1023,9 @@ def main():
         if not any(part in name for name in by_name):
             parser.error(f"no mutant has '{part}' in its name")
     names = CI if arguments.ci else [name for name in by_name if any(part in name for part in arguments.names or [""])]
-    chosen = [by_name[name] for name in names]
+    chosen = [by_name[name] for name in names if not arguments.without or arguments.without not in name]
+    if arguments.ci:
+        chosen += [(*by_name[name][:4], tests, *by_name[name][5:]) for name, tests in CI_SEEDS.items()]
     scratch = os.path.join(mutants_build.ROOT, "build")
     os.makedirs(scratch, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="mutants-", dir=scratch) as directory:

@@ -1,5 +1,5 @@
-"""Ways to bypass permissions, in the format of mutants.py. CI's seeds of the mixed workload must find each."""
-from mutants_expiry import SEEDS
+"""Ways to bypass permissions, in the format of mutants.py. The gate's seeds of the mixed workload must find each."""
+from mutants_seeds import MIXED as SEEDS
 
 LOOKUP = "NOINLINE const struct command *command_find(struct slice name)\n{\n"
 

@@ -2,8 +2,8 @@
 
 Each is assigned to random seeds of the mixed workload only, which must find it without a scenario.
 """
+from mutants_seeds import MIXED as SEEDS
 
-SEEDS = ["sim --mixed --seed 1 --seeds 120"]  # Those of CI.
 IN_FLIGHT = "        if (lock->batch <= shard->batches.retired_number) continue;\n"
 SWEEP = "        delete_applied(shard, &expired);\n        /* The job's keys"
 # expiry_sweep() has just scheduled its next run.

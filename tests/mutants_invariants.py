@@ -2,8 +2,7 @@
 
 Each names the function whose CHECK must fail, so it counts as missed if a precondition or an oracle finds it first.
 """
-
-SEEDS = ["sim --mixed --seed 1 --seeds 120"]  # Those of CI.
+from mutants_seeds import MIXED as SEEDS
 
 MUTANTS = [
     (

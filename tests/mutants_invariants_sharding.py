@@ -2,8 +2,7 @@
 
 The format is that of mutants.py. The sixth element names the function whose CHECK must fail.
 """
-
-SEEDS = ["sim --mixed --seed 1 --seeds 120"]  # Those of the gate.
+from mutants_seeds import MIXED as SEEDS
 
 MUTANTS = [
     (

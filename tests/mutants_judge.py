@@ -15,6 +15,7 @@ import subprocess
 import tempfile
 
 import mutants_build
+import mutants_seeds
 
 CPU_SECONDS_MAX = 600
 # For a test that sleeps forever. It is long because mutants may run at idle priority.
@@ -83,19 +84,20 @@ class Judge:
         if self.clean_failures[key]:
             raise NoVerdict(f"it also fails without the mutant: {self.clean_failures[key].text}")
 
-    def found_by(self, test, path, text, directory):
+    def found_by(self, name, test, path, text, directory):
         """The first Failure of the test with this text in place of the file at path, or None if it passes."""
         program, *arguments = test.split()
         mutated = mutants_build.build(program, directory, path, text)
-        for run in self.runs(program, arguments):
+        for run in mutants_seeds.likeliest_first(name, test, self.runs(program, arguments)):
             if failure := self.failure(mutated, run):
                 self.require_clean_pass(program, run)
+                mutants_seeds.note(name, test, run)
                 return failure
         return None
 
     def verdict(self, mutant, stop_at_first=False):
         """Returns "found", "MISSED" or "FAILED", and the details."""
-        _, path, _, _, tests, *functions = mutant
+        name, path, _, _, tests, *functions = mutant
         results = {}
 
         def counts(failure):
@@ -105,7 +107,7 @@ class Judge:
             # Random runs cost the most.
             for test in sorted(tests, key=lambda test: test.split()[0] == "sim"):
                 try:
-                    results[test] = self.found_by(test, path, mutated_text(mutant), directory)
+                    results[test] = self.found_by(name, test, path, mutated_text(mutant), directory)
                 except mutants_build.BuildError as error:
                     return "FAILED", f"{test}: it does not build: {error}"
                 except NoVerdict as error:

@@ -53,7 +53,8 @@ fuzz_build_targets() {
     printf '%s\n' kvnode kvctl
 }
 
-# configure_and_build NAME: a preset of CMakePresets.json, `tsan-client`, `clang`, `arm64`, or one of $releases.
+# configure_and_build NAME [TARGET...]: a preset of CMakePresets.json, `asan-sample`, `tsan-client`, `clang`, `arm64`, or one
+# of $releases.
 configure_and_build() {
     if [ -n "${releases[$1]:-}" ]; then
         build_release_before "$1"
@@ -61,7 +62,7 @@ configure_and_build() {
     fi
     [ "$1" != arm64 ] || exec tests/arm64
     local options=(-DKV_TESTS=ON)
-    local preset=${1%-client}
+    local preset=${1%-*}
     case "$1" in
     # Its warnings do not depend on the optimizer, which takes most of the time: only who runs its programs needs that.
     clang) options+=(-G Ninja -S . -DCMAKE_C_COMPILER=clang "-DCMAKE_BUILD_TYPE=${KV_CLANG_TYPE:-None}") ;;
@@ -70,13 +71,15 @@ configure_and_build() {
     *) options+=(--preset "$preset") ;;
     esac
     local targets=(all) file
+    if [ $# -gt 1 ]; then targets=("${@:2}"); fi
+    if [ "$1" = asan-sample ]; then targets=(sim fast_tests fuzz_tests); fi
     if [ "$1" = fuzz ]; then mapfile -t targets < <(fuzz_build_targets); fi
     if [ "$1" = clang ] && [ -z "${KV_CLANG_TYPE:-}" ]; then
         # Only --long runs its programs. The lint and check_clang_warnings need just the compile commands.
         configure build/clang "${options[@]}"
         return
     fi
-    if [ "$1" != "$preset" ]; then
+    if [ "$1" = tsan-client ]; then
         # Only the tests of libkvclient, and the programs for the tests of shards.
         targets=(test_abi kvnode kvctl)
         for file in tests/client/test_kv*.c; do

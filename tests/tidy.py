@@ -419,9 +419,9 @@ CLEAN = {
     "tests/sim/scenario_disk.c": "TEST(disk,\n     fills_up)\n",
     "tests/sim/sim_main.c": 'const char *option = "--seeds";\n',
     "tests/mutants.py": mutant_table(),
-    # The wording rule ignores code, link targets, longer words, benchmark output and test data.
+    # The wording rule ignores code, link targets, longer words and test data.
     "docs/processors.md": "The cause `processor`, a [preprocessor](processors.md) that carries output.\n\n"
-                          "    anew\n\n```\nanew\n```\n\n<!-- scale keys -->\n2 processors\n<!-- end of scale keys -->\n",
+                          "    anew\n\n```\nanew\n```\n",
     "tests/fuzz/corpus/text/input.md": "anew\n",
 }
 

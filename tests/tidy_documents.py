@@ -51,10 +51,9 @@ KNOWN_CODES = ("C99", "C11", "C17", "C23")
 # An item of a numbered list: the walks through the sources.
 STEP = re.compile(r"^\d+\. (?:.|\n(?! *\n|\d+\. ))*", re.MULTILINE)
 LINK = re.compile(r"\]\(([^)\s]+)\)")
-# Code blocks, code spans, link targets, and the output of tests/bench/scale.
+# Code blocks, code spans and link targets.
 NOT_PROSE = re.compile(
-    r"^ *```.*?^ *```|(?<=\n\n)(?:    [^\n]*\n)+|`(?:[^`\n]|\n(?!\n))+`|\]\([^)\s]+\)"
-    r"|^<!-- scale \w+ -->$.*?^<!-- end of scale \w+ -->$",
+    r"^ *```.*?^ *```|(?<=\n\n)(?:    [^\n]*\n)+|`(?:[^`\n]|\n(?!\n))+`|\]\([^)\s]+\)",
     re.MULTILINE | re.DOTALL,
 )
 

@@ -61,7 +61,7 @@ def check(root, texts, problem):
             report(mutant[0], text)
         if names.count(mutant[0]) > 1:
             report(mutant[0], "another mutant has the same name")
-    for name in table["CI"]:
+    for name in [*table["CI"], *table.get("CI_SEEDS", ())]:
         if name not in names:
             report(name, "CI lists it, but no mutant has this name")
     for row in texts.get(JEPSEN, "").partition("rows='")[2].partition("'")[0].splitlines():

@@ -27,8 +27,9 @@ set(slow_tests blocks consistency core doctor feed forward isolation job keydir 
   large_history list log long_members output_limit pubsub query recover replica retain roll_forward store
   store_compact store_space txn_large values watch workers)
 
-# kv_add_test(NAME COMMAND...). Each test gets one label, by which tests/runner/catalog.py selects it. Tests with real
-# sockets and clocks are `timed`. The others may get only CPU time that nobody else wants, hence their long limit.
+# kv_add_test(NAME COMMAND...). Each test gets one label, by which tests/runner/catalog.py selects it; the target
+# LABEL_tests builds them. Tests with real sockets and clocks are `timed`. The others may get only CPU time that nobody
+# else wants, hence their long limit.
 function(kv_add_test name)
   string(REGEX REPLACE "^.*/test_" "" module ${name})
   set(timeout 3000)
@@ -47,6 +48,10 @@ function(kv_add_test name)
     set(label fast)
   endif()
   add_test(NAME ${name} COMMAND ${ARGN})
+  if(NOT TARGET ${label}_tests)
+    add_custom_target(${label}_tests)
+  endif()
+  add_dependencies(${label}_tests ${ARGV1})
   set_tests_properties(${name} PROPERTIES TIMEOUT ${timeout} LABELS ${label})
   if(name MATCHES "/(test_query|test_kv_chaos|fuzz_forward|fuzz_reserved)$")
     set_tests_properties(${name} PROPERTIES COST 100) # The longest begin first.

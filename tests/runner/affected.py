@@ -6,6 +6,7 @@ and the others are chosen by name: node/pubsub/feeds/feed.c selects test_feed.c,
 
 import re
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import catalog
@@ -72,19 +73,23 @@ def select(paths: list[Path]) -> list[Step]:
     tests = Path("tests")
     steps = static_checks(paths, known)
 
+    targets = ["kvnode", "sim", "fast_tests"]
     ctest = (STEPS, "count_ctest", "build/dev")
     steps.append(catalog.spare("quick-unit", "dev", *ctest, "--label-regex", "^fast$"))
     steps.append(catalog.spare("quick-seeds", "dev", "build/dev/bin/sim", *SEEDS.split()))
 
-    units = sorted([*tests.glob("*/test_*.c"), *tests.glob("fuzz/fuzz_*.c")])
+    fuzz_targets = [path for path in tests.glob("fuzz/fuzz_*.c") if path.stem not in ("fuzz_main", "fuzz_exit")]
+    units = sorted([*tests.glob("*/test_*.c"), *fuzz_targets])
     candidates = [path for path in units if not path.stem.startswith(("test_every_", "fuzz_"))]
     chosen = choose(units, candidates, paths, UNIT_COUNT_MAX)
     if chosen:
+        targets += ["kvctl", *(path.stem for path in chosen)]
         pattern = "^(" + "|".join(f"{path.parent.name}/{path.stem}" for path in chosen) + ")$"
         steps.append(step(Kind.BUSY, "quick-unit-affected", 900, "dev", *ctest, "--tests-regex", pattern))
 
     scenarios = sorted(tests.glob("sim/scenario_*.c"))
     for path in choose(scenarios, scenarios, paths, SCENARIO_COUNT_MAX):
+        targets.append("scenarios")
         names = re.findall(r"^TEST\((\w+),\s*(\w+)\)", path.read_text(encoding="utf-8"), re.MULTILINE)
         steps.append(catalog.spare(f"quick-{path.stem}", "dev", "build/dev/bin/scenarios", *map(".".join, names)))
 
@@ -92,8 +97,13 @@ def select(paths: list[Path]) -> list[Step]:
                 for folder in ("cluster", "client") for path in sorted(tests.glob(f"{folder}/test_*.py"))}
     candidates = [path for path, one in programs.items()
                   if one.name in suites.GATE and one.wall_seconds <= PROGRAM_SECONDS_MAX and one.needs == ("build-dev",)]
-    steps += [programs[path] for path in choose(list(programs), candidates, paths, PROGRAM_COUNT_MAX)]
-    return suites.with_builds([suites.deterministic(one) for one in steps], catalog.Options("dev"))
+    if chosen := choose(list(programs), candidates, paths, PROGRAM_COUNT_MAX):
+        steps += [programs[path] for path in chosen]
+        targets += ["kvctl", "kvbench", "kvclient_shared", "kvclient_shared_0", "manuals", "differ", "object_tool"]
+
+    planned = suites.with_builds([suites.deterministic(one) for one in steps], catalog.Options("dev"))
+    return [replace(one, command=(*one.command, *dict.fromkeys(targets))) if one.name == "build-dev" else one
+            for one in planned]
 
 
 def steps(since: str | None) -> list[Step]:

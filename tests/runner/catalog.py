@@ -43,7 +43,7 @@ PARTS = {
     "bench-smoke": "the benchmark scripts run; instruction counts have not increased",
 }
 
-# The first pattern that matches DIRECTORY-PROGRAM gives the part of tests/DIRECTORY/test_PROGRAM.py.
+# The first pattern that matches a program's step gives its part. The step of tests/cluster/test_kill.py is cluster-kill.
 PROGRAM_PARTS = {
     "cluster.faults": "cluster-(kill|pause|restart|partition|disk.*|damage|differ|copy|clock|catchup|ship|network|input"
                       "|load|turns|memory.*|shard_memory|buffers|large|values|compaction|start|hosts)",
@@ -109,6 +109,7 @@ class Options:
     is_long: bool = False
     seed: int = 1  # The first seed of the part `seeds`.
     is_random: bool = False  # Jepsen and the Python tests take `seed`, too, instead of their fixed ones.
+    asan: str = "asan"  # Or asan-sample, which builds only what the gate runs. Both write to build/asan.
 
 
 def step(kind: Kind, name: str, seconds: int, builds: str, *command: str) -> Step:
@@ -185,8 +186,9 @@ def checks(options: Options) -> Iterator[tuple[str, Step]]:
     lint = (sys.executable, "tests/runner/lint.py", "build/clang")
     yield "lint", first("lint-shell", STEPS, "check_shell")
     yield "lint", first("lint-python", STEPS, "check_python")
-    yield "lint", spare("lint-go", "", STEPS, "check_go")
-    yield "lint", spare("lint-workflows", "", STEPS, "check_workflows")
+    # These download modules, which would time out at idle priority.
+    yield "lint", first("lint-go", STEPS, "check_go")
+    yield "lint", first("lint-workflows", STEPS, "check_workflows")
     yield "lint", spare("lint-c", "clang", *lint)
     # The analyzer follows each function for this many steps. The larger number is clang's default.
     yield "analyzer", spare("analyzer", "clang", *lint, "--analyze", "225000" if options.is_long else "50000")
@@ -196,7 +198,7 @@ def checks(options: Options) -> Iterator[tuple[str, Step]]:
 def unit_tests(prefix: str, name: str, labels: str) -> Iterator[Step]:
     """One step for each of these labels of deploy/cmake/tests.cmake."""
     for label in labels.split():
-        command = (STEPS, "count_ctest", f"build/{name}", "--label-regex", f"^{label}$")
+        command = (STEPS, "count_ctest", f"build/{name.removesuffix('-sample')}", "--label-regex", f"^{label}$")
         if label == "timed":
             yield step(Kind.APART, f"{prefix}-timed", 900, name, *command)
         elif (label, name) == ("fast", "release"):
@@ -209,7 +211,7 @@ def unit_parts(options: Options) -> Iterator[tuple[str, Step]]:
     labels = "fast slow exhaustive scenarios timed"
     # The kept inputs of the fuzz targets are for the sanitizers.
     yield from (("unit", one) for one in unit_tests("unit", "release", labels + " fuzz" * options.is_long))
-    yield from (("sanitize.unit", one) for one in unit_tests("unit-asan", "asan", f"{labels} fuzz"))
+    yield from (("sanitize.unit", one) for one in unit_tests("unit-asan", options.asan, f"{labels} fuzz"))
     yield from (("arm64", one) for one in unit_tests("unit-arm64", "arm64", "fast"))
     yield "tsan", step(Kind.APART, "tsan-client", 900, tsan_build(options), STEPS, "count_ctest", "build/tsan", "-R",
                        "^client/test_(kv(_.*)?|abi)$")
@@ -226,16 +228,17 @@ def simulation(options: Options) -> Iterator[tuple[str, Step]]:
         yield "sim", spare(f"sim-{name}", "release", sim, *words.split())
     yield "sim", spare("sim-recorded", "release", STEPS, "replay_seeds")
     yield "sim", spare("mutants-gate", "release", *mutants, "--ci")
-    yield "sanitize.unit", spare("sim-mixed-asan", "asan", "build/asan/bin/sim", *"--seed 601 --seeds 10 --mixed".split())
+    yield "sanitize.unit", spare("sim-mixed-asan", options.asan, "build/asan/bin/sim",
+                                 *"--seed 601 --seeds 10 --mixed".split())
     yield "arm64", spare("sim-arm64", "arm64", "build/arm64/emulated/sim", *"--seed 1 --seeds 10 --mixed".split())
 
     for name, (words, count, count_long) in RANDOM_SEEDS.items():
         yield "seeds", spare(f"seeds-{name}", "release", sim, "--seed", str(options.seed), "--seeds",
                              str(count_long if options.is_long else count), *words.split())
 
-    every_test = [] if options.is_long else ["--first"]
-    yield "mutants.core", spare("mutants-core", "release", *mutants, *every_test, "--without", "shards, ")
-    yield "mutants.shards", spare("mutants-shards", "release", *mutants, *every_test, "shards, ")
+    common = ["--no-build"] if options.is_long else ["--no-build", "--first"]
+    yield "mutants.core", spare("mutants-core", "release", *mutants, *common, "--without", "shards, ")
+    yield "mutants.shards", spare("mutants-shards", "release", *mutants, *common, "shards, ")
 
 
 def jepsen(options: Options) -> Iterator[tuple[str, Step]]:
@@ -269,6 +272,9 @@ def benchmarks() -> Iterator[tuple[str, Step]]:
         "delay": "run --smoke --delay 1 --seconds 1 --points set:1,get:1",
         "queues": "queues --quick --systems flashkv,redis",
         "shards": "shards --quick",
+        "load": "load --quick",
+        "startup": "startup --quick",
+        "compaction": "compaction --quick",
         "collections": "collections --quick",
         "undo": "undo --keys 20000 --rounds 1 --no-goal",
         "longrun": "longrun --quick",

@@ -93,7 +93,8 @@ def select(arguments: argparse.Namespace) -> list[Step]:
 
 def install(suite: str, steps: list[Step]) -> bool:
     options = ["--test-minimal" if suite == "default" else "--test"]
-    for option, prefixes in (("--clients", "compat-prepare"), ("--arm64", "build-arm64"),
+    steps = [] if suite == "gate" else steps  # It compares with Debian's Redis, and uses no third-party client.
+    for option, prefixes in (("--clients", ("compat-",)), ("--arm64", ("build-arm64",)),
                              ("--engine", ("deploy-containers", "deploy-helm", "deploy-package", "kubernetes"))):
         if any(step.name.startswith(prefixes) for step in steps):
             options.append(option)

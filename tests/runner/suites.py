@@ -58,7 +58,7 @@ def deterministic(step: Step) -> Step:
 
 def fixed(suite: str, preset: str = "release") -> list[Step]:
     """The suite "default" or "gate"."""
-    options = Options(preset)
+    options = Options(preset, asan="asan" if preset == "asan" else "asan-sample")
     by_name = {step.name: step for _, step in catalog.steps(options)}
     names = GATE if suite == "gate" else DEFAULT
     if unknown := [name for name in names if name not in by_name]:
