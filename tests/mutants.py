@@ -970,7 +970,7 @@ CI_SEEDS = {
     "large: a follower ignores locks": mutants_seeds.of_gate("plain"),
     "members: a base has those of the base before it": mutants_seeds.of_gate("members"),
     "shards, revisions: the target adds no offset": mutants_seeds.of_gate("shards"),
-    "shards, retries: the KV.ONCE records are left behind": mutants_seeds.of_gate("shards-members"),
+    "shards, complete copy: a batch in flight is left out": mutants_seeds.of_gate("shards-members"),
 }
 
 

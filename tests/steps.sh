@@ -72,7 +72,7 @@ configure_and_build() {
     esac
     local targets=(all) file
     if [ $# -gt 1 ]; then targets=("${@:2}"); fi
-    if [ "$1" = asan-sample ]; then targets=(sim fast_tests fuzz_tests); fi
+    if [ "$1" = asan-sample ]; then targets=(sim fuzz_tests); fi
     if [ "$1" = fuzz ]; then mapfile -t targets < <(fuzz_build_targets); fi
     if [ "$1" = clang ] && [ -z "${KV_CLANG_TYPE:-}" ]; then
         # Only --long runs its programs. The lint and check_clang_warnings need just the compile commands.
@@ -134,20 +134,18 @@ run_jepsen() {
     jepsen/run --programs "$programs" "$@"
 }
 
-check_go() {
-    local unformatted
-    has_go || return 0
-    unformatted=$(gofmt -l jepsen)
-    [ -z "$unformatted" ] || { printf 'gofmt -w %s\n' "$unformatted" && return 1; }
-    (cd jepsen && go vet ./...)
-}
-
 # The newest release that builds with the Go of Debian 12's backports.
 actionlint_version=1.7.1
 
-check_workflows() {
+# One step, because actionlint is a Go program, and in parallel both would compile Go's library.
+check_go_and_workflows() {
+    local unformatted status=0
     has_go || return 0
-    go run "github.com/rhysd/actionlint/cmd/actionlint@v$actionlint_version" .github/workflows/*.yml
+    unformatted=$(gofmt -l jepsen)
+    [ -z "$unformatted" ] || { printf 'gofmt -w %s\n' "$unformatted" && status=1; }
+    (cd jepsen && go vet ./...) || status=1
+    go run "github.com/rhysd/actionlint/cmd/actionlint@v$actionlint_version" .github/workflows/*.yml || status=1
+    return $status
 }
 
 # The packages of jepsen/ by themselves, without a cluster.

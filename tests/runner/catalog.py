@@ -186,9 +186,8 @@ def checks(options: Options) -> Iterator[tuple[str, Step]]:
     lint = (sys.executable, "tests/runner/lint.py", "build/clang")
     yield "lint", first("lint-shell", STEPS, "check_shell")
     yield "lint", first("lint-python", STEPS, "check_python")
-    # These download modules, which would time out at idle priority.
-    yield "lint", first("lint-go", STEPS, "check_go")
-    yield "lint", first("lint-workflows", STEPS, "check_workflows")
+    # It downloads modules, which would time out at idle priority.
+    yield "lint", first("lint-go", STEPS, "check_go_and_workflows")
     yield "lint", spare("lint-c", "clang", *lint)
     # The analyzer follows each function for this many steps. The larger number is clang's default.
     yield "analyzer", spare("analyzer", "clang", *lint, "--analyze", "225000" if options.is_long else "50000")

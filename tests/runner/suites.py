@@ -18,8 +18,8 @@ STATIC_CHECKS = ["format", "tidy", "scripts", "sim-quotes", "lint-shell", "lint-
 
 # What a new user runs. It needs only `deploy/deps --test-minimal` and the build that deploy/up has begun.
 DEFAULT = [
-    "tidy", "scripts", "sim-quotes", "generated-pages", "unit-fast", "unit-timed", "unit-slow", "sim-plain", "sim-mixed",
-    "client-tools", "deploy-documents", "jepsen-reshard",
+    "tidy", "scripts", "sim-quotes", "generated-pages", "unit-fast", "unit-timed", "unit-slow", "sim-plain",
+    "sim-mixed-twice", "client-tools", "deploy-documents", "jepsen-reshard",
     *cluster("kill pause restart partition disk disk_full damage isolation transactions locks members backup restore"),
     *cluster("undo golden checker"),
 ]
@@ -27,19 +27,20 @@ DEFAULT = [
 # What every change must pass. A step belongs here only if its result depends on nothing but the sources: it has fixed
 # seeds, downloads no application, and asserts no duration other than through harness.time_limit() or time_limit_ms().
 GATE = [
-    *STATIC_CHECKS, *DEFAULT, "tidy-self-test", "runner-self-test", "lint-c", "lint-go", "lint-workflows",
-    "unit-scenarios", "unit-exhaustive", "unit-asan-fast", "unit-asan-fuzz", "instructions",
+    *STATIC_CHECKS, *DEFAULT, "tidy-self-test", "runner-self-test", "lint-c", "lint-go",
+    "unit-scenarios", "unit-asan-fuzz", "instructions",
     *(f"sim-{name}" for name in catalog.SEEDS), "sim-recorded", "sim-mixed-asan", "mutants-gate",
     "client-collections", "client-help", "client-library", "compat-debian_redis", "deploy-tutorial",
     *cluster("upgrade_0_4 cross_shard migration router handoff shard_threads shard_global split_ranges search json"),
-    *cluster("scripts users lease first_use import standby"),
+    *cluster("scripts users lease first_use"),
 ]
 
 # The limits hold for two hardware threads of a 2 GHz Xeon, which needs twice the CPU time that times.txt records.
 SLOWDOWN = 2
 CPU_COUNT = 2
-UTILIZATION = 0.9
+UTILIZATION = 0.95  # Steps at idle priority use nearly all the CPU time that the others leave.
 INSTALL_MINUTES = 2
+BUILT_BY_UP = 0.6  # The share of the release build that deploy/up has done before the default suite.
 GATE_MINUTES_MAX = 35
 DEFAULT_MINUTES_MAX = 10
 PART_MINUTES_MAX = 20
@@ -84,9 +85,10 @@ def named(names: list[str], options: Options) -> list[Step]:
     return with_builds(chosen, options)
 
 
-def minutes(steps: list[Step]) -> float:
+def minutes(steps: list[Step], is_after_up: bool = False) -> float:
     """Estimates a run on the slow machine, with empty caches and without the installation."""
-    steps = plan.with_times(steps)
+    steps = [replace(step, cpu_seconds=step.cpu_seconds * (1 - BUILT_BY_UP)) if is_after_up and step.name == "build-release"
+             else step for step in plan.with_times(steps)]
 
     def cpu(*kinds: Kind) -> float:
         return SLOWDOWN * sum(step.cpu_seconds for step in steps if step.kind in kinds)

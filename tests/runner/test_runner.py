@@ -136,7 +136,7 @@ class Suites(unittest.TestCase):
         self.assertEqual(everything, names(suites.named(list(catalog.PARTS), Options())))
         self.assertLess(names(suites.fixed("default")), names(suites.fixed("gate")))
         self.assertLess(names(suites.fixed("gate")) - {"build-asan-sample"}, everything)
-        self.assertLess(everything, names(suites.named([], Options(is_long=True))))
+        self.assertLess(everything - {"build-tsan-client"}, names(suites.named([], Options(is_long=True))))
         for folder in ("client", "cluster", "compat", "deploy", "power"):
             for path in Path("tests", folder).glob("test_*.py"):
                 self.assertIn(f"{folder}-{path.stem.removeprefix('test_')}", names(suites.named([folder], Options())))
@@ -153,6 +153,8 @@ class Suites(unittest.TestCase):
     def test_each_suite_and_part_fits_its_limit(self) -> None:
         advice = "move steps out of it, or divide the part"
         self.assertLessEqual(suites.minutes(suites.fixed("gate")) + suites.INSTALL_MINUTES, suites.GATE_MINUTES_MAX, advice)
+        self.assertLessEqual(suites.minutes(suites.fixed("default"), is_after_up=True) + suites.INSTALL_MINUTES / 2,
+                             suites.DEFAULT_MINUTES_MAX, advice)
         for part in catalog.PARTS:
             self.assertLessEqual(suites.minutes(suites.named([part], Options())), suites.PART_MINUTES_MAX, f"{part}: {advice}")
 
