@@ -1,7 +1,10 @@
-/* eval.h - what the function of a command (node/commands/cmd_*.c) may use: the view of keys, effects, replies.
+/* eval.h - what the function of a command (node/commands/data/) may use: the view of keys, effects, replies.
  *
  * It reads keys and adds effects through eval_* and writes its reply; it never waits. What it read and wrote decides
- * when the reply may leave, which eval tracks by itself. */
+ * when the reply may leave, which eval tracks by itself.
+ *
+ * A call that needs the disk or more time returns false and sets eval.waits. The function then returns, and runs again
+ * later. So it must have written no reply and added no effect before its last call that can fail. */
 #ifndef KV_ENGINE_EVAL_H
 #define KV_ENGINE_EVAL_H
 

@@ -101,6 +101,10 @@ def select(paths: list[Path]) -> list[Step]:
         steps += [programs[path] for path in chosen]
         targets += ["kvctl", "kvbench", "kvclient_shared", "kvclient_shared_0", "manuals", "differ", "object_tool"]
 
+    if any(path.match("node/commands/*.def") or path.match("tests/cluster/permissions.py") for path in paths):
+        users = known["cluster-users"]
+        steps.append(replace(users, name="quick-permissions", command=(*users.command, "test_the_matrix_has_every_command")))
+
     planned = suites.with_builds([suites.deterministic(one) for one in steps], catalog.Options("dev"))
     return [replace(one, command=(*one.command, *dict.fromkeys(targets))) if one.name == "build-dev" else one
             for one in planned]

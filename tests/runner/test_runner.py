@@ -182,6 +182,7 @@ class Suites(unittest.TestCase):
         self.assertNotIn("--tests-regex", commands("README.md"))
         self.assertIn("node/test_feed", commands("node/pubsub/feeds/feed_gather.c"))
         self.assertIn("tests/cluster/test_search.py", commands("node/search/words.c"))
+        self.assertIn("test_the_matrix", commands("node/commands/commands_hash.def"))
         self.assertIn("twopc.", commands("node/transactions/twopc/coordinator.c"))
         self.assertIn("storage/test_every_flip", commands("tests/storage/test_every_flip.c"))
         self.assertIn("tests/cluster/test_damage.py", commands("tests/cluster/test_damage.py"))

@@ -7,7 +7,8 @@ import skips
 from plan import Step
 
 COUNT = re.compile(r"^(\d+) passed, (\d+) failed$", re.MULTILINE)
-ERROR = re.compile(r"^(FAIL|ERROR): |^[A-Za-z_.]*(Error|Exception|Unsent|Lost)(: |$)|error: |check failed|^not ok|FAILED")
+ERROR = re.compile(r"^(FAIL|ERROR): |^[A-Za-z_.]*(Error|Exception|Unsent|Lost)(: |$)|error: |check failed|^not ok|FAILED"
+                   r"|^seed \d+ failed| needs a row in |^MISSED ")
 TIMEOUT_CODES = (124, 137, -9)  # Of timeout(1), which also kills itself if SIGTERM was not enough.
 
 
@@ -29,7 +30,7 @@ def judge(step: Step, code: int, output: str, permitted: skips.Permitted) -> Ver
     if code in TIMEOUT_CODES:
         problem = f"stopped after {step.limit_seconds} s"
     elif code != 0 or failed != 0:
-        problem = f"exit code {code}, {failed} failed"
+        problem = f"exit code {code}" + (f", {failed} failed" if failed else "")
     elif unlisted:
         problem = "skipped tests that tests/runner/skips.txt does not permit here"
     elif passed == 0 and not skipped:

@@ -195,7 +195,7 @@ struct command {
     int8_t key_step;
     /* For COMMAND DOCS and the command reference. */
     const char *group;
-    const char *since;
+    const char *since; /* The version of its origin that added it. */
     const char *complexity;
     const char *summary;
     const char *syntax;
@@ -231,7 +231,7 @@ struct command {
     const char *public_name;
     /* For COMMAND INFO and the command reference; all may be NULL. */
     const char *tips;      /* node/commands/tips.h */
-    const char *origin;    /* Unless it is Redis or FlashKV. */
+    const char *origin;    /* NULL: FlashKV for KV.*, otherwise Redis. */
     const char *guarantee; /* Unless it follows from the flags (manual.h). */
     const char *differs;   /* Differences from Redis. */
     const char *errors;    /* Unless they follow from the flags. */

@@ -100,8 +100,9 @@ const struct mixed_user *mixed_access_choose(struct mixed *mixed)
 
 /* ---- what commands need ---------------------------------------------------------------------- */
 
-/* A letter for each key, of which the last applies to all further keys: r(ead), w(rite), b(oth) or e(ither). The rows
- * follow the key specifications of Redis, and docs/operating/acl.md. */
+/* A letter for each key, of which the last applies to all further keys: r(ead), w(rite), b(oth) or e(ither). So "rw"
+ * reads the first key and writes the second. The rows follow the key specifications of Redis, and
+ * docs/operating/acl.md. */
 static const struct {
     const char *needs, *commands;
 } key_needs[] = {
@@ -145,6 +146,25 @@ static bool has_option(const struct mixed_part *part, const char *option)
     return false;
 }
 
+/* NULL: it has no row. */
+static const char *row_of(const struct command *command)
+{
+    const struct mixed_part part = {.command = command};
+    for (size_t i = 0; i < sizeof key_needs / sizeof key_needs[0]; i++) {
+        if (mixed_form_is(&part, key_needs[i].commands)) return key_needs[i].needs;
+    }
+    return NULL;
+}
+
+bool mixed_access_covers(const struct command *command)
+{
+    /* The keys of these are channels. */
+    const struct mixed_part part = {.command = command};
+    if (command->key_first == 0 || mixed_form_is(&part, "spublish ssubscribe sunsubscribe"))
+        return true;
+    return row_of(command) != NULL;
+}
+
 static const char *needs_of(const struct mixed *mixed, const struct mixed_part *part)
 {
     if (mixed_form_is(part, "bitfield") && has_option(part, "GET")) return "r";
@@ -152,9 +172,8 @@ static const char *needs_of(const struct mixed *mixed, const struct mixed_part *
         (has_option(part, "GET") || has_option(part, "IFEQ") || has_option(part, "IFNE")))
         return "b";
 
-    for (size_t i = 0; i < sizeof key_needs / sizeof key_needs[0]; i++) {
-        if (mixed_form_is(part, key_needs[i].commands)) return key_needs[i].needs;
-    }
+    const char *needs = row_of(part->command);
+    if (needs != NULL) return needs;
     sim_fail(mixed->sim, "%s needs a row in tests/sim/mixed/mixed_access.c", part->command->name);
     return "b";
 }

@@ -22,6 +22,9 @@ struct mixed_user {
 };
 
 /* Chooses the users of this run. Call it after the keys have their names. */
+/* False if @command has keys at fixed positions, and the oracle does not know which permissions they need. */
+bool mixed_access_covers(const struct command *command);
+
 void mixed_access_start(struct mixed *mixed);
 /* Appends the name and the ACL rules of @user. */
 void mixed_access_rules(const struct mixed *mixed, const struct mixed_user *user, struct buf *out);

@@ -6,6 +6,7 @@
 
 #include "node/commands/command.h"
 #include "storage/base/check.h"
+#include "tests/sim/mixed/mixed_access.h"
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/mixed/mixed_reference.h"
 
@@ -54,7 +55,11 @@ bool mixed_has_all_commands(void)
         for (const struct form *form = forms; form < forms + FORM_COUNT; form++)
             has_form |= command_of(form) == command;
         if (!has_form) printf("%s needs a row in tests/sim/mixed/mixed_forms.def\n", command->name);
-        has_all &= has_form;
+
+        const bool has_permissions = mixed_access_covers(command);
+        if (!has_permissions)
+            printf("%s needs a row in tests/sim/mixed/mixed_access.c\n", command->name);
+        has_all &= has_form && has_permissions;
     }
     return has_all;
 }
