@@ -14,12 +14,15 @@
 #define STACK_SIZE (SCRIPT_STACK_SIZE + 512u * KIB)
 #define GUARD_SIZE (64u * KIB) /* the largest page size */
 
-/* AddressSanitizer must be notified of stack switches. Without it these are null. */
+/* The sanitizers must be notified of stack switches. Without them these are null. */
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 __attribute__((weak)) void __sanitizer_start_switch_fiber(void **, const void *, size_t);
 __attribute__((weak)) void __sanitizer_finish_switch_fiber(void *, const void **, size_t *);
 __attribute__((weak)) void __asan_unpoison_memory_region(const volatile void *, size_t);
-__attribute__((weak)) void __tsan_init(void);
+__attribute__((weak)) void *__tsan_get_current_fiber(void);
+__attribute__((weak)) void *__tsan_create_fiber(unsigned);
+__attribute__((weak)) void __tsan_destroy_fiber(void *);
+__attribute__((weak)) void __tsan_switch_to_fiber(void *, unsigned);
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
 struct side {
@@ -28,6 +31,7 @@ struct side {
     const void *stack;
     size_t stack_size;
     void *frames; /* AddressSanitizer's fake stack */
+    void *tsan;   /* ThreadSanitizer's call stack and jump buffers; NULL: none yet */
 };
 
 struct fiber {
@@ -48,7 +52,7 @@ static void finish_switch(struct side *here, struct side *from)
 
 static bool is_sanitized(void)
 {
-    return __sanitizer_start_switch_fiber != NULL || __tsan_init != NULL;
+    return __sanitizer_start_switch_fiber != NULL || __tsan_switch_to_fiber != NULL;
 }
 
 /* setcontext() makes a system call, but the sanitizers cannot follow a longjmp() between stacks. */
@@ -69,6 +73,10 @@ static void switch_context(struct side *here, struct side *there)
     is_back = true;
     if (__sanitizer_start_switch_fiber != NULL)
         __sanitizer_start_switch_fiber(&here->frames, there->stack, there->stack_size);
+    if (__tsan_switch_to_fiber != NULL) {
+        here->tsan = __tsan_get_current_fiber();
+        __tsan_switch_to_fiber(there->tsan, 0);
+    }
     CHECK(setcontext(&there->context) == 0);
 }
 
@@ -94,6 +102,10 @@ __attribute__((noinline)) static void make_context(struct fiber *fiber)
                                             .ss_size = STACK_SIZE};
     makecontext(&fiber->own.context, (void (*)(void))enter, 2, (uint32_t)(address >> 32),
                 (uint32_t)address);
+
+    /* The previous function never unwound its stack, so its state cannot be reused. */
+    if (fiber->own.tsan != NULL) __tsan_destroy_fiber(fiber->own.tsan);
+    if (__tsan_create_fiber != NULL) fiber->own.tsan = __tsan_create_fiber(0);
 }
 
 static struct fiber *allocate(void)
@@ -152,6 +164,7 @@ void fiber_pause(struct fiber *fiber)
 
 void fiber_destroy(struct fiber *fiber)
 {
+    if (fiber->own.tsan != NULL) __tsan_destroy_fiber(fiber->own.tsan);
     unpoison(fiber);
     CHECK(munmap(fiber->memory, GUARD_SIZE + STACK_SIZE) == 0);
     mem_free(fiber);
