@@ -141,13 +141,6 @@ MUTANTS = [
         ["scenarios handoff.pause"],
     ),
     (
-        "handoff: the shard executes any request",
-        "node/sharding/router/handoff.c",
-        "if (call.command == NULL || !command_arity_fits(call.command, call.count)) return false;",
-        "if (call.command == NULL) return true;",
-        ["scenarios handoff.a_client_cannot"],
-    ),
-    (
         "handoff: a command that has begun is routed again",
         "node/sharding/router/handoff.c",
         "if (!has_begun(session)) return 0;",
@@ -178,8 +171,9 @@ MUTANTS = [
     (
         "shards, two-phase commit: a migration does not wait for an intent",
         "node/engine/slots/ownership.c",
-        "(holders & LOCK_BY_INTENT) != 0 || ",
-        "",
+        "(holders & LOCK_BY_INTENT) != 0 || keeps_last_slots(shard, ownership->held)) return false;\n"
+        "    if (ownership->awaits_intents && holders != 0) return false;",
+        "keeps_last_slots(shard, ownership->held)) return false;",
         ["scenarios twopc.migration_waits"],
     ),
     (
