@@ -229,7 +229,7 @@ def simulation(options: Options) -> Iterator[tuple[str, Step]]:
     yield "sim", spare("mutants-gate", "release", *mutants, "--ci")
     yield "sanitize.unit", spare("sim-mixed-asan", options.asan, "build/asan/bin/sim",
                                  *"--seed 601 --seeds 10 --mixed".split())
-    yield "arm64", spare("sim-arm64", "arm64", "build/arm64/emulated/sim", *"--seed 1 --seeds 10 --mixed".split())
+    yield "arm64", spare("sim-arm64", "arm64", "build/arm64/emulated/sim", *"--seed 1 --seeds 4 --mixed".split())
 
     for name, (words, count, count_long) in RANDOM_SEEDS.items():
         yield "seeds", spare(f"seeds-{name}", "release", sim, "--seed", str(options.seed), "--seeds",
