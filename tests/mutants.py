@@ -641,7 +641,7 @@ MUTANTS = [
         ["sim", "test_lock"],
     ),
     (
-        "expiry: the sweeper deletes what was written anew meanwhile",
+        "expiry: active expiry deletes a key that was overwritten",
         "node/engine/expiry.c",
         "    if (hit.is_in_flight || hit.is_hidden) return;\n",
         "    if (hit.is_hidden) return;\n",
