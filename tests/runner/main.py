@@ -62,6 +62,9 @@ def parse(words: list[str]) -> argparse.Namespace:
     parser.add_argument("names", nargs="*")
     arguments = parser.parse_intermixed_args(words)
 
+    # Earlier releases accept `--quick PART`, which runs that part and installs nothing.
+    if arguments.names and arguments.suite == "quick":
+        arguments.suite, arguments.no_install = None, True
     if arguments.names and arguments.suite not in (None, "extended", "long"):
         parser.error(f"--{arguments.suite} excludes the names of parts and steps")
     arguments.suite = arguments.suite or ("named" if arguments.names else "default")

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import affected
 import catalog
+import main
 import skips
 import suites
 import tables
@@ -171,6 +172,13 @@ class Suites(unittest.TestCase):
     def test_an_extended_run_has_new_seeds(self) -> None:
         for step in suites.named(["seeds", "jepsen", "cluster-mirror"], Options(seed=987000, is_random=True)):
             self.assertTrue(step.name == "build-release" or "987" in " ".join(step.command), step)
+
+    def test_the_command_lines_of_release_0_4_are_accepted(self) -> None:
+        for line in ("--all", "--extended --no-install", "--quick unit sim", "--long unit", "--preset asan cluster",
+                     "format tidy sim lint build unit sanitize tsan fuzz client compat cluster power deploy",
+                     "jepsen-unit jepsen bench-smoke kubernetes seeds"):
+            with self.subTest(line):
+                self.assertTrue(main.select(main.parse([*line.split(), "--dry-run"])))
 
     def test_a_misspelled_name_is_rejected(self) -> None:
         self.assertRaises(ValueError, suites.named, ["unit", "cluster-kil"], Options())
