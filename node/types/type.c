@@ -22,6 +22,8 @@ const struct type type_table[KEY_TYPES] = {
                     .has_name = true, .has_value = true},
     [KEY_JSON]   = {.name = "ReJSON-RL", .event_class = CONFIG_EVENT_MODULE, .rdb_code = 7,
                     .encoding = "raw", .has_value = true},
+    [KEY_CHUNKED_STRING] = {.name = "string", .event_class = CONFIG_EVENT_STRING, .rdb_code = 0,
+                    .encoding = "raw", .has_value = true},
 };
 /* clang-format on */
 

@@ -7,7 +7,7 @@
  *   section   rest of the key                value
  *   NAME      u32 hash of the name, name     hash: the value, with its expiry; sorted set: the score; set: none
  *   SCORE     u64 ordered score, name        none
- *   POSITION  u64, then any number of u32    the list's element
+ *   POSITION  u64, then any number of u32    the list's element, or a chunk of a string (string_chunk.h)
  *   DUE       u64 expiry, name               none
  *   BOUND     like SCORE                     none: a range tombstone begins or ends here
  *

@@ -11,6 +11,7 @@
  *   subkeys    3 id   13 id of a delta   23 u64 count   31 u64, u64: first and end of a list, dues of a hash
  *              47 u8 1, only in a sorted set that may have range tombstones
  *   stream     as subkeys, but the count may be 0;   31 its last id   47 u64 count of all entries that were added
+ *   string     as subkeys, with the count of stored chunks;   31 u32 size   35 u32 chunk size   39 u64 bits that are 1
  *
  * A command that removes the last element or the key writes a delete effect. That effect carries the type, and both
  * events in the low bytes of its expiry. */
@@ -115,6 +116,11 @@ struct metadata {
         /* Lower bounds on a hash's field expiries, by log time and by wall clock; 0: no field expires. */
         uint64_t dues[2];
         struct stream_id last; /* Upper bound on a stream's entry ids. */
+        struct {
+            /* Of a chunked string (string_chunk.h). */
+            uint32_t string_size, chunk_size;
+            uint64_t bit_count;
+        };
     };
     uint64_t added_count;
 };

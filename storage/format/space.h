@@ -38,8 +38,18 @@ enum key_type {
     KEY_HASH,
     KEY_STREAM,
     KEY_JSON,
+    KEY_CHUNKED_STRING, /* Stored like a collection (string_chunk.h). */
     KEY_TYPES,
 };
+static inline bool key_type_is_string(uint32_t type)
+{
+    return type == KEY_STRING || type == KEY_CHUNKED_STRING;
+}
+/* The type that clients see. */
+static inline enum key_type key_type_visible(uint32_t type)
+{
+    return type == KEY_CHUNKED_STRING ? KEY_STRING : (enum key_type)type;
+}
 /* The value of a collection is its metadata (metadata.h). That of any other key is the data itself. */
 static inline bool key_type_is_collection(uint32_t type)
 {

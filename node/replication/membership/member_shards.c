@@ -100,6 +100,9 @@ bool member_shards_admit(struct eval *eval, const struct member_reconcile_view *
     if (level < WIRE_LEVEL_JSON && cluster_version_logged(eval->shard) >= WIRE_LEVEL_JSON)
         return eval_error(
             eval, "REFUSED too_old this version does not support JSON and search: upgrade it");
+    if (level < WIRE_LEVEL_CHUNKS && cluster_version_logged(eval->shard) >= WIRE_LEVEL_CHUNKS)
+        return eval_error(
+            eval, "REFUSED too_old this version does not support chunked strings: upgrade it");
     if (bus_self(eval->core).shard == 0) return true;
     /* A replica's directory id is also its Raft id. */
     bool is_known = !view->member_check.is_changing &&

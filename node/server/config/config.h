@@ -131,6 +131,7 @@ struct config {
     uint64_t tracking_keys_max;  /* 0: no limit */
     uint64_t stream_block_count; /* stream-node-max-entries */
     uint64_t block_entry_count, block_after_ms;
+    uint64_t string_chunk_size;
     uint64_t latency_threshold_ms;
     uint64_t stall_threshold_ms; /* 0: none */
     bool metrics_old_names;

@@ -122,8 +122,9 @@ static enum migration_reason merge_reserved(struct eval *eval, const struct effe
 /* Each shard has its own cluster version, and that of the source may be higher. */
 static bool is_supported(const struct eval *eval, const struct effect *effect)
 {
-    return effect_type(effect) != KEY_JSON || space_has_elements(effect->space) ||
-           cluster_version_has(eval->shard, WIRE_LEVEL_JSON);
+    const enum key_type type = effect_type(effect);
+    if (type < KEY_JSON || space_has_elements(effect->space)) return true;
+    return cluster_version_has(eval->shard, type == KEY_JSON ? WIRE_LEVEL_JSON : WIRE_LEVEL_CHUNKS);
 }
 
 /* Sets the space and previous revision of @effect for this shard, and returns the key's current state. */
