@@ -17,8 +17,8 @@
 #include "storage/base/limits.h"
 #include "storage/format/compress.h"
 #include "storage/format/reserved.h"
+#include "storage/format/string_chunk.h"
 #include "storage/store_disk.h"
-#include "storage/store_value.h"
 
 #define GC_TASKS_MAX 3u      /* for one key: its garbage, and two timers */
 #define SLICED_KEYS_MIN 256u /* A part with fewer keys does not pause. */
@@ -26,7 +26,6 @@
 #define NAMES_COUNT_MAX 1024u
 #define NAMES_SIZE_MAX (16u * KIB)
 #define FLUSH_WALK_KEYS 500u /* A flush counts as a look at so many keys. */
-#define REDIS_STRING_SIZE_MAX (512u * MIB)
 
 struct eval eval_begin(struct shard *shard, struct session *session, const struct command *command,
                        const struct slice *args, uint32_t count)
@@ -124,127 +123,6 @@ struct moment eval_now(const struct eval *eval)
     return eval->now;
 }
 
-/* ---- values ------------------------------------------------------------------------------------------ */
-
-/* False in any case: what a command does that did not get a value. */
-static NOINLINE bool no_value(struct eval *eval, enum err err)
-{
-    if (err == ERR_AGAIN) {
-        eval->waits = true;
-        return false;
-    }
-    if (err != ERR_TOO_BIG) {
-        return eval_error_broken(
-            eval, "ERR the value could not be read from the disk of this node: it is "
-                  "corrupt; see the node's log");
-    }
-    if (eval->shard->work.value_left == 0 && eval->whole != NULL && write_set_may_promote(eval))
-        eval->overflows = true;
-    return eval_error(
-        eval, eval->shard->work.value_left == 0
-                  ? "TOOBIG the values to read exceed output-limit: read fewer at once"
-                  : "TOOBIG the reply would be longer than output-limit: request less at once");
-}
-
-/* From the disk, or in slices, while the session waits. */
-static NOINLINE enum err fetch(struct eval *eval, const struct keydir_entry *entry,
-                               struct slice *value)
-{
-    struct shard *shard = eval->shard;
-    struct fetch **own = &eval->session->head.fetch;
-    /* A plain read of one key has no use for a value that was overwritten while it waited. */
-    if (eval->whole == NULL && eval->count == 2 && eval->command->key_last == 1 &&
-        eval->task == NULL && eval->command->query == QUERY_NONE)
-        fetch_keep_only(own, entry);
-    return fetch_value(&shard->fetches, own, shard->store, entry, memory_fetch_limits(shard),
-                       value);
-}
-
-/* Replaces the packed @value of @entry. */
-static NOINLINE enum err unpack(struct eval *eval, const struct keydir_entry *entry,
-                                struct slice *value)
-{
-    struct shard *shard = eval->shard;
-    if (compress_raw_size(*value) > FETCH_UNPACK_NOW_MAX) return fetch(eval, entry, value);
-    if (shard->work.value_left == 0) return ERR_TOO_BIG;
-    shard->unpacked.size = 0;
-    const enum err err = compress_unpack(*value, &shard->unpacked);
-    *value = buf_slice(&shard->unpacked);
-    work_charge_read(&shard->work, value->size);
-    return err;
-}
-
-/* The value of @entry, which does not hold it itself. */
-static enum err entry_value(struct eval *eval, const struct keydir_entry *entry, bool is_packed,
-                            struct slice *value)
-{
-    struct shard *shard = eval->shard;
-    const struct fetch *fetched = eval->session->head.fetch;
-    if (fetched != NULL && fetch_has(&shard->fetches, fetched, entry, value)) return OK;
-    if (shard->work.value_left == 0) return ERR_TOO_BIG;
-    const enum err err = store_value_now(shard->store, entry, value);
-    if (err != OK) return err == ERR_AGAIN ? fetch(eval, entry, value) : err;
-    work_charge_read(&shard->work, value->size);
-    if (is_packed) return unpack(eval, entry, value);
-    /* In memory; but it is fetched into memory of its own, which becomes the reply. */
-    return value->size > FETCH_COPY_NOW_MAX ? fetch(eval, entry, value) : OK;
-}
-
-enum err eval_entry_try(struct eval *eval, const struct keydir_entry *entry, struct slice *value)
-{
-    const struct keydir_info info = keydir_info(entry);
-    if (!info.is_inline) return entry_value(eval, entry, info.is_packed, value);
-    *value = info.inline_value;
-    return OK;
-}
-
-bool eval_entry_value(struct eval *eval, const struct keydir_entry *entry, struct slice *value)
-{
-    const enum err err = eval_entry_try(eval, entry, value);
-    return err == OK ? true : no_value(eval, err);
-}
-
-/* A value on its way of which only the log has the bytes, or that takes long to unpack. */
-static bool is_far(const struct item *item)
-{
-    if (!item->has_value) return true;
-    return item->is_packed && compress_raw_size(item->value) > FETCH_UNPACK_NOW_MAX;
-}
-
-/* Returns whether the output buffer limits admit the value of @item. Only large values of read commands are checked. */
-static bool has_room(struct eval *eval, const struct item *item)
-{
-    const uint64_t size = item->has_value ? item->value.size : keydir_info(item->entry).value_size;
-    if (size < OUTPUT_LIMIT_LARGE_SIZE || (eval->command->flags & CMD_READ) == 0) return true;
-    return output_limit_admits(eval->core, eval->session, size);
-}
-
-bool eval_value(struct eval *eval, struct item *item, struct slice *value)
-{
-    if (item->type != KEY_STRING) return eval_error(eval, EVAL_WRONGTYPE_TEXT);
-    return eval_any_value(eval, item, value);
-}
-
-bool eval_any_value(struct eval *eval, struct item *item, struct slice *value)
-{
-    CHECK(item->exists);
-    if (item->batch != 0 && is_far(item)) {
-        /* Once its entry is applied it can be fetched by its place. */
-        eval->session->head.applied_batch = item->batch;
-        return no_value(eval, ERR_AGAIN);
-    }
-    if (!has_room(eval, item)) return no_value(eval, ERR_AGAIN);
-    if (item->has_value) *value = item->value;
-    if (item->has_value && !item->is_packed) return true;
-    const enum err err = item->has_value ? unpack(eval, item->entry, value)
-                                         : entry_value(eval, item->entry, item->is_packed, value);
-    if (err != OK) return no_value(eval, err);
-    item->value = *value;
-    item->has_value = true;
-    item->is_packed = false;
-    return true;
-}
-
 bool eval_revision(struct eval *eval, const struct item *item, uint64_t *revision)
 {
     const struct batches *batches = &eval->shard->batches;
@@ -261,40 +139,6 @@ bool eval_revision(struct eval *eval, const struct item *item, uint64_t *revisio
     return false;
 }
 
-static NOINLINE void reply_fetched(struct eval *eval, struct slice value)
-{
-    struct buf bytes = {0};
-    uint64_t offset = 0;
-    /* A reply that may be undone stays where it is. */
-    const bool is_final = eval->whole == NULL && eval->task == NULL && eval->write_set == NULL &&
-                          eval->shard->jobs.paused_ms == 0 &&
-                          eval->shard->jobs.roll_forward == NULL &&
-                          ((eval->shard->jobs.count == 0 && !eval->shard->measures_growth) ||
-                           (eval->command->flags & CMD_WRITE) == 0);
-    if (!is_final || !fetch_take(eval->session->head.fetch, value, &bytes, &offset)) {
-        resp_put_bulk(eval->out, value);
-        return;
-    }
-    if (!session_take_bulk(eval->session, &bytes, offset, value.size)) {
-        resp_put_bulk(eval->out, slice_of(bytes.data + offset, value.size));
-        buf_close(&bytes);
-    }
-}
-
-void eval_reply(struct eval *eval, struct slice value)
-{
-    if (eval->session->head.fetch != NULL) {
-        reply_fetched(eval, value);
-    } else {
-        resp_put_bulk(eval->out, value);
-    }
-}
-
-bool eval_wants_more(const struct eval *eval)
-{
-    return !eval->waits || !fetch_is_full(eval->session->head.fetch);
-}
-
 int64_t eval_ttl(const struct eval *eval, uint64_t expiry_ms)
 {
     if (expiry_ms == 0) return -1;
@@ -309,28 +153,6 @@ uint64_t eval_expiry_at(struct eval *eval, uint64_t wall_ms)
     if (cluster_version_has(eval->shard, WIRE_LEVEL_CLOCK)) return EXPIRY_WALL | wall_ms;
     if (__builtin_sub_overflow((int64_t)wall_ms, offset_ms, &log_ms)) return INT64_MAX;
     return log_ms > 0 ? (uint64_t)log_ms : 1;
-}
-
-bool eval_value_size(struct eval *eval, struct item *item, uint64_t *size)
-{
-    struct slice value = item->value;
-    CHECK(item->exists);
-    enum err err = OK;
-    if (item->type != KEY_STRING) return eval_error(eval, EVAL_WRONGTYPE_TEXT);
-    if (item->batch != 0 && !item->has_value) return eval_value(eval, item, &value);
-    if (!item->has_value && !item->is_packed) {
-        *size = keydir_info(item->entry).value_size;
-        return true;
-    }
-    if (!item->has_value) err = store_value_now(eval->shard->store, item->entry, &value);
-    if (err == OK) {
-        *size = item->is_packed ? compress_raw_size(value) : value.size;
-        return true;
-    }
-    if (err != ERR_AGAIN) return no_value(eval, err);
-    if (!eval_value(eval, item, &value)) return false;
-    *size = value.size;
-    return true;
 }
 
 /* Effects that it takes to leave the collections among its keys to the sweeper. */
@@ -610,20 +432,37 @@ bool eval_key_fits(struct eval *eval, struct slice key)
                        key.size);
 }
 
-bool eval_value_fits(struct eval *eval, uint64_t size)
+static COLD bool reject_size(struct eval *eval, uint64_t size, uint64_t max)
 {
-    uint64_t max = eval->shard->config->max_value_size;
-    if (size > MIB && eval->shard->memory.value_size_max < max)
-        max = eval->shard->memory.value_size_max;
-    if (size <= max) return true;
     const uint8_t failure = eval->failure;
     eval_errorf(eval,
-                "TOOBIG a value must not exceed %" PRIu64 " bytes (max-value), got %" PRIu64
+                "TOOBIG a value must not exceed %" PRIu64 " bytes%s, got %" PRIu64
                 ": string exceeds maximum allowed size",
-                max, size);
+                max, max < STRING_SIZE_MAX ? " (max-value)" : "", size);
     /* Redis rejects that size, too, and executes the rest of a transaction. */
-    if (size > REDIS_STRING_SIZE_MAX && !eval->is_scripted) eval->failure = failure;
+    if (size > STRING_SIZE_MAX && !eval->is_scripted) eval->failure = failure;
     return false;
+}
+
+uint64_t eval_value_max(const struct eval *eval)
+{
+    const uint64_t own = eval->shard->config->max_value_size;
+    const uint64_t least = eval->shard->memory.value_size_max;
+    if (own <= least || own <= MIB) return own;
+    return least > MIB ? least : MIB;
+}
+
+bool eval_value_fits(struct eval *eval, uint64_t size)
+{
+    return size <= eval_value_max(eval) || reject_size(eval, size, eval_value_max(eval));
+}
+
+bool eval_string_fits(struct eval *eval, uint64_t size)
+{
+    const struct config *config = eval->shard->config;
+    if (config->max_value_size < config_default_max_value(config))
+        return eval_value_fits(eval, size);
+    return size <= STRING_SIZE_MAX || reject_size(eval, size, STRING_SIZE_MAX);
 }
 
 bool eval_pattern_fits(struct eval *eval, struct slice pattern)

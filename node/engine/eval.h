@@ -46,6 +46,7 @@ struct eval {
     bool is_local;   /* Reads this node's applied keys, whoever leads, and notes nothing. */
     bool is_applied; /* Reads the applied keys alone (CMD_APPLIED), but may note what expired. */
     bool wrote;
+    bool reads_chunks;     /* One key may then need many values (eval_chunks.h). */
     bool promises_nothing; /* The reply speaks of no key: it leaves at once. */
     /* It comes back in a later turn, and nothing was written or replied: */
     bool is_later;                /* a local command that has no answer yet, */
@@ -123,10 +124,14 @@ static inline bool eval_is_past(const struct eval *eval, uint64_t expiry_ms)
 }
 /* The item's value. False: the disk gives damaged bytes (an error was replied), or it is not here yet (eval.waits; more
  * values may be asked for, so that all of them are fetched together, but nothing may be replied or changed). Borrowed
- * until the next eval_*. Any type but a string is answered with WRONGTYPE. */
+ * until the next eval_*. Any type but a string is answered with WRONGTYPE. A chunked string is assembled. */
 bool eval_value(struct eval *eval, struct item *item, struct slice *value);
 /* The same of any type: of a collection its metadata, of a JSON key its text. */
 bool eval_any_value(struct eval *eval, struct item *item, struct slice *value);
+/* For a command that needs only parts of a plain string. The first succeeds if the value costs nothing to read: it is
+ * short, recently written or cached. Otherwise the second reads it like eval_value(), and may cache it. */
+bool eval_value_in_memory(struct eval *eval, const struct item *item, struct slice *value);
+bool eval_value_for_parts(struct eval *eval, struct item *item, struct slice *value);
 /* Whether a command that waits may ask for more values. */
 bool eval_wants_more(const struct eval *eval);
 /* The same without a reply: ERR_AGAIN it is on its way, ERR_CORRUPT, ERR_IO. */
@@ -172,6 +177,9 @@ bool eval_requires_level(struct eval *eval, uint8_t level, const char *error);
 /* Key and value sizes; false when refused (an error was replied). */
 bool eval_key_fits(struct eval *eval, struct slice key);
 bool eval_value_fits(struct eval *eval, uint64_t size);
+uint64_t eval_value_max(const struct eval *eval);
+/* The size of a string that is built in parts. Only a max-value below its default limits that. */
+bool eval_string_fits(struct eval *eval, uint64_t size);
 /* A pattern that is compared with many keys: its size. */
 bool eval_pattern_fits(struct eval *eval, struct slice pattern);
 /* The arguments from @first on name options or commands, or are patterns for them: their number and size. */

@@ -75,7 +75,7 @@ static void notify_event(struct core *core, uint8_t event, const struct effect *
 static void notify_put(struct core *core, const struct effect *effect)
 {
     struct metadata metadata = {0};
-    const enum key_type type = effect_type(effect);
+    const enum key_type type = key_type_visible(effect_type(effect));
     if (key_type_is_collection(type) && !metadata_decode(effect->value, &metadata)) return;
     if (effect->previous_revision == 0 || is_of_key(metadata.events[0]))
         tell(core, CONFIG_EVENT_NEW, "new", effect);
@@ -88,7 +88,8 @@ static void notify_put(struct core *core, const struct effect *effect)
 
 static void notify_delete(struct core *core, const struct effect *effect)
 {
-    const uint64_t events = key_type_is_collection(effect_type(effect)) ? effect->expiry_ms : 0;
+    const enum key_type type = key_type_visible(effect_type(effect));
+    const uint64_t events = key_type_is_collection(type) ? effect->expiry_ms : 0;
     if ((effect->flags & EFFECT_FLAG_EXPIRED) != 0) {
         tell(core, CONFIG_EVENT_EXPIRED, "expired", effect);
         return;

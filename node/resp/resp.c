@@ -479,6 +479,11 @@ void resp_put_null_array(struct buf *out, int protocol)
     buf_text(out, protocol >= 3 ? "_\r\n" : "*-1\r\n");
 }
 
+void resp_put_bulk_header(struct buf *out, uint64_t size)
+{
+    put_head(out, '$', (int64_t)size);
+}
+
 void resp_put_array(struct buf *out, uint64_t count)
 {
     put_head(out, '*', (int64_t)count);

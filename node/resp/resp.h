@@ -93,15 +93,16 @@ bool resp_take_places(struct resp_parser *parser, const struct resp_limits *limi
 
 /* ---- replies: writing. @protocol is 2 or 3 --------------------------------------------------- */
 
-void resp_put_simple(struct buf *out, const char *text); /* +OK */
-void resp_put_error(struct buf *out, const char *text);  /* -ERR ...; CR and LF become spaces */
-void resp_put_int(struct buf *out, int64_t value);       /* :1 */
-void resp_put_bulk(struct buf *out, struct slice bytes); /* $2 ok */
-void resp_put_text(struct buf *out, const char *text);   /* as bulk */
-void resp_put_decimal(struct buf *out, uint64_t value);  /* $2 12 */
-void resp_put_null(struct buf *out, int protocol);       /* $-1 or _ */
-void resp_put_null_array(struct buf *out, int protocol); /* *-1 or _ */
-void resp_put_array(struct buf *out, uint64_t count);    /* *n, then n elements */
+void resp_put_simple(struct buf *out, const char *text);   /* +OK */
+void resp_put_error(struct buf *out, const char *text);    /* -ERR ...; CR and LF become spaces */
+void resp_put_int(struct buf *out, int64_t value);         /* :1 */
+void resp_put_bulk(struct buf *out, struct slice bytes);   /* $2 ok */
+void resp_put_text(struct buf *out, const char *text);     /* as bulk */
+void resp_put_decimal(struct buf *out, uint64_t value);    /* $2 12 */
+void resp_put_null(struct buf *out, int protocol);         /* $-1 or _ */
+void resp_put_null_array(struct buf *out, int protocol);   /* *-1 or _ */
+void resp_put_array(struct buf *out, uint64_t count);      /* *n, then n elements */
+void resp_put_bulk_header(struct buf *out, uint64_t size); /* $n; the bytes and CRLF follow */
 void resp_put_map(struct buf *out, uint64_t pairs, int protocol);         /* *2n or %n */
 void resp_put_set(struct buf *out, uint64_t count, int protocol);         /* *n or ~n */
 void resp_put_push(struct buf *out, uint64_t count, int protocol);        /* *n or >n */

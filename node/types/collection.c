@@ -5,9 +5,11 @@
 #include "node/engine/locks/lock_manager.h"
 #include "node/types/blocks.h"
 #include "node/types/collection_members.h"
+#include "node/types/string_key.h"
 #include "node/types/type.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
+#include "storage/format/string_chunk.h"
 
 #define CHAIN_COUNT 8u /* Average chain length at which the table grows. */
 
@@ -243,7 +245,10 @@ static bool read_metadata(struct collection *collection)
         collection->change_count = eval->shard->batches.change_count;
         if (eval_any_value(eval, &item, &value)) break;
     }
-    if (!metadata_decode(value, &collection->metadata) ||
+    const bool is_decoded = collection->type == KEY_CHUNKED_STRING
+                                ? string_chunk_metadata(value, &collection->metadata)
+                                : metadata_decode(value, &collection->metadata);
+    if (!is_decoded ||
         ((collection->metadata.flags & METADATA_STREAM) != 0) != (collection->type == KEY_STREAM))
         task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
     if (!collection_has_subkeys(collection)) collection_embedded_read(collection);
@@ -398,6 +403,8 @@ struct collection *collection_copy(struct collection *collection, uint32_t datab
     eval->database = collection->database;
     if (collection->type == KEY_STREAM) {
         collection_raw_copy(copy, collection, collection->metadata.count);
+    } else if (collection->type == KEY_CHUNKED_STRING) {
+        string_key_copy_chunks(copy, collection);
     } else if (!collection_copy_subkeys(copy, collection)) {
         collection_rank_copy(copy, collection, 0, collection->metadata.count);
     }
@@ -406,7 +413,7 @@ struct collection *collection_copy(struct collection *collection, uint32_t datab
 
 void collection_delete(struct collection *collection)
 {
-    if (collection->type == KEY_STREAM) {
+    if (collection->type == KEY_STREAM || collection->type == KEY_CHUNKED_STRING) {
         collection_clear(collection);
     } else {
         collection_remove_range(collection, 0, collection->metadata.count);

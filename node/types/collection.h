@@ -9,7 +9,8 @@
  * deleted. One rule lets a job buffer a large change until then: once an existing collection has been modified, it
  * may be accessed only by name, and a list may only be pushed to. Do all other reads first.
  *
- * Streams are opened, renamed, copied and deleted here. Their contents are accessed through stream_entries.h. */
+ * Streams and chunked strings are opened, renamed, copied and deleted here. Their contents are accessed through
+ * stream_entries.h and string_key.h. */
 #ifndef KV_TYPES_COLLECTION_H
 #define KV_TYPES_COLLECTION_H
 

@@ -133,6 +133,9 @@ struct item collection_subkeys_find(const struct collection *collection, bool *h
 /* @previous: as in struct item; NULL: it is looked up. */
 void collection_subkeys_put(struct collection *collection, struct slice value, uint64_t expiry_ms,
                             const uint64_t *previous);
+/* @value comes from compress_pack(). Not for deltas. */
+void collection_subkeys_put_compressed(struct collection *collection, struct slice value,
+                                       const uint64_t *previous);
 void collection_subkeys_delete(struct collection *collection, const uint64_t *previous);
 
 /* collection_name.c, collection_rank.c: for collections stored as subkeys */

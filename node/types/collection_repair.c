@@ -3,6 +3,7 @@
 #include "node/types/blocks.h"
 #include "node/types/collection_members.h"
 #include "node/types/stream_groups.h"
+#include "node/types/string_key.h"
 
 #define NAME_OFFSET 5u /* In a NAME subkey without the id: the section and the hash. */
 
@@ -127,6 +128,11 @@ uint64_t collection_repair(struct collection *collection)
         copy_stream(copy, collection);
     } else if (collection->type == KEY_LIST) {
         copy_list(copy, collection);
+    } else if (collection->type == KEY_CHUNKED_STRING) {
+        string_key_copy_chunks(copy, collection);
+        /* The copy omits an empty chunk, which is not a loss. */
+        const struct order_range stored = collection_subkeys_range(collection, ELEMENT_POSITION);
+        return order_count(&stored);
     } else {
         copy_members(copy, collection);
     }

@@ -107,7 +107,8 @@ static void write_subkey(struct collection *collection, struct effect effect,
     effect.previous_revision =
         previous != NULL ? *previous
                          : view_find(eval->shard, effect.space, effect.key, false).previous;
-    if (effect.value.size > VALUE_INLINE_MAX) eval_pack(eval, &effect);
+    if (effect.value.size > VALUE_INLINE_MAX && (effect.flags & EFFECT_FLAG_LZ4) == 0)
+        eval_pack(eval, &effect);
     if (effect.key.data[ELEMENT_ID_SIZE] <= ELEMENT_ENTRY)
         collection->flight = eval->shard->batches.open->number;
     collection->change_count++;
@@ -122,6 +123,14 @@ void collection_subkeys_put(struct collection *collection, struct slice value, u
     if (value.size > VALUE_INLINE_MAX && (collection->metadata.flags & METADATA_LONG_NAMES) != 0)
         effect.flags = EFFECT_FLAGS_OF(KEY_NEWER_SUBKEY);
     write_subkey(collection, effect, previous);
+}
+
+void collection_subkeys_put_compressed(struct collection *collection, struct slice value,
+                                       const uint64_t *previous)
+{
+    write_subkey(collection,
+                 (struct effect){.kind = EFFECT_PUT, .flags = EFFECT_FLAG_LZ4, .value = value},
+                 previous);
 }
 
 void collection_subkeys_delete(struct collection *collection, const uint64_t *previous)

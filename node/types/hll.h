@@ -17,26 +17,52 @@
 #define HLL_REGISTERS_SIZE (HLL_REGISTERS * 6u / 8u)
 #define HLL_HEADER_SIZE 16u
 #define HLL_SPARSE_SIZE_MAX 3000u /* Largest sparse encoding; Redis' default. */
+#define HLL_SIZE_MAX (HLL_HEADER_SIZE + 2u * HLL_REGISTERS) /* A longer value is corrupt. */
 
-/* All zero: an empty HyperLogLog. */
+/* A decoded HyperLogLog. All zero: an empty one. */
 struct hll {
+    uint8_t registers[HLL_REGISTERS];
     bool is_dense; /* A dense HyperLogLog never becomes sparse again. */
-    /* Dense encoding, zero-padded so that a u64 can be read at any offset. */
-    uint8_t registers[HLL_REGISTERS_SIZE + 8];
 };
 
-/* True if @value has a valid header and, if dense, the right size. The next two functions require this. */
-bool hll_is_valid(struct slice value);
-/* Reads the count that Redis cached in @value. False if it is stale. */
-bool hll_stored_count(struct slice value, int64_t *count);
-/* False if the runs cover too few or too many registers. */
-bool hll_decode(struct slice value, struct hll *hll);
+/* What an element contributes. */
+struct hll_register {
+    uint32_t index, rank;
+};
 
-/* These two return true if @hll changed. */
-bool hll_add(struct hll *hll, struct slice element);
-bool hll_merge(struct hll *hll, const struct hll *other);
+struct hll_register hll_hash(struct slice element);
+
+/* ---- encoded values --------------------------------------------------------------------------- */
+
+/* True if a value of @size bytes has a valid @header and, if dense, the right size. The others require this. */
+bool hll_is_valid(const uint8_t *header, uint64_t size);
+bool hll_is_dense(const uint8_t *header);
+/* Reads the count that Redis cached. False if it is stale. */
+bool hll_stored_count(const uint8_t *header, int64_t *count);
+void hll_forget_count(uint8_t *header);
+/* Overwrites @out. */
+struct slice hll_empty(struct buf *out);
+
+/* The offset of two bytes in a dense value that contain the register @index. */
+uint64_t hll_dense_offset(uint32_t index);
+/* Adds @target to those @bytes. True if they changed. */
+bool hll_dense_add(uint8_t bytes[2], struct hll_register target);
+
+enum hll_splice {
+    HLL_UNCHANGED,
+    HLL_SPLICED,
+    HLL_NOT_SPLICED, /* The value is corrupt or may have to become dense: decode it instead. */
+};
+/* Adds @target to the sparse @value in place. */
+enum hll_splice hll_sparse_add(struct buf *value, struct hll_register target);
+
+/* ---- decoded HyperLogLogs --------------------------------------------------------------------- */
+
+/* Makes @hll the union with the encoded @value. False if its runs cover too few or too many registers. */
+bool hll_merge(struct hll *hll, struct slice value);
+/* True if @hll changed. */
+bool hll_add(struct hll *hll, struct hll_register target);
 int64_t hll_count(const struct hll *hll);
-
 /* Overwrites @out. */
 struct slice hll_encode(const struct hll *hll, struct buf *out);
 

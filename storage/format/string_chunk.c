@@ -4,7 +4,8 @@ bool string_chunk_metadata(struct slice value, struct metadata *metadata)
 {
     const uint8_t optional = METADATA_FRESH | METADATA_UNTOLD;
     if (value.size != METADATA_SUBKEYS_SIZE || !metadata_decode(value, metadata)) return false;
-    return (metadata->flags & ~optional) == METADATA_SUBKEYS && metadata->string_size > 0 &&
+    return (metadata->flags & ~optional) == METADATA_SUBKEYS &&
+           element_id_is_none(&metadata->delta) && metadata->string_size > 0 &&
            metadata->string_size <= STRING_SIZE_MAX + STRING_OVERHANG_SIZE &&
            metadata->chunk_size > 0 && metadata->chunk_size <= STRING_CHUNK_SIZE_MAX;
 }

@@ -4,7 +4,7 @@
  * The metadata (metadata.h) has the string's size and its chunk size. Chunk n covers the bytes from n * chunk size on,
  * and is the subkey of section POSITION with the number n (element.h). Its value omits trailing zeros. A chunk that is
  * not stored is a hole, and reads as zeros. Like any collection, the string has at least one subkey, which may be
- * empty. */
+ * empty. It never has a delta. */
 #ifndef KV_FORMAT_STRING_CHUNK_H
 #define KV_FORMAT_STRING_CHUNK_H
 

@@ -405,6 +405,12 @@ class LikeRedis(unittest.TestCase):
                 with self.subTest(release, block_entries=count):
                     self.compare(Redis(release), 10, families, block_entries=count, block_after=0)
 
+    def test_chunked_strings(self):
+        families = [random_types.Strings(), *(one for one in random_types.OF_7_4 if one.name in ("bits", "hyperloglogs"))]
+        for size, is_split in ((1, False), (7, False), (3, True)):
+            with self.subTest(string_chunk_size=size):
+                self.compare(Redis("7.4"), 8, families, is_split=is_split, string_chunk_size=size)
+
     def test_long_names_and_range_tombstones(self):
         families = [one for one in random_types.OF_7_4 if one.fill in ("HSET", "SADD", "ZADD", "GEOADD")]
         self.compare(Redis("7.4"), 7, families, name_on_disk_above=8, range_tombstone_above=0)

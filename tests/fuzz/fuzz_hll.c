@@ -5,20 +5,41 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+static void expect_registers(struct slice value, const struct hll *wanted)
+{
+    struct hll hll = {0};
+    CHECK(hll_is_valid(value.data, value.size));
+    CHECK(hll_merge(&hll, value));
+    CHECK(memcmp(hll.registers, wanted->registers, sizeof hll.registers) == 0);
+}
+
+static enum hll_splice add_in_place(struct buf *value, struct hll_register target)
+{
+    if (!hll_is_dense(value->data)) return hll_sparse_add(value, target);
+    return hll_dense_add(value->data + hll_dense_offset(target.index), target) ? HLL_SPLICED
+                                                                               : HLL_UNCHANGED;
+}
+
 static bool try_value(struct slice value)
 {
-    struct hll hll;
-    struct hll again;
+    struct hll hll = {0};
     struct buf bytes = {0};
-    if (!hll_is_valid(value) || !hll_decode(value, &hll)) return false;
-    CHECK(hll_count(&hll) >= 0);
-    (void)hll_add(&hll, value);
-    CHECK(hll_is_valid(hll_encode(&hll, &bytes)));
-    CHECK(hll_decode(buf_slice(&bytes), &again));
-    CHECK(memcmp(hll.registers, again.registers, sizeof hll.registers) == 0);
-    CHECK(!hll_add(&again, value));
+    if (!hll_is_valid(value.data, value.size)) return false;
+    const struct hll_register target = hll_hash(value);
+    buf_append(&bytes, value.data, value.size);
+    const enum hll_splice splice = add_in_place(&bytes, target);
+    const bool is_valid = hll_merge(&hll, value);
+    if (is_valid) {
+        CHECK(hll_count(&hll) >= 0);
+        CHECK(hll_add(&hll, target) == (splice != HLL_UNCHANGED));
+        if (splice != HLL_NOT_SPLICED) expect_registers(buf_slice(&bytes), &hll);
+        expect_registers(hll_encode(&hll, &bytes), &hll);
+        CHECK(!hll_add(&hll, target));
+    } else {
+        CHECK(splice != HLL_SPLICED);
+    }
     buf_close(&bytes);
-    return true;
+    return is_valid;
 }
 
 static void try_sparse(struct buf *value, const uint8_t *data, size_t size)

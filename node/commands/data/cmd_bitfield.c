@@ -1,11 +1,9 @@
 /* cmd_bitfield.c - BITFIELD and BITFIELD_RO. See cmd_bits.h. */
 #include "node/commands/data/cmd_bits.h"
-#include "node/commands/data/cmd_string.h"
-#include "node/engine/jobs/task.h"
 #include "node/types/bitmap.h"
-#include "storage/base/limits.h"
+#include "node/types/string_key.h"
 
-#define MARGIN_SIZE 8u /* A field that overlaps a byte extends at most this far from it. */
+#define FIELD_SIZE_MAX 9u /* The bytes that a field can overlap. */
 
 enum verb { VERB_GET, VERB_SET, VERB_INCRBY };
 enum overflow { OVERFLOW_WRAP, OVERFLOW_SAT, OVERFLOW_FAIL };
@@ -17,23 +15,12 @@ struct step {
     uint32_t width;
     uint64_t bit_offset;
     int64_t operand;
-    /* The reply to this step. */
-    bool has_failed;
-    int64_t result;
 };
 
 struct plan {
     struct step *steps;
     uint32_t count;
-    uint64_t write_offset,
-        write_end; /* The byte range that steps write. An end of 0 means no writes. */
-};
-
-/* A copy of the written range plus margins, so that it fully contains every field that may change. */
-struct window {
-    uint8_t *bytes;
-    uint64_t offset, size;
-    bool is_changed;
+    uint64_t write_end; /* The size that the writes need; 0: there are none. */
 };
 
 /* ---- arguments; an invalid one aborts the task ----------------------------------------------------------- */
@@ -80,8 +67,7 @@ static struct step read_step(struct eval *eval, uint32_t at, enum overflow overf
 static struct plan read_plan(struct eval *eval)
 {
     enum overflow overflow = OVERFLOW_WRAP;
-    struct plan plan = {.steps = task_alloc(eval, eval->count / 3 * sizeof *plan.steps),
-                        .write_offset = UINT64_MAX};
+    struct plan plan = {.steps = task_alloc(eval, eval->count / 3 * sizeof *plan.steps)};
     for (uint32_t at = 2; at < eval->count;) {
         task_work(eval, 1);
         if (slice_equal_fold(eval->args[at], "overflow") && at + 1 < eval->count) {
@@ -94,7 +80,6 @@ static struct plan read_plan(struct eval *eval)
         at += step.verb == VERB_GET ? 3 : 4;
         if (step.verb == VERB_GET) continue;
         const uint64_t end = (step.bit_offset + step.width + 7) / 8;
-        if (step.bit_offset / 8 < plan.write_offset) plan.write_offset = step.bit_offset / 8;
         if (end > plan.write_end) plan.write_end = end;
     }
     return plan;
@@ -125,65 +110,40 @@ static bool compute(const struct step *step, int64_t old, int64_t *number)
     return step->overflow != OVERFLOW_FAIL;
 }
 
-static void run_step(struct step *step, struct slice value, struct window *window)
-{
-    const uint64_t first = 8 * window->offset;
-    if (step->bit_offset < first || step->bit_offset + step->width > first + 8 * window->size) {
-        step->result = wrapped(step, bitmap_get(value, step->bit_offset, step->width));
-        return;
-    }
-    const struct slice bytes = slice_of(window->bytes, window->size);
-    const int64_t old = wrapped(step, bitmap_get(bytes, step->bit_offset - first, step->width));
-    int64_t number = old;
-    step->has_failed = step->verb != VERB_GET && !compute(step, old, &number);
-    step->result = step->verb == VERB_INCRBY ? number : old;
-    if (step->has_failed || number == old) return;
-    bitmap_set(window->bytes, step->bit_offset - first, step->width, (uint64_t)number);
-    window->is_changed = true;
-}
-
 /* ---- the command ---------------------------------------------------------------------------------------- */
 
-/* Returns a zero-filled window. */
-static struct window open_window(struct eval *eval, const struct plan *plan)
+static void run_step(struct eval *eval, const struct step *step, struct string_key *string)
 {
-    struct window window = {0};
-    if (plan->write_end == 0) return window;
-    if ((eval->command->flags & CMD_WRITE) == 0) {
-        task_fail(eval, "ERR BITFIELD_RO only supports the GET subcommand");
+    uint8_t bytes[FIELD_SIZE_MAX];
+    const uint64_t offset = step->bit_offset / 8;
+    const uint64_t first = step->bit_offset % 8;
+    const struct slice field = slice_of(bytes, (first + step->width + 7) / 8);
+    string_key_read(string, offset, bytes, field.size);
+    const int64_t old = wrapped(step, bitmap_get(field, first, step->width));
+    int64_t number = old;
+    if (step->verb != VERB_GET && !compute(step, old, &number)) {
+        resp_put_null(eval->out, eval->protocol);
+        return;
     }
-    if (!eval_value_fits(eval, plan->write_end)) task_abort(eval);
-    window.offset = plan->write_offset > MARGIN_SIZE ? plan->write_offset - MARGIN_SIZE : 0;
-    window.size = plan->write_end + MARGIN_SIZE - window.offset;
-    window.bytes = memset(task_alloc(eval, window.size), 0, window.size);
-    task_work(eval, window.size / KIB);
-    return window;
+
+    resp_put_int(eval->out, step->verb == VERB_INCRBY ? number : old);
+    if (number == old) return;
+    bitmap_set(bytes, first, step->width, (uint64_t)number);
+    string_key_write(string, offset, field);
 }
 
 void cmd_bitfield(struct eval *eval)
 {
-    struct item item;
-    struct slice old;
     const struct plan plan = read_plan(eval);
-    struct window window = open_window(eval, &plan);
-    /* The task does not yield from here on, so the value is read in place. */
-    if (!cmd_find_string(eval, eval->args[1], &item, &old)) task_abort(eval);
-    if (window.size > 0 && old.size > window.offset) {
-        const uint64_t size = old.size - window.offset;
-        memcpy(window.bytes, old.data + window.offset, size < window.size ? size : window.size);
-    }
-    for (uint32_t i = 0; i < plan.count; i++) run_step(&plan.steps[i], old, &window);
-    /* As in Redis, the value grows even for a failed step. */
-    if (window.is_changed || plan.write_end > old.size) {
-        const struct slice bytes = slice_of(window.bytes, plan.write_end - window.offset);
-        if (!cmd_overwrite(eval, &item, old, window.offset, bytes)) task_abort(eval);
-    }
+    if (plan.write_end > 0 && (eval->command->flags & CMD_WRITE) == 0)
+        task_fail(eval, "ERR BITFIELD_RO only supports the GET subcommand");
+
+    struct string_key *string = string_key_open(eval, eval->args[1]);
+    string_key_grow(string, plan.write_end); /* As in Redis, even for a step that fails. */
     resp_put_array(eval->out, plan.count);
     for (uint32_t i = 0; i < plan.count; i++) {
-        if (plan.steps[i].has_failed) {
-            resp_put_null(eval->out, eval->protocol);
-        } else {
-            resp_put_int(eval->out, plan.steps[i].result);
-        }
+        if (i % WORK_ELEMENTS_PER_UNIT == 0) task_work(eval, 4);
+        run_step(eval, &plan.steps[i], string);
     }
+    string_key_commit(string);
 }

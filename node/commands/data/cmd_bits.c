@@ -1,12 +1,11 @@
 #include "node/commands/data/cmd_bits.h"
 
 #include "node/commands/data/cmd_string.h"
-#include "node/engine/jobs/task.h"
 #include "node/types/bitmap.h"
+#include "node/types/string_key.h"
 #include "storage/base/limits.h"
 
-#define PIECE_SIZE (256u * KIB) /* Bytes scanned without yielding. */
-#define PIECE_BITS (8u * PIECE_SIZE)
+#define BITOP_WINDOW_SIZE (64u * KIB)
 
 static uint64_t smaller(uint64_t a, uint64_t b)
 {
@@ -31,33 +30,32 @@ bool cmd_bits_offset(struct eval *eval, uint32_t at, uint32_t width, uint64_t *b
 
 void cmd_getbit(struct eval *eval)
 {
-    struct item item;
-    struct slice value;
     uint64_t bit_offset = 0;
+    uint8_t byte = 0;
     if (!cmd_bits_offset(eval, 2, 0, &bit_offset)) return;
-    if (!cmd_find_string(eval, eval->args[1], &item, &value)) return;
-    resp_put_int(eval->out, (int64_t)bitmap_get(value, bit_offset, 1));
+    string_key_read(string_key_open(eval, eval->args[1]), bit_offset / 8, &byte, 1);
+    resp_put_int(eval->out, (int64_t)bitmap_get(slice_of(&byte, 1), bit_offset % 8, 1));
 }
 
 void cmd_setbit(struct eval *eval)
 {
-    struct item item;
-    struct slice old;
     uint64_t bit_offset = 0;
     int64_t bit = 0;
+    uint8_t byte = 0;
     if (!cmd_bits_offset(eval, 2, 0, &bit_offset)) return;
-    if (!slice_int64(eval->args[3], &bit) || bit < 0 || bit > 1) {
-        eval_error(eval, "ERR bit is not an integer or out of range");
-        return;
-    }
-    if (!cmd_find_string(eval, eval->args[1], &item, &old)) return;
-    const int64_t old_bit = (int64_t)bitmap_get(old, bit_offset, 1);
+    if (!slice_int64(eval->args[3], &bit) || bit < 0 || bit > 1)
+        task_fail(eval, "ERR bit is not an integer or out of range");
+
+    struct string_key *string = string_key_open(eval, eval->args[1]);
     const uint64_t offset = bit_offset / 8;
-    if (bit != old_bit || offset >= old.size) {
-        uint8_t byte = offset < old.size ? old.data[offset] : 0;
+    string_key_grow(string, offset + 1);
+    string_key_read(string, offset, &byte, 1);
+    const int64_t old_bit = (int64_t)bitmap_get(slice_of(&byte, 1), bit_offset % 8, 1);
+    if (bit != old_bit) {
         bitmap_set(&byte, bit_offset % 8, 1, (uint64_t)bit);
-        if (!cmd_overwrite(eval, &item, old, offset, slice_of(&byte, 1))) return;
+        string_key_write(string, offset, slice_of(&byte, 1));
     }
+    string_key_commit(string);
     resp_put_int(eval->out, old_bit);
 }
 
@@ -69,10 +67,16 @@ struct range {
     int64_t unit; /* bits */
 };
 
-/* The bits that remain to be scanned. */
+/* The bits in [first, end). */
 struct span {
-    const uint8_t *bytes;
     uint64_t first, end;
+};
+
+/* Stored bytes of a string, which begin at the bit `base`. `bits` is relative to them. */
+struct piece {
+    const uint8_t *bytes;
+    uint64_t base;
+    struct span bits;
 };
 
 static int64_t read_int(struct eval *eval, uint32_t at, int64_t absent)
@@ -89,65 +93,74 @@ static int64_t read_unit(struct eval *eval, uint32_t at)
     return 1;
 }
 
-/* A single piece is read in place. A longer span needs a value that stays valid across yields. */
-static struct span span_of(struct eval *eval, struct slice value, struct range range)
+static struct span span_of(const struct string_key *string, struct range range)
 {
-    if (!cmd_clamp_range((int64_t)value.size * 8 / range.unit, &range.start, &range.stop)) {
-        return (struct span){0};
-    }
-    const uint64_t first = (uint64_t)(range.start * range.unit);
-    const uint64_t end = (uint64_t)((range.stop + 1) * range.unit);
-    if (end - first > PIECE_BITS) CHECK(task_string(eval, eval->args[1], &value));
-    return (struct span){.bytes = value.data, .first = first, .end = end};
+    const int64_t count = (int64_t)string_key_size(string) * 8 / range.unit;
+    if (!cmd_clamp_range(count, &range.start, &range.stop)) return (struct span){0};
+    return (struct span){(uint64_t)(range.start * range.unit),
+                         (uint64_t)((range.stop + 1) * range.unit)};
 }
 
-static void advance_to(struct eval *eval, struct span *span, uint64_t bit_offset)
+/* Removes the next stored @piece from @left, with the hole before it. False if only zeros are left. */
+static bool next_piece(struct string_key *string, struct span *left, struct piece *piece)
 {
-    task_work(eval, (bit_offset - span->first) / 8 / WORK_BITMAP_BYTES_PER_UNIT);
-    span->first = bit_offset;
+    uint64_t offset = left->first / 8;
+    struct slice bytes;
+    if (left->first >= left->end || !string_key_next(string, &offset, (left->end + 7) / 8, &bytes))
+        return false;
+    const uint64_t base = 8 * offset;
+    *piece = (struct piece){.bytes = bytes.data,
+                            .base = base,
+                            .bits = {left->first > base ? left->first - base : 0,
+                                     smaller(left->end - base, 8 * bytes.size)}};
+    left->first = base + piece->bits.end;
+    return true;
 }
 
-static uint64_t count_ones(struct eval *eval, struct slice value, struct range range)
+static uint64_t scan_ones(struct string_key *string, struct span left)
 {
     uint64_t count = 0;
-    if (range.start < 0 && range.start > range.stop) return 0;
-    for (struct span left = span_of(eval, value, range); left.first < left.end;) {
-        const uint64_t end = smaller(left.first + PIECE_BITS, left.end);
-        count += bitmap_count(left.bytes, left.first, end);
-        advance_to(eval, &left, end);
-    }
+    for (struct piece piece; next_piece(string, &left, &piece);)
+        count += bitmap_count(piece.bytes, piece.bits.first, piece.bits.end);
     return count;
+}
+
+static uint64_t count_ones(struct string_key *string, struct range range)
+{
+    const struct span span = span_of(string, range);
+    const uint64_t bits = 8 * string_key_size(string);
+    uint64_t count = 0;
+    if (range.start < 0 && range.start > range.stop) return 0;
+    if (span.end - span.first <= bits / 2 || !string_key_bit_count(string, &count))
+        return scan_ones(string, span);
+    count -= scan_ones(string, (struct span){0, span.first});
+    return count - scan_ones(string, (struct span){span.end, bits});
 }
 
 void cmd_bitcount(struct eval *eval)
 {
-    struct item item;
-    struct slice value;
     struct range range;
     if (eval->count == 3 || eval->count > 5) task_fail(eval, "ERR syntax error");
     range.start = read_int(eval, 2, 0);
     range.stop = read_int(eval, 3, -1);
     range.unit = read_unit(eval, 4);
-    if (!cmd_find_string(eval, eval->args[1], &item, &value)) task_abort(eval);
-    resp_put_int(eval->out, item.exists ? (int64_t)count_ones(eval, value, range) : 0);
+    resp_put_int(eval->out, (int64_t)count_ones(string_key_open(eval, eval->args[1]), range));
 }
 
-static int64_t find_bit(struct eval *eval, struct slice value, struct range range, bool bit)
+/* Returns the end of @left if it has no such @bit. */
+static uint64_t find_bit(struct string_key *string, struct span left, bool bit)
 {
-    struct span left = span_of(eval, value, range);
-    while (left.first < left.end) {
-        const uint64_t end = smaller(left.first + PIECE_BITS, left.end);
-        advance_to(eval, &left, bitmap_find(left.bytes, left.first, end, bit));
-        if (left.first < end) return (int64_t)left.first;
+    struct piece piece;
+    for (uint64_t at = left.first; next_piece(string, &left, &piece); at = left.first) {
+        if (!bit && piece.base > at) return at; /* A hole. */
+        const uint64_t found = bitmap_find(piece.bytes, piece.bits.first, piece.bits.end, bit);
+        if (found < piece.bits.end) return piece.base + found;
     }
-    /* A range without an explicit end extends into the zero padding after the value. */
-    return !bit && eval->count < 5 && left.end > 0 ? (int64_t)left.end : -1;
+    return bit ? left.end : left.first;
 }
 
 void cmd_bitpos(struct eval *eval)
 {
-    struct item item;
-    struct slice value;
     const int64_t bit = read_int(eval, 2, 0);
     if (bit != 0 && bit != 1) task_fail(eval, "ERR The bit argument must be 1 or 0.");
     struct range range;
@@ -155,12 +168,17 @@ void cmd_bitpos(struct eval *eval)
     range.start = read_int(eval, 3, 0);
     range.unit = read_unit(eval, 5);
     range.stop = read_int(eval, 4, -1);
-    if (!cmd_find_string(eval, eval->args[1], &item, &value)) task_abort(eval);
-    if (item.exists) {
-        resp_put_int(eval->out, find_bit(eval, value, range, bit == 1));
-    } else {
+    struct string_key *string = string_key_open(eval, eval->args[1]);
+    if (!string_key_item(string)->exists) {
         resp_put_int(eval->out, bit == 1 ? -1 : 0);
+        return;
     }
+
+    const struct span span = span_of(string, range);
+    const uint64_t found = find_bit(string, span, bit == 1);
+    /* A range without an explicit end extends into the zero padding after the value. */
+    const bool is_padded = bit == 0 && eval->count < 5 && span.end > 0;
+    resp_put_int(eval->out, found < span.end || is_padded ? (int64_t)found : -1);
 }
 
 /* ---- BITOP ---------------------------------------------------------------------------------------------- */
@@ -177,38 +195,82 @@ static enum bitmap_op read_op(struct eval *eval)
     return op;
 }
 
-/* Both operands are implicitly zero-padded, so the result of AND is only as long as the shorter one. */
-static void combine(struct eval *eval, enum bitmap_op op, struct buf *result, struct slice source)
+struct operand {
+    struct string_key *string;
+    uint64_t next; /* Zeros lie between the last window and this offset. */
+};
+
+/* The result is computed in windows, so that it needs little memory and keeps the holes of the operands. */
+struct bitop {
+    struct eval *eval;
+    enum bitmap_op op;
+    struct operand *operands;
+    uint32_t count;
+    struct buf *window, *other;
+};
+
+/* Returns the first offset from @offset on at which the result may have ones, or UINT64_MAX. */
+static uint64_t skip_zeros(const struct bitop *bitop, uint64_t offset)
 {
-    if (op == BITMAP_AND) result->size = source.size = smaller(result->size, source.size);
-    for (uint64_t at = 0; at < source.size; at += PIECE_SIZE) {
-        const struct slice piece = slice_of(source.data + at,
-                                            smaller(PIECE_SIZE, source.size - at));
-        const uint64_t missing = at + piece.size - smaller(at + piece.size, result->size);
-        memset(buf_extend(result, missing), 0, missing);
-        bitmap_combine(op, result->data + at, piece);
-        task_work(eval, piece.size / WORK_BITMAP_BYTES_PER_UNIT);
+    uint64_t lowest = UINT64_MAX, highest = 0;
+    task_work(bitop->eval, bitop->count / WORK_ELEMENTS_PER_UNIT);
+    for (uint32_t i = 0; i < bitop->count; i++) {
+        struct operand *operand = &bitop->operands[i];
+        if (operand->next <= offset) operand->next = string_key_skip_hole(operand->string, offset);
+        lowest = smaller(lowest, operand->next);
+        if (operand->next > highest) highest = operand->next;
     }
+    if (bitop->op == BITMAP_NOT) return offset;
+    return bitop->op == BITMAP_AND ? highest : lowest;
+}
+
+/* Returns the result in [@offset, @end), or less if only zeros follow. */
+static struct slice combine(const struct bitop *bitop, uint64_t offset, uint64_t end)
+{
+    bitop->window->size = 0;
+    uint8_t *result = buf_extend(bitop->window, end - offset);
+    memset(result, bitop->op == BITMAP_AND || bitop->op == BITMAP_NOT ? UINT8_MAX : 0,
+           end - offset);
+    for (uint32_t i = 0; i < bitop->count; i++) {
+        const struct operand *operand = &bitop->operands[i];
+        const uint64_t stop = smaller(end, string_key_size(operand->string));
+        if (bitop->op == BITMAP_AND) end = stop > offset ? stop : offset;
+        if (bitop->op != BITMAP_AND && operand->next >= end) continue;
+        bitop->other->size = 0;
+        string_key_append_to(operand->string, offset, stop, bitop->other);
+        bitmap_combine(bitop->op, result, buf_slice(bitop->other));
+    }
+    task_work(bitop->eval, (end - offset) / WORK_VECTOR_BYTES_PER_UNIT);
+    return bitmap_trim(slice_of(result, end - offset));
 }
 
 void cmd_bitop(struct eval *eval)
 {
-    const enum bitmap_op op = read_op(eval);
     const struct slice key = eval->args[2];
-    struct buf *result = task_buf(eval);
-    uint64_t size = 0;
-    for (uint32_t at = 3; at < eval->count; at++) {
-        struct slice source;
-        if (!task_string(eval, eval->args[at], &source)) source = (struct slice){0};
-        combine(eval, at == 3 && op == BITMAP_AND ? BITMAP_OR : op, result, source);
-        if (source.size > size) size = source.size;
+    struct bitop bitop = {.eval = eval, .op = read_op(eval), .count = eval->count - 3};
+    uint64_t size = 0, stored_size = 0;
+    bitop.operands = task_alloc(eval, bitop.count * sizeof *bitop.operands);
+    bitop.window = task_buf(eval);
+    bitop.other = task_buf(eval);
+    for (uint32_t i = 0; i < bitop.count; i++) {
+        struct string_key *string = string_key_open(eval, eval->args[3 + i]);
+        bitop.operands[i] = (struct operand){.string = string};
+        if (string_key_size(string) > size) size = string_key_size(string);
+        stored_size += string_key_stored_size(string);
     }
-    const struct slice pieces[] = {buf_slice(result), slice_of(NULL, size - result->size)};
-    const struct item item = eval_find(eval, key);
+
     if (size == 0) {
+        const struct item item = eval_find(eval, key);
         if (item.exists) eval_delete(eval, key, &item);
-    } else if (!eval_value_fits(eval, size) || !eval_put_pieces(eval, key, pieces, 2, 0, &item)) {
-        task_abort(eval);
+    } else {
+        /* One value is cheaper to write than chunks, unless most of them would be holes. */
+        const bool is_sparse = bitop.op != BITMAP_NOT && stored_size < size / 2;
+        struct string_key *result = string_key_create(eval, key, size, 0, is_sparse);
+        for (uint64_t at = skip_zeros(&bitop, 0); at < size;
+             at = skip_zeros(&bitop, at + BITOP_WINDOW_SIZE))
+            string_key_write(result, at,
+                             combine(&bitop, at, smaller(at + BITOP_WINDOW_SIZE, size)));
+        string_key_commit(result);
     }
     resp_put_int(eval->out, (int64_t)size);
 }

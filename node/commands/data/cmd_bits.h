@@ -1,6 +1,6 @@
 /* cmd_bits.h - bitmap commands (cmd_bits.c) and bit field commands (cmd_bitfield.c).
  *
- * Every change rewrites the whole value, so a write that would change nothing is skipped. */
+ * A write that would change nothing is skipped. */
 #ifndef KV_COMMANDS_DATA_CMD_BITS_H
 #define KV_COMMANDS_DATA_CMD_BITS_H
 

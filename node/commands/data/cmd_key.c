@@ -48,7 +48,7 @@ void cmd_delex(struct eval *eval)
             eval_error(eval, "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
             return;
         }
-        if (eval_peek(eval, eval->args[1]).type != KEY_STRING) {
+        if (!key_type_is_string(eval_peek(eval, eval->args[1]).type)) {
             eval_error(eval, "ERR Key should be of string type if conditions are specified");
             return;
         }

@@ -56,7 +56,7 @@ static struct options read_options(struct eval *eval)
 static struct slice read_string(struct eval *eval, struct slice key)
 {
     struct slice value = {0};
-    if (collection_type(eval, key) != KEY_STRING)
+    if (!key_type_is_string(collection_type(eval, key)))
         task_fail(eval, "ERR The specified keys must contain string values");
     return task_string(eval, key, &value) ? value : (struct slice){0};
 }

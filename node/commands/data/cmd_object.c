@@ -74,9 +74,10 @@ void cmd_object(struct eval *eval)
     if (!item.exists) {
         resp_put_null(eval->out, eval->protocol);
     } else if (slice_equal_fold(sub, "encoding")) {
-        if (item.type == KEY_STRING) encoding(eval, &item);
-        if (item.type == KEY_JSON) resp_put_text(eval->out, type_table[KEY_JSON].encoding);
-        if (key_type_is_collection(item.type)) task_run(eval, encoding_of_collection);
+        const enum key_type type = key_type_visible(item.type);
+        if (type == KEY_STRING) encoding(eval, &item);
+        if (type == KEY_JSON) resp_put_text(eval->out, type_table[KEY_JSON].encoding);
+        if (key_type_is_collection(type)) task_run(eval, encoding_of_collection);
     } else if (slice_equal_fold(sub, "refcount")) {
         resp_put_int(eval->out, 1);
     } else {

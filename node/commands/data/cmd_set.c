@@ -180,7 +180,7 @@ void cmd_getex(struct eval *eval)
     }
     struct item item = eval_find(eval, eval->args[1]);
     /* As in Redis nobody looks at the time when there is no string. */
-    if (item.exists && item.type == KEY_STRING && !set_expiry(eval, &options)) return;
+    if (item.exists && key_type_is_string(item.type) && !set_expiry(eval, &options)) return;
     if (!cmd_reply_value(eval, &item) || !item.exists) return;
     if (eval_is_past(eval, options.expiry_ms)) {
         eval_delete(eval, eval->args[1], &item);

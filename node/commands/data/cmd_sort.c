@@ -145,11 +145,12 @@ static bool look_up(const struct sort *sort, const struct pattern *pattern, stru
     const struct slice key = buf_slice(sort->key);
     if (reserved_key(key)) return false;
     const struct item item = eval_peek(eval, key);
-    if (!item.exists || item.type != (pattern->field.size > 0 ? KEY_HASH : KEY_STRING)) {
+    if (!item.exists ||
+        key_type_visible(item.type) != (pattern->field.size > 0 ? KEY_HASH : KEY_STRING)) {
         if ((eval->command->flags & CMD_WRITE) == 0) eval_note_read(eval, item.exists);
         return false;
     }
-    if (item.type == KEY_STRING) return task_string(eval, key, value);
+    if (key_type_is_string(item.type)) return task_string(eval, key, value);
     struct collection *hash = collection_open(eval, task_copy(eval, key), KEY_HASH);
     if (!collection_get(hash, pattern->field, &field)) return false;
     *value = task_copy(eval, field.value);

@@ -5,6 +5,7 @@
 
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
+#include "node/types/string_key.h"
 #include "storage/base/hash.h"
 
 #define DIGEST_SIZE 16u
@@ -26,7 +27,7 @@ FLATTEN bool cmd_reply_value(struct eval *eval, struct item *item)
 static bool add_value(struct eval *eval, struct item *item)
 {
     struct slice value;
-    if (!item->exists || item->type != KEY_STRING) {
+    if (!item->exists || !key_type_is_string(item->type)) {
         resp_put_null(eval->out, eval->protocol);
         return true;
     }
@@ -35,10 +36,26 @@ static bool add_value(struct eval *eval, struct item *item)
     return true;
 }
 
+/* A task assembles a long string in slices, and directly in the reply. */
+static void get_chunked(struct eval *eval)
+{
+    eval->hits = 0; /* Opening counts it again. */
+    struct string_key *string = string_key_open(eval, eval->args[1]);
+    if (string_key_item(string)->exists) {
+        string_key_reply(string, 0, string_key_size(string));
+    } else {
+        resp_put_null(eval->out, eval->protocol);
+    }
+}
+
 FLATTEN void cmd_get(struct eval *eval)
 {
     struct item item = eval_find(eval, eval->args[1]);
-    (void)cmd_reply_value(eval, &item);
+    if (item.type == KEY_CHUNKED_STRING) {
+        task_run(eval, get_chunked);
+    } else {
+        (void)cmd_reply_value(eval, &item);
+    }
 }
 
 void cmd_getdel(struct eval *eval)
@@ -104,71 +121,48 @@ bool cmd_clamp_range(int64_t count, int64_t *start, int64_t *end)
     return *start <= *end;
 }
 
-static struct slice part_of(struct slice value, int64_t start, int64_t end)
-{
-    if (start < 0 && end < 0 && start > end) return (struct slice){0};
-    if (!cmd_clamp_range((int64_t)value.size, &start, &end)) return (struct slice){0};
-    return slice_of(value.data + start, (uint64_t)(end - start) + 1);
-}
-
 void cmd_getrange(struct eval *eval)
 {
     int64_t start = 0;
     int64_t end = 0;
-    struct item item;
-    struct slice value;
     if (!eval_int(eval, 2, &start) || !eval_int(eval, 3, &end)) return;
-    if (!cmd_find_string(eval, eval->args[1], &item, &value)) return;
-    resp_put_bulk(eval->out, part_of(value, start, end));
+    struct string_key *string = string_key_open(eval, eval->args[1]);
+    if ((start < 0 && end < 0 && start > end) ||
+        !cmd_clamp_range((int64_t)string_key_size(string), &start, &end)) {
+        resp_put_text(eval->out, "");
+    } else {
+        string_key_reply(string, (uint64_t)start, (uint64_t)end + 1);
+    }
 }
 
-bool cmd_overwrite(struct eval *eval, const struct item *item, struct slice old, uint64_t offset,
-                   struct slice bytes)
+/* Replies with the new size. */
+static void overwrite(struct eval *eval, struct string_key *string, uint64_t offset,
+                      struct slice bytes)
 {
     /* Neither is above 2^63, so the sum does not wrap. */
-    const uint64_t end = offset + bytes.size;
-    if (!eval_value_fits(eval, end)) return false;
-    const uint64_t kept = offset < old.size ? offset : old.size;
-    const struct slice pieces[] = {
-        slice_of(old.data, kept),
-        slice_of(NULL, offset - kept),
-        bytes,
-        old.size > end ? slice_of(old.data + end, old.size - end) : (struct slice){0},
-    };
-    return eval_put_pieces(eval, eval->args[1], pieces, 4, item->expiry_ms, item);
+    if (!eval_string_fits(eval, offset + bytes.size)) return;
+    string_key_grow(string, offset + bytes.size);
+    string_key_write(string, offset, bytes);
+    string_key_commit(string);
+    resp_put_int(eval->out, (int64_t)string_key_size(string));
 }
 
 void cmd_setrange(struct eval *eval)
 {
     int64_t start = 0;
-    struct item item;
-    struct slice old;
-    const struct slice more = eval->args[3];
     if (!eval_int(eval, 2, &start)) return;
-    if (start < 0) {
-        eval_error(eval, "ERR offset is out of range");
-        return;
-    }
-    if (more.size == 0) {
+    if (start < 0) task_fail(eval, "ERR offset is out of range");
+    if (eval->args[3].size == 0) {
         cmd_strlen(eval);
-        return;
+    } else {
+        overwrite(eval, string_key_open(eval, eval->args[1]), (uint64_t)start, eval->args[3]);
     }
-    if (!cmd_find_string(eval, eval->args[1], &item, &old)) return;
-    if (!cmd_overwrite(eval, &item, old, (uint64_t)start, more)) return;
-    const uint64_t end = (uint64_t)start + more.size;
-    resp_put_int(eval->out, (int64_t)(end > old.size ? end : old.size));
 }
 
 void cmd_append(struct eval *eval)
 {
-    struct item item;
-    struct slice old;
-    if (!cmd_find_string(eval, eval->args[1], &item, &old)) return;
-    const uint64_t size = old.size + eval->args[2].size;
-    if (!eval_value_fits(eval, size)) return;
-    const struct slice pieces[] = {old, eval->args[2]};
-    if (!eval_put_pieces(eval, eval->args[1], pieces, 2, item.expiry_ms, &item)) return;
-    resp_put_int(eval->out, (int64_t)size);
+    struct string_key *string = string_key_open(eval, eval->args[1]);
+    overwrite(eval, string, string_key_size(string), eval->args[2]);
 }
 
 /* ---- conditions --------------------------------------------------------------------------------------- */

@@ -18,9 +18,6 @@ bool cmd_find_string(struct eval *eval, struct slice key, struct item *item, str
 /* Brings the first and the last of @count places, which count from the end when they are negative, within them.
  * False: none is left. */
 bool cmd_clamp_range(int64_t count, int64_t *start, int64_t *end);
-/* Puts the first key's @old value with @bytes from @offset on, and zeros in a gap. False: as eval_put_pieces(). */
-bool cmd_overwrite(struct eval *eval, const struct item *item, struct slice old, uint64_t offset,
-                   struct slice bytes);
 
 /* A condition on the present value of a key, for SET and DELEX. */
 struct cmd_condition {

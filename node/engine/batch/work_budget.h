@@ -48,11 +48,12 @@
 #define WORK_VALUE_BYTES_PER_COMMAND (4u * KIB) /* Bytes read, decompressed or hashed. */
 
 #define WORK_STEPS_PER_UNIT 256u
-#define WORK_BYTES_PER_UNIT 256u       /* Bytes examined one by one. */
-#define WORK_BITMAP_BYTES_PER_UNIT KIB /* Bytes examined by words. */
-#define WORK_ELEMENTS_PER_UNIT 16u     /* Elements of an embedded collection. */
-#define WORK_RDB_BYTES_PER_UNIT 128u   /* Bytes checksummed or decompressed. */
-#define WORK_CALL_BYTES_PER_UNIT 512u  /* Bytes of a command that a script calls. */
+#define WORK_BYTES_PER_UNIT 256u              /* Bytes examined one by one. */
+#define WORK_BITMAP_BYTES_PER_UNIT KIB        /* Bytes examined by words. */
+#define WORK_VECTOR_BYTES_PER_UNIT (4u * KIB) /* With vector instructions. */
+#define WORK_ELEMENTS_PER_UNIT 16u            /* Elements of an embedded collection. */
+#define WORK_RDB_BYTES_PER_UNIT 128u          /* Bytes checksummed or decompressed. */
+#define WORK_CALL_BYTES_PER_UNIT 512u         /* Bytes of a command that a script calls. */
 #define WORK_SHA1_BYTES_PER_UNIT 64u
 #define WORK_DIGEST_BYTES_PER_UNIT 1024u
 

@@ -70,7 +70,7 @@ static bool is_protected(const struct shard *shard, uint32_t database, struct sl
     if (ownership_is_foreign(shard, database, key)) return true;
     if (!item->exists) return false;
     if (item->expiry_ms == 0) return is_volatile(shard, database);
-    return item->type == KEY_STRING && pins_has(shard, database, key, item);
+    return key_type_is_string(item->type) && pins_has(shard, database, key, item);
 }
 
 /* Like keydir_at(), but skips the range of reserved keys. */

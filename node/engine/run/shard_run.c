@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/engine/batch/value_cache.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
@@ -126,8 +127,18 @@ static COLD void forget_leading(struct shard *shard)
     buf_close(&shard->name_record);
 }
 
+/* Places and revisions identify a value only while the store is open. */
+static void drop_caches(struct shard *shard)
+{
+    value_cache_destroy(shard->value_cache);
+    shard->value_cache = NULL;
+    mem_free(shard->hll_counts);
+    shard->hll_counts = NULL;
+}
+
 void shard_close(struct shard *shard)
 {
+    drop_caches(shard);
     forget_leading(shard);
     if (shard->replica != NULL) replica_destroy(shard->replica);
     if (shard->store != NULL) store_close(shard->store);
@@ -158,6 +169,7 @@ COLD void shard_stop(struct shard *shard)
     store_close(shard->store);
     shard->store = NULL;
     fetches_void(&shard->fetches);
+    drop_caches(shard);
 }
 
 /* Updates shard.now. Until a leader's clock has been received, the shard uses the local wall clock. */

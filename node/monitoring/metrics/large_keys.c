@@ -39,10 +39,10 @@ static void visit(void *context, const struct keydir_entry *found)
     if (last != NULL && size <= last->value) return;
     if (ownership_is_foreign(shard, visitor->stored, info.key)) return;
     struct workload_entry entry = {.value = size,
-                                   .extra = metadata.count,
+                                   .extra = key_type_is_string(info.type) ? 0 : metadata.count,
                                    .shard = (uint8_t)shard->id,
                                    .database = (uint8_t)visitor->search->database,
-                                   .type = info.type};
+                                   .type = (uint8_t)key_type_visible(info.type)};
     workload_report_name(&entry, info.key);
     workload_report_add(report, WORKLOAD_LARGE, entry);
 }

@@ -18,11 +18,18 @@ static void lower(uint64_t *size, uint64_t share)
     if (share < *size) *size = share > MIB ? share / MIB * MIB : MIB;
 }
 
+uint64_t config_default_max_value(const struct config *config)
+{
+    const uint64_t usual = config_buffer_limit(config, VALUE_SIZE_USUAL);
+    uint64_t size = VALUE_SIZE_MAX;
+    lower(&size, config->memory_size / 64 > usual ? config->memory_size / 64 : usual);
+    return size;
+}
+
 void config_fit_memory(struct config *config, uint64_t limit)
 {
     config->memory_size = limit;
-    const uint64_t value_size = config_buffer_limit(config, VALUE_SIZE_USUAL);
-    lower(&config->max_value_size, limit / 64 > value_size ? limit / 64 : value_size);
+    lower(&config->max_value_size, config_default_max_value(config));
     lower(&config->max_inflight_size, limit / 64);
     lower(&config->output_limit_size, limit / OUTPUT_SHARE);
     lower(&config->max_output_size, limit / 16);

@@ -13,6 +13,8 @@
 void config_fit_memory(struct config *config, uint64_t limit);
 /* The limit has changed while the node runs: adapts the options that still have their defaults, except segment-size. */
 void config_refit_memory(struct config *config, uint64_t limit);
+/* The default of max-value for config.memory_size. */
+uint64_t config_default_max_value(const struct config *config);
 /* config.memory_size, less what hint files take in memory if segment-size is above its default. */
 uint64_t config_usable_memory(const struct config *config);
 

@@ -42,7 +42,7 @@ void migration_chunk_add_entry(struct migration_chunk *chunk, struct shard *shar
         .space = space,
         .expiry_ms = info.expiry_ms};
     CHECK(!migration_chunk_is_full(chunk));
-    if (info.expiry_ms != 0 && info.type == KEY_STRING && !space_has_elements(space))
+    if (info.expiry_ms != 0 && key_type_is_string(info.type) && !space_has_elements(space))
         effect.previous_revision = pins_expiry_ms(shard, space_database(space), info.key);
     if (!space_has_elements(space))
         touches_export(shard, space_database(space), info.key, info.revision, &chunk->history);

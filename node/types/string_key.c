@@ -1,0 +1,476 @@
+#include "node/types/string_key.h"
+
+#include "node/engine/cluster_version.h"
+#include "node/engine/eval_chunks.h"
+#include "node/types/bitmap.h"
+#include "node/types/collection_inner.h"
+#include "storage/format/compress.h"
+
+#define BUFFER_COUNT 16u /* Enough for all chunks of a HyperLogLog. */
+#define WINDOW_CHUNKS_MAX 64u
+#define STEP_SIZE                                                                                  \
+    (256u * KIB) /* Bytes of a plain string or a hole that are handled without a pause. */
+#define CHUNK_WRITE_UNITS 8u
+#define SPARSE_BYTES_PER_BIT 16u /* A chunk with fewer ones is compressed, which is then fast. */
+
+/* A copy of one chunk, so that a command logs it once however often it changes it. */
+struct chunk_buffer {
+    uint64_t number;
+    uint64_t used_size; /* Only zeros follow. */
+    bool is_dirty;
+    uint8_t bytes[];
+};
+
+struct string_key {
+    struct eval *eval;
+    struct slice key;
+    struct item item;
+    uint64_t size;
+    bool is_changed;
+
+    /* Of a plain string: a copy in task memory; NULL: the stored value is read in place. */
+    uint8_t *plain;
+
+    /* Of a chunked string. */
+    struct collection *chunks;
+    struct chunk_buffer *buffers[BUFFER_COUNT]; /* Direct-mapped by number; NULL: unused. */
+    /* A scan doubles its window at each step, since it may end early. */
+    uint8_t *window;
+    uint64_t window_chunk_count;
+};
+
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* ---- plain strings ---------------------------------------------------------------------------- */
+
+/* False if the value of @item is not here yet. One that was expensive to load is copied, so that this happens once. */
+static bool try_load(struct string_key *string, struct item *item, struct slice *value)
+{
+    struct eval *eval = string->eval;
+    if (eval_value_in_memory(eval, item, value)) return true;
+    if (!eval_value_for_parts(eval, item, value)) return false;
+
+    string->plain = memcpy(task_alloc(eval, value->size), value->data, value->size);
+    eval->task->units -= (int64_t)(value->size / WORK_BITMAP_BYTES_PER_UNIT);
+    task_release_values(eval);
+    value->data = string->plain;
+    return true;
+}
+
+/* The result is borrowed until the task pauses, reads another value or adds an effect. */
+static const uint8_t *plain_bytes(struct string_key *string)
+{
+    struct eval *eval = string->eval;
+    struct slice value;
+    if (string->plain != NULL) return string->plain;
+    for (;; task_await(eval)) {
+        struct item item = view_find(eval->shard, eval_space(eval, string->key), string->key,
+                                     eval->is_local || eval->is_applied);
+        if (try_load(string, &item, &value)) break;
+    }
+    CHECK(value.size == string->size); /* A task that has paused holds the key's lock. */
+    return value.data;
+}
+
+/* Moves the string into task memory of @size bytes. */
+static void resize_plain(struct string_key *string, uint64_t size)
+{
+    if (string->plain != NULL && size == string->size) return;
+    uint8_t *bytes = task_alloc(string->eval, size + 1);
+    if (string->size > 0) memcpy(bytes, plain_bytes(string), string->size);
+    memset(bytes + string->size, 0, size - string->size);
+    string->plain = bytes;
+    string->size = size;
+}
+
+static void commit_plain(const struct string_key *string)
+{
+    struct eval *eval = string->eval;
+    const struct slice value = slice_of(string->plain, string->size);
+    const struct item before = eval_peek(eval, string->key);
+    if (eval->waits) task_abort(eval);
+    if (value.size <= PREPARE_BUILD_SIZE) {
+        eval_put(eval, string->key, value, string->item.expiry_ms, &before);
+    } else if (!eval_put_pieces(eval, string->key, &value, 1, string->item.expiry_ms, &before)) {
+        task_abort(eval);
+    }
+}
+
+/* ---- chunks ----------------------------------------------------------------------------------- */
+
+/* Returns the number of bytes written to @out, as eval_chunks_read() does. */
+static uint64_t read_chunks(const struct collection *chunks, uint64_t offset, uint64_t end,
+                            uint8_t *out)
+{
+    struct eval *eval = chunks->eval;
+    uint64_t size = 0;
+    task_work(eval, 1);
+    for (;; task_await(eval)) {
+        const uint8_t own = eval->database;
+        eval->database = chunks->database;
+        const bool is_read = eval_chunks_read(eval, &chunks->metadata, offset, end, out, &size);
+        eval->database = own;
+        if (is_read) break;
+    }
+    task_release_values(eval);
+    eval->task->units -= (int64_t)(size / smaller(chunks->metadata.chunk_size, KIB));
+    return size;
+}
+
+static bool is_sparse(struct slice value)
+{
+    return value.size > VALUE_INLINE_MAX &&
+           bitmap_count(value.data, 0, 8 * value.size) < value.size / SPARSE_BYTES_PER_BIT;
+}
+
+/* Stores @value as the chunk @number. An empty one becomes a hole, unless the string has no other. */
+static void store_chunk(struct collection *chunks, uint64_t number, struct slice value)
+{
+    struct shard *shard = chunks->eval->shard;
+    struct metadata *metadata = &chunks->metadata;
+    CHECK(number * metadata->chunk_size + value.size <= metadata->string_size);
+    task_work(chunks->eval, 1);
+    const struct slice key = element_key(&shard->element_key, &metadata->id, ELEMENT_POSITION,
+                                         number, (struct slice){0});
+    const struct item before = view_find(shard, collection_space(chunks), key, false);
+    metadata->count -= before.exists;
+    if (value.size == 0 && metadata->count > 0) {
+        if (before.exists) collection_subkeys_delete(chunks, &before.previous);
+        return;
+    }
+
+    metadata->count++;
+    shard->packed.size = 0;
+    if (shard->config->compress_above_size != 0 && is_sparse(value) &&
+        compress_pack(value, &shard->packed)) {
+        collection_subkeys_put_compressed(chunks, buf_slice(&shard->packed), &before.previous);
+    } else {
+        collection_subkeys_put(chunks, value, 0, &before.previous);
+    }
+}
+
+static void flush_buffer(struct collection *chunks, struct chunk_buffer *buffer)
+{
+    if (buffer == NULL || !buffer->is_dirty) return;
+    store_chunk(chunks, buffer->number, bitmap_trim(slice_of(buffer->bytes, buffer->used_size)));
+    buffer->is_dirty = false;
+}
+
+static struct chunk_buffer *buffer_for(struct string_key *string, uint64_t number)
+{
+    const uint64_t chunk_size = string->chunks->metadata.chunk_size;
+    struct chunk_buffer **slot = &string->buffers[number % BUFFER_COUNT];
+    if (*slot != NULL && (*slot)->number == number) return *slot;
+    flush_buffer(string->chunks, *slot);
+    if (*slot == NULL) *slot = task_alloc(string->eval, sizeof **slot + chunk_size);
+
+    struct chunk_buffer *buffer = *slot;
+    const uint64_t offset = number * chunk_size;
+    buffer->number = number;
+    buffer->is_dirty = false;
+    buffer->used_size = read_chunks(string->chunks, offset,
+                                    smaller(offset + chunk_size, string->size), buffer->bytes);
+    memset(buffer->bytes + buffer->used_size, 0, chunk_size - buffer->used_size);
+    return buffer;
+}
+
+static void write_chunks(struct string_key *string, uint64_t offset, struct slice bytes)
+{
+    struct metadata *metadata = &string->chunks->metadata;
+    for (uint64_t done = 0, size = 0; done < bytes.size; done += size) {
+        const uint64_t at = (offset + done) % metadata->chunk_size;
+        struct chunk_buffer *buffer = buffer_for(string, (offset + done) / metadata->chunk_size);
+        uint8_t *target = buffer->bytes + at;
+        size = smaller(bytes.size - done, metadata->chunk_size - at);
+        if (memcmp(target, bytes.data + done, size) == 0) continue;
+
+        if (at < buffer->used_size) metadata->bit_count -= bitmap_count(target, 0, 8 * size);
+        memcpy(target, bytes.data + done, size);
+        metadata->bit_count += bitmap_count(target, 0, 8 * size);
+        if (at + size > buffer->used_size) buffer->used_size = at + size;
+        buffer->is_dirty = true;
+    }
+}
+
+/* Makes the created collection of @string a string of @size zeros. */
+static void begin_chunks(struct string_key *string, uint64_t size, uint64_t chunk_size)
+{
+    CHECK(size > 0);
+    CHECK(size <= STRING_SIZE_MAX + STRING_OVERHANG_SIZE);
+    CHECK(chunk_size <= STRING_CHUNK_SIZE_MAX);
+    collection_subkeys_begin(string->chunks);
+    string->chunks->metadata.string_size = (uint32_t)size;
+    string->chunks->metadata.chunk_size = (uint32_t)chunk_size;
+    string->size = size;
+}
+
+/* ---- opening ---------------------------------------------------------------------------------- */
+
+static struct string_key *new_string(struct eval *eval, struct slice key)
+{
+    if (!eval_key_fits(eval, key)) task_abort(eval);
+    task_work(eval, 1);
+    struct string_key *string = task_alloc(eval, sizeof *string);
+    *string = (struct string_key){.eval = eval, .key = key};
+    return string;
+}
+
+struct string_key *string_key_open(struct eval *eval, struct slice key)
+{
+    struct string_key *string = new_string(eval, key);
+    struct item *item = &string->item;
+    struct slice value = {0};
+    for (;; task_await(eval)) {
+        *item = eval_peek(eval, key);
+        if (!item->exists || item->type != KEY_STRING || try_load(string, item, &value)) break;
+    }
+
+    if (item->type == KEY_STRING) {
+        if ((eval->command->flags & CMD_WRITE) == 0) eval_note_read(eval, item->exists);
+        string->size = value.size;
+    } else {
+        string->chunks = collection_open(eval, key, KEY_CHUNKED_STRING);
+        string->size = string->chunks->metadata.string_size;
+        CHECK(string->size > 0);
+    }
+    return string;
+}
+
+const struct item *string_key_item(const struct string_key *string)
+{
+    return &string->item;
+}
+
+uint64_t string_key_size(const struct string_key *string)
+{
+    return string->size;
+}
+
+uint64_t string_key_stored_size(const struct string_key *string)
+{
+    if (string->chunks == NULL) return string->size;
+    const struct metadata *metadata = &string->chunks->metadata;
+    return smaller(metadata->count * metadata->chunk_size, string->size);
+}
+
+/* ---- reading ---------------------------------------------------------------------------------- */
+
+void string_key_read(struct string_key *string, uint64_t offset, void *out, uint64_t size)
+{
+    const uint64_t inside = offset < string->size ? smaller(size, string->size - offset) : 0;
+    uint8_t *bytes = out;
+    memset(bytes + inside, 0, size - inside);
+    if (string->chunks == NULL) {
+        if (inside > 0) memcpy(bytes, plain_bytes(string) + offset, inside);
+        return;
+    }
+
+    const uint64_t chunk_size = string->chunks->metadata.chunk_size;
+    for (uint64_t done = 0, part = 0; done < inside; done += part) {
+        const uint64_t at = (offset + done) % chunk_size;
+        part = smaller(inside - done, chunk_size - at);
+        memcpy(bytes + done, buffer_for(string, (offset + done) / chunk_size)->bytes + at, part);
+    }
+}
+
+/* Returns the first offset in [@offset, @end) that is in a stored chunk, or @end. */
+static uint64_t skip_hole(const struct string_key *string, uint64_t offset, uint64_t end)
+{
+    const struct metadata *metadata = &string->chunks->metadata;
+    const uint64_t chunk_size = metadata->chunk_size;
+    struct item item;
+    task_work(string->eval, 2);
+    const uint64_t number = eval_chunks_seek(string->eval, metadata, offset / chunk_size,
+                                             (end + chunk_size - 1) / chunk_size, &item);
+    return number * chunk_size > offset ? smaller(number * chunk_size, end) : offset;
+}
+
+uint64_t string_key_skip_hole(struct string_key *string, uint64_t offset)
+{
+    if (string->chunks != NULL && offset < string->size)
+        offset = skip_hole(string, offset, string->size);
+    return offset < string->size ? offset : UINT64_MAX;
+}
+
+static bool next_window(struct string_key *string, uint64_t *offset, uint64_t end,
+                        struct slice *bytes)
+{
+    const uint64_t chunk_size = string->chunks->metadata.chunk_size;
+    while (*offset < end) {
+        if (string->window_chunk_count < WINDOW_CHUNKS_MAX) {
+            string->window_chunk_count = string->window != NULL ? 2 * string->window_chunk_count
+                                                                : 1;
+            string->window = task_alloc(string->eval, string->window_chunk_count * chunk_size);
+        }
+        const uint64_t stop = smaller(
+            (*offset / chunk_size + string->window_chunk_count) * chunk_size, end);
+        const uint64_t size = read_chunks(string->chunks, *offset, stop, string->window);
+        if (size > 0) {
+            /* With the zeros at its end, the last chunk is not read again. */
+            const uint64_t chunk_end = (*offset + size + chunk_size - 1) / chunk_size * chunk_size;
+            *bytes = slice_of(string->window, smaller(chunk_end, stop) - *offset);
+            memset(string->window + size, 0, bytes->size - size);
+            return true;
+        }
+        *offset = skip_hole(string, stop, end);
+    }
+    return false;
+}
+
+bool string_key_next(struct string_key *string, uint64_t *offset, uint64_t end, struct slice *bytes)
+{
+    CHECK(!string->is_changed);
+    end = smaller(end, string->size);
+    if (*offset >= end) return false;
+    if (string->chunks != NULL) return next_window(string, offset, end, bytes);
+
+    const uint64_t size = smaller(end - *offset, STEP_SIZE);
+    task_work(string->eval, size / WORK_VECTOR_BYTES_PER_UNIT);
+    *bytes = slice_of(plain_bytes(string) + *offset, size);
+    return true;
+}
+
+void string_key_append_to(struct string_key *string, uint64_t offset, uint64_t end, struct buf *out)
+{
+    struct eval *eval = string->eval;
+    const struct collection *chunks = string->chunks;
+    const uint64_t step = chunks != NULL ? STEP_SIZE / KIB * chunks->metadata.chunk_size
+                                         : STEP_SIZE;
+    CHECK(!string->is_changed);
+    CHECK(end <= string->size);
+    for (uint64_t size = 0; offset < end; offset += size) {
+        size = smaller(end - offset, step);
+        task_work(eval, size / WORK_VECTOR_BYTES_PER_UNIT);
+        if (chunks == NULL) {
+            const uint8_t *bytes = plain_bytes(string);
+            buf_append(out, bytes + offset, size);
+            continue;
+        }
+        /* An error reply may move @out, but also ends the task. */
+        uint8_t *target = buf_extend(out, size);
+        const uint64_t filled_size = read_chunks(chunks, offset, offset + size, target);
+        memset(target + filled_size, 0, size - filled_size);
+    }
+}
+
+void string_key_reply(struct string_key *string, uint64_t offset, uint64_t end)
+{
+    struct eval *eval = string->eval;
+    const uint64_t size = end - offset;
+    while (!eval_chunks_admit(eval, size)) task_await(eval);
+    resp_put_bulk_header(eval->out, size);
+    (void)buf_reserve(eval->out, size + 2);
+    string_key_append_to(string, offset, end, eval->out);
+    buf_append(eval->out, "\r\n", 2);
+}
+
+bool string_key_bit_count(const struct string_key *string, uint64_t *count)
+{
+    if (string->chunks != NULL) *count = string->chunks->metadata.bit_count;
+    return string->chunks != NULL;
+}
+
+/* ---- changing --------------------------------------------------------------------------------- */
+
+/* Makes a plain string writable at @size bytes. This is the only place that chooses the representation. */
+static void prepare_plain(struct string_key *string, uint64_t size, bool prefers_chunks)
+{
+    struct eval *eval = string->eval;
+    const uint64_t chunk_size = eval->shard->config->string_chunk_size;
+    const bool wants_chunks = (prefers_chunks && size > chunk_size) || size > eval_value_max(eval);
+    if (!wants_chunks || chunk_size == 0 || !cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS)) {
+        if (size > string->size && !eval_value_fits(eval, size)) task_abort(eval);
+        resize_plain(string, size);
+        return;
+    }
+
+    /* A long conversion becomes a job before it has done any work. */
+    if (eval->job == NULL && eval->write_set == NULL)
+        task_work(eval, string->size / chunk_size * CHUNK_WRITE_UNITS);
+    resize_plain(string, string->size);
+    const struct slice old = slice_of(string->plain, string->size);
+    string->chunks = collection_create(eval, string->key, KEY_CHUNKED_STRING,
+                                       string->item.expiry_ms);
+    begin_chunks(string, size, chunk_size);
+    write_chunks(string, 0, old);
+}
+
+static void prepare(struct string_key *string, uint64_t size)
+{
+    CHECK(!string->is_changed);
+    string->is_changed = true;
+    if (string->chunks == NULL) {
+        prepare_plain(string, size, true);
+        return;
+    }
+
+    /* Without deltas, no reader of a string has to wait for a merge. */
+    if (string->eval->task->uses_delta) task_require_write_set(string->eval);
+    collection_change(string->chunks);
+    string->chunks->metadata.string_size = (uint32_t)size;
+    string->size = size;
+}
+
+static void check_size(struct eval *eval, uint64_t size)
+{
+    if (size <= STRING_SIZE_MAX + STRING_OVERHANG_SIZE) size = smaller(size, STRING_SIZE_MAX);
+    if (!eval_string_fits(eval, size)) task_abort(eval);
+}
+
+struct string_key *string_key_create(struct eval *eval, struct slice key, uint64_t size,
+                                     uint64_t expiry_ms, bool prefers_chunks)
+{
+    struct string_key *string = new_string(eval, key);
+    check_size(eval, size);
+    string->item.expiry_ms = expiry_ms;
+    string->is_changed = true;
+    prepare_plain(string, size, prefers_chunks);
+    return string;
+}
+
+void string_key_grow(struct string_key *string, uint64_t size)
+{
+    if (size <= string->size) return;
+    check_size(string->eval, size);
+    prepare(string, size);
+}
+
+void string_key_write(struct string_key *string, uint64_t offset, struct slice bytes)
+{
+    CHECK(offset + bytes.size <= string->size);
+    if (!string->is_changed) prepare(string, string->size);
+    if (string->chunks != NULL) {
+        write_chunks(string, offset, bytes);
+    } else if (bytes.size > 0) {
+        memcpy(string->plain + offset, bytes.data, bytes.size);
+    }
+}
+
+void string_key_commit(struct string_key *string)
+{
+    if (!string->is_changed) return;
+    if (string->chunks == NULL) {
+        commit_plain(string);
+        return;
+    }
+
+    /* The metadata follows when the task ends. */
+    for (uint32_t i = 0; i < BUFFER_COUNT; i++) flush_buffer(string->chunks, string->buffers[i]);
+    if (string->chunks->metadata.count == 0) store_chunk(string->chunks, 0, slice_text(""));
+    CHECK(element_id_is_none(&string->chunks->metadata.delta));
+}
+
+void string_key_copy_chunks(struct collection *to, struct collection *from)
+{
+    const struct metadata *metadata = &from->metadata;
+    struct string_key source = {.eval = from->eval, .size = metadata->string_size, .chunks = from};
+    struct string_key copy = {.eval = from->eval, .is_changed = true, .chunks = to};
+    struct slice bytes;
+    begin_chunks(&copy, source.size, metadata->chunk_size);
+    for (uint64_t at = 0; string_key_next(&source, &at, source.size, &bytes); at += bytes.size)
+        write_chunks(&copy, at, bytes);
+    string_key_commit(&copy);
+}
