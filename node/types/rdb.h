@@ -25,7 +25,8 @@ enum {
 #define RDB_VERSION_REDIS 14u /* Newest known Redis format: Redis 8.8. */
 /* Newest known Valkey format: Valkey 9, whose numbering starts here. */
 #define RDB_VERSION_VALKEY 80u
-#define RDB_FRAME_SIZE 11u /* Size of a payload without its body. */
+#define RDB_FRAME_SIZE 11u    /* Size of a payload without its body. */
+#define RDB_LZF_RATIO_MAX 88u /* Three bytes expand to at most 264. */
 
 struct rdb_value {
     uint8_t code;

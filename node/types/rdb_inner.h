@@ -60,6 +60,9 @@ struct rdb_string {
     uint64_t size; /* Uncompressed size. */
 };
 struct rdb_string rdb_string_read(struct reader *in);
+/* Appends one LZF run to @out, which has the capacity: literal bytes, or a back-reference that may overlap itself.
+ * False if the run is malformed, or if @out would exceed @size. */
+bool rdb_lzf_run(struct reader *in, struct buf *out, uint64_t size);
 /* Decodes string.bytes to its text, using @buf or @digits if needed. */
 enum rdb_status rdb_string_decode(struct rdb_string *string, const struct rdb_scratch *room,
                                   struct buf *buf, char digits[RDB_DIGITS_SIZE]);

@@ -5,7 +5,6 @@
 
 #include "node/types/score.h"
 
-#define LZF_RATIO_MAX 88u /* Three bytes expand to at most 264. */
 #define CODE_MODULE 7u
 #define CODE_VALKEY 22u /* Valkey's own type codes start here. */
 enum { NODE_PLAIN = 1, NODE_PACKED };
@@ -117,9 +116,7 @@ struct rdb_string rdb_string_read(struct reader *in)
     return string;
 }
 
-/* Appends one LZF run to @out, whose final size is @size: literal bytes, or a back-reference that may overlap
- * itself. */
-static bool lzf_run(struct reader *in, struct buf *out, uint64_t size)
+bool rdb_lzf_run(struct reader *in, struct buf *out, uint64_t size)
 {
     const uint32_t tag = reader_u8(in);
     uint8_t *to = out->data + out->size;
@@ -134,7 +131,13 @@ static bool lzf_run(struct reader *in, struct buf *out, uint64_t size)
         from = to - distance;
     }
     if (in->bad || count > size - out->size) return false;
-    for (uint32_t i = 0; i < count; i++) to[i] = from[i];
+    if (tag < 32 || from + count <= to) {
+        memcpy(to, from, count);
+    } else if (from + 1 == to) {
+        memset(to, *from, count);
+    } else {
+        for (uint32_t i = 0; i < count; i++) to[i] = from[i];
+    }
     out->size += count;
     return true;
 }
@@ -148,7 +151,7 @@ static bool lzf_decompress(const struct rdb_string *string, const struct rdb_scr
     out->size = 0;
     (void)buf_reserve_exact(out, string->size + 1);
     while (in.at != in.end) {
-        if (!lzf_run(&in, out, string->size)) return false;
+        if (!rdb_lzf_run(&in, out, string->size)) return false;
         if (out->size - reported_size < RDB_STEP_SIZE && in.at != in.end) continue;
         rdb_work(room, out->size - reported_size);
         reported_size = out->size;
@@ -161,7 +164,7 @@ enum rdb_status rdb_string_decode(struct rdb_string *string, const struct rdb_sc
 {
     if (is_number(string->first)) string->bytes = rdb_pack_number(string->bytes, digits);
     if (string->first != RDB_STRING_LZF) return RDB_OK;
-    if (string->size > string->bytes.size * LZF_RATIO_MAX) return RDB_BAD;
+    if (string->size > string->bytes.size * RDB_LZF_RATIO_MAX) return RDB_BAD;
     if (string->size > room->size_max) return RDB_TOO_LONG;
     if (!lzf_decompress(string, room, buf)) return RDB_BAD;
     string->bytes = buf_slice(buf);

@@ -3,6 +3,7 @@
 #include <stdint.h>
 
 #include "node/types/rdb_function.h"
+#include "node/types/rdb_sparse.h"
 #include "node/types/rdb_stream.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
@@ -87,6 +88,38 @@ static void check_stream(const struct rdb_value *value, const struct rdb_scratch
     buf_close(&out);
 }
 
+/* Reading and writing by extents accepts the same strings as reading them whole, and preserves them. */
+static void check_sparse(const struct rdb_value *value)
+{
+    struct buf bufs[3] = {0};
+    const struct rdb_scratch whole_room = {.value = &bufs[0], .size_max = VALUE_SIZE_MAX};
+    const struct rdb_scratch room = {.value = &bufs[1], .size_max = VALUE_SIZE_MAX};
+    const struct rdb_writer writer = {.out = &bufs[2], .room = &room};
+    struct rdb_reader whole, reader;
+    struct element expected, found;
+    struct rdb_value written;
+    rdb_read_begin(&whole, value, &whole_room);
+    const bool is_valid = rdb_read(&whole, &expected);
+    struct rdb_sparse_writer out = {.to = &writer, .size = expected.value.size};
+    while (whole.status != RDB_TOO_LONG && rdb_sparse_next_pass(&out)) {
+        rdb_read_begin(&reader, value, &room);
+        struct rdb_sparse_reader in = rdb_sparse_open(&reader);
+        for (struct rdb_extent extent; rdb_sparse_read(&in, &extent);) {
+            if (is_valid) rdb_sparse_write(&out, extent);
+        }
+        CHECK(reader.status == whole.status);
+    }
+
+    if (is_valid) {
+        rdb_write_end(&writer);
+        CHECK(rdb_payload_open(buf_slice(writer.out), &room, &written));
+        rdb_read_begin(&reader, &written, &room);
+        CHECK(rdb_read(&reader, &found));
+        CHECK(slice_equal(expected.value, found.value));
+    }
+    for (uint32_t i = 0; i < 3; i++) buf_close(&bufs[i]);
+}
+
 static void check_value(const struct rdb_value *value, const struct rdb_scratch *room,
                         bool is_exact)
 {
@@ -98,6 +131,7 @@ static void check_value(const struct rdb_value *value, const struct rdb_scratch 
         check_stream(value, room, is_exact);
         return;
     }
+    if (reader.type == KEY_STRING) check_sparse(value);
     struct rdb_writer writer = {.out = &out, .room = room, .type = reader.type};
     while (rdb_read(&reader, &element)) {
         /* Less one, "never" is the latest. */
