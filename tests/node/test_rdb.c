@@ -237,3 +237,20 @@ TEST(rdb, the_libraries_of_a_file_are_collected_and_named)
     assert_null(functions.error);
     buf_close(&collected);
 }
+
+TEST(rdb, a_sparse_string_is_restored_only_if_all_of_it_is_valid)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    /* "a" and 2,113 zeros. The second payload claims one more. */
+    const char *valid =
+        "00 c3 1b 4842 016100 e0ff00 e0ff00 e0ff00 e0ff00 e0ff00 e0ff00 e0ff00 e0ff00";
+    const char *cut =
+        "00 c3 1b 4843 016200 e0ff00 e0ff00 e0ff00 e0ff00 e0ff00 e0ff00 e0ff00 e0ff00";
+    EXPECT_TEXT(restore(&fixture, 6, valid, 0), "+OK\r\n");
+    EXPECT_TEXT(restore(&fixture, 6, cut, 0), BAD);
+    EXPECT_TEXT(fixture_say(&fixture, "STRLEN k"), ":2114\r\n");
+    EXPECT_TEXT(fixture_say(&fixture, "GETRANGE k 0 0"), "$1\r\na\r\n");
+    assert_true(strncmp(fixture_say(&fixture, "DUMP k"), "$42\r\n", 5) == 0);
+    fixture_close(&fixture);
+}

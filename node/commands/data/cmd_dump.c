@@ -7,6 +7,8 @@
 #include "node/engine/shard.h"
 #include "node/types/collection.h"
 #include "node/types/json_key.h"
+#include "node/types/rdb_sparse.h"
+#include "node/types/string_key.h"
 #include "node/types/type.h"
 
 #define FREQUENCY_MAX 255
@@ -99,13 +101,31 @@ static bool dump_value(struct eval *eval, const struct rdb_writer *writer)
     return true;
 }
 
+static void dump_chunks(struct eval *eval, const struct rdb_writer *writer)
+{
+    struct string_key *string = string_key_open(eval, eval->args[1]);
+    struct rdb_sparse_writer out = {.to = writer, .size = string_key_size(string)};
+    while (rdb_sparse_next_pass(&out)) {
+        for (struct rdb_extent extent = {0};
+             string_key_next(string, &extent.offset, out.size, &extent.bytes);
+             extent.offset += extent.bytes.size) {
+            cmd_dump_check_size(eval, out.encoded_size < out.size ? out.encoded_size : out.size);
+            rdb_sparse_write(&out, extent);
+        }
+    }
+    rdb_write_end(writer);
+}
+
 void cmd_dump(struct eval *eval)
 {
     const struct rdb_scratch room = {.work = charge_work, .context = eval};
     const struct item item = eval_peek(eval, eval->args[1]);
-    struct rdb_writer writer = {.out = task_buf(eval), .room = &room, .type = item.type};
+    struct rdb_writer writer = {
+        .out = task_buf(eval), .room = &room, .type = key_type_visible(item.type)};
     if (item.type == KEY_STREAM) {
         cmd_dump_stream(eval, &writer);
+    } else if (item.type == KEY_CHUNKED_STRING) {
+        dump_chunks(eval, &writer);
     } else if (key_type_is_collection(item.type) ? dump_collection(eval, &writer)
                                                  : dump_value(eval, &writer)) {
         rdb_write_end(&writer);
@@ -172,6 +192,8 @@ static uint64_t expiry_of(struct eval *eval, bool is_absolute)
 
 void cmd_dump_check_end(struct eval *eval, const struct rdb_reader *reader)
 {
+    if (reader->status == RDB_TOO_LONG && reader->type == KEY_STRING)
+        task_fail(eval, "TOOBIG the string in the payload is longer than 512 MiB");
     if (reader->status == RDB_TOO_LONG) {
         task_fail(eval, "TOOBIG a string in the payload decompresses to more than 64 MiB");
     }
@@ -205,14 +227,47 @@ static struct slice read_json(struct eval *eval, struct rdb_reader *reader)
     task_abort(eval);
 }
 
+/* Validates the rest of @string, and returns its size without the holes. */
+static uint64_t measure_string(struct eval *eval, struct rdb_sparse_reader string)
+{
+    uint64_t size = 0;
+    for (struct rdb_extent extent; rdb_sparse_read(&string, &extent);) size += extent.bytes.size;
+    cmd_dump_check_end(eval, string.reader);
+    return size;
+}
+
 static void restore_expired(struct eval *eval, struct rdb_reader *reader)
 {
     struct element element;
     if (reader->type == KEY_STREAM) cmd_dump_restore_stream(eval, reader, 0, true);
+    if (reader->type == KEY_STRING) (void)measure_string(eval, rdb_sparse_open(reader));
     if (reader->type == KEY_JSON) (void)read_json(eval, reader);
     while (reader->type != KEY_STREAM && next(eval, reader, &element)) continue;
     const struct item before = eval_find(eval, eval->args[1]);
     if (before.exists) eval_delete(eval, eval->args[1], &before);
+}
+
+/* Looks ahead in a copy of the @reader. A string that is mostly holes compresses to about half, or less. */
+static bool needs_chunks(struct eval *eval, struct rdb_reader reader)
+{
+    const struct rdb_sparse_reader string = rdb_sparse_open(&reader);
+    cmd_dump_check_end(eval, &reader);
+    if (string.size > eval_value_max(eval)) return true;
+    return string.is_compressed &&
+           rdb_sparse_is_mostly_holes(string.size, (uint64_t)(string.in.end - string.in.at)) &&
+           rdb_sparse_is_mostly_holes(string.size, measure_string(eval, string));
+}
+
+static void restore_chunks(struct eval *eval, struct rdb_reader *reader, uint64_t expiry_ms)
+{
+    struct rdb_sparse_reader in = rdb_sparse_open(reader);
+    struct string_key *string = string_key_create(eval, eval->args[1], in.size, expiry_ms, true);
+    for (struct rdb_extent extent; rdb_sparse_read(&in, &extent);) {
+        extent = rdb_sparse_trim(extent);
+        string_key_write(string, extent.offset, extent.bytes);
+    }
+    cmd_dump_check_end(eval, reader);
+    string_key_commit(string);
 }
 
 static void restore_string(struct eval *eval, struct rdb_reader *reader, uint64_t expiry_ms)
@@ -220,7 +275,7 @@ static void restore_string(struct eval *eval, struct rdb_reader *reader, uint64_
     const struct slice key = eval->args[1];
     struct element string;
     (void)next(eval, reader, &string); /* Yields the string or aborts the task. */
-    if (!eval_key_fits(eval, key) || !eval_value_fits(eval, string.value.size)) task_abort(eval);
+    if (!eval_key_fits(eval, key)) task_abort(eval);
     const struct item before = eval_find(eval, key);
     if (!eval_put_pieces(eval, key, &string.value, 1, expiry_ms, &before)) task_abort(eval);
 }
@@ -263,7 +318,7 @@ void cmd_restore(struct eval *eval)
     if (eval_is_past(eval, expiry_ms)) {
         restore_expired(eval, &reader);
     } else if (reader.type == KEY_STRING) {
-        restore_string(eval, &reader, expiry_ms);
+        (needs_chunks(eval, reader) ? restore_chunks : restore_string)(eval, &reader, expiry_ms);
     } else if (reader.type == KEY_JSON) {
         json_key_replace(eval, eval->database, eval->args[1], read_json(eval, &reader), expiry_ms);
     } else if (reader.type == KEY_STREAM) {
