@@ -80,6 +80,9 @@ bool resp_double(struct slice text, double *number)
     return *end == 0;
 }
 
+/* The DUMP payload of the longest string is a few bytes longer than the string. */
+#define BULK_SIZE_MAX (RESP_BULK_MAX + 64u)
+
 static enum resp_status read_bulk(struct slice data, struct slice line, struct head *head)
 {
     int64_t size = 0;
@@ -88,7 +91,7 @@ static enum resp_status read_bulk(struct slice data, struct slice line, struct h
         head->node.kind = RESP_NULL;
         return RESP_OK;
     }
-    if (size < 0 || size > (int64_t)RESP_BULK_MAX) return RESP_BAD;
+    if (size < 0 || size > (int64_t)BULK_SIZE_MAX) return RESP_BAD;
     const uint64_t have = data.size - head->end;
     const uint8_t *start = data.data + head->end;
     if (have > (uint64_t)size && start[size] != '\r') return RESP_BAD;

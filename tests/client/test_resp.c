@@ -555,7 +555,7 @@ TEST(resp, malformed_replies_are_refused_at_once)
     expect_refused(":9223372036854775808\r\n");
     expect_refused(":-\r\n");
     expect_refused("$-2\r\n");
-    expect_refused("$536870913\r\n");
+    expect_refused("$536870977\r\n");
     expect_refused("$1\r\nab");
     expect_refused("$1\r\na\rx");
     expect_refused("$?\r\n");
