@@ -7,7 +7,7 @@
 #include "node/types/score.h"
 #include "storage/format/block.h"
 #include "storage/format/long_name.h"
-#include "storage/format/metadata.h"
+#include "storage/format/string_chunk.h"
 #include "storage/intent_parse.h"
 
 #define HEX_SHOWN 32u
@@ -247,6 +247,12 @@ void ctl_dump_metadata(struct ctl_dump *dump, uint64_t offset, enum key_type typ
     struct element element;
     bool is_valid = type < KEY_TYPES && metadata_decode(value, &metadata);
     if (is_valid) put_head(dump, &metadata);
+    if (is_valid && type == KEY_CHUNKED_STRING) {
+        ctl_dump_number(dump, "string_bytes", metadata.string_size);
+        ctl_dump_number(dump, "chunk_bytes", metadata.chunk_size);
+        ctl_dump_number(dump, "bits_set", metadata.bit_count);
+        is_valid = string_chunk_metadata(value, &metadata);
+    }
     ctl_dump_end(dump);
     for (uint64_t i = 0; is_valid && (metadata.flags & METADATA_SUBKEYS) == 0 && i < metadata.count;
          i++) {

@@ -85,3 +85,27 @@ TEST(ctl_digest, a_stream_is_compared_without_its_times_and_an_old_one_without_c
     source.lacks_counters = true;
     EXPECT_EQ(match(source, stream_of('a', 2, 1)), CTL_MATCH_EQUAL);
 }
+
+/* A string of @size bytes with "x" at its start and at @offset, which is read in pages of @page_size. */
+static struct ctl_digest string_of(uint64_t size, uint64_t offset, uint64_t page_size)
+{
+    static const struct ctl_cost_model model = {.value_size_max = MIB};
+    struct ctl_digest digest = {.horizon_ms = HORIZON_MS, .model = &model};
+    uint8_t bytes[4 * KIB] = {'x'};
+    bytes[offset] = 'x';
+    for (struct rdb_extent rest = {0}, extent; rest.offset < sizeof bytes;) {
+        rest.bytes = slice_of(bytes + rest.offset, page_size);
+        while (rdb_sparse_split(&rest, &extent)) ctl_digest_add_extent(&digest, extent);
+    }
+    ctl_digest_end_string(&digest, size);
+    return digest;
+}
+
+TEST(ctl_digest, the_holes_of_a_string_matter_but_cost_nothing)
+{
+    const struct ctl_digest source = string_of(300 * MIB, KIB, KIB);
+    EXPECT_EQ(match(source, string_of(300 * MIB, KIB, 4 * KIB)), CTL_MATCH_EQUAL);
+    EXPECT_EQ(match(source, string_of(300 * MIB, 2 * KIB, KIB)), CTL_MATCH_DIFFERENT);
+    EXPECT_EQ(match(source, string_of(300 * MIB + 1, KIB, KIB)), CTL_MATCH_DIFFERENT);
+    assert_true(ctl_digest_cost(&source, 1).size < 100);
+}

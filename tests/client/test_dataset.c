@@ -1,10 +1,11 @@
 /* The logical view of a store in states that a running cluster leaves too quickly to test, and its journal. */
 #include "client/kvctl/copy/encoder.h"
+#include "storage/format/string_chunk.h"
 #include "storage/intent.h"
 #include "tests/client/dataset_fixture.h"
 #include "tests/test.h"
 
-enum { HASH = 1, DELTA, TRANSACTION };
+enum { HASH = 1, DELTA, TRANSACTION, STRING };
 
 static struct fixture fixture;
 static struct buf key, value, text;
@@ -367,5 +368,36 @@ TEST(dataset, list_ranks_include_intents)
     EXPECT_EQ(entries_rank(&ranker, position(20)), 7);
     EXPECT_EQ(entries_rank(&ranker, position(22)), 9);
     buf_close(set);
+    finish();
+}
+
+static void put_chunk(uint64_t owner, uint64_t number, const char *content)
+{
+    uint8_t name[STRING_CHUNK_KEY_SIZE];
+    const struct element_id id = element_id_make(0, owner);
+    put_raw(space_of_elements(0), string_chunk_key(name, &id, number), slice_text(content));
+}
+
+TEST(dataset, a_chunked_string_includes_its_delta_and_is_validated)
+{
+    fixture_open(&fixture);
+    put_chunk(STRING, 0, "ab");
+    put_chunk(STRING, 1, "cd");
+    put_chunk(DELTA, 1, (char[]){EFFECT_PUT, 'C', 'D', 0});
+    put_chunk(DELTA, 2, (char[]){EFFECT_PUT, 'E', 0});
+    metadata_encode(&(struct metadata){.flags = METADATA_SUBKEYS,
+                                       .count = 3,
+                                       .id = element_id_make(0, STRING),
+                                       .delta = element_id_make(0, DELTA),
+                                       .string_size = 5,
+                                       .chunk_size = 2},
+                    &value);
+    fixture_apply(&fixture, (struct effect){.kind = EFFECT_PUT,
+                                            .flags = EFFECT_FLAGS_OF(KEY_CHUNKED_STRING),
+                                            .key = slice_text("s"),
+                                            .value = buf_slice(&value)});
+    EXPECT_TEXT(describe(0), "s abCDE;");
+    put_chunk(STRING, 0, "abc");
+    EXPECT_TEXT(describe(0), "a chunk of a string is malformed");
     finish();
 }

@@ -33,11 +33,13 @@ static struct effect read_effect(struct reader *in)
 
 static void patch_all(struct fixture *fixture)
 {
+    static struct ctl_import import = {.value_size_max = KIB};
     static struct target target;
     struct journal_cursor cursor = journal_keys(&fixture->journal, 0);
     struct patch patch = {.target = &target, .journal = &fixture->journal};
     struct dataset_item item;
-    target = (struct target){.version = RDB_VERSION_7_4};
+    target = (struct target){
+        .import = &import, .version = RDB_VERSION_7_4, .has_cheap_ranges = true};
     while (journal_next_key(&cursor, &patch.key, &patch.before)) {
         const uint64_t count = target.batch.count;
         if (element_id_is_none(&patch.before.id) ||
@@ -67,7 +69,8 @@ static void encode_all(struct dataset *dataset)
     }
     buf_u8(&encoder.out, 0xFF);
     buf_u64(&encoder.out, 0);
-    if (dataset->error == NULL) {
+    /* The holes of a very long string make the encoder spill to a file. */
+    if (dataset->error == NULL && encoder.file == NULL) {
         rdb_file_begin(&file, buf_slice(&encoder.out));
         for (struct rdb_entry entry; rdb_file_next(&file, &(struct rdb_scratch){0}, &entry);)
             count--;

@@ -5,6 +5,7 @@
 #include "node/types/rdb_function.h"
 #include "storage/format/compress.h"
 #include "storage/format/long_name.h"
+#include "storage/format/string_chunk.h"
 #include "storage/intent.h"
 
 #define LIBRARY_PREFIX RESERVED_PREFIX "code:" /* See node/scripting/cache/libraries.h. */
@@ -279,8 +280,11 @@ bool dataset_collection(struct dataset *dataset, uint32_t database, const struct
     struct metadata *metadata = &collection->metadata;
     *collection = (struct dataset_collection){
         .dataset = dataset, .database = database, .type = item->type};
-    const bool is_valid = item->type < KEY_TYPES &&
-                          metadata_decode(dataset_value(dataset, item), metadata) &&
+    const struct slice value = dataset_value(dataset, item);
+    const bool is_decoded = item->type == KEY_CHUNKED_STRING
+                                ? string_chunk_metadata(value, metadata)
+                                : metadata_decode(value, metadata);
+    const bool is_valid = item->type < KEY_TYPES && is_decoded &&
                           ((metadata->flags & METADATA_STREAM) != 0) == (item->type == KEY_STREAM);
     return dataset_require(dataset, is_valid, "a collection's metadata is malformed");
 }
@@ -292,6 +296,9 @@ uint64_t dataset_size_estimate(struct dataset *dataset, uint32_t database,
     if (key_type_is_collection(item->type) &&
         (item->is_in_overlay || keydir_entry_inline(item->entry)))
         (void)dataset_collection(dataset, database, item, &collection); /* An error is sticky. */
+    if (item->type == KEY_CHUNKED_STRING)
+        return collection.metadata.count * collection.metadata.chunk_size +
+               collection.metadata.string_size / RDB_LZF_RATIO_MAX;
     return item->entry->value_size + collection.metadata.count * ELEMENT_SIZE_ASSUMED;
 }
 
@@ -496,6 +503,17 @@ uint64_t dataset_element_count(const struct dataset_collection *collection, uint
                            "a collection's size differs from its metadata")
                ? count - expired_count
                : 0;
+}
+
+bool dataset_chunk(const struct dataset_collection *string, const struct dataset_item *item,
+                   struct rdb_extent *chunk)
+{
+    struct metadata owner = string->metadata;
+    if (item->is_in_delta) owner.id = owner.delta;
+    chunk->bytes = dataset_value(string->dataset, item);
+    return dataset_require(
+        string->dataset, string_chunk_offset(&owner, item->key, chunk->bytes.size, &chunk->offset),
+        "a chunk of a string is malformed");
 }
 
 struct stream_id dataset_deleted_id(const struct dataset_collection *stream)

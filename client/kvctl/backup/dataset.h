@@ -8,6 +8,7 @@
 #ifndef KV_KVCTL_BACKUP_DATASET_H
 #define KV_KVCTL_BACKUP_DATASET_H
 
+#include "node/types/rdb_sparse.h"
 #include "storage/format/block.h"
 #include "storage/format/metadata.h"
 #include "storage/store.h"
@@ -130,6 +131,9 @@ bool dataset_element(const struct dataset_collection *collection, const struct d
                      struct element *element);
 /* Counts them. @due_ms receives the earliest expiry, or 0. */
 uint64_t dataset_element_count(const struct dataset_collection *collection, uint64_t *due_ms);
+/* Reads the subkey @item of a chunked @string. @chunk is borrowed like the result of dataset_value(). */
+bool dataset_chunk(const struct dataset_collection *string, const struct dataset_item *item,
+                   struct rdb_extent *chunk);
 /* Returns why the key is a corrupt collection, or NULL. Unlike the functions above, this makes that no error. */
 const char *dataset_corruption(struct dataset *dataset, uint32_t database,
                                const struct dataset_item *item);

@@ -1,14 +1,16 @@
 #include "client/kvctl/copy/ctl_import_digest.h"
 
+#include "client/kvctl/copy/target.h"
 #include "storage/base/hash.h"
 #include "storage/format/compress.h"
-#include "storage/format/metadata.h"
+#include "storage/format/string_chunk.h"
 
 #define ELEMENT_OVERHEAD_SIZE 2u /* of an embedded element */
 #define ENTRY_MEMORY 42u         /* of a key or subkey in the index, without its name */
 #define EXPIRY_MEMORY 18u
 #define LONG_NAME_MEMORY 32u
 #define LOOSE_COUNT 256u /* Further entries of a list or stream move into blocks. */
+#define HOLE_RATIO 255u  /* LZ4 shrinks a run of zeros by this factor. */
 
 /* ---- costs ----------------------------------------------------------------------------------- */
 
@@ -60,7 +62,8 @@ struct ctl_cost ctl_digest_cost(const struct ctl_digest *digest, uint64_t key_si
     struct ctl_cost cost = digest->cost;
     if (digest->count == 0) return cost;
     if (key_type_is_collection(digest->type)) {
-        const bool is_embedded = digest->type != KEY_STREAM && digest->field_due_ms == 0 &&
+        const bool is_embedded = digest->type != KEY_STREAM && digest->type != KEY_CHUNKED_STRING &&
+                                 digest->field_due_ms == 0 &&
                                  digest->count <= METADATA_EMBEDDED_COUNT_MAX &&
                                  digest->size <= METADATA_EMBEDDED_SIZE_MAX;
         const uint64_t metadata = is_embedded ? 4 + digest->size : METADATA_SUBKEYS_SIZE;
@@ -112,6 +115,46 @@ void ctl_digest_add(struct ctl_digest *digest, enum key_type type, const struct 
     count_element(digest, type, element);
 }
 
+/* Each block is hashed separately, because readers divide a string into different extents. */
+void ctl_digest_add_extent(struct ctl_digest *digest, struct rdb_extent extent)
+{
+    for (uint64_t at = 0; at < extent.bytes.size; at += RDB_SPARSE_BLOCK_SIZE) {
+        struct slice block = slice_of(extent.bytes.data + at, extent.bytes.size - at);
+        if (block.size > RDB_SPARSE_BLOCK_SIZE) block.size = RDB_SPARSE_BLOCK_SIZE;
+        const uint64_t parts[] = {KEY_STRING, extent.offset + at, hash_of(block)};
+        digest->lasting += hash64(parts, sizeof parts);
+        if (digest->model == NULL) continue;
+
+        const struct rdb_extent data = rdb_sparse_trim((struct rdb_extent){.bytes = block});
+        const uint64_t size = data.offset + data.bytes.size;
+        digest->chunk_cost.size += STRING_CHUNK_KEY_SIZE + size;
+        digest->chunk_cost.memory += ENTRY_MEMORY + STRING_CHUNK_KEY_SIZE + inline_size(size);
+    }
+    digest->size += extent.bytes.size;
+    if (digest->model != NULL) digest->cost.size += stored_size(digest->model, extent.bytes);
+}
+
+void ctl_digest_end_string(struct ctl_digest *digest, uint64_t size)
+{
+    const struct ctl_cost_model *model = digest->model;
+    const uint64_t parts[] = {KEY_STRING, size};
+    const uint64_t data_size = digest->size;
+    digest->content = digest->lasting += hash64(parts, sizeof parts);
+    digest->type = KEY_STRING;
+    digest->count = 1;
+    digest->size += ELEMENT_OVERHEAD_SIZE;
+    if (model == NULL) return;
+
+    if (size > model->value_size_max || target_is_sparse(size, data_size)) {
+        digest->type = KEY_CHUNKED_STRING;
+        digest->cost = digest->chunk_cost;
+        return;
+    }
+    const bool is_compressed = model->compress_size != 0 && size > model->compress_size;
+    digest->cost.size += (size - data_size) / (is_compressed ? HOLE_RATIO : 1);
+    digest->cost.memory = inline_size(digest->cost.size);
+}
+
 void ctl_digest_add_item(struct ctl_digest *digest, const struct rdb_stream_item *item)
 {
     const uint64_t bytes = hash_of(item->bytes);
@@ -143,6 +186,11 @@ bool ctl_digest_add_value(struct ctl_digest *digest, struct ctl_import *import,
         struct rdb_stream_item item;
         digest->lacks_counters = rdb_stream_is_old(&reader);
         while (ctl_import_next_item(&stream, &item)) ctl_digest_add_item(digest, &item);
+    } else if (reader.type == KEY_STRING) {
+        struct rdb_sparse_reader string = rdb_sparse_open(&reader);
+        for (struct rdb_extent extent; rdb_sparse_read(&string, &extent);)
+            ctl_digest_add_extent(digest, extent);
+        ctl_digest_end_string(digest, string.size);
     } else {
         struct element element;
         for (uint64_t rank = 0; ctl_import_next(&reader, &element);

@@ -9,12 +9,14 @@
 #define KV_KVCTL_COPY_CTL_IMPORT_DIGEST_H
 
 #include "client/kvctl/copy/ctl_import.h"
+#include "node/types/rdb_sparse.h"
 #include "node/types/rdb_stream.h"
 
 /* The options from which the cost of a key in a cluster is estimated (docs/operating/memory.md). */
 struct ctl_cost_model {
-    uint64_t compress_size; /* compress-above */
-    uint64_t name_size;     /* name-on-disk-above */
+    uint64_t compress_size;  /* compress-above */
+    uint64_t name_size;      /* name-on-disk-above */
+    uint64_t value_size_max; /* max-value */
 };
 
 /* Bytes as budgets count them, and bytes of index memory. */
@@ -37,6 +39,7 @@ struct ctl_digest {
     uint64_t count, size; /* of the elements; each adds to the size, even if it is empty */
     const struct ctl_cost_model *model; /* NULL: the cost is not estimated. */
     struct ctl_cost cost;               /* of the elements as subkeys, or of a string's value */
+    struct ctl_cost chunk_cost;         /* of a string if it is stored in chunks */
 };
 
 /* Whether @expiry_ms is before the horizon. */
@@ -44,6 +47,9 @@ bool ctl_digest_is_expiring(const struct ctl_digest *digest, uint64_t expiry_ms)
 /* @rank is the position in a list, and 0 for other types. */
 void ctl_digest_add(struct ctl_digest *digest, enum key_type type, const struct element *element,
                     uint64_t rank);
+/* A string is added as its extents from rdb_sparse_split(), followed by its @size. */
+void ctl_digest_add_extent(struct ctl_digest *digest, struct rdb_extent extent);
+void ctl_digest_end_string(struct ctl_digest *digest, uint64_t size);
 /* A consumer follows its group, and a pending entry its consumer. */
 void ctl_digest_add_item(struct ctl_digest *digest, const struct rdb_stream_item *item);
 /* Adds all of @value. Returns false if it cannot be decoded. */

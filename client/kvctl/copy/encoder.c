@@ -153,6 +153,21 @@ static void write_stream(struct encoder *encoder, const struct dataset_collectio
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
+static void write_chunks(struct encoder *encoder, const struct dataset_collection *collection,
+                         const struct rdb_writer *to)
+{
+    struct rdb_sparse_writer string = {.to = to, .size = collection->metadata.string_size};
+    struct dataset_item item;
+    struct rdb_extent chunk;
+    while (encoder->dataset->error == NULL && rdb_sparse_next_pass(&string)) {
+        struct dataset_cursor cursor = dataset_subkeys(collection, ELEMENT_POSITION, NULL);
+        while (dataset_next(&cursor, &item) && dataset_chunk(collection, &item, &chunk)) {
+            rdb_sparse_write(&string, chunk);
+            flush_if_full(encoder);
+        }
+    }
+}
+
 uint16_t encoder_version_of(struct encoder *encoder, uint32_t database,
                             const struct dataset_item *item)
 {
@@ -181,7 +196,7 @@ static enum encoder_result encode(struct encoder *encoder, uint32_t database,
     struct dataset_collection collection = {0};
     struct rdb_writer writer = {.out = &encoder->out,
                                 .room = &no_scratch,
-                                .type = item->type,
+                                .type = key_type_visible(item->type),
                                 .key = has_key ? item->key : (struct slice){0},
                                 .is_valkey = encoder->version >= RDB_VERSION_VALKEY};
     uint64_t count = 1;
@@ -199,6 +214,8 @@ static enum encoder_result encode(struct encoder *encoder, uint32_t database,
     }
     if (item->type == KEY_STREAM) {
         write_stream(encoder, &collection, &writer);
+    } else if (item->type == KEY_CHUNKED_STRING) {
+        write_chunks(encoder, &collection, &writer);
     } else if (!key_type_is_collection(item->type)) {
         rdb_write_begin(&writer, count);
         rdb_write(&writer, &(struct element){.value = dataset_value(dataset, item)});

@@ -56,6 +56,7 @@ static struct journal_key state_of(struct dataset *dataset, uint32_t database, s
         (void)dataset_collection(dataset, database, &item, &collection); /* An error is sticky. */
     return (struct journal_key){.expiry_ms = item.expiry_ms,
                                 .last = collection.metadata.last,
+                                .string_size = collection.metadata.string_size,
                                 .id = collection.metadata.id};
 }
 

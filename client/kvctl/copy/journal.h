@@ -14,6 +14,7 @@
 struct journal_key {
     uint64_t expiry_ms;
     struct stream_id last; /* Of a stream. */
+    uint32_t string_size;  /* Of a chunked string. */
     struct element_id id;  /* None unless the key had subkeys. */
     bool is_rewritten;     /* The value or metadata has since been put or deleted. */
     bool is_written;       /* A client has since changed the key, which is more than expiry. */
@@ -23,8 +24,9 @@ struct journal_subkey {
     struct slice suffix; /* After the cursor's prefix. */
     struct slice key;
     bool existed, exists;
-    uint64_t number;          /* That of a group or consumer, or an offset in journal.names. */
-    struct dataset_item item; /* If it exists, and is not a list or stream entry. */
+    uint64_t number; /* That of a group or consumer, or an offset in journal.names. */
+    struct dataset_item
+        item; /* If it exists, and is not a list entry, a stream entry or a chunk. */
 };
 
 /* A deleted block. Its entries are not among the subkeys that existed. */

@@ -1,5 +1,8 @@
 #include "client/kvctl/copy/patch.h"
 
+#include "node/types/hll.h"
+#include "storage/format/string_chunk.h"
+
 /* The target searches the list for each insertion or removal in its middle. */
 #define SEARCH_COUNT_MAX 256u
 
@@ -177,8 +180,58 @@ static bool patch_list(const struct patch *patch)
     return true;
 }
 
+/* ---- chunked strings ------------------------------------------------------------------------- */
+
+/* Overwrites the chunk of @change, and returns the offset after the last byte written, or 0. */
+static uint64_t patch_chunk(const struct patch *patch, const struct journal_subkey *change)
+{
+    const struct dataset_collection *string = &patch->collection;
+    const struct metadata *metadata = &string->metadata;
+    uint8_t padded[STRING_CHUNK_SIZE_MAX];
+    struct rdb_extent chunk = {.bytes = slice_text("")};
+    struct dataset_item item;
+    const bool is_valid = dataset_find(string->dataset, space_of_elements(string->database),
+                                       change->key, &item)
+                              ? dataset_chunk(string, &item, &chunk)
+                              : string_chunk_offset(metadata, change->key, 0, &chunk.offset);
+    if (!is_valid) return 0;
+
+    if (change->existed) { /* The target may have data where the chunk now has zeros. */
+        const uint64_t left = metadata->string_size - chunk.offset;
+        memset(padded, 0, metadata->chunk_size);
+        memcpy(padded, chunk.bytes.data, chunk.bytes.size);
+        chunk.bytes = slice_of(padded, left < metadata->chunk_size ? left : metadata->chunk_size);
+    } else {
+        chunk = rdb_sparse_trim(chunk);
+    }
+    target_add_range(patch->target, patch->key, chunk);
+    return chunk.bytes.size > 0 ? chunk.offset + chunk.bytes.size : 0;
+}
+
+static bool patch_string(const struct patch *patch)
+{
+    const uint64_t size = patch->collection.metadata.string_size;
+    uint64_t target_size = patch->before.string_size;
+    if (!patch->target->has_cheap_ranges || size < target_size || size > STRING_SIZE_MAX ||
+        !target_accepts_string(patch->target, size))
+        return false;
+    /* A PFCOUNT on Redis stores its result in the header, where a patch would leave it stale. */
+    if (size == HLL_HEADER_SIZE + HLL_REGISTERS_SIZE && !patch->target->is_cluster) return false;
+
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_POSITION, NULL);
+    for (struct journal_subkey change; journal_next_subkey(&cursor, &change);) {
+        const uint64_t end = patch_chunk(patch, &change);
+        if (end > target_size) target_size = end;
+    }
+    if (target_size < size) target_extend_string(patch->target, patch->key, size);
+    return true;
+}
+
+/* ---- any type -------------------------------------------------------------------------------- */
+
 bool patch_collection(const struct patch *patch)
 {
+    if (patch->collection.type == KEY_CHUNKED_STRING) return patch_string(patch);
     if (patch->collection.type == KEY_STREAM) return patch_stream(patch);
     if (patch->collection.type == KEY_LIST) return patch_list(patch);
     patch_names(patch);

@@ -37,7 +37,9 @@ struct limit {
 void room_init(struct room *room, struct target *target)
 {
     *room = (struct room){.target = target,
-                          .model = {.compress_size = KIB, .name_size = 128},
+                          .model = {.compress_size = KIB,
+                                    .name_size = 128,
+                                    .value_size_max = target->import->value_size_max},
                           .slots = mem_zero(SPACE_DATABASES * sizeof *room->slots)};
     if (!target->is_cluster) return;
     room->model.compress_size = ctl_import_option(target->import, "compress-above", KIB);
@@ -92,7 +94,8 @@ void room_add_change(struct room *room, const struct verifier *verifier,
     if (verifier_match(verifier, key, entry, &source) == CTL_MATCH_EQUAL) return;
     (void)add_key(room, key->database, key->key, &source, 1);
     const struct room_cost old = add_key(room, key->database, key->key, &key->copy, -1);
-    if (source.count <= 1 || room->target->deletes_first || old.size <= room->peak.size) return;
+    const bool may_be_staged = source.count > 1 || source.type == KEY_CHUNKED_STRING;
+    if (!may_be_staged || room->target->deletes_first || old.size <= room->peak.size) return;
     room->peak = old;
     room->peak_slot =
         room->slots[key->database][target_slot(room->target, key->database, key->key)];

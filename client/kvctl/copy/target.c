@@ -669,11 +669,9 @@ struct slice target_name_temporary(struct target *target, struct slice key,
 void target_stage(struct target *target, struct slice key, enum key_type type, uint64_t count,
                   bool has_field_ttls)
 {
-    static const char *const counters[KEY_TYPES] = {[KEY_LIST] = "LLEN",
-                                                    [KEY_SET] = "SCARD",
-                                                    [KEY_ZSET] = "ZCARD",
-                                                    [KEY_HASH] = "HLEN",
-                                                    [KEY_STREAM] = "XLEN"};
+    static const char *const counters[KEY_TYPES] = {
+        [KEY_STRING] = "BITCOUNT", [KEY_LIST] = "LLEN", [KEY_SET] = "SCARD",
+        [KEY_ZSET] = "ZCARD",      [KEY_HASH] = "HLEN", [KEY_STREAM] = "XLEN"};
     struct staged staged = {.database = target->database,
                             .count = has_field_ttls ? 1 : count,
                             .command = has_field_ttls ? "HEXISTS" : counters[type],

@@ -21,6 +21,7 @@
 
 #include "client/kvctl/copy/ctl_import.h"
 #include "client/kvctl/ctl_redis.h"
+#include "node/types/rdb_sparse.h"
 #include "storage/format/space.h"
 #include "storage/format/standby_status.h"
 
@@ -68,9 +69,12 @@ struct target {
 
     struct ctl_redis redis;
     uint64_t connection_count;
-    bool may_be_stale;        /* The node has reads = local, or the user may not find out. */
-    uint16_t version;         /* RDB version */
-    bool has_json;            /* target_require_json() has succeeded. */
+    bool may_be_stale;     /* The node has reads = local, or the user may not find out. */
+    uint16_t version;      /* RDB version */
+    bool has_json;         /* target_require_json() has succeeded. */
+    bool has_cheap_ranges; /* SETRANGE does not rewrite the whole string. */
+    /* Whether a string can grow beyond import.value_size_max. */
+    enum { TARGET_LONG_UNKNOWN, TARGET_LONG_ACCEPTED, TARGET_LONG_REJECTED } long_strings;
     uint32_t databases;       /* A bit for each one that can be selected. */
     struct slot_rules *rules; /* By database, when it was opened; NULL: the target is no cluster. */
     int64_t skew_ms;          /* The target's clock minus the local clock. */
@@ -198,7 +202,8 @@ void target_begin_flush(struct target *target);
 struct slice target_name_temporary(struct target *target, struct slice key,
                                    char name[TARGET_NAME_SIZE]);
 /* The commands between these two calls build target.partial with @count elements, which then replaces the key of
- * @entry. The count of a hash that @has_field_ttls is not reliable, so a sentinel field shows that it is complete. */
+ * @entry. The count of a hash that @has_field_ttls is not reliable, so a sentinel field shows that it is complete.
+ * The count of a string is that of its bits that are 1. */
 void target_stage(struct target *target, struct slice key, enum key_type type, uint64_t count,
                   bool has_field_ttls);
 void target_publish(struct target *target, const struct rdb_entry *entry, bool has_field_ttls);
@@ -227,7 +232,31 @@ const char *target_value_error(struct target *target, const struct rdb_entry *en
 const char *target_put(struct target *target, const struct rdb_entry *entry);
 /* Queues a RESTORE of the code and body in import.bufs[2]. */
 void target_restore(struct target *target, const struct rdb_entry *entry);
+/* The same for the value of @entry. */
+void target_put_payload(struct target *target, const struct rdb_entry *entry);
 /* Builds the valid stream @value as target.partial. @groups are the bytes after its head. */
 void target_build_stream(struct target *target, const struct rdb_value *value, struct slice groups);
+
+/* ---- target_string.c ------------------------------------------------------------------------- */
+
+struct target_string {
+    uint64_t size;
+    uint64_t data_size; /* Without the holes. */
+    uint64_t bit_count; /* Of the bits that are 1. */
+};
+/* Whether the target can store a string of @size bytes. It may be asked, with a temporary key. */
+bool target_accepts_string(struct target *target, uint64_t size);
+/* Whether the holes of a string are worth preserving, although SET could write it. */
+static inline bool target_is_sparse(uint64_t size, uint64_t data_size)
+{
+    return size > TARGET_PIECE_SIZE && rdb_sparse_is_mostly_holes(size, data_size);
+}
+/* Queues the commands that replace the key with the valid string in @entry. */
+void target_put_string(struct target *target, const struct rdb_entry *entry,
+                       const struct target_string *string);
+/* Overwrites a part of the string @key. */
+void target_add_range(struct target *target, struct slice key, struct rdb_extent extent);
+/* Pads the string @key, which is shorter, with zeros. */
+void target_extend_string(struct target *target, struct slice key, uint64_t size);
 
 #endif

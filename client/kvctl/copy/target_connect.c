@@ -300,6 +300,13 @@ uint32_t target_slot(const struct target *target, uint64_t database, struct slic
     return slot_rules_place(has_rules ? &target->rules[database] : slot_rules_none(), key);
 }
 
+/* Releases before 0.5 lack the option. If the user may read no options, the cluster is assumed to have the default. */
+static bool has_chunked_strings(struct ctl_import *import)
+{
+    return ctl_import_option(import, "string-chunk-size", 0) != 0 ||
+           ctl_import_option(import, "max-value", 0) == 0;
+}
+
 bool target_open(struct target *target)
 {
     struct ctl_import *import = target->import;
@@ -324,6 +331,7 @@ bool target_open(struct target *target)
     import->value_size_max = target->is_cluster
                                  ? ctl_import_option(import, "max-value", VALUE_SIZE_DEFAULT)
                                  : RESP_BULK_MAX;
+    target->has_cheap_ranges = !target->is_cluster || has_chunked_strings(import);
     if (target->is_cluster && target->rules == NULL) target->rules = ctl_rules_load(import->ctl);
     import->target = target;
     return target_use(target, ctl_import_state_database(import));

@@ -1,6 +1,7 @@
 /* Writes one key. The whole value is read before any of it is sent. */
 #include "client/kvctl/copy/target.h"
 
+#include "node/types/bitmap.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
 #include "storage/format/reserved.h"
@@ -25,7 +26,23 @@ struct summary {
     uint64_t count, size;
     bool has_field_ttls;
     struct slice groups; /* Stream only: the bytes after its head. */
+    struct target_string string;
 };
+
+static void summarize_string(struct target *target, struct rdb_reader *reader,
+                             struct summary *summary)
+{
+    struct rdb_sparse_reader string = rdb_sparse_open(reader);
+    for (struct rdb_extent extent; rdb_sparse_read(&string, &extent);) {
+        summary->string.data_size += extent.bytes.size;
+        summary->string.bit_count += bitmap_count(extent.bytes.data, 0, 8 * extent.bytes.size);
+    }
+    summary->string.size = string.size;
+    summary->size = summary->string.data_size;
+    summary->count = 1;
+    if (reader->status == RDB_OK && !target_accepts_string(target, string.size))
+        summary->error = TOO_LONG;
+}
 
 static void summarize_stream(struct ctl_import *import, struct rdb_reader *reader,
                              struct summary *summary)
@@ -49,13 +66,15 @@ static void summarize_stream(struct ctl_import *import, struct rdb_reader *reade
     summary->groups = stream.groups;
 }
 
-static struct summary summarize(struct ctl_import *import, const struct rdb_entry *entry)
+static struct summary summarize(struct target *target, const struct rdb_entry *entry)
 {
+    struct ctl_import *import = target->import;
     struct rdb_reader reader;
     struct element element;
     rdb_read_begin(&reader, &entry->value, &import->room);
     struct summary summary = {.type = reader.type};
     if (reader.type == KEY_STREAM) summarize_stream(import, &reader, &summary);
+    if (reader.type == KEY_STRING) summarize_string(target, &reader, &summary);
     while (reader.type != KEY_STREAM && summary.error == NULL &&
            ctl_import_next(&reader, &element)) {
         if (element.value.size > import->value_size_max) summary.error = TOO_LONG;
@@ -65,7 +84,8 @@ static struct summary summarize(struct ctl_import *import, const struct rdb_entr
         summary.has_field_ttls |= element.expiry_ms != 0;
         summary.count++;
     }
-    if (reader.status == RDB_TOO_LONG) summary.error = TOO_LONG;
+    if (reader.status == RDB_TOO_LONG)
+        summary.error = reader.type == KEY_STRING ? "it is longer than 512 MiB" : TOO_LONG;
     if (reader.status == RDB_UNSUPPORTED) summary.error = rdb_unsupported_name(&reader);
     if (reader.status == RDB_BAD)
         summary.error = reader.type == KEY_JSON
@@ -76,25 +96,10 @@ static struct summary summarize(struct ctl_import *import, const struct rdb_entr
 
 const char *target_value_error(struct target *target, const struct rdb_entry *entry)
 {
-    return summarize(target->import, entry).error;
+    return summarize(target, entry).error;
 }
 
 /* ---- in one command -------------------------------------------------------------------------- */
-
-static void put_string(struct target *target, const struct rdb_entry *entry)
-{
-    struct rdb_reader reader;
-    struct element string;
-    rdb_read_begin(&reader, &entry->value, &target->import->room);
-    (void)ctl_import_next(&reader, &string); /* summarize() has validated the value. */
-    struct buf *out = target_begin_command(target, entry->expiry_ms != 0 ? 5 : 3);
-    resp_put_text(out, "SET");
-    resp_put_bulk(out, entry->key);
-    resp_put_bulk(out, string.value);
-    if (entry->expiry_ms == 0) return;
-    resp_put_text(out, "PXAT");
-    resp_put_decimal(out, entry->expiry_ms);
-}
 
 /* Unlike RESTORE, JSON.SET accepts a document of the maximum size. It would keep the key's type and TTL. */
 static void put_document(struct target *target, const struct rdb_entry *entry)
@@ -123,7 +128,7 @@ void target_restore(struct target *target, const struct rdb_entry *entry)
                               buf_slice(payload), slice_text("REPLACE"), slice_text("ABSTTL")));
 }
 
-static void put_whole(struct target *target, const struct rdb_entry *entry)
+void target_put_payload(struct target *target, const struct rdb_entry *entry)
 {
     struct buf *payload = &target->import->bufs[2];
     payload->size = 0;
@@ -175,18 +180,18 @@ static void put_pieces(struct target *target, const struct rdb_entry *entry)
 const char *target_put(struct target *target, const struct rdb_entry *entry)
 {
     struct ctl_import *import = target->import;
-    const struct summary summary = summarize(import, entry);
+    const struct summary summary = summarize(target, entry);
     if (summary.error != NULL || (summary.count == 0 && summary.type != KEY_STREAM))
         return summary.error;
     if (summary.type == KEY_STRING) {
-        put_string(target, entry);
+        target_put_string(target, entry, &summary.string);
     } else if (summary.type == KEY_JSON) {
         put_document(target, entry);
     } else if (summary.count <= PIECE_COUNT &&
                summary.size + summary.groups.size <= TARGET_PIECE_SIZE &&
                entry->value.body.size + RDB_FRAME_SIZE <= import->value_size_max &&
                !target->avoids_restore) {
-        put_whole(target, entry);
+        target_put_payload(target, entry);
     } else {
         target_stage(target, entry->key, summary.type, summary.count, summary.has_field_ttls);
         if (summary.type == KEY_STREAM) {

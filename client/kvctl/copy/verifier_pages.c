@@ -5,7 +5,8 @@
 #include "node/types/score.h"
 #include "node/types/type.h"
 
-#define PAGE_SIZE (512u * KIB) /* Half of the smallest output-limit. */
+#define PAGE_SIZE (512u * KIB)     /* Half of the smallest output-limit. */
+#define LONG_HOLE_SIZE (32u * KIB) /* Reading this much takes about as long as a round trip. */
 #define PAGE_COUNT_FIRST 16u
 #define PAGE_COUNT_MAX 1000u
 /* NOLINTBEGIN(bugprone-macro-parentheses): a declaration takes none. */
@@ -82,19 +83,44 @@ static const struct resp_node *request_range(struct pager *pager, const char *co
                                   TARGET_NUMBER(first + count - 1)));
 }
 
-/* Each GETRANGE costs the node as much as the whole value, so its pages are as large as output-limit allows. */
+/* Advances *@offset to the next block that is not all zeros, and sizes the page there. False if there is none. */
+static bool skip_hole(struct pager *pager, uint64_t *offset)
+{
+    const struct resp_node *bit = request(
+        pager, false,
+        TARGET_COMMAND("BITPOS", pager->key, slice_text("1"), TARGET_NUMBER(*offset)));
+    if (bit->kind != RESP_INT || bit->integer < (int64_t)*offset * 8) return false;
+    const uint64_t hole_size = (uint64_t)bit->integer / 8 - *offset;
+    *offset += hole_size - hole_size % RDB_SPARSE_BLOCK_SIZE;
+    if (hole_size >= LONG_HOLE_SIZE) {
+        pager->page_count = 1;
+    } else if (pager->page_count < PAGE_SIZE / RDB_SPARSE_BLOCK_SIZE) {
+        pager->page_count *= 8;
+    }
+    return true;
+}
+
+/* Unless a string is chunked, each GETRANGE may cost the node as much as the whole value. Its pages are therefore as
+ * large as output-limit allows. */
 static void read_string(struct pager *pager)
 {
-    struct buf *value = &pager->scratch;
-    pager->page_count = VALUE_SIZE_MAX / PAGE_SIZE;
-    for (;;) {
-        const uint64_t size = pager->page_count * PAGE_SIZE;
-        const struct resp_node *page = request_range(pager, "GETRANGE", value->size, size);
-        if (page == NULL) continue;
-        buf_append(value, page->text.data, page->text.size);
-        if (page->text.size < size) break;
+    const uint64_t size =
+        (uint64_t)request(pager, false, TARGET_COMMAND("STRLEN", pager->key))->integer;
+    const bool is_chunked = size > VALUE_SIZE_MAX;
+    struct rdb_extent rest = {0};
+    pager->page_count = is_chunked ? 1 : VALUE_SIZE_MAX / RDB_SPARSE_BLOCK_SIZE;
+    while (rest.offset < size && (!is_chunked || skip_hole(pager, &rest.offset))) {
+        const struct resp_node *page = NULL;
+        while (page == NULL)
+            page = request_range(pager, "GETRANGE", rest.offset,
+                                 pager->page_count * RDB_SPARSE_BLOCK_SIZE);
+        if (page->text.size == 0) break;
+        rest.bytes = page->text;
+        for (struct rdb_extent extent; rdb_sparse_split(&rest, &extent);)
+            ctl_digest_add_extent(pager->digest, extent);
     }
-    ctl_digest_add(pager->digest, KEY_STRING, &(struct element){.value = buf_slice(value)}, 0);
+    /* Another client may have extended the string meanwhile. */
+    ctl_digest_end_string(pager->digest, rest.offset > size ? rest.offset : size);
 }
 
 static void read_document(struct pager *pager)
