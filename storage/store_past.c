@@ -19,7 +19,8 @@ struct store_chunk {
     struct buf bytes;
     bool is_done;
     bool is_orphan;                /* Nobody wants it any more. */
-    struct store_records *records; /* Whose it is; NULL: a past's, or nobody's. */
+    struct store_records *records; /* Whose it is; NULL: nobody's. */
+    uint64_t verified_index;       /* The entry whose checksum was verified last. */
 };
 
 struct store_past_file {
@@ -48,6 +49,11 @@ uint64_t store_oldest_revision(const struct store *store, uint32_t database)
     /* With a log of no entries there is still the present. */
     const uint64_t newest = store_newest_revision(store);
     return oldest < newest ? oldest : newest;
+}
+
+uint64_t store_compacted_index(const struct store *store)
+{
+    return store->removed_index;
 }
 
 uint64_t store_swap_revision(const struct store *store, uint32_t database)
@@ -137,7 +143,7 @@ void store_pasts_turn(struct store *store)
 /* ---- entries ------------------------------------------------------------------------------------------ */
 
 /* The record at @located in what was read, if it is there. */
-static enum err from_chunk(const struct store_chunk *chunk, const struct log_located *located,
+static enum err from_chunk(struct store_chunk *chunk, const struct log_located *located,
                            uint64_t index, struct record *record)
 {
     uint64_t size = 0;
@@ -148,8 +154,12 @@ static enum err from_chunk(const struct store_chunk *chunk, const struct log_loc
     if (!chunk->is_done) return ERR_AGAIN;
     if (chunk->op.result != OK) return chunk->op.result == ERR_IO ? ERR_IO : ERR_CORRUPT;
     const struct slice bytes = slice_of(chunk->bytes.data + (offset - begin), located->size);
-    if (record_decode(bytes, record, &size) != OK || size != located->size) return ERR_CORRUPT;
-    return record->index == index ? OK : ERR_CORRUPT;
+    const enum err err = chunk->verified_index == index
+                             ? record_decode_trusted(bytes, record, &size)
+                             : record_decode(bytes, record, &size);
+    if (err != OK || size != located->size || record->index != index) return ERR_CORRUPT;
+    chunk->verified_index = index;
+    return OK;
 }
 
 enum err store_records_read(struct store *store, struct store_records *records, uint64_t index,
@@ -312,23 +322,9 @@ struct store_past *store_past_open_best_effort(struct store *store, uint16_t spa
     return past;
 }
 
-static void hint_end(struct store_past *past)
-{
-    if (past->is_open) hint_reader_close(&past->reader);
-    past->is_open = false;
-    chunk_end(past->chunk);
-    past->chunk = NULL;
-}
-
-static void files_close(struct store_past *past)
-{
-    hint_end(past);
-    buf_close(&past->files);
-}
-
 static void detach(struct store_past *past)
 {
-    files_close(past);
+    store_scan_end(&past->scan);
     store_records_close(past->store, &past->records);
     store_unpin(past->store, past->pin);
     past->store->past_count--;
@@ -428,7 +424,7 @@ static enum err scan_entry(struct store_past *past, const struct record *record,
     return err == ERR_NOT_FOUND ? OK : ERR_CORRUPT;
 }
 
-static enum err scan(struct store_past *past, int64_t *budget)
+static enum err scan_changes(struct store_past *past, int64_t *budget)
 {
     struct store *store = past->store;
     struct past *keys = &past->keys;
@@ -452,67 +448,84 @@ static enum err scan(struct store_past *past, int64_t *budget)
 
 /* ---- from the files ------------------------------------------------------------------------------------- */
 
-static void add_file(struct store_past *past, const struct log_file *file, bool is_log)
+static void hint_end(struct store_scan *scan)
+{
+    if (scan->is_open) hint_reader_close(&scan->reader);
+    scan->is_open = false;
+    chunk_end(scan->piece.chunk);
+    scan->piece.chunk = NULL;
+}
+
+void store_scan_end(struct store_scan *scan)
+{
+    hint_end(scan);
+    chunk_end(scan->records.chunk);
+    scan->records.chunk = NULL;
+    buf_close(&scan->files);
+}
+
+static void add_file(struct store_scan *scan, uint64_t first_index, const struct log_file *file,
+                     bool is_log)
 {
     const struct store_past_file added = {.number = file->number,
                                           .is_log = is_log,
                                           .first_index = file->first_index,
                                           .last_index = file->last_index};
     if (file->first_index > file->last_index) return;
-    if (file->first_index > revision_index(past->keys.wanted_max)) return;
-    buf_append(&past->files, &added, sizeof added);
-    /* By their last entries, the newest last: there are few that are not in order. */
-    struct store_past_file *files = (struct store_past_file *)(void *)past->files.data;
-    uint64_t at = past->files.size / sizeof added - 1;
-    while (at > 0 && files[at - 1].last_index > added.last_index) {
+    if (file->first_index > scan->last_index || file->last_index < first_index) return;
+    buf_append(&scan->files, &added, sizeof added);
+    /* By their last entries: there are few that are not in order. */
+    struct store_past_file *files = (struct store_past_file *)(void *)scan->files.data;
+    uint64_t at = scan->files.size / sizeof added - 1;
+    while (at > 0 && (files[at - 1].last_index > added.last_index) != scan->is_oldest_first) {
         files[at] = files[at - 1];
         at--;
     }
     files[at] = added;
 }
 
-static void resolve_begin(struct store_past *past)
+void store_scan_begin(struct store *store, struct store_scan *scan, uint64_t first_index,
+                      uint64_t last_index)
 {
-    struct store *store = past->store;
-    past->files.size = 0;
+    store_scan_end(scan);
+    scan->has_missed_file = false;
+    scan->last_index = last_index;
     for (uint32_t i = 0; i < store->catalog.count; i++) {
         const struct file_info *file = store->catalog.files[i];
         const struct log_segment *segment = log_segment_find(&store->log, file->file.number);
         switch (file->state) {
         case FILE_GROWING:
             CHECK(segment != NULL);
-            add_file(past, &file->file, true);
+            add_file(scan, first_index, &file->file, true);
             break;
         case FILE_SEALED:
             /* Its hint may be missing, for want of space or because it was damaged, until it is made again. */
-            add_file(past, &file->file, file->hint_size == 0 && segment != NULL);
+            add_file(scan, first_index, &file->file, file->hint_size == 0 && segment != NULL);
             break;
         case FILE_RETIRED:
-            if (file->was_sealed && file->handle >= 0) add_file(past, &file->file, false);
+            if (file->was_sealed && file->handle >= 0)
+                add_file(scan, first_index, &file->file, false);
             break;
         case FILE_MAKING: break;
         }
     }
-    past->next = 0;
+    scan->next = 0;
     store->past_lookups++;
-    past->state = STORE_PAST_RESOLVE;
 }
 
 /* Entries of a segment of which there is no hint. */
-static enum err resolve_log(struct store_past *past, const struct store_past_file *file,
-                            int64_t *budget)
+static enum err scan_log(struct store *store, struct store_scan *scan,
+                         const struct store_past_file *file, int64_t *budget)
 {
-    const uint64_t wanted = revision_index(past->keys.wanted_max);
-    const uint64_t last = file->last_index < wanted ? file->last_index : wanted;
-    if (past->next < file->first_index) past->next = file->first_index;
-    while (past->next <= last) {
+    const uint64_t last = file->last_index < scan->last_index ? file->last_index : scan->last_index;
+    if (scan->next < file->first_index) scan->next = file->first_index;
+    while (scan->next <= last) {
         struct record record;
         struct place place;
         struct effect_walk walk;
         struct effect effect;
         if (*budget <= 0) return ERR_AGAIN;
-        enum err err = store_records_read(past->store, &past->records, past->next, last, &record,
-                                          &place);
+        enum err err = store_records_read(store, &scan->records, scan->next, last, &record, &place);
         if (err != OK) return err;
         *budget -= 1 + (int64_t)(record.payload.size / UNIT_SIZE);
         if (record.type == RECORD_COMMAND) effect_walk_open(&walk, record.payload);
@@ -522,91 +535,119 @@ static enum err resolve_log(struct store_past *past, const struct store_past_fil
             const struct hint_entry entry = hint_entry_of(
                 &effect, revision_of(record.index, walk.ordinal), at.offset);
             --*budget;
-            if (entry.space == past->space) past_offer(&past->keys, &entry, at);
+            scan->visit(scan->context, &entry, at);
         }
         if (err != OK && err != ERR_NOT_FOUND) return ERR_CORRUPT;
-        past->next++;
+        scan->next++;
     }
-    past->next = 0;
+    scan->next = 0;
     return OK;
 }
 
-static void hint_read(struct store_past *past, uint32_t number, uint64_t hint_size, uint64_t offset)
+static void hint_read(struct store *store, struct store_scan *scan, uint32_t number,
+                      uint64_t hint_size, uint64_t offset)
 {
     const uint64_t rest = hint_size - offset;
     const uint64_t size = rest < HINT_PIECE_SIZE ? rest : HINT_PIECE_SIZE;
-    struct store_chunk *former = past->chunk;
-    past->chunk = chunk_begin(past->store, number, -1, offset, size);
+    struct store_chunk *former = scan->piece.chunk;
+    scan->piece.chunk = chunk_begin(store, number, -1, offset, size);
+    scan->piece.chunk->records = &scan->piece;
     /* What the reader looked at goes with the former one; it has nothing until the next one is there. */
-    if (past->is_open) hint_reader_feed(&past->reader, slice_of("", 0));
+    if (scan->is_open) hint_reader_feed(&scan->reader, slice_of("", 0));
     chunk_end(former);
 }
 
 /* The reader gets what was read. */
-static enum err hint_taken(struct store_past *past, const struct file_info *file)
+static enum err hint_taken(struct store *store, struct store_scan *scan,
+                           const struct file_info *file)
 {
-    const struct store_chunk *chunk = past->chunk;
+    const struct store_chunk *chunk = scan->piece.chunk;
     if (chunk->op.result != OK) return chunk->op.result == ERR_IO ? ERR_IO : ERR_CORRUPT;
-    if (past->is_open) {
-        hint_reader_feed(&past->reader, buf_slice(&chunk->bytes));
+    if (scan->is_open) {
+        hint_reader_feed(&scan->reader, buf_slice(&chunk->bytes));
         return OK;
     }
-    const struct hint_segment segment = hint_build_segment(past->store->config.cluster_id,
-                                                           &file->file);
-    const enum err err = hint_reader_begin(&past->reader, &segment, file->hint_size,
+    const struct hint_segment segment = hint_build_segment(store->config.cluster_id, &file->file);
+    const enum err err = hint_reader_begin(&scan->reader, &segment, file->hint_size,
                                            buf_slice(&chunk->bytes));
-    past->is_open = err == OK;
+    scan->is_open = err == OK;
     return err == OK ? OK : ERR_CORRUPT;
 }
 
 /* The hint of a file from its beginning to its end. */
-static enum err resolve_hint(struct store_past *past, uint32_t number, int64_t *budget)
+static enum err scan_hint(struct store *store, struct store_scan *scan, uint32_t number,
+                          int64_t *budget)
 {
-    struct file_info *file = file_catalog_find(&past->store->catalog, number);
-    /* It was retired before the past was opened, and is gone by now, its hint first: if anything of it was needed,
-     * is_gone() knows. */
+    struct file_info *file = file_catalog_find(&store->catalog, number);
     if (file == NULL || (file->state == FILE_RETIRED && file->handle < 0)) {
-        hint_end(past);
+        scan->has_missed_file = true;
+        hint_end(scan);
         return OK;
     }
     if (file->hint_size == 0) return ERR_NOT_FOUND;
-    if (past->chunk == NULL) hint_read(past, number, file->hint_size, 0);
+    if (scan->piece.chunk == NULL) hint_read(store, scan, number, file->hint_size, 0);
     for (;;) {
         struct hint_entry entry;
-        if (!past->chunk->is_done || *budget <= 0) return ERR_AGAIN;
+        if (!scan->piece.chunk->is_done || *budget <= 0) return ERR_AGAIN;
         enum err err = OK;
-        if (!past->is_open) err = hint_taken(past, file);
-        if (err == OK) err = hint_reader_next(&past->reader, &entry);
+        if (!scan->is_open) err = hint_taken(store, scan, file);
+        if (err == OK) err = hint_reader_next(&scan->reader, &entry);
         if (err == ERR_AGAIN) {
-            if (past->chunk->op.offset != past->reader.offset) {
-                hint_read(past, number, file->hint_size, past->reader.offset);
-                if (!past->chunk->is_done) return ERR_AGAIN;
+            if (scan->piece.chunk->op.offset != scan->reader.offset) {
+                hint_read(store, scan, number, file->hint_size, scan->reader.offset);
+                if (!scan->piece.chunk->is_done) return ERR_AGAIN;
             }
-            err = hint_taken(past, file);
+            err = hint_taken(store, scan, file);
             if (err == OK) continue;
         }
         if (err == ERR_NOT_FOUND) break;
         if (err != OK) return err;
         --*budget;
-        if (entry.space != past->space) continue;
-        past_offer(&past->keys, &entry, (struct place){.file = number, .offset = entry.offset});
+        scan->visit(scan->context, &entry, (struct place){.file = number, .offset = entry.offset});
     }
-    hint_end(past);
+    hint_end(scan);
     return OK;
 }
 
+enum err store_scan_file(struct store *store, struct store_scan *scan, int64_t *budget)
+{
+    struct store_past_file file;
+    const uint64_t at = scan->files.size - sizeof file;
+    memcpy(&file, scan->files.data + at, sizeof file);
+    const enum err err = file.is_log ? scan_log(store, scan, &file, budget)
+                                     : scan_hint(store, scan, file.number, budget);
+    if (err == OK) scan->files.size = at;
+    return err;
+}
+
+bool store_scan_waits(const struct store_scan *scan)
+{
+    return store_records_waits(&scan->records) || store_records_waits(&scan->piece);
+}
+
+static void offer(void *context, const struct hint_entry *entry, struct place place)
+{
+    struct store_past *past = context;
+    if (entry->space == past->space) past_offer(&past->keys, entry, place);
+}
+
+static void resolve_begin(struct store_past *past)
+{
+    store_records_close(past->store, &past->records);
+    past->scan.visit = offer;
+    past->scan.context = past;
+    store_scan_begin(past->store, &past->scan, 0, revision_index(past->keys.wanted_max));
+    past->state = STORE_PAST_RESOLVE;
+}
+
+/* If the scan misses a file that was needed, is_gone() knows. */
 static enum err resolve(struct store_past *past, int64_t *budget)
 {
-    while (past->keys.wanting > 0 && past->files.size > 0) {
-        struct store_past_file file;
-        const uint64_t at = past->files.size - sizeof file;
-        memcpy(&file, past->files.data + at, sizeof file);
-        const enum err err = file.is_log ? resolve_log(past, &file, budget)
-                                         : resolve_hint(past, file.number, budget);
+    while (past->keys.wanting > 0 && store_scan_has_more(&past->scan)) {
+        const enum err err = store_scan_file(past->store, &past->scan, budget);
         if (err != OK) return err;
-        past->files.size = at;
     }
-    files_close(past);
+    store_scan_end(&past->scan);
     past_settle(&past->keys);
     return past->keys.wanting == 0 ? OK : ERR_NOT_FOUND;
 }
@@ -639,7 +680,7 @@ static enum err go_on(struct store_past *past, int64_t *budget)
         if (is_gone(past)) return ERR_NOT_FOUND;
     }
     if (past->state == STORE_PAST_SCAN) {
-        err = scan(past, budget);
+        err = scan_changes(past, budget);
         if (err != OK) return err;
         if (is_incomplete(past)) return ERR_LOCKED;
         past->state = STORE_PAST_READY;
@@ -665,18 +706,23 @@ enum err store_past_step(struct store_past *past, int64_t *budget)
     return err;
 }
 
-bool store_past_keeps(const struct store_past *past, const struct keydir_entry *entry)
+bool store_has_value(struct store *store, const struct keydir_entry *entry)
 {
     const struct keydir_info info = keydir_info(entry);
     disk_file handle = -1;
     uint64_t used = 0;
     return info.is_inline ||
-           store_file_handle(past->store, info.place.file, &handle, &used) != ERR_NOT_FOUND;
+           store_file_handle(store, info.place.file, &handle, &used) != ERR_NOT_FOUND;
+}
+
+bool store_past_keeps(const struct store_past *past, const struct keydir_entry *entry)
+{
+    return store_has_value(past->store, entry);
 }
 
 bool store_past_waits(const struct store_past *past)
 {
-    return store_records_waits(&past->records) || (past->chunk != NULL && !past->chunk->is_done);
+    return store_records_waits(&past->records) || store_scan_waits(&past->scan);
 }
 
 void store_pasts_check(const struct store *store)

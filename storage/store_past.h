@@ -66,6 +66,40 @@ bool store_records_waits(const struct store_records *records);
 bool store_records_near(const struct store *store, uint64_t index);
 void store_records_close(struct store *store, struct store_records *records);
 
+/* ---- effects in the files ---------------------------------------------------------------------------- */
+
+/* Visits the effects that the data files still hold, with their places. It also reads files that compaction has
+ * replaced, so it may visit an effect twice. Zero-initialize, set the first three fields, and do not move it. */
+struct store_scan {
+    void (*visit)(void *context, const struct hint_entry *entry, struct place place);
+    void *context;
+    bool is_oldest_first; /* The order of the files. The effects of a file are in log order. */
+    bool has_missed_file; /* A file was removed before the scan had read it. */
+    struct buf files; /* The remaining files, as struct store_past_file; the next one is last. */
+    uint64_t last_index;
+    uint64_t next; /* The next entry of a file without a hint. */
+    struct store_records records, piece;
+    struct hint_reader reader;
+    bool is_open; /* The reader has the hint of the next file. */
+};
+/* Selects the files that may have effects of the entries @first_index to @last_index. */
+void store_scan_begin(struct store *store, struct store_scan *scan, uint64_t first_index,
+                      uint64_t last_index);
+static inline bool store_scan_has_more(const struct store_scan *scan)
+{
+    return scan->files.size > 0;
+}
+/* Continues in the next file, and returns OK at its end. Errors as for store_past_step(). */
+enum err store_scan_file(struct store *store, struct store_scan *scan, int64_t *budget);
+bool store_scan_waits(const struct store_scan *scan);
+/* This is the only call that is allowed after the store was closed. */
+void store_scan_end(struct store_scan *scan);
+
+/* The files have every version of a key that was overwritten, deleted or flushed after this entry. */
+uint64_t store_compacted_index(const struct store *store);
+/* False if the value of @entry was in a file that has been removed. */
+bool store_has_value(struct store *store, const struct keydir_entry *entry);
+
 /* ---- the keys at a revision -------------------------------------------------------------------------- */
 
 enum store_past_state {
@@ -90,10 +124,7 @@ struct store_past {
     uint64_t next;      /* Entry of the log to look at next. */
     uint32_t effect_at; /* Effects of it that were dealt with. */
     struct store_records records;
-    struct buf files; /* struct store_past_file: those to look at, the newest last. */
-    struct store_chunk *chunk;
-    struct hint_reader reader;
-    bool is_open; /* The reader has the hint of the last of files. */
+    struct store_scan scan;
 };
 
 /* @revision lies between the oldest and the newest. @from and @to stay as they are until it is closed. NULL: there are
