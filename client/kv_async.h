@@ -186,12 +186,13 @@ struct kv_event {
     const char *key;
     size_t key_size;
     /* revision is that of the change. data and size are the new value of a put, which is empty for a collection, or
-     * the slots of a partial flush. Otherwise data is NULL. ttl_ms is always -1. */
+     * the slots of a partial flush. Otherwise data is NULL, also for an omitted string (struct kv_collection). ttl_ms
+     * is always -1. */
     struct kv_value value;
     /* For a put or a changed expiry time: the Unix time at which the key expires; -1: never. */
     int64_t expiry_ms;
-    /* With options.previous: the old string or JSON text. data is NULL if there was none, or if it is no longer
-     * retained. */
+    /* With options.previous: the old string or JSON text. data is NULL if there was none, or if it is omitted or
+     * no longer retained. */
     struct kv_value previous;
 };
 

@@ -61,7 +61,10 @@ enum kv_extent {
 /* The collection data that a read, scan, feed or history returns in addition to the kv_value, which is empty for a
  * collection. All zero for a string; only the type is set for a JSON document. An element whose value.data is NULL was
  * removed. List elements are named by positions, which sort bytewise in list order. Stream entries are named by their
- * ids, and each value is a RESP array of the entry's fields and values. */
+ * ids, and each value is a RESP array of the entry's fields and values.
+ *
+ * A string with a count is omitted from a scan, feed or history because it is too long, such as a bitmap beyond the
+ * option max-value. The count is then its size in bytes, and the kv_value has none of them. */
 struct kv_collection {
     enum kv_key_type type;
     enum kv_extent extent;

@@ -73,6 +73,10 @@ void ctl_json_content(struct kv_bytes value, const struct kv_collection *collect
 {
     if (collection->type != KV_KEY_STRING)
         ctl_json_text("type", kv_key_type_name(collection->type));
+    if (ctl_is_omitted(collection)) {
+        ctl_json_uint("omitted_bytes", collection->count);
+        return;
+    }
     if (!ctl_has_elements(collection)) {
         ctl_json_bytes("value", value);
         return;
@@ -111,6 +115,10 @@ static void put_element(enum kv_key_type type, const struct kv_element *element,
 size_t ctl_put_content(struct kv_bytes value, const struct kv_collection *collection,
                        bool is_change)
 {
+    if (ctl_is_omitted(collection)) {
+        (void)printf("(string of %" PRIu64 " bytes, omitted)", collection->count);
+        return 1;
+    }
     if (!ctl_has_elements(collection)) {
         ctl_put_text(value, true);
         return 1;

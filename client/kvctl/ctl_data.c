@@ -314,7 +314,7 @@ static bool put_change(const struct ctl *ctl, const struct kv_reply *row,
     if (kv_history_collection(ctl->kv, row, &collection) != KV_OK) return false;
     const struct kv_reply *value = &row->items[2];
     const int64_t expiry_ms = row->items[3].integer;
-    const bool has_value = value->type == KV_STRING;
+    const bool has_value = value->type == KV_STRING || ctl_is_omitted(&collection);
     if (ctl->json) {
         ctl_json_begin();
         ctl_json_uint("revision", (uint64_t)row->items[0].integer);

@@ -27,6 +27,11 @@ static inline bool ctl_has_elements(const struct kv_collection *collection)
 {
     return collection->type != KV_KEY_STRING && collection->type != KV_KEY_JSON;
 }
+/* True for a string that was too long to be sent. */
+static inline bool ctl_is_omitted(const struct kv_collection *collection)
+{
+    return collection->type == KV_KEY_STRING && collection->count > 0;
+}
 /* ctl_collection.c: prints the @value of a string or document, or else the @collection, as fields of the open JSON
  * object or within a line. @is_change is set for a collection from a feed or a history. */
 void ctl_json_content(struct kv_bytes value, const struct kv_collection *collection,

@@ -69,7 +69,7 @@ static void put_json(const struct watch *watch, const struct kv_event *event,
     }
     ctl_json_text("event", name_of(event->kind));
     if (event->key != NULL) ctl_json_bytes("key", kv_bytes_of(event->key, event->key_size));
-    if (event->value.data != NULL) {
+    if (event->value.data != NULL || ctl_is_omitted(collection)) {
         ctl_json_content(kv_bytes_of(event->value.data, event->value.size), collection, true);
     }
     if (watch->with_previous && event->previous.data != NULL) {
@@ -103,7 +103,7 @@ static void put_text(const struct watch *watch, const struct kv_event *event,
         ctl_put_text(kv_bytes_of(event->key, event->key_size), true);
         column_count++;
     }
-    if (event->value.data != NULL) {
+    if (event->value.data != NULL || ctl_is_omitted(collection)) {
         (void)fputc('\t', stdout);
         column_count += ctl_put_content(kv_bytes_of(event->value.data, event->value.size),
                                         collection, true);
