@@ -452,8 +452,8 @@ MUTANTS = [
     (
         "query: the elements of a rolled key are read before the commit record",
         "node/engine/ranges/query_subkeys.c",
-        "if (info->revision > query->revision) return;",
-        "",
+        "if (info->revision > query->revision)",
+        "if (false)",
         ["test_large_history"],
     ),
     (

@@ -23,7 +23,7 @@ if(CMAKE_BUILD_TYPE MATCHES "^Rel" AND CMAKE_C_COMPILER_ID STREQUAL GNU)
 endif()
 
 # The unit tests that take about a second or more. tests/run --quick runs them only if their module has changed.
-set(slow_tests blocks consistency core doctor feed forward isolation job keydir keydir_memory keydir_scan large
+set(slow_tests assembly blocks consistency core doctor feed forward isolation job keydir keydir_memory keydir_scan large
   large_history list log long_members output_limit pubsub query recover replica retain roll_forward store
   store_compact store_space txn_large values watch workers)
 

@@ -8,10 +8,12 @@
 #include "node/engine/ranges/query.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_filter.h"
+#include "node/engine/view.h"
 #include "node/monitoring/metrics/key_samples.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/overview.h"
+#include "node/pubsub/feeds/assembly.h"
 #include "node/pubsub/feeds/contents.h"
 #include "node/replication/bootstrap/identity.h"
 #include "node/replication/bootstrap/roster.h"
@@ -19,6 +21,9 @@
 #include "node/server/discovery/advertise.h"
 #include "node/server/util/context.h"
 #include "node/types/collection.h"
+#include "node/types/string_key.h"
+
+#define UNSLICED_CHUNKS_MAX 64u /* KV.GET reads a shorter string in one step, like a plain one. */
 
 /* ---- keys --------------------------------------------------------------------------------------------------- */
 
@@ -60,7 +65,27 @@ static void get_subkeys(struct eval *eval)
     while (collection_next(walk, &element)) contents_put_element(&to, &element, false);
 }
 
-static void get_collection(struct eval *eval, const struct item *item, struct slice value,
+/* A task, like get_subkeys(). */
+static void get_chunks(struct eval *eval)
+{
+    uint64_t revision = 0;
+    eval->hits = 0; /* Opening counts it again. */
+    struct string_key *string = string_key_open(eval, eval->args[1]);
+    const struct item *item = string_key_item(string);
+    if (!item->exists) {
+        resp_put_null_array(eval->out, eval->protocol);
+        return;
+    }
+    if (!eval_revision(eval, item, &revision)) return;
+    revision = ownership_show_key(eval, eval->args[1], revision);
+
+    resp_put_array(eval->out, 3);
+    string_key_reply(string, 0, string_key_size(string));
+    resp_put_int(eval->out, (int64_t)revision);
+    resp_put_int(eval->out, eval_ttl(eval, item->expiry_ms));
+}
+
+static void get_collection(struct eval *eval, struct item *item, struct slice value,
                            uint64_t revision)
 {
     const struct contents to = contents_for(eval, item);
@@ -69,10 +94,14 @@ static void get_collection(struct eval *eval, const struct item *item, struct sl
     if ((metadata.flags & METADATA_SUBKEYS) == 0) {
         contents_put_head(&to, revision, eval_ttl(eval, item->expiry_ms));
         contents_put_embedded(&to, &metadata);
+    } else if (to.type == KEY_CHUNKED_STRING &&
+               metadata.string_size / metadata.chunk_size < UNSLICED_CHUNKS_MAX) {
+        if (eval_value(eval, item, &value))
+            contents_reply_value(eval, to.type, value, revision, eval_ttl(eval, item->expiry_ms));
     } else if (eval->whole == NULL && !session_is_proxy(eval->session)) {
         query_take_over(eval);
     } else {
-        task_run(eval, get_subkeys);
+        task_run(eval, to.type == KEY_CHUNKED_STRING ? get_chunks : get_subkeys);
     }
 }
 
@@ -114,6 +143,18 @@ struct range {
     uint64_t bytes_max;
 };
 
+/* The range consists of applied keys, so the chunks in flight do not belong to it. */
+static bool assemble_applied(struct eval *eval, const struct keydir_entry *entry,
+                             struct slice *value)
+{
+    struct item item = view_item(entry);
+    const bool is_applied = eval->is_applied;
+    eval->is_applied = true;
+    const bool is_read = eval_value(eval, &item, value);
+    eval->is_applied = is_applied;
+    return is_read;
+}
+
 static bool range_add(struct range *range, const struct keydir_entry *entry)
 {
     struct keydir_info info = keydir_info(entry);
@@ -132,12 +173,18 @@ static bool range_add(struct range *range, const struct keydir_entry *entry)
         return true;
     }
     if (!eval_entry_value(range->eval, entry, &value)) return eval_wants_more(range->eval);
-    if (range->eval->waits) return true; /* It goes on only to ask for what else is missing. */
+    /* It goes on only to ask for what else is missing. */
+    if (range->eval->waits && info.type != KEY_CHUNKED_STRING) return true;
     if (key_type_is_collection(info.type)) {
         struct metadata metadata;
         if (!read_metadata(range->eval, info.type, value, &metadata)) return false;
-        contents_put_row(&range->out, &info, &metadata);
-        return true;
+        if (info.type != KEY_CHUNKED_STRING ||
+            metadata.string_size > assembly_row_limit(range->eval->core)) {
+            contents_put_row(&range->out, &info, &metadata);
+            return true;
+        }
+        if (!assemble_applied(range->eval, entry, &value))
+            return range->eval->waits && eval_wants_more(range->eval);
     }
     resp_put_array(&range->out, 3 + contents_tag_items(info.type));
     resp_put_bulk(&range->out, info.key);

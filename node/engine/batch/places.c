@@ -20,30 +20,39 @@ static struct places_entry *entry_of(struct places *places, uint64_t index)
     return found;
 }
 
-enum err places_effect(struct places *places, uint64_t index, struct slice payload,
-                       uint32_t ordinal, struct effect *effect, uint64_t *steps)
+enum err places_seek(struct places *places, uint64_t index, struct slice payload, uint32_t ordinal,
+                     struct effect_walk *walk, uint64_t *steps)
 {
-    struct effect_walk walk;
+    struct effect effect;
     struct places_entry *entry = NULL;
     uint32_t next = 0;
-    effect_walk_open(&walk, payload);
+    effect_walk_open(walk, payload);
     if (ordinal >= PLACES_STEP && ordinal < BATCH_EFFECTS_MAX) {
         entry = entry_of(places, index);
         const uint32_t known = ordinal / PLACES_STEP < entry->count ? ordinal / PLACES_STEP + 1
                                                                     : entry->count;
         if (known > 0) {
             next = (known - 1) * PLACES_STEP;
-            walk.position = entry->at[known - 1];
-            walk.ordinal = next - 1; /* That of the one before the next, as it ought to be. */
+            walk->position = entry->at[known - 1];
+            walk->ordinal = next - 1; /* That of the one before the next, as it ought to be. */
         }
     }
-    for (; next <= ordinal; next++) {
+    for (; next < ordinal && next < walk->count; next++) {
         if (entry != NULL && next % PLACES_STEP == 0 && next / PLACES_STEP == entry->count) {
-            entry->at[entry->count++] = (uint32_t)walk.position;
+            entry->at[entry->count++] = (uint32_t)walk->position;
         }
-        const enum err err = effect_walk_next(&walk, effect);
+        const enum err err = effect_walk_next(walk, &effect);
         *steps += 1;
         if (err != OK) return err;
     }
     return OK;
+}
+
+enum err places_effect(struct places *places, uint64_t index, struct slice payload,
+                       uint32_t ordinal, struct effect *effect, uint64_t *steps)
+{
+    struct effect_walk walk;
+    const enum err err = places_seek(places, index, payload, ordinal, &walk, steps);
+    *steps += 1;
+    return err == OK ? effect_walk_next(&walk, effect) : err;
 }

@@ -24,6 +24,17 @@ struct places {
     uint64_t uses;
 };
 
+/* The revision that @effect of the entry @index replaces, or 0. It names one of its own entry by the ordinal. */
+static inline uint64_t places_previous(const struct effect *effect, uint64_t index)
+{
+    const uint64_t previous = effect->previous_revision;
+    if (previous == 0 || previous > BATCH_EFFECTS_MAX) return previous;
+    return revision_of(index, (uint32_t)previous - 1);
+}
+
+/* Opens @walk at the effect @ordinal, or at the end of a shorter entry. Otherwise like places_effect(). */
+enum err places_seek(struct places *places, uint64_t index, struct slice payload, uint32_t ordinal,
+                     struct effect_walk *walk, uint64_t *steps);
 /* Effect @ordinal of the entry @index, whose payload is @payload. @steps: those that it took, added. */
 enum err places_effect(struct places *places, uint64_t index, struct slice payload,
                        uint32_t ordinal, struct effect *effect, uint64_t *steps);

@@ -59,6 +59,7 @@ static bool is_too_old(const struct query *query)
 
 void query_close_pasts(struct query *query)
 {
+    assembly_close(query->core, &query->assembly);
     for (uint32_t i = 0; i < QUERY_PASTS; i++) {
         store_past_close(query->pasts[i]);
         query->pasts[i] = NULL;
@@ -440,6 +441,55 @@ static enum err put_collection(struct query *query, struct eval *eval,
     return OK;
 }
 
+enum err query_assemble(struct query *query, const struct eval *eval, uint64_t revision,
+                        struct slice *value, int64_t *budget)
+{
+    const struct assembly_request request = {.reader = eval->session->id << 16,
+                                             .database = query->database,
+                                             .revision = revision,
+                                             .size_max = query->kind == QUERY_POINT
+                                                             ? shard_reply_limit(eval->shard)
+                                                             : assembly_row_limit(eval->core)};
+    return assembly_read(eval->core, &query->assembly, &request, value, budget);
+}
+
+static void put_value(struct query *query, struct eval *eval, const struct keydir_info *info,
+                      struct slice value)
+{
+    const uint64_t revision = ownership_show(query->revisions, info->revision);
+    if (query->kind == QUERY_RANGE) {
+        query_put_header(query, eval);
+        resp_put_array(eval->out, 3 + contents_tag_items(info->type));
+        resp_put_bulk(eval->out, info->key);
+        eval_reply(eval, value);
+        resp_put_int(eval->out, (int64_t)revision);
+        contents_put_tag(eval->out, info->type);
+    } else {
+        contents_reply_value(eval, info->type, value, revision, ttl_of(query, info));
+    }
+    query->done++;
+}
+
+/* Sends the chunked string whose metadata is @value. ERR_MORE: the slice has ended. */
+static enum err put_chunked(struct query *query, struct eval *eval, const struct keydir_info *info,
+                            struct slice value, int64_t *budget)
+{
+    enum err err = query_assemble(query, eval, query_subkeys_revision(query, info), &value, budget);
+    if (err == OK) {
+        put_value(query, eval, info, value);
+    } else if (err == ERR_TOO_BIG && query->kind == QUERY_RANGE) {
+        err = put_collection(query, eval, info, value);
+    } else if (err == ERR_TOO_BIG) {
+        eval_error(
+            eval,
+            "TOOBIG the string is longer than output-limit: read its current value with GETRANGE");
+        query->done++;
+        err = OK;
+    }
+    if (err == OK) assembly_close(eval->core, &query->assembly);
+    return err;
+}
+
 /* The slots of a split database have different offsets. That of an earlier stay in this shard is unknown, and a
  * revision without it cannot be mistaken for the key's current one. */
 static void load_revisions(struct query *query, const struct eval *eval, struct slice key)
@@ -486,19 +536,9 @@ static enum err put_element(struct query *query, struct eval *eval,
     if (err != OK) return err;
     *budget -= (int64_t)(value.size / KIB) + (info.is_inline ? 0 : QUERY_FAR_UNITS);
     if (query->part != NULL) load_revisions(query, eval, info.key);
+    if (info.type == KEY_CHUNKED_STRING) return put_chunked(query, eval, &info, value, budget);
     if (key_type_is_collection(info.type)) return put_collection(query, eval, &info, value);
-    const uint64_t revision = ownership_show(query->revisions, info.revision);
-    if (query->kind == QUERY_RANGE) {
-        query_put_header(query, eval);
-        resp_put_array(eval->out, 3 + contents_tag_items(info.type));
-        resp_put_bulk(eval->out, info.key);
-        eval_reply(eval, value);
-        resp_put_int(eval->out, (int64_t)revision);
-        contents_put_tag(eval->out, info.type);
-    } else {
-        contents_reply_value(eval, info.type, value, revision, ttl_of(query, &info));
-    }
-    query->done++;
+    put_value(query, eval, &info, value);
     return OK;
 }
 
@@ -536,7 +576,8 @@ enum err query_send(struct query *query, struct eval *eval, struct store_past *p
     enum err err = put_element(query, eval, entry, budget);
     if (restart_fetch(eval->session, query->has_sent, err))
         err = put_element(query, eval, entry, budget);
-    if (err == ERR_AGAIN) prefetch_values(query, eval, past, walk, budget);
+    if (err == ERR_AGAIN && !assembly_has_begun(&query->assembly))
+        prefetch_values(query, eval, past, walk, budget);
     if (err == OK) query->has_sent = true;
     return err == ERR_CORRUPT && !store_past_keeps(past, entry) ? ERR_NOT_FOUND : err;
 }
@@ -650,7 +691,8 @@ static enum query_result walk(struct query *query, struct eval *eval, int64_t *b
     const enum query_result result = query->has_subkeys
                                          ? query_subkeys_window(query, eval, budget, &err)
                                          : walk_window(query, eval, budget, &err);
-    if (err != OK && err != ERR_AGAIN) return handle_read_error(query, eval, err);
+    if (err != OK && err != ERR_AGAIN && err != ERR_MORE)
+        return handle_read_error(query, eval, err);
     query->is_blocked = err == ERR_AGAIN;
     if (query->gathered.size > shard_reply_limit(eval->shard)) {
         return query_error(eval, "TOOBIG the reply would be longer than output-limit: use SCAN");

@@ -32,21 +32,32 @@ static enum err put_row(struct query *query, struct eval *eval, const struct rec
                                                : at->revision;
     const int64_t offset_ms = store_offset(eval->shard->store,
                                            payload.size > 0 ? revision : UINT64_MAX);
+    struct slice value = is_collection ? slice_text("") : effect->value;
+    /* The chunks of a key that has migrated may be newer than its metadata. */
+    const uint64_t read_at = revision == query->key_revision ? query->revision : revision;
+    const enum err err = change_is_chunked(effect)
+                             ? query_assemble(query, eval, read_at, &value, budget)
+                             : OK;
+    const bool is_omitted = err == ERR_TOO_BIG;
+    if (err != OK && !is_omitted) return err;
+
     if (query->options.has_time) {
         resp_put_array(out, 2 + (query->options.has_commit ? COMMIT_ITEMS : 0));
         resp_put_int(out, at->commit.time_ms != 0 ? (int64_t)at->commit.time_ms : -1);
     }
-    resp_put_array(out, ROW_ITEMS + change_extra_items(effect));
+    resp_put_array(out, ROW_ITEMS + (is_omitted ? CHANGE_ITEMS : change_extra_items(effect)));
     resp_put_int(out, (int64_t)ownership_show(query->revisions, at->revision));
     resp_put_text(out, effect_word(effect));
-    if (effect->kind == EFFECT_PUT) {
-        resp_put_bulk(out, is_collection ? slice_text("") : effect->value);
+    if (effect->kind == EFFECT_PUT && !is_omitted) {
+        resp_put_bulk(out, value);
     } else {
         resp_put_null(out, eval->protocol);
     }
     resp_put_int(out,
                  moment_unix(offset_ms, effect->kind == EFFECT_DELETE ? 0 : effect->expiry_ms));
     if (effect->kind == EFFECT_PUT) contents_put_tag(out, effect_type(effect));
+    if (is_omitted) change_put_omitted(out, query->assembly.metadata.string_size);
+    assembly_close(eval->core, &query->assembly);
     *budget -= 1 + (int64_t)(effect->value.size / KIB);
     if (!is_collection) return OK;
     query->change.revision = revision;
@@ -69,7 +80,7 @@ static bool is_too_long(const struct query *query, const struct eval *eval)
     return query->gathered.size > shard_reply_limit(eval->shard);
 }
 
-/* ERR_MORE: call it again for the rest. */
+/* ERR_MORE, ERR_AGAIN: call it again for the rest. */
 static enum err put_effect(struct query *query, struct eval *eval, const struct record *record,
                            struct effect effect, const struct change_at *at, int64_t *budget)
 {
@@ -156,7 +167,7 @@ static enum err entry_rows(struct query *query, struct eval *eval, const struct 
         *previous = effect.kind == EFFECT_FLUSH ? 0 : effect.previous_revision;
     }
     buf_close(&places);
-    if (err != ERR_MORE) query->has_below = false;
+    if (err != ERR_MORE && err != ERR_AGAIN) query->has_below = false;
     return err;
 }
 
@@ -174,8 +185,12 @@ static enum err look_at_present(struct query *query, struct eval *eval, int64_t 
     const struct keydir_entry *entry = keydir_find(
         store_keydir(store, space_of_keys(query->database)), buf_slice(&query->from));
     struct slice value;
+    const struct keydir_info info = entry != NULL ? keydir_info(entry) : (struct keydir_info){0};
+    /* The key may have changed between two slices. */
+    if (info.revision != query->key_revision) assembly_close(eval->core, &query->assembly);
+    query->key_revision = info.revision;
+    query->revision = store_newest_revision(store);
     if (entry == NULL) return OK;
-    const struct keydir_info info = keydir_info(entry);
     if (revision_index(info.revision) >= first_index(query, store)) {
         if (revision_index(info.revision) < query->next) {
             query->next = revision_index(info.revision);
@@ -244,11 +259,13 @@ static enum query_result fail(struct eval *eval)
 enum query_result query_history(struct query *query, struct eval *eval, int64_t *budget)
 {
     struct store *store = eval->shard->store;
+    query->is_blocked = false;
     if (query->epoch != eval->shard->fetches.epoch) {
         query->epoch = eval->shard->fetches.epoch;
         query->records = (struct store_records){0};
         query->gathered.size = 0;
         change_close(&query->change);
+        assembly_close(eval->core, &query->assembly);
         query->done = 0;
         query->is_log_opened = false;
         query->has_below = false;
@@ -259,8 +276,9 @@ enum query_result query_history(struct query *query, struct eval *eval, int64_t 
         if (query_is_locked(query)) return query_wait_for_locks(query);
         query->next = store_applied_index(store);
         const enum err err = look_at_present(query, eval, budget);
-        if (err == ERR_AGAIN) return QUERY_MORE;
-        if (err != OK) return fail(eval);
+        query->is_blocked = err == ERR_AGAIN;
+        if (err == ERR_AGAIN || err == ERR_MORE) return QUERY_MORE;
+        if (err != OK && err != ERR_NOT_FOUND) return fail(eval);
         query->is_log_opened = true;
     }
     while (*budget > 0 && query->search_revision != 0) {
@@ -275,13 +293,13 @@ enum query_result query_history(struct query *query, struct eval *eval, int64_t 
         if (query->done >= query->options.limit || query->next < first) return finish(query, eval);
         enum err err = store_records_read(store, &query->records, query->next, first, &record,
                                           &place);
-        if (err == ERR_AGAIN) return QUERY_MORE;
-        if (err == ERR_NOT_FOUND) return finish(query, eval); /* Retention was faster. */
         if (err == OK && record.type == RECORD_COMMAND) {
             err = entry_rows(query, eval, &record, &previous, budget);
             *budget -= record.payload.size > 0 ? (int64_t)get_u32(record.payload.data) : 0;
         }
-        if (err == ERR_MORE) return QUERY_MORE;
+        query->is_blocked = err == ERR_AGAIN;
+        if (err == ERR_AGAIN || err == ERR_MORE) return QUERY_MORE;
+        if (err == ERR_NOT_FOUND) return finish(query, eval); /* Retention was faster. */
         if (err != OK) return fail(eval);
         *budget -= 1 + (int64_t)(record.payload.size / UNIT_SIZE);
         if (is_too_long(query, eval)) {

@@ -5,6 +5,7 @@
 #include "node/engine/eval.h"
 #include "node/engine/ranges/query.h"
 #include "node/engine/slots/ownership_filter.h"
+#include "node/pubsub/feeds/assembly.h"
 #include "node/pubsub/feeds/change.h"
 #include "node/pubsub/feeds/commit.h"
 #include "node/pubsub/feeds/token.h"
@@ -81,9 +82,11 @@ struct query {
     /* For a collection stored as subkeys. `past` then reads its elements. */
     bool has_subkeys;
     struct query_subkeys subkeys;
+    struct assembly assembly; /* The next value, if it is a chunked string. */
     /* For a history. */
-    struct change change; /* The unencoded rest of the last row. */
-    uint64_t row_offset;  /* Offset of the last row in `gathered`. */
+    uint64_t key_revision; /* That of the key at `revision`. */
+    struct change change;  /* The unencoded rest of the last row. */
+    uint64_t row_offset;   /* Offset of the last row in `gathered`. */
     struct store_records records;
     uint64_t epoch;     /* The store's epoch when `records` were requested, as in struct fetches. */
     uint64_t next;      /* The next log entry to read. */
@@ -129,6 +132,12 @@ void query_put_header(struct query *query, struct eval *eval);
 enum err query_send(struct query *query, struct eval *eval, struct store_past *past,
                     struct past_walk *walk, const struct keydir_entry *entry, int64_t *budget);
 
+/* Like assembly_read(), for the chunks at @revision. Close query.assembly after the row. */
+enum err query_assemble(struct query *query, const struct eval *eval, uint64_t revision,
+                        struct slice *value, int64_t *budget);
+
+/* Returns a revision at which the subkeys match the metadata @info, which query.past has returned. */
+uint64_t query_subkeys_revision(const struct query *query, const struct keydir_info *info);
 /* Records that the key of a point query is stored as subkeys, with @metadata. */
 void query_subkeys_note(struct query *query, const struct keydir_info *info,
                         const struct metadata *metadata);

@@ -21,23 +21,28 @@ struct section {
     struct side base, delta;
 };
 
+uint64_t query_subkeys_revision(const struct query *query, const struct keydir_info *info)
+{
+    const uint64_t index = revision_index(query->revision);
+    /* A newer key belongs to a large transaction. A past at this revision includes it completely, but an assembly
+     * does not. */
+    if (info->revision > query->revision)
+        return info->type == KEY_CHUNKED_STRING ? query->past->keys.newest : query->revision;
+    if (query->revision == revision_of(index, BATCH_EFFECTS_MAX)) return query->revision;
+    /* Within an entry, elements may change before their metadata does. */
+    return revision_index(info->revision) == index ? info->revision
+                                                   : revision_of(index - 1, BATCH_EFFECTS_MAX);
+}
+
 void query_subkeys_note(struct query *query, const struct keydir_info *info,
                         const struct metadata *metadata)
 {
     struct query_subkeys *subkeys = &query->subkeys;
-    const uint64_t index = revision_index(query->revision);
     query->has_subkeys = true;
     subkeys->metadata = *metadata;
     subkeys->key_revision = info->revision;
     subkeys->now = query->past->keys.now;
-    subkeys->revision = query->revision;
-    if (query->revision == revision_of(index, BATCH_EFFECTS_MAX)) return;
-    /* A newer key belongs to a large transaction, which a past at this revision includes completely. */
-    if (info->revision > query->revision) return;
-    /* Within an entry, elements may change before their metadata does. */
-    subkeys->revision = revision_index(info->revision) == index
-                            ? info->revision
-                            : revision_of(index - 1, BATCH_EFFECTS_MAX);
+    subkeys->revision = query_subkeys_revision(query, info);
 }
 
 static bool needs_values(const struct query_subkeys *subkeys)

@@ -18,6 +18,15 @@ static void put_events(struct buf *out, const struct metadata *metadata)
     if (second != NULL) resp_put_text(out, second);
 }
 
+void change_put_omitted(struct buf *out, uint64_t size)
+{
+    resp_put_text(out, type_table[KEY_STRING].name);
+    resp_put_int(out, (int64_t)size);
+    resp_put_array(out, 0);
+    resp_put_text(out, "untold");
+    resp_put_array(out, 0);
+}
+
 enum err change_begin(struct core *core, struct change *change, struct slice payload,
                       struct slice value, int64_t *budget)
 {

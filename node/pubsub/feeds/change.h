@@ -4,7 +4,10 @@
  *
  * If the extent is "whole", the elements (contents.h) apply to an empty collection. If it is "changes", they apply to
  * the key's previous contents. If it is "untold", there are no elements and the client must read the key at this
- * revision. */
+ * revision.
+ *
+ * A chunked string has these items only if its value is omitted (assembly.h). It is then "untold", and the count is its
+ * size. */
 #ifndef KV_PUBSUB_FEEDS_CHANGE_H
 #define KV_PUBSUB_FEEDS_CHANGE_H
 
@@ -23,8 +26,15 @@ struct change {
 
 static inline bool change_is_of_collection(const struct effect *effect)
 {
-    return effect->kind == EFFECT_PUT && key_type_is_collection(effect_type(effect));
+    return effect->kind == EFFECT_PUT &&
+           key_type_is_collection(key_type_visible(effect_type(effect)));
 }
+static inline bool change_is_chunked(const struct effect *effect)
+{
+    return effect->kind == EFFECT_PUT && effect_type(effect) == KEY_CHUNKED_STRING;
+}
+/* Encodes the CHANGE_ITEMS of an omitted string of @size bytes. */
+void change_put_omitted(struct buf *out, uint64_t size);
 /* The number of items that the row of @effect has in addition to those of a string. */
 static inline uint32_t change_extra_items(const struct effect *effect)
 {

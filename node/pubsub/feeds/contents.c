@@ -8,17 +8,18 @@
 #include "node/types/type.h"
 #include "storage/base/check.h"
 #include "storage/format/moment.h"
+#include "storage/format/string_chunk.h"
 
 STATIC_CHECK(METADATA_EMBEDDED_COUNT_MAX <= UINT8_MAX, "a position fits in one byte");
 
 void contents_reply_value(struct eval *eval, enum key_type type, struct slice value,
                           uint64_t revision, int64_t ttl_ms)
 {
-    resp_put_array(eval->out, type == KEY_STRING ? 3 : 4);
+    resp_put_array(eval->out, key_type_is_string(type) ? 3 : 4);
     eval_reply(eval, value);
     resp_put_int(eval->out, (int64_t)revision);
     resp_put_int(eval->out, ttl_ms);
-    if (type != KEY_STRING) resp_put_text(eval->out, type_table[type].name);
+    if (!key_type_is_string(type)) resp_put_text(eval->out, type_table[type].name);
 }
 
 void contents_put_head(const struct contents *to, uint64_t revision, int64_t ttl_ms)
@@ -92,6 +93,7 @@ void contents_put_element(const struct contents *to, const struct element *eleme
 bool contents_decode(enum key_type type, struct slice value, struct metadata *metadata)
 {
     struct element element;
+    if (type == KEY_CHUNKED_STRING) return string_chunk_metadata(value, metadata);
     if (!metadata_decode(value, metadata)) return false;
     if (((metadata->flags & METADATA_STREAM) != 0) != (type == KEY_STREAM)) return false;
     if ((metadata->flags & METADATA_SUBKEYS) != 0) return true;
@@ -123,7 +125,8 @@ void contents_put_row(struct buf *out, const struct keydir_info *info,
     resp_put_text(out, ""); /* Clients that know only strings continue with the next row. */
     resp_put_int(out, (int64_t)info->revision);
     resp_put_text(out, type_table[info->type].name);
-    resp_put_int(out, (int64_t)metadata->count);
+    resp_put_int(out, info->type == KEY_CHUNKED_STRING ? metadata->string_size
+                                                       : (int64_t)metadata->count);
 }
 
 void contents_put_tag(struct buf *out, enum key_type type)

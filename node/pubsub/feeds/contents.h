@@ -39,7 +39,7 @@ void contents_put_element(const struct contents *to, const struct element *eleme
 bool contents_decode(enum key_type type, struct slice value, struct metadata *metadata);
 /* Writes the array of elements of an embedded collection. @metadata comes from contents_decode(). */
 void contents_put_embedded(const struct contents *to, const struct metadata *metadata);
-/* Writes one KV.RANGE row. */
+/* Writes the KV.RANGE row of a collection, or of an omitted string, whose size replaces the count. */
 void contents_put_row(struct buf *out, const struct keydir_info *info,
                       const struct metadata *metadata);
 

@@ -181,6 +181,7 @@ static void match_feed(struct feeds *feeds, struct feed *feed, uint64_t revision
         feed->next = feeds->next;
         feed->position = feeds->position;
         feed->ordinal = feeds->ordinal;
+        feed->strings[0].key_revision = feeds->key_revision;
     }
     feed->until = revision;
 }
@@ -261,6 +262,7 @@ static enum err scan_entry(struct core *core, const struct record *record, int64
         const uint64_t revision = revision_of(record->index, walk.ordinal);
         *budget -= match_effect(core, &effect, revision) / WORK_FEEDS_PER_FEED_UNIT;
         feeds->seen = revision;
+        if (feed_is_public(&effect)) feeds->key_revision = revision;
     }
 }
 
@@ -348,6 +350,7 @@ void feeds_turn(struct core *core)
 
 void feeds_tick(struct core *core)
 {
+    assembly_tick(core, false);
     for (uint32_t i = 0; i < FEED_MARKS; i++) {
         LIST_EACH(struct feed, feed, &core->feeds->marks[i], mark) {
             const uint64_t age_ms = core->now_ms - feed->last_message_ms;
@@ -366,6 +369,7 @@ void feeds_close(struct core *core)
 {
     store_records_close(core->shard->store, &core->feeds->records);
     chains_close(&core->feeds->chains);
+    assembly_tick(core, true);
 }
 
 void feeds_check(const struct feeds *feeds)

@@ -30,6 +30,7 @@
 #include <stdint.h>
 
 #include "node/engine/batch/places.h"
+#include "node/pubsub/feeds/assembly.h"
 #include "node/pubsub/feeds/chains.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/span.h"
@@ -61,10 +62,11 @@ struct feeds {
     struct list marks[FEED_MARKS];
     struct list busy; /* those that are behind, by busy: whose turn is next comes first */
     /* Where the others are, who are looked after together. */
-    uint64_t next;     /* entry to look at next, */
-    uint64_t position; /* in it, as in effect_walk; */
-    uint32_t ordinal;  /* of the next effect; 0: the entry was not begun */
-    uint64_t seen;     /* revision of what was looked at last */
+    uint64_t next;         /* entry to look at next, */
+    uint64_t position;     /* in it, as in effect_walk; */
+    uint32_t ordinal;      /* of the next effect; 0: the entry was not begun */
+    uint64_t seen;         /* revision of what was looked at last */
+    uint64_t key_revision; /* Of the last change of a key up to there. */
     struct store_records records;
     struct list concerned;  /* Feeds that match the current command, linked by `busy`. */
     bool is_whole;          /* The scan has reached the end of the current command. */
@@ -74,7 +76,8 @@ struct feeds {
     /* The one feed that may exceed the limit on those bytes, or NULL. */
     const struct feed *gatherer;
     struct places places;
-    struct chains chains; /* for histories, too */
+    struct chains chains;         /* for histories, too */
+    struct assemblies assemblies; /* For queries, too. */
     uint64_t messages, effects, compacted, disk_reads;
 };
 

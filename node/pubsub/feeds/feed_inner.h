@@ -34,6 +34,13 @@ struct feed_gather {
     bool is_complete; /* The roll forward has ended, and the messages are being sent. */
 };
 
+/* What a feed tracks for chunked strings. A message is named by the revision of its commit record or first row. */
+struct feed_strings {
+    uint64_t key_revision;      /* Of the last change of any key that the feed has passed. */
+    uint64_t assembled_message; /* The last message for which a string was assembled. */
+    uint64_t omitting_message;  /* This one was too long, and omits its chunked strings. */
+};
+
 struct feed {
     struct span span; /* The watched key range, in feeds.spans of its database. */
     struct list all;  /* In feeds.all. */
@@ -70,11 +77,13 @@ struct feed {
     /* The message under construction: the events of one command so far. */
     struct buf rows;
     uint32_t row_count;
-    bool is_rolled;            /* The rows are rolled effects. */
-    uint64_t row_revision;     /* Revision of the last row. */
-    struct change change;      /* The unencoded rest of the last row. */
-    struct unpacking value;    /* The value for the next row. */
-    struct unpacking previous; /* The previous value for the next row. */
+    bool is_rolled;                                /* The rows are rolled effects. */
+    uint64_t row_revision;                         /* Revision of the last row. */
+    struct change change;                          /* The unencoded rest of the last row. */
+    struct unpacking value;                        /* The value for the next row. */
+    struct unpacking previous;                     /* The previous value for the next row. */
+    struct assembly assembled, assembled_previous; /* The same two, if they are chunked strings. */
+    struct feed_strings strings[2];                /* For ordinary and for rolled effects. */
     /* Progress of the search from a change back to the preceding put. The search skips expiry changes, each of which
      * may need a background read. */
     uint64_t search_from; /* Revision of the change. */

@@ -40,6 +40,29 @@ static void close_past(struct feed *feed)
     feed->past_to.size = 0;
 }
 
+static void close_assemblies(struct core *core, struct feed *feed)
+{
+    assembly_close(core, &feed->assembled);
+    assembly_close(core, &feed->assembled_previous);
+}
+
+/* False: too many feeds read from the disk. They may be waiting for what this feed's assemblies hold. */
+static bool become_reader(struct core *core, struct feed *feed)
+{
+    if (core->feeds->readers < FEED_READERS_MAX) set_reader(core, feed, true);
+    if (!feed->is_reader) close_assemblies(core, feed);
+    return feed->is_reader;
+}
+
+/* Releases the values of one row. */
+static void forget_values(struct core *core, struct feed *feed)
+{
+    close_past(feed);
+    close_assemblies(core, feed);
+    unpacking_forget(&feed->value);
+    unpacking_forget(&feed->previous);
+}
+
 /* Long messages that are not whole yet are what takes memory: a few at a time. False: not now. */
 static bool become_maker(struct core *core, struct feed *feed)
 {
@@ -69,9 +92,7 @@ static void begin_anew(struct core *core, struct feed *feed)
     feed->row_count = 0;
     buf_close(&feed->rows);
     change_close(&feed->change);
-    close_past(feed);
-    unpacking_forget(&feed->value);
-    unpacking_forget(&feed->previous);
+    forget_values(core, feed);
     stop_making(core, feed);
 }
 
@@ -131,7 +152,12 @@ static bool is_swapped(const struct core *core, const struct feed *feed)
 static enum feed_outcome close_compacted(struct core *core, struct feed *feed)
 {
     char text[128];
-    const uint64_t oldest = feed_oldest(core, feed->database);
+    uint64_t oldest = feed_oldest(core, feed->database);
+    if (feed->assembled.error == ERR_NOT_FOUND) {
+        /* The log reaches further back than the chunks that its strings need. */
+        oldest = store_oldest_revision(core->shard->store, feed->database);
+        if (oldest < feed->assembled.revision) oldest = feed->assembled.revision;
+    }
     (void)snprintf(text, sizeof text, "revision %" PRIu64 " %s: the oldest is %" PRIu64,
                    feed_resume_revision(feed, feed->told) + feed->revisions.offset,
                    is_swapped(core, feed) ? "precedes a SWAPDB" : "is no longer retained",
@@ -193,10 +219,14 @@ static void tell_rows(struct core *core, struct feed *feed)
 
 /* ---- events ------------------------------------------------------------------------------------------------ */
 
+static bool is_rolled(const struct effect *effect)
+{
+    return (effect->flags & EFFECT_FLAG_ROLLED) != 0;
+}
+
 static bool is_wanted(const struct feed *feed, const struct effect *effect)
 {
-    const bool is_rolled = (effect->flags & EFFECT_FLAG_ROLLED) != 0;
-    if (is_rolled ? feed->gather.commit == 0 : feed->gather.reread != 0) return false;
+    if (is_rolled(effect) ? feed->gather.commit == 0 : feed->gather.reread != 0) return false;
     if (effect->space != space_of_keys(feed->database) || !feed_is_public(effect)) return false;
     if (effect->kind == EFFECT_FLUSH) return feed->sought_id == 0;
     return span_has(&feed->span, effect->key) &&
@@ -254,7 +284,8 @@ static uint64_t offset_of(const struct core *core, const struct feed *feed, stru
 }
 
 /* The value of the only key of feed.past. ERR_NOT_FOUND: it was not there, or was a collection. */
-static enum err value_in_past(struct core *core, struct feed *feed, struct slice *value)
+static enum err value_in_past(struct core *core, struct feed *feed, enum key_type *type,
+                              struct slice *value)
 {
     struct shard *shard = core->shard;
     struct past_walk walk;
@@ -264,7 +295,8 @@ static enum err value_in_past(struct core *core, struct feed *feed, struct slice
     while (step == PAST_SKIP) step = past_next(&feed->past->keys, &walk, &entry);
     if (step != PAST_KEY) return ERR_NOT_FOUND;
     const struct keydir_info info = keydir_info(entry);
-    if (key_type_is_collection(info.type)) return ERR_NOT_FOUND;
+    if (key_type_is_collection(key_type_visible(info.type))) return ERR_NOT_FOUND;
+    *type = info.type;
     if (info.is_inline && !info.is_packed) {
         *value = info.inline_value;
         return OK;
@@ -284,7 +316,8 @@ static enum err value_in_past(struct core *core, struct feed *feed, struct slice
 
 /* What @key was before @revision, although the entry that made it so is not in the log any more. */
 static enum err previous_in_files(struct core *core, struct feed *feed, struct slice key,
-                                  uint64_t revision, struct slice *value, int64_t *budget)
+                                  uint64_t revision, enum key_type *type, struct slice *value,
+                                  int64_t *budget)
 {
     struct store *store = core->shard->store;
     if (feed->past == NULL) {
@@ -304,27 +337,18 @@ static enum err previous_in_files(struct core *core, struct feed *feed, struct s
     if (fetch_waits(feed->fetch)) return ERR_AGAIN;
     enum err err = store_past_step(feed->past, budget);
     if (err == ERR_AGAIN && !store_past_waits(feed->past)) return ERR_MORE;
-    if (err == OK) err = value_in_past(core, feed, value);
+    if (err == OK) err = value_in_past(core, feed, type, value);
     return err;
 }
 
-/* The revision that an effect of @revision names as the one before: small numbers are places in its own entry. */
-static uint64_t revision_before(const struct effect *effect, uint64_t revision)
-{
-    const uint64_t previous = effect->previous_revision;
-    if (previous == 0 || previous > BATCH_EFFECTS_MAX) return previous;
-    return revision_of(revision_index(revision), (uint32_t)previous - 1);
-}
-
-/* The entry @index for previous_of(). */
+/* The entry @index for stored_previous(). */
 static enum err read_before(struct core *core, struct feed *feed, uint64_t index,
                             struct record *record)
 {
     struct store *store = core->shard->store;
     struct place place;
     if (!store_records_near(store, index)) {
-        if (!feed->is_reader && core->feeds->readers >= FEED_READERS_MAX) return ERR_AGAIN;
-        set_reader(core, feed, true);
+        if (!become_reader(core, feed)) return ERR_AGAIN;
         core->feeds->disk_reads++;
     }
     const enum err err = store_records_read(store, &feed->before, index, index, record, &place);
@@ -333,14 +357,14 @@ static enum err read_before(struct core *core, struct feed *feed, uint64_t index
 
 /* What the key held before: the put that the effect names, or that the change of the expiry names which it names.
  * ERR_NOT_FOUND: nothing, a collection, or it is not kept any more. ERR_AGAIN: it is being read. */
-static enum err previous_of(struct core *core, struct feed *feed, struct slice payload,
-                            const struct effect *effect, uint64_t revision, struct slice *value,
-                            int64_t *budget)
+static enum err stored_previous(struct core *core, struct feed *feed, struct slice payload,
+                                const struct effect *effect, uint64_t revision, enum key_type *type,
+                                struct slice *value, int64_t *budget)
 {
     if (effect->kind == EFFECT_FLUSH) return ERR_NOT_FOUND;
     if (feed->search_from != revision) {
         feed->search_from = revision;
-        feed->search_at = revision_before(effect, revision);
+        feed->search_at = places_previous(effect, revision_index(revision));
         feed->search_steps = 0;
     }
     while (feed->search_at != 0) {
@@ -350,7 +374,7 @@ static enum err previous_of(struct core *core, struct feed *feed, struct slice p
         const uint64_t index = revision_index(at);
         enum err err = OK;
         if (index < store_first_index(core->shard->store) || feed->search_steps == WAY_STEPS_MAX) {
-            return previous_in_files(core, feed, effect->key, revision, value, budget);
+            return previous_in_files(core, feed, effect->key, revision, type, value, budget);
         }
         if (index != revision_index(revision)) err = read_before(core, feed, index, &record);
         uint64_t steps = 0;
@@ -361,13 +385,67 @@ static enum err previous_of(struct core *core, struct feed *feed, struct slice p
         *budget -= 1 + (int64_t)(steps / WORK_SKIPS_PER_FEED_UNIT);
         if (err != OK) return err;
         if (before.kind == EFFECT_PUT && !change_is_of_collection(&before)) {
+            *type = effect_type(&before);
             return unpacking_value(core, &feed->previous, &before, at, value, budget);
         }
         if (before.kind != EFFECT_EXPIRE_AT) break;
-        feed->search_at = revision_before(&before, at);
+        feed->search_at = places_previous(&before, index);
         feed->search_steps++;
     }
     return ERR_NOT_FOUND;
+}
+
+/* Names the message under construction, as in struct feed_strings. */
+static uint64_t message_of(const struct feed *feed, bool has_rolled_rows)
+{
+    if (has_rolled_rows) return feed->gather.commit;
+    return revision_of(feed->next, feed->row_count > 0 ? feed->row_ordinal : feed->ordinal);
+}
+
+/* Like assembly_read(), for the row of @effect. */
+static enum err assemble(struct core *core, struct feed *feed, struct assembly *assembly,
+                         const struct effect *effect, uint64_t revision, struct slice *value,
+                         int64_t *budget)
+{
+    struct feed_strings *strings = &feed->strings[is_rolled(effect)];
+    strings->assembled_message = message_of(feed, is_rolled(effect));
+    const bool is_omitted = strings->omitting_message == strings->assembled_message;
+    const struct assembly_request request = {
+        .reader = (feed->push->session->id << 16) + feed->id,
+        .database = feed->database,
+        .revision = revision,
+        .size_max = is_omitted ? 0 : assembly_row_limit(core),
+        .holds_memory = feed->assembled_previous.reserved_size > 0};
+    return assembly_read(core, assembly, &request, value, budget);
+}
+
+/* Returns a revision at which the chunks of the key of @effect still had their previous contents. A command writes
+ * them before the key: in the same entry, or during the same roll forward. A later revision is cheaper to read. */
+static uint64_t before_chunks(const struct feed *feed, const struct effect *effect,
+                              uint64_t revision)
+{
+    const uint64_t passed = feed->strings[is_rolled(effect)].key_revision;
+    const uint64_t previous = places_previous(effect, revision_index(revision));
+    uint64_t before = is_rolled(effect) ? feed->gather.commit
+                                        : revision_of(revision_index(revision), 0) - 1;
+    if (passed > before && passed < revision) before = passed;
+    return previous > before ? previous : before;
+}
+
+/* Like stored_previous(), but assembles a chunked string. */
+static enum err previous_of(struct core *core, struct feed *feed, struct slice payload,
+                            const struct effect *effect, uint64_t revision, struct slice *value,
+                            int64_t *budget)
+{
+    struct assembly *assembly = &feed->assembled_previous;
+    enum key_type type = KEY_CHUNKED_STRING;
+    enum err err = OK;
+    if (!assembly_has_begun(assembly))
+        err = stored_previous(core, feed, payload, effect, revision, &type, value, budget);
+    if (err != OK || type != KEY_CHUNKED_STRING) return err;
+    err = assemble(core, feed, assembly, effect, before_chunks(feed, effect, revision), value,
+                   budget);
+    return err == ERR_TOO_BIG ? ERR_NOT_FOUND : err;
 }
 
 /* One row of the message, but for what feed.change has left of it. ERR_AGAIN, ERR_MORE: not now, nothing happened. */
@@ -384,9 +462,16 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
         /* Before anything is copied: it may have to be waited for. */
         err = previous_of(core, feed, payload, effect, revision, &value, budget);
         if (err != OK && err != ERR_NOT_FOUND) return err;
-        err = OK;
     }
-    resp_put_array(rows, ROW_ITEMS + change_extra_items(effect));
+    value = effect->value;
+    err = change_is_chunked(effect)
+              ? assemble(core, feed, &feed->assembled, effect, revision, &value, budget)
+              : OK;
+    const bool is_omitted = err == ERR_TOO_BIG;
+    if (err != OK && !is_omitted) return err;
+    err = OK;
+
+    resp_put_array(rows, ROW_ITEMS + (is_omitted ? CHANGE_ITEMS : change_extra_items(effect)));
     resp_put_text(rows, effect_word(effect));
     if (effect->kind == EFFECT_FLUSH) {
         resp_put_null(rows, protocol);
@@ -395,8 +480,9 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
     }
     if (is_collection) {
         resp_put_text(rows, "");
-    } else if (effect->kind == EFFECT_PUT) {
-        err = unpacking_value(core, &feed->value, effect, revision, &value, budget);
+    } else if (effect->kind == EFFECT_PUT && !is_omitted) {
+        if (!change_is_chunked(effect))
+            err = unpacking_value(core, &feed->value, effect, revision, &value, budget);
         if (err == OK) resp_put_bulk(rows, value);
     } else if (effect->kind == EFFECT_FLUSH && feed->part != NULL) {
         put_slots(feed);
@@ -417,15 +503,14 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
     const int64_t offset_ms = store_offset(core->shard->store, revision);
     resp_put_int(rows, has_expiry ? moment_unix(offset_ms, effect->expiry_ms) : -1);
     if (effect->kind == EFFECT_PUT) contents_put_tag(rows, effect_type(effect));
-    close_past(feed);
-    unpacking_forget(&feed->value);
-    unpacking_forget(&feed->previous);
+    if (is_omitted) change_put_omitted(rows, feed->assembled.metadata.string_size);
+    forget_values(core, feed);
     if (feed->row_count++ == 0) {
         feed->row_position = feed->position;
         feed->row_ordinal = feed->ordinal;
     }
     feed->row_revision = revision;
-    feed->is_rolled = (effect->flags & EFFECT_FLAG_ROLLED) != 0;
+    feed->is_rolled = is_rolled(effect);
     *budget -= (int64_t)((rows->size - begin_size) / KIB);
     if (!is_collection) return OK;
     feed->change.revision = revision;
@@ -453,6 +538,23 @@ static bool is_too_big(const struct core *core, const struct feed *feed)
     const struct config *config = core->config;
     return feed->rows.size + (feed->is_rolled ? feed->gather.rows.size : 0) >
            shard_reply_limit(core->shard) + config->max_value_size - 2ull * FEED_PAUSE_SIZE;
+}
+
+/* Restarts a message that is too long, without its chunked strings. False if that cannot shorten it. */
+static bool omit_strings(struct core *core, struct feed *feed)
+{
+    struct feed_strings *strings = &feed->strings[feed->is_rolled];
+    const uint64_t message = message_of(feed, feed->is_rolled);
+    if (strings->assembled_message != message || strings->omitting_message == message) return false;
+    strings->omitting_message = message;
+    begin_anew(core, feed);
+    if (feed->is_rolled) feed_gather_restart(core, feed);
+    return true;
+}
+
+static void pass_effect(struct feed *feed, const struct effect *effect, uint64_t revision)
+{
+    if (feed_is_public(effect)) feed->strings[is_rolled(effect)].key_revision = revision;
 }
 
 /* Call for the first effect of a message. */
@@ -509,7 +611,10 @@ static enum err tell_entry(struct core *core, struct feed *feed, const struct re
         if (prewrite_is_commit(&effect) || prewrite_is_end(&effect))
             return pass_boundary(core, feed, record, &effect, revision);
         if (feed->part != NULL && pass_cutover(core, feed, &effect, revision)) return ERR_MORE;
-        if (!is_wanted(feed, &effect)) continue;
+        if (!is_wanted(feed, &effect)) {
+            pass_effect(feed, &effect, revision);
+            continue;
+        }
         /* The event would list slots, from which a client cannot tell which grouped keys to delete. */
         if (effect.kind == EFFECT_FLUSH && feed->part != NULL && feed->part->rules.count > 0)
             return ERR_NOT_FOUND;
@@ -517,8 +622,9 @@ static enum err tell_entry(struct core *core, struct feed *feed, const struct re
         if (!change_has_more(&feed->change))
             err = put_row(core, feed, record->payload, &effect, revision, budget);
         if (err == OK) err = change_continue(core, &feed->change, record->payload, budget);
-        if (is_too_big(core, feed)) return ERR_TOO_BIG;
+        if (is_too_big(core, feed)) return omit_strings(core, feed) ? ERR_MORE : ERR_TOO_BIG;
         if (err != OK) return err;
+        pass_effect(feed, &effect, revision);
         if (revision == feed->until) { /* The rest was looked at: it is for others. */
             tell_rows(core, feed);
             return ERR_MORE;
@@ -549,8 +655,7 @@ static enum err read_next(struct core *core, struct feed *feed, struct record *r
     struct place place;
     if (!store_records_near(store, feed->next) && !feed->is_reader) {
         if (feed->next < store_first_index(store)) return ERR_NOT_FOUND;
-        if (core->feeds->readers >= FEED_READERS_MAX) return ERR_AGAIN;
-        set_reader(core, feed, true);
+        if (!become_reader(core, feed)) return ERR_AGAIN;
     }
     if (feed->is_reader) core->feeds->disk_reads++;
     return store_records_read(store, &feed->records, feed->next, store_applied_index(store), record,
@@ -560,8 +665,9 @@ static enum err read_next(struct core *core, struct feed *feed, struct record *r
 /* The slice is over. False: the message was begun and is too long to be kept as well. */
 static bool may_hold(struct core *core, struct feed *feed)
 {
-    if (feed->rows.size + feed->change.offsets.size <= FEED_HALF_SIZE || become_maker(core, feed))
-        return true;
+    const uint64_t size = feed->rows.size + feed->change.offsets.size +
+                          feed->assembled.reserved_size + feed->assembled_previous.reserved_size;
+    if (size <= FEED_HALF_SIZE || become_maker(core, feed)) return true;
     begin_anew(core, feed);
     set_reader(core, feed, false); /* Others need it in order to become whole. */
     return false;
@@ -571,6 +677,7 @@ static bool may_hold(struct core *core, struct feed *feed)
 static void pause_feed(struct core *core, struct feed *feed)
 {
     close_past(feed);
+    close_assemblies(core, feed);
     if (feed->is_builder) begin_anew(core, feed);
     if (core->feeds->gatherer == feed) feed_gather_restart(core, feed);
     if (!store_records_waits(&feed->records)) set_reader(core, feed, false);
