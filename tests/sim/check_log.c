@@ -15,6 +15,7 @@
 
 void check_log_close(struct check_log *log)
 {
+    check_chunks_close(&log->chunks);
     mem_free(log->entries);
     mem_free(log->leaders);
     *log = (struct check_log){0};
@@ -68,7 +69,9 @@ static void check_effects(struct sim *sim, struct sim_shard *shard, const struct
             return;
         }
         rest = slice_of(rest.data + size, rest.size - size);
-        if (effect.space == 0 && check_owner_shows(shard, &effect)) sim_client_effect(sim, &effect);
+        check_chunks_note(&shard->log.chunks, &effect);
+        if (effect.space == 0 && check_owner_shows(shard, &effect))
+            sim_client_effect(sim, &effect, check_chunks_value(&shard->log.chunks, &effect));
         const bool is_rolled = (effect.flags & EFFECT_FLAG_ROLLED) != 0;
         const bool is_resolution = !is_rolled && check_twopc_effect(sim, shard, &effect);
         if (sim->on_commit != NULL)

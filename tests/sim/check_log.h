@@ -9,6 +9,7 @@
 
 #include "storage/base/bytes.h"
 #include "tests/sim/sim_net.h"
+#include "tests/sim/check_chunks.h"
 
 struct effect;
 struct sim;
@@ -23,6 +24,7 @@ struct check_log_entry {
 };
 
 struct check_log {
+    struct check_chunks chunks;
     struct check_log_entry *entries; /* by index */
     uint64_t capacity;
     uint64_t last;     /* highest index that anybody showed as committed */

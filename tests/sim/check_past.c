@@ -8,7 +8,6 @@
 #include "node/resp/resp.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
-#include "storage/format/compress.h"
 #include "storage/format/reserved.h"
 #include "storage/index/keydir.h"
 #include "storage/store.h"
@@ -22,21 +21,9 @@ void check_past_close(struct check_past *past)
     for (uint32_t i = 0; i < SPACE_COUNT; i++) {
         if (past->keys[i] != NULL) keydir_destroy(past->keys[i]);
     }
+    check_chunks_close(&past->chunks);
     buf_close(&past->changes);
     buf_close(&past->stamps);
-}
-
-static uint64_t value_hash(const struct effect *effect)
-{
-    struct buf raw = {0};
-    struct slice value = effect->value;
-    if ((effect->flags & EFFECT_FLAG_LZ4) != 0) {
-        CHECK(compress_unpack(value, &raw) == OK);
-        value = buf_slice(&raw);
-    }
-    const uint64_t hash = hash64(value.data, value.size);
-    buf_close(&raw);
-    return hash;
 }
 
 static struct keydir *keys_of(struct check_past *past, uint16_t space)
@@ -80,8 +67,9 @@ static void check_previous(struct sim *sim, struct check_past *past, uint64_t re
 static void add_change(struct check_past *past, struct effect effect, uint64_t revision,
                        uint64_t position)
 {
+    const struct slice value = check_chunks_value(&past->chunks, &effect);
     buf_u64(&past->changes, revision);
-    buf_u64(&past->changes, value_hash(&effect));
+    buf_u64(&past->changes, hash64(value.data, value.size));
     buf_u64(&past->changes, position);
     effect.value = (struct slice){0};
     effect.flags &= (uint8_t)~EFFECT_FLAG_LZ4;
@@ -95,6 +83,7 @@ static void add_write_set(struct sim_shard *shard, uint64_t position)
     uint8_t joined = 0;
     shard->past.unrolled = shard->past.changes.size;
     for (uint64_t offset = 0; check_large_next(&shard->large, &offset, &effect);) {
+        check_chunks_note(&shard->past.chunks, &effect);
         if (effect.space != 0) continue;
         effect.flags = (uint8_t)((effect.flags & ~EFFECT_FLAG_JOINED) | joined);
         joined = EFFECT_FLAG_JOINED;
@@ -131,6 +120,7 @@ void check_past_entry(struct sim *sim, struct sim_shard *shard, const struct rec
         if (!effect_is_change(effect.kind)) continue;
         const uint64_t revision = revision_of(record->index, walk.ordinal);
         check_previous(sim, past, revision, &effect);
+        if ((effect.flags & EFFECT_FLAG_ROLLED) == 0) check_chunks_note(&past->chunks, &effect);
         if ((effect.flags & EFFECT_FLAG_JOINED) == 0) has_kept = false;
         if (effect.space != 0) continue;
         if ((effect.flags & EFFECT_FLAG_ROLLED) != 0) {

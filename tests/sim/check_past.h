@@ -16,6 +16,7 @@
 #include "storage/format/record.h"
 #include "storage/offsets.h"
 #include "tests/sim/check_owner.h"
+#include "tests/sim/check_chunks.h"
 
 struct keydir;
 struct sim;
@@ -24,6 +25,7 @@ struct sim_shard;
 #define CHECK_PAST_TOLD_MAX 5u
 
 struct check_past {
+    struct check_chunks chunks; /* A large transaction changes them at its commit record. */
     struct buf
         changes; /* u64 revision, u64 hash of the value, u64 position, the encoded effect without its value */
     struct buf stamps;                /* u64, by index */

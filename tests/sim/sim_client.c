@@ -7,7 +7,6 @@
 
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "storage/format/compress.h"
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_decay.h"
 #include "tests/sim/sim_value.h"
@@ -692,21 +691,14 @@ bool sim_client_done(struct sim *sim)
     return true;
 }
 
-void sim_client_effect(struct sim *sim, const struct effect *effect)
+void sim_client_effect(struct sim *sim, const struct effect *effect, struct slice value)
 {
     static const char letters[] = "rcatb";
     struct sim_clients *clients = &sim->clients;
     if (effect->kind != EFFECT_PUT) return;
     const char *letter = strchr(letters, (char)effect->key.data[0]);
     if (letter == NULL || *letter == 0) return;
-    struct buf raw = {0};
-    struct slice value = effect->value;
-    if ((effect->flags & EFFECT_FLAG_LZ4) != 0) {
-        CHECK(compress_unpack(value, &raw) == OK);
-        value = buf_slice(&raw);
-    }
     const uint64_t id = sim_value_id((enum sim_key_kind)(letter - letters), value);
-    buf_close(&raw);
     if (id == 0 || id >= clients->next_value) return;
     if (id >= clients->written_capacity) {
         const uint64_t capacity = id * 2 + 256;

@@ -98,7 +98,7 @@ void sim_client_lost(struct sim *sim, uint32_t client);
 void sim_client_finish(struct sim *sim);
 bool sim_client_done(struct sim *sim);
 /* An effect of an entry that is committed, each one once. */
-void sim_client_effect(struct sim *sim, const struct effect *effect);
+void sim_client_effect(struct sim *sim, const struct effect *effect, struct slice value);
 /* All histories. What the committed log says decides operations of unknown outcome: etcd's robustness tests showed how
  * much shorter that makes the search. Fails the run on a contradiction. */
 void sim_client_check(struct sim *sim);

@@ -230,6 +230,11 @@ void sim_feed_close(struct sim *sim)
 
 void sim_feed_start(struct sim *sim)
 {
+    /* In some runs, even short appends make chunked strings, whose values feeds and queries must assemble. */
+    if (sim->options.seed % 5 >= 3 && sim->nodes[0].config.max_value_size <= 16 * KIB) {
+        for (uint32_t i = 0; i < SIM_NODES_MAX; i++)
+            sim->nodes[i].config.string_chunk_size = 8 + sim->options.seed % 97;
+    }
     for (uint32_t i = 0; i < SIM_FEED_CLIENTS; i++) {
         step_in(sim, &sim->feeds.clients[i], below(sim, 100));
     }
