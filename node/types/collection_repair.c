@@ -59,6 +59,16 @@ static void copy_list(struct collection *to, struct collection *from)
         collection_insert(to, collection_count(to), element.value);
 }
 
+/* Lost chunks become holes. Returns the number of the others. An intact string is rejected like a plain one. */
+static uint64_t copy_string(struct collection *to, struct collection *from)
+{
+    const struct order_range range = collection_subkeys_range(from, ELEMENT_POSITION);
+    const uint64_t count = order_count(&range);
+    if (count == from->metadata.count) task_fail(from->eval, EVAL_WRONGTYPE_TEXT);
+    string_key_copy_chunks(to, from);
+    return count;
+}
+
 /* ---- streams --------------------------------------------------------------------------------- */
 
 static void copy_pending(const struct consumer *to, const struct consumer *from)
@@ -129,10 +139,7 @@ uint64_t collection_repair(struct collection *collection)
     } else if (collection->type == KEY_LIST) {
         copy_list(copy, collection);
     } else if (collection->type == KEY_CHUNKED_STRING) {
-        string_key_copy_chunks(copy, collection);
-        /* The copy omits an empty chunk, which is not a loss. */
-        const struct order_range stored = collection_subkeys_range(collection, ELEMENT_POSITION);
-        return order_count(&stored);
+        return copy_string(copy, collection);
     } else {
         copy_members(copy, collection);
     }

@@ -3,6 +3,7 @@
 #include "storage/base/check.h"
 #include "storage/format/long_name.h"
 #include "storage/format/metadata.h"
+#include "storage/format/string_chunk.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -32,8 +33,25 @@ static void try_name_record(struct slice bytes)
     buf_close(&again);
 }
 
+/* The metadata of a string, the number of a chunk, and its value. */
+static void try_chunk(struct slice bytes)
+{
+    struct reader in = reader_of(bytes);
+    struct metadata metadata;
+    uint8_t key[STRING_CHUNK_KEY_SIZE];
+    uint64_t offset = 0;
+    if (!string_chunk_metadata(reader_bytes(&in, METADATA_SUBKEYS_SIZE), &metadata)) return;
+    const uint64_t number = reader_u64(&in);
+    const uint64_t size = (uint64_t)(in.end - in.at);
+    if (!string_chunk_offset(&metadata, string_chunk_key(key, &metadata.id, number), size, &offset))
+        return;
+    CHECK(offset / metadata.chunk_size == number);
+    CHECK(offset + size <= metadata.string_size);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
+    try_chunk(slice_of(data, size));
     for (enum key_type type = KEY_LIST; key_type_is_collection(type); type++) {
         struct element element;
         try_metadata(type, slice_of(data, size));

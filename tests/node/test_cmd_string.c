@@ -84,7 +84,7 @@ TEST(cmd_string, a_part_may_lie_anywhere)
     SAYS("SETRANGE none 7 \"\"", ":0\r\n");
     SAYS("EXISTS none", ":0\r\n");
     SAYS("SETRANGE k 9223372036854775807 xx",
-         "-TOOBIG a value must not exceed 67108864 bytes (max-value), got "
+         "-TOOBIG a value must not exceed 536870912 bytes, got "
          "9223372036854775809: string exceeds maximum allowed size\r\n");
     fixture_close(&fixture);
 }

@@ -138,6 +138,7 @@ TEST(values, packed_values_in_flight_are_seen_as_they_are)
         resp_put_command(&in, (struct slice[]){slice_text("GETDEL"), slice_text("k")}, 2);
         resp_put_command(&in, (struct slice[]){slice_text("GET"), slice_text("k")}, 2);
         (void)fixture_ask(&f, 0, in.data, in.size);
+        fixture_run(&f, 200); /* APPEND converts the value to chunks. */
         const struct buf *out = &f.clients[0].out;
         char head[64];
         const int size = snprintf(head, sizeof head, "+OK\r\n:%llu\r\n:%llu\r\n",
@@ -499,6 +500,7 @@ TEST(values, large_values_grow_by_append)
     struct buf in = {0};
     const uint64_t sizes[] = {4 * MIB - 3, 4 * MIB + 1, 6 * MIB};
     fixture_open(&f);
+    f.config.string_chunk_size = 0; /* As during a rolling upgrade. */
     for (uint32_t i = 0; i < 6; i++) {
         value.size = 0;
         in.size = 0;

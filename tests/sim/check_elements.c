@@ -6,6 +6,7 @@
 #include "storage/format/block.h"
 #include "storage/format/long_name.h"
 #include "storage/format/metadata.h"
+#include "storage/format/string_chunk.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"
 
@@ -21,6 +22,7 @@ struct census {
     uint64_t twin_count;                /* Of names that need a second key. */
     uint64_t in_blocks_count;           /* Live entries. */
     uint64_t mask_count;                /* Of blocks that have a mask. */
+    uint64_t bit_count;                 /* Ones in the chunks of a string. */
     struct block block;                 /* The last one. */
     struct buf key;
 };
@@ -160,6 +162,18 @@ static bool are_masks_sound(struct census *census)
            census->counts[ELEMENT_MASK] == census->mask_count + 1;
 }
 
+static bool is_chunk_sound(struct census *census, const struct keydir_entry *entry)
+{
+    struct slice value;
+    uint64_t offset = 0;
+    if (store_value(census->store, entry, &value) != OK) return false;
+    census->counts[ELEMENT_POSITION]++;
+    for (uint64_t i = 0; i < value.size; i++)
+        census->bit_count += (uint64_t)__builtin_popcount(value.data[i]);
+    return string_chunk_offset(&census->metadata, keydir_entry_key(entry), value.size, &offset) &&
+           (value.size == 0 || value.data[value.size - 1] != 0);
+}
+
 /* Adds the keys of its elements to *@owned. */
 static bool is_subkeys_sound(struct census *census, uint64_t *owned)
 {
@@ -171,7 +185,9 @@ static bool is_subkeys_sound(struct census *census, uint64_t *owned)
         const struct keydir_info info = keydir_info(entry);
         if (info.key.size < id.size || memcmp(info.key.data, id.data, id.size) != 0) break;
         const uint8_t section = info.key.data[ELEMENT_ID_SIZE];
-        if (section == ELEMENT_MASK) {
+        if (census->type == KEY_CHUNKED_STRING) {
+            if (!is_chunk_sound(census, entry)) return false;
+        } else if (section == ELEMENT_MASK) {
             census->counts[section]++;
         } else if (section == ELEMENT_BLOCK) {
             if (!is_block_sound(census, entry)) return false;
@@ -208,6 +224,11 @@ static bool is_sound(struct sim *sim, struct census *census, struct slice value,
     if ((census->metadata.flags & METADATA_SUBKEYS) == 0) {
         sim->counts.embedded++;
         return is_embedded_sound(census->type, census->metadata);
+    }
+    if (census->type == KEY_CHUNKED_STRING) {
+        sim->counts.chunked_strings++;
+        return string_chunk_metadata(value, &census->metadata) && is_subkeys_sound(census, owned) &&
+               census->bit_count == census->metadata.bit_count;
     }
     sim->counts.subkeys++;
     return is_subkeys_sound(census, owned);

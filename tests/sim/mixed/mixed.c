@@ -94,6 +94,7 @@ static void choose_thresholds(struct mixed *mixed)
         chosen.block_entry_count = CHOOSE(mixed, 2, 3, 4);
         chosen.block_after_ms = CHOOSE(mixed, 0, 0, 100);
     }
+    chosen.string_chunk_size = CHOOSE(mixed, 2, 3, 16, 100);
     if (mixed->features.has_index_limit) chosen.max_index_memory = CHOOSE(mixed, 16, 30, 100) * KIB;
     if (one_in(mixed, 3)) chosen.memory_size = 128 * MIB; /* The growth of commands is measured. */
     sim->slice_time = CHOOSE(mixed, 20, 300, 1000);
@@ -110,6 +111,7 @@ static void choose_thresholds(struct mixed *mixed)
         config->range_tombstone_count = chosen.range_tombstone_count;
         config->block_entry_count = chosen.block_entry_count;
         config->block_after_ms = chosen.block_after_ms;
+        config->string_chunk_size = chosen.string_chunk_size;
         config->max_index_memory = chosen.max_index_memory;
         config->memory_size = chosen.memory_size;
         config->max_value_size = MIB;
@@ -309,7 +311,8 @@ bool mixed_has_all_happened(const struct sim_counts *counts)
                                counts->mixed_foreign_onces, counts->mixed_workers_closed,
                                counts->mixed_sweeps,        counts->autopilot_actions,
                                counts->mixed_matches,       counts->mixed_forbidden,
-                               counts->mixed_filtered,      counts->mixed_internal};
+                               counts->mixed_filtered,      counts->mixed_internal,
+                               counts->chunked_strings};
     bool has_all = true;
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) has_all &= floors[i] > 0;
     for (uint32_t i = 0; i < command_count(); i++) {

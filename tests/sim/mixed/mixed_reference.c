@@ -54,6 +54,7 @@ struct mixed_reference *mixed_reference_create(void)
     sim_disk_init(&reference->disk, 1);
     config_defaults(&reference->config, "reference");
     reference->config.block_entry_count = 0;
+    reference->config.string_chunk_size = 0;
     reference->config.segment_size = MIB;
     reference->config.prezero = false;
     CHECK(config_finish(&reference->config, message) == OK);
