@@ -93,6 +93,7 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
                                             {"stream-node-max-entries", "7"},
                                             {"block-entries", "7"},
                                             {"block-after", "7"},
+                                            {"string-chunk-size", "7"},
                                             {"name-on-disk-above", "77"},
                                             {"range-tombstone-above", "7"},
                                             {"subkeys-after-changes", "7"},

@@ -6,8 +6,9 @@
 #include "storage/base/limits.h"
 
 /* A large collection is estimated from runs of adjacent elements, spread evenly over each of its sections. */
-#define RUN_COUNT 32u
-#define RUN_LENGTH_MIN 4u
+#define RUN_COUNT_MIN 8u
+#define RUN_COUNT_MAX 32u
+#define RUN_LENGTH_MIN 2u
 #define RUN_LENGTH_MAX 32u
 /* Only the value itself holds its uncompressed size. The estimate reads at most READ_COUNT_MAX values, and stops after
  * READ_SIZE_MAX bytes. The other compressed values are assumed to have the same compression ratio. */
@@ -16,7 +17,7 @@
 
 struct estimate {
     struct eval *eval;
-    uint32_t run_length;
+    uint32_t run_count, run_length;
     uint32_t read_count;            /* Compressed values that were read, */
     uint64_t stored_size, raw_size; /* and their total sizes. */
 };
@@ -56,10 +57,11 @@ static bool add_section(struct estimate *estimate, const struct element_id *id, 
     struct eval *eval = estimate->eval;
     const struct keydir_entry *entries[RUN_LENGTH_MAX];
     const uint16_t space = space_of_elements(eval->database);
-    const bool is_applied = eval->is_local || eval->is_applied;
+    const bool is_applied = eval->is_local || eval->is_applied ||
+                            !batches_may_have(&eval->shard->batches, space);
     const struct order_range range = order_range(eval->shard, space, id, section, is_applied);
     const uint64_t all = order_count(&range);
-    const uint64_t runs = all <= RUN_LENGTH_MIN ? 1 : RUN_COUNT;
+    const uint64_t runs = all <= RUN_LENGTH_MIN ? 1 : estimate->run_count;
     for (uint64_t run = 0; run < runs; run++) {
         const uint64_t first = all * run / runs;
         const uint64_t share = all * (run + 1) / runs - first;
@@ -71,7 +73,8 @@ static bool add_section(struct estimate *estimate, const struct element_id *id, 
         order_list(&range, first, count, entries);
         for (uint32_t i = 0; i < count; i++) {
             const struct slice key = keydir_info(entries[i]).key;
-            struct item item = view_find(eval->shard, space, key, is_applied);
+            struct item item = is_applied ? view_item(entries[i])
+                                          : view_find(eval->shard, space, key, false);
             uint64_t size = 0;
             if (item.exists && !element_value_size(estimate, &item, &size)) return false;
             sampled += entry_size(range.applied.keys, key, size, item.expiry_ms != 0);
@@ -81,14 +84,15 @@ static bool add_section(struct estimate *estimate, const struct element_id *id, 
     return true;
 }
 
-static bool add_elements(struct estimate *estimate, const struct metadata *metadata,
-                         uint64_t *total)
+static bool add_elements(struct estimate *estimate, enum key_type type,
+                         const struct metadata *metadata, uint64_t *total)
 {
-    const bool is_stream = (metadata->flags & METADATA_STREAM) != 0;
-    const uint8_t last = is_stream ? ELEMENT_OWNED : ELEMENT_DUE;
-    for (uint8_t section = is_stream ? ELEMENT_ENTRY : ELEMENT_NAME; section <= last; section++) {
+    const uint8_t last = type == KEY_STREAM ? ELEMENT_OWNED : element_section_of(type);
+    for (uint8_t section = type == KEY_ZSET ? ELEMENT_NAME : element_section_of(type);
+         section <= last; section++) {
         if (!add_section(estimate, &metadata->id, section, total)) return false;
     }
+    if (type == KEY_HASH) return add_section(estimate, &metadata->id, ELEMENT_DUE, total);
     if (metadata->has_tombstones) { /* Deleted members do not count. */
         struct eval *eval = estimate->eval;
         const struct order_range stored = order_range(
@@ -97,11 +101,12 @@ static bool add_elements(struct estimate *estimate, const struct metadata *metad
         if (order_count(&stored) > metadata->count)
             *total = *total / order_count(&stored) * metadata->count;
     }
+    if (type != KEY_LIST && type != KEY_STREAM) return true;
     return add_section(estimate, &metadata->id, ELEMENT_BLOCK, total) &&
            add_section(estimate, &metadata->id, ELEMENT_MASK, total);
 }
 
-static bool read_samples(struct eval *eval, uint32_t *run_length)
+static bool read_samples(struct eval *eval, struct estimate *estimate)
 {
     int64_t samples = 1;
     for (uint32_t at = 3; at < eval->count; at += 2) {
@@ -110,9 +115,11 @@ static bool read_samples(struct eval *eval, uint32_t *run_length)
         if (!eval_int(eval, at + 1, &samples)) return false;
         if (samples < 0) return eval_syntax_error(eval);
     }
-    const uint64_t wanted = samples == 0 ? RUN_LENGTH_MAX : ((uint64_t)samples - 1) / RUN_COUNT + 1;
-    *run_length = wanted > RUN_LENGTH_MAX ? RUN_LENGTH_MAX : (uint32_t)wanted;
-    if (*run_length < RUN_LENGTH_MIN) *run_length = RUN_LENGTH_MIN;
+    const uint32_t most = RUN_COUNT_MAX * RUN_LENGTH_MAX;
+    const uint32_t wanted = samples == 0 || samples > most ? most : (uint32_t)samples;
+    estimate->run_count = wanted > RUN_COUNT_MIN * RUN_LENGTH_MIN ? RUN_COUNT_MAX : RUN_COUNT_MIN;
+    estimate->run_length = (wanted - 1) / estimate->run_count + 1;
+    if (estimate->run_length < RUN_LENGTH_MIN) estimate->run_length = RUN_LENGTH_MIN;
     return true;
 }
 
@@ -122,7 +129,7 @@ void cmd_memory_usage(struct eval *eval)
     const struct slice key = eval->args[2];
     uint64_t size = 0;
     uint64_t total = 0;
-    if (!read_samples(eval, &estimate.run_length)) return;
+    if (!read_samples(eval, &estimate)) return;
     struct item item = eval_find(eval, key);
     if (!item.exists) {
         resp_put_null(eval->out, eval->protocol);
@@ -135,7 +142,7 @@ void cmd_memory_usage(struct eval *eval)
         if (!eval_any_value(eval, &item, &value)) return;
         size = value.size;
         if (metadata_decode(value, &metadata) && (metadata.flags & METADATA_SUBKEYS) != 0 &&
-            !add_elements(&estimate, &metadata, &total))
+            !add_elements(&estimate, item.type, &metadata, &total))
             return;
     } else if (!eval_value_size(eval, &item, &size)) {
         return;

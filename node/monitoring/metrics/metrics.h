@@ -148,6 +148,7 @@ enum metrics_owner {
     OWNER_PEERS,
     OWNER_SCRIPTS,
     OWNER_IN_FLIGHT,
+    OWNER_VALUE_CACHE,
     OWNER_OTHER,
     OWNER_COUNT
 };

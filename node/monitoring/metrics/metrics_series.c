@@ -2,6 +2,7 @@
 
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
+#include "node/engine/batch/value_cache.h"
 #include "node/engine/databases.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/doctor.h"
@@ -160,14 +161,15 @@ static uint64_t owner_size(struct core *core, uint32_t owner)
     case OWNER_PEERS: return peers_size(core);
     case OWNER_SCRIPTS: return core->shard->machine != NULL ? script_size(core->shard->machine) : 0;
     case OWNER_IN_FLIGHT: return core->shard->batches.in_flight_size + core->shard->fetches.size;
+    case OWNER_VALUE_CACHE: return value_cache_size(core->shard->value_cache);
     default: return mem_used();
     }
 }
 
 const char *metrics_owner_name(uint32_t owner)
 {
-    static const char *const names[OWNER_COUNT] = {"index",   "log_tail",  "clients", "peers",
-                                                   "scripts", "in_flight", "other"};
+    static const char *const names[OWNER_COUNT] = {"index",   "log_tail",  "clients",     "peers",
+                                                   "scripts", "in_flight", "value_cache", "other"};
     return names[owner];
 }
 

@@ -173,7 +173,7 @@ static const struct metric memory[] = {
     {GAUGE(.metric = "owner_memory_bytes", BYTES, BY("owner", metrics_of_memory),
            .help = "Allocated memory by purpose: `index`, `log_tail` (the most recent part of "
                    "the log), `clients`, `peers`, `scripts`, `in_flight` (log entries and "
-                   "values being processed), `other`.")},
+                   "values being processed), `value_cache`, `other`.")},
 #include "node/monitoring/metrics/metrics_memory.def"
 };
 
