@@ -77,15 +77,18 @@ static enum err load(struct eval *eval, const struct keydir_entry *entry, bool i
 static bool find_cached(const struct eval *eval, const struct keydir_entry *entry,
                         struct slice *value)
 {
-    return value_cache_get(eval->shard->value_cache, keydir_info(entry).place, eval->core->now_ms,
-                           value);
+    return value_cache_get(eval->shard->value_cache, value_cache_key_of(keydir_info(entry).place),
+                           eval->core->now_ms, value);
 }
 
 static void offer(const struct eval *eval, const struct keydir_entry *entry, struct slice value)
 {
     if (value.size < CACHED_SIZE_MIN) return;
-    value_cache_offer(&eval->shard->value_cache, keydir_info(entry).place, value,
-                      memory_value_cache_limit(eval->shard), eval->core->now_ms);
+    struct shard *shard = eval->shard;
+    const struct value_cache_key key = value_cache_key_of(keydir_info(entry).place);
+    const uint64_t limit = memory_value_cache_limit(shard);
+    if (value_cache_admits(&shard->value_cache, key, value.size, limit))
+        (void)value_cache_put(shard->value_cache, key, value, limit, eval->core->now_ms);
 }
 
 /* A value above FETCH_COPY_NOW_MAX bypasses the cache, because the fetched one becomes the reply without a copy. */

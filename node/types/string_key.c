@@ -7,7 +7,6 @@
 #include "storage/format/compress.h"
 
 #define BUFFER_COUNT 16u /* Enough for all chunks of a HyperLogLog. */
-#define WINDOW_CHUNKS_MAX 64u
 #define STEP_SIZE                                                                                  \
     (256u * KIB) /* Bytes of a plain string or a hole that are handled without a pause. */
 #define CHUNK_WRITE_UNITS 8u
@@ -34,9 +33,10 @@ struct string_key {
     /* Of a chunked string. */
     struct collection *chunks;
     struct chunk_buffer *buffers[BUFFER_COUNT]; /* Direct-mapped by number; NULL: unused. */
-    /* A scan doubles its window at each step, since it may end early. */
+    /* For scans. The first step reads only one chunk, since the scan may end there. */
     uint8_t *window;
-    uint64_t window_chunk_count;
+    uint64_t window_size;
+    uint64_t zeros_offset, zeros_end; /* A range that is known to consist of zeros. */
 };
 
 static uint64_t smaller(uint64_t a, uint64_t b)
@@ -101,23 +101,35 @@ static void commit_plain(const struct string_key *string)
 
 /* ---- chunks ----------------------------------------------------------------------------------- */
 
-/* Returns the number of bytes written to @out, as eval_chunks_read() does. */
-static uint64_t read_chunks(const struct collection *chunks, uint64_t offset, uint64_t end,
-                            uint8_t *out)
+static struct eval_chunks view_of(const struct collection *chunks)
 {
-    struct eval *eval = chunks->eval;
-    uint64_t size = 0;
-    task_work(eval, 1);
-    for (;; task_await(eval)) {
-        const uint8_t own = eval->database;
-        eval->database = chunks->database;
-        const bool is_read = eval_chunks_read(eval, &chunks->metadata, offset, end, out, &size);
-        eval->database = own;
-        if (is_read) break;
+    return (struct eval_chunks){.eval = chunks->eval,
+                                .metadata = &chunks->metadata,
+                                .space = collection_space(chunks),
+                                .is_applied = collection_is_applied(chunks)};
+}
+
+/* As eval_chunks_read_run(). A single chunk is always read into @room. */
+static struct slice read_run(const struct collection *chunks, uint64_t offset, uint64_t end,
+                             uint8_t *room)
+{
+    struct slice bytes;
+    task_work(chunks->eval, 1);
+    for (;; task_await(chunks->eval)) {
+        const struct eval_chunks view = view_of(chunks);
+        if (eval_chunks_read_run(&view, offset, end, room, &bytes)) break;
     }
-    task_release_values(eval);
-    eval->task->units -= (int64_t)(size / smaller(chunks->metadata.chunk_size, KIB));
-    return size;
+    task_release_values(chunks->eval);
+    return bytes;
+}
+
+static void copy_range(const struct collection *chunks, uint64_t offset, uint64_t end, uint8_t *out)
+{
+    for (;; task_await(chunks->eval)) {
+        const struct eval_chunks view = view_of(chunks);
+        if (eval_chunks_copy(&view, offset, end, out)) break;
+    }
+    task_release_values(chunks->eval);
 }
 
 static bool is_sparse(struct slice value)
@@ -171,8 +183,9 @@ static struct chunk_buffer *buffer_for(struct string_key *string, uint64_t numbe
     const uint64_t offset = number * chunk_size;
     buffer->number = number;
     buffer->is_dirty = false;
-    buffer->used_size = read_chunks(string->chunks, offset,
-                                    smaller(offset + chunk_size, string->size), buffer->bytes);
+    buffer->used_size = read_run(string->chunks, offset, smaller(offset + chunk_size, string->size),
+                                 buffer->bytes)
+                            .size;
     memset(buffer->bytes + buffer->used_size, 0, chunk_size - buffer->used_size);
     return buffer;
 }
@@ -283,7 +296,8 @@ static uint64_t skip_hole(const struct string_key *string, uint64_t offset, uint
     const uint64_t chunk_size = metadata->chunk_size;
     struct item item;
     task_work(string->eval, 2);
-    const uint64_t number = eval_chunks_seek(string->eval, metadata, offset / chunk_size,
+    const struct eval_chunks view = view_of(string->chunks);
+    const uint64_t number = eval_chunks_seek(&view, offset / chunk_size,
                                              (end + chunk_size - 1) / chunk_size, &item);
     return number * chunk_size > offset ? smaller(number * chunk_size, end) : offset;
 }
@@ -300,27 +314,25 @@ static bool next_window(struct string_key *string, uint64_t *offset, uint64_t en
 {
     const uint64_t chunk_size = string->chunks->metadata.chunk_size;
     while (*offset < end) {
-        if (string->window_chunk_count < WINDOW_CHUNKS_MAX) {
-            string->window_chunk_count = string->window != NULL ? 2 * string->window_chunk_count
-                                                                : 1;
-            string->window = task_alloc(string->eval, string->window_chunk_count * chunk_size);
+        if (string->window_size <= chunk_size) {
+            string->window_size = (string->window != NULL ? EVAL_CHUNKS_RUN_COUNT : 1) * chunk_size;
+            string->window = task_alloc(string->eval, string->window_size);
         }
-        const uint64_t stop = smaller(
-            (*offset / chunk_size + string->window_chunk_count) * chunk_size, end);
-        const uint64_t size = read_chunks(string->chunks, *offset, stop, string->window);
-        if (size > 0) {
-            /* With the zeros at its end, the last chunk is not read again. */
-            const uint64_t chunk_end = (*offset + size + chunk_size - 1) / chunk_size * chunk_size;
-            *bytes = slice_of(string->window, smaller(chunk_end, stop) - *offset);
-            memset(string->window + size, 0, bytes->size - size);
-            return true;
+        const uint64_t stop = smaller(*offset - *offset % string->window_size + string->window_size,
+                                      end);
+        /* The zeros at the end of the last window are not read again. */
+        if (*offset < string->zeros_offset || stop > string->zeros_end) {
+            *bytes = read_run(string->chunks, *offset, stop, string->window);
+            string->zeros_offset = *offset + bytes->size;
+            string->zeros_end = stop;
+            if (bytes->size > 0) return true;
         }
         *offset = skip_hole(string, stop, end);
     }
     return false;
 }
 
-bool string_key_next(struct string_key *string, uint64_t *offset, uint64_t end, struct slice *bytes)
+bool string_key_peek(struct string_key *string, uint64_t *offset, uint64_t end, struct slice *bytes)
 {
     CHECK(!string->is_changed);
     end = smaller(end, string->size);
@@ -330,6 +342,14 @@ bool string_key_next(struct string_key *string, uint64_t *offset, uint64_t end, 
     const uint64_t size = smaller(end - *offset, STEP_SIZE);
     task_work(string->eval, size / WORK_VECTOR_BYTES_PER_UNIT);
     *bytes = slice_of(plain_bytes(string) + *offset, size);
+    return true;
+}
+
+bool string_key_next(struct string_key *string, uint64_t *offset, uint64_t end, struct slice *bytes)
+{
+    if (!string_key_peek(string, offset, end, bytes)) return false;
+    if (string->chunks != NULL && bytes->data != string->window)
+        bytes->data = memcpy(string->window, bytes->data, bytes->size);
     return true;
 }
 
@@ -350,9 +370,7 @@ void string_key_append_to(struct string_key *string, uint64_t offset, uint64_t e
             continue;
         }
         /* An error reply may move @out, but also ends the task. */
-        uint8_t *target = buf_extend(out, size);
-        const uint64_t filled_size = read_chunks(chunks, offset, offset + size, target);
-        memset(target + filled_size, 0, size - filled_size);
+        copy_range(chunks, offset, offset + size, buf_extend(out, size));
     }
 }
 

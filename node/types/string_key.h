@@ -36,6 +36,9 @@ void string_key_read(struct string_key *string, uint64_t offset, void *out, uint
  * or, if the string is chunked, until the next call of this function. */
 bool string_key_next(struct string_key *string, uint64_t *offset, uint64_t end,
                      struct slice *bytes);
+/* The same without a copy: @bytes are always borrowed only until the next call that may pause. */
+bool string_key_peek(struct string_key *string, uint64_t *offset, uint64_t end,
+                     struct slice *bytes);
 /* Returns the end of the hole at @offset, which is @offset if there is none, and UINT64_MAX if only zeros follow. */
 uint64_t string_key_skip_hole(struct string_key *string, uint64_t offset);
 /* Appends the bytes in [@offset, @end) to @out. The range must be within the string. */

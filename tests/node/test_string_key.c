@@ -240,6 +240,30 @@ TEST(string_key, parts_of_a_hot_plain_string_come_from_the_cache)
     fixture_close(&node);
 }
 
+TEST(string_key, a_repeated_scan_reads_only_the_run_that_has_changed)
+{
+    static const char *const changes[][2] = {{"SETBIT k 800001 1", ":301 "},
+                                             {"SETBIT k 819200 0", ":300 "},
+                                             {"SETBIT k 819200 1", ":301 "}};
+    static const char scan[] = "BITCOUNT k 0 307199";
+    fixture_open(&node);
+    EXPECT_TEXT(ask("EVAL \"for i = 0, 699 do redis.call('SETBIT', 'k', 8192 * i + (i == 100 and 0 "
+                    "or 8000), 1) end\" 0"),
+                "$-1 ");
+    EXPECT_LE(299000, read_by(scan));
+    EXPECT_TEXT(ask(scan), ":300 ");
+    for (size_t i = 0; i < sizeof changes / sizeof *changes; i++) {
+        EXPECT_LE(read_by(scan), 3 * KIB);
+        (void)ask(changes[i][0]);
+        assert_in_range(read_by(scan), 60 * KIB, 70 * KIB);
+        EXPECT_TEXT(ask(scan), changes[i][1]);
+    }
+    /* A change in flight hides the cached run. */
+    (void)fixture_ask_lines(&node, "SETBIT k 819200 0\r\nBITCOUNT k 0 307199\r\n");
+    EXPECT_TEXT(fixture_got_flat(&node, 0), ":1 :300 ");
+    fixture_close(&node);
+}
+
 TEST(string_key, an_unchanged_hyperloglog_is_counted_once)
 {
     fixture_open(&node);

@@ -12,15 +12,15 @@ static const char *read_all(struct value_cache **cache, const char *names, uint6
     static char results[32];
     size_t i = 0;
     for (; names[i] != '\0'; i++) {
-        const struct place place = {.file = 1, .offset = (uint8_t)names[i]};
+        const struct value_cache_key key = {.location = (uint8_t)names[i]};
         uint8_t bytes[VALUE_SIZE];
         const struct slice stored = slice_of(memset(bytes, names[i], sizeof bytes), sizeof bytes);
         struct slice value;
-        results[i] = value_cache_get(*cache, place, now_ms, &value) ? 'H' : '.';
+        results[i] = value_cache_get(*cache, key, now_ms, &value) ? 'H' : '.';
         if (results[i] == 'H') {
             EXPECT_TRUE(slice_equal(value, stored));
-        } else {
-            value_cache_offer(cache, place, stored, CACHE_SIZE, now_ms);
+        } else if (value_cache_admits(cache, key, stored.size, CACHE_SIZE)) {
+            (void)value_cache_put(*cache, key, stored, CACHE_SIZE, now_ms);
         }
         EXPECT_LE(value_cache_size(*cache), CACHE_SIZE);
     }

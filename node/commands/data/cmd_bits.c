@@ -106,7 +106,7 @@ static bool next_piece(struct string_key *string, struct span *left, struct piec
 {
     uint64_t offset = left->first / 8;
     struct slice bytes;
-    if (left->first >= left->end || !string_key_next(string, &offset, (left->end + 7) / 8, &bytes))
+    if (left->first >= left->end || !string_key_peek(string, &offset, (left->end + 7) / 8, &bytes))
         return false;
     const uint64_t base = 8 * offset;
     *piece = (struct piece){.bytes = bytes.data,

@@ -11,7 +11,7 @@
 struct cached_value {
     struct hashtable_node link;
     struct list lru;
-    uint64_t key;
+    struct value_cache_key key;
     uint64_t used_ms;
     uint64_t size;
     uint8_t bytes[];
@@ -21,33 +21,33 @@ struct value_cache {
     struct hashtable values;
     struct list lru;      /* The least recently used value is first. */
     uint64_t size;        /* Of the values, with their headers. */
-    uint64_t missed_size; /* Of all values that were ever offered. */
-    /* Recently offered values, by hash. */
+    uint64_t missed_size; /* Of all misses so far. */
+    /* Recent misses, by hash. */
     struct miss {
-        uint64_t key;
-        uint64_t missed_size; /* That of the cache after this offer. */
+        uint64_t hash;
+        uint64_t missed_size; /* That of the cache after this miss. */
     } misses[MISS_SLOTS];
 };
 
-static uint64_t key_of(struct place place)
+static uint64_t hash_of(struct value_cache_key key)
 {
-    return (uint64_t)place.file << 32 | place.offset;
+    return hash64(&key, sizeof key);
 }
 
-static struct cached_value *find(const struct value_cache *cache, uint64_t key, uint64_t hash)
+static struct cached_value *find(const struct value_cache *cache, struct value_cache_key key)
 {
+    const uint64_t hash = hash_of(key);
     HASHTABLE_EACH(struct cached_value, cached, &cache->values, hash, link) {
-        if (cached->key == key) return cached;
+        if (cached->key.location == key.location && cached->key.revision == key.revision)
+            return cached;
     }
     return NULL;
 }
 
-bool value_cache_get(struct value_cache *cache, struct place place, uint64_t now_ms,
+bool value_cache_get(struct value_cache *cache, struct value_cache_key key, uint64_t now_ms,
                      struct slice *value)
 {
-    if (value_cache_size(cache) == 0) return false;
-    const uint64_t key = key_of(place);
-    struct cached_value *cached = find(cache, key, hash64(&key, sizeof key));
+    struct cached_value *cached = value_cache_size(cache) > 0 ? find(cache, key) : NULL;
     if (cached == NULL) return false;
 
     cached->used_ms = now_ms;
@@ -72,39 +72,42 @@ void value_cache_trim(struct value_cache *cache, uint64_t size_max, uint64_t now
     CHECK(cache->size <= size_max);
 }
 
-/* Records a miss of @size bytes. True if a cache that admitted every value would have had a hit. */
-static bool is_reused(struct value_cache *cache, uint64_t key, uint64_t hash, uint64_t size,
-                      uint64_t size_max)
+bool value_cache_admits(struct value_cache **cache, struct value_cache_key key, uint64_t size,
+                        uint64_t size_max)
 {
-    struct miss *slot = &cache->misses[hash % MISS_SLOTS];
-    const struct miss last = *slot;
-    cache->missed_size += size;
-    *slot = (struct miss){.key = key, .missed_size = cache->missed_size};
-    return last.key == key && cache->missed_size - last.missed_size <= size_max;
-}
-
-void value_cache_offer(struct value_cache **cache, struct place place, struct slice value,
-                       uint64_t size_max, uint64_t now_ms)
-{
-    const uint64_t key = key_of(place);
-    const uint64_t hash = hash64(&key, sizeof key);
-    const uint64_t size = sizeof(struct cached_value) + value.size;
-    if (size > size_max) return;
+    const uint64_t hash = hash_of(key);
+    size += sizeof(struct cached_value);
+    if (size > size_max) return false;
     if (*cache == NULL) {
         *cache = mem_zero(sizeof **cache);
         list_init(&(*cache)->lru);
     }
-    if (!is_reused(*cache, key, hash, size, size_max)) return;
-    CHECK(find(*cache, key, hash) == NULL);
 
-    value_cache_trim(*cache, size_max - size, now_ms);
+    /* The older slot of a pair is replaced, so that two alternating keys do not keep each other out. */
+    struct miss *pair = &(*cache)->misses[hash % (MISS_SLOTS / 2) * 2];
+    const bool is_second = pair[0].hash != hash &&
+                           (pair[1].hash == hash || pair[1].missed_size < pair[0].missed_size);
+    const struct miss last = pair[is_second];
+    (*cache)->missed_size += size;
+    pair[is_second] = (struct miss){.hash = hash, .missed_size = (*cache)->missed_size};
+    return last.hash == hash && (*cache)->missed_size - last.missed_size <= size_max;
+}
+
+struct slice value_cache_put(struct value_cache *cache, struct value_cache_key key,
+                             struct slice value, uint64_t size_max, uint64_t now_ms)
+{
+    const uint64_t size = sizeof(struct cached_value) + value.size;
+    CHECK(size <= size_max);
+    CHECK(find(cache, key) == NULL);
+    value_cache_trim(cache, size_max - size, now_ms);
+
     struct cached_value *cached = mem_alloc(size);
     *cached = (struct cached_value){.key = key, .used_ms = now_ms, .size = value.size};
-    memcpy(cached->bytes, value.data, value.size);
     list_init(&cached->lru);
-    list_append(&(*cache)->lru, &cached->lru);
-    hashtable_insert(&(*cache)->values, &cached->link, hash);
-    (*cache)->size += size;
+    list_append(&cache->lru, &cached->lru);
+    hashtable_insert(&cache->values, &cached->link, hash_of(key));
+    cache->size += size;
+    return slice_of(memcpy(cached->bytes, value.data, value.size), value.size);
 }
 
 uint64_t value_cache_size(const struct value_cache *cache)
