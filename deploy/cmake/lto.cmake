@@ -15,7 +15,7 @@ macro(kv_hot directory)
 endmacro()
 
 kv_hot(node/commands call command)
-kv_hot(node/commands/data cmd_set cmd_string)
+kv_hot(node/commands/data cmd_pop cmd_set cmd_sets cmd_string cmd_zset)
 kv_hot(node/engine eval eval_chunks eval_reply eval_value expiry gc order session_head shard shard_log view warm)
 kv_hot(node/engine/batch batch fetch prepare)
 kv_hot(node/engine/gc gc_turn)
@@ -38,10 +38,10 @@ kv_hot(node/sharding/router handoff router router_dispatch router_handoff router
   target)
 kv_hot(node/transactions/twopc twopc)
 kv_hot(node/transactions/twopc/protocol twopc_state)
-kv_hot(node/types collection collection_embedded collection_name collection_rank collection_raw collection_subkeys
-  collection_walk)
+kv_hot(node/types collection collection_embedded collection_flat collection_label collection_long collection_name
+  collection_rank collection_raw collection_subkeys collection_walk names)
 kv_hot(storage/base bytes)
-kv_hot(storage/format element metadata)
+kv_hot(storage/format element flat metadata)
 kv_hot(raft clock fragment guard link message peer readgate replica replica_receive replica_retain replica_send
   replica_step snapshot wire)
 kv_hot(storage/format effect record)

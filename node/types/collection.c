@@ -10,6 +10,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/format/string_chunk.h"
+#include "storage/format/flat.h"
 
 #define CHAIN_COUNT 8u /* Average chain length at which the table grows. */
 
@@ -28,6 +29,10 @@ static struct slice encode(const struct collection *collection)
     struct buf *value = &collection->eval->shard->packed;
     value->size = 0;
     metadata_encode(&collection->metadata, value);
+    if (collection_is_flat(collection)) {
+        buf_append(value, collection->flat->body.data, collection->flat->body.size);
+        return buf_slice(value);
+    }
     for (uint64_t i = 0; !collection_has_subkeys(collection) && i < collection->metadata.count;
          i++) {
         metadata_element_encode(collection->type, &collection->elements[i], value);
@@ -138,6 +143,13 @@ static void write_metadata(struct collection *collection)
 static void finish(struct eval *eval)
 {
     struct jobs *jobs = &eval->shard->jobs;
+    /* This may pause, which is impossible once any metadata is written. */
+    LIST_EACH(struct collection, collection, &eval->task->collections->listed, listed) {
+        if (collection->staged != NULL ||
+            (collection->is_changed && collection_is_oversized(collection)))
+            collection_flat_finish(collection);
+    }
+
     LIST_EACH(struct collection, collection, &eval->task->collections->listed, listed) {
         if (!collection->is_changed) continue;
         if (!is_metadata_kept(collection)) {
@@ -251,7 +263,11 @@ static bool read_metadata(struct collection *collection)
     if (!is_decoded ||
         ((collection->metadata.flags & METADATA_STREAM) != 0) != (collection->type == KEY_STREAM))
         task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
-    if (!collection_has_subkeys(collection)) collection_embedded_read(collection);
+    if (collection_is_flat(collection)) {
+        collection_flat_open(collection, value);
+    } else if (!collection_has_subkeys(collection)) {
+        collection_embedded_read(collection);
+    }
     task_release_values(eval);
     if (!element_id_is_none(&collection->metadata.delta)) await_merge(eval, &collection->metadata);
     if (collection->metadata.has_tombstones) collection_tombstones_open(collection);
@@ -336,6 +352,7 @@ uint64_t collection_count(const struct collection *collection)
 
 bool collection_is_small(const struct collection *collection)
 {
+    if (collection_is_flat(collection)) return false;
     /* Release 0.3 keeps the flag however much it adds. */
     return !collection_has_subkeys(collection) ||
            (collection_is_busy(collection) && collection->type != KEY_LIST &&
@@ -387,6 +404,7 @@ struct collection *collection_rename(struct collection *collection, struct slice
     renamed->metadata = collection->metadata;
     renamed->metadata.events[0] = renamed->metadata.events[1] = EVENT_NONE;
     renamed->elements = collection->elements;
+    renamed->flat = collection->flat;
     renamed->flight = collection->flight;
     if (collection_has_subkeys(renamed)) renamed->metadata.flags |= METADATA_UNTOLD;
     collection->metadata.count = 0;
@@ -405,6 +423,11 @@ struct collection *collection_copy(struct collection *collection, uint32_t datab
         collection_raw_copy(copy, collection, collection->metadata.count);
     } else if (collection->type == KEY_CHUNKED_STRING) {
         string_key_copy_chunks(copy, collection);
+    } else if (collection_is_flat(collection)) {
+        copy->metadata = (struct metadata){.flags = METADATA_FLAT,
+                                           .count = collection->metadata.count,
+                                           .embedded = collection->metadata.embedded};
+        copy->flat = collection->flat;
     } else if (!collection_copy_subkeys(copy, collection)) {
         collection_rank_copy(copy, collection, 0, collection->metadata.count);
     }

@@ -30,6 +30,10 @@ struct collection *collection_open(struct eval *eval, struct slice key, enum key
 /* Creates an empty collection that replaces @key when the task ends. The old value stays readable until then. */
 struct collection *collection_create(struct eval *eval, struct slice key, enum key_type type,
                                      uint64_t expiry_ms);
+/* Like collection_create(), for the list, set or sorted set that a command stores as its result. The task may only
+ * append to it or put members, and must not give one member two scores. */
+struct collection *collection_create_result(struct eval *eval, struct slice key,
+                                            enum key_type type);
 /* Promises that each name that is put into the created @collection is new, which saves a lookup. */
 void collection_expect_new_names(struct collection *collection);
 /* KEY_STRING when there is no such key. */

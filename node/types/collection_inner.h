@@ -2,6 +2,7 @@
  *
  *   collection.c            opening collections, and writing their metadata when the task ends
  *   collection_embedded.c   small collections: an array in task memory
+ *   collection_flat.c       stored results of medium size: one value, which is read in place
  *   collection_busy.c       small collections that change often: subkeys, and their order
  *   collection_subkeys.c    large collections: subkeys, written in place, to a shadow or to a delta
  *   collection_name.c       access by name
@@ -51,7 +52,10 @@ struct collection {
     uint64_t change_count;
     /* For embedded collections. */
     struct element *elements;
-    uint64_t size; /* Encoded size of the elements. */
+    uint64_t size;           /* Encoded size of the elements. */
+    const struct flat *flat; /* Replaces `elements` while the metadata has METADATA_FLAT. */
+    struct names
+        *staged; /* The members of a result whose `elements` are not in order yet; else NULL. */
 
     struct blocks *blocks; /* blocks.h; NULL: it has none. */
     struct collection_buffer got;
@@ -65,6 +69,19 @@ static inline bool collection_has_subkeys(const struct collection *collection)
 {
     return (collection->metadata.flags & METADATA_SUBKEYS) != 0;
 }
+static inline bool collection_is_flat(const struct collection *collection)
+{
+    return collection->metadata.flags == METADATA_FLAT;
+}
+
+/* True if `elements` holds more than can be embedded. */
+static inline bool collection_is_oversized(const struct collection *collection)
+{
+    return !collection_has_subkeys(collection) && !collection_is_flat(collection) &&
+           (collection->metadata.count > METADATA_EMBEDDED_COUNT_MAX ||
+            collection->size > METADATA_EMBEDDED_SIZE_MAX);
+}
+
 /* Not for lists. */
 static inline bool collection_is_busy(const struct collection *collection)
 {
@@ -100,7 +117,26 @@ struct slice collection_buffer_copy(struct eval *eval, struct collection_buffer 
                                     struct slice bytes);
 void collection_check_value(const struct collection *collection, struct slice value);
 
-/* collection_embedded.c */
+/* collection_flat.c */
+void collection_flat_open(struct collection *collection, struct slice value);
+struct element collection_flat_at(const struct collection *collection, uint64_t rank);
+uint64_t collection_flat_find(const struct collection *collection, struct slice name);
+/* Adds @element to a staged result. False: the result was converted to subkeys instead. May pause. */
+bool collection_flat_stage(struct collection *result, const struct element *element);
+/* True if memory or disk space is short, so that a removal must not convert the collection to subkeys. */
+bool collection_flat_must_stay(const struct collection *collection);
+/* Makes a staged or oversized collection ready to be written. May pause. */
+void collection_flat_finish(struct collection *collection);
+
+/* collection_embedded.c: for all collections without subkeys, including flat ones */
+static inline struct element collection_embedded_at(const struct collection *collection,
+                                                    uint64_t rank)
+{
+    return collection_is_flat(collection) ? collection_flat_at(collection, rank)
+                                          : collection->elements[rank];
+}
+/* Appends an element for the caller to initialize. */
+struct element *collection_embedded_extend(struct collection *collection);
 void collection_embedded_read(struct collection *collection);
 /* Returns the rank of @name, or the count if it is not found. */
 uint64_t collection_embedded_find(const struct collection *collection, struct slice name);

@@ -97,7 +97,7 @@ bool collection_has(struct collection *collection, struct slice name, struct ele
     }
     const uint64_t rank = collection_embedded_find(collection, name);
     const bool is_found = rank < collection->metadata.count;
-    *element = is_found ? collection->elements[rank] : (struct element){.name = name};
+    *element = is_found ? collection_embedded_at(collection, rank) : (struct element){.name = name};
     return is_found;
 }
 
@@ -293,7 +293,7 @@ static bool put_embedded(struct collection *collection, const struct element *el
     uint64_t rank = collection_embedded_find(collection, element->name);
     const bool is_new = rank == collection->metadata.count;
     if (!is_new && collection->type != KEY_HASH &&
-        collection->elements[rank].score == element->score)
+        collection_embedded_at(collection, rank).score == element->score)
         return false;
     collection_change(collection);
     if (!is_new) collection_embedded_remove(collection, rank, 1);
@@ -314,6 +314,10 @@ bool collection_put(struct collection *collection, const struct element *element
     }
     /* Shorter names have never been subject to max-value. */
     if (own.name.size > ELEMENT_NAME_SIZE_MAX) collection_check_value(collection, own.name);
+    if (collection->staged != NULL) {
+        const uint64_t count = collection->metadata.count;
+        if (collection_flat_stage(collection, &own)) return collection->metadata.count > count;
+    }
     charge_work(collection, own.name);
     if (!collection_has_subkeys(collection)) return put_embedded(collection, &own);
     const bool is_new = collection_name_put(collection, &own);
@@ -331,6 +335,9 @@ bool collection_remove(struct collection *collection, struct slice name)
         if (rank == collection->metadata.count) return false;
         collection_change(collection);
         collection_embedded_remove(collection, rank, 1);
+        /* Each further name would need a linear search. */
+        if (collection_is_oversized(collection) && !collection_flat_must_stay(collection))
+            collection_embedded_convert(collection);
         return true;
     }
     find(collection, name, &found);

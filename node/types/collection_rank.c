@@ -251,6 +251,10 @@ void collection_insert(struct collection *collection, uint64_t rank, struct slic
 {
     CHECK(rank <= collection->metadata.count);
     collection_check_value(collection, value);
+    if (collection->staged != NULL) {
+        CHECK(rank == collection->metadata.count);
+        if (collection_flat_stage(collection, &(struct element){.value = value})) return;
+    }
     task_work(collection->eval, 1);
     collection_change(collection);
     while (!try_insert(collection, rank, value)) rebuild(collection, 0, collection->metadata.count);

@@ -154,7 +154,7 @@ bool collection_next(struct collection_walk *walk, struct element *element)
         if (blocks_exist(walk->collection)) return next_with_blocks(walk, element);
         task_work(eval, 1);
         if (!collection_has_subkeys(walk->collection)) {
-            *element = walk->collection->elements[walk->rank];
+            *element = collection_embedded_at(walk->collection, walk->rank);
             advance(walk, 1);
             return true;
         }
@@ -193,7 +193,8 @@ struct collection_walk *collection_scan(struct collection *collection, uint64_t 
                                         uint64_t count, uint32_t flags, uint64_t *next)
 {
     *next = 0;
-    if (collection_is_small(collection)) return collection_walk(collection, 0, UINT64_MAX, flags);
+    if (collection_is_small(collection) || collection_is_flat(collection))
+        return collection_walk(collection, 0, UINT64_MAX, flags);
     if (collection->metadata.has_tombstones) collection_tombstones_await(collection);
     const struct order_range range = collection_subkeys_range(collection, ELEMENT_NAME);
     const uint64_t first = rank_of_cursor(collection, &range, cursor);

@@ -3,7 +3,8 @@
 #include "node/engine/shard.h"
 #include "storage/base/hash.h"
 
-#define SLOTS_PER_UNIT 32u /* Slots cleared per work unit; also the initial table size. */
+#define SLOTS_PER_UNIT 32u     /* Slots cleared per work unit; also the initial table size. */
+#define SLOTS_PER_MOVE_UNIT 4u /* Slots rehashed per work unit. */
 
 struct name {
     uint32_t hash;
@@ -42,8 +43,8 @@ static void grow(struct names *names)
     }
     for (uint64_t at = 0; at < old.slot_count; at++) {
         const struct name *name = old.slots[at];
+        if (at % SLOTS_PER_MOVE_UNIT == 0) task_work(names->eval, 1);
         if (name == NULL) continue;
-        task_work(names->eval, 1);
         *slot_of(names, name->hash, slice_of(name->bytes, name->size)) = name;
     }
 }

@@ -2,10 +2,12 @@
 
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
+#include "storage/format/flat.h"
+#include "storage/base/inlining.h"
 
 #define FLAGS_KNOWN                                                                                \
     (METADATA_SUBKEYS | METADATA_FRACTIONS | METADATA_FRESH | METADATA_UNTOLD | METADATA_STREAM |  \
-     METADATA_HOLES | METADATA_LONG_NAMES)
+     METADATA_HOLES | METADATA_FLAT | METADATA_LONG_NAMES)
 #define EMBEDDED_HEADER_SIZE 4u
 
 STATIC_CHECK(METADATA_STREAM_SIZE <= VALUE_INLINE_MAX,
@@ -31,6 +33,10 @@ void metadata_encode(const struct metadata *metadata, struct buf *out)
     at[0] = metadata->flags;
     at[1] = metadata->events[0];
     at[2] = metadata->events[1];
+    if (metadata->flags == METADATA_FLAT) {
+        out->size -= EMBEDDED_HEADER_SIZE - METADATA_HEADER_SIZE; /* The body has the count. */
+        return;
+    }
     if (!is_subkeys) {
         CHECK(metadata->count <= METADATA_EMBEDDED_COUNT_MAX);
         at[3] = (uint8_t)metadata->count;
@@ -68,12 +74,23 @@ void metadata_element_encode(enum key_type type, const struct element *element, 
     if (type == KEY_ZSET) memcpy(at, &element->score, sizeof element->score);
 }
 
+static NOINLINE bool decode_flat(struct slice value, struct metadata *metadata)
+{
+    struct flat flat;
+    if (metadata->flags != METADATA_FLAT || !flat_decode(metadata_flat_body(value), &flat))
+        return false;
+    metadata->count = flat.count;
+    metadata->embedded = flat.elements;
+    return true;
+}
+
 bool metadata_decode(struct slice value, struct metadata *metadata)
 {
     const uint8_t *at = value.data;
     if (at == NULL || value.size < EMBEDDED_HEADER_SIZE || (at[0] & ~FLAGS_KNOWN) != 0)
         return false;
     *metadata = (struct metadata){.flags = at[0], .events = {at[1], at[2]}};
+    if ((metadata->flags & METADATA_FLAT) != 0) return decode_flat(value, metadata);
     const bool is_stream = (metadata->flags & METADATA_STREAM) != 0;
     if ((metadata->flags & METADATA_SUBKEYS) == 0) {
         metadata->count = at[3];

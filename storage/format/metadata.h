@@ -8,6 +8,7 @@
  *              0 u8 flags   1 u8 event   2 u8 second event
  *   embedded   3 u8 count, 1 or more; then for each element, as far as the type has them:
  *                u16 size, name;  u16 size, value;  f64 score
+ *   flat       3 the body of flat.h: a larger embedded collection, with tables for lookups
  *   subkeys    3 id   13 id of a delta   23 u64 count   31 u64, u64: first and end of a list, dues of a hash
  *              47 u8 1, only in a sorted set that may have range tombstones
  *   stream     as subkeys, but the count may be 0;   31 its last id   47 u64 count of all entries that were added
@@ -20,6 +21,7 @@
 
 #include "storage/format/element.h"
 
+#define METADATA_HEADER_SIZE 3u /* flags and events */
 #define METADATA_SUBKEYS_SIZE 47u
 #define METADATA_STREAM_SIZE 55u
 #define METADATA_EMBEDDED_COUNT_MAX 128u
@@ -39,6 +41,7 @@ enum metadata_flag {
     METADATA_UNTOLD = 8,
     METADATA_STREAM = 16,
     METADATA_HOLES = 32,       /* The stream's notes hold an id that XDEL deleted. */
+    METADATA_FLAT = 64,        /* Excludes all other flags. Requires cluster version 8. */
     METADATA_LONG_NAMES = 128, /* Some elements may have the form of long_name.h. */
 };
 
@@ -125,13 +128,19 @@ struct metadata {
     uint64_t added_count;
 };
 
-/* Both append to @out. For an embedded collection, encode each element after the metadata. */
+/* Both append to @out. For an embedded collection, encode each element after the metadata, and for a
+ * flat one the body. */
 void metadata_encode(const struct metadata *metadata, struct buf *out);
 void metadata_element_encode(enum key_type type, const struct element *element, struct buf *out);
 uint64_t metadata_element_size(enum key_type type, const struct element *element);
 
 /* False if @value is not valid metadata. Embedded elements are not checked. */
 bool metadata_decode(struct slice value, struct metadata *metadata);
+/* @value has METADATA_FLAT. */
+static inline struct slice metadata_flat_body(struct slice value)
+{
+    return slice_of(value.data + METADATA_HEADER_SIZE, value.size - METADATA_HEADER_SIZE);
+}
 /* Consumes the next element of @embedded. False if no complete element is left. */
 bool metadata_element_read(enum key_type type, struct slice *embedded, struct element *element);
 /* NULL for no event, or an event from a newer version. */

@@ -127,7 +127,7 @@ class SlicedWork(unittest.TestCase):
     def test_deleted_elements_are_reclaimed_while_other_collections_take_bulk_writes(self):
         leader = self.cluster.leader()
         loads = [("ZADD", f"ranking:{i // 2}", *(w for m in range(5000) for w in (m + i % 2, m))) for i in range(6)]
-        self.client.call("SADD", "source", *range(2000))
+        self.client.call("SADD", "source", *range(2001))  # A smaller result would have no subkeys.
         with repeating(self.node, *loads):
             for _ in range(30):
                 self.client.pipeline([("SUNIONSTORE", "copy", "source"), ("DEL", "copy")])

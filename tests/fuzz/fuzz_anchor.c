@@ -4,8 +4,25 @@
 #include "storage/format/long_name.h"
 #include "storage/format/metadata.h"
 #include "storage/format/string_chunk.h"
+#include "storage/format/flat.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+/* Appends the part of @body before the elements to @again. */
+static void try_flat(enum key_type type, struct slice body, struct buf *again)
+{
+    struct flat flat;
+    CHECK(flat_decode(body, &flat));
+    for (uint64_t rank = 0; rank < flat.count; rank++) {
+        struct element element, found;
+        uint64_t at = 0;
+        if (!flat_at(&flat, type, rank, &element)) continue;
+        if (!flat_find(&flat, type, element.name, &at) || at == flat.count) continue;
+        CHECK(flat_at(&flat, type, at, &found));
+        CHECK(slice_equal(found.name, element.name));
+    }
+    buf_append(again, body.data, body.size - flat.elements.size);
+}
 
 static void try_metadata(enum key_type type, struct slice bytes)
 {
@@ -14,6 +31,7 @@ static void try_metadata(enum key_type type, struct slice bytes)
     struct buf again = {0};
     if (!metadata_decode(bytes, &metadata)) return;
     metadata_encode(&metadata, &again);
+    if (metadata.flags == METADATA_FLAT) try_flat(type, metadata_flat_body(bytes), &again);
     while (metadata_element_read(type, &metadata.embedded, &element))
         metadata_element_encode(type, &element, &again);
     CHECK(again.size <= bytes.size);

@@ -155,6 +155,9 @@ static void emit(struct combination *all, struct slice name)
 static void filter_first(struct combination *all, bool is_in_others, const struct names *excluded)
 {
     struct element member;
+    if (all->target != NULL) collection_expect_new_names(all->target);
+    if (all->limit == 0)
+        task_expect(all->eval, collection_count(all->sets[0]) * (all->set_count > 1 ? 3 : 1));
     struct collection_walk *walk = walk_members(all->sets[0]);
     while ((all->limit == 0 || all->count < all->limit) && collection_next(walk, &member)) {
         bool stays = !names_have(excluded, member.name);
@@ -200,6 +203,10 @@ static void set_union(struct combination *all)
 {
     struct element member;
     struct names seen = {.eval = all->eval};
+    uint64_t total = 0;
+    for (uint32_t i = 0; i < all->set_count; i++) total += collection_count(all->sets[i]);
+    task_expect(all->eval, 2 * total);
+
     for (uint32_t i = 0; i < all->set_count; i++) {
         struct collection_walk *walk = walk_members(all->sets[i]);
         while (collection_next(walk, &member)) {
@@ -222,7 +229,7 @@ static void store_combined(struct eval *eval, void (*combine)(struct combination
                            enum metadata_event event)
 {
     struct combination all = open_sets(eval, 2, eval->count - 2);
-    all.target = collection_create(eval, eval->args[1], KEY_SET, 0);
+    all.target = collection_create_result(eval, eval->args[1], KEY_SET);
     collection_event(all.target, event);
     combine(&all);
     resp_put_int(eval->out, (int64_t)all.count);

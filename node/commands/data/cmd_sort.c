@@ -265,7 +265,7 @@ void cmd_sort(struct eval *eval)
 
     struct collection *target = NULL;
     if (sort.store != NULL) {
-        target = collection_create(eval, *sort.store, KEY_LIST, 0);
+        target = collection_create_result(eval, *sort.store, KEY_LIST);
         if (window.count > 0) collection_event(target, EVENT_SORTSTORE);
         resp_put_int(eval->out, (int64_t)(window.count * sort.get_count));
     } else {

@@ -22,7 +22,7 @@ double cmd_zset_number(struct eval *eval, uint32_t at, const char *error)
 struct collection *cmd_zset_destination(struct eval *eval, struct slice key,
                                         enum metadata_event event)
 {
-    struct collection *zset = collection_create(eval, key, KEY_ZSET, 0);
+    struct collection *zset = collection_create_result(eval, key, KEY_ZSET);
     collection_event(zset, event);
     return zset;
 }
@@ -51,6 +51,7 @@ void cmd_zset_reply_member(struct eval *eval, struct slice name, double score, b
 static uint32_t flag_of(struct slice word)
 {
     static const char *const names[] = {"nx", "xx", "ch", "gt", "lt", "incr"}; /* In bit order. */
+    if (word.size == 0 || word.data[0] <= '9') return 0; /* Usually it is a score. */
     for (uint32_t bit = 0; bit < sizeof names / sizeof names[0]; bit++) {
         if (slice_equal_fold(word, names[bit])) return 1u << bit;
     }

@@ -1,13 +1,19 @@
 /* cmd_zset_combine.c - unions, intersections and differences of sorted sets. Members of a plain set have the score 1.
  *
  * There are two strategies. Probing looks up each member of the first source in the others and needs no memory. Merging
- * sorts the members of all sources by name. */
+ * collects the members of all sources in a hash table. */
 #include <math.h>
 
 #include "node/commands/data/cmd_elements.h"
 #include "node/commands/data/cmd_zset.h"
+#include "storage/base/hash.h"
+#include "node/engine/shard.h"
+#include "storage/format/flat.h"
 
-#define PROBES_PER_MERGED 8u /* Sorting one more member costs about this many lookups. */
+#define PROBES_PER_MERGED                                                                          \
+    8u /* Merging needs memory, so it must save this many lookups per member. */
+#define CACHED_COUNT_MAX 16384u
+#define SLOTS_PER_UNIT 64u /* Slots cleared per work unit. */
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
 enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX };
@@ -160,20 +166,55 @@ static void probe_member(struct combination *all, const struct element *member)
     emit(all, member->name, score);
 }
 
-/* Returns the members of all sources. Members that a difference subtracts get the score NaN. */
-static struct zset_member *gather(const struct combination *all)
+/* The distinct members of all sources. Members that a difference subtracts have the score NaN. */
+struct merged {
+    struct zset_member *members;
+    uint32_t count;
+    uint32_t *slots; /* Open addressing: an index into `members` plus 1, or 0. */
+    uint64_t slot_count, seed;
+};
+
+static void merge_member(const struct combination *all, struct merged *merged, struct slice name,
+                         double score)
 {
-    struct zset_member *members = task_alloc(all->eval, all->member_count * sizeof *members);
-    struct zset_member *next = members;
+    task_work(all->eval, name.size / KIB);
+    const uint64_t hash = hash64_seeded(name.data, name.size, merged->seed);
+    uint64_t at = (hash & UINT32_MAX) * merged->slot_count >> 32;
+    for (; merged->slots[at] != 0; at = at + 1 < merged->slot_count ? at + 1 : 0) {
+        struct zset_member *member = &merged->members[merged->slots[at] - 1];
+        if (!slice_equal_short(member->name, name)) continue;
+        member->score = isnan(score) ? score : aggregated(all->aggregate, member->score, score);
+        return;
+    }
+    if (isnan(score)) return;
+    merged->members[merged->count++] = (struct zset_member){task_copy(all->eval, name), score};
+    merged->slots[at] = merged->count;
+}
+
+static struct merged gather(const struct combination *all)
+{
+    struct eval *eval = all->eval;
+    /* The limit on task memory keeps the counts within 32 bits. */
+    struct merged merged = {.members = task_alloc(eval, all->member_count * sizeof *merged.members),
+                            .slot_count = align_up(2 * all->member_count, SLOTS_PER_UNIT),
+                            .seed = shard_random(eval->shard)};
+    merged.slots = task_alloc(eval, merged.slot_count * sizeof *merged.slots);
+    for (uint64_t at = 0; at < merged.slot_count; at += SLOTS_PER_UNIT) {
+        task_work(eval, 1);
+        memset(merged.slots + at, 0, SLOTS_PER_UNIT * sizeof *merged.slots);
+    }
+
     for (uint32_t i = 0; i < all->source_count; i++) {
         const bool subtracts = all->operation == DIFFERENCE && i > 0;
         struct collection_walk *walk = walk_of(&all->sources[i]);
-        for (struct element member; collection_next(walk, &member); next++) {
-            next->name = task_copy(all->eval, member.name);
-            next->score = subtracts ? nan("") : zero_if_nan(weighted(&all->sources[i], &member));
+        for (struct element member; collection_next(walk, &member);) {
+            /* Only a table that outgrows the CPU cache adds much to the work of the walk. */
+            if (merged.count > CACHED_COUNT_MAX) task_work(eval, 1);
+            merge_member(all, &merged, member.name,
+                         subtracts ? nan("") : zero_if_nan(weighted(&all->sources[i], &member)));
         }
     }
-    return members;
+    return merged;
 }
 
 static int by_name(const void *a, const void *b, void *eval)
@@ -202,17 +243,16 @@ static int by_count(const void *a, const void *b, void *context)
 
 static void merge(struct combination *all)
 {
-    struct zset_member *members = gather(all);
-    task_sort(all->eval, members, all->member_count, sizeof *members, by_name, all->eval);
-    /* Each member passes its score to the next with the same name. The sort is stable, so a subtracted one is last. */
-    for (uint64_t i = 0; i < all->member_count; i++) {
-        task_work(all->eval, 1);
-        struct zset_member *next = &members[i + 1];
-        if (i + 1 == all->member_count || by_name(&members[i], next, all->eval) != 0) {
-            if (!isnan(members[i].score)) emit(all, members[i].name, members[i].score);
-        } else if (all->operation == UNION) {
-            next->score = aggregated(all->aggregate, members[i].score, next->score);
-        }
+    task_expect(all->eval, 2 * all->member_count);
+    const struct merged merged = gather(all);
+    /* Subkeys are cheapest to write in their order. A difference has that of its first source. */
+    if (all->output == TO_KEY && all->operation == UNION && merged.count > FLAT_COUNT_MAX)
+        task_sort(all->eval, merged.members, merged.count, sizeof *merged.members, by_score,
+                  all->eval);
+    for (uint32_t i = 0; i < merged.count; i++) {
+        if (i % WORK_ELEMENTS_PER_UNIT == 0) task_work(all->eval, 1);
+        if (!isnan(merged.members[i].score))
+            emit(all, merged.members[i].name, merged.members[i].score);
     }
 }
 
@@ -234,6 +274,9 @@ static void combine(struct combination *all)
         merge(all);
         return;
     }
+    if (all->limit == 0)
+        task_expect(all->eval,
+                    collection_count(all->sources[0].collection) * (all->source_count > 1 ? 3 : 1));
     struct collection_walk *walk = walk_of(&all->sources[0]);
     for (struct element member; collection_next(walk, &member);) {
         probe_member(all, &member);
@@ -261,6 +304,7 @@ static void store_combined(struct eval *eval, enum operation operation, enum met
 {
     struct combination all = read_combination(eval, operation, TO_KEY);
     all.destination = cmd_zset_destination(eval, eval->args[1], event);
+    collection_expect_new_names(all.destination);
     combine(&all);
     resp_put_int(eval->out, (int64_t)all.count);
 }

@@ -215,6 +215,13 @@ void task_work(struct eval *eval, uint64_t units)
     job_pause(eval->job, false);
 }
 
+void task_expect(struct eval *eval, uint64_t units)
+{
+    if (eval->job == NULL && eval->whole == NULL && eval->write_set == NULL && !eval->wrote &&
+        (int64_t)units > eval->task->units)
+        task_exit(eval, TASK_LONG);
+}
+
 void task_set_timeout(struct eval *eval, uint64_t timeout_ms)
 {
     eval->task->deadline_ms = timeout_ms != 0 ? eval->core->now_ms + timeout_ms : 0;
@@ -327,6 +334,17 @@ void task_append(struct eval *eval, struct buf *out, struct slice bytes)
     }
 }
 
+/* Items are a few words long, for which a call of memcpy() costs more than the copy. */
+static void copy_item(uint8_t *to, const uint8_t *from, uint64_t size)
+{
+    if (size < 16 || size > 32) {
+        memcpy(to, from, size);
+        return;
+    }
+    memcpy(to, from, 16);
+    memcpy(to + size - 16, from + size - 16, 16);
+}
+
 /* Bottom-up merge sort between two arrays. The number of passes is even, so the result ends up in @items. */
 void task_sort(struct eval *eval, void *items, uint64_t count, uint64_t size,
                int (*compare)(const void *a, const void *b, void *context), void *context)
@@ -338,12 +356,17 @@ void task_sort(struct eval *eval, void *items, uint64_t count, uint64_t size,
         for (uint64_t begin = 0; begin < count; begin += 2 * width) {
             const uint64_t middle = begin + width < count ? begin + width : count;
             const uint64_t end = middle + width < count ? middle + width : count;
+            /* Runs that are already in order need no further comparison. */
+            const bool is_ordered = width > 2 && middle < end &&
+                                    compare(from + (middle - 1) * size, from + middle * size,
+                                            context) <= 0;
             for (uint64_t at = begin, left = begin, right = middle; at < end; at++) {
                 if (at % 64 == 63) task_work(eval, 16);
                 const bool is_left = right == end ||
-                                     (left < middle && compare(from + left * size,
-                                                               from + right * size, context) <= 0);
-                memcpy(to + at * size, from + (is_left ? left++ : right++) * size, size);
+                                     (left < middle &&
+                                      (is_ordered || compare(from + left * size,
+                                                             from + right * size, context) <= 0));
+                copy_item(to + at * size, from + (is_left ? left++ : right++) * size, size);
             }
         }
         uint8_t *merged = to;

@@ -28,6 +28,8 @@ void task_keep_expiries(struct eval *eval);
 /* Charges @units of work that the task is about to do. A unit is about 250 ns: one element in a reply, or 256 bytes
  * examined one by one. The collection functions charge their own work. Do long work before the first eval_put(). */
 void task_work(struct eval *eval, uint64_t units);
+/* Announces at least @units of work. A task that would become a job meanwhile does so now, and repeats nothing. */
+void task_expect(struct eval *eval, uint64_t units);
 /* Makes a task that only reads fail if it still runs after @timeout_ms; 0: never. */
 void task_set_timeout(struct eval *eval, uint64_t timeout_ms);
 

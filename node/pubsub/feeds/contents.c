@@ -109,10 +109,12 @@ void contents_put_embedded(const struct contents *to, const struct metadata *met
     struct slice rest = metadata->embedded;
     resp_put_array(to->out, metadata->count);
     for (uint64_t rank = 0; rank < metadata->count; rank++) {
-        const uint8_t position = (uint8_t)rank;
+        const uint8_t position[] = {(uint8_t)(rank >> 8), (uint8_t)rank};
         struct element element;
         CHECK(metadata_element_read(to->type, &rest, &element));
-        if (to->type == KEY_LIST) element.name = slice_of(&position, 1);
+        if (to->type == KEY_LIST)
+            element.name = metadata->flags == METADATA_FLAT ? slice_of(position, 2)
+                                                            : slice_of(position + 1, 1);
         contents_put_element(to, &element, false);
     }
 }
