@@ -149,7 +149,7 @@ void store_apply_to(struct spaces *spaces, struct file_catalog *catalog, struct 
     }
     case EFFECT_DELETE:
         /* The key may be gone already: the sweeper's delete can follow another one. */
-        (void)keydir_remove(keys, entry->key, &dead);
+        (void)keydir_remove_hashed(keys, entry->hash, entry->key, &dead);
         file->deletes += entry_size(entry);
         file_catalog_dead(catalog, entry->space, &dead, entry->key.size);
         return;

@@ -58,8 +58,8 @@ static void set_timer(struct shard *shard, uint32_t database, uint8_t kind, stru
                   (struct slice){0});
 }
 
-void gc_retime(struct shard *shard, uint32_t database, struct slice key, const uint64_t *before,
-               const uint64_t *after)
+NOINLINE void gc_retime(struct shard *shard, uint32_t database, struct slice key,
+                        const uint64_t *before, const uint64_t *after)
 {
     for (uint32_t i = 0; i < 2; i++) {
         if (before != NULL && after != NULL && before[i] == after[i]) continue;

@@ -9,6 +9,7 @@
 
 /* After this many removed keys in a row, a seek is faster. */
 #define SKIPS_MAX 32u
+#define GUESSES_MAX 3u
 /* Bounds the journal backlog that one command may have to merge. */
 #define UNMERGED_SIZE_MAX (512u * KIB)
 #define JOURNAL_KEEP_SIZE (64u * KIB)
@@ -55,8 +56,8 @@ static void set_member(struct keydir *keys, struct slice key, bool is_member)
 }
 
 /* Updates the trees for the key at @offset. Unless @is_wanted, removes the key from both. */
-static void reconcile(struct shard *shard, struct order_overlay *overlay, uint64_t offset,
-                      bool is_wanted)
+static NOINLINE void reconcile(struct shard *shard, struct order_overlay *overlay, uint64_t offset,
+                               bool is_wanted)
 {
     const struct journal_record record = record_at(overlay, offset);
     const struct slice key = slice_of(overlay->journal.data + offset + sizeof record,
@@ -116,17 +117,23 @@ void order_discard(struct shard *shard)
     shard->order = (struct order){0};
 }
 
-static uint64_t *tie_slot(const struct shard *shard, struct slice key)
+/* *@bits receives those that stand for @key in the slot. */
+static struct order_tie_slot *tie_slot(const struct shard *shard, struct slice key, uint64_t *bits)
 {
-    return &shard->ties.batches[hash64(key.data, TIE_PREFIX_SIZE) % ORDER_TIE_SLOTS];
+    const uint64_t hash = hash64(key.data, TIE_PREFIX_SIZE);
+    *bits = UINT64_C(1) << hash % 64 | UINT64_C(1) << (hash >> 6) % 64 |
+            UINT64_C(1) << (hash >> 12) % 64;
+    return &shard->ties.slots[(hash >> 32) % ORDER_TIE_SLOTS];
 }
 
 static NOINLINE void note_tie(const struct shard *shard, struct slice key)
 {
     if (key.data[ELEMENT_ID_SIZE] != ELEMENT_SCORE || key.size <= TIE_PREFIX_SIZE) return;
-    uint64_t *batch = tie_slot(shard, key);
+    uint64_t bits = 0;
+    struct order_tie_slot *slot = tie_slot(shard, key, &bits);
+    slot->bits = slot->batch > shard->batches.retired_number ? slot->bits | bits : bits;
     /* A write set has lower numbers. Its effects are noted again when it commits. */
-    if (*batch < shard->batches.open->number) *batch = shard->batches.open->number;
+    if (slot->batch < shard->batches.open->number) slot->batch = shard->batches.open->number;
 }
 
 static bool is_tie(struct slice key, struct slice prefix)
@@ -146,23 +153,29 @@ static bool journal_may_tie(const struct order_overlay *overlay, struct slice pr
     return false;
 }
 
-bool order_may_tie(struct shard *shard, uint16_t space, struct slice prefix)
+enum order_tie order_find_tie(struct shard *shard, uint16_t space, struct slice prefix)
 {
     struct keydir_cursor cursor;
     const uint64_t retired = shard->batches.retired_number;
+    uint64_t bits = 0;
     CHECK(prefix.size == TIE_PREFIX_SIZE);
-    if (shard->ties.batches == NULL)
-        shard->ties = (struct order_ties){.batches = mem_zero(ORDER_TIE_SLOTS * sizeof(uint64_t)),
-                                          .since = shard->batches.open->number};
+    if (shard->ties.slots == NULL)
+        shard->ties = (struct order_ties){
+            .slots = mem_zero(ORDER_TIE_SLOTS * sizeof *shard->ties.slots),
+            .since = shard->batches.open->number};
+    if (shard->ties.since > retired) return ORDER_TIE_IN_FLIGHT;
+
+    const struct order_tie_slot *slot = tie_slot(shard, prefix, &bits);
+    if (slot->batch > retired && (slot->bits & bits) == bits && shard->order.overlays != NULL &&
+        journal_may_tie(&shard->order.overlays[overlay_of(space, prefix.data)], prefix))
+        return ORDER_TIE_IN_FLIGHT;
     const struct keydir_entry *next = keydir_seek(store_keydir(shard->store, space), prefix,
                                                   &cursor);
-    if (shard->ties.since > retired || (next != NULL && is_tie(keydir_entry_key(next), prefix)))
-        return true;
-    return *tie_slot(shard, prefix) > retired && shard->order.overlays != NULL &&
-           journal_may_tie(&shard->order.overlays[overlay_of(space, prefix.data)], prefix);
+    return next != NULL && is_tie(keydir_entry_key(next), prefix) ? ORDER_TIE_APPLIED
+                                                                  : ORDER_TIE_NONE;
 }
 
-void order_note(struct shard *shard, const struct effect *effect)
+NOINLINE void order_note(struct shard *shard, const struct effect *effect)
 {
     const struct batch *open = shard->batches.open;
     const uint32_t at = overlay_of(effect->space, effect->key.data);
@@ -178,7 +191,7 @@ void order_note(struct shard *shard, const struct effect *effect)
     memcpy(bytes + sizeof record, effect->key.data, record.key_size);
     memcpy(bytes + sizeof record + record.key_size, &record, sizeof record);
     shard->order.used |= UINT64_C(1) << at;
-    if (shard->ties.batches != NULL) note_tie(shard, effect->key);
+    if (shard->ties.slots != NULL) note_tie(shard, effect->key);
     merge(shard, overlay, UNMERGED_SIZE_MAX);
 }
 
@@ -298,7 +311,8 @@ static bool is_removed(const struct order_range *range, const struct keydir_entr
 }
 
 /* Positions @applied and @added at @rank. Searches for the last applied key with at most @rank keys before it. The
- * first probe is the highest candidate, which is the result after pops from the front. */
+ * first probe assumes that all changes in flight are at the nearer end, as after pops. The next ones assume that none
+ * lies between the last probe and the result, and the rest bisect. */
 static void seek(const struct order_range *range, uint64_t rank, struct run *applied,
                  struct run *added)
 {
@@ -307,12 +321,16 @@ static void seek(const struct order_range *range, uint64_t rank, struct run *app
     uint64_t applied_rank = 0;
     uint64_t added_rank = rank;
     if (end > range->applied.count) end = range->applied.count;
-    for (uint64_t at = end - 1; low < end; at = low + (end - low) / 2) {
+    uint64_t guess = rank < order_count(range) / 2 ? end : rank;
+    for (uint32_t probes = 0; low < end; probes++) {
+        if (probes >= GUESSES_MAX) guess = low + (end - low) / 2;
+        const uint64_t at = guess < low ? low : guess < end ? guess : end - 1;
         const struct keydir_entry *entry = run_at(&range->applied, at).entry;
         CHECK(entry != NULL);
         const struct slice key = keydir_info(entry).key;
         const uint64_t added_before = part_rank(&range->added, key);
         const uint64_t before = at + added_before - part_rank(&range->removed, key);
+        guess = at + rank > before ? at + rank - before : 0;
         if (before > rank) {
             end = at;
             continue;

@@ -28,16 +28,23 @@ struct order {
     uint64_t used;                  /* Bit mask of the overlays whose journal is not empty. */
 };
 
-/* For each hash of a score and name prefix (storage/format/long_name.h), the last batch that changed such a member. */
-#define ORDER_TIE_SLOTS 16384u
+/* A Bloom filter of the scores and name prefixes (storage/format/long_name.h) of the members that change in flight. */
+#define ORDER_TIE_SLOTS 4096u
 struct order_ties {
-    uint64_t *batches; /* NULL: never needed */
-    uint64_t since;    /* Nothing is known about the batches up to this one. */
+    struct order_tie_slot {
+        uint64_t bits;
+        uint64_t batch; /* The bits are void once this batch is retired. */
+    } * slots;          /* NULL: never needed */
+    uint64_t since;     /* Nothing is known about the batches up to this one. */
 };
 
-/* False if no SCORE subkey, applied or in flight, continues @prefix: id, section, score and name prefix. That is the
- * usual case, and needs no overlay. Not for write sets. */
-bool order_may_tie(struct shard *shard, uint16_t space, struct slice prefix);
+enum order_tie {
+    ORDER_TIE_NONE,
+    ORDER_TIE_APPLIED,   /* No effect in flight adds or removes such a subkey. */
+    ORDER_TIE_IN_FLIGHT, /* One may do so. Only this case needs an overlay. */
+};
+/* Looks for SCORE subkeys that continue @prefix: id, section, score and name prefix. Not for write sets. */
+enum order_tie order_find_tie(struct shard *shard, uint16_t space, struct slice prefix);
 
 void order_close(struct order *order);
 /* The same for the order of a write set, which is swapped into @shard. Its memory is freed incrementally. */

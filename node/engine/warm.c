@@ -2,9 +2,13 @@
 
 #include "node/server/session/preparse.h"
 #include "storage/base/limits.h"
+#include "storage/format/metadata.h"
 
 #define WORDS_MAX 8u /* Longer commands are rare and do not come in hundreds. */
 
+#define MEMBER_SIZE_MAX 128u
+/* Fewer subkeys stay in the CPU cache, so hashing their names twice would gain nothing. */
+#define SUBKEY_COUNT_MIN 32768u
 #define COUNT_MAX 99999999u
 #define LINE_END ('\r' | '\n' << 8)
 
@@ -46,7 +50,12 @@ FLATTEN NOINLINE bool warm_look(struct warm *warm, struct slice input)
         if (at == NULL || words < 2 || words > WORDS_MAX) return true;
         at = parse_bulk(at, end, &word);
         if (at != NULL) at = parse_bulk(at, end, &key);
-        for (uint64_t i = 2; i < words && at != NULL; i++) at = parse_bulk(at, end, &word);
+        if (words > 2 && at != NULL) {
+            at = parse_bulk(at, end, &word);
+            warm->names[count][0] = word;
+            for (uint64_t i = 3; i < words && at != NULL; i++) at = parse_bulk(at, end, &word);
+            warm->names[count][1] = word;
+        }
         if (at == NULL || key.size > KEY_SIZE_MAX) return true;
         warm->keys[count] = key;
         warm->reads[count] = words == 2; /* A name and a key, as in GET. */
@@ -65,10 +74,39 @@ FLATTEN NOINLINE bool warm_look_preparse(struct warm *warm, struct slice input,
         if (words < 2 || words > WORDS_MAX) return true;
         warm->keys[count] = preparse_arg(command, bytes, 1);
         warm->reads[count] = words == 2;
+        if (words > 2) {
+            warm->names[count][0] = preparse_arg(command, bytes, 2);
+            warm->names[count][1] = preparse_arg(command, bytes, words - 1);
+        }
         bytes += preparse_command_size(command);
         command = preparse_next_command(command);
     }
     return false;
+}
+
+/* A field or a member of a set usually follows the key, and a member of a sorted set comes last. */
+static FLATTEN NOINLINE void fetch_subkeys(const struct warm *warm,
+                                           const struct warm_guesses *guesses,
+                                           const struct keydir *subkeys, uint64_t seed)
+{
+    uint8_t bytes[WARM_MAX][ELEMENT_PREFIX_SIZE + sizeof(uint32_t) + MEMBER_SIZE_MAX];
+    struct slice keys[WARM_MAX];
+    const struct keydir_entry *found[WARM_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < warm->count; i++) {
+        const struct keydir_entry *entry = guesses->entries[i];
+        if (warm->reads[i] || entry == NULL) continue;
+        if (entry->type != KEY_HASH && entry->type != KEY_SET && entry->type != KEY_ZSET) continue;
+
+        const struct slice name = warm->names[i][entry->type == KEY_ZSET];
+        struct buf key = {.data = bytes[count], .capacity = sizeof bytes[count]};
+        struct metadata metadata;
+        if (name.size <= MEMBER_SIZE_MAX &&
+            metadata_decode(keydir_info(entry).inline_value, &metadata) &&
+            (metadata.flags & METADATA_SUBKEYS) != 0)
+            keys[count++] = element_key_name(&key, &metadata.id, seed, name);
+    }
+    if (count > 1) keydir_guess(subkeys, keys, count, found);
 }
 
 void warm_fetch(const struct warm *warm, struct store *store, struct warm_guesses *guesses)
@@ -78,4 +116,11 @@ void warm_fetch(const struct warm *warm, struct store *store, struct warm_guesse
     if (guesses->count == 0) return;
     guesses->space = space_of_keys(store_databases(store)[warm->database]);
     store_warm(store, guesses->space, warm->keys, warm->reads, warm->count, guesses->entries);
+
+    /* The storage id seeds both the keydirs and the hashes within subkeys. */
+    const struct spaces *spaces = store_spaces(store);
+    const struct keydir *subkeys =
+        spaces->keydirs[space_of_elements(space_database(guesses->space))];
+    if (subkeys != NULL && keydir_count(subkeys) >= SUBKEY_COUNT_MIN)
+        fetch_subkeys(warm, guesses, subkeys, spaces->hash_seed);
 }

@@ -24,6 +24,7 @@ struct warm {
     uint8_t database; /* as clients name it */
     uint32_t count;
     struct slice keys[WARM_MAX];
+    struct slice names[WARM_MAX][2]; /* The third and the last word, unless it has only two. */
     bool reads[WARM_MAX]; /* The value will be read too, as far as the form of the command tells. */
 };
 
@@ -39,7 +40,7 @@ struct warm_guesses {
 bool warm_look(struct warm *warm, struct slice input);
 /* The same from the @preparse of those requests, as preparse_find() gives it. */
 bool warm_look_preparse(struct warm *warm, struct slice input, struct slice preparse);
-/* Begins to load what was found. Changes nothing in @store. */
+/* Begins to load what was found, including the subkeys of fields and members. Changes nothing in @store. */
 void warm_fetch(const struct warm *warm, struct store *store, struct warm_guesses *guesses);
 
 #endif

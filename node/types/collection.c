@@ -9,8 +9,8 @@
 #include "node/types/type.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
-#include "storage/format/string_chunk.h"
 #include "storage/format/flat.h"
+#include "storage/format/string_chunk.h"
 
 #define CHAIN_COUNT 8u /* Average chain length at which the table grows. */
 
@@ -41,7 +41,7 @@ static struct slice encode(const struct collection *collection)
 }
 
 /* Unmarks the shadow or delta as garbage, in the same entry as the metadata. */
-static void commit_shadows(const struct collection *collection)
+static NOINLINE void commit_shadows(const struct collection *collection)
 {
     struct shard *shard = collection->eval->shard;
     const struct metadata *metadata = &collection->metadata;
@@ -59,7 +59,7 @@ static void commit_shadows(const struct collection *collection)
 
 /* Recomputes the earliest field expiry of a hash. A timer that fires with no field to expire would still count as a
  * change for the key's watchers. */
-static void recompute_field_expiry(struct collection *collection)
+static NOINLINE void recompute_field_expiry(struct collection *collection)
 {
     struct metadata *metadata = &collection->metadata;
     struct eval *eval = collection->eval;
@@ -128,7 +128,8 @@ static void write_metadata(struct collection *collection)
         effect.expiry_ms = 0; /* An empty result is a plain delete. */
     eval_add(eval, effect, collection->replaces && before.type != KEY_STRING);
     if (eval->overflows) task_abort(eval);
-    if (has_expiry) {
+    if (has_expiry &&
+        (collection->dues[0] | collection->dues[1] | metadata->dues[0] | metadata->dues[1]) != 0) {
         gc_retime(eval->shard, collection->database, collection->key,
                   collection->replaces ? NULL : collection->dues,
                   is_deleted ? NULL : metadata->dues);
@@ -140,7 +141,7 @@ static void write_metadata(struct collection *collection)
         blocking_signal(eval->shard, collection->database, collection->key);
 }
 
-static void finish(struct eval *eval)
+static FLATTEN NOINLINE void finish(struct eval *eval)
 {
     struct jobs *jobs = &eval->shard->jobs;
     /* This may pause, which is impossible once any metadata is written. */
@@ -192,7 +193,7 @@ static uint64_t hash_of(const struct collections *all, struct slice key)
 }
 
 /* The buckets are task memory, since a task can end at any point. */
-static void grow_table(struct eval *eval, struct collections *all)
+static COLD void grow_table(struct eval *eval, struct collections *all)
 {
     const struct hashtable before = all->open;
     const uint64_t size = before.used * CHAIN_COUNT * sizeof(void *);
@@ -219,7 +220,7 @@ static struct collection *new_collection(struct eval *eval, struct slice key, en
 
 /* Suspends the task until the garbage collector has run. Only the leader can speed up the GC, or knows that it will
  * run. */
-_Noreturn void collection_await_gc(struct eval *eval)
+COLD _Noreturn void collection_await_gc(struct eval *eval)
 {
     if (!eval->is_local && !shard_may_delete_elements(eval->shard)) {
         task_fail(
@@ -285,7 +286,7 @@ static bool has_expired_fields(const struct collection *collection)
 
 /* As with keys, the log must record that fields have expired before a client sees that. False if the key expired
  * with them. */
-static bool expire_fields(struct collection *collection)
+static NOINLINE bool expire_fields(struct collection *collection)
 {
     struct eval *eval = collection->eval;
     if (!eval_expire_fields(eval, collection->key)) collection_await_gc(eval);
@@ -294,7 +295,8 @@ static bool expire_fields(struct collection *collection)
     return true;
 }
 
-struct collection *collection_open(struct eval *eval, struct slice key, enum key_type type)
+FLATTEN NOINLINE struct collection *collection_open(struct eval *eval, struct slice key,
+                                                    enum key_type type)
 {
     struct collections *all = collections_of(eval);
     task_work(eval, 2);
@@ -367,7 +369,7 @@ static void move_to_tail(struct collection *collection)
     list_append(&collections_of(collection->eval)->listed, &collection->listed);
 }
 
-void collection_event(struct collection *collection, enum metadata_event event)
+FLATTEN void collection_event(struct collection *collection, enum metadata_event event)
 {
     uint8_t *events = collection->metadata.events;
     if (events[0] == event) return;

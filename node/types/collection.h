@@ -76,6 +76,8 @@ void collection_remove_range(struct collection *collection, uint64_t rank, uint6
 void collection_keep_range(struct collection *collection, uint64_t rank, uint64_t count);
 void collection_remove_ranks(struct collection *collection, const uint64_t *ranks, uint64_t count);
 
+/* Removes the first or last element of a nonempty list or sorted set. It is borrowed as in collection_get(). */
+struct element collection_pop(struct collection *collection, bool is_front);
 /* Lists only. The new element gets @rank; inserting at 0 or at the count is a push. */
 void collection_insert(struct collection *collection, uint64_t rank, struct slice value);
 void collection_set(struct collection *collection, uint64_t rank, struct slice value);

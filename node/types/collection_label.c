@@ -32,7 +32,8 @@ struct ties {
     uint64_t first, end;
     uint64_t low, high; /* The name's rank lies in [low, high]. */
     uint64_t by_name;   /* The rank of a subkey with the name in full. */
-    /* These are valid until the next effect or pause. */
+    bool is_applied; /* The ranks ignore effects in flight, none of which concerns these members. */
+                     /* These are valid until the next effect or pause. */
     bool has_range;
     struct order_range range;
     uint64_t cached_first, cached_end;
@@ -53,7 +54,11 @@ static void charge_work(struct ties *ties, uint32_t units)
 
 static const struct order_range *range_of(struct ties *ties)
 {
-    if (!ties->has_range) ties->range = collection_subkeys_range(ties->zset, ELEMENT_SCORE);
+    const struct collection *zset = ties->zset;
+    if (ties->has_range) return &ties->range;
+    ties->range = ties->is_applied ? order_range(zset->eval->shard, collection_space(zset),
+                                                 &zset->metadata.id, ELEMENT_SCORE, true)
+                                   : collection_subkeys_range(zset, ELEMENT_SCORE);
     ties->has_range = true;
     return &ties->range;
 }
@@ -139,9 +144,9 @@ static void probe(struct ties *ties, uint64_t rank)
     }
 }
 
-static struct ties search(struct collection *zset, double score, struct slice name)
+static struct ties search(struct collection *zset, double score, struct slice name, bool is_applied)
 {
-    struct ties ties = {.zset = zset, .score = score, .name = name};
+    struct ties ties = {.zset = zset, .score = score, .name = name, .is_applied = is_applied};
     struct buf *key = &zset->eval->shard->element_key;
     const struct order_range *range = range_of(&ties);
     CHECK(name.size > LONG_NAME_PREFIX_SIZE);
@@ -172,7 +177,7 @@ static struct ties search(struct collection *zset, double score, struct slice na
 
 uint64_t collection_label_rank(struct collection *zset, double score, struct slice name)
 {
-    return search(zset, score, name).low;
+    return search(zset, score, name, false).low;
 }
 
 /* ---- relabelling ----------------------------------------------------------------------------- */
@@ -278,18 +283,25 @@ bool collection_label_assign(struct collection *zset, const struct element *memb
     if (zset->eval->task->uses_delta && !zset->is_fresh) task_require_write_set(zset->eval);
     const struct slice prefix = collection_score_key(
         zset, member->score, slice_of(member->name.data, LONG_NAME_PREFIX_SIZE));
-    if (zset->eval->write_set == NULL &&
-        !order_may_tie(zset->eval->shard, collection_space(zset), prefix)) {
+    const enum order_tie tie = zset->eval->write_set != NULL
+                                   ? ORDER_TIE_IN_FLIGHT
+                                   : order_find_tie(zset->eval->shard, collection_space(zset),
+                                                    prefix);
+    if (tie == ORDER_TIE_NONE) {
         encode_label(member->name, NUMBER_END / 2, label);
         return need != LABEL_IF_NEEDED;
     }
-    struct ties ties = search(zset, member->score, member->name);
+    /* The applied ranks change while a job pauses. */
+    struct ties ties = search(zset, member->score, member->name,
+                              tie == ORDER_TIE_APPLIED && zset->eval->job == NULL);
     zset->next_tie_rank = ties.low + 1;
     if (need == LABEL_IF_NEEDED && sorts_by_name(&ties)) return false;
     number_t low = number_below(&ties, ties.low);
     number_t gap = number_above(&ties, ties.low) - low;
     if (need == LABEL_PREFERRED && gap < GAP_NARROW && sorts_by_name(&ties)) return false;
     if (gap < 2) {
+        /* Relabelling must see its own effects. */
+        if (ties.is_applied) ties = search(zset, member->score, member->name, false);
         free_numbers(&ties);
         low = number_below(&ties, ties.low);
         gap = number_above(&ties, ties.low) - low;

@@ -30,8 +30,8 @@ static struct slice reference_of(const struct collection *collection, struct loo
     return found->reference;
 }
 
-static bool find_subkey(const struct collection *collection, struct slice name,
-                        struct lookup *found)
+static FLATTEN NOINLINE bool find_subkey(const struct collection *collection, struct slice name,
+                                         struct lookup *found)
 {
     (void)collection_name_key(collection, name);
     found->item = collection_subkeys_find(collection, &found->has_kind);

@@ -3,8 +3,8 @@
  * List elements never move. A removal leaves a gap, and an insertion takes a position between its neighbours, using
  * a fraction if necessary. Removals proceed from the highest rank down, so the remaining ranks are the same whether
  * changes are made in place or buffered in a delta. */
-#include "node/types/collection_members.h"
 #include "node/types/blocks.h"
+#include "node/types/collection_members.h"
 
 #define DIGIT_END (UINT64_C(1) << 32)
 #define DIGIT_STEP 4096u
@@ -40,15 +40,16 @@ static NOINLINE void warm_end(const struct collection *list, bool is_front)
                guesses);
 }
 
-/* Removes the first or last element of a dense list without blocks, whose position needs no walk. */
-static void pop_dense(struct collection *list, bool is_front)
+/* Removes the first or last element of a dense list without blocks, whose position needs no walk. @previous: as
+ * in collection_subkeys_delete(). Does not pause. */
+static void pop_dense(struct collection *list, bool is_front, const uint64_t *previous)
 {
     struct metadata *metadata = &list->metadata;
-    task_work(list->eval, 2);
+
     const uint64_t position = is_front ? metadata->first++ : --metadata->end;
     (void)element_key(&list->eval->shard->element_key, &metadata->id, ELEMENT_POSITION, position,
                       (struct slice){0});
-    collection_subkeys_delete(list, NULL);
+    collection_subkeys_delete(list, previous);
     metadata->count--;
     /* A queue that is kept short stays in the CPU cache. */
     if (position % KEYDIR_WARM_MAX == 0 && metadata->count >= WARM_COUNT_MIN)
@@ -102,7 +103,8 @@ void collection_remove_range(struct collection *collection, uint64_t rank, uint6
     }
     if (count == 1 && (rank == 0 || rank + 1 == collection->metadata.count) &&
         collection_is_dense(collection) && !blocks_exist(collection)) {
-        pop_dense(collection, rank == 0);
+        task_work(collection->eval, 2);
+        pop_dense(collection, rank == 0, NULL);
         return;
     }
     if (collection->type == KEY_ZSET && collection_tombstones_add(collection, rank, count)) return;
@@ -113,6 +115,49 @@ void collection_remove_range(struct collection *collection, uint64_t rank, uint6
     } else {
         while (collection_next(&walk, &element)) (void)collection_remove(collection, element.name);
     }
+}
+
+/* Reads and removes an end of a dense list without blocks with a single lookup. */
+static FLATTEN struct element take_dense(struct collection *list, bool is_front)
+{
+    struct eval *eval = list->eval;
+    const struct metadata *metadata = &list->metadata;
+    struct slice value;
+    struct item item;
+    task_work(eval, 2 + WORK_UNITS_PER_COLD_VALUE);
+    for (;; task_await(eval)) {
+        const struct slice key = element_key(
+            &eval->shard->element_key, &metadata->id, ELEMENT_POSITION,
+            is_front ? metadata->first : metadata->end - 1, (struct slice){0});
+        item = view_find(eval->shard, collection_space(list), key, false);
+        if (!item.exists) task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
+        if (eval_any_value(eval, &item, &value)) break;
+    }
+
+    list->got.used = 0;
+    value = collection_buffer_copy(eval, &list->got, value);
+    task_release_values(eval);
+    collection_change(list);
+    pop_dense(list, is_front, &item.previous);
+    return (struct element){.value = value};
+}
+
+struct element collection_pop(struct collection *collection, bool is_front)
+{
+    CHECK(collection->metadata.count > 0);
+    if (collection_has_subkeys(collection) && collection_is_dense(collection) &&
+        !blocks_exist(collection))
+        return take_dense(collection, is_front);
+
+    const uint64_t rank = is_front ? 0 : collection->metadata.count - 1;
+    const struct element element = collection_at(collection, rank);
+    if (collection->type == KEY_ZSET && collection_has_subkeys(collection)) {
+        (void)collection_remove(collection,
+                                element.name); /* That saves a second search for the rank. */
+    } else {
+        collection_remove_range(collection, rank, 1);
+    }
+    return element;
 }
 
 void collection_remove_ranks(struct collection *collection, const uint64_t *ranks, uint64_t count)

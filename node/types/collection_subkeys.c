@@ -78,7 +78,7 @@ struct item collection_subkeys_find(const struct collection *collection, bool *h
         collection_is_applied_in(collection, shard->element_key.data[ELEMENT_ID_SIZE]));
 }
 
-static void write_to_delta(struct collection *collection, struct effect effect)
+static NOINLINE void write_to_delta(struct collection *collection, struct effect effect)
 {
     struct shard *shard = collection->eval->shard;
     struct metadata *metadata = &collection->metadata;
@@ -115,8 +115,8 @@ static void write_subkey(struct collection *collection, struct effect effect,
     task_add(eval, effect, collection->is_fresh && eval->job != NULL);
 }
 
-void collection_subkeys_put(struct collection *collection, struct slice value, uint64_t expiry_ms,
-                            const uint64_t *previous)
+FLATTEN NOINLINE void collection_subkeys_put(struct collection *collection, struct slice value,
+                                             uint64_t expiry_ms, const uint64_t *previous)
 {
     struct effect effect = {.kind = EFFECT_PUT, .value = value, .expiry_ms = expiry_ms};
     /* Release 0.2 must reject a file with a name record. */
@@ -125,15 +125,17 @@ void collection_subkeys_put(struct collection *collection, struct slice value, u
     write_subkey(collection, effect, previous);
 }
 
-void collection_subkeys_put_compressed(struct collection *collection, struct slice value,
-                                       const uint64_t *previous)
+FLATTEN NOINLINE void collection_subkeys_put_compressed(struct collection *collection,
+                                                        struct slice value,
+                                                        const uint64_t *previous)
 {
     write_subkey(collection,
                  (struct effect){.kind = EFFECT_PUT, .flags = EFFECT_FLAG_LZ4, .value = value},
                  previous);
 }
 
-void collection_subkeys_delete(struct collection *collection, const uint64_t *previous)
+FLATTEN NOINLINE void collection_subkeys_delete(struct collection *collection,
+                                                const uint64_t *previous)
 {
     write_subkey(collection, (struct effect){.kind = EFFECT_DELETE}, previous);
 }

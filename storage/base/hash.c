@@ -3,19 +3,46 @@
 #include "storage/base/bytes.h"
 #include "storage/base/check.h"
 #include "storage/base/hash_wide.h"
+#include "storage/base/inlining.h"
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-uint64_t hash64(const void *data, uint64_t size)
+/* XXH3 has one algorithm up to each of these sizes. With a function for each, the compiler drops the others, and a
+ * short key does not pay for saving the registers that they need. */
+#define SHORT_SIZE_MAX 16u
+#define MEDIUM_SIZE_MAX 128u
+
+static FLATTEN NOINLINE uint64_t hash_medium(const void *data, uint64_t size)
 {
-    return hash_wide_applies(size) ? hash_wide64(data, size, 0) : XXH3_64bits(data, size);
+    if (size <= SHORT_SIZE_MAX || size > MEDIUM_SIZE_MAX) __builtin_unreachable();
+    return XXH3_64bits(data, size);
 }
 
-uint64_t hash64_seeded(const void *data, uint64_t size, uint64_t seed)
+static FLATTEN NOINLINE uint64_t hash_medium_seeded(const void *data, uint64_t size, uint64_t seed)
 {
+    if (size <= SHORT_SIZE_MAX || size > MEDIUM_SIZE_MAX) __builtin_unreachable();
+    return XXH3_64bits_withSeed(data, size, seed);
+}
+
+static FLATTEN NOINLINE uint64_t hash_long(const void *data, uint64_t size, uint64_t seed)
+{
+    if (size <= MEDIUM_SIZE_MAX) __builtin_unreachable();
     if (hash_wide_applies(size)) return hash_wide64(data, size, seed);
     return XXH3_64bits_withSeed(data, size, seed);
+}
+
+FLATTEN uint64_t hash64(const void *data, uint64_t size)
+{
+    if (size <= SHORT_SIZE_MAX) return XXH3_64bits(data, size);
+    return size <= MEDIUM_SIZE_MAX ? hash_medium(data, size) : hash_long(data, size, 0);
+}
+
+FLATTEN uint64_t hash64_seeded(const void *data, uint64_t size, uint64_t seed)
+{
+    if (size <= SHORT_SIZE_MAX) return XXH3_64bits_withSeed(data, size, seed);
+    return size <= MEDIUM_SIZE_MAX ? hash_medium_seeded(data, size, seed)
+                                   : hash_long(data, size, seed);
 }
 
 struct hash128 hash128(const void *data, uint64_t size)

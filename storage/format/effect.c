@@ -122,12 +122,13 @@ static inline bool is_plain_put(const uint8_t *at)
     return (get_u32(at + 4) & ~((uint32_t)EFFECT_FLAG_JOINED << 8)) == EFFECT_PUT;
 }
 
-/* An uncompressed put of any type in any space, with the same guarantee. */
-static inline bool is_collection_put(const uint8_t *at)
+/* A delete or an uncompressed put of any type in any space, with the same guarantee. */
+static inline bool is_collection_change(const uint8_t *at)
 {
     const uint16_t space = get_u16(at + 6);
     const uint32_t flags = at[5] & ~(uint32_t)(EFFECT_FLAG_JOINED | EFFECT_TYPE_MASK);
-    return at[4] == EFFECT_PUT && flags == (space != 0 ? FLAG_SPACE : 0) && space < SPACE_COUNT &&
+    return (at[4] == EFFECT_PUT || (at[4] == EFFECT_DELETE && get_u32(at + 12) == 0)) &&
+           flags == (space != 0 ? FLAG_SPACE : 0) && space < SPACE_COUNT &&
            effect_type_in(at[5]) < KEY_TYPES;
 }
 
@@ -156,7 +157,7 @@ static enum err decode(struct slice bytes, bool verify, struct effect *effect, u
     const uint64_t total = align_up(used, 8);
     if (bytes.size < total) return ERR_CORRUPT;
     if (verify && get_u32(at) != (uint32_t)hash64(at + 4, used - 4)) return ERR_CORRUPT;
-    const enum err err = (is_plain_put(at) || is_collection_put(at)) && key_size > 0
+    const enum err err = (is_plain_put(at) || is_collection_change(at)) && key_size > 0
                              ? OK
                              : check_form(at);
     if (err != OK) return err;

@@ -1,9 +1,9 @@
 #include "storage/format/metadata.h"
 
 #include "storage/base/check.h"
+#include "storage/base/inlining.h"
 #include "storage/base/limits.h"
 #include "storage/format/flat.h"
-#include "storage/base/inlining.h"
 
 #define FLAGS_KNOWN                                                                                \
     (METADATA_SUBKEYS | METADATA_FRACTIONS | METADATA_FRESH | METADATA_UNTOLD | METADATA_STREAM |  \

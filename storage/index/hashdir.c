@@ -198,8 +198,8 @@ static void bucket_drop(struct hashdir *dir, struct hashdir_bucket *bucket, cons
     uint32_t *link = NULL; /* To the last node. */
     struct node node = node_of(bucket);
     for (;;) {
-        for (uint32_t i = 0; i < node.count; i++) {
-            if (&node.ref[i] != slot) continue;
+        const uintptr_t i = ((uintptr_t)slot - (uintptr_t)node.ref) / sizeof *slot;
+        if (i < node.count) {
             hole_ref = &node.ref[i];
             hole_tag = &node.tag[i];
         }

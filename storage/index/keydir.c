@@ -455,7 +455,8 @@ static void count_reserved(struct keydir *keydir, const struct keydir_entry *ent
     keydir->reserved.size += is_new ? entry->value_size : 0 - (uint64_t)entry->value_size;
 }
 
-static NOINLINE void insert(struct keydir *keydir, uint64_t hash, const struct content *content)
+static FLATTEN NOINLINE void insert(struct keydir *keydir, uint64_t hash,
+                                    const struct content *content)
 {
     const struct slice key = content->key;
     const uint32_t ref = entry_create(keydir, content);
@@ -530,9 +531,15 @@ NOINLINE bool keydir_expire(struct keydir *keydir, struct slice key, uint64_t re
     return true;
 }
 
-NOINLINE bool keydir_remove(struct keydir *keydir, struct slice key, struct keydir_dead *dead)
+bool keydir_remove(struct keydir *keydir, struct slice key, struct keydir_dead *dead)
 {
-    const uint64_t hash = hashdir_hash(&keydir->dir, key);
+    return keydir_remove_hashed(keydir, 0, key, dead);
+}
+
+FLATTEN NOINLINE bool keydir_remove_hashed(struct keydir *keydir, uint64_t hash, struct slice key,
+                                           struct keydir_dead *dead)
+{
+    if (hash == 0) hash = hashdir_hash(&keydir->dir, key);
     uint32_t *slot = hashdir_find(&keydir->dir, hash, key);
     if (dead != NULL) *dead = (struct keydir_dead){0};
     if (slot == NULL) return false;

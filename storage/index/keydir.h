@@ -127,6 +127,9 @@ void keydir_put_hashed(struct keydir *keydir, uint64_t hash, struct slice key, s
 bool keydir_expire(struct keydir *keydir, struct slice key, uint64_t revision, uint64_t expiry_ms);
 /* False when the key is not there. */
 bool keydir_remove(struct keydir *keydir, struct slice key, struct keydir_dead *dead);
+/* The same with a @hash as in keydir_put_hashed(). */
+bool keydir_remove_hashed(struct keydir *keydir, uint64_t hash, struct slice key,
+                          struct keydir_dead *dead);
 /* In constant time: what the keys took is given back by keydir_bury(), or by destroying. */
 void keydir_clear(struct keydir *keydir);
 /* Gives back some of it, @steps of at most about 0.1 ms each. True: there is more. */

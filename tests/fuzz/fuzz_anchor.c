@@ -1,10 +1,10 @@
 /* fuzz_anchor.c - any bytes as the anchor of a collection, and as the key of an element: what is read of an anchor is
  * written the same, and a name lies within its key. */
 #include "storage/base/check.h"
+#include "storage/format/flat.h"
 #include "storage/format/long_name.h"
 #include "storage/format/metadata.h"
 #include "storage/format/string_chunk.h"
-#include "storage/format/flat.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

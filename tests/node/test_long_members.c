@@ -82,6 +82,20 @@ TEST(long_members, the_worst_order_relabels_a_few_members_each_even_if_uncached)
     assert_in_range(insert_ties(CONVERGING, 100), 1, 10 * TIES);
 }
 
+TEST(long_members, ties_find_their_ranks_while_other_scores_change_in_flight)
+{
+    begin();
+    fill(200, 1, 1);
+    for (uint32_t i = 0; i < TIES / 2; i++) {
+        /* The first tie sees only applied ones, and the second sees the first in flight. */
+        EXPECT_TEXT(ask("zadd z -1 low%u\r\nzadd z 999 %0*u\r\nzadd z 999 %0*u", i, LONG_WIDTH, i,
+                        LONG_WIDTH, TIES - 1 - i),
+                    ":1 :1 :1 ");
+    }
+    for (uint32_t i = 0; i < TIES; i++) expect_rank(LONG_WIDTH, i, 200 + TIES / 2 + i);
+    end_with(200 + TIES / 2 + TIES);
+}
+
 /* Adds every second number from @first in one ZADD, in scattered order. Returns the event loop iterations. */
 static uint64_t add_scattered(uint32_t first, bool are_tied)
 {
@@ -247,4 +261,28 @@ TEST(long_members, a_scan_page_ends_before_the_reply_limit)
     } while (cursor != 0 && total <= 10);
     EXPECT_EQ(total, 10);
     fixture_close(&fixture);
+}
+
+/* With this many subkeys, the names in a pipeline are prefetched (node/engine/warm.h). */
+TEST(long_members, a_pipeline_finds_names_of_any_length_in_a_large_index)
+{
+    struct buf input = {0};
+    char name[256];
+    begin();
+    fill(17000, 1, 1);
+    for (int width = 120; width < 136; width++) {
+        const int size = snprintf(name, sizeof name, "%0*u", width, 7u);
+        const struct slice member = slice_of(name, (uint64_t)size);
+        input.size = 0;
+        resp_put_command(
+            &input, (struct slice[]){slice_text("zadd"), slice_text("z"), slice_text("3"), member},
+            4);
+        resp_put_command(&input, (struct slice[]){slice_text("zscore"), slice_text("z"), member},
+                         3);
+        core_client_bytes(fixture.core, fixture_client(&fixture, 0)->session, input.data,
+                          input.size);
+        EXPECT_TEXT(answer(0), ":1 $1 3 ");
+    }
+    buf_close(&input);
+    end_with(17016);
 }

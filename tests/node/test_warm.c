@@ -35,6 +35,8 @@ TEST(warm, finds_the_keys_of_a_pipeline_and_which_are_read)
     EXPECT_TRUE(warm.reads[0]);
     EXPECT_FALSE(warm.reads[1]);
     EXPECT_FALSE(warm.reads[2]);
+    EXPECT_TRUE(slice_equal(warm.names[2][0], slice_text("value")));
+    EXPECT_TRUE(slice_equal(warm.names[2][1], slice_text("5")));
     /* The next client's come behind them. */
     EXPECT_TRUE(warm_look(&warm, buf_slice(&input)));
     EXPECT_EQ(warm.count, 6);

@@ -146,10 +146,15 @@ static uint64_t first_rank(const struct collection *collection, const struct pop
     return pop->end == POP_FRONT ? 0 : collection_count(collection) - pop->count;
 }
 
-static void remove_end(struct collection *collection, const struct pop *pop)
+static void reply_element(struct eval *eval, const struct pop *pop, const struct element *element)
 {
-    collection_event(collection, pop_event(pop));
-    collection_remove_range(collection, first_rank(collection, pop), pop->count);
+    if (pop->type == KEY_LIST) {
+        resp_put_bulk(eval->out, element->value);
+        return;
+    }
+    if (pop->is_paired) resp_put_array(eval->out, 2);
+    resp_put_bulk(eval->out, element->name);
+    score_reply(eval->out, element->score, eval->protocol);
 }
 
 /* Writes the elements to the reply, without an array header, and removes them. */
@@ -157,17 +162,15 @@ static void pop_elements(struct eval *eval, struct collection *collection, const
 {
     struct element element;
     if (pop->count == 0) return;
-    struct collection_walk *walk = cmd_pop_walk(collection, pop->end, pop->count);
-    while (collection_next(walk, &element)) {
-        if (pop->type == KEY_LIST) {
-            resp_put_bulk(eval->out, element.value);
-            continue;
-        }
-        if (pop->is_paired) resp_put_array(eval->out, 2);
-        resp_put_bulk(eval->out, element.name);
-        score_reply(eval->out, element.score, eval->protocol);
+    collection_event(collection, pop_event(pop));
+    if (pop->count == 1) {
+        element = collection_pop(collection, pop->end == POP_FRONT);
+        reply_element(eval, pop, &element);
+        return;
     }
-    remove_end(collection, pop);
+    struct collection_walk *walk = cmd_pop_walk(collection, pop->end, pop->count);
+    while (collection_next(walk, &element)) reply_element(eval, pop, &element);
+    collection_remove_range(collection, first_rank(collection, pop), pop->count);
 }
 
 /* ---- single-key pops ------------------------------------------------------------------------------------- */
@@ -271,10 +274,10 @@ static void move(struct eval *eval, enum pop_end from, enum pop_end to)
         return;
     }
     struct collection *target = collection_open(eval, eval->args[2], KEY_LIST);
-    const struct slice value = task_copy(eval,
-                                         collection_at(source, first_rank(source, &pop)).value);
+
     collection_event(target, push_event(to)); /* Redis emits the push event first. */
-    remove_end(source, &pop);
+    collection_event(source, pop_event(&pop));
+    const struct slice value = task_copy(eval, collection_pop(source, from == POP_FRONT).value);
     push(target, to, value);
     resp_put_bulk(eval->out, value);
 }

@@ -6,8 +6,8 @@
 
 #include "node/commands/data/cmd_elements.h"
 #include "node/commands/data/cmd_zset.h"
-#include "storage/base/hash.h"
 #include "node/engine/shard.h"
+#include "storage/base/hash.h"
 #include "storage/format/flat.h"
 
 #define PROBES_PER_MERGED                                                                          \

@@ -26,19 +26,19 @@ _Noreturn void task_require_write_set(struct eval *eval)
     task_exit(eval, TASK_LARGE);
 }
 
-_Noreturn void task_abort(struct eval *eval)
+NOINLINE _Noreturn void task_abort(struct eval *eval)
 {
     task_exit(eval, eval->waits || eval->overflows ? TASK_WAITS : TASK_FAILED);
 }
 
-_Noreturn void task_fail(struct eval *eval, const char *text)
+COLD _Noreturn void task_fail(struct eval *eval, const char *text)
 {
     eval->waits = false;
     eval_error(eval, text);
     task_exit(eval, TASK_FAILED);
 }
 
-_Noreturn void task_fail_broken(struct eval *eval, const char *text)
+COLD _Noreturn void task_fail_broken(struct eval *eval, const char *text)
 {
     eval->waits = false;
     eval_error_broken(eval, text);
@@ -168,13 +168,18 @@ NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
 
 /* ---- work ------------------------------------------------------------------------------------------------ */
 
-static void check_memory(struct eval *eval, uint64_t used, uint64_t more)
+static NOINLINE void check_large_memory(struct eval *eval, uint64_t used, uint64_t more)
 {
-    if (more <= MEMORY_SMALL_SIZE && used + more <= MEMORY_SMALL_SIZE) return;
     if (more > MEMORY_MAX || used + more > MEMORY_MAX)
         task_fail(eval, "TOOBIG the command would need more than 1 GiB of memory: split it into "
                         "smaller commands");
     if (!memory_is_available(eval->shard, more)) task_fail(eval, MEMORY_OOM_TEXT);
+}
+
+static void check_memory(struct eval *eval, uint64_t used, uint64_t more)
+{
+    if (more > MEMORY_SMALL_SIZE || used + more > MEMORY_SMALL_SIZE)
+        check_large_memory(eval, used, more);
 }
 
 /* Call before each pause: a task that keeps waiting for the disk never uses up a slice. */
@@ -192,11 +197,9 @@ static void check_limits(struct eval *eval)
         task_fail(eval, MEMORY_OOM_TEXT);
 }
 
-void task_work(struct eval *eval, uint64_t units)
+static NOINLINE void end_slice(struct eval *eval)
 {
-    struct task *task = eval->task;
-    task->units -= (int64_t)(units < INT32_MAX ? units : INT32_MAX);
-    if (task->units >= 0) return;
+    const struct task *task = eval->task;
     check_limits(eval);
     if (eval->write_set != NULL) {
         write_set_pause(eval, false);
@@ -215,6 +218,12 @@ void task_work(struct eval *eval, uint64_t units)
     job_pause(eval->job, false);
 }
 
+void task_work(struct eval *eval, uint64_t units)
+{
+    eval->task->units -= (int64_t)(units < INT32_MAX ? units : INT32_MAX);
+    if (eval->task->units < 0) end_slice(eval);
+}
+
 void task_expect(struct eval *eval, uint64_t units)
 {
     if (eval->job == NULL && eval->whole == NULL && eval->write_set == NULL && !eval->wrote &&
@@ -227,7 +236,7 @@ void task_set_timeout(struct eval *eval, uint64_t timeout_ms)
     eval->task->deadline_ms = timeout_ms != 0 ? eval->core->now_ms + timeout_ms : 0;
 }
 
-void task_await(struct eval *eval)
+NOINLINE void task_await(struct eval *eval)
 {
     struct head *head = &eval->session->head;
     if (eval->waits && eval->write_set != NULL && fetch_waits(head->fetch)) {
@@ -249,11 +258,16 @@ void task_await(struct eval *eval)
     job_pause(eval->job, true);
 }
 
-void task_release_values(struct eval *eval)
+static NOINLINE void end_fetch(struct eval *eval)
 {
-    if (eval->job == NULL && eval->write_set == NULL) return; /* The task may have to restart. */
     fetch_end(eval->session->head.fetch);
     eval->session->head.fetch = NULL;
+}
+
+void task_release_values(struct eval *eval)
+{
+    /* Any other task may have to restart. */
+    if (eval->job != NULL || eval->write_set != NULL) end_fetch(eval);
 }
 
 uint32_t task_effects_max(const struct eval *eval)
@@ -346,8 +360,8 @@ static void copy_item(uint8_t *to, const uint8_t *from, uint64_t size)
 }
 
 /* Bottom-up merge sort between two arrays. The number of passes is even, so the result ends up in @items. */
-void task_sort(struct eval *eval, void *items, uint64_t count, uint64_t size,
-               int (*compare)(const void *a, const void *b, void *context), void *context)
+NOINLINE void task_sort(struct eval *eval, void *items, uint64_t count, uint64_t size,
+                        int (*compare)(const void *a, const void *b, void *context), void *context)
 {
     if (count < 2) return;
     uint8_t *from = items;

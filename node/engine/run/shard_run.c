@@ -119,7 +119,7 @@ static COLD void forget_leading(struct shard *shard)
     block_cache_close(&shard->block_cache);
     shard->eviction.has_waiters = false;
     order_close(&shard->order);
-    mem_free(shard->ties.batches);
+    mem_free(shard->ties.slots);
     shard->ties = (struct order_ties){0};
     mem_free(shard->busy_keys);
     shard->busy_keys = NULL;

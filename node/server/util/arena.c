@@ -1,5 +1,6 @@
 #include "node/server/util/arena.h"
 
+#include "storage/base/inlining.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 
@@ -24,7 +25,7 @@ static void add_block(struct arena *arena, void *memory, uint64_t size)
     arena->size += size;
 }
 
-static uint8_t *new_block(struct arena *arena, uint64_t size)
+static NOINLINE uint8_t *new_block(struct arena *arena, uint64_t size)
 {
     struct arena_block *block = mem_alloc(sizeof *block + size);
     add_block(arena, block, sizeof *block + size);
