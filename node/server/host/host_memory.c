@@ -56,10 +56,11 @@ void host_memory_start(struct config *config)
 #ifdef __GLIBC__
     /* Each arena reserves 64 MiB of address space. These settings are hints, so failures do not matter. */
     if (rlimit_size() != UINT64_MAX) (void)mallopt(M_ARENA_MAX, 1);
-    if (limit / 256 >= MMAP_THRESHOLD_MAX) return;
-    /* A block that is large for this node goes back to the kernel as soon as it is freed. */
-    (void)mallopt(M_MMAP_THRESHOLD, (int)(limit / 256));
-    (void)mallopt(M_TRIM_THRESHOLD, (int)(limit / 128));
+    /* A block that is large for this node goes back to the kernel as soon as it is freed. The adaptive defaults would
+     * also return the reply buffers of a few clients after each round, and fault them in again. */
+    const uint64_t threshold = limit / 256 < MMAP_THRESHOLD_MAX ? limit / 256 : MMAP_THRESHOLD_MAX;
+    (void)mallopt(M_MMAP_THRESHOLD, (int)threshold);
+    (void)mallopt(M_TRIM_THRESHOLD, (int)(2 * threshold));
 #endif
 }
 
