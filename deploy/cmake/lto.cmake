@@ -40,6 +40,8 @@ kv_hot(node/transactions/twopc twopc)
 kv_hot(node/transactions/twopc/protocol twopc_state)
 kv_hot(node/types collection collection_embedded collection_flat collection_label collection_long collection_name
   collection_rank collection_raw collection_subkeys collection_walk names)
+kv_hot(node/types string_key)
+kv_hot(storage/format string_chunk)
 kv_hot(storage/base bytes)
 kv_hot(storage/format element flat metadata)
 kv_hot(raft clock fragment guard link message peer readgate replica replica_receive replica_retain replica_send

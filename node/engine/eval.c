@@ -293,41 +293,23 @@ bool eval_fits_disk(struct eval *eval, uint64_t size)
     return eval_error(eval, "NOSPACE not enough disk space for this value: nothing was changed");
 }
 
-static uint64_t size_of_pieces(const struct slice *pieces, uint32_t count)
-{
-    uint64_t size = 0;
-    for (uint32_t i = 0; i < count; i++) size += pieces[i].size;
-    return size;
-}
-
-static void join(struct buf *out, const struct slice *pieces, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        if (pieces[i].data != NULL) {
-            buf_append(out, pieces[i].data, pieces[i].size);
-        } else if (pieces[i].size > 0) {
-            memset(buf_extend(out, pieces[i].size), 0, pieces[i].size);
-        }
-    }
-}
-
-/* Joined where it will be logged, and not packed: one copy is work enough for a turn. */
-static bool put_pieces_large(struct eval *eval, struct slice key, const struct slice *pieces,
-                             uint32_t count, uint64_t expiry_ms, const struct item *before)
+/* Copied to where it will be logged, and not packed: one copy is work enough for a turn. */
+static bool put_large(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
+                      const struct item *before)
 {
     struct shard *shard = eval->shard;
     struct buf built = {0};
     const uint64_t front = BATCH_BUILT_SIZE + key.size;
-    if (!eval_fits_disk(eval, front + size_of_pieces(pieces, count))) return false;
+    if (!eval_fits_disk(eval, front + value.size)) return false;
     if (!batches_open_empty(&shard->batches)) {
         eval->session->head.wants_alone = true;
         eval->waits = true;
         return false;
     }
-    (void)buf_reserve_exact(&built, front + size_of_pieces(pieces, count) + 8);
+    (void)buf_reserve_exact(&built, front + value.size + 8);
     (void)buf_extend(&built, BATCH_BUILT_SIZE);
     buf_append(&built, key.data, key.size);
-    join(&built, pieces, count);
+    buf_append(&built, value.data, value.size);
     const struct effect effect = {.kind = EFFECT_PUT,
                                   .expiry_ms = expiry_ms,
                                   .previous_revision = before->previous,
@@ -341,21 +323,19 @@ static bool put_pieces_large(struct eval *eval, struct slice key, const struct s
     return true;
 }
 
-bool eval_put_pieces(struct eval *eval, struct slice key, const struct slice *pieces,
-                     uint32_t count, uint64_t expiry_ms, const struct item *before)
+bool eval_put_copy(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
+                   const struct item *before)
 {
-    struct buf value = {0};
-    const uint64_t size = size_of_pieces(pieces, count);
-    if (eval->root != NULL && eval->write_set == NULL && size > COMMAND_SIZE_MAX) {
+    struct buf copy = {0};
+    if (eval->root != NULL && eval->write_set == NULL && value.size > COMMAND_SIZE_MAX) {
         eval->overflows = true;
         return true;
     }
-    if (size > PREPARE_BUILD_SIZE && eval->root == NULL) {
-        return put_pieces_large(eval, key, pieces, count, expiry_ms, before);
-    }
-    join(&value, pieces, count);
-    eval_put(eval, key, buf_slice(&value), expiry_ms, before);
-    buf_close(&value);
+    if (value.size > PREPARE_BUILD_SIZE && eval->root == NULL)
+        return put_large(eval, key, value, expiry_ms, before);
+    buf_append(&copy, value.data, value.size);
+    eval_put(eval, key, buf_slice(&copy), expiry_ms, before);
+    buf_close(&copy);
     return true;
 }
 

@@ -154,10 +154,10 @@ bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes);
 bool eval_can_read(struct eval *eval); /* The same for one that only reads its keys. */
 void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
               const struct item *before);
-/* The value is made of @pieces, one behind the other; one without data is so many zeros. They may borrow from what
- * eval_value gave. False: not in this turn (eval.waits), or there is no space (an error was replied). */
-bool eval_put_pieces(struct eval *eval, struct slice key, const struct slice *pieces,
-                     uint32_t count, uint64_t expiry_ms, const struct item *before);
+/* For a @value that is large, or borrowed from eval_value(). False: not in this turn (eval.waits), or there is no space
+ * (an error was replied). */
+bool eval_put_copy(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
+                   const struct item *before);
 void eval_delete(struct eval *eval, struct slice key, const struct item *before);
 void eval_expire(struct eval *eval, struct slice key, uint64_t expiry_ms,
                  const struct item *before);

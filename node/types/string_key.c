@@ -94,7 +94,7 @@ static void commit_plain(const struct string_key *string)
     if (eval->waits) task_abort(eval);
     if (value.size <= PREPARE_BUILD_SIZE) {
         eval_put(eval, string->key, value, string->item.expiry_ms, &before);
-    } else if (!eval_put_pieces(eval, string->key, &value, 1, string->item.expiry_ms, &before)) {
+    } else if (!eval_put_copy(eval, string->key, value, string->item.expiry_ms, &before)) {
         task_abort(eval);
     }
 }

@@ -275,6 +275,9 @@ TEST(string_key, an_unchanged_hyperloglog_is_counted_once)
     assert_in_range(before, 2950, 3050);
     assert_in_range(logged_by("PFADD h new"), 1, 2 * KIB);
     EXPECT_LT(before, strtol(ask("PFCOUNT h") + 1, NULL, 10));
+    EXPECT_TEXT(ask("PFADD other another"), ":1 ");
+    assert_in_range(logged_by("PFMERGE h other"), 1, 2 * KIB);
+    EXPECT_TEXT(ask("PFADD h another"), ":0 ");
     fixture_close(&node);
 }
 

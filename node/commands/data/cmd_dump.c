@@ -277,7 +277,7 @@ static void restore_string(struct eval *eval, struct rdb_reader *reader, uint64_
     (void)next(eval, reader, &string); /* Yields the string or aborts the task. */
     if (!eval_key_fits(eval, key)) task_abort(eval);
     const struct item before = eval_find(eval, key);
-    if (!eval_put_pieces(eval, key, &string.value, 1, expiry_ms, &before)) task_abort(eval);
+    if (!eval_put_copy(eval, key, string.value, expiry_ms, &before)) task_abort(eval);
 }
 
 static void restore_collection(struct eval *eval, struct rdb_reader *reader, uint64_t expiry_ms)

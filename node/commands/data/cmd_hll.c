@@ -142,8 +142,14 @@ void cmd_pfmerge(struct eval *eval)
     merge(eval, &before, read_value(eval, &key, value));
     struct hll after = before;
     merge_others(eval, &after, value);
-    if (!key.exists || memcmp(&before, &after, sizeof after) != 0)
+    const bool is_changed = !key.exists || memcmp(&before, &after, sizeof after) != 0;
+    if (is_changed && before.is_dense) {
+        /* Only the chunks that differ are logged. */
+        string_key_write(key.string, 0, hll_encode(&after, value));
+        string_key_commit(key.string);
+    } else if (is_changed) {
         store(eval, hll_encode(&after, value));
+    }
     eval_ok(eval);
 }
 

@@ -97,7 +97,7 @@ static void transfer_string(struct eval *eval, struct item *from, const struct i
     const uint8_t own = eval->database;
     if (!eval_value(eval, from, &value)) task_abort(eval);
     eval->database = target->database;
-    const bool is_put = eval_put_pieces(eval, target->key, &value, 1, from->expiry_ms, to);
+    const bool is_put = eval_put_copy(eval, target->key, value, from->expiry_ms, to);
     eval->database = own;
     if (!is_put) task_abort(eval);
     if (target->from_event != EVENT_NONE) eval_delete(eval, eval->args[1], from);
