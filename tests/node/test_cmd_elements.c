@@ -444,9 +444,9 @@ TEST(cmd_elements, large_strings_are_worked_on_up_to_their_limits)
     SAYS("BITOP NOT b a", ":5000001");
     SAYS("BITFIELD b SET u2 0 0 INCRBY u2 40000000 1", "*2 :3 :3");
     SAYS("BITCOUNT b 1 -2 BIT", ":40000005");
-    BEGINS(ask("SETBIT a 4294967295 1"), "-TOOBIG");
-    BEGINS(ask("BITFIELD a SET u1 4294967295 1"), "-TOOBIG");
     BEGINS(ask("LCS a b"), "-TOOBIG");
+    SAYS("SETBIT a 4294967295 1", ":0");
+    SAYS("BITFIELD a SET u1 4294967295 1", "*1 :1");
     SAYS("SETRANGE c 1500 abc", ":1503");
     SAYS("SETRANGE d 1000 cbc", ":1003");
     SAYS("LCS c d LEN", ":1002");

@@ -122,13 +122,13 @@ static enum err decode_changed(const struct effect *effect, uint64_t offset, uin
     return err;
 }
 
-TEST(effect, unknown_types_and_spaces_are_newer_and_misplaced_ones_are_damage)
+TEST(effect, unknown_spaces_are_newer_and_misplaced_types_or_spaces_are_damage)
 {
     struct effect put = put_of("key", "value");
     const struct effect expiry = {.kind = EFFECT_EXPIRE_AT, .key = put.key};
     const struct effect flush = {.kind = EFFECT_FLUSH, .space = space_of_keys(1)};
     EXPECT_EQ(decode_changed(&put, 5, EFFECT_FLAGS_OF(KEY_HASH)), OK);
-    EXPECT_EQ(decode_changed(&put, 5, EFFECT_FLAGS_OF(KEY_TYPES)), ERR_NEWER);
+    EXPECT_EQ(decode_changed(&put, 5, EFFECT_TYPE_MASK), OK); /* No type is unknown. */
     EXPECT_EQ(decode_changed(&expiry, 5, EFFECT_FLAGS_OF(KEY_HASH)), ERR_CORRUPT);
     put.space = 1;
     EXPECT_EQ(decode_changed(&put, 6, SPACE_COUNT - 1), OK);
