@@ -22,10 +22,11 @@ from reference import Redis
 @unittest.skipUnless(shutil.which("redis-server"), "redis-server is not installed")
 class ExportTest(MirrorTest):
     node_count = 1
+    chunk_size = 1024
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(Cluster(cls.node_count, election_timeout=ELECTION_MS))
+        cls.cluster = cls.enterClassContext(Cluster(cls.node_count, election_timeout=ELECTION_MS, string_chunk_size=cls.chunk_size))
 
     def setUp(self):
         self.connect()
@@ -310,6 +311,7 @@ class Following(ExportTest):
 
 class Failovers(ExportTest):
     node_count = 3
+    chunk_size = 5
 
     def check_random_commands(self, release):
         self.serve(release)

@@ -46,7 +46,7 @@ class Standby(MirrorTest):
         self.assert_same(self.ours, self.theirs, MARKER)
 
     def test_random_commands_with_failovers_on_both_sides(self):
-        self.prepare(3)
+        self.prepare(3, {"string_chunk_size": 16}, string_chunk_size=5)
         self.follow()
         rounds = list(self.random_rounds([3]))
         # Each comparison waits for the archiver, so ten families run at once, each in its own database.

@@ -19,6 +19,7 @@ from sharding import ShardedCluster
 from undoing import DELETE_ALL, UndoTest
 
 KEYS = [f"{'ab'[i % 2]}:{i}" for i in range(300)]
+BITMAPS = [f"a:bits{i}" for i in range(5)]
 MISTAKES = ["flushall", "flushdb", "multi", "script", "swapdb", "since"]
 FAULTS = ["kill leader", "move slots", "kill kvctl", "none"]
 
@@ -29,8 +30,15 @@ def random_write(rng, key):
     words = [f"e{rng.random()}" for _ in range(count)]
     pairs = [word for i, name in enumerate(words) for word in (i, name)]
     command = rng.choice([("SET", key, words[0]), ("SET", key, words[0], "PXAT", 4_000_000_000_000), ("RPUSH", key, *words),
-                          ("SADD", key, *words), ("ZADD", key, *pairs), ("HSET", key, *pairs), ("XADD", key, "1-1", *pairs[:2])])
+                          ("SADD", key, *words), ("ZADD", key, *pairs), ("HSET", key, *pairs), ("XADD", key, "1-1", *pairs[:2]),
+                          ("SETRANGE", key, rng.randrange(3000), "".join(words))])
     return [("DEL", key), command]
+
+
+def partial_writes(rng):
+    """Commands that change parts of the strings which no other function writes."""
+    return [rng.choice([("SETBIT", key, rng.randrange(900), rng.randrange(2)), ("APPEND", key, rng.randbytes(20)),
+                        ("SETRANGE", key, rng.randrange(100), bytes(20))]) for key in rng.choices(BITMAPS, k=12)]
 
 
 class Writer(threading.Thread):
@@ -87,10 +95,11 @@ class RandomMistakes(MirrorTest):
             time.sleep(0.1)
             for _ in range(30):
                 self.call_all(node, random_write(rng, rng.choice([f"a:{rng.randrange(400)}", f"new:{rng.random()}"])))
+            self.call_all(node, partial_writes(rng))
             return "since", start, "--prefix", "a:", "--prefix", "new:"
         if kind == "multi":
             writes = [word for key in (anchor, "created", *rng.sample(KEYS, 40)) for word in random_write(rng, key)[:rng.randint(1, 2)]]
-            self.call_all(node, [("MULTI",), *writes, ("SELECT", 1), ("DEL", *KEYS[:10]), ("EXEC",)])
+            self.call_all(node, [("MULTI",), *writes, *partial_writes(rng), ("SELECT", 1), ("DEL", *KEYS[:10]), ("EXEC",)])
         else:
             self.call_all(node, [{"flushall": ("FLUSHALL",), "flushdb": ("FLUSHDB",), "swapdb": ("SWAPDB", 0, 1),
                                   "script": ("EVAL", DELETE_ALL, 0, anchor[0] + ":*")}[kind]])
@@ -122,6 +131,7 @@ class RandomMistakes(MirrorTest):
         for database, keys in (0, {anchor, *rng.sample(KEYS, 200)}), (1, KEYS[:20]):
             wait_until("the keys are written", lambda database=database, keys=keys: self.call_all(
                 node, [("SELECT", database), *(command for key in sorted(keys) for command in random_write(rng, key))]), 90)
+        wait_until("the bitmaps are written", lambda: self.call_all(node, partial_writes(rng)), 90)
         model = self.read(node)
         words = self.make_mistake(node, rng, kind, anchor)
         # For `since`, a write just before the undo starts is part of the mistake.
@@ -145,7 +155,7 @@ class RandomMistakes(MirrorTest):
 
     def test_random_mistakes(self):
         first = int(os.environ.get("UNDO_SEED", "0"))
-        with ShardedCluster(3, shards=3, split=[0], election_timeout=2000, park=60000) as cluster:
+        with ShardedCluster(3, shards=3, split=[0], election_timeout=2000, park=60000, string_chunk_size=8) as cluster:
             for seed in range(first, first + len(MISTAKES) * (10 if harness.LONG else 1)):
                 self.round(cluster, seed)
 
