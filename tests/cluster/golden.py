@@ -2,7 +2,7 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
-    python3 tests/cluster/golden.py BIN tests/cluster/golden/{eviction,intents,json,lease,rules,shards}.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/{chunks,eviction,intents,json,lease,rules,shards}.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
@@ -36,6 +36,10 @@ TRANSACTION_CONTENT = [[b"34"] * 10, [b"%d" % number for number in range(1, 201)
 # An inline, a plain and a compressed value.
 DOCUMENTS = {"doc:1": b'{"tag":"a"}', "doc:2": b'{"tag":"b","n":[%s1.5]}' % (b"1," * 40),
              "doc:3": b'{"tag":"a","text":"%s"}' % (b"golden " * 200)}
+
+# Key to the offsets and bytes of its writes. The chunks are inline, on disk, compressed, empty and deleted.
+CHUNKED = {"text": [(0, b"golden " * 250), (1750, bytes(range(256)) * 7)], "zeros": [(5000, b"\0")],
+           "bitmap": [(3, b"\x81"), (70_000, b"x"), (2 ** 29 - 1, b"\x01"), (70_000, b"\0")]}
 
 
 def operations():
@@ -141,15 +145,23 @@ def write_rules(path):
 
 
 def write_json(path):
-    """Documents and an index: in database 0 compacted, in database 1 only logged."""
-    with Cluster(1, **OPTIONS) as cluster:
+    """Documents and an index."""
+    write_twice(path, ["FT.CREATE idx ON JSON PREFIX 1 doc: SCHEMA $.tag AS tag TAG".split(),
+                       *(("JSON.SET", key, "$", text) for key, text in DOCUMENTS.items())])
+
+
+def write_chunks(path):
+    write_twice(path, [("SETRANGE", key, *write) for key, writes in CHUNKED.items() for write in writes], max_value="64mb")
+
+
+def write_twice(path, commands, **options):
+    """The effects of the commands: in database 0 compacted, in database 1 only logged."""
+    with Cluster(1, **OPTIONS | options) as cluster:
         node = cluster.nodes[0]
         with node.client(20) as client:
             def fill(database):
-                client.call("SELECT", database)
-                client.call(*"FT.CREATE idx ON JSON PREFIX 1 doc: SCHEMA $.tag AS tag TAG".split())
-                for key, text in DOCUMENTS.items():
-                    client.call("JSON.SET", key, "$", text)
+                for command in ("SELECT", database), *commands:
+                    client.call(*command)
 
             def is_compacted():
                 for operation in (*operations(), ("KV.COMPACT",)):
@@ -212,7 +224,7 @@ def main():
         sys.exit(2)
     harness.BIN = os.path.abspath(sys.argv[1])
     writers = {"intents.tar.gz": write_intents, "lease.tar.gz": write_lease, "shards.tar.gz": write_shards,
-               "rules.tar.gz": write_rules, "json.tar.gz": write_json}
+               "rules.tar.gz": write_rules, "json.tar.gz": write_json, "chunks.tar.gz": write_chunks}
     writer = writers.get(os.path.basename(sys.argv[2]))
     if writer:
         writer(sys.argv[2])

@@ -131,6 +131,21 @@ class Golden(unittest.TestCase):
                     count, *keys = client.call("FT.SEARCH", "idx", "@tag:{a}", "NOCONTENT")
                     self.assertEqual((2, [b"doc:1", b"doc:3"]), (count, sorted(keys)))
 
+    def test_chunked_strings_of_release_0_5(self):
+        with Cluster(1, start=False, string_chunk_size=16, **golden.OPTIONS | {"max_value": "64mb"}) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "chunks.tar.gz"), node.data)
+            with node.start().wait_serving().client(30) as client:
+                for database in range(2):
+                    client.call("SELECT", database)
+                    client.call("APPEND", "text", "more")
+                    text = b"".join(data for _, data in golden.CHUNKED["text"])
+                    self.assertEqual([text + b"more", bytes(5001)], client.call("MGET", "text", "zeros"))
+                    self.assertEqual([2 ** 29, 3, b"\0\x81\0", 2 ** 32 - 1], client.pipeline(
+                        [("STRLEN", "bitmap"), ("BITCOUNT", "bitmap"), ("GETRANGE", "bitmap", 2, 4), ("BITPOS", "bitmap", 1, 4)]))
+            self.assertEqual(8, node.status()["level"])
+            self.assertEqual(0, cluster.kvctl("check").returncode)
+
     def test_pending_intents_of_release_0_3(self):
         folder = harness.work_directory("-intents")
         unpack(os.path.join(FOLDER, "intents.tar.gz"), folder)

@@ -2,16 +2,20 @@
 """Nodes of release 0.4 run in one cluster with today's, and either release may coordinate a transaction."""
 
 import os
+import subprocess
 import unittest
 
 import harness
 import test_upgrade_0_3
+from harness import ReplyError, wait_until
+from importing import run
 from sharding import PATIENT, ShardedCluster
 from test_cross_shard import ACQUIRE, RELEASE, spread
-from test_upgrade import TODAY, RollingUpgrade, build_release, replace
+from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, cluster_of, kvctl, make_leader, replace, start_other
 
 RELEASE_0_4 = os.path.join(harness.TOP, "build/release-0.4/bin")
 UNLOCK = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end"
+FAR_BIT = 3_000_000_000  # Beyond max-value.
 LOCKS = spread("lock")
 
 
@@ -22,6 +26,50 @@ def setUpModule():
 class Unsharded(RollingUpgrade):
     def test_every_node_leads_while_one_after_the_other_is_upgraded(self):
         self.upgrade_in_use(RELEASE_0_4)
+
+    def expect_old_kvctl_to_fail(self, cluster):
+        backup, out = (os.path.join(cluster.directory, name) for name in ("backup", "out"))
+        nodes = "--nodes", addresses(cluster.nodes)
+        kvctl(TODAY, *nodes, "backup", "save", backup)
+        for words in ("export", out), ("import", backup), ("undo", "key", "text", "--yes"):
+            done = subprocess.run([os.path.join(RELEASE_0_4, "kvctl"), *nodes, *words], env=harness.clean_environment(),
+                                  capture_output=True, text=True, check=False, timeout=60 * harness.SLOW)
+            self.assertEqual(1, done.returncode, done)
+            self.assertRegex(done.stderr, "newer|an effect that cannot be read")
+            self.assertFalse(os.path.exists(out))
+
+    def test_chunked_strings_wait_for_the_last_upgrade_and_prevent_a_downgrade(self):
+        with cluster_of(TODAY, TODAY, RELEASE_0_4, **PATIENT) as cluster:
+            leader, follower, last = cluster.start().nodes
+            make_leader(cluster, leader)
+            client = self.enterContext(leader.client(60))
+            run(client, [("SETRANGE", "text", 9000, "a"), ("APPEND", "text", "b"), ("SETBIT", "text", 7, 1),
+                         ("PFADD", "hll", *range(5000)), ("PFADD", "hll", *range(5000, 6000))])
+            client.call("RESTORE", "copy", 0, client.call("DUMP", "text"))
+            self.assertRaisesRegex(ReplyError, "TOOBIG", client.call, "SETBIT", "text", FAR_BIT, 1)
+            text, count = b"\1" + bytes(8999) + b"ab", client.call("PFCOUNT", "hll")
+            replace(follower, RELEASE_0_4)
+            make_leader(cluster, follower)
+            self.assertEqual([[text, text], count], run(client, [("MGET", "text", "copy"), ("PFCOUNT", "hll")]))
+
+            for node in follower, last:
+                replace(node, TODAY)
+            self.assertLess(leader.status()["level"], 8)
+            wait_until("the string is converted", lambda: client.call("SETBIT", "text", FAR_BIT, 1) in (0, 1), 60)
+            cluster.wait_converged()
+            self.assertEqual(8, last.status()["level"])
+            self.expect_old_kvctl_to_fail(cluster)
+
+            # A node reads the entries that its log marks as committed when it starts, and a later entry has that mark.
+            client.call("SET", "later", 1)
+            cluster.wait_converged()
+            start_other(last, RELEASE_0_4)
+            wait_until("the old release exits", lambda: not last.alive(), 60)
+            self.assertIn("nothing was changed: start the newer version", last.log())
+            last.bin = TODAY
+            last.start().wait_serving()
+            make_leader(cluster, last)
+            self.assertEqual([text, 1], run(client, [("GETRANGE", "text", 0, len(text) - 1), ("GETBIT", "text", FAR_BIT)]))
 
 
 class Sharded(unittest.TestCase):
@@ -36,6 +84,29 @@ class Sharded(unittest.TestCase):
             self.assertEqual([b"me", b"me", None], client.call("MGET", *keys))
             self.assertEqual(2, client.call("EVALSHA", RELEASE, 3, *keys, "me"))
             self.assertEqual(0, client.call("EXISTS", *keys))
+
+    def test_chunks_stay_out_of_a_shard_with_an_old_member(self):
+        self.cluster = self.enterContext(ShardedCluster(4, shards=1, start=False, **PATIENT))
+        *new, old = self.cluster.nodes
+        old.bin = RELEASE_0_4
+        self.cluster.start()
+        self.cluster.run("MOVE", 1, self.cluster.add_shard(*new))
+        client = self.enterContext(new[0].client(60))
+        client.call("SELECT", 1)
+        wait_until("a chunked string is written", lambda: client.call("SETBIT", "huge", FAR_BIT, 1) in (0, 1), 60)
+        run(client, [("SETRANGE", "small", 9000, "x"), ("SETRANGE", "huge", 0, os.urandom(3_000_000))])
+        for leader in new[0], old:
+            self.lead(leader)
+            self.assertEqual(1, client.call("COPY", "small", "small", "DB", 0, "REPLACE"))
+            self.assertRaisesRegex(ReplyError, "TOOBIG", client.call, "MOVE", "huge", 0)
+        move = self.cluster.submit("MOVE", 1, 0)
+        for leader, reason in (old, "aborted"), (new[0], "does not support JSON keys or chunked strings"):
+            self.lead(leader)
+            wait_until("the migration is aborted", lambda reason=reason: reason in self.cluster.listing()["operation"]["step"], 60, 0.1)
+            self.assertEqual(bytes(9000) + b"x", old.call("KV.GET", "small", timeout=60)[0])
+        replace(old, TODAY)
+        self.cluster.wait(move)
+        self.assertEqual(FAR_BIT, client.call("BITPOS", "huge", 1, 3_000_000))
 
     def test_lock_scripts_and_restricted_searches_cross_both_releases(self):
         self.cluster = self.enterContext(ShardedCluster(3, shards=2, split=[0], start=False, **PATIENT))

@@ -93,8 +93,9 @@ const char *migration_reason_text(enum migration_reason reason)
         [MIGRATION_MISMATCH] = "the migration does not match the state of the shards",
         [MIGRATION_TARGET_BLOCKED] = ("NOSPACE the target shard waits for a full shard to confirm "
                                       "an earlier abort: free disk space (see kvctl disk)"),
-        [MIGRATION_TOO_OLD] = ("a member of the target shard does not support JSON keys, or has "
-                               "not connected since upgrading: see kvctl status"),
+        [MIGRATION_TOO_OLD] = ("a member of the target shard does not support JSON keys or "
+                               "chunked strings, or has not connected since upgrading: "
+                               "see kvctl status"),
     };
     return texts[reason];
 }
