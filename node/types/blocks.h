@@ -105,6 +105,9 @@ void blocks_bound_set(struct blocks_bound *bound, struct slice name, bool is_aft
 void blocks_span_all(struct blocks_span *span, bool is_reverse);
 /* Drops all names up to and including @name from the start of @span. */
 void blocks_span_pass(struct blocks_span *span, struct slice name);
+/* Returns the start of @span, up to @name, and including it if @is_included. */
+struct blocks_span blocks_span_until(const struct blocks_span *span, struct slice name,
+                                     bool is_included);
 bool blocks_span_contains(const struct blocks_span *span, const struct block_key *key);
 /* Returns the number of loose entries in @span, and the *@rank of the lowest in *@range. */
 uint64_t blocks_locate_loose(const struct collection *collection, const struct blocks_span *span,
@@ -114,6 +117,8 @@ void blocks_cursor_init(struct blocks_cursor *cursor, struct collection *collect
                         const struct blocks_span *span, uint64_t limit, bool wants_values);
 /* @element is borrowed until the next call of any function here. */
 bool blocks_next(struct blocks_cursor *cursor, struct element *element);
+/* Skips entries of the current block, but leaves one for blocks_next() to return. Returns their number. */
+uint32_t blocks_fast_forward(struct blocks_cursor *cursor);
 /* Like blocks_next(), but @element replaces the contents of @room. */
 bool blocks_next_copy(struct blocks_cursor *cursor, struct collection_buffer *room,
                       struct element *element);

@@ -25,6 +25,17 @@ void blocks_span_pass(struct blocks_span *span, struct slice name)
     blocks_bound_set(span->is_reverse ? &span->end : &span->low, name, !span->is_reverse);
 }
 
+struct blocks_span blocks_span_until(const struct blocks_span *span, struct slice name,
+                                     bool is_included)
+{
+    struct blocks_span part = *span;
+    blocks_bound_set(span->is_reverse ? &part.low : &part.end, name,
+                     is_included != span->is_reverse);
+    if (slice_compare(blocks_slice(&part.low), blocks_slice(&span->low)) < 0) part.low = span->low;
+    if (slice_compare(blocks_slice(&part.end), blocks_slice(&span->end)) > 0) part.end = span->end;
+    return part;
+}
+
 bool blocks_span_contains(const struct blocks_span *span, const struct block_key *key)
 {
     return slice_compare(blocks_slice(&span->low), block_first(key)) <= 0 &&
@@ -237,6 +248,33 @@ bool blocks_next(struct blocks_cursor *cursor, struct element *element)
     cursor->names_at += 2 + (uint32_t)element->name.size;
     if (cursor->wants_values) read_value(cursor, element);
     return true;
+}
+
+uint32_t blocks_fast_forward(struct blocks_cursor *cursor)
+{
+    const bool is_reverse = cursor->blocks.is_reverse;
+    const bool has_name = cursor->names_at < cursor->names_size;
+    uint32_t low = cursor->low;
+    uint32_t end = cursor->end;
+    if (cursor->left < 2 || low >= end || (!has_name && cursor->has_more_names)) return 0;
+    if (has_name) {
+        const uint32_t rank = block_rank(blocks_load(cursor->collection, &cursor->block),
+                                         name_at(cursor, cursor->names_at));
+        if (is_reverse && rank > low) low = rank;
+        if (!is_reverse && rank < end) end = rank;
+    }
+
+    uint32_t live_count = 0;
+    uint32_t distance = 0; /* To the last of those live entries. */
+    for (uint32_t i = 0; low + i < end && live_count < cursor->left; i++) {
+        if (block_mask_has(&cursor->block.mask, is_reverse ? end - 1 - i : low + i)) continue;
+        live_count++;
+        distance = i;
+    }
+    if (live_count == 0) return 0;
+    pass_in_block(cursor, distance);
+    cursor->left -= live_count - 1;
+    return live_count - 1;
 }
 
 bool blocks_next_copy(struct blocks_cursor *cursor, struct collection_buffer *room,

@@ -3,19 +3,8 @@
 #include "node/types/blocks.h"
 #include "node/types/collection_raw.h"
 
-#define WALK_COUNT_MAX 8u /* So few entries are skipped one by one. */
-
-/* Returns the start of @span, up to @name, and including it if @is_included. */
-static struct blocks_span span_until(const struct blocks_span *span, struct slice name,
-                                     bool is_included)
-{
-    struct blocks_span part = *span;
-    blocks_bound_set(span->is_reverse ? &part.low : &part.end, name,
-                     is_included != span->is_reverse);
-    if (slice_compare(blocks_slice(&part.low), blocks_slice(&span->low)) < 0) part.low = span->low;
-    if (slice_compare(blocks_slice(&part.end), blocks_slice(&span->end)) > 0) part.end = span->end;
-    return part;
-}
+#define WALK_COUNT_MAX 8u    /* So few entries are skipped one by one. */
+#define LOOKUP_COUNT_MAX 16u /* For more entries, merging is cheaper than a lookup of each. */
 
 static struct slice far_name(const struct blocks_span *span, const struct block_key *key)
 {
@@ -47,8 +36,10 @@ static uint64_t skip_each(struct collection *collection, struct blocks_span *spa
     struct blocks_cursor cursor;
     uint64_t count = 0;
     blocks_cursor_init(&cursor, collection, part, limit, false);
-    for (struct element element; blocks_next(&cursor, &element); count++)
+    for (struct element element; blocks_next(&cursor, &element); count++) {
         blocks_span_pass(span, element.name);
+        if (limit > WALK_COUNT_MAX) count += blocks_fast_forward(&cursor);
+    }
     return count;
 }
 
@@ -82,7 +73,8 @@ static uint64_t skip_blocks(struct collection *collection, struct blocks_span *s
 {
     const bool is_reverse = span->is_reverse;
     uint64_t done = 0;
-    for (uint64_t step = 1 + limit / BLOCK_COUNT_MAX; step > 0; step /= 2) {
+    for (uint64_t step = limit > BLOCK_COUNT_MAX ? limit / BLOCK_COUNT_MAX : 1; step > 0;
+         step /= 2) {
         task_work(collection->eval, 4);
         struct order_range range = collection_subkeys_range(collection, ELEMENT_BLOCK);
         if (rank >= order_count(&range)) break;
@@ -96,14 +88,15 @@ static uint64_t skip_blocks(struct collection *collection, struct blocks_span *s
         uint64_t count = count_live(collection, &low, &high, step);
         if (count == UINT64_MAX || count > limit - done) continue;
         const struct slice name = far_name(span, is_reverse ? &low : &high);
-        const struct blocks_span part = span_until(span, name, true);
+        const struct blocks_span part = blocks_span_until(span, name, true);
         count += blocks_locate_loose(collection, &part, &range, &first);
         if (count > limit - done) continue;
         blocks_span_pass(span, name);
         done += count;
         rank = is_reverse ? rank - step : rank + step;
-        /* The next step is twice as long, but has no more blocks than entries are left. */
-        step = 2 * (2 * step < limit - done ? 2 * step : limit - done);
+        /* The next step has as many blocks of that size as fit, but is at most twice as long. */
+        const uint64_t fitting = (limit - done) / (count / step + 1);
+        step = 2 * (2 * step < fitting ? 2 * step : fitting);
     }
     return done;
 }
@@ -118,13 +111,15 @@ uint64_t blocks_skip(struct collection *collection, struct blocks_span *span, ui
         const struct order_range range = collection_subkeys_range(collection, ELEMENT_BLOCK);
         if (!blocks_seek(collection, &range, span, &key, &rank))
             return done + skip_loose(collection, span, span, limit - done);
-        struct blocks_span part = span_until(
+        struct blocks_span part = blocks_span_until(
             span, span->is_reverse ? block_last(&key) : block_first(&key), false);
         done += skip_loose(collection, span, &part, limit - done);
-        const uint64_t skipped = skip_blocks(collection, span, rank, limit - done);
+        const struct block_mask mask = blocks_mask(collection, &key);
+        const bool may_fit = key.count - block_mask_count(&mask) <= limit - done;
+        const uint64_t skipped = may_fit ? skip_blocks(collection, span, rank, limit - done) : 0;
         done += skipped;
         if (skipped > 0) continue;
-        part = span_until(span, far_name(span, &key), true);
+        part = blocks_span_until(span, far_name(span, &key), true);
         done += skip_each(collection, span, &part, limit - done);
         if (done < limit) blocks_span_pass(span, far_name(span, &key));
     }
@@ -147,13 +142,18 @@ void blocks_cursor_at(struct blocks_cursor *cursor, struct collection *collectio
                       uint64_t count, uint32_t flags)
 {
     const bool is_dense = collection_is_dense(collection);
+    const bool wants_values = (flags & WALK_NAMES) == 0;
     struct blocks_span span;
     blocks_span_all(&span, (flags & WALK_REVERSE) != 0);
-    if (!is_dense)
-        blocks_bound_at(collection, rank + span.is_reverse,
-                        span.is_reverse ? &span.end : &span.low);
-    blocks_cursor_init(cursor, collection, &span, count, (flags & WALK_NAMES) == 0);
-    cursor->is_dense = is_dense;
+    struct blocks_bound *start = span.is_reverse ? &span.end : &span.low;
+    if (is_dense) {
+        const uint64_t name = __builtin_bswap64(collection->metadata.first + rank);
+        blocks_bound_set(start, slice_of(&name, sizeof name), span.is_reverse);
+    } else {
+        blocks_bound_at(collection, rank + span.is_reverse, start);
+    }
+    blocks_cursor_init(cursor, collection, &span, count, wants_values);
+    cursor->is_dense = is_dense && (!wants_values || count <= LOOKUP_COUNT_MAX);
     cursor->position = collection->metadata.first + rank;
 }
 

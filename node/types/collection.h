@@ -56,6 +56,8 @@ bool collection_settle(struct eval *eval);
 bool collection_get(struct collection *collection, struct slice name, struct element *element);
 /* Like collection_get(), but omits a field's value, which may need a disk read. @element may be NULL. */
 bool collection_has(struct collection *collection, struct slice name, struct element *element);
+/* The size of a field's value, or 0. Reads the value only if it is compressed or the name is long. */
+uint64_t collection_field_size(struct collection *hash, struct slice name);
 /* True if a large collection would keep @name on disk (storage/format/long_name.h). */
 bool collection_is_long_name(const struct collection *collection, struct slice name);
 /* Adds an element (returns true), or replaces its value, score and expiry. Putting an identical member is not a
@@ -68,6 +70,8 @@ bool collection_remove(struct collection *collection, struct slice name); /* Fal
 /* @rank must be below the count. The result is borrowed as in collection_get(). In a hash or set, this function and
  * the removals agree on the ranks, but a walk may have another order. */
 struct element collection_at(struct collection *collection, uint64_t rank);
+/* Like collection_at(), but may omit the value. */
+struct element collection_name_at(struct collection *collection, uint64_t rank);
 /* Sorted sets: returns the number of members before (@score, @name), which need not exist. */
 uint64_t collection_rank(struct collection *collection, double score, struct slice name);
 /* These remove @count elements from @rank on, all elements outside that range, and the elements at the ascending

@@ -7,6 +7,8 @@
  *   collection_subkeys.c    large collections: subkeys, written in place, to a shadow or to a delta
  *   collection_name.c       access by name
  *   collection_walk.c       reading by rank
+ *   collection_search.c     finding list elements by value
+ *   collection_field.c      the size of a field's value
  *   collection_rank.c       modifying by rank
  *   collection_raw.c        the keys of a stream
  *
@@ -203,6 +205,18 @@ struct collection_walk {
 /* Like collection_walk(), in the caller's memory. @run must hold @count or COLLECTION_RUN_MAX elements. */
 struct collection_walk collection_walk_with(struct collection *collection, uint64_t rank,
                                             uint64_t count, uint32_t flags, struct element *run);
+/* The item of an @entry from order_list(), without a second lookup in the keydir. */
+static inline struct item collection_listed_item(const struct collection *collection,
+                                                 const struct keydir_entry *entry)
+{
+    if (collection_is_applied(collection)) return view_item(entry);
+    const struct shard *shard = collection->eval->shard;
+    const uint16_t space = collection_space(collection);
+    const struct slice key = keydir_entry_key(entry);
+    const struct batch_hit hit = batches_find(&shard->batches, space, key);
+    return hit.is_in_flight || hit.is_hidden ? view_in_flight(shard, space, key, &hit)
+                                             : view_item(entry);
+}
 /* Call when a value of a run was not read; an error ends the task. True: request the run's next value too. */
 bool collection_walk_may_prefetch(struct eval *eval);
 

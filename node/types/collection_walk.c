@@ -36,10 +36,10 @@ struct collection_walk *collection_walk(struct collection *collection, uint64_t 
     return walk;
 }
 
-/* Copies the element at @key. @applied is its keydir entry if no change to the collection is in flight. Returns
+/* Copies the element at @key. @listed is its entry from order_list(), or NULL. Returns
  * false if the value cannot be read yet, or on error. */
-static bool copy_element(struct collection_walk *walk, struct slice key,
-                         const struct keydir_entry *applied, struct element *element)
+static FLATTEN bool copy_element(struct collection_walk *walk, struct slice key,
+                                 const struct keydir_entry *listed, struct element *element)
 {
     const struct collection *collection = walk->collection;
     struct eval *eval = collection->eval;
@@ -53,13 +53,13 @@ static bool copy_element(struct collection_walk *walk, struct slice key,
         wants_value |= walk->section == ELEMENT_SCORE || long_name_is_subkey(key);
         if (collection->type == KEY_ZSET && long_name_is_subkey(key)) {
             key = collection_long_score_key(collection, key);
-            applied = NULL;
+            listed = NULL;
         }
     }
     if (wants_value || type_table[collection->type].has_expiry) {
-        struct item item = applied != NULL ? view_item(applied)
-                                           : view_find(eval->shard, collection_space(collection),
-                                                       key, collection_is_applied(collection));
+        struct item item = listed != NULL ? collection_listed_item(collection, listed)
+                                          : view_find(eval->shard, collection_space(collection),
+                                                      key, collection_is_applied(collection));
         if (!item.exists) task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
         if (wants_value && !item.has_value) eval->task->units -= WORK_UNITS_PER_COLD_VALUE;
         if (wants_value && !eval_any_value(eval, &item, &value)) return false;
@@ -113,7 +113,7 @@ static bool read_run(struct collection_walk *walk)
                                      : element_key(&eval->shard->element_key, &metadata->id,
                                                    ELEMENT_POSITION, metadata->first + low + at,
                                                    (struct slice){0});
-        if (copy_element(walk, key, is_listed && is_applied ? entries[at] : NULL, element)) {
+        if (copy_element(walk, key, is_listed ? entries[at] : NULL, element)) {
             size += element->name.size + element->value.size;
             continue;
         }
@@ -167,15 +167,25 @@ bool collection_next(struct collection_walk *walk, struct element *element)
     return true;
 }
 
-struct element collection_at(struct collection *collection, uint64_t rank)
+static struct element element_at(struct collection *collection, uint64_t rank, uint32_t flags)
 {
     struct element element;
     struct element run;
-    struct collection_walk walk = collection_walk_with(collection, rank, 1, 0, &run);
+    struct collection_walk walk = collection_walk_with(collection, rank, 1, flags, &run);
     walk.room = collection->got;
     CHECK(collection_next(&walk, &element));
     collection->got = walk.room;
     return element;
+}
+
+struct element collection_at(struct collection *collection, uint64_t rank)
+{
+    return element_at(collection, rank, 0);
+}
+
+struct element collection_name_at(struct collection *collection, uint64_t rank)
+{
+    return element_at(collection, rank, WALK_NAMES);
 }
 
 /* Returns the number of names whose hash is below @cursor. */

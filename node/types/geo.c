@@ -113,6 +113,61 @@ bool geo_contains(const struct geo_shape *shape, struct geo_point point, double 
     return shape->is_box || *distance <= shape->half_width;
 }
 
+/* ---- bounding rectangles: along one axis, masked scores compare like cells --------------------------------- */
+
+#define ROW_BITS UINT64_C(0x5555555555555555)
+#define COLUMN_BITS (ROW_BITS << 1)
+#define MARGIN_DEGREES 1e-5 /* About a metre, which exceeds all rounding errors. */
+
+/* All cells after the last one decode to @max. */
+static uint64_t clamped_cell(double degrees, double max)
+{
+    return degrees < max ? cell_of(fmax(degrees, -max), max, DEPTH_MAX) : UINT32_MAX;
+}
+
+struct geo_bounds geo_bounds_of(const struct geo_shape *shape)
+{
+    const struct geo_point centre = shape->centre;
+    const double north = shape->half_height / EARTH_RADIUS / DEGREE + MARGIN_DEGREES;
+    /* The haversine formula, solved for the longitude at the latitude where meridians are closest. */
+    const double narrowest = cos(fmin(fabs(centre.latitude) + north, LATITUDE_MAX) * DEGREE);
+    const double sine = shape->half_width / EARTH_RADIUS / 2 / narrowest;
+    double east = 2 * asin(fmin(sine, 1)) / DEGREE + MARGIN_DEGREES;
+    if (fabs(centre.longitude) + east >= LONGITUDE_MAX) east = HUGE_VAL; /* It wraps around. */
+    return (struct geo_bounds){
+        .low = interleave(clamped_cell(centre.longitude - east, LONGITUDE_MAX),
+                          clamped_cell(centre.latitude - north, LATITUDE_MAX)),
+        .high = interleave(clamped_cell(centre.longitude + east, LONGITUDE_MAX),
+                           clamped_cell(centre.latitude + north, LATITUDE_MAX))};
+}
+
+/* Returns the bits of the axes along which @a is below @b. */
+static uint64_t axes_below(uint64_t a, uint64_t b)
+{
+    return ((a & ROW_BITS) < (b & ROW_BITS) ? ROW_BITS : 0) |
+           ((a & COLUMN_BITS) < (b & COLUMN_BITS) ? COLUMN_BITS : 0);
+}
+
+bool geo_bounds_clip(struct geo_bounds bounds, struct geo_range *range)
+{
+    /* Only longitude 180 has such scores. They are rounded, so the range is not exactly a rectangle. */
+    if (range->end >= 0x1p53) return true;
+    const uint64_t first = (uint64_t)range->first;
+    const uint64_t last = (uint64_t)range->end - 1;
+    const uint64_t raised = axes_below(first, bounds.low);
+    const uint64_t lowered = axes_below(bounds.high, last);
+    const uint64_t low = (first & ~raised) | (bounds.low & raised);
+    const uint64_t high = (last & ~lowered) | (bounds.high & lowered);
+    *range = (struct geo_range){(double)low, (double)(high + 1)};
+    return axes_below(high, low) == 0;
+}
+
+bool geo_bounds_contain(struct geo_bounds bounds, double score)
+{
+    const uint64_t bits = (uint64_t)score;
+    return (axes_below(bits, bounds.low) | axes_below(bounds.high, bits)) == 0;
+}
+
 /* ---- searches: the centre's cell and its neighbours, in a grid coarse enough to cover the shape ------------ */
 
 /* A shape along one axis, in degrees. */

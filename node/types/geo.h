@@ -28,6 +28,11 @@ struct geo_range {
     double first, end;
 };
 
+/* A rectangle of cells, as the scores of its south-western and north-eastern corners. */
+struct geo_bounds {
+    uint64_t low, high;
+};
+
 /* The map leaves out the poles. */
 bool geo_is_on_map(struct geo_point point);
 double geo_score(struct geo_point point);
@@ -40,6 +45,12 @@ double geo_distance(struct geo_point from, struct geo_point to);
 
 /* Computes non-overlapping score @ranges that cover @shape, and returns their number. */
 uint32_t geo_cover(const struct geo_shape *shape, struct geo_range ranges[GEO_RANGES_MAX]);
+/* Returns a rectangle outside of which geo_contains() is false. Testing it needs no trigonometry. */
+struct geo_bounds geo_bounds_of(const struct geo_shape *shape);
+/* Narrows a @range from geo_cover() to the scores that may be within @bounds. False: there are none. */
+bool geo_bounds_clip(struct geo_bounds bounds, struct geo_range *range);
+/* @score must be in such a range. */
+bool geo_bounds_contain(struct geo_bounds bounds, double score);
 /* On true, *@distance is the distance from the centre. */
 bool geo_contains(const struct geo_shape *shape, struct geo_point point, double *distance);
 

@@ -289,15 +289,22 @@ struct hit {
     double distance; /* metres */
 };
 
-static void find_in(const struct search *search, struct geo_range cell, struct buf *hits)
+static bool has_enough(const struct search *search, const struct buf *hits)
 {
+    return has(search, ANY) && hits->size / sizeof(struct hit) == search->limit;
+}
+
+static void find_in(const struct search *search, struct geo_bounds bounds, struct geo_range cell,
+                    struct buf *hits)
+{
+    if (has_enough(search, hits) || !geo_bounds_clip(bounds, &cell)) return;
     const struct zrange range = {
         .by = ZRANGE_BY_SCORE, .min.score = cell.first, .max.score = cell.end};
     const struct zrange_ranks ranks = zrange_find(search->zset, &range);
     struct collection_walk *walk = collection_walk(search->zset, ranks.first, ranks.count, 0);
-    for (struct element member; collection_next(walk, &member);) {
+    for (struct element member; !has_enough(search, hits) && collection_next(walk, &member);) {
         struct hit hit = {.score = member.score};
-        if (has(search, ANY) && hits->size / sizeof hit == search->limit) return;
+        if (!geo_bounds_contain(bounds, member.score)) continue;
         if (!geo_contains(&search->shape, geo_point_of(member.score), &hit.distance)) continue;
         hit.name = task_copy(search->eval, member.name);
         task_append(search->eval, hits, slice_of(&hit, sizeof hit));
@@ -317,7 +324,8 @@ static const struct hit *find(struct search *search, uint64_t *count)
     struct buf *found = task_buf(search->eval);
     struct geo_range cells[GEO_RANGES_MAX];
     const uint32_t cell_count = geo_cover(&search->shape, cells);
-    for (uint32_t i = 0; i < cell_count; i++) find_in(search, cells[i], found);
+    const struct geo_bounds bounds = geo_bounds_of(&search->shape);
+    for (uint32_t i = 0; i < cell_count; i++) find_in(search, bounds, cells[i], found);
     struct hit *hits = (void *)found->data;
     *count = found->size / sizeof *hits;
     if (has(search, ASC | DESC)) {

@@ -25,9 +25,7 @@ void cmd_hexists(struct eval *eval)
 
 void cmd_hstrlen(struct eval *eval)
 {
-    struct element field;
-    const bool exists = collection_get(open_hash(eval), eval->args[2], &field);
-    resp_put_int(eval->out, exists ? (int64_t)field.value.size : 0);
+    resp_put_int(eval->out, (int64_t)collection_field_size(open_hash(eval), eval->args[2]));
 }
 
 void cmd_hget(struct eval *eval)

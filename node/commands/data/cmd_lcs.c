@@ -1,14 +1,14 @@
 /* cmd_lcs.c - LCS: the longest common subsequence of two strings. Ties are broken as in Redis.
  *
- * The textbook algorithm stores a length for each pair of prefixes. This one keeps a single row of lengths, along the
- * shorter string, plus one bit per cell for backtracking. */
+ * The textbook algorithm stores a length for each pair of prefixes. Adjacent lengths differ by at most 1, so this one
+ * keeps only the differences, and computes 64 of them with one addition (bit-parallel LCS). */
 #include <inttypes.h>
 
 #include "node/types/collection.h"
 #include "storage/base/limits.h"
 
 #define CELLS_MAX (128u * MIB) /* as in Redis; 16 MiB here */
-#define CELLS_PER_UNIT 128u
+#define STEPS_PER_UNIT 64u
 
 STATIC_CHECK(CELLS_MAX / UINT16_MAX < UINT16_MAX, "the shorter string's size fits in a u16");
 
@@ -19,9 +19,10 @@ struct options {
 
 struct table {
     struct slice a, b;
-    bool has_rows_of_a; /* The rows run along the longer string. */
-    /* One bit per cell: dropping this byte of a leaves a longer subsequence than dropping the byte of b. */
-    uint8_t *drops_a;
+    bool has_rows_of_a; /* Each byte of the shorter string has a row. */
+    /* One bit per cell whose bytes differ: dropping the byte of a leaves a longer subsequence than dropping that of b.
+     * Each strip of 64 columns has a word per row. */
+    uint64_t *drops_a;
     uint16_t length;
 };
 
@@ -63,37 +64,39 @@ static struct slice read_string(struct eval *eval, struct slice key)
 
 static void fill(struct eval *eval, struct table *table)
 {
-    table->has_rows_of_a = table->a.size >= table->b.size;
+    table->has_rows_of_a = table->a.size <= table->b.size;
     const struct slice rows = table->has_rows_of_a ? table->a : table->b;
     const struct slice columns = table->has_rows_of_a ? table->b : table->a;
-    if (columns.size == 0) return;
-    uint16_t *lengths = task_alloc(eval, columns.size * sizeof *lengths);
-    memset(lengths, 0, columns.size * sizeof *lengths);
-    table->drops_a = task_alloc(eval, align_up(rows.size * columns.size, CELLS_PER_UNIT) / 8);
-    for (uint64_t row = 0, cell = 0; row < rows.size; row++) {
-        uint16_t diagonal = 0;
-        uint16_t left = 0;
-        for (uint64_t column = 0; column < columns.size; column++, cell++) {
-            if (cell % CELLS_PER_UNIT == 0) {
-                task_work(eval, 1);
-                memset(table->drops_a + cell / 8, 0, CELLS_PER_UNIT / 8);
-            }
-            const uint16_t above = lengths[column];
-            const bool drops_a = table->has_rows_of_a ? above > left : left > above;
-            table->drops_a[cell / 8] |= (uint8_t)(drops_a << cell % 8);
-            if (above > left) left = above;
-            if (rows.data[row] == columns.data[column]) left = (uint16_t)(diagonal + 1);
-            lengths[column] = left;
-            diagonal = above;
+    if (rows.size == 0) return;
+    /* For each row: whether the length at the end of the previous strip exceeds that of the row above. */
+    uint8_t *carries = memset(task_alloc(eval, rows.size), 0, rows.size);
+    uint64_t *word = table->drops_a = task_alloc(eval, rows.size * align_up(columns.size, 64) / 8);
+
+    for (uint64_t first = 0; first < columns.size; first += 64) {
+        uint64_t columns_with[UINT8_MAX + 1] = {0};
+        task_work(eval, 1 + rows.size / STEPS_PER_UNIT);
+        for (uint64_t at = first; at < first + 64 && at < columns.size; at++)
+            columns_with[columns.data[at]] |= UINT64_C(1) << at % 64;
+
+        uint64_t equals_left = UINT64_MAX;
+        for (uint64_t row = 0; row < rows.size; row++) {
+            /* The first match in a run of equal lengths raises the rest of that run, as a carry would. */
+            const uint64_t matches = equals_left & columns_with[rows.data[row]];
+            const uint64_t sum = equals_left + matches + carries[row];
+            const uint64_t exceeds_above = matches | (equals_left & ~sum);
+            equals_left = sum | (equals_left & ~matches);
+            carries[row] = (uint8_t)(exceeds_above >> 63);
+            *word++ = table->has_rows_of_a ? ~equals_left : exceeds_above;
         }
     }
-    table->length = lengths[columns.size - 1];
+    for (uint64_t row = 0; row < rows.size; row++) table->length += carries[row];
 }
 
 static bool drops_a_at(const struct table *table, uint64_t a, uint64_t b)
 {
-    const uint64_t cell = table->has_rows_of_a ? a * table->b.size + b : b * table->a.size + a;
-    return (table->drops_a[cell / 8] >> cell % 8 & 1) != 0;
+    if (table->has_rows_of_a)
+        return (table->drops_a[b / 64 * table->a.size + a] >> b % 64 & 1) != 0;
+    return (table->drops_a[a / 64 * table->b.size + b] >> a % 64 & 1) != 0;
 }
 
 /* Backtracks to the match before @match, or returns false. Start with an empty match at the end of both strings. */
@@ -103,7 +106,7 @@ static bool previous_match(struct eval *eval, const struct table *table, struct 
     uint64_t b = match->b_offset;
     uint64_t size = 0;
     while (a > 0 && b > 0) {
-        if ((a + b) % CELLS_PER_UNIT == 0) task_work(eval, 1);
+        if ((a + b) % STEPS_PER_UNIT == 0) task_work(eval, 1);
         if (table->a.data[a - 1] == table->b.data[b - 1]) {
             a--;
             b--;

@@ -1,6 +1,7 @@
 /* cmd_list.c - list commands. The pop commands are in cmd_pop.c. */
 #include "node/commands/data/cmd_elements.h"
 #include "node/commands/data/cmd_pop.h"
+#include "node/types/collection_search.h"
 
 static struct collection *open_list(struct eval *eval)
 {
@@ -116,45 +117,15 @@ void cmd_ltrim(struct eval *eval)
 
 /* ---- by value --------------------------------------------------------------------------------------------- */
 
-struct search {
-    struct slice value;
-    enum pop_end from;
-    uint64_t skipped;  /* The number of initial matches to skip. */
-    uint64_t wanted;   /* The maximum number of matches; 0: all. */
-    uint64_t compared; /* The maximum number of elements to compare; 0: all. */
-};
-
-/* The ranks of the matches, in search order. */
-struct matches {
-    uint64_t *ranks;
-    uint64_t count;
-};
-
-static struct matches find(struct eval *eval, struct collection *list, struct search search)
-{
-    struct element element;
-    struct buf *ranks = task_buf(eval);
-    uint64_t found = 0;
-    const uint64_t all = collection_count(list);
-    struct collection_walk *walk = cmd_pop_walk(list, search.from,
-                                                search.compared > 0 ? search.compared : all);
-    for (uint64_t i = 0; collection_next(walk, &element); i++) {
-        if (!slice_equal(element.value, search.value) || ++found <= search.skipped) continue;
-        buf_u64(ranks, search.from == POP_FRONT ? i : all - 1 - i);
-        if (found - search.skipped == search.wanted) break;
-    }
-    return (struct matches){.ranks = (void *)ranks->data, .count = ranks->size / sizeof(uint64_t)};
-}
-
 /* Returns the magnitude of argument @at. Its sign selects the end to search from. */
-static uint64_t read_directed(struct eval *eval, uint32_t at, enum pop_end *from)
+static uint64_t read_directed(struct eval *eval, uint32_t at, bool *is_reverse)
 {
     const int64_t value = read_int(eval, at);
     if (value == INT64_MIN) {
         task_fail(eval, "ERR value is out of range, value must between -9223372036854775807 and "
                         "9223372036854775807");
     }
-    *from = value < 0 ? POP_BACK : POP_FRONT;
+    *is_reverse = value < 0;
     return (uint64_t)(value < 0 ? -value : value);
 }
 
@@ -164,8 +135,8 @@ void cmd_linsert(struct eval *eval)
     if (!is_after && !slice_equal_fold(eval->args[2], "before"))
         task_fail(eval, "ERR syntax error");
     struct collection *list = open_list(eval);
-    const struct matches pivot = find(eval, list,
-                                      (struct search){.value = eval->args[3], .wanted = 1});
+    const struct collection_matches pivot = collection_search(
+        list, (struct collection_search){.value = eval->args[3], .wanted = 1});
     if (pivot.count == 0) {
         resp_put_int(eval->out, collection_count(list) > 0 ? -1 : 0);
         return;
@@ -175,7 +146,7 @@ void cmd_linsert(struct eval *eval)
     reply_count(eval, list);
 }
 
-static void reverse(struct eval *eval, struct matches matches)
+static void reverse(struct eval *eval, struct collection_matches matches)
 {
     for (uint64_t i = 0; i < matches.count / 2; i++) {
         const uint64_t rank = matches.ranks[i];
@@ -187,11 +158,11 @@ static void reverse(struct eval *eval, struct matches matches)
 
 void cmd_lrem(struct eval *eval)
 {
-    struct search search = {.value = eval->args[3]};
-    search.wanted = read_directed(eval, 2, &search.from);
+    struct collection_search search = {.value = eval->args[3]};
+    search.wanted = read_directed(eval, 2, &search.is_reverse);
     struct collection *list = open_list(eval);
-    const struct matches matches = find(eval, list, search);
-    if (search.from == POP_BACK) reverse(eval, matches);
+    const struct collection_matches matches = collection_search(list, search);
+    if (search.is_reverse) reverse(eval, matches);
     if (matches.count > 0) {
         collection_event(list, EVENT_LREM);
         collection_remove_ranks(list, matches.ranks, matches.count);
@@ -200,13 +171,13 @@ void cmd_lrem(struct eval *eval)
 }
 
 /* Returns whether COUNT was given. */
-static bool read_lpos_options(struct eval *eval, struct search *search)
+static bool read_lpos_options(struct eval *eval, struct collection_search *search)
 {
     bool has_count = false;
     for (uint32_t at = 3; at < eval->count; at += 2) {
         const struct slice name = at + 1 < eval->count ? eval->args[at] : slice_text("");
         if (slice_equal_fold(name, "rank")) {
-            const uint64_t rank = read_directed(eval, at + 1, &search->from);
+            const uint64_t rank = read_directed(eval, at + 1, &search->is_reverse);
             if (rank == 0) {
                 task_fail(eval,
                           "ERR RANK can't be zero: use 1 to start from the first match, 2 from "
@@ -227,9 +198,9 @@ static bool read_lpos_options(struct eval *eval, struct search *search)
 
 void cmd_lpos(struct eval *eval)
 {
-    struct search search = {.value = eval->args[2], .wanted = 1};
+    struct collection_search search = {.value = eval->args[2], .wanted = 1};
     const bool has_count = read_lpos_options(eval, &search);
-    const struct matches matches = find(eval, open_list(eval), search);
+    const struct collection_matches matches = collection_search(open_list(eval), search);
     if (has_count) resp_put_array(eval->out, matches.count);
     if (!has_count && matches.count == 0) resp_put_null(eval->out, eval->protocol);
     for (uint64_t i = 0; i < matches.count; i++) {
