@@ -184,6 +184,31 @@ static void put_guarantees(struct buf *out)
         "| `WAIT` | The node that sent `KV.JOIN` cannot join yet and must retry. | no |\n\n");
 }
 
+static void put_costs(struct buf *out)
+{
+    buf_text(out,
+             "## Costs\n\n"
+             "Redis logs commands, but FlashKV logs their results. Logged bytes go to every "
+             "replica and to the\n"
+             "archive, and displace older revisions from `retention`. Most writes log a few "
+             "hundred bytes plus the\n"
+             "values that they set. These operations cost more than in Redis:\n\n"
+             "| Operation | Cost |\n"
+             "| --- | --- |\n"
+             "| Storing a result: `*STORE`, `BITOP`, `PFMERGE`, `COPY`, `MOVE`, `RESTORE` | Logs "
+             "the whole result. Each element of a [large one](collections.md#stored-results) adds "
+             "about 50 "
+             "bytes, and a member of a sorted set is logged twice. |\n"
+             "| Deleting or replacing a large collection, or a range of it | Logs a deletion for "
+             "each element or block. For a whole key, that happens in the background. |\n"
+             "| `RENAME` of a plain string or a JSON document | Logs the value. |\n"
+             "| The first partial write to a plain string | Logs the value once, as "
+             "[chunks](strings.md). Later writes log only the chunks that they change. |\n"
+             "| A partial read of a plain string | Reads the whole value, unless it is cached. |\n"
+             "| Changing the expiry of a hash field | Logs the field's value. |\n"
+             "| Any JSON command | Reads the whole document. A change logs all of it. |\n\n");
+}
+
 static void put_limits(struct buf *out)
 {
     buf_printf(
@@ -269,6 +294,7 @@ void manual_page(struct buf *out)
 {
     put_start(out);
     put_guarantees(out);
+    put_costs(out);
     put_limits(out);
     for (uint32_t i = 0; i <= GROUPS; i++) {
         bool is_begun = false;
