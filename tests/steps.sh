@@ -234,6 +234,8 @@ check_python() {
         tests/bench/longrun || status=1
     MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
         --ignore-missing-imports tests/bench/search || status=1
+    MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
+        --ignore-missing-imports tests/bench/commands tests/bench/command_*.py || status=1
     return $status
 }
 

@@ -25,6 +25,8 @@ from typing import TypeVar
 T = TypeVar("T")
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 HZ = os.sysconf("SC_CLK_TCK")
+# callgrind would count each byte that `rep movsb` copies as an instruction.
+NO_REP = "glibc.cpu.x86_rep_movsb_threshold=0x10000000:glibc.cpu.x86_rep_stosb_threshold=0x10000000"
 
 
 class Failed(Exception):

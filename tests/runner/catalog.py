@@ -41,7 +41,7 @@ PARTS = {
     "kubernetes.disasters": "the Helm chart on a real Kubernetes: lost volumes, recovery, restore",
     "jepsen": "consistency of a real cluster under faults",
     "jepsen-unit": "the Jepsen checkers detect planted anomalies and accept correct histories",
-    "bench-smoke": "the benchmark scripts run; instruction counts have not increased",
+    "bench-smoke": "the benchmark scripts run; instruction counts and growth rates have not increased",
 }
 
 # The first pattern that matches a program's step gives its part. The step of tests/cluster/test_kill.py is cluster-kill.
@@ -269,11 +269,14 @@ def jepsen(options: Options) -> Iterator[tuple[str, Step]]:
 
 def benchmarks() -> Iterator[tuple[str, Step]]:
     yield "bench-smoke", spare("instructions", "release", "tests/bench/instructions")
+    yield "bench-smoke", spare("command-growth", "release", "tests/bench/commands", "growth")
     # They saturate the machine, and share build/bench-data.
     for name, words in {
         "bench": "run --smoke --systems flashkv,etcd,redis",
         "delay": "run --smoke --delay 1 --seconds 1 --points set:1,get:1",
         "queues": "queues --quick --systems flashkv,redis",
+        "commands": "commands sizes --peer redis --scales 10 --rounds 1 --only ^(hash|old-list|json):",
+        "survey": "commands survey --peer redis --rounds 1 --only INCR|script --chart build/command-survey.svg",
         "shards": "shards --quick",
         "load": "load --quick",
         "startup": "startup --quick",

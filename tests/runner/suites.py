@@ -28,7 +28,7 @@ DEFAULT = [
 # seeds, downloads no application, and asserts no duration other than through harness.time_limit() or time_limit_ms().
 GATE = [
     *STATIC_CHECKS, *DEFAULT, "tidy-self-test", "runner-self-test", "lint-c", "lint-go",
-    "unit-scenarios", "unit-asan-fuzz", "instructions",
+    "unit-scenarios", "unit-asan-fuzz", "instructions", "command-growth",
     *(f"sim-{name}" for name in catalog.SEEDS), "sim-recorded", "sim-mixed-asan", "mutants-gate",
     "client-collections", "client-help", "client-library", "compat-debian_redis", "deploy-tutorial",
     *cluster("upgrade_0_4 cross_shard migration router handoff shard_threads shard_global split_ranges search json"),
