@@ -450,6 +450,20 @@ MUTANTS = [
         ["test_large_history"],
     ),
     (
+        "assembly: each value scans the log again",
+        "node/pubsub/feeds/chunk_view.c",
+        "revision > view->scanned ||",
+        "revision != view->revision ||",
+        ["test_assembly"],
+    ),
+    (
+        "assembly: flushed chunks are not sought in the files",
+        "node/pubsub/feeds/chunk_view.c",
+        "has_all ? 0 : log_start(view)",
+        "has_all ? log_start(view) : 0",
+        ["test_assembly"],
+    ),
+    (
         "query: the elements of a rolled key are read before the commit record",
         "node/engine/ranges/query_subkeys.c",
         "if (info->revision > query->revision)",

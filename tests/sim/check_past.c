@@ -5,9 +5,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/engine/slots/migration_record.h"
 #include "node/resp/resp.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
+#include "storage/format/metadata.h"
 #include "storage/format/reserved.h"
 #include "storage/index/keydir.h"
 #include "storage/store.h"
@@ -22,6 +24,7 @@ void check_past_close(struct check_past *past)
         if (past->keys[i] != NULL) keydir_destroy(past->keys[i]);
     }
     check_chunks_close(&past->chunks);
+    buf_close(&past->arrivals);
     buf_close(&past->changes);
     buf_close(&past->stamps);
 }
@@ -103,6 +106,30 @@ static void note_rolled(struct check_past *past, const struct effect *effect, ui
     past->unrolled += change.size;
 }
 
+/* A migration may copy a string's metadata before its chunks, so the value is known only once the copy is complete. */
+static void note_arrival(struct sim_shard *shard, const struct effect *put)
+{
+    struct check_past *past = &shard->past;
+    struct migration_record record;
+    if (effect_type(put) == KEY_CHUNKED_STRING && !check_owner_shows(shard, put)) {
+        buf_u64(&past->arrivals, past->changes.size);
+        buf_append(&past->arrivals, put->value.data, METADATA_SUBKEYS_SIZE);
+    }
+    if (!slice_equal(put->key, migration_record_key()) ||
+        !migration_record_decode(put->value, &record) || record.state != MIGRATION_READY)
+        return;
+
+    for (uint64_t at = 0; at < past->arrivals.size; at += 8 + METADATA_SUBKEYS_SIZE) {
+        const uint8_t *arrival = past->arrivals.data + at;
+        const struct effect string = {.kind = EFFECT_PUT,
+                                      .flags = EFFECT_FLAGS_OF(KEY_CHUNKED_STRING),
+                                      .value = slice_of(arrival + 8, METADATA_SUBKEYS_SIZE)};
+        const struct slice value = check_chunks_value(&past->chunks, &string);
+        put_u64(past->changes.data + get_u64(arrival) + 8, hash64(value.data, value.size));
+    }
+    past->arrivals.size = 0;
+}
+
 void check_past_entry(struct sim *sim, struct sim_shard *shard, const struct record *record)
 {
     struct check_past *past = &shard->past;
@@ -129,8 +156,10 @@ void check_past_entry(struct sim *sim, struct sim_shard *shard, const struct rec
         }
         if (!has_kept) effect.flags &= (uint8_t)~EFFECT_FLAG_JOINED;
         has_kept = true;
-        if (effect.kind == EFFECT_PUT)
+        if (effect.kind == EFFECT_PUT) {
             offsets_note(&past->offsets, effect.key, effect.value, revision);
+            note_arrival(shard, &effect);
+        }
         add_change(past, effect, revision, revision);
         if (prewrite_is_commit(&effect)) add_write_set(shard, revision);
     }

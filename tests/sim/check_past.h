@@ -26,6 +26,7 @@ struct sim_shard;
 
 struct check_past {
     struct check_chunks chunks; /* A large transaction changes them at its commit record. */
+    struct buf arrivals; /* Chunked strings of a migration: u64 offset in `changes`, metadata. */
     struct buf
         changes; /* u64 revision, u64 hash of the value, u64 position, the encoded effect without its value */
     struct buf stamps;                /* u64, by index */
