@@ -378,17 +378,15 @@ static void put_chunk(uint64_t owner, uint64_t number, const char *content)
     put_raw(space_of_elements(0), string_chunk_key(name, &id, number), slice_text(content));
 }
 
-TEST(dataset, a_chunked_string_includes_its_delta_and_is_validated)
+TEST(dataset, a_chunked_string_is_assembled_and_validated)
 {
     fixture_open(&fixture);
     put_chunk(STRING, 0, "ab");
-    put_chunk(STRING, 1, "cd");
-    put_chunk(DELTA, 1, (char[]){EFFECT_PUT, 'C', 'D', 0});
-    put_chunk(DELTA, 2, (char[]){EFFECT_PUT, 'E', 0});
+    put_chunk(STRING, 1, "CD");
+    put_chunk(STRING, 2, "E");
     metadata_encode(&(struct metadata){.flags = METADATA_SUBKEYS,
                                        .count = 3,
                                        .id = element_id_make(0, STRING),
-                                       .delta = element_id_make(0, DELTA),
                                        .string_size = 5,
                                        .chunk_size = 2},
                     &value);

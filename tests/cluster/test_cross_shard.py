@@ -308,7 +308,7 @@ class CrossShard(unittest.TestCase):
 
     def test_a_rejection_in_one_shard_changes_none(self):
         self.call("MSET", A, 1, B, 1)
-        self.assertEqual("EXECABORT", self.execute(("INCR", A), ("INCR", B), ("SETRANGE", C, 2**28, "x")).code)
+        self.assertEqual("EXECABORT", self.execute(("INCR", A), ("INCR", B), ("SETRANGE", C, 2**28, "x"), ("GETDEL", C)).code)
         self.assertEqual([b"1", b"1", None], self.call("MGET", A, B, C))
 
     def test_opposite_lock_orders_all_complete(self):

@@ -44,9 +44,11 @@ TEST(memory_limit, a_full_node_rejects_growth_and_changes_nothing)
                                            "copy queue new",
                                            "kv.lock new 1000 owner",
                                            "kv.once me 1 set new v",
-                                           "setrange old 5000000 x"};
+                                           "setrange old 5000000 x",
+                                           "setbit bits 900000 1"};
     begin_limited();
     (void)ask("set old v");
+    (void)ask("setbit bits 100000 1");
     post_words(0, slice_text("script"), slice_text("load"), slice_text(script));
     (void)answer(0);
     fill();
@@ -123,9 +125,11 @@ TEST(memory_limit, one_long_command_cannot_overshoot)
 TEST(memory_limit, long_commands_fail_without_free_heap_and_short_ones_run)
 {
     begin();
-    (void)ask("setrange bits 900000 x");
-    limit_heap(4 * MIB);
-    EXPECT_BEGINS(ask("bitop or new bits bits bits bits bits bits bits"), "-" MEMORY_OOM_TEXT);
+    (void)ask("setrange bits 4100000 x");
+    limit_heap(3 * MIB);
+    EXPECT_BEGINS(ask("bitop not new bits"), "-" MEMORY_OOM_TEXT);
+    EXPECT_BEGINS(ask("get bits"), "-" MEMORY_OOM_TEXT);
+    EXPECT_BEGINS(ask("getdel bits"), "-" MEMORY_OOM_TEXT);
     EXPECT_BEGINS(run("local s = 'x' while true do s = s .. s end"), "-" MEMORY_OOM_TEXT);
     EXPECT_BEGINS(run("for i = 1, 1e6 do redis.call('set', i, i) end"), "-" MEMORY_OOM_TEXT);
     fixture.config.heap_size_max = 0;

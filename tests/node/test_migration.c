@@ -277,6 +277,7 @@ TEST(migration, the_dirty_set_sends_a_key_once_and_a_new_ttl_without_the_value)
     fixture_open_sized(&node, MIB);
     struct shard *shard = node.core->shard;
     node.core->config->compress_above_size = 0;
+    node.core->config->string_chunk_size = 0;
     EXPECT_TEXT(fixture_say(&node, "SETRANGE {t}b 4999 x\r\nINCR {t}c"), ":5000\r\n:1\r\n");
     migration_changes_init(&changes, shard);
     changes.scanned_index = changes.index;

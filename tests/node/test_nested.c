@@ -172,6 +172,7 @@ TEST(nested, too_many_bytes_are_refused_also_by_a_growing_value)
     struct world w;
     struct buf value = {0};
     world_open(&w);
+    w.f.config.string_chunk_size = 0;
     memset(buf_extend(&value, 5 * MIB), 'x', 5 * MIB);
     const struct slice set[] = {slice_text("SET"), slice_text("k"), buf_slice(&value)};
     const struct slice append[] = {slice_text("APPEND"), slice_text("k"),
@@ -302,7 +303,7 @@ TEST(nested, values_read_by_each_command_of_a_transaction_are_bounded)
                         "-TOOBIG the values to read", 26) == 0);
     line.size = 0;
     buf_text(&line, "MULTI\r\n");
-    for (uint32_t i = 0; i < 20; i++) buf_text(&line, "GETRANGE big 1 1\r\n");
+    for (uint32_t i = 0; i < 20; i++) buf_text(&line, "DIGEST big\r\n");
     (void)fixture_ask(&fixture, 0, line.data, line.size);
     (void)fixture_ask(&fixture, 0, "EXEC\r\n", 6);
     const struct buf *out = &fixture_client(&fixture, 0)->out;

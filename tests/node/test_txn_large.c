@@ -174,6 +174,7 @@ TEST(txn_large, a_watched_key_fails_it_or_waits_for_it)
 TEST(txn_large, a_rejected_command_or_the_memory_limit_discards_all)
 {
     open_small();
+    fixture.config.max_value_size = 32 * MIB;
     post_multi("", MANY, "SETRANGE big 100000000 x\r\nSET after 1\r\n");
     EXPECT_TRUE(strstr(raw_answer(), "-EXECABORT Transaction discarded because of: TOOBIG"));
     post_multi("", MANY, "KV.TXN THEN 2 3 SET a 1 4 SETRANGE big 100000000 x\r\n");

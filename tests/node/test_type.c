@@ -7,7 +7,7 @@ TEST(type, every_type_has_a_row_and_is_found_by_name)
 {
     for (enum key_type type = 0; type < KEY_TYPES; type++) {
         const struct type *row = &type_table[type];
-        EXPECT_EQ(type_find(slice_text(row->name)), type);
+        EXPECT_EQ(type_find(slice_text(row->name)), key_type_visible(type));
         EXPECT_TRUE(row->event_class != 0);
         EXPECT_EQ(row->encoding == NULL, type == KEY_STRING);
     }
@@ -26,6 +26,6 @@ TEST(type, rdb_code_is_read_back_as_the_same_type)
             .body = slice_text(type == KEY_JSON ? "\x81\x45\xe2\x52\x38\xdf\x91\x2c\3" : "\1a")};
         struct rdb_reader reader;
         rdb_read_begin(&reader, &value, &room);
-        EXPECT_EQ(reader.type, type);
+        EXPECT_EQ(reader.type, key_type_visible(type));
     }
 }

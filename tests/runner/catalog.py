@@ -51,7 +51,7 @@ PROGRAM_PARTS = {
     "cluster.upgrades": "cluster-(upgrade.*|golden|released_procedures|archive.*|shard_backup|doctor|autopilot)",
     "cluster.operations": "cluster-(undo.*|plans|standby_status|doctor_protection|metrics|readiness|page_login)",
     "cluster.tools": "cluster-(backup|restore|recovery_points|s3|import.*|export|standby|members.*|migration"
-                     "|shard_.*|placement_rules|json_tools|top|page|kvbench|advice|administration|securing)",
+                     "|shard_.*|placement_rules|json_tools|string_tools|top|page|kvbench|advice|administration|securing)",
     "cluster.features": "cluster-.*",
     "compat.redis": "compat-(.*like_redis|redis_tools)",
     "compat.queues": "compat-(bad_day.*|job_queues|cache_beside_queues|split_applications)",
@@ -83,7 +83,7 @@ RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3
 # tests with real processes, and shards have their own threads only there.
 UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|export|handoff|import_backup|lease"
               "|long_names|migration|restore|router|s3|shard_backup|shard_global|shard_identity|split_ranges|standby"
-              "|undo|undo_conflicts|undo_history")
+              "|undo|undo_conflicts|undo_history|bitmaps|string_.*")
 UNDER_TSAN = ("shard_threads|handoff|cross_shard|migration|router|router_clients|pipeline_order|shard_global"
               "|shard_identity|shard_control|split_ranges|slot_share|script_messages|search|placement_rules|metrics")
 UNDER_QEMU = "golden|json|search|scripts|cross_shard|transactions"

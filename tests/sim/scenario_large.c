@@ -11,6 +11,7 @@ static void allow_large(struct sim *sim)
     for (uint32_t i = 0; i < sim->node_count; i++) {
         sim->nodes[i].config.max_value_size = 8u * MIB;
         sim->nodes[i].config.compress_above_size = 0;
+        sim->nodes[i].config.string_chunk_size = 0; /* APPEND logs the whole value. */
         sim->nodes[i].config.output_limit_size = 64u * MIB;
     }
 }

@@ -400,27 +400,6 @@ static uint16_t take_unknown_streams(struct txn_reader *reader)
     return reader->is_partial ? (uint16_t)databases : 0;
 }
 
-static bool next_is_garbage_mark(struct effect_walk *walk, uint8_t kind)
-{
-    struct effect effect;
-    return effect_walk_next_checked(walk, &effect) && effect.kind == kind &&
-           (effect.flags & EFFECT_FLAG_JOINED) != 0 && space_has_elements(effect.space) &&
-           effect.key.data[0] == ELEMENT_GARBAGE;
-}
-
-/* A split gives a renamed collection a new id (node/engine/gc/ownership_split.c). That has no event, but neither has a
- * client's change of a chunked string. Only the split unmarks the new id before it marks the old one as garbage. */
-static bool is_copied_by_split(struct effect_walk rest, const struct effect *put,
-                               const struct metadata *metadata)
-{
-    if (metadata->events[0] != EVENT_NONE || (metadata->flags & METADATA_UNTOLD) == 0 ||
-        !element_id_is_none(&metadata->delta))
-        return false;
-    return effect_type(put) != KEY_CHUNKED_STRING ||
-           ((put->flags & (EFFECT_FLAG_JOINED | EFFECT_FLAG_ROLLED)) == 0 &&
-            next_is_garbage_mark(&rest, EFFECT_DELETE) && next_is_garbage_mark(&rest, EFFECT_PUT));
-}
-
 static void read_key(struct txn_reader *reader, struct txn_part *part, const struct effect *effect)
 {
     struct metadata metadata;
@@ -441,9 +420,11 @@ static void read_key(struct txn_reader *reader, struct txn_part *part, const str
     if (effect->kind == EFFECT_PUT && key_type_is_collection(effect_type(effect)) &&
         metadata_decode(effect->value, &metadata)) {
         if (effect_type(effect) == KEY_STREAM) set_stream(reader, metadata.id.bytes, effect->key);
-        if (is_copied_by_split(reader->walk, effect, &metadata) ||
-            metadata.events[0] == EVENT_HEXPIRED)
-            return;
+        /* A split gives a renamed collection a new id. */
+        const bool is_copied = metadata.events[0] == EVENT_NONE &&
+                               (metadata.flags & METADATA_UNTOLD) != 0 &&
+                               element_id_is_none(&metadata.delta);
+        if (is_copied || metadata.events[0] == EVENT_HEXPIRED) return;
         flow = flow_of(metadata.events[0]) | flow_of(metadata.events[1]);
     }
     add_change(reader, effect->space, effect->key, revision_of(reader->index, reader->walk.ordinal),
