@@ -75,8 +75,10 @@ static void notify_event(struct core *core, uint8_t event, const struct effect *
 static void notify_put(struct core *core, const struct effect *effect)
 {
     struct metadata metadata = {0};
-    const enum key_type type = key_type_visible(effect_type(effect));
+    const enum key_type type = effect_type(effect);
     if (key_type_is_collection(type) && !metadata_decode(effect->value, &metadata)) return;
+    /* A plain string reports a rename or a copy like any other change. */
+    if (type == KEY_CHUNKED_STRING && is_of_key(metadata.events[0])) metadata.events[0] = EVENT_SET;
     if (effect->previous_revision == 0 || is_of_key(metadata.events[0]))
         tell(core, CONFIG_EVENT_NEW, "new", effect);
     /* Only the metadata of a collection records which command has changed it. */

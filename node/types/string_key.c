@@ -412,6 +412,7 @@ static void prepare_plain(struct string_key *string, uint64_t size, bool prefers
     const struct slice old = slice_of(string->plain, string->size);
     string->chunks = collection_create(eval, string->key, KEY_CHUNKED_STRING,
                                        string->item.expiry_ms);
+    collection_event(string->chunks, EVENT_SET);
     begin_chunks(string, size, chunk_size);
     write_chunks(string, 0, old);
 }
@@ -427,6 +428,7 @@ static void prepare(struct string_key *string, uint64_t size)
 
     /* Without deltas, no reader of a string has to wait for a merge. */
     if (string->eval->task->uses_delta) task_require_write_set(string->eval);
+    collection_event(string->chunks, EVENT_SET);
     collection_change(string->chunks);
     string->chunks->metadata.string_size = (uint32_t)size;
     string->size = size;

@@ -187,6 +187,7 @@ const char *metadata_event_name(uint8_t event)
         [EVENT_XGROUP_CREATECONSUMER] = "xgroup-createconsumer",
         [EVENT_XGROUP_DELCONSUMER] = "xgroup-delconsumer",
         [EVENT_EVICTED] = "evicted",
+        [EVENT_SET] = "set",
     };
     return event < sizeof names / sizeof names[0] ? names[event] : NULL;
 }

@@ -100,6 +100,7 @@ enum metadata_event {
     EVENT_XGROUP_CREATECONSUMER,
     EVENT_XGROUP_DELCONSUMER,
     EVENT_EVICTED, /* Only in a delete effect, which then has the type of a string. */
+    EVENT_SET,     /* Any change of the bytes of a chunked string. */
 };
 
 struct metadata {

@@ -140,7 +140,7 @@ static void overwrite(struct eval *eval, struct string_key *string, uint64_t off
                       struct slice bytes)
 {
     /* Neither is above 2^63, so the sum does not wrap. */
-    if (!eval_string_fits(eval, offset + bytes.size)) return;
+    if (!eval_value_fits(eval, bytes.size) || !eval_string_fits(eval, offset + bytes.size)) return;
     string_key_grow(string, offset + bytes.size);
     string_key_write(string, offset, bytes);
     string_key_commit(string);
