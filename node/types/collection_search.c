@@ -7,6 +7,7 @@
 #define RUN_COUNT_MIN 8u
 #define RUN_COUNT_MAX 256u
 #define ENTRIES_PER_UNIT 4u
+#define COLD_VALUE_UNITS 1 /* Neighbours in a list are mostly neighbours on disk. */
 
 struct scan {
     struct collection *list;
@@ -46,7 +47,7 @@ static bool may_have_size(const struct item *item, uint64_t size)
 
 /* Compares up to @count loose entries, after the first @offset in search order. False: a value is missing, and its disk
  * read has been requested along with those of the following candidates. */
-static bool try_run(struct scan *scan, uint64_t offset, uint32_t count)
+static FLATTEN bool try_run(struct scan *scan, uint64_t offset, uint32_t count)
 {
     const struct keydir_entry *entries[RUN_COUNT_MAX];
     const struct collection *list = scan->list;
@@ -66,7 +67,7 @@ static bool try_run(struct scan *scan, uint64_t offset, uint32_t count)
         }
 
         struct slice value;
-        if (!item.has_value) eval->task->units -= WORK_UNITS_PER_COLD_VALUE;
+        if (!item.has_value) eval->task->units -= COLD_VALUE_UNITS;
         if (!eval_any_value(eval, &item, &value)) {
             is_whole = false;
             if (!collection_walk_may_prefetch(eval)) break;
@@ -113,13 +114,14 @@ static uint64_t scan_loose_span(struct scan *scan, const struct blocks_span *spa
     return count;
 }
 
-static void scan_block(struct scan *scan, struct blocks_ref *ref)
+/* Compares the live entries of a block in [low, end). */
+static void scan_block(struct scan *scan, struct blocks_ref *ref, uint32_t low, uint32_t end)
 {
-    const uint32_t count = ref->key.count;
+    const uint32_t count = end - low;
     task_work(scan->list->eval, 4 + count / WORK_ELEMENTS_PER_UNIT);
     const struct block *block = blocks_load(scan->list, ref);
     for (uint32_t i = 0; i < count && scan->left > 0; i++) {
-        const uint32_t at = scan->search.is_reverse ? count - 1 - i : i;
+        const uint32_t at = scan->search.is_reverse ? end - 1 - i : low + i;
         if (!block_mask_has(&ref->mask, at)) compare(scan, block_entry(block, at).value);
     }
 }
@@ -135,6 +137,13 @@ static void scan_mixed_block(struct scan *scan, const struct block_key *key)
     for (struct element element; scan->left > 0 && blocks_next(&cursor, &element);) {
         compare(scan, element.value);
         if (element.value.size > BLOCK_VALUE_SIZE_MAX) task_release_values(scan->list->eval);
+
+        /* The entries up to the next loose one need no merging. */
+        const uint32_t low = cursor.low;
+        const uint32_t end = cursor.end;
+        if (blocks_fast_forward(&cursor) == 0) continue;
+        scan_block(scan, &cursor.block, span.is_reverse ? cursor.end : low,
+                   span.is_reverse ? end : cursor.low);
     }
 }
 
@@ -159,7 +168,7 @@ static void scan_with_blocks(struct scan *scan)
         if (loose_count > 0) {
             scan_mixed_block(scan, &ref.key);
         } else {
-            scan_block(scan, &ref);
+            scan_block(scan, &ref, 0, ref.key.count);
         }
         blocks_span_pass(&rest, far);
     }
