@@ -80,6 +80,7 @@ static uint64_t skip_blocks(struct collection *collection, struct blocks_span *s
         if (rank >= order_count(&range)) break;
         const uint64_t left = is_reverse ? rank + 1 : order_count(&range) - rank;
         if (step > left) step = left;
+        CHECK(step > 0);
         uint64_t first = is_reverse ? rank + 1 - step : rank;
         const struct block_key low = blocks_key_at(collection, &range, first);
         const struct block_key high = blocks_key_at(collection, &range, first + step - 1);
