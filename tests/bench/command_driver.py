@@ -28,6 +28,10 @@ class Cost(NamedTuple):
     logged: float  # Bytes.
 
 
+def cpu_us(pid: int) -> float:
+    return 1e6 * time.clock_gettime(~pid << 3 | 2)  # Linux's id of a process's CPU clock.
+
+
 def encode(commands: Iterable[Command]) -> bytes:
     return "".join(f"*{len(command)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in map(str, command))
                    for command in commands).encode("latin-1")
@@ -161,9 +165,6 @@ class Server(Target):
         self.socket.sendall(encode(commands) + LAST_REQUEST)
         return receive(self.socket.recv)
 
-    def cpu_us(self) -> float:
-        return 1e6 * time.clock_gettime(~self.pid << 3 | 2)  # Linux's id of a process's CPU clock.
-
     def logged(self) -> int:
         if not self.is_flashkv:
             return self.info()["aof_current_size"]
@@ -176,10 +177,10 @@ class Server(Target):
         logged = self.logged()
         # Linux updates the CPU time of another process only on a timer tick, or when that process sleeps.
         time.sleep(0.0002)
-        cpu_us = self.cpu_us()
+        start_us = cpu_us(self.pid)
         action()
         time.sleep(0.0002)
-        return Cost((self.cpu_us() - cpu_us) / count, (self.logged() - logged) / count)
+        return Cost((cpu_us(self.pid) - start_us) / count, (self.logged() - logged) / count)
 
     def measure(self, commands: list[Command], leaves_garbage: bool) -> tuple[bytes, Cost]:
         request, replies = encode(commands) + LAST_REQUEST, []
