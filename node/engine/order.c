@@ -155,7 +155,6 @@ static bool journal_may_tie(const struct order_overlay *overlay, struct slice pr
 
 enum order_tie order_find_tie(struct shard *shard, uint16_t space, struct slice prefix)
 {
-    struct keydir_cursor cursor;
     const uint64_t retired = shard->batches.retired_number;
     uint64_t bits = 0;
     CHECK(prefix.size == TIE_PREFIX_SIZE);
@@ -166,13 +165,12 @@ enum order_tie order_find_tie(struct shard *shard, uint16_t space, struct slice 
     if (shard->ties.since > retired) return ORDER_TIE_IN_FLIGHT;
 
     const struct order_tie_slot *slot = tie_slot(shard, prefix, &bits);
+    __builtin_prefetch(slot);
+    const bool is_applied = keydir_has_prefix(store_keydir(shard->store, space), prefix);
     if (slot->batch > retired && (slot->bits & bits) == bits && shard->order.overlays != NULL &&
         journal_may_tie(&shard->order.overlays[overlay_of(space, prefix.data)], prefix))
         return ORDER_TIE_IN_FLIGHT;
-    const struct keydir_entry *next = keydir_seek(store_keydir(shard->store, space), prefix,
-                                                  &cursor);
-    return next != NULL && is_tie(keydir_entry_key(next), prefix) ? ORDER_TIE_APPLIED
-                                                                  : ORDER_TIE_NONE;
+    return is_applied ? ORDER_TIE_APPLIED : ORDER_TIE_NONE;
 }
 
 NOINLINE void order_note(struct shard *shard, const struct effect *effect)

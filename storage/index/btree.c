@@ -559,6 +559,24 @@ struct keydir_entry *btree_seek_before(const struct btree *tree, struct slice ke
     return seek(tree, (struct point){.key = key}, -1, cursor);
 }
 
+bool btree_has_prefix(const struct btree *tree, struct slice prefix)
+{
+    struct btree_path path;
+    struct keydir_cursor cursor;
+    CHECK(tree->order == BTREE_BY_KEY);
+    if (tree->height == 0) return false;
+    btree_search(tree, (struct point){.key = prefix}, &path);
+
+    /* The head of the next entry usually decides, which saves the cache miss of reading its key. */
+    const struct btree_node *leaf = path.node[0];
+    const uint32_t slot = path.slot[0];
+    if (slot < leaf->count && leaf->skip + sizeof leaf->head[0] <= prefix.size &&
+        leaf->head[slot] != key_head(prefix, leaf->skip))
+        return false;
+    const struct keydir_entry *next = stand(tree->slab, &cursor, leaf, slot);
+    return next != NULL && slice_has_prefix(keydir_entry_key(next), prefix);
+}
+
 #define SCAN_AHEAD 6u
 
 struct keydir_entry *btree_next(struct keydir_cursor *cursor)

@@ -97,6 +97,8 @@ struct keydir_entry *btree_last(const struct btree *tree, struct keydir_cursor *
 struct keydir_entry *btree_next(struct keydir_cursor *cursor);
 struct keydir_entry *btree_previous(struct keydir_cursor *cursor);
 
+/* In the order of keys: true if a key begins with @prefix. */
+bool btree_has_prefix(const struct btree *tree, struct slice prefix);
 /* In the order of keys: how many entries come before @key. */
 uint64_t btree_rank(const struct btree *tree, struct slice key);
 /* In the order of expiries: how many entries expire later than @after_ms and not later than @until_ms. */

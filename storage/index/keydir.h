@@ -183,6 +183,8 @@ const struct keydir_entry *keydir_previous(struct keydir_cursor *cursor);
 /* In logarithmic time: how many entries come before @key, which need not be there; the entry that has @rank others
  * before it, or NULL. */
 uint64_t keydir_rank(const struct keydir *keydir, struct slice key);
+/* True if a key begins with @prefix. */
+bool keydir_has_prefix(const struct keydir *keydir, struct slice prefix);
 const struct keydir_entry *keydir_at(const struct keydir *keydir, uint64_t rank,
                                      struct keydir_cursor *cursor);
 /* Like keydir_at(), among the entries that have an expiry. */

@@ -29,6 +29,12 @@ const struct keydir_entry *keydir_previous(struct keydir_cursor *cursor)
     return btree_previous(cursor);
 }
 
+bool keydir_has_prefix(const struct keydir *keydir, struct slice prefix)
+{
+    CHECK(keydir->bulk == NULL);
+    return btree_has_prefix(&keydir->by_key, prefix);
+}
+
 uint64_t keydir_rank(const struct keydir *keydir, struct slice key)
 {
     return key.size > 0 ? btree_rank(&keydir->by_key, key) : 0;

@@ -255,3 +255,21 @@ TEST(keydir, scan_sees_every_key_once_while_the_table_shrinks)
     mem_free(census.times);
     keydir_destroy(keydir);
 }
+
+TEST(keydir_scan, a_prefix_is_found_exactly_if_a_seek_finds_it)
+{
+    struct keydir *keydir = keydir_create(8);
+    struct keydir_cursor cursor;
+    char text[32];
+    EXPECT_FALSE(keydir_has_prefix(keydir, slice_text("k")));
+    for (uint32_t i = 0; i < 6000; i++) {
+        const uint64_t size = (uint64_t)snprintf(text, sizeof text, "k%u:tail", i * 7919 % 5003);
+        for (struct slice prefix = slice_of(text, 1); prefix.size <= size; prefix.size++) {
+            const struct keydir_entry *next = keydir_seek(keydir, prefix, &cursor);
+            EXPECT_EQ(keydir_has_prefix(keydir, prefix),
+                      next != NULL && slice_has_prefix(keydir_info(next).key, prefix));
+        }
+        keydir_put(keydir, slice_of(text, size), slice_text("v"), 0, 1, 0, (struct place){0}, NULL);
+    }
+    keydir_destroy(keydir);
+}
