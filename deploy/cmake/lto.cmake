@@ -39,7 +39,7 @@ kv_hot(node/sharding/router handoff router router_dispatch router_handoff router
 kv_hot(node/transactions/twopc twopc)
 kv_hot(node/transactions/twopc/protocol twopc_state)
 kv_hot(node/types collection collection_embedded collection_flat collection_label collection_long collection_name
-  collection_rank collection_raw collection_subkeys collection_walk names)
+  collection_rank collection_raw collection_search collection_subkeys collection_walk names)
 kv_hot(node/types string_key)
 kv_hot(storage/format string_chunk)
 kv_hot(storage/base bytes)

@@ -177,11 +177,13 @@ enum err effect_decode_trusted(struct slice bytes, struct effect *effect, uint64
     return decode(bytes, false, effect, size);
 }
 
-/* This function is not inlined, so that the common path needs no stack space for an effect. */
+/* This function is not inlined, so that the common path needs no stack space for an effect. The caller has checked
+ * the sizes and the padding. */
 static NOINLINE bool is_any_put(struct slice bytes, bool is_packed)
 {
     struct effect effect;
     uint64_t size = 0;
+    if (is_collection_change(bytes.data)) return bytes.data[4] == EFFECT_PUT && !is_packed;
     if (decode(bytes, false, &effect, &size) != OK) return false;
     return effect.kind == EFFECT_PUT && ((effect.flags & EFFECT_FLAG_LZ4) != 0) == is_packed;
 }

@@ -189,7 +189,7 @@ EXPIRING_HASH = Dataset("expiring-hash", 100, lambda n: [
 
 LARGE_FIELD = Dataset("large-field", 10_000, lambda n: [["HSET", "k", "body", text(n)]], [
     *each(read, "HSTRLEN k body | HEXISTS k body | HKEYS k | HTTL k FIELDS 1 body"),
-    read_all("HGET k body"), read_all("HRANDFIELD k"),
+    read_all("HGET k body"), read("HRANDFIELD k"),
     write("HINCRBY k count 1"), write_all("HEXPIRE k 9000 FIELDS 1 body ; HPERSIST k FIELDS 1 body"),
 ])
 

@@ -205,7 +205,9 @@ uint64_t *cmd_elements_sample(struct eval *eval, uint64_t total, uint64_t count)
 
 static void put_at(struct eval *eval, struct collection *collection, uint64_t rank, uint32_t show)
 {
-    const struct element element = collection_at(collection, rank);
+    const struct element element = walk_flags(show) == WALK_NAMES
+                                       ? collection_name_at(collection, rank)
+                                       : collection_at(collection, rank);
     put_element(eval, eval->out, &element, show);
 }
 

@@ -72,15 +72,6 @@ static struct pop pop_of(const struct eval *eval, enum key_type type, enum pop_e
 
 /* ---- pushing and popping --------------------------------------------------------------------------------- */
 
-struct collection_walk *cmd_pop_walk(struct collection *collection, enum pop_end end,
-                                     uint64_t count)
-{
-    const uint64_t all = collection_count(collection);
-    if (count > all) count = all;
-    if (end == POP_FRONT || all == 0) return collection_walk(collection, 0, count, 0);
-    return collection_walk(collection, all - 1, count, WALK_REVERSE);
-}
-
 static enum metadata_event push_event(enum pop_end end)
 {
     return end == POP_FRONT ? EVENT_LPUSH : EVENT_RPUSH;
@@ -168,7 +159,11 @@ static void pop_elements(struct eval *eval, struct collection *collection, const
         reply_element(eval, pop, &element);
         return;
     }
-    struct collection_walk *walk = cmd_pop_walk(collection, pop->end, pop->count);
+    struct collection_walk *walk = pop->end == POP_FRONT
+                                       ? collection_walk(collection, 0, pop->count, 0)
+                                       : collection_walk(collection,
+                                                         collection_count(collection) - 1,
+                                                         pop->count, WALK_REVERSE);
     while (collection_next(walk, &element)) reply_element(eval, pop, &element);
     collection_remove_range(collection, first_rank(collection, pop), pop->count);
 }

@@ -11,9 +11,6 @@ enum pop_end {
 
 /* Reads the seconds in argument @at. Needs no task, and returns false after an error reply. */
 bool cmd_pop_read_timeout(struct eval *eval, uint32_t at, uint64_t *timeout_ms);
-/* Iterates over at most @count elements, starting at @end. */
-struct collection_walk *cmd_pop_walk(struct collection *collection, enum pop_end end,
-                                     uint64_t count);
 void cmd_pop_push(struct collection *list, enum pop_end end, const struct slice *values,
                   uint32_t count);
 
