@@ -99,6 +99,12 @@ struct collection_walk *collection_scan(struct collection *collection, uint64_t 
                                         uint64_t count, uint32_t flags, uint64_t *next);
 bool collection_next(struct collection_walk *walk, struct element *element);
 
+/* A merge join, which replaces the lookups in the set @other of the names from a walk over @set. NULL if the two have
+ * different orders, or lookups are cheaper. */
+struct collection_join *collection_join(const struct collection *set, struct collection *other);
+/* Like collection_has(). The names must come in the order of that walk. */
+bool collection_join_has(struct collection_join *join, struct slice name);
+
 /* ---- as a whole ----------------------------------------------------------------------------------------- */
 
 /* Moves the collection and its expiry to @key, replacing any value there. Use the result only to name its event. */

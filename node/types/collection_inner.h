@@ -7,6 +7,7 @@
  *   collection_subkeys.c    large collections: subkeys, written in place, to a shadow or to a delta
  *   collection_name.c       access by name
  *   collection_walk.c       reading by rank
+ *   collection_join.c       comparing two large sets in their stored order
  *   collection_search.c     finding list elements by value
  *   collection_field.c      the size of a field's value
  *   collection_rank.c       modifying by rank

@@ -132,6 +132,24 @@ TEST(flat_collections, a_set_acts_like_one_with_subkeys)
     end();
 }
 
+TEST(flat_collections, sets_of_any_two_representations_intersect)
+{
+    static const char *const keys[] = {"plain", "long", "flat"};
+    begin();
+    repeat(2 * COUNT, "'sadd', 'even', 2 * i");
+    repeat(COUNT, "'sadd', 'plain', 3 * i");
+    EXPECT_TEXT(ask("sunionstore flat plain"), ":300 ");
+    repeat(COUNT, "'sadd', 'long', i % 2 == 0 and 3 * i or ('x'):rep(200) .. i");
+    for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++) {
+        EXPECT_TEXT(ask("sintercard 2 even %s", keys[i]), ":150 ");
+        EXPECT_TEXT(ask("sdiffstore out even %s", keys[i]), ":450 ");
+        /* These changes are still in flight. */
+        EXPECT_TEXT(ask("srem even 6 12\r\nsintercard 2 %s even\r\nsadd even 6 12", keys[i]),
+                    ":2 :148 :2 ");
+    }
+    end();
+}
+
 TEST(flat_collections, a_list_acts_like_one_with_subkeys)
 {
     static const char *const commands[] = {"lindex KEY -2",

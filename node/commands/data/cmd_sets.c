@@ -157,12 +157,18 @@ static void filter_first(struct combination *all, bool is_in_others, const struc
     struct element member;
     if (all->target != NULL) collection_expect_new_names(all->target);
     if (all->limit == 0)
-        task_expect(all->eval, collection_count(all->sets[0]) * (all->set_count > 1 ? 3 : 1));
+        task_expect(all->eval, collection_count(all->sets[0]) * (all->set_count > 1 ? 2 : 1));
     struct collection_walk *walk = walk_members(all->sets[0]);
+    /* Only the second set is probed for nearly every member. */
+    struct collection_join *join = all->set_count > 1 ? collection_join(all->sets[0], all->sets[1])
+                                                      : NULL;
     while ((all->limit == 0 || all->count < all->limit) && collection_next(walk, &member)) {
         bool stays = !names_have(excluded, member.name);
         for (uint32_t i = 1; i < all->set_count && stays; i++) {
-            stays = collection_has(all->sets[i], member.name, NULL) == is_in_others;
+            const bool is_member = i == 1 && join != NULL
+                                       ? collection_join_has(join, member.name)
+                                       : collection_has(all->sets[i], member.name, NULL);
+            stays = is_member == is_in_others;
         }
         if (stays) emit(all, member.name);
     }
