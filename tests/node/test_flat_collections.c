@@ -264,9 +264,9 @@ TEST(flat_collections, a_migration_takes_none_to_a_shard_with_an_older_member)
                                .flags = EFFECT_FLAGS_OF(KEY_SET),
                                .key = slice_text("k"),
                                .value = buf_slice(&value)};
-    for (uint8_t level = WIRE_LEVEL_CHUNKS - 1; level <= WIRE_LEVEL_CHUNKS; level++) {
+    for (int level = WIRE_LEVEL_CHUNKS - 1; level <= WIRE_LEVEL_CHUNKS; level++) {
         import_open(&target);
-        target.node.core->peers->self_level = level;
+        target.node.core->peers->self_level = (uint8_t)level;
         EXPECT_EQ(import_send(&target, MIGRATION_BEGIN).status, MIGRATION_ACCEPTED);
         effect_encode(&put, &target.payload);
         EXPECT_EQ(import_send(&target, MIGRATION_CHUNK).reason,
