@@ -174,7 +174,7 @@ class Split(Scenarios, ToolsTest):
         self.kvctl(self.source, "check")
 
     def test_undo_distinguishes_a_split_from_a_long_command(self):
-        """Both give a string new chunks, without an event."""
+        """Both give a string new chunks."""
         run(self.ours, [("SELECT", 1), ("CONFIG", "SET", "string-chunk-size", 16), ("SET", "long", "x" * 200_000), *bitmap("old"),
                         ("RENAME", "old", "renamed"), ("APPEND", "other", "y" * 200_000), *bitmap("result")])
         before = content(self.ours)
