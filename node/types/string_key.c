@@ -6,13 +6,15 @@
 #include "node/types/collection_inner.h"
 #include "storage/format/compress.h"
 
-#define BUFFER_COUNT 16u /* Enough for all chunks of a HyperLogLog. */
+#define SLOTS_MIN 16u /* Enough for all chunks of a HyperLogLog. */
+#define SLOTS_PER_COLLISION 32u
+#define BUFFERS_SIZE_MAX (64u * MIB)
 #define STEP_SIZE                                                                                  \
     (256u * KIB) /* Bytes of a plain string or a hole that are handled without a pause. */
 #define CHUNK_WRITE_UNITS 8u
 #define SPARSE_BYTES_PER_BIT 16u /* A chunk with fewer ones is compressed, which is then fast. */
 
-/* A copy of one chunk, so that a command logs it once however often it changes it. */
+/* A copy of one chunk, so that a command need not log it again for each change. */
 struct chunk_buffer {
     uint64_t number;
     uint64_t used_size; /* Only zeros follow. */
@@ -32,7 +34,10 @@ struct string_key {
 
     /* Of a chunked string. */
     struct collection *chunks;
-    struct chunk_buffer *buffers[BUFFER_COUNT]; /* Direct-mapped by number; NULL: unused. */
+    /* Direct-mapped by number; NULL: unused. A collision flushes the buffer, unless the table grows. */
+    struct chunk_buffer **slots, *first_slots[SLOTS_MIN];
+    uint64_t slot_count; /* A power of two. */
+    uint64_t collision_count;
     /* For scans. The first step reads only one chunk, since the scan may end there. */
     uint8_t *window;
     uint64_t window_size;
@@ -171,10 +176,38 @@ static void flush_buffer(struct collection *chunks, struct chunk_buffer *buffer)
     buffer->is_dirty = false;
 }
 
+static struct chunk_buffer **slot_for(const struct string_key *string, uint64_t number)
+{
+    return &string->slots[number & (string->slot_count - 1)];
+}
+
+/* A command that reads here and there may come back to any chunk, so all buffers should stay. Writes alone are
+ * sequential, and need no more slots. */
+static void avoid_collision(struct string_key *string, uint64_t number)
+{
+    const struct chunk_buffer *other = *slot_for(string, number);
+    if (other == NULL || other->number == number) return;
+    const uint64_t buffer_size = sizeof *other + string->chunks->metadata.chunk_size;
+    const uint64_t max = smaller(
+        ++string->collision_count * SLOTS_PER_COLLISION,
+        config_buffer_limit(string->eval->shard->config, BUFFERS_SIZE_MAX) / buffer_size);
+    struct chunk_buffer **old = string->slots;
+    const uint64_t old_count = string->slot_count;
+    while (string->slot_count < max && (other->number ^ number) % string->slot_count == 0)
+        string->slot_count *= 2;
+    if (string->slot_count == old_count) return;
+
+    const uint64_t size = string->slot_count * sizeof(void *);
+    string->slots = memset(task_alloc(string->eval, size), 0, size);
+    for (uint64_t i = 0; i < old_count; i++) {
+        if (old[i] != NULL) *slot_for(string, old[i]->number) = old[i];
+    }
+}
+
 static struct chunk_buffer *buffer_for(struct string_key *string, uint64_t number)
 {
     const uint64_t chunk_size = string->chunks->metadata.chunk_size;
-    struct chunk_buffer **slot = &string->buffers[number % BUFFER_COUNT];
+    struct chunk_buffer **slot = slot_for(string, number);
     if (*slot != NULL && (*slot)->number == number) return *slot;
     flush_buffer(string->chunks, *slot);
     if (*slot == NULL) *slot = task_alloc(string->eval, sizeof **slot + chunk_size);
@@ -227,7 +260,8 @@ static struct string_key *new_string(struct eval *eval, struct slice key)
     if (!eval_key_fits(eval, key)) task_abort(eval);
     task_work(eval, 1);
     struct string_key *string = task_alloc(eval, sizeof *string);
-    *string = (struct string_key){.eval = eval, .key = key};
+    *string = (struct string_key){
+        .eval = eval, .key = key, .slots = string->first_slots, .slot_count = SLOTS_MIN};
     return string;
 }
 
@@ -285,6 +319,7 @@ void string_key_read(struct string_key *string, uint64_t offset, void *out, uint
     for (uint64_t done = 0, part = 0; done < inside; done += part) {
         const uint64_t at = (offset + done) % chunk_size;
         part = smaller(inside - done, chunk_size - at);
+        avoid_collision(string, (offset + done) / chunk_size);
         memcpy(bytes + done, buffer_for(string, (offset + done) / chunk_size)->bytes + at, part);
     }
 }
@@ -400,6 +435,10 @@ static void prepare_plain(struct string_key *string, uint64_t size, bool prefers
     const uint64_t chunk_size = eval->shard->config->string_chunk_size;
     const bool wants_chunks = (prefers_chunks && size > chunk_size) || size > eval_value_max(eval);
     if (!wants_chunks || chunk_size == 0 || !cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS)) {
+        if (size > string->size && size > eval_value_max(eval) && chunk_size != 0)
+            task_fail(eval,
+                      "TOOBIG a string can exceed max-value only when all members run release 0.5 "
+                      "or later and have connected since upgrading: see kvctl status");
         if (size > string->size && !eval_value_fits(eval, size)) task_abort(eval);
         resize_plain(string, size);
         return;
@@ -478,7 +517,8 @@ void string_key_commit(struct string_key *string)
     }
 
     /* The metadata follows when the task ends. */
-    for (uint32_t i = 0; i < BUFFER_COUNT; i++) flush_buffer(string->chunks, string->buffers[i]);
+    for (uint64_t i = 0; i < string->slot_count; i++)
+        flush_buffer(string->chunks, string->slots[i]);
     if (string->chunks->metadata.count == 0) store_chunk(string->chunks, 0, slice_text(""));
     CHECK(element_id_is_none(&string->chunks->metadata.delta));
 }
@@ -487,10 +527,12 @@ void string_key_copy_chunks(struct collection *to, struct collection *from)
 {
     const struct metadata *metadata = &from->metadata;
     struct string_key source = {.eval = from->eval, .size = metadata->string_size, .chunks = from};
-    struct string_key copy = {.eval = from->eval, .is_changed = true, .chunks = to};
+    struct string_key *copy = new_string(to->eval, to->key);
     struct slice bytes;
-    begin_chunks(&copy, source.size, metadata->chunk_size);
+    copy->chunks = to;
+    copy->is_changed = true;
+    begin_chunks(copy, source.size, metadata->chunk_size);
     for (uint64_t at = 0; string_key_next(&source, &at, source.size, &bytes); at += bytes.size)
-        write_chunks(&copy, at, bytes);
-    string_key_commit(&copy);
+        write_chunks(copy, at, bytes);
+    string_key_commit(copy);
 }
