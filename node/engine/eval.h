@@ -126,6 +126,8 @@ static inline bool eval_is_past(const struct eval *eval, uint64_t expiry_ms)
  * values may be asked for, so that all of them are fetched together, but nothing may be replied or changed). Borrowed
  * until the next eval_*. Any type but a string is answered with WRONGTYPE. A chunked string is assembled. */
 bool eval_value(struct eval *eval, struct item *item, struct slice *value);
+/* The same for a command to which only the first @size bytes matter. It may get more. */
+bool eval_value_prefix(struct eval *eval, struct item *item, uint64_t size, struct slice *value);
 /* The same of any type: of a collection its metadata, of a JSON key its text. */
 bool eval_any_value(struct eval *eval, struct item *item, struct slice *value);
 /* For a command that needs only parts of a plain string. The first succeeds if the value costs nothing to read: it is

@@ -211,7 +211,7 @@ bool eval_chunks_admit(struct eval *eval, uint64_t size)
            eval_error(eval, MEMORY_OOM_TEXT);
 }
 
-bool eval_chunks_assemble(struct eval *eval, struct item *item, struct slice *value)
+bool eval_chunks_assemble(struct eval *eval, struct item *item, uint64_t size, struct slice *value)
 {
     struct shard *shard = eval->shard;
     struct metadata metadata;
@@ -221,7 +221,7 @@ bool eval_chunks_assemble(struct eval *eval, struct item *item, struct slice *va
                                        .space = space_of_elements(eval->database),
                                        .is_applied = item->flight == 0};
     if (!eval_chunks_metadata(eval, item, &metadata)) return false;
-    const uint64_t size = metadata.string_size;
+    size = smaller(size, metadata.string_size);
     const uint64_t value_left = shard->work.value_left;
     if (!eval_chunks_admit(eval, size)) return false;
 

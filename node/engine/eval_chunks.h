@@ -35,7 +35,7 @@ bool eval_chunks_copy(const struct eval_chunks *chunks, uint64_t offset, uint64_
                       uint8_t *out);
 /* Checks that a command may read @size bytes of a string into memory or into its reply. */
 bool eval_chunks_admit(struct eval *eval, uint64_t size);
-/* eval_value() for a chunked string. */
-bool eval_chunks_assemble(struct eval *eval, struct item *item, struct slice *value);
+/* eval_value_prefix() for a chunked string. */
+bool eval_chunks_assemble(struct eval *eval, struct item *item, uint64_t size, struct slice *value);
 
 #endif

@@ -153,13 +153,19 @@ bool eval_may_read(struct eval *eval, uint64_t size)
 static COLD bool other_value(struct eval *eval, struct item item, struct slice *value)
 {
     if (item.type != KEY_CHUNKED_STRING) return eval_error(eval, EVAL_WRONGTYPE_TEXT);
-    return eval_chunks_assemble(eval, &item, value);
+    return eval_chunks_assemble(eval, &item, UINT64_MAX, value);
 }
 
 bool eval_value(struct eval *eval, struct item *item, struct slice *value)
 {
     if (item->type != KEY_STRING) return other_value(eval, *item, value);
     return eval_any_value(eval, item, value);
+}
+
+bool eval_value_prefix(struct eval *eval, struct item *item, uint64_t size, struct slice *value)
+{
+    return item->type == KEY_CHUNKED_STRING ? eval_chunks_assemble(eval, item, size, value)
+                                            : eval_value(eval, item, value);
 }
 
 bool eval_any_value(struct eval *eval, struct item *item, struct slice *value)

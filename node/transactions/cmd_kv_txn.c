@@ -58,7 +58,7 @@ static bool condition_holds(struct eval *eval, uint32_t at, bool *ok)
         return holds_for(sign, (revision > wanted) - (revision < wanted));
     }
     if (!item.exists) return false; /* It has no value that anything could be said of. */
-    *ok = eval_value(eval, &item, &value);
+    *ok = eval_value_prefix(eval, &item, eval->args[at + 3].size + 1, &value);
     return *ok && holds_for(sign, slice_compare(value, eval->args[at + 3]));
 }
 

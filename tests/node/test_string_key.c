@@ -152,6 +152,11 @@ TEST(string_key, sizes_are_limited_as_in_redis_or_by_a_lowered_max_value)
     EXPECT_TEXT(ask("STRLEN k"), ":536870920 ");
     EXPECT_BEGINS(ask("GET k"), "-TOOBIG 536870920 bytes of a string exceed output-limit");
     EXPECT_BEGINS(ask("GETDEL k"), "-TOOBIG 536870920 bytes of a string exceed output-limit");
+    EXPECT_BEGINS(ask("INCR k"), "-ERR value is not an integer");
+    EXPECT_BEGINS(ask("INCRBYFLOAT k 1"), "-ERR value is not a valid float");
+    EXPECT_BEGINS(ask("LCS k k"), "-TOOBIG the product");
+    EXPECT_TEXT(ask("LCS k none LEN"), ":0 ");
+    EXPECT_TEXT(ask("DELIFEQ k \"\\x00\""), ":0 ");
     EXPECT_TEXT(ask("GETRANGE k 536870911 536870911"), "$1 y ");
 
     node.config.max_value_size = MIB;

@@ -6,6 +6,7 @@
 #include "storage/base/limits.h"
 
 #define BITOP_WINDOW_SIZE (64u * KIB)
+#define BITOP_SPARSE_WINDOW_SIZE KIB
 
 static uint64_t smaller(uint64_t a, uint64_t b)
 {
@@ -266,10 +267,9 @@ void cmd_bitop(struct eval *eval)
         /* One value is cheaper to write than chunks, unless most of them would be holes. */
         const bool is_sparse = bitop.op != BITMAP_NOT && stored_size < size / 2;
         struct string_key *result = string_key_create(eval, key, size, 0, is_sparse);
-        for (uint64_t at = skip_zeros(&bitop, 0); at < size;
-             at = skip_zeros(&bitop, at + BITOP_WINDOW_SIZE))
-            string_key_write(result, at,
-                             combine(&bitop, at, smaller(at + BITOP_WINDOW_SIZE, size)));
+        const uint64_t step = is_sparse ? BITOP_SPARSE_WINDOW_SIZE : BITOP_WINDOW_SIZE;
+        for (uint64_t at = skip_zeros(&bitop, 0); at < size; at = skip_zeros(&bitop, at + step))
+            string_key_write(result, at, combine(&bitop, at, smaller(at + step, size)));
         string_key_commit(result);
     }
     resp_put_int(eval->out, (int64_t)size);

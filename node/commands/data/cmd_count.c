@@ -11,7 +11,7 @@ static void add_to(struct eval *eval, int64_t delta)
     struct slice old;
     struct item item = eval_find(eval, eval->args[1]);
     if (item.exists) {
-        if (!eval_value(eval, &item, &old)) return;
+        if (!eval_value_prefix(eval, &item, NUMBER_INT_SIZE, &old)) return;
         if (!slice_int64(old, &value)) {
             eval_error(eval, "ERR value is not an integer or out of range");
             return;
@@ -59,7 +59,7 @@ void cmd_incrbyfloat(struct eval *eval)
     long double delta = 0;
     struct slice old;
     struct item item = eval_find(eval, eval->args[1]);
-    if (item.exists && !eval_value(eval, &item, &old)) return;
+    if (item.exists && !eval_value_prefix(eval, &item, NUMBER_FLOAT_SIZE, &old)) return;
     if ((item.exists && !number_float_parse(old, &value)) ||
         !number_float_parse(eval->args[2], &delta)) {
         eval_error(eval, NUMBER_NO_FLOAT);

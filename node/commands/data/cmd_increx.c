@@ -103,8 +103,10 @@ static bool read_counter(struct eval *eval, const struct request *request, struc
                          long double *number)
 {
     struct slice text;
-    if (!cmd_find_string(eval, eval->args[1], item, &text)) return false;
-    if (item->exists && !read_number(eval, request, "value", text, number)) return false;
+    *item = eval_find(eval, eval->args[1]);
+    if (item->exists && (!eval_value_prefix(eval, item, NUMBER_FLOAT_SIZE, &text) ||
+                         !read_number(eval, request, "value", text, number)))
+        return false;
     return !isinf(*number) || eval_error(eval, "ERR value cannot be Infinity");
 }
 

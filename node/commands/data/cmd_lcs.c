@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "node/types/collection.h"
+#include "node/types/string_key.h"
 #include "storage/base/limits.h"
 
 #define CELLS_MAX (128u * MIB) /* as in Redis; 16 MiB here */
@@ -54,12 +55,20 @@ static struct options read_options(struct eval *eval)
     return options;
 }
 
-static struct slice read_string(struct eval *eval, struct slice key)
+static struct string_key *open_string(struct eval *eval, struct slice key)
 {
-    struct slice value = {0};
     if (!key_type_is_string(collection_type(eval, key)))
         task_fail(eval, "ERR The specified keys must contain string values");
-    return task_string(eval, key, &value) ? value : (struct slice){0};
+    return string_key_open(eval, key);
+}
+
+/* Nothing of @string matters if the @other one is empty. */
+static struct slice read_string(struct eval *eval, struct string_key *string,
+                                const struct string_key *other)
+{
+    struct buf *bytes = task_buf(eval);
+    if (string_key_size(other) > 0) string_key_append_to(string, 0, string_key_size(string), bytes);
+    return buf_slice(bytes);
 }
 
 static void fill(struct eval *eval, struct table *table)
@@ -164,17 +173,19 @@ static void reply_indexes(struct eval *eval, const struct table *table,
 void cmd_lcs(struct eval *eval)
 {
     struct table table = {0};
-    table.a = read_string(eval, eval->args[1]);
-    table.b = read_string(eval, eval->args[2]);
+    struct string_key *a = open_string(eval, eval->args[1]);
+    struct string_key *b = open_string(eval, eval->args[2]);
     const struct options options = read_options(eval);
-    if (table.a.size * table.b.size > CELLS_MAX) {
+    if (string_key_size(a) * string_key_size(b) > CELLS_MAX) {
         eval_errorf(
             eval,
             "TOOBIG the product of the value sizes must not exceed %u; the values have %" PRIu64
             " and %" PRIu64 " bytes: compare shorter values",
-            CELLS_MAX, table.a.size, table.b.size);
+            CELLS_MAX, string_key_size(a), string_key_size(b));
         return;
     }
+    table.a = read_string(eval, a, b);
+    table.b = read_string(eval, b, a);
     fill(eval, &table);
     if (options.wants_length) {
         resp_put_int(eval->out, table.length);

@@ -106,13 +106,6 @@ void cmd_strlen(struct eval *eval)
 
 /* ---- pieces of a value --------------------------------------------------------------------------------- */
 
-bool cmd_find_string(struct eval *eval, struct slice key, struct item *item, struct slice *value)
-{
-    *item = eval_find(eval, key);
-    *value = (struct slice){0};
-    return !item->exists || eval_value(eval, item, value);
-}
-
 bool cmd_clamp_range(int64_t count, int64_t *start, int64_t *end)
 {
     if (*start < 0) *start = *start < -count ? 0 : *start + count;
@@ -228,12 +221,12 @@ NOINLINE bool cmd_condition_check(struct eval *eval, struct item *item,
     }
     *holds = !is_equal_wanted;
     if (!item->exists) return true;
-    if (!eval_value(eval, item, &value)) return false;
     bool is_equal = false;
     if (condition->kind == CMD_IF_EQ || condition->kind == CMD_IF_NE) {
+        if (!eval_value_prefix(eval, item, condition->wanted.size + 1, &value)) return false;
         is_equal = slice_equal(value, condition->wanted);
     } else {
-        if (!eval_may_digest(eval, value.size)) return false;
+        if (!eval_value(eval, item, &value) || !eval_may_digest(eval, value.size)) return false;
         digest_of(value, text);
         is_equal = slice_equal_fold(condition->wanted, text);
     }

@@ -13,8 +13,6 @@ struct item;
 /* Replies with the value, or null. False: it is not here (see eval_value). */
 bool cmd_reply_value(struct eval *eval, struct item *item);
 
-/* eval_find() and eval_value() in one. The value of a key that is not there is empty. */
-bool cmd_find_string(struct eval *eval, struct slice key, struct item *item, struct slice *value);
 /* Brings the first and the last of @count places, which count from the end when they are negative, within them.
  * False: none is left. */
 bool cmd_clamp_range(int64_t count, int64_t *start, int64_t *end);
