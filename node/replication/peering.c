@@ -27,6 +27,18 @@ enum err peering_save(struct core *core)
     return err;
 }
 
+void peering_record_version(struct core *core)
+{
+    struct identity *identity = core->identity;
+    if (identity->has_cluster_version_8 || cluster_version_logged(core->shard) < WIRE_LEVEL_CHUNKS)
+        return;
+    identity->has_cluster_version_8 = true;
+    const enum err err = identity_save(core->disk, identity);
+    if (err == ERR_IO || err == ERR_READ_ONLY)
+        fatal(EXIT_DISK, "file " IDENTITY_FILE ": %s", err_name(err));
+    identity->has_cluster_version_8 = err == OK;
+}
+
 uint64_t peering_known(const struct core *core)
 {
     uint64_t known = 0;

@@ -44,6 +44,8 @@ struct peering {
 
 /* Saves the identity, using the log's reserved space if the disk is full. Returns disk errors. */
 enum err peering_save(struct core *core);
+/* Call periodically. Marks the identity once the log has a cluster version whose files release 0.4 must not open. */
+void peering_record_version(struct core *core);
 /* Starts a new incarnation, as a restart does, so that earlier frames are rejected. Returns disk errors. */
 enum err peering_reincarnate(struct core *core);
 /* Closes the outgoing peer connections, so that new handshakes send this node's identity again. */

@@ -390,6 +390,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     scripts_tick(core);
     eviction_tick(core->shard);
     cluster_version_tick(core->shard);
+    peering_record_version(core);
     core_access_tick(core);
     core_tick_links(core);
     commandstats_tick(core);

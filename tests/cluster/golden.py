@@ -151,7 +151,10 @@ def write_json(path):
 
 
 def write_chunks(path):
-    write_twice(path, [("SETRANGE", key, *write) for key, writes in CHUNKED.items() for write in writes], max_value="64mb")
+    """Cluster version 8: chunked strings and flat collections."""
+    write_twice(path, [*(("SETRANGE", key, *write) for key, writes in CHUNKED.items() for write in writes),
+                       ("SADD", "source", *range(300)), ("SUNIONSTORE", "set", "source"),
+                       ("ZUNIONSTORE", "zset", 1, "source"), ("SORT", "source", "STORE", "list")], max_value="64mb")
 
 
 def write_twice(path, commands, **options):

@@ -45,6 +45,8 @@ def every_encoding(many):
         yield "XTRIM", f"stream:{name}", "MINID", 2
         yield "XDEL", f"stream:{name}", f"{2 ** 41}-1"
     yield "XADD", "stream:empty", "MAXLEN", 0, "5-5", "f", "v"
+    yield from (("SADD", "flat:set", *range(300)), ("SUNIONSTORE", "flat:set", "flat:set"),
+                ("ZUNIONSTORE", "flat:zset", 1, "flat:set"), ("SORT", "flat:set", "STORE", "flat:list"))
     yield from (("SETRANGE", "chunked", offset, "part") for offset in (9000, 1022))
     yield "SET", "mortal", "v", "PXAT", LATER
     yield "PFADD", b"\x00\r\n\xff", *NUMBERS

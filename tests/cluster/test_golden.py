@@ -131,7 +131,7 @@ class Golden(unittest.TestCase):
                     count, *keys = client.call("FT.SEARCH", "idx", "@tag:{a}", "NOCONTENT")
                     self.assertEqual((2, [b"doc:1", b"doc:3"]), (count, sorted(keys)))
 
-    def test_chunked_strings_of_release_0_5(self):
+    def test_chunked_strings_and_flat_collections_of_release_0_5(self):
         with Cluster(1, start=False, string_chunk_size=16, **golden.OPTIONS | {"max_value": "64mb"}) as cluster:
             node = cluster.nodes[0]
             unpack(os.path.join(FOLDER, "chunks.tar.gz"), node.data)
@@ -143,6 +143,10 @@ class Golden(unittest.TestCase):
                     self.assertEqual([text + b"more", bytes(5001)], client.call("MGET", "text", "zeros"))
                     self.assertEqual([2 ** 29, 3, b"\0\x81\0", 2 ** 32 - 1], client.pipeline(
                         [("STRLEN", "bitmap"), ("BITCOUNT", "bitmap"), ("GETRANGE", "bitmap", 2, 4), ("BITPOS", "bitmap", 1, 4)]))
+                    numbers = [b"%d" % number for number in range(300)]
+                    self.assertEqual([[1] * 300, [b"1"] * 300, sorted(numbers), numbers], client.pipeline(
+                        [("SMISMEMBER", "set", *numbers), ("ZMSCORE", "zset", *numbers), ("ZRANGE", "zset", 0, -1),
+                         ("LRANGE", "list", 0, -1)]))
             self.assertEqual(8, node.status()["level"])
             self.assertEqual(0, cluster.kvctl("check").returncode)
 

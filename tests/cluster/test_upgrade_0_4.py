@@ -2,6 +2,7 @@
 """Nodes of release 0.4 run in one cluster with today's, and either release may coordinate a transaction."""
 
 import os
+import pathlib
 import subprocess
 import unittest
 
@@ -15,6 +16,7 @@ from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, cluste
 
 RELEASE_0_4 = os.path.join(harness.TOP, "build/release-0.4/bin")
 UNLOCK = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end"
+STORE = [("SADD", "source", *range(500)), ("SUNIONSTORE", "result", "source")]
 FAR_BIT = 3_000_000_000  # Beyond max-value.
 LOCKS = spread("lock")
 
@@ -65,11 +67,26 @@ class Unsharded(RollingUpgrade):
             cluster.wait_converged()
             start_other(last, RELEASE_0_4)
             wait_until("the old release exits", lambda: not last.alive(), 60)
-            self.assertIn("nothing was changed: start the newer version", last.log())
+            self.assertRegex(last.log(), "start the newer (version|program)")
             last.bin = TODAY
             last.start().wait_serving()
             make_leader(cluster, last)
             self.assertEqual([text, 1], run(client, [("GETRANGE", "text", 0, len(text) - 1), ("GETBIT", "text", FAR_BIT)]))
+
+    def test_a_flat_result_prevents_a_downgrade_unless_it_is_postponed(self):
+        with cluster_of(TODAY) as cluster:
+            node = cluster.start().nodes[0]
+            with node.client(60) as client:
+                run(client, [("CONFIG", "SET", "string-chunk-size", 0), *STORE])
+            replace(node, RELEASE_0_4)
+            self.assertEqual(500, node.call("SCARD", "result"))
+            replace(node, TODAY)
+            node.call(*STORE[1])
+            identity = pathlib.Path(node.data, "identity")
+            wait_until("the identity has version 6", lambda: identity.read_bytes()[8] == 6, 60)
+            start_other(node, RELEASE_0_4)
+            wait_until("the old release exits", lambda: not node.alive(), 60)
+            self.assertIn("start the newer program", node.log())
 
 
 class Sharded(unittest.TestCase):
@@ -100,13 +117,29 @@ class Sharded(unittest.TestCase):
             self.assertEqual(1, client.call("COPY", "small", "small", "DB", 0, "REPLACE"))
             self.assertRaisesRegex(ReplyError, "TOOBIG", client.call, "MOVE", "huge", 0)
         move = self.cluster.submit("MOVE", 1, 0)
-        for leader, reason in (old, "aborted"), (new[0], "does not support JSON keys or chunked strings"):
+        for leader, reason in (old, "aborted"), (new[0], "does not support JSON keys or the formats"):
             self.lead(leader)
             wait_until("the migration is aborted", lambda reason=reason: reason in self.cluster.listing()["operation"]["step"], 60, 0.1)
             self.assertEqual(bytes(9000) + b"x", old.call("KV.GET", "small", timeout=60)[0])
         replace(old, TODAY)
         self.cluster.wait(move)
         self.assertEqual(FAR_BIT, client.call("BITPOS", "huge", 1, 3_000_000))
+
+    def test_an_old_leader_rejects_the_migration_of_a_flat_result(self):
+        self.cluster = self.enterContext(ShardedCluster(4, shards=1, start=False, **PATIENT))
+        *new, old = self.cluster.nodes
+        old.bin = RELEASE_0_4
+        self.cluster.start()
+        self.cluster.run("MOVE", 1, self.cluster.add_shard(*new))
+        client = self.enterContext(new[0].client(60))
+        run(client, [("SELECT", 1), STORE[0]])
+        wait_until("the result is flat", lambda: client.call(*STORE[1]) and client.call("MEMORY", "USAGE", "result") < 10000, 60)
+        self.lead(old)
+        move = self.cluster.submit("MOVE", 1, 0)
+        wait_until("the migration is aborted", lambda: "aborted" in self.cluster.listing()["operation"]["step"], 60, 0.1)
+        replace(old, TODAY)
+        self.cluster.wait(move)
+        self.assertEqual(500, client.call("SCARD", "result"))
 
     def test_lock_scripts_and_restricted_searches_cross_both_releases(self):
         self.cluster = self.enterContext(ShardedCluster(3, shards=2, split=[0], start=False, **PATIENT))

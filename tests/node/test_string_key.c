@@ -114,8 +114,7 @@ TEST(string_key, many_bit_fields_log_about_as_much_as_the_string_has)
     set_long("k", 200 * KIB, false);
     EXPECT_TEXT(ask("APPEND k !"), ":204801 ");
     buf_text(&line, "BITFIELD k");
-    for (uint32_t i = 0; i < 3000; i++)
-        buf_printf(&line, " INCRBY u8 #%u 1", i * 2654435761u % 204800);
+    for (uint32_t i = 0; i < 3000; i++) buf_printf(&line, " INCRBY u8 #%u 1", i * 7919 % 204800);
     buf_u8(&line, 0);
     assert_in_range(logged_by((const char *)line.data), 200 * KIB, 230 * KIB);
     buf_close(&line);

@@ -223,6 +223,7 @@ static bool is_sound(struct sim *sim, struct census *census, struct slice value,
     if (!metadata_decode(value, &census->metadata)) return false;
     if ((census->metadata.flags & METADATA_SUBKEYS) == 0) {
         sim->counts.embedded++;
+        sim->counts.flat += census->metadata.flags == METADATA_FLAT;
         return is_embedded_sound(census->type, census->metadata);
     }
     if (census->type == KEY_CHUNKED_STRING) {

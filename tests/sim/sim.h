@@ -142,7 +142,7 @@ struct sim_counts {
     uint64_t transfers, transfers_not, bank_reads;
     uint64_t feed_messages, feed_changes, feed_resumes, feeds_gone, feed_previous;
     uint64_t once_sequences, once_repeats, once_unknown, locks, revocations;
-    uint64_t types_ok, types_unknown, embedded, subkeys, chunked_strings;
+    uint64_t types_ok, types_unknown, embedded, subkeys, chunked_strings, flat;
     uint64_t lives, lives_by_wall, quiets, long_scripts;
     uint64_t large_committed, large_aborted;
     uint64_t large_inherited; /* Their roll forward ended in a later term. */

@@ -9,8 +9,8 @@
 
 #define IDENTITY_MAGIC 0x79746E6564496B76u /* "vkIdenty" */
 #define PEERS_MAGIC 0x7372656570566Bu
-#define IDENTITY_VERSION 5u
-#define IDENTITY_VERSION_UNSHARDED 4u
+#define IDENTITY_VERSION 6u
+#define IDENTITY_VERSION_SHARDED 5u
 #define IDENTITY_VERSION_FIRST 3u /* of a cluster that still has its first members */
 #define PEERS_VERSION 2u
 #define PEER_ROW_SIZE 32u
@@ -24,6 +24,7 @@ enum flag {
     FLAG_OUTDATED = 8,
     FLAG_CHANGED = 16,
     FLAG_SHARDED = 32,
+    FLAG_CLUSTER_VERSION_8 = 64,
 };
 
 static uint32_t flags_of(uint32_t version)
@@ -31,7 +32,9 @@ static uint32_t flags_of(uint32_t version)
     if (version == 1) return FLAG_BEGUN;
     if (version == 2) return FLAG_BEGUN | FLAG_UNFINISHED;
     const uint32_t flags = FLAG_BEGUN | FLAG_UNFINISHED | FLAG_ACCEPTED | FLAG_OUTDATED;
-    if (version == IDENTITY_VERSION) return flags | FLAG_CHANGED | FLAG_SHARDED;
+    if (version == IDENTITY_VERSION)
+        return flags | FLAG_CHANGED | FLAG_SHARDED | FLAG_CLUSTER_VERSION_8;
+    if (version == IDENTITY_VERSION_SHARDED) return flags | FLAG_CHANGED | FLAG_SHARDED;
     return version == IDENTITY_VERSION_FIRST ? flags : flags | FLAG_CHANGED;
 }
 
@@ -61,6 +64,7 @@ static enum err decode_body(struct slice body, uint32_t version, struct identity
     identity->is_outdated = (flags & FLAG_OUTDATED) != 0;
     identity->has_changed = (flags & FLAG_CHANGED) != 0;
     identity->is_sharded = (flags & FLAG_SHARDED) != 0;
+    identity->has_cluster_version_8 = (flags & FLAG_CLUSTER_VERSION_8) != 0;
     identity->member_count = reader_u32(&reader);
     if (flags > flags_of(version)) return ERR_CORRUPT;
     identity->storage_id = version == 1 ? identity->cluster_id : reader_u64(&reader);
@@ -94,9 +98,10 @@ static void encode(const struct identity *identity, struct buf *out)
     if (identity->is_outdated) flags |= FLAG_OUTDATED;
     if (identity->has_changed) flags |= FLAG_CHANGED;
     if (identity->is_sharded) flags |= FLAG_SHARDED;
-    const uint32_t unsharded = identity->has_changed ? IDENTITY_VERSION_UNSHARDED
-                                                     : IDENTITY_VERSION_FIRST;
-    sealed_begin(out, IDENTITY_MAGIC, identity->is_sharded ? IDENTITY_VERSION : unsharded);
+    if (identity->has_cluster_version_8) flags |= FLAG_CLUSTER_VERSION_8;
+    uint32_t version = IDENTITY_VERSION_FIRST;
+    while (flags > flags_of(version)) version++;
+    sealed_begin(out, IDENTITY_MAGIC, version);
     buf_u64(out, identity->cluster_id);
     buf_u64(out, identity->node_id);
     buf_u64(out, identity->directory_id);

@@ -90,12 +90,13 @@ const char *migration_reason_text(enum migration_reason reason)
         [MIGRATION_BACKLOG] = "the target shard fell too far behind the writes",
         [MIGRATION_UNREADABLE] = "a value could not be read from the disk of the source shard",
         [MIGRATION_CLOCK_DRIFT] = "the clocks of the two shards drifted apart",
-        [MIGRATION_MISMATCH] = "the migration does not match the state of the shards",
+        [MIGRATION_MISMATCH] = ("the migration does not match the state of the shards, or the "
+                                "leader of the target shard must be upgraded"),
         [MIGRATION_TARGET_BLOCKED] = ("NOSPACE the target shard waits for a full shard to confirm "
                                       "an earlier abort: free disk space (see kvctl disk)"),
-        [MIGRATION_TOO_OLD] = ("a member of the target shard does not support JSON keys or "
-                               "chunked strings, or has not connected since upgrading: "
-                               "see kvctl status"),
+        [MIGRATION_TOO_OLD] =
+            ("a member of the target shard does not support JSON keys or the formats of release "
+             "0.5, or has not connected since upgrading: see kvctl status"),
     };
     return texts[reason];
 }

@@ -22,6 +22,7 @@ static void convert(struct migration_chunk *chunk, struct effect *effect)
     effect->previous_revision = migration_keys_shift_expiry(&chunk->shift,
                                                             effect->previous_revision);
     migration_keys_shift(&chunk->shift, effect);
+    if (migration_wire_is_flat(effect)) effect->flags |= MIGRATION_FLAG_FLAT;
 }
 
 void migration_chunk_add(struct migration_chunk *chunk, struct effect effect)

@@ -123,9 +123,8 @@ static enum migration_reason merge_reserved(struct eval *eval, const struct effe
 static bool is_supported(const struct eval *eval, const struct effect *effect)
 {
     const enum key_type type = effect_type(effect);
-    const bool is_flat = key_type_is_collection(type) && effect->value.size > 0 &&
-                         effect->value.data[0] == METADATA_FLAT;
-    if ((type < KEY_JSON && !is_flat) || space_has_elements(effect->space)) return true;
+    if ((type < KEY_JSON && !migration_wire_is_flat(effect)) || space_has_elements(effect->space))
+        return true;
     return cluster_version_has(eval->shard, type == KEY_JSON ? WIRE_LEVEL_JSON : WIRE_LEVEL_CHUNKS);
 }
 

@@ -3,6 +3,7 @@
 #include "node/engine/slots/ownership_record.h"
 #include "node/sharding/migration/migration_keys.h"
 #include "raft/clock.h"
+#include "storage/format/metadata.h"
 
 #define REPLY_PREFIX "$11\r\n"
 #define REPLY_SUFFIX "\r\n"
@@ -30,6 +31,12 @@ bool migration_wire_decode_request(struct slice header, struct slice payload,
                                    &request->record);
 }
 
+bool migration_wire_is_flat(const struct effect *effect)
+{
+    return !space_has_elements(effect->space) && key_type_is_collection(effect_type(effect)) &&
+           effect->value.size > 0 && effect->value.data[0] == METADATA_FLAT;
+}
+
 bool migration_wire_next_effect(struct slice *payload, const struct slot_rules *rules,
                                 struct slot_range range, struct effect *effect)
 {
@@ -37,6 +44,7 @@ bool migration_wire_next_effect(struct slice *payload, const struct slot_rules *
     if (effect_decode(*payload, effect, &size) != OK) return false;
     *payload = slice_of(payload->data + size, payload->size - size);
     if (effect->kind > EFFECT_EXPIRE_AT || space_database(effect->space) != 0) return false;
+    if (migration_wire_is_flat(effect)) effect->flags &= (uint8_t)~MIGRATION_FLAG_FLAT;
     if ((effect->flags & ~(EFFECT_TYPE_MASK | EFFECT_FLAG_LZ4)) != 0) return false;
     if (effect_is_internal(effect)) return effect->kind == EFFECT_PUT;
     return migration_keys_in_range(rules, range, effect->space, effect->key);

@@ -17,6 +17,8 @@
 #define MIGRATION_INGEST_COMMAND "\r\nimport"
 #define MIGRATION_PAYLOAD_SIZE_MAX (1u * MIB)
 #define MIGRATION_PAYLOAD_COUNT_MAX 1024u
+/* Marks the put of a flat collection in a payload. Release 0.4 cannot read the value, but would accept it unmarked. */
+#define MIGRATION_FLAG_FLAT EFFECT_FLAG_JOINED
 
 enum migration_request_kind {
     MIGRATION_BEGIN = 1,
@@ -52,6 +54,7 @@ bool migration_wire_decode_request(struct slice header, struct slice payload,
 /* Consumes the next effect of @payload. False if it is malformed, or is neither reserved nor within @range. */
 bool migration_wire_next_effect(struct slice *payload, const struct slot_rules *rules,
                                 struct slot_range range, struct effect *effect);
+bool migration_wire_is_flat(const struct effect *effect);
 
 /* Both work on RESP. */
 void migration_wire_encode_reply(const struct migration_reply *reply, struct buf *out);

@@ -312,7 +312,7 @@ bool mixed_has_all_happened(const struct sim_counts *counts)
                                counts->mixed_sweeps,        counts->autopilot_actions,
                                counts->mixed_matches,       counts->mixed_forbidden,
                                counts->mixed_filtered,      counts->mixed_internal,
-                               counts->chunked_strings};
+                               counts->chunked_strings,     counts->flat};
     bool has_all = true;
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) has_all &= floors[i] > 0;
     for (uint32_t i = 0; i < command_count(); i++) {
