@@ -14,7 +14,10 @@
 #define BUDGET_SHARE 16u  /* Of the memory limit, for all sockets, */
 #define SOCKET_SHARE 256u /* and for the unsent bytes of one while that budget lasts. */
 #define KERNEL_DEFAULT_SIZE (4u * MIB) /* The usual maximum of tcp_wmem. */
+#define SOCKET_SIZE_MAX                                                                            \
+    (16u * MIB) /* More than the usual maxima of tcp_wmem and tcp_rmem together. */
 #define SWEEP_MS 20u
+#define SWEEP_COUNT_RELAXED 4u
 #define SWEEP_COUNT 64u
 #define SWEEP_COUNT_TIGHT 1024u
 #define TRAFFIC_SIZE (16u * KIB) /* One more socket is measured for this many bytes. */
@@ -118,9 +121,13 @@ static NOINLINE void sweep(struct host_net *net, uint64_t traffic_size, uint64_t
 {
     struct host_buffers *buffers = &net->buffers;
     const uint64_t memory_size = net->config->memory_size;
-    uint64_t count = (traffic_size - buffers->sweep_traffic_size) / TRAFFIC_SIZE;
+    const bool is_tight = buffers->unsent_max == HOST_BUFFERS_TIGHT_SIZE;
+    /* So few sockets cannot exhaust the budget, however fast they fill. */
+    const bool is_relaxed = buffers->size + (uint64_t)buffers->count * SOCKET_SIZE_MAX <
+                            memory_size / BUDGET_SHARE;
+    uint64_t count = is_relaxed ? 0 : (traffic_size - buffers->sweep_traffic_size) / TRAFFIC_SIZE;
     if (now_ms >= buffers->sweep_ms) {
-        count += buffers->unsent_max == HOST_BUFFERS_TIGHT_SIZE ? SWEEP_COUNT_TIGHT : SWEEP_COUNT;
+        count += is_relaxed ? SWEEP_COUNT_RELAXED : is_tight ? SWEEP_COUNT_TIGHT : SWEEP_COUNT;
         buffers->sweep_ms = now_ms + SWEEP_MS;
     }
     buffers->sweep_traffic_size = traffic_size;
