@@ -13,6 +13,7 @@
 #include "storage/format/reserved.h"
 #include "storage/index/keydir.h"
 #include "storage/store.h"
+#include "storage/store_past.h"
 #include "tests/sim/sim.h"
 
 #define CHANGE_HEADER_SIZE 24u
@@ -509,6 +510,17 @@ static uint64_t first_kept(const struct sim *sim, const struct check_past_questi
     return node->life == question->life ? store_first_index(core_store(node->core)) : 0;
 }
 
+/* docs/reference/feeds.md: "An old value may need chunks that were written before the retained log. If compaction has
+ * reclaimed one, KV.HISTORY ends there". Only a compaction after the change can have done so. */
+static bool may_lack_chunks(const struct sim *sim, const struct check_past_question *question,
+                            const struct check_past_change *change)
+{
+    const struct store *store = core_store(sim->nodes[question->node].core);
+    return change->effect.kind == EFFECT_PUT &&
+           effect_type(&change->effect) == KEY_CHUNKED_STRING &&
+           revision_index(change->revision) <= store_compacted_index(store);
+}
+
 /* [revision, kind, value, expiry]. Of a key whose changes are not kept any more the present is told, as if it had been
  * put when it changed last. */
 static bool is_row(const struct check_past *past, const struct resp_node *row,
@@ -566,7 +578,8 @@ static void check_history(struct sim *sim, const struct check_past_question *que
             fail_history(sim, question, change.revision, "is left out");
             return;
         } else if (first != 0 && index >= first && (told > 0 || !is_later)) {
-            fail_history(sim, question, change.revision, "is left out, and it is kept");
+            if (told == 0 || !may_lack_chunks(sim, question, &change))
+                fail_history(sim, question, change.revision, "is left out, and it is kept");
             return;
         }
     }
