@@ -6,7 +6,7 @@
 #include "node/types/collection_inner.h"
 #include "storage/format/compress.h"
 
-#define SLOTS_MIN 16u /* Enough for all chunks of a HyperLogLog. */
+#define SLOTS_MIN 32u /* Enough for all chunks of a HyperLogLog. */
 #define SLOTS_PER_COLLISION 32u
 #define BUFFERS_SIZE_MAX (64u * MIB)
 #define STEP_SIZE                                                                                  \
@@ -433,7 +433,8 @@ static void prepare_plain(struct string_key *string, uint64_t size, bool prefers
 {
     struct eval *eval = string->eval;
     const uint64_t chunk_size = eval->shard->config->string_chunk_size;
-    const bool wants_chunks = (prefers_chunks && size > chunk_size) || size > eval_value_max(eval);
+    const bool wants_chunks = (prefers_chunks && size > 2 * chunk_size) ||
+                              size > eval_value_max(eval);
     if (!wants_chunks || chunk_size == 0 || !cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS)) {
         if (size > string->size && size > eval_value_max(eval) && chunk_size != 0)
             task_fail(eval,

@@ -89,7 +89,7 @@ TEST(string_key, a_partial_change_logs_at_most_two_kib_at_any_size)
 {
     static const uint64_t sizes[] = {1000, 1020, 2047, 100000, 1500000};
     static const char *const changes[] = {
-        "SETBIT k 4000 1", "APPEND k 0123456789", "SETRANGE k 700 123",
+        "SETBIT k 4000 1", "APPEND k 0123456789", "SETRANGE k 511 123",
         "BITFIELD k INCRBY u8 0 1 INCRBY u8 8 1 INCRBY u8 16 1", "SETBIT k 4294967295 1"};
     fixture_open(&node);
     for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
@@ -97,7 +97,7 @@ TEST(string_key, a_partial_change_logs_at_most_two_kib_at_any_size)
         EXPECT_EQ(logged_by("SETBIT k 0 0"), 0);
         EXPECT_EQ(type_of("k"), KEY_STRING);
         EXPECT_TEXT(ask("SETBIT k 0 1"), ":0 ");
-        EXPECT_EQ(subkey_count(), sizes[i] > KIB ? (sizes[i] + KIB - 1) / KIB : 0);
+        EXPECT_EQ(subkey_count(), sizes[i] > KIB ? (sizes[i] + 511) / 512 : 0);
         for (size_t j = 0; j < sizeof changes / sizeof *changes; j++)
             assert_in_range(logged_by(changes[j]), 1, 2 * KIB);
         EXPECT_LE(read_by("GETBIT k 4000"), KIB);
@@ -116,7 +116,7 @@ TEST(string_key, many_bit_fields_log_about_as_much_as_the_string_has)
     buf_text(&line, "BITFIELD k");
     for (uint32_t i = 0; i < 3000; i++) buf_printf(&line, " INCRBY u8 #%u 1", i * 7919 % 204800);
     buf_u8(&line, 0);
-    assert_in_range(logged_by((const char *)line.data), 200 * KIB, 230 * KIB);
+    assert_in_range(logged_by((const char *)line.data), 200 * KIB, 250 * KIB);
     buf_close(&line);
     fixture_close(&node);
 }
@@ -194,7 +194,7 @@ TEST(string_key, a_power_cut_during_a_conversion_keeps_the_old_or_the_new_value)
         fixture_power_cut(&node);
         const bool is_new = strcmp(ask("GETRANGE k -2 -1"), "$2 z! ") == 0;
         EXPECT_TEXT(ask("GETRANGE k 129997 129999"), "$3 xyz ");
-        EXPECT_EQ(subkey_count(), is_new ? 127 : 0);
+        EXPECT_EQ(subkey_count(), is_new ? 254 : 0);
         counts[is_new]++;
         fixture_close(&node);
     }
@@ -228,7 +228,7 @@ TEST(string_key, a_repair_turns_a_lost_chunk_into_a_hole)
     EXPECT_EQ(view_subkeys(node.core->shard, 0, slice_text("k"), &metadata), KEY_CHUNKED_STRING);
     view_change(node.core->shard, (struct effect){.kind = EFFECT_DELETE,
                                                   .space = space_of_elements(0),
-                                                  .key = string_chunk_key(key, &metadata.id, 1)});
+                                                  .key = string_chunk_key(key, &metadata.id, 2)});
     fixture_run(&node, 20);
     EXPECT_TEXT(ask("KV.REPAIR k"), "*4 $4 kept :1 $4 lost :1 ");
     EXPECT_TEXT(ask("BITCOUNT k"), ":1 ");
@@ -266,6 +266,7 @@ TEST(string_key, a_repeated_scan_reads_only_the_run_that_has_changed)
                                              {"SETBIT k 819200 1", ":301 "}};
     static const char scan[] = "BITCOUNT k 0 307199";
     fixture_open(&node);
+    node.config.string_chunk_size = KIB;
     EXPECT_TEXT(ask("EVAL \"for i = 0, 699 do redis.call('SETBIT', 'k', 8192 * i + (i == 100 and 0 "
                     "or 8000), 1) end\" 0"),
                 "$-1 ");

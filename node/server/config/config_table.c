@@ -236,9 +236,8 @@ const struct row config_rows[] = {
     LIVE(block_after_ms, KIND_MS, "block-after", "60000",
          "milliseconds after which entries move into blocks even if memory is plentiful",
          "0 to 86400000", .max = 86400000),
-    LIVE(string_chunk_size, KIND_SIZE, "string-chunk-size", "1kb",
-         "a longer string is stored in chunks of this size once a part of it is changed; 0: no "
-         "new chunked strings",
+    LIVE(string_chunk_size, KIND_SIZE, "string-chunk-size", "512",
+         "size of the chunks of a string that is changed in parts; 0: no new chunked strings",
          "0 to 16kb", .max = 16 * KIB),
     LIVE(idle_timeout_ms, KIND_MS, "idle-timeout", "0",
          "milliseconds after which an idle client is disconnected; 0: never", "0 to 86400000",
