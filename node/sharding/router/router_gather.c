@@ -25,6 +25,7 @@ struct router_gather {
     uint64_t begun_ms;
     /* For a command on this node's share. */
     uint64_t share_hash;
+    uint32_t rules_hash;
     bool has_stale_cursor;
 };
 
@@ -72,6 +73,17 @@ static void fail(struct merge *merge, const char *error)
     resp_put_error(&merge->error, error);
 }
 
+static uint32_t rules_hash_of(const struct router_client *client)
+{
+    return client->router->core->sharding->map->rules[client->session->database].hash;
+}
+
+/* Under other placement rules, the same slots have other keys, which the other masters may not have reported. */
+static bool has_other_rules(const struct router_client *client)
+{
+    return client->gather->share_hash != 0 && client->gather->rules_hash != rules_hash_of(client);
+}
+
 /* Returns false if the command must wait, or has failed. */
 static bool admit_to_share(struct router_client *client, struct slot_share share)
 {
@@ -80,7 +92,8 @@ static bool admit_to_share(struct router_client *client, struct slot_share share
     const char *error = SLOT_SHARE_STALE_TEXT;
     if (share.is_partial && share.shards == 0 && gather->merge.kind != MERGE_DBSIZE) {
         error = SLOT_SHARE_REPLICA_TEXT;
-    } else if (share.hash == gather->share_hash && !gather->has_stale_cursor) {
+    } else if (share.hash == gather->share_hash && !gather->has_stale_cursor &&
+               !has_other_rules(client)) {
         if (slot_share_must_wait(core)) return false;
         if (!slot_share_is_stale(core, client->session)) return true;
         if (core->now_ms - gather->begun_ms < STALE_WAIT_MS) return false;
@@ -216,6 +229,7 @@ void router_gather_begin(struct router_client *client, const struct call *call,
     gather->begun_ms = core->now_ms;
     if (is_on_share(client->session, kind)) {
         gather->share_hash = slot_share_get(core).hash;
+        gather->rules_hash = rules_hash_of(client);
         if (kind == MERGE_SCAN) take_cursor(gather, call);
     }
     client->gather = gather;
@@ -294,7 +308,7 @@ static bool must_readmit(const struct router_client *client)
     const struct merge *merge = &gather->merge;
     return is_on_share(client->session, merge->kind) && !merge_is_flush(merge->kind) &&
            merge->error.size == 0 &&
-           (slot_share_must_wait(core) ||
+           (has_other_rules(client) || slot_share_must_wait(core) ||
             slot_share_host_differs(core, client->session, gather->share_hash));
 }
 
