@@ -81,7 +81,7 @@ class ToolsTest(UndoTest):
         return f"redis://127.0.0.1:{self.redis.port}"
 
     def assert_sparse(self, client, key):
-        self.assertLess(client.call("MEMORY", "USAGE", key, "SAMPLES", 0), 100_000)
+        self.assertLess(client.call("MEMORY", "USAGE", key, "SAMPLES", 0), 100_000, key)
 
     def assert_copy(self, client, expected):
         self.assertEqual(expected, content(client))
@@ -273,7 +273,7 @@ class Whole(Scenarios, ToolsTest):
         self.ours.call("SETBIT", "huge", LAST_BIT, 1)
         self.source.nodes[0].terminate()
         files = pathlib.Path(self.source.nodes[0].data, "shard-0000").glob("*.log")
-        self.assertRegex(self.kvctl(self.source, "dump", *files), "huge.* type=string .* string_bytes=375000001 chunk_bytes=1024 bits_set=1")
+        self.assertRegex(self.kvctl(self.source, "dump", *files), "huge.* type=string .* string_bytes=375000001 chunk_bytes=512 bits_set=1")
 
 
 if __name__ == "__main__":

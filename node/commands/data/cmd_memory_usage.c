@@ -14,6 +14,7 @@
  * READ_SIZE_MAX bytes. The other compressed values are assumed to have the same compression ratio. */
 #define READ_COUNT_MAX 8u
 #define READ_SIZE_MAX MIB
+#define OVERHEAD_SIZE_MAX 256u /* Of one index entry. */
 
 struct estimate {
     struct eval *eval;
@@ -25,8 +26,11 @@ struct estimate {
 static uint64_t entry_size(const struct keydir *keydir, struct slice key, uint64_t value_size,
                            bool has_expiry)
 {
-    return keydir_cost(keydir, key.size, value_size, has_expiry) +
-           (value_size > VALUE_INLINE_MAX ? value_size : 0);
+    const uint64_t size = keydir_cost(keydir, key.size, value_size, has_expiry) +
+                          (value_size > VALUE_INLINE_MAX ? value_size : 0);
+    /* After many deletes, the few remaining keys are not to blame for the size of the tables. */
+    const uint64_t max = key.size + value_size + OVERHEAD_SIZE_MAX;
+    return size < max ? size : max;
 }
 
 /* Returns false as eval_value() does. */
