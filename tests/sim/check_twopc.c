@@ -297,6 +297,22 @@ void check_twopc_finish(struct sim *sim)
     sim_fail(sim, "an intent has disappeared without a resolution");
 }
 
+void check_twopc_abandon(struct sim *sim)
+{
+    for (struct check_intent *intent = sim->twopc.intents; intent != NULL; intent = intent->next) {
+        struct sim_shard *shard = intent->shard;
+        if (!intent->is_committed) continue;
+        struct slice effects = intent->left.prewrite.size > 0
+                                   ? check_large_prewrite(&shard->large, &intent->left.prewrite.id)
+                                   : intent->left.effects;
+        for (struct effect effect; next_effect(&effects, &effect);) {
+            check_chunks_note(&shard->log.chunks, &effect);
+            if (effect.space == 0)
+                sim_client_effect(sim, &effect, check_chunks_value(&shard->log.chunks, &effect));
+        }
+    }
+}
+
 void check_twopc_close(struct check_twopc *model)
 {
     while (model->intents != NULL) unlink_intent(&model->intents);

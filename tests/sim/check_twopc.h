@@ -26,6 +26,8 @@ void check_twopc_entry(struct sim *sim, const struct sim_shard *shard);
 bool check_twopc_is_idle(struct sim *sim);
 /* A healthy cluster without new transactions must reach that state. */
 void check_twopc_finish(struct sim *sim);
+/* Instead, for a cluster that stays down: counts the writes in committed intents as logged. */
+void check_twopc_abandon(struct sim *sim);
 void check_twopc_close(struct check_twopc *model);
 
 #endif

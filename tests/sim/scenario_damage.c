@@ -461,6 +461,7 @@ TEST(damage, f07_a_large_value_for_a_damaged_file_travels_once_over_slow_links)
     for (uint32_t i = 0; i < 3; i++) {
         sim->nodes[i].config.max_value_size = 4u * MIB;
         sim->nodes[i].config.compress_above_size = 0;
+        sim->nodes[i].config.string_chunk_size = 0; /* APPEND logs the whole value. */
         sim->nodes[i].config.compaction_rate = 64u * MIB;
     }
     const int size = snprintf(line, sizeof line, "APPEND large ");

@@ -399,6 +399,7 @@ TEST(repair, f07_a_large_record_over_slow_links_is_waited_for)
     for (uint32_t i = 0; i < 3; i++) {
         sim->nodes[i].config.max_value_size = 4u * MIB;
         sim->nodes[i].config.compress_above_size = 0;
+        sim->nodes[i].config.string_chunk_size = 0; /* APPEND logs the whole value. */
     }
     const int size = snprintf(line, sizeof line, "APPEND large ");
     memset(line + size, 'x', 25000);

@@ -257,6 +257,7 @@ static void settle_lost(struct sim *sim)
         fail_with_states(sim, "something is gone, and nobody says so");
     }
     if (!sim->has_failed) (void)check_state_compare(sim);
+    if (!sim->has_failed) check_twopc_abandon(sim);
     if (!sim->has_failed) sim_client_check(sim);
     sim_types_check(sim);
 }
@@ -315,6 +316,7 @@ static void choose_kind(struct sim *sim)
     sim->net.window = 256u * KIB;
     for (uint32_t i = 0; i < sim->node_count; i++) {
         sim->nodes[i].config.max_value_size = LARGE_VALUE_MAX;
+        sim->nodes[i].config.string_chunk_size = 0; /* SETRANGE makes the large entries. */
     }
 }
 
