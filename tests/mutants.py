@@ -46,7 +46,7 @@ MUTANTS = [
         "node/engine/cluster_version.c",
         "assumed = higher_of(shard->level_supported, shard->level);",
         "assumed = shard->level;",
-        ["sim --mixed --seed 354 --seeds 400"],  # The first is in tests/sim/seeds.txt.
+        ["test_cluster_version"],
     ),
     (
         "blocks: a write leaves the entry in its block",
@@ -970,6 +970,7 @@ MUTANTS = [
 CI = [
     "wire: the checksum of a frame is not compared",
     "lease: a grant never expires",
+    "version: the first use of a feature needs every member",
     "members: nobody asks whether the next voters can answer",
     "shards, order: a pipeline switches to the new owner at once",
     "shards, two-phase commit: an intent is dropped after a timeout",
@@ -981,7 +982,6 @@ CI = [
 # range, instead of the tests that they name.
 CI_SEEDS = {
     **{mutant[0]: mutants_seeds.MIXED for mutant in MUTANTS if mutant[4] == mutants_seeds.MIXED},
-    "version: the first use of a feature needs every member": ["sim --mixed --seed 354 --seeds 1"],  # In tests/sim/seeds.txt.
     "lock: a token is given twice": mutants_seeds.of_gate("plain"),
     "large: a follower ignores locks": mutants_seeds.of_gate("plain"),
     "members: a base has those of the base before it": mutants_seeds.of_gate("members"),

@@ -187,7 +187,7 @@ class Monitoring(unittest.TestCase):
                 yield line
 
     def both(self, protocol=2):
-        redis, cluster = self.enterContext(Redis()), self.enterContext(Cluster(1))
+        redis, cluster = self.enterContext(Redis()), self.enterContext(Cluster(1, latency_monitor_threshold=0))  # As in Redis.
         servers = Raw(redis.port, protocol), Raw(cluster.nodes[0].client_port, protocol)
         for server in servers:
             self.addCleanup(server.close)

@@ -340,8 +340,8 @@ static const char *const forms[] = {
     "object encoding K",
     "incr K",
     "lpop K",
-    "eval \"local k = 'K' redis.call('append', k, 'V') redis.call('setbit', k, B, 1) return "
-    "{redis.call('bitpos', k, 1, O), redis.call('get', k)}\" 0",
+    ("eval \"local k = 'K' redis.call('append', k, 'V') redis.call('setbit', k, B, 1) return "
+     "{redis.call('bitpos', k, 1, O), redis.call('get', k)}\" 0"),
 };
 
 static const char *random_line(struct prng *prng, uint64_t span, struct buf *line)
