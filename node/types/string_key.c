@@ -428,14 +428,24 @@ bool string_key_bit_count(const struct string_key *string, uint64_t *count)
 
 /* ---- changing --------------------------------------------------------------------------------- */
 
+/* A write that would succeed on the plain string must not fail because its chunks fill the index. */
+static bool has_room_to_convert(const struct string_key *string, uint64_t chunk_size)
+{
+    const struct shard *shard = string->eval->shard;
+    const uint64_t size = string->size / chunk_size * (GROWTH_KEY_SIZE + STRING_CHUNK_KEY_SIZE);
+    return size == 0 || eviction_frees_index(&shard->eviction) ||
+           memory_admits(shard, MEMORY_BULK, size);
+}
+
 /* Makes a plain string writable at @size bytes. This is the only place that chooses the representation. */
 static void prepare_plain(struct string_key *string, uint64_t size, bool prefers_chunks)
 {
     struct eval *eval = string->eval;
     const uint64_t chunk_size = eval->shard->config->string_chunk_size;
-    const bool wants_chunks = (prefers_chunks && size > 2 * chunk_size) ||
-                              size > eval_value_max(eval);
-    if (!wants_chunks || chunk_size == 0 || !cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS)) {
+    const bool wants_chunks = chunk_size != 0 && (size > eval_value_max(eval) ||
+                                                  (prefers_chunks && size > 2 * chunk_size &&
+                                                   has_room_to_convert(string, chunk_size)));
+    if (!wants_chunks || !cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS)) {
         if (size > string->size && size > eval_value_max(eval) && chunk_size != 0)
             task_fail(eval,
                       "TOOBIG a string can exceed max-value only when all members run release 0.5 "

@@ -182,6 +182,19 @@ TEST(string_key, strings_stay_plain_until_all_members_support_chunks)
     fixture_close(&node);
 }
 
+TEST(string_key, a_string_stays_plain_if_its_chunks_would_fill_the_index)
+{
+    fixture_open(&node);
+    set_long("k", 2 * MIB, false);
+    node.config.max_index_memory = 200 * KIB;
+    EXPECT_TEXT(ask("SETBIT k 0 1"), ":0 ");
+    EXPECT_EQ(type_of("k"), KEY_STRING);
+    node.config.max_index_memory = MIB;
+    EXPECT_TEXT(ask("SETBIT k 0 0"), ":1 ");
+    EXPECT_EQ(type_of("k"), KEY_CHUNKED_STRING);
+    fixture_close(&node);
+}
+
 TEST(string_key, a_power_cut_during_a_conversion_keeps_the_old_or_the_new_value)
 {
     uint32_t counts[2] = {0};
