@@ -94,7 +94,7 @@ class Order(unittest.TestCase):
     def test_the_slow_log_has_the_slow_commands_of_a_batch(self):
         keys = self.keys()
         for key in keys:
-            self.connect().call("MSET", key + "1", "ab" * 1500, key + "2", "ba" * 1500)
+            self.connect().call("MSET", key + "1", "ab" * 5500, key + "2", "ba" * 5500)
         commands = [command for key in keys for command in (("INCR", key), ("LCS", key + "1", key + "2", "LEN"))]
         self.assertEqual([len(times) for times in self.slow_entries(commands, 2000)], [0, 1] * 3)
 
