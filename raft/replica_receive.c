@@ -99,8 +99,9 @@ static int step_append(struct replica *replica, uint64_t from, const char *addre
 static void prove_pending_change(struct replica *replica, const struct message *message,
                                  const struct message_entry *first)
 {
-    const struct guard_view view = replica_view(replica);
     const uint64_t pending = replica->raft.configuration_uncommitted_index;
+    if (pending == 0) return;
+    const struct guard_view view = replica_view(replica);
     const struct store *store = replica->store;
     if (!guard_w01_proves(&view, message, first, pending, store_term_at(store, message->prev_index),
                           store_term_at(store, message->prev_index + 1))) {

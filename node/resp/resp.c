@@ -396,9 +396,25 @@ bool resp_take_places(struct resp_parser *parser, const struct resp_limits *limi
 
 #define HEAD_SIZE_MAX (1 + NUMBER_SIZE_MAX + 2)
 
+/* write_head() without loops, for a @value below 1,000, as most lengths and counts are. */
+static uint64_t write_short_head(uint8_t *out, char kind, uint32_t value)
+{
+    uint8_t *at = out;
+    const uint32_t tens = value / 10;
+    const uint32_t hundreds = value / 100;
+    *at++ = (uint8_t)kind;
+    if (value >= 100) *at++ = (uint8_t)('0' + hundreds);
+    if (value >= 10) *at++ = (uint8_t)('0' + tens - hundreds * 10);
+    *at++ = (uint8_t)('0' + value - tens * 10);
+    *at++ = '\r';
+    *at++ = '\n';
+    return (uint64_t)(at - out);
+}
+
 /* Writes @kind, @value and CR LF; gives the size. */
 static uint64_t write_head(uint8_t *out, char kind, int64_t value)
 {
+    if (value >= 0 && value < 1000) return write_short_head(out, kind, (uint32_t)value);
     uint64_t magnitude = value < 0 ? 0 - (uint64_t)value : (uint64_t)value;
     uint8_t *last = out + (value < 0 ? 2 : 1);
     out[0] = (uint8_t)kind;

@@ -402,6 +402,17 @@ static void expect_written(struct buf *out, const char *want)
     buf_close(out);
 }
 
+TEST(resp, integer_replies_match_printf)
+{
+    for (int value = -1100; value <= 1100; value++) {
+        struct buf out = {0};
+        char want[16];
+        (void)snprintf(want, sizeof want, ":%d\r\n", value);
+        resp_put_int(&out, value);
+        expect_written(&out, want);
+    }
+}
+
 TEST(resp, replies_in_protocol_2)
 {
     struct buf out = {0};
