@@ -124,8 +124,10 @@ void router_batch_receive(struct router_client *client, struct slice reply)
         router_retry_after(client, INPUT_LOST, reply);
         return;
     }
-    /* The batches of the later requests would probably be rejected too, each after its own timeout. */
-    for (uint32_t i = 0; i < client->route.queue.count; i++)
-        router_request_at(client, i)->batching = BATCHING_NEVER;
+    /* A locked key concerns only this batch. After any other error, the batches of the later requests would probably
+     * be rejected too, each after its own timeout. */
+    const uint32_t count = forward_reply_begins(reply, "-TRYAGAIN") ? upstream->batch_count
+                                                                    : client->route.queue.count;
+    for (uint32_t i = 0; i < count; i++) router_request_at(client, i)->batching = BATCHING_NEVER;
     router_retry_after(client, INPUT_RETURNED, reply);
 }
