@@ -282,6 +282,14 @@ static const struct sim_node *busy_leader(struct sim *sim)
     return NULL;
 }
 
+bool check_twopc_is_undecided(const struct sim *sim, uint32_t coordinator)
+{
+    for (const struct check_intent *at = sim->twopc.intents; at != NULL; at = at->next) {
+        if (!at->is_committed && intent_id_shard(&at->id) == coordinator) return true;
+    }
+    return false;
+}
+
 bool check_twopc_is_idle(struct sim *sim)
 {
     return busy_leader(sim) == NULL && (sim->twopc.intents == NULL || sim_shard_has_gap(sim));

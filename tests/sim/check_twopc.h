@@ -22,6 +22,8 @@ struct check_twopc {
 bool check_twopc_effect(struct sim *sim, struct sim_shard *shard, const struct effect *effect);
 /* Call it after the effects of each entry. */
 void check_twopc_entry(struct sim *sim, const struct sim_shard *shard);
+/* Returns true if another shard has an intent that @coordinator has not decided. */
+bool check_twopc_is_undecided(const struct sim *sim, uint32_t coordinator);
 /* Returns true if no leader has an intent, a decision or a distributed job. */
 bool check_twopc_is_idle(struct sim *sim);
 /* A healthy cluster without new transactions must reach that state. */

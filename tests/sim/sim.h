@@ -129,6 +129,7 @@ struct sim_options {
     bool jobs;         /* Sliced work is checked (sim_jobs.h); else by seed. */
     bool large;        /* Transactions are large (sim_large.h); else by seed. */
     bool mixed;        /* The workload is that of mixed/mixed.h. */
+    bool races;        /* Its variant of mixed/mixed_race.c. */
     bool leases;       /* Nodes use `reads = lease`. */
     bool is_preparsed; /* What clients send comes as through workers, with outlines. */
     uint32_t clients;  /* 0: by seed */
@@ -163,6 +164,8 @@ struct sim_counts {
     uint64_t mixed_sweeps, autopilot_actions;
     /* Replies that were verified to deny a key, to omit one, and to reject an internal command. */
     uint64_t mixed_forbidden, mixed_filtered, mixed_internal;
+    uint64_t mixed_long_pipelines, mixed_abandoned, mixed_invalidations, mixed_overloads;
+    uint64_t mixed_shard_outages, mixed_slow_links;
     uint64_t mixed_matches; /* Documents that verified searches have found. */
     uint64_t
         mixed_commands[SIM_COMMANDS_MAX]; /* Successful calls, by place in the command table. */

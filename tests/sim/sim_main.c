@@ -1,9 +1,10 @@
 /* sim - random runs of whole clusters in virtual time, one per seed.
  *
  *   sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] [--members] [--types] [--jobs] [--large]
- *       [--shards] [--mixed] [--twice] [-v]
+ *       [--shards] [--mixed] [--races] [--twice] [-v]
  *
  * With --mixed the workload is that of mixed/mixed.h, and each seed chooses its own features.
+ * With --races it concentrates on reads that race with writes, and on demanding clients.
  * With --shards slots and replicas move in each run.
  * With --members nodes join and leave in each run. With --types each run has collections, not only two of seven.
  * With --jobs each run checks sliced work, not only one of seven. With --large each run has large transactions, not
@@ -62,7 +63,8 @@ static bool *flag_of(struct arguments *arguments, const char *name)
     } flags[] = {{"--members", &options->members}, {"--shards", &options->shards},
                  {"--types", &options->types},     {"--jobs", &options->jobs},
                  {"--large", &options->large},     {"--leases", &options->leases},
-                 {"--mixed", &options->mixed},     {"--twice", &arguments->twice}};
+                 {"--mixed", &options->mixed},     {"--races", &options->races},
+                 {"--twice", &arguments->twice}};
     for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) {
         if (strcmp(name, flags[i].name) == 0) return flags[i].value;
     }
@@ -99,6 +101,7 @@ static bool arguments_read(int argc, char **argv, struct arguments *arguments)
         }
         i++;
     }
+    arguments->options.mixed |= arguments->options.races;
     return true;
 }
 
@@ -157,7 +160,7 @@ static void print_seed(const struct arguments *arguments, uint64_t seed)
     if (options->jobs) printf(" --jobs");
     if (options->large) printf(" --large");
     if (options->leases) printf(" --leases");
-    if (options->mixed) printf(" --mixed");
+    if (options->mixed) printf(options->races ? " --races" : " --mixed");
     if (runs_twice(arguments, seed)) printf(" --twice");
 }
 
@@ -319,7 +322,7 @@ int main(int argc, char **argv)
     if (!arguments_read(argc, argv, &arguments)) {
         fprintf(stderr, "usage: sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] "
                         "[--members] [--shards] [--types] [--jobs] [--large] [--leases] [--mixed] "
-                        "[--twice] [-v]\n");
+                        "[--races] [--twice] [-v]\n");
         return 2;
     }
     if (arguments.options.mixed && !mixed_has_all_commands()) return 1;
@@ -330,11 +333,14 @@ int main(int argc, char **argv)
         if (!try_seed(&arguments, arguments.seed + i, outcome, &sum)) failed++;
     }
     (arguments.options.mixed ? mixed_print_counts : print_counts)(&sum);
+    if (arguments.options.races) mixed_race_print_counts(&sum);
     if (arguments.options.shards || arguments.options.mixed) print_resharding(&sum);
     const bool is_typical = arguments.options.nodes == 0 && !arguments.options.types &&
                             !arguments.options.jobs && !arguments.options.large &&
                             arguments.seeds >= FIGURES_SEEDS_MIN;
-    const bool has_happened = arguments.options.mixed ? !is_typical || mixed_has_all_happened(&sum)
+    const bool has_happened = arguments.options.races ? mixed_race_has_all_happened(&sum)
+                              : arguments.options.mixed
+                                  ? !is_typical || mixed_has_all_happened(&sum)
                               : arguments.options.shards  ? has_resharded(&sum)
                               : arguments.options.members ? members_changed(&sum)
                                                           : all_happened(&sum);

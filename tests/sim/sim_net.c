@@ -74,6 +74,8 @@ static struct sim_conn *conn_new(struct sim *sim, enum sim_conn_kind kind, uint3
             struct sim_pipe *pipe = &conn->pipes[end];
             pipe_clear(pipe);
             pipe->due_last = sim->now;
+            pipe->link_delay = 0;
+            pipe->is_instant = false;
             pipe->is_scheduled = false;
             pipe->is_write_blocked = false;
             pipe->is_ending = false;
@@ -125,7 +127,7 @@ static void pipe_add_chunk(struct sim *sim, struct sim_pipe *pipe, uint64_t size
         pipe->chunk_capacity = pipe->chunk_capacity * 2 + 16;
         pipe->chunks = mem_resize(pipe->chunks, pipe->chunk_capacity * sizeof *pipe->chunks);
     }
-    uint64_t due = sim->now + delay_of(sim);
+    uint64_t due = sim->now + (pipe->is_instant ? 0 : delay_of(sim) + pipe->link_delay);
     if (due < pipe->due_last) due = pipe->due_last;
     pipe->due_last = due;
     pipe->chunks[pipe->chunk_count++] = (struct sim_chunk){due, size};
@@ -204,7 +206,14 @@ uint64_t sim_net_send(struct sim *sim, struct sim_conn *conn, uint32_t end, cons
     struct sim_pipe *pipe = &conn->pipes[end];
     CHECK(conn->kind != SIM_CONN_FREE);
     CHECK(conn->is_open[end]);
+    if (sim->net.reports_eof && conn->kind == SIM_CONN_CLIENT && !conn->is_open[0])
+        sim_schedule(sim, sim->now + delay_of(sim), SIM_EVENT_LOST, target_of(conn, end),
+                     conn->generation);
     if (conn->is_reset || !conn->is_open[1 - end]) return size; /* Nobody will read it. */
+    if (conn->kind == SIM_CONN_PEER) {
+        const uint32_t nodes[] = {conn->from, conn->to};
+        pipe->link_delay = sim->net.link_delay[conn->shard][nodes[end]][nodes[1 - end]];
+    }
     const uint64_t used = pipe->data.size - pipe->start;
     const uint64_t room = used < sim->net.window ? sim->net.window - used : 0;
     const uint64_t taken = size < room ? size : room;
@@ -441,6 +450,17 @@ void sim_net_lost(struct sim *sim, struct sim_conn *conn, uint32_t end)
     conn_free_if_done(conn);
 }
 
+static void give_end(struct sim *sim, struct sim_conn *conn, uint32_t end)
+{
+    if (!sim->net.reports_eof || conn->kind != SIM_CONN_CLIENT || end == 0) {
+        sim_net_lost(sim, conn, end);
+        return;
+    }
+    const struct sim_node *node = end_node(sim, conn, end);
+    core_client_eof(node->core, conn->handle);
+    sim_wake(sim, node->id);
+}
+
 void sim_net_arrive(struct sim *sim, struct sim_conn *conn, uint32_t end)
 {
     struct sim_pipe *pipe = &conn->pipes[end];
@@ -455,6 +475,7 @@ void sim_net_arrive(struct sim *sim, struct sim_conn *conn, uint32_t end)
         const uint32_t writer_node = end == 0 ? conn->from : conn->to;
         const uint32_t reader_node = end == 0 ? conn->to : conn->from;
         if (sim->net.is_blocked[writer_node][reader_node]) return;
+        if ((sim->net.cut_shards >> conn->shard & 1) != 0) return;
     }
     const bool is_lent = reader == 1 && conn->is_lent;
     if (is_lent ? !sim_handoff_is_reading(conn)
@@ -462,7 +483,7 @@ void sim_net_arrive(struct sim *sim, struct sim_conn *conn, uint32_t end)
         return;
     if (pipe->chunk_first == pipe->chunk_count) {
         if (pipe->is_ending && is_lent) sim_handoff_receive(conn, slice_text(""));
-        if (pipe->is_ending && !is_lent) sim_net_lost(sim, conn, reader);
+        if (pipe->is_ending && !is_lent) give_end(sim, conn, reader);
         return;
     }
     if (reader == 1 && !is_lent && conn->is_paused) return;
@@ -641,6 +662,7 @@ void sim_net_kick(struct sim *sim)
 void sim_net_heal(struct sim *sim)
 {
     memset(sim->net.is_blocked, 0, sizeof sim->net.is_blocked);
+    sim->net.cut_shards = 0;
     sim_net_kick(sim);
 }
 

@@ -40,6 +40,8 @@ struct sim_pipe {
     uint32_t chunk_count; /* end of the used ones */
     uint32_t chunk_capacity;
     uint64_t due_last;
+    uint64_t link_delay;
+    bool is_instant;       /* It has no delay at all. */
     bool is_scheduled;     /* an event for the first chunk is on its way */
     bool is_write_blocked; /* took less than was offered */
     bool is_ending;        /* the writer closed: the reader sees the end after the last byte */
@@ -83,6 +85,11 @@ struct sim_net {
     uint32_t repeat_share; /* of frames */
     uint32_t swap_share;   /* of frames */
     uint32_t handoff_failure_share;
+    /* Added to the delay between peers: by shard, sender and receiver. */
+    uint32_t link_delay[SIM_SHARDS_MAX][SIM_NODES_MAX][SIM_NODES_MAX];
+    uint32_t cut_shards; /* A bit for each shard whose replicas cannot reach each other. */
+    /* As with TCP, a node sees only EOF when a client closes, until its next reply causes a reset. */
+    bool reports_eof;
     uint64_t bytes_delivered;
     uint64_t frames_changed;
     uint64_t resets;

@@ -19,22 +19,13 @@
 #define OPS_MIN 50u /* A run in which nothing happens proves nothing. */
 #define STEP_MS 100u
 
-#define CHOOSE(mixed, ...)                                                                         \
-    ((const uint32_t[]){__VA_ARGS__})[mixed_below(mixed, sizeof((const uint32_t[]){__VA_ARGS__}) / \
-                                                             sizeof(uint32_t))]
-
 void mixed_choose_cluster(struct sim_options *options)
 {
-    options->shards |= options->seed % 5 != 0;
+    options->shards |= options->seed % (options->races ? 10 : 5) != 0;
     options->members = false;
 }
 
 /* ---- the choices of a seed ------------------------------------------------------------------- */
-
-static bool one_in(struct mixed *mixed, uint32_t count)
-{
-    return mixed_below(mixed, count) == 0;
-}
 
 static void choose_features(struct mixed *mixed)
 {
@@ -43,21 +34,23 @@ static void choose_features(struct mixed *mixed)
     struct mixed_features *features = &mixed->features;
     const struct sim_options *options = &mixed->sim->options;
     const uint32_t rarity = 2 + mixed_below(mixed, 4);
-    *features = (struct mixed_features){.has_faults = one_in(mixed, 2),
+    *features = (struct mixed_features){.has_faults = mixed_one_in(mixed, 2),
                                         .has_drift = options->leases};
-    features->migrates = options->shards && one_in(mixed, 2);
-    features->has_index_limit = one_in(mixed, 6);
-    features->is_ordered = !one_in(mixed, 3) || !options->shards;
+    features->migrates = options->shards && mixed_one_in(mixed, 2);
+    features->has_index_limit = mixed_one_in(mixed, 6);
+    features->is_ordered = !mixed_one_in(mixed, 3) || !options->shards;
     features->sweeps = options->shards && (features->has_faults || features->migrates);
-    features->publishes = !features->has_faults && one_in(mixed, 2);
+    features->publishes = !features->has_faults && mixed_one_in(mixed, 2);
     features->families = 1u << FAMILY_KEY | 1u << CHOOSE(mixed, FAMILY_STRING, FAMILY_LIST,
                                                          FAMILY_HASH, FAMILY_SET, FAMILY_ZSET,
                                                          FAMILY_STREAM, FAMILY_JSON);
     for (uint32_t family = 0; family <= FAMILY_SERVER; family++)
-        features->families |= (uint32_t)one_in(mixed, family < FAMILY_KEY ? rarity : 2) << family;
+        features->families |= (uint32_t)mixed_one_in(mixed, family < FAMILY_KEY ? rarity : 2)
+                              << family;
     const uint32_t searchable = 1u << FAMILY_HASH | 1u << FAMILY_JSON;
     /* By chance alone, few searches would match a key that their user may not read. */
-    if (one_in(mixed, 8)) features->families |= searchable | 1u << FAMILY_SEARCH | 1u << FAMILY_ACL;
+    if (mixed_one_in(mixed, 8))
+        features->families |= searchable | 1u << FAMILY_SEARCH | 1u << FAMILY_ACL;
     if ((features->families & searchable) == 0) features->families &= ~(1u << FAMILY_SEARCH);
     features->database_count = 1 + mixed_below(mixed, MIXED_DATABASES);
     features->member_count = CHOOSE(mixed, 4, 16, 60, MIXED_MEMBERS_MAX);
@@ -66,11 +59,11 @@ static void choose_features(struct mixed *mixed)
     features->think_ms = CHOOSE(mixed, 0, 3, 10);
     features->transaction_percent = CHOOSE(mixed, 5, 25, 50);
     mixed->client_count = 3 + mixed_below(mixed, MIXED_CLIENTS_MAX - 2);
-    const bool has_budgets = one_in(mixed, 4);
+    const bool has_budgets = mixed_one_in(mixed, 4);
     for (uint32_t i = 0; i < MIXED_DATABASES; i++) {
-        if (has_budgets && !one_in(mixed, 3))
+        if (has_budgets && !mixed_one_in(mixed, 3))
             features->budgets[i] = CHOOSE(mixed, 300, 2000, 10000);
-        if ((features->budgets[i] != 0 || features->has_index_limit) && !one_in(mixed, 4))
+        if ((features->budgets[i] != 0 || features->has_index_limit) && !mixed_one_in(mixed, 4))
             features->policies[i] =
                 policies[mixed_below(mixed, sizeof policies / sizeof *policies)];
     }
@@ -80,26 +73,31 @@ static void choose_thresholds(struct mixed *mixed)
 {
     struct sim *sim = mixed->sim;
     struct config chosen = sim->nodes[0].config;
-    if (!one_in(mixed, 3)) chosen.entry_effects_max = CHOOSE(mixed, 1, 1, 1, 4, 20);
-    if (one_in(mixed, 2)) {
+    /* On overloaded disks, a transaction of many entries would hold its locks for seconds. */
+    if (!mixed_one_in(mixed, 3) && !mixed->features.overloads)
+        chosen.entry_effects_max = CHOOSE(mixed, 1, 1, 1, 4, 20);
+    if (mixed_one_in(mixed, 2) || (sim->options.races && mixed_one_in(mixed, 2))) {
         chosen.slice_units = CHOOSE(mixed, 8, 40, 200);
         /* An endless script is cheap only in short slices. */
-        mixed->features.stalls = !mixed->features.has_faults && !mixed->features.migrates;
+        mixed->features.stalls = !mixed->features.has_faults && !mixed->features.migrates &&
+                                 !sim->options.races;
     }
-    if (one_in(mixed, 2)) chosen.task_effects_max = CHOOSE(mixed, 24, 60);
-    if (one_in(mixed, 2)) chosen.sweep_interval_ms = 1;
-    if (one_in(mixed, 2)) chosen.index_name_size = CHOOSE(mixed, 8, 40);
-    if (one_in(mixed, 2)) chosen.range_tombstone_count = CHOOSE(mixed, 0, 2, 10);
-    if (one_in(mixed, 2)) {
+    if (mixed_one_in(mixed, 2)) chosen.task_effects_max = CHOOSE(mixed, 24, 60);
+    if (mixed_one_in(mixed, 2)) chosen.sweep_interval_ms = 1;
+    if (mixed_one_in(mixed, 2)) chosen.index_name_size = CHOOSE(mixed, 8, 40);
+    if (mixed_one_in(mixed, 2)) chosen.range_tombstone_count = CHOOSE(mixed, 0, 2, 10);
+    if (mixed_one_in(mixed, 2)) {
         chosen.block_entry_count = CHOOSE(mixed, 2, 3, 4);
         chosen.block_after_ms = CHOOSE(mixed, 0, 0, 100);
     }
     chosen.string_chunk_size = CHOOSE(mixed, 2, 3, 16, 100);
     if (mixed->features.has_index_limit) chosen.max_index_memory = CHOOSE(mixed, 16, 30, 100) * KIB;
-    if (one_in(mixed, 3)) chosen.memory_size = 128 * MIB; /* The growth of commands is measured. */
+    if (mixed_one_in(mixed, 3))
+        chosen.memory_size = 128 * MIB; /* The growth of commands is measured. */
     sim->slice_time = CHOOSE(mixed, 20, 300, 1000);
     /* Slow disks keep more batches in flight, for longer. */
     sim->disk_latency_max = CHOOSE(mixed, 1500, 1500, 10 * SIM_MS, 30 * SIM_MS);
+    if (mixed->features.overloads) sim->disk_latency_max = 1500;
     for (uint32_t i = 0; i < sim->node_count; i++) {
         struct config *config = &sim->nodes[i].config;
         sim->nodes[i].disk.latency_max = sim->disk_latency_max;
@@ -203,7 +201,7 @@ static void start_cluster(struct mixed *mixed)
     if (!sim->options.shards) return;
     sim->reshard.is_calm = !mixed->features.has_faults;
     sim->reshard.database_count = mixed->features.database_count;
-    sim->reshard.has_rules = sim->options.seed / 2 % 2 == 0;
+    sim->reshard.has_rules = sim->options.seed / 2 % (sim->options.races ? 8 : 2) == 0;
     sim_reshard_start(sim);
     if (mixed->features.migrates) return;
     sim->reshard.is_final = true;
@@ -224,13 +222,18 @@ static void run_workload(struct mixed *mixed)
         sim_run_for(sim, STEP_MS);
         mixed_stall_run(mixed);
     }
-    if (mixed->features.has_faults) {
+    if (mixed->features.overloads) mixed_trouble_overload(mixed);
+    if (mixed->features.loses_shard) mixed_trouble_lose_shard(mixed);
+    if (mixed->features.has_faults && !mixed->features.loses_shard) {
         sim_fault_start(sim);
         sim_fault_omit_corruption(sim);
     }
-    while (mixed_now_ms(mixed) < end_ms && mixed_op_count(mixed) < OPS_MAX && !sim->has_failed)
+    while (mixed_now_ms(mixed) < end_ms && mixed_op_count(mixed) < OPS_MAX && !sim->has_failed) {
+        mixed_trouble_vary_links(mixed);
         sim_run_for(sim, STEP_MS);
+    }
     mixed->is_stopping = true;
+    if (sim->options.races) mixed_trouble_end(mixed);
     if (!sim->has_failed) sim_run_converge(sim);
     if (!sim->has_failed) mixed_client_finish_all(mixed);
     if (!sim->has_failed) check_large_finish(sim);
@@ -244,6 +247,7 @@ static void destroy(struct mixed *mixed)
     mixed_cause_close(mixed);
     mixed_message_close(mixed);
     mixed_sweep_close(mixed);
+    mixed_cache_close(mixed);
     for (uint32_t i = 0; i < mixed->client_count; i++) {
         if (mixed->clients[i].session != NULL) sim_session_close(mixed->clients[i].session);
         buf_close(&mixed->clients[i].out);
@@ -263,6 +267,7 @@ bool mixed_run(struct sim *sim)
     mixed->prng = prng_seed(hash64_seeded("mixed", strlen("mixed"), sim->options.seed));
     mixed->reference = mixed_reference_create();
     choose_features(mixed);
+    if (sim->options.races) mixed_race_choose_features(mixed);
     choose_thresholds(mixed);
     mixed_form_start(mixed);
     mixed_access_start(mixed);

@@ -24,5 +24,8 @@ bool mixed_run(struct sim *sim);
 void mixed_print_counts(const struct sim_counts *counts);
 /* Returns true if every command and feature was exercised in the runs that @counts sums up. Prints the others. */
 bool mixed_has_all_happened(const struct sim_counts *counts);
+/* The same for the variant --races. */
+void mixed_race_print_counts(const struct sim_counts *counts);
+bool mixed_race_has_all_happened(const struct sim_counts *counts);
 
 #endif

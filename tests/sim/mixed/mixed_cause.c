@@ -33,6 +33,8 @@ struct shard_history {
 
 struct mixed_monitor {
     uint64_t sampled_ms, reading_ms;
+    uint64_t fault_count;
+    struct buf fault_times;
     uint64_t bad_network_ms;
     uint64_t cut_ms[SIM_NODES_MAX][SIM_NODES_MAX];
     uint64_t client_reset_ms[SIM_NODES_MAX];
@@ -77,7 +79,8 @@ static bool is_faulty(const struct sim *sim, const struct sim_node *node)
 {
     if (node->core == NULL) return sim_member_is(sim, node->id);
     const struct sim_disk *disk = &node->disk;
-    return sim_node_frozen(node) || node->host.is_stopping || disk->stalled_until > sim->now ||
+    return (sim->net.cut_shards >> node->shard_id & 1) != 0 || sim_node_frozen(node) ||
+           node->host.is_stopping || disk->stalled_until > sim->now ||
            disk->capacity != UINT64_MAX ||
            (disk->latency_max > sim->disk_latency_max && disk->latency_max > 10 * SIM_MS);
 }
@@ -229,6 +232,9 @@ static void sample(const struct mixed *mixed)
     monitor->sampled_ms = now_ms;
 
     if (mixed->features.has_faults) {
+        const uint64_t fault_count = sim->counts.faults + sim->counts.freezes + sim->counts.crashes;
+        if (fault_count != monitor->fault_count) buf_u64(&monitor->fault_times, now_ms);
+        monitor->fault_count = fault_count;
         sample_network(sim, monitor, now_ms);
         sample_cores(sim, monitor, now_ms);
     }
@@ -256,6 +262,7 @@ void mixed_cause_close(struct mixed *mixed)
 {
     observed = NULL;
     mixed->sim->on_event = NULL;
+    if (mixed->monitor != NULL) buf_close(&mixed->monitor->fault_times);
     mem_free(mixed->monitor);
 }
 
@@ -269,6 +276,15 @@ static uint64_t before(uint64_t time_ms, uint64_t span_ms)
 uint64_t mixed_cause_reading_ms(const struct mixed *mixed)
 {
     return mixed->monitor->reading_ms;
+}
+
+bool mixed_cause_fault_began(const struct mixed *mixed, uint64_t from_ms, uint64_t to_ms)
+{
+    const struct buf *times = &mixed->monitor->fault_times;
+    for (uint64_t at = 0; at < times->size; at += sizeof(uint64_t)) {
+        if (get_u64(times->data + at) >= from_ms) return get_u64(times->data + at) <= to_ms;
+    }
+    return false;
 }
 
 bool mixed_cause_was_cut(const struct mixed *mixed, uint32_t from, uint32_t to, uint64_t since_ms)
@@ -292,8 +308,10 @@ static uint32_t shards_of(const struct mixed *mixed, const struct mixed_op *op, 
     uint32_t shards = 0;
     uint64_t keys = op->keys | (op->watch != NULL ? op->watch->keys : 0);
 
-    /* Scripts are stored in all shards, and the patterns of SORT can name any key. */
-    if (op->keys == 0 || op->wrapper == MIXED_SCRIPT) return ALL_SHARDS;
+    /* EVAL stores its script in all shards, and a script without keys runs in any. The patterns of SORT can name any
+     * key. */
+    if (op->keys == 0 || op->stores_script) return ALL_SHARDS;
+    if (op->wrapper == MIXED_SCRIPT && op->first_key == 0) return ALL_SHARDS;
     for (const struct mixed_part *part = op->parts; part < op->parts + op->part_count; part++) {
         if ((part->command->flags & CMD_SCANS) != 0 || part->check == CHECK_FLUSH ||
             mixed_form_is(part, "eval sort"))
@@ -357,6 +375,40 @@ static bool has_outage(const struct mixed *mixed, uint32_t client_node, uint32_t
     return false;
 }
 
+uint32_t mixed_cause_shards(const struct mixed *mixed, const struct mixed_op *op)
+{
+    if (op->answered_ms != MIXED_NEVER && op->causes.shards != 0) return op->causes.shards;
+    return shards_of(mixed, op, before(op->sent_ms, RECOVERY_MS));
+}
+
+bool mixed_cause_has_outage(const struct mixed_op *op, uint32_t shards)
+{
+    for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++) {
+        if ((shards >> id & 1) != 0 && (op->causes.outages[id] & shards) != 0) return true;
+    }
+    return false;
+}
+
+uint64_t mixed_cause_keys_of(const struct mixed *mixed, uint32_t shard)
+{
+    uint64_t keys = 0;
+    for (uint32_t key = 0; key < MIXED_KEYS; key++)
+        keys |= (uint64_t)(owners_of(mixed->monitor, key, mixed->monitor->sampled_ms) >> shard & 1)
+                << key;
+    return keys;
+}
+
+/* No outage involves more than two shards. */
+static void collect_outages(const struct mixed *mixed, struct mixed_op *op, uint64_t since_ms)
+{
+    for (uint32_t id = 0; id < mixed->sim->core_count / mixed->sim->node_count; id++) {
+        for (uint32_t other = 0; other <= id; other++) {
+            if (has_outage(mixed, op->node, 1u << id | 1u << other, since_ms))
+                op->causes.outages[id] |= (uint8_t)(1u << other);
+        }
+    }
+}
+
 static void collect_watch(const struct mixed_monitor *monitor, struct mixed_op *op)
 {
     const uint64_t since_ms = op->watch->sent_ms;
@@ -382,6 +434,8 @@ void mixed_cause_collect(struct mixed *mixed, struct mixed_op *op)
     causes->has_outage |= has_outage(mixed, op->node, shards, since_ms);
     causes->is_reset |= monitor->client_reset_ms[op->node] >= before(op->sent_ms, SAMPLE_MS);
     causes->has_any_outage |= has_outage(mixed, op->node, ALL_SHARDS, since_ms);
+    causes->shards |= shards;
+    if (causes->has_any_outage) collect_outages(mixed, op, since_ms);
     for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++)
         causes->has_full_disk |= (shards >> id & 1) != 0 &&
                                  monitor->shards[id].full_disk_ms >= since_ms;

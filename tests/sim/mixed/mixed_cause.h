@@ -8,6 +8,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "tests/sim/sim_net.h"
+
 struct mixed;
 struct mixed_op;
 
@@ -16,7 +18,10 @@ struct mixed_causes {
     /* A fault has hit the client's node, or the leader or the quorum of a shard that the operation needs, or a link
      * between these. A fault of one follower is no outage. */
     bool has_outage;
-    bool has_any_outage;   /* Likewise for any shard. */
+    bool has_any_outage; /* Likewise for any shard. */
+    uint32_t shards;     /* A bit for each that the operation needs; 0: not yet collected. */
+    /* By shard: the shards together with which it would have had an outage. */
+    uint8_t outages[SIM_SHARDS_MAX];
     bool is_reset;         /* A fault has reset a client connection of its node. */
     bool has_full_disk;    /* Of a shard that the operation needs. */
     bool has_full_index;   /* max-index-memory was reached. */
@@ -30,6 +35,14 @@ struct mixed_causes {
 void mixed_cause_start(struct mixed *mixed);
 /* Sets op->causes, for the time from its request until now. */
 void mixed_cause_collect(struct mixed *mixed, struct mixed_op *op);
+/* Returns a bit for each shard that @op needs. */
+uint32_t mixed_cause_shards(const struct mixed *mixed, const struct mixed_op *op);
+/* Returns true if @op would have had an outage if it had needed @shards. */
+bool mixed_cause_has_outage(const struct mixed_op *op, uint32_t shards);
+/* Returns true if the simulator has injected a fault between the two times. */
+bool mixed_cause_fault_began(const struct mixed *mixed, uint64_t from_ms, uint64_t to_ms);
+/* Returns the keys that @shard owns. */
+uint64_t mixed_cause_keys_of(const struct mixed *mixed, uint32_t shard);
 /* Returns true if the link between two nodes has had a fault since @since_ms. */
 bool mixed_cause_was_cut(const struct mixed *mixed, uint32_t from, uint32_t to, uint64_t since_ms);
 /* Returns for how long in this run some disk was reading a value for a client. */

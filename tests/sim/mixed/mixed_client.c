@@ -9,6 +9,8 @@
  * time, and every attempt of a transaction may read hundreds of elements. */
 #define HEALTHY_PATIENCE_READS 2000u
 #define PIPELINE_MAX 5u
+#define BATCH_COUNT 256u /* A router combines at most this many commands. */
+#define REST_MS 1500u    /* A cache must then have been invalidated. */
 
 enum mixed_refusal mixed_client_refusal(const struct resp_node *reply)
 {
@@ -43,6 +45,7 @@ static void pause_for(struct mixed_client *client, uint64_t ms)
 
 static void disconnect(struct mixed_client *client)
 {
+    mixed_cache_clear(client);
     sim_session_disconnect(client->session);
     client->next = client->end;
     client->out.size = client->reply_count = 0;
@@ -67,18 +70,27 @@ uint64_t mixed_client_patience_ms(const struct mixed *mixed)
 
 static void begin_wait(struct mixed_client *client)
 {
-    client->due_ms = mixed_now_ms(client->mixed) + MIXED_WAIT_MS;
+    client->due_ms = mixed_now_ms(client->mixed) +
+                     (client->timeout_ms != 0 ? client->timeout_ms : MIXED_WAIT_MS);
     client->reading_ms = mixed_cause_reading_ms(client->mixed);
 }
 
 static void begin_pipeline(struct mixed_client *client)
 {
-    client->next = client->end = mixed_op_count(client->mixed);
+    struct mixed *mixed = client->mixed;
+    client->next = client->end = mixed_op_count(mixed);
+    client->progress_ms = mixed_now_ms(mixed);
+    client->timeout_ms = mixed->is_overloaded ? MIXED_OVERLOAD_TIMEOUT_MS : 0;
+    if (mixed->features.has_impatience && !mixed->is_overloaded && !mixed->is_stopping &&
+        mixed_one_in(mixed, 8))
+        client->timeout_ms = CHOOSE(mixed, 1, 3, 10, 30, 200);
     begin_wait(client);
 }
 
 static bool connect_anywhere(struct mixed_client *client)
 {
+    mixed_cache_clear(client);
+    client->is_tracking = false;
     client->node = mixed_below(client->mixed, client->mixed->sim->node_count);
     client->user = mixed_access_default(client->mixed);
     return sim_session_connect(client->session, client->node);
@@ -108,9 +120,15 @@ static void set_up_connection(struct mixed_client *client)
     client->is_worker = mixed_below(mixed, 4) == 0;
     if (client->is_worker)
         (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "CLIENT SETNAME bull:queue", 0);
-    client->protocol = mixed_below(mixed, 4) == 0 ? 3 : 2;
+    client->is_tracking = mixed->features.has_trackers && mixed_one_in(mixed, 3);
+    client->protocol = client->is_tracking || mixed_below(mixed, 4) == 0 ? 3 : 2;
     authenticate(client, mixed_access_choose(mixed));
     if (client->protocol == 3) (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "HELLO 3", 0);
+    if (client->is_tracking) {
+        /* An invalidation that is sent before a reply on another connection then also arrives first. */
+        client->session->conn->pipes[1].is_instant = true;
+        (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "CLIENT TRACKING ON (BCAST|||)", 0);
+    }
     if (mixed_below(mixed, 3) == 0)
         (void)mixed_request_fixed(client, CHECK_SUCCEEDS, "READONLY", 0);
     /* Most clients meet in database 0. */
@@ -123,11 +141,24 @@ static void add_pipeline(struct mixed_client *client)
     char text[MIXED_MESSAGE_SIZE];
     struct mixed *mixed = client->mixed;
     uint32_t left = mixed_below(mixed, 4) == 0 ? 2 + mixed_below(mixed, PIPELINE_MAX - 1) : 1;
-    while (left-- > 0 && mixed_request_random(client)->parts[0].check != CHECK_LAST) {
+    while (left-- > 0 && mixed_request_random(client, STYLE_ANY)->parts[0].check != CHECK_LAST) {
         if (!mixed->features.publishes || mixed_below(mixed, 10) > 0) continue;
         mixed_message_form(mixed, 0, text);
         (void)mixed_request_fixed(client, CHECK_SUCCEEDS, text, 0);
     }
+}
+
+static void add_simple_pipeline(struct mixed_client *client)
+{
+    struct mixed *mixed = client->mixed;
+    const enum mixed_style style = CHOOSE(mixed, STYLE_SIMPLE, STYLE_SIMPLE_READ);
+    uint32_t left = 2 + mixed_below(mixed, PIPELINE_MAX - 1);
+    if (mixed->long_pipelines_left > 0 && mixed_one_in(mixed, 40)) {
+        mixed->long_pipelines_left--;
+        mixed->sim->counts.mixed_long_pipelines++;
+        left = BATCH_COUNT + CHOOSE(mixed, 1, 40, BATCH_COUNT + 10);
+    }
+    while (left-- > 0) (void)mixed_request_random(client, style);
 }
 
 static void send_next(struct mixed_client *client)
@@ -143,6 +174,12 @@ static void send_next(struct mixed_client *client)
         sim_note(mixed->sim, "operation %u connects to n%u", client->next,
                  client->session->conn->to + 1);
         set_up_connection(client);
+    } else if (mixed->is_overloaded) {
+        (void)mixed_request_fixed(client, CHECK_EXACT, "MSET $S $v $N 7 $S $v $D $v $D $v", 0);
+    } else if (client->is_tracking && mixed_one_in(mixed, 3)) {
+        pause_for(client, mixed_one_in(mixed, 30) ? REST_MS : mixed_below(mixed, REST_MS / 20));
+    } else if (client->watch == NULL && mixed->sim->options.races && mixed_one_in(mixed, 5)) {
+        add_simple_pipeline(client);
     } else if (client->watch == NULL && mixed_below(mixed, 30) == 0) {
         client->watch = mixed_request_fixed(client, CHECK_SUCCEEDS, "WATCH $K ($K|)", 0);
     } else {
@@ -189,7 +226,10 @@ static bool take_reply(struct mixed_client *client)
     op->answered_ms = mixed_now_ms(mixed);
     op->answered_position = mixed_position(mixed);
     op->is_uncertain = mixed_client_refusal(session->reply.nodes) == MIXED_UNCERTAIN;
+    op->answered_at = mixed->sim->now;
     mixed_cause_collect(mixed, op);
+    if (client->is_tracking) mixed_cache_store(client, op);
+    if (client->end - op->pipeline_first > BATCH_COUNT) client->progress_ms = op->answered_ms;
     begin_wait(client);
     if (!op->is_uncertain) mixed_order_answered(mixed, op);
     mixed_request_note(mixed, "reply", op, buf_slice(&op->reply));
@@ -221,7 +261,7 @@ static void check_wait(struct mixed_client *client)
 {
     struct mixed *mixed = client->mixed;
     const struct mixed_op *op = collect_causes(client);
-    const uint64_t waited_ms = mixed_now_ms(mixed) - op->sent_ms;
+    const uint64_t waited_ms = mixed_now_ms(mixed) - client->progress_ms;
     const uint64_t reading_ms = mixed_cause_reading_ms(mixed) - client->reading_ms;
     if (MIXED_IS_EXEMPT(mixed, ANOMALY_TIMEOUT, .op = op)) {
         disconnect(client);
@@ -236,24 +276,39 @@ static void check_wait(struct mixed_client *client)
     flush(client);
 }
 
+static void abandon(struct mixed_client *client)
+{
+    struct mixed *mixed = client->mixed;
+    sim_note(mixed->sim, "operation %u is abandoned", collect_causes(client)->id);
+    for (uint32_t id = client->next; id < client->end; id++)
+        mixed_op_at(mixed, id)->abandoned_ms = mixed_now_ms(mixed);
+    mixed->sim->counts.mixed_abandoned++;
+    disconnect(client);
+}
+
 static void wake(struct sim_session *session, bool is_timer)
 {
     struct mixed_client *client = session->context;
     struct mixed *mixed = client->mixed;
-    while (client->next < client->end && sim_session_receive(session, 0)[0] != 0) {
-        if (!take_reply(client)) {
+    while ((client->next < client->end || client->is_tracking) &&
+           sim_session_receive(session, 0)[0] != 0) {
+        if (client->is_tracking && mixed_cache_invalidate(client)) continue;
+        if (client->next == client->end) {
+            sim_fail(mixed->sim, "a reply has no request: %s", (const char *)session->text.data);
+        } else if (!take_reply(client)) {
             disconnect(client);
         } else if (client->next == client->end) {
             pause_for(client, mixed_below(mixed, mixed->features.think_ms + 1));
         }
     }
+    if (session->conn == NULL) mixed_cache_clear(client);
     if (client->next == client->end) {
         if (is_timer && !mixed->is_stopping) send_next(client);
     } else if (session->conn == NULL) {
         mixed->sim->counts.mixed_workers_closed += client->is_worker;
         check_disconnect(client);
     } else if (mixed_now_ms(mixed) >= client->due_ms) {
-        check_wait(client);
+        (client->timeout_ms != 0 ? abandon : check_wait)(client);
     } else if (is_timer) {
         flush(client);
     }

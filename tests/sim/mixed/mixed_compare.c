@@ -363,8 +363,10 @@ static bool is_right_part(struct trial *trial, const struct resp_node *actual)
     case CHECK_LISTING: return is_right_listing(trial, actual);
     case CHECK_COUNT: return is_right_count(trial, actual);
     case CHECK_SEARCH:
-        return mixed_search_is_right(trial->mixed, trial->op->user, trial->part, trial->args,
-                                     actual, trial->end_ms, &trial->hidden);
+        return mixed_search_is_right(
+            trial->mixed, trial->op->user, trial->part, trial->args, actual,
+            trial->comparison->latest_ms != 0 ? trial->comparison->latest_ms : trial->end_ms,
+            &trial->hidden);
     case CHECK_UNLOCK: return is_right_unlock(trial, actual);
     case CHECK_TIME:
     case CHECK_SUCCEEDS: return actual->kind != RESP_ERROR;

@@ -15,15 +15,6 @@ static bool may_write(const struct mixed_part *part)
     return (part->command->flags & CMD_WRITE) != 0;
 }
 
-static uint64_t written_keys(const struct mixed_op *op)
-{
-    uint64_t keys = 0;
-    for (const struct mixed_part *part = op->parts; part < op->parts + op->part_count; part++) {
-        if (may_write(part)) keys |= part->keys;
-    }
-    return keys;
-}
-
 static uint64_t used_keys(const struct mixed_op *op)
 {
     return op->keys | (op->watch != NULL ? op->watch->keys : 0);
@@ -77,17 +68,29 @@ static bool writes_in_outage(const struct mixed_anomaly *anomaly)
     return has_outage(anomaly) && !is_read(anomaly->op);
 }
 
-static bool is_batched(const struct mixed *mixed, const struct mixed_op *op)
+/* Returns the shards of @op, and of the operations with which a router may have combined it. */
+static uint32_t batch_shards(const struct mixed *mixed, const struct mixed_op *op)
 {
-    const bool has_successor = op->id + 1 < mixed_op_count(mixed) &&
-                               mixed_op_at(mixed, op->id + 1)->pipeline_first == op->pipeline_first;
-    return mixed->sim->options.shards && mixed->features.is_ordered &&
-           (op->id > op->pipeline_first || has_successor);
+    uint32_t shards = mixed_cause_shards(mixed, op);
+    if (!mixed->features.is_ordered || op->wrapper > MIXED_ONCE) return shards;
+    for (uint32_t id = op->pipeline_first; id < mixed_op_count(mixed); id++) {
+        const struct mixed_op *other = mixed_op_at(mixed, id);
+        if (other->pipeline_first != op->pipeline_first) break;
+        if (other->wrapper <= MIXED_ONCE && other->keys != 0)
+            shards |= mixed_cause_shards(mixed, other);
+    }
+    return shards;
 }
 
 static bool is_batched_in_outage(const struct mixed_anomaly *anomaly)
 {
-    return has_any_outage(anomaly) && is_batched(anomaly->mixed, anomaly->op);
+    const struct mixed_op *op = anomaly->op;
+    const struct mixed *mixed = anomaly->mixed;
+    const bool has_successor = op->id + 1 < mixed_op_count(mixed) &&
+                               mixed_op_at(mixed, op->id + 1)->pipeline_first == op->pipeline_first;
+    return mixed->sim->options.shards && mixed->features.is_ordered &&
+           (op->id > op->pipeline_first || has_successor) &&
+           mixed_cause_has_outage(op, batch_shards(mixed, op));
 }
 
 static bool writes_in_lost_batch(const struct mixed_anomaly *anomaly)
@@ -100,23 +103,36 @@ static bool reads_in_lost_batch(const struct mixed_anomaly *anomaly)
     return is_batched_in_outage(anomaly) && is_read(anomaly->op);
 }
 
-/* A transaction's locks can outlast its reply. */
+/* A script that may write locks the keys that it declares before it runs. */
+static uint64_t exclusive_keys(const struct mixed_op *op)
+{
+    return op->wrapper == MIXED_SCRIPT ? op->keys : mixed_request_written_keys(op);
+}
+
+/* An outage has begun so soon after the reply to @op that a participant may not know its outcome. */
+static bool was_resolving(const struct mixed *mixed, const struct mixed_op *op)
+{
+    return mixed_cause_fault_began(mixed, op->answered_ms, op->answered_ms + OPEN_BATCH_MS);
+}
+
+/* Another transaction needs a shard that has an outage, and one of the two writes a key that both use. Its locks can
+ * outlast its reply. */
 static bool may_be_locked_by_outage(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
     const struct mixed_op *op = anomaly->op;
     if (!has_any_outage(anomaly)) return false;
-    if (mixed_has_text(anomaly->text, "a key is locked by a transaction")) return true;
 
     for (uint32_t id = 0; id < mixed_op_count(mixed); id++) {
         const struct mixed_op *other = mixed_op_at(mixed, id);
-        const uint64_t keys = used_keys(other);
         if (other->sent_ms > op->answered_ms) break;
-        if (other == op || (keys & used_keys(op)) == 0) continue;
-        if (other->answered_ms < op->sent_ms && !other->causes.has_any_outage) continue;
-        if (__builtin_popcountll(keys) > 1 || other->wrapper == MIXED_SCRIPT ||
-            is_batched(mixed, other))
-            return true;
+        if (other == op || ((exclusive_keys(other) & used_keys(op)) == 0 &&
+                            (used_keys(other) & exclusive_keys(op)) == 0))
+            continue;
+        if (other->answered_ms < op->sent_ms && !other->causes.has_any_outage &&
+            !was_resolving(mixed, other))
+            continue;
+        if (mixed_cause_has_outage(op, batch_shards(mixed, other) | op->causes.shards)) return true;
     }
     return false;
 }
@@ -244,7 +260,7 @@ static bool is_watched_key_written(const struct mixed_anomaly *anomaly)
     const struct mixed_op *op = anomaly->op;
     for (uint32_t id = 0; id < mixed_op_count(anomaly->mixed); id++) {
         const struct mixed_op *other = mixed_op_at(anomaly->mixed, id);
-        const uint64_t keys = written_keys(other) & op->watch->keys;
+        const uint64_t keys = mixed_request_written_keys(other) & op->watch->keys;
         if (other->sent_ms > op->answered_ms) break;
         if (other == op || keys == 0) continue;
 
@@ -294,7 +310,8 @@ static bool may_be_in_other_shard(const struct mixed_anomaly *anomaly)
 static bool is_earlier_unknown(const struct mixed_anomaly *anomaly)
 {
     return anomaly->earlier->is_uncertain ||
-           (anomaly->earlier->answered_ms == MIXED_NEVER && may_be_in_other_shard(anomaly));
+           (anomaly->earlier->answered_ms == MIXED_NEVER && may_be_in_other_shard(anomaly) &&
+            (has_any_outage(anomaly) || anomaly->earlier->causes.has_any_outage));
 }
 
 static bool has_key_order(const struct mixed_anomaly *anomaly)
@@ -305,6 +322,12 @@ static bool has_key_order(const struct mixed_anomaly *anomaly)
 static bool has_other_keys_in_key_order(const struct mixed_anomaly *anomaly)
 {
     return has_key_order(anomaly) && may_be_in_other_shard(anomaly);
+}
+
+static bool may_earlier_have_failed(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed_causes *causes = &anomaly->op->causes;
+    return causes->has_any_outage || causes->has_full_index || causes->full_budgets != 0;
 }
 
 static bool is_one_a_script(const struct mixed_anomaly *anomaly)
@@ -322,6 +345,19 @@ static bool is_topology_unknown(const struct mixed_anomaly *anomaly)
 {
     const struct mixed_causes *causes = &anomaly->op->causes;
     return causes->is_topology_undelivered || causes->is_topology_forgotten;
+}
+
+/* The invalidation has followed the reply to a request that the caching connection had already sent. */
+static bool is_queued_behind_reply(const struct mixed_anomaly *anomaly)
+{
+    for (uint32_t id = anomaly->op->id; id < mixed_op_count(anomaly->mixed); id++) {
+        const struct mixed_op *other = mixed_op_at(anomaly->mixed, id);
+        if (other->sent_ms > (uint64_t)anomaly->ms) break;
+        if (other->connection == anomaly->op->connection &&
+            (other->answered_at == 0 || other->answered_at >= anomaly->end_at))
+            return true;
+    }
+    return false;
 }
 
 /* ---- time ------------------------------------------------------------------------------------ */

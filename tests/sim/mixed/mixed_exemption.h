@@ -19,8 +19,13 @@ enum mixed_anomaly_kind {
     ANOMALY_DELAY,        /* The client waits longer. ms: how long disks have read meanwhile. */
     ANOMALY_ABORT, /* EXEC aborts although no watched key has changed. keys: the absent ones. */
     ANOMALY_MISSED_EXPIRY, /* EXEC succeeds although a watched hash lost a field. position: after that. */
-    ANOMALY_REPEATED,       /* A write is executed more than once. */
-    ANOMALY_OVERTAKES,      /* op takes effect before `earlier` of its pipeline. */
+    ANOMALY_REPEATED,  /* A write is executed more than once. */
+    ANOMALY_OVERTAKES, /* op takes effect before `earlier` of its pipeline. */
+    ANOMALY_SKIPS,     /* op is executed, but not the unanswered write `earlier` of its pipeline. */
+    ANOMALY_NOT_SHED,  /* op is executed seconds after its client has given up. */
+    /* The reply to op is cached until end_at, although at ms its node has acknowledged a write, */
+    ANOMALY_HIDDEN_WRITE,
+    ANOMALY_STALE_CACHE,    /* or any change is a second old. */
     ANOMALY_MESSAGE_ORDER,  /* A message of op overtakes one of `earlier`, */
     ANOMALY_EARLY_MESSAGE,  /* or its write. */
     ANOMALY_NO_SNAPSHOT,    /* A scan combines several states. part. */
@@ -40,6 +45,7 @@ struct mixed_anomaly {
     struct slice text;
     uint64_t keys, position;
     int64_t ms;
+    uint64_t end_at; /* In microseconds. */
     /* A checker does not set this. */
     const struct mixed *mixed;
 };

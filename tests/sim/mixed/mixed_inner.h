@@ -12,7 +12,14 @@
 #define MIXED_PARTS_MAX 8u
 #define MIXED_SHA_SIZE 41u
 #define MIXED_NEVER UINT64_MAX
+#define MIXED_OVERLOAD_TIMEOUT_MS 300u
 #define MIXED_WAIT_MS 2500u /* Each such period without a reply needs an exemption. */
+
+#define CHOOSE(mixed, ...)                                                                         \
+    ((const uint32_t[]){__VA_ARGS__})[mixed_below(mixed, sizeof((const uint32_t[]){__VA_ARGS__}) / \
+                                                             sizeof(uint32_t))]
+
+enum mixed_links { LINKS_FAST, LINKS_DISTANT, LINKS_UNEVEN };
 
 /* What a seed has chosen. */
 struct mixed_features {
@@ -30,6 +37,14 @@ struct mixed_features {
     uint32_t transaction_percent;          /* Of operations that have several commands. */
     uint32_t budgets[MIXED_DATABASES];     /* In bytes; 0: none. */
     const char *policies[MIXED_DATABASES]; /* NULL: nothing is evicted. */
+    /* Only --races has the following. */
+    uint32_t race_percent;  /* Of operations that have a form of mixed_race.c. */
+    uint32_t write_percent; /* Of those. */
+    uint32_t race_families; /* Their families. */
+    uint32_t ttl_percent;   /* Of the writes among them. */
+    bool has_trackers, has_impatience;
+    enum mixed_links links; /* See mixed_trouble.c, also for the next two. */
+    bool overloads, loses_shard;
 };
 
 enum mixed_wrapper { MIXED_ALONE, MIXED_ONCE, MIXED_MULTI, MIXED_DISCARD, MIXED_SCRIPT, MIXED_TXN };
@@ -48,6 +63,7 @@ struct mixed_op {
     /* A bit for each enum mixed_refusal with which the whole request must be rejected. Any one of them will do. */
     uint32_t rejections;
     bool uses_cluster_port;
+    bool stores_script;       /* EVAL or EVAL_RO. */
     bool is_writing_function; /* FCALL of a function without the flag no-writes. */
     bool is_setup;            /* The commands that follow it depend on its success. */
     uint64_t keys;
@@ -57,7 +73,10 @@ struct mixed_op {
     uint64_t sent_ms, sent_position;
     uint64_t answered_ms, answered_position; /* MIXED_NEVER: no reply arrived. */
     uint64_t committed_ms;                   /* MIXED_NEVER: it has committed nothing. */
-    uint64_t executed_at; /* When a leader executed what it has committed, in microseconds. */
+    uint64_t executed_at;  /* When a leader executed what it has committed, in microseconds. */
+    uint64_t answered_at;  /* In microseconds; 0: no reply arrived. */
+    uint64_t abandoned_ms; /* When its client gave up without a cause; 0: it did not. */
+    bool is_cache_hit;     /* See mixed_cache.c. */
     struct buf reply;
     bool is_uncertain; /* The reply leaves open whether it was executed. */
     struct mixed_causes causes;
@@ -97,8 +116,12 @@ struct mixed_client {
     uint32_t next, end;   /* The operations that await their replies. */
     uint32_t reply_count; /* Received so far for the first of them. */
     const struct mixed_op *watch;
-    uint64_t due_ms;     /* When its current wait ends, or it sends the next request. */
-    uint64_t reading_ms; /* mixed_cause_reading_ms() when that wait began. */
+    uint64_t due_ms;      /* When its current wait ends, or it sends the next request. */
+    uint64_t reading_ms;  /* mixed_cause_reading_ms() when that wait began. */
+    uint64_t progress_ms; /* When it sent its pipeline, or got the last reply of a long one. */
+    uint32_t timeout_ms;  /* After this, an impatient client disconnects; 0: it is patient. */
+    bool is_tracking;
+    uint64_t avoided_keys; /* It does not use these. */
 };
 
 struct mixed {
@@ -113,7 +136,11 @@ struct mixed {
     struct mixed_client clients[MIXED_CLIENTS_MAX];
     uint32_t client_count;
     bool is_stopping;
-    bool is_stalled; /* A script is running that would delay a lock on a database. */
+    bool is_stalled;        /* A script is running that would delay a lock on a database. */
+    bool is_overloaded;     /* The clients only write the same keys. */
+    uint64_t constant_keys; /* The clients do not write these. */
+    uint32_t long_pipelines_left;
+    struct buf cached, uncached, cache_hits; /* mixed_cache.c */
     struct mixed_sweep *sweep;
     struct sim_session *subscriber;
     struct buf deliveries; /* mixed_message.c */
@@ -129,6 +156,10 @@ struct mixed {
 static inline uint32_t mixed_below(struct mixed *mixed, uint64_t bound)
 {
     return (uint32_t)prng_below(&mixed->prng, bound);
+}
+static inline bool mixed_one_in(struct mixed *mixed, uint32_t count)
+{
+    return mixed_below(mixed, count) == 0;
 }
 static inline uint64_t mixed_now_ms(const struct mixed *mixed)
 {
@@ -161,13 +192,17 @@ static inline uint64_t mixed_position(const struct mixed *mixed)
 
 /* ---- mixed_request.c ------------------------------------------------------------------------- */
 
+/* The last two are single commands that a router can batch. */
+enum mixed_style { STYLE_ANY, STYLE_SIMPLE, STYLE_SIMPLE_READ };
+
 /* The Lua function that executes the commands in its arguments. */
 extern const char mixed_request_script[];
 /* These two record an operation of @client, and append its request to the client's output. The second is for the form
  * @text, in which $k stands for @key. */
-struct mixed_op *mixed_request_random(struct mixed_client *client);
+struct mixed_op *mixed_request_random(struct mixed_client *client, enum mixed_style style);
 struct mixed_op *mixed_request_fixed(struct mixed_client *client, enum mixed_check check,
                                      const char *text, uint32_t key);
+uint64_t mixed_request_written_keys(const struct mixed_op *op);
 void mixed_request_close(struct mixed_op *op);
 /* These append printable text of bounded length to @out. The second ends it with a zero byte. */
 void mixed_request_show(struct buf *out, struct slice bytes, uint64_t size_max);
@@ -189,6 +224,36 @@ bool mixed_client_are_idle(const struct mixed *mixed);
 void mixed_client_resume_all(struct mixed *mixed);
 /* Lets the clients finish their requests, and then reads all keys. */
 void mixed_client_finish_all(struct mixed *mixed);
+
+/* ---- mixed_race.c ---------------------------------------------------------------------------- */
+
+/* Changes the features that the seed has chosen. */
+void mixed_race_choose_features(struct mixed *mixed);
+/* Like mixed_form_choose(). */
+void mixed_race_choose(struct mixed *mixed, struct mixed_part *part,
+                       bool (*fits)(const struct command *command, enum mixed_check check,
+                                    const void *context),
+                       const void *context);
+
+/* ---- mixed_trouble.c ------------------------------------------------------------------------- */
+
+void mixed_trouble_vary_links(struct mixed *mixed);
+/* These two run the clients for several seconds. */
+void mixed_trouble_overload(struct mixed *mixed);
+void mixed_trouble_lose_shard(struct mixed *mixed);
+/* Ends all faults, and waits for the replies to long pipelines. */
+void mixed_trouble_end(struct mixed *mixed);
+
+/* ---- mixed_cache.c --------------------------------------------------------------------------- */
+
+/* Call it for each reply of a tracking client. */
+void mixed_cache_store(const struct mixed_client *client, const struct mixed_op *op);
+/* Returns false if the client's last input is no invalidation. */
+bool mixed_cache_invalidate(const struct mixed_client *client);
+void mixed_cache_clear(const struct mixed_client *client);
+/* The event at @position has changed @keys. Appends to @reads pointers to the cache hits that must reflect it. */
+void mixed_cache_add_hits(struct mixed *mixed, uint64_t position, uint64_t keys, struct buf *reads);
+void mixed_cache_close(struct mixed *mixed);
 
 /* ---- mixed_message.c ------------------------------------------------------------------------- */
 
@@ -240,6 +305,7 @@ void mixed_order_close(struct mixed *mixed);
 struct mixed_comparison {
     /* The fields of these events expire when a command first reads their hash. */
     const struct mixed_event *expiries, *expiries_end;
+    uint64_t latest_ms;    /* A search has taken effect by then; 0: by its commit or reply. */
     uint64_t expired;      /* Set to the keys of those that did. */
     uint64_t hidden;       /* Set to the keys that must have expired for the reply to be correct. */
     uint32_t effect_count; /* Set to the number of changes that the commands made. */

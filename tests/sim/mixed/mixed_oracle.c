@@ -2,7 +2,10 @@
  *
  * An operation that committed nothing is a *read*, whatever its commands are. It is tried at each position from its
  * request to its reply, and rolled back, until it is correct. A read may miss a key whose TTL has run out before the
- * log has the key's expiry, but only if no write finds that key afterwards. */
+ * log has the key's expiry, but only if no write finds that key afterwards, and no later read.
+ *
+ * The positions order the commits of all shards. So a read across shards fits none if it sees one write and misses an
+ * earlier one. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -11,6 +14,7 @@
 #include "tests/sim/mixed/mixed_reference.h"
 
 #define SHOWN_SIZE 60u
+#define SHED_MS 3000u /* By then, an abandoned write is executed or dropped. */
 
 /* A script that has read the clock and changed keys. */
 struct timed_write {
@@ -188,7 +192,7 @@ static bool is_scan_of_shards(const struct oracle *oracle, const struct mixed_op
 /* Returns an earlier operation of the same pipeline that must take effect first and has not, or NULL. */
 static const struct mixed_op *blocker_of(const struct oracle *oracle, const struct mixed_op *op)
 {
-    for (uint32_t id = op->pipeline_first; id < op->id; id++) {
+    for (uint32_t id = op->id; id-- > op->pipeline_first;) {
         const struct mixed_op *earlier = mixed_op_at(oracle->mixed, id);
         if (!earlier->is_placed &&
             !MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_OVERTAKES, .op = op, .earlier = earlier))
@@ -272,6 +276,39 @@ static bool try_without(struct oracle *oracle, struct mixed_op *op, uint64_t exp
     return op->assumptions.size == 0;
 }
 
+/* Returns the latest time at which the read @op can take effect at this position: it precedes the replies to the writes
+ * that it misses. */
+static uint64_t latest_ms(const struct oracle *oracle, const struct mixed_op *op)
+{
+    const struct mixed_event *events = (const struct mixed_event *)oracle->mixed->events.data;
+    uint64_t time_ms = op->answered_ms;
+    for (uint64_t at = oracle->position; at < op->answered_position && events[at].time_ms < time_ms;
+         at++) {
+        const struct mixed_op *write = events[at].op;
+        if (write != NULL && (write->keys & op->keys) != 0 && !write->is_uncertain &&
+            write->answered_ms < time_ms)
+            time_ms = write->answered_ms;
+    }
+    return time_ms;
+}
+
+/* Returns the keys that still exist on the reference, although a read before @op has found them expired. */
+static uint64_t revealed_expiries(const struct oracle *oracle, const struct mixed_op *op)
+{
+    uint64_t revealed = 0;
+    EACH_OP(read, &oracle->reads)
+    {
+        if (read->assumptions.size == 0 || read->answered_ms >= op->sent_ms ||
+            read->part_count > 1 || (read->parts[0].command->flags & CMD_SCANS) != 0)
+            continue;
+        uint64_t certain = MIXED_ALL_KEYS;
+        for (uint64_t i = 0; i < read->assumptions.size; i += sizeof certain)
+            certain &= get_u64(read->assumptions.data + i);
+        revealed |= certain;
+    }
+    return revealed;
+}
+
 static void try_read(struct oracle *oracle, struct mixed_op *op)
 {
     const struct resp_node *reply = parse(oracle, &op->reply);
@@ -282,17 +319,21 @@ static void try_read(struct oracle *oracle, struct mixed_op *op)
     }
     if (op->watch != NULL && is_watch_broken(oracle->changed, op, op->watch->answered_position))
         return;
-    if (try_without(oracle, op, 0, (struct mixed_comparison){0}) || is_scan_of_shards(oracle, op))
-        return;
-    const struct mixed_comparison lazy = with_expiries(oracle, oracle->position, false);
-    if (op->part_count > 1 && lazy.expiries != NULL && try_without(oracle, op, 0, lazy)) return;
+
     uint64_t named = 0;
     for (uint32_t i = 0; i < op->part_count; i++) {
         if ((op->parts[i].command->flags & CMD_SCANS) == 0) named |= op->parts[i].keys;
     }
-    const uint64_t due = mixed_compare_due_keys(oracle->mixed, named, op->answered_ms);
+    const struct mixed_comparison plain = {.latest_ms = latest_ms(oracle, op)};
+    const bool is_search = op->part_count == 1 && op->parts[0].check == CHECK_SEARCH;
+    const uint64_t gone = revealed_expiries(oracle, op) & (is_search ? op->keys : named);
+    if (try_without(oracle, op, gone, plain) || is_scan_of_shards(oracle, op)) return;
+
+    const struct mixed_comparison lazy = with_expiries(oracle, oracle->position, false);
+    if (op->part_count > 1 && lazy.expiries != NULL && try_without(oracle, op, gone, lazy)) return;
+    const uint64_t due = mixed_compare_due_keys(oracle->mixed, named & ~gone, plain.latest_ms);
     for (uint64_t subset = -due & due; subset != 0; subset = (subset - due) & due)
-        (void)try_without(oracle, op, subset, (struct mixed_comparison){0});
+        (void)try_without(oracle, op, gone | subset, plain);
 }
 
 /* Called at the position at which @op was sent. */
@@ -337,7 +378,9 @@ static void try_reads(struct oracle *oracle)
         if (!op->is_placed && oracle->position >= op->answered_position) {
             op->is_placed = MIXED_IS_EXEMPT(mixed, ANOMALY_WRONG_SCAN, .op = op);
             if (!op->is_placed)
-                fail(oracle, op, buf_slice(&op->reply), "a reply fits no state of the reference");
+                fail(oracle, op, buf_slice(&op->reply),
+                     op->is_cache_hit ? "a cached reply is not invalidated in time"
+                                      : "a reply fits no state of the reference");
         }
         if (!op->is_placed || op->assumptions.size > 0)
             ((struct mixed_op **)oracle->reads.data)[kept++] = op;
@@ -385,6 +428,7 @@ static uint64_t commit(struct oracle *oracle, uint64_t keys, bool finds_keys)
             op->is_tried = false;
         if (op->assumptions.size > 0) revise_assumptions(op, changed, finds_keys);
     }
+    mixed_cache_add_hits(oracle->mixed, oracle->position, changed, &oracle->reads);
     oracle->locks &= ~changed;
     return changed;
 }
@@ -436,6 +480,31 @@ static void check_time(struct oracle *oracle, const struct mixed_event *event, u
     sim->counts.mixed_times += changed != 0;
 }
 
+static bool always_writes(const struct oracle *oracle, const struct mixed_op *op)
+{
+    return op->wrapper == MIXED_ALONE && op->rejections == 0 && !is_limited(oracle, op) &&
+           (mixed_form_is(op->parts, "mset psetex") ||
+            (mixed_form_is(op->parts, "set") && op->parts[0].arg_count == 3));
+}
+
+/* A node may drop the requests of a client that has left, but only from some request on, and it must do so soon. */
+static void check_abandoned(const struct oracle *oracle, const struct mixed_op *op,
+                            struct slice reply)
+{
+    /* A node may take an earlier EOF for a half-close. */
+    const bool has_timed_out = op->abandoned_ms >= op->sent_ms + MIXED_OVERLOAD_TIMEOUT_MS;
+    if (has_timed_out && op->executed_at / SIM_MS > op->abandoned_ms + SHED_MS &&
+        !MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_NOT_SHED, .op = op))
+        fail(oracle, op, reply, "a write is executed long after its client has left");
+    for (uint32_t id = op->pipeline_first; id < op->id; id++) {
+        const struct mixed_op *earlier = mixed_op_at(oracle->mixed, id);
+        if (earlier->abandoned_ms != 0 && earlier->committed_ms == MIXED_NEVER &&
+            always_writes(oracle, earlier) &&
+            !MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_SKIPS, .op = op, .earlier = earlier))
+            fail(oracle, earlier, slice_text(""), "a later write of an abandoned pipeline skips");
+    }
+}
+
 static void replay_write(struct oracle *oracle, const struct mixed_event *event)
 {
     struct mixed_op *op = event->op;
@@ -445,6 +514,7 @@ static void replay_write(struct oracle *oracle, const struct mixed_event *event)
     check_reply(oracle, event);
     if (op->answered_ms == MIXED_NEVER || op->is_uncertain)
         check_refusals(oracle, op, &event->reply);
+    if (op->abandoned_ms != 0) check_abandoned(oracle, op, reply);
     if (blocker != NULL)
         fail(oracle, blocker, buf_slice(&blocker->reply),
              "a later write of its pipeline overtakes");

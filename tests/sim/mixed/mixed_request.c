@@ -21,7 +21,8 @@ const char mixed_request_script[] =
 struct request {
     struct mixed_client *client;
     struct mixed_op *op;
-    bool only_reads;
+    bool only_reads, is_simple;
+    bool races;              /* Its forms are those of mixed_race.c. */
     bool is_last;            /* The next command is the last of the operation. */
     struct mixed_part whole; /* The command that contains the others. */
 };
@@ -44,6 +45,9 @@ static bool fits(const struct command *command, enum mixed_check check, const vo
     const struct request *request = context;
     const enum mixed_wrapper wrapper = request->op->wrapper;
     if (request->only_reads && (command->flags & CMD_WRITE) != 0) return false;
+    if (request->is_simple && (check >= CHECK_LISTING || check == CHECK_FLUSH ||
+                               (command->flags & (CMD_BLOCKS | CMD_ALONE)) != 0))
+        return false;
     /* KV.REPAIR is for operators, and in no category that the user `limited` loses. */
     if (check == CHECK_GRANT || check == CHECK_REVOKE || is_named(command, "kv.repair"))
         return wrapper == MIXED_ALONE &&
@@ -167,7 +171,9 @@ static void choose_parts(struct request *request)
         if (may_select) add_special(request, database);
         struct mixed_part *part = add_part(op, database);
         request->is_last = left == 1;
-        if (mixed_below(mixed, INTERNAL_RARITY) == 0) {
+        if (request->races) {
+            mixed_race_choose(mixed, part, fits, request);
+        } else if (!request->is_simple && mixed_below(mixed, INTERNAL_RARITY) == 0) {
             choose_internal(request, part);
         } else {
             mixed_form_choose(mixed, part, fits, request);
@@ -216,6 +222,7 @@ static void wrap_in_script(struct request *request)
     if (!mixed->is_stalled && mixed_below(mixed, 2) == 0) declared &= prng_next(&mixed->prng);
     if (!mixed_access_may_declare(request->op->user, (uint32_t)declared, request->only_reads))
         request->op->rejections |= 1u << MIXED_DENIED;
+    request->op->stores_script = form == 0;
     request->op->is_writing_function = form == 2 && !request->only_reads;
     if (form == 0) buf_printf(&text, "return (%s)(KEYS, ARGV)", mixed_request_script);
     if (form > 0) buf_text(&text, form == 1 ? mixed->sha : request->only_reads ? "read" : "write");
@@ -355,19 +362,39 @@ static bool may_lock_database(const struct mixed_op *op)
     return op->wrapper == MIXED_SCRIPT && (op->keys & ~mixed_form_database_keys(op->database)) != 0;
 }
 
-struct mixed_op *mixed_request_random(struct mixed_client *client)
+uint64_t mixed_request_written_keys(const struct mixed_op *op)
+{
+    uint64_t keys = 0;
+    for (const struct mixed_part *part = op->parts; part < op->parts + op->part_count; part++) {
+        if ((part->command->flags & CMD_WRITE) != 0) keys |= part->keys;
+    }
+    return keys;
+}
+
+static bool is_permitted(const struct mixed_client *client, const struct mixed_op *op)
+{
+    const struct mixed *mixed = client->mixed;
+    if (op->wrapper == MIXED_SCRIPT && (op->keys & mixed->constant_keys) != 0) return false;
+    return !(mixed->is_stalled && may_lock_database(op)) &&
+           (op->keys & client->avoided_keys) == 0 &&
+           (mixed_request_written_keys(op) & mixed->constant_keys) == 0;
+}
+
+struct mixed_op *mixed_request_random(struct mixed_client *client, enum mixed_style style)
 {
     struct mixed *mixed = client->mixed;
+    const uint32_t race_percent = mixed->features.race_percent;
     for (;;) {
-        struct mixed_op *op = create(client,
-                                     client->watch != NULL ? MIXED_MULTI : choose_wrapper(client));
-        struct request request = {.client = client,
-                                  .op = op,
-                                  .only_reads = op->wrapper > MIXED_ONCE &&
-                                                mixed_below(mixed, 5) == 0};
+        struct mixed_op *op = create(client, client->watch != NULL ? MIXED_MULTI
+                                             : style != STYLE_ANY  ? MIXED_ALONE
+                                                                   : choose_wrapper(client));
+        struct request request = {.client = client, .op = op, .is_simple = style != STYLE_ANY};
+        request.only_reads = style == STYLE_SIMPLE_READ ||
+                             (op->wrapper > MIXED_ONCE && mixed_one_in(mixed, 5));
+        request.races = race_percent > 0 && mixed_below(mixed, 100) < race_percent;
         op->watch = client->watch;
         choose_parts(&request);
-        if (!(mixed->is_stalled && may_lock_database(op)) && submit(&request)) {
+        if (is_permitted(client, op) && submit(&request)) {
             client->watch = NULL;
             return op;
         }
