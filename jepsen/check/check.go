@@ -94,6 +94,8 @@ type judge struct {
 	limit   time.Duration
 	sharded bool
 	verdict Verdict
+	// pipelines has the place of the pipeline for each read that splitPipelines has added to ops.
+	pipelines map[int]int
 }
 
 // admit names the checker of an operation, if that is recorded as record.go says.
@@ -127,6 +129,11 @@ func (j *judge) accuse(kind string, places []int, format string, args ...any) {
 		return
 	}
 	places = slices.Clone(places)
+	for i, place := range places {
+		if pipeline, isRead := j.pipelines[place]; isRead {
+			places[i] = pipeline
+		}
+	}
 	slices.Sort(places)
 	j.verdict.Anomalies = append(j.verdict.Anomalies,
 		history.Anomaly{Kind: kind, Text: fmt.Sprintf(format, args...), Ops: slices.Compact(places)})

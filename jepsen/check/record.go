@@ -114,6 +114,11 @@ type Job struct {
 // Transactions that read lists and append to them. Op.Key is empty.
 const (
 	TxnAppend = "txn" // Input Txn, Result Txn: the same steps, with the lists that the reads saw
+	// These only read, and are recorded alike. Each has its own kind so that a run must have enough of each.
+	TxnMGet      = "mget"
+	TxnSearch    = "search"
+	TxnAggregate = "aggregate"
+	TxnPipeline  = "read pipeline" // Its steps happen in their order, but not at one moment.
 )
 
 // Txn is a transaction: its steps happen in this order at one moment, or not at all.

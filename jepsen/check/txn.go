@@ -33,6 +33,7 @@ type reader struct {
 }
 
 func checkTransactions(j *judge, places []int) {
+	places = j.splitPipelines(places)
 	all := map[string]*lists{}
 	var keys []string
 	list := func(key string) *lists {
@@ -69,6 +70,32 @@ func checkTransactions(j *judge, places []int) {
 		j.checkList(all[key])
 	}
 	j.checkCycles(places, keys, all)
+}
+
+// splitPipelines replaces each pipeline with a transaction for each of its reads, and appends these to j.ops.
+func (j *judge) splitPipelines(places []int) []int {
+	var split []int
+	j.pipelines = map[int]int{}
+	for _, place := range places {
+		op := j.ops[place]
+		if op.Kind != TxnPipeline || op.Outcome != history.OK {
+			split = append(split, place)
+			continue
+		}
+		for _, step := range op.Result.(Txn).Steps {
+			read := op
+			read.Input, read.Result = Txn{[]Step{{Key: step.Key}}}, Txn{[]Step{step}}
+			j.pipelines[len(j.ops)] = place
+			split, j.ops = append(split, len(j.ops)), append(j.ops, read)
+		}
+	}
+	return split
+}
+
+func (j *judge) precedesInPipeline(from, to int) bool {
+	first, isRead := j.pipelines[from]
+	second, isAlsoRead := j.pipelines[to]
+	return isRead && isAlsoRead && first == second && from < to
 }
 
 // readLists looks at one transaction by itself, and notes the lists that it read from others.
@@ -229,6 +256,11 @@ func (j *judge) checkCycles(places []int, keys []string, all map[string]*lists) 
 		linkUnseen(graph, k, ahead, list.unseen(happened))
 	}
 	graph.linkTime(j, places)
+	for _, place := range places {
+		if j.precedesInPipeline(place, place+1) {
+			graph.link(place, place+1, ends, 0)
+		}
+	}
 	for _, found := range graph.cycles() {
 		found.tighten(func(from, to int) []link { return j.linksOf(from, to, keys, all) })
 		j.accuse(found.name, found.places, "%s", found.text(keys))
@@ -294,7 +326,7 @@ func (j *judge) linksOf(from, to int, keys []string, all map[string]*lists) []li
 			links = append(links, link{misses, k})
 		}
 	}
-	if latest(&j.ops[from]) < j.ops[to].Begin {
+	if latest(&j.ops[from]) < j.ops[to].Begin || j.precedesInPipeline(from, to) {
 		links = append(links, link{ends, 0})
 	}
 	return links

@@ -85,6 +85,36 @@ func TestTransactions(t *testing.T) {
 	})
 }
 
+func readAs(kind string, begin, end int64, words string) history.Op {
+	op := txn(begin, end, words)
+	op.Kind = kind
+	return op
+}
+
+func TestReadsAcrossShards(t *testing.T) {
+	for _, kind := range []string{TxnMGet, TxnSearch, TxnAggregate, TxnPipeline} {
+		testPairs(t, []pair{
+			{kind + " sees a write and misses an earlier one", "G-single-realtime", []int{0, 1, 2},
+				[]history.Op{readAs(kind, 0, 9, "y=2 x="), txn(1, 2, "x+1"), txn(3, 4, "y+2")},
+				[]history.Op{readAs(kind, 0, 9, "y=2 x="), txn(1, 3, "x+1"), txn(3, 4, "y+2")}},
+			{kind + " is stale", "G-single-realtime", []int{0, 1},
+				[]history.Op{txn(0, 1, "x+1"), readAs(kind, 2, 3, "y= x=")},
+				[]history.Op{txn(0, 1, "x+1"), readAs(kind, 2, 3, "y= x=1")}},
+		})
+	}
+	testPairs(t, []pair{
+		{"only a pipeline may span a transaction", "G-single", []int{0, 1},
+			[]history.Op{txn(0, 9, "x+1 y+2"), readAs(TxnSearch, 0, 9, "x= y=2")},
+			[]history.Op{txn(0, 9, "x+1 y+2"), readAs(TxnPipeline, 0, 9, "x= y=2")}},
+		{"a pipeline goes back in time", "G-single-realtime", []int{0, 1},
+			[]history.Op{txn(0, 9, "x+1"), readAs(TxnPipeline, 0, 9, "x=1 y= x=")},
+			[]history.Op{txn(0, 9, "x+1"), readAs(TxnPipeline, 0, 9, "x= y= x=1")}},
+		{"two reads see two writes in different orders", "G2", []int{0, 1, 2, 3},
+			[]history.Op{txn(0, 9, "x+1"), txn(0, 9, "y+2"), readAs(TxnMGet, 0, 9, "x=1 y="), readAs(TxnMGet, 0, 9, "x= y=2")},
+			[]history.Op{txn(0, 9, "x+1"), txn(0, 9, "y+2"), readAs(TxnMGet, 0, 9, "x=1 y="), readAs(TxnMGet, 0, 9, "x=1 y=2")}},
+	})
+}
+
 func TestACycleIsToldInWords(t *testing.T) {
 	verdict := judgeOps(txn(0, 1, "x+1"), txn(2, 3, "x="))
 	want := "no transaction can be the first: "

@@ -105,8 +105,8 @@ func (r *LogReader) note(revision int64, changes any) {
 	}
 }
 
-// newElements tells the change of a set or a list as the puts of strings that would do the same: a key for each member,
-// and a text that is appended to. A change that is told as a whole repeats the older elements.
+// newElements tells the change of a collection as the puts of strings that would do the same: a key for each member, a
+// text that is appended to, or the value of a field. A change that is told as a whole repeats the older elements.
 func (r *LogReader) newElements(change []any) (puts []history.Put) {
 	key, kind, extent := fmt.Sprint(change[1]), change[6], change[9]
 	elements, _ := change[10].([]any)
@@ -118,6 +118,8 @@ func (r *LogReader) newElements(change []any) (puts []history.Put) {
 		put := history.Put{Key: key, Value: "," + strings.TrimSpace(fmt.Sprint(fields[1]))}
 		if kind == "set" {
 			put = history.Put{Key: fmt.Sprint(key, "/", fields[0])}
+		} else if kind == "hash" {
+			put.Value = fmt.Sprint(fields[1])
 		}
 		if extent != "whole" || !r.elements[put] {
 			puts = append(puts, put)

@@ -57,11 +57,27 @@ func (c *Conn) Call(args ...any) (any, error) {
 
 // Send sends a command, whose reply is left to Receive.
 func (c *Conn) Send(args ...any) error {
+	return c.send([][]any{args})
+}
+
+// Pipeline sends commands in one write, and returns their replies. An error reply is a value here.
+func (c *Conn) Pipeline(commands [][]any) ([]any, error) {
+	replies := make([]any, len(commands))
+	err := c.send(commands)
+	for i := 0; i < len(replies) && err == nil; i++ {
+		replies[i], err = c.Receive(c.timeout)
+	}
+	return replies, err
+}
+
+func (c *Conn) send(commands [][]any) error {
 	var text strings.Builder
-	fmt.Fprintf(&text, "*%d\r\n", len(args))
-	for _, arg := range args {
-		word := fmt.Sprint(arg)
-		fmt.Fprintf(&text, "$%d\r\n%s\r\n", len(word), word)
+	for _, args := range commands {
+		fmt.Fprintf(&text, "*%d\r\n", len(args))
+		for _, arg := range args {
+			word := fmt.Sprint(arg)
+			fmt.Fprintf(&text, "$%d\r\n%s\r\n", len(word), word)
+		}
 	}
 	if err := c.conn.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
 		return err

@@ -4,6 +4,7 @@ package workload
 
 import (
 	"fmt"
+	"slices"
 	"sort"
 	"sync"
 	"sync/atomic"
@@ -35,15 +36,19 @@ var workloads = map[string]func() Workload{
 	"expiry":   func() Workload { return &expiry{keys: newKeys("expiry", 6, 30)} },
 	"queue":    func() Workload { return &queues{keys: newKeys("queue", 1, 400)} },
 	"sadd":     func() Workload { return &sets{keys: newKeys("sadd", 2, 300), native: true} },
+	"mget":     func() Workload { return &snapshots{keys: newKeys("mget", 6, 40)} },
+	"search":   func() Workload { return &snapshots{keys: newKeys("search", 6, 40), searches: true} },
 	Large:      func() Workload { return &large{keys: newKeys("large", 1, 1000)} },
 	"rpush":    func() Workload { return &lists{keys: newKeys("rpush", 8, 80), native: true} },
 }
 
 // OfCollections are the workloads that the release before cannot run.
-var OfCollections = map[string]bool{"queue": true, "sadd": true, "rpush": true, Large: true}
+var OfCollections = map[string]bool{"queue": true, "sadd": true, "rpush": true, "search": true, Large: true}
 
 // CrossesShards tells whether a workload's transactions span the shards of a split database.
-func CrossesShards(name string) bool { return name == "bank" || name == "append" || name == "rpush" }
+func CrossesShards(name string) bool {
+	return slices.Contains([]string{"bank", "append", "rpush", "mget", "search"}, name)
+}
 
 // Names lists the workloads.
 func Names() []string {
@@ -108,6 +113,19 @@ func (k *keys) pick(c *Client) string {
 	}
 	at.left--
 	return at.key
+}
+
+// current returns the keys that are in use, in random order.
+func (k *keys) current(c *Client) []string {
+	k.lock.Lock()
+	defer k.lock.Unlock()
+	var names []string
+	for _, at := range c.Perm(len(k.slots)) {
+		if key := k.slots[at].key; key != "" {
+			names = append(names, key)
+		}
+	}
+	return names
 }
 
 // each calls look for every key that was ever used, until it succeeds. Look returns whether it did.

@@ -249,7 +249,7 @@ def jepsen(options: Options) -> Iterator[tuple[str, Step]]:
         "": "",
         "-large": "--workload large,bank --nemesis kill,kill-all,transfer,partition --seconds 14",
         "-lease": "--leases --workload register,cas --nemesis transfer,pause,partition,kill,kill-all --seconds 20",
-        "-reshard": "--workload cas,once,bank,append,queue,rpush,sadd --nemesis reshard,kill,kill-all --seconds 12",
+        "-reshard": "--workload cas,once,bank,append,queue,rpush,sadd,mget,search --nemesis reshard,kill,kill-all --seconds 12",
         "-attrition": "--nemesis attrition --nodes 5 --seconds 20 --workload cas,once,bank,append,sadd",
     }
     kind, seconds, builds = Kind.APART, 600, options.preset
