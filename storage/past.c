@@ -31,7 +31,8 @@ void past_close(struct past *past)
     list_remove(&past->link);
     past_settle(past);
     keydir_destroy(past->undo);
-    past->undo = NULL;
+    keydir_destroy(past->newer);
+    past->undo = past->newer = NULL;
     buf_close(&past->low);
     buf_close(&past->high);
     buf_close(&past->at);
@@ -153,18 +154,22 @@ static void add_absent(struct past *past, struct slice key)
     keydir_put(past->undo, key, (struct slice){0}, 0, 0, 0, (struct place){0}, NULL);
 }
 
+static void add_existing(struct past *past, const struct keydir_entry *before)
+{
+    const struct keydir_info info = keydir_info(before);
+    const struct slice value = info.is_inline ? info.inline_value : slice_of(NULL, info.value_size);
+    CHECK(info.revision <= past->newest);
+    keydir_put(past->undo, info.key, value, keydir_flags(info.type, info.is_packed), info.revision,
+               info.expiry_ms, info.place, NULL);
+}
+
 void past_note(struct past *past, struct slice key, const struct keydir_entry *before)
 {
     if (!is_news(past, key)) return;
     if (before == NULL) {
         add_absent(past, key);
     } else {
-        const struct keydir_info info = keydir_info(before);
-        const struct slice value = info.is_inline ? info.inline_value
-                                                  : slice_of(NULL, info.value_size);
-        CHECK(info.revision <= past->newest);
-        keydir_put(past->undo, key, value, keydir_flags(info.type, info.is_packed), info.revision,
-                   info.expiry_ms, info.place, NULL);
+        add_existing(past, before);
     }
     limit(past);
 }
@@ -275,6 +280,44 @@ void past_settle(struct past *past)
     keydir_destroy(past->moves);
     past->puts = NULL;
     past->moves = NULL;
+}
+
+/* ---- random access --------------------------------------------------------------------------------- */
+
+bool past_covers(const struct past *past, struct slice key)
+{
+    return in_range(past, key) && past_selects(past, key);
+}
+
+void past_note_existing(struct past *past, struct slice key, const struct keydir_entry *before,
+                        bool will_exist)
+{
+    const bool is_newer = before != NULL && before->revision > past->revision;
+    if (before != NULL && !is_newer) add_existing(past, before);
+    if (past->newer == NULL || is_newer == will_exist) return;
+    if (will_exist) {
+        keydir_put(past->newer, key, (struct slice){0}, 0, 0, 0, (struct place){0}, NULL);
+    } else {
+        CHECK(keydir_remove(past->newer, key, NULL));
+    }
+}
+
+const struct keydir_entry *past_find(const struct past *past, const struct keydir *present,
+                                     struct slice key)
+{
+    const struct keydir_entry *entry = keydir_find(present, key);
+    if (entry != NULL && entry->revision <= past->revision) return entry;
+    return keydir_find(past->undo, key);
+}
+
+static uint64_t size_of(const struct keydir *keys)
+{
+    return keys != NULL && keydir_count(keys) > 0 ? keydir_used(keys) : 0;
+}
+
+uint64_t past_size(const struct past *past)
+{
+    return size_of(past->undo) + size_of(past->newer);
 }
 
 /* ---- the walk -------------------------------------------------------------------------------------- */

@@ -54,6 +54,8 @@ struct past {
     /* Compaction may have dropped puts before this revision, so an older put need not be the one that a change of the
      * expiry applied to. */
     uint64_t complete_revision;
+    /* For a past with ranks: the present keys that were written after the revision. Otherwise NULL. */
+    struct keydir *newer;
 };
 
 /* @from and @to stay as they are until past_close. The undo map is empty: that is the past when nothing was changed
@@ -77,6 +79,21 @@ bool past_wants(const struct past *past, struct slice key);
 void past_offer(struct past *past, const struct hint_entry *entry, struct place place);
 /* No more of them come. */
 void past_settle(struct past *past);
+
+/* ---- random access ------------------------------------------------------------------------------- */
+
+/* A past that is opened at the present can serve lookups instead of a walk. Its undo map then has no window, and only
+ * the keys that existed. The rank of a key is its present rank, plus that in `undo`, minus that in `newer`.
+ *
+ * This replaces past_note() for a @key that is covered. @will_exist: after the change. */
+void past_note_existing(struct past *past, struct slice key, const struct keydir_entry *before,
+                        bool will_exist);
+/* True if @key is in the range and selected. */
+bool past_covers(const struct past *past, struct slice key);
+/* Returns what the covered @key was, or NULL. */
+const struct keydir_entry *past_find(const struct past *past, const struct keydir *present,
+                                     struct slice key);
+uint64_t past_size(const struct past *past); /* 0 until a key changes. */
 
 /* ---- the walk ------------------------------------------------------------------------------------ */
 

@@ -61,6 +61,7 @@ static COLD void apply_flush(struct store *store, uint32_t database, uint64_t re
 static NOINLINE void list_change(struct store_changes *changes, const struct hint_entry *entry)
 {
     buf_u8(&changes->keys, (uint8_t)space_database(entry->space));
+    buf_u64(&changes->keys, entry->revision);
     buf_sized(&changes->keys, entry->key);
     changes->is_due = true;
 }

@@ -22,7 +22,8 @@ struct store_changes {
     bool is_due;              /* One of the following has news. */
     bool is_opened;           /* Nothing that was derived from an earlier store is valid. */
     bool has_new_definitions; /* A key of RESERVED_INDEX or RESERVED_DATABASES has changed. */
-    struct buf keys;       /* u8 stored database, then the sized key, which is empty for a flush. */
+    /* u8 stored database, u64 revision, and the sized key, which is empty for a flush. */
+    struct buf keys;
     uint64_t derived_size; /* See store_set_derived_size(). */
     /* Kept for the reader. */
     uint64_t

@@ -243,6 +243,7 @@ static void share(struct store *store)
                                                                : STORE_PASTS_SIZE;
     const uint64_t each = all / (store->past_count > 4 ? store->past_count : 4);
     for (struct list *at = store->pasts.next; at != &store->pasts; at = at->next) {
+        if (past_at(at)->is_snapshot) continue;
         past_at(at)->keys.size_max = store->past_size_max > 0 ? store->past_size_max : each;
     }
 }
@@ -278,17 +279,24 @@ static void begin(struct store_past *past)
     store->past_passes++;
 }
 
-static struct store_past *open_past(struct store *store, uint16_t space, uint64_t revision,
-                                    struct slice from, struct slice to, bool is_reverse,
-                                    uint64_t oldest)
+static struct store_past *attach(struct store *store, uint16_t space, uint64_t revision,
+                                 struct slice from, struct slice to, bool is_reverse)
 {
-    if (store->past_count >= STORE_PASTS_MAX) return NULL;
     struct store_past *past = mem_zero(sizeof *past);
     past_open(&past->keys, revision, from, to, is_reverse);
     past->store = store;
     past->space = space;
     past->pin = store_pin(store);
     list_append(&store->pasts, &past->keys.link);
+    return past;
+}
+
+static struct store_past *open_past(struct store *store, uint16_t space, uint64_t revision,
+                                    struct slice from, struct slice to, bool is_reverse,
+                                    uint64_t oldest)
+{
+    if (store->past_count >= STORE_PASTS_MAX) return NULL;
+    struct store_past *past = attach(store, space, revision, from, to, is_reverse);
     store->past_count++;
     share(store);
     if (revision < oldest) {
@@ -322,12 +330,22 @@ struct store_past *store_past_open_best_effort(struct store *store, uint16_t spa
     return past;
 }
 
+struct store_past *store_past_open_snapshot(struct store *store, uint16_t space, struct slice from,
+                                            struct slice to)
+{
+    struct store_past *past = attach(store, space, store_newest_revision(store), from, to, false);
+    past->is_snapshot = true;
+    past->state = STORE_PAST_READY;
+    if (space_has_elements(space)) past->keys.newer = keydir_create(past->keys.revision);
+    return past;
+}
+
 static void detach(struct store_past *past)
 {
     store_scan_end(&past->scan);
     store_records_close(past->store, &past->records);
     store_unpin(past->store, past->pin);
-    past->store->past_count--;
+    past->store->past_count -= !past->is_snapshot;
     list_remove(&past->keys.link);
     past->store = NULL;
 }
@@ -378,11 +396,16 @@ void store_pasts_note(struct store *store, const struct hint_entry *entry)
             continue;
         }
         if (entry->space != past->space) continue;
+        if (past->is_snapshot && !past_covers(&past->keys, entry->key)) continue;
         if (!is_found) before = spaces_find(&store->spaces, entry->space, entry->key);
         is_found = true;
         /* Neither makes anything out of nothing. */
         if (before == NULL && entry->kind != EFFECT_PUT) continue;
-        past_note(&past->keys, entry->key, before);
+        if (past->is_snapshot) {
+            past_note_existing(&past->keys, entry->key, before, entry->kind != EFFECT_DELETE);
+        } else {
+            past_note(&past->keys, entry->key, before);
+        }
     }
 }
 

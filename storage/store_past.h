@@ -119,6 +119,7 @@ struct store_past {
     /* Later rolled effects are undone like any others. The caller may set this before the first step. */
     bool is_physical;
     bool is_best_effort; /* See store_past_open_best_effort(). */
+    bool is_snapshot;    /* See store_past_open_snapshot(). */
     bool has_met_commit; /* The scan has passed the commit record of a later large transaction. */
     uint64_t pin;
     uint64_t next;      /* Entry of the log to look at next. */
@@ -137,6 +138,10 @@ struct store_past *store_past_open(struct store *store, uint16_t space, uint64_t
  * should set past.selection. It never returns a wrong value: the log names the revision of each. */
 struct store_past *store_past_open_best_effort(struct store *store, uint16_t space,
                                                uint64_t revision);
+/* Opens the present for random access (past.h), with ranks in a space of elements. The caller limits the number and the
+ * memory of these. It takes no steps, and is usable while its state is STORE_PAST_READY and its pin holds. */
+struct store_past *store_past_open_snapshot(struct store *store, uint16_t space, struct slice from,
+                                            struct slice to);
 /* Continues until the past is complete where its walk is: OK. Call it again after past_pass_window() and past_rewind().
  *   ERR_AGAIN      the budget is used up, or something is being read (store_past_waits)
  *   ERR_LOCKED     the range is incomplete at this revision: open a new past once store_range_is_locked() is false

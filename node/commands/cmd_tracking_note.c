@@ -7,6 +7,7 @@
 #include "node/server/session/sessions.h"
 #include "node/server/util/context.h"
 #include "node/transactions/multi/txn.h"
+#include "node/engine/jobs/job_snapshot.h"
 
 #define ANY_DATABASE ((1u << SPACE_DATABASES) - 1)
 
@@ -113,6 +114,7 @@ void cmd_tracking_note_call(const struct eval *part)
                                                                    : 1u << part->selected;
     if (is_sharded_write(part->core, part->command))
         note_keys(part->core, tracker, part->command, &call, databases, true);
-    if (reads && should_track(tracker))
+    /* The key may have changed since the script's snapshot, and no invalidation would follow. */
+    if (reads && should_track(tracker) && !job_snapshot_require_locks(part->shard))
         note_keys(part->core, tracker, part->command, &call, databases, false);
 }

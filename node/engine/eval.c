@@ -74,6 +74,7 @@ static NOINLINE void look_for_script(struct eval *eval, struct slice key)
  * command sees no key and is rolled back. A distributed job is queued for the key, and repeats only its stale part. */
 static COLD bool waits_for_roll_forward(struct eval *eval, struct slice key)
 {
+    if (eval->shard->snapshot != NULL) return false; /* See job_snapshot_admits_key(). */
     if ((lock_check_read(eval, key) & LOCK_BY_ROLL_FORWARD) == 0) return false;
     if (eval->write_set == NULL || !eval->write_set->is_stale)
         lock_wait(eval, LOCK_BY_ROLL_FORWARD);

@@ -8,6 +8,7 @@
 #include "node/engine/view.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
+#include "storage/past.h"
 
 #define PROBES_MAX 8u /* Lookups in the hash table that cost as much as a search in the B+ tree. */
 #define CACHED_CHUNKS_MIN 6u /* Reading fewer costs less than finding the version of their run. */
@@ -103,6 +104,17 @@ static bool read_stored(const struct eval_chunks *chunks, uint64_t offset, uint6
 
 /* ---- cached runs ------------------------------------------------------------------------------ */
 
+static bool has_changed_since_snapshot(const struct eval_chunks *chunks, uint64_t first,
+                                       uint64_t end)
+{
+    uint8_t bytes[2][STRING_CHUNK_KEY_SIZE];
+    const struct slice low = string_chunk_key(bytes[0], &chunks->metadata->id, first);
+    const struct slice high = string_chunk_key(bytes[1], &chunks->metadata->id, end);
+    const struct past *past = job_snapshot_past(chunks->eval->shard, chunks->space, low);
+    return past == NULL || keydir_rank(past->undo, low) != keydir_rank(past->undo, high) ||
+           keydir_rank(past->newer, low) != keydir_rank(past->newer, high);
+}
+
 /* Finds the cache key of the run from the chunk @first on. False if the run is changing, or has few chunks.
  *
  * The highest revision and the number of its chunks identify the contents: a put raises the former, and deletes without
@@ -122,6 +134,8 @@ static bool identify_run(const struct eval_chunks *chunks, uint64_t first,
                                                   string_chunk_key(bytes, id, number));
         if (hit.is_in_flight || hit.is_hidden) return false;
     }
+
+    if (shard->snapshot != NULL && has_changed_since_snapshot(chunks, first, end)) return false;
 
     key->revision = 0;
     const struct keydir_entry *entry = keydir_seek(store_keydir(shard->store, chunks->space),

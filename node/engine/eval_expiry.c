@@ -80,6 +80,7 @@ NOINLINE void eval_expire_found(struct eval *eval, struct slice key,
                                 const struct keydir_entry *entry, uint64_t previous,
                                 uint64_t expiry_ms)
 {
+    if (eval->shard->snapshot != NULL) return; /* The stamp of its entry has recorded the expiry. */
     if (eval->is_applied) {
         const struct keydir_info info = keydir_info(entry);
         eval_note_expired(eval, &info);

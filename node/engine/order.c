@@ -6,6 +6,8 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/format/long_name.h"
+#include "node/engine/jobs/job_snapshot.h"
+#include "storage/past.h"
 
 /* After this many removed keys in a row, a seek is faster. */
 #define SKIPS_MAX 32u
@@ -258,6 +260,20 @@ static uint64_t part_rank(const struct order_part *part, struct slice key)
     return part->count == 0 ? 0 : keydir_rank(part->keys, key) - part->base;
 }
 
+/* A key that has changed since the snapshot is both removed and added. */
+static NOINLINE void undo_changes(const struct shard *shard, uint16_t space, uint8_t *prefix,
+                                  struct order_range *range)
+{
+    const struct past *past = job_snapshot_past(shard, space,
+                                                slice_of(prefix, ELEMENT_PREFIX_SIZE));
+    if (past == NULL) {
+        *range = (struct order_range){0};
+        return;
+    }
+    range->added = part_of(past->undo, prefix);
+    range->removed = part_of(past->newer, prefix);
+}
+
 struct order_range order_range(struct shard *shard, uint16_t space, const struct element_id *id,
                                uint8_t section, bool is_applied)
 {
@@ -266,6 +282,10 @@ struct order_range order_range(struct shard *shard, uint16_t space, const struct
     prefix[ELEMENT_ID_SIZE] = section;
     struct order_range range = {.applied = part_of(store_keydir(shard->store, space), prefix)};
     const uint32_t at = overlay_of(space, prefix);
+    if (shard->snapshot != NULL) {
+        undo_changes(shard, space, prefix, &range);
+        return range;
+    }
     if (is_applied || (shard->order.used >> at & 1) == 0) return range;
     struct order_overlay *overlay = &shard->order.overlays[at];
     merge(shard, overlay, 0);

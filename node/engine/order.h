@@ -3,7 +3,9 @@
  *
  * The rank of a key is its rank among the applied keys, plus its rank among the keys added in flight, minus its rank
  * among the keys removed in flight. The two small trees are updated only when a rank is requested; until then an
- * effect costs one journal record. Collection sections are distributed over several such overlays by hash. */
+ * effect costs one journal record. Collection sections are distributed over several such overlays by hash.
+ *
+ * In a snapshot (read_snapshot.h), its undo map takes the place of the two trees. */
 #ifndef KV_ENGINE_ORDER_H
 #define KV_ENGINE_ORDER_H
 

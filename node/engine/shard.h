@@ -31,6 +31,7 @@
 #include "raft/replica.h"
 #include "storage/disk.h"
 #include "storage/store.h"
+#include "node/engine/read_snapshot.h"
 
 #define SHARD_MANY_ARGS 1024u /* More arguments are checked only before their job starts. */
 #define SHARD_BATCH_EFFECTS_SOFT 2048u /* an entry is applied as a whole, on every node */
@@ -59,6 +60,8 @@ struct shard {
     /* An applied key that the next command probably names (warm.h); NULL: none. Only while clients are served. */
     const struct keydir_entry *guess;
     uint16_t guess_space;
+    const struct read_snapshot
+        *snapshot; /* That of the running job; NULL: commands see the present. */
     struct fetches fetches;
     struct order_ties ties;
     struct order order;
@@ -132,6 +135,7 @@ struct shard {
     uint64_t value_raw_size, value_stored_size, packed_count;
     uint64_t oom_count; /* Commands rejected because the index is full. */
     uint64_t expired_count, write_count, read_count, uncertain_count, batch_count, effect_count;
+    struct read_snapshots snapshots;
     struct intents intents;
     struct distributed distributed;
 };

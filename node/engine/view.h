@@ -6,6 +6,7 @@
 #include "node/engine/shard.h"
 #include "storage/base/check.h"
 #include "storage/format/metadata.h"
+#include "node/engine/jobs/job_snapshot.h"
 
 /* Returns the item of an applied key. @entry may be NULL. */
 static inline struct item view_item(const struct keydir_entry *entry)
@@ -23,7 +24,7 @@ static inline struct item view_item(const struct keydir_entry *entry)
                          .entry = entry};
 }
 
-/* The entry of an applied @key; NULL: there is none. */
+/* The entry of an applied @key; NULL: there is none. A job that reads a snapshot has no guess. */
 static inline const struct keydir_entry *view_entry(const struct shard *shard, uint16_t space,
                                                     struct slice key)
 {
@@ -31,6 +32,7 @@ static inline const struct keydir_entry *view_entry(const struct shard *shard, u
     if (guess != NULL && shard->guess_space == space &&
         slice_equal_short(keydir_entry_key(guess), key))
         return guess;
+    if (shard->snapshot != NULL) return job_snapshot_find(shard, space, key);
     return keydir_find(store_keydir(shard->store, space), key);
 }
 

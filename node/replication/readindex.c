@@ -17,11 +17,16 @@
 
 /* ---- tickets ------------------------------------------------------------------------------------------- */
 
-bool readindex_is_spared(const struct core *core)
+bool readindex_can_apply(const struct core *core)
 {
     const struct shard *shard = core->shard;
-    return core->config->reads == CONFIG_READS_LOCAL && !replica_installing(shard->replica) &&
-           !loss_quarantined(shard) && !shard->memory.is_paused;
+    return !replica_installing(shard->replica) && !loss_quarantined(shard) &&
+           !shard->memory.is_paused;
+}
+
+bool readindex_is_spared(const struct core *core)
+{
+    return core->config->reads == CONFIG_READS_LOCAL && readindex_can_apply(core);
 }
 
 uint64_t readindex_want(struct core *core)

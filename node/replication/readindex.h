@@ -69,6 +69,8 @@ struct readindex {
     uint64_t round_count;                 /* Rounds asked for, repetitions included. */
 };
 
+/* This replica's state is complete, and follows the log. */
+bool readindex_can_apply(const struct core *core);
 /* No read waits: clients are content with what is applied here (option reads), and that is whole. */
 bool readindex_is_spared(const struct core *core);
 /* A ticket, never 0, for a read that arrives now. */

@@ -8,6 +8,7 @@
 #include "node/server/util/logger.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "storage/store_past.h"
 
 #define SCAN_KEYS 64u
 #define DOCUMENT_UNITS 4u
@@ -109,6 +110,7 @@ static void reject(struct indexer *indexer, struct indexer_index *index, enum in
     CHECK(stall != INDEXER_RUNNING);
     CHECK(contents->queue_head != NULL);
 
+    indexer_forget_past(indexer->core, index);
     index->awaited_count = contents->queued_count;
     if (++index->rejected_count < contents->queued_count - contents->taken_count) return;
     if (index->stall == INDEXER_RUNNING) index->stalled_ms = indexer->core->now_ms;
@@ -152,14 +154,20 @@ static enum update_outcome classify(const struct indexer *indexer,
     return draft_fits(indexer, index) ? UPDATE_INDEXED : UPDATE_NO_MEMORY;
 }
 
-/* Replaces the document of @entry as search_index_put() does. A stall ends with the last key that it has delayed. */
+/* A stall ends with the last key that it has delayed. */
+static void note_taken(const struct indexer *indexer, struct indexer_index *index)
+{
+    if (index->contents.taken_count >= index->awaited_count) index->stall = INDEXER_RUNNING;
+    indexer_note_progress(indexer, index);
+}
+
+/* Replaces the document of @entry as search_index_put() does. */
 static void complete(struct indexer *indexer, struct indexer_index *index,
                      struct search_entry *entry, const struct search_draft *draft, bool has_failed)
 {
     search_index_put(&indexer->context, &index->contents, entry, draft, has_failed);
     index->rejected_count = 0;
-    if (index->contents.taken_count >= index->awaited_count) index->stall = INDEXER_RUNNING;
-    indexer_note_progress(indexer, index);
+    note_taken(indexer, index);
 }
 
 /* Removes the outdated document of @entry. The entry is queued first, so that this does not free it. */
@@ -176,6 +184,14 @@ static void update(struct indexer *indexer, struct indexer_index *index, struct 
     const struct slice key = search_key_of(entry);
     struct extract extract = {
         .context = &indexer->context, .schema = &index->contents.schema, .draft = &indexer->draft};
+    const bool is_unchanged = indexer_defer_later_changes(indexer->core, index, entry);
+    /* The key may be a victim, which then leaves the index only in a later round. */
+    if (indexer_is_held_before(indexer->core, index, indexer->eviction_revision))
+        index->eviction_count = index->contents.queued_count;
+    if (is_unchanged) {
+        note_taken(indexer, index);
+        return;
+    }
     indexer->reading = entry;
     const enum err err = indexer_read(indexer, index->stored, key, &extract);
     indexer->reading = NULL;
@@ -244,9 +260,11 @@ static bool step(struct indexer *indexer)
         } else if (index->is_building && !is_scanning(index) &&
                    contents->taken_count >= index->awaited_count) {
             index->is_building = false;
+            indexer_forget_past(indexer->core, index);
         } else {
             CHECK(indexer->current == NULL);
             CHECK(contents->queue_head != NULL);
+            indexer_advance(indexer->core, index);
             indexer->current = index;
             index->is_being_changed = true;
             update(indexer, index, search_index_take(contents));
@@ -343,6 +361,7 @@ static bool add(struct indexer *indexer, struct slice key, struct slice definiti
         retire(indexer, index);
         return false;
     }
+    index->scope = indexer_scope(index);
     const struct keydir *keys = store_keydir(shard->store, space_of_keys(index->stored));
     for (uint32_t i = 0; i < schema->prefix_count; i++)
         index->expected_count += count_keys(keys, schema->prefixes[i], &index->next_key);
@@ -419,10 +438,23 @@ static void read_definitions(struct indexer *indexer)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
+/* The changes of one log entry take effect together, so the versions between them do not count as skipped. */
+static void queue_change(const struct indexer *indexer, struct indexer_index *index,
+                         struct slice key, uint64_t revision)
+{
+    struct search_entry *entry = search_index_entry(&index->contents, key);
+    const uint32_t log_index = (uint32_t)revision_index(revision);
+    if ((entry->is_queued || entry == indexer->reading) && entry->log_index != log_index)
+        index->skipped_revision = revision;
+    entry->log_index = log_index;
+    search_index_queue_entry(&index->contents, entry);
+}
+
 static void queue_changes(struct indexer *indexer, struct store_changes *changes)
 {
     for (struct reader reader = reader_of(buf_slice(&changes->keys)); reader.at != reader.end;) {
         const uint8_t stored = reader_u8(&reader);
+        const uint64_t revision = reader_u64(&reader);
         const struct slice key = reader_sized(&reader);
         EACH_INDEX(index, &indexer->indexes) {
             if (index->stored != stored) continue;
@@ -430,7 +462,7 @@ static void queue_changes(struct indexer *indexer, struct store_changes *changes
                 retire(indexer, index);
                 changes->has_new_definitions = true;
             } else if (schema_covers(&index->contents.schema, key)) {
-                search_index_queue(&index->contents, key);
+                queue_change(indexer, index, key, revision);
             }
         }
     }
@@ -501,6 +533,8 @@ static void follow_eviction(struct indexer *indexer)
     struct eviction *eviction = &shard->eviction;
     if (!eviction->awaits_indexer || eviction->batch > shard->batches.retired_number) return;
     bool is_followed = list_empty(&indexer->retired);
+    if (indexer->eviction_batch != eviction->batch)
+        indexer->eviction_revision = store_newest_revision(shard->store);
     EACH_INDEX(index, &indexer->indexes) {
         if (indexer->eviction_batch != eviction->batch) {
             index->eviction_count = index->contents.queued_count;
@@ -554,15 +588,17 @@ NOINLINE void indexer_turn(struct core *core)
         indexer->has_waiters = false;
     }
     EACH_INDEX(index, &indexer->retired) {
-        if (jobs_is_pinned(&shard->jobs, index)) continue;
+        if (indexer_keep_for_searches(core, index) || jobs_is_pinned(&shard->jobs, index)) continue;
         (void)free_some(indexer, index, FREE_COUNT); /* The rest follows. */
         core->more = true;
         break;
     }
     shard->memory.has_search_indexes = !list_empty(&indexer->indexes);
     shard->memory.is_indexing = false;
+    shard->snapshots.index_size = 0;
     EACH_INDEX(index, &indexer->indexes) {
-        is_behind |= !indexer_is_current(index);
+        shard->snapshots.index_size += indexer_trim_history(core, index);
+        is_behind |= !indexer_is_current(index) || index->contents.history.count > 0;
         shard->memory.is_indexing |= lags_behind_writes(indexer, index);
     }
     measure(indexer);

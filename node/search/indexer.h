@@ -5,7 +5,8 @@
  * (storage/store_changes.h). The indexer reads their values afterwards, on a fiber, one slice per iteration.
  *
  * An index is current when it is built and its queue is empty. It then holds exactly the applied keys that it covers,
- * including expired and foreign ones. A job that has pinned it (job_pin()) keeps it in that state, and alive. */
+ * including expired and foreign ones. A job that has pinned it (job_pin()) keeps it from taking further keys, and
+ * alive. An index can also be searched as of any open snapshot that it has passed (indexer_snapshots.c). */
 #ifndef KV_SEARCH_INDEXER_H
 #define KV_SEARCH_INDEXER_H
 
@@ -13,6 +14,7 @@
 #include "raft/peer.h"
 #include "storage/base/list.h"
 #include "storage/store_changes.h"
+#include "node/engine/read_snapshot.h"
 
 struct core;
 
@@ -44,7 +46,16 @@ struct indexer_index {
     uint64_t eviction_count;   /* contents.queued_count after the last eviction. */
     enum indexer_stall stall;
     uint64_t stalled_ms, retry_ms;
-    uint64_t rejected_count; /* Consecutive entries that went back into the queue. */
+    uint64_t rejected_count;          /* Consecutive entries that went back into the queue. */
+    struct read_snapshot_scope scope; /* What its searches read. */
+    uint64_t first_revision;          /* It was incomplete before this revision. */
+    uint64_t passed_revision;         /* Of the last snapshot whose state it has had. */
+    uint64_t
+        round_revision; /* Of the snapshot that it reaches when it has taken round_count keys. */
+    uint64_t round_count;
+    /* The last change that has replaced a version which was never indexed, and is missing in the history. */
+    uint64_t skipped_revision;
+    uint64_t validation_ms; /* See indexer_keep_changes(). */
     /* The last key that did not fit the schema. */
     struct buf failed_key;
     const char *failure;
@@ -70,6 +81,13 @@ static inline bool indexer_is_current(const struct indexer_index *index)
 {
     return !index->is_building && !index->is_being_changed && index->contents.queue_head == NULL;
 }
+/* Updates passed_revision of an @index that indexer_find() has just returned. */
+void indexer_advance(const struct core *core, struct indexer_index *index);
+/* True while @index reads its keys as they were before @revision. */
+bool indexer_is_held_before(const struct core *core, const struct indexer_index *index,
+                            uint64_t revision);
+/* Makes the history of @index keep the latest changes for a while, even if no snapshot needs them. */
+void indexer_keep_changes(const struct core *core, struct indexer_index *index);
 /* A command waits for an index, so another iteration must follow the next slice. */
 void indexer_note_waiter(struct core *core);
 void indexer_close(struct core *core);

@@ -57,7 +57,9 @@ static void check_keys(const struct indexer_index *index, struct store *store)
         const struct keydir_info info = keydir_info(entry);
         CHECK(info.type == contents->schema.type);
         CHECK(schema_covers(&contents->schema, info.key));
-        if (slot.document != NULL) CHECK(slot.document->expiry_ms == info.expiry_ms);
+        if (slot.document == NULL) continue;
+        CHECK(slot.document->expiry_ms == info.expiry_ms);
+        CHECK(slot.document->revision == info.revision);
     }
 }
 
@@ -75,6 +77,7 @@ static void check_idle(const struct indexer *indexer, const struct store_changes
     uint64_t database_sizes[SPACE_DATABASES] = {0};
     LIST_EACH(const struct indexer_index, index, &indexer->indexes, link) {
         CHECK(indexer_is_current(index));
+        CHECK(index->contents.history.count == 0);
         CHECK(index->stored == databases_stored(shard, schema_key_database(index->key)));
         CHECK(index->measured_size == search_index_size(&index->contents));
         spaces |= 1u << space_of_keys(index->stored);
@@ -102,7 +105,8 @@ void indexer_check(const struct core *core)
         check_progress(indexer, index);
         if (!checks_contents) continue;
         search_index_check(&index->contents, index->is_being_changed);
-        if (!changes->is_due) check_keys(index, store);
+        if (indexer_is_current(index) && changes->keys.size == 0 && !changes->is_opened)
+            check_keys(index, store);
     }
 
     /* A paused fiber must not resume in an index that is being freed. */

@@ -2,7 +2,8 @@
  *
  *   indexer.c           definitions, changes and scheduling
  *   indexer_read.c      reads one key into a draft
- *   indexer_rebuild.c   follows the rebuild after a start */
+ *   indexer_rebuild.c   follows the rebuild after a start
+ *   indexer_snapshots.c provides the revisions of snapshots */
 #ifndef KV_SEARCH_INDEXER_INNER_H
 #define KV_SEARCH_INDEXER_INNER_H
 
@@ -17,13 +18,15 @@ struct indexer {
     struct list retired;     /* Dropped or replaced, and not yet freed. */
     uint64_t definitions_ms; /* When to read an unreadable definition again; 0: there is none. */
     uint64_t caught_up_turn;
-    uint64_t eviction_batch; /* To which indexer_index.eviction_count refers. */
+    uint64_t eviction_batch;    /* To which indexer_index.eviction_count refers. */
+    uint64_t eviction_revision; /* That batch was applied by then. */
     bool has_waiters;
 
     /* The fiber, and what it holds while it is paused. */
     struct fiber *fiber;
     struct indexer_index *current;      /* NULL: it is between two documents. */
     const struct search_entry *reading; /* Set until the index begins to change. */
+    uint64_t key_revision;              /* Of that key, as it is being read. */
     int64_t units;                      /* Left in this slice. */
     struct document_context context;
     struct arena arena;
@@ -38,9 +41,25 @@ struct indexer *indexer_follow(struct core *core);
 /* Call when @index has scanned or completed a key. */
 void indexer_note_progress(const struct indexer *indexer, const struct indexer_index *index);
 void indexer_clear_arena(struct indexer *indexer);
-/* Fills extract.draft from the applied @key, in the stored @database. May pause. ERR_NOT_FOUND: it is absent, or has
+/* Fills extract.draft from @key in the stored @database, as the current index must see it. May pause. ERR_NOT_FOUND: it is absent, or has
  * another type. Any other error: it cannot be read. */
 enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice key,
                       struct extract *extract);
+
+/* ---- indexer_snapshots.c --------------------------------------------------------------------- */
+
+struct read_snapshot_scope indexer_scope(const struct indexer_index *index);
+/* The snapshot through which @index reads keys; NULL: it reads the applied ones. Valid until a pause. */
+const struct read_snapshot *indexer_pending_snapshot(const struct core *core,
+                                                     const struct indexer_index *index);
+/* Queues the taken @entry again if its key changes after that snapshot. True if its document needs no update. */
+bool indexer_defer_later_changes(const struct core *core, struct indexer_index *index,
+                                 const struct search_entry *entry);
+/* Call while @index lacks keys: it cannot provide any earlier revision. */
+void indexer_forget_past(const struct core *core, struct indexer_index *index);
+/* True while searches may use the retired @index. If writes need its memory, they restart instead. */
+bool indexer_keep_for_searches(const struct core *core, const struct indexer_index *index);
+/* Frees the changes that no search needs. Returns the memory of those that snapshots keep. */
+uint64_t indexer_trim_history(struct core *core, struct indexer_index *index);
 
 #endif

@@ -10,6 +10,7 @@
 #include "storage/format/compress.h"
 #include "storage/format/long_name.h"
 #include "storage/store_value.h"
+#include "storage/store_past.h"
 
 /* Makes @value one that stays valid across pauses. ERR_AGAIN: it is being read. */
 static enum err load(struct indexer *indexer, const struct keydir_entry *entry, struct slice *value)
@@ -34,6 +35,22 @@ static enum err load(struct indexer *indexer, const struct keydir_entry *entry, 
     return unpacked;
 }
 
+/* The lookup of the key itself, unlike those of its elements, dates the document. */
+static const struct keydir_entry *find(struct indexer *indexer, uint16_t space, struct slice key)
+{
+    struct store *store = indexer->core->shard->store;
+    const struct read_snapshot *snapshot = indexer_pending_snapshot(indexer->core,
+                                                                    indexer->current);
+    const struct keydir_entry *entry = snapshot != NULL
+                                           ? read_snapshot_find(snapshot, space, key)
+                                           : keydir_find(store_keydir(store, space), key);
+    if (space_has_elements(space)) return entry;
+    indexer->current->contents.revision = snapshot != NULL ? snapshot->revision
+                                                           : store_newest_revision(store);
+    indexer->key_revision = entry != NULL ? entry->revision : 0;
+    return entry;
+}
+
 /* The @value is valid until the next call. */
 static enum err get(struct indexer *indexer, uint16_t space, struct slice key, enum key_type type,
                     struct slice *value, uint64_t *expiry_ms)
@@ -41,8 +58,7 @@ static enum err get(struct indexer *indexer, uint16_t space, struct slice key, e
     fetch_end(indexer->fetch);
     indexer->fetch = NULL;
     for (;; fiber_pause(indexer->fiber)) {
-        const struct keydir_entry *entry = keydir_find(
-            store_keydir(indexer->core->shard->store, space), key);
+        const struct keydir_entry *entry = find(indexer, space, key);
         if (entry == NULL || (!space_has_elements(space) && keydir_info(entry).type != type))
             return ERR_NOT_FOUND;
         *expiry_ms = keydir_info(entry).expiry_ms;
@@ -129,6 +145,7 @@ enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice k
     const enum err err = get(indexer, space_of_keys(database), key, type, &value, &expiry_ms);
     if (err != OK) return err;
     extract_begin(extract, expiry_ms);
+    extract->draft->head->revision = indexer->key_revision;
     if (type == KEY_HASH) return read_hash(indexer, database, value, extract);
     for (uint32_t i = 0; i < extract->schema->field_count && extract->failure == NULL; i++) {
         extract_json_field(extract, i, value);

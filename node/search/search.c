@@ -11,6 +11,9 @@
 #include "node/server/session/user.h"
 #include "node/types/collection.h"
 #include "node/types/json_key.h"
+#include "node/engine/jobs/job_snapshot.h"
+#include "node/engine/locks/lock_manager.h"
+#include "storage/store_past.h"
 
 #define DELETE_UNITS 8u
 
@@ -22,6 +25,9 @@ bool search_open(struct search *search, struct eval *eval, uint8_t database, str
     if (name.size <= SCHEMA_NAME_SIZE_MAX) {
         search->key = schema_key(task_buf(eval), database, name);
         index = indexer_find(eval->core, search->key);
+        /* This restarts a transaction if the definition has changed since its snapshot. */
+        if (eval->shard->snapshot != NULL)
+            (void)job_snapshot_find(eval->shard, RESERVED_SPACE, search->key);
     }
     if (index != NULL) {
         search->definition = task_copy(eval, index->definition);
@@ -50,23 +56,29 @@ static struct job *job_of(const struct eval *eval)
 
 static _Noreturn void restart(struct eval *eval)
 {
+    if (job_reads_snapshot(job_of(eval))) job_abort(job_of(eval));
     eval->waits = true;
     task_exit(eval, TASK_WAITS);
 }
 
-static const struct indexer_index *find_again(const struct search *search)
+static struct indexer_index *find_again(const struct search *search)
 {
     struct eval *eval = search->eval;
     if (job_of(eval) == NULL) indexer_catch_up(eval->core);
-    const struct indexer_index *index = indexer_find(eval->core, search->key);
+    struct indexer_index *index = indexer_find(eval->core, search->key);
     if (index != NULL && slice_equal(index->definition, search->definition)) return index;
     eval->core->more = true;
     restart(eval);
 }
 
-static const struct indexer_index *find_running(const struct search *search)
+static struct indexer_index *find_running(const struct search *search)
 {
-    const struct indexer_index *index = find_again(search);
+    struct indexer_index *index = find_again(search);
+    if ((index->is_building || index->stall != INDEXER_RUNNING) && search->eval->is_local &&
+        !shard_ready(search->eval->shard)) {
+        search->eval->session->head.task.needs_leader = search->eval->core->more = true;
+        restart(search->eval);
+    }
     if (index->stall == INDEXER_NO_MEMORY)
         task_fail(search->eval,
                   "OOM the search index does not fit in memory: delete keys, drop an "
@@ -97,7 +109,7 @@ void search_await_build(struct search *search)
     while (find_running(search)->is_building) {
         indexer_note_waiter(eval->core);
         /* A shard has only a few jobs, and a build may take minutes. */
-        if (eval->write_set == NULL) restart(eval);
+        if (eval->write_set == NULL || eval->shard->snapshot != NULL) restart(eval);
         await_indexer(eval);
     }
 }
@@ -120,12 +132,49 @@ static void lock_database(struct eval *eval)
     }
 }
 
+/* A prepared or partly applied transaction may have been acknowledged. */
+static bool has_locked_keys(const struct read_snapshot *snapshot)
+{
+    return snapshot->has_intents || snapshot->has_wide_locks;
+}
+
+static void open_snapshot(const struct search *search)
+{
+    struct eval *eval = search->eval;
+    job_snapshot_await(eval->job);
+    job_snapshot_attach(eval->job, read_snapshot_open(eval->shard, find_running(search)->scope));
+}
+
+/* Pins the index between two documents, once it has passed the snapshot. */
+static void pin_for_snapshot(struct search *search)
+{
+    struct eval *eval = search->eval;
+    for (;; await_indexer(eval)) {
+        const struct read_snapshot *snapshot = eval->shard->snapshot;
+        struct indexer_index *index = find_running(search);
+        if (index->is_building || snapshot->revision < index->first_revision ||
+            snapshot->loss != READ_SNAPSHOT_KEPT || !read_snapshot_includes(snapshot, index->scope))
+            restart(eval);
+        indexer_advance(eval->core, index);
+        if (index->passed_revision < snapshot->revision) continue;
+        job_pin(job_of(eval), search->index = index);
+        if (!index->is_being_changed) return;
+    }
+}
+
 void search_acquire(struct search *search)
 {
+    struct eval *eval = search->eval;
     search_await_build(search);
-    lock_database(search->eval);
-    while (!indexer_is_current(search->index = find_running(search))) await_indexer(search->eval);
-    if (job_of(search->eval) != NULL) job_pin(job_of(search->eval), search->index);
+    if (job_reads_snapshot(job_of(eval))) {
+        if (eval->shard->snapshot == NULL) open_snapshot(search);
+        if (has_locked_keys(eval->shard->snapshot)) restart(eval);
+        pin_for_snapshot(search);
+    } else {
+        lock_database(eval);
+        while (!indexer_is_current(search->index = find_running(search))) await_indexer(eval);
+        if (job_of(eval) != NULL) job_pin(job_of(eval), search->index);
+    }
     search_start_timer(search);
 }
 
@@ -145,7 +194,13 @@ void search_release(struct search *search)
 
 void search_await_writes(struct search *search)
 {
+    const uint64_t revision = store_newest_revision(search->eval->shard->store);
     const struct indexer_index *index = find_again(search);
+    while (!indexer_is_current(index) &&
+           indexer_is_held_before(search->eval->core, index, revision)) {
+        await_indexer(search->eval);
+        index = find_again(search);
+    }
     const uint64_t queued_count = index->contents.queued_count;
     while (!indexer_is_current(index) && !index->is_building && index->stall == INDEXER_RUNNING &&
            index->contents.taken_count <= queued_count) {
@@ -184,17 +239,12 @@ static struct visibility visibility_of(const struct search *search)
         .is_restricted = user == NULL || !user->is_unrestricted};
 }
 
-static bool has_expired_fields(const struct eval *eval, const struct search_document *document)
-{
-    return moment_passed(eval->gone, document->field_dues[0]) ||
-           moment_passed(eval->gone, document->field_dues[1]);
-}
-
 /* As any read, this logs the expiry that it finds, so that no later leader can show the key again. */
 static bool is_alive(struct eval *eval, const struct search_document *document)
 {
     const struct slice key = search_document_key(document);
     if (moment_passed(eval->gone, document->expiry_ms)) {
+        if (eval->is_local) return false; /* It goes by the log's time. */
         task_work(eval, DELETE_UNITS);
         const struct keydir_entry *entry = keydir_find(eval_keys(eval), key);
         if (entry == NULL) return false;
@@ -202,7 +252,7 @@ static bool is_alive(struct eval *eval, const struct search_document *document)
         eval_note_expired(eval, &info);
         return false;
     }
-    return !has_expired_fields(eval, document) ||
+    return !search_has_expired_fields(eval, document) ||
            collection_count(collection_open(eval, key, KEY_HASH)) > 0;
 }
 
@@ -249,6 +299,8 @@ void search_select(struct search *search, const uint64_t *statistics, struct sea
     }
     if (request->needs_scores) search_match_use_statistics(&match, statistics);
     search_match_find_candidates(&match);
+    if (match.candidates != NULL && search->eval->shard->snapshot != NULL)
+        job_pin(job_of(search->eval), NULL);
     /* What cannot end within this slice becomes a job before it begins. */
     if (job_of(search->eval) == NULL &&
         match.candidate_count / 4 > (uint64_t)search->eval->task->units)
@@ -257,7 +309,7 @@ void search_select(struct search *search, const uint64_t *statistics, struct sea
         const bool passes = search_match_test(&match, document);
         double distance = match.distance;
         /* The expiry of a field must be logged also if the document fails because of it. */
-        if (!passes && !has_expired_fields(search->eval, document)) continue;
+        if (!passes && !search_has_expired_fields(search->eval, document)) continue;
         if (!is_visible(search, visibility, document) || !passes) continue;
         if (query->vector != NULL) {
             distance = search_match_distance(&match, document, query->vector_field, query->vector);

@@ -21,11 +21,25 @@ static void *allocate(struct search_index *index, uint64_t size)
     return mem_alloc(size);
 }
 
-static void release(struct search_index *index, void *memory, uint64_t size)
+static void discount(struct search_index *index, uint64_t size)
 {
     CHECK(index->size >= size + SEARCH_ALLOCATION_SIZE);
     index->size -= size + SEARCH_ALLOCATION_SIZE;
+}
+
+static void release(struct search_index *index, void *memory, uint64_t size)
+{
+    discount(index, size);
     mem_free(memory);
+}
+
+/* For memory that a replaced document may refer to. */
+static void retire(struct search_index *index, void *memory, uint64_t size)
+{
+    discount(index, size);
+    search_history_add(&index->history,
+                       (struct search_change){.revision = index->revision, .retired = memory},
+                       size);
 }
 
 /* ---- terms ----------------------------------------------------------------------------------- */
@@ -80,10 +94,9 @@ static struct search_term *add_term(struct search_index *index, struct slice byt
     return term;
 }
 
-static void free_term(struct search_index *index, struct search_term *term)
+static void free_postings(struct search_index *index, struct search_term *term)
 {
     if (term->capacity > 1) release(index, term->postings, term->capacity * POINTER_SIZE);
-    release(index, term, sizeof *term + term->size);
 }
 
 static void resize_postings(struct search_index *index, struct search_term *term, uint32_t capacity)
@@ -126,7 +139,7 @@ static void remove_posting(struct search_index *index, struct search_occurrence 
     struct search_occurrence *last = term->postings[--term->count];
     term->postings[occurrence->posting] = last;
     last->posting = occurrence->posting;
-    occurrence->posting = SEARCH_REPEATED;
+    occurrence->posting = SEARCH_UNLINKED;
     index->posting_count--;
 }
 
@@ -176,11 +189,12 @@ static void unlink_terms(const struct document_context *context, struct search_i
     for (uint32_t i = 0; i < document->occurrence_count; i++, occurrence++) {
         struct search_term *term = occurrence->term;
         document_charge(context, 1);
-        if (occurrence->posting == SEARCH_REPEATED) continue;
+        if (occurrence->posting >= SEARCH_UNLINKED) continue;
         remove_posting(index, occurrence);
         if (term->count == 0) {
             (void)keydir_remove(index->terms, search_term_bytes(term), NULL);
-            free_term(index, term);
+            free_postings(index, term);
+            retire(index, term, sizeof *term + term->size);
         } else if (term->count < term->capacity / 4) {
             resize_postings(index, term, term->capacity / 2);
         }
@@ -212,7 +226,7 @@ static void resize_slots(struct search_index *index, uint32_t capacity)
     index->slot_capacity = capacity;
 }
 
-static struct search_entry *find_or_add(struct search_index *index, struct slice key)
+struct search_entry *search_index_entry(struct search_index *index, struct slice key)
 {
     const uint64_t hash = hash64_seeded(key.data, key.size, index->hash_seed);
     HASHTABLE_EACH(struct search_entry, entry, &index->entries, hash, link) {
@@ -236,16 +250,19 @@ static void remove_entry(struct search_index *index, struct search_entry *entry)
     index->slots[entry->slot] = last;
     last.entry->slot = entry->slot;
     hashtable_remove(&index->entries, &entry->link);
-    release(index, entry, sizeof *entry + entry->key_size);
     if (index->slot_count + 4 < index->slot_capacity / 4)
         resize_slots(index, index->slot_capacity / 2);
 }
 
 void search_index_queue(struct search_index *index, struct slice key)
 {
+    search_index_queue_entry(index, search_index_entry(index, key));
+}
+
+void search_index_queue_entry(struct search_index *index, struct search_entry *entry)
+{
     CHECK(!index->is_freeing_terms);
 
-    struct search_entry *entry = find_or_add(index, key);
     if (entry->is_queued) return;
     entry->is_queued = true;
     entry->next = NULL;
@@ -313,6 +330,10 @@ void search_index_put(const struct document_context *context, struct search_inde
                                            ? create_document(index, draft, search_key_of(entry))
                                            : NULL;
     struct search_document *replaced = index->slots[entry->slot].document;
+    const struct search_change change = {
+        .revision = index->revision, .removed = replaced, .added = document, .retired = replaced};
+    if (replaced != NULL || document != NULL)
+        search_history_add(&index->history, change, replaced != NULL ? size_of(replaced) : 0);
     index->replaced = replaced;
     index->slots[entry->slot].document = document;
     index->failure_count += (uint64_t)has_failed - (uint64_t)entry->has_failed;
@@ -329,10 +350,12 @@ void search_index_put(const struct document_context *context, struct search_inde
         index->document_count--;
         index->word_count -= replaced->word_count;
         unlink_terms(context, index, replaced);
-        release(index, replaced, size_of(replaced));
+        discount(index, size_of(replaced));
         index->replaced = NULL;
     }
-    if (document == NULL && !has_failed && !entry->is_queued) remove_entry(index, entry);
+    if (document != NULL || has_failed || entry->is_queued) return;
+    remove_entry(index, entry);
+    retire(index, entry, sizeof *entry + entry->key_size);
 }
 
 uint64_t search_index_size(const struct search_index *index)
@@ -348,17 +371,20 @@ bool search_index_free_some(struct search_index *index, uint64_t count)
         const struct search_slot last = index->slots[index->slot_count - 1];
         if (last.document != NULL) release(index, last.document, size_of(last.document));
         remove_entry(index, last.entry);
+        release(index, last.entry, sizeof *last.entry + last.entry->key_size);
     }
-    if (index->slot_count > 0) return false;
+    for (; count > 0 && index->history.count > 0; count--) search_history_drop(&index->history);
+    if (index->slot_count > 0 || index->history.count > 0) return false;
     if (!index->is_freeing_terms && index->terms != NULL)
         index->next_term = keydir_seek(index->terms, (struct slice){0}, &index->cursor);
     index->is_freeing_terms = true;
     for (; count > 0 && index->next_term != NULL; count--) {
-        free_term(index, search_term_of(index->next_term));
+        struct search_term *term = search_term_of(index->next_term);
+        free_postings(index, term);
+        release(index, term, sizeof *term + term->size);
         index->next_term = keydir_next(&index->cursor);
     }
     if (index->next_term != NULL) return false;
-    mem_free(index->replaced);
     mem_free(index->slots);
     return true;
 }

@@ -13,17 +13,20 @@
 #include "node/search/schema.h"
 #include "storage/base/hashtable.h"
 #include "storage/index/keydir.h"
+#include "node/search/search_history.h"
 
 #define SEARCH_TERM_SIZE_MAX 1024u     /* The rest of a longer term is replaced by a hash. */
 #define SEARCH_OCCURRENCES_MAX 2000000 /* Of one document. */
 #define SEARCH_REPEATED UINT32_MAX
+#define SEARCH_UNLINKED                                                                            \
+    (UINT32_MAX - 1) /* It was a posting of a document that has been replaced. */
 #define SEARCH_ALLOCATION_SIZE                                                                     \
     16u /* The overhead that search_index.size counts for each allocation. */
 
 /* One place where a document has a term. */
 struct search_occurrence {
     struct search_term *term; /* NULL: a gap between two values, which no phrase spans. */
-    uint32_t posting;         /* Its place in term.postings, or SEARCH_REPEATED. */
+    uint32_t posting;         /* Its place in term.postings, or one of the above. */
     uint32_t offset;          /* From the start of its document. */
 };
 
@@ -50,6 +53,7 @@ struct search_value {
 /* One allocation: this, the values, their data, the occurrences, and a copy of a short key. */
 struct search_document {
     struct search_entry *entry;
+    uint64_t revision; /* Of its key. */
     uint64_t expiry_ms;
     uint64_t field_dues[2]; /* As metadata.dues. */
     uint32_t data_offset, occurrences_offset;
@@ -64,6 +68,7 @@ struct search_entry {
     struct search_entry *next; /* In the queue. */
     uint32_t slot;
     uint32_t key_size;
+    uint32_t log_index; /* The low half of that of its last change. */
     bool is_queued;
     bool has_failed; /* A value of the key does not fit the schema. */
     uint8_t key[];
@@ -94,7 +99,9 @@ struct search_index {
     uint64_t queued_count, taken_count; /* Since the start. */
     struct search_document *replaced;   /* While its postings are being removed. */
     uint64_t document_count, failure_count, word_count, posting_count;
-    uint64_t size; /* Without the dictionary and the tables. */
+    uint64_t size; /* Without the dictionary, the tables and the history. */
+    struct search_history history;
+    uint64_t revision; /* For the history: of the state that the indexer has read last. */
     /* The progress of search_index_free_some(). */
     bool is_freeing_terms;
     const struct keydir_entry *next_term;
@@ -158,6 +165,9 @@ static inline struct slice search_stop_words_of(const struct search_document *do
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
+/* Returns the entry of @key. If it is new, it must be queued. */
+struct search_entry *search_index_entry(struct search_index *index, struct slice key);
+void search_index_queue_entry(struct search_index *index, struct search_entry *entry);
 /* Queues @key, which may have changed. Does not change what a query sees. */
 void search_index_queue(struct search_index *index, struct slice key);
 /* Takes the oldest entry off the queue; NULL: it is empty. Call search_index_put() for it, or queue it again. */
@@ -167,7 +177,8 @@ uint64_t search_index_cost_max(const struct search_draft *draft);
 uint64_t search_index_cost(const struct document_context *context, const struct search_index *index,
                            const struct search_draft *draft);
 void search_draft_close(struct search_draft *draft);
-/* Replaces the document of @entry. Without @draft, it has none, and is freed unless it is queued or @has_failed. */
+/* Replaces the document of @entry. Without @draft, it has none, and is removed unless it is queued or @has_failed.
+ * The history takes over all memory that leaves the index. */
 void search_index_put(const struct document_context *context, struct search_index *index,
                       struct search_entry *entry, const struct search_draft *draft,
                       bool has_failed);

@@ -5,6 +5,7 @@
 
 #include "node/search/stop_words.h"
 #include "node/search/words.h"
+#include "node/engine/shard.h"
 
 #define ALL UINT64_MAX /* In place of an estimate: every document is a candidate. */
 #define SAMPLES 16u
@@ -151,7 +152,11 @@ static uint64_t estimate_of(const struct search_match *match, uint32_t at)
 void search_match_open(struct search_match *match, struct eval *eval,
                        const struct search_index *index, const struct search_query *query)
 {
-    *match = (struct search_match){.eval = eval, .index = index, .query = query};
+    const struct read_snapshot *snapshot = eval->shard->snapshot;
+    *match = (struct search_match){.eval = eval,
+                                   .index = index,
+                                   .query = query,
+                                   .revision = snapshot != NULL ? snapshot->revision : UINT64_MAX};
     match->steps = task_alloc(eval, query->node_count * sizeof *match->steps);
     match->stack = task_alloc(eval, query->node_count * sizeof *match->stack);
     for (uint32_t at = 0; at < query->node_count; at++) {
@@ -164,8 +169,40 @@ void search_match_open(struct search_match *match, struct eval *eval,
     }
 }
 
+static bool is_term(const struct search_occurrence *occurrence, struct slice bytes)
+{
+    return occurrence->term != NULL && slice_equal(search_term_bytes(occurrence->term), bytes);
+}
+
+/* Adds the share of @document, which may be NULL, times @sign. */
+static void count_document(const struct search_match *match, const struct search_document *document,
+                           int64_t sign, uint64_t *statistics)
+{
+    if (document == NULL) return;
+    statistics[0] += (uint64_t)sign;
+    statistics[1] += (uint64_t)(sign * document->word_count);
+    for (uint32_t at = 0; at < match->query->node_count; at++) {
+        const struct search_node *node = &match->query->nodes[at];
+        if (!is_scored(match, node) || !document->values[node->field].is_present) continue;
+        const struct search_value *value = &document->values[node->field];
+        const struct search_occurrence *occurrence = search_occurrences_of(document) + value->first;
+        task_work(match->eval, 1 + value->count * STEPS_PER_TERM / STEPS_PER_UNIT);
+        for (uint32_t i = 0; i < value->count; i++, occurrence++) {
+            if (occurrence->posting != SEARCH_REPEATED &&
+                (is_range(node->kind) ? is_in_range(node, occurrence->term)
+                                      : is_term(occurrence, node->terms[0])))
+                statistics[2 + at] += (uint64_t)sign;
+        }
+    }
+}
+
 void search_match_count(const struct search_match *match, uint64_t *statistics)
 {
+    const struct search_history *history = &match->index->history;
+    for (uint32_t at = search_history_seek(history, match->revision); at < history->count; at++) {
+        count_document(match, search_history_at(history, at)->removed, 1, statistics);
+        count_document(match, search_history_at(history, at)->added, -1, statistics);
+    }
     statistics[0] += match->index->document_count;
     statistics[1] += match->index->word_count;
     for (uint32_t at = 0; at < match->query->node_count; at++) {
@@ -256,23 +293,66 @@ static bool choose_sources(const struct search_match *match)
     return may_repeat;
 }
 
-void search_match_find_candidates(struct search_match *match)
+static void collect_sources(struct collector *collector)
 {
-    const uint32_t slot_count = match->index->slot_count;
-    const uint64_t estimate = match->steps[match->query->node_count - 1].estimate;
-    struct collector collector = {.match = match};
-    match->candidate_count = estimate > 0 ? slot_count : 0;
-    if (estimate == 0 || estimate >= slot_count) return;
-    collector.documents = task_buf(match->eval);
-    (void)buf_reserve(collector.documents, sizeof(void *));
+    const struct search_match *match = collector->match;
     if (choose_sources(match)) {
-        const uint64_t size = (slot_count / 64 + 1ull) * sizeof *collector.seen;
-        collector.seen = memset(task_alloc(match->eval, size), 0, size);
+        const uint64_t size = (match->index->slot_count / 64 + 1ull) * sizeof *collector->seen;
+        collector->seen = memset(task_alloc(match->eval, size), 0, size);
         task_work(match->eval, size / 4096);
     }
     for (uint32_t at = 0; at < match->query->node_count; at++) {
-        if (match->steps[at].is_source) collect_leaf(&collector, at);
+        if (match->steps[at].is_source) collect_leaf(collector, at);
     }
+}
+
+static void collect_all(const struct collector *collector)
+{
+    const struct search_index *index = collector->match->index;
+    const uint32_t count = index->slot_count;
+    const struct search_document **documents = (void *)buf_extend(collector->documents,
+                                                                  count * sizeof(void *));
+    for (uint32_t slot = 0; slot < count; slot++) {
+        if (slot % 1024 == 1023) task_work(collector->match->eval, 8);
+        documents[slot] = index->slots[slot].document;
+    }
+}
+
+static void collect_replaced(const struct collector *collector, uint32_t at)
+{
+    struct search_match *match = collector->match;
+    for (; at < match->index->history.count; at++) {
+        const struct search_document *removed =
+            search_history_at(&match->index->history, at)->removed;
+        task_work(match->eval, 1);
+        if (removed == NULL) continue;
+        buf_append(collector->documents, &removed, sizeof(void *));
+        match->replaced_count++;
+    }
+}
+
+void search_match_find_candidates(struct search_match *match)
+{
+    const struct search_index *index = match->index;
+    const uint64_t estimate = match->steps[match->query->node_count - 1].estimate;
+    const uint32_t first_later = search_history_seek(&index->history, match->revision);
+    const bool needs_all = estimate > 0 && estimate >= index->slot_count;
+    /* A copy of the slots only lets the indexer continue. */
+    if (needs_all && first_later == index->history.count &&
+        (match->revision == UINT64_MAX ||
+         !memory_is_available(match->eval->shard, sizeof(void *) * 2 * index->slot_count))) {
+        match->candidate_count = index->slot_count;
+        return;
+    }
+
+    struct collector collector = {.match = match, .documents = task_buf(match->eval)};
+    (void)buf_reserve(collector.documents, sizeof(void *));
+    if (needs_all) {
+        collect_all(&collector);
+    } else if (estimate > 0) {
+        collect_sources(&collector);
+    }
+    collect_replaced(&collector, first_later);
     match->candidates = (void *)collector.documents->data;
     match->candidate_count = collector.documents->size / sizeof(void *);
 }
@@ -307,14 +387,26 @@ double search_match_distance(struct search_match *match, const struct search_doc
     return vector_distance(format, vector, (const void *)data, next);
 }
 
-static bool starts_phrase(const struct search_step *step, const struct search_occurrence *at,
-                          uint32_t left, uint64_t *steps)
+static bool starts_phrase(const struct search_match *match, uint32_t at,
+                          const struct search_occurrence *occurrence, uint32_t left,
+                          uint64_t *steps)
 {
-    if (step->term_count > left) return false;
-    for (uint32_t i = 0; i < step->term_count; i++, ++*steps) {
-        if (at[i].term != step->terms[i]) return false;
+    const struct search_node *node = &match->query->nodes[at];
+    if (node->term_count > left) return false;
+    for (uint32_t i = 0; i < node->term_count; i++, ++*steps) {
+        if (match->compares_bytes ? !is_term(&occurrence[i], node->terms[i])
+                                  : occurrence[i].term != match->steps[at].terms[i])
+            return false;
     }
     return true;
+}
+
+static bool is_any_term(const struct search_occurrence *occurrence, const struct search_node *node)
+{
+    for (uint32_t i = 0; i < node->term_count; i++) {
+        if (is_term(occurrence, node->terms[i])) return true;
+    }
+    return false;
 }
 
 /* The number of places where @document has the leaf @at, but at most 1 unless it is scored. */
@@ -323,7 +415,9 @@ static uint32_t count_places(struct search_match *match, const struct search_doc
 {
     const struct search_node *node = &match->query->nodes[at];
     const struct search_step *step = &match->steps[at];
-    if (step->estimate == 0 || !search_has_value(match->eval, document, node->field)) return 0;
+    if ((step->estimate == 0 && !match->compares_bytes) ||
+        !search_has_value(match->eval, document, node->field))
+        return 0;
     const struct search_value *value = &document->values[node->field];
     const struct search_occurrence *occurrence = search_occurrences_of(document) + value->first;
     uint32_t count = 0;
@@ -331,7 +425,7 @@ static uint32_t count_places(struct search_match *match, const struct search_doc
          left--, occurrence++) {
         uint64_t steps = 1;
         if (node->kind == SEARCH_PHRASE) {
-            if (starts_phrase(step, occurrence, left, &steps)) {
+            if (starts_phrase(match, at, occurrence, left, &steps)) {
                 steps += stop_words_count(node->stop_words);
                 count += stop_words_match_phrase(search_stop_words_of(document, node->field),
                                                  node->stop_words, value->count - left);
@@ -339,6 +433,9 @@ static uint32_t count_places(struct search_match *match, const struct search_doc
         } else if (node->kind != SEARCH_TERMS) {
             steps = STEPS_PER_TERM;
             count += occurrence->term != NULL && is_in_range(node, occurrence->term);
+        } else if (match->compares_bytes) {
+            steps = STEPS_PER_TERM + node->term_count;
+            count += is_any_term(occurrence, node);
         } else if (step->term_count == 1) {
             count += occurrence->term == step->terms[0];
         } else {
@@ -414,6 +511,29 @@ bool search_match_test(struct search_match *match, const struct search_document 
     return stack[0].is_match;
 }
 
+/* A document with an expired field may have passed before that expired. */
+static bool may_have_passed(struct search_match *match, const struct search_document *document)
+{
+    const struct search_query *query = match->query;
+    if (document == NULL) return false;
+    charge(match, STEPS_PER_DOCUMENT);
+    if (query->vector != NULL && !document->values[query->vector_field].is_present) return false;
+    return search_has_expired_fields(match->eval, document) || search_match_test(match, document);
+}
+
+bool search_match_has_changed(struct search_match *match, uint64_t revision)
+{
+    const struct search_history *history = &match->index->history;
+    const uint32_t end = search_history_seek(history, match->revision);
+    if (revision < history->dropped_revision) return true;
+    match->compares_bytes = true;
+    for (uint32_t at = search_history_seek(history, revision); at < end; at++) {
+        if (may_have_passed(match, search_history_at(history, at)->removed)) return true;
+        if (may_have_passed(match, search_history_at(history, at)->added)) return true;
+    }
+    return false;
+}
+
 /* The candidates of a large index are scattered over memory, so this prefetches their documents, and then their keys.
  * gcc would remove the calls of a function that does nothing else. */
 const struct search_document *search_match_next(struct search_match *match)
@@ -433,7 +553,8 @@ const struct search_document *search_match_next(struct search_match *match)
         if (near != NULL) __builtin_prefetch(search_document_key(near).data);
         const struct search_document *document = candidate_at(match, match->next++);
         charge(match, STEPS_PER_DOCUMENT + 2 * (uint64_t)match->query->node_count);
-        if (document != NULL) return document;
+        match->compares_bytes = match->next + match->replaced_count > match->candidate_count;
+        if (document != NULL && document->revision <= match->revision) return document;
     }
     return NULL;
 }

@@ -12,17 +12,22 @@ struct search_match {
     struct eval *eval;
     const struct search_index *index;
     const struct search_query *query;
+    uint64_t revision;         /* Later changes of the index are undone. */
     struct search_step *steps; /* One for each node of the filter. */
     struct search_outcome *stack;
     double average_length; /* 0: scores are not wanted. */
     /* The candidates; NULL: those in the slots of the index. */
     const struct search_document **candidates;
     uint64_t candidate_count, next, prefetched_count;
+    uint64_t replaced_count; /* The last candidates, which come from the history. */
+    /* The terms of the document under test may have left the dictionary. */
+    bool compares_bytes;
     uint64_t steps_done; /* Not yet charged. */
     /* Of the document that passed last. The distance is NaN unless a range has yielded one. */
     double score, distance;
 };
 
+/* The match is as of the snapshot of @eval, if it has one. */
 void search_match_open(struct search_match *match, struct eval *eval,
                        const struct search_index *index, const struct search_query *query);
 
@@ -35,7 +40,11 @@ static inline uint64_t search_statistics_count(const struct search_query *query)
 void search_match_count(const struct search_match *match, uint64_t *statistics);
 void search_match_use_statistics(struct search_match *match, const uint64_t *statistics);
 
-/* Call before the next function. */
+/* True if the old or the new document of a change after @revision may have passed the filter. */
+bool search_match_has_changed(struct search_match *match, uint64_t revision);
+
+/* Call before the next function. The index must not change until then, nor afterwards unless this has set
+ * search_match.candidates and there is a snapshot. */
 void search_match_find_candidates(struct search_match *match);
 /* Returns the next candidate, or NULL. */
 const struct search_document *search_match_next(struct search_match *match);
@@ -51,6 +60,12 @@ static inline bool search_has_value(const struct eval *eval, const struct search
 {
     const struct search_value *value = &document->values[field];
     return value->is_present && !moment_passed(eval->gone, value->expiry_ms);
+}
+static inline bool search_has_expired_fields(const struct eval *eval,
+                                             const struct search_document *document)
+{
+    return moment_passed(eval->gone, document->field_dues[0]) ||
+           moment_passed(eval->gone, document->field_dues[1]);
 }
 
 #endif

@@ -33,6 +33,7 @@
 #include "storage/base/limits.h"
 
 #define REFUSAL_SIZE_MAX 192u
+#define SEARCH_LAG_MS 250u
 
 /* Returns the Raft group of this core. Commands for other ones go through node/sharding/router/router.h. */
 static struct shard *group_of(struct core *core)
@@ -65,6 +66,15 @@ static bool lacks_topology(struct core *core, const struct session *session,
            !leader_in_reach(core);
 }
 
+/* A replica that lags leaves a search to the leader. Without a leader, the search is parked like any command. */
+static bool can_search(struct core *core, const struct head *head)
+{
+    if (head->task.needs_leader) return false;
+    if (head->task.job != NULL) return true;
+    return leader_peer(core) != NULL && readindex_can_apply(core) &&
+           (head->read.ticket == 0 || core->now_ms - head->read.since_ms < SEARCH_LAG_MS);
+}
+
 /* Completes @state with the fields that matter only on a follower. */
 static NOINLINE enum where where_follower(struct core *core, const struct session *session,
                                           const struct command *command, struct where_state state)
@@ -74,6 +84,7 @@ static NOINLINE enum where where_follower(struct core *core, const struct sessio
     state.reads_here = session->is_readonly &&
                        (session->mode == CLIENT_MODE_CLUSTER || session->redirects);
     if (session->head.task.is_long) state.reads_old = state.reads_here = false;
+    state.searches_here = command->plan == PLAN_SEARCH && can_search(core, &session->head);
     state.has_leader = leader != NULL;
     state.redirects = leader != NULL && core_sends_away(core, session, leader);
     return where_runs(command, &state);
@@ -122,8 +133,8 @@ static enum readindex_state read_state(struct core *core, const struct shard *sh
 {
     const uint64_t applied = store_applied_index(shard->store);
     const bool is_begun = session->head.read.ticket != 0;
-    if (session->head.fetch != NULL)
-        return READINDEX_OK; /* The check passed before the fetch began. */
+    if (session->head.fetch != NULL || session->head.task.job != NULL)
+        return READINDEX_OK; /* The check passed before that began. */
     /* Pipelined reads that arrived before the read index was requested share that index. */
     if (!is_begun && session->indexed_size > 0 && applied >= session->indexed) return READINDEX_OK;
     if (!is_begun) session->indexed_size = session_input(session);

@@ -12,7 +12,7 @@ enum where where_runs(const struct command *command, const struct where_state *s
     if (state->leads) return WHERE_LEADER;
     if (state->is_proxy) return WHERE_RETURNED;
     if (state->reads_old && is_read) return WHERE_APPLIED;
-    if ((flags & CMD_HERE) != 0 || is_follower_read) return WHERE_INDEXED;
+    if ((flags & CMD_HERE) != 0 || is_follower_read || state->searches_here) return WHERE_INDEXED;
     if (!state->has_leader) return WHERE_PARKED;
     if ((flags & CMD_FORWARDED) != 0) return WHERE_FORWARDED;
     return state->redirects ? WHERE_REDIRECTED : WHERE_FORWARDED;

@@ -31,9 +31,10 @@ struct where_state {
     /* The remaining fields matter only if this node is not the leader. */
     /* The option reads allows stale reads, and this node's state is complete. */
     bool reads_old;
-    bool reads_here; /* The client requested follower reads (READONLY). */
-    bool has_leader; /* This node is connected to the leader. */
-    bool redirects;  /* The client can follow a redirect to the leader. */
+    bool reads_here;    /* The client requested follower reads (READONLY). */
+    bool searches_here; /* The command is a search, and this replica can serve it. */
+    bool has_leader;    /* This node is connected to the leader. */
+    bool redirects;     /* The client can follow a redirect to the leader. */
 };
 
 enum where where_runs(const struct command *command, const struct where_state *state);

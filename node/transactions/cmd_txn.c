@@ -21,6 +21,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
+#include "node/engine/jobs/job_snapshot.h"
 
 #define INLINE_PARTS_MAX 8192u /* Several milliseconds. */
 
@@ -343,6 +344,7 @@ static bool watches_hold(struct eval *eval, const struct slice *watched, uint32_
     if (write_set == NULL) return are_unchanged(eval, watched, count);
     if (planner_is_active(eval)) return planner_check_watches(eval, watched, count);
     write_set_leave(write_set);
+    if (job_snapshot_require_locks(eval->shard)) job_exit_if_aborted(write_set->job->job);
     const bool holds = are_unchanged(write_set->job, watched, count);
     job_await_applied(write_set->job->job);
     write_set_enter(write_set);

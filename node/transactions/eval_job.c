@@ -151,10 +151,20 @@ static void run_outer(struct eval *part, void (*function)(struct eval *part))
     write_set_leave(part->write_set);
 }
 
+/* Such a command reads the store or the leader's state directly. */
+static bool bypasses_snapshot(const struct command *command)
+{
+    return command->plan != PLAN_SEARCH &&
+           (command->query != QUERY_NONE ||
+            (command->flags & (CMD_SCANS | CMD_APPLIED | CMD_LEADER)) != 0);
+}
+
 void eval_job_run_local(struct eval *part)
 {
     const struct command *command = part->command;
     const struct eval *job = part->write_set->job;
+    if (bypasses_snapshot(command) && job_snapshot_require_locks(part->shard))
+        job_exit_if_aborted(job->job);
     if (command->kind != COMMAND_ORDINARY) {
         run_outer(part, eval_part_run);
     } else if ((subcommand_flags(command, part->args, part->count) & SUBCOMMAND_LOADS_SCRIPT) !=
@@ -163,6 +173,7 @@ void eval_job_run_local(struct eval *part)
     } else if (needs_shared_batch(part)) {
         run_unsliceable(part);
     } else if ((command->flags & CMD_SCANS) == 0 || part->is_scripted ||
+               job_reads_snapshot(job->job) ||
                ((job->command->flags & CMD_APPLIED) == 0 && !part->is_applied)) {
         write_set_run(part, eval_part_run);
     } else {

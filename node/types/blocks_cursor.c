@@ -60,7 +60,8 @@ static uint32_t list_loose(const struct blocks_cursor *cursor, uint32_t wanted,
     const struct collection *collection = cursor->collection;
     const struct blocks_span *span = &cursor->loose;
     uint32_t count = 0;
-    if (span->is_reverse || !collection_is_applied(collection)) {
+    if (span->is_reverse || !collection_is_applied(collection) ||
+        collection->eval->shard->snapshot != NULL) {
         struct order_range range;
         uint64_t rank = 0;
         const uint64_t all = blocks_locate_loose(collection, span, &range, &rank);

@@ -227,6 +227,8 @@ COLD _Noreturn void collection_await_gc(struct eval *eval)
             eval,
             "NOSPACE the disk is full, and an earlier change of this key must be written first");
     }
+    if (eval->shard->snapshot != NULL)
+        job_abort(eval->shard->jobs.running); /* It needs a later one. */
     /* The GC does not start until the batches in flight are applied. */
     if (!eval->is_local) eval->session->head.applied_batch = eval->shard->batches.open->number - 1;
     eval->waits = true;

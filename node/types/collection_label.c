@@ -159,7 +159,9 @@ static struct ties search(struct collection *zset, double score, struct slice na
     if (ties.first == ties.end) return ties;
 
     /* The purge would change the stored ranks while the job pauses. */
-    if (zset->metadata.has_tombstones && zset->eval->job != NULL) collection_tombstones_await(zset);
+    if (zset->metadata.has_tombstones && zset->eval->job != NULL &&
+        zset->eval->shard->snapshot == NULL)
+        collection_tombstones_await(zset);
     if (name.size > ELEMENT_NAME_SIZE_MAX) name.size = ELEMENT_NAME_SIZE_MAX + 1;
     ties.by_name = order_rank(range, collection_score_key(zset, score, name));
     /* The likely places: just after the command's previous member, after all ties, or among members that are stored

@@ -221,7 +221,8 @@ static uint32_t list_entries(const struct collection_raw_walk *walk, uint32_t wa
     uint64_t first = 0;
     const bool is_reverse = (walk->flags & WALK_REVERSE) != 0;
     if (is_empty(walk->collection, walk->span)) return 0;
-    if (!is_reverse && collection_is_applied_in(walk->collection, walk->span.low.data[0]))
+    if (!is_reverse && walk->collection->eval->shard->snapshot == NULL &&
+        collection_is_applied_in(walk->collection, walk->span.low.data[0]))
         return list_applied(walk, wanted, entries);
     const uint64_t all = locate(walk->collection, walk->span, &range, &first);
     const uint32_t count = all < wanted ? (uint32_t)all : wanted;

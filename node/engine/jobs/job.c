@@ -10,6 +10,7 @@
 #include "node/server/util/counters.h"
 #include "node/server/util/fiber.h"
 #include "storage/base/mem.h"
+#include "node/engine/jobs/job_snapshot.h"
 
 /* Above these limits, a job waits until its own effects are applied. */
 #define IN_FLIGHT_EFFECTS_MAX 2048u
@@ -22,6 +23,7 @@
 #define COPY_SIZE (2u * MIB) /* Arguments copied in one iteration. */
 #define COPY_OVERHEAD_SIZE 64u
 #define ROOM_SIZE (12u * KIB) /* A small job allocates no other task memory. */
+#define LIST_CAPACITY (JOBS_MAX + JOBS_SNAPSHOT_MAX + JOBS_DISTRIBUTED_MAX)
 #define SLICE_UNITS_MIN 64
 #define RESTARTS_MAX 8u /* Not counting restarts that exclude their cause. */
 
@@ -29,6 +31,7 @@ static void job_function(struct eval *eval)
 {
     const bool is_synchronized = job_is_distributed(eval->job) &&
                                  eval->session->head.task.restart->is_synchronized;
+    if (eval->job->reads_snapshot) job_snapshot_begin(eval->job);
     /* These lock keys first, and then call job_prepare() themselves. */
     if (eval->command->kind != COMMAND_SCRIPT && !is_synchronized) job_prepare(eval->job);
     eval->job->function(eval);
@@ -64,11 +67,11 @@ static void add_to_list(struct jobs *jobs, struct job *job)
 {
     const struct head *head = &job->eval.session->head;
     if (jobs->list == NULL) {
-        jobs->list = mem_alloc((JOBS_MAX + JOBS_DISTRIBUTED_MAX) * sizeof(void *));
+        jobs->list = mem_alloc(LIST_CAPACITY * sizeof(void *));
         list_init(&jobs->parked);
         list_init(&jobs->unadmitted);
     }
-    CHECK(jobs->count < JOBS_MAX + JOBS_DISTRIBUTED_MAX);
+    CHECK(jobs->count < LIST_CAPACITY);
     jobs->list[job->at = jobs->count++] = job;
     if (!distributed_is_promoted(head)) {
         job_make_scanned(job);
@@ -100,6 +103,7 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
                         .begun_ms = eval->core->now_ms,
                         .ran_ms = eval->core->now_ms};
     add_to_list(&shard->jobs, job);
+    job_snapshot_create(job);
     job_isolation_open(job);
     job->eval.waits = false;
     job->eval.is_applied = false; /* Effects in flight get applied while the job pauses. */
@@ -162,6 +166,9 @@ void job_drop(struct job *job)
         jobs->ended_count++;
         if (job->is_shared && job->has_waiter) jobs->open_turn = shard->core->stats.turns_total + 2;
         if (!job->is_complete) head->restart->is_distributed = head->is_long = false;
+    } else if (job->reads_snapshot) {
+        jobs->ended_count++;
+        job_snapshot_drop(job);
     } else if (job->task.end != TASK_LOCKED) {
         jobs->ended_count++;
         jobs->open_turn = shard->core->stats.turns_total + 2;
@@ -195,7 +202,8 @@ static bool may_begin(const struct eval *eval)
 {
     const struct jobs *jobs = &eval->shard->jobs;
     if (distributed_is_promoted(&eval->session->head)) return true; /* The caller has checked. */
-    if (jobs->count - jobs->distributed_count == JOBS_MAX ||
+    if (job_snapshot_is_wanted(eval)) return jobs->snapshot_count < JOBS_SNAPSHOT_MAX;
+    if (jobs->count - jobs->distributed_count - jobs->snapshot_count == JOBS_MAX ||
         jobs->ended_count < eval->session->head.task.ended_count)
         return false;
     eval->core->more = true;
@@ -215,6 +223,20 @@ bool job_is_idle(struct job *job)
     return true;
 }
 
+/* True if the job's function has ended. */
+static bool resume(struct job *job)
+{
+    struct shard *shard = job->eval.shard;
+    if (job->reads_snapshot) shard->guess = NULL;
+    shard->snapshot = job->snapshot;
+    shard->jobs.running = job;
+    const bool has_ended = fiber_resume(job->fiber);
+    shard->jobs.running = NULL;
+    shard->snapshot = NULL;
+    if (job->reads_snapshot) job_snapshot_validate(job);
+    return has_ended;
+}
+
 /* True if the job has ended; task.end gives the outcome. */
 static bool run_slice(struct job *job)
 {
@@ -222,12 +244,14 @@ static bool run_slice(struct job *job)
     const struct batches *batches = &shard->batches;
     const uint64_t now_ms = shard->core->now_ms;
     if (job_is_idle(job)) return false;
+    const bool may_run = !job->reads_snapshot || job_snapshot_schedule(job);
     if (job->wanted_all != job->held_all || job->poll_ms != 0 || job->is_timer_stopped)
         job->begun_ms += now_ms - job->ran_ms;
     job->ran_ms = now_ms;
     job->poll_ms = 0;
     job_validate(job);
     if (!job_is_aborted(job)) {
+        if (!may_run) return false;
         if (job->eval.batch > batches->retired_number &&
             (batches->node_count > IN_FLIGHT_EFFECTS_MAX ||
              batches->in_flight_size > IN_FLIGHT_SIZE_MAX))
@@ -235,9 +259,7 @@ static bool run_slice(struct job *job)
         job->task.mark = eval_here(&job->eval);
         job->task.units = shard->config->slice_units / shard->jobs.count;
         if (job->task.units < SLICE_UNITS_MIN) job->task.units = SLICE_UNITS_MIN;
-        shard->jobs.running = job;
-        const bool has_ended = fiber_resume(job->fiber);
-        shard->jobs.running = NULL;
+        const bool has_ended = resume(job);
         if (!has_ended) job_track_changes(job);
         if (!job_is_aborted(job)) return has_ended;
         eval_rollback(&job->eval, &job->task.mark);
@@ -258,6 +280,7 @@ static void move_result(struct job *job, struct eval *eval)
     }
     eval->waits = false;
     eval->wrote = job->eval.wrote;
+    eval->failure = job->eval.failure;
     eval->hits = job->eval.hits;
     eval->misses = job->eval.misses;
     if (job->eval.batch > eval->batch) eval->batch = job->eval.batch;
@@ -373,6 +396,7 @@ void job_add_shadow(struct job *job, const struct element_id *id)
 
 void job_pin(struct job *job, const void *object)
 {
+    if (job->pinned != NULL) job->eval.core->more = true; /* Its owner may have work. */
     job->pinned = object;
     job_make_scanned(job);
 }
@@ -468,15 +492,18 @@ void jobs_turn(struct shard *shard)
     for (uint32_t i = is_due || !is_ready || jobs->has_aborted ? jobs->count : 0; i-- > 0;) {
         struct job *job = jobs->list[i];
         const bool is_wounded = job_is_aborted(job) && job_is_distributed(job);
-        if (!is_ready || is_wounded || now_ms - job->ran_ms > STALLED_MS) job_drop(job);
+        if ((!is_ready && !job->is_local) || is_wounded || now_ms - job->ran_ms > STALLED_MS)
+            job_drop(job);
     }
     jobs->has_aborted = false;
     free_some(jobs);
 }
 
-void jobs_close(struct jobs *jobs)
+void jobs_close(struct shard *shard)
 {
+    struct jobs *jobs = &shard->jobs;
     while (jobs->count > 0) job_drop(jobs->list[0]);
+    read_snapshots_close(shard);
     while (jobs->uploads != NULL) uploads_drop(jobs, jobs->uploads->session_id);
     while (jobs_have_memory_to_free(jobs)) free_some(jobs);
     buf_close(&jobs->keydirs_to_free);

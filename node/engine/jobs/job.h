@@ -18,6 +18,8 @@
  * changed key or a flush, it locks that whole database from the start. docs/internals/decisions/0018 gives the
  * reasons.
  *
+ * None of this applies to a job that reads a snapshot (job_snapshot.h).
+ *
  * A distributed job is one shard's part of a transaction across shards (distributed.h). It waits for locks, and shares
  * them with other readers if it only reads. Unless it runs a script, it may access keys that changed after its time. */
 #ifndef KV_ENGINE_JOBS_JOB_H
@@ -28,7 +30,8 @@
 #include "storage/format/element.h"
 #include "storage/format/moment.h"
 
-#define JOBS_MAX 8u /* Not counting distributed ones. */
+#define JOBS_MAX 8u /* Not counting the next two kinds. */
+#define JOBS_SNAPSHOT_MAX 32u
 #define JOBS_DISTRIBUTED_MAX 1024u
 
 struct eval;
@@ -40,7 +43,7 @@ struct shard;
 /* Zero-initialized. */
 struct jobs {
     struct job **list;
-    uint32_t count, distributed_count;
+    uint32_t count, distributed_count, snapshot_count;
     uint32_t scanned_count; /* The jobs after these have all their locks in one table. */
     struct job *running;    /* The job whose slice is executing; NULL: none. */
     /* Sessions whose jobs sleep, and those that wait to start a distributed job, oldest first. They run only once per
@@ -57,13 +60,14 @@ struct jobs {
     struct buf keydirs_to_free;  /* Likewise: pointers to cleared keydirs. */
     /* The committed large transaction that has keys locked (roll_forward.h); NULL: none. */
     const struct roll_forward *roll_forward;
-    struct upload *uploads;   /* uploads.h */
-    uint64_t queued_size;     /* Memory of those, and of this node's open transactions. */
-    uint64_t write_set_size;  /* Memory of all write sets. */
-    uint32_t write_set_count; /* Number of jobs that have one (write_set.h). */
-    uint64_t write_set_id;    /* Next collection number for those jobs. */
-    uint32_t script_count;    /* Number of those jobs that have a Lua machine. */
-    uint64_t kill_count;      /* Number of requests to kill their scripts. */
+    struct upload *uploads;            /* uploads.h */
+    uint64_t queued_size;              /* Memory of those, and of this node's open transactions. */
+    uint64_t write_set_size;           /* Memory of all write sets. */
+    uint32_t write_set_count;          /* Number of jobs that have one (write_set.h). */
+    uint32_t snapshot_write_set_count; /* Those of them that read a snapshot. */
+    uint64_t write_set_id;             /* Next collection number for those jobs. */
+    uint32_t script_count;             /* Number of those jobs that have a Lua machine. */
+    uint64_t kill_count;               /* Number of requests to kill their scripts. */
     /* The log's time of the oldest job that pauses expiry; 0: none does. */
     uint64_t paused_ms;
     uint64_t paused_batch; /* The newest batch to which such a job may have committed. */
@@ -71,6 +75,7 @@ struct jobs {
     bool has_called_time;
     /* Keys read by scripts of the current command: u8 database, sized key. An empty key means all keys. */
     struct buf reads;
+    const struct job *large_reader; /* See job_snapshot_schedule(); may be NULL. */
     uint64_t *untouched; /* Stands in for batches.touched in write sets, where nobody reads it. */
 };
 
@@ -127,7 +132,7 @@ static inline bool jobs_have_memory_to_free(const struct jobs *jobs)
 void jobs_wound_participant(struct jobs *jobs, uint64_t priority);
 /* Call before sessions run. */
 void jobs_turn(struct shard *shard);
-void jobs_close(struct jobs *jobs);
+void jobs_close(struct shard *shard);
 void jobs_check(const struct shard *shard); /* Call between event loop iterations. */
 
 /* ---- job_isolation.c: what a job observes. Call while the shard has its shared batches ------- */

@@ -2,6 +2,7 @@
  *
  *   job.c             creating a job, running its slices, restarting it
  *   job_isolation.c   a job's locked keys, time and conflicts
+ *   job_snapshot.c    jobs that read a snapshot instead
  *   lock_*.c          the lock manager
  *   memory_check.c    the memory of the jobs' write sets */
 #ifndef KV_ENGINE_JOBS_JOB_INNER_H
@@ -42,6 +43,13 @@ struct job {
     bool has_called_time;
     bool pauses_expiry;
     const void *pinned; /* See job_pin(). */
+
+    /* See job_snapshot.h. */
+    bool reads_snapshot;
+    bool is_local;    /* It has had a read index, and does not depend on leadership. */
+    bool checks_keys; /* Some keys of its snapshot may be locked. */
+    struct read_snapshot *snapshot; /* NULL before and after it reads. */
+    uint64_t queued_us;             /* The time that it has left to other such jobs. */
 
     uint32_t at; /* Its index in jobs.list. */
     bool is_asleep, is_complete;

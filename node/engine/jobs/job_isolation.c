@@ -8,6 +8,7 @@
 #include "node/server/session/user.h"
 #include "node/server/util/context.h"
 #include "storage/base/hash.h"
+#include "node/engine/jobs/job_snapshot.h"
 
 /* Each restart may find another changed key. A command then locks the database, before it would fail (job.c). */
 #define KEY_RESTARTS_MAX 6u
@@ -153,6 +154,10 @@ void job_validate(struct job *job)
     check_expiries(job);
     restart_before_expiry(job);
     if (job->rules_hash != rules_hash_of(job->eval.session)) abort_as(job, TASK_CONFLICT);
+    if (job->reads_snapshot) {
+        job_snapshot_validate(job);
+        return;
+    }
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         if (batches->swap_changes[i] > job->change_count) abort_as(job, TASK_CONFLICT);
         if (holds_some(job, i) && batches->flushes[i].change > job->change_count)
@@ -199,6 +204,7 @@ void job_prepare(struct job *job)
 {
     const struct head_task *head = &job->eval.session->head.task;
     struct jobs *jobs = &job->eval.shard->jobs;
+    if (job->reads_snapshot) return;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         while (has_bit(head->held_databases, i) && !job_lock_database(job, i)) {
             job_exit_if_aborted(job);
@@ -328,6 +334,7 @@ bool job_lock_key(struct job *job, uint32_t database, struct slice key)
     struct shard *shard = job->eval.shard;
     const struct keydir *held = job->held[database];
     if (key.size == 0 || key.size > KEY_SIZE_MAX) return true;
+    if (job->reads_snapshot) return job_snapshot_admits_key(job, database, key);
     if (lock_check_write(shard, job, database, key) != 0) lock_conflict(job, database, key);
     if (job_is_aborted(job)) return false;
     job->task.units -= 2;
@@ -349,7 +356,7 @@ bool job_lock_key(struct job *job, uint32_t database, struct slice key)
 void job_declare(struct job *job, uint32_t database, struct slice key)
 {
     const bool is_distributed = job_is_distributed(job);
-    if (key.size == 0 || key.size > KEY_SIZE_MAX) return;
+    if (key.size == 0 || key.size > KEY_SIZE_MAX || job->reads_snapshot) return;
     if (is_distributed &&
         (reserved_key(key) || ownership_is_foreign(job->eval.shard, database, key)))
         return;
@@ -391,6 +398,7 @@ bool job_lock_database(struct job *job, uint32_t database)
     const struct jobs *jobs = &job->eval.shard->jobs;
     bool is_shared = false;
     bool is_other_waiting = false;
+    if (job_snapshot_require_locks(job->eval.shard)) return false;
     if (job_is_distributed(job)) {
         if (has_bit(job->held_all, database)) return true;
         if (!lock_queue_request_database(job, database)) return false;
@@ -428,6 +436,7 @@ bool job_lock_database(struct job *job, uint32_t database)
 void job_observe(struct job *job, const struct item *item)
 {
     struct metadata metadata;
+    if (job->reads_snapshot) return;
     depend_on(job, item->expiry_ms);
     /* A hash with expiring fields is stored as subkeys, so its metadata is always in memory. */
     if (item->type != KEY_HASH || !item->has_value || !metadata_decode(item->value, &metadata))
@@ -457,6 +466,7 @@ void job_observe_all(struct job *job, uint32_t database)
 
 void job_fix_time(struct job *job)
 {
+    if (job->reads_snapshot) return;
     job->has_read_clock = true;
     if (job->is_time_fixed || !is_ordered(job)) return;
     job->is_time_fixed = true;
@@ -524,7 +534,8 @@ void jobs_note_read(struct shard *shard, uint32_t database, struct slice key)
 void jobs_note_time(struct jobs *jobs)
 {
     if (jobs->running != NULL) {
-        jobs->running->has_called_time = true;
+        /* A write that follows a snapshot may have seen an earlier time. */
+        jobs->running->has_called_time = !job_snapshot_require_locks(jobs->running->eval.shard);
     } else {
         jobs->has_called_time = jobs->count > 0;
     }

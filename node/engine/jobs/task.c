@@ -150,8 +150,11 @@ NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
         eval->waits = true;
         return;
     }
-    if (head->is_long && !eval->is_local && eval->whole == NULL) {
-        if (head->needs_write_set) {
+    if (head->is_long && (!eval->is_local || traits_is_search(eval->command)) &&
+        eval->whole == NULL) {
+        if (eval->is_local && head->job == NULL && !job_snapshot_is_wanted(eval)) {
+            write_set_promote(eval);
+        } else if (head->needs_write_set) {
             write_set_run_task(eval);
         } else {
             job_run(eval, function);
@@ -186,7 +189,7 @@ static void check_memory(struct eval *eval, uint64_t used, uint64_t more)
 static void check_limits(struct eval *eval)
 {
     const struct task *task = eval->task;
-    if (task->deadline_ms != 0 && eval->core->now_ms > task->deadline_ms)
+    if (task->deadline_ms != 0 && job_snapshot_clock_ms(eval->shard) > task->deadline_ms)
         task_fail(
             eval,
             "ERR Timeout limit was reached: narrow the query, or raise TIMEOUT or search-timeout");
@@ -233,7 +236,7 @@ void task_expect(struct eval *eval, uint64_t units)
 
 void task_set_timeout(struct eval *eval, uint64_t timeout_ms)
 {
-    eval->task->deadline_ms = timeout_ms != 0 ? eval->core->now_ms + timeout_ms : 0;
+    eval->task->deadline_ms = timeout_ms != 0 ? job_snapshot_clock_ms(eval->shard) + timeout_ms : 0;
 }
 
 NOINLINE void task_await(struct eval *eval)

@@ -40,6 +40,7 @@ void write_set_open(struct write_set *write_set, struct eval *job)
     /* Numbers given to write sets that never committed can be reused. */
     if (shard->jobs.write_set_count++ == 0 && batches_open_empty(&shard->batches))
         shard->jobs.write_set_id = 0;
+    shard->jobs.snapshot_write_set_count += job->job->reads_snapshot;
     shard->distributed.write_set_count += job_is_distributed(job->job);
     if (shard->jobs.untouched == NULL)
         shard->jobs.untouched = mem_zero(BATCH_TOUCHED_COUNT * sizeof(uint64_t));
@@ -69,6 +70,7 @@ void write_set_close(struct write_set *write_set)
         memory_release(shard, prewrite_name(&write_set->prewrite), UINT64_MAX);
     shard->jobs.write_set_size -= write_set->memory_size;
     shard->jobs.write_set_count--;
+    shard->jobs.snapshot_write_set_count -= write_set->job->job->reads_snapshot;
     shard->distributed.write_set_count -= job_is_distributed(write_set->job->job);
     write_set->job->job->write_set = NULL;
 }
@@ -250,7 +252,7 @@ static void lock_key(const struct eval *part, uint32_t database, struct slice ke
         write_set->is_stale = true;
         return;
     }
-    if (!job_lock_key(job, database, key)) return;
+    if (!job_lock_key(job, database, key) || job->reads_snapshot) return;
     struct eval look = shared_eval(part);
     const struct item item = eval_peek(&look, key);
     job_observe(job, &item);
@@ -270,6 +272,9 @@ void write_set_lock_key(struct eval *part, struct slice key)
         swap_batches(write_set);
         lock_key(part, space_database(space), key);
         swap_batches(write_set);
+        /* The snapshot may have only a part of the key's last transaction. */
+        if (part->shard->snapshot != NULL && part->task != NULL && !is_valid(write_set))
+            task_exit(part, TASK_WAITS);
         if (!part->is_sliced || is_valid(write_set)) return;
         write_set_leave(write_set);
         await_retry(write_set);

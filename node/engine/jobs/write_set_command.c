@@ -17,6 +17,7 @@ void write_set_promote(struct eval *eval)
     head->is_oversized |= head->is_unsliced;
     head->is_unsliced = false;
     head->is_long = true;
+    head->needs_leader |= eval->is_local;
     head->kill_count = eval->shard->jobs.kill_count;
     eval->overflows = false;
     eval->waits = true;
@@ -33,7 +34,10 @@ static bool may_begin(struct eval *eval)
 {
     const struct shard *shard = eval->shard;
     if (distributed_is_promoted(&eval->session->head)) return distributed_may_begin(eval);
-    return shard->jobs.write_set_count - shard->distributed.write_set_count < WRITE_SETS_MAX;
+    const uint32_t reader_count = shard->jobs.snapshot_write_set_count;
+    if (job_snapshot_is_wanted(eval)) return reader_count < WRITE_SETS_MAX;
+    return shard->jobs.write_set_count - shard->distributed.write_set_count - reader_count <
+           WRITE_SETS_MAX;
 }
 
 void write_set_run_job(struct eval *eval, void (*function)(struct eval *job))
@@ -69,7 +73,9 @@ void write_set_begin(struct write_set *write_set)
     struct eval *job = write_set->job;
     struct eval *whole = &write_set->whole;
     /* A flush or SWAPDB in flight may affect keys that the command has not named yet. */
-    if (!job_is_distributed(job->job) || changes_databases(job->shard)) job_await_applied(job->job);
+    if (job_is_distributed(job->job) ? changes_databases(job->shard)
+                                     : !job_reads_snapshot(job->job))
+        job_await_applied(job->job);
     *whole = *job;
     whole->task = NULL;
     whole->job = NULL;
@@ -87,6 +93,7 @@ bool write_set_execute(struct write_set *write_set, void (*function)(struct eval
     write_set_call(whole, function);
     write_set_leave(write_set);
     job_exit_if_aborted(job->job);
+    job_snapshot_end(job->job);
     job->hits = whole->hits;
     job->misses = whole->misses;
     if (write_set->error == NULL && !write_set->is_discarded) {

@@ -181,6 +181,7 @@ static bool waits_for_roll_forward(struct eval *eval, enum lock_access access, u
 bool lock_blocks_scan(struct eval *eval)
 {
     return (eval->command->flags & CMD_SCANS) != 0 &&
+           !job_reads_snapshot(eval->session->head.task.job) &&
            waits_for_roll_forward(eval, LOCK_READ, 1u << eval->database);
 }
 

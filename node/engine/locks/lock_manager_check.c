@@ -166,6 +166,8 @@ static uint64_t check_job_locks(const struct jobs *jobs, const struct job *job)
     /* A parked session does not run, so a job that was woken without it would stall with its locks. */
     if (session->is_parked && !job->is_asleep) CHECK(job->is_queued);
 
+    /* Such a job must delay neither a write nor an expiry. */
+    if (job->reads_snapshot) CHECK((job->held_some | job->wanted_all) == 0 && !job->is_time_fixed);
     if (job->at >= jobs->scanned_count) check_unscanned_job(job);
     if (!job_is_distributed(job)) {
         CHECK(!job->uses_table);
@@ -199,7 +201,7 @@ static uint64_t check_job_list(const struct jobs *jobs)
 
     /* The lock table is not consulted while this count is 0. */
     CHECK(distributed_count == jobs->distributed_count);
-    CHECK(jobs->count - distributed_count <= JOBS_MAX);
+    CHECK(jobs->count - distributed_count - jobs->snapshot_count <= JOBS_MAX);
     /* Two ordinary jobs that wait for databases could wait for each other. */
     CHECK(waiting_count <= 1);
     return lock_count;

@@ -108,7 +108,7 @@ enum err shard_bootstrap(struct shard *shard, const struct replica_member *membe
 static COLD void forget_leading(struct shard *shard)
 {
     if (shard->ownership != NULL) ownership_step_down(shard);
-    jobs_close(&shard->jobs);
+    jobs_close(shard);
     distributed_close(&shard->distributed);
     intents_close(&shard->intents);
     roll_forward_close(&shard->roll_forward);
@@ -263,6 +263,7 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     const struct fetches *fetches = &shard->fetches;
     if (fetches->more || !list_empty(&fetches->active) || !list_empty(&fetches->orphans))
         turn_fetches(shard);
+    if (shard->snapshots.oldest != NULL) read_snapshots_turn(shard);
     if (shard->jobs.count > 0 || jobs_have_memory_to_free(&shard->jobs)) jobs_turn(shard);
 }
 
@@ -435,6 +436,7 @@ static bool is_confirmed_by_origin(const struct eval *eval)
 static void choose_applied_batch(const struct shard *shard, struct head *head)
 {
     const struct batches *batches = &shard->batches;
+    if (job_reads_snapshot(head->task.job)) return;
     /* A command that comes back with its values has waited for this already. */
     if (head->applied_batch == 0 && head->fetch == NULL) {
         head->applied_batch = batches->open->number - (batches_open_empty(batches) ? 1 : 0);
@@ -520,6 +522,12 @@ NOINLINE bool shard_evaluate_local(struct shard *shard, struct session *session,
     shard->work.value_left = shard_value_size_max(shard);
     const uint64_t begin = session->out.size;
     if (!run(&eval, shard_keys_fit(&eval), begin)) return false;
+    /* The leader may have more memory, or an intact copy of a value. */
+    if (eval.failure != EVAL_NO_FAILURE && traits_is_search(command) && !shard_ready(shard)) {
+        session->out.size = begin;
+        session->head.task.needs_leader = shard->core->more = true;
+        return false;
+    }
     shard->read_count++;
     session_add_wait(session, (struct session_wait){0});
     return true;
@@ -629,6 +637,7 @@ void shard_check(const struct shard *shard)
     replica_check(shard->replica);
     batches_check(&shard->batches);
     jobs_check(shard);
+    read_snapshots_check(shard);
     lock_manager_check(shard);
     memory_check(shard);
     if (shard->was_ready && !shard->lost) {

@@ -116,7 +116,7 @@ struct metrics_node {
     uint64_t memory_limit, index_unevictable;
     uint64_t search_memory;
     uint64_t index_memory, index_memory_max, keys, expiry_lag_ms, output_limit_size, value_ratio;
-    uint64_t elements, garbage, jobs, scripts, watch_lag;
+    uint64_t elements, garbage, jobs, snapshot_read_size, scripts, watch_lag;
     uint64_t turns_over_5ms, turns_over_10ms;
     uint64_t maxmemory, eviction_memory;
     const char *maxmemory_policy;

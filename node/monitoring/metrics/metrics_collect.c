@@ -106,6 +106,7 @@ static void collect_keys(const struct shard *shard, struct metrics_node *node)
     node->index_memory = spaces_sum(spaces, keydir_memory) + node->search_memory;
     node->is_index_full = shard_rejects_growth(shard);
     node->jobs = shard->jobs.count;
+    node->snapshot_read_size = read_snapshots_size(&shard->snapshots);
     node->scripts = scripts_count(shard);
     SPACES_EACH(space, store_spaces(shard->store)->made & ~SPACES_OF_KEYS) {
         static const uint8_t garbage[] = {ELEMENT_GARBAGE, ELEMENT_GARBAGE + 1};

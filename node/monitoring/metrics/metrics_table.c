@@ -359,8 +359,8 @@ static const struct metric stats[] = {
     {COUNTER(.info = "blocks_read", .metric = "blocks_read_total", CORE(stats.blocks_read),
              .help = "Reads of such blocks that missed the block cache.")},
     {GAUGE(.info = "long_commands", .metric = "long_commands", NODE(jobs),
-           .help = "On the leader: long commands that are running in steps between other "
-                   "commands.")},
+           .help = "Long commands that are running in steps between other commands.")},
+#include "node/monitoring/metrics/metrics_snapshots.def"
     {GAUGE(.info = "transaction_memory", .metric = "transaction_memory_bytes", BYTES,
            MODULE(shard, jobs.write_set_size),
            .help = "Memory of uncommitted changes, limited by `transaction-memory-limit`.")},

@@ -41,7 +41,7 @@ struct head_task {
     uint64_t ended_count; /* The command does not start until this many jobs have ended. */
     /* A command that hit a locked key is not retried until jobs.dropped_count reaches this. */
     uint64_t dropped_count;
-    bool is_long;            /* The command needs a job, and therefore the leader. */
+    bool is_long;            /* The command needs a job, and unless it is a search, the leader. */
     bool is_large;           /* The job also needs a delta. */
     bool needs_write_set;    /* The job needs a write set instead. */
     bool is_unsliced;        /* A script or transaction that cannot run as a job. */
@@ -51,6 +51,8 @@ struct head_task {
     bool pauses_expiry;      /* The next job pauses expiry, after a conflict (job.h). */
     uint16_t held_databases; /* Bit mask of the databases that the next job locks from the start. */
     uint8_t fetches, restarts;
+    uint8_t snapshot_count;       /* Its attempts to read a snapshot (job_snapshot.h). */
+    bool needs_leader;            /* A search that this replica cannot serve. */
     uint64_t kill_count;          /* jobs.kill_count when the script was found to be long. */
     struct head_restart *restart; /* node/engine/distributed.h; may be NULL. */
 };

@@ -1,0 +1,260 @@
+#include "node/engine/jobs/job_snapshot.h"
+
+#include "node/engine/databases.h"
+#include "node/engine/jobs/job_inner.h"
+#include "node/engine/locks/lock_manager.h"
+#include "node/engine/view.h"
+#include "storage/store_past.h"
+
+#define ATTEMPTS_MAX 4u
+#define EXPIRED_KEYS_MAX 100u /* For expiry_log(). */
+/* Only one job at a time grows beyond this fraction of memory-limit. */
+#define LARGE_SHARE (UINT64_C(4) * JOBS_SNAPSHOT_MAX)
+
+/* ---- choosing between a snapshot and locks ---------------------------------------------------- */
+
+/* WATCH and a blocked command compare keys with the leader's effects in flight. FT.INFO reads no key. */
+static bool is_plain_read(const struct eval *eval)
+{
+    const struct command *command = eval->command;
+    const struct head *head = &eval->session->head;
+    return (command->flags & CMD_READ) != 0 && command->kind != COMMAND_WATCH &&
+           command->plan != PLAN_SEARCH_INFO && head->blocked == NULL &&
+           !distributed_is_promoted(head);
+}
+
+bool job_snapshot_is_wanted(const struct eval *eval)
+{
+    return is_plain_read(eval) && eval->session->head.task.snapshot_count < ATTEMPTS_MAX;
+}
+
+bool job_reads_snapshot(const struct job *job)
+{
+    return job != NULL && job->reads_snapshot;
+}
+
+void job_snapshot_create(struct job *job)
+{
+    struct shard *shard = job->eval.shard;
+    struct head_task *head = &job->eval.session->head.task;
+    job->reads_snapshot = job_snapshot_is_wanted(&job->eval);
+    job->is_local = job->eval.is_local;
+    CHECK(job->reads_snapshot || !job->is_local); /* Only the leader has locks. */
+    if (!is_plain_read(&job->eval) || head->snapshot_count > ATTEMPTS_MAX) return;
+
+    head->snapshot_count++;
+    shard->jobs.snapshot_count += job->reads_snapshot;
+    shard->snapshots.fallback_count += !job->reads_snapshot;
+}
+
+static void fall_back(struct job *job)
+{
+    job->eval.session->head.task.snapshot_count = ATTEMPTS_MAX;
+    job_abort(job);
+}
+
+bool job_snapshot_require_locks(const struct shard *shard)
+{
+    if (!job_reads_snapshot(shard->jobs.running)) return false;
+    fall_back(shard->jobs.running);
+    return true;
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+/* A local job has had its read index. On the leader, a quorum check follows the job, as it follows any read. */
+void job_snapshot_await(struct job *job)
+{
+    struct eval *eval = &job->eval;
+    struct shard *shard = eval->shard;
+    if (!job->is_local) {
+        const uint64_t expiry_batch = expiry_log(shard, EXPIRED_KEYS_MAX);
+        /* With CMD_APPLIED, the command has just waited for the writes in flight. */
+        if (expiry_batch != 0 || (eval->command->flags & CMD_APPLIED) == 0) job_await_applied(job);
+    }
+    if (eval->database != databases_stored(shard, eval->selected)) job_abort(job);
+    job_exit_if_aborted(job);
+}
+
+void job_snapshot_attach(struct job *job, struct read_snapshot *snapshot)
+{
+    struct shard *shard = job->eval.shard;
+    CHECK(job->reads_snapshot);
+    CHECK(job->snapshot == NULL);
+
+    shard->snapshot = job->snapshot = snapshot;
+    shard->snapshots.read_count++;
+    job->eval.is_local = true;
+    job->eval.now = shard->now;
+    job->eval.gone = snapshot->time;
+}
+
+/* A command that turns out to read other keys too, as SORT_RO can, gets the whole database in its next attempt. */
+static struct read_snapshot_scope scope_of(const struct eval *eval)
+{
+    const struct command *command = eval->command;
+    struct read_snapshot_scope scope = {.database = eval->database,
+                                        .prefix = slice_text(""),
+                                        .is_searched = (command->flags & CMD_APPLIED) != 0};
+    struct metadata metadata;
+    if (command->key_first != 1 || command->key_last != 1 || command->key_count_arg != 0 ||
+        eval->session->head.task.snapshot_count > 1)
+        return scope;
+
+    const struct item item = view_find(eval->shard, space_of_keys(eval->database), eval->args[1],
+                                       true);
+    scope.prefix = eval->args[1];
+    if (key_type_is_collection(item.type) && item.has_value &&
+        metadata_decode(item.value, &metadata) && (metadata.flags & METADATA_SUBKEYS) != 0)
+        scope.collection = metadata.id;
+    return scope;
+}
+
+void job_snapshot_begin(struct job *job)
+{
+    if (traits_is_search(job->eval.command)) return;
+    job_snapshot_await(job);
+    job_snapshot_attach(job, read_snapshot_open(job->eval.shard, scope_of(&job->eval)));
+    job->checks_keys = true;
+}
+
+static void close_snapshot(struct job *job)
+{
+    if (job->snapshot != NULL) read_snapshot_close(job->eval.shard, job->snapshot);
+    job->snapshot = NULL;
+}
+
+void job_snapshot_end(struct job *job)
+{
+    if (job->snapshot == NULL) return;
+    job_snapshot_validate(job);
+    job_exit_if_aborted(job);
+    job->eval.shard->snapshot = NULL;
+    job->eval.is_local = job->is_local;
+    close_snapshot(job);
+}
+
+void job_snapshot_drop(struct job *job)
+{
+    struct jobs *jobs = &job->eval.shard->jobs;
+    CHECK(jobs->snapshot_count > 0);
+    jobs->snapshot_count--;
+    if (jobs->large_reader == job) jobs->large_reader = NULL;
+    close_snapshot(job);
+}
+
+/* ---- sharing time and memory ------------------------------------------------------------------ */
+
+bool job_snapshot_schedule(struct job *job)
+{
+    struct shard *shard = job->eval.shard;
+    struct jobs *jobs = &shard->jobs;
+    const uint64_t elapsed_us = (shard->core->now_ms - job->ran_ms) * 1000;
+    const bool is_large = arena_size(&job->task.arena) > shard->config->memory_size / LARGE_SHARE;
+    if (is_large && jobs->large_reader == NULL) jobs->large_reader = job;
+
+    /* The large reader may be waiting for the index that this job has pinned. */
+    const bool may_run = !is_large || jobs->large_reader == job || job->pinned != NULL;
+    job->queued_us += elapsed_us - (may_run ? elapsed_us / jobs->snapshot_count : 0);
+    if (!may_run) job->begun_ms += elapsed_us / 1000;
+    return may_run;
+}
+
+uint64_t job_snapshot_clock_ms(const struct shard *shard)
+{
+    const struct job *job = shard->jobs.running;
+    return shard->core->now_ms - (job != NULL ? job->queued_us / 1000 : 0);
+}
+
+/* ---- what a snapshot cannot serve ------------------------------------------------------------- */
+
+static bool lacks_shared_memory(const struct job *job)
+{
+    const struct shard *shard = job->eval.shard;
+    return job->task.end == TASK_FAILED &&
+           slice_has_prefix(buf_slice(job->eval.out), slice_text("-" MEMORY_OOM_TEXT)) &&
+           (shard->jobs.snapshot_count > 1 ||
+            read_snapshots_size(&shard->snapshots) > MEMORY_SMALL_SIZE);
+}
+
+void job_snapshot_validate(struct job *job)
+{
+    /* TASK_LONG asks for the leader's state, for example to block. */
+    if (!job_is_aborted(job) && (job->task.end == TASK_LONG || lacks_shared_memory(job)))
+        fall_back(job);
+    if (job->snapshot == NULL) return;
+
+    if (!read_snapshot_is_kept(job->snapshot) ||
+        store_swap_revision(job->eval.shard->store, job->eval.database) > job->snapshot->revision)
+        job_abort(job);
+    if (job->snapshot->loss == READ_SNAPSHOT_TOO_LARGE) fall_back(job);
+}
+
+const struct past *job_snapshot_past(const struct shard *shard, uint16_t space, struct slice key)
+{
+    const struct past *past = read_snapshot_past(shard->snapshot, space, key);
+    if (past == NULL) job_abort(shard->jobs.running);
+    return past;
+}
+
+static bool may_have_changed(const struct shard *shard, uint16_t space, struct slice key)
+{
+    const uint64_t revision = shard->snapshot->revision;
+    const struct keydir_entry *entry = keydir_find(store_keydir(shard->store, space), key);
+    if (entry == NULL) return store_may_have_deleted(shard->store, space, key, revision);
+    /* The groups of a stream change without its key. */
+    return (entry->type == KEY_STREAM ? store_newest_revision(shard->store) : entry->revision) >
+           revision;
+}
+
+NOINLINE const struct keydir_entry *job_snapshot_find(const struct shard *shard, uint16_t space,
+                                                      struct slice key)
+{
+    const struct keydir *present = store_keydir(shard->store, space);
+    /* Scripts and functions belong to no database. */
+    if (reserved_in(space, key)) {
+        if (may_have_changed(shard, space, key)) job_abort(shard->jobs.running);
+        return keydir_find(present, key);
+    }
+    const struct past *past = job_snapshot_past(shard, space, key);
+    return past != NULL ? past_find(past, present, key) : NULL;
+}
+
+static bool may_have_had_lock(struct shard *shard, uint32_t database, struct slice key)
+{
+    const struct read_snapshot *snapshot = shard->snapshot;
+    const uint16_t space = space_of_elements(database);
+    if (snapshot->has_wide_locks || !snapshot->has_intents) return snapshot->has_wide_locks;
+    const struct slice lock = intents_lock_key(shard, database, key);
+    return read_snapshot_past(snapshot, space, lock) == NULL ||
+           read_snapshot_find(snapshot, space, lock) != NULL;
+}
+
+static bool is_locked_now(struct job *job, uint32_t database, struct slice key)
+{
+    struct shard *shard = job->eval.shard;
+    shard->snapshot = NULL;
+    const uint32_t holders = lock_check(
+        shard,
+        &(struct lock_request){.access = LOCK_READ_APPLIED, .database = database, .key = key});
+    shard->snapshot = job->snapshot;
+    return holders != 0;
+}
+
+/* A transaction that had locked the key at the snapshot may have been acknowledged before it. Such a key is either
+ * still locked or has changed since, unless the transaction has left it as it was. */
+bool job_snapshot_admits_key(struct job *job, uint32_t database, struct slice key)
+{
+    struct shard *shard = job->eval.shard;
+    if (job->snapshot == NULL || !job->checks_keys || reserved_key(key))
+        return !job_is_aborted(job);
+
+    if (database != job->snapshot->scope.database) {
+        fall_back(job);
+    } else if (may_have_had_lock(shard, database, key) &&
+               (is_locked_now(job, database, key) ||
+                may_have_changed(shard, space_of_keys(database), key))) {
+        job_abort(job);
+    }
+    return !job_is_aborted(job);
+}

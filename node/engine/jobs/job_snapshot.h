@@ -1,0 +1,46 @@
+/* job_snapshot.h - a job (job.h) that only reads takes no locks: it takes effect when it opens a snapshot
+ * (node/engine/read_snapshot.h), and sees keys expire as of that snapshot's entry.
+ *
+ * If a snapshot cannot serve the command, it restarts. After a few attempts, or at once if another one would not help,
+ * it falls back to an ordinary job on the leader. */
+#ifndef KV_ENGINE_JOBS_JOB_SNAPSHOT_H
+#define KV_ENGINE_JOBS_JOB_SNAPSHOT_H
+
+#include "node/engine/eval.h"
+#include "node/engine/read_snapshot.h"
+
+/* True if the next job of the outermost command @eval will be such a job. */
+bool job_snapshot_is_wanted(const struct eval *eval);
+bool job_reads_snapshot(const struct job *job); /* NULL is allowed. */
+
+/* A search calls these itself; other commands have their snapshot from the start. The first pauses until the applied
+ * state is recent enough. The second takes over @snapshot, in which the caller has made sure that no key is locked. */
+void job_snapshot_await(struct job *job);
+void job_snapshot_attach(struct job *job, struct read_snapshot *snapshot);
+/* The job has read all its keys. Does nothing for other jobs. */
+void job_snapshot_end(struct job *job);
+/* Aborts the running job if it reads a snapshot, and makes its command take locks. True if it has done so. */
+bool job_snapshot_require_locks(const struct shard *shard);
+
+/* For view.h and order.h, while shard.snapshot is set. A key that is out of scope aborts the job, and gives NULL. */
+const struct keydir_entry *job_snapshot_find(const struct shard *shard, uint16_t space,
+                                             struct slice key);
+const struct past *job_snapshot_past(const struct shard *shard, uint16_t space, struct slice key);
+
+/* The time for the timeout of a task. It runs only for the task's share of the time that such jobs divide. */
+uint64_t job_snapshot_clock_ms(const struct shard *shard);
+
+/* ---- for job.c and job_isolation.c ------------------------------------------------------------ */
+
+/* Call for each new job. Sets job.reads_snapshot. */
+void job_snapshot_create(struct job *job);
+void job_snapshot_begin(struct job *job); /* In its first slice. */
+/* Call before each slice. False: the job must wait for another one to free memory. */
+bool job_snapshot_schedule(struct job *job);
+/* Aborts the job if its snapshot is lost, or if a command with locks might not fail as it has. */
+void job_snapshot_validate(struct job *job);
+/* Replaces job_lock_key(). */
+bool job_snapshot_admits_key(struct job *job, uint32_t database, struct slice key);
+void job_snapshot_drop(struct job *job);
+
+#endif
