@@ -230,6 +230,8 @@ check_python() {
     mypy --strict --cache-dir build/mypy --follow-imports silent --ignore-missing-imports tests/bench/backlog || status=1
     mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
         --ignore-missing-imports tests/bench/undo || status=1
+    mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
+        --ignore-missing-imports tests/bench/overload || status=1
     MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
         tests/bench/longrun || status=1
     MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \

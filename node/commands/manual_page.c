@@ -176,6 +176,8 @@ static void put_guarantees(struct buf *out)
         "| `NOSPACE` | The disk is full. Deletes, expiry and reads still work. | no |\n"
         "| `OOM` | A memory limit or a budget is reached. Deletes and reads "
         "still work. | no |\n"
+        "| `ABANDONED` | The client [closed its side](connections.md#abandoned-commands) of the "
+        "connection while the command waited. | no |\n"
         "| `EXECABORT` | A command could not be queued, so `EXEC` did nothing. | no |\n"
         "| `COMPACTED` | The requested revision is no longer retained. The error names the "
         "oldest retained revision. | no |\n"

@@ -9,6 +9,7 @@
 #include "node/pubsub/push.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/proxy.h"
+#include "node/server/abandon.h"
 #include "node/server/backlog.h"
 #include "node/server/core_inner.h"
 #include "node/server/output_stall.h"
@@ -351,6 +352,7 @@ static bool run_session(struct core *core, struct session *session, const struct
                                             : core_run(core, session, parser->args,
                                                        parser->arg_count, request);
         if (result == CORE_LATER) {
+            session->head.is_deferred = true;
             /* An array stays parsed: one with very many arguments may come back many times. */
             if (parser->is_inline) resp_parser_next(parser);
             if (!blocking_sleeps(session) && !session_is_routing(session) && !session->is_parked)
@@ -700,4 +702,5 @@ void core_tick_clients(struct core *core)
     }
     drop_stale_uploads(core);
     backlog_tick(core);
+    abandon_tick(core);
 }

@@ -9,6 +9,7 @@
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/proxy.h"
 #include "node/replication/membership/conf_change.h"
+#include "node/server/abandon.h"
 #include "node/server/core_inner.h"
 #include "node/sharding/bus/bus.h"
 #include "raft/handshake.h"
@@ -335,6 +336,7 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
     if (frame->type == WIRE_SLOW) return slowlog_receive(core, frame);
     if (frame->type == WIRE_PUBLISH) return pubsub_receive(core, frame);
     if (frame->type == WIRE_FORWARD_REPLY) return forward_receive(core, frame);
+    if (frame->type == WIRE_FORWARD_CANCEL) return abandon_receive(core, frame);
     if (frame->type >= WIRE_FORWARD) return proxy_receive(core, frame);
     return replica_receive(core->shard->replica, frame, core->now_ms);
 }

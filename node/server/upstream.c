@@ -2,6 +2,7 @@
 
 #include "node/commands/access.h"
 #include "node/commands/server/cmd_discovery.h"
+#include "node/server/abandon.h"
 #include "node/server/acl/login.h"
 #include "node/server/core.h"
 #include "node/server/session/session.h"
@@ -41,6 +42,7 @@ static void serve(struct core *core, struct session *session, const struct chann
         return;
     }
     if (session->write_blocked) core_client_writable(core, session);
+    if (event->cancel != DEPARTURE_NONE) abandon_cancel_upstream(core, session, event->cancel);
     if (session->paused) return;
     const struct slice input = channel_input(channel);
     if (input.size > 0) {

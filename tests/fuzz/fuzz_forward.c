@@ -5,6 +5,7 @@
 #include "node/monitoring/monitors.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/proxy.h"
+#include "node/server/abandon.h"
 #include "node/server/core_inner.h"
 #include "storage/format/compress.h"
 #include "storage/value_repair.h"
@@ -35,6 +36,8 @@ static void take_frame(struct fixture *fixture, uint8_t type, struct slice body)
         err = reach_receive(fixture->core, &frame);
     } else if (type == WIRE_PING || type == WIRE_PONG) {
         err = ping_receive(fixture->core, &frame);
+    } else if (type == WIRE_FORWARD_CANCEL) {
+        err = abandon_receive(fixture->core, &frame);
     } else if (is_read) {
         err = readindex_receive(fixture->core, &frame);
     } else if (type == WIRE_FORWARD_REPLY) {
@@ -142,7 +145,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             break;
         }
         case 1: take_frame(&fixture, WIRE_FORWARD, bytes); break;
-        case 2: take_frame(&fixture, WIRE_FORWARD_REPLY, bytes); break;
+        case 2:
+            take_frame(&fixture, what & 128 ? WIRE_FORWARD_CANCEL : WIRE_FORWARD_REPLY, bytes);
+            break;
         case 3: take_frame(&fixture, what & 8 ? WIRE_PUBLISH : WIRE_FORWARD_CLOSE, bytes); break;
         case 4: (what & 128 ? take_relayed : take_commands)(&fixture, bytes); break;
         case 5:

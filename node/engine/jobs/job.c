@@ -362,6 +362,7 @@ void job_pause(struct job *job, bool is_idle)
 void job_sleep(struct job *job)
 {
     job->is_asleep = true;
+    job->slept_ms = job->eval.core->now_ms;
     job_pause(job, true);
 }
 
@@ -374,6 +375,12 @@ void job_wake(struct job *job)
 bool job_is_asleep(const struct job *job)
 {
     return job->is_asleep;
+}
+
+bool job_is_waiting(const struct job *job, uint64_t sleep_ms)
+{
+    if (job->is_queued || job->poll_ms != 0 || job->wanted_all != job->held_all) return true;
+    return job->is_asleep && job->eval.core->now_ms - job->slept_ms >= sleep_ms;
 }
 
 void job_await_applied(struct job *job)

@@ -101,6 +101,8 @@ void job_pause(struct job *job, bool is_idle);
 void job_sleep(struct job *job);
 void job_wake(struct job *job);
 bool job_is_asleep(const struct job *job);
+/* True if @job waits for a lock, or has been asleep for @sleep_ms. */
+bool job_is_waiting(const struct job *job, uint64_t sleep_ms);
 /* Makes the session of @job ready, if job_run() has parked it. */
 void job_unpark(struct job *job);
 /* True if job_run() would do nothing in this iteration. */

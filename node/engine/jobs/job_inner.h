@@ -53,6 +53,7 @@ struct job {
 
     uint32_t at; /* Its index in jobs.list. */
     bool is_asleep, is_complete;
+    uint64_t slept_ms; /* When it last fell asleep. */
     /* The remaining fields are for distributed jobs. */
     uint64_t priority; /* 0: an ordinary job. */
     bool is_shared, uses_table;

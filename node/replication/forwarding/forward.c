@@ -73,8 +73,7 @@ static void pop(struct session *session)
     pending_pop(&session->forward.queue);
 }
 
-/* Drops all requests, and ignores the replies that are under way. */
-static void drop_all(struct core *core, struct session *session)
+void forward_drop_all(struct core *core, struct session *session)
 {
     (void)recall(core, session);
     while (session_is_forwarding(session)) pop(session);
@@ -302,7 +301,7 @@ static void answer_own(struct core *core, struct session *session, const char *e
         if (pending_fail(core, session, first, error)) {
             pop(session);
         } else {
-            drop_all(core, session);
+            forward_drop_all(core, session);
         }
     }
     if (!session_is_forwarding(session) && !list_empty(&session->waiting)) {
@@ -362,7 +361,9 @@ void forward_flush(struct core *core)
 {
     LIST_EACH(struct session, session, &core->forwarding->sessions, waiting) {
         if (session->forward.retry_ms != 0) {
-            if (core->now_ms >= session->forward.retry_ms) send_again(core, session);
+            if (core->now_ms >= session->forward.retry_ms &&
+                core->now_ms >= session->departure.held_until_ms)
+                send_again(core, session);
         } else if (session->forward.unsent > 0) {
             send_unsent(core, session);
         } else if (session->head.blocked != NULL &&
@@ -382,7 +383,7 @@ static void abandon(struct core *core, struct session *session, bool is_undone)
     if (is_undone && pending_at(&session->forward.queue, 0)->is_write) {
         session->head.blocked->away.fate = BLOCKING_NOT_EXECUTED;
     }
-    drop_all(core, session);
+    forward_drop_all(core, session);
     sessions_mark_ready(core, session);
 }
 
@@ -399,7 +400,7 @@ static void lose(struct core *core, struct session *session)
         workers_include(&core->relay->workers, session)) {
         /* Not in turn: the request may be put back into the input before then. */
         core->stats.uncertain_total++;
-        drop_all(core, session);
+        forward_drop_all(core, session);
         pending_disconnect(core, session);
         return;
     }
@@ -437,7 +438,7 @@ static COLD bool withholds(struct core *core, struct session *session, struct sl
     /* A relayed command handles a deposed leader's error itself, and a router all other errors. */
     if (is_deposed ? session->head.blocked != NULL : session->client.is_routed) return false;
     if (!pending_withhold(core, session, error)) return false;
-    drop_all(core, session);
+    forward_drop_all(core, session);
     return true;
 }
 
@@ -618,6 +619,22 @@ void forward_forget(struct core *core, struct session *session)
     uint8_t body[8];
     put_u64(body, session->id);
     (void)peer_send(core->peers, peer, WIRE_FORWARD_CLOSE, slice_of(body, sizeof body));
+}
+
+COLD bool forward_withdraw(struct core *core, struct session *session, enum departure_kind kind)
+{
+    uint8_t body[13];
+    if (session->forward.unsent == session->forward.queue.count)
+        return session->head.blocked == NULL;
+    struct peer *peer = peers_find(core->peers, session->forward.node);
+    if (peer == NULL || !peer->is_connected || peer->level < WIRE_LEVEL_CHUNKS) return false;
+
+    put_u64(body, session->id);
+    put_u32(body + 8, session->forward.epoch);
+    body[12] = (uint8_t)kind;
+    if (peer_send(core->peers, peer, WIRE_FORWARD_CANCEL, slice_of(body, sizeof body)))
+        session->departure.held_until_ms = core->now_ms + DEPARTURE_HOLD_MS;
+    return false;
 }
 
 void forward_credit(struct core *core, struct session *session)

@@ -4,6 +4,7 @@
  *   FORWARD_REPLY  u64 session  u32 epoch  u64 number of the first reply    u32 count  {u8 status  u32 size  reply}...
  *   FORWARD_CLOSE  u64 session
  *   FORWARD_CREDIT u64 session  u32 epoch  u64 bytes of this epoch's replies that the client has taken
+ *   FORWARD_CANCEL u64 session  u32 epoch  u8 enum departure_kind (node/server/abandon.h)
  *
  * The origin numbers a session's requests from 0 within an epoch; the leader answers in order. Status 1 says that the
  * request was not executed, and so were none behind it of that epoch: the origin begins a new epoch and sends them
@@ -94,6 +95,10 @@ void forward_give(struct core *core, struct peer *peer, const struct fragment_pi
 void forward_tick(struct core *core);
 /* Call for each fragment of a log entry: forwarded writes cannot commit before that entry has been replicated. */
 void forward_extend_timeout(struct core *core, const struct wire_frame *fragment);
+/* Returns true if no leader has the requests of @session. Otherwise asks it to return those that only wait. */
+bool forward_withdraw(struct core *core, struct session *session, enum departure_kind kind);
+/* Drops all requests, and ignores the replies that are under way. */
+void forward_drop_all(struct core *core, struct session *session);
 /* The client went away. */
 void forward_forget(struct core *core, struct session *session);
 /* Bytes of unanswered forwarded commands, of the connections that have much input and are not blocked. */

@@ -24,7 +24,7 @@ static uint64_t hash_of(uint64_t node, uint64_t session)
     return node * 31 + session;
 }
 
-static struct session *find(struct core *core, uint64_t node, uint64_t id)
+struct session *proxy_find(struct core *core, uint64_t node, uint64_t id)
 {
     HASHTABLE_EACH(struct session, proxy, &core->proxies->table, hash_of(node, id), link) {
         if (proxy->proxy.origin_node == node && proxy->proxy.origin_session == id) return proxy;
@@ -55,7 +55,7 @@ void proxy_drop_all(struct core *core, uint64_t node)
 static struct session *find_or_create(struct core *core, const struct wire_frame *frame,
                                       uint64_t id, uint32_t epoch, uint64_t number)
 {
-    struct session *proxy = find(core, frame->from, id);
+    struct session *proxy = proxy_find(core, frame->from, id);
     const bool has_restarted = proxy != NULL &&
                                proxy->proxy.origin_incarnation != frame->incarnation;
     if (proxy != NULL && !has_restarted) {
@@ -149,7 +149,7 @@ static enum err receive_requests(struct core *core, const struct wire_frame *fra
 static enum err receive_close(struct core *core, const struct wire_frame *frame)
 {
     if (frame->body.size != 8) return ERR_CORRUPT;
-    struct session *proxy = find(core, frame->from, get_u64(frame->body.data));
+    struct session *proxy = proxy_find(core, frame->from, get_u64(frame->body.data));
     if (proxy != NULL) drop(core, proxy);
     return OK;
 }
@@ -157,7 +157,7 @@ static enum err receive_close(struct core *core, const struct wire_frame *frame)
 static enum err receive_credit(struct core *core, const struct wire_frame *frame)
 {
     if (frame->body.size != 20) return ERR_CORRUPT;
-    struct session *proxy = find(core, frame->from, get_u64(frame->body.data));
+    struct session *proxy = proxy_find(core, frame->from, get_u64(frame->body.data));
     if (proxy == NULL || proxy->proxy.origin_epoch != get_u32(frame->body.data + 8)) return OK;
     const uint64_t credit = get_u64(frame->body.data + 12);
     if (credit > proxy->proxy.answered_bytes) return ERR_CORRUPT;

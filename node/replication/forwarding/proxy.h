@@ -13,6 +13,8 @@ struct peer;
 struct session;
 struct wire_frame;
 
+/* Returns the proxy for the session @id of @node, or NULL. */
+struct session *proxy_find(struct core *core, uint64_t node, uint64_t id);
 /* Handles a FORWARD, FORWARD_CLOSE or FORWARD_CREDIT frame. ERR_CORRUPT: the frame is malformed; close the link. */
 enum err proxy_receive(struct core *core, const struct wire_frame *frame);
 /* Sends the replies that depend only on batches up to @retired and read rounds up to @confirmed. */

@@ -223,6 +223,7 @@ static bool returns_element(struct blocked *blocked)
     resp_put_text(push, is_left ? "LPUSH" : "RPUSH");
     buf_append(push, blocked->reply.data + strlen(pair), blocked->reply.size - strlen(pair));
     session->mute = SESSION_MUTE;
+    session->departure.kind = DEPARTURE_EXEMPT;
     return true;
 }
 

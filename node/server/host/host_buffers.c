@@ -39,6 +39,12 @@ uint64_t host_buffers_measure(int file)
     return (uint64_t)info[SK_MEMINFO_RMEM_ALLOC] + info[SK_MEMINFO_WMEM_QUEUED];
 }
 
+uint64_t host_buffers_unread(int file)
+{
+    int size = 0;
+    return ioctl(file, SIOCINQ, &size) == 0 ? (uint64_t)size : 0;
+}
+
 void host_buffers_limit(int file, uint32_t unsent_max)
 {
     (void)setsockopt(file, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent_max, sizeof unsent_max);

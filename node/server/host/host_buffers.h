@@ -37,6 +37,7 @@ struct host_buffers {
 /* ---- any thread ---- */
 
 uint64_t host_buffers_measure(int file);
+uint64_t host_buffers_unread(int file); /* The size of the input that has not been read. */
 /* Limits the unsent bytes; 0: the kernel's default. HOST_BUFFERS_TIGHT_SIZE also fixes the receive buffer. */
 void host_buffers_limit(int file, uint32_t unsent_max);
 /* Call before a socket is closed. The kernel goes on sending its output, unless @resets is set or closed sockets

@@ -498,6 +498,17 @@ static uint64_t net_kernel_size(void *context, void *pointer)
     return connection->buffers.size;
 }
 
+/* If an I/O thread has just closed the descriptor, the result is wrong, but the connection is gone anyway. */
+static bool net_peek(void *context, void *pointer, uint64_t *unread_size)
+{
+    const int file = host_connection_file(pointer);
+    /* In this order, the size includes all input before the FIN. */
+    const bool has_hung_up = host_socket_has_hung_up(file);
+    (void)context;
+    *unread_size = host_buffers_unread(file);
+    return has_hung_up;
+}
+
 static void net_discard(void *context, void *pointer)
 {
     struct host_connection *connection = pointer;
@@ -630,6 +641,7 @@ void host_connection_bind(struct net *net)
     net->client_cork = net_cork;
     net->client_discard = net_discard;
     net->client_kernel_size = net_kernel_size;
+    net->client_peek = net_peek;
     net->client_file = net_file;
     net->client_lend = net_lend;
     net->client_reclaim = net_reclaim;

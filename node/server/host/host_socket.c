@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -183,6 +184,12 @@ enum host_tls_state host_socket_receive(struct host_socket *socket, struct slice
     host_socket_send_records(socket, buf_slice(&wire));
     *bytes = buf_slice(&plain);
     return socket->tls->state;
+}
+
+bool host_socket_has_hung_up(int file)
+{
+    struct pollfd event = {.fd = file, .events = POLLRDHUP};
+    return poll(&event, 1, 0) == 1;
 }
 
 void host_socket_options(struct host_socket *socket, unsigned keepalive_s, unsigned give_up_ms)

@@ -61,6 +61,8 @@ void host_socket_send_records(struct host_socket *socket, struct slice records);
 uint64_t host_socket_sent(struct host_socket *socket, struct slice bytes, int64_t result,
                           uint64_t copy_max);
 int host_socket_handle(const struct host_socket *socket); /* -1: closed */
+/* True if a FIN or a reset has arrived on @file, even behind unread input. */
+bool host_socket_has_hung_up(int file);
 static inline bool host_socket_is_writing(const struct host_socket *socket)
 {
     return socket->copy != NULL;

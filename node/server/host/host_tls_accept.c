@@ -133,6 +133,11 @@ enum host_tls_accept_verdict host_tls_accept_read(struct host_tls_pending *calle
     const uint64_t begin_ns = uv_hrtime();
     if (socket->tls == NULL) {
         if (bytes->data[0] != HANDSHAKE_TLS_BYTE) return check_plaintext(caller);
+        /* It could not complete the handshake, whose signature would delay the clients that still wait. */
+        if (host_socket_has_hung_up(host_socket_handle(socket))) {
+            reject(caller, "it closed the connection before its TLS handshake was answered");
+            return HOST_TLS_ACCEPT_REFUSED;
+        }
         socket->tls = host_tls_create(tls_accept->setup.trust, tls_accept->setup.certify, false);
     }
     const enum host_tls_state state = host_socket_receive(socket, bytes);

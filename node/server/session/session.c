@@ -190,6 +190,7 @@ NOINLINE void session_unread(struct session *session, struct buf *requests)
 {
     const struct slice left = session_input_bytes(session);
     session->trusted_size += requests->size;
+    session->head.is_deferred = false;
     if (left.size <= OUTPUT_LIMIT_COPY_SIZE_MAX) {
         buf_append(requests, left.data, left.size);
         buf_close(&session->in);

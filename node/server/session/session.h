@@ -11,6 +11,7 @@
 #include <stdint.h>
 
 #include "node/resp/resp.h"
+#include "node/server/session/departure.h"
 #include "node/server/session/head.h"
 #include "node/server/session/output_limit.h"
 #include "node/server/session/preparse.h"
@@ -150,6 +151,7 @@ struct session {
 
     struct session_forwarding forward;
     struct session_proxy proxy;
+    struct departure departure;
 };
 
 /* Fast commands are assumed to take less than this, so only a sample of them is timed. */

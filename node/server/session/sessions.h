@@ -30,6 +30,7 @@ struct sessions {
     uint64_t request_size;    /* Bytes of commands that are read and not yet answered. */
     uint64_t backlog_size;    /* Bytes of input behind blocked commands (node/server/backlog.h). */
     uint64_t txn_size;        /* Bytes of commands queued by MULTI. */
+    uint64_t observed_ms;     /* The last search for departed clients (node/server/abandon.h). */
     struct output_limits output_limits;
     /* While clients use client-side caching, replies to writes wait for their invalidations
      * (node/pubsub/tracking/tracking.h). */

@@ -71,6 +71,9 @@ struct net {
     void (*client_discard)(void *context, void *connection);
     /* The memory that the kernel recently held for the socket. May be NULL. */
     uint64_t (*client_kernel_size)(void *context, void *connection);
+    /* Returns true if the client has sent a FIN or a reset, and gives the size of the input that the kernel holds.
+     * May be NULL. */
+    bool (*client_peek)(void *context, void *connection, uint64_t *unread_size);
     int (*client_file)(void *context, void *connection); /* Its handle, to be shown; may be NULL. */
     /* Connection handoff (node/sharding/router/handoff.h); may be NULL. Stops reading, and passes the socket, @ticket
      * and a copy of @input to core_client_adopt() of the local core of shard @id, before any later shard_send(). False:

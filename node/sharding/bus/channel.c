@@ -212,6 +212,12 @@ void channel_shutdown(struct channel *channel)
     mark_dirty(channel);
 }
 
+void channel_cancel(struct channel *channel, uint8_t kind)
+{
+    channel->cancel = kind;
+    mark_dirty(channel);
+}
+
 struct slice channel_input(const struct channel *channel)
 {
     if (channel->in.size == 0) return slice_of("", 0);
@@ -235,7 +241,9 @@ bool channel_next_event(struct core *core, struct channel_event *event)
                                     .session = channel->session,
                                     .options = channel->options,
                                     .login = channel->login,
-                                    .is_eof = channel->is_eof};
+                                    .is_eof = channel->is_eof,
+                                    .cancel = channel->cancel};
+    channel->cancel = DEPARTURE_NONE;
     channel->login = (struct buf){0};
     return true;
 }
@@ -260,6 +268,10 @@ static void encode_session(struct channel *channel, struct buf *out)
                                              options->is_tls};
         channel->open_sequence = channel->mux->sent_count;
         put_record(channel, CHANNEL_RECORD_OPEN, slice_of(bytes, sizeof bytes), out);
+    }
+    if (channel->cancel != DEPARTURE_NONE) {
+        put_record(channel, CHANNEL_RECORD_CANCEL, slice_of(&channel->cancel, 1), out);
+        channel->cancel = DEPARTURE_NONE;
     }
     channel_refresh_login(channel);
     if (channel->login.size == 0) return;
@@ -364,6 +376,11 @@ bool channel_decode(struct core *core, struct channel_mux *mux, struct reader *r
     case CHANNEL_RECORD_EOF:
         if (!channel->is_accepted) return false;
         channel->is_eof = true;
+        break;
+    case CHANNEL_RECORD_CANCEL:
+        if (!channel->is_accepted || payload.size != 1 || !departure_cancels(payload.data[0]))
+            return false;
+        channel->cancel = payload.data[0];
         break;
     case CHANNEL_RECORD_CREDIT:
         if (payload.size != 4) return false;

@@ -34,6 +34,8 @@ void channel_write(struct channel *channel, struct slice bytes);
 uint64_t channel_backlog(const struct channel *channel); /* Bytes written but not yet sent. */
 /* Half-closes the channel after the backlog. */
 void channel_shutdown(struct channel *channel);
+/* Sends a cancellation (node/server/abandon.h) ahead of the backlog. @kind: enum departure_kind. */
+void channel_cancel(struct channel *channel, uint8_t kind);
 /* Sends the client's current user again. No request may be outstanding. */
 void channel_update_login(struct channel *channel);
 
@@ -61,6 +63,7 @@ struct channel_event {
     struct channel_options options;
     struct buf login; /* Given to the caller; empty if unchanged. */
     bool is_eof;      /* No bytes follow channel_input(). */
+    uint8_t cancel;   /* The argument of a new channel_cancel(); 0: none. */
 };
 
 /* Returns the next accepted channel that is new, has input, has drained its backlog or has ended. */

@@ -19,6 +19,7 @@ enum channel_record {
     CHANNEL_RECORD_EOF,
     CHANNEL_RECORD_CLOSE,
     CHANNEL_RECORD_REFUSE,
+    CHANNEL_RECORD_CANCEL, /* u8 enum departure_kind; from WIRE_LEVEL_CHUNKS on */
 };
 
 struct channel_mux {
@@ -49,6 +50,7 @@ struct channel {
     struct session *session;
     bool is_accepted; /* This is the far end. */
     bool is_eof;      /* A half-close is to be sent, or was received. */
+    uint8_t cancel;   /* Likewise for a cancellation: enum departure_kind. */
     /* The owner has closed it: it is freed after sending this kind of record. */
     uint8_t last_record;
     struct channel_options options;

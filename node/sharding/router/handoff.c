@@ -281,6 +281,7 @@ static void return_socket(struct core *core, struct handoff *handoff)
     handoff->sent += unsent.size < unreported_size ? unsent.size : unreported_size;
     stages_input_left(core, session);
     txn_export(core, session, &txn);
+    departure_observe(session, (struct departure_sample){.has_hung_up = handoff->is_eof});
     const struct handoff_report report = {.is_last = true,
                                           .txn_size = txn.size,
                                           .input_size = input.size,
@@ -289,6 +290,8 @@ static void return_socket(struct core *core, struct handoff *handoff)
                                                          session->sent,
                                           .begun_size = begun_size(session),
                                           .waited_ms = blocked_ms(core, session),
+                                          .departure_kind = session->departure.kind,
+                                          .stalled_ms = session->departure.stalled_ms,
                                           .is_eof = handoff->is_eof,
                                           .is_closing = session->closing};
     send_report(core, handoff, report);

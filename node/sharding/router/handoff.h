@@ -33,6 +33,7 @@ struct handoff_report {
     uint64_t trusted_size; /* As in struct session, of that input. */
     /* The size of the input's first command if the upstream session goes on with it, and how long it has blocked. */
     uint64_t begun_size, waited_ms;
+    uint32_t departure_kind, stalled_ms; /* As in struct departure. */
 };
 
 struct handoff {

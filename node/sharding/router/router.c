@@ -180,6 +180,27 @@ bool router_cancel(struct session *session, enum blocking_cancel how)
     return true;
 }
 
+COLD bool router_withdraw(struct session *session, enum departure_kind kind)
+{
+    struct router_client *client = client_of(session);
+    struct core *core = client->router->core;
+    if (client->route.is_streaming || client->pin.node != 0) return false;
+    /* A command that the router itself runs in several shards. */
+    if (client->route.pending_count > client->route.queue.count)
+        return kind == DEPARTURE_TIMED_OUT &&
+               (client->gather == NULL || router_gather_is_read(client));
+    const struct router_upstream *upstream = router_request_at(client, 0)->upstream;
+    if (upstream == NULL) return true;
+
+    const struct peer *peer = peers_find(core->peers, upstream->to.node);
+    if (upstream->to.node == bus_self(core).node ||
+        (peer != NULL && peer->level >= WIRE_LEVEL_CHUNKS)) {
+        channel_cancel(upstream->channel, (uint8_t)kind);
+        session->departure.held_until_ms = core->now_ms + DEPARTURE_HOLD_MS;
+    }
+    return false;
+}
+
 void router_drain(struct session *session)
 {
     struct router_client *client = client_of(session);

@@ -62,6 +62,9 @@ void router_serve(struct session *session);
 void router_refuse(struct session *session, enum session_answer answer);
 /* Cancels a pending pop, as blocking_cancel() does. */
 bool router_cancel(struct session *session, enum blocking_cancel how);
+/* Returns true if the first pending command can be shed (node/server/abandon.h). Otherwise asks its shard to return
+ * it if it only waits. */
+bool router_withdraw(struct session *session, enum departure_kind kind);
 /* Replaces router_serve() while the node is closing: ends all that may wait for long. */
 void router_drain(struct session *session);
 void router_drop(struct session *session);

@@ -49,6 +49,11 @@ uint64_t router_gather_shards(const struct router *router, const struct session 
     return share.is_partial ? share.shards : shards;
 }
 
+bool router_gather_is_read(const struct router_client *client)
+{
+    return client->gather->merge.kind < MERGE_FLUSHDB;
+}
+
 static uint64_t reachable(struct router *router, uint64_t shards)
 {
     ROUTER_EACH(shard, shards) {

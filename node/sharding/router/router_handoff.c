@@ -23,7 +23,7 @@
 static bool is_eligible(const struct router_client *client)
 {
     const struct session *session = client->session;
-    return !session->is_eof && !session->closing &&
+    return !session->is_eof && session->departure.kind == DEPARTURE_NONE && !session->closing &&
            client->is_worker == session->client.is_worker && session->push == NULL &&
            session->txn == NULL && session->mute == SESSION_REPLIES && !session->debugs &&
            !session->is_trace_for_exec;
@@ -226,6 +226,7 @@ static void take_over(struct router_client *client)
         session->command_count++;
     }
     session->is_eof |= report->is_eof;
+    departure_adopt(session, report->departure_kind, report->stalled_ms);
 }
 
 /* Returns false if it needs more from @channel. */

@@ -219,6 +219,7 @@ uint64_t router_gather_shards(const struct router *router, const struct session 
 void router_gather_begin(struct router_client *client, const struct call *call,
                          enum merge_kind kind);
 void router_gather_serve(struct router_client *client);
+bool router_gather_is_read(const struct router_client *client);
 void router_gather_end(struct router_client *client);
 /* Part of router_check(). Returns the shards whose reply the command awaits. */
 uint64_t router_gather_check(const struct router_client *client);

@@ -155,7 +155,10 @@ COLD void router_retry_after(struct router_client *client, enum router_input inp
         return;
     }
     if (first->answer != SESSION_ASK || client->is_recalled) return;
-    if (input == INPUT_WRONG_SHARD || client->detour.is_active) {
+    if (input == INPUT_RETURNED &&
+        client->router->core->now_ms < client->session->departure.held_until_ms) {
+        client->backoff.retry_ms = client->session->departure.held_until_ms;
+    } else if (input == INPUT_WRONG_SHARD || client->detour.is_active) {
         router_retry_elsewhere(client, shard, hint);
     } else {
         postpone(client);

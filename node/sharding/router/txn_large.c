@@ -221,6 +221,11 @@ static void upload_some(struct shard *shard, struct session *session)
     }
 }
 
+uint64_t txn_large_progress(const struct session *session)
+{
+    return txn_large_is_running(session) ? session->txn->next + session->txn->uploaded_size : 0;
+}
+
 bool txn_large_is_uploading(const struct session *session)
 {
     return session->txn != NULL && session->txn->stage == TXN_SENDS_PIECE;

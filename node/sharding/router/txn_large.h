@@ -15,6 +15,8 @@ enum txn_step txn_large_step(struct shard *shard, struct session *session);
 void txn_large_ran(struct core *core, struct session *session);
 /* True while a piece of the upload is being dispatched. */
 bool txn_large_is_uploading(const struct session *session);
+/* Changes with each step that stages or uploads commands. */
+uint64_t txn_large_progress(const struct session *session);
 /* True if @reply to the EXEC says that the leader lacks the upload. The transaction is then sent again. */
 bool txn_large_retries(struct session *session, struct slice reply);
 /* The first watched key, or else the first key of a staged command; empty if there is none. */

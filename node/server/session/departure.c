@@ -1,0 +1,47 @@
+#include "node/server/session/departure.h"
+
+#include "node/server/session/session_route.h"
+
+/* Completed commands count besides bytes, because replies may be turned off. */
+static uint64_t progress_of(const struct session *session)
+{
+    const uint64_t routed_count = session->route != NULL ? session->route->pending_count : 0;
+    return (session->active_ms << 32) + session->command_count - session->forward.queue.count -
+           routed_count;
+}
+
+void departure_observe(struct session *session, struct departure_sample sample)
+{
+    struct departure *departure = &session->departure;
+    const uint64_t progress = progress_of(session) + sample.moved_size;
+    /* A client that is slow to read its replies does not wait for the server. */
+    if (progress != departure->progress || session->write_blocked) {
+        departure->progress = progress;
+        departure->stalled_ms = 0;
+    } else if (departure->stalled_ms < DEPARTURE_PATIENCE_MS) {
+        departure->stalled_ms += sample.elapsed_ms;
+    }
+    if (!sample.has_hung_up || departure->kind != DEPARTURE_NONE) return;
+    departure->kind = departure->stalled_ms >= DEPARTURE_STALL_MS ? DEPARTURE_TIMED_OUT
+                                                                  : DEPARTURE_HALF_CLOSED;
+}
+
+void departure_adopt(struct session *session, enum departure_kind kind, uint32_t stalled_ms)
+{
+    session->departure = (struct departure){
+        .progress = progress_of(session), .stalled_ms = stalled_ms, .kind = (uint8_t)kind};
+}
+
+bool departure_is_stalled(const struct departure *departure)
+{
+    return departure_cancels(departure->kind) && departure->stalled_ms >= DEPARTURE_STALL_MS;
+}
+
+bool departure_is_abandoned(const struct departure *departure, uint32_t stalled_count)
+{
+    if (!departure_is_stalled(departure)) return false;
+    if (departure->kind == DEPARTURE_TIMED_OUT) return true;
+    return departure->stalled_ms >= (stalled_count >= DEPARTURE_OVERLOAD_COUNT
+                                         ? DEPARTURE_OVERLOAD_PATIENCE_MS
+                                         : DEPARTURE_PATIENCE_MS);
+}

@@ -1,0 +1,113 @@
+/* Commands whose clients have left, at the leader and through a follower (node/server/abandon.h). */
+#include "node/server/abandon.h"
+#include "tests/node/stage.h"
+
+#define ABANDONED "-" ABANDON_TEXT
+#define TIMEOUT_MS 300u
+#define SHED_MS 150u
+#define LOOP "for i = 1, 1e7 do end"
+
+/* Writes wait for memory until admit_writes(). */
+static void open_full(struct stage *stage, int node)
+{
+    stage_open(stage, node);
+    core_of(stage, 0)->config->max_inflight_size = 0;
+}
+
+static void admit_writes(struct stage *stage)
+{
+    core_of(stage, 0)->config->max_inflight_size = 64 * MIB;
+    trio_run(&stage->trio, 400);
+}
+
+static void send_and_leave(struct stage *stage, const char *text, uint64_t wait_ms)
+{
+    put(stage, 0, text);
+    trio_run(&stage->trio, wait_ms);
+    core_client_eof(core_of(stage, stage->node), stage->clients[0].session);
+    trio_run(&stage->trio, SHED_MS);
+}
+
+TEST(abandon, timeout_sheds_the_rest_of_a_pipeline)
+{
+    for (int node = 0; node < 2; node++) {
+        struct stage stage;
+        open_full(&stage, node);
+        send_and_leave(&stage, "EXISTS a\nINCR a\nPING\nINCR b\n", TIMEOUT_MS);
+        EXPECT_TEXT(got(&stage, 0), ":0 " ABANDONED);
+        EXPECT_TRUE(stage.clients[0].is_closed);
+        admit_writes(&stage);
+        EXPECT_TEXT(ask(&stage, 1, "EXISTS a b"), ":0");
+        stage_close(&stage);
+    }
+}
+
+TEST(abandon, half_close_waits_but_not_forever)
+{
+    struct stage stage;
+    open_full(&stage, 0);
+    trio_run(&stage.trio, 1000); /* Idle time is not waiting. */
+    send_and_leave(&stage, "INCR a\n", 0);
+    trio_run(&stage.trio, DEPARTURE_PATIENCE_MS - 2 * SHED_MS);
+    EXPECT_TEXT(got(&stage, 0), "");
+    trio_run(&stage.trio, TIMEOUT_MS);
+    EXPECT_TEXT(got(&stage, 0), ABANDONED);
+    stage_close(&stage);
+}
+
+TEST(abandon, pause_of_the_node_is_not_a_timeout_of_the_client)
+{
+    struct stage stage;
+    open_full(&stage, 0);
+    EXPECT_TEXT(ask(&stage, 0, "INCR a"), "");
+    stage.trio.now_ms += TIMEOUT_MS;
+    core_client_eof(core_of(&stage, 0), stage.clients[0].session);
+    trio_run(&stage.trio, TIMEOUT_MS);
+    admit_writes(&stage);
+    EXPECT_TEXT(got(&stage, 0), ":1");
+    stage_close(&stage);
+}
+
+TEST(abandon, older_leader_gets_no_cancellation)
+{
+    struct stage stage;
+    open_full(&stage, 1);
+    core_of(&stage, 0)->peers->self_level = WIRE_LEVEL_JSON;
+    send_and_leave(&stage, "INCR a\n", TIMEOUT_MS);
+    admit_writes(&stage);
+    EXPECT_TEXT(got(&stage, 0), ":1");
+    stage_close(&stage);
+}
+
+TEST(abandon, command_that_waits_for_a_leader_is_shed)
+{
+    struct stage stage;
+    stage_open(&stage, 1);
+    stage.trio.members[2].is_frozen = true;
+    trio_stop_first(&stage.trio);
+    trio_run(&stage.trio, 20);
+    send_and_leave(&stage, "INCR a\n", TIMEOUT_MS);
+    EXPECT_TEXT(got(&stage, 0), ABANDONED);
+    stage_close(&stage);
+}
+
+TEST(abandon, running_job_stops_only_if_it_reads_and_its_client_timed_out)
+{
+    static const struct {
+        const char *request, *reply;
+        uint64_t wait_ms;
+    } cases[] = {
+        {"EVAL_RO \"" LOOP " return 1\" 0\n", ABANDONED, TIMEOUT_MS},
+        {"EVAL_RO \"" LOOP " return 1\" 0\n", ":1", 0},
+        {"EVAL \"" LOOP " return redis.call('incr', 'a')\" 0\n", ":1", TIMEOUT_MS},
+    };
+    for (uint32_t i = 0; i < 2 * COUNT_OF(cases); i++) {
+        struct stage stage;
+        stage_open(&stage, (int)(i % 2));
+        core_of(&stage, 0)->config->slice_units = 64;
+        send_and_leave(&stage, cases[i / 2].request, cases[i / 2].wait_ms);
+        EXPECT_EQ(core_of(&stage, 0)->shard->jobs.count, cases[i / 2].reply[0] == ':');
+        EXPECT_TEXT(await(&stage, 0), cases[i / 2].reply);
+        stage_close(&stage);
+    }
+}

@@ -1,0 +1,173 @@
+/* Commands whose clients have left while they wait in a shard (node/server/abandon.h). */
+#include "node/server/abandon.h"
+#include "node/server/util/counters.h"
+#include "tests/sim/scenario_twopc.h"
+#include "tests/sim/sim_handoff.h"
+
+#define ABANDONED "-" ABANDON_TEXT "\r\n"
+#define TIMEOUT_MS 400u
+#define SHED_MS 350u
+#define BOTH "EVAL \"redis.call('incr', 'c') return redis.call('incr', 'p')\" 2 c p"
+
+/* The client sends its FIN, and still reads. */
+static void half_close(struct sim_session *client)
+{
+    struct sim_conn *conn = client->conn;
+    const struct sim_node *node = sim_core(client->sim, 0, conn->to);
+    if (conn->is_lent) {
+        sim_handoff_receive(conn, slice_text(""));
+        return;
+    }
+    core_client_eof(node->core, conn->handle);
+    sim_wake(client->sim, node->id);
+}
+
+static void stall_disks(struct sim *sim, uint32_t shard, uint64_t ms)
+{
+    for (uint32_t node = 0; node < sim->node_count; node++)
+        sim_core(sim, shard, node)->disk.stalled_until = sim->now + ms * SIM_MS;
+}
+
+/* Returns a client whose transaction holds the keys c and p for @ms. */
+static struct sim_session *hold_keys(struct sim *sim, uint64_t ms)
+{
+    struct sim_session *holder = scenario_connect(sim, 0);
+    stall_disks(sim, PARTICIPANT, ms);
+    send_until(holder, "MSET c 1 p 1", PREPARING);
+    return holder;
+}
+
+static void expect_only_holder_wrote(struct sim_session *holder)
+{
+    EXPECT_TEXT(receive(holder), OK_REPLY);
+    sim_run_for(holder->sim, 500);
+    EXPECT_TEXT(scenario_call(holder, "MGET c p b"), "*3\r\n" ONE(1) ONE(1) ONE(0));
+    sim_session_close(holder);
+}
+
+TEST(abandon, waiting_command_is_shed_with_all_later_ones)
+{
+    static const char *const requests[] = {
+        "MSET c 2 p 2",        "MSET b 2 p 2", BOTH, "INCR c", "MULTI\nINCR c\nINCR p\nEXEC",
+        "KV.ONCE id 1 INCR c", "MGET c p",
+    };
+    struct sim *sim = begin(1);
+    for (uint32_t node = 0; node < 3; node++) {
+        for (uint32_t i = 0; i < sizeof requests / sizeof requests[0]; i++) {
+            struct sim_session *holder = hold_keys(sim, 1000);
+            struct sim_session *client = scenario_connect(sim, node);
+            sim_session_send(client, "%s\nINCR b", requests[i]);
+            while (sim_session_receive(client, TIMEOUT_MS)[0] == '+') continue; /* MULTI */
+            half_close(client);
+            const char *reply = sim_session_receive(client, SHED_MS);
+            if (strcmp(reply, ABANDONED) != 0) fail_msg("%s at %u: %s", requests[i], node, reply);
+            expect_only_holder_wrote(holder);
+            EXPECT_TRUE(client->conn == NULL);
+            EXPECT_EQ(sim_core(sim, 0, node)->core->stats.abandoned_closed, i + 1);
+            sim_session_close(client);
+        }
+    }
+    scenario_end(sim);
+}
+
+TEST(abandon, half_closed_client_waits_for_a_lock)
+{
+    struct sim *sim = begin(2);
+    struct sim_session *holder = hold_keys(sim, 1500);
+    struct sim_session *client = scenario_connect(sim, 0);
+    sim_session_send(client, BOTH "\nINCR b");
+    sim_run_for(sim, 20);
+    half_close(client);
+    EXPECT_TEXT(receive(client), ":2\r\n");
+    EXPECT_TEXT(receive(client), ":1\r\n");
+    EXPECT_TEXT(receive(holder), OK_REPLY);
+    scenario_end(sim);
+}
+
+TEST(abandon, many_half_closed_clients_wait_less)
+{
+    struct sim *sim = begin(3);
+    struct sim_session *holder = hold_keys(sim, 1500);
+    struct sim_session *clients[DEPARTURE_OVERLOAD_COUNT];
+    for (uint32_t i = 0; i < DEPARTURE_OVERLOAD_COUNT; i++) {
+        clients[i] = scenario_connect(sim, 0);
+        sim_session_send(clients[i], BOTH);
+    }
+    sim_run_for(sim, 20);
+    for (uint32_t i = 0; i < DEPARTURE_OVERLOAD_COUNT; i++) half_close(clients[i]);
+    for (uint32_t i = 0; i < DEPARTURE_OVERLOAD_COUNT; i++)
+        EXPECT_TEXT(receive(clients[i]), ABANDONED);
+    expect_only_holder_wrote(holder);
+    scenario_end(sim);
+}
+
+/* The participant's vote races with the cancellation. */
+TEST(abandon, reply_tells_the_outcome_whenever_the_wait_ends)
+{
+    struct sim *sim = begin(4);
+    uint32_t counts[2] = {0};
+    for (uint64_t ms = TIMEOUT_MS - 20; ms < TIMEOUT_MS + 150; ms += 5) {
+        struct sim_session *client = hold_keys(sim, ms);
+        sim_session_send(client, "INCR b");
+        sim_run_for(sim, TIMEOUT_MS);
+        half_close(client);
+        const bool is_shed = strcmp(receive(client), ABANDONED) == 0;
+        if (!is_shed) EXPECT_TEXT(receive(client), ":1\r\n");
+        counts[is_shed]++;
+        EXPECT_TEXT(scenario_ask(sim, NOBODY, "MGET c p b"),
+                    is_shed ? "*3\r\n" ONE(0) ONE(0) ONE(0) : "*3\r\n" ONE(1) ONE(1) ONE(1));
+        sim_session_close(client);
+        reset(sim);
+    }
+    EXPECT_TRUE(counts[0] > 0 && counts[1] > 0);
+    scenario_end(sim);
+}
+
+TEST(abandon, decided_transaction_commits_replies_and_publishes)
+{
+    struct sim *sim = begin(5);
+    struct sim_session *client = scenario_connect(sim, 0);
+    struct sim_session *listener = scenario_connect(sim, 0);
+    EXPECT_EQ(scenario_call(listener, "SUBSCRIBE news")[0], '*');
+    stall_disks(sim, COORDINATOR, 1000);
+    sim_session_send(client, "MULTI\nMSET c 1 p 1\nPUBLISH news done\nEXEC");
+    while (sim_session_receive(client, TIMEOUT_MS)[0] == '+') continue;
+    half_close(client);
+    EXPECT_TRUE(starts_with(receive(client), "*2\r\n" OK_REPLY));
+    assert_non_null(strstr(receive(listener), "done"));
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "MGET c p"), TWO(1, 1));
+    scenario_end(sim);
+}
+
+TEST(abandon, handed_off_connection_is_shed)
+{
+    struct sim *sim = begin(6);
+    for (uint32_t has_job = 0; has_job < 2; has_job++) {
+        struct sim_session *client = scenario_connect(sim, COORDINATOR);
+        EXPECT_TEXT(scenario_call(client, "CONFIG SET handoff-after 2"), OK_REPLY);
+        for (uint32_t i = 0; i < 16; i++) EXPECT_TEXT(scenario_call(client, "SET c 0"), OK_REPLY);
+        struct sim_session *holder = hold_keys(sim, 1000);
+        sim_session_send(client, "%s\nINCR b", has_job ? "MSET c 2 p 2" : "INCR c");
+        sim_run_for(sim, TIMEOUT_MS);
+        EXPECT_TRUE(client->conn->is_lent);
+        half_close(client);
+        EXPECT_TEXT(sim_session_receive(client, SHED_MS), ABANDONED);
+        expect_only_holder_wrote(holder);
+    }
+    scenario_end(sim);
+}
+
+TEST(abandon, key_order_reports_writes_that_have_overtaken)
+{
+    struct sim *sim = begin(7);
+    struct sim_session *client = scenario_connect(sim, 0);
+    sim_core(sim, 0, 0)->core->config->pipeline_order = CONFIG_ORDER_KEY;
+    struct sim_session *holder = hold_keys(sim, 1000);
+    sim_session_send(client, "INCR c\nINCR b");
+    sim_run_for(sim, TIMEOUT_MS);
+    half_close(client);
+    EXPECT_TEXT(receive(client), "-" ABANDON_UNCERTAIN_TEXT "\r\n");
+    EXPECT_TEXT(receive(holder), OK_REPLY);
+    EXPECT_TEXT(scenario_call(holder, "MGET c b"), TWO(1, 1));
+    scenario_end(sim);
+}
