@@ -130,17 +130,26 @@ struct intent_walk intent_walk_decisions(struct store *store)
                                 .prefix_size = sizeof INTENT_DECISION_PREFIX - 1};
 }
 
-bool intent_next(struct intent_walk *walk)
+static bool move_to(struct intent_walk *walk, const struct keydir_entry *entry)
 {
     const struct slice prefix = slice_of(walk->prefix, walk->prefix_size);
-    if (walk->keys == NULL) return false;
-    walk->entry = walk->entry == NULL ? keydir_seek(walk->keys, prefix, &walk->cursor)
-                                      : keydir_next(&walk->cursor);
+    walk->entry = entry;
     if (walk->entry == NULL) return false;
     const struct slice key = keydir_entry_key(walk->entry);
     if (key.size < prefix.size || memcmp(key.data, prefix.data, prefix.size) != 0) return false;
     walk->name = slice_of(key.data + prefix.size, key.size - prefix.size);
     return true;
+}
+
+bool intent_seek(struct intent_walk *walk, struct slice subkey)
+{
+    return walk->keys != NULL && move_to(walk, keydir_seek(walk->keys, subkey, &walk->cursor));
+}
+
+bool intent_next(struct intent_walk *walk)
+{
+    if (walk->entry == NULL) return intent_seek(walk, slice_of(walk->prefix, walk->prefix_size));
+    return move_to(walk, keydir_next(&walk->cursor));
 }
 
 bool intent_next_id(struct intent_walk *walk, struct intent_id *id)

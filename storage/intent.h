@@ -6,10 +6,11 @@
  * Intents are subkeys (element.h) of one fixed id that belongs to no slot. Locks are in the database of their key.
  *
  *   subkey                               value
- *   LOCK, u8 stored database, key        none
+ *   LOCK, u8 stored database, key        none: a write lock. Otherwise a read lock: u32 number of its intents. Release
+ *                                        0.4 ignores the value, so a number above 1 needs cluster version 8.
  *   INTENT, transaction id               the intent record
  *   WIDE_LOCK, transaction id            none: all keys are locked. Otherwise the id and the u8 stored database of a
- *                                        prewrite (prewrite.h), whose locks apply.
+ *                                        prewrite (prewrite.h), whose locks apply. They have the same values.
  *
  *   transaction id   u8 coordinator shard   u64 version of its shard map   u64 its term   u64 number
  *   intent record    u8 format (1)   u16 databases with a wide lock   u16 databases to flush
@@ -51,6 +52,11 @@ void intent_encode(const struct intent *intent, struct buf *out);
 /* False if @value is malformed. @intent borrows from it. */
 bool intent_decode(struct slice value, struct intent *intent);
 
+/* The number of intents that share the lock with @value; 0: it is a write lock. */
+static inline uint32_t intent_reader_count(struct slice value)
+{
+    return value.size == sizeof(uint32_t) ? get_u32(value.data) : 0;
+}
 /* A prewrite whose locks are the key locks of all intents in the stored @database. */
 struct prewrite intent_key_locks(uint32_t database);
 /* These build a key in @out, overwriting its contents. @section is ELEMENT_INTENT or ELEMENT_WIDE_LOCK. */
@@ -70,6 +76,8 @@ struct intent_walk {
 struct intent_walk intent_walk(struct store *store, uint32_t database, uint8_t section);
 struct intent_walk intent_walk_decisions(struct store *store);
 bool intent_next(struct intent_walk *walk);
+/* Replaces the first call of that, to begin at the whole @subkey or after it. */
+bool intent_seek(struct intent_walk *walk, struct slice subkey);
 /* Skips the keys whose name is no transaction id. */
 bool intent_next_id(struct intent_walk *walk, struct intent_id *id);
 

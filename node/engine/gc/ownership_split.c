@@ -335,6 +335,7 @@ static bool has_earlier_intent(struct shard *shard, struct ownership_split *spli
     if (ownership_rules_index(shard, split->database) == 0) return false;
     if (split->scanned_revision == 0) split->scanned_revision = store_newest_revision(shard->store);
     return lock_check(shard, &(struct lock_request){.scope = LOCK_ANY_KEY,
+                                                    .is_for_update = true,
                                                     .databases = 1u << split->stored,
                                                     .revision = split->scanned_revision}) != 0;
 }

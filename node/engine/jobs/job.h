@@ -21,7 +21,7 @@
  * None of this applies to a job that reads a snapshot (job_snapshot.h).
  *
  * A distributed job is one shard's part of a transaction across shards (distributed.h). It waits for locks, and shares
- * them with other readers if it only reads. Unless it runs a script, it may access keys that changed after its time. */
+ * those of the keys that it only reads. Unless it runs a script, it may access keys that changed after its time. */
 #ifndef KV_ENGINE_JOBS_JOB_H
 #define KV_ENGINE_JOBS_JOB_H
 

@@ -10,6 +10,7 @@
 
 #include "node/engine/jobs/job.h"
 #include "node/engine/jobs/task_run.h"
+#include "node/engine/locks/lock_queue.h"
 
 struct job {
     struct eval eval; /* Has its own arguments and reply, because the session's buffers move. */
@@ -29,7 +30,8 @@ struct job {
 
     /* TASK_LOCKED, TASK_CONFLICT or TASK_WAITS once the job is aborted; otherwise TASK_DONE. */
     enum task_end abort;
-    /* Locked keys; NULL: none. A declared key carries the expiry that it had when declared. */
+    /* Locked keys, with the enum lock_mode as their revision; NULL: none. A declared key carries the expiry that it had
+     * when declared. */
     struct keydir *held[SPACE_DATABASES];
     uint32_t wanted_all, held_all, held_some; /* A bit for each database. */
     /* Earliest expiry that the job depends on, by log time and by wall clock; 0: none. */
@@ -56,8 +58,10 @@ struct job {
     uint64_t slept_ms; /* When it last fell asleep. */
     /* The remaining fields are for distributed jobs. */
     uint64_t priority; /* 0: an ordinary job. */
-    bool is_shared, uses_table;
-    bool has_waiter; /* A command that does not queue waits for one of its locks. */
+    bool is_shared;    /* It only reads. */
+    bool uses_table;
+    bool is_for_update; /* See lock_queue_set_for_update(). */
+    bool has_waiter;    /* A command that does not queue waits for one of its locks. */
     struct job_lock *locks;
     uint64_t locks_size;
     /* The number of keys that it queues for, and a bit for each of their databases. */
@@ -70,16 +74,24 @@ struct job {
     uint64_t reply_size_max; /* See job_limit_replies(). */
 };
 
-/* True if a lock of @holder excludes @job, which is NULL for any other command. */
+/* True if a lock of @holder can exclude @job, which is NULL for any other command. */
 static inline bool job_conflicts(const struct job *holder, const struct job *job)
 {
     return holder != job && !(holder->is_shared && job != NULL && job->is_shared);
 }
+/* The mode of the job's database locks. */
+static inline enum lock_mode job_default_mode(const struct job *job)
+{
+    return job->is_shared ? LOCK_SHARED : LOCK_EXCLUSIVE;
+}
+enum lock_mode job_lock_mode(const struct job *job, uint32_t database, struct slice key);
+/* Like job_lock_key(). @mode is shared or exclusive. */
+bool job_lock_key_as(struct job *job, uint32_t database, struct slice key, enum lock_mode mode);
 void job_free(struct job *job); /* It has been dropped. */
 /* Makes the job one of the first jobs.scanned_count. */
 void job_make_scanned(struct job *job);
 /* Adds @key to job.held. */
-void job_hold(struct job *job, uint32_t database, struct slice key);
+void job_hold(struct job *job, uint32_t database, struct slice key, enum lock_mode mode);
 
 void job_isolation_open(struct job *job);
 /* The job has left jobs.list. */

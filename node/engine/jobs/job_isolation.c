@@ -26,11 +26,18 @@ static bool holds_some(const struct job *job, uint32_t database)
     return has_bit(job->held_some, database);
 }
 
+enum lock_mode job_lock_mode(const struct job *job, uint32_t database, struct slice key)
+{
+    if (has_bit(job->held_all, database) && !reserved_key(key)) return job_default_mode(job);
+    if (job->uses_table) return lock_queue_held_mode(job, database, key);
+    const struct keydir *held = job->held[database];
+    const struct keydir_entry *entry = held != NULL ? keydir_find(held, key) : NULL;
+    return entry != NULL ? (enum lock_mode)keydir_info(entry).revision : LOCK_NONE;
+}
+
 bool job_holds(const struct job *job, uint32_t database, struct slice key)
 {
-    if (has_bit(job->held_all, database) && !reserved_key(key)) return true;
-    if (job->uses_table) return lock_queue_holds(job, database, key);
-    return job->held[database] != NULL && keydir_find(job->held[database], key) != NULL;
+    return job_lock_mode(job, database, key) != LOCK_NONE;
 }
 
 /* ---- conflicts ------------------------------------------------------------------------------------------- */
@@ -287,7 +294,7 @@ static bool is_ordered(const struct job *job)
     return !job_is_distributed(job) || job->eval.session->head.task.restart->runs_script;
 }
 
-/* The job does not hold @key yet. */
+/* The job does not hold @key yet, or upgrades a lock that a script with a later time may have shared. */
 static void check_unchanged(struct job *job, uint32_t database, struct slice key)
 {
     const struct recent_keys *recent = job->eval.shard->batches.recent;
@@ -318,39 +325,50 @@ static COLD void lock_conflict(struct job *job, uint32_t database, struct slice 
     (void)job_add_contended(job, database, key); /* The list only saves work. */
 }
 
-void job_hold(struct job *job, uint32_t database, struct slice key)
+void job_hold(struct job *job, uint32_t database, struct slice key, enum lock_mode mode)
 {
     CHECK(database < SPACE_DATABASES);
     CHECK(key.size > 0);
 
     if (job->held[database] == NULL)
         job->held[database] = keydir_create(job->eval.shard->storage_id);
-    keydir_put(job->held[database], key, (struct slice){0}, 0, 0, 0, (struct place){0}, NULL);
+    keydir_put(job->held[database], key, (struct slice){0}, 0, mode, 0, (struct place){0}, NULL);
     job->held_some |= 1u << database;
 }
 
-bool job_lock_key(struct job *job, uint32_t database, struct slice key)
+bool job_lock_key_as(struct job *job, uint32_t database, struct slice key, enum lock_mode mode)
 {
     struct shard *shard = job->eval.shard;
     const struct keydir *held = job->held[database];
     if (key.size == 0 || key.size > KEY_SIZE_MAX) return true;
     if (job->reads_snapshot) return job_snapshot_admits_key(job, database, key);
-    if (lock_check_write(shard, job, database, key) != 0) lock_conflict(job, database, key);
+    const struct lock_request request = {.access = mode == LOCK_SHARED ? LOCK_READ_SHARED
+                                                                       : LOCK_WRITE,
+                                         .job = job,
+                                         .database = database,
+                                         .key = key};
+    if (lock_check(shard, &request) != 0) lock_conflict(job, database, key);
     if (job_is_aborted(job)) return false;
     job->task.units -= 2;
     const struct keydir_entry *entry = held != NULL ? keydir_find(held, key) : NULL;
+    /* A declared key may have been deleted, although it is alive at the job's time. */
+    if (entry != NULL) depend_on(job, keydir_info(entry).expiry_ms);
     if (job->uses_table) {
-        if (job->is_time_fixed && !lock_queue_holds(job, database, key))
+        if (job->is_time_fixed && lock_queue_held_mode(job, database, key) < mode)
             check_unchanged(job, database, key);
-        lock_queue_grant(job, database, key);
-    } else if (entry != NULL) {
-        /* A declared key may have been deleted, although it is alive at the job's time. */
-        depend_on(job, keydir_info(entry).expiry_ms);
-    } else {
-        job_hold(job, database, key);
+        lock_queue_grant(job, database, key, mode);
+    } else if (entry == NULL || keydir_info(entry).revision < mode) {
+        job_hold(job, database, key, mode);
         check_unchanged(job, database, key);
     }
     return !job_is_aborted(job);
+}
+
+bool job_lock_key(struct job *job, uint32_t database, struct slice key)
+{
+    /* A distributed job changes the keys of clients only through its write set, which upgrades their locks. */
+    const bool is_held = job_is_distributed(job) && job_holds(job, database, key);
+    return job_lock_key_as(job, database, key, is_held ? LOCK_SHARED : job_default_mode(job));
 }
 
 void job_declare(struct job *job, uint32_t database, struct slice key)
@@ -360,17 +378,18 @@ void job_declare(struct job *job, uint32_t database, struct slice key)
     if (is_distributed &&
         (reserved_key(key) || ownership_is_foreign(job->eval.shard, database, key)))
         return;
-    while (is_distributed && !lock_queue_request(job, database, key)) {
+    const enum lock_mode mode = lock_queue_read_mode(job, key);
+    while (is_distributed && !lock_queue_request(job, database, key, mode)) {
         job_exit_if_aborted(job);
         job_pause(job, true);
     }
-    if (!job_lock_key(job, database, key)) return;
+    if (!job_lock_key_as(job, database, key, mode)) return;
     const struct item item = view_find(job->eval.shard, space_of_keys(database), key, false);
     /* The groups of a stream may be in flight without its key. */
     if (is_distributed && item.type == KEY_STREAM) job_await_applied(job);
     if (item.expiry_ms == 0 || job->uses_table) return;
-    keydir_put(job->held[database], key, (struct slice){0}, 0, 0, item.expiry_ms, (struct place){0},
-               NULL);
+    keydir_put(job->held[database], key, (struct slice){0}, 0, job_lock_mode(job, database, key),
+               item.expiry_ms, (struct place){0}, NULL);
 }
 
 const struct keydir *job_locked_keys(const struct job *job, uint32_t database)
@@ -416,9 +435,10 @@ bool job_lock_database(struct job *job, uint32_t database)
         is_shared |= holds_some(other, database);
         is_other_waiting |= other->wanted_all != other->held_all;
     }
-    const uint32_t holders = lock_check(
-        job->eval.shard,
-        &(struct lock_request){.scope = LOCK_ANY_KEY, .databases = 1u << database});
+    const uint32_t holders = lock_check(job->eval.shard,
+                                        &(struct lock_request){.scope = LOCK_ANY_KEY,
+                                                               .is_for_update = true,
+                                                               .databases = 1u << database});
     /* The intents of wounded jobs are about to be resolved. */
     if (is_shared ? is_other_waiting || (holders & LOCK_BY_ROLL_FORWARD) != 0 : holders != 0)
         abort_as(job, TASK_LOCKED);

@@ -229,6 +229,18 @@ static void wait_for(struct write_set *write_set, uint64_t batch)
     if (batch > write_set->due_batch) write_set->due_batch = batch;
 }
 
+/* False if the part must wait, or the job is aborted. */
+static bool acquire(struct write_set *write_set, uint32_t database, struct slice key,
+                    enum lock_mode mode)
+{
+    struct job *job = write_set->job->job;
+    if (job_is_distributed(job) && !lock_queue_request(job, database, key, mode)) {
+        write_set->is_stale = true;
+        return false;
+    }
+    return job_lock_key_as(job, database, key, mode);
+}
+
 /* The garbage collector skips a locked hash. Fields expired at the script's time are deleted before the script sees
  * the rest. */
 static void expire_fields(const struct eval *part, struct eval *look, struct slice key)
@@ -240,6 +252,10 @@ static void expire_fields(const struct eval *part, struct eval *look, struct sli
         return;
     if (!shard_may_delete_elements(part->shard)) return; /* The command reports the error. */
     part->write_set->is_stale = true;
+    /* Two readers would otherwise wait for each other. */
+    const bool has_database = (job_locked_databases(part->write_set->job->job) >> part->database &
+                               1) != 0;
+    if (!has_database && !acquire(part->write_set, part->database, key, LOCK_EXCLUSIVE)) return;
     if (eval_expire_fields(look, key)) wait_for(part->write_set, view_newest_batch(part->shard));
 }
 
@@ -248,11 +264,11 @@ static void lock_key(const struct eval *part, uint32_t database, struct slice ke
     struct write_set *write_set = part->write_set;
     struct job *job = write_set->job->job;
     const bool is_new = !job_holds(job, database, key);
-    if (is_new && job_is_distributed(job) && !lock_queue_request(job, database, key)) {
-        write_set->is_stale = true;
+    const bool may_write = (part->command->flags & CMD_WRITE) != 0;
+    if (!acquire(write_set, database, key,
+                 may_write ? job_default_mode(job) : lock_queue_read_mode(job, key)))
         return;
-    }
-    if (!job_lock_key(job, database, key) || job->reads_snapshot) return;
+    if (job->reads_snapshot) return;
     struct eval look = shared_eval(part);
     const struct item item = eval_peek(&look, key);
     job_observe(job, &item);

@@ -1,6 +1,7 @@
 /* write_set_commit.c - commits a write set: within one entry if it fits, and otherwise as a large transaction
  * (storage/prewrite.h). A participant of a two-phase commit logs it as an intent (storage/intent.h). */
 #include "node/engine/blocking.h"
+#include "node/engine/jobs/job_inner.h"
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/locks/lock_queue.h"
@@ -126,12 +127,22 @@ static bool may_be_changed(const struct write_set *write_set, uint32_t database,
            view_find(write_set->job->shard, space, key, true).type == KEY_STREAM;
 }
 
+/* True if an intent needs only a read lock on @key. A long key may share its truncated lock with one that changes. */
+static bool is_only_read(const struct write_set *write_set, uint32_t database, struct slice key)
+{
+    if (reserved_key(key) || key.size >= ELEMENT_NAME_SIZE_MAX) return false;
+    return !may_be_changed(write_set, database, key) ||
+           job_lock_mode(write_set->job->job, database, key) != LOCK_EXCLUSIVE;
+}
+
 static void put_locks(struct write_set *write_set, uint32_t database, const struct keydir *keys,
                       bool locks_reads)
 {
     struct eval *job = write_set->job;
     struct prewrite *prewrite = &write_set->prewrite;
     struct keydir_cursor cursor;
+    uint8_t one_reader[sizeof(uint32_t)];
+    put_u32(one_reader, 1);
     for (const struct keydir_entry *entry = keydir_seek(keys, (struct slice){0}, &cursor);
          entry != NULL; entry = keydir_next(&cursor)) {
         const struct slice key = keydir_info(entry).key;
@@ -140,6 +151,8 @@ static void put_locks(struct write_set *write_set, uint32_t database, const stru
         const struct slice lock = prewrite_lock_key(&job->shard->element_key, &prewrite->id,
                                                     database, key);
         struct effect effect = {.key = lock};
+        if (locks_reads && is_only_read(write_set, database, key))
+            effect.value = slice_of(one_reader, sizeof one_reader);
         /* Truncated keys may share a lock. */
         if (key.size >= ELEMENT_NAME_SIZE_MAX) {
             effect.previous_revision =
@@ -283,6 +296,33 @@ void write_set_commit(struct write_set *write_set)
 
 /* ---- intent ---------------------------------------------------------------------------------- */
 
+/* Moves the keys that were only read to the end of @locks, and returns their size. The intent must follow without a
+ * pause. */
+static uint64_t separate_reads(struct write_set *write_set, struct buf *locks)
+{
+    struct eval *job = write_set->job;
+    struct buf *reads = task_buf(job);
+    uint64_t size = 0;
+    if (locks->size == 0) return 0;
+    for (struct reader reader = reader_of(buf_slice(locks)); reader.at != reader.end;) {
+        const uint8_t *lock = reader.at;
+        const uint32_t database = reader_u8(&reader);
+        const struct slice key = reader_sized(&reader);
+        const uint64_t lock_size = (uint64_t)(reader.at - lock);
+        if (is_only_read(write_set, database, key)) {
+            /* A member was downgraded after the job had got its lock. */
+            if (!intents_admit_reader(job->shard, database, key)) task_exit(job, TASK_WAITS);
+            lock_queue_note_logged(job->job, database, key);
+            buf_append(reads, lock, lock_size);
+        } else {
+            memmove(locks->data + size, lock, lock_size);
+            size += lock_size;
+        }
+    }
+    if (reads->size > 0) memcpy(locks->data + size, reads->data, reads->size);
+    return reads->size;
+}
+
 void write_set_put_intent(struct write_set *write_set, const struct intent_id *id,
                           struct buf *record)
 {
@@ -306,6 +346,7 @@ void write_set_put_intent(struct write_set *write_set, const struct intent_id *i
         !store_fits(job->shard->store, 2 * (intent.effects.size + locks->size)))
         task_fail(job, NOSPACE_TEXT);
     job_exit_if_aborted(job->job);
+    const uint64_t reads_size = separate_reads(write_set, locks);
     if (write_set->holds_promise) {
         renew_promise(write_set);
         write_set->holds_promise = false;
@@ -314,6 +355,6 @@ void write_set_put_intent(struct write_set *write_set, const struct intent_id *i
                        false);
     }
     intent_encode(&intent, record);
-    intents_put(job->shard, id, buf_slice(record), whole_databases);
+    intents_put(job->shard, id, buf_slice(record), reads_size, whole_databases);
     job->shard->distributed.stats.prepare_count++;
 }

@@ -1,5 +1,6 @@
 #include "node/engine/locks/intents.h"
 
+#include "node/engine/cluster_version.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/view.h"
 #include "node/server/util/context.h"
@@ -99,24 +100,71 @@ COLD void intents_inherit_promises(struct shard *shard)
     }
 }
 
-static void change(struct shard *shard, uint32_t database, struct effect effect)
+uint32_t intents_reader_count(struct shard *shard, uint32_t database, struct slice key)
 {
-    effect.space = space_of_elements(database);
-    const struct item before = view_find(shard, effect.space, effect.key, false);
+    if (!has_bit(shard->intents.databases, database)) return 0;
+    const struct item lock = view_find(shard, space_of_elements(database),
+                                       intents_lock_key(shard, database, key), false);
+    return lock.exists ? intent_reader_count(lock.value) : 0;
+}
+
+/* One option postpones everything that raises the cluster version to 8 by itself. */
+bool intents_may_share(const struct shard *shard)
+{
+    return shard->level_supported >= WIRE_LEVEL_CHUNKS && shard->config->string_chunk_size != 0;
+}
+
+/* A leader of release 0.4 would delete the lock with the first of its intents. */
+bool intents_admit_reader(struct shard *shard, uint32_t database, struct slice key)
+{
+    return intents_reader_count(shard, database, key) == 0 ||
+           cluster_version_has(shard, WIRE_LEVEL_CHUNKS);
+}
+
+static void replace(struct shard *shard, uint32_t database, struct effect effect,
+                    const struct item *before)
+{
     if (effect.kind == EFFECT_PUT) {
         shard->intents.put_batches[database] = shard->batches.open->number;
         shard->intents.databases |= 1u << database;
-    } else if (!before.exists) {
+    } else if (!before->exists) {
         return; /* The transaction has flushed it. */
     }
-    effect.previous_revision = before.previous;
+    effect.space = space_of_elements(database);
+    effect.previous_revision = before->previous;
     batches_add(&shard->batches, &effect);
+}
+
+static void change(struct shard *shard, uint32_t database, struct effect effect)
+{
+    const struct item before = view_find(shard, space_of_elements(database), effect.key, false);
+    replace(shard, database, effect, &before);
+}
+
+/* Takes or releases a lock. A read lock stays until its last intent releases it. */
+static void change_lock(struct shard *shard, uint32_t database, struct effect lock, bool is_read)
+{
+    const struct item before = view_find(shard, space_of_elements(database), lock.key, false);
+    uint32_t count = before.exists ? intent_reader_count(before.value) : 0;
+    uint8_t value[sizeof count];
+    if (lock.kind == EFFECT_PUT) {
+        if (before.exists) CHECK(is_read == (count > 0));
+        count += is_read;
+    } else if (count > 0) {
+        count--;
+    }
+    if (count > 0) {
+        put_u32(value, count);
+        lock.kind = EFFECT_PUT;
+        lock.value = slice_of(value, sizeof value);
+    }
+    replace(shard, database, lock, &before);
 }
 
 /* The record goes to the highest locked database: a lock in database 0 may be for a reserved key only, and does not
  * show that the shard owns slots there. */
 static void change_all(struct shard *shard, const struct intent_id *id, const struct intent *intent,
-                       struct effect record, uint32_t whole_databases)
+                       struct effect record, uint64_t reads_size, uint32_t whole_databases)
 {
     const uint8_t kind = record.kind;
     struct buf *key = &shard->intents.key;
@@ -133,9 +181,10 @@ static void change_all(struct shard *shard, const struct intent_id *id, const st
                                .value = slice_of(wide, has_value ? sizeof wide : 0)});
     }
     for (struct reader locks = reader_of(intent->locks); locks.at != locks.end;) {
+        const bool is_read = (uint64_t)(locks.end - locks.at) <= reads_size;
         const uint32_t database = reader_u8(&locks);
         const struct slice lock = intents_lock_key(shard, database, reader_sized(&locks));
-        change(shard, database, (struct effect){.kind = kind, .key = lock});
+        change_lock(shard, database, (struct effect){.kind = kind, .key = lock}, is_read);
         databases |= 1u << database;
     }
     record.key = intent_key(key, ELEMENT_INTENT, id);
@@ -163,14 +212,14 @@ static void add_wide_lock(struct shard *shard, const struct prewrite *prewrite,
 }
 
 void intents_put(struct shard *shard, const struct intent_id *id, struct slice record,
-                 uint32_t whole_databases)
+                 uint64_t reads_size, uint32_t whole_databases)
 {
     struct intent intent;
     CHECK(shard->batches.arena == NULL); /* No write set is entered. */
     CHECK(intent_decode(record, &intent));
     CHECK((whole_databases & ~(uint32_t)intent.wide_databases) == 0);
 
-    change_all(shard, id, &intent, (struct effect){.kind = EFFECT_PUT, .value = record},
+    change_all(shard, id, &intent, (struct effect){.kind = EFFECT_PUT, .value = record}, reads_size,
                whole_databases);
     mark_garbage(shard, EFFECT_DELETE, &intent.prewrite);
     if (intent.wide_databases != 0) add_wide_lock(shard, &intent.prewrite, whole_databases);
@@ -197,7 +246,7 @@ void intents_resolve(struct shard *shard, const struct intent_id *id, const stru
     /* Readers give the time to the next transaction in the entry (node/pubsub/feeds/commit.h). */
     const bool has_changes = commits && intent->effects.size + intent->prewrite.size > 0;
     change_all(shard, id, intent,
-               (struct effect){.kind = EFFECT_DELETE, .expiry_ms = has_changes ? decided_ms : 0},
+               (struct effect){.kind = EFFECT_DELETE, .expiry_ms = has_changes ? decided_ms : 0}, 0,
                0);
     memory_release(shard, slice_of(id->bytes, INTENT_ID_SIZE), UINT64_MAX);
     if (commits && intent->prewrite.size > 0) {

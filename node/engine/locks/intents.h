@@ -1,7 +1,8 @@
 /* intents.h - the locks of prepared transactions (storage/intent.h), on any replica.
  *
  * The transaction of an intent may have been acknowledged already. Its keys therefore cannot be read, changed, expired
- * or migrated until the intent is resolved (lock_manager.h). Databases have their stored numbers here. */
+ * or migrated until the intent is resolved (lock_manager.h). A key that it does not change has only a read lock, which
+ * intents share and which lets reads pass. Databases have their stored numbers here. */
 #ifndef KV_ENGINE_LOCKS_INTENTS_H
 #define KV_ENGINE_LOCKS_INTENTS_H
 
@@ -43,10 +44,16 @@ struct slice intents_lock_key(struct shard *shard, uint32_t database, struct sli
 
 /* Call on becoming leader. Holds index memory (memory.h) for the intents and the roll forward that it finds. */
 void intents_inherit_promises(struct shard *shard);
-/* Adds the encoded @record and its locks to the open batch. @whole_databases are locked entirely. All locks take
- * effect at once. */
+/* The number of intents that have a read lock on @key, not counting wide locks. */
+uint32_t intents_reader_count(struct shard *shard, uint32_t database, struct slice key);
+/* True if several intents can probably share a read lock. Unlike the next function, it raises no cluster version. */
+bool intents_may_share(const struct shard *shard);
+/* False if another intent cannot get a read lock on @key. */
+bool intents_admit_reader(struct shard *shard, uint32_t database, struct slice key);
+/* Adds the encoded @record and its locks to the open batch. The last @reads_size bytes of those are read locks.
+ * @whole_databases are locked entirely. All locks take effect at once. */
 void intents_put(struct shard *shard, const struct intent_id *id, struct slice record,
-                 uint32_t whole_databases);
+                 uint64_t reads_size, uint32_t whole_databases);
 /* False while the log cannot take the resolution. */
 bool intents_may_resolve(const struct shard *shard, const struct intent *intent, bool commits);
 /* Removes @intent, and applies its write set if it @commits. Flushes are left to the caller. @decided_ms: the

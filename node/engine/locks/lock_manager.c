@@ -13,13 +13,14 @@ static bool has_bit(uint32_t databases, uint32_t database)
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
-/* Sets job.has_waiter in the jobs that keep @own, which may be NULL, from @key. True if there is one. */
+/* Sets job.has_waiter in the jobs that keep @own, which may be NULL, from @key in @mode. True if there is one. */
 static bool note_conflicts(const struct shard *shard, const struct job *own, uint32_t database,
-                           struct slice key)
+                           struct slice key, enum lock_mode mode)
 {
     const struct jobs *jobs = &shard->jobs;
     bool is_held = false;
-    if (jobs->distributed_count > 0) is_held = lock_queue_note_conflicts(shard, own, database, key);
+    if (jobs->distributed_count > 0)
+        is_held = lock_queue_note_conflicts(shard, own, database, key, mode);
 
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         struct job *job = jobs->list[i];
@@ -31,7 +32,7 @@ static bool note_conflicts(const struct shard *shard, const struct job *own, uin
             job->has_waiter = true;
             return true;
         }
-        if (job_holds(job, database, key)) {
+        if (lock_modes_conflict(job_lock_mode(job, database, key), mode)) {
             job->has_waiter = true;
             is_held = true;
         }
@@ -65,10 +66,12 @@ static bool job_holds_database(const struct jobs *jobs, uint32_t database)
 static bool jobs_exclude(const struct shard *shard, const struct lock_request *request)
 {
     if (request->access == LOCK_EXPIRE) return job_pauses_expiry(&shard->jobs, request);
+    if (request->access == LOCK_READ_SHARED)
+        return note_conflicts(shard, request->job, request->database, request->key, LOCK_SHARED);
     if (request->access != LOCK_WRITE) return false;
     if (request->scope == LOCK_NEW_KEYS) return job_holds_database(&shard->jobs, request->database);
     if (request->scope != LOCK_KEY) return false;
-    return note_conflicts(shard, request->job, request->database, request->key);
+    return note_conflicts(shard, request->job, request->database, request->key, LOCK_EXCLUSIVE);
 }
 
 /* ---- the other holders ----------------------------------------------------------------------- */
@@ -109,10 +112,12 @@ static bool merge_excludes(struct shard *shard, const struct lock_request *reque
     return task.exists || task.flight != 0;
 }
 
-static bool is_in_doubt(const struct shard *shard, const struct lock_request *request)
+static bool is_in_doubt(struct shard *shard, const struct lock_request *request)
 {
     if (request->scope == LOCK_KEY)
-        return !note_conflicts(shard, NULL, request->database, request->key);
+        return lock_queue_has_reader_in_doubt(shard, request->database, request->key) ||
+               !note_conflicts(shard, request->job, request->database, request->key,
+                               LOCK_EXCLUSIVE);
     /* Under load some job is always running, so a wait for certain intents must time out regardless. */
     return request->scope == LOCK_RANGE || request->revision != 0 ||
            shard->jobs.distributed_count == 0;
@@ -135,15 +140,26 @@ NOINLINE uint32_t lock_check(struct shard *shard, const struct lock_request *req
     return holders;
 }
 
-NOINLINE uint32_t lock_check_read(struct eval *eval, struct slice key)
+static uint32_t check_command(struct eval *eval, struct slice key, bool is_for_update)
 {
     const bool is_applied = eval->is_local || eval->is_applied;
     /* The batches of a write set have numbers of their own. */
     return lock_check(eval->shard, &(struct lock_request){
                                        .access = is_applied ? LOCK_READ_APPLIED : LOCK_READ,
+                                       .is_for_update = is_for_update,
                                        .database = space_database(eval_space(eval, key)),
                                        .key = key,
                                        .batch = eval->write_set == NULL ? &eval->batch : NULL});
+}
+
+NOINLINE uint32_t lock_check_read(struct eval *eval, struct slice key)
+{
+    return check_command(eval, key, false);
+}
+
+NOINLINE uint32_t lock_check_update(struct eval *eval, struct slice key)
+{
+    return check_command(eval, key, true);
 }
 
 NOINLINE uint32_t lock_check_write(struct shard *shard, const struct job *job, uint32_t database,

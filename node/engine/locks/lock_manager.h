@@ -6,6 +6,7 @@
  *                   read    expire                    write
  *   job             -       if it pauses expiry       yes      It can still be aborted (job.h).
  *   intent          yes     yes                       yes      The transaction may be acknowledged (intents.h).
+ *   its read lock   -       yes                       yes      A read of a key that is due to expire waits too.
  *   roll forward    yes     yes                       yes      It is committed, and partly applied (roll_forward.h).
  *   merge           yes     yes                       yes      Only the elements of a collection (gc.h).
  *
@@ -29,6 +30,8 @@ enum lock_access {
     LOCK_READ,
     /* A read that does not see the effects in flight. */
     LOCK_READ_APPLIED,
+    /* A read by a job that shares its lock. Unlike other reads, it conflicts with the jobs that do not. */
+    LOCK_READ_SHARED,
     /* The removal of an expired key or field. */
     LOCK_EXPIRE,
     LOCK_WRITE,
@@ -65,6 +68,8 @@ enum {
 struct lock_request {
     enum lock_access access;
     enum lock_scope scope;
+    /* A write may follow this read, so the read locks of intents count too. */
+    bool is_for_update;
     /* The job that asks, whose own locks do not count. */
     const struct job *job;
     uint32_t database;
@@ -89,6 +94,8 @@ uint32_t lock_check(struct shard *shard, const struct lock_request *request);
 
 /* The same for the read of @key by the command @eval, whose reply then depends on a release that is in flight. */
 uint32_t lock_check_read(struct eval *eval, struct slice key);
+/* Likewise if it may then write the key. */
+uint32_t lock_check_update(struct eval *eval, struct slice key);
 /* The same for a write of @key by @job, which may be NULL. */
 uint32_t lock_check_write(struct shard *shard, const struct job *job, uint32_t database,
                           struct slice key);

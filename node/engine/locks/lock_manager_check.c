@@ -1,5 +1,6 @@
 /* lock_manager_check.c - the invariants of the locks of jobs, the lock table and intents. See lock_manager.h. */
 #include "node/engine/jobs/job_inner.h"
+#include "node/engine/jobs/write_set.h"
 #include "node/engine/locks/lock_inner.h"
 #include "node/engine/view.h"
 
@@ -16,9 +17,16 @@ static bool has_bit(uint32_t databases, uint32_t database)
 static void check_exclusion(const struct jobs *jobs, const struct job *holder, uint32_t database,
                             struct slice key)
 {
+    const enum lock_mode mode = job_lock_mode(holder, database, key);
+    /* Its commit would change the key under the other readers. */
+    if (mode != LOCK_EXCLUSIVE && !holder->is_shared && holder->write_set != NULL)
+        CHECK(
+            !batches_find(&holder->write_set->batches, space_of_keys(database), key).is_in_flight);
+
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         const struct job *other = jobs->list[i];
-        if (job_conflicts(other, holder)) CHECK(!job_holds(other, database, key));
+        if (job_conflicts(other, holder))
+            CHECK(!lock_modes_conflict(job_lock_mode(other, database, key), mode));
     }
 }
 
@@ -47,7 +55,10 @@ static uint64_t check_lock_queue(const struct shard *shard, const struct lock_qu
         check_lock(&shard->jobs, queue, lock);
         CHECK(lock->is_granted);
         CHECK(lock->job != previous);
-        if (previous != NULL) CHECK(!job_conflicts(previous, lock->job));
+        if (lock->mode != LOCK_SHARED) {
+            LIST_EACH(const struct job_lock, other, &queue->holders, in_queue)
+                CHECK(!job_conflicts(other->job, lock->job));
+        }
         check_exclusion(&shard->jobs, lock->job, queue->database, key);
         previous = lock->job;
         count++;

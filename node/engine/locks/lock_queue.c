@@ -13,6 +13,8 @@
 #define POLL_MS 10u
 /* A job gives up its other locks after waiting this long for an intent that has lost its coordinator. */
 #define IN_DOUBT_MS 50u
+#define BATCH_WRITE_MS 500u /* Far more than the commits of a batch take on a loaded disk. */
+#define UPDATE_COUNT_MIN 4u /* Of lock_queue.update_count after an upgrade. */
 
 /* ---- queues ---------------------------------------------------------------------------------- */
 
@@ -69,7 +71,8 @@ static struct job_lock *find_waiter(const struct lock_queue *queue, const struct
 }
 
 /* Returns the place of @job among the waiters for @key, which it may have already. */
-static struct job_lock *enqueue(struct job *job, uint32_t database, struct slice key)
+static struct job_lock *enqueue(struct job *job, uint32_t database, struct slice key,
+                                enum lock_mode mode)
 {
     CHECK(job_is_distributed(job));
     CHECK(database < SPACE_DATABASES);
@@ -77,11 +80,14 @@ static struct job_lock *enqueue(struct job *job, uint32_t database, struct slice
     struct shard *shard = job->eval.shard;
     struct lock_queue *queue = lock_queue_find(shard, database, key);
     struct job_lock *lock = find_waiter(queue, job);
-    if (lock != NULL) return lock;
+    if (lock != NULL) {
+        lock->mode = mode;
+        return lock;
+    }
 
     if (queue == NULL) queue = create_queue(shard, database, key);
     lock = arena_alloc(&job->task.arena, sizeof *lock);
-    *lock = (struct job_lock){.next = job->locks, .job = job, .queue = queue};
+    *lock = (struct job_lock){.next = job->locks, .job = job, .queue = queue, .mode = mode};
     struct list *behind = &queue->waiters;
     while (behind->prev != &queue->waiters && lock_at(behind->prev)->job->priority > job->priority)
         behind = behind->prev;
@@ -100,13 +106,14 @@ static void wake_head(struct lock_queue *queue)
 {
     LIST_EACH(struct job_lock, lock, &queue->waiters, in_queue) {
         struct job *job = lock->job;
-        if (&lock->in_queue != queue->waiters.next && !(job->is_shared && job->is_queued)) return;
+        const bool is_shared = lock->mode == LOCK_SHARED;
+        if (&lock->in_queue != queue->waiters.next && !(is_shared && job->is_queued)) return;
         if (job->is_queued) {
             job->is_queued = false;
             job_unpark(job);
             job->eval.core->more = true;
         }
-        if (!job->is_shared) return;
+        if (!is_shared) return;
     }
 }
 
@@ -124,12 +131,22 @@ static void stop_waiting(struct job_lock *lock)
     wake_head(lock->queue);
 }
 
+static void stop_holding(struct job_lock *lock)
+{
+    struct shard *shard = lock->job->eval.shard;
+    list_remove(&lock->in_queue);
+    if (lock->mode == LOCK_UPDATE && !job_is_aborted(lock->job) && lock->queue->update_count > 0)
+        lock->queue->update_count--;
+    if (lock->mode == LOCK_SHARED && lock->has_waiter) /* See yields(). */
+        shard->jobs.open_turn = shard->core->stats.turns_total + 2;
+}
+
 static void leave(struct job_lock *lock)
 {
     struct lock_queue *queue = lock->queue;
     if (queue == NULL) return;
     if (lock->is_granted) {
-        list_remove(&lock->in_queue);
+        stop_holding(lock);
     } else {
         stop_waiting(lock);
     }
@@ -139,31 +156,92 @@ static void leave(struct job_lock *lock)
     mem_free(queue);
 }
 
+/* ---- modes ----------------------------------------------------------------------------------- */
+
+enum lock_mode lock_queue_read_mode(const struct job *job, struct slice key)
+{
+    if (job->is_shared) return LOCK_SHARED;
+    if (!job_is_distributed(job) || job->is_for_update || reserved_key(key)) return LOCK_EXCLUSIVE;
+    const bool logs_locks = job->eval.session->kind == SESSION_PARTICIPANT;
+    return logs_locks && !intents_may_share(job->eval.shard) ? LOCK_EXCLUSIVE : LOCK_SHARED;
+}
+
+void lock_queue_set_for_update(struct job *job, bool is_for_update)
+{
+    job->is_for_update = is_for_update;
+}
+
+/* If all readers of a busy key went on to write it, each of them would make all the others restart. */
+static enum lock_mode predict_mode(const struct job *job, const struct lock_queue *queue,
+                                   enum lock_mode mode)
+{
+    const bool expects_write = queue != NULL && queue->update_count > 0 && !job->is_shared &&
+                               job->uses_table;
+    return mode == LOCK_SHARED && expects_write ? LOCK_UPDATE : mode;
+}
+
+/* The more work an upgrade wastes, the longer it is remembered. */
+static void note_upgrade(struct lock_queue *queue)
+{
+    uint32_t count = UPDATE_COUNT_MIN;
+    LIST_EACH(struct job_lock, lock, &queue->holders, in_queue)
+        count += !lock->job->is_shared && !lock->is_logged_read;
+    if (count > queue->update_count) queue->update_count = count;
+}
+
+static bool conflicts(const struct job_lock *lock, const struct job *job, enum lock_mode mode)
+{
+    return job_conflicts(lock->job, job) && lock_modes_conflict(lock->mode, mode);
+}
+
 /* ---- holders --------------------------------------------------------------------------------- */
 
-bool lock_queue_holds(const struct job *job, uint32_t database, struct slice key)
+/* The job that asks is mostly the newest holder. */
+static struct job_lock *find_holder(const struct lock_queue *queue, const struct job *job)
 {
-    struct lock_queue *queue = job->locks != NULL ? lock_queue_find(job->eval.shard, database, key)
-                                                  : NULL;
-    if (queue == NULL) return false;
-    LIST_EACH(struct job_lock, lock, &queue->holders, in_queue) {
-        if (lock->job == job) return true;
+    if (queue == NULL) return NULL;
+    for (struct list *at = queue->holders.prev; at != &queue->holders; at = at->prev) {
+        if (lock_at(at)->job == job) return lock_at(at);
     }
-    return false;
+    return NULL;
+}
+
+enum lock_mode lock_queue_held_mode(const struct job *job, uint32_t database, struct slice key)
+{
+    if (job->locks == NULL) return LOCK_NONE;
+    const struct job_lock *lock = find_holder(lock_queue_find(job->eval.shard, database, key), job);
+    return lock != NULL ? lock->mode : LOCK_NONE;
 }
 
 bool lock_queue_note_conflicts(const struct shard *shard, const struct job *own, uint32_t database,
-                               struct slice key)
+                               struct slice key, enum lock_mode mode)
 {
     struct lock_queue *queue = lock_queue_find(shard, database, key);
     bool is_held = false;
     if (queue == NULL) return false;
     LIST_EACH(struct job_lock, lock, &queue->holders, in_queue) {
-        if (!job_conflicts(lock->job, own)) continue;
-        lock->job->has_waiter = true;
+        if (!conflicts(lock, own, mode)) continue;
+        lock->has_waiter = lock->job->has_waiter = true;
         is_held = true;
     }
     return is_held;
+}
+
+void lock_queue_note_logged(struct job *job, uint32_t database, struct slice key)
+{
+    struct job_lock *lock = find_holder(lock_queue_find(job->eval.shard, database, key), job);
+    CHECK(lock != NULL);
+    lock->is_logged_read = true;
+}
+
+bool lock_queue_has_reader_in_doubt(struct shard *shard, uint32_t database, struct slice key)
+{
+    const uint32_t reader_count = intents_reader_count(shard, database, key);
+    struct lock_queue *queue = reader_count > 0 ? lock_queue_find(shard, database, key) : NULL;
+    uint32_t job_count = 0;
+    if (queue == NULL) return reader_count > 0;
+    LIST_EACH(struct job_lock, lock, &queue->holders, in_queue) job_count += lock->is_logged_read;
+    return reader_count > job_count;
 }
 
 void lock_queue_release(struct job *job)
@@ -178,20 +256,28 @@ void lock_queue_release(struct job *job)
 void lock_queue_spill(struct job *job)
 {
     for (const struct job_lock *lock = job->locks; lock != NULL; lock = lock->next) {
-        if (lock->is_granted) job_hold(job, lock->queue->database, key_of(lock->queue));
+        if (lock->is_granted) job_hold(job, lock->queue->database, key_of(lock->queue), lock->mode);
     }
     lock_queue_release(job);
     job_make_scanned(job);
     job->uses_table = false;
 }
 
-void lock_queue_grant(struct job *job, uint32_t database, struct slice key)
+void lock_queue_grant(struct job *job, uint32_t database, struct slice key, enum lock_mode mode)
 {
     CHECK(job->uses_table);
     CHECK(key.size > 0); /* A database lock is kept in job.held_all. */
-    if (lock_queue_holds(job, database, key)) return;
+    struct lock_queue *queue = lock_queue_find(job->eval.shard, database, key);
+    struct job_lock *lock = find_holder(queue, job);
+    if (lock != NULL) {
+        if (lock->mode >= mode) return;
+        struct job_lock *upgrade = find_waiter(queue, job);
+        if (upgrade != NULL) leave(upgrade);
+        lock->mode = mode;
+        return;
+    }
 
-    struct job_lock *lock = enqueue(job, database, key);
+    lock = enqueue(job, database, key, predict_mode(job, queue, mode));
     stop_waiting(lock);
     list_append(&lock->queue->holders, &lock->in_queue);
     lock->is_granted = true;
@@ -220,6 +306,29 @@ void lock_queue_wound(uint64_t priority, struct job *holder)
     holder->eval.core->more = true;
 }
 
+static bool is_batch(const struct job *job)
+{
+    return traits_has(job->eval.command, TRAIT_BATCH);
+}
+
+/* A pipeline did not ask for atomicity, so a batch that waits gives up, and its commands are sent one by one. Single
+ * reads do not queue behind a waiting transaction, and single writes do not hold each other's keys meanwhile. */
+bool lock_queue_is_overdue(const struct job *job)
+{
+    if (!is_batch(job) || job->awaited_count == 0 || job->is_timer_stopped) return false;
+    uint64_t waited_ms = job->begun_ms - job->created_ms;
+    if (job->poll_ms != 0) waited_ms += job->eval.core->now_ms - job->ran_ms;
+    return waited_ms >= (job->is_shared ? DISTRIBUTED_LONG_WAIT_MS : BATCH_WRITE_MS);
+}
+
+bool lock_queue_is_awaited(const struct job *job)
+{
+    for (const struct job_lock *lock = job->locks; lock != NULL; lock = lock->next) {
+        if (lock->is_granted && !list_empty(&lock->queue->waiters)) return true;
+    }
+    return job->has_waiter;
+}
+
 /* Returns false. The job is not resumed until a lock may have been released. */
 static bool wait_for_release(struct job *job, bool is_in_doubt)
 {
@@ -228,7 +337,8 @@ static bool wait_for_release(struct job *job, bool is_in_doubt)
     shard->intents.has_waiters = true;
     job->dropped_count = shard->jobs.dropped_count;
     job->poll_ms = now_ms + POLL_MS;
-    if (!is_in_doubt) return false;
+    /* A batch of reads is overdue by then, and is not retried. */
+    if (!is_in_doubt || (job->is_shared && is_batch(job))) return false;
     if (job->in_doubt_ms == 0) job->in_doubt_ms = now_ms;
     if (now_ms - job->in_doubt_ms >= IN_DOUBT_MS) {
         distributed_back_off(shard, job->eval.session, shard->id);
@@ -253,70 +363,91 @@ static bool excludes(const struct job *holder, const struct job *job)
     return job_conflicts(holder, job) || (holder->has_waiter && holder->priority < job->priority);
 }
 
-static bool yields(const struct job *job)
+static bool excludes_from_key(const struct job_lock *lock, const struct job *job,
+                              enum lock_mode mode)
+{
+    return conflicts(lock, job, mode) || (lock->has_waiter && lock->job->priority < job->priority);
+}
+
+static bool yields(const struct job *job, enum lock_mode mode)
 {
     const struct shard *shard = job->eval.shard;
-    if (!job->is_shared || shard->core->stats.turns_total >= shard->jobs.open_turn) return false;
+    if (mode != LOCK_SHARED || shard->core->stats.turns_total >= shard->jobs.open_turn)
+        return false;
     shard->core->more = true;
     return true;
 }
 
-static bool is_behind(struct lock_queue *queue, const struct job *job)
+static bool is_behind(struct lock_queue *queue, const struct job *job, enum lock_mode mode)
 {
     if (queue == NULL) return false;
     LIST_EACH(struct job_lock, lock, &queue->waiters, in_queue) {
         if (lock->job->priority >= job->priority) return false;
-        if (excludes(lock->job, job)) return true;
+        if (conflicts(lock, job, mode)) return true;
     }
     return false;
 }
 
 /* Wounds the younger holders of @key. True if a job holds it, or an older one waits for its database. */
 static bool wound_holders(const struct job *job, struct lock_queue *queue, uint32_t database,
-                          struct slice key)
+                          struct slice key, enum lock_mode mode)
 {
     const struct jobs *jobs = &job->eval.shard->jobs;
     bool result = false;
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         struct job *other = jobs->list[i];
         if (!excludes(other, job)) continue;
-        const bool is_held = job_holds(other, database, key);
-        if (is_held) lock_queue_wound(job->priority, other);
         /* A database lock does not cover reserved keys, but it is not granted while one is locked. */
-        const bool is_exempt = reserved_key(key) && (other->held_all >> database & 1) != 0;
+        const bool has_database = (other->held_all >> database & 1) != 0;
+        const bool is_exempt = reserved_key(key) && has_database;
+        const enum lock_mode held = other->uses_table ? LOCK_NONE
+                                                      : job_lock_mode(other, database, key);
+        const bool is_held = (has_database && !is_exempt) ||
+                             lock_modes_conflict(held, other->has_waiter ? LOCK_EXCLUSIVE : mode);
+        if (is_held) lock_queue_wound(job->priority, other);
         result |= is_held || ((other->wanted_all >> database & 1) != 0 &&
                               other->priority < job->priority && !is_exempt);
     }
     if (queue == NULL) return result;
     LIST_EACH(struct job_lock, lock, &queue->holders, in_queue) {
-        if (!excludes(lock->job, job)) continue;
-        lock_queue_wound(job->priority, lock->job);
+        if (!excludes_from_key(lock, job, mode)) continue;
+        /* A prepared transaction waits for no lock, and commits about as soon as it could be aborted. */
+        if (!lock->is_logged_read) lock_queue_wound(job->priority, lock->job);
         result = true;
     }
     return result;
 }
 
-bool lock_queue_request(struct job *job, uint32_t database, struct slice key)
+bool lock_queue_request(struct job *job, uint32_t database, struct slice key, enum lock_mode mode)
 {
     struct shard *shard = job->eval.shard;
     const uint64_t turn = shard->core->stats.turns_total;
-    if (key.size == 0 || key.size > KEY_SIZE_MAX || job_holds(job, database, key)) return true;
+    if (key.size == 0 || key.size > KEY_SIZE_MAX) return true;
+    const enum lock_mode held = job_lock_mode(job, database, key);
+    if (held >= mode) return true;
     if (job_is_aborted(job)) return false;
+
     struct lock_queue *queue = lock_queue_find(shard, database, key);
     struct job_lock *lock = find_waiter(queue, job);
-    const bool is_held = wound_holders(job, queue, database, key);
-    const bool is_queued = is_behind(queue, job);
-    const uint32_t holders = is_held || is_queued
-                                 ? LOCK_BY_JOB
-                                 : lock_check(shard, &(struct lock_request){.database = database,
-                                                                            .key = key});
+    /* A writer in the queue would keep the readers out for as long as that coordinator is unavailable. */
+    if (mode == LOCK_EXCLUSIVE && lock == NULL &&
+        lock_queue_has_reader_in_doubt(shard, database, key))
+        return wait_for_release(job, true);
+    if (held != LOCK_NONE && queue != NULL) note_upgrade(queue);
+    mode = predict_mode(job, queue, mode);
+
+    const struct lock_request request = {
+        .is_for_update = mode == LOCK_EXCLUSIVE, .job = job, .database = database, .key = key};
+    const bool is_held = wound_holders(job, queue, database, key, mode);
+    const bool is_queued = is_behind(queue, job, mode);
+    const uint32_t holders = is_held || is_queued ? LOCK_BY_JOB : lock_check(shard, &request);
     if (holders != 0) {
         if (lock == NULL) distributed_note_conflict(shard, database, key);
-        enqueue(job, database, key)->free_turn = 0;
+        enqueue(job, database, key, mode)->free_turn = 0;
         return is_queued ? wait_in_queue(job)
-                         : wait_for_release(job, (holders & LOCK_BY_INTENT) != 0);
+                         : wait_for_release(job, (holders & LOCK_IN_DOUBT) != 0);
     }
-    if (yields(job)) return false;
+    if (yields(job, mode)) return false;
     if (lock == NULL) return true;
     /* The key stays free for one iteration, in which the commands that do not queue can run. */
     if (lock->free_turn == 0) lock->free_turn = turn;
@@ -334,10 +465,12 @@ bool lock_queue_request_database(struct job *job, uint32_t database)
     struct shard *shard = job->eval.shard;
     const uint32_t bit = 1u << database;
     if ((job->held_all & bit) != 0) return true;
-    struct job_lock *lock = enqueue(job, database, (struct slice){0});
-    if (is_behind(lock->queue, job)) return wait_in_queue(job);
+    const enum lock_mode mode = job_default_mode(job);
+    struct job_lock *lock = enqueue(job, database, (struct slice){0}, mode);
+    if (is_behind(lock->queue, job, mode)) return wait_in_queue(job);
     const uint32_t holders = lock_check(
-        shard, &(struct lock_request){.scope = LOCK_ANY_KEY, .databases = bit});
+        shard, &(struct lock_request){
+                   .scope = LOCK_ANY_KEY, .is_for_update = !job->is_shared, .databases = bit});
     bool is_held = (holders & LOCK_BY_ROLL_FORWARD) != 0;
     job_make_scanned(job);
     job->wanted_all |= bit;
@@ -350,7 +483,7 @@ bool lock_queue_request_database(struct job *job, uint32_t database)
                     other->priority < job->priority);
     }
     if (is_held || holders != 0) return wait_for_release(job, !is_held);
-    if (yields(job)) return false;
+    if (yields(job, mode)) return false;
     leave(lock);
     job->in_doubt_ms = 0;
     job->held_all |= bit;

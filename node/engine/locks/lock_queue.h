@@ -4,7 +4,10 @@
  * is free. The others sleep, so passing a lock on costs the same for any number of waiters.
  *
  * Wound-wait prevents deadlock and starvation: a job aborts any younger holder, and waits for an older one. A restarted
- * command keeps its age. Ordinary jobs count as the oldest. */
+ * command keeps its age. Ordinary jobs count as the oldest.
+ *
+ * Each lock has its own mode. A reader that goes on to write queues again for an upgrade, by the same rule: of two such
+ * readers, the older one wounds the other. */
 #ifndef KV_ENGINE_LOCKS_LOCK_QUEUE_H
 #define KV_ENGINE_LOCKS_LOCK_QUEUE_H
 
@@ -12,10 +15,31 @@
 
 struct job;
 
-/* Queues for @key. True: call job_lock_key() now. False: pause, and then call again. */
-bool lock_queue_request(struct job *job, uint32_t database, struct slice key);
-void lock_queue_grant(struct job *job, uint32_t database, struct slice key);
-bool lock_queue_holds(const struct job *job, uint32_t database, struct slice key);
+/* By increasing strength. */
+enum lock_mode {
+    LOCK_NONE,
+    LOCK_SHARED,
+    /* For a read that is likely to be followed by a write. It excludes other jobs, but not the read locks of intents. */
+    LOCK_UPDATE,
+    LOCK_EXCLUSIVE,
+};
+
+static inline bool lock_modes_conflict(enum lock_mode held, enum lock_mode wanted)
+{
+    return held != LOCK_NONE && (held != LOCK_SHARED || wanted != LOCK_SHARED);
+}
+
+/* The mode in which any @job reads @key: shared or exclusive. */
+enum lock_mode lock_queue_read_mode(const struct job *job, struct slice key);
+/* While @is_for_update, that mode is exclusive, unless the job cannot write. */
+void lock_queue_set_for_update(struct job *job, bool is_for_update);
+
+/* Queues for @key. True: call job_lock_key_as() now. False: pause, and then call again. */
+bool lock_queue_request(struct job *job, uint32_t database, struct slice key, enum lock_mode mode);
+void lock_queue_grant(struct job *job, uint32_t database, struct slice key, enum lock_mode mode);
+enum lock_mode lock_queue_held_mode(const struct job *job, uint32_t database, struct slice key);
+/* The intent of @job has got a read lock on @key. */
+void lock_queue_note_logged(struct job *job, uint32_t database, struct slice key);
 /* Queues for all keys of @database. True: the job has the lock. */
 bool lock_queue_request_database(struct job *job, uint32_t database);
 /* True while a long job holds keys in the @databases: pause, and then call again. Unlike a place in the queue, this
@@ -28,6 +52,11 @@ void lock_queue_release(struct job *job);
 bool lock_queue_list(const struct job *job, struct buf *out);
 /* Moves them there, where they can be freed incrementally. */
 void lock_queue_spill(struct job *job);
+
+/* True if @job runs a router's batch, and has waited too long for locks. */
+bool lock_queue_is_overdue(const struct job *job);
+/* True if another command has had to wait for a lock of @job. */
+bool lock_queue_is_awaited(const struct job *job);
 
 /* Aborts @holder if it is younger than @priority. */
 void lock_queue_wound(uint64_t priority, struct job *holder);

@@ -89,10 +89,19 @@ static bool admits(const struct eval *eval, uint32_t holders)
     return false;
 }
 
-/* Jobs find intents when they lock keys. */
-static NOINLINE bool access_unlocked(struct eval *eval, struct slice key)
+/* EXEC itself only compares the watched keys. */
+static bool may_write(const struct eval *eval)
 {
-    if (eval->shard->jobs.running != NULL || admits(eval, lock_check_read(eval, key))) return true;
+    return (eval->command->flags & CMD_WRITE) != 0 && eval->command->kind != COMMAND_TRANSACTION;
+}
+
+/* Jobs find intents when they lock keys. A script may never write a key that it has declared. */
+static NOINLINE bool access_unlocked(struct eval *eval, struct slice key, bool is_declared)
+{
+    if (eval->shard->jobs.running != NULL) return true;
+    const bool writes = may_write(eval) && !(is_declared && eval->command->kind == COMMAND_SCRIPT);
+    if (admits(eval, writes ? lock_check_update(eval, key) : lock_check_read(eval, key)))
+        return true;
     if (distributed_restart_of(eval->session)->locked_ms == 0)
         distributed_note_conflict(eval->shard, space_database(eval_space(eval, key)), key);
     return false;
@@ -101,7 +110,8 @@ static NOINLINE bool access_unlocked(struct eval *eval, struct slice key)
 /* The same for all keys of the @stored databases. */
 static bool access_all_unlocked(const struct eval *eval, uint32_t stored)
 {
-    const struct lock_request request = {.scope = LOCK_ANY_KEY, .databases = stored};
+    const struct lock_request request = {
+        .scope = LOCK_ANY_KEY, .is_for_update = may_write(eval), .databases = stored};
     return eval->shard->jobs.running != NULL || admits(eval, lock_check(eval->shard, &request));
 }
 
@@ -141,10 +151,10 @@ static bool access_owned(const struct eval *eval, struct slice key)
     return access_whole(eval, state->database);
 }
 
-static bool access_key(struct eval *eval, struct slice key)
+static bool access_key(struct eval *eval, struct slice key, bool is_declared)
 {
     return access_owned(eval, key) &&
-           (eval->shard->intents.databases == 0 || access_unlocked(eval, key));
+           (eval->shard->intents.databases == 0 || access_unlocked(eval, key, is_declared));
 }
 
 /* Any shard that owns slots can coordinate. One without may be removed along with its decisions. */
@@ -176,7 +186,7 @@ static bool access_arguments(struct eval *eval, int64_t first, int64_t last, int
                           ownership_state_is_whole(
                               ownership_of_stored(eval->shard, eval->database)));
     for (int64_t at = first; at <= last && at < eval->count; at += step) {
-        if (!access_key(eval, eval->args[at])) return false;
+        if (!access_key(eval, eval->args[at], true)) return false;
         const struct head_slots *slots = &eval->session->head.slots;
         if (is_lazy && !slots->has_sample) break;
     }
@@ -261,7 +271,7 @@ FLATTEN bool ownership_begin(struct eval *eval)
     head->slots.is_sampled = ++eval->shard->ownership->command_count % SAMPLE_INTERVAL == 0;
     if (eval->command->key_first == 1 && eval->command->key_last == 1 &&
         eval->command->key_count_arg == 0)
-        return access_key(eval, eval->args[1]);
+        return access_key(eval, eval->args[1], true);
     return access_declared(eval);
 }
 
@@ -304,8 +314,8 @@ NOINLINE bool ownership_admits_key(struct eval *eval, struct slice key)
 {
     if (is_checked(eval, key)) return true;
     if (distributed_is_promoted(&eval->session->head)) return is_present(eval, key);
-    if (reserved_key(key) ? eval->shard->intents.databases == 0 || access_unlocked(eval, key)
-                          : access_key(eval, key))
+    if (reserved_key(key) ? eval->shard->intents.databases == 0 || access_unlocked(eval, key, false)
+                          : access_key(eval, key, false))
         return true;
     if (eval->task == NULL) return false;
     eval->waits = true;
@@ -462,7 +472,7 @@ static bool require(struct eval *eval, const struct slice *key)
     if (eval->shard->ownership == NULL) return true;
     const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
     forget_accesses(&eval->session->head.slots);
-    if (key != NULL ? access_key(eval, *key) : access_unsplit(eval, state)) return true;
+    if (key != NULL ? access_key(eval, *key, false) : access_unsplit(eval, state)) return true;
     deliver_verdict(eval);
     return false;
 }

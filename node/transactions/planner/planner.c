@@ -107,6 +107,9 @@ static void send_as_it_is(struct planner *planner, uint64_t shard, struct operat
 {
     if (planner->part->protocol == 3) operation.flags |= OPERATION_RESP3;
     if (planner->part->is_scripted) operation.flags |= OPERATION_SCRIPTED;
+    /* The plan of a write command must not need an upgrade once it has asked for a vote. */
+    if ((planner->part->command->flags & CMD_WRITE) == 0 || operation.kind == OPERATION_UNCHANGED)
+        operation.flags |= OPERATION_READS;
     operation.args = (const struct slice *)(void *)planner->args.data;
     operation.count = (uint32_t)(planner->args.size / sizeof *operation.args);
     coordinator_send(&planner->coordinator, shard, &operation);

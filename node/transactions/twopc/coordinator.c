@@ -3,6 +3,7 @@
 #include "node/engine/blocking.h"
 #include "node/engine/databases.h"
 #include "node/engine/jobs/task_run.h"
+#include "node/engine/locks/lock_queue.h"
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/replication/forwarding/forward.h"
@@ -13,7 +14,8 @@
 #include "node/transactions/twopc/twopc.h"
 #include "storage/base/check.h"
 
-#define BATCH_WRITE_MS 500u /* Far more than the commits of a batch take on a loaded disk. */
+#define BATCH_HOLD_MS 500u /* See is_batch_overdue(). */
+#define BATCH_ELECTION_TIMEOUTS 4u
 #define ERROR_SIZE_MAX 256u
 /* An iteration starts only a few transactions, so that participants work while this shard starts the next ones. */
 #define START_COMMANDS (WORK_COMMANDS / 32)
@@ -61,14 +63,7 @@ void coordinator_init(struct coordinator *coordinator, struct write_set *write_s
                                         .job = job,
                                         .local = shard->id,
                                         .earlier_batch = last_batch_of(job->session)};
-    /* A pipeline did not ask for atomicity, so a batch that waits gives up, and its commands are sent one by one.
-     * Single reads do not queue behind a waiting transaction, and single writes do not hold each other's keys
-     * meanwhile. */
-    if (traits_has(job->command, TRAIT_BATCH)) {
-        const bool is_write = (job->command->flags & CMD_WRITE) != 0;
-        coordinator->lock_deadline_ms = job->core->now_ms +
-                                        (is_write ? BATCH_WRITE_MS : DISTRIBUTED_LONG_WAIT_MS);
-    }
+    if (traits_has(job->command, TRAIT_BATCH)) coordinator->batch_begun_ms = job->core->now_ms;
     twopc_insert(&twopc->coordinators, &coordinator->entry, &id);
     twopc->is_active = true;
     work_charge(&shard->work, START_COMMANDS);
@@ -320,23 +315,28 @@ struct operation_result coordinator_receive(struct coordinator *coordinator, uin
 
 /* ---- time ------------------------------------------------------------------------------------ */
 
-/* Locks the contended keys, its own ones first. */
+/* Locks the contended keys, its own ones first. A script could meet a later one again if it shared them. */
 static void declare_contended(struct coordinator *coordinator)
 {
     struct eval *job = coordinator->job;
     const struct buf *contended = &head_of(coordinator)->restart->contended;
     const struct slice keys = task_copy(job, buf_slice(contended));
+    const bool is_for_update = head_of(coordinator)->restart->stale_count > 0;
     uint32_t counts[SHARDS_MAX] = {0};
     if (keys.size == 0) return;
     for (struct reader reader = reader_of(keys); reader.at != reader.end;) {
         const uint32_t stored = reader_u8(&reader);
-        struct operation declare = {
-            .kind = OPERATION_WATCH, .number = 1, .data = reader_sized(&reader)};
+        struct operation declare = {.kind = OPERATION_WATCH,
+                                    .flags = is_for_update ? 0 : OPERATION_READS,
+                                    .number = 1,
+                                    .data = reader_sized(&reader)};
         while (databases_stored(job->shard, declare.database) != stored) declare.database++;
         if (reserved_key(declare.data)) continue;
         const uint64_t shard = coordinator_owner(coordinator, declare.database, declare.data);
         if (shard == coordinator->local) {
+            lock_queue_set_for_update(job->job, is_for_update);
             job_declare(job->job, stored, declare.data);
+            lock_queue_set_for_update(job->job, false);
             job_exit_if_aborted(job->job);
         } else {
             coordinator_send(coordinator, shard, &declare);
@@ -452,7 +452,8 @@ void coordinator_prepare(struct coordinator *coordinator)
     if (!write_set->whole.wrote) await_earlier_commands(coordinator);
     ask_for_votes(coordinator, write_set->whole.wrote ? OPERATION_PREPARE : OPERATION_VALIDATE);
     while (coordinator->voted != coordinator->participants) await_message(coordinator);
-    coordinator->lock_deadline_ms = 0; /* From here on it may commit, and must not be sent again. */
+    /* From here on it may commit, and must not be sent again. */
+    coordinator->lock_deadline_ms = coordinator->batch_begun_ms = 0;
     write_set->growth.removes |= (growth_flags(coordinator) & OPERATION_REMOVES) != 0;
     write_set->growth.drains_full |= (growth_flags(coordinator) & OPERATION_DRAINS) != 0;
     if (write_set->whole.wrote && !shard_may_delete(coordinator->job->shard))
@@ -485,6 +486,8 @@ static void restart(struct coordinator *coordinator, uint64_t shard, enum twopc_
     const struct eval *job = coordinator->job;
     if (failure == TWOPC_EXPIRED) {
         head_of(coordinator)->pauses_expiry = true;
+    } else if (failure == TWOPC_OVERDUE) {
+        head_of(coordinator)->restart->long_wait_count++;
     } else if (failure != TWOPC_CONFLICT) {
         note_unavailable(coordinator, shard);
         distributed_back_off(job->shard, job->session, (uint8_t)shard);
@@ -535,9 +538,32 @@ void coordinator_cancel(struct twopc *twopc, const struct intent_id *id)
     if (coordinator != NULL) job_drop(coordinator->job->job);
 }
 
+/* Each shard limits the lock waits of a batch. Other time counts only if commands wait for the batch's own locks, or
+ * if a participant has stalled: the commands for the other shards can succeed without it. */
+static bool is_batch_overdue(const struct coordinator *coordinator)
+{
+    const struct eval *job = coordinator->job;
+    const uint64_t timeout_ms = job->shard->config->election_timeout_ms;
+    const uint64_t age_ms = job->core->now_ms - coordinator->batch_begun_ms;
+    if (coordinator->batch_begun_ms == 0) return false;
+    if (lock_queue_is_overdue(job->job)) return true;
+    if (age_ms < BATCH_HOLD_MS) return false;
+
+    TWOPC_EACH(shard, coordinator->participants & ~coordinator->voted) {
+        if (twopc_link_is_lost(coordinator->links[shard], 0)) return true;
+    }
+    return lock_queue_is_awaited(job->job) ||
+           (job_is_asleep(job->job) &&
+            age_ms >= BATCH_HOLD_MS + BATCH_ELECTION_TIMEOUTS * timeout_ms);
+}
+
 static void tick(struct coordinator *coordinator, uint64_t lost_node)
 {
     const uint64_t running = coordinator->participants & ~coordinator->voted;
+    if (is_batch_overdue(coordinator)) {
+        restart(coordinator, coordinator->local, TWOPC_OVERDUE);
+        return;
+    }
     if (coordinator->lock_deadline_ms != 0 &&
         coordinator->job->core->now_ms >= coordinator->lock_deadline_ms) {
         head_of(coordinator)->restart->long_wait_count++;

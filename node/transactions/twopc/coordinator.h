@@ -39,7 +39,8 @@ struct coordinator {
     bool has_asked_ahead; /* It asked for a vote before that batch was applied. */
     /* If nonzero, the transaction restarts at this time, unless locking_shard has granted its database lock. */
     uint64_t lock_deadline_ms, locking_shard;
-    struct buf error; /* Of a participant, with a terminator. */
+    uint64_t batch_begun_ms; /* 0: it runs no batch, or can no longer give up. */
+    struct buf error;        /* Of a participant, with a terminator. */
 };
 
 /* ---- for the job ----------------------------------------------------------------------------- */

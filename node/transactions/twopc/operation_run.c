@@ -402,7 +402,9 @@ void operation_run(struct write_set *write_set, const struct operation *operatio
     const bool is_measured = operation->kind == OPERATION_CALL && operation->number != 0;
     const struct commandstats_timer timer = commandstats_timer_start(run.job->core,
                                                                      run.job->session, is_measured);
+    lock_queue_set_for_update(run.job->job, (operation->flags & OPERATION_READS) == 0);
     execute(&run);
+    lock_queue_set_for_update(run.job->job, false);
     write_set->missing = NULL;
     job_exit_if_aborted(run.job->job);
     if (write_set->error != NULL) task_fail(run.job, write_set->error);

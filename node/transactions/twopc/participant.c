@@ -5,6 +5,7 @@
 #include "node/engine/blocking.h"
 #include "node/engine/databases.h"
 #include "node/engine/jobs/task_run.h"
+#include "node/engine/locks/lock_queue.h"
 #include "node/engine/session_head.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
@@ -160,6 +161,9 @@ void participant_tick_all(struct twopc *twopc, uint64_t lost_node)
         } else if (twopc_link_is_lost(&participant->link, lost_node) ||
                    (participant->stage == STAGE_QUEUED && is_due && !can_serve(twopc->shard))) {
             fail(participant, TWOPC_UNAVAILABLE);
+        } else if (job_of(participant) != NULL && !participant->is_voting &&
+                   lock_queue_is_overdue(job_of(participant))) {
+            fail(participant, TWOPC_OVERDUE);
         } else {
             twopc_link_flush(&participant->link);
         }

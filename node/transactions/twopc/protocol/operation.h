@@ -53,6 +53,8 @@ enum operation_flag {
     OPERATION_WROTE = 16,     /* Of a result. */
     OPERATION_REMOVES = 32,   /* Of a result and of PREPARE: as growth.removes. */
     OPERATION_DRAINS = 64,    /* Of PREPARE: as growth.drains_full. */
+    /* No write is expected to follow, so its reads may share their locks. Release 0.4 neither sets nor reads this. */
+    OPERATION_READS = 128,
 };
 
 /* Further flags of a result. Release 0.3 neither sets nor reads them. */
