@@ -112,6 +112,17 @@ bool intent_is_decision(uint16_t space, struct slice key, struct intent_id *id)
            read_id(key, INTENT_DECISION_PREFIX, sizeof INTENT_DECISION_PREFIX - 1, id);
 }
 
+bool intent_is_lock(struct slice subkey, struct slice *key)
+{
+    const struct element_id fixed = element_id_make(LOCAL_SLOT, FIXED_NUMBER);
+    const uint64_t header_size = ELEMENT_PREFIX_SIZE + 1;
+    if (subkey.size <= header_size || subkey.data[ELEMENT_ID_SIZE] != ELEMENT_LOCK ||
+        memcmp(subkey.data, fixed.bytes, ELEMENT_ID_SIZE) != 0)
+        return false;
+    *key = slice_of(subkey.data + header_size, subkey.size - header_size);
+    return true;
+}
+
 struct intent_walk intent_walk(struct store *store, uint32_t database, uint8_t section)
 {
     const struct element_id fixed = element_id_make(LOCAL_SLOT, FIXED_NUMBER);

@@ -33,6 +33,7 @@
 #include "node/sharding/global/global_options.h"
 #include "node/sharding/router/handoff.h"
 #include "node/sharding/router/router.h"
+#include "node/sharding/router/router_fence.h"
 #include "node/transactions/multi/txn.h"
 #include "node/transactions/twopc/twopc.h"
 #include "storage/base/check.h"
@@ -465,7 +466,10 @@ static void notify_clients(struct core *core)
     }
     if (replica_leader(core->shard->replica) != core->pubsub->announced_leader)
         cmd_sentinel_turn(core);
-    if (tracking_is_used(core)) tracking_turn(core);
+    if (tracking_is_used(core)) {
+        tracking_turn(core);
+        router_fence_turn(core);
+    }
     feeds_turn(core);
     pubsub_turn(core);
 }

@@ -29,6 +29,7 @@
 #include "node/sharding/router/merge.h"
 #include "node/sharding/router/routed.h"
 #include "node/sharding/router/router.h"
+#include "node/sharding/router/router_fence.h"
 #include "node/transactions/multi/txn.h"
 #include "storage/base/limits.h"
 
@@ -508,6 +509,7 @@ static enum router_result route(struct core *core, struct session *session, cons
     if ((call->command->flags & CMD_BLOCKS) != 0 && !txn_is_open(session))
         note_worker(core, session, call);
     (void)workers_include(&core->relay->workers, session); /* The router reads client.is_worker. */
+    if (core->sessions->tracking_count > 0) router_fence_command(core, session, call);
     return router_dispatch(core, session, call);
 }
 

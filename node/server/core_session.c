@@ -75,6 +75,8 @@ struct session *core_client_open(struct core *core, void *connection, enum clien
 bool core_may_hand_off(const struct core *core)
 {
     if (core->net->client_lend == NULL) return false;
+    /* A reply that bypasses core 0 could overtake the invalidations that its write causes. */
+    if (core->sessions->tracking_count > 0) return false;
     return core->config->handoff_count != 0 && core->stage == CORE_RUNNING &&
            core->monitors == NULL && core->pause->until_ms == 0 &&
            core->sessions->count - core->sessions->upstream_count <=

@@ -117,7 +117,7 @@ static void lose_coordinator(struct sim *sim, const char *line)
 
 static void recover(struct sim *sim)
 {
-    sim->net.cut_shards = 0;
+    sim_net_heal(sim);
     check_twopc_finish(sim);
     EXPECT_TEXT(scenario_ask(sim, NOBODY, "SET p 5"), OK_REPLY);
     scenario_end(sim);

@@ -19,7 +19,7 @@ struct job;
 enum lock_mode {
     LOCK_NONE,
     LOCK_SHARED,
-    /* For a read that is likely to be followed by a write. It excludes other jobs, but not the read locks of intents. */
+    /* For a read that a write is likely to follow. It excludes other jobs, but not the read locks of intents. */
     LOCK_UPDATE,
     LOCK_EXCLUSIVE,
 };

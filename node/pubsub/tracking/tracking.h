@@ -14,7 +14,8 @@
  *     A follower learns how far to go from the leader's reply (node/replication/forwarding/forward.h), or else from a
  *     read index.
  *   - A shard does not see the changes of other shards' keys. If it coordinates a command on such keys, it invalidates
- *     them right after the reply to a read, and before the reply to a write. */
+ *     them right after the reply to a read, and before the reply to a write. For the node's other clients, see
+ *     node/sharding/router/router_fence.h. */
 #ifndef KV_PUBSUB_TRACKING_TRACKING_H
 #define KV_PUBSUB_TRACKING_TRACKING_H
 
@@ -137,6 +138,10 @@ void tracking_wrote(struct core *core, const struct session *session, uint64_t b
                     uint32_t effect_count);
 /* Leader only, while the node has tracking clients. Holds the reply at output position @begin if its command wrote. */
 void tracking_executed(struct core *core, const struct session *session, uint64_t begin);
+/* Holds the next reply of @session until the invalidations for all committed entries are queued. */
+void tracking_hold_until_current(struct core *core, const struct session *session);
+/* Invalidates all keys instead of waiting. Call during or right after tracking_turn(). */
+void tracking_reset(struct core *core);
 /* Returns whether a change of @key may cause an invalidation. */
 bool tracking_has_key(struct core *core, struct slice key);
 /* Sends an invalidation. @keys holds @count bulk strings; a count of 0 invalidates all keys. */

@@ -18,6 +18,20 @@ bool tracking_hold_delays(const struct core *core, struct tracker *tracker, bool
     return false;
 }
 
+void tracking_hold_until_current(struct core *core, const struct session *session)
+{
+    if (core->sessions->tracking_count == 0) return;
+    reply_holds_add(
+        &core->sessions->reply_holds, session,
+        (struct held_writes){.begin = session_end(session), .ticket = readindex_want(core)});
+}
+
+void tracking_reset(struct core *core)
+{
+    if (!core->tracking->is_all_invalidated) core->tracking->doubts_total++;
+    tracking_changed_all(core);
+}
+
 /* Returns true once the log was processed up to the last of @writes. */
 static bool is_processed(struct core *core, const struct tracking *tracking,
                          struct held_writes *writes)
@@ -42,8 +56,7 @@ static bool settle(struct core *core, struct tracking *tracking, struct held_wri
 {
     if (core->sessions->tracking_count == 0 || is_processed(core, tracking, writes)) return true;
     if (writes->since_ms == 0 || core->now_ms - writes->since_ms < timeout_ms) return false;
-    if (!tracking->is_all_invalidated) tracking->doubts_total++;
-    tracking_changed_all(core);
+    tracking_reset(core);
     return true;
 }
 

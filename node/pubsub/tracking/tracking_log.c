@@ -7,6 +7,7 @@
 #include "node/server/session/session.h"
 #include "node/server/util/context.h"
 #include "storage/base/mem.h"
+#include "storage/intent_parse.h"
 #include "storage/prewrite.h"
 #include "storage/store_past.h"
 
@@ -97,9 +98,28 @@ static uint64_t writer_of(struct tracking *tracking, const struct record *record
 
 /* ---- entries ------------------------------------------------------------------------------------------------- */
 
-/* Element effects are skipped, because every change to a collection also changes its key. */
+/* A transaction across shards may be acknowledged before its effects appear in this log. Its keys cannot be read until
+ * they do, so no client caches an old value after this. */
+static void process_intent(struct core *core, const struct effect *effect)
+{
+    struct intent_id id;
+    struct intent intent;
+    struct slice key;
+    if (intent_is_lock(effect->key, &key)) {
+        if (intent_reader_count(effect->value) == 0 && !reserved_key(key))
+            tracking_changed(core, key, 0);
+    } else if (intent_is_record(effect->space, effect->key, &id) &&
+               intent_decode(effect->value, &intent) &&
+               (intent.flushed_databases != 0 || intent.prewrite.size > 0)) {
+        tracking_changed_all(core);
+    }
+}
+
+/* Other element effects are skipped, because every change to a collection also changes its key. */
 static void process_effect(struct core *core, const struct effect *effect, uint64_t writer)
 {
+    if (effect->kind == EFFECT_PUT && space_has_elements(effect->space))
+        process_intent(core, effect);
     if (!effect_is_change(effect->kind) || space_has_elements(effect->space)) return;
     /* The new owner of a released slot does not know who has cached its keys. */
     const bool is_release = effect->kind == EFFECT_PUT && ownership_is_release_key(effect->key);

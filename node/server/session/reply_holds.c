@@ -41,9 +41,32 @@ void reply_holds_add(struct reply_holds *holds, const struct session *session,
     if (write.reported > hold->next.reported) hold->next.reported = write.reported;
 }
 
+/* The hash of a limit is the complement of the session's id. */
+void reply_holds_add_limit(struct reply_holds *holds, const struct session *session,
+                           struct reply_limit *limit)
+{
+    limit->position = session->released;
+    hashtable_insert(&holds->table, &limit->link, ~session->id);
+}
+
+struct reply_limit *reply_holds_find_limit(const struct reply_holds *holds,
+                                           const struct session *session)
+{
+    HASHTABLE_EACH(struct reply_limit, limit, &holds->table, ~session->id, link) return limit;
+    return NULL;
+}
+
+void reply_holds_drop_limit(struct reply_holds *holds, struct reply_limit *limit)
+{
+    hashtable_remove(&holds->table, &limit->link);
+}
+
 uint64_t reply_holds_sendable(const struct reply_holds *holds, const struct session *session)
 {
     const struct reply_hold *hold = reply_holds_find(holds, session);
-    if (hold == NULL || hold->limit >= session->released) return session->released - session->sent;
-    return hold->limit > session->sent ? hold->limit - session->sent : 0;
+    const struct reply_limit *limit = reply_holds_find_limit(holds, session);
+    uint64_t end = session->released;
+    if (hold != NULL && hold->limit < end) end = hold->limit;
+    if (limit != NULL && limit->position < end) end = limit->position;
+    return end > session->sent ? end - session->sent : 0;
 }

@@ -26,7 +26,13 @@ struct reply_hold {
     struct held_writes first, next;
 };
 
-/* At most one hold per session. */
+/* A second bound on a session's output, which its owner advances (node/sharding/router/router_fence.h). */
+struct reply_limit {
+    struct hashtable_node link;
+    uint64_t position;
+};
+
+/* At most one hold and one limit per session. The list has only the holds. */
 struct reply_holds {
     struct hashtable table;
     struct list list;
@@ -42,5 +48,12 @@ struct reply_hold *reply_holds_find(const struct reply_holds *holds, const struc
 uint64_t reply_holds_sendable(const struct reply_holds *holds, const struct session *session);
 /* Frees @hold. */
 void reply_holds_drop(struct reply_holds *holds, struct reply_hold *hold);
+
+/* Keeps @limit until it is dropped, and sets it to the end of the output that is released. */
+void reply_holds_add_limit(struct reply_holds *holds, const struct session *session,
+                           struct reply_limit *limit);
+struct reply_limit *reply_holds_find_limit(const struct reply_holds *holds,
+                                           const struct session *session);
+void reply_holds_drop_limit(struct reply_holds *holds, struct reply_limit *limit);
 
 #endif

@@ -15,7 +15,6 @@
 #include "node/sharding/router/merge.h"
 #include "storage/base/hash.h"
 
-#define MESSAGE_NAME "\r\nROUTER"
 #define GATHER_NAME "\r\nGATHER"
 
 enum state_flag {
@@ -31,7 +30,7 @@ enum state_flag {
 
 void routed_put_message(struct slice message, struct buf *out)
 {
-    const struct slice args[] = {slice_text(MESSAGE_NAME), message};
+    const struct slice args[] = {slice_text(ROUTED_MESSAGE_NAME), message};
     resp_put_command(out, args, 2);
 }
 
@@ -106,7 +105,7 @@ bool routed_is_message(const struct session *session, const struct call *call)
     /* After its first request, a pipe may carry a client's bytes. */
     return session_is_upstream(session) &&
            (session->client.is_routed || session->command_count == 0) && call->count == 2 &&
-           slice_equal(call->args[0], slice_text(MESSAGE_NAME));
+           slice_equal(call->args[0], slice_text(ROUTED_MESSAGE_NAME));
 }
 
 static void reply_slots(struct shard *shard, struct session *session)
@@ -138,6 +137,12 @@ void routed_receive(struct core *core, struct session *session, struct slice mes
         if (tracker != NULL) tracking_send(core, tracker, slice_text(""), 0);
         break;
     case ROUTED_SYNC:
+        resp_put_simple(&session->out, "OK");
+        session_add_wait(session, (struct session_wait){0});
+        break;
+    case ROUTED_FENCE:
+        session->client.is_routed = true;
+        tracking_hold_until_current(core, session);
         resp_put_simple(&session->out, "OK");
         session_add_wait(session, (struct session_wait){0});
         break;

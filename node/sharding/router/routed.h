@@ -21,6 +21,7 @@
 
 #include "node/commands/call.h"
 
+#define ROUTED_MESSAGE_NAME "\r\nROUTER"
 #define ROUTED_WRAP_COUNT 2u /* Arguments that precede a wrapped command. */
 
 struct core;
@@ -33,6 +34,8 @@ enum routed_op {
     ROUTED_INVALIDATE, /* Invalidates all keys, because changes were missed until now. */
     ROUTED_SYNC,       /* Replies OK. */
     ROUTED_SLOTS,      /* Replies with a string: u64 ownership version, owned slots (coverage.h). */
+    /* Replies OK behind the invalidations for all that is committed. Release 0.4 closes the session. */
+    ROUTED_FENCE,
 };
 
 enum routed_reason { ROUTED_WRONG_SHARD, ROUTED_STOPPING, ROUTED_CANCELLED };

@@ -111,6 +111,7 @@ void router_close(struct core *core)
     if (router == NULL) return;
     LIST_EACH(struct router_client, client, &router->clients, all) router_drop(client->session);
     router_scripts_close(router);
+    router_fence_close(router);
     buf_close(&router->scratch);
     mem_free(router);
     core->sharding->router = NULL;

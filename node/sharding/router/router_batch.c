@@ -98,6 +98,7 @@ bool router_batch_send(struct router_client *client)
             written |= ROUTER_BIT(router->owners[request->database][request->slot]);
     }
     client->written |= written;
+    router_fence_pending(router, client->session, written & ~ROUTER_BIT(upstream->to.shard));
     struct buf head = {0};
     resp_put_array(&head, 3 + arg_count);
     resp_put_text(&head, written != 0 ? TXN_BATCH_WRITE : TXN_BATCH_READ);

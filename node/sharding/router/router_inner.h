@@ -6,6 +6,7 @@
 #include "node/sharding/bus/channel.h"
 #include "node/sharding/router/routed.h"
 #include "node/sharding/router/router.h"
+#include "node/sharding/router/router_fence.h"
 #include "node/sharding/router/router_handoff.h"
 #include "node/sharding/router/router_pin.h"
 #include "node/sharding/router/router_scripts.h"
@@ -45,6 +46,7 @@ struct router {
     uint64_t handoff_shards; /* Those that may have sockets, and have not been recalled. */
     struct router_changes changes;
     struct router_scripts *scripts;
+    struct router_fences *fences; /* NULL: the node has no tracking clients. */
     struct buf scratch;
 };
 

@@ -1,0 +1,26 @@
+/* router_fence.h - holds the reply to a write across shards until this node has queued its invalidations.
+ *
+ * The coordinator's shard holds the reply only for its own keys (node/pubsub/tracking/tracking.h). The other keys have
+ * committed intents by then, and a replica invalidates a key when it applies its write lock. So core 0 holds the reply
+ * until the replicas that its clients use have processed their logs up to a read index. If one does not do so in time,
+ * all keys are invalidated instead.
+ *
+ * Replies reach a session in several ways, so all of its output is held while it has such a write pending. */
+#ifndef KV_SHARDING_ROUTER_ROUTER_FENCE_H
+#define KV_SHARDING_ROUTER_ROUTER_FENCE_H
+
+#include "node/commands/call.h"
+
+struct core;
+struct router;
+struct session;
+
+/* Call before a client's command is routed, while the node has tracking clients. */
+void router_fence_command(struct core *core, struct session *session, const struct call *call);
+/* A pending command of @session may write in the @shards as a transaction. */
+void router_fence_pending(struct router *router, struct session *session, uint64_t shards);
+/* Call after tracking_turn(). */
+void router_fence_turn(struct core *core);
+void router_fence_close(struct router *router);
+
+#endif

@@ -1,0 +1,88 @@
+/* A write across shards is acknowledged only after its node has sent the invalidations. */
+#include "node/pubsub/tracking/tracking.h"
+#include "tests/sim/scenario_twopc.h"
+
+#define INVALIDATE ">2\r\n$10\r\ninvalidate\r\n"
+
+static struct sim_session *connect_cache(struct sim *sim, uint32_t node, const char *tracking)
+{
+    struct sim_session *cache = scenario_connect(sim, node);
+    EXPECT_EQ(scenario_call(cache, "HELLO 3")[0], '%');
+    EXPECT_TEXT(scenario_call(cache, tracking), OK_REPLY);
+    return cache;
+}
+
+static void fill(struct sim_session *cache)
+{
+    while (sim_session_receive(cache, 300)[0] != 0) continue;
+    EXPECT_TRUE(scenario_call(cache, "GET p")[0] != '>');
+}
+
+static void expect_invalidated(struct sim_session *cache, const char *cause)
+{
+    const char *message = scenario_call(cache, "PING");
+    if (!starts_with(message, INVALIDATE)) fail_msg("%s: %s", cause, message);
+}
+
+TEST(twopc_tracking, invalidation_precedes_the_reply_on_another_connection)
+{
+    static const struct {
+        const char *line;
+        uint32_t reply_count;
+    } writes[] = {{"SET c 1\r\nSET p 1", 2},
+                  {"GET b\r\nINCR p", 2},
+                  {"MSET c 1 p 1", 1},
+                  {"MSET b 1 p 1", 1},
+                  {"MULTI\r\nSET c 1\r\nSET p 1\r\nEXEC", 4},
+                  {"WATCH b\r\nMULTI\r\nSET p 1\r\nEXEC", 4},
+                  {"EVAL \"redis.call('set', 'p', 1)\" 1 c", 1},
+                  {"RENAME c p", 1},
+                  {"FLUSHDB", 1}};
+    for (uint32_t node = 0; node < 3; node++) {
+        struct sim *sim = begin(70 + node);
+        struct sim_session *plain = connect_cache(sim, node, "CLIENT TRACKING ON");
+        struct sim_session *broadcast = connect_cache(sim, node,
+                                                      "CLIENT TRACKING ON BCAST PREFIX p");
+        struct sim_session *writer = scenario_connect(sim, node);
+        sim->net.link_delay[PARTICIPANT][PARTICIPANT][0] = 30 * SIM_MS;
+        for (uint32_t i = 0; i < sizeof writes / sizeof writes[0]; i++) {
+            fill(plain);
+            fill(broadcast);
+            sim_session_send(writer, "%s", writes[i].line);
+            for (uint32_t k = 0; k < writes[i].reply_count; k++) {
+                const char *reply = receive(writer);
+                if (reply[0] == '-' || reply[0] == 0) fail_msg("%s: %s", writes[i].line, reply);
+            }
+            expect_invalidated(plain, writes[i].line);
+            expect_invalidated(broadcast, writes[i].line);
+        }
+        EXPECT_EQ(sim->nodes[node].core->tracking->doubts_total, 0);
+        EXPECT_EQ(sim->nodes[node].core->sessions->reply_holds.table.count, 0);
+        scenario_end(sim);
+    }
+}
+
+TEST(twopc_tracking, key_that_is_only_read_stays_cached)
+{
+    struct sim *sim = begin(73);
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    fill(cache);
+    EXPECT_TEXT(scenario_call(scenario_connect(sim, 0), "SET c 1\r\nGET p"), OK_REPLY);
+    EXPECT_TEXT(sim_session_receive(cache, 300), "");
+    scenario_end(sim);
+}
+
+TEST(twopc_tracking, stalled_replica_delays_one_reply_and_empties_the_caches)
+{
+    struct sim *sim = begin(74);
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    struct sim_session *writer = scenario_connect(sim, 0);
+    fill(cache);
+    sim->net.link_delay[PARTICIPANT][PARTICIPANT][0] = 800 * SIM_MS;
+    EXPECT_TEXT(scenario_call(writer, "MSET c 1 p 1"), OK_REPLY);
+    EXPECT_TEXT(scenario_call(cache, "PING"), INVALIDATE "_\r\n");
+    sim_session_send(writer, "MSET c 2 p 2");
+    EXPECT_TEXT(sim_session_receive(writer, 100), OK_REPLY);
+    sim->net.link_delay[PARTICIPANT][PARTICIPANT][0] = 0;
+    scenario_end(sim);
+}
