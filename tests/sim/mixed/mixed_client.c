@@ -176,6 +176,8 @@ static void send_next(struct mixed_client *client)
         set_up_connection(client);
     } else if (mixed->is_overloaded) {
         (void)mixed_request_fixed(client, CHECK_EXACT, "MSET $S $v $N 7 $S $v $D $v $D $v", 0);
+    } else if (mixed->constant_keys != 0 && client->watch == NULL && !mixed_one_in(mixed, 3)) {
+        mixed_trouble_add_probe(client);
     } else if (client->is_tracking && mixed_one_in(mixed, 3)) {
         pause_for(client, mixed_one_in(mixed, 30) ? REST_MS : mixed_below(mixed, REST_MS / 20));
     } else if (client->watch == NULL && mixed->sim->options.races && mixed_one_in(mixed, 5)) {

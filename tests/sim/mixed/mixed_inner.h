@@ -139,6 +139,7 @@ struct mixed {
     bool is_stalled;        /* A script is running that would delay a lock on a database. */
     bool is_overloaded;     /* The clients only write the same keys. */
     uint64_t constant_keys; /* The clients do not write these. */
+    uint64_t lost_keys;     /* Those of the shard that loses its quorum. */
     uint32_t long_pipelines_left;
     struct buf cached, uncached, cache_hits; /* mixed_cache.c */
     struct mixed_sweep *sweep;
@@ -241,6 +242,8 @@ void mixed_trouble_vary_links(struct mixed *mixed);
 /* These two run the clients for several seconds. */
 void mixed_trouble_overload(struct mixed *mixed);
 void mixed_trouble_lose_shard(struct mixed *mixed);
+/* Adds a pipeline that writes in that shard, unless @client avoids it, and reads in another. */
+void mixed_trouble_add_probe(struct mixed_client *client);
 /* Ends all faults, and waits for the replies to long pipelines. */
 void mixed_trouble_end(struct mixed *mixed);
 

@@ -130,7 +130,6 @@ void mixed_race_choose_features(struct mixed *mixed)
         features->migrates = false;
         mixed->client_count = MIXED_CLIENTS_MAX;
     }
-    if (features->loses_shard) features->write_percent = 50;
     features->sweeps = false;
     features->publishes &= !features->has_faults;
     sim_note(sim,

@@ -65,6 +65,22 @@ void mixed_trouble_overload(struct mixed *mixed)
     mixed->is_overloaded = false;
 }
 
+static void add_request(struct mixed_client *client, const char *text, uint64_t keys)
+{
+    keys &= mixed_form_database_keys(client->database);
+    if (keys == 0) return;
+    for (uint32_t i = mixed_below(client->mixed, (uint64_t)__builtin_popcountll(keys)); i > 0; i--)
+        keys &= keys - 1;
+    (void)mixed_request_fixed(client, CHECK_EXACT, text, (uint32_t)__builtin_ctzll(keys));
+}
+
+void mixed_trouble_add_probe(struct mixed_client *client)
+{
+    add_request(client, "SET $k $v", client->mixed->lost_keys & ~client->avoided_keys);
+    add_request(client, "EXISTS $k", client->mixed->constant_keys);
+    if (client->next == client->end) (void)mixed_request_random(client, STYLE_SIMPLE_READ);
+}
+
 /* Some keys are only read, so no lock can excuse a failed read of them. Half of the clients avoid the lost shard, or
  * all would soon wait for it. */
 void mixed_trouble_lose_shard(struct mixed *mixed)
@@ -72,8 +88,7 @@ void mixed_trouble_lose_shard(struct mixed *mixed)
     struct sim *sim = mixed->sim;
     const uint32_t think_ms = mixed->features.think_ms;
     const uint32_t shard = 1 + mixed_below(mixed, sim->core_count / sim->node_count - 1);
-    sim_run_for(sim, WARM_UP_MS);
-    const uint64_t lost_keys = mixed_cause_keys_of(mixed, shard);
+    const uint64_t lost_keys = mixed->lost_keys = mixed_cause_keys_of(mixed, shard);
     mixed->constant_keys = prng_next(&mixed->prng) & ~lost_keys;
     sim_run_for(sim, WARM_UP_MS);
     for (uint32_t ms = 0; ms < 2 * WARM_UP_MS && !check_twopc_is_undecided(sim, shard); ms++)
