@@ -94,6 +94,7 @@ static void choose_thresholds(struct mixed *mixed)
     if (mixed->features.has_index_limit) chosen.max_index_memory = CHOOSE(mixed, 16, 30, 100) * KIB;
     if (mixed_one_in(mixed, 3))
         chosen.memory_size = 128 * MIB; /* The growth of commands is measured. */
+    if (sim->options.races) chosen.snapshot_size_max = CHOOSE(mixed, 0, 0, 0, 1, 4096, 65536);
     sim->slice_time = CHOOSE(mixed, 20, 300, 1000);
     /* Slow disks keep more batches in flight, for longer. */
     sim->disk_latency_max = CHOOSE(mixed, 1500, 1500, 10 * SIM_MS, 30 * SIM_MS);
@@ -112,6 +113,7 @@ static void choose_thresholds(struct mixed *mixed)
         config->string_chunk_size = chosen.string_chunk_size;
         config->max_index_memory = chosen.max_index_memory;
         config->memory_size = chosen.memory_size;
+        config->snapshot_size_max = chosen.snapshot_size_max;
         config->max_value_size = MIB;
         config->once_retention_ms = 1000;
         mixed_sweep_configure(&sim->nodes[i]);
