@@ -64,7 +64,7 @@ LAYERS = (
     "node/monitoring/metrics",
     "node/commands/data",
     "node/transactions/twopc/protocol",
-    "node/transactions node/transactions/planner node/transactions/twopc node/scripting",
+    "node/transactions node/transactions/planner node/transactions/twopc node/transactions/validation node/scripting",
     "node/sharding/migration",
     "node/sharding/global",
     "node/sharding/router",

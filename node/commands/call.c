@@ -43,7 +43,7 @@ bool call_has(const struct call *call, uint32_t flags)
 bool call_may_be_internal(const struct session *session, const struct call *call)
 {
     CHECK(session_is_trusted(session));
-    if (traits_has(call->command, TRAIT_BATCH))
+    if (traits_has(call->command, TRAIT_BATCH | TRAIT_ROUND))
         return session->client.is_routed || session_is_proxy(session);
     return (call->command->flags & CMD_INTERNAL) == 0 || session->login->way == LOGIN_SYSTEM;
 }

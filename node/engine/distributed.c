@@ -294,4 +294,6 @@ void distributed_close(struct distributed *distributed)
     buf_close(&distributed->wakeups);
     mem_free(distributed->waiters);
     distributed->waiters = NULL;
+    mem_free(distributed->cuts);
+    distributed->cuts = NULL;
 }

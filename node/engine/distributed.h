@@ -18,6 +18,7 @@
 /* A transaction does not keep a database locked in some shards while it waits this long for another. */
 #define DISTRIBUTED_LONG_WAIT_MS 50u
 #define DISTRIBUTED_PRIORITY_SHIFT 20u /* Above it, a priority has the time in milliseconds. */
+#define DISTRIBUTED_CONTENDED_MS 2000u /* Longer than the pause between two cuts. */
 #define DISTRIBUTED_HOT_KEYS 8u
 #define DISTRIBUTED_POLL_MS 500u /* A blocked command checks the keys of other shards this often. */
 
@@ -39,6 +40,7 @@ struct head_restart {
     uint64_t locked_ms;          /* Since when it waits for a lock; 0: it does not. */
     uint64_t in_doubt_ms;        /* The same for an intent that has lost its coordinator. */
     uint64_t scan_revision;      /* A scan waits for the intents up to this revision. */
+    uint64_t cut_number;         /* The first cut that it may share; 0: not chosen yet. */
     uint64_t first_failure_ms, last_failure_ms, retry_ms;
     uint64_t promoted_ms; /* The time of the first promotion. */
     uint64_t shards;      /* The other shards of its last attempt. */
@@ -68,6 +70,7 @@ struct distributed_hot_key {
 struct distributed_stats {
     uint64_t read_count, write_count; /* Completed as the coordinator. */
     uint64_t restart_count, failure_count, lock_wait_count, prepare_count;
+    uint64_t validated_count, conflict_count, fallback_count; /* Of the router, in core 0. */
     uint64_t violation_count; /* Keys that changed although a transaction had locked them. */
     struct distributed_hot_key hot_keys[DISTRIBUTED_HOT_KEYS];
 };
@@ -83,6 +86,8 @@ struct distributed {
     struct buf spare_jobs, spare_machines; /* Pointers, kept for the next jobs. */
     struct distributed_waiters *waiters;   /* NULL: no other shard waits for elements. */
     struct buf wakeups;                    /* For those: u64 shards, u8 database, sized key. */
+    struct planner_cuts *cuts;   /* node/transactions/planner/planner_cut.c; NULL: never needed. */
+    uint64_t contended_until_ms; /* A command has waited for a lock shortly before this time. */
     struct distributed_stats stats;
 };
 

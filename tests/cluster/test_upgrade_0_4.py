@@ -13,6 +13,7 @@ from importing import run
 from sharding import PATIENT, ShardedCluster
 from test_cross_shard import ACQUIRE, RELEASE, spread
 from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, cluster_of, kvctl, make_leader, replace, start_other
+from test_validated_reads import outcomes
 
 RELEASE_0_4 = os.path.join(harness.TOP, "build/release-0.4/bin")
 UNLOCK = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end"
@@ -140,6 +141,27 @@ class Sharded(unittest.TestCase):
         replace(old, TODAY)
         self.cluster.wait(move)
         self.assertEqual(500, client.call("SCARD", "result"))
+
+    def test_reads_take_locks_while_a_member_runs_the_old_release(self):
+        self.cluster = self.enterContext(ShardedCluster(3, shards=2, split=[0], start=False, **PATIENT))
+        new, _, last = self.cluster.nodes
+        last.bin = RELEASE_0_4
+        self.cluster.start()
+        client, keys = self.enterContext(new.client(60)), spread("key")
+        run(client, [("SET", key, key) for key in keys])
+
+        def read():
+            self.assertEqual([*keys, keys, 3], run(client, [*(("GET", key) for key in keys), ("MGET", *keys),
+                                                           ("KV.RANGE", "k", "l", "COUNT")]))
+            return outcomes(new)
+        for leaders in (new, last), (last, new):
+            self.lead(*leaders)
+            self.assertEqual((0, 0), read())
+        replace(last, TODAY)
+        wait_until("a read is validated", lambda: read()[0] > 0, 60)
+        replace(last, RELEASE_0_4)  # Validation does not raise the cluster version.
+        self.lead(new, last)
+        self.assertEqual(read(), read())
 
     def test_lock_scripts_and_restricted_searches_cross_both_releases(self):
         self.cluster = self.enterContext(ShardedCluster(3, shards=2, split=[0], start=False, **PATIENT))

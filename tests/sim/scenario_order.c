@@ -68,7 +68,7 @@ TEST(order, a_pipeline_is_one_transaction_with_separate_replies)
     sim_session_send(client, "GET c\r\nGET p");
     EXPECT_REPLY(client, ONE(1));
     EXPECT_REPLY(client, ONE(2));
-    EXPECT_EQ(transaction_count(sim), count + 2);
+    EXPECT_EQ(transaction_count(sim), count + 1); /* Reads alone are validated. */
     EXPECT_EQ(sim->counts.decisions, decision_count);
     scenario_end(sim);
 }

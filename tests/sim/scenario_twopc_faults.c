@@ -366,10 +366,12 @@ TEST(twopc, deposed_participant_does_not_validate_a_read)
     coordinator->lost_types = 1u << BUS_CONTROL; /* It will lock the key on the old leader. */
     struct sim_node *deposed = depose(sim, PARTICIPANT);
     EXPECT_TEXT(scenario_call(client, "MSET p 1 b 1"), OK_REPLY);
-    sim_session_send(client, "MGET c p");
+    /* A plain MGET would take no locks. */
+    sim_session_send(client, "MULTI\r\nGET c\r\nGET p\r\nEXEC");
     resume_with(sim, deposed, TWOPC_REQUEST);
     coordinator->lost_types = 0;
     transfer(sim, COORDINATOR, 0);
+    for (uint32_t i = 0; i < 3; i++) EXPECT_EQ(receive(client)[0], '+');
     EXPECT_TEXT(receive(client), TWO(0, 1));
     scenario_end(sim);
 }

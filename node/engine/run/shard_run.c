@@ -427,7 +427,8 @@ static bool is_confirmed_by_origin(const struct eval *eval)
         eval->shard->has_read_clock)
         return false;
     if ((command->flags & (CMD_READ | CMD_WRITE | CMD_BLOCKS)) != CMD_READ) return false;
-    return command->kind == COMMAND_ORDINARY && command->key_first != 0 &&
+    return command->kind == COMMAND_ORDINARY &&
+           (command->key_first != 0 || traits_has(command, TRAIT_ROUND)) &&
            replica_read_has_quorum(eval->shard->replica, session->proxy.origin_node,
                                    session->proxy.origin_term);
 }

@@ -317,6 +317,20 @@ static void report_time(struct core *core, const struct session *session,
     slowlog_record(core, session, call, ns / 1000);
 }
 
+void commandstats_add_batched(struct core *core, const struct session *session,
+                              const struct commandstats_call *call, struct slice reply, uint64_t ns)
+{
+    struct commandstats_row *row = commandstats_row(core->commandstats, call->command);
+    row->calls++; /* Unless timed, it is assumed to take as long as the last one that was. */
+    if (ns != 0) {
+        record_time(row, ns, true);
+        report_time(core, session, call, ns);
+    }
+    if (reply.data[0] != RESP_ERROR) return;
+    row->failed++;
+    errors_count(core, slice_of(reply.data + 1, reply.size - 1));
+}
+
 /* Counts the commands of a router's batch and their errors, unless it was rejected: the router then repeats them. */
 static NOINLINE void count_batch(struct core *core, const struct session *session,
                                  const struct commandstats_call *call)
@@ -337,20 +351,10 @@ static NOINLINE void count_batch(struct core *core, const struct session *sessio
         if (command == NULL || reply_scan(&(struct reply_scan){0}, reply, &reply.size) != RESP_OK)
             return;
         replies.at += reply.size;
-        struct commandstats_row *row = commandstats_row(core->commandstats, command);
-        const uint64_t ns = times.at != times.end ? reader_u64(&times) : 0;
-        row->calls++; /* Unless timed, it is assumed to take as long as the last one that was. */
-        if (ns != 0) {
-            record_time(row, ns, true);
-            report_time(
-                core, session,
-                &(struct commandstats_call){
-                    .command = command, .args = part.args, .count = part.count, .is_batched = true},
-                ns);
-        }
-        if (reply.data[0] != RESP_ERROR) continue;
-        row->failed++;
-        errors_count(core, slice_of(reply.data + 1, reply.size - 1));
+        const struct commandstats_call batched = {
+            .command = command, .args = part.args, .count = part.count, .is_batched = true};
+        commandstats_add_batched(core, session, &batched, reply,
+                                 times.at != times.end ? reader_u64(&times) : 0);
     }
 }
 
@@ -388,7 +392,8 @@ void commandstats_end(struct core *core, struct session *session,
     /* A nonzero value times the next command, as the threshold of the client's node requires. */
     session->work_ns = origin_times_all(session);
     if (command != NULL && (command->flags & CMD_INTERNAL) != 0) return;
-    if (command != NULL && traits_has(command, TRAIT_BATCH)) {
+    if (command != NULL && traits_has(command, TRAIT_BATCH | TRAIT_ROUND)) {
+        if (traits_has(command, TRAIT_ROUND)) return;
         count_batch(core, session, call);
         if (call->begun_ns != 0) key_samples_offer(core, session, call, 1);
         commandstats->part_times.size = 0;

@@ -83,6 +83,9 @@ struct commandstats_call {
     uint64_t begun_ns; /* commandstats_now(); 0: it is not timed */
     bool is_done;      /* false: continues in a later iteration, or became another command */
     bool is_batched;   /* a command of a router's batch */
+    /* Of a validated read with keys in several shards; otherwise 0. */
+    uint32_t attempt_count;
+    uint64_t shards, since_ms;
 };
 uint64_t commandstats_now(const struct core *core);
 void commandstats_end(struct core *core, struct session *session,
@@ -144,6 +147,11 @@ static inline void commandstats_add_routed(struct commandstats *commandstats,
     row->calls++;
     row->accounted++; /* The shards add its time. */
 }
+
+/* Counts a @call that has run within an internal command, in @ns nanoseconds; 0: it was not timed. */
+void commandstats_add_batched(struct core *core, const struct session *session,
+                              const struct commandstats_call *call, struct slice reply,
+                              uint64_t ns);
 
 /* These move the statistics of commands and errors from a shard's core to core 0, which reports them. The first
  * returns false if there are none. */

@@ -145,6 +145,7 @@ void key_samples_note_part(const struct eval *part)
     const uintptr_t index = ((uintptr_t)whole->command - (uintptr_t)stats->first) /
                             sizeof *stats->first;
     if (index >= command_count_all()) return; /* A participant's command is not in the table. */
+    if (traits_has(whole->command, TRAIT_ROUND)) return; /* Its router takes the sample. */
     const struct row *row = &stats->samples->rows[index];
     if (row->calls < row->due && part->write_set == NULL) return;
     add_arguments(trace_of(stats->samples, part->session), part->selected, part->command,

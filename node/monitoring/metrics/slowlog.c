@@ -141,10 +141,10 @@ uint64_t slowlog_cross_shard_ms(const struct session *session)
     return restart->promoted_ms != 0 ? restart->promoted_ms : restart->locked_ms;
 }
 
-static void put_shards(struct buf *body, uint32_t own, const struct head_restart *restart)
+static void put_shards(struct buf *body, uint64_t shards, uint32_t attempt_count)
 {
-    buf_u64(body, restart->shards | UINT64_C(1) << own);
-    buf_u32(body, restart->attempt_count > 0 ? restart->attempt_count : 1);
+    buf_u64(body, shards);
+    buf_u32(body, attempt_count > 0 ? attempt_count : 1);
 }
 
 void slowlog_record(struct core *core, const struct session *session,
@@ -152,14 +152,19 @@ void slowlog_record(struct core *core, const struct session *session,
 {
     struct buf body = {0};
     /* Outside its batch, a command would not have waited for other shards. */
-    const uint64_t since_ms = call->is_batched ? 0 : slowlog_cross_shard_ms(session);
+    const uint64_t since_ms = call->is_batched ? call->since_ms : slowlog_cross_shard_ms(session);
     if (since_ms != 0 && (core->now_ms - since_ms) * 1000 > us)
         us = (core->now_ms - since_ms) * 1000;
     const bool is_slow_here = us >= core->config->slowlog_us;
     const bool is_slow_at_origin = session_is_proxy(session) && us >= session->proxy.origin_slow_us;
     if (!is_slow_here && !is_slow_at_origin) return;
     put_call(core, &body, session, call, us);
-    if (since_ms != 0) put_shards(&body, core->shard->id, session->head.task.restart);
+    if (call->shards != 0) {
+        put_shards(&body, call->shards, call->attempt_count);
+    } else if (since_ms != 0) {
+        const struct head_restart *restart = session->head.task.restart;
+        put_shards(&body, restart->shards | UINT64_C(1) << core->shard->id, restart->attempt_count);
+    }
     if (is_slow_here) slowlog_add(core, buf_slice(&body), core->identity->node_id);
     if (core->shard->id != 0) { /* Each node applies its own threshold. */
         const uint64_t self = bus_self(core).node;

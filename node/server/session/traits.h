@@ -78,6 +78,10 @@ enum command_trait {
     TRAIT_KEEPS_CACHING = 1 << 14,   /* A preceding CLIENT CACHING applies to the next command. */
     TRAIT_BATCH = 1 << 21,      /* A transaction that a router has made of pipelined commands. */
     TRAIT_SHARD_PART = 1 << 22, /* What a plan has each shard execute, although it has no keys. */
+    /* One shard's part of a validated read. Its router counts the client's command (router_round.h). */
+    TRAIT_ROUND = 1 << 23,
+    /* It reads consumer groups, which can change without a new revision of their stream. */
+    TRAIT_READS_GROUPS = 1 << 24,
     /* ACL categories and permissions. */
     /* Only in @admin and @dangerous, so that no category of an application grants it. */
     TRAIT_OPERATOR = 1 << 15,

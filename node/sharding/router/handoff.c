@@ -1,3 +1,4 @@
+#include "node/sharding/router/router_reads.h"
 #include "node/sharding/router/handoff.h"
 
 #include "node/commands/command.h"
@@ -150,6 +151,17 @@ static NOINLINE bool begins_elsewhere(const struct core *core, const struct sess
            ownership_is_foreign(core->shard, databases_stored(core->shard, session->database), key);
 }
 
+/* The router can read the keys of several shards without locks. */
+static NOINLINE bool has_foreign_key(const struct core *core, const struct session *session,
+                                     const struct call *call)
+{
+    const uint32_t stored = databases_stored(core->shard, session->database);
+    for (uint32_t i = 1; i < call->count; i++) {
+        if (ownership_is_foreign(core->shard, stored, call->args[i])) return true;
+    }
+    return false;
+}
+
 static bool can_start(struct core *core, struct session *session, enum resp_status status)
 {
     const struct resp_parser *parser = &session->parser;
@@ -164,6 +176,8 @@ static bool can_start(struct core *core, struct session *session, enum resp_stat
     if (session->txn != NULL && (txn_size(session) + parser->position > PARTIAL_SIZE_MAX ||
                                  begins_elsewhere(core, session, &call)))
         return false;
+    if (router_reads_is_divisible(call.command) && session->txn == NULL)
+        return !has_foreign_key(core, session, &call);
     return call.command->script != SCRIPT_BY_TEXT || is_script_stored(core, session, &call);
 }
 

@@ -1,9 +1,5 @@
-/* router_batch.c - runs consecutive pipelined commands for several shards as one cross-shard transaction.
- *
- * In connection order, each change of shard would otherwise wait for a commit. A batch has the arguments of an EXEC
- * (node/transactions/multi/txn.h). Once the header of its reply is read, the elements are the ordinary replies to its
- * requests. If it is rejected, as by a leader of release 0.3, the requests are sent one by one and get their own
- * errors. */
+#include "node/sharding/router/router_batch.h"
+
 #include "node/pubsub/tracking/tracking.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/server/config/config.h"
@@ -30,7 +26,7 @@ enum router_batching router_batch_classify(const struct router_client *client,
     if ((command->flags & CMD_WRITE) != 0) return BATCHING_ALLOWED;
     /* A local read must not come to depend on a quorum. */
     return client->router->core->config->reads == CONFIG_READS_LOCAL ? BATCHING_NEVER
-                                                                     : BATCHING_ALLOWED;
+                                                                     : BATCHING_READ;
 }
 
 /* Returns the number of leading requests that form a batch, or 0 if they need only one shard. */
@@ -43,8 +39,8 @@ static uint32_t batch_count(struct router_client *client)
         const struct pending_request *request = router_request_at(client, count);
         const uint8_t shard = client->router->owners[request->database][request->slot];
         size += request->size;
-        if (request->batching == BATCHING_NEVER || request->answer != SESSION_ASK ||
-            request->is_postponed || size > ROUTER_BATCH_SIZE_MAX)
+        if (request->batching == BATCHING_NEVER || router_batch_is_divided(request) ||
+            request->answer != SESSION_ASK || request->is_postponed || size > ROUTER_BATCH_SIZE_MAX)
             break;
         /* The commands ahead of one for an unavailable shard need not wait for it. */
         if ((shards & ROUTER_BIT(shard)) == 0 && router_replica(client->router, shard) == 0) break;
@@ -53,8 +49,7 @@ static uint32_t batch_count(struct router_client *client)
     return (shards & (shards - 1)) != 0 ? count : 0;
 }
 
-/* Appends the arguments that stand for the command @bytes in a transaction, and returns their number. */
-static uint32_t put_part(struct slice bytes, struct buf *out)
+uint32_t router_batch_put_part(struct slice bytes, struct buf *out)
 {
     struct resp_parser parser;
     struct reader reader = reader_of(bytes);
@@ -91,7 +86,7 @@ bool router_batch_send(struct router_client *client)
     router->scratch.size = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct pending_request *request = router_request_at(client, i);
-        arg_count += put_part(slice_of(bytes, request->size), &router->scratch);
+        arg_count += router_batch_put_part(slice_of(bytes, request->size), &router->scratch);
         bytes += request->size;
         request->upstream = upstream;
         if (request->is_write)
@@ -129,6 +124,9 @@ void router_batch_receive(struct router_client *client, struct slice reply)
      * be rejected too, each after its own timeout. */
     const uint32_t count = forward_reply_begins(reply, "-TRYAGAIN") ? upstream->batch_count
                                                                     : client->route.queue.count;
-    for (uint32_t i = 0; i < count; i++) router_request_at(client, i)->batching = BATCHING_NEVER;
+    for (uint32_t i = 0; i < count; i++) {
+        struct pending_request *request = router_request_at(client, i);
+        if (!router_batch_is_divided(request)) request->batching = BATCHING_NEVER;
+    }
     router_retry_after(client, INPUT_RETURNED, reply);
 }

@@ -72,7 +72,8 @@ static void check_upstream(const struct router_client *client,
 
 static void check_upstreams(const struct router_client *client)
 {
-    const uint64_t gathering = client->gather != NULL ? router_gather_check(client) : 0;
+    uint64_t gathering = client->gather != NULL ? router_gather_check(client) : 0;
+    if (client->round != NULL) gathering |= client->round->pending;
     CHECK((gathering & ~client->connected) == 0);
 
     /* A session that is missing from `connected` would outlive its client. */
@@ -134,6 +135,9 @@ static void check_queue(const struct router_client *client)
         /* The command that precedes the queue has not ended. */
         CHECK(client->gather == NULL);
         CHECK(client->split == NULL);
+        /* It would overtake a read that is being validated, or take locks without need. */
+        CHECK(client->round == NULL);
+        CHECK(!router_batch_is_divided(request));
         if (i < ORDERED_COUNT_MAX) check_order(client, i);
     }
 }
@@ -148,6 +152,7 @@ static void check_command_state(const struct router_client *client)
     if (client->cancel != BLOCKING_NOT_CANCELLED) CHECK(route->wait == ROUTE_POPS);
     if (client->is_recalled) CHECK(route->wait == ROUTE_POPS);
     if (client->marks.size > 0) CHECK(route->wait == ROUTE_POPS);
+    if (client->reads != NULL) CHECK(route->queue.count > 0);
     if (client->is_subscribing) CHECK(client->gather != NULL);
 
     if (!client->detour.is_active) return;

@@ -148,11 +148,14 @@ static enum router_result to_owner(struct router *router, struct session *sessio
                                    const struct call *call, struct target target)
 {
     const uint8_t shard = router->owners[target.database][target.slot];
-    if (shard == 0 && !session->head.is_wrong_shard && prefers_direct(router, session, call))
+    const bool is_divided = router_reads_is_divisible(call->command) &&
+                            router_reads_divides(router, call, target);
+    if (shard == 0 && !is_divided && !session->head.is_wrong_shard &&
+        prefers_direct(router, session, call))
         return direct(session);
     if (session_is_forwarding(session) || session->wait_count > 0) return ROUTER_LATER;
     struct router_client *client = router_client_of(router, session);
-    if (router_handoff_takes(client, call, shard)) return ROUTER_LATER;
+    if (!is_divided && router_handoff_takes(client, call, shard)) return ROUTER_LATER;
     return router_queue_add(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
 }
 

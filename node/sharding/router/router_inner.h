@@ -7,8 +7,11 @@
 #include "node/sharding/router/routed.h"
 #include "node/sharding/router/router.h"
 #include "node/sharding/router/router_fence.h"
+#include "node/sharding/router/router_batch.h"
 #include "node/sharding/router/router_handoff.h"
 #include "node/sharding/router/router_pin.h"
+#include "node/sharding/router/router_reads.h"
+#include "node/sharding/router/router_round.h"
 #include "node/sharding/router/router_scripts.h"
 #include "node/sharding/router/router_stale.h"
 #include "node/sharding/router/target.h"
@@ -48,6 +51,7 @@ struct router {
     struct router_scripts *scripts;
     struct router_fences *fences; /* NULL: the node has no tracking clients. */
     struct buf scratch;
+    struct floor floors[SHARDS_MAX]; /* router_round.h */
 };
 
 struct router_upstream {
@@ -72,9 +76,6 @@ enum router_request_kind {
     REQUEST_POP,
     REQUEST_DIAGNOSTIC, /* Its reply goes into the open transaction (router_pin.h). */
 };
-
-/* Whether a request may be part of a batch. */
-enum router_batching { BATCHING_NEVER, BATCHING_ALLOWED };
 
 /* Consecutive failures. They delay the next attempt, and end with an error after the option park. */
 struct router_backoff {
@@ -122,7 +123,11 @@ struct router_client {
     uint64_t tracker_serial; /* 0: the client gets no invalidations. */
     /* CLIENT TRACKING waits for the shards, so no broadcast has been missed. */
     bool is_subscribing;
-    uint64_t script_ticket; /* The distribution that the head command waits for; 0: none. */
+    uint64_t script_ticket;     /* The distribution that the head command waits for; 0: none. */
+    struct router_reads *reads; /* The attempt at the first requests of the queue, or NULL. */
+    struct router_round *round; /* Of the pending validated read, or NULL. */
+    uint32_t conflict_count;    /* Of that read. */
+    uint64_t first_round_ms;    /* When it began. */
 };
 
 static inline struct pending_request *router_request_at(const struct router_client *client,
@@ -189,6 +194,7 @@ void router_queue_adopt(struct router_client *client, struct router_upstream *up
                         struct slice bytes, uint64_t waited_ms);
 void router_queue_send(struct router_client *client, struct pending_request *request,
                        struct slice bytes);
+void router_queue_pop(struct router_client *client); /* The first request has been answered. */
 /* Ends the first request as pending_fail() does. */
 void router_queue_reject(struct router_client *client, const char *error);
 void router_queue_serve(struct router_client *client);
@@ -200,20 +206,13 @@ struct call router_parse(struct resp_parser *parser, struct slice request);
 bool router_backoff(struct router_client *client, struct router_backoff *backoff);
 /* If it returns false, the client is served again in time. */
 bool router_backoff_is_over(struct router_client *client, const struct router_backoff *backoff);
+void router_retry_postpone(struct router_client *client); /* Delays or fails the first request. */
 void router_retry_elsewhere(struct router_client *client, uint8_t shard, uint8_t hint);
 /* The upstream session of the first request has ended with @input. */
 void router_retry_after(struct router_client *client, enum router_input input, struct slice bytes);
 /* Sends all unsent requests. Returns false if the first one must wait. */
 bool router_retry_send(struct router_client *client);
 void router_retry_succeeded(struct router_client *client, struct slice reply);
-
-/* router_batch.c. The keys of @call must be in one shard. */
-enum router_batching router_batch_classify(const struct router_client *client,
-                                           const struct call *call);
-/* Requires that no request is sent. Returns false if the first ones do not form a batch. */
-bool router_batch_send(struct router_client *client);
-/* Takes the header of the batch's reply, or its error. */
-void router_batch_receive(struct router_client *client, struct slice reply);
 
 /* router_gather.c. The first returns the shards that a command goes to. */
 uint64_t router_gather_shards(const struct router *router, const struct session *session,

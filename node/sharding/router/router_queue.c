@@ -47,7 +47,7 @@ static NOINLINE void end_special(struct router_client *client)
     if (client->route.queue.count == 0) client->is_exclusive = false;
 }
 
-static void pop(struct router_client *client)
+void router_queue_pop(struct router_client *client)
 {
     detach(client, router_request_at(client, 0));
     pending_pop(&client->route.queue);
@@ -57,7 +57,8 @@ static void pop(struct router_client *client)
 
 NOINLINE void router_queue_clear(struct router_client *client)
 {
-    while (client->route.queue.count > 0) pop(client);
+    if (client->reads != NULL) router_reads_end(client);
+    while (client->route.queue.count > 0) router_queue_pop(client);
     pending_close(&client->route.queue);
 }
 
@@ -213,11 +214,18 @@ static bool place(struct router_client *client, const struct call *call, struct 
     const bool keeps_order = has_connection_order(client);
     placement->is_ordered = keeps_order || may_span || (!is_first && client->is_ordered);
     if (target.is_feed || session->head.is_wrong_shard) return is_first;
+    if (may_span && router_reads_is_divisible(call->command) && client->pin.node == 0 &&
+        router_round_is_supported(client->router)) {
+        placement->batching = BATCHING_DIVIDED;
+        placement->is_held = true;
+        return true;
+    }
     struct router_upstream *upstream = router_upstream_get(
         client, router_pin_shard(client, target.database, target.slot));
     const bool is_next = upstream != NULL &&
                          (is_first || !placement->is_ordered ||
-                          (upstream->pending_count == queue->count && upstream->batch_count == 0));
+                          (upstream->pending_count == queue->count && upstream->batch_count == 0 &&
+                           client->reads == NULL));
     if (keeps_order && (shards & (shards - 1)) != 0 && client->pin.node == 0) {
         if (!may_span) placement->batching = router_batch_classify(client, call);
         placement->is_held = is_first ? placement->batching != BATCHING_NEVER &&
@@ -311,12 +319,13 @@ COLD void router_queue_reject(struct router_client *client, const char *error)
 {
     CHECK(client->route.queue.count > 0);
     const struct pending_request *request = router_request_at(client, 0);
+    if (client->reads != NULL) router_reads_end(client);
     if (request->kind ==
         REQUEST_DIAGNOSTIC) { /* It has no reply of its own, so EXEC reports the failure. */
         txn_break(client->session);
-        pop(client);
+        router_queue_pop(client);
     } else if (pending_fail(client->router->core, client->session, request, error)) {
-        pop(client);
+        router_queue_pop(client);
     } else {
         router_disconnect(client);
     }
@@ -350,7 +359,7 @@ static COLD bool cancel_pop(struct router_client *client, const struct pending_r
         .core = client->router->core, .session = session, .cancel = client->cancel};
     CHECK(blocking_resume(&blocked) == BLOCKING_DONE);
     if (request->is_mute) session_drop_replies(session, end, 0);
-    pop(client);
+    router_queue_pop(client);
     return true;
 }
 
@@ -414,7 +423,7 @@ static void deliver(struct router_client *client, struct pending_request *reques
     session_add_wait(session, (struct session_wait){0});
     router_upstream_consume(upstream);
     client->route.is_streaming = !is_last;
-    if (is_last) pop(client);
+    if (is_last) router_queue_pop(client);
 }
 
 static enum router_read mode_of(const struct pending_request *request)
@@ -449,10 +458,11 @@ static bool advance(struct router_client *client)
     }
     if (request->kind == REQUEST_POP && is_cancelled(client) && cancel_pop(client, request))
         return true;
+    if (request->upstream == NULL && client->reads != NULL) return router_reads_advance(client);
     if (request->upstream == NULL &&
         router_split_take_over(client, pending_bytes(&client->route.queue, 0), request->database,
                                request->is_mute)) {
-        pop(client);
+        router_queue_pop(client);
         client->is_exclusive |= client->split != NULL;
         return client->split == NULL;
     }

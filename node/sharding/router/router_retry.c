@@ -45,7 +45,7 @@ static uint8_t owner_of(const struct router_client *client, const struct pending
 }
 
 /* Delays the first request, or fails it. As without shards, the commands of a connection wait for an outage once. */
-static void postpone(struct router_client *client)
+void router_retry_postpone(struct router_client *client)
 {
     struct pending_request *request = router_request_at(client, 0);
     if (client->backoff_shard != owner_of(client, request)) client->backoff.last_ms = 0;
@@ -101,7 +101,7 @@ COLD void router_retry_elsewhere(struct router_client *client, uint8_t shard, ui
     /* Between the release and the target's commit, no shard owns the slot. */
     detour->tried = 0;
     detour->shard = shard;
-    postpone(client);
+    router_retry_postpone(client);
     if (client->backoff.last_ms - client->backoff.first_ms >= SEARCH_MS)
         detour->candidates |= client->router->shards;
 }
@@ -161,7 +161,7 @@ COLD void router_retry_after(struct router_client *client, enum router_input inp
     } else if (input == INPUT_WRONG_SHARD || client->detour.is_active) {
         router_retry_elsewhere(client, shard, hint);
     } else {
-        postpone(client);
+        router_retry_postpone(client);
     }
 }
 
@@ -193,16 +193,17 @@ NOINLINE bool router_retry_send(struct router_client *client)
         if (client->detour.is_active) {
             router_retry_elsewhere(client, first_shard, SHARD_NONE);
         } else {
-            postpone(client);
+            router_retry_postpone(client);
         }
         return true;
     }
-    if (router_batch_send(client)) return true;
+    if (router_reads_begin(client) || router_batch_send(client)) return true;
     const uint8_t *bytes = pending_bytes(&client->route.queue, 0).data;
     for (uint32_t i = 0; i < client->route.queue.count;
          bytes += router_request_at(client, i++)->size) {
         struct pending_request *request = router_request_at(client, i);
         if (request->upstream != NULL || request->answer != SESSION_ASK) continue;
+        if (router_batch_is_divided(request)) break;
         const uint8_t shard = shard_of(client, request);
         is_ordered |= request->is_ordered;
         is_mixed |= shard != first_shard;

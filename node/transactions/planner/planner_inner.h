@@ -26,7 +26,10 @@ struct planner_key {
 struct planner {
     struct coordinator coordinator;
     struct eval *job;
-    uint64_t confirmed; /* The shards that were found to have a quorum. */
+    uint64_t confirmed;        /* The shards that were found to have a quorum. */
+    struct planner_cuts *cuts; /* Not NULL while it takes a cut. */
+    uint64_t locked_since_ms;  /* When it began to lock a database in all shards; 0: it has not. */
+    bool is_contended;         /* One of those has reported OPERATION_CONTENDED. */
     /* The current part. */
     struct eval *part;
     uint64_t begin; /* Of its reply. */
@@ -112,6 +115,10 @@ void planner_search_info(struct planner *planner);
 
 /* planner_keyspace.c: locks the database of the part in the shards that own its slots, and sets planner.shards. */
 void planner_lock_database(struct planner *planner);
+/* The same for a cut, which is expected to take @expected_ms. The transaction restarts unless it ends soon. */
+void planner_lock_briefly(struct planner *planner, uint64_t expected_ms);
+/* planner_cut.c. Call when a job with planner.cuts is dropped. */
+void planner_end_cut(struct planner *planner);
 
 /* planner_fetch.c: appends an import (operation.h) of each of the @keys, as in write_set.missing, to planner.data.
  * False after an error reply. */

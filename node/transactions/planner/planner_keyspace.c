@@ -4,7 +4,6 @@
 #include "node/commands/manual.h"
 #include "node/engine/databases.h"
 #include "node/engine/ranges/query.h"
-#include "node/engine/slots/ownership_guard.h"
 #include "node/monitoring/metrics/slowlog.h"
 #include "node/server/acl/login.h"
 #include "node/server/discovery/slot_share.h"
@@ -44,7 +43,9 @@ static uint64_t lock_shards(struct planner *planner, uint64_t shards, struct ope
     }
     TWOPC_EACH(shard, shards) {
         planner->coordinator.locking_shard = shard;
-        struct reader reply = reader_of(planner_receive(planner, shard).reply);
+        const struct operation_result result = planner_receive(planner, shard);
+        struct reader reply = reader_of(result.reply);
+        planner->is_contended |= (result.flags & OPERATION_CONTENDED) != 0;
         const uint64_t count = reply_read_number(&reply, RESP_ARRAY) == 3
                                    ? reply_read_number(&reply, RESP_INT)
                                    : 0;
@@ -57,24 +58,22 @@ static uint64_t lock_shards(struct planner *planner, uint64_t shards, struct ope
     return slot_count;
 }
 
-/* The limit doubles with each restart, for slow disks and networks, and a long script gets as long as it has run. */
+/* The limit doubles with each restart, for slow disks and networks. */
 static uint64_t lock_timeout_ms(const struct eval *job)
 {
     const uint32_t count = job->session->head.task.restart->long_wait_count;
-    return job_age_ms(job->job) +
-           (DISTRIBUTED_LONG_WAIT_MS
-            << (count < LONG_WAIT_DOUBLINGS_MAX ? count : LONG_WAIT_DOUBLINGS_MAX));
+    return DISTRIBUTED_LONG_WAIT_MS
+           << (count < LONG_WAIT_DOUBLINGS_MAX ? count : LONG_WAIT_DOUBLINGS_MAX);
 }
 
-/* Locks the @databases, and sets planner.shards to those that own their slots. planner.items gets the reply to
+/* Locks the databases, and sets planner.shards to those that own their slots. planner.items gets the reply to
  * TWOPC_SNAPSHOT_COMMAND, without its header.
  *
  * These locks stop all writes, so none is held during a long wait for another. The transaction restarts instead, and
  * then waits for the slow shard before it asks the others. */
-static void lock_databases(struct planner *planner, uint32_t databases, enum operation_kind kind)
+static void lock_all(struct planner *planner, struct operation operation, uint64_t timeout_ms)
 {
-    const struct operation operation = {
-        .kind = kind, .database = planner->part->selected, .number = databases};
+    const uint32_t databases = (uint32_t)operation.number;
     const uint64_t shards = coordinator_owners(&planner->coordinator, databases);
     const uint64_t slow = shards & planner->job->session->head.task.restart->slow_shard;
     /* Otherwise each attempt would block the available shards while it waits for one that is not. */
@@ -84,14 +83,38 @@ static void lock_databases(struct planner *planner, uint32_t databases, enum ope
     TWOPC_EACH(shard, unconfirmed) (void)planner_receive(planner, shard); /* It is always OK. */
     planner->confirmed |= shards;
     planner->shards = planner->items.size = 0;
-    const uint64_t timeout_ms = lock_timeout_ms(planner->job);
+    /* A long script gets as long as it has run. */
+    if (planner->cuts == NULL) timeout_ms += job_age_ms(planner->job->job);
     uint64_t slot_count = lock_shards(planner, slow, operation);
+    planner->locked_since_ms = planner->job->core->now_ms;
     planner->coordinator.lock_deadline_ms = planner->job->core->now_ms + timeout_ms;
     slot_count += lock_shards(planner, shards & ~slow, operation);
     planner->coordinator.lock_deadline_ms = 0;
     /* During a cutover, no shard owns the slots. */
     if (slot_count != (uint64_t)__builtin_popcount(databases) * SLOT_COUNT)
         operation_give_up(planner->job, planner->job->shard->id);
+}
+
+static void lock_databases(struct planner *planner, uint32_t databases, enum operation_kind kind)
+{
+    const struct operation operation = {
+        .kind = kind, .database = planner->part->selected, .number = databases};
+    lock_all(planner, operation, lock_timeout_ms(planner->job));
+}
+
+/* The coordinator allows one timeout for the locks and one for their release. It may stall itself, so the participants
+ * get a limit too. */
+void planner_lock_briefly(struct planner *planner, uint64_t expected_ms)
+{
+    const uint64_t timeout_ms = expected_ms + lock_timeout_ms(planner->job);
+    uint8_t lease[sizeof(uint64_t)];
+    put_u64(lease, 3 * timeout_ms);
+    const struct operation operation = {.kind = OPERATION_LOCK,
+                                        .database = planner->part->selected,
+                                        .number = 1u << planner->part->selected,
+                                        .data = slice_of(lease, sizeof lease)};
+    lock_all(planner, operation, timeout_ms);
+    planner->coordinator.lock_deadline_ms = planner->job->core->now_ms + timeout_ms;
 }
 
 /* Leaves in planner.shards all owners, or those in a Cluster client's share. */
@@ -129,28 +152,6 @@ static void broadcast(struct planner *planner, uint32_t databases)
 {
     lock_owners(planner, databases);
     send_part(planner, planner->shards);
-}
-
-/* ---- snapshots ------------------------------------------------------------------------------- */
-
-void planner_snapshot_command(struct eval *eval)
-{
-    uint8_t database = 0;
-    if (!databases_read_name(eval, 1, "SELECT", &database)) return;
-    if (eval->shard->ownership == NULL) {
-        eval_error(eval, "ERR the cluster has only one shard");
-    } else {
-        ownership_distribute(eval);
-    }
-}
-
-void planner_snapshot(struct planner *planner)
-{
-    struct eval *part = planner->part;
-    if (!databases_read_name(part, 1, "SELECT", &part->selected)) return;
-    lock_databases(planner, 1u << part->selected, OPERATION_LOCK);
-    resp_put_array(part->out, 3 * (uint64_t)__builtin_popcountll(planner->shards));
-    planner_reply(planner, buf_slice(&planner->items));
 }
 
 /* ---- scans ----------------------------------------------------------------------------------- */

@@ -413,9 +413,12 @@ void operation_run(struct write_set *write_set, const struct operation *operatio
         !memory_is_available(run.job->shard, run.reply->size))
         task_fail(run.job, MEMORY_OOM_TEXT);
     if (run.reply->size == 0) resp_put_simple(run.reply, "OK");
+    const bool is_contended = run.job->core->now_ms <
+                              run.job->shard->distributed.contended_until_ms;
     const struct operation_result result = {
         .flags = (uint8_t)((run.part.wrote ? OPERATION_WROTE : 0) |
                            (write_set->growth.removes ? OPERATION_REMOVES : 0) |
+                           (is_contended ? OPERATION_CONTENDED : 0) |
                            (is_measured ? OPERATION_MEASURED : 0) | time_flags(run.job)),
         .failure = run.part.failure,
         .hits = run.part.hits,

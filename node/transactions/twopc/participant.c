@@ -164,6 +164,8 @@ void participant_tick_all(struct twopc *twopc, uint64_t lost_node)
         } else if (job_of(participant) != NULL && !participant->is_voting &&
                    lock_queue_is_overdue(job_of(participant))) {
             fail(participant, TWOPC_OVERDUE);
+        } else if (participant->release_ms != 0 && twopc->core->now_ms >= participant->release_ms) {
+            fail(participant, TWOPC_CONFLICT);
         } else {
             twopc_link_flush(&participant->link);
         }
@@ -340,6 +342,8 @@ static void run_job(struct eval *job)
             add_waiter(participant, &operation);
         if (operation.kind == OPERATION_LOCK || operation.kind == OPERATION_FLUSH)
             note_flush(&participant->flush, &operation);
+        if (operation.kind == OPERATION_LOCK && operation.data.size == sizeof(uint64_t))
+            participant->release_ms = job->core->now_ms + get_u64(operation.data.data);
     }
     if (operation.kind == OPERATION_PREPARE && !session->head.task.restart->is_shared) {
         write_set->growth.removes |= (operation.flags & OPERATION_REMOVES) != 0;

@@ -150,7 +150,10 @@ void twopc_turn(struct core *core)
 {
     struct twopc *twopc = twopc_of(core);
     twopc->had_waiters = twopc->shard->intents.has_waiters;
-    if (twopc->is_active && twopc->had_waiters) participant_resolve_all(twopc);
+    if (twopc->is_active && twopc->had_waiters) {
+        twopc->shard->distributed.contended_until_ms = core->now_ms + DISTRIBUTED_CONTENDED_MS;
+        participant_resolve_all(twopc);
+    }
     twopc->shard->intents.has_waiters = false;
 }
 

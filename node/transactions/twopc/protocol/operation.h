@@ -34,7 +34,8 @@ enum operation_kind {
     /* Waits for a read round. With a nonzero number, which 0.3 ignores, fixes the job's time instead. */
     OPERATION_CONFIRM,
     /* Locks the databases in the mask `number`. Returns the owned slots, the revision and the ownership version.
-     * For a flush or a SWAPDB, the arguments are the command, the user and the address to report. */
+     * For a flush or a SWAPDB, the arguments are the command, the user and the address to report. For a cut, the data,
+     * which 0.4 ignores, is a u64: the milliseconds after which the participant gives up the locks. */
     OPERATION_LOCK,
     OPERATION_FLUSH, /* The same, and the intent flushes them. */
     /* These begin and end the stream of a participant. */
@@ -59,9 +60,10 @@ enum operation_flag {
 
 /* Further flags of a result. Release 0.3 neither sets nor reads them. */
 enum operation_result_flag {
-    OPERATION_TIMED = 1,    /* The job has read the clock, */
-    OPERATION_LATE = 2,     /* and not simultaneously with the arrival of OPERATION_BEGIN. */
-    OPERATION_MEASURED = 4, /* It has the execution time that the operation requested. */
+    OPERATION_TIMED = 1,     /* The job has read the clock, */
+    OPERATION_LATE = 2,      /* and not simultaneously with the arrival of OPERATION_BEGIN. */
+    OPERATION_MEASURED = 4,  /* It has the execution time that the operation requested. */
+    OPERATION_CONTENDED = 8, /* Commands have recently waited for locks in its shard. Since 0.5. */
 };
 
 enum operation_begin_flag {
