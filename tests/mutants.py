@@ -24,6 +24,7 @@ import mutants_invariants_sharding
 import mutants_judge
 import mutants_seeds
 import mutants_sharding
+import mutants_snapshots
 
 # Name, file, old text, new text, and the tests of which at least one must fail. A test is a program with its arguments:
 # parts of test names, or options of the simulator, where `--seed FIRST --seeds COUNT` overrides the default seeds.
@@ -34,9 +35,10 @@ MUTANTS = [
     *mutants_access.MUTANTS,
     *mutants_invariants.MUTANTS,
     *mutants_invariants_sharding.MUTANTS,
+    *mutants_snapshots.MUTANTS,
     (
         "search: a job keeps its database across a SWAPDB in flight",
-        "node/search/search.c",
+        "node/search/search_access.c",
         "if (eval->database != databases_stored(eval->shard, eval->selected)) job_abort(eval->job);",
         "",
         ["test_search swap_in_flight"],

@@ -27,5 +27,6 @@ bool command_arity_fits(const struct command *command, uint32_t count);
 #define CONFIG_CHANGE "\r\nconfig"
 #define TWOPC_SNAPSHOT_COMMAND "\r\nsnapshot"
 #define VALIDATED_KEYS_COMMAND "\r\nread"
+#define VALIDATED_SEARCH_COMMAND "\r\nsearch"
 
 #endif

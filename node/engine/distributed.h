@@ -50,6 +50,8 @@ struct head_restart {
     uint64_t slow_shard;
     /* For a participant, the list to which its session returns when it is unparked. */
     struct list *run_queue;
+    /* Frees the router's state of a search when the command ends; may be NULL. */
+    void (*end)(struct session *session);
     bool runs_script; /* It may call TIME, so its time is ordered like that of an ordinary job. */
     /* Its job locks the contended keys, and then fixes the time in all shards at once
      * (node/transactions/twopc/coordinator.h). */

@@ -10,8 +10,11 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-static NOINLINE void release_head(struct head *head)
+static NOINLINE void release_head(struct session *session)
 {
+    struct head *head = &session->head;
+    if (head->task.restart != NULL && head->task.restart->end != NULL)
+        head->task.restart->end(session);
     if (head->task.job != NULL) job_drop(head->task.job);
     if (head->task.restart != NULL) buf_close(&head->task.restart->contended);
     mem_free(head->task.restart);
@@ -29,7 +32,7 @@ static void end_head(struct session *session)
     /* One branch instead of six, since this runs for every command. */
     if (((uintptr_t)head->task.job | (uintptr_t)head->fetch | (uintptr_t)head->prepare |
          (uintptr_t)head->lock | (uintptr_t)head->blocked | (uintptr_t)head->task.restart) != 0)
-        release_head(head);
+        release_head(session);
     /* The compiler clears these two parts inline, but would call memset() for the whole. */
     STATIC_CHECK(offsetof(struct head, slots) + sizeof head->slots == sizeof *head, "it is last");
     memset(head, 0, offsetof(struct head, slots));

@@ -55,7 +55,7 @@ struct indexer_index {
     uint64_t round_count;
     /* The last change that has replaced a version which was never indexed, and is missing in the history. */
     uint64_t skipped_revision;
-    uint64_t validation_ms; /* See indexer_keep_changes(). */
+    uint64_t validation_ms, cut_ms; /* See indexer_expect_search(). */
     /* The last key that did not fit the schema. */
     struct buf failed_key;
     const char *failure;
@@ -86,8 +86,10 @@ void indexer_advance(const struct core *core, struct indexer_index *index);
 /* True while @index reads its keys as they were before @revision. */
 bool indexer_is_held_before(const struct core *core, const struct indexer_index *index,
                             uint64_t revision);
-/* Makes the history of @index keep the latest changes for a while, even if no snapshot needs them. */
-void indexer_keep_changes(const struct core *core, struct indexer_index *index);
+/* For a while, the history of @index keeps the latest changes, or with @is_for_cut, each cut retains a snapshot. */
+void indexer_expect_search(const struct core *core, struct indexer_index *index, bool is_for_cut);
+/* Call when the applied state of the stored @database is part of a cut. */
+void indexer_note_cut(struct core *core, uint32_t database);
 /* A command waits for an index, so another iteration must follow the next slice. */
 void indexer_note_waiter(struct core *core);
 void indexer_close(struct core *core);

@@ -41,8 +41,8 @@ struct indexer *indexer_follow(struct core *core);
 /* Call when @index has scanned or completed a key. */
 void indexer_note_progress(const struct indexer *indexer, const struct indexer_index *index);
 void indexer_clear_arena(struct indexer *indexer);
-/* Fills extract.draft from @key in the stored @database, as the current index must see it. May pause. ERR_NOT_FOUND: it is absent, or has
- * another type. Any other error: it cannot be read. */
+/* Fills extract.draft from @key in the stored @database, as the current index must see it. May pause. ERR_NOT_FOUND:
+ * it is absent, or has another type. Any other error: it cannot be read. */
 enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice key,
                       struct extract *extract);
 

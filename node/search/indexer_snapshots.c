@@ -8,19 +8,25 @@
 #include "storage/base/check.h"
 #include "storage/store_past.h"
 
-/* For so long after a search across shards, an index keeps its latest changes. */
-#define VALIDATION_MS 2000u
+/* For so long after a search across shards, an index is prepared for its second round. */
+#define VALIDATION_MS 3000u
 #define VALIDATION_COUNT_MAX 2048u
 #define VALIDATION_SHARE 512u /* Of memory-limit. */
 #define DROP_COUNT_MAX 65536u /* In one iteration: more than the indexer can add. */
+
+static struct slice common_prefix(struct slice a, struct slice b)
+{
+    uint64_t size = 0;
+    while (size < a.size && size < b.size && a.data[size] == b.data[size]) size++;
+    return slice_of(a.data, size);
+}
 
 struct read_snapshot_scope indexer_scope(const struct indexer_index *index)
 {
     const struct schema *schema = &index->contents.schema;
     struct slice common = schema->prefix_count > 0 ? schema->prefixes[0] : slice_text("");
-    for (uint32_t i = 1; i < schema->prefix_count; i++) {
-        while (common.size > 0 && !slice_has_prefix(schema->prefixes[i], common)) common.size--;
-    }
+    for (uint32_t i = 1; i < schema->prefix_count; i++)
+        common = common_prefix(common, schema->prefixes[i]);
     return (struct read_snapshot_scope){
         .database = index->stored, .prefix = common, .is_searched = true};
 }
@@ -115,9 +121,21 @@ bool indexer_keep_for_searches(const struct core *core, const struct indexer_ind
 
 /* ---- the history ----------------------------------------------------------------------------- */
 
-void indexer_keep_changes(const struct core *core, struct indexer_index *index)
+void indexer_expect_search(const struct core *core, struct indexer_index *index, bool is_for_cut)
 {
-    index->validation_ms = core->now_ms + VALIDATION_MS;
+    *(is_for_cut ? &index->cut_ms : &index->validation_ms) = core->now_ms + VALIDATION_MS;
+}
+
+void indexer_note_cut(struct core *core, uint32_t database)
+{
+    struct read_snapshot_scope scope = {0};
+    if (core->indexer == NULL) return;
+    LIST_EACH(const struct indexer_index, index, &core->indexer->indexes, link) {
+        if (index->stored != database || core->now_ms >= index->cut_ms) continue;
+        if (!scope.is_searched) scope = index->scope;
+        scope.prefix = common_prefix(scope.prefix, index->scope.prefix);
+    }
+    if (scope.is_searched) read_snapshot_retain(core->shard, scope);
 }
 
 static bool keeps_for_validation(const struct core *core, const struct indexer_index *index)

@@ -2,9 +2,7 @@
 
 #include <math.h>
 
-#include "node/engine/databases.h"
 #include "node/engine/jobs/task_run.h"
-#include "node/engine/jobs/write_set.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/server/acl/users.h"
@@ -12,15 +10,23 @@
 #include "node/types/collection.h"
 #include "node/types/json_key.h"
 #include "node/engine/jobs/job_snapshot.h"
-#include "node/engine/locks/lock_manager.h"
-#include "storage/store_past.h"
 
 #define DELETE_UNITS 8u
 
-bool search_open(struct search *search, struct eval *eval, uint8_t database, struct slice name)
+void search_init(struct search *search, struct eval *eval)
 {
     *search = (struct search){
         .eval = eval, .context = json_key_context(eval), .scratch = task_buf(eval)};
+}
+
+void search_describe_missing(struct slice name, char error[ARGUMENTS_ERROR_SIZE])
+{
+    (void)arguments_fail(error, "%.*s: no such index", ARGUMENTS_SHOW(name)); /* Always false. */
+}
+
+bool search_open(struct search *search, struct eval *eval, uint8_t database, struct slice name)
+{
+    search_init(search, eval);
     const struct indexer_index *index = NULL;
     if (name.size <= SCHEMA_NAME_SIZE_MAX) {
         search->key = schema_key(task_buf(eval), database, name);
@@ -33,10 +39,13 @@ bool search_open(struct search *search, struct eval *eval, uint8_t database, str
         search->definition = task_copy(eval, index->definition);
         return true;
     }
-    if (indexer_lacks_definitions(eval->core))
+    if (indexer_lacks_definitions(eval->core)) {
+        search_require_leader(eval);
         return arguments_fail(search->error, "the definition of a search index cannot be read on "
                                              "this node: see its log and kvctl doctor");
-    return arguments_fail(search->error, "%.*s: no such index", ARGUMENTS_SHOW(name));
+    }
+    search_describe_missing(name, search->error);
+    return false;
 }
 
 bool search_parse(struct search *search, const struct slice *args, uint32_t count)
@@ -44,170 +53,6 @@ bool search_parse(struct search *search, const struct slice *args, uint32_t coun
     return search_request_parse(&search->context, search->definition,
                                 slice_equal_fold(args[0], "ft.aggregate"), args + 2, count - 2,
                                 &search->request, search->error);
-}
-
-/* ---- access ---------------------------------------------------------------------------------- */
-
-/* NULL if the search runs within one iteration. */
-static struct job *job_of(const struct eval *eval)
-{
-    return eval->write_set != NULL ? eval->write_set->job->job : eval->job;
-}
-
-static _Noreturn void restart(struct eval *eval)
-{
-    if (job_reads_snapshot(job_of(eval))) job_abort(job_of(eval));
-    eval->waits = true;
-    task_exit(eval, TASK_WAITS);
-}
-
-static struct indexer_index *find_again(const struct search *search)
-{
-    struct eval *eval = search->eval;
-    if (job_of(eval) == NULL) indexer_catch_up(eval->core);
-    struct indexer_index *index = indexer_find(eval->core, search->key);
-    if (index != NULL && slice_equal(index->definition, search->definition)) return index;
-    eval->core->more = true;
-    restart(eval);
-}
-
-static struct indexer_index *find_running(const struct search *search)
-{
-    struct indexer_index *index = find_again(search);
-    if ((index->is_building || index->stall != INDEXER_RUNNING) && search->eval->is_local &&
-        !shard_ready(search->eval->shard)) {
-        search->eval->session->head.task.needs_leader = search->eval->core->more = true;
-        restart(search->eval);
-    }
-    if (index->stall == INDEXER_NO_MEMORY)
-        task_fail(search->eval,
-                  "OOM the search index does not fit in memory: delete keys, drop an "
-                  "index without DD, or raise memory-limit. FT.INFO names the last key");
-    if (index->stall == INDEXER_UNREADABLE)
-        task_fail_broken(search->eval, "ERR the search index is incomplete until a corrupt value "
-                                       "on the leader is repaired: see kvctl doctor");
-    return index;
-}
-
-/* A search that has no job yet restarts as one. */
-static void await_indexer(struct eval *eval)
-{
-    indexer_note_waiter(eval->core);
-    if (eval->write_set != NULL) {
-        write_set_pause(eval, true);
-    } else if (eval->job != NULL) {
-        job_pause(eval->job, true);
-    } else {
-        task_work(eval, eval->task->units >= 0 ? (uint64_t)eval->task->units + 1 : 0);
-    }
-}
-
-void search_await_build(struct search *search)
-{
-    struct eval *eval = search->eval;
-    search_release(search);
-    while (find_running(search)->is_building) {
-        indexer_note_waiter(eval->core);
-        /* A shard has only a few jobs, and a build may take minutes. */
-        if (eval->write_set == NULL || eval->shard->snapshot != NULL) restart(eval);
-        await_indexer(eval);
-    }
-}
-
-static void lock_database(struct eval *eval)
-{
-    if (eval->write_set != NULL) {
-        write_set_lock_database(eval);
-        if (eval->write_set->is_stale) task_exit(eval, TASK_WAITS);
-    } else if (eval->job != NULL) {
-        while (!job_lock_database(eval->job, eval->database)) {
-            job_exit_if_aborted(eval->job);
-            job_pause(eval->job, true);
-        }
-        job_await_applied(eval->job);
-        /* A SWAPDB that was in flight when the job began is no conflict, but the index now covers other keys. */
-        if (eval->database != databases_stored(eval->shard, eval->selected)) job_abort(eval->job);
-        job_observe_all(eval->job, eval->database);
-        job_exit_if_aborted(eval->job);
-    }
-}
-
-/* A prepared or partly applied transaction may have been acknowledged. */
-static bool has_locked_keys(const struct read_snapshot *snapshot)
-{
-    return snapshot->has_intents || snapshot->has_wide_locks;
-}
-
-static void open_snapshot(const struct search *search)
-{
-    struct eval *eval = search->eval;
-    job_snapshot_await(eval->job);
-    job_snapshot_attach(eval->job, read_snapshot_open(eval->shard, find_running(search)->scope));
-}
-
-/* Pins the index between two documents, once it has passed the snapshot. */
-static void pin_for_snapshot(struct search *search)
-{
-    struct eval *eval = search->eval;
-    for (;; await_indexer(eval)) {
-        const struct read_snapshot *snapshot = eval->shard->snapshot;
-        struct indexer_index *index = find_running(search);
-        if (index->is_building || snapshot->revision < index->first_revision ||
-            snapshot->loss != READ_SNAPSHOT_KEPT || !read_snapshot_includes(snapshot, index->scope))
-            restart(eval);
-        indexer_advance(eval->core, index);
-        if (index->passed_revision < snapshot->revision) continue;
-        job_pin(job_of(eval), search->index = index);
-        if (!index->is_being_changed) return;
-    }
-}
-
-void search_acquire(struct search *search)
-{
-    struct eval *eval = search->eval;
-    search_await_build(search);
-    if (job_reads_snapshot(job_of(eval))) {
-        if (eval->shard->snapshot == NULL) open_snapshot(search);
-        if (has_locked_keys(eval->shard->snapshot)) restart(eval);
-        pin_for_snapshot(search);
-    } else {
-        lock_database(eval);
-        while (!indexer_is_current(search->index = find_running(search))) await_indexer(eval);
-        if (job_of(eval) != NULL) job_pin(job_of(eval), search->index);
-    }
-    search_start_timer(search);
-}
-
-void search_start_timer(const struct search *search)
-{
-    const uint64_t timeout_ms = search->request.timeout_ms;
-    task_set_timeout(search->eval, timeout_ms != SEARCH_DEFAULT_TIMEOUT
-                                       ? timeout_ms
-                                       : search->eval->shard->config->search_timeout_ms);
-}
-
-void search_release(struct search *search)
-{
-    if (job_of(search->eval) != NULL) job_pin(job_of(search->eval), NULL);
-    search->index = NULL;
-}
-
-void search_await_writes(struct search *search)
-{
-    const uint64_t revision = store_newest_revision(search->eval->shard->store);
-    const struct indexer_index *index = find_again(search);
-    while (!indexer_is_current(index) &&
-           indexer_is_held_before(search->eval->core, index, revision)) {
-        await_indexer(search->eval);
-        index = find_again(search);
-    }
-    const uint64_t queued_count = index->contents.queued_count;
-    while (!indexer_is_current(index) && !index->is_building && index->stall == INDEXER_RUNNING &&
-           index->contents.taken_count <= queued_count) {
-        await_indexer(search->eval);
-        index = find_again(search);
-    }
-    search->index = index;
 }
 
 /* ---- visibility ------------------------------------------------------------------------------ */
@@ -284,6 +129,25 @@ void search_count(struct search *search, uint64_t *statistics)
     search_match_count(&match, statistics);
 }
 
+bool search_has_changed(struct search *search, uint64_t revision, struct moment time)
+{
+    const struct indexer_index *index = search->index;
+    struct search_match match;
+    search->has_floor = true;
+    search->floor_time = time;
+    if (revision < index->first_revision || revision < index->skipped_revision) return true;
+    search_match_open(&match, search->eval, &index->contents, &search->request.query);
+    return search_match_has_changed(&match, revision);
+}
+
+static bool has_expired_since_floor(const struct search *search,
+                                    const struct search_document *document)
+{
+    return search->has_floor && (search_has_expired_fields(search->eval, document) ||
+                                 moment_passed(search->eval->gone, document->expiry_ms) !=
+                                     moment_passed(search->floor_time, document->expiry_ms));
+}
+
 void search_select(struct search *search, const uint64_t *statistics, struct search_rows *rows)
 {
     const struct search_request *request = &search->request;
@@ -299,17 +163,17 @@ void search_select(struct search *search, const uint64_t *statistics, struct sea
     }
     if (request->needs_scores) search_match_use_statistics(&match, statistics);
     search_match_find_candidates(&match);
-    if (match.candidates != NULL && search->eval->shard->snapshot != NULL)
-        job_pin(job_of(search->eval), NULL);
+    if (match.candidates != NULL && search->eval->shard->snapshot != NULL) search_release(search);
     /* What cannot end within this slice becomes a job before it begins. */
-    if (job_of(search->eval) == NULL &&
+    if (search->eval->job == NULL && search->eval->write_set == NULL &&
         match.candidate_count / 4 > (uint64_t)search->eval->task->units)
-        await_indexer(search->eval);
+        task_work(search->eval, match.candidate_count);
     for (const struct search_document *document; (document = search_match_next(&match)) != NULL;) {
         const bool passes = search_match_test(&match, document);
         double distance = match.distance;
         /* The expiry of a field must be logged also if the document fails because of it. */
         if (!passes && !search_has_expired_fields(search->eval, document)) continue;
+        search->has_expired_match |= has_expired_since_floor(search, document);
         if (!is_visible(search, visibility, document) || !passes) continue;
         if (query->vector != NULL) {
             distance = search_match_distance(&match, document, query->vector_field, query->vector);

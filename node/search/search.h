@@ -1,10 +1,12 @@
-/* search.h - executes a search on the keys of one shard, at one point of its log. Runs in a task on the leader.
+/* search.h - executes a search on the keys of one shard, at one point of its log. Runs in a task on any replica.
  *
  * A short search runs within one iteration, on the applied keys and a current index (indexer.h). A long one becomes a
- * job, which locks the database against writes, waits until the index is current, and pins it. Either way a search
- * skips the keys that have expired, that belong to another shard, or that its user may not read.
+ * job with a snapshot (node/engine/jobs/job_snapshot.h), and pins the index only while it collects its candidates. A
+ * job without a snapshot locks the database instead. A search skips the keys that have expired, that belong to another
+ * shard, or that its user may not read.
  *
- *   search.c        access to an index, and the selection of rows
+ *   search.c        the selection of rows
+ *   search_access.c access to an index
  *   search_load.c   the fields of rows
  *   search_info.c   FT.INFO */
 #ifndef KV_SEARCH_SEARCH_H
@@ -23,29 +25,44 @@ struct search {
     struct slice legacy_user;
     uint32_t place; /* Of the client's command, for user_has_command(). */
     struct search_request request;
-    const struct indexer_index *index;
+    struct indexer_index *index;
+    /* For a part of a search across shards, which has awaited the intents that matter. */
+    bool is_validated;
+    bool has_floor;
+    struct moment floor_time;
+    bool
+        has_expired_match; /* search_select() has met a document that has expired since that time. */
     struct buf *scratch;
     char error[ARGUMENTS_ERROR_SIZE];
 };
 
+/* For a search whose definition the caller sets. */
+void search_init(struct search *search, struct eval *eval);
+void search_describe_missing(struct slice name, char error[ARGUMENTS_ERROR_SIZE]);
 /* Copies the definition of the index @name in @database. False: search.error has the reply. */
 bool search_open(struct search *search, struct eval *eval, uint8_t database, struct slice name);
 /* Parses the FT.SEARCH or FT.AGGREGATE @args. Errors as search_open(). */
 bool search_parse(struct search *search, const struct slice *args, uint32_t count);
 
+/* On a follower, ends the task, and has its command forwarded. */
+void search_require_leader(struct eval *eval);
+/* Call before search_acquire() to search the snapshot of a cut. False if there is none at @revision. */
+bool search_open_cut(struct search *search, uint64_t revision);
 /* These wait, and end the task if the index is stalled or is replaced meanwhile. The first takes no lock, and waits
  * only until the index is built. The second sets search.index, until search_release(). */
 void search_await_build(struct search *search);
 void search_acquire(struct search *search);
 void search_release(struct search *search);
-/* Limits the time for which the parsed search holds its locks. search_acquire() calls this. */
+/* Limits the time for which the parsed search runs. search_acquire() calls this. */
 void search_start_timer(const struct search *search);
 /* Sets search.index once it has followed the writes applied so far, or at once if it is being built or is stalled. */
 void search_await_writes(struct search *search);
 
 /* Adds this shard's @statistics (search_match.h). */
 void search_count(struct search *search, uint64_t *statistics);
-/* Offers all matches to @rows. @statistics may be NULL, for those of this shard. */
+/* True if a matching document may have changed since the floor with @revision and @time. */
+bool search_has_changed(struct search *search, uint64_t revision, struct moment time);
+/* Offers all matches to @rows, and may release the index. @statistics may be NULL, for those of this shard. */
 void search_select(struct search *search, const uint64_t *statistics, struct search_rows *rows);
 /* Deletes the keys of all documents. Requires a write set. */
 void search_delete_documents(struct search *search);

@@ -7,6 +7,8 @@
 
 #include "node/search/search_request.h"
 
+#define SEARCH_ROWS_MALFORMED_TEXT "ERR another shard has sent a malformed search result"
+
 struct search_row {
     struct slice key;
     double score;

@@ -10,6 +10,7 @@
 #include "node/sharding/router/router.h"
 #include "node/sharding/router/txn_large.h"
 #include "node/transactions/multi/txn.h"
+#include "node/sharding/router/router_search.h"
 
 /* A pause of the process between reading a request and reading its FIN must not look like a timeout. */
 #define ELAPSED_MS_MAX (DEPARTURE_STALL_MS / 2)
@@ -48,7 +49,7 @@ static bool may_shed_head(const struct session *session, enum departure_kind kin
     if (traits_has(command, TRAIT_OPERATOR) || traits_has(command, TRAIT_ADMIN)) return false;
     if ((command->flags & CMD_LOCAL) != 0) return is_uncharged_login(head, command);
     /* A write that runs is finished, as in Redis. */
-    return !is_running(head, kind) ||
+    return (!is_running(head, kind) && !router_search_is_running(session)) ||
            (kind == DEPARTURE_TIMED_OUT && (command->flags & CMD_WRITE) == 0);
 }
 

@@ -20,6 +20,7 @@
 #include "node/sharding/router/txn_large.h"
 #include "node/transactions/multi/txn.h"
 #include "storage/base/mem.h"
+#include "node/sharding/router/router_search.h"
 
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */
 #define TURN_COMMANDS_MIN 16u  /* and as few when many have very many */
@@ -634,7 +635,9 @@ static bool is_overdue(const struct core *core, const struct session *session)
         now - session->active_ms >= config->handshake_timeout_ms) {
         return true; /* A command was begun and no more of it came. */
     }
-    if (!list_empty(&session->ready) && shard_works_long(core->shard)) return false;
+    if (!list_empty(&session->ready) &&
+        (shard_works_long(core->shard) || router_search_is_running(session)))
+        return false;
     /* It waits to be told something. */
     if (push_is_used(session) || push_is_monitor(session->push)) return false;
     if (config->idle_timeout_ms == 0 || session->wait_count > 0 || session_is_forwarding(session) ||

@@ -7,6 +7,7 @@
 #include "storage/base/mem.h"
 #include "storage/store_past.h"
 #include "tests/node/turn_fixture.h"
+#include "storage/store_space.h"
 
 #define READER 1
 #define READERS_MAX 6
@@ -236,16 +237,21 @@ TEST(read_snapshot, a_read_outlives_the_compaction_of_its_values)
     for (uint32_t is_kept = 0; is_kept < 2; is_kept++) {
         fixture_open_sized(&fixture, 256 * KIB);
         fixture.config.compress_above_size = 0;
-        EXPECT_TEXT(ask("config set retention %s", "1mb"), "+OK ");
+        store_set_rates(shard()->store, &(struct store_rates){.retention_size = 2 * MIB,
+                                                              .compaction_rate = 100 * MIB});
         repeat(1000, FILL_HASH);
         char *expected = suspend(READER, "hgetall k", 0);
         const uint64_t index = store_applied_index(shard()->store);
-        for (uint32_t i = 0;
-             store_compacted_index(shard()->store) < index && i < (is_kept ? 12 : 200); i++) {
+        for (uint32_t i = 0; (is_kept ? store_first_index(shard()->store) <= index
+                                      : shard()->snapshots.oldest != NULL);
+             i++) {
+            EXPECT_LT(i, 200);
             repeat(1000, FILL_HASH);
-            pass(100);
+            store_compact(shard()->store);
+            pass(300);
         }
         fixture.disk.cold_percent = 100;
+        fixture.config.slice_units = 8;
         expect_resumed(READER, expected);
         end_with_fallbacks(!is_kept);
     }

@@ -512,7 +512,7 @@ TEST(search, a_long_search_runs_in_slices_and_sees_one_state)
 }
 
 /* The search waits for one write, restarts as a job and waits for another. The job begins with the swap in flight. */
-TEST(search, a_swap_in_flight_does_not_mix_two_databases)
+static void search_during_swap(bool takes_locks, const char *expected)
 {
     fixture_open_sized(&node, MIB);
     ask("FT.CREATE i SCHEMA t TEXT n NUMERIC");
@@ -525,13 +525,19 @@ TEST(search, a_swap_in_flight_does_not_mix_two_databases)
     node.disk.latency_min = node.disk.latency_max = 20;
     send_as(1, "SET earlier 1");
     send_as(2, "FT.SEARCH i all SORTBY n LIMIT 0 1 RETURN 1 g");
+    if (takes_locks) node.clients[2].session->head.task.snapshot_count = UINT8_MAX;
     send_as(3, "SET later 1");
     EXPECT_TEXT(reply_of(1), "OK");
     fixture_run(&node, 10);
     send_as(1, "SWAPDB 0 1");
-    const char *reply = reply_of(2);
-    EXPECT_TEXT(reply, reply[0] == '1' ? "1 k:0 g other" : "400 k:0 g g0");
+    EXPECT_TEXT(reply_of(2), expected);
     fixture_close(&node);
+}
+
+TEST(search, a_swap_in_flight_does_not_mix_two_databases)
+{
+    search_during_swap(true, "1 k:0 g other");
+    search_during_swap(false, "400 k:0 g g0");
 }
 
 TEST(search, a_long_search_times_out_and_delays_no_writer)

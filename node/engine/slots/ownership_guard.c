@@ -120,7 +120,9 @@ static bool access_earlier_intents(const struct eval *eval)
 {
     struct shard *shard = eval->shard;
     /* KV.INDEX reads no key. */
-    if (shard->intents.databases == 0 || (eval->command->flags & CMD_LEADER) != 0) return true;
+    if (shard->intents.databases == 0 ||
+        ((eval->command->flags & CMD_LEADER) != 0 && !traits_is_search(eval->command)))
+        return true;
     struct head_restart *restart = distributed_restart_of(eval->session);
     if (restart->scan_revision == 0) restart->scan_revision = store_newest_revision(shard->store);
     return admits(eval,
@@ -226,6 +228,9 @@ static bool access_keyspace(const struct eval *eval)
     const struct command *command = eval->command;
     const struct ownership_state *state = ownership_of_stored(eval->shard, eval->database);
     const bool is_scan = (command->flags & CMD_SCANS) != 0;
+    /* Later intents are left to the validation. */
+    if (is_scan && traits_has(command, TRAIT_ROUND))
+        return access_whole(eval, state->database) && access_earlier_intents(eval);
     if (is_scan && eval->whole == NULL && command->query != QUERY_RANGE &&
         !traits_is_search(command)) {
         /* A scan deletes the expired keys that it meets. */

@@ -9,6 +9,7 @@
 #include "node/sharding/router/router_split.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "node/sharding/router/router_search.h"
 
 #define TICK_MS 200u
 #define TRIM_MS 1000u  /* After this time, an idle client frees its buffers, */
@@ -73,6 +74,7 @@ static void close_all(struct router_client *client)
     client->tracker_serial = 0; /* The client needs no further invalidation. */
     if (client->gather != NULL) router_gather_end(client);
     if (client->split != NULL) router_split_end(client);
+    router_search_end(client->session);
     router_queue_clear(client);
     router_feeds_close(client);
     close_upstreams(client);

@@ -12,6 +12,7 @@
 #include "node/sharding/router/router_split.h"
 #include "node/transactions/cmd_txn.h"
 #include "node/transactions/multi/txn.h"
+#include "node/sharding/router/router_search.h"
 
 #define REFUSAL_SIZE_MAX 192u
 
@@ -197,8 +198,8 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
     if (router_pin_is_set(session)) return to_pin(router, session, call);
     const bool is_home = router_is_home(core, session->database);
     /* Shard 0 completes or returns a command that it has begun. */
-    if (!head->is_wrong_shard &&
-        ((is_home && command->key_first != 0) || head->query != NULL || head->task.job != NULL))
+    if (!head->is_wrong_shard && ((is_home && command->key_first != 0) || head->query != NULL ||
+                                  (head->task.job != NULL && !router_search_is_running(session))))
         return direct(session);
     if (command->kind == COMMAND_SCRIPT &&
         !router_scripts_share(router_client_of(router, session), call))
@@ -217,6 +218,10 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
             stays(core, session, call, target))
             return direct(session);
         if (target.kind == TARGET_NODE) return to_node(router, session, call);
+    }
+    if (target.kind == TARGET_DATABASE && command->plan == PLAN_SEARCH) {
+        const enum router_result result = router_search_dispatch(router, session, call);
+        if (result != ROUTER_DIRECT) return result;
     }
     if (target.kind == TARGET_DATABASE && command->kind == COMMAND_SCRIPT &&
         session->mode == CLIENT_MODE_CLUSTER && core->sharding->map->is_split[0])

@@ -123,11 +123,12 @@ struct router_client {
     uint64_t tracker_serial; /* 0: the client gets no invalidations. */
     /* CLIENT TRACKING waits for the shards, so no broadcast has been missed. */
     bool is_subscribing;
-    uint64_t script_ticket;     /* The distribution that the head command waits for; 0: none. */
-    struct router_reads *reads; /* The attempt at the first requests of the queue, or NULL. */
-    struct router_round *round; /* Of the pending validated read, or NULL. */
-    uint32_t conflict_count;    /* Of that read. */
-    uint64_t first_round_ms;    /* When it began. */
+    uint64_t script_ticket;       /* The distribution that the head command waits for; 0: none. */
+    struct router_reads *reads;   /* The attempt at the first requests of the queue, or NULL. */
+    struct router_search *search; /* Of the head command, or NULL. */
+    struct router_round *round;   /* Of the pending validated read, or NULL. */
+    uint32_t conflict_count;      /* Of that read. */
+    uint64_t first_round_ms;      /* When it began. */
 };
 
 static inline struct pending_request *router_request_at(const struct router_client *client,

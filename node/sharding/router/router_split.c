@@ -98,20 +98,25 @@ static enum split_step send_command(struct router_client *client)
                                              : router_range_send(client);
 }
 
-static enum split_step request_snapshot(struct router_client *client)
+bool router_cut_request(struct router_client *client, struct rpc *cut, uint8_t database)
 {
     struct router *router = client->router;
+    char name[4];
+    CHECK(cut->pending_count == 0);
+
+    (void)snprintf(name, sizeof name, "%u", database);
+    const struct slice args[] = {slice_text(TWOPC_SNAPSHOT_COMMAND), slice_text(name)};
+    const uint8_t shard = router->owners[database][0];
+    const struct bus_address to = {.node = router_replica(router, shard), .shard = shard};
+    if (to.node != 0) rpc_send(router->core, cut, to, args, 2);
+    return to.node != 0;
+}
+
+static enum split_step request_snapshot(struct router_client *client)
+{
     struct router_split *split = client->split;
     CHECK(split->stage == SPLIT_UNSENT);
-    CHECK(split->snapshot.pending_count == 0);
-
-    char database[4];
-    (void)snprintf(database, sizeof database, "%u", split->token.database);
-    const struct slice args[] = {slice_text(TWOPC_SNAPSHOT_COMMAND), slice_text(database)};
-    const uint8_t shard = router->owners[split->token.database][0];
-    const struct bus_address to = {.node = router_replica(router, shard), .shard = shard};
-    if (to.node == 0) return SPLIT_FAILS;
-    rpc_send(router->core, &split->snapshot, to, args, 2);
+    if (!router_cut_request(client, &split->snapshot, split->token.database)) return SPLIT_FAILS;
     split->stage = SPLIT_SNAPSHOT;
     return SPLIT_CONTINUES;
 }
@@ -140,14 +145,12 @@ static enum split_step request_slots(struct router_client *client, struct reader
     return SPLIT_CONTINUES;
 }
 
-static enum split_step receive_snapshot(struct router_client *client)
+enum split_step router_cut_poll(struct router_client *client, struct rpc *cut, struct slice *reply)
 {
     struct core *core = client->router->core;
-    struct router_split *split = client->split;
-    struct slice reply;
     const uint64_t timeout_ms = core->config->park_ms + SNAPSHOT_MARGIN_MS;
-    const struct router_upstream peer = {.to = split->snapshot.to};
-    const enum rpc_result result = rpc_poll(core, &split->snapshot, timeout_ms, &reply);
+    const struct router_upstream peer = {.to = cut->to};
+    const enum rpc_result result = rpc_poll(core, cut, timeout_ms, reply);
     if (result == RPC_WAITING && !router_upstream_is_superseded(client, &peer)) {
         sessions_mark_ready(core, client->session); /* The reply wakes only the core. */
         return SPLIT_WAITS;
@@ -156,6 +159,15 @@ static enum split_step receive_snapshot(struct router_client *client)
         router_avoid(client->router, peer.to);
         return SPLIT_FAILS;
     }
+    return SPLIT_CONTINUES;
+}
+
+static enum split_step receive_snapshot(struct router_client *client)
+{
+    struct router_split *split = client->split;
+    struct slice reply;
+    const enum split_step step = router_cut_poll(client, &split->snapshot, &reply);
+    if (step != SPLIT_CONTINUES) return step;
     if (forward_reply_begins(reply, "-CLUSTERDOWN")) return router_split_fail(split, reply);
     return request_slots(client, reader_of(reply));
 }

@@ -64,6 +64,10 @@ bool router_split_take_over(struct router_client *client, struct slice bytes, ui
                             bool is_mute);
 void router_split_serve(struct router_client *client);
 void router_split_end(struct router_client *client);
+/* Asks for a consistent cut of @database. False: no replica is up. */
+bool router_cut_request(struct router_client *client, struct rpc *cut, uint8_t database);
+/* SPLIT_CONTINUES: @reply is that of TWOPC_SNAPSHOT_COMMAND. */
+enum split_step router_cut_poll(struct router_client *client, struct rpc *cut, struct slice *reply);
 /* The value of AT or FROM. Its data is NULL if there is none. */
 struct slice router_split_revision(const struct call *call);
 /* Opens a session whose next KV.WATCH gets @feed_id. NULL: no replica is up. */

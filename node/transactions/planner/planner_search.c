@@ -1,4 +1,5 @@
-/* planner_search.c - searches of a split database. See planner.h.
+/* planner_search.c - searches of a split database that the router cannot validate (router_search.h): in a
+ * transaction, beside release 0.4, or as the last resort. See planner.h.
  *
  * A search locks the database in every shard, so it sees each transaction and each migrating slot exactly once. Every
  * shard returns its best rows (node/commands/data/cmd_search.h), and the coordinator merges them. */
@@ -11,8 +12,6 @@
 #include "node/transactions/planner/planner_inner.h"
 #include "node/transactions/twopc/operation_run.h"
 #include "storage/base/hash.h"
-
-#define MALFORMED_TEXT "ERR another shard has sent a malformed search result"
 
 static uint64_t possible_owners(struct planner *planner)
 {
@@ -52,7 +51,7 @@ static bool take_result(struct planner *planner, uint64_t shard, struct slice *r
     if (planner_is_null(*result)) operation_give_up(planner->job, shard);
     struct reader reader = reader_of(*result);
     *result = reply_read_string(&reader, RESP_BULK);
-    if (reader.bad) task_fail(planner->job, MALFORMED_TEXT);
+    if (reader.bad) task_fail(planner->job, SEARCH_ROWS_MALFORMED_TEXT);
     return true;
 }
 
@@ -90,7 +89,7 @@ static bool sum_statistics(struct planner *planner, const struct search *search,
     send_step(planner, search, planner->shards, CMD_SEARCH_COUNT, slice_text(""));
     TWOPC_EACH(shard, planner->shards) {
         if (!take_result(planner, shard, &result)) return false;
-        if (result.size != sums->size) task_fail(planner->job, MALFORMED_TEXT);
+        if (result.size != sums->size) task_fail(planner->job, SEARCH_ROWS_MALFORMED_TEXT);
         for (uint64_t i = 0; i < count; i++) statistics[i] += get_u64(result.data + 8 * i);
     }
     return true;
@@ -115,7 +114,7 @@ void planner_search(struct planner *planner)
     send_step(planner, &search, planner->shards, CMD_SEARCH_SELECT, statistics);
     TWOPC_EACH(shard, planner->shards) {
         if (!take_result(planner, shard, &result)) return;
-        if (!search_rows_merge(&rows, result)) task_fail(planner->job, MALFORMED_TEXT);
+        if (!search_rows_merge(&rows, result)) task_fail(planner->job, SEARCH_ROWS_MALFORMED_TEXT);
     }
     search_start_timer(&search);
     search_rows_finish(&rows);

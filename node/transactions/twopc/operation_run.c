@@ -24,6 +24,7 @@
 #include "node/types/number.h"
 #include "storage/base/sha1.h"
 #include "storage/store_past.h"
+#include "node/search/indexer.h"
 
 #define MALFORMED_TEXT "ERR another shard has sent a malformed operation: nothing was changed"
 #define OPERATION_UNITS 4u
@@ -341,6 +342,8 @@ static void lock_databases(const struct run *run)
         run->write_set->flushed = (uint16_t)(locked &
                                              (1u << run->whole.database | databases_in_use(shard)));
     }
+    if (run->operation->data.size > 0 && locked != 0)
+        indexer_note_cut(shard->core, (uint32_t)__builtin_ctz(locked));
     resp_put_array(run->reply, 3);
     resp_put_int(run->reply, slot_count);
     resp_put_int(run->reply, (int64_t)store_newest_revision(shard->store));

@@ -1,0 +1,189 @@
+/* search_access.c - gives a search an index that agrees with the keys that it reads. See search.h. */
+#include "node/engine/databases.h"
+#include "node/engine/jobs/job_snapshot.h"
+#include "node/engine/jobs/task_run.h"
+#include "node/engine/jobs/write_set.h"
+#include "node/engine/shard.h"
+#include "node/search/search.h"
+#include "storage/store_past.h"
+
+/* NULL if the search runs within one iteration. */
+static struct job *job_of(const struct eval *eval)
+{
+    return eval->write_set != NULL ? eval->write_set->job->job : eval->job;
+}
+
+static _Noreturn void restart(struct eval *eval)
+{
+    if (job_reads_snapshot(job_of(eval))) job_abort(job_of(eval));
+    eval->waits = true;
+    task_exit(eval, TASK_WAITS);
+}
+
+void search_require_leader(struct eval *eval)
+{
+    if (!eval->is_local || shard_ready(eval->shard)) return;
+    eval->session->head.task.needs_leader = eval->core->more = true;
+    restart(eval);
+}
+
+static struct indexer_index *find_again(const struct search *search)
+{
+    struct eval *eval = search->eval;
+    if (job_of(eval) == NULL) indexer_catch_up(eval->core);
+    struct indexer_index *index = indexer_find(eval->core, search->key);
+    if (index != NULL && slice_equal(index->definition, search->definition)) return index;
+    eval->core->more = true;
+    restart(eval);
+}
+
+static struct indexer_index *find_running(const struct search *search)
+{
+    struct indexer_index *index = find_again(search);
+    if (index->is_building || index->stall != INDEXER_RUNNING) search_require_leader(search->eval);
+    if (index->stall == INDEXER_NO_MEMORY)
+        task_fail(search->eval,
+                  "OOM the search index does not fit in memory: delete keys, drop an "
+                  "index without DD, or raise memory-limit. FT.INFO names the last key");
+    if (index->stall == INDEXER_UNREADABLE)
+        task_fail_broken(search->eval, "ERR the search index is incomplete until a corrupt value "
+                                       "on the leader is repaired: see kvctl doctor");
+    return index;
+}
+
+/* A search that has no job yet restarts as one. */
+static void await_indexer(struct eval *eval)
+{
+    indexer_note_waiter(eval->core);
+    if (eval->write_set != NULL) {
+        write_set_pause(eval, true);
+    } else if (eval->job != NULL) {
+        job_pause(eval->job, true);
+    } else {
+        task_work(eval, eval->task->units >= 0 ? (uint64_t)eval->task->units + 1 : 0);
+    }
+}
+
+void search_await_build(struct search *search)
+{
+    struct eval *eval = search->eval;
+    search_release(search);
+    while (find_running(search)->is_building) {
+        indexer_note_waiter(eval->core);
+        /* A shard has only a few jobs, and a build may take minutes. */
+        if (eval->write_set == NULL || eval->shard->snapshot != NULL) restart(eval);
+        await_indexer(eval);
+    }
+}
+
+static void lock_database(struct eval *eval)
+{
+    if (eval->write_set != NULL) {
+        write_set_lock_database(eval);
+        if (eval->write_set->is_stale) task_exit(eval, TASK_WAITS);
+    } else if (eval->job != NULL) {
+        while (!job_lock_database(eval->job, eval->database)) {
+            job_exit_if_aborted(eval->job);
+            job_pause(eval->job, true);
+        }
+        job_await_applied(eval->job);
+        /* A SWAPDB that was in flight when the job began is no conflict, but the index now covers other keys. */
+        if (eval->database != databases_stored(eval->shard, eval->selected)) job_abort(eval->job);
+        job_observe_all(eval->job, eval->database);
+        job_exit_if_aborted(eval->job);
+    }
+}
+
+/* A prepared or partly applied transaction may have been acknowledged. */
+static bool has_locked_keys(const struct search *search)
+{
+    const struct read_snapshot *snapshot = search->eval->shard->snapshot;
+    return (snapshot->has_intents && !search->is_validated) || snapshot->has_wide_locks;
+}
+
+static void open_snapshot(const struct search *search)
+{
+    struct eval *eval = search->eval;
+    job_snapshot_await(eval->job);
+    job_snapshot_attach(eval->job, read_snapshot_open(eval->shard, find_running(search)->scope));
+}
+
+/* Pins the index between two documents, once it has passed the snapshot. */
+static void pin_for_snapshot(struct search *search)
+{
+    struct eval *eval = search->eval;
+    for (;; await_indexer(eval)) {
+        const struct read_snapshot *snapshot = eval->shard->snapshot;
+        struct indexer_index *index = find_running(search);
+        if (index->is_building || snapshot->revision < index->first_revision ||
+            snapshot->loss != READ_SNAPSHOT_KEPT || !read_snapshot_includes(snapshot, index->scope))
+            restart(eval);
+        indexer_advance(eval->core, index);
+        if (index->passed_revision < snapshot->revision) continue;
+        job_pin(job_of(eval), search->index = index);
+        if (!index->is_being_changed) return;
+    }
+}
+
+void search_acquire(struct search *search)
+{
+    struct eval *eval = search->eval;
+    search_await_build(search);
+    if (job_reads_snapshot(job_of(eval))) {
+        if (eval->shard->snapshot == NULL) open_snapshot(search);
+        if (has_locked_keys(search)) restart(eval);
+        pin_for_snapshot(search);
+    } else {
+        lock_database(eval);
+        while (!indexer_is_current(search->index = find_running(search))) await_indexer(eval);
+        if (job_of(eval) != NULL) job_pin(job_of(eval), search->index);
+    }
+    search_start_timer(search);
+}
+
+void search_start_timer(const struct search *search)
+{
+    const uint64_t timeout_ms = search->request.timeout_ms;
+    task_set_timeout(search->eval, timeout_ms != SEARCH_DEFAULT_TIMEOUT
+                                       ? timeout_ms
+                                       : search->eval->shard->config->search_timeout_ms);
+}
+
+void search_release(struct search *search)
+{
+    if (job_of(search->eval) != NULL) job_pin(job_of(search->eval), NULL);
+    search->index = NULL;
+}
+
+void search_await_writes(struct search *search)
+{
+    const uint64_t revision = store_newest_revision(search->eval->shard->store);
+    struct indexer_index *index = find_again(search);
+    while (!indexer_is_current(index) &&
+           indexer_is_held_before(search->eval->core, index, revision)) {
+        await_indexer(search->eval);
+        index = find_again(search);
+    }
+    const uint64_t queued_count = index->contents.queued_count;
+    while (!indexer_is_current(index) && !index->is_building && index->stall == INDEXER_RUNNING &&
+           index->contents.taken_count <= queued_count) {
+        await_indexer(search->eval);
+        index = find_again(search);
+    }
+    search->index = index;
+}
+
+/* ---- across shards --------------------------------------------------------------------------- */
+
+bool search_open_cut(struct search *search, uint64_t revision)
+{
+    struct eval *eval = search->eval;
+    task_expect(eval, INT32_MAX); /* Only a job has a snapshot. */
+    const struct indexer_index *index = find_running(search);
+    struct read_snapshot *snapshot = !index->is_building && revision >= index->first_revision
+                                         ? read_snapshot_open_at(eval->shard, index->scope,
+                                                                 revision)
+                                         : NULL;
+    if (snapshot != NULL) job_snapshot_attach(eval->job, snapshot);
+    return snapshot != NULL;
+}

@@ -1,0 +1,331 @@
+#include "node/sharding/router/router_search.h"
+
+#include "node/commands/command.h"
+#include "node/engine/shard.h"
+#include "node/replication/forwarding/forward.h"
+#include "node/search/search.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/router/router_split.h"
+#include "node/transactions/validation/validated_search.h"
+#include "storage/base/check.h"
+#include "storage/base/mem.h"
+
+#define CONFLICTS_MAX 2u /* Then the search takes a cut. */
+#define CUTS_MAX 4u      /* Then it locks the database while it executes. */
+#define DRAIN_MS                                                                                   \
+    10u /* After a conflict, the wait for replies whose sessions would else be closed. */
+
+enum stage { STAGE_UNSENT, STAGE_PLAN, STAGE_CUT, STAGE_SELECT, STAGE_MERGE, STAGE_DECLINED };
+
+struct router_search {
+    enum stage stage;
+    uint32_t conflict_count;
+    struct buf plan;
+    struct buf error; /* The reply, unless it is empty. */
+    struct rpc cut;
+    struct router_backoff backoff, drain;
+};
+
+static struct router_client *client_of(const struct session *session)
+{
+    return (struct router_client *)session->route;
+}
+
+static bool uses_cut(const struct router_search *search)
+{
+    return search->conflict_count >= CONFLICTS_MAX;
+}
+
+/* ---- ending an attempt ----------------------------------------------------------------------- */
+
+static void reset(struct router_client *client, enum stage stage)
+{
+    struct router_search *search = client->search;
+    /* A declined search has no round, and may precede one of the queue. */
+    if (search->stage != STAGE_DECLINED && client->round != NULL) router_round_end(client);
+    rpc_close(&search->cut);
+    buf_close(&search->plan);
+    search->drain.retry_ms = 0;
+    search->stage = stage;
+}
+
+void router_search_end(struct session *session)
+{
+    struct router_client *client = client_of(session);
+    if (client == NULL || client->search == NULL) return;
+    if (client->search->stage == STAGE_MERGE)
+        job_drop(session->head.task.job); /* It reads the rows. */
+    reset(client, STAGE_UNSENT);
+    buf_close(&client->search->error);
+    mem_free(client->search);
+    client->search = NULL;
+}
+
+/* The planner takes over (node/transactions/planner/planner_search.c). */
+static void decline(struct router_client *client)
+{
+    client->router->core->shard->snapshots.fallback_count++;
+    reset(client, STAGE_DECLINED);
+}
+
+/* For an outage, and for a new definition that has not reached all shards. */
+static void postpone(struct router_client *client)
+{
+    reset(client, STAGE_UNSENT);
+    if (!router_backoff(client, &client->search->backoff))
+        resp_put_error(&client->search->error, ROUTER_DOWN_TEXT);
+}
+
+static void retry_after_conflict(struct router_client *client)
+{
+    const uint32_t count = ++client->search->conflict_count;
+    client->router->core->shard->distributed.stats.conflict_count++;
+    if (count == CONFLICTS_MAX) router_round_count(client, false);
+    reset(client, STAGE_UNSENT);
+    if (count == CONFLICTS_MAX + CUTS_MAX) decline(client);
+}
+
+/* ---- rounds ---------------------------------------------------------------------------------- */
+
+static void send_step(struct router_client *client, const struct call *call,
+                      enum validated_search_step step)
+{
+    struct buf args = {0};
+    resp_put_bulk(&args, slice_of(&(uint8_t){(uint8_t)step}, 1));
+    resp_put_bulk(&args, buf_slice(&client->search->plan));
+    for (uint32_t i = 0; i < call->count; i++) resp_put_bulk(&args, call->args[i]);
+    ROUTER_EACH(shard, client->round->shards)
+        router_round_send(client, shard, VALIDATED_SEARCH_COMMAND, 2 + call->count,
+                          buf_slice(&args));
+    buf_close(&args);
+}
+
+static void request_plans(struct router_client *client, const struct call *call)
+{
+    /* The slow log shows these, as for a transaction. */
+    struct head_restart *restart = client->session->head.task.restart;
+    restart->shards = client->router->shards_of[client->session->database];
+    if (restart->attempt_count++ == 0) restart->promoted_ms = client->router->core->now_ms;
+
+    (void)router_round_begin(client, restart->shards); /* It is client.round. */
+    send_step(client, call,
+              uses_cut(client->search) ? VALIDATED_SEARCH_PLAN_CUT : VALIDATED_SEARCH_PLAN);
+    client->search->stage = STAGE_PLAN;
+}
+
+/* Returns the shards that own slots, or 0 if they disagree. */
+static uint64_t sum_plans(struct router_client *client)
+{
+    uint64_t owners = 0;
+    ROUTER_EACH(shard, client->round->shards) {
+        const struct router_round_part *part = &client->round->parts[shard];
+        struct slice plan;
+        uint64_t work_ns = 0;
+        if (part->slot_count == 0) continue;
+        if (!validated_search_decode(part->body, &work_ns, &plan) ||
+            !validated_search_add_plan(&client->search->plan, plan))
+            return 0;
+        client->session->work_ns += work_ns;
+        owners |= ROUTER_BIT(shard);
+    }
+    return owners;
+}
+
+static void receive_plans(struct router_client *client, const struct call *call)
+{
+    struct router_search *search = client->search;
+    const uint64_t owners = sum_plans(client);
+    router_round_end(client);
+    if (owners == 0) {
+        postpone(client);
+    } else if (validated_search_definition(buf_slice(&search->plan)).size == 0) {
+        char text[ARGUMENTS_ERROR_SIZE];
+        search_describe_missing(call->args[1], text);
+        resp_put_error(&search->error, text);
+    } else if (uses_cut(search)) {
+        search->stage = STAGE_CUT;
+        if (!router_cut_request(client, &search->cut, client->session->database)) postpone(client);
+    } else {
+        (void)router_round_begin(client, owners); /* It is client.round. */
+        send_step(client, call, VALIDATED_SEARCH_SELECT);
+        search->stage = STAGE_SELECT;
+    }
+}
+
+/* A shard's revision in the cut takes the place of its floor's. */
+static void select_at_cut(struct router_client *client, const struct call *call, struct reader cut)
+{
+    struct router_round *round = router_round_begin(client, 0);
+    for (uint64_t left = reply_read_number(&cut, RESP_ARRAY) / 3; left > 0 && !cut.bad; left--) {
+        const uint64_t shard = reply_read_number(&cut, RESP_INT) % SHARDS_MAX;
+        round->shards |= ROUTER_BIT(shard);
+        round->parts[shard].floor = client->router->floors[shard];
+        round->parts[shard].floor.revision = reply_read_number(&cut, RESP_INT);
+        (void)reply_read_number(&cut, RESP_INT); /* The shard itself checks its ownership. */
+    }
+    if (cut.bad) {
+        postpone(client);
+        return;
+    }
+    send_step(client, call, VALIDATED_SEARCH_SELECT_CUT);
+    client->search->stage = STAGE_SELECT;
+}
+
+/* The functions that poll return false if the search must wait. */
+static bool poll_cut(struct router_client *client, const struct call *call)
+{
+    struct slice reply;
+    const enum split_step step = router_cut_poll(client, &client->search->cut, &reply);
+    if (step == SPLIT_FAILS) postpone(client);
+    if (step != SPLIT_CONTINUES) return step != SPLIT_WAITS;
+
+    if (forward_reply_begins(reply, "-CLUSTERDOWN")) {
+        buf_append(&client->search->error, reply.data, reply.size);
+    } else {
+        select_at_cut(client, call, reader_of(reply));
+    }
+    return true;
+}
+
+/* Unlike the planner, a round has no limit on the sum of its replies. */
+static bool lacks_memory(const struct router_client *client)
+{
+    const struct router_round *round = client->round;
+    uint64_t size = 0;
+    ROUTER_EACH(shard, round->unchanged) size += round->parts[shard].reply.size;
+    ROUTER_EACH(shard, round->pending) size += client->upstreams[shard]->collected.size;
+    return size > MEMORY_SMALL_SIZE && !memory_is_available(client->router->core->shard, size);
+}
+
+static bool poll_round(struct router_client *client, const struct call *call)
+{
+    struct router_search *search = client->search;
+    const struct router_round *round = client->round;
+    router_round_poll(client);
+    if (round->changed != 0 && search->drain.retry_ms == 0)
+        search->drain.retry_ms = client->router->core->now_ms + DRAIN_MS;
+
+    if (round->failed != 0) {
+        const struct slice error = round->parts[__builtin_ctzll(round->failed)].body;
+        buf_append(&search->error, error.data, error.size);
+    } else if (round->declined != 0 || lacks_memory(client)) {
+        decline(client);
+    } else if (round->lost != 0) {
+        postpone(client);
+    } else if (round->pending != 0 &&
+               (round->changed == 0 || !router_backoff_is_over(client, &search->drain))) {
+        return false;
+    } else if (search->stage == STAGE_PLAN) {
+        receive_plans(client, call);
+    } else if (router_round_covers_database(round)) {
+        search->stage = STAGE_MERGE;
+    } else {
+        retry_after_conflict(client);
+    }
+    return true;
+}
+
+static bool advance(struct router_client *client, const struct call *call)
+{
+    struct router_search *search = client->search;
+    if (search->stage == STAGE_CUT) return poll_cut(client, call);
+    if (search->stage != STAGE_UNSENT) return poll_round(client, call);
+    if (!router_backoff_is_over(client, &search->backoff)) return false;
+    request_plans(client, call);
+    return true;
+}
+
+/* ---- the reply ------------------------------------------------------------------------------- */
+
+static void merge_rows(struct eval *eval)
+{
+    const struct router_client *client = client_of(eval->session);
+    struct search search;
+    struct search_rows rows;
+    uint64_t total_ns = 0;
+    search_init(&search, eval);
+    search.definition = validated_search_definition(buf_slice(&client->search->plan));
+    if (!search_parse(&search, eval->args, eval->count)) task_fail(eval, search.error);
+
+    search_start_timer(&search);
+    search_rows_open(&rows, eval, &search.request);
+    ROUTER_EACH(shard, client->round->shards) {
+        struct slice bytes;
+        uint64_t work_ns = 0;
+        if (!validated_search_decode(client->round->parts[shard].body, &work_ns, &bytes) ||
+            !search_rows_merge(&rows, bytes))
+            task_fail(eval, SEARCH_ROWS_MALFORMED_TEXT);
+        total_ns += work_ns;
+    }
+    search_rows_finish(&rows);
+    search_rows_reply(&rows, eval->out, eval->protocol);
+    eval->session->work_ns += total_ns;
+}
+
+/* Returns true once the reply is complete. */
+static bool merge(struct router_client *client, const struct call *call)
+{
+    struct core *core = client->router->core;
+    struct head_task *head = &client->session->head.task;
+    struct eval eval = eval_begin(core->shard, client->session, call->command, call->args,
+                                  call->count);
+    eval.is_local = true;
+    task_run(&eval, merge_rows);
+    if (head->needs_leader) decline(client);
+    if (eval.waits) return false;
+
+    if (!uses_cut(client->search)) router_round_count(client, true);
+    return true;
+}
+
+static void reply_error(struct router_client *client)
+{
+    struct core *core = client->router->core;
+    struct buf error = client->search->error;
+    client->search->error = (struct buf){0};
+    if (forward_reply_begins(buf_slice(&error), "-CLUSTERDOWN"))
+        core->shard->distributed.stats.failure_count++;
+    if (!router_withholds(client, buf_slice(&error))) {
+        buf_append(&client->session->out, error.data, error.size);
+        session_add_wait(client->session, (struct session_wait){0});
+    }
+    buf_close(&error);
+}
+
+bool router_search_is_running(const struct session *session)
+{
+    const struct router_client *client = client_of(session);
+    return client != NULL && client->search != NULL && client->search->stage != STAGE_DECLINED;
+}
+
+NOINLINE enum router_result router_search_dispatch(struct router *router, struct session *session,
+                                                   const struct call *call)
+{
+    if (session->route == NULL || client_of(session)->search == NULL) {
+        if (!router->core->sharding->map->is_split[session->database] ||
+            session->head.task.is_long || session->head.task.needs_leader ||
+            !router_round_is_supported(router))
+            return ROUTER_DIRECT;
+        if (session_awaits_replies(session) || session->wait_count > 0) return ROUTER_LATER;
+        router_client_of(router, session)->search = mem_zero(sizeof(struct router_search));
+        distributed_restart_of(session)->end = router_search_end;
+        session->indexed_size = 0;
+    }
+
+    struct router_client *client = client_of(session);
+    const struct router_search *search = client->search;
+    while (search->stage < STAGE_MERGE && search->error.size == 0) {
+        if (!advance(client, call)) return ROUTER_LATER;
+    }
+    if (search->stage == STAGE_DECLINED) return ROUTER_DIRECT;
+
+    if (search->error.size > 0) {
+        reply_error(client);
+    } else if (merge(client, call)) {
+        session_add_wait(session, (struct session_wait){0});
+    } else {
+        return ROUTER_LATER;
+    }
+    router->core->outcome |= OUTCOME_RAN;
+    return ROUTER_DONE;
+}

@@ -1,0 +1,21 @@
+/* router_search.h - searches a split database without locks (docs/internals/validated-reads.md).
+ *
+ * One round collects fresh floors and the statistics for scores, and a second one the rows. After repeated conflicts,
+ * the second round reads the snapshots of a cut instead. The command stays at the head of the client's input, and
+ * finally merges the rows as a task. */
+#ifndef KV_SHARDING_ROUTER_ROUTER_SEARCH_H
+#define KV_SHARDING_ROUTER_ROUTER_SEARCH_H
+
+#include "node/sharding/router/router.h"
+
+struct router;
+
+/* Call for each dispatch of FT.SEARCH or FT.AGGREGATE. ROUTER_DIRECT: it is routed as usual. */
+enum router_result router_search_dispatch(struct router *router, struct session *session,
+                                          const struct call *call);
+/* True if the head command is such a search. Its job, if any, merges the rows. */
+bool router_search_is_running(const struct session *session);
+/* Does nothing unless a search is running. */
+void router_search_end(struct session *session);
+
+#endif

@@ -1,0 +1,150 @@
+#include "node/transactions/validation/validated_search.h"
+
+#include "node/commands/access.h"
+#include "node/commands/catalog.h"
+#include "node/commands/command.h"
+#include "node/engine/jobs/job_snapshot.h"
+#include "node/engine/shard.h"
+#include "node/monitoring/metrics/commandstats.h"
+#include "node/search/search.h"
+#include "node/server/util/reply_scan.h"
+#include "node/transactions/validation/floor.h"
+
+#define COMMAND_AT 4u
+#define MALFORMED_TEXT "ERR another node has sent a malformed search"
+
+/* ---- encoding -------------------------------------------------------------------------------- */
+
+bool validated_search_decode(struct slice body, uint64_t *work_ns, struct slice *data)
+{
+    struct reader reader = reader_of(body);
+    const struct slice bytes = reply_read_string(&reader, RESP_BULK);
+    if (reader.bad || bytes.size < sizeof *work_ns) return false;
+    *work_ns = get_u64(bytes.data);
+    *data = slice_of(bytes.data + sizeof *work_ns, bytes.size - sizeof *work_ns);
+    return true;
+}
+
+bool validated_search_add_plan(struct buf *sum, struct slice plan)
+{
+    struct reader reader = reader_of(plan);
+    const uint64_t first = sizeof(uint32_t) + reader_sized(&reader).size;
+    if (reader.bad || (plan.size - first) % sizeof(uint64_t) != 0) return false;
+    if (sum->size == 0) {
+        buf_append(sum, plan.data, plan.size);
+        return true;
+    }
+
+    if (sum->size != plan.size || memcmp(sum->data, plan.data, first) != 0) return false;
+    for (uint64_t at = first; at < plan.size; at += sizeof(uint64_t))
+        put_u64(sum->data + at, get_u64(sum->data + at) + get_u64(plan.data + at));
+    return true;
+}
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+static uint64_t statistics_size(const struct search *search)
+{
+    const struct search_request *request = &search->request;
+    return request->needs_scores ? search_statistics_count(&request->query) * sizeof(uint64_t) : 0;
+}
+
+/* False if there is no such index. */
+static bool open_search(struct search *search, struct eval *eval)
+{
+    char text[ACCESS_TEXT_SIZE];
+    const struct slice *args = eval->args + COMMAND_AT;
+    const uint32_t count = eval->count - COMMAND_AT;
+    const struct command *command = command_find(args[0]);
+    if (command == NULL || command->plan != PLAN_SEARCH) task_fail(eval, MALFORMED_TEXT);
+    const char *denial = access_check_part(eval->core, eval->session, eval->selected, args, count,
+                                           "toplevel", NULL, text);
+    if (denial != NULL) task_fail(eval, denial);
+
+    const bool exists = search_open(search, eval, eval->selected, args[1]);
+    if (exists ? !search_parse(search, args, count) : indexer_lacks_definitions(eval->core))
+        task_fail(eval, search->error);
+    search->place = catalog_index(command, NULL);
+    search->is_validated = true;
+    return exists;
+}
+
+/* The index catches up first, so that the history dates no earlier change after the floor of this reply. */
+static void put_plan(struct search *search, bool is_for_cut, struct buf *out)
+{
+    const uint64_t size = statistics_size(search);
+    uint64_t *statistics = memset(task_alloc(search->eval, size), 0, size);
+    search_acquire(search);
+    indexer_expect_search(search->eval->core, search->index, is_for_cut);
+    if (size > 0) search_count(search, statistics);
+    buf_sized(out, search->definition);
+    buf_append(out, statistics, size);
+}
+
+/* Returns false after a conflict. Slots must not move meanwhile either: the present ones decide which keys count. */
+static bool put_rows(struct search *search, const struct floor *floor, bool is_at_cut,
+                     struct buf *out)
+{
+    struct eval *eval = search->eval;
+    struct search_rows rows;
+    struct reader plan = reader_of(eval->args[3]);
+    const uint64_t size = statistics_size(search);
+    if (!slice_equal(reader_sized(&plan), search->definition)) return false;
+    if ((uint64_t)(plan.end - plan.at) != size) task_fail(eval, MALFORMED_TEXT);
+    const uint64_t *statistics = memcpy(task_alloc(eval, size), plan.at, size);
+
+    if (floor_is_obsolete(eval, floor)) return false;
+    if (is_at_cut && !search_open_cut(search, floor->revision)) return false;
+    search_acquire(search);
+    if (!is_at_cut && search_has_changed(search, floor->revision, floor->stamp)) return false;
+
+    search_rows_open(&rows, eval, &search->request);
+    search_select(search, statistics, &rows);
+    if (search->has_expired_match) return false;
+    search_load_fields(search, &rows);
+    search_rows_encode(&rows, out);
+    return !floor_is_obsolete(eval, floor);
+}
+
+static enum floor_verdict run_step(struct eval *eval, uint8_t step, const struct floor *floor,
+                                   struct buf *out)
+{
+    struct search search;
+    const bool uses_cut = step == VALIDATED_SEARCH_PLAN_CUT || step == VALIDATED_SEARCH_SELECT_CUT;
+    bool is_unchanged = true;
+    if (eval->job != NULL && !job_reads_snapshot(eval->job)) return FLOOR_DECLINED;
+    if (uses_cut) search_require_leader(eval);
+
+    const bool exists = open_search(&search, eval);
+    if (step == VALIDATED_SEARCH_SELECT || step == VALIDATED_SEARCH_SELECT_CUT) {
+        is_unchanged = exists && put_rows(&search, floor, uses_cut, out);
+    } else if (exists) {
+        put_plan(&search, uses_cut, out);
+    } else {
+        buf_sized(out, slice_text(""));
+    }
+    search_release(&search);
+    return is_unchanged ? FLOOR_UNCHANGED : FLOOR_CHANGED;
+}
+
+void validated_search_command(struct eval *eval)
+{
+    struct floor floor;
+    struct buf *body = task_buf(eval);
+    /* The session has the time of a job's earlier slices. */
+    const struct commandstats_timer timer = commandstats_timer_start(eval->core, eval->session,
+                                                                     eval->job == NULL);
+    if (eval->shard->ownership == NULL || !floor_decode(eval->args[1], &floor) ||
+        eval->args[2].size != 1)
+        task_fail(eval, MALFORMED_TEXT);
+
+    buf_u64(body, 0);
+    const enum floor_verdict verdict = run_step(eval, eval->args[2].data[0], &floor, body);
+    if (verdict != FLOOR_UNCHANGED) body->size = sizeof(uint64_t);
+    put_u64(body->data,
+            eval->session->work_ns + commandstats_timer_read(eval->core, eval->session, timer));
+    floor_begin_reply(eval, verdict);
+    buf_printf(eval->out, "$%llu\r\n", (unsigned long long)body->size);
+    task_append(eval, eval->out, buf_slice(body));
+    buf_text(eval->out, "\r\n");
+}

@@ -1,0 +1,35 @@
+/* validated_search.h - one shard's part of a search of a split database (node/sharding/router/router_search.h). Any
+ * replica may execute it, and it takes no locks.
+ *
+ *   request   VALIDATED_SEARCH_COMMAND   floor (floor.h)   u8 step   plan   the client's command...
+ *   plan      sized definition of the index   u64 for each of the statistics (node/search/search_match.h)
+ *   body      a string: u64 nanoseconds of work, and then a plan or rows (node/search/search_rows.h)
+ *
+ * The first two steps ignore the floor and the plan, and return this shard's plan. The others get the sum of the plans.
+ * A plan without a definition means that there is no such index. */
+#ifndef KV_TRANSACTIONS_VALIDATION_VALIDATED_SEARCH_H
+#define KV_TRANSACTIONS_VALIDATION_VALIDATED_SEARCH_H
+
+#include "storage/base/bytes.h"
+
+enum validated_search_step {
+    VALIDATED_SEARCH_PLAN = 'p',
+    /* The same on the leader, which then retains a snapshot at each cut for a while. */
+    VALIDATED_SEARCH_PLAN_CUT = 'P',
+    /* Returns rows, unless a matching document has changed since the floor. */
+    VALIDATED_SEARCH_SELECT = 's',
+    /* Returns the rows of the snapshot at the floor's revision, unless the leader has none. */
+    VALIDATED_SEARCH_SELECT_CUT = 'S',
+};
+
+/* False if @body is malformed. @data borrows from it. */
+bool validated_search_decode(struct slice body, uint64_t *work_ns, struct slice *data);
+/* Adds @plan to @sum, which is empty at first. False if it is malformed, or has another definition. */
+bool validated_search_add_plan(struct buf *sum, struct slice plan);
+static inline struct slice validated_search_definition(struct slice plan)
+{
+    struct reader reader = reader_of(plan);
+    return reader_sized(&reader);
+}
+
+#endif

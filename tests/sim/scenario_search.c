@@ -1,0 +1,168 @@
+/* scenario_search.c - searches of a split database without locks (docs/internals/validated-reads.md). */
+#include "node/search/indexer.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/router/router_inner.h"
+#include "tests/sim/scenario_twopc.h"
+
+#define DELAY_MS 100u
+#define SEARCH "FT.SEARCH i @g:{x} NOCONTENT"
+#define NONE "*1\r\n:0\r\n"
+#define ONLY_C "*2\r\n:1\r\n$4\r\nd{c}\r\n"
+#define ONLY_P "*2\r\n:1\r\n$4\r\nd{p}\r\n"
+#define BOTH "*3\r\n:2\r\n$4\r\nd{c}\r\n$4\r\nd{p}\r\n"
+
+static const struct distributed_stats *router_stats(struct sim *sim)
+{
+    return &sim_core(sim, 0, 0)->core->shard->distributed.stats;
+}
+
+static void run(struct sim_session *client, const char *line)
+{
+    const char *reply = scenario_call(client, line);
+    if (reply[0] == '-' || reply[0] == 0) EXPECT_TEXT(reply, line);
+}
+
+static struct sim *begin_with_index(uint64_t seed)
+{
+    struct sim *sim = begin(seed);
+    run(scenario_connect(sim, 0), "FT.CREATE i PREFIX 1 d SCHEMA g TAG");
+    sim_run_for(sim, 100);
+    return sim;
+}
+
+static void end_without_locks(struct sim *sim)
+{
+    EXPECT_EQ(sim_core(sim, 0, 0)->core->shard->snapshots.fallback_count, 0);
+    scenario_end(sim);
+}
+
+/* The number of shards that have yet to answer the current round of node 0. */
+static int pending_count(struct sim *sim)
+{
+    const struct router *router = sim_core(sim, 0, 0)->core->sharding->router;
+    LIST_EACH(const struct router_client, client, &router->clients, all) {
+        if (client->round != NULL) return __builtin_popcountll(client->round->pending);
+    }
+    return 0;
+}
+
+/* Runs until the round after the present one has been sent, and then holds up the participant's replica. */
+static void delay_next_round(struct sim *sim)
+{
+    RUN_UNTIL(sim, pending_count(sim) > 0 && pending_count(sim) < SHARD_COUNT)
+    RUN_UNTIL(sim, pending_count(sim) == SHARD_COUNT)
+    sim_freeze(sim, sim_core(sim, PARTICIPANT, 0)->id, DELAY_MS);
+    sim_run_for(sim, 10);
+}
+
+/* The other shards execute first. Then d{c} begins to match, and then d{p} changes. */
+TEST(search, a_result_with_a_change_has_the_writes_before_it)
+{
+    static const struct {
+        const char *setup[2], *changes[2], *reply;
+    } cases[] = {
+        {{NULL}, {"HSET d{p} g x"}, BOTH},
+        {{"HSET d{p} g x"}, {"DEL d{p}"}, ONLY_C},
+        {{"HSET d{p} g x"}, {"HSET d{p} g y"}, ONLY_C},
+        {{"HSET d{p} g x", "PEXPIRE d{p} 70"}, {NULL}, ONLY_C},
+        {{"HSET d{p} g x f 0", "HPEXPIRE d{p} 70 FIELDS 1 g"}, {NULL}, ONLY_C},
+        /* The frozen replica never indexes the version in between. */
+        {{NULL}, {"HSET d{p} g x", "DEL d{p}"}, ONLY_C},
+        /* A document that does not match is no conflict. */
+        {{"HSET d{p} g x"}, {"HSET d{p}2 g y"}, ONLY_P},
+    };
+    struct sim *sim = begin_with_index(1);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 1);
+    for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        run(writer, "DEL d{c} d{p}");
+        for (uint32_t at = 0; at < 2 && cases[i].setup[at] != NULL; at++)
+            run(writer, cases[i].setup[at]);
+        sim_session_send(reader, SEARCH);
+        delay_next_round(sim);
+        run(writer, "HSET d{c} g x");
+        for (uint32_t at = 0; at < 2 && cases[i].changes[at] != NULL; at++)
+            run(writer, cases[i].changes[at]);
+        EXPECT_TEXT(receive(reader), cases[i].reply);
+    }
+    EXPECT_EQ(router_stats(sim)->fallback_count, 0);
+    end_without_locks(sim);
+}
+
+TEST(search, it_waits_for_the_intent_of_an_acknowledged_transaction)
+{
+    struct sim *sim = begin_with_index(2);
+    struct sim_session *writer = scenario_connect(sim, 1);
+    run(writer, "HSET d{c} g x");
+    run(writer, "HSET d{p} g x");
+    send_until(writer, "DEL d{c} d{p}", DECIDING);
+    /* This replica relays the decision. */
+    sim_freeze(sim, sim_core(sim, COORDINATOR, PARTICIPANT)->id, 2 * DELAY_MS);
+    EXPECT_TEXT(receive(writer), ":2\r\n");
+    EXPECT_TEXT(scenario_call(scenario_connect(sim, 0), SEARCH), NONE);
+    end_without_locks(sim);
+}
+
+TEST(search, after_two_conflicts_it_reads_a_cut_while_writes_continue)
+{
+    struct sim *sim = begin_with_index(3);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 1);
+    const uint64_t conflict_count = router_stats(sim)->conflict_count;
+    sim_session_send(reader, SEARCH);
+    for (uint32_t i = 1; i <= 2; i++) {
+        delay_next_round(sim);
+        run(writer, i == 1 ? "HSET d{p} g x" : "HSET d{p} f 1");
+        RUN_UNTIL(sim, router_stats(sim)->conflict_count == conflict_count + i)
+    }
+    delay_next_round(sim);
+    run(writer, "HSET d{c} g x");
+    run(writer, "DEL d{p}");
+    EXPECT_EQ(pending_count(sim), 1);
+    EXPECT_TEXT(receive(reader), ONLY_P);
+    EXPECT_EQ(router_stats(sim)->fallback_count, 1);
+
+    sim_run_for(sim, 2000);
+    assert_null(leader_of(sim, PARTICIPANT)->snapshots.oldest);
+    end_without_locks(sim);
+}
+
+TEST(search, a_replica_without_a_complete_index_passes_it_on)
+{
+    struct sim *sim = begin_with_index(4);
+    struct sim_session *client = scenario_connect(sim, 0);
+    struct core *replica = sim_core(sim, PARTICIPANT, 0)->core;
+    run(client, "HSET d{p} g x");
+    uint64_t read_count = leader_of(sim, PARTICIPANT)->read_count;
+    EXPECT_TEXT(scenario_call(client, SEARCH), ONLY_P);
+    EXPECT_EQ(leader_of(sim, PARTICIPANT)->read_count, read_count);
+
+    struct indexer_index *index = indexer_find(replica, indexer_next(replica, NULL)->key);
+    store_changes(replica->shard->store)->is_due = index->is_building = true;
+    index->retry_ms = UINT64_MAX;
+    EXPECT_TEXT(scenario_call(client, SEARCH), ONLY_P);
+    EXPECT_EQ(leader_of(sim, PARTICIPANT)->read_count, read_count + 2);
+    end_without_locks(sim);
+}
+
+TEST(search, it_ends_with_its_client_or_its_permission)
+{
+    struct sim *sim = begin_with_index(5);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *admin = scenario_connect(sim, 1);
+    run(admin, "ACL SETUSER app on nopass ~* +@all");
+    run(reader, "AUTH app any");
+    sim_session_send(reader, SEARCH "\r\nGET p");
+    delay_next_round(sim);
+    sim_session_send(admin, "ACL SETUSER app -ft.search");
+    EXPECT_TRUE(starts_with(receive(reader), "-NOPERM"));
+    EXPECT_TEXT(receive(reader), ONE(0));
+
+    reader = scenario_connect(sim, 0);
+    sim_session_send(reader, SEARCH);
+    delay_next_round(sim);
+    sim_session_close(reader);
+    sim_run_for(sim, 20);
+    EXPECT_EQ(pending_count(sim), 0);
+    end_without_locks(sim);
+}
