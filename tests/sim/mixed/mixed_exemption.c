@@ -103,10 +103,21 @@ static bool reads_in_lost_batch(const struct mixed_anomaly *anomaly)
     return is_batched_in_outage(anomaly) && is_read(anomaly->op);
 }
 
-/* A script that may write locks the keys that it declares before it runs. */
+/* KV.ONCE is a write, whatever its command is. */
 static uint64_t exclusive_keys(const struct mixed_op *op)
 {
-    return op->wrapper == MIXED_SCRIPT ? op->keys : mixed_request_written_keys(op);
+    return op->wrapper == MIXED_ONCE ? op->keys : mixed_request_written_keys(op);
+}
+
+/* Returns @keys, which may have a short TTL, and those to which @op may give one. */
+static uint64_t add_expiring(uint64_t keys, const struct mixed_op *op)
+{
+    for (const struct mixed_part *part = op->parts; part < op->parts + op->part_count; part++) {
+        if (part->timer_arg != 0 ||
+            ((part->keys & keys) != 0 && mixed_form_is(part, "rename renamenx copy move swapdb")))
+            keys |= part->keys;
+    }
+    return keys;
 }
 
 /* An outage has begun so soon after the reply to @op that a participant may not know its outcome. */
@@ -115,20 +126,21 @@ static bool was_resolving(const struct mixed *mixed, const struct mixed_op *op)
     return mixed_cause_fault_began(mixed, op->answered_ms, op->answered_ms + OPEN_BATCH_MS);
 }
 
-/* Another transaction needs a shard that has an outage, and one of the two writes a key that both use. Its locks can
- * outlast its reply. */
+/* Another transaction needs a shard that has an outage, and uses the same key. One of the two writes that key, or it
+ * expires. Locks can outlast a reply. */
 static bool may_be_locked_by_outage(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
     const struct mixed_op *op = anomaly->op;
+    uint64_t expiring = 0;
     if (!has_any_outage(anomaly)) return false;
 
     for (uint32_t id = 0; id < mixed_op_count(mixed); id++) {
         const struct mixed_op *other = mixed_op_at(mixed, id);
         if (other->sent_ms > op->answered_ms) break;
-        if (other == op || ((exclusive_keys(other) & used_keys(op)) == 0 &&
-                            (used_keys(other) & exclusive_keys(op)) == 0))
-            continue;
+        expiring = add_expiring(expiring, other);
+        const uint64_t changing = expiring | exclusive_keys(op) | exclusive_keys(other);
+        if (other == op || (used_keys(op) & used_keys(other) & changing) == 0) continue;
         if (other->answered_ms < op->sent_ms && !other->causes.has_any_outage &&
             !was_resolving(mixed, other))
             continue;

@@ -90,13 +90,15 @@ void mixed_race_choose(struct mixed *mixed, struct mixed_part *part,
 
 static void choose_commands(struct mixed *mixed)
 {
+    static const uint32_t families[] = {STRINGS, DOCUMENTS, COLLECTIONS,
+                                        STRINGS, DOCUMENTS, STRINGS | DOCUMENTS | COLLECTIONS};
     struct mixed_features *features = &mixed->features;
     features->race_percent = CHOOSE(mixed, 30, 80, 97, 97);
     features->write_percent = CHOOSE(mixed, 10, 25, 50);
     features->ttl_percent = CHOOSE(mixed, 0, 15, 50);
     features->transaction_percent = CHOOSE(mixed, 2, 5, 25);
-    features->race_families = CHOOSE(mixed, STRINGS, STRINGS, DOCUMENTS, DOCUMENTS, COLLECTIONS,
-                                     STRINGS | DOCUMENTS | COLLECTIONS);
+    features->race_families =
+        families[mixed->sim->options.seed % (sizeof families / sizeof *families)];
     features->families |= features->race_families;
     if ((features->race_families & COLLECTIONS) != 0) {
         features->families |= 1u << FAMILY_SEARCH;

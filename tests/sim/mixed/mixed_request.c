@@ -374,7 +374,6 @@ uint64_t mixed_request_written_keys(const struct mixed_op *op)
 static bool is_permitted(const struct mixed_client *client, const struct mixed_op *op)
 {
     const struct mixed *mixed = client->mixed;
-    if (op->wrapper == MIXED_SCRIPT && (op->keys & mixed->constant_keys) != 0) return false;
     return !(mixed->is_stalled && may_lock_database(op)) &&
            (op->keys & client->avoided_keys) == 0 &&
            (mixed_request_written_keys(op) & mixed->constant_keys) == 0;
