@@ -25,12 +25,14 @@ import mutants_judge
 import mutants_seeds
 import mutants_sharding
 import mutants_snapshots
+import mutants_validated
 
 # Name, file, old text, new text, and the tests of which at least one must fail. A test is a program with its arguments:
 # parts of test names, or options of the simulator, where `--seed FIRST --seeds COUNT` overrides the default seeds.
 # An optional sixth element names the C function whose CHECK must be the one that fails.
 MUTANTS = [
     *mutants_sharding.MUTANTS,
+    *mutants_validated.MUTANTS,
     *mutants_expiry.MUTANTS,
     *mutants_access.MUTANTS,
     *mutants_invariants.MUTANTS,

@@ -90,6 +90,37 @@ TEST(validated, a_read_that_follows_a_change_sees_the_writes_before_it)
     scenario_end(sim);
 }
 
+TEST(validated, a_write_in_flight_is_a_change)
+{
+    struct sim *sim = begin(12);
+    struct sim_session *reader = connect_reader(sim);
+    struct sim_session *writer = scenario_connect(sim, 1);
+    delay(sim, PARTICIPANT, DELAY_MS);
+    sim_session_send(reader, "MGET c p");
+    sim_run_for(sim, 10);
+    run(writer, "SET c 1");
+    for (uint32_t node = 0; node < sim->node_count; node++)
+        sim_core(sim, PARTICIPANT, node)->disk.stalled_until = sim->now + (DELAY_MS + 20) * SIM_MS;
+    sim_session_send(writer, "SET p 1");
+    EXPECT_TEXT(receive(reader), TWO(1, 1));
+    scenario_end(sim);
+}
+
+/* The floor of the participant is older than its slots. Its log has no trace of a key that was deleted before they
+ * arrived, and the router cannot know when that was. */
+TEST(validated, a_delete_in_another_log_is_not_excluded_by_an_old_floor)
+{
+    struct sim *sim = begin(13);
+    struct sim_session *reader = connect_reader(sim);
+    scenario_shard_run(sim, "SPLIT 1");
+    sim_run_for(sim, 200);
+    const uint64_t conflict_count = router_stats(sim)->conflict_count;
+    run(reader, "SELECT 1");
+    EXPECT_TEXT(scenario_call(reader, "EXISTS b c p"), ":0\r\n");
+    EXPECT_EQ(router_stats(sim)->conflict_count, conflict_count + 1);
+    scenario_end(sim);
+}
+
 TEST(validated, a_read_sees_all_or_nothing_of_a_flush_or_swap)
 {
     for (uint32_t is_swap = 0; is_swap < 2; is_swap++) {
