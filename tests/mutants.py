@@ -26,6 +26,7 @@ import mutants_seeds
 import mutants_sharding
 import mutants_snapshots
 import mutants_validated
+import mutants_sharing
 
 # Name, file, old text, new text, and the tests of which at least one must fail. A test is a program with its arguments:
 # parts of test names, or options of the simulator, where `--seed FIRST --seeds COUNT` overrides the default seeds.
@@ -33,6 +34,7 @@ import mutants_validated
 MUTANTS = [
     *mutants_sharding.MUTANTS,
     *mutants_validated.MUTANTS,
+    *mutants_sharing.MUTANTS,
     *mutants_expiry.MUTANTS,
     *mutants_access.MUTANTS,
     *mutants_invariants.MUTANTS,

@@ -159,6 +159,12 @@ bool ctl_dump_two_phase(struct ctl_dump *dump, uint16_t space, struct slice key,
             ctl_dump_number(dump, "participants", get_u64(value.data));
         return true;
     }
+    struct slice locked;
+    if (space_has_elements(space) && intent_is_lock(key, &locked) &&
+        intent_reader_count(value) > 0) {
+        ctl_dump_number(dump, "readers", intent_reader_count(value));
+        return true;
+    }
     if (!intent_is_record(space, key, &id)) return false;
     if (value.size == 0 || !intent_decode(value, &intent)) return true;
     ctl_dump_number(dump, "write_set_bytes", intent.effects.size + intent.prewrite.size);

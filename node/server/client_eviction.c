@@ -19,7 +19,9 @@
 static uint64_t kernel_size_of(const struct core *core, const struct session *session)
 {
     const struct net *net = core->net;
-    if (session_is_upstream(session) || net->client_kernel_size == NULL) return 0;
+    if (session_is_upstream(session) || session->departure.is_reset ||
+        net->client_kernel_size == NULL)
+        return 0;
     return net->client_kernel_size(net->context, session->connection);
 }
 
@@ -45,7 +47,8 @@ static uint64_t size_of(const struct core *core, const struct session *session)
 void client_eviction_close(struct core *core, struct session *session)
 {
     const struct net *net = core->net;
-    if (!session_is_upstream(session) && net->client_discard != NULL)
+    if (!session_is_upstream(session) && !session->departure.is_reset &&
+        net->client_discard != NULL)
         net->client_discard(net->context, session->connection);
     cmd_client_close(core, session);
 }

@@ -456,7 +456,8 @@ static NOINLINE void apply_backpressure(struct core *core, struct session *sessi
     session->paused = pause;
     if (pause && session_has_socket(session)) core->stats.paused_total++;
     if (!session_is_upstream(session)) {
-        core->net->client_pause(core->net->context, session->connection, pause);
+        if (!session->departure.is_reset)
+            core->net->client_pause(core->net->context, session->connection, pause);
     } else if (session->client.handoff != NULL) {
         handoff_pause(core, session, pause);
     } else if (!pause) {

@@ -143,8 +143,33 @@ void core_client_eof(struct core *core, struct session *session)
     sessions_mark_dirty(core, session);
 }
 
+/* The first replies to a client that has sent its writes and left cause a reset. Without shards, all of them would have
+ * been executed by then, but a router holds the later ones back to keep their order. */
+static bool outlives_reset(const struct session *session)
+{
+    if (session->kind != SESSION_CLIENT || session->closing || session->route == NULL) return false;
+    if (session->departure.kind == DEPARTURE_TIMED_OUT ||
+        (session->departure.kind == DEPARTURE_NONE &&
+         session->departure.stalled_ms >= DEPARTURE_STALL_MS))
+        return false;
+    const struct pending_queue *queue = &session->route->queue;
+    if (session->route->is_pipe || session->route->wait != ROUTE_RUNS) return false;
+    if (queue->count > 0 && session_input(session) > 0) return true;
+    for (uint32_t i = 0; i < queue->count; i++) {
+        if (pending_at(queue, i)->is_write) return queue->count > 1 || session->is_eof;
+    }
+    return false;
+}
+
 void core_client_closed(struct core *core, struct session *session)
 {
+    if (outlives_reset(session)) {
+        /* It continues as if half-closed. Staying blocked keeps its output away from the host. */
+        session->connection = NULL;
+        session->departure.is_reset = session->write_blocked = true;
+        core_client_eof(core, session);
+        return;
+    }
     if (session->client.handoff == NULL) {
         cmd_client_gone(core, session);
         return;
@@ -162,6 +187,18 @@ static uint64_t send_output(struct core *core, struct session *session, struct s
                                       bytes.size);
     return session->client.handoff != NULL ? handoff_send(core, session, bytes)
                                            : channel_offer(session->connection, bytes);
+}
+
+static COLD void discard_output(struct core *core, struct session *session, uint64_t size)
+{
+    if (size == 0) return;
+    session->active_ms = core->now_ms;
+    session_sent(session, size);
+    output_limit_count(core, session, size);
+    if (session->forward.bytes > 0) forward_credit(core, session);
+    if (session_input(session) == 0 && !session_awaits_replies(session)) return;
+    sessions_mark_ready(core, session);
+    core->more = true;
 }
 
 static void flush_session(struct core *core, struct session *session)
@@ -187,6 +224,7 @@ static void flush_session(struct core *core, struct session *session)
         if (session->forward.bytes > 0) forward_credit(core, session);
         buffers_after_replies(session, core->sessions->count);
     } else if (session->write_blocked) {
+        if (session->departure.is_reset) discard_output(core, session, size);
         output_limit_count(core, session, 0); /* Replies accumulate while the socket is full. */
     }
     const bool is_done = session->closing || (session->is_eof && list_empty(&session->ready));

@@ -31,7 +31,8 @@ void drain_with_replies(struct core *core)
             continue;
         if (!has_all_replies(session) || !is_between_operations(session)) continue;
         session->closing = true;
-        if (net->client_cork != NULL) net->client_cork(net->context, session->connection);
+        if (net->client_cork != NULL && !session->departure.is_reset)
+            net->client_cork(net->context, session->connection);
     }
 }
 

@@ -2,7 +2,7 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
-    python3 tests/cluster/golden.py BIN tests/cluster/golden/{chunks,eviction,intents,json,lease,rules,shards}.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/{chunks,eviction,intents,json,lease,readers,rules,shards}.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
@@ -27,6 +27,7 @@ from sharding import ShardedCluster
 OPTIONS = {"advertise_peer": "golden.invalid:7379", "cluster": "node1=golden.invalid:7379", "segment_size": "64kb",
            "max_value": "2kb", "retention": "64kb", "election_timeout": 100, "heartbeat": 20}
 LEASE_OPTIONS = {"segment_size": "64kb", "max_value": "2kb", "reads": "lease", "park": 30_000}
+SHARED_KEY = "setting"
 EXPIRY_MS = 4_000_000_000_000  # in the year 2096
 # A large transaction in database 3. The node is killed while it rolls this forward.
 TRANSACTION = """for i = 1, 34000 do redis.call('SET', 'counter:' .. i % 10, math.ceil(i / 1000)) end
@@ -188,17 +189,30 @@ def pending_intents(cluster, data):
     return intents & decisions, intents - decisions
 
 
-def write_intents(path):
+def reader_count(cluster, data):
+    """The intents that share the lock of SHARED_KEY in such a directory."""
+    text = cluster.kvctl("dump", *sorted(map(str, pathlib.Path(data).rglob("*.log")))).stdout
+    locks = [line for line in text.splitlines() if "section=lock" in line and SHARED_KEY in line]
+    found = re.search(r"readers=(\d+)", locks[-1]) if locks else None
+    return int(found[1]) if found else 0
+
+
+def write_readers(path):
+    """As write_intents(), with a read lock that several intents share."""
+    write_intents(path, [("GET", SHARED_KEY)])
+
+
+def write_intents(path, reads=()):
     """A backup with a committed and an undecided intent, and the directory that it restores to."""
     for _ in range(30):
         with ShardedCluster(1, shards=3, split=[0], zone="golden", **{**OPTIONS, "retention": "64mb"}) as cluster:
             folder = pathlib.Path(harness.work_directory("-golden"))
             with cluster.nodes[0].client() as client:
                 triplets.fill(client, 3)
-            with triplets.writers(cluster.nodes[0]):
+            with triplets.writers(cluster.nodes[0], reads):
                 kvctl("backup", "save", folder / "backup", cluster=cluster)
             kvctl("backup", "restore", folder / "backup", "--data", folder / "data", "--name", "node1", "--cluster", OPTIONS["cluster"])
-            if all(pending_intents(cluster, folder / "data")):
+            if all(pending_intents(cluster, folder / "data")) and (not reads or reader_count(cluster, folder / "data") > 1):
                 pack(folder, path)
                 return
     sys.exit("no backup had both kinds of intents")
@@ -227,7 +241,8 @@ def main():
         sys.exit(2)
     harness.BIN = os.path.abspath(sys.argv[1])
     writers = {"intents.tar.gz": write_intents, "lease.tar.gz": write_lease, "shards.tar.gz": write_shards,
-               "rules.tar.gz": write_rules, "json.tar.gz": write_json, "chunks.tar.gz": write_chunks}
+               "rules.tar.gz": write_rules, "json.tar.gz": write_json, "chunks.tar.gz": write_chunks,
+               "readers.tar.gz": write_readers}
     writer = writers.get(os.path.basename(sys.argv[2]))
     if writer:
         writer(sys.argv[2])

@@ -163,6 +163,17 @@ class Golden(unittest.TestCase):
             self.assertEqual(0, done.returncode, done.stderr)
             self.assertEqual(count, triplets.check(node, 3))
 
+    def test_a_shared_read_lock_of_release_0_5(self):
+        folder = harness.work_directory("-readers")
+        unpack(os.path.join(FOLDER, "readers.tar.gz"), folder)
+        with ShardedCluster(1, shards=1, start=False, data_root=[folder], park=30_000, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            self.assertGreater(golden.reader_count(cluster, node.data), 1)
+            cluster.start()
+            triplets.check(node, 3)
+            self.assertEqual(1, node.call("INCR", golden.SHARED_KEY))
+            self.assertEqual(0, cluster.kvctl("check").returncode)
+
     def test_a_lease_promise_of_release_0_3(self):
         with Cluster(2, start=False, **golden.LEASE_OPTIONS) as cluster:
             unpack(os.path.join(FOLDER, "lease.tar.gz"), cluster.directory)

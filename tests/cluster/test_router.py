@@ -250,6 +250,27 @@ class Commands(Base):
             until_reply(client, "GET", other)
             self.assertTrue(until_reply(client, "MSET", own, 1, other, 1) & {other.encode(), None})
 
+    def test_a_pool_sees_its_own_writes_across_shards(self):
+        cached = self.key(2)
+        for node, shard in itertools.product(range(4), (0, 1)):
+            first, listener, reader, writer = self.key(shard), self.connect(node, protocol=3), self.connect(node), self.connect(node)
+            reader.call("CLIENT", "TRACKING", "ON", "REDIRECT", listener.call("CLIENT", "ID"))
+            for commands in ([("SET", first, 1), ("SET", cached, 1)], [("MSET", first, 2, cached, 2)],
+                             [("EVAL", "redis.call('incr', ARGV[1])", 1, first, cached)]):
+                reader.call("GET", cached)
+                writer.pipeline(commands)
+                self.assertIsInstance(listener.call("PING"), tuple, (node, commands))
+                self.assertTrue(any(listener.read() == "PONG" for _ in range(100)))
+
+    def test_a_pipeline_outlives_its_client(self):
+        keys = [f"gone{i}" for i in range(900)]
+        with Client(self.nodes[3].client_port, PATIENCE) as client:
+            client.call("PING")
+            client.send_raw(b"".join(b"SET %s 1\r\n" % key.encode() for key in keys))
+        reader = self.connect()
+        wait_until("the last write", lambda: reader.call("EXISTS", keys[-1]), PATIENCE)
+        self.assertEqual(reader.call("DEL", *keys), len(keys))
+
     def test_notifications_across_shards(self):
         first, second = self.key(1), self.key(2)
         writer, listener = self.connect(), self.connect()

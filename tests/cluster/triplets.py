@@ -23,13 +23,14 @@ def transaction(keys, value):
 
 
 @contextlib.contextmanager
-def writers(node):
+def writers(node, reads=()):
+    """Each transaction also has the commands in `reads`."""
     stop = threading.Event()
 
     def work(keys):
         with node.client(90) as client:
             for value in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
-                run(client, transaction(keys, value))
+                run(client, [*transaction(keys, value)[:-1], *reads, ("EXEC",)])
                 stop.wait(random.random() / 100)  # Group commit would keep all writers in the same phase.
     with ThreadPoolExecutor(len(GROUPS)) as pool:
         futures = [pool.submit(work, keys) for keys in GROUPS]

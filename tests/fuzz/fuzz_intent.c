@@ -35,6 +35,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         CHECK(slice_equal(intent_key(&bytes, ELEMENT_INTENT, &id), input));
     if (intent_is_decision(RESERVED_SPACE, input, &id))
         CHECK(slice_equal(intent_decision_key(&bytes, &id), input));
+    struct slice key;
+    if (intent_is_lock(input, &key) && key.size <= ELEMENT_NAME_SIZE_MAX) {
+        const struct prewrite locks = intent_key_locks(0);
+        CHECK(slice_equal(prewrite_lock_key(&bytes, &locks.id, data[ELEMENT_PREFIX_SIZE], key),
+                          input));
+    }
     buf_close(&bytes);
     return 0;
 }

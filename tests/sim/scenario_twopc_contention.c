@@ -1,4 +1,5 @@
 /* Cross-shard transactions that wait: whom they delay, and in which order they get their locks. */
+#include "node/server/session/sessions.h"
 #include "tests/sim/scenario_twopc.h"
 
 #define COUNT(items) (sizeof(items) / sizeof((items)[0]))
@@ -230,4 +231,65 @@ TEST(twopc_contention, once_on_another_shard_inside_a_transaction_gets_a_permane
     EXPECT_TEXT(scenario_call(client, "KV.ONCE id 1 KV.TXN THEN 2 3 SET c 2 2 INCR p"),
                 "*2\r\n:1\r\n*2\r\n+OK\r\n:1\r\n");
     scenario_end(sim);
+}
+
+/* The second script shares the key with the first one, and so precedes its write. */
+TEST(twopc_contention, script_that_upgrades_is_not_earlier_than_a_reader)
+{
+    struct sim *sim = begin(59);
+    struct sim_session *writer = scenario_connect(sim, 0);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *holder = begin_script(sim);
+    sim_session_send(writer,
+                     "EVAL \"local time = redis.call('time') redis.call('incr', 'p') "
+                     "redis.call('incr', 'c') return time[1] * 1000 + time[2] / 1000\" 1 c");
+    sim_run_for(sim, 50);
+    const char *reply = scenario_call(
+        reader, "EVAL \"redis.call('incr', 'b') local time = redis.call('time') "
+                "return redis.call('get', 'c') == '0' and time[1] * 1000 + time[2] / 1000\" 1 c");
+    EXPECT_EQ(reply[0], ':');
+    end_script(holder);
+    EXPECT_LE(strtoull(reply + 1, NULL, 10), strtoull(receive(writer) + 1, NULL, 10));
+    scenario_end(sim);
+}
+
+TEST(twopc_contention, pipeline_that_waits_splits_only_one_batch)
+{
+    struct sim *sim = begin(60);
+    struct sim_session *pipeline = scenario_connect(sim, 0);
+    struct sim_session *script = begin_script(sim);
+    const uint64_t count = sim->counts.decisions;
+    sim_session_send(pipeline, "INCR c\r\nINCR p");
+    sim_run_for(sim, 50);
+    sim_session_send(pipeline, "INCR {c}2\r\nINCR b");
+    EXPECT_TEXT(receive(pipeline), ":1\r\n");
+    end_script(script);
+    for (uint32_t i = 0; i < 3; i++) EXPECT_TEXT(receive(pipeline), ":1\r\n");
+    EXPECT_EQ(sim->counts.decisions, count + 1);
+    scenario_end(sim);
+}
+
+TEST(twopc_contention, pipeline_outlives_a_reset_unless_it_stalls)
+{
+    static const struct {
+        uint32_t slice_time, reset_ms;
+        const char *value;
+    } cases[] = {{1000, 20, ONE(1)}, {1000, 400, ONE(0)}, {20000, 20, ONE(0)}};
+    for (uint32_t i = 0; i < COUNT(cases); i++) {
+        struct sim *sim = begin(60);
+        struct sim_session *pipeline = scenario_connect(sim, 0);
+        struct sim_session *script = begin_script(sim);
+        const struct sessions *sessions = sim->nodes[0].core->sessions;
+        const uint64_t count = sessions->count - sessions->upstream_count;
+        sim_shard_leader(sim, PARTICIPANT)->config.script_time_ms = 60000;
+        sim->slice_time = cases[i].slice_time;
+        sim_session_send(pipeline, "INCR c\r\nINCR p\r\nINCR b");
+        sim_run_for(sim, cases[i].reset_ms);
+        sim_session_close(pipeline);
+        EXPECT_TEXT(sim_session_receive(script, 30000), NIL);
+        sim_run_for(sim, 500);
+        EXPECT_EQ(sessions->count - sessions->upstream_count, count - 1);
+        EXPECT_TEXT(scenario_call(script, "GET b"), cases[i].value);
+        scenario_end(sim);
+    }
 }

@@ -111,7 +111,7 @@ void cmd_client_close(struct core *core, struct session *session)
     if (session_is_upstream(session)) {
         if (session->client.handoff != NULL) handoff_drop(core, session);
         channel_close(session->connection);
-    } else {
+    } else if (!session->departure.is_reset) {
         core->net->client_close(core->net->context, session->connection);
     }
     cmd_client_gone(core, session);

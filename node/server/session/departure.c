@@ -15,7 +15,7 @@ void departure_observe(struct session *session, struct departure_sample sample)
     struct departure *departure = &session->departure;
     const uint64_t progress = progress_of(session) + sample.moved_size;
     /* A client that is slow to read its replies does not wait for the server. */
-    if (progress != departure->progress || session->write_blocked) {
+    if (progress != departure->progress || (session->write_blocked && !departure->is_reset)) {
         departure->progress = progress;
         departure->stalled_ms = 0;
     } else if (departure->stalled_ms < DEPARTURE_PATIENCE_MS) {

@@ -31,6 +31,7 @@ struct departure {
     uint64_t held_until_ms; /* Requests that were canceled are not sent again before then. */
     uint32_t stalled_ms;    /* Time without progress; saturates. */
     uint8_t kind;           /* enum departure_kind */
+    bool is_reset;          /* The socket is gone, and the session only finishes its pipeline. */
 };
 
 /* What the caller knows beyond the session. */
