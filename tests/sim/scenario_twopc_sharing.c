@@ -197,3 +197,26 @@ TEST(twopc_sharing, slow_links_do_not_split_a_batch)
     memset(sim->net.link_delay, 0, sizeof sim->net.link_delay);
     scenario_end(sim);
 }
+
+TEST(twopc_sharing, long_read_in_a_pipeline_delays_no_writer)
+{
+    static const char *const lines[] = {"SET c 1\r\nLPOS {p}list x", "LPOS {p}list x\r\nSET c 1"};
+    struct sim *sim = begin(69);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 0);
+    EXPECT_TEXT(
+        scenario_call(writer,
+                      "EVAL \"for i = 1, 9000 do redis.call('rpush', KEYS[1], i) end\" 1 {p}list"),
+        NIL);
+    sim_shard_leader(sim, PARTICIPANT)->config.slice_units = 64;
+    sim->slice_time = 4000;
+    for (uint32_t i = 0; i < 2; i++) {
+        sim_session_send(reader, "%s", lines[i]);
+        sim_run_for(sim, 30);
+        EXPECT_EQ(scenario_call(writer, "RPUSH {p}list 0")[0], ':');
+        EXPECT_EQ(leader_of(sim, PARTICIPANT)->jobs.count, 1); /* The read still runs. */
+        EXPECT_TEXT(receive(reader), i == 0 ? OK_REPLY : NIL);
+        EXPECT_TEXT(receive(reader), i == 0 ? NIL : OK_REPLY);
+    }
+    scenario_end(sim);
+}

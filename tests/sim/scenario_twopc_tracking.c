@@ -86,3 +86,16 @@ TEST(twopc_tracking, stalled_replica_delays_one_reply_and_empties_the_caches)
     sim->net.link_delay[PARTICIPANT][PARTICIPANT][0] = 0;
     scenario_end(sim);
 }
+
+TEST(twopc_tracking, node_stops_while_replies_are_held)
+{
+    struct sim *sim = begin(75);
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    fill(cache);
+    sim->net.link_delay[PARTICIPANT][PARTICIPANT][0] = 200 * SIM_MS;
+    sim_session_send(cache, "MSET c 1 p 1");
+    RUN_UNTIL(sim, sim_core(sim, PARTICIPANT, 0)->core->sessions->reply_holds.table.count > 0)
+    sim_crash(sim, 0, false);
+    sim->net.link_delay[PARTICIPANT][PARTICIPANT][0] = 0;
+    scenario_end(sim);
+}

@@ -71,6 +71,8 @@ struct job {
     /* It waits for a lock until jobs.dropped_count differs from this, or until poll_ms. */
     uint64_t dropped_count, poll_ms;
     uint64_t in_doubt_ms;
+    uint64_t
+        part_units; /* Of the slices that the current part of a batch has got after its first. */
     uint64_t reply_size_max; /* See job_limit_replies(). */
 };
 

@@ -14,6 +14,7 @@
 #define EFFECT_OVERHEAD_SIZE 256u
 #define KEY_UNITS 6u    /* To lock, find and change a key. */
 #define TIMERS_MAX 256u /* Timers fired in one attempt. */
+#define BATCH_READ_SLICES 2u
 
 STATIC_CHECK(WRITE_SET_ORDINAL_FIRST > SHARD_BATCH_EFFECTS_SOFT + COMMAND_EFFECTS_MAX + 1024,
              "a command begins in a batch that is not full, and is bounded");
@@ -114,6 +115,7 @@ static bool attempt(struct eval *part, void (*function)(struct eval *part))
     struct write_set *write_set = part->write_set;
     struct shard *shard = part->shard;
     const uint64_t begin = part->out->size;
+    write_set->job->job->part_units = 0;
     write_set_set_time(write_set, part);
     write_set_enter(write_set);
     const struct eval_mark mark = eval_here(part);
@@ -196,6 +198,19 @@ void write_set_work(struct eval *eval, uint64_t units)
     write_set_set_time(write_set, eval);
 }
 
+/* A router's batch would hold all its locks during a long read. Sent alone, that read runs on a snapshot. */
+static void limit_batched_read(const struct eval *part)
+{
+    struct job *job = part->write_set->job->job;
+    if (!job_is_distributed(job) || !traits_has(job->eval.command, TRAIT_BATCH) ||
+        (part->command->flags & CMD_WRITE) != 0)
+        return;
+    job->part_units += (uint64_t)job->task.units;
+    if (job->part_units <= BATCH_READ_SLICES * (uint64_t)part->shard->config->slice_units) return;
+    part->session->head.task.restart->long_wait_count++;
+    job_abort(job);
+}
+
 void write_set_pause(struct eval *part, bool is_idle)
 {
     struct write_set *write_set = part->write_set;
@@ -209,6 +224,7 @@ void write_set_pause(struct eval *part, bool is_idle)
     part->shard->work.value_left = shard_value_size_max(part->shard);
     write_set_set_time(write_set, part);
     part->task->units = write_set->job->task->units;
+    if (!is_idle) limit_batched_read(part);
 }
 
 /* Returns a copy of the job's eval for reading shared state. Its job is NULL so that no read ends the task: the part

@@ -428,6 +428,7 @@ void tracking_turn(struct core *core)
 void tracking_close(struct core *core)
 {
     core->tracking->left = INT64_MAX;
-    tracking_hold_turn(core, core->tracking, 0);
+    LIST_EACH(struct reply_hold, hold, &core->sessions->reply_holds.list, all)
+        reply_holds_drop(&core->sessions->reply_holds, hold);
     LIST_EACH(struct tracker, tracker, &core->tracking->busy, busy) serve(core, tracker);
 }

@@ -12,6 +12,11 @@
 #define TIMEOUT_MS (TRACKING_HOLD_TIMEOUT_MS * 4 / 5)
 #define ARGS_MAX 1024u /* A longer command is assumed to use all shards of its database. */
 
+/* One of these changes whenever a session releases a reply. */
+struct progress {
+    uint64_t number, pending_count, wait_count;
+};
+
 struct fence {
     struct reply_limit limit; /* First: the table returns this. */
     struct list all;
@@ -19,8 +24,9 @@ struct fence {
     uint64_t shards;
     uint64_t number; /* The last write, as tracking_number(). */
     uint64_t round;  /* The one that it waits for; 0: none. */
-    /* When that round began: the shards, the end of the output, and the last command that was answered. */
-    uint64_t round_shards, end, answered;
+    /* When the last round began: the shards, the end of the output, and the state of the session. */
+    uint64_t round_shards, end;
+    struct progress progress;
 };
 
 /* A shard has one request in flight, which stands for all rounds that began before it was sent. */
@@ -190,14 +196,16 @@ static void ask(struct router *router, uint64_t shards)
 
 static void begin_round(struct router *router, struct fence *fence, const struct session *session)
 {
-    const uint64_t open = 1 + session->forward.queue.count +
-                          (session->route != NULL ? session->route->pending_count : 0);
+    const uint64_t routed_count = session->route != NULL ? session->route->pending_count : 0;
+    const struct progress progress = {.number = tracking_number(session),
+                                      .pending_count = session->forward.queue.count + routed_count,
+                                      .wait_count = session->wait_count};
+    /* Push messages wait for no shard. Otherwise each invalidation of all keys would cause another. */
+    const bool has_replies = memcmp(&progress, &fence->progress, sizeof progress) != 0;
     fence->round = ++router->fences->round;
-    fence->round_shards = fence->shards;
+    fence->round_shards = has_replies ? fence->shards : 0;
     fence->end = session->released;
-    fence->answered = session->wait_count == 0 && tracking_number(session) > open
-                          ? tracking_number(session) - open
-                          : 0;
+    fence->progress = progress;
 }
 
 /* False if that has freed @fence. */
@@ -206,7 +214,9 @@ static bool end_round(struct router *router, struct fence *fence, struct session
     fence->round = 0;
     fence->limit.position = fence->end;
     sessions_mark_dirty(router->core, session);
-    if (fence->answered < fence->number) return true;
+    if (fence->progress.wait_count > 0 ||
+        fence->progress.number <= fence->number + fence->progress.pending_count)
+        return true;
     drop(router, fence);
     return false;
 }

@@ -30,7 +30,7 @@ enum twopc_failure {
     TWOPC_CONFLICT,
     TWOPC_EXPIRED, /* A key expired. The next attempt must pause expiry (node/engine/jobs/job.h). */
     TWOPC_REJECTED, /* The data is an error for the client. */
-    TWOPC_OVERDUE, /* A batch has waited too long for locks. Release 0.4 takes this for TWOPC_UNAVAILABLE. */
+    TWOPC_OVERDUE, /* A batch waits or reads for too long. Release 0.4 takes this for TWOPC_UNAVAILABLE. */
 };
 
 struct twopc_message {
