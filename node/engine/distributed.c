@@ -90,9 +90,9 @@ COLD void distributed_promote(struct eval *eval)
     restart->is_starved = false;
     restart->is_shared = (eval->command->flags & CMD_WRITE) == 0;
     restart->ownership_revision = shard->ownership->marker_revision;
-    if (restart->priority != 0) return;
-    restart->priority = next_priority(shard);
-    restart->promoted_ms = eval->core->now_ms;
+    if (restart->priority == 0) restart->promoted_ms = eval->core->now_ms;
+    if (restart->priority == 0 || restart->needs_priority) restart->priority = next_priority(shard);
+    restart->needs_priority = false;
 }
 
 /* A command on one key gets its turn whenever the lock changes hands (lock_queue.c). */
@@ -168,6 +168,40 @@ void distributed_admit_next(struct shard *shard)
     struct list *queue = &shard->jobs.unadmitted;
     if (!list_empty(queue))
         distributed_unpark(shard->core, LIST_ITEM(queue->next, struct session, ready));
+}
+
+/* Returns how long the command of @session has been distributed, or 0 if it cannot be demoted. */
+static uint64_t demotable_age_ms(const struct shard *shard, const struct session *session)
+{
+    const struct head_restart *restart = session->head.task.restart;
+    if (session->kind == SESSION_PARTICIPANT || !distributed_is_promoted(&session->head) ||
+        session->head.is_demoted)
+        return 0;
+    return shard->core->now_ms - restart->promoted_ms;
+}
+
+COLD void distributed_note_abandoned(const struct job *job)
+{
+    struct shard *shard = job->eval.shard;
+    const uint64_t limit_ms = demotable_age_ms(shard, job->eval.session);
+    if (limit_ms < DEPARTURE_STALL_MS) return;
+
+    for (uint32_t i = 0; i < shard->jobs.count; i++) {
+        struct job *other = shard->jobs.list[i];
+        struct head_restart *restart = other->eval.session->head.task.restart;
+        if (!departure_is_near(demotable_age_ms(shard, other->eval.session), limit_ms) ||
+            !job_is_waiting(other, limit_ms / 3))
+            continue;
+        /* Wound-wait requires that a job keeps its priority. */
+        other->eval.session->head.is_demoted = restart->needs_priority = true;
+        job_abort(other);
+    }
+    LIST_EACH(struct session, session, &shard->jobs.unadmitted, ready) {
+        if (!departure_is_near(demotable_age_ms(shard, session), limit_ms)) continue;
+        session->head.is_demoted = true;
+        session->head.task.restart->priority = next_priority(shard);
+        distributed_park(&shard->jobs.unadmitted, session);
+    }
 }
 
 bool distributed_may_begin(struct eval *eval)

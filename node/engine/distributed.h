@@ -24,6 +24,7 @@
 
 struct core;
 struct eval;
+struct job;
 struct session;
 struct shard;
 
@@ -59,6 +60,7 @@ struct head_restart {
     uint8_t stale_count;     /* Attempts that met a key which was used after their time. */
     uint16_t held_databases; /* As in head_task, for its distributed jobs. */
     uint64_t timed_shards;   /* The other shards in which it has read the clock. */
+    bool needs_priority;     /* Its next job gets a new one. */
     bool is_serial; /* Its replies are large, so the shards build them one after another. */
 };
 
@@ -110,6 +112,8 @@ void distributed_wait(struct eval *eval, bool is_in_doubt);
 bool distributed_may_begin(struct eval *eval);
 /* Call when a coordinator has ended: the oldest command that waits to become one may run. */
 void distributed_admit_next(struct shard *shard);
+/* Call when the command of @job ends before the job does. Like departure_demote_others(), for lock queues. */
+void distributed_note_abandoned(const struct job *job);
 /* Parks @session in @queue, which is in the order of age. */
 void distributed_park(struct list *queue, struct session *session);
 /* Does nothing unless @session is parked. */

@@ -15,7 +15,8 @@ static NOINLINE void release_head(struct session *session)
     struct head *head = &session->head;
     if (head->task.restart != NULL && head->task.restart->end != NULL)
         head->task.restart->end(session);
-    if (head->task.job != NULL) job_drop(head->task.job);
+    if (head->task.job != NULL) distributed_note_abandoned(head->task.job);
+    job_drop(head->task.job);
     if (head->task.restart != NULL) buf_close(&head->task.restart->contended);
     mem_free(head->task.restart);
     fetch_end(head->fetch);

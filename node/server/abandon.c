@@ -79,6 +79,7 @@ static bool may_have_written(const struct session *session)
 /* Releases all that the commands hold. The session closes after the replies that it has. */
 static void drop_commands(struct core *core, struct session *session)
 {
+    departure_demote_others(core, session);
     if (session_is_forwarding(session)) forward_drop_all(core, session);
     if (session->route != NULL) router_drop(session);
     query_drop(session);
@@ -170,6 +171,7 @@ COLD enum err abandon_receive(struct core *core, const struct wire_frame *frame)
     if (proxy == NULL || proxy->proxy.origin_epoch != epoch || !may_shed_head(proxy, kind))
         return OK;
 
+    departure_demote_others(core, proxy);
     /* The dispatcher returns each request of such a proxy. */
     proxy->proxy.moved = true;
     query_drop(proxy);

@@ -111,3 +111,22 @@ TEST(abandon, running_job_stops_only_if_it_reads_and_its_client_timed_out)
         stage_close(&stage);
     }
 }
+
+TEST(abandon, timeout_lets_young_commands_overtake_old_ones)
+{
+    for (int i = 0; i < 4; i++) {
+        struct stage stage;
+        open_full(&stage, i % 2);
+        put(&stage, 0, "INCR a\n");
+        put(&stage, 1, "INCR a\n");
+        trio_run(&stage.trio, 1000);
+        EXPECT_TEXT(ask(&stage, 2, "INCR a"), "");
+        (i < 2 ? core_client_eof : core_client_closed)(core_of(&stage, stage.node),
+                                                       stage.clients[0].session);
+        trio_run(&stage.trio, SHED_MS);
+        admit_writes(&stage);
+        EXPECT_TEXT(got(&stage, 2), ":1");
+        EXPECT_TEXT(got(&stage, 1), ":2");
+        stage_close(&stage);
+    }
+}

@@ -171,3 +171,29 @@ TEST(abandon, key_order_reports_writes_that_have_overtaken)
     EXPECT_TEXT(scenario_call(holder, "MGET c b"), TWO(1, 1));
     scenario_end(sim);
 }
+
+/* Returns the position in which an old transaction runs among itself and a young one. */
+static const char *position_of_old(struct sim *sim, bool has_timeout)
+{
+    struct sim_session *holder = scenario_connect(sim, 0);
+    struct sim_session *clients[3];
+    stall_disks(sim, PARTICIPANT, 1500);
+    send_until(holder, "MSET b 1 c 0 p 0", PREPARING); /* Another shard coordinates it. */
+    for (uint32_t i = 0; i < 3; i++) {
+        clients[i] = scenario_connect(sim, 0);
+        sim_session_send(clients[i], i == 0 ? "MSET c 0 p 0" : BOTH);
+        sim_run_for(sim, i == 1 ? 900 : 20);
+    }
+    if (has_timeout) half_close(clients[0]);
+    EXPECT_EQ(receive(clients[2])[0], ':');
+    return receive(clients[1]);
+}
+
+TEST(abandon, timeout_lets_young_transactions_overtake_old_ones)
+{
+    struct sim *sim = begin(8);
+    EXPECT_TEXT(position_of_old(sim, false), ":1\r\n");
+    reset(sim);
+    EXPECT_TEXT(position_of_old(sim, true), ":2\r\n");
+    scenario_end(sim);
+}

@@ -91,6 +91,7 @@ void cmd_client_setinfo(struct eval *eval)
 
 void cmd_client_gone(struct core *core, struct session *session)
 {
+    departure_demote_others(core, session);
     hashtable_remove(&core->sessions->table, &session->link);
     core->sessions->count--;
     core->sessions->upstream_count -= session_is_upstream(session);

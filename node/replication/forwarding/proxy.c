@@ -150,7 +150,9 @@ static enum err receive_close(struct core *core, const struct wire_frame *frame)
 {
     if (frame->body.size != 8) return ERR_CORRUPT;
     struct session *proxy = proxy_find(core, frame->from, get_u64(frame->body.data));
-    if (proxy != NULL) drop(core, proxy);
+    if (proxy == NULL) return OK;
+    departure_demote_others(core, proxy);
+    drop(core, proxy);
     return OK;
 }
 

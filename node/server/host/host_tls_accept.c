@@ -82,8 +82,9 @@ void host_tls_accept_turn(struct host_tls_accept *tls_accept)
     tls_accept->is_holding = is_overloaded &&
                              (is_busy || tls_accept->held_ms < HOST_TLS_ACCEPT_HOLD_MS);
     tls_accept->is_stalled = tls_accept->is_holding && !is_busy;
+    tls_accept->previous_ms = tls_accept->turn_ms;
     tls_accept->turn_ms = now;
-    tls_accept->spent_ns = 0;
+    tls_accept->spent_ns = tls_accept->queued_ns = 0;
 }
 
 void host_tls_accept_listen(const struct host_tls_accept *tls_accept,
@@ -107,9 +108,18 @@ void host_tls_accept_add(struct host_tls_accept *tls_accept, struct host_tls_pen
     list_append(&tls_accept->pending, &caller->all);
 }
 
+static bool is_queued(const struct host_tls_pending *caller)
+{
+    return caller->socket->tls == NULL &&
+           caller->since_ms + HOST_TLS_ACCEPT_FRESH_MS < caller->tls_accept->previous_ms;
+}
+
 unsigned host_tls_accept_read_size(const struct host_tls_pending *caller)
 {
-    return caller->tls_accept->spent_ns < HOST_TLS_ACCEPT_TURN_NS ? HOST_TLS_ACCEPT_READ_SIZE : 0;
+    const struct host_tls_accept *tls_accept = caller->tls_accept;
+    const uint64_t spent_ns = is_queued(caller) ? tls_accept->queued_ns
+                                                : tls_accept->spent_ns - tls_accept->queued_ns;
+    return spent_ns < HOST_TLS_ACCEPT_TURN_NS ? HOST_TLS_ACCEPT_READ_SIZE : 0;
 }
 
 static enum host_tls_accept_verdict check_plaintext(struct host_tls_pending *caller)
@@ -130,6 +140,7 @@ enum host_tls_accept_verdict host_tls_accept_read(struct host_tls_pending *calle
 {
     struct host_tls_accept *tls_accept = caller->tls_accept;
     struct host_socket *socket = caller->socket;
+    const bool was_queued = is_queued(caller);
     const uint64_t begin_ns = uv_hrtime();
     if (socket->tls == NULL) {
         if (bytes->data[0] != HANDSHAKE_TLS_BYTE) return check_plaintext(caller);
@@ -141,7 +152,9 @@ enum host_tls_accept_verdict host_tls_accept_read(struct host_tls_pending *calle
         socket->tls = host_tls_create(tls_accept->setup.trust, tls_accept->setup.certify, false);
     }
     const enum host_tls_state state = host_socket_receive(socket, bytes);
-    tls_accept->spent_ns += uv_hrtime() - begin_ns;
+    const uint64_t spent_ns = uv_hrtime() - begin_ns;
+    tls_accept->spent_ns += spent_ns;
+    if (was_queued) tls_accept->queued_ns += spent_ns;
     if (state == HOST_TLS_HANDSHAKE) return HOST_TLS_ACCEPT_WAIT;
     if (state == HOST_TLS_FAILED) {
         reject(caller, socket->tls->why);

@@ -7,6 +7,9 @@
  * iteration, plus the step in progress. The rest are not read until the next iteration, so a burst of handshakes
  * delays no heartbeat.
  *
+ * Overload. If clients reconnect faster than that, the oldest connection is always about to time out. So handshakes
+ * that have begun, and connections that were just accepted, have a second such budget.
+ *
  * Count limit. At the limit, the oldest connection of the address with the most connections is evicted. A connection
  * pool that opens many connections at once should lose none, so with defers_accept an instance first leaves new
  * connections in the kernel's backlog. It does so for at most HOST_TLS_ACCEPT_HOLD_MS per HOST_TLS_ACCEPT_PERIOD_MS;
@@ -21,6 +24,7 @@
 
 #define HOST_TLS_ACCEPT_TURN_NS 1000000u
 #define HOST_TLS_ACCEPT_READ_SIZE (4u * KIB) /* bytes per read of a connection */
+#define HOST_TLS_ACCEPT_FRESH_MS 50u /* before the previous iteration, which may have been long */
 #define HOST_TLS_ACCEPT_HOLD_MS 2000u
 #define HOST_TLS_ACCEPT_PERIOD_MS 30000u
 #define HOST_TLS_ACCEPT_ORIGINS 1024u
@@ -61,12 +65,14 @@ struct host_tls_accept {
     uint32_t count;
     uint16_t origins[HOST_TLS_ACCEPT_ORIGINS]; /* pending connections per origin */
     uv_timer_t timer;
-    uint64_t spent_ns;  /* handshake time in this event loop iteration */
-    bool is_holding;    /* no connection is accepted in this iteration */
-    bool is_stalled;    /* holding although handshake time is left */
-    uint64_t turn_ms;   /* start of this iteration */
-    uint64_t held_ms;   /* time stalled in this period */
-    uint64_t period_ms; /* start of this period */
+    uint64_t spent_ns;    /* handshake time in this event loop iteration */
+    uint64_t queued_ns;   /* the part of it that went to older connections' first steps */
+    bool is_holding;      /* no connection is accepted in this iteration */
+    bool is_stalled;      /* holding although handshake time is left */
+    uint64_t turn_ms;     /* start of this iteration */
+    uint64_t previous_ms; /* start of the previous one */
+    uint64_t held_ms;     /* time stalled in this period */
+    uint64_t period_ms;   /* start of this period */
     uint64_t logged_ms; /* time at which logged_count, the number of logged rejections, was reset */
     uint32_t logged_count;
 };

@@ -1,6 +1,8 @@
 #include "node/server/session/departure.h"
 
 #include "node/server/session/session_route.h"
+#include "node/server/session/sessions.h"
+#include "node/server/util/context.h"
 
 /* Completed commands count besides bytes, because replies may be turned off. */
 static uint64_t progress_of(const struct session *session)
@@ -44,4 +46,26 @@ bool departure_is_abandoned(const struct departure *departure, uint32_t stalled_
     return departure->stalled_ms >= (stalled_count >= DEPARTURE_OVERLOAD_COUNT
                                          ? DEPARTURE_OVERLOAD_PATIENCE_MS
                                          : DEPARTURE_PATIENCE_MS);
+}
+
+/* A command that waits for memory, a job or its turn stays in the ready list, which keeps its order. Returns how long
+ * it has done so, or 0 if it cannot be demoted. */
+static uint64_t demotable_age_ms(const struct core *core, const struct session *session)
+{
+    const struct head *head = &session->head;
+    if (list_empty(&session->ready) || session_input(session) == 0 || head->is_demoted) return 0;
+    if (head->task.job != NULL || head->task.restart != NULL || head->blocked != NULL) return 0;
+    return core->now_ms - session->active_ms;
+}
+
+NOINLINE void departure_demote_others(struct core *core, const struct session *session)
+{
+    const uint64_t limit_ms = demotable_age_ms(core, session);
+    if (limit_ms < DEPARTURE_STALL_MS) return;
+    LIST_EACH(struct session, other, &core->sessions->ready, ready) {
+        if (!departure_is_near(demotable_age_ms(core, other), limit_ms)) continue;
+        other->head.is_demoted = true;
+        list_remove(&other->ready);
+        list_append(&core->sessions->ready, &other->ready);
+    }
 }

@@ -15,6 +15,7 @@
 #define DEPARTURE_OVERLOAD_PATIENCE_MS 1000u
 #define DEPARTURE_HOLD_MS 250u /* Longer than a tick, which sheds the returned requests. */
 
+struct core;
 struct session;
 
 /* The values 1 and 2 are part of the peer protocol. */
@@ -53,5 +54,16 @@ static inline bool departure_cancels(uint8_t kind)
 bool departure_is_stalled(const struct departure *departure);
 /* @stalled_count: the node's connections for which departure_is_stalled() holds. */
 bool departure_is_abandoned(const struct departure *departure, uint32_t stalled_count);
+
+/* True if a command of @age_ms will probably time out, since one has after @limit_ms. A much older command has a more
+ * patient client. */
+static inline bool departure_is_near(uint64_t age_ms, uint64_t limit_ms)
+{
+    return age_ms > limit_ms / 3 && age_ms < 2 * limit_ms;
+}
+/* Call before the commands of @session are dropped. If clients retry faster than a queue is served, its oldest command
+ * is always about to time out, and none succeeds. So the commands that have waited about as long as this one go to the
+ * back. That happens only once to each, so it cannot starve. */
+void departure_demote_others(struct core *core, const struct session *session);
 
 #endif

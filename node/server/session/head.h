@@ -81,6 +81,7 @@ struct head {
     struct fetch *fetch;     /* Values that the command needs (fetch.h); NULL: none. */
     struct prepare *prepare; /* The command's values, being compressed (prepare.h); NULL: none. */
     bool is_deferred;        /* It has been dispatched, as session.guess, and will be again. */
+    bool is_demoted;         /* It has been moved to the back of its queue (departure.h). */
     bool is_paused;          /* Waiting for the end of CLIENT PAUSE. */
     bool is_shown;           /* Already sent to monitors. */
     bool wants_alone;        /* The command needs an empty open batch. */
