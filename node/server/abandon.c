@@ -15,8 +15,8 @@
 /* A pause of the process between reading a request and reading its FIN must not look like a timeout. */
 #define ELAPSED_MS_MAX (DEPARTURE_STALL_MS / 2)
 /* A coordinator cannot see why another shard is silent. After this time, it is taken to wait for a lock there. */
-#define SILENCE_TIMED_OUT_MS 100u
-#define SILENCE_HALF_CLOSED_MS 1000u
+#define SILENCE_MS 1000u
+#define ATTEMPTS_MAX 8u /* More than a transaction needs without contention. */
 
 /* ---- which commands can be shed --------------------------------------------------------------- */
 
@@ -31,8 +31,11 @@ static bool is_uncharged_login(const struct head *head, const struct command *co
 static bool is_running(const struct head *head, enum departure_kind kind)
 {
     if (head->task.job == NULL) return head->query != NULL || head->slots.cursor != 0;
-    return !job_is_waiting(head->task.job, kind == DEPARTURE_TIMED_OUT ? SILENCE_TIMED_OUT_MS
-                                                                       : SILENCE_HALF_CLOSED_MS);
+    /* Under contention, a transaction across shards may restart too often to be seen waiting. */
+    if (job_is_distributed(head->task.job) &&
+        (kind == DEPARTURE_TIMED_OUT || head->task.restart->attempt_count > ATTEMPTS_MAX))
+        return false;
+    return !job_is_waiting(head->task.job, SILENCE_MS);
 }
 
 /* Whatever queue the head command is in, it has no effect until it leaves the session's input. */
@@ -41,7 +44,10 @@ static bool may_shed_head(const struct session *session, enum departure_kind kin
     const struct head *head = &session->head;
     const struct command *command = session->guess;
     if (session_input(session) == 0) return false;
-    if (head->blocked != NULL && !session_is_proxy(session)) return false;
+    /* A worker's write stays in the input while it is relayed to the leader. */
+    if (head->blocked != NULL && !session_is_proxy(session) &&
+        (!head->blocked->is_ordinary || head->blocked->away.fate != BLOCKING_NOT_EXECUTED))
+        return false;
     if (!head->is_deferred) return session->trusted_size == 0 && !txn_large_is_running(session);
 
     if (command == NULL || head->lock != NULL || head->acks.is_begun) return false;

@@ -42,6 +42,18 @@ TEST(abandon, timeout_sheds_the_rest_of_a_pipeline)
     }
 }
 
+TEST(abandon, relayed_write_of_a_worker_is_shed)
+{
+    struct stage stage;
+    open_full(&stage, 1);
+    EXPECT_TEXT(ask(&stage, 0, "CLIENT SETNAME bull:queue"), "+OK");
+    send_and_leave(&stage, "INCR a\n", TIMEOUT_MS);
+    EXPECT_TEXT(got(&stage, 0), ABANDONED);
+    admit_writes(&stage);
+    EXPECT_TEXT(ask(&stage, 1, "EXISTS a"), ":0");
+    stage_close(&stage);
+}
+
 TEST(abandon, half_close_waits_but_not_forever)
 {
     struct stage stage;

@@ -318,6 +318,8 @@ static enum blocking_step resume_origin(struct blocked *blocked)
         break;
     case BLOCKING_NOT_EXECUTED: break;
     }
+    if (blocked->is_ordinary && blocked->core->now_ms < blocked->session->departure.held_until_ms)
+        return BLOCKING_WAITS;
     const bool is_early = blocked->core->now_ms < blocked->away.again_ms;
     return is_early && !blocking_is_cancelled(blocked) ? BLOCKING_WAITS : BLOCKING_RUNS;
 }

@@ -8,8 +8,10 @@
 static uint64_t progress_of(const struct session *session)
 {
     const uint64_t routed_count = session->route != NULL ? session->route->pending_count : 0;
-    return (session->active_ms << 32) + session->command_count - session->forward.queue.count -
-           routed_count;
+    /* A relayed command is still in the input, and has not been counted. */
+    const uint64_t forwarded_count = session->head.blocked == NULL ? session->forward.queue.count
+                                                                   : 0;
+    return (session->active_ms << 32) + session->command_count - forwarded_count - routed_count;
 }
 
 void departure_observe(struct session *session, struct departure_sample sample)
