@@ -378,7 +378,7 @@ TEST(read_snapshot, searches_do_not_use_up_the_timeouts_of_each_other)
 {
     const char *search = "ft.aggregate i * groupby 0 reduce sum 1 @n as s";
     begin_with_documents();
-    fixture.config.slice_units = 400;
+    fixture.config.slice_units = 1600;
     const uint64_t begun_ms = fixture.now_ms;
     EXPECT_TEXT(ask("%s", search), "*2 :1 *2 $1 s $6 180300 ");
     fixture.config.search_timeout_ms = 2 * (fixture.now_ms - begun_ms);

@@ -257,7 +257,9 @@ static bool run_slice(struct job *job)
              batches->in_flight_size > IN_FLIGHT_SIZE_MAX))
             return false;
         job->task.mark = eval_here(&job->eval);
-        job->task.units = shard->config->slice_units / shard->jobs.count;
+        job->task.units = (job->reads_snapshot ? job_snapshot_slice_units(job)
+                                               : shard->config->slice_units) /
+                          shard->jobs.count;
         if (job->task.units < SLICE_UNITS_MIN) job->task.units = SLICE_UNITS_MIN;
         const bool has_ended = resume(job);
         if (!has_ended) job_track_changes(job);

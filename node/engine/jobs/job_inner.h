@@ -51,6 +51,7 @@ struct job {
     bool is_local;    /* It has had a read index, and does not depend on leadership. */
     bool checks_keys; /* Some keys of its snapshot may be locked. */
     struct read_snapshot *snapshot; /* NULL before and after it reads. */
+    uint64_t executed_count;        /* The core's count of commands at its last slice. */
     uint64_t queued_us;             /* The time that it has left to other such jobs. */
 
     uint32_t at; /* Its index in jobs.list. */
@@ -94,6 +95,9 @@ void job_free(struct job *job); /* It has been dropped. */
 void job_make_scanned(struct job *job);
 /* Adds @key to job.held. */
 void job_hold(struct job *job, uint32_t database, struct slice key, enum lock_mode mode);
+
+/* The budget that a job with a snapshot shares with the others in this iteration. */
+uint32_t job_snapshot_slice_units(struct job *job);
 
 void job_isolation_open(struct job *job);
 /* The job has left jobs.list. */

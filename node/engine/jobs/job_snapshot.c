@@ -8,6 +8,8 @@
 
 #define ATTEMPTS_MAX 4u
 #define EXPIRED_KEYS_MAX 100u /* For expiry_log(). */
+#define SLICE_SHARE 4u
+#define UNITS_PER_COMMAND 16u
 /* Only one job at a time grows beyond this fraction of memory-limit. */
 #define LARGE_SHARE (UINT64_C(4) * JOBS_SNAPSHOT_MAX)
 
@@ -39,6 +41,7 @@ void job_snapshot_create(struct job *job)
     struct head_task *head = &job->eval.session->head.task;
     job->reads_snapshot = job_snapshot_is_wanted(&job->eval);
     job->is_local = job->eval.is_local;
+    job->executed_count = shard->core->stats.executed_total;
     CHECK(job->reads_snapshot || !job->is_local); /* Only the leader has locks. */
     if (!is_plain_read(&job->eval) || head->snapshot_count > ATTEMPTS_MAX) return;
 
@@ -158,6 +161,18 @@ bool job_snapshot_schedule(struct job *job)
     job->queued_us += elapsed_us - (may_run ? elapsed_us / jobs->snapshot_count : 0);
     if (!may_run) job->begun_ms += elapsed_us / 1000;
     return may_run;
+}
+
+/* A write needs several iterations, so short slices lower its latency. They grow with the other commands, which would
+ * otherwise leave the readers too little time. */
+uint32_t job_snapshot_slice_units(struct job *job)
+{
+    const uint64_t executed_count = job->eval.core->stats.executed_total;
+    const uint32_t full = job->eval.shard->config->slice_units;
+    const uint64_t units = full / SLICE_SHARE +
+                           (executed_count - job->executed_count) * UNITS_PER_COMMAND;
+    job->executed_count = executed_count;
+    return units < full ? (uint32_t)units : full;
 }
 
 uint64_t job_snapshot_clock_ms(const struct shard *shard)
