@@ -22,6 +22,7 @@ import mutants_expiry
 import mutants_invariants
 import mutants_invariants_sharding
 import mutants_judge
+import mutants_races
 import mutants_seeds
 import mutants_sharding
 import mutants_snapshots
@@ -37,6 +38,7 @@ MUTANTS = [
     *mutants_sharing.MUTANTS,
     *mutants_expiry.MUTANTS,
     *mutants_access.MUTANTS,
+    *mutants_races.MUTANTS,
     *mutants_invariants.MUTANTS,
     *mutants_invariants_sharding.MUTANTS,
     *mutants_snapshots.MUTANTS,
@@ -987,7 +989,7 @@ CI = [
 # The gate also proves that each of its ranges of seeds still finds planted bugs. It runs these mutants with only that
 # range, instead of the tests that they name.
 CI_SEEDS = {
-    **{mutant[0]: mutants_seeds.MIXED for mutant in MUTANTS if mutant[4] == mutants_seeds.MIXED},
+    **{mutant[0]: mutant[4] for mutant in MUTANTS if mutant[4] in (mutants_seeds.MIXED, mutants_seeds.RACES)},
     "lock: a token is given twice": mutants_seeds.of_gate("plain"),
     "large: a follower ignores locks": mutants_seeds.of_gate("plain"),
     "members: a base has those of the base before it": mutants_seeds.of_gate("members"),

@@ -18,6 +18,7 @@ def of_gate(name):
 
 
 MIXED = of_gate("mixed")
+RACES = of_gate("races")
 
 
 def key(mutant, test):

@@ -95,12 +95,14 @@ SEEDS = {
     "shards": "--seed 1 --seeds 68 --shards",
     "shards-members": "--seed 1 --seeds 20 --shards --members",
     "mixed": "--seed 1 --seeds 120 --mixed",
+    "races": "--seed 1 --seeds 28 --races",
     "twice": "--seed 1 --seeds 5 --twice",
     "mixed-twice": "--seed 611 --seeds 10 --mixed --twice",
 }
 # For the part `seeds`: the options, and the number of seeds without and with --long.
 RANDOM_SEEDS = {"plain": ("", 214, 17000), "members": ("--members", 56, 3000), "mixed": ("--mixed", 280, 15000),
-                "shards": ("--shards", 68, 3000), "shards-members": ("--shards --members", 26, 300)}
+                "shards": ("--shards", 68, 3000), "shards-members": ("--shards --members", 26, 300),
+                "races": ("--races", 100, 8000)}
 
 # The time limit of a step at idle priority. It includes the wait for all other steps.
 IDLE_SECONDS = 36000

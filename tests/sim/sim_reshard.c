@@ -154,6 +154,7 @@ static void step(struct sim *sim)
     if (map != NULL) note_finished(sim, &map->operation);
     sim_session_disconnect(reshard->session);
     sim_session_wake_in(reshard->session, 1 + below(sim, POLL_MS));
+    if (reshard->stays_split && has_first_split(sim)) reshard->is_final = true;
     if (reshard->is_final || (is_running && below(sim, 200) > 0)) return;
     if (!sim_session_connect(reshard->session, below(sim, sim->node_count))) return;
     sim_session_wake_in(reshard->session, PATIENCE_MS);

@@ -19,6 +19,7 @@ struct sim_reshard {
     bool has_rules; /* It changes placement rules too. They match the keys of the mixed workload. */
     bool is_changing_rules; /* The last request does so. */
     bool splits_first;
+    bool stays_split; /* No operation follows the first split. */
     bool has_canceled;
     uint64_t finished_id; /* Of the last operation that was seen to end. */
 };

@@ -73,8 +73,8 @@ static void choose_thresholds(struct mixed *mixed)
 {
     struct sim *sim = mixed->sim;
     struct config chosen = sim->nodes[0].config;
-    /* On overloaded disks, a transaction of many entries would hold its locks for seconds. */
-    if (!mixed_one_in(mixed, 3) && !mixed->features.overloads)
+    const bool needs_fast_writes = mixed->features.overloads || mixed->features.spans_deadlines;
+    if (!mixed_one_in(mixed, 3) && !needs_fast_writes)
         chosen.entry_effects_max = CHOOSE(mixed, 1, 1, 1, 4, 20);
     if (mixed_one_in(mixed, 2) || (sim->options.races && mixed_one_in(mixed, 2))) {
         chosen.slice_units = CHOOSE(mixed, 8, 40, 200);
@@ -84,6 +84,7 @@ static void choose_thresholds(struct mixed *mixed)
     }
     if (mixed_one_in(mixed, 2)) chosen.task_effects_max = CHOOSE(mixed, 24, 60);
     if (mixed_one_in(mixed, 2)) chosen.sweep_interval_ms = 1;
+    if (mixed->features.spans_deadlines) chosen.sweep_interval_ms = 1000;
     if (mixed_one_in(mixed, 2)) chosen.index_name_size = CHOOSE(mixed, 8, 40);
     if (mixed_one_in(mixed, 2)) chosen.range_tombstone_count = CHOOSE(mixed, 0, 2, 10);
     if (mixed_one_in(mixed, 2)) {
@@ -98,7 +99,7 @@ static void choose_thresholds(struct mixed *mixed)
     sim->slice_time = CHOOSE(mixed, 20, 300, 1000);
     /* Slow disks keep more batches in flight, for longer. */
     sim->disk_latency_max = CHOOSE(mixed, 1500, 1500, 10 * SIM_MS, 30 * SIM_MS);
-    if (mixed->features.overloads) sim->disk_latency_max = 1500;
+    if (needs_fast_writes) sim->disk_latency_max = 1500;
     for (uint32_t i = 0; i < sim->node_count; i++) {
         struct config *config = &sim->nodes[i].config;
         sim->nodes[i].disk.latency_max = sim->disk_latency_max;
@@ -206,6 +207,7 @@ static void start_cluster(struct mixed *mixed)
     sim->reshard.is_calm = !mixed->features.has_faults;
     sim->reshard.database_count = mixed->features.database_count;
     sim->reshard.has_rules = sim->options.seed / 2 % (sim->options.races ? 8 : 2) == 0;
+    sim->reshard.stays_split = sim->options.races && !mixed->features.migrates;
     sim_reshard_start(sim);
     if (mixed->features.migrates) return;
     sim->reshard.is_final = true;

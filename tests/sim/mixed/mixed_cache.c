@@ -17,6 +17,8 @@ struct entry {
 void mixed_cache_store(const struct mixed_client *client, const struct mixed_op *op)
 {
     const struct entry entry = {.client = client, .read = *op};
+    /* EXISTS needs no read permission, but BCAST does. */
+    if ((op->keys & ~mixed_access_visible(op->user, op->database)) != 0) return;
     if (op->wrapper == MIXED_ALONE && op->reply.data[0] != RESP_ERROR &&
         mixed_form_is(
             op->parts,

@@ -65,7 +65,10 @@ static void flush(struct mixed_client *client)
 
 uint64_t mixed_client_patience_ms(const struct mixed *mixed)
 {
-    return HEALTHY_PATIENCE_MS + HEALTHY_PATIENCE_READS * mixed->sim->disk_latency_max / 2 / SIM_MS;
+    /* Over slow links, each of a search's four cuts can wait for the longest pause. */
+    const uint64_t factor = mixed->features.links != LINKS_FAST ? 2 : 1;
+    return factor * HEALTHY_PATIENCE_MS +
+           HEALTHY_PATIENCE_READS * mixed->sim->disk_latency_max / 2 / SIM_MS;
 }
 
 static void begin_wait(struct mixed_client *client)
@@ -165,7 +168,8 @@ static void send_next(struct mixed_client *client)
 {
     struct mixed *mixed = client->mixed;
     begin_pipeline(client);
-    if (client->session->conn == NULL || (client->watch == NULL && mixed_below(mixed, 60) == 0)) {
+    if (client->session->conn == NULL ||
+        (client->watch == NULL && mixed_one_in(mixed, mixed->features.spans_deadlines ? 12 : 60))) {
         if (!connect_anywhere(client)) {
             disconnect(client);
             return;
@@ -174,6 +178,8 @@ static void send_next(struct mixed_client *client)
         sim_note(mixed->sim, "operation %u connects to n%u", client->next,
                  client->session->conn->to + 1);
         set_up_connection(client);
+    } else if (mixed->features.spans_deadlines) {
+        mixed_deadline_add_pipeline(client);
     } else if (mixed->is_overloaded) {
         (void)mixed_request_fixed(client, CHECK_EXACT, "MSET $S $v $N 7 $S $v $D $v $D $v", 0);
     } else if (mixed->constant_keys != 0 && client->watch == NULL && !mixed_one_in(mixed, 3)) {
@@ -282,8 +288,10 @@ static void abandon(struct mixed_client *client)
 {
     struct mixed *mixed = client->mixed;
     sim_note(mixed->sim, "operation %u is abandoned", collect_causes(client)->id);
-    for (uint32_t id = client->next; id < client->end; id++)
+    for (uint32_t id = client->next; id < client->end; id++) {
         mixed_op_at(mixed, id)->abandoned_ms = mixed_now_ms(mixed);
+        mixed_op_at(mixed, id)->has_timed_out = client->timeout_ms >= MIXED_OVERLOAD_TIMEOUT_MS;
+    }
     mixed->sim->counts.mixed_abandoned++;
     disconnect(client);
 }
@@ -300,7 +308,9 @@ static void wake(struct sim_session *session, bool is_timer)
         } else if (!take_reply(client)) {
             disconnect(client);
         } else if (client->next == client->end) {
-            pause_for(client, mixed_below(mixed, mixed->features.think_ms + 1));
+            pause_for(client, mixed->features.spans_deadlines
+                                  ? mixed_deadline_pause_ms(client)
+                                  : mixed_below(mixed, mixed->features.think_ms + 1));
         }
     }
     if (session->conn == NULL) mixed_cache_clear(client);

@@ -219,7 +219,8 @@ static void add_ttl(struct expansion *to, char unit)
         return;
     }
     struct mixed_timer timer = {.op = mixed_op_count(mixed), .unit = unit, .ms = scale};
-    if (scale == 1) timer.ms += mixed_below(mixed, mixed->features.ttl_max_ms);
+    if (scale == 1)
+        timer.ms += mixed->features.ttl_offset_ms + mixed_below(mixed, mixed->features.ttl_max_ms);
     if (unit == 'a') timer.ms = unused_deadline(mixed, timer.ms + mixed_now_ms(mixed));
     to->part->timer_arg = to->part->arg_count;
     to->part->timer = mixed_form_timer_count(mixed);

@@ -43,6 +43,8 @@ struct mixed_features {
     uint32_t race_families; /* Their families. */
     uint32_t ttl_percent;   /* Of the writes among them. */
     bool has_trackers, has_impatience;
+    bool spans_deadlines;   /* See mixed_deadline.c. */
+    uint32_t ttl_offset_ms; /* Added to short TTLs. */
     enum mixed_links links; /* See mixed_trouble.c, also for the next two. */
     bool overloads, loses_shard;
 };
@@ -76,6 +78,7 @@ struct mixed_op {
     uint64_t executed_at;  /* When a leader executed what it has committed, in microseconds. */
     uint64_t answered_at;  /* In microseconds; 0: no reply arrived. */
     uint64_t abandoned_ms; /* When its client gave up without a cause; 0: it did not. */
+    bool has_timed_out;    /* It had waited too long for that to look like a half-close. */
     bool is_cache_hit;     /* See mixed_cache.c. */
     struct buf reply;
     bool is_uncertain; /* The reply leaves open whether it was executed. */
@@ -235,6 +238,13 @@ void mixed_race_choose(struct mixed *mixed, struct mixed_part *part,
                        bool (*fits)(const struct command *command, enum mixed_check check,
                                     const void *context),
                        const void *context);
+
+/* ---- mixed_deadline.c ------------------------------------------------------------------------ */
+
+void mixed_deadline_choose_features(struct mixed *mixed);
+void mixed_deadline_add_pipeline(struct mixed_client *client);
+/* Returns the time until the next turn of @client. */
+uint32_t mixed_deadline_pause_ms(const struct mixed_client *client);
 
 /* ---- mixed_trouble.c ------------------------------------------------------------------------- */
 

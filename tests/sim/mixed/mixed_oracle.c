@@ -491,9 +491,7 @@ static bool always_writes(const struct oracle *oracle, const struct mixed_op *op
 static void check_abandoned(const struct oracle *oracle, const struct mixed_op *op,
                             struct slice reply)
 {
-    /* A node may take an earlier EOF for a half-close. */
-    const bool has_timed_out = op->abandoned_ms >= op->sent_ms + MIXED_OVERLOAD_TIMEOUT_MS;
-    if (has_timed_out && op->executed_at / SIM_MS > op->abandoned_ms + SHED_MS &&
+    if (op->has_timed_out && op->executed_at / SIM_MS > op->abandoned_ms + SHED_MS &&
         !MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_NOT_SHED, .op = op))
         fail(oracle, op, reply, "a write is executed long after its client has left");
     for (uint32_t id = op->pipeline_first; id < op->id; id++) {

@@ -24,7 +24,8 @@ static const struct form {
     enum mixed_check check;
     const char *text;
 } forms[] = {
-    {FAMILY_STRING, READ, 8, CHECK_EXACT, "MGET $S $S $N ($S $S|)"},
+    {FAMILY_STRING, READ, 4, CHECK_EXACT, "MGET $S $S $N ($S $S|)"},
+    {FAMILY_STRING, READ, 6, CHECK_EXACT, "MGET $S ($S|$N)"},
     {FAMILY_STRING, READ, 4, CHECK_EXACT, "GET ($S|$S|$N)"},
     {FAMILY_STRING, READ, 1, CHECK_EXACT, "EXISTS $S $S $K"},
     {FAMILY_STRING, WRITE, 8, CHECK_EXACT, "SET ($S|$S|$N) $v"},
@@ -132,6 +133,8 @@ void mixed_race_choose_features(struct mixed *mixed)
         features->migrates = false;
         mixed->client_count = MIXED_CLIENTS_MAX;
     }
+    if (sim->options.seed % 15 == 4 || sim->options.seed % 15 == 9)
+        mixed_deadline_choose_features(mixed);
     features->sweeps = false;
     features->publishes &= !features->has_faults;
     sim_note(sim,
