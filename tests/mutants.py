@@ -25,9 +25,9 @@ import mutants_judge
 import mutants_races
 import mutants_seeds
 import mutants_sharding
+import mutants_sharing
 import mutants_snapshots
 import mutants_validated
-import mutants_sharing
 
 # Name, file, old text, new text, and the tests of which at least one must fail. A test is a program with its arguments:
 # parts of test names, or options of the simulator, where `--seed FIRST --seeds COUNT` overrides the default seeds.

@@ -92,4 +92,18 @@ MUTANTS = [
         "",
         ["scenarios twopc_tracking.stalled"],
     ),
+    (
+        "sharing: a round trip counts as an outage",
+        "node/transactions/twopc/participant.c",
+        "#define STALL_MS 500u",
+        "#define STALL_MS 0u",
+        ["scenarios twopc_contention.wounding"],
+    ),
+    (
+        "sharing: a batch keeps its locks during a long read",
+        "node/engine/jobs/write_set.c",
+        "if (!is_idle) limit_batched_read(part);",
+        "if (false) limit_batched_read(part);",
+        ["scenarios twopc_sharing.long_read"],
+    ),
 ]

@@ -293,3 +293,24 @@ TEST(twopc_contention, pipeline_outlives_a_reset_unless_it_stalls)
         scenario_end(sim);
     }
 }
+
+/* The older transaction reaches the key when the younger one has voted, and the outcome takes a long round trip. */
+TEST(twopc_contention, wounding_a_distant_transaction_causes_no_restart)
+{
+    struct sim *sim = begin(60);
+    struct sim_session *older = scenario_connect(sim, BYSTANDER);
+    struct sim_session *younger = scenario_connect(sim, COORDINATOR);
+    const uint64_t count = leader_of(sim, BYSTANDER)->distributed.stats.restart_count;
+    for (uint32_t shard = 0; shard < SHARD_COUNT; shard++) {
+        sim->net.link_delay[shard][BYSTANDER][PARTICIPANT] = 250 * SIM_MS;
+        sim->net.link_delay[shard][PARTICIPANT][COORDINATOR] = 150 * SIM_MS;
+    }
+    sim_session_send(older, "MSET b 1 p 1");
+    sim_run_for(sim, 80);
+    sim_session_send(younger, "MSET c 2 p 2");
+    EXPECT_TEXT(receive(older), OK_REPLY);
+    EXPECT_TEXT(receive(younger), OK_REPLY);
+    EXPECT_EQ(leader_of(sim, BYSTANDER)->distributed.stats.restart_count, count);
+    memset(sim->net.link_delay, 0, sizeof sim->net.link_delay);
+    scenario_end(sim);
+}

@@ -24,6 +24,8 @@ struct intents {
     uint32_t databases;      /* A bit for each that may have intents, applied or in flight. */
     uint32_t wide_databases; /* Those with an applied wide lock. */
     bool has_waiters;        /* A command waits for a lock, so resolutions must not be delayed. */
+    bool
+        is_stalled; /* Leader: some intent has no job, and its resolution is not merely on its way. */
     uint64_t put_batches[SPACE_DATABASES]; /* The newest batch with an intent. */
     /* The newest wide locks. Until one is applied, it cannot be found from a key that it locks. */
     struct buf wide_in_flight;

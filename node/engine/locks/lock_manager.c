@@ -114,10 +114,14 @@ static bool merge_excludes(struct shard *shard, const struct lock_request *reque
 
 static bool is_in_doubt(struct shard *shard, const struct lock_request *request)
 {
-    if (request->scope == LOCK_KEY)
-        return lock_queue_has_reader_in_doubt(shard, request->database, request->key) ||
-               !note_conflicts(shard, request->job, request->database, request->key,
-                               LOCK_EXCLUSIVE);
+    if (request->scope == LOCK_KEY) {
+        const bool is_stalled = !shard->was_ready || shard->intents.is_stalled;
+        if (is_stalled && lock_queue_has_reader_in_doubt(shard, request->database, request->key))
+            return true;
+        return !note_conflicts(shard, request->job, request->database, request->key,
+                               LOCK_EXCLUSIVE) &&
+               is_stalled;
+    }
     /* Under load some job is always running, so a wait for certain intents must time out regardless. */
     return request->scope == LOCK_RANGE || request->revision != 0 ||
            shard->jobs.distributed_count == 0;

@@ -338,7 +338,8 @@ static bool wait_for_release(struct job *job, bool is_in_doubt)
     job->dropped_count = shard->jobs.dropped_count;
     job->poll_ms = now_ms + POLL_MS;
     /* A batch of reads is overdue by then, and is not retried. */
-    if (!is_in_doubt || (job->is_shared && is_batch(job))) return false;
+    if (!is_in_doubt || !shard->intents.is_stalled || (job->is_shared && is_batch(job)))
+        return false;
     if (job->in_doubt_ms == 0) job->in_doubt_ms = now_ms;
     if (now_ms - job->in_doubt_ms >= IN_DOUBT_MS) {
         distributed_back_off(shard, job->eval.session, shard->id);
@@ -430,7 +431,7 @@ bool lock_queue_request(struct job *job, uint32_t database, struct slice key, en
     struct lock_queue *queue = lock_queue_find(shard, database, key);
     struct job_lock *lock = find_waiter(queue, job);
     /* A writer in the queue would keep the readers out for as long as that coordinator is unavailable. */
-    if (mode == LOCK_EXCLUSIVE && lock == NULL &&
+    if (mode == LOCK_EXCLUSIVE && lock == NULL && shard->intents.is_stalled &&
         lock_queue_has_reader_in_doubt(shard, database, key))
         return wait_for_release(job, true);
     if (held != LOCK_NONE && queue != NULL) note_upgrade(queue);

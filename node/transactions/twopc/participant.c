@@ -27,6 +27,7 @@
 #define CLOCK_LAG_MS 100u /* A coordinator whose priorities are further behind is corrected. */
 /* Unless a command waits, a resolution waits this long for an entry that it can share. */
 #define RESOLUTION_DELAY_MS 1u
+#define STALL_MS 500u /* Longer than a round trip and a quorum check between distant nodes. */
 
 /* The coordinator checks commands and their arguments. A participant's user decides which other keys they may see. */
 static const struct user any_user = {.is_on = true, .is_unrestricted = true};
@@ -101,6 +102,7 @@ static void decide(struct participant *participant, bool commits)
     distributed_unpark(participant->twopc->core, participant->session);
     participant->stage = STAGE_DECIDED;
     participant->commits = commits;
+    participant->stall_ms = participant->twopc->core->now_ms + STALL_MS;
     participant->due_ms = participant->twopc->core->now_ms + RESOLUTION_DELAY_MS;
 }
 
@@ -137,6 +139,9 @@ static void fail(struct participant *participant, enum twopc_failure failure)
     } else if (participant->link.last_type != TWOPC_PREPARED) {
         decide(participant, false); /* The transaction cannot commit without this vote. */
     } else {
+        /* If the transaction that has wounded this one gave up before the answer, both would restart forever. */
+        if (failure != TWOPC_UNAVAILABLE)
+            participant->stall_ms = participant->twopc->core->now_ms + STALL_MS;
         participant->stage = STAGE_IN_DOUBT;
         query(participant);
     }
@@ -154,9 +159,13 @@ static uint32_t running_count(const struct shard *shard)
 
 void participant_tick_all(struct twopc *twopc, uint64_t lost_node)
 {
+    struct intents *intents = &twopc->shard->intents;
+    intents->is_stalled = false;
     LIST_EACH(struct participant, participant, &twopc->participants.all, entry.all) {
         const bool is_due = twopc->core->now_ms >= participant->due_ms;
         if (participant->stage > STAGE_RUNNING) {
+            intents->is_stalled |= participant->stage != STAGE_RESOLVED &&
+                                   twopc->core->now_ms >= participant->stall_ms;
             if (participant->stage == STAGE_IN_DOUBT && is_due) query(participant);
         } else if (twopc_link_is_lost(&participant->link, lost_node) ||
                    (participant->stage == STAGE_QUEUED && is_due && !can_serve(twopc->shard))) {

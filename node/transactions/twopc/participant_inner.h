@@ -24,8 +24,10 @@ struct participant {
     struct user_cache_entry *user; /* The client's; NULL: it is unrestricted. */
     struct buf record; /* Of the intent. A new leader reads it when it has the outcome. */
     struct buf args;
-    uint64_t due_ms;               /* The next step of its stage. */
-    uint64_t release_ms;           /* When it gives up the lock of a cut; 0: it has none. */
+    uint64_t due_ms;     /* The next step of its stage. */
+    uint64_t release_ms; /* When it gives up the lock of a cut; 0: it has none. */
+    uint64_t
+        stall_ms; /* Its intent counts as stalled from this time on, unless it runs or is resolved. */
     uint64_t due_batch, due_round; /* What its vote or its acknowledgment waits for. */
     bool is_batch, is_voting, has_reported_contention;
     struct audit_log_flush flush; /* Who flushes. A new leader does not know. */
