@@ -99,3 +99,15 @@ TEST(twopc_tracking, node_stops_while_replies_are_held)
     sim->net.link_delay[PARTICIPANT][PARTICIPANT][0] = 0;
     scenario_end(sim);
 }
+
+TEST(twopc_tracking, key_without_broadcasts_is_not_cached)
+{
+    struct sim *sim = begin(76);
+    struct sim_session *cache = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(cache, "ACL SETUSER writer on nopass +@all %W~*"), OK_REPLY);
+    EXPECT_EQ(scenario_call(cache, "HELLO 3 AUTH writer x")[0], '%');
+    EXPECT_TEXT(scenario_call(cache, "CLIENT TRACKING ON BCAST"), OK_REPLY);
+    EXPECT_TEXT(scenario_call(cache, "EXISTS p"), ":1\r\n");
+    EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
+    scenario_end(sim);
+}

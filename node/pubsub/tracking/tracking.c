@@ -257,11 +257,19 @@ static bool is_foreign(struct shard *shard, uint32_t databases, struct slice key
     return false;
 }
 
+/* A user who may only write a key can still test whether it exists, but gets no broadcast for it. */
+static bool misses_broadcast(const struct tracker *tracker, struct slice key)
+{
+    uint64_t steps = 0;
+    return (tracker->flags & TRACKING_BCAST) != 0 &&
+           !user_sees_key(tracker->session->user, USER_ANY_DATABASE, key, &steps);
+}
+
 void tracking_read(struct core *core, struct tracker *tracker, uint32_t databases, struct slice key)
 {
     const uint64_t number = tracking_number(tracker->session);
     if (key.size == 0 || key.size > KEY_SIZE_MAX) return; /* Such a key cannot exist. */
-    if (is_foreign(core->shard, databases, key)) {
+    if (is_foreign(core->shard, databases, key) || misses_broadcast(tracker, key)) {
         /* Also in broadcast mode, where the owner's invalidation could overtake the reply. */
         if (may_cache(core->tracking, tracker, key)) defer(core->tracking, tracker, number, key);
         return;
