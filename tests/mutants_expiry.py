@@ -25,7 +25,7 @@ MUTANTS = [
         "node/engine/locks/lock_intents.c",
         IN_FLIGHT,
         IN_FLIGHT + f"""        if (!{IS_SWEEPING} &&
-            moment_passed(shard->now, view_find(shard, space_of_keys(database), key, false).expiry_ms))
+            moment_passed(shard->now, view_find(shard, space_of_keys(request->database), key, false).expiry_ms))
             continue;
 """,
         ["scenarios twopc_expiry.read_waits_for_an_expired_key"],
