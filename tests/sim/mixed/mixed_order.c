@@ -316,6 +316,10 @@ static void take_subkey(struct mixed *mixed, const struct effect *effect)
 static void take_key(struct mixed *mixed, uint32_t key, const struct effect *effect, bool is_inner)
 {
     struct element field;
+    /* Few flat collections last until the end of a run. */
+    mixed->sim->counts.flat += effect->kind != EFFECT_DELETE &&
+                               key_type_is_collection(effect_type(effect)) &&
+                               effect->value.size > 0 && effect->value.data[0] == METADATA_FLAT;
     if (effect->kind == EFFECT_DELETE && (effect->flags & EFFECT_FLAG_EXPIRED) != 0) {
         add_event(mixed, (struct mixed_event){.kind = MIXED_EXPIRY, .key = key});
     } else if (effect->kind == EFFECT_DELETE && effect->expiry_ms == EVENT_EVICTED) {
