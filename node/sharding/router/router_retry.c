@@ -202,6 +202,8 @@ NOINLINE bool router_retry_send(struct router_client *client)
     for (uint32_t i = 0; i < client->route.queue.count;
          bytes += router_request_at(client, i++)->size) {
         struct pending_request *request = router_request_at(client, i);
+        /* A request that is still in flight is in another session, even if its shard is the same. */
+        is_mixed |= request->upstream != NULL;
         if (request->upstream != NULL || request->answer != SESSION_ASK) continue;
         if (router_batch_is_divided(request)) break;
         const uint8_t shard = shard_of(client, request);
