@@ -86,6 +86,8 @@ static COLD void lose_leadership(struct core *core)
     for (struct list *at = core->sessions->all.next; at != &core->sessions->all; at = at->next) {
         struct session *session = LIST_ITEM(at, struct session, all);
         session->head.applied_batch = 0;
+        /* Another leader may have had intents before the scan began. */
+        if (session->head.task.restart != NULL) session->head.task.restart->scan_revision = 0;
         if (session->exec.batch > retired || session->exec.read > confirmed) {
             session->exec = (struct session_exec){0}; /* Nobody knows whether it happened. */
         }

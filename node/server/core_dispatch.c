@@ -71,7 +71,8 @@ static bool lacks_topology(struct core *core, const struct session *session,
 static bool can_search(struct core *core, const struct head *head)
 {
     if (head->task.needs_leader) return false;
-    if (head->task.job != NULL) return true;
+    /* A leader that is handing over is about to drop its jobs. */
+    if (head->task.job != NULL) return !core->shard->was_ready;
     return leader_peer(core) != NULL && readindex_can_apply(core) &&
            (head->read.ticket == 0 || core->now_ms - head->read.since_ms < SEARCH_LAG_MS);
 }
@@ -134,9 +135,8 @@ static enum readindex_state read_state(struct core *core, const struct shard *sh
 {
     const uint64_t applied = store_applied_index(shard->store);
     const bool is_begun = session->head.read.ticket != 0;
-    if (session->head.fetch != NULL || session->head.task.job != NULL)
-        return READINDEX_OK; /* The check passed before that began. */
-    /* Pipelined reads that arrived before the read index was requested share that index. */
+    /* Pipelined reads that arrived before the read index was requested share that index, and a read that
+     * continues has it too. A fetch or a job proves nothing: it may have begun while this node was the leader. */
     if (!is_begun && session->indexed_size > 0 && applied >= session->indexed) return READINDEX_OK;
     if (!is_begun) session->indexed_size = session_input(session);
     session->indexed = UINT64_MAX;

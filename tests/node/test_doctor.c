@@ -862,7 +862,7 @@ TEST(doctor, only_an_intent_that_stays_is_reported)
     for (uint64_t number = 0; number < 8; number++) {
         if (number > 0) intents_resolve(shard, &id, &intent, false, 0);
         id = intent_id_make(3, 1, 1, number);
-        intents_put(shard, &id, buf_slice(&record), 0);
+        intents_put(shard, &id, buf_slice(&record), 0, 0);
         pass(&fixture, 3);
         EXPECT_FOUND(fixture.core, "");
     }

@@ -63,6 +63,23 @@ TEST(read, an_isolated_leader_answers_no_read)
     }
 }
 
+/* The value arrives from the disk after the leader has stepped down. */
+TEST(read, a_fetch_of_a_deposed_leader_replaces_no_read_index)
+{
+    struct sim *sim = scenario_begin(3, 3, 1);
+    EXPECT_TEXT(sim_ask(sim, 0, 1000, "SETRANGE k 100 x"), ":101\r\n");
+    for (uint32_t node = 0; node < 3; node++) sim_crash(sim, node, false);
+    for (uint32_t node = 0; node < 3; node++) EXPECT_TRUE(sim_start(sim, node));
+    sim_run_for(sim, 5000);
+    const uint32_t leader = sim_leader(sim);
+    scenario_isolate(sim, leader, true, true);
+    sim->nodes[leader].disk.cold_percent = 100;
+    sim->nodes[leader].disk.stalled_until = sim->now + 3000 * SIM_MS;
+    EXPECT_EQ(strncmp(sim_ask(sim, leader, 9000, "KV.GET k"), "-CLUSTERDOWN", 12), 0);
+    sim_net_heal(sim);
+    scenario_end(sim);
+}
+
 /* A leader that slept believes that it leads, and so do those who ask it. */
 TEST(read, a_leader_of_before_gives_no_index)
 {
