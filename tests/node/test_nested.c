@@ -306,6 +306,7 @@ TEST(nested, values_read_by_each_command_of_a_transaction_are_bounded)
     for (uint32_t i = 0; i < 20; i++) buf_text(&line, "DIGEST big\r\n");
     (void)fixture_ask(&fixture, 0, line.data, line.size);
     (void)fixture_ask(&fixture, 0, "EXEC\r\n", 6);
+    fixture_run(&fixture, 100);
     const struct buf *out = &fixture_client(&fixture, 0)->out;
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
     EXPECT_EQ(reply.nodes[0].count, 20);

@@ -68,6 +68,7 @@ TEST(read, a_fetch_of_a_deposed_leader_replaces_no_read_index)
 {
     struct sim *sim = scenario_begin(3, 3, 1);
     EXPECT_TEXT(sim_ask(sim, 0, 1000, "SETRANGE k 100 x"), ":101\r\n");
+    for (uint64_t i = 0; i < 10; i++) scenario_set(sim, NOBODY, "later", i);
     for (uint32_t node = 0; node < 3; node++) sim_crash(sim, node, false);
     for (uint32_t node = 0; node < 3; node++) EXPECT_TRUE(sim_start(sim, node));
     sim_run_for(sim, 5000);

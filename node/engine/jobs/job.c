@@ -167,7 +167,7 @@ void job_drop(struct job *job)
         if (job->is_shared && job->has_waiter) jobs->open_turn = shard->core->stats.turns_total + 2;
         if (!job->is_complete) head->restart->is_distributed = head->is_long = false;
     } else if (job->reads_snapshot) {
-        jobs->ended_count++;
+        jobs->ended_count += job->is_complete;
         job_snapshot_drop(job);
     } else if (job->task.end != TASK_LOCKED) {
         jobs->ended_count++;
