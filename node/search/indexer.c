@@ -584,7 +584,7 @@ NOINLINE void indexer_turn(struct core *core)
     EACH_INDEX(index, &indexer->indexes) has_work |= is_runnable(indexer, index);
     if (has_work || indexer->current != NULL) {
         run_slice(indexer);
-        core->more |= indexer->units < 0 || indexer->has_waiters;
+        core->more |= indexer->units < 0 || (indexer->has_waiters && !fetch_waits(indexer->fetch));
         indexer->has_waiters = false;
     }
     EACH_INDEX(index, &indexer->retired) {

@@ -97,5 +97,16 @@ class Reads(unittest.TestCase):
                 self.assertEqual([[0], 1, [1, b"doc:x"], 1, [0]], replies)
 
 
+class Memory(unittest.TestCase):
+    def test_split_searches_that_do_not_fit_together_take_turns(self):
+        cluster = self.enterContext(ShardedCluster(1, shards=3, split=[0], memory_limit="128mb", **PATIENT))
+        clients = [self.enterContext(cluster.nodes[0].client(PATIENCE)) for _ in range(40)]
+        clients[0].call("FT.CREATE", "i", "SCHEMA", "n", "NUMERIC")
+        clients[0].pipeline([("HSET", n, "n", 0, "text", "x" * 1400) for n in range(COUNT)])
+        with concurrent.futures.ThreadPoolExecutor(len(clients)) as pool:
+            replies = list(pool.map(lambda client: client.call(*SUM[:3], "LOAD", "*", *SUM[3:]), clients))
+        self.assertEqual([TOTAL] * len(clients), replies)
+
+
 if __name__ == "__main__":
     harness.main()

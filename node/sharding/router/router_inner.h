@@ -51,7 +51,8 @@ struct router {
     struct router_scripts *scripts;
     struct router_fences *fences; /* NULL: the node has no tracking clients. */
     struct buf scratch;
-    struct floor floors[SHARDS_MAX]; /* router_round.h */
+    const struct router_search *large_search; /* It is being retried for lack of memory. */
+    struct floor floors[SHARDS_MAX];          /* router_round.h */
 };
 
 struct router_upstream {

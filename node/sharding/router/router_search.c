@@ -11,15 +11,18 @@
 #include "storage/base/mem.h"
 
 #define CONFLICTS_MAX 2u /* Then the search takes a cut. */
-#define CUTS_MAX 4u      /* Then it locks the database while it executes. */
+#define CUTS_MAX 2u      /* Then it locks the database while it executes. */
 #define DRAIN_MS                                                                                   \
     10u /* After a conflict, the wait for replies whose sessions would else be closed. */
+#define SLOW_ATTEMPT_MS 200u /* Another one that long would probably have a conflict too. */
+#define SHORTAGES_MAX 6u     /* Of memory, while other searches run. */
+#define SHORTAGE_DELAY_MS UINT64_C(50)
 
 enum stage { STAGE_UNSENT, STAGE_PLAN, STAGE_CUT, STAGE_SELECT, STAGE_MERGE, STAGE_DECLINED };
 
 struct router_search {
     enum stage stage;
-    uint32_t conflict_count;
+    uint32_t conflict_count, shortage_count;
     struct buf plan;
     struct buf error; /* The reply, unless it is empty. */
     struct rpc cut;
@@ -56,6 +59,10 @@ void router_search_end(struct session *session)
     if (client->search->stage == STAGE_MERGE)
         job_drop(session->head.task.job); /* It reads the rows. */
     reset(client, STAGE_UNSENT);
+    if (client->router->large_search == client->search) {
+        client->router->large_search = NULL;
+        client->router->core->more = true;
+    }
     buf_close(&client->search->error);
     mem_free(client->search);
     client->search = NULL;
@@ -78,11 +85,39 @@ static void postpone(struct router_client *client)
 
 static void retry_after_conflict(struct router_client *client)
 {
-    const uint32_t count = ++client->search->conflict_count;
-    client->router->core->shard->distributed.stats.conflict_count++;
-    if (count == CONFLICTS_MAX) router_round_count(client, false);
+    struct router_search *search = client->search;
+    struct core *core = client->router->core;
+    const uint64_t age_ms = core->now_ms - client->session->head.task.restart->promoted_ms;
+    core->shard->distributed.stats.conflict_count++;
+    if (++search->conflict_count < CONFLICTS_MAX && age_ms > SLOW_ATTEMPT_MS)
+        search->conflict_count = CONFLICTS_MAX;
+    if (search->conflict_count == CONFLICTS_MAX) router_round_count(client, false);
     reset(client, STAGE_UNSENT);
-    if (count == CONFLICTS_MAX + CUTS_MAX) decline(client);
+    if (search->conflict_count == CONFLICTS_MAX + CUTS_MAX) decline(client);
+}
+
+static bool has_other_searches(const struct router_client *client)
+{
+    LIST_EACH(const struct router_client, other, &client->router->clients, all) {
+        if (other != client && other->search != NULL) return true;
+    }
+    return false;
+}
+
+/* Searches that do not fit in memory together take turns. */
+static void retry_after_shortage(struct router_client *client)
+{
+    struct router_search *search = client->search;
+    reset(client, STAGE_UNSENT);
+    if (++search->shortage_count > (has_other_searches(client) ? SHORTAGES_MAX : 1))
+        decline(client);
+    search->backoff.retry_ms = client->router->core->now_ms +
+                               search->shortage_count * SHORTAGE_DELAY_MS;
+}
+
+static bool is_out_of_memory(struct slice reply)
+{
+    return forward_reply_begins(reply, "-" MEMORY_OOM_TEXT);
 }
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
@@ -205,11 +240,13 @@ static bool poll_round(struct router_client *client, const struct call *call)
     if (round->changed != 0 && search->drain.retry_ms == 0)
         search->drain.retry_ms = client->router->core->now_ms + DRAIN_MS;
 
-    if (round->failed != 0) {
-        const struct slice error = round->parts[__builtin_ctzll(round->failed)].body;
+    const struct slice error = round->failed != 0
+                                   ? round->parts[__builtin_ctzll(round->failed)].body
+                                   : slice_text("");
+    if (round->declined != 0 || is_out_of_memory(error) || lacks_memory(client)) {
+        retry_after_shortage(client);
+    } else if (error.size > 0) {
         buf_append(&search->error, error.data, error.size);
-    } else if (round->declined != 0 || lacks_memory(client)) {
-        decline(client);
     } else if (round->lost != 0) {
         postpone(client);
     } else if (round->pending != 0 &&
@@ -231,6 +268,10 @@ static bool advance(struct router_client *client, const struct call *call)
     if (search->stage == STAGE_CUT) return poll_cut(client, call);
     if (search->stage != STAGE_UNSENT) return poll_round(client, call);
     if (!router_backoff_is_over(client, &search->backoff)) return false;
+    if (search->shortage_count > 0) {
+        if (client->router->large_search == NULL) client->router->large_search = search;
+        if (client->router->large_search != search) return false;
+    }
     request_plans(client, call);
     return true;
 }
@@ -269,10 +310,18 @@ static bool merge(struct router_client *client, const struct call *call)
     struct head_task *head = &client->session->head.task;
     struct eval eval = eval_begin(core->shard, client->session, call->command, call->args,
                                   call->count);
+    const uint64_t begin = eval.out->size;
     eval.is_local = true;
     task_run(&eval, merge_rows);
-    if (head->needs_leader) decline(client);
-    if (eval.waits) return false;
+    if (eval.waits && !head->needs_leader) return false;
+    if (eval.waits || is_out_of_memory(slice_of(eval.out->data + begin, eval.out->size - begin))) {
+        CHECK(head->job == NULL);
+        *head = (struct head_task){.restart = head->restart};
+        eval.out->size = begin;
+        core->more = true;
+        retry_after_shortage(client);
+        return false;
+    }
 
     if (!uses_cut(client->search)) router_round_count(client, true);
     return true;
