@@ -169,6 +169,7 @@ void tracking_send(struct core *core, struct tracker *tracker, struct slice keys
     struct buf message = {0};
     struct session *listener = listener_of(core, tracker);
     if (listener == NULL) return;
+    if (listener->client.is_routed && core->shard->id == 0) core->tracking->is_relaying = true;
     /* A router tells messages from replies by their RESP3 form. */
     const int protocol = listener->client.is_routed ? 3 : listener->protocol;
     if (protocol == 3) {
@@ -418,6 +419,8 @@ void tracking_turn(struct core *core)
     const int64_t share = TURN_UNITS + (int64_t)tracking->added * (1 + MESSAGE_UNITS);
     tracking->added = 0;
     tracking->is_all_invalidated = false;
+    tracking->is_relaying = false;
+    tracking->queued_next = tracking->next;
     tracking->left = TURN_UNITS;
     if (core->sessions->tracking_count > 0) tracking_log_turn(core);
     LIST_EACH(struct tracking_prefix, prefix, &tracking->gathering, gathering) {
@@ -430,6 +433,12 @@ void tracking_turn(struct core *core)
     LIST_EACH(struct tracker, tracker, &tracking->busy, busy) serve(core, tracker);
     tracking->left = share;
     evict(core);
+    /* The router passes an invalidation on in the next iteration, and a direct reply would overtake it. */
+    if (tracking->is_relaying) {
+        core->more = true;
+    } else {
+        tracking->queued_next = tracking->next;
+    }
     tracking_hold_turn(core, tracking, core->stage >= CORE_CLOSING ? 0 : TRACKING_HOLD_TIMEOUT_MS);
 }
 

@@ -101,6 +101,8 @@ struct tracking {
     uint64_t position; /* Position within that entry, as in effect_walk. */
     uint32_t ordinal;
     bool is_all_invalidated;   /* All clients got a full invalidation in this iteration. */
+    bool is_relaying;          /* This iteration sent an invalidation to this core's own router. */
+    uint64_t queued_next;      /* The replies to the entries before this one may be sent. */
     struct tracking_own *owns; /* Ring buffer of writes by NOLOOP clients, in log order. */
     uint32_t own_capacity, own_first, own_count;
     uint32_t own_open; /* How many of the newest writes have no log index yet. */

@@ -47,7 +47,7 @@ static bool is_processed(struct core *core, const struct tracking *tracking,
         const uint64_t applied = store_applied_index(shard->store);
         writes->index = index > applied ? index : applied;
     }
-    return writes->index < tracking->next;
+    return writes->index < tracking->queued_next;
 }
 
 /* Returns true if the replies to @writes may be sent. After @timeout_ms, a full invalidation replaces the wait. */

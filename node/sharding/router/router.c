@@ -150,6 +150,20 @@ static NOINLINE void serve_invalidations(struct router_client *client)
     }
 }
 
+static void relay_to(struct session *session)
+{
+    if (session->route != NULL && client_of(session)->tracker_serial != 0)
+        serve_invalidations(client_of(session));
+}
+
+/* A command may consume a reply after router_serve(), and nothing wakes the session for the input behind it. That
+ * session is still ready, or has output. A ready session may also have missed its turn. */
+void router_relay_invalidations(struct core *core)
+{
+    LIST_EACH(struct session, session, &core->sessions->ready, ready) relay_to(session);
+    LIST_EACH(struct session, session, &core->sessions->dirty, dirty) relay_to(session);
+}
+
 /* Returns false while the queue must wait. */
 static NOINLINE bool serve_unqueued(struct router_client *client)
 {

@@ -256,6 +256,7 @@ NOINLINE void router_fence_turn(struct core *core)
         router_fence_close(router);
         return;
     }
+    router_relay_invalidations(core);
     start(router);
     receive(router);
     LIST_EACH(struct fence, fence, &router->fences->all, all)

@@ -147,6 +147,8 @@ void router_disconnect(struct router_client *client);
 bool router_withholds(struct router_client *client, struct slice reply);
 /* True if the client must read before it gets more output. */
 bool router_is_stalled(struct router_client *client, uint64_t room);
+/* Passes on the invalidations that have arrived. Call before output is sent. */
+void router_relay_invalidations(struct core *core);
 
 /* router_table.c */
 void router_table_load(struct router *router, const struct shard_map *map);
