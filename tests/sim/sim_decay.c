@@ -230,6 +230,18 @@ void sim_decay_lose(struct sim *sim)
 
 /* ---- the wrong disk --------------------------------------------------------------------------------- */
 
+void sim_decay_discard_original(struct sim *sim, uint32_t number)
+{
+    for (uint32_t id = number; id < sim->core_count; id += sim->node_count) {
+        struct sim_node *node = &sim->nodes[id];
+        if (!node->has_stranger) continue;
+        sim_image_close(&node->own_disk);
+        node->own_disk = (struct sim_image){0};
+        node->has_stranger = false;
+        node->may_refuse = false;
+    }
+}
+
 static void bring_back(struct sim *sim, struct sim_node *node)
 {
     sim_note(sim, "n%u has its own disk again", node->number + 1);
@@ -237,13 +249,10 @@ static void bring_back(struct sim *sim, struct sim_node *node)
     for (uint32_t id = node->number; id < sim->core_count; id += sim->node_count) {
         node = &sim->nodes[id];
         sim_disk_put_image(&node->disk, &node->own_disk);
-        sim_image_close(&node->own_disk);
-        node->own_disk = (struct sim_image){0};
-        node->has_stranger = false;
-        node->may_refuse = false;
         node->durable = node->own_durable;
         node->host.has_directory = node->host.own_has_directory;
     }
+    sim_decay_discard_original(sim, node->number);
 }
 
 /* Who never met a node, or not since it was started, cannot tell that another disk is in it. */

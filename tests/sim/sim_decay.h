@@ -10,6 +10,7 @@
 #define KV_TESTS_SIM_SIM_DECAY_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 struct sim;
 struct sim_node;
@@ -23,6 +24,8 @@ void sim_decay_refuse(
     struct sim *sim); /* a sealed file, or a part of it, cannot be read for a while */
 void sim_decay_lose(struct sim *sim);    /* a group of the log that was synced is not there */
 void sim_decay_replace(struct sim *sim); /* an empty or older disk, until the right one is back */
+/* Node @number left the cluster while it had the wrong disk, so the original one never returns. */
+void sim_decay_discard_original(struct sim *sim, uint32_t number);
 /* Before each start: the wrong disk is not tried for ever. */
 void sim_decay_start(struct sim *sim, struct sim_node *node);
 /* Ends what ends by itself. */

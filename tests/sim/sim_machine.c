@@ -10,6 +10,7 @@
 #include "raft/wire.h"
 #include "storage/base/check.h"
 #include "tests/sim/sim.h"
+#include "tests/sim/sim_decay.h"
 
 #define ASK_AGAIN_MS 1000u
 #define DIES_SHARE 200u  /* of 1000 times that a directory is made or set aside, */
@@ -186,6 +187,7 @@ void sim_machine_leave(struct sim *sim, struct sim_node *node)
     node->durable = (struct check_durable){0};
     if (has_died(sim, node)) return;
     sim_note(sim, "%s (%s)", text, err_name(err));
+    if (err == OK) sim_decay_discard_original(sim, node->number);
     if (err == ERR_NOSPACE) {
         node->disk.capacity = UINT64_MAX;
     } else if (err != OK) {
