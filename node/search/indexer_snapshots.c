@@ -9,6 +9,7 @@
 #include "storage/store_past.h"
 
 /* For so long after a search across shards, an index is prepared for its second round. */
+#define CUT_MS 10000u /* Between distant shards, a cut may take several attempts. */
 #define VALIDATION_MS 3000u
 #define VALIDATION_COUNT_MAX 2048u
 #define VALIDATION_SHARE 512u /* Of memory-limit. */
@@ -123,7 +124,8 @@ bool indexer_keep_for_searches(const struct core *core, const struct indexer_ind
 
 void indexer_expect_search(const struct core *core, struct indexer_index *index, bool is_for_cut)
 {
-    *(is_for_cut ? &index->cut_ms : &index->validation_ms) = core->now_ms + VALIDATION_MS;
+    const uint64_t wait_ms = is_for_cut ? CUT_MS : VALIDATION_MS;
+    *(is_for_cut ? &index->cut_ms : &index->validation_ms) = core->now_ms + wait_ms;
 }
 
 void indexer_note_cut(struct core *core, uint32_t database)

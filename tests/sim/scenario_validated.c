@@ -299,6 +299,23 @@ TEST(cuts, are_paced_only_while_writers_wait)
     stop_and_end(sim);
 }
 
+TEST(cuts, the_first_between_distant_shards_takes_one_attempt)
+{
+    struct sim *sim = begin(11);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    const uint64_t cut_count = router_stats(sim)->read_count;
+    for (uint32_t i = 0; i < SHARD_COUNT * 9; i++)
+        sim->net.link_delay[i / 9][i / 3 % 3][i % 3] = 40 * SIM_MS;
+    sim_session_send(reader, RANGE);
+    RUN_UNTIL(sim, is_locked(sim, COORDINATOR))
+    RUN_UNTIL(sim, !is_locked(sim, COORDINATOR))
+    RUN_UNTIL(sim, is_locked(sim, COORDINATOR) || router_stats(sim)->read_count > cut_count)
+    EXPECT_EQ(router_stats(sim)->read_count, cut_count + 1);
+    EXPECT_TEXT(receive(reader), ":3\r\n");
+    memset(sim->net.link_delay, 0, sizeof sim->net.link_delay);
+    scenario_end(sim);
+}
+
 /* Shard 0 coordinates cuts. The stall begins at each point of one. */
 TEST(cuts, a_stalled_shard_does_not_stall_the_writes_of_others)
 {

@@ -18,6 +18,7 @@
 #define ALL_DATABASES ((1u << SPACE_DATABASES) - 1)
 #define RESTORES_AT_ONCE 256u
 #define LONG_WAIT_DOUBLINGS_MAX 10u
+#define ROUND_MS_MAX 250u /* A longer round is a stall rather than latency. */
 
 /* Every shard reports a flush or a SWAPDB with its own revision (node/commands/flushes.h). */
 static const char *reported_name(const struct planner *planner)
@@ -66,6 +67,16 @@ static uint64_t lock_timeout_ms(const struct eval *job)
            << (count < LONG_WAIT_DOUBLINGS_MAX ? count : LONG_WAIT_DOUBLINGS_MAX);
 }
 
+/* Otherwise each attempt would block the available shards while it waits for one that is not. */
+static void confirm_quorums(struct planner *planner, uint64_t shards)
+{
+    const uint64_t unconfirmed = shards & ~planner->confirmed & ~TWOPC_BIT(planner->job->shard->id);
+    TWOPC_EACH(shard, unconfirmed)
+        planner_send(planner, shard, (struct operation){.kind = OPERATION_CONFIRM});
+    TWOPC_EACH(shard, unconfirmed) (void)planner_receive(planner, shard); /* It is always OK. */
+    planner->confirmed |= shards;
+}
+
 /* Locks the databases, and sets planner.shards to those that own their slots. planner.items gets the reply to
  * TWOPC_SNAPSHOT_COMMAND, without its header.
  *
@@ -76,12 +87,7 @@ static void lock_all(struct planner *planner, struct operation operation, uint64
     const uint32_t databases = (uint32_t)operation.number;
     const uint64_t shards = coordinator_owners(&planner->coordinator, databases);
     const uint64_t slow = shards & planner->job->session->head.task.restart->slow_shard;
-    /* Otherwise each attempt would block the available shards while it waits for one that is not. */
-    const uint64_t unconfirmed = shards & ~planner->confirmed & ~TWOPC_BIT(planner->job->shard->id);
-    TWOPC_EACH(shard, unconfirmed)
-        planner_send(planner, shard, (struct operation){.kind = OPERATION_CONFIRM});
-    TWOPC_EACH(shard, unconfirmed) (void)planner_receive(planner, shard); /* It is always OK. */
-    planner->confirmed |= shards;
+    confirm_quorums(planner, shards);
     planner->shards = planner->items.size = 0;
     /* A long script gets as long as it has run. */
     if (planner->cuts == NULL) timeout_ms += job_age_ms(planner->job->job);
@@ -102,10 +108,22 @@ static void lock_databases(struct planner *planner, uint32_t databases, enum ope
     lock_all(planner, operation, lock_timeout_ms(planner->job));
 }
 
+/* The first cut between distant shards would time out several times without an estimate of its duration. */
+static uint64_t estimate_cut_ms(struct planner *planner)
+{
+    const struct core *core = planner->job->core;
+    const uint64_t begin_ms = core->now_ms;
+    confirm_quorums(planner,
+                    coordinator_owners(&planner->coordinator, 1u << planner->part->selected));
+    const uint64_t round_ms = core->now_ms - begin_ms;
+    return round_ms <= ROUND_MS_MAX ? 2 * round_ms : 0;
+}
+
 /* The coordinator allows one timeout for the locks and one for their release. It may stall itself, so the participants
  * get a limit too. */
 void planner_lock_briefly(struct planner *planner, uint64_t expected_ms)
 {
+    if (expected_ms == 0) expected_ms = estimate_cut_ms(planner);
     const uint64_t timeout_ms = expected_ms + lock_timeout_ms(planner->job);
     uint8_t lease[sizeof(uint64_t)];
     put_u64(lease, 3 * timeout_ms);
