@@ -115,6 +115,7 @@ enum task_end task_attempt(struct eval *eval)
         execute(eval);
     } else {
         roll_back(eval);
+        if (eval->whole == NULL) eval->shard->growth = (struct growth){0};
     }
     task->exit = NULL;
     return task->end;

@@ -348,6 +348,8 @@ static NOINLINE void call_measured(struct eval *eval, uint64_t begin)
     eval->shard->growth = (struct growth){0};
     call(eval);
     const char *rejection = eval->wrote ? growth_settle(eval->shard) : NULL;
+    /* If the command was rolled back, its growth would count for the next job or local read. */
+    eval->shard->growth = (struct growth){0};
     if (rejection == NULL) return;
     eval_rollback(eval, &mark);
     eval->out->size = begin;
