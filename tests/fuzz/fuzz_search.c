@@ -46,6 +46,7 @@ static void check_schema(const struct document_context *context, const struct sc
     }
     CHECK(index.size == 0);
     CHECK(index.posting_count == 0);
+    while (index.history.count > 0) search_history_drop(&index.history);
     CHECK(search_index_free_some(&index, 1));
     keydir_destroy(index.terms);
     search_draft_close(&draft);
