@@ -211,7 +211,8 @@ bool planner_take(struct planner *planner, uint64_t shard, struct slice *reply)
     planner_account(planner->part, &result);
     *reply = result.reply;
     if (reply->data[0] != RESP_ERROR) return true;
-    if (has_failed(planner)) return false;
+    /* A failure such as NOSPACE rolls a script back, so an ordinary error must not hide it. */
+    if (has_failed(planner) && result.failure == EVAL_NO_FAILURE) return false;
     planner->part->out->size = planner->begin;
     planner_reply(planner, *reply);
     return false;

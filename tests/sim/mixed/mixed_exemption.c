@@ -1,8 +1,12 @@
 #include "tests/sim/mixed/mixed_exemption.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define OPEN_BATCH_MS 100u /* How long a change waits for the log on a slow disk. */
+#define LCS_PRODUCT_MAX 134217728u
 #define ROUNDING_MS 3
 #define WALL_CLOCK_MS 60
 #define DRIFT_MS 1000
@@ -103,10 +107,14 @@ static bool reads_in_lost_batch(const struct mixed_anomaly *anomaly)
     return is_batched_in_outage(anomaly) && is_read(anomaly->op);
 }
 
-/* KV.ONCE is a write, whatever its command is. */
+/* KV.ONCE is a write, whatever its command is. A transaction that writes locks all of a database that it scans. */
 static uint64_t exclusive_keys(const struct mixed_op *op)
 {
-    return op->wrapper == MIXED_ONCE ? op->keys : mixed_request_written_keys(op);
+    uint64_t keys = op->wrapper == MIXED_ONCE ? op->keys : mixed_request_written_keys(op);
+    for (uint32_t i = 0; i < op->part_count && keys != 0; i++) {
+        if (mixed_form_is(&op->parts[i], "scan keys dbsize randomkey")) keys |= op->parts[i].keys;
+    }
+    return keys;
 }
 
 /* Returns @keys, which may have a short TTL, and those to which @op may give one. */
@@ -237,6 +245,15 @@ static bool swaps_in_transaction(const struct mixed_anomaly *anomaly)
         if (mixed_form_is(&op->parts[i], "swapdb")) return true;
     }
     return false;
+}
+
+static bool exceeds_lcs_limit(const struct mixed_anomaly *anomaly)
+{
+    char text[256];
+    char *end = NULL;
+    (void)snprintf(text, sizeof text, "%.*s", (int)anomaly->text.size, anomaly->text.data);
+    const uint64_t size = strtoull(strstr(text, "values have") + strlen("values have"), &end, 10);
+    return size * strtoull(end + strlen(" and"), NULL, 10) > LCS_PRODUCT_MAX;
 }
 
 static bool is_once(const struct mixed_anomaly *anomaly)
