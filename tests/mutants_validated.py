@@ -17,7 +17,7 @@ MUTANTS = [
     ("validated reads, streams: an acknowledgement is no change", FLOOR,
      "traits_has(command, TRAIT_READS_GROUPS)", "traits_has(command, 0)", [CHANGES]),
     ("validated reads, slots: their arrival is no change", FLOOR,
-     "shard->ownership->marker_revision > floor->revision", "false", ["scenarios validated.a_delete_in_another"]),
+     "shard->ownership->slots_revisions[eval->selected] > floor->revision", "false", ["scenarios validated.a_delete_in_another"]),
     ("validated reads, intents: a check does not wait for them", KEYS,
      "if (!is_readable(request, key)) return;", "(void)is_readable;", ["scenarios validated.the_check_after"]),
     ("validated reads, ReadIndex: the leader skips its quorum check", KEYS,

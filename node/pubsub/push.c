@@ -85,7 +85,7 @@ void push_release(struct core *core, struct push_text *text)
     mem_free(text);
 }
 
-static bool is_streaming(const struct session *session)
+bool push_is_streaming(const struct session *session)
 {
     return session->head.query != NULL || (session->route != NULL && session->route->is_streaming);
 }
@@ -94,7 +94,7 @@ static bool is_streaming(const struct session *session)
  * messages are queued. */
 static bool is_busy(const struct push *push)
 {
-    return is_streaming(push->session) || push->held_count > 0;
+    return push_is_streaming(push->session) || push->held_count > 0;
 }
 
 static void update_output_size(struct core *core, const struct push *push)
@@ -117,7 +117,7 @@ static void enqueue(struct core *core, struct push *push, struct push_text *text
     push->is_over = push->held_size - (first->is_large ? first->size : 0) >
                     shard_reply_limit(core->shard);
     if (push->is_over) core->more = true;
-    if ((push->is_over || is_streaming(push->session)) && list_empty(&push->holding)) {
+    if ((push->is_over || push_is_streaming(push->session)) && list_empty(&push->holding)) {
         list_append(&core->sessions->holding, &push->holding);
     }
     update_output_size(core, push);
@@ -132,6 +132,14 @@ static void note_sent(struct core *core, struct session *session)
     update_output_size(core, session->push);
 }
 
+static void append(const struct core *core, struct push *push, const struct push_text *text)
+{
+    struct session *session = push->session;
+    buf_append(&session->out, text->bytes, text->size);
+    if (text->is_urgent && (session->wait_count > 0 || core->sessions->reply_holds.table.count > 0))
+        push_urgent_add(push, slice_of(text->bytes, text->size));
+}
+
 /* Moves queued messages to the output buffer until @size bytes are reached. */
 static void flush_held(struct core *core, struct push *push, uint64_t size)
 {
@@ -140,7 +148,7 @@ static void flush_held(struct core *core, struct push *push, uint64_t size)
     while (push->held_count > 0 && flushed < size) {
         struct push_text *text = push->held[push->held_first];
         if (text->is_large && flushed > 0 && size != UINT64_MAX) break; /* See push_turn(). */
-        buf_append(&push->session->out, text->bytes, text->size);
+        append(core, push, text);
         flushed += text->size;
         push->held_size -= text->size;
         push->held_first = (push->held_first + 1) & (push->held_capacity - 1);
@@ -162,7 +170,7 @@ void push_send(struct core *core, struct push *push, struct push_text *text)
         enqueue(core, push, text);
         return;
     }
-    buf_append(&push->session->out, text->bytes, text->size);
+    append(core, push, text);
     note_sent(core, push->session);
 }
 
@@ -212,7 +220,7 @@ void push_resume(struct core *core, struct session *session)
 
 void push_settle(struct core *core, struct session *session)
 {
-    if (session->push != NULL && !is_streaming(session))
+    if (session->push != NULL && !push_is_streaming(session))
         flush_held(core, session->push, UINT64_MAX);
 }
 
@@ -235,7 +243,7 @@ void push_turn(struct core *core)
     list_init(&served);
     LIST_EACH(struct push, push, &core->sessions->holding, holding) {
         struct session *session = push->session;
-        if (is_streaming(session)) continue;
+        if (push_is_streaming(session)) continue;
         if (!session->write_blocked && push->held_count > 0 &&
             push->held[push->held_first]->is_large) {
             if (!flush_large(core, push, &large_left)) continue;
@@ -266,6 +274,7 @@ void push_drop(struct core *core, struct session *session)
     list_remove(&push->monitor);
     list_remove(&push->holding);
     buf_close(&push->message);
+    buf_close(&push->urgent.records);
     for (uint32_t i = 0; i < push->held_count; i++)
         push_release(core, push->held[(push->held_first + i) & (push->held_capacity - 1)]);
     mem_free(push->held);

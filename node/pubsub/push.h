@@ -5,7 +5,10 @@
  * commands about them, as in Redis, or nobody could tell a message from a reply.
  *
  * While its socket takes no more, or a reply leaves in slices (query.h), messages are held; one that is for many is
- * held once for all of them. */
+ * held once for all of them.
+ *
+ * An invalidation in RESP3 is urgent. Until the replies ahead of it may be sent, a copy of it follows each part of the
+ * output that leaves. Otherwise a slow command would keep stale values in its client's cache. */
 #ifndef KV_PUBSUB_PUSH_H
 #define KV_PUBSUB_PUSH_H
 
@@ -28,8 +31,16 @@ enum pubsub_kind { PUBSUB_CHANNEL, PUBSUB_PATTERN, PUBSUB_SHARD, PUBSUB_KINDS };
 struct push_text {
     uint32_t references;
     bool is_large; /* See push_send_large(). */
+    bool is_urgent;
     uint64_t size;
     uint8_t bytes[];
+};
+
+/* The urgent messages in a session's output that may wait behind replies. */
+struct push_urgent {
+    struct buf records;   /* Each is the u64 output position of its end, and the sized message. */
+    uint64_t position;    /* Up to where the output could last be sent. */
+    uint64_t copied_size; /* Of the records that were copied to that position. */
 };
 
 /* What a client wants to be told. */
@@ -46,7 +57,8 @@ struct push {
     uint32_t held_capacity;
     uint32_t held_first;
     uint32_t held_count;
-    uint64_t held_size;  /* and its bytes. */
+    uint64_t held_size; /* and its bytes. */
+    struct push_urgent urgent;
     struct list monitor; /* In monitors.clients after MONITOR. */
     /* In sessions.holding when the held messages are ready to send, or is_over is set. */
     struct list holding;
@@ -91,6 +103,12 @@ static inline uint64_t push_held_size(const struct push *push)
 {
     return push != NULL ? push->held_size : 0;
 }
+/* Records that the output ends with the urgent @message. */
+void push_urgent_add(struct push *push, struct slice message);
+/* Call before the output is sent up to @position, if there are records. Returns the number of bytes inserted there. */
+uint64_t push_urgent_insert(struct push *push, uint64_t position, bool is_between_replies);
+/* True while the output may end inside a reply. */
+bool push_is_streaming(const struct session *session);
 /* Nobody is told anything any more. */
 void push_drop(struct core *core, struct session *session);
 

@@ -69,6 +69,7 @@ static COLD void lose_leadership(struct core *core)
         next = at->next;
         struct session *session = LIST_ITEM(at, struct session, waiting);
         relay_deposed(core, session, retired, confirmed);
+        reply_holds_rewind(&core->sessions->reply_holds, session);
         const struct session_failures failures = session_fail_waits(session, retired, confirmed,
                                                                     open);
         core->stats.uncertain_total += failures.uncertain_count;

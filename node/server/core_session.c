@@ -201,10 +201,21 @@ static COLD void discard_output(struct core *core, struct session *session, uint
     core->more = true;
 }
 
+/* Returns how many bytes may be sent. */
+static NOINLINE uint64_t prepare_output(const struct reply_holds *holds, struct session *session)
+{
+    const uint64_t size = reply_holds_sendable(holds, session);
+    if (session->push == NULL || session->push->urgent.records.size == 0 || session->write_blocked)
+        return size;
+    const uint64_t end = session->sent + size;
+    return size + push_urgent_insert(session->push, end,
+                                     reply_holds_is_between_replies(holds, session, end));
+}
+
 static void flush_session(struct core *core, struct session *session)
 {
-    const uint64_t size = core->sessions->reply_holds.table.count > 0
-                              ? reply_holds_sendable(&core->sessions->reply_holds, session)
+    const uint64_t size = core->sessions->reply_holds.table.count > 0 || session->push != NULL
+                              ? prepare_output(&core->sessions->reply_holds, session)
                               : session->released - session->sent;
     if (size > 0 && !session->write_blocked) {
         const uint8_t *data = session->out.data + (session->sent - session->out_base);

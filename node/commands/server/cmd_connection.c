@@ -104,8 +104,10 @@ void cmd_hello(struct eval *eval)
     }
     if (name.data != NULL) session_set_text(&eval->session->name, name);
     eval->session->login->is_sent = false;
+    const bool changes = eval->session->protocol != version;
     eval->session->protocol = (uint8_t)version;
     reply_hello(eval);
+    if (changes) eval->session->protocol_position = session_end(eval->session);
 }
 
 void cmd_select(struct eval *eval)

@@ -69,7 +69,9 @@ static COLD void load(struct shard *shard)
         }
         if (state->record.revision_offset > ownership->offset_max)
             ownership->offset_max = state->record.revision_offset;
-        if (state->version != version) evict_commands(shard, state);
+        if (state->version == version) continue;
+        ownership->slots_revisions[database] = ownership->marker_revision;
+        evict_commands(shard, state);
     }
     wake_background(shard);
 }

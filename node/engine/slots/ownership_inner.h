@@ -12,9 +12,10 @@ enum ownership_hold { OWNERSHIP_OPEN, OWNERSHIP_THROTTLED, OWNERSHIP_PAUSED };
 
 struct ownership {
     struct ownership_state states[SPACE_DATABASES];
-    uint64_t marker_revision; /* When they were read. */
-    uint64_t offset_max;      /* Their highest revision offset. */
-    uint64_t put_batch;       /* The newest batch with a record. */
+    uint64_t marker_revision;                  /* When they were read. */
+    uint64_t slots_revisions[SPACE_DATABASES]; /* Their versions have not changed after these. */
+    uint64_t offset_max;                       /* Their highest revision offset. */
+    uint64_t put_batch;                        /* The newest batch with a record. */
 
     enum ownership_hold hold;
     struct slot_range held;

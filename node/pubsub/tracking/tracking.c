@@ -106,7 +106,9 @@ static uint64_t answered_number(const struct session *session)
 {
     /* A request forwarded for a blocking pop represents the head command (node/replication/forwarding/relay.h). */
     const uint64_t forwarded = session->head.blocked != NULL ? 0 : session->forward.queue.count;
-    const uint64_t open = 1 + forwarded + session->wait_count;
+    /* A worker's only pending command may be taken back and executed again. */
+    const bool may_repeat = session->wait_count == 1 && session->client.retained.request.size > 0;
+    const uint64_t open = 1 + forwarded + may_repeat;
     return tracking_number(session) > open ? tracking_number(session) - open : 0;
 }
 
@@ -136,9 +138,10 @@ bool tracking_delays(struct core *core, struct tracker *tracker, bool is_write)
 /* ---- messages ------------------------------------------------------------------------------------------------ */
 
 /* Takes @message. */
-static void send_to(struct core *core, struct session *session, struct buf *message)
+static void send_to(struct core *core, struct session *session, struct buf *message, bool is_urgent)
 {
     struct push_text *text = push_make(core, buf_slice(message));
+    text->is_urgent = is_urgent;
     core->tracking->left -= MESSAGE_UNITS + (int64_t)(message->size / WORK_BYTES_PER_TRACKING_UNIT);
     if (!session->closing) push_send(core, push_of(session), text);
     push_release(core, text);
@@ -160,7 +163,7 @@ static struct session *listener_of(struct core *core, struct tracker *tracker)
     resp_put_push(&message, 2, own->protocol);
     resp_put_text(&message, "tracking-redir-broken");
     resp_put_int(&message, (int64_t)tracker->redirect);
-    send_to(core, own, &message);
+    send_to(core, own, &message, false);
     return NULL;
 }
 
@@ -187,7 +190,7 @@ void tracking_send(struct core *core, struct tracker *tracker, struct slice keys
         resp_put_array(&message, count);
         buf_append(&message, keys.data, keys.size);
     }
-    send_to(core, listener, &message);
+    send_to(core, listener, &message, protocol == 3);
 }
 
 static void invalidate_client_key(struct core *core, struct tracker *tracker, struct slice key)

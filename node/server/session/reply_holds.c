@@ -70,3 +70,21 @@ uint64_t reply_holds_sendable(const struct reply_holds *holds, const struct sess
     if (limit != NULL && limit->position < end) end = limit->position;
     return end > session->sent ? end - session->sent : 0;
 }
+
+/* A wait and a hold begin with a reply. Only a limit can fall between the pieces of a streamed one. */
+bool reply_holds_is_between_replies(const struct reply_holds *holds, const struct session *session,
+                                    uint64_t end)
+{
+    const struct reply_hold *hold = reply_holds_find(holds, session);
+    const struct reply_limit *limit = reply_holds_find_limit(holds, session);
+    return end == session->released || (hold != NULL && end == hold->limit) ||
+           (limit != NULL && end == limit->position && !limit->is_inside_reply);
+}
+
+void reply_holds_rewind(const struct reply_holds *holds, const struct session *session)
+{
+    struct reply_hold *hold = reply_holds_find(holds, session);
+    if (hold == NULL) return;
+    if (hold->limit > session->released) hold->limit = session->released;
+    if (hold->next.begin > session->released) hold->next.begin = session->released;
+}

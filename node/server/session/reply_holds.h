@@ -30,6 +30,7 @@ struct reply_hold {
 struct reply_limit {
     struct hashtable_node link;
     uint64_t position;
+    bool is_inside_reply; /* The position may be. */
 };
 
 /* At most one hold and one limit per session. The list has only the holds. */
@@ -46,6 +47,11 @@ void reply_holds_add(struct reply_holds *holds, const struct session *session,
 struct reply_hold *reply_holds_find(const struct reply_holds *holds, const struct session *session);
 /* Returns how many of the released bytes of @session may be sent. */
 uint64_t reply_holds_sendable(const struct reply_holds *holds, const struct session *session);
+/* True if @end, up to which the output may be sent, cannot be inside a reply. More output must follow it. */
+bool reply_holds_is_between_replies(const struct reply_holds *holds, const struct session *session,
+                                    uint64_t end);
+/* Call before the replies that are not released are replaced, which changes their positions. */
+void reply_holds_rewind(const struct reply_holds *holds, const struct session *session);
 /* Frees @hold. */
 void reply_holds_drop(struct reply_holds *holds, struct reply_hold *hold);
 

@@ -147,6 +147,7 @@ static NOINLINE void serve_invalidations(struct router_client *client)
         const enum router_input input = router_upstream_read(
             client, upstream, is_idle ? READ_WHOLE : READ_PUSHES, &bytes);
         if (is_idle && input != INPUT_NONE) router_upstream_close(client, upstream);
+        if (!is_idle && !client->route.is_stalled) router_upstream_peek(client, upstream);
     }
 }
 

@@ -7,6 +7,7 @@
 #include "node/sharding/router/router_inner.h"
 #include "node/transactions/multi/txn.h"
 #include "storage/base/mem.h"
+#include "node/pubsub/push.h"
 
 /* A replica without a leader replies after its own timeout, which must count as a stall. */
 #define TIMEOUT_MS (TRACKING_HOLD_TIMEOUT_MS * 4 / 5)
@@ -27,6 +28,7 @@ struct fence {
     /* When the last round began: the shards, the end of the output, and the state of the session. */
     uint64_t round_shards, end;
     struct progress progress;
+    bool was_streaming;
 };
 
 /* A shard has one request in flight, which stands for all rounds that began before it was sent. */
@@ -40,6 +42,9 @@ struct router_fences {
     uint64_t round;
     uint64_t asked;   /* The shards with a request in flight. */
     uint64_t stalled; /* Those whose last request failed. No reply waits for them. */
+    uint64_t cached;  /* Those from which clients may have cached keys. */
+    /* Those whose slots have moved before round moved_round, and which have not completed that round. */
+    uint64_t moved, moved_round;
     struct fence_shard shards[SHARDS_MAX];
 };
 
@@ -54,6 +59,7 @@ static void add(struct router *router, const struct session *session, uint64_t s
         fence = mem_zero(sizeof *fence);
         fence->session = session->id;
         reply_holds_add_limit(holds, session, &fence->limit);
+        fence->limit.is_inside_reply = push_is_streaming(session);
         list_append(&router->fences->all, &fence->all);
     }
     fence->shards |= shards;
@@ -75,20 +81,40 @@ static bool has_write(const struct pending_queue *queue)
     return false;
 }
 
+static void add_pending_writes(struct router *router, uint64_t shards)
+{
+    LIST_EACH(struct session, session, &router->core->sessions->all, all) {
+        if (session_is_upstream(session)) continue;
+        if (has_write(&session->forward.queue) ||
+            (session->route != NULL && has_write(&session->route->queue)))
+            add(router, session, shards, tracking_number(session) - 1);
+        if (session->head.task.job != NULL) add(router, session, shards, tracking_number(session));
+    }
+}
+
 /* The first tracking client may cache a key before a write that is already pending takes effect. */
 static void start(struct router *router)
 {
     if (router->fences != NULL) return;
     router->fences = mem_zero(sizeof *router->fences);
     list_init(&router->fences->all);
-    LIST_EACH(struct session, session, &router->core->sessions->all, all) {
-        if (session_is_upstream(session)) continue;
-        if (has_write(&session->forward.queue) ||
-            (session->route != NULL && has_write(&session->route->queue)))
-            add(router, session, router->shards, tracking_number(session) - 1);
-        if (session->head.task.job != NULL)
-            add(router, session, router->shards, tracking_number(session));
-    }
+    add_pending_writes(router, router->shards);
+}
+
+void router_fence_note_cached(struct router *router, uint64_t shard)
+{
+    start(router);
+    router->fences->cached |= ROUTER_BIT(shard);
+}
+
+COLD void router_fence_note_moved(struct router *router, uint64_t shards)
+{
+    if (router->core->sessions->tracking_count == 0) return;
+    start(router);
+    struct router_fences *fences = router->fences;
+    if ((shards & ~fences->moved) != 0) add_pending_writes(router, shards);
+    fences->moved |= shards;
+    fences->moved_round = ++fences->round;
 }
 
 void router_fence_pending(struct router *router, struct session *session, uint64_t shards)
@@ -102,9 +128,9 @@ static uint64_t shards_of_part(const struct router *router, uint8_t database,
                                const struct command *command, const struct getkeys_part *part)
 {
     /* These may use other databases, and the next ones keys that they do not name. */
-    if (command->databases >= USES_SWAPPED_DBS) return router->shards;
-    if (command->kind == COMMAND_SCRIPT || command->plan == PLAN_FLUSH ||
-        command->plan == PLAN_SEARCH_DROP || part->count > ARGS_MAX)
+    if (command->databases >= USES_SWAPPED_DBS || command->kind == COMMAND_SCRIPT)
+        return router->shards;
+    if (command->plan == PLAN_FLUSH || command->plan == PLAN_SEARCH_DROP || part->count > ARGS_MAX)
         return router->shards_of[database];
 
     const struct getkeys_run runs[] = {getkeys_fixed(command, part->count),
@@ -118,7 +144,7 @@ static uint64_t shards_of_part(const struct router *router, uint8_t database,
     return shards;
 }
 
-/* Includes the coordinator, which may have only a watched key or a condition. */
+/* Returns the shards besides the coordinator in which @call may write. */
 static uint64_t shards_of_call(const struct router *router, const struct session *session,
                                const struct call *call)
 {
@@ -127,7 +153,8 @@ static uint64_t shards_of_call(const struct router *router, const struct session
     const struct target target = target_of(router, session, call);
     if (target.kind == TARGET_NODE) return 0;
 
-    uint64_t shards = ROUTER_BIT(router->owners[target.database][target.slot]);
+    const uint64_t coordinator = ROUTER_BIT(router->owners[target.database][target.slot]);
+    uint64_t shards = coordinator;
     struct within within;
     struct getkeys_part part;
     within_init(&within, call->command, call->args, call->count);
@@ -139,7 +166,10 @@ static uint64_t shards_of_call(const struct router *router, const struct session
     if (migration->id != 0 && call->command->key_last != 1 &&
         (shards & ROUTER_BIT(migration->source)) != 0)
         shards |= ROUTER_BIT(migration->target);
-    return shards;
+    /* In a split database, a script without keys or a batch may get another coordinator. */
+    return shards == coordinator || router->shards_of[target.database] == coordinator
+               ? shards & ~coordinator
+               : shards;
 }
 
 NOINLINE void router_fence_command(struct core *core, struct session *session,
@@ -150,10 +180,9 @@ NOINLINE void router_fence_command(struct core *core, struct session *session,
     /* A job comes here for each slice, and its arguments may be many. */
     if (session->head.task.job != NULL) return;
 
-    const uint64_t shards = shards_of_call(router, session, call);
-    if ((shards & (shards - 1)) == 0) return;
     start(router);
-    add(router, session, shards, tracking_number(session));
+    const uint64_t shards = shards_of_call(router, session, call) | router->fences->moved;
+    if (shards != 0) add(router, session, shards, tracking_number(session));
 }
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
@@ -171,6 +200,7 @@ static void receive(struct router *router)
             reply.data[0] != RESP_BULK_ERROR) {
             shard->done_round = shard->sent_round;
             fences->stalled &= ~ROUTER_BIT(id);
+            if (shard->done_round >= fences->moved_round) fences->moved &= ~ROUTER_BIT(id);
         } else {
             fences->stalled |= ROUTER_BIT(id);
         }
@@ -203,9 +233,10 @@ static void begin_round(struct router *router, struct fence *fence, const struct
     /* Push messages wait for no shard. Otherwise each invalidation of all keys would cause another. */
     const bool has_replies = memcmp(&progress, &fence->progress, sizeof progress) != 0;
     fence->round = ++router->fences->round;
-    fence->round_shards = has_replies ? fence->shards : 0;
+    fence->round_shards = has_replies ? fence->shards & router->fences->cached : 0;
     fence->end = session->released;
     fence->progress = progress;
+    fence->was_streaming = push_is_streaming(session);
 }
 
 /* False if that has freed @fence. */
@@ -213,6 +244,7 @@ static bool end_round(struct router *router, struct fence *fence, struct session
 {
     fence->round = 0;
     fence->limit.position = fence->end;
+    fence->limit.is_inside_reply = fence->was_streaming;
     sessions_mark_dirty(router->core, session);
     if (fence->progress.wait_count > 0 ||
         fence->progress.number <= fence->number + fence->progress.pending_count)
@@ -259,6 +291,11 @@ NOINLINE void router_fence_turn(struct core *core)
     router_relay_invalidations(core);
     start(router);
     receive(router);
+    struct router_fences *fences = router->fences;
+    if (core->tracking->keys.count + core->tracking->prefix_count > 0)
+        fences->cached |= ROUTER_BIT(0);
+    fences->moved &= router->shards;
+    if (core->stage < CORE_CLOSING) ask(router, fences->moved & ~fences->stalled);
     LIST_EACH(struct fence, fence, &router->fences->all, all)
         shards |= advance(router, fence, false);
     if (shards == 0) return;
@@ -267,6 +304,7 @@ NOINLINE void router_fence_turn(struct core *core)
         if ((shards & router->fences->stalled) == 0) return;
     }
     tracking_reset(core);
+    fences->moved &= ~fences->stalled;
     LIST_EACH(struct fence, fence, &router->fences->all, all)
         (void)advance(router, fence, true); /* It waits for nothing. */
 }

@@ -5,6 +5,9 @@
  * until the replicas that its clients use have processed their logs up to a read index. If one does not do so in time,
  * all keys are invalidated instead.
  *
+ * After a migration, the source's replica may lag, and a pending write may use other shards than expected. So all writes
+ * wait for the shards of a migration until those have caught up.
+ *
  * Replies reach a session in several ways, so all of its output is held while it has such a write pending. */
 #ifndef KV_SHARDING_ROUTER_ROUTER_FENCE_H
 #define KV_SHARDING_ROUTER_ROUTER_FENCE_H
@@ -19,6 +22,10 @@ struct session;
 void router_fence_command(struct core *core, struct session *session, const struct call *call);
 /* A pending command of @session may write in the @shards as a transaction. */
 void router_fence_pending(struct router *router, struct session *session, uint64_t shards);
+/* A tracking client is about to use @shard. */
+void router_fence_note_cached(struct router *router, uint64_t shard);
+/* Slots may have moved among the @shards. */
+void router_fence_note_moved(struct router *router, uint64_t shards);
 /* Call after tracking_turn(). */
 void router_fence_turn(struct core *core);
 void router_fence_close(struct router *router);

@@ -66,7 +66,8 @@ struct router_upstream {
     uint8_t kind; /* Its first byte; 0: none has begun. */
     struct reply_scan scan;
     struct buf collected;
-    uint64_t taken_size; /* Bytes of the channel's input that the reader has borrowed. */
+    uint64_t taken_size;  /* Bytes of the channel's input that the reader has borrowed. */
+    uint64_t peeked_size; /* Those that router_upstream_peek() has examined. */
 };
 
 enum router_request_kind {
@@ -185,6 +186,8 @@ enum router_input {
     INPUT_RETURNED,    /* Likewise, for another reason. */
     INPUT_LOST,
 };
+/* Passes on copies of the invalidations behind replies that wait for their turn, once after each consumed reply. */
+void router_upstream_peek(struct router_client *client, struct router_upstream *upstream);
 /* Passes invalidations on, and reads the next reply. Call router_upstream_consume() after using @bytes. */
 enum router_input router_upstream_read(struct router_client *client,
                                        struct router_upstream *upstream, enum router_read mode,

@@ -5,6 +5,7 @@
 #include "node/server/util/sharding.h"
 #include "node/sharding/router/router_inner.h"
 #include "storage/base/check.h"
+#include "node/sharding/router/router_fence.h"
 
 #define DELAY_MS_MAX 50u
 #define FORGET_MS 1000u      /* Failures that are further apart are unrelated. */
@@ -92,6 +93,7 @@ COLD void router_retry_elsewhere(struct router_client *client, uint8_t shard, ui
     survey(client, router_request_at(client, 0));
     detour->tried |= ROUTER_BIT(shard);
     detour->candidates |= ROUTER_BIT(shard) | (hint < SHARDS_MAX ? ROUTER_BIT(hint) : 0);
+    router_fence_note_moved(client->router, detour->candidates);
     const uint64_t left = detour->candidates & ~detour->tried;
     if (left != 0) {
         const bool follows_hint = hint < SHARDS_MAX && (left & ROUTER_BIT(hint)) != 0;

@@ -4,6 +4,7 @@
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"
 #include "storage/base/check.h"
+#include "node/sharding/router/router_fence.h"
 
 #define AVOID_MS 1000u /* Time for the status of a failed replica to arrive. */
 
@@ -20,12 +21,28 @@ static void summarize(struct router *router, const struct shard_map *map, uint32
         router->home_databases |= 1u << database;
 }
 
+static uint64_t changed_owners(const struct router *router, const struct shard_map *map)
+{
+    uint64_t shards = 0;
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        const uint8_t *before = router->owners[database];
+        const uint8_t *after = map->owners[database];
+        if (memcmp(before, after, SLOT_COUNT) == 0) continue;
+        for (uint32_t slot = 0; slot < SLOT_COUNT; slot++) {
+            if (before[slot] != after[slot])
+                shards |= ROUTER_BIT(before[slot]) | ROUTER_BIT(after[slot]);
+        }
+    }
+    return shards;
+}
+
 COLD void router_table_load(struct router *router, const struct shard_map *map)
 {
     router->map_version = map->version;
     router_stale_note_map(router, map);
     router_upstream_close_absent(router, map);
-    if (memcmp(router->owners, map->owners, sizeof router->owners) != 0) {
+    const uint64_t moved = changed_owners(router, map);
+    if (moved != 0) {
         memcpy(router->owners, map->owners, sizeof router->owners);
         router->version++;
         router_recall(router->core); /* A shard without slots may be deleted next. */
@@ -43,6 +60,7 @@ COLD void router_table_load(struct router *router, const struct shard_map *map)
         summarize(router, map, database);
         router->shards |= router->shards_of[database];
     }
+    if (moved != 0) router_fence_note_moved(router, moved);
 }
 
 COLD void router_table_learn(struct router *router, struct slot_range range, uint8_t shard)
@@ -53,6 +71,7 @@ COLD void router_table_learn(struct router *router, struct slot_range range, uin
 
     uint8_t *owners = &router->owners[range.database][range.first];
     if (*owners == shard) return;
+    router_fence_note_moved(router, ROUTER_BIT(*owners) | ROUTER_BIT(shard));
     memset(owners, shard, range.last + 1u - range.first);
     summarize(router, router->core->sharding->map, range.database);
     router->shards |= ROUTER_BIT(shard);

@@ -4,6 +4,7 @@
 #include "node/sharding/router/router_inner.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "node/sharding/router/router_fence.h"
 
 /* A shorter reply is passed on only when it is complete, so that the connection survives a lost channel. */
 #define PIECE_SIZE_MIN (64u * KIB)
@@ -127,6 +128,8 @@ static NOINLINE void send_state(struct router_client *client, struct router_upst
     if (upstream->state_version != 0) channel_update_login(upstream->channel);
     router_upstream_message(client, upstream, buf_slice(&client->state));
     upstream->state_version = client->state_version;
+    if (tracking_of(client->session) != NULL)
+        router_fence_note_cached(client->router, upstream->to.shard);
 }
 
 void router_upstream_sync(struct router_client *client, struct router_upstream *upstream)
@@ -142,6 +145,7 @@ void router_upstream_sync(struct router_client *client, struct router_upstream *
 
 void router_upstream_consume(struct router_upstream *upstream)
 {
+    upstream->peeked_size = 0;
     if (upstream->taken_size > 0) {
         channel_consume(upstream->channel, upstream->taken_size);
         upstream->taken_size = 0;
@@ -161,6 +165,19 @@ static NOINLINE void relay_invalidation(struct router_client *client, struct sli
     for (uint64_t i = 0; i < count && !reader.bad; i++)
         (void)reply_read_string(&reader, RESP_BULK); /* Only validated. */
     invalidate(client, keys, reader.bad ? 0 : count);
+}
+
+void router_upstream_peek(struct router_client *client, struct router_upstream *upstream)
+{
+    const struct slice input = channel_input(upstream->channel);
+    if (upstream->kind != 0) return; /* A reply is being passed on. */
+    while (upstream->peeked_size < input.size) {
+        struct slice next = slice_of(input.data + upstream->peeked_size,
+                                     input.size - upstream->peeked_size);
+        if (reply_scan(&(struct reply_scan){0}, next, &next.size) != RESP_OK) return;
+        upstream->peeked_size += next.size;
+        if (next.data[0] == RESP_PUSH) relay_invalidation(client, next);
+    }
 }
 
 static COLD enum router_input read_return(struct router_client *client,
@@ -215,6 +232,7 @@ enum router_input router_upstream_read(struct router_client *client,
         } else {
             buf_append(&upstream->collected, bytes->data, bytes->size);
             channel_consume(upstream->channel, bytes->size);
+            upstream->peeked_size = 0;
             *bytes = buf_slice(&upstream->collected);
         }
         if (!is_ready) continue;

@@ -73,7 +73,8 @@ bool floor_is_obsolete(const struct eval *eval, const struct floor *floor)
     if (floor->cluster_id != eval->core->identity->cluster_id) return true;
     if (floor->revision > store_newest_revision(shard->store)) return true;
     /* This log does not show what happened to a slot while another shard owned it. */
-    if (shard->ownership != NULL && shard->ownership->marker_revision > floor->revision)
+    if (shard->ownership != NULL &&
+        shard->ownership->slots_revisions[eval->selected] > floor->revision)
         return true;
     if (store_flush_revision(shard->store, eval->database) > floor->revision) return true;
     return shard->swap_number > shard->batches.retired_number ||

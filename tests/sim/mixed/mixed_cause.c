@@ -436,9 +436,11 @@ void mixed_cause_collect(struct mixed *mixed, struct mixed_op *op)
     causes->has_any_outage |= has_outage(mixed, op->node, ALL_SHARDS, since_ms);
     causes->shards |= shards;
     if (causes->has_any_outage) collect_outages(mixed, op, since_ms);
-    for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++)
-        causes->has_full_disk |= (shards >> id & 1) != 0 &&
-                                 monitor->shards[id].full_disk_ms >= since_ms;
+    for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++) {
+        if ((shards >> id & 1) == 0) continue;
+        causes->has_full_disk |= monitor->shards[id].full_disk_ms >= since_ms;
+        causes->has_migration |= monitor->shards[id].migrating_ms >= op->sent_ms;
+    }
 
     /* During an outage, the last report of a shard's usage can be of any age. */
     const uint64_t reported_ms = causes->has_any_outage ? 1 : before(op->sent_ms, USAGE_REPORT_MS);

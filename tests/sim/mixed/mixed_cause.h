@@ -24,6 +24,7 @@ struct mixed_causes {
     uint8_t outages[SIM_SHARDS_MAX];
     bool is_reset;         /* A fault has reset a client connection of its node. */
     bool has_full_disk;    /* Of a shard that the operation needs. */
+    bool has_migration;    /* Likewise, since the request. */
     bool has_full_index;   /* max-index-memory was reached. */
     uint32_t full_budgets; /* A bit for each database that has reached its budget. */
     /* The watched keys whose slot has moved since WATCH, and those whose shard has got a new leader. */

@@ -97,6 +97,11 @@ static bool is_batched_in_outage(const struct mixed_anomaly *anomaly)
            mixed_cause_has_outage(op, batch_shards(mixed, op));
 }
 
+static bool has_outage_in_batch(const struct mixed_anomaly *anomaly)
+{
+    return has_outage(anomaly) || is_batched_in_outage(anomaly);
+}
+
 static bool writes_in_lost_batch(const struct mixed_anomaly *anomaly)
 {
     return is_batched_in_outage(anomaly) && !is_read(anomaly->op);
@@ -198,6 +203,14 @@ static bool is_queue_moving(const struct mixed_anomaly *anomaly)
             return true;
     }
     return false;
+}
+
+/* With drift, the leader corrects its clock offset every second. The client's patience still bounds the wait. */
+static bool restarts_over_slow_links(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed *mixed = anomaly->mixed;
+    return mixed->features.links != LINKS_FAST &&
+           (anomaly->op->causes.has_migration || mixed->features.has_drift);
 }
 
 /* A simulated disk serves one read at a time, and a command may read hundreds of elements. */
@@ -374,19 +387,6 @@ static bool is_topology_unknown(const struct mixed_anomaly *anomaly)
 {
     const struct mixed_causes *causes = &anomaly->op->causes;
     return causes->is_topology_undelivered || causes->is_topology_forgotten;
-}
-
-/* The invalidation has followed the reply to a request that the caching connection had already sent. */
-static bool is_queued_behind_reply(const struct mixed_anomaly *anomaly)
-{
-    for (uint32_t id = anomaly->op->id; id < mixed_op_count(anomaly->mixed); id++) {
-        const struct mixed_op *other = mixed_op_at(anomaly->mixed, id);
-        if (other->sent_ms > (uint64_t)anomaly->ms) break;
-        if (other->connection == anomaly->op->connection &&
-            (other->answered_at == 0 || other->answered_at >= anomaly->end_at))
-            return true;
-    }
-    return false;
 }
 
 /* ---- time ------------------------------------------------------------------------------------ */

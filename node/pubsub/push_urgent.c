@@ -1,0 +1,61 @@
+/* push_urgent.c - sends copies of urgent messages ahead of the replies that delay them. See push.h. */
+#include "node/pubsub/push.h"
+#include "node/server/session/session.h"
+#include "storage/base/check.h"
+
+/* Longer copies are replaced by one invalidation of all keys. */
+#define URGENT_SIZE_MAX (256u * KIB)
+#define INVALIDATE_ALL ">2\r\n$10\r\ninvalidate\r\n_\r\n"
+
+STATIC_CHECK(2 * URGENT_SIZE_MAX <= SESSION_OUT_START, "session_insert() has room for the copies");
+
+void push_urgent_add(struct push *push, struct slice message)
+{
+    struct push_urgent *urgent = &push->urgent;
+    if (urgent->records.size + message.size > URGENT_SIZE_MAX) {
+        urgent->records.size = urgent->copied_size = 0;
+        message = slice_text(INVALIDATE_ALL);
+    }
+    buf_u64(&urgent->records, session_end(push->session));
+    buf_sized(&urgent->records, message);
+}
+
+/* Drops the records of the messages that end at or before @position. */
+static void forget_before(struct buf *records, uint64_t position)
+{
+    struct reader reader = reader_of(buf_slice(records));
+    while (reader.at != reader.end && get_u64(reader.at) <= position) {
+        (void)reader_u64(&reader);
+        (void)reader_sized(&reader);
+    }
+    buf_shift(records, (uint64_t)(reader.at - records->data));
+}
+
+uint64_t push_urgent_insert(struct push *push, uint64_t position, bool is_between_replies)
+{
+    struct push_urgent *urgent = &push->urgent;
+    struct session *session = push->session;
+    struct buf copies = {0};
+    /* The client may cache each new reply, so all messages are repeated after it. */
+    if (position != urgent->position) {
+        forget_before(&urgent->records, position == session_end(session) ? UINT64_MAX : position);
+        urgent->position = position;
+        urgent->copied_size = 0;
+    }
+    if (urgent->records.size == 0) buf_close(&urgent->records);
+    if (urgent->copied_size == urgent->records.size || !is_between_replies ||
+        position < session->protocol_position || session->sent < SESSION_OUT_START)
+        return 0;
+
+    struct reader reader = reader_of(buf_slice(&urgent->records));
+    for (reader.at += urgent->copied_size; reader.at != reader.end;) {
+        (void)reader_u64(&reader);
+        const struct slice message = reader_sized(&reader);
+        buf_append(&copies, message.data, message.size);
+    }
+    urgent->copied_size = urgent->records.size;
+    const uint64_t size = copies.size;
+    session_insert(session, position, buf_slice(&copies));
+    buf_close(&copies);
+    return size;
+}
