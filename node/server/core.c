@@ -228,16 +228,17 @@ static bool awaits_clients(struct core *core)
            router_has_stale_clients(core);
 }
 
-/* A replica that moves to another node is no outage, so a slow write that it has forwarded must not end as
- * UNCERTAIN. */
-static bool awaits_forwarded_write(const struct core *core)
+/* A replica that moves to another node is no outage, so no write may end as UNCERTAIN: neither a slow one that it has
+ * forwarded, nor one that it has yet to return to the router. */
+static bool owes_replies(const struct core *core)
 {
     if (!core->is_leaving || core->shard->id == 0 ||
         core->now_ms >= core_state_of(core)->stage_ms + LEAVING_GRACE_MS)
         return false;
     LIST_EACH(struct session, session, &core->sessions->all, all) {
         const struct pending_queue *queue = &session->forward.queue;
-        if (pending_has_write(queue) && !pending_at(queue, 0)->may_block) return true;
+        if (queue->count > 0 && !pending_at(queue, 0)->may_block) return true;
+        if (session->sent < session_end(session) && !session->write_blocked) return true;
     }
     return false;
 }
@@ -282,7 +283,7 @@ static COLD void advance_stop(struct core *core)
     if (core->stage == CORE_CLOSING) drain_idle(core);
     if (core->stage == CORE_CLOSING &&
         (all_answered(core) ||
-         (core->now_ms >= core_state_of(core)->stage_ms && !awaits_forwarded_write(core)))) {
+         (core->now_ms >= core_state_of(core)->stage_ms && !owes_replies(core)))) {
         for (struct list *at = core->sessions->all.next, *next; at != &core->sessions->all;
              at = next) {
             next = at->next;
