@@ -131,6 +131,18 @@ static void randomkey_among_foreign(struct eval *eval)
     }
 }
 
+/* Samples are skewed if most keys are reserved, and can all miss the user's only key. False if there is none. */
+static bool randomkey_of_few(struct eval *eval)
+{
+    struct owned owned = {.eval = eval, .is_random = true};
+    uint64_t cursor = 0;
+    do {
+        cursor = keydir_scan(eval_keys(eval), cursor, SCAN_STEP, visit_owned, &owned);
+    } while (cursor != 0 && owned.count == 0);
+    if (owned.count > 0) resp_put_bulk(eval->out, owned.random);
+    return owned.count > 0;
+}
+
 static void randomkey_of_script(struct eval *eval);
 
 void cmd_randomkey(struct eval *eval)
@@ -167,6 +179,8 @@ void cmd_randomkey(struct eval *eval)
         randomkey_among_foreign(eval);
         return;
     }
+    if (steps < SCAN_STEPS_MAX && keydir_count(keys) <= SCAN_VISITS_MAX && randomkey_of_few(eval))
+        return;
     if (entry != NULL && wait_for_sweep(eval)) return;
     resp_put_null(eval->out, eval->protocol);
 }
