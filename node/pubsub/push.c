@@ -85,16 +85,22 @@ void push_release(struct core *core, struct push_text *text)
     mem_free(text);
 }
 
-bool push_is_streaming(const struct session *session)
+static bool is_streaming(const struct session *session)
 {
     return session->head.query != NULL || (session->route != NULL && session->route->is_streaming);
+}
+
+bool push_is_inside_reply(const struct session *session)
+{
+    return (session->head.query != NULL && session->head.has_query_output) ||
+           (session->route != NULL && session->route->is_streaming);
 }
 
 /* Returns true if a message must be queued: a reply is being streamed and must not be interrupted, or earlier
  * messages are queued. */
 static bool is_busy(const struct push *push)
 {
-    return push_is_streaming(push->session) || push->held_count > 0;
+    return is_streaming(push->session) || push->held_count > 0;
 }
 
 static void update_output_size(struct core *core, const struct push *push)
@@ -117,7 +123,7 @@ static void enqueue(struct core *core, struct push *push, struct push_text *text
     push->is_over = push->held_size - (first->is_large ? first->size : 0) >
                     shard_reply_limit(core->shard);
     if (push->is_over) core->more = true;
-    if ((push->is_over || push_is_streaming(push->session)) && list_empty(&push->holding)) {
+    if ((push->is_over || is_streaming(push->session)) && list_empty(&push->holding)) {
         list_append(&core->sessions->holding, &push->holding);
     }
     update_output_size(core, push);
@@ -166,7 +172,9 @@ static void flush_held(struct core *core, struct push *push, uint64_t size)
 
 void push_send(struct core *core, struct push *push, struct push_text *text)
 {
-    if (is_busy(push) || push->session->write_blocked) {
+    /* An urgent message need not keep its order with the held ones. */
+    const bool waits = text->is_urgent ? push_is_inside_reply(push->session) : is_busy(push);
+    if (waits || push->session->write_blocked) {
         enqueue(core, push, text);
         return;
     }
@@ -220,7 +228,7 @@ void push_resume(struct core *core, struct session *session)
 
 void push_settle(struct core *core, struct session *session)
 {
-    if (session->push != NULL && !push_is_streaming(session))
+    if (session->push != NULL && !is_streaming(session))
         flush_held(core, session->push, UINT64_MAX);
 }
 
@@ -243,7 +251,7 @@ void push_turn(struct core *core)
     list_init(&served);
     LIST_EACH(struct push, push, &core->sessions->holding, holding) {
         struct session *session = push->session;
-        if (push_is_streaming(session)) continue;
+        if (is_streaming(session)) continue;
         if (!session->write_blocked && push->held_count > 0 &&
             push->held[push->held_first]->is_large) {
             if (!flush_large(core, push, &large_left)) continue;

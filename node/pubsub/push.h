@@ -108,7 +108,7 @@ void push_urgent_add(struct push *push, struct slice message);
 /* Call before the output is sent up to @position, if there are records. Returns the number of bytes inserted there. */
 uint64_t push_urgent_insert(struct push *push, uint64_t position, bool is_between_replies);
 /* True while the output may end inside a reply. */
-bool push_is_streaming(const struct session *session);
+bool push_is_inside_reply(const struct session *session);
 /* Nobody is told anything any more. */
 void push_drop(struct core *core, struct session *session);
 

@@ -7,7 +7,7 @@
 #define URGENT_SIZE_MAX (256u * KIB)
 #define INVALIDATE_ALL ">2\r\n$10\r\ninvalidate\r\n_\r\n"
 
-STATIC_CHECK(2 * URGENT_SIZE_MAX <= SESSION_OUT_START, "session_insert() has room for the copies");
+STATIC_CHECK(2 * URGENT_SIZE_MAX <= SESSION_OUT_START, "insert_output() has room for the copies");
 
 void push_urgent_add(struct push *push, struct slice message)
 {
@@ -31,6 +31,28 @@ static void forget_before(struct buf *records, uint64_t position)
     buf_shift(records, (uint64_t)(reader.at - records->data));
 }
 
+/* Inserts @bytes into the released output at @position. Later positions stay valid, because `sent` moves back. */
+static void insert_output(struct session *session, uint64_t position, struct slice bytes)
+{
+    CHECK(bytes.size <= session->sent);
+    CHECK(session->sent <= position && position <= session->released);
+
+    struct buf *out = &session->out;
+    const uint64_t done = session->sent - session->out_base;
+    /* The space of what was sent is used first. */
+    if (done < bytes.size) {
+        const uint64_t gap = bytes.size - done;
+        (void)buf_extend(out, gap);
+        memmove(out->data + gap, out->data, out->size - gap);
+        session->out_base -= gap;
+    }
+    const uint64_t size = position - session->sent;
+    session->sent -= bytes.size;
+    uint8_t *first = out->data + (session->sent - session->out_base);
+    memmove(first, first + bytes.size, size);
+    memcpy(first + size, bytes.data, bytes.size);
+}
+
 uint64_t push_urgent_insert(struct push *push, uint64_t position, bool is_between_replies)
 {
     struct push_urgent *urgent = &push->urgent;
@@ -44,7 +66,7 @@ uint64_t push_urgent_insert(struct push *push, uint64_t position, bool is_betwee
     }
     if (urgent->records.size == 0) buf_close(&urgent->records);
     if (urgent->copied_size == urgent->records.size || !is_between_replies ||
-        position < session->protocol_position || session->sent < SESSION_OUT_START)
+        position < session->client.protocol_position || session->sent < SESSION_OUT_START)
         return 0;
 
     struct reader reader = reader_of(buf_slice(&urgent->records));
@@ -55,7 +77,7 @@ uint64_t push_urgent_insert(struct push *push, uint64_t position, bool is_betwee
     }
     urgent->copied_size = urgent->records.size;
     const uint64_t size = copies.size;
-    session_insert(session, position, buf_slice(&copies));
+    insert_output(session, position, buf_slice(&copies));
     buf_close(&copies);
     return size;
 }

@@ -111,3 +111,87 @@ TEST(twopc_tracking, key_without_broadcasts_is_not_cached)
     EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
     scenario_end(sim);
 }
+
+static void write_at_once(struct sim *sim, const char *line)
+{
+    struct sim_session *writer = scenario_connect(sim, 0);
+    sim_session_send(writer, "%s", line);
+    EXPECT_TEXT(sim_session_receive(writer, 100), OK_REPLY);
+}
+
+static void expect_next_reply(struct sim_session *cache, const char *expected)
+{
+    const char *reply = receive(cache);
+    while (starts_with(reply, INVALIDATE)) reply = receive(cache);
+    EXPECT_TEXT(reply, expected);
+}
+
+TEST(twopc_tracking, invalidation_overtakes_a_reply_that_waits_for_a_quorum)
+{
+    struct sim *sim = begin(77);
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    fill(cache);
+    for (uint32_t to = 1; to < 3; to++) sim->net.link_delay[BYSTANDER][0][to] = 120 * SIM_MS;
+    sim_session_send(cache, "SET b 1");
+    write_at_once(sim, "SET p 1");
+    EXPECT_TEXT(sim_session_receive(cache, 1), INVALIDATE "*1\r\n" ONE(p));
+    EXPECT_TEXT(receive(cache), OK_REPLY);
+    memset(sim->net.link_delay, 0, sizeof sim->net.link_delay);
+    scenario_end(sim);
+}
+
+TEST(twopc_tracking, invalidation_overtakes_a_stale_reply_and_follows_it_too)
+{
+    struct sim *sim = begin(78);
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    EXPECT_TEXT(scenario_call(cache, "CONFIG SET pipeline-order key"), OK_REPLY);
+    fill(cache);
+    sim_freeze(sim, sim_core(sim, COORDINATOR, 0)->id, 150);
+    sim_session_send(cache, "SET c 1\r\nGET p");
+    sim_run_for(sim, 20);
+    write_at_once(sim, "SET p 1");
+    EXPECT_TEXT(sim_session_receive(cache, 1), INVALIDATE "*1\r\n" ONE(p));
+    expect_next_reply(cache, OK_REPLY);
+    expect_next_reply(cache, ONE(0));
+    EXPECT_TEXT(sim_session_receive(cache, 1), INVALIDATE "*1\r\n" ONE(p));
+    scenario_end(sim);
+}
+
+TEST(twopc_tracking, invalidation_precedes_the_reply_to_a_script_of_another_database)
+{
+    struct sim *sim = begin(79);
+    scenario_shard_run(sim, "MOVE 1 1");
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    struct sim_session *writer = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(writer, "SELECT 1"), OK_REPLY);
+    /* The first call also stores the script in all shards. */
+    for (uint32_t i = 0; i < 2; i++) {
+        fill(cache);
+        sim->net.link_delay[PARTICIPANT][PARTICIPANT][0] = 60 * SIM_MS;
+        EXPECT_TEXT(
+            scenario_call(writer,
+                          "EVAL \"redis.call('select', 0) return redis.call('set', 'p', 1)\" 1 k"),
+            OK_REPLY);
+        expect_invalidated(cache, "EVAL");
+    }
+    scenario_end(sim);
+}
+
+TEST(twopc_tracking, invalidation_precedes_the_reply_of_a_new_owner)
+{
+    struct sim *sim = begin(80);
+    scenario_shard_run(sim, "MOVE 1 2");
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    struct sim_session *writer = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(cache, "SELECT 1"), OK_REPLY);
+    EXPECT_TEXT(scenario_call(writer, "SELECT 1"), OK_REPLY);
+    transfer(sim, BYSTANDER, 1);
+    fill(cache);
+    sim_freeze(sim, sim_core(sim, PARTICIPANT, 0)->id, 1500);
+    scenario_shard_run(sim, "MOVE 1 1");
+    EXPECT_TEXT(scenario_call(writer, "SET p 1"), OK_REPLY);
+    EXPECT_TRUE(sim_node_frozen(sim_core(sim, PARTICIPANT, 0)));
+    expect_invalidated(cache, "SET");
+    sim_run_for(sim, 1500);
+    scenario_end(sim);
+}

@@ -107,7 +107,7 @@ void cmd_hello(struct eval *eval)
     const bool changes = eval->session->protocol != version;
     eval->session->protocol = (uint8_t)version;
     reply_hello(eval);
-    if (changes) eval->session->protocol_position = session_end(eval->session);
+    if (changes) eval->session->client.protocol_position = session_end(eval->session);
 }
 
 void cmd_select(struct eval *eval)

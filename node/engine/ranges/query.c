@@ -781,7 +781,11 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     struct eval eval = eval_begin(shard, session, command, args, count);
     eval.is_local = true;
     if (session_is_forwarding(session)) return false; /* Forwarded commands complete first. */
-    if (session->head.query == NULL) session->head.query = query_begin(&eval);
+    const uint64_t first = session_end(session);
+    if (session->head.query == NULL) {
+        session->head.has_query_output = false;
+        session->head.query = query_begin(&eval);
+    }
     struct query *query = session->head.query;
     if (query == NULL) {
         core->outcome |= OUTCOME_RAN;
@@ -801,6 +805,7 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
         session_add_wait(session, (struct session_wait){0});
     }
     if (result != QUERY_DONE) {
+        session->head.has_query_output |= session_end(session) != first;
         if (!is_waiting(query, session)) core->more = true;
         if (eval.waits) query_drop(session); /* Another shard has the keys. */
         return false;

@@ -203,37 +203,54 @@ static void invalidate_client_key(struct core *core, struct tracker *tracker, st
 
 /* ---- deferred invalidations -------------------------------------------------------------------------------------- */
 
-static void defer(struct tracking *tracking, struct tracker *tracker, uint64_t number,
-                  struct slice key)
+/* Invalidates @key after the replies to the commands from @first to @last, any of which may contain it. */
+static void defer_range(struct tracking *tracking, struct tracker *tracker, uint64_t first,
+                        uint64_t last, struct slice key)
 {
     mark_busy(tracking, tracker);
     if (tracker->due.size + key.size > DUE_SIZE_MAX) {
-        if (tracker->all_number == 0 || number < tracker->all_number) tracker->all_number = number;
-        if (number > tracker->all_last) tracker->all_last = number;
+        if (tracker->all_number == 0 || first < tracker->all_number) tracker->all_number = first;
+        if (last > tracker->all_last) tracker->all_last = last;
         return;
     }
-    if (tracker->due.size == 0 || number < tracker->due_number) tracker->due_number = number;
-    buf_u64(&tracker->due, number);
+    if (tracker->due.size == 0 || first < tracker->due_number) tracker->due_number = first;
+    buf_u64(&tracker->due, first);
+    buf_u64(&tracker->due, last);
     buf_sized(&tracker->due, key);
+}
+
+static void defer(struct tracking *tracking, struct tracker *tracker, uint64_t number,
+                  struct slice key)
+{
+    defer_range(tracking, tracker, number, number, key);
+}
+
+/* The table has only the last of a client's reads of a key. */
+static void defer_read(struct tracking *tracking, const struct tracking_read *read)
+{
+    const uint64_t first = read->is_again ? answered_number(read->tracker->session) + 1
+                                          : read->number;
+    defer_range(tracking, read->tracker, first, read->number,
+                slice_of(read->key->bytes, read->key->size));
 }
 
 static void send_deferred(struct core *core, struct tracker *tracker, uint64_t answered)
 {
     if (tracker->all_number != 0 && tracker->all_number <= answered) {
-        tracker->all_number = tracker->all_last > answered ? tracker->all_last : 0;
+        tracker->all_number = tracker->all_last > answered ? answered + 1 : 0;
         tracking_send(core, tracker, slice_text(""), 0);
     }
     if (tracker->due.size == 0 || tracker->due_number > answered) return;
     struct buf due = tracker->due;
     tracker->due = (struct buf){0};
     for (struct reader reader = reader_of(buf_slice(&due)); reader.at != reader.end;) {
-        const uint64_t number = reader_u64(&reader);
+        const uint64_t first = reader_u64(&reader);
+        const uint64_t last = reader_u64(&reader);
         const struct slice key = reader_sized(&reader);
-        if (number <= answered) {
-            invalidate_client_key(core, tracker, key);
-        } else {
-            defer(core->tracking, tracker, number, key);
-        }
+        if (first <= answered) invalidate_client_key(core, tracker, key);
+        if (last > answered)
+            defer_range(core->tracking, tracker, first > answered ? first : answered + 1, last,
+                        key);
     }
     buf_close(&due);
 }
@@ -305,7 +322,7 @@ static void invalidate(struct core *core, struct tracking_read *read)
         /* A copy cached by an earlier read is invalidated at once, because the pending command may be slow. */
         if ((is_answered || read->is_again) && (tracker->flags & TRACKING_BCAST) == 0)
             invalidate_client_key(core, tracker, key);
-        if (!is_answered) defer(core->tracking, tracker, read->number, key);
+        if (!is_answered) defer_read(core->tracking, read);
     }
     tracking_table_remove(core->tracking, read);
 }
@@ -351,7 +368,7 @@ static void invalidate_all(struct core *core, struct tracker *tracker)
     for (struct list *at = tracker->reads.prev; at != &tracker->reads; at = at->prev) {
         const struct tracking_read *read = LIST_ITEM(at, struct tracking_read, of_tracker);
         if (read->number <= answered) break;
-        defer(core->tracking, tracker, read->number, slice_of(read->key->bytes, read->key->size));
+        defer_read(core->tracking, read);
         core->tracking->left--;
     }
     if (answered > tracker->void_number) tracker->void_number = answered;

@@ -61,11 +61,11 @@ struct tracker {
     /* The numbers below are command numbers from tracking_number(). */
     struct list reads;    /* struct tracking_read, by number */
     uint64_t void_number; /* Reads up to this number are obsolete. */
-    /* Deferred invalidations: a command number and a length-prefixed key each. */
+    /* Deferred invalidations: two command numbers and a length-prefixed key each. */
     struct buf due;
     uint64_t due_number; /* The lowest number in `due`. */
     uint64_t all_number; /* Invalidate everything once this command is answered; 0: none. */
-    uint64_t all_last;   /* Invalidate everything again after this command. */
+    uint64_t all_last;   /* And after each later command up to this one. */
     /* The last write that may invalidate a key of this client; 0: later commands need not wait. */
     uint64_t write_number;
     /* Used by node/commands/server/cmd_tracking.c. */

@@ -82,6 +82,7 @@ struct head {
     struct prepare *prepare; /* The command's values, being compressed (prepare.h); NULL: none. */
     bool is_deferred;        /* It has been dispatched, as session.guess, and will be again. */
     bool is_demoted;         /* It has been moved to the back of its queue (departure.h). */
+    bool has_query_output;   /* The reply of its query has begun. */
     bool is_paused;          /* Waiting for the end of CLIENT PAUSE. */
     bool is_shown;           /* Already sent to monitors. */
     bool wants_alone;        /* The command needs an empty open batch. */

@@ -56,27 +56,6 @@ bool session_take_bulk(struct session *session, struct buf *bytes, uint64_t offs
     return true;
 }
 
-void session_insert(struct session *session, uint64_t position, struct slice bytes)
-{
-    CHECK(bytes.size <= session->sent);
-    CHECK(session->sent <= position && position <= session->released);
-
-    struct buf *out = &session->out;
-    const uint64_t done = session->sent - session->out_base;
-    /* The space of what was sent is used first. */
-    if (done < bytes.size) {
-        const uint64_t gap = bytes.size - done;
-        (void)buf_extend(out, gap);
-        memmove(out->data + gap, out->data, out->size - gap);
-        session->out_base -= gap;
-    }
-    const uint64_t size = position - session->sent;
-    session->sent -= bytes.size;
-    uint8_t *first = out->data + (session->sent - session->out_base);
-    memmove(first, first + bytes.size, size);
-    memcpy(first + size, bytes.data, bytes.size);
-}
-
 NOINLINE void session_note_exec(struct session *session, struct slice reply,
                                 const struct session_wait *wait)
 {

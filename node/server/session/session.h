@@ -138,7 +138,6 @@ struct session {
     uint64_t out_base;          /* The position of out.data[0]. */
     uint64_t sent;              /* The host has accepted the bytes before this position. */
     uint64_t released;          /* The bytes before this position may be sent. */
-    uint64_t protocol_position; /* The output from here on is in the current protocol. */
     struct session_wait *waits; /* A ring buffer. */
     uint32_t wait_capacity, wait_first, wait_count;
     struct head head; /* What the first command waits for. */
@@ -213,8 +212,6 @@ static inline bool session_is_trusted(const struct session *session)
 /* Appends a bulk string to out: the @size bytes at @offset of @bytes (taken, empty afterwards). They become out, in
  * place, if what is there fits in front of them; former pointers into out are invalid. False: nothing happened. */
 bool session_take_bulk(struct session *session, struct buf *bytes, uint64_t offset, uint64_t size);
-/* Inserts @bytes into the released output at @position. Later positions stay valid, because `sent` moves back. */
-void session_insert(struct session *session, uint64_t position, struct slice bytes);
 /* Forgets replies that did not leave: those behind position @end, with their waits, down to @wait_count. */
 void session_drop_replies(struct session *session, uint64_t end, uint32_t wait_count);
 /* The reply whose bytes were just appended to out waits for @wait (end is filled in). */

@@ -36,6 +36,7 @@ struct session_retained {
 
 /* What the node has learned about the client, which decides how its commands are forwarded. */
 struct session_client {
+    uint64_t protocol_position; /* The output from here on is in the current RESP version. */
     bool is_worker;     /* It waits out a loss of quorum (node/replication/forwarding/workers.h). */
     bool may_be_worker; /* is_worker is set, or the connection has named its library. */
     bool is_probed, knows_leader; /* The probe is sent, and its result (node/replication/role.h). */

@@ -59,7 +59,7 @@ static void add(struct router *router, const struct session *session, uint64_t s
         fence = mem_zero(sizeof *fence);
         fence->session = session->id;
         reply_holds_add_limit(holds, session, &fence->limit);
-        fence->limit.is_inside_reply = push_is_streaming(session);
+        fence->limit.is_inside_reply = push_is_inside_reply(session);
         list_append(&router->fences->all, &fence->all);
     }
     fence->shards |= shards;
@@ -236,7 +236,7 @@ static void begin_round(struct router *router, struct fence *fence, const struct
     fence->round_shards = has_replies ? fence->shards & router->fences->cached : 0;
     fence->end = session->released;
     fence->progress = progress;
-    fence->was_streaming = push_is_streaming(session);
+    fence->was_streaming = push_is_inside_reply(session);
 }
 
 /* False if that has freed @fence. */

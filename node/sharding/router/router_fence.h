@@ -5,8 +5,8 @@
  * until the replicas that its clients use have processed their logs up to a read index. If one does not do so in time,
  * all keys are invalidated instead.
  *
- * After a migration, the source's replica may lag, and a pending write may use other shards than expected. So all writes
- * wait for the shards of a migration until those have caught up.
+ * After a migration, the source's replica may lag, and a pending write may use other shards than expected. So all
+ * writes wait for the shards of a migration until those have caught up.
  *
  * Replies reach a session in several ways, so all of its output is held while it has such a write pending. */
 #ifndef KV_SHARDING_ROUTER_ROUTER_FENCE_H

@@ -86,7 +86,9 @@ void mixed_cache_add_hits(struct mixed *mixed, uint64_t position, uint64_t keys,
         const uint64_t since_ms = event->time_ms > read->answered_ms ? event->time_ms
                                                                      : read->answered_ms;
         if ((!is_own && entry->end_ms < since_ms + STALE_MS) ||
-            MIXED_IS_EXEMPT(mixed, is_own ? ANOMALY_HIDDEN_WRITE : ANOMALY_STALE_CACHE, .op = read))
+            MIXED_IS_EXEMPT(mixed, is_own ? ANOMALY_HIDDEN_WRITE : ANOMALY_STALE_CACHE, .op = read,
+                            .ms = (int64_t)(is_own ? event->op->answered_ms : since_ms + STALE_MS),
+                            .end_at = entry->end_at))
             continue;
 
         sim_note(mixed->sim, "oracle: operation %u is cached until %llu us, despite %s %llu",

@@ -23,7 +23,7 @@ enum mixed_anomaly_kind {
     ANOMALY_OVERTAKES, /* op takes effect before `earlier` of its pipeline. */
     ANOMALY_SKIPS,     /* op is executed, but not the unanswered write `earlier` of its pipeline. */
     ANOMALY_NOT_SHED,  /* op is executed seconds after its client has given up. */
-    /* The reply to op is still cached, although its node has acknowledged a write, */
+    /* The reply to op is cached until end_at, although at ms its node has acknowledged a write, */
     ANOMALY_HIDDEN_WRITE,
     ANOMALY_STALE_CACHE,    /* or any change is a second old. */
     ANOMALY_MESSAGE_ORDER,  /* A message of op overtakes one of `earlier`, */
@@ -45,6 +45,7 @@ struct mixed_anomaly {
     struct slice text;
     uint64_t keys, position;
     int64_t ms;
+    uint64_t end_at; /* In microseconds. */
     /* A checker does not set this. */
     const struct mixed *mixed;
 };
