@@ -6,6 +6,10 @@ CUT = "node/transactions/planner/planner_cut.c"
 CHANGES = "scenarios validated.a_read_that_follows"
 
 MUTANTS = [
+    ("validated reads, fallback: the locks stay", "node/engine/jobs/job_snapshot.c",
+     "job_release_locks(job);", "", ["scenarios fallback.a_write"]),
+    ("validated reads, fallback: snapshots open without locks", "node/transactions/planner/planner_keys.c",
+     "} else if (!lock_keys(planner)) {", "} else if (shards == 0 && !lock_keys(planner)) {", ["scenarios fallback.no_snapshot"]),
     ("validated reads, floor: a newer revision is no change", FLOOR,
      "return item.revision > floor->revision;", "return false;", [CHANGES]),
     ("validated reads, floor: an effect in flight is no change", FLOOR,

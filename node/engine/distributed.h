@@ -92,6 +92,7 @@ struct distributed {
     struct buf wakeups;                    /* For those: u64 shards, u8 database, sized key. */
     struct planner_cuts *cuts;   /* node/transactions/planner/planner_cut.c; NULL: never needed. */
     uint64_t contended_until_ms; /* A command has waited for a lock shortly before this time. */
+    uint64_t next_read_lock_ms;  /* Until then, a read of many keys does not lock its database. */
     struct distributed_stats stats;
 };
 

@@ -267,5 +267,5 @@ void read_snapshots_check(const struct shard *shard)
         revision = snapshot->revision;
         reader_count += snapshot->reader_count;
     }
-    CHECK(reader_count <= shard->jobs.snapshot_count);
+    CHECK(reader_count <= shard->jobs.snapshot_count + shard->jobs.distributed_snapshot_count);
 }

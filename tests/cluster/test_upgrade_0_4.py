@@ -3,6 +3,8 @@
 
 import os
 import pathlib
+import select
+import socket
 import subprocess
 import unittest
 
@@ -11,9 +13,10 @@ import test_upgrade_0_3
 from harness import ReplyError, wait_until
 from importing import run
 from sharding import PATIENT, ShardedCluster
+from test_abandon import LIBRARY
 from test_cross_shard import ACQUIRE, RELEASE, spread
 from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, cluster_of, kvctl, make_leader, replace, start_other
-from test_validated_reads import outcomes
+from test_validated_reads import codes, outcomes
 
 RELEASE_0_4 = os.path.join(harness.TOP, "build/release-0.4/bin")
 UNLOCK = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end"
@@ -162,6 +165,34 @@ class Sharded(unittest.TestCase):
         replace(last, RELEASE_0_4)  # Validation does not raise the cluster version.
         self.lead(new, last)
         self.assertEqual(read(), read())
+
+    def test_pipelines_large_reads_and_departures_cross_both_releases(self):
+        self.cluster = self.enterContext(ShardedCluster(3, shards=2, split=[0], start=False, **PATIENT))
+        new, _, old = self.cluster.nodes
+        old.bin = RELEASE_0_4
+        self.cluster.start()
+        client, holder = (self.enterContext(new.client(60)) for _ in range(2))
+        client.call("FUNCTION", "LOAD", LIBRARY)
+        for leaders in (new, old), (old, new):  # Shard 0 has the key c, and shard 1 has p.
+            self.lead(*leaders)
+            client.call("MSET", "c", 0, "p", 0)
+            self.assertEqual([1, b"0"], run(client, [("INCR", "c"), ("GET", "p")]))
+            self.assertEqual([1, b"1"], run(client, [("INCR", "p"), ("GET", "c")]))
+            self.assertEqual([b"1"] * 6000, client.call("MGET", *["c", "p"] * 3000))
+
+            holder.send("FCALL", "hold", 1, "c")
+            with self.cluster.route(0) as leader:
+                wait_until("the function runs", lambda: leader.call("FUNCTION", "STATS")[1])
+            departed = self.enterContext(new.client(60))
+            departed.send("MSET", "p", 2, "c", 2)
+            self.assertEqual([], select.select([departed.socket], [], [], 0.5)[0])
+            departed.socket.shutdown(socket.SHUT_WR)
+            select.select([departed.socket], [], [], 1)  # Only today's coordinator sheds it.
+            client.call("FUNCTION", "KILL")
+            holder.read()
+            outcome = codes([departed.read()])[0], client.call("MGET", "c", "p")
+            self.assertIn(outcome, [("OK", [b"2", b"2"]), ("ABANDONED", [b"1", b"1"])])
+        self.assertLess(new.status()["level"], 8)
 
     def test_lock_scripts_and_restricted_searches_cross_both_releases(self):
         self.cluster = self.enterContext(ShardedCluster(3, shards=2, split=[0], start=False, **PATIENT))

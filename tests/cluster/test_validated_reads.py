@@ -105,6 +105,33 @@ class Reads(unittest.TestCase):
         self.assertEqual(40000, self.client.call("EXISTS", *[b, p] * 20000))
         self.expect_outcomes(2, 3)
 
+    def test_large_reads_see_whole_transactions_on_snapshots(self):
+        stop = threading.Event()
+        self.client.call("MSET", "large", os.urandom(5_000_000), *(word for key in self.keys for word in (key, 0)))
+
+        def write(client):
+            while not stop.is_set():
+                client.pipeline([("MULTI",), *(("INCR", key) for key in self.keys), ("EXEC",)])
+
+        def snapshot_count():
+            return sum(counter(node, "snapshot_reads") for node in self.cluster.nodes)
+
+        def read(filler, seen):
+            values = self.client.call("MGET", *self.keys, *filler, *self.keys)
+            self.assertEqual({values[0]}, {*values[:3], *values[-3:]})
+            seen.add(values[0])
+            return len(seen)
+
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            writer = pool.submit(write, self.connect())
+            try:
+                for filler in ["large"], [f"absent:{i}" for i in range(20000)]:
+                    before, seen = snapshot_count(), set()
+                    wait_until("reads use snapshots", lambda: read(filler, seen) > 5 and snapshot_count() > before + 15, PATIENCE)
+            finally:
+                stop.set()
+            writer.result()
+
     def test_writes_are_seen_in_their_order_while_slots_move(self):
         keys, stop = self.keys, threading.Event()
         self.client.call("MSET", *(word for key in keys for word in (key, 0)))

@@ -145,6 +145,23 @@ static void unpark_all(struct core *core, struct list *sessions)
     LIST_EACH(struct session, session, sessions, ready) distributed_unpark(core, session);
 }
 
+void job_note_release(const struct job *job)
+{
+    struct core *core = job->eval.core;
+    struct jobs *jobs = &job->eval.shard->jobs;
+    jobs->dropped_count++;
+    core->more = true;
+    if (job_is_distributed(job)) {
+        jobs->ended_count++;
+        if (job->is_shared && job->has_waiter) jobs->open_turn = core->stats.turns_total + 2;
+    } else if (job->reads_snapshot) {
+        jobs->ended_count += job->is_complete;
+    } else if (job->task.end != TASK_LOCKED) {
+        jobs->ended_count++;
+        jobs->open_turn = core->stats.turns_total + 2;
+    }
+}
+
 void job_drop(struct job *job)
 {
     if (job == NULL) return;
@@ -159,21 +176,13 @@ void job_drop(struct job *job)
     head->job = NULL;
     job_unpark(job);
     if (jobs->count == 0) unpark_all(shard->core, &jobs->unadmitted);
-    jobs->dropped_count++;
+    job_note_release(job);
     if (job_is_distributed(job)) {
         CHECK(jobs->distributed_count > 0);
         jobs->distributed_count--;
-        jobs->ended_count++;
-        if (job->is_shared && job->has_waiter) jobs->open_turn = shard->core->stats.turns_total + 2;
         if (!job->is_complete) head->restart->is_distributed = head->is_long = false;
-    } else if (job->reads_snapshot) {
-        jobs->ended_count += job->is_complete;
-        job_snapshot_drop(job);
-    } else if (job->task.end != TASK_LOCKED) {
-        jobs->ended_count++;
-        jobs->open_turn = shard->core->stats.turns_total + 2;
     }
-    shard->core->more = true;
+    if (job->reads_snapshot) job_snapshot_drop(job);
     /* The garbage collector would miss the in-flight elements of an abandoned shadow collection. */
     if (job->shadows->size > 0) shard->gc.batch = view_newest_batch(shard);
     if (job->close != NULL) job->close(job->context);
@@ -202,7 +211,8 @@ static bool may_begin(const struct eval *eval)
 {
     const struct jobs *jobs = &eval->shard->jobs;
     if (distributed_is_promoted(&eval->session->head)) return true; /* The caller has checked. */
-    if (job_snapshot_is_wanted(eval)) return jobs->snapshot_count < JOBS_SNAPSHOT_MAX;
+    if (job_snapshot_is_wanted(eval))
+        return jobs->snapshot_count + jobs->distributed_snapshot_count < JOBS_SNAPSHOT_MAX;
     if (jobs->count - jobs->distributed_count - jobs->snapshot_count == JOBS_MAX ||
         jobs->ended_count < eval->session->head.task.ended_count)
         return false;

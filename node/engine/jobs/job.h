@@ -44,8 +44,10 @@ struct shard;
 struct jobs {
     struct job **list;
     uint32_t count, distributed_count, snapshot_count;
-    uint32_t scanned_count; /* The jobs after these have all their locks in one table. */
-    struct job *running;    /* The job whose slice is executing; NULL: none. */
+    uint32_t
+        distributed_snapshot_count; /* Distributed jobs with a snapshot, which those exclude. */
+    uint32_t scanned_count;         /* The jobs after these have all their locks in one table. */
+    struct job *running;            /* The job whose slice is executing; NULL: none. */
     /* Sessions whose jobs sleep, and those that wait to start a distributed job, oldest first. They run only once per
      * check_ms, so that their commands can be canceled. Both are initialized along with the list of jobs. */
     struct list parked, unadmitted;

@@ -100,8 +100,11 @@ void job_hold(struct job *job, uint32_t database, struct slice key, enum lock_mo
 uint32_t job_snapshot_slice_units(struct job *job);
 
 void job_isolation_open(struct job *job);
-/* The job has left jobs.list. */
 void job_isolation_close(struct job *job);
+/* A distributed job that only reads continues without its locks. */
+void job_release_locks(struct job *job);
+/* Wakes the commands that wait for the locks of @job. */
+void job_note_release(const struct job *job);
 /* Before a slice: aborts the job if something that it observed has changed, and advances its time. */
 void job_validate(struct job *job);
 /* Call after each slice except the last. */

@@ -255,6 +255,7 @@ void job_isolation_close(struct job *job)
     bool is_any_fixed = false;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) jobs_discard_keydir(jobs, job->held[i]);
     if (job->pauses_expiry) jobs->paused_batch = view_newest_batch(job->eval.shard);
+    job->pauses_expiry = job->is_time_fixed = false;
     jobs->paused_ms = 0;
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         const struct job *other = jobs->list[i];
@@ -270,6 +271,16 @@ void job_isolation_close(struct job *job)
         note_locked_keys(job);
     }
     lock_queue_release(job);
+}
+
+void job_release_locks(struct job *job)
+{
+    job_note_release(job);
+    job_isolation_close(job);
+    memset(job->held, 0, sizeof job->held);
+    job->wanted_all = job->held_all = job->held_some = 0;
+    job->expiries[0] = job->expiries[1] = 0;
+    job->has_waiter = job->has_read_clock = false;
 }
 
 /* ---- keys ------------------------------------------------------------------------------------------------ */

@@ -7,7 +7,8 @@
 #include "storage/store_past.h"
 
 #define ATTEMPTS_MAX 4u
-#define EXPIRED_KEYS_MAX 100u /* For expiry_log(). */
+#define EXPIRED_KEYS_MAX 100u                   /* For expiry_log(). */
+#define DISTRIBUTED_MAX (JOBS_SNAPSHOT_MAX / 2) /* These jobs may wait for a stalled shard. */
 #define SLICE_SHARE 4u
 #define UNITS_PER_COMMAND 16u
 /* Only one job at a time grows beyond this fraction of memory-limit. */
@@ -121,6 +122,29 @@ void job_snapshot_begin(struct job *job)
     job->checks_keys = true;
 }
 
+/* The job has waited for the effects in flight on what it has locked, and an expiry since would have aborted it. */
+bool job_snapshot_replace_locks(struct job *job, uint8_t database)
+{
+    struct shard *shard = job->eval.shard;
+    struct jobs *jobs = &shard->jobs;
+    CHECK(job_is_distributed(job));
+    job_exit_if_aborted(job);
+    if (!job->is_shared || job->reads_snapshot) return false;
+    if (jobs->distributed_snapshot_count == DISTRIBUTED_MAX ||
+        jobs->snapshot_count + jobs->distributed_snapshot_count == JOBS_SNAPSHOT_MAX) {
+        shard->snapshots.fallback_count++;
+        return false;
+    }
+
+    job_release_locks(job);
+    jobs->distributed_snapshot_count++;
+    job->reads_snapshot = true;
+    shard->guess = NULL;
+    const struct read_snapshot_scope scope = {.database = database, .prefix = slice_text("")};
+    job_snapshot_attach(job, read_snapshot_open(shard, scope));
+    return true;
+}
+
 static void close_snapshot(struct job *job)
 {
     if (job->snapshot != NULL) read_snapshot_close(job->eval.shard, job->snapshot);
@@ -140,8 +164,10 @@ void job_snapshot_end(struct job *job)
 void job_snapshot_drop(struct job *job)
 {
     struct jobs *jobs = &job->eval.shard->jobs;
-    CHECK(jobs->snapshot_count > 0);
-    jobs->snapshot_count--;
+    uint32_t *count = job_is_distributed(job) ? &jobs->distributed_snapshot_count
+                                              : &jobs->snapshot_count;
+    CHECK(*count > 0);
+    --*count;
     if (jobs->large_reader == job) jobs->large_reader = NULL;
     close_snapshot(job);
 }
@@ -152,6 +178,9 @@ bool job_snapshot_schedule(struct job *job)
 {
     struct shard *shard = job->eval.shard;
     struct jobs *jobs = &shard->jobs;
+    /* Two of these could wait for each other in different shards. */
+    if (job_is_distributed(job)) return true;
+
     const uint64_t elapsed_us = (shard->core->now_ms - job->ran_ms) * 1000;
     const bool is_large = arena_size(&job->task.arena) > shard->config->memory_size / LARGE_SHARE;
     if (is_large && jobs->large_reader == NULL) jobs->large_reader = job;

@@ -17,6 +17,9 @@ bool job_reads_snapshot(const struct job *job); /* NULL is allowed. */
  * state is recent enough. The second takes over @snapshot, in which the caller has made sure that no key is locked. */
 void job_snapshot_await(struct job *job);
 void job_snapshot_attach(struct job *job, struct read_snapshot *snapshot);
+/* A distributed job has locked, in all shards, everything that it will read. It now opens a snapshot of the stored
+ * @database, and releases its locks. False if it keeps them. */
+bool job_snapshot_replace_locks(struct job *job, uint8_t database);
 /* The job has read all its keys. Does nothing for other jobs. */
 void job_snapshot_end(struct job *job);
 /* Aborts the running job if it reads a snapshot, and makes its command take locks. True if it has done so. */

@@ -71,8 +71,11 @@ void write_set_close(struct write_set *write_set)
         memory_release(shard, prewrite_name(&write_set->prewrite), UINT64_MAX);
     shard->jobs.write_set_size -= write_set->memory_size;
     shard->jobs.write_set_count--;
-    shard->jobs.snapshot_write_set_count -= write_set->job->job->reads_snapshot;
-    shard->distributed.write_set_count -= job_is_distributed(write_set->job->job);
+    if (job_is_distributed(write_set->job->job)) {
+        shard->distributed.write_set_count--;
+    } else {
+        shard->jobs.snapshot_write_set_count -= write_set->job->job->reads_snapshot;
+    }
     write_set->job->job->write_set = NULL;
 }
 
@@ -250,7 +253,8 @@ static bool acquire(struct write_set *write_set, uint32_t database, struct slice
                     enum lock_mode mode)
 {
     struct job *job = write_set->job->job;
-    if (job_is_distributed(job) && !lock_queue_request(job, database, key, mode)) {
+    if (job_is_distributed(job) && !job->reads_snapshot &&
+        !lock_queue_request(job, database, key, mode)) {
         write_set->is_stale = true;
         return false;
     }

@@ -10,7 +10,6 @@
 #include "storage/base/mem.h"
 
 #define PAUSE_FACTOR 9u /* Cuts take a tenth of the time. */
-#define PAUSE_MS_MAX 1000u
 #define REPLY_SIZE_MAX (SHARDS_MAX * 64u)
 
 /* Of one database, in the current term. Attempts are numbered from 1. */
@@ -94,18 +93,27 @@ void planner_snapshot(struct planner *planner)
     planner_reply(planner, buf_slice(&planner->data));
 }
 
+static uint64_t locked_ms(const struct planner *planner)
+{
+    if (planner->locked_since_ms == 0) return 0;
+    return planner->job->core->now_ms - planner->locked_since_ms + 1;
+}
+
+uint64_t planner_pause_ms(const struct planner *planner)
+{
+    const uint64_t pause_ms = planner->is_contended ? PAUSE_FACTOR * locked_ms(planner) : 0;
+    return pause_ms < PLANNER_PAUSE_MS_MAX ? pause_ms : PLANNER_PAUSE_MS_MAX;
+}
+
 void planner_end_cut(struct planner *planner)
 {
     struct planner_cuts *cuts = planner->cuts;
     const struct eval *job = planner->job;
     const struct head_task *head = &job->session->head.task;
     const uint64_t now_ms = job->core->now_ms;
-    const uint64_t locked_ms = planner->locked_since_ms != 0 ? now_ms - planner->locked_since_ms + 1
-                                                             : 0;
-    const uint64_t pause_ms = planner->is_contended ? PAUSE_FACTOR * locked_ms : 0;
     CHECK(cuts->is_running);
     cuts->is_running = false;
-    cuts->next_ms = now_ms + (pause_ms < PAUSE_MS_MAX ? pause_ms : PAUSE_MS_MAX);
+    cuts->next_ms = now_ms + planner_pause_ms(planner);
 
     const bool is_complete = job_is_complete(job->job) && job->task->end == TASK_DONE;
     cuts->long_wait_count = is_complete ? 0 : head->restart->long_wait_count;
@@ -113,7 +121,7 @@ void planner_end_cut(struct planner *planner)
     cuts->pauses_expiry = !is_complete && head->pauses_expiry;
     if (is_complete && planner->data.size <= sizeof cuts->reply) {
         cuts->number = cuts->begun_count;
-        cuts->locked_ms = locked_ms;
+        cuts->locked_ms = locked_ms(planner);
         cuts->reply_size = (uint32_t)planner->data.size;
         memcpy(cuts->reply, planner->data.data, planner->data.size);
     } else if (head->restart->last_failure_ms == now_ms) {

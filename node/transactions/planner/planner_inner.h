@@ -117,6 +117,9 @@ void planner_search_info(struct planner *planner);
 void planner_lock_database(struct planner *planner);
 /* The same for a cut, which is expected to take @expected_ms. The transaction restarts unless it ends soon. */
 void planner_lock_briefly(struct planner *planner, uint64_t expected_ms);
+/* Returns how long to wait before the next such lock, if this one ends now. */
+#define PLANNER_PAUSE_MS_MAX 1000u
+uint64_t planner_pause_ms(const struct planner *planner);
 /* planner_cut.c. Call when a job with planner.cuts is dropped. */
 void planner_end_cut(struct planner *planner);
 

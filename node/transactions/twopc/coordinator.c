@@ -358,8 +358,9 @@ void coordinator_synchronize(struct coordinator *coordinator)
     coordinator->synchronized = coordinator->participants |
                                 head_of(coordinator)->restart->timed_shards;
     TWOPC_EACH(shard, coordinator->synchronized)
-        coordinator_send(coordinator, shard,
-                         &(struct operation){.kind = OPERATION_CONFIRM, .number = 1});
+        coordinator_send(
+            coordinator, shard,
+            &(struct operation){.kind = OPERATION_CONFIRM, .number = OPERATION_CONFIRM_TIME});
     coordinator->is_synchronizing = false;
     TWOPC_EACH(shard, coordinator->synchronized)
         (void)coordinator_receive(coordinator, shard); /* It is always OK. */
@@ -426,7 +427,7 @@ static bool is_ahead(const struct coordinator *coordinator)
 
 /* A transaction without effects has no place in the log. It follows the earlier commands of its connection only if it
  * holds its locks until they are committed. */
-static void await_earlier_commands(const struct coordinator *coordinator)
+void coordinator_await_earlier_commands(const struct coordinator *coordinator)
 {
     while (is_ahead(coordinator)) job_pause(coordinator->job->job, true);
     if (coordinator->has_asked_ahead) task_exit(coordinator->job, TASK_WAITS);
@@ -449,7 +450,7 @@ void coordinator_prepare(struct coordinator *coordinator)
     struct write_set *write_set = coordinator->write_set;
     check_time(coordinator);
     job_stop_timer(coordinator->job->job);
-    if (!write_set->whole.wrote) await_earlier_commands(coordinator);
+    if (!write_set->whole.wrote) coordinator_await_earlier_commands(coordinator);
     ask_for_votes(coordinator, write_set->whole.wrote ? OPERATION_PREPARE : OPERATION_VALIDATE);
     while (coordinator->voted != coordinator->participants) await_message(coordinator);
     /* From here on it may commit, and must not be sent again. */

@@ -62,6 +62,8 @@ void coordinator_send(struct coordinator *coordinator, uint64_t shard,
 void coordinator_flush(struct coordinator *coordinator);
 /* Optional: no more keys will be locked, and no more operations sent to participants. Saves a round trip. */
 void coordinator_finish_early(struct coordinator *coordinator);
+/* Pauses until the connection's earlier commands are committed. Call before a read releases any lock. */
+void coordinator_await_earlier_commands(const struct coordinator *coordinator);
 /* The result is valid until the next one of @shard. */
 struct operation_result coordinator_receive(struct coordinator *coordinator, uint64_t shard);
 /* Ends the use of all results that were received. */

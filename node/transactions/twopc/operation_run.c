@@ -25,6 +25,7 @@
 #include "storage/base/sha1.h"
 #include "storage/store_past.h"
 #include "node/search/indexer.h"
+#include "node/engine/jobs/job_snapshot.h"
 
 #define MALFORMED_TEXT "ERR another shard has sent a malformed operation: nothing was changed"
 #define OPERATION_UNITS 4u
@@ -226,6 +227,7 @@ static void call(struct run *run)
         write_set_run(part, reply_stream_start);
     } else {
         require(run, is_callable(part));
+        require(run, !part->is_local || (part->command->flags & CMD_WRITE) == 0);
         part->is_applied = part->command->query == QUERY_RANGE;
         eval_job_run_local(part);
     }
@@ -307,6 +309,26 @@ static void fix_time(const struct run *run)
     job_fix_time(run->job->job);
 }
 
+/* Without a snapshot, a read may keep its keys locked, but not a database. */
+static void replace_locks(const struct run *run)
+{
+    if (job_snapshot_replace_locks(run->job->job, run->whole.database)) {
+        run->write_set->whole.is_local = true;
+    } else if (job_locked_databases(run->job->job) != 0) {
+        run->job->session->head.task.restart->long_wait_count++;
+        task_exit(run->job, TASK_WAITS);
+    }
+}
+
+static void confirm(const struct run *run)
+{
+    switch (run->operation->number) {
+    case OPERATION_CONFIRM_QUORUM: confirm_leadership(run); break;
+    case OPERATION_CONFIRM_LOCKS: replace_locks(run); break;
+    default: fix_time(run);
+    }
+}
+
 static void lock_databases(const struct run *run)
 {
     struct job *job = run->job->job;
@@ -356,6 +378,7 @@ static void execute(struct run *run)
 {
     const struct operation *operation = run->operation;
     static const struct slice keys = {(const uint8_t *)"keys", sizeof "keys" - 1};
+    require(run, operation->kind == OPERATION_CALL || !job_reads_snapshot(run->job->job));
     switch (operation->kind) {
     case OPERATION_CALL: call_within_limit(run); break;
     case OPERATION_STREAM_START: call(run); break;
@@ -376,7 +399,7 @@ static void execute(struct run *run)
         break;
     case OPERATION_UNCHANGED: compare_watched(run); break;
     case OPERATION_LIST: write_set_run(begin_part(run, &keys, 1), reply_keys); break;
-    case OPERATION_CONFIRM: (operation->number != 0 ? fix_time : confirm_leadership)(run); break;
+    case OPERATION_CONFIRM: confirm(run); break;
     case OPERATION_LOCK:
     case OPERATION_FLUSH: lock_databases(run); break;
     default: require(run, false);

@@ -21,6 +21,7 @@
 #include "node/transactions/twopc/protocol/operation.h"
 #include "storage/base/mem.h"
 #include "storage/store_value.h"
+#include "node/engine/jobs/job_snapshot.h"
 
 /* While its shard cannot serve, a new participant fails after this time, since it holds locks elsewhere. */
 #define ADMISSION_MS 100u
@@ -353,7 +354,9 @@ static void run_job(struct eval *job)
             note_flush(&participant->flush, &operation);
         if (operation.kind == OPERATION_LOCK && operation.data.size == sizeof(uint64_t))
             participant->release_ms = job->core->now_ms + get_u64(operation.data.data);
+        if (job_reads_snapshot(job->job)) participant->release_ms = 0;
     }
+    job_snapshot_end(job->job);
     if (operation.kind == OPERATION_PREPARE && !session->head.task.restart->is_shared) {
         write_set->growth.removes |= (operation.flags & OPERATION_REMOVES) != 0;
         write_set->growth.drains_full |= (operation.flags & OPERATION_DRAINS) != 0;

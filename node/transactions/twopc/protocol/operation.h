@@ -31,8 +31,7 @@ enum operation_kind {
     OPERATION_WATCH,
     OPERATION_UNCHANGED, /* Compares that key with the token in the argument. */
     OPERATION_LIST,      /* Returns the keys of a locked database, and possibly deleted ones. */
-    /* Waits for a read round. With a nonzero number, which 0.3 ignores, fixes the job's time instead. */
-    OPERATION_CONFIRM,
+    OPERATION_CONFIRM,   /* The number is an enum operation_confirm. */
     /* Locks the databases in the mask `number`. Returns the owned slots, the revision and the ownership version.
      * For a flush or a SWAPDB, the arguments are the command, the user and the address to report. For a cut, the data,
      * which 0.4 ignores, is a u64: the milliseconds after which the participant gives up the locks. */
@@ -44,6 +43,12 @@ enum operation_kind {
     OPERATION_BEGIN,
     OPERATION_PREPARE,
     OPERATION_VALIDATE,
+};
+
+enum operation_confirm {
+    OPERATION_CONFIRM_QUORUM, /* Waits for a read round. Release 0.3 takes any number for this. */
+    OPERATION_CONFIRM_TIME, /* Fixes the job's time. Release 0.4 takes any other number for this. */
+    OPERATION_CONFIRM_LOCKS, /* A read has its locks in all shards, so a snapshot can replace them. */
 };
 
 enum operation_flag {

@@ -1,0 +1,83 @@
+/* A read of keys that cannot be validated holds its locks only until its shards have opened snapshots. */
+#include "tests/sim/scenario_twopc.h"
+
+#define LARGE_SIZE 5000000u /* More than a shard returns for a validated read. */
+
+/* With small slices, five keys are enough for a database lock. */
+static struct sim *begin_with_large_value(uint64_t seed, bool locks_database)
+{
+    struct sim *sim = begin(seed);
+    struct sim_session *writer = scenario_connect(sim, 0);
+    for (uint32_t i = 0; i < sim->core_count; i++)
+        sim->nodes[i].config.max_value_size = 2 * LARGE_SIZE;
+    sim_session_send(writer, "SETRANGE {c}large %u x", LARGE_SIZE);
+    EXPECT_EQ(receive(writer)[0], ':');
+    for (uint32_t i = 0; i < sim->core_count && locks_database; i++)
+        sim->nodes[i].config.slice_units = 8;
+    return sim;
+}
+
+static struct sim_session *send_read(struct sim *sim)
+{
+    struct sim_session *reader = scenario_connect(sim, 0);
+    sim_session_send(reader, "MGET c p b absent {c}large");
+    return reader;
+}
+
+static const struct jobs *jobs_of(struct sim *sim, uint32_t shard)
+{
+    return &leader_of(sim, shard)->jobs;
+}
+
+/* The coordinator stalls when the participant has its snapshot, but has read nothing yet. */
+static void stall_coordinator(struct sim *sim)
+{
+    RUN_UNTIL(sim, jobs_of(sim, PARTICIPANT)->distributed_snapshot_count > 0)
+    sim_freeze(sim, sim_core(sim, COORDINATOR, COORDINATOR)->id, 100);
+}
+
+static void expect_values(struct sim_session *reader, const char *prefix)
+{
+    const char *reply = receive(reader);
+    if (!starts_with(reply, prefix)) fail_msg("%.80s", reply);
+}
+
+TEST(fallback, a_write_neither_waits_for_the_read_nor_appears_in_it)
+{
+    for (uint32_t locks_database = 0; locks_database < 2; locks_database++) {
+        struct sim *sim = begin_with_large_value(1, locks_database);
+        struct sim_session *reader = send_read(sim);
+        struct sim_session *writer = scenario_connect(sim, PARTICIPANT);
+        stall_coordinator(sim);
+        sim_session_send(writer, "SET p 1");
+        EXPECT_TEXT(sim_session_receive(writer, 50), OK_REPLY);
+        expect_values(reader, "*5\r\n" ONE(0) ONE(0) ONE(0) NIL);
+        EXPECT_EQ(leader_of(sim, COORDINATOR)->distributed.next_read_lock_ms != 0, locks_database);
+        scenario_end(sim);
+    }
+}
+
+TEST(fallback, no_snapshot_opens_until_all_shards_are_locked)
+{
+    struct sim *sim = begin_with_large_value(2, false);
+    struct sim_session *reader = send_read(sim);
+    struct sim_session *writer = scenario_connect(sim, COORDINATOR);
+    RUN_UNTIL(sim, jobs_of(sim, COORDINATOR)->distributed_count > 0)
+    sim_freeze(sim, sim_core(sim, PARTICIPANT, PARTICIPANT)->id, 100);
+    sim_run_for(sim, 10);
+    sim_session_send(writer, "SET c 1");
+    EXPECT_TEXT(sim_session_receive(writer, 50), "");
+    expect_values(reader, "*5\r\n" ONE(0));
+    EXPECT_TEXT(receive(writer), OK_REPLY);
+    scenario_end(sim);
+}
+
+TEST(fallback, a_read_restarts_if_a_leader_is_lost_with_its_snapshot)
+{
+    struct sim *sim = begin_with_large_value(3, true);
+    struct sim_session *reader = send_read(sim);
+    stall_coordinator(sim);
+    sim_crash(sim, PARTICIPANT, false);
+    expect_values(reader, "*5\r\n" ONE(0) ONE(0) ONE(0) NIL);
+    scenario_end(sim);
+}
