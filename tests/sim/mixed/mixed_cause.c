@@ -6,6 +6,7 @@
 #include "raft/replica.h"
 #include "storage/base/mem.h"
 #include "tests/sim/mixed/mixed_inner.h"
+#include "node/server/util/sharding.h"
 
 #define SAMPLE_MS 2u
 /* After a fault: 250 ms to reconnect, and the election timeout plus one second of docs/using/guarantees.md. */
@@ -85,6 +86,19 @@ static bool is_faulty(const struct sim *sim, const struct sim_node *node)
            (disk->latency_max > sim->disk_latency_max && disk->latency_max > 10 * SIM_MS);
 }
 
+/* See "Outdated shard maps" in docs/reference/routing.md. */
+static bool routes_to_removed_shard(const struct sim *sim, const struct sim_node *node)
+{
+    const struct shard_map *map = sim_shard_map(sim);
+    if (map == NULL || node->shard_id != 0 || node->core == NULL) return false;
+    const struct shard_map *own = node->core->sharding->map;
+    for (uint32_t id = 1; id < SIM_SHARDS_MAX && own != NULL; id++) {
+        if (own->shards[id].state == SHARD_ACTIVE && map->shards[id].state == SHARD_ABSENT)
+            return true;
+    }
+    return false;
+}
+
 static void sample_cores(const struct sim *sim, struct mixed_monitor *monitor, uint64_t now_ms)
 {
     for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
@@ -93,7 +107,10 @@ static void sample_cores(const struct sim *sim, struct mixed_monitor *monitor, u
         const bool has_restarted = core->life != 0 && core->life != life;
         core->life = life;
 
-        if (has_restarted || is_faulty(sim, node)) core->faulty_ms = now_ms;
+        const bool is_recovering = core->faulty_ms != 0 && core->faulty_ms + RECOVERY_MS > now_ms;
+        if (has_restarted || is_faulty(sim, node) ||
+            (is_recovering && routes_to_removed_shard(sim, node)))
+            core->faulty_ms = now_ms;
         if (node->disk.capacity != UINT64_MAX)
             monitor->shards[node->shard_id].full_disk_ms = now_ms;
     }
