@@ -142,6 +142,7 @@ static void append(const struct core *core, struct push *push, const struct push
 {
     struct session *session = push->session;
     buf_append(&session->out, text->bytes, text->size);
+    if (text->is_invalidation) push->urgent.new_size += text->size;
     if (text->is_urgent && (session->wait_count > 0 || core->sessions->reply_holds.table.count > 0))
         push_urgent_add(push, slice_of(text->bytes, text->size));
 }

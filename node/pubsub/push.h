@@ -31,7 +31,7 @@ enum pubsub_kind { PUBSUB_CHANNEL, PUBSUB_PATTERN, PUBSUB_SHARD, PUBSUB_KINDS };
 struct push_text {
     uint32_t references;
     bool is_large; /* See push_send_large(). */
-    bool is_urgent;
+    bool is_invalidation, is_urgent;
     uint64_t size;
     uint8_t bytes[];
 };
@@ -40,6 +40,7 @@ struct push_text {
 struct push_urgent {
     struct buf records;   /* Each is the u64 output position of its end, and the sized message. */
     uint64_t position;    /* Up to where the output could last be sent. */
+    uint64_t new_size;    /* Of all invalidations since the output was last sent. */
     uint64_t copied_size; /* Of the records that were copied to that position. */
 };
 
@@ -107,6 +108,8 @@ static inline uint64_t push_held_size(const struct push *push)
 void push_urgent_add(struct push *push, struct slice message);
 /* Call before the output is sent up to @position, if there are records. Returns the number of bytes inserted there. */
 uint64_t push_urgent_insert(struct push *push, uint64_t position, bool is_between_replies);
+/* Reorders sessions.dirty, so that invalidations are sent before the replies on other connections. */
+void push_urgent_sort(struct list *dirty);
 /* True while the output may end inside a reply. */
 bool push_is_inside_reply(const struct session *session);
 /* Nobody is told anything any more. */

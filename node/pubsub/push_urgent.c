@@ -1,4 +1,4 @@
-/* push_urgent.c - sends copies of urgent messages ahead of the replies that delay them. See push.h. */
+/* push_urgent.c - sends invalidations ahead of the replies that would delay them. See push.h. */
 #include "node/pubsub/push.h"
 #include "node/server/session/session.h"
 #include "storage/base/check.h"
@@ -80,4 +80,21 @@ uint64_t push_urgent_insert(struct push *push, uint64_t position, bool is_betwee
     insert_output(session, position, buf_slice(&copies));
     buf_close(&copies);
     return size;
+}
+
+/* Sessions that have only invalidations come first, and then those that also have replies. */
+void push_urgent_sort(struct list *dirty)
+{
+    struct list *others = NULL; /* The first session without invalidations. */
+    LIST_EACH(struct session, session, dirty, dirty) {
+        if (session->push == NULL || session->push->urgent.new_size == 0) {
+            if (others == NULL) others = &session->dirty;
+            continue;
+        }
+        const bool has_replies = session->released - session->sent > session->push->urgent.new_size;
+        session->push->urgent.new_size = 0;
+        if (has_replies && others == NULL) continue;
+        list_remove(&session->dirty);
+        list_append(has_replies ? others : dirty->next, &session->dirty);
+    }
 }

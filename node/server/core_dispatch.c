@@ -716,7 +716,8 @@ static NOINLINE enum core_result run_muted(struct core *core, struct session *se
 enum core_result core_run(struct core *core, struct session *session, const struct slice *args,
                           uint32_t count, struct slice request)
 {
-    if (push_held_size(session->push) > 0 && has_flag(args[0], CMD_SETTLES))
+    if (push_held_size(session->push) > 0 &&
+        (session->push->tracker != NULL || has_flag(args[0], CMD_SETTLES)))
         push_settle(core, session);
     if (session->mute != SESSION_REPLIES) return run_muted(core, session, args, count, request);
     return run_with_stats(core, session, args, count, request);

@@ -258,6 +258,7 @@ static FLATTEN NOINLINE void flush_dirty(struct core *core)
 {
     const uint64_t end = core->stats.bytes_out_total + TURN_SENT_SIZE;
     if (core->stage >= CORE_DISMISSING) drain_with_replies(core);
+    if (core->sessions->tracking_count > 0) push_urgent_sort(&core->sessions->dirty);
     while (!list_empty(&core->sessions->dirty)) {
         if (core->stats.bytes_out_total >= end) {
             core->more = true; /* Those that are left are the first in the next turn. */

@@ -333,11 +333,9 @@ TEST(txn_large, a_client_that_tracks_its_reads_is_notified)
 {
     begin();
     (void)raw("HELLO 3\r\nCLIENT TRACKING ON");
-    /* The commit of a large transaction invalidates everything. Its own reads are invalidated after its reply. */
+    /* The commit of a large transaction invalidates everything after its reply, which includes its own reads. */
     post_multi("GET seen\r\n", QUEUED, "");
-    expect_end(
-        raw_answer(),
-        "+OK\r\n>2\r\n$10\r\ninvalidate\r\n_\r\n>2\r\n$10\r\ninvalidate\r\n*1\r\n$4\r\nseen\r\n");
+    expect_end(raw_answer(), "+OK\r\n>2\r\n$10\r\ninvalidate\r\n_\r\n");
     buf_text(&text, "MULTI\r\nGET seen\r\n");
     repeat("GET k", QUEUED, "\r\n");
     buf_text(&text, "EXEC\r\n");

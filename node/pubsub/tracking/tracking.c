@@ -14,6 +14,7 @@
 #define TURN_UNITS 8192
 #define MESSAGE_UNITS 2
 #define DUE_SIZE_MAX (256u * KIB) /* Above this size, the client's whole cache is invalidated. */
+#define REPEATS_MAX 64u           /* Likewise if more keys must be invalidated after each reply. */
 
 void tracking_init(struct tracking *tracking)
 {
@@ -141,6 +142,7 @@ bool tracking_delays(struct core *core, struct tracker *tracker, bool is_write)
 static void send_to(struct core *core, struct session *session, struct buf *message, bool is_urgent)
 {
     struct push_text *text = push_make(core, buf_slice(message));
+    text->is_invalidation = true;
     text->is_urgent = is_urgent;
     core->tracking->left -= MESSAGE_UNITS + (int64_t)(message->size / WORK_BYTES_PER_TRACKING_UNIT);
     if (!session->closing) push_send(core, push_of(session), text);
@@ -203,14 +205,19 @@ static void invalidate_client_key(struct core *core, struct tracker *tracker, st
 
 /* ---- deferred invalidations -------------------------------------------------------------------------------------- */
 
+static void defer_all(struct tracker *tracker, uint64_t first, uint64_t last)
+{
+    if (tracker->all_number == 0 || first < tracker->all_number) tracker->all_number = first;
+    if (last > tracker->all_last) tracker->all_last = last;
+}
+
 /* Invalidates @key after the replies to the commands from @first to @last, any of which may contain it. */
 static void defer_range(struct tracking *tracking, struct tracker *tracker, uint64_t first,
                         uint64_t last, struct slice key)
 {
     mark_busy(tracking, tracker);
     if (tracker->due.size + key.size > DUE_SIZE_MAX) {
-        if (tracker->all_number == 0 || first < tracker->all_number) tracker->all_number = first;
-        if (last > tracker->all_last) tracker->all_last = last;
+        defer_all(tracker, first, last);
         return;
     }
     if (tracker->due.size == 0 || first < tracker->due_number) tracker->due_number = first;
@@ -242,15 +249,20 @@ static void send_deferred(struct core *core, struct tracker *tracker, uint64_t a
     }
     if (tracker->due.size == 0 || tracker->due_number > answered) return;
     struct buf due = tracker->due;
+    uint32_t repeat_count = 0;
     tracker->due = (struct buf){0};
     for (struct reader reader = reader_of(buf_slice(&due)); reader.at != reader.end;) {
         const uint64_t first = reader_u64(&reader);
         const uint64_t last = reader_u64(&reader);
         const struct slice key = reader_sized(&reader);
         if (first <= answered) invalidate_client_key(core, tracker, key);
-        if (last > answered)
+        if (last <= answered) continue;
+        if (first <= answered && ++repeat_count > REPEATS_MAX) {
+            defer_all(tracker, answered + 1, last);
+        } else {
             defer_range(core->tracking, tracker, first > answered ? first : answered + 1, last,
                         key);
+        }
     }
     buf_close(&due);
 }

@@ -168,6 +168,8 @@ struct session_failures session_fail_waits(struct session *session, uint64_t ret
     session->out.size = session->released - session->out_base;
     buf_append(&session->out, tail.data, tail.size);
     buf_close(&tail);
+    if (session->client.protocol_position > session->released)
+        session->client.protocol_position = session_end(session);
     return failures;
 }
 
