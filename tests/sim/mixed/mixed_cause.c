@@ -11,6 +11,7 @@
 #define SAMPLE_MS 2u
 /* After a fault: 250 ms to reconnect, and the election timeout plus one second of docs/using/guarantees.md. */
 #define RECOVERY_MS 1550u
+#define MAP_WAIT_MS 3000u
 #define USAGE_REPORT_MS 1000u /* For this long, a shard may act on another's earlier usage. */
 #define HEALTHY_DELAY (5u * SIM_MS)
 #define HEALTHY_DELAY_RARE (20u * SIM_MS)
@@ -20,6 +21,7 @@
 struct core_history {
     uint64_t faulty_ms, leading_ms;
     uint64_t life;
+    uint64_t map_due_ms; /* After a restart, it may wait for the current shard map until then. */
 };
 
 struct shard_history {
@@ -87,16 +89,12 @@ static bool is_faulty(const struct sim *sim, const struct sim_node *node)
 }
 
 /* See "Outdated shard maps" in docs/reference/routing.md. */
-static bool routes_to_removed_shard(const struct sim *sim, const struct sim_node *node)
+static bool has_outdated_map(const struct sim *sim, const struct sim_node *node)
 {
     const struct shard_map *map = sim_shard_map(sim);
     if (map == NULL || node->shard_id != 0 || node->core == NULL) return false;
     const struct shard_map *own = node->core->sharding->map;
-    for (uint32_t id = 1; id < SIM_SHARDS_MAX && own != NULL; id++) {
-        if (own->shards[id].state == SHARD_ACTIVE && map->shards[id].state == SHARD_ABSENT)
-            return true;
-    }
-    return false;
+    return own == NULL || own->version < map->version;
 }
 
 static void sample_cores(const struct sim *sim, struct mixed_monitor *monitor, uint64_t now_ms)
@@ -107,9 +105,10 @@ static void sample_cores(const struct sim *sim, struct mixed_monitor *monitor, u
         const bool has_restarted = core->life != 0 && core->life != life;
         core->life = life;
 
-        const bool is_recovering = core->faulty_ms != 0 && core->faulty_ms + RECOVERY_MS > now_ms;
+        if (has_restarted || node->core == NULL) core->map_due_ms = now_ms + MAP_WAIT_MS;
+        if (node->core != NULL && !has_outdated_map(sim, node)) core->map_due_ms = 0;
         if (has_restarted || is_faulty(sim, node) ||
-            (is_recovering && routes_to_removed_shard(sim, node)))
+            (node->core != NULL && now_ms < core->map_due_ms))
             core->faulty_ms = now_ms;
         if (node->disk.capacity != UINT64_MAX)
             monitor->shards[node->shard_id].full_disk_ms = now_ms;
