@@ -6,10 +6,12 @@ CUT = "node/transactions/planner/planner_cut.c"
 CHANGES = "scenarios validated.a_read_that_follows"
 
 MUTANTS = [
+    ("validated reads, fallback: a snapshot ignores a pause of expiry", "node/engine/jobs/job_snapshot.c",
+     "if (job->held_all != 0 && has_unlogged", "if (false && has_unlogged", ["scenarios fallback.expired"]),
     ("validated reads, fallback: the locks stay", "node/engine/jobs/job_snapshot.c",
      "job_release_locks(job);", "", ["scenarios fallback.a_write"]),
-    ("validated reads, fallback: snapshots open without locks", "node/transactions/planner/planner_keys.c",
-     "} else if (!lock_keys(planner)) {", "} else if (shards == 0 && !lock_keys(planner)) {", ["scenarios fallback.no_snapshot"]),
+    ("validated reads, fallback: snapshots open without locks", "node/transactions/planner/planner_read.c",
+     'planner_call_owners(planner, "exists");', "if (replace_locks(planner)) return;", ["scenarios fallback.no_snapshot"]),
     ("validated reads, floor: a newer revision is no change", FLOOR,
      "return item.revision > floor->revision;", "return false;", [CHANGES]),
     ("validated reads, floor: an effect in flight is no change", FLOOR,

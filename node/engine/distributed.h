@@ -79,6 +79,13 @@ struct distributed_stats {
     struct distributed_hot_key hot_keys[DISTRIBUTED_HOT_KEYS];
 };
 
+/* The reads of keys that this shard coordinates (node/transactions/planner/planner_read.c). */
+struct distributed_reads {
+    uint32_t running_count;
+    uint32_t executing_count; /* Those of them that need no further locks. */
+    uint64_t next_lock_ms;    /* Until then, none locks a database. */
+};
+
 /* Zero-initialized. */
 struct distributed {
     /* Starts or resumes the job of a promoted command that has no parts. Set by the higher layer. */
@@ -92,7 +99,7 @@ struct distributed {
     struct buf wakeups;                    /* For those: u64 shards, u8 database, sized key. */
     struct planner_cuts *cuts;   /* node/transactions/planner/planner_cut.c; NULL: never needed. */
     uint64_t contended_until_ms; /* A command has waited for a lock shortly before this time. */
-    uint64_t next_read_lock_ms;  /* Until then, a read of many keys does not lock its database. */
+    struct distributed_reads reads;
     struct distributed_stats stats;
 };
 

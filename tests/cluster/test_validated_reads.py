@@ -132,6 +132,15 @@ class Reads(unittest.TestCase):
                 stop.set()
             writer.result()
 
+    def test_concurrent_reads_of_many_keys_all_complete(self):
+        keys = [*self.keys, *(f"absent:{i}" for i in range(20000))]
+        clients = [self.connect() for _ in range(24)]
+        for client in clients:
+            client.send("EXISTS", *keys)
+        for client in clients[::3]:
+            client.close()
+        self.assertEqual([3] * 16, [client.read() for i, client in enumerate(clients) if i % 3])
+
     def test_writes_are_seen_in_their_order_while_slots_move(self):
         keys, stop = self.keys, threading.Event()
         self.client.call("MSET", *(word for key in keys for word in (key, 0)))

@@ -52,7 +52,7 @@ TEST(fallback, a_write_neither_waits_for_the_read_nor_appears_in_it)
         sim_session_send(writer, "SET p 1");
         EXPECT_TEXT(sim_session_receive(writer, 50), OK_REPLY);
         expect_values(reader, "*5\r\n" ONE(0) ONE(0) ONE(0) NIL);
-        EXPECT_EQ(leader_of(sim, COORDINATOR)->distributed.next_read_lock_ms != 0, locks_database);
+        EXPECT_EQ(leader_of(sim, COORDINATOR)->distributed.reads.next_lock_ms != 0, locks_database);
         scenario_end(sim);
     }
 }
@@ -72,6 +72,21 @@ TEST(fallback, no_snapshot_opens_until_all_shards_are_locked)
     scenario_end(sim);
 }
 
+TEST(fallback, reads_of_many_keys_take_turns)
+{
+    struct sim *sim = begin_with_large_value(5, true);
+    const struct shard *shard = leader_of(sim, COORDINATOR);
+    struct sim_session *readers[6];
+    for (uint32_t i = 0; i < 6; i++) readers[i] = send_read(sim);
+    RUN_UNTIL(sim, shard->distributed.coordinator_count == 6 &&
+                       shard->distributed.reads.executing_count > 0)
+    EXPECT_LE(shard->distributed.reads.running_count, 4);
+    for (uint32_t i = 0; i < 6; i++) expect_values(readers[i], "*5\r\n" ONE(0));
+    EXPECT_EQ(shard->distributed.reads.running_count, 0);
+    EXPECT_EQ(shard->snapshots.fallback_count, 0);
+    scenario_end(sim);
+}
+
 TEST(fallback, a_read_restarts_if_a_leader_is_lost_with_its_snapshot)
 {
     struct sim *sim = begin_with_large_value(3, true);
@@ -79,5 +94,29 @@ TEST(fallback, a_read_restarts_if_a_leader_is_lost_with_its_snapshot)
     stall_coordinator(sim);
     sim_crash(sim, PARTICIPANT, false);
     expect_values(reader, "*5\r\n" ONE(0) ONE(0) ONE(0) NIL);
+    scenario_end(sim);
+}
+
+/* Entries keep their timestamp while a script pauses expiry, so a snapshot would have these keys until a sweep. */
+TEST(fallback, expired_keys_are_absent_while_a_script_pauses_expiry)
+{
+    struct sim *sim = begin_with_large_value(4, true);
+    struct sim_session *script = scenario_connect(sim, 0);
+    struct sim_session *client = scenario_connect(sim, 0);
+    struct shard *shard = leader_of(sim, BYSTANDER);
+    /* A shard that executed its validated part would delete the keys. */
+    sim_session_send(client, "SETRANGE {b}large %u x", LARGE_SIZE);
+    EXPECT_EQ(receive(client)[0], ':');
+    EXPECT_TEXT(scenario_call(script, "SELECT 1"), OK_REPLY);
+    EXPECT_TEXT(scenario_call(script, "SET lease 1 PX 100"), OK_REPLY);
+    sim_session_send(script, "EVAL \"redis.call('get', 'lease') while true do end\" 1 lease");
+    RUN_UNTIL(sim, shard->jobs.paused_ms != 0)
+
+    shard->expiry.sweep_ms = shard->core->now_ms + 1000;
+    EXPECT_TEXT(scenario_call(client, "MSETEX 3 {b}1 1 {b}2 1 {b}3 1 PX 5"), ":1\r\n");
+    sim_run_for(sim, 10);
+    sim_session_send(client, "MGET c p {b}1 {b}2 {b}3 {b}large");
+    expect_values(client, "*6\r\n" ONE(0) ONE(0) NIL NIL NIL);
+    EXPECT_TEXT(scenario_call(client, "SCRIPT KILL"), OK_REPLY);
     scenario_end(sim);
 }

@@ -114,11 +114,33 @@ static struct read_snapshot_scope scope_of(const struct eval *eval)
     return scope;
 }
 
+/* True if a key or field has expired by @time, but not by the log. That happens while a job pauses expiry. */
+static bool has_unlogged_expiry(struct shard *shard, uint8_t database, struct moment time)
+{
+    const struct keydir *keys = store_keydir(shard->store, space_of_keys(database));
+    const struct moment logged = store_moment(shard->store);
+    const uint64_t starts[] = {logged.log_ms, EXPIRY_WALL | logged.wall_ms};
+    for (uint32_t i = 0; i < 2; i++) {
+        struct gc_timer timer = {.due = starts[i] + 1};
+        if (moment_passed(time, keydir_expiry_after(keys, starts[i])) ||
+            (gc_timer_next(shard, database, &timer) && moment_passed(time, timer.due)))
+            return true;
+    }
+    return false;
+}
+
 void job_snapshot_begin(struct job *job)
 {
     if (traits_is_search(job->eval.command)) return;
+    struct shard *shard = job->eval.shard;
+    const struct moment begun = shard->now;
     job_snapshot_await(job);
-    job_snapshot_attach(job, read_snapshot_open(job->eval.shard, scope_of(&job->eval)));
+    const struct read_snapshot_scope scope = scope_of(&job->eval);
+    /* The inline attempt of a command on one key has deleted that key if it was expired. */
+    if (shard->jobs.paused_ms != 0 && scope.prefix.size == 0 &&
+        has_unlogged_expiry(shard, scope.database, begun))
+        task_exit(&job->eval, TASK_WAITS);
+    job_snapshot_attach(job, read_snapshot_open(shard, scope));
     job->checks_keys = true;
 }
 
@@ -130,9 +152,10 @@ bool job_snapshot_replace_locks(struct job *job, uint8_t database)
     CHECK(job_is_distributed(job));
     job_exit_if_aborted(job);
     if (!job->is_shared || job->reads_snapshot) return false;
+    if (job->held_all != 0 && has_unlogged_expiry(shard, database, job->eval.gone)) return false;
     if (jobs->distributed_snapshot_count == DISTRIBUTED_MAX ||
         jobs->snapshot_count + jobs->distributed_snapshot_count == JOBS_SNAPSHOT_MAX) {
-        shard->snapshots.fallback_count++;
+        shard->snapshots.fallback_count += job->held_all == 0; /* Otherwise it restarts. */
         return false;
     }
 

@@ -10,6 +10,7 @@
 #include "storage/base/mem.h"
 
 #define PAUSE_FACTOR 9u /* Cuts take a tenth of the time. */
+#define PAUSE_MS_MAX 1000u
 #define REPLY_SIZE_MAX (SHARDS_MAX * 64u)
 
 /* Of one database, in the current term. Attempts are numbered from 1. */
@@ -102,7 +103,7 @@ static uint64_t locked_ms(const struct planner *planner)
 uint64_t planner_pause_ms(const struct planner *planner)
 {
     const uint64_t pause_ms = planner->is_contended ? PAUSE_FACTOR * locked_ms(planner) : 0;
-    return pause_ms < PLANNER_PAUSE_MS_MAX ? pause_ms : PLANNER_PAUSE_MS_MAX;
+    return pause_ms < PAUSE_MS_MAX ? pause_ms : PAUSE_MS_MAX;
 }
 
 void planner_end_cut(struct planner *planner)

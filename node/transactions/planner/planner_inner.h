@@ -30,6 +30,7 @@ struct planner {
     struct planner_cuts *cuts; /* Not NULL while it takes a cut. */
     uint64_t locked_since_ms;  /* When it began to lock a database in all shards; 0: it has not. */
     bool is_contended;         /* One of those has reported OPERATION_CONTENDED. */
+    enum { PLANNER_READ_NONE, PLANNER_READ_LOCKING, PLANNER_READ_EXECUTING } read_stage;
     /* The current part. */
     struct eval *part;
     uint64_t begin; /* Of its reply. */
@@ -89,9 +90,17 @@ void planner_defer(struct planner *planner, uint64_t shard);
 /* Receives the results of those parts. */
 void planner_settle(struct planner *planner);
 
+/* ---- planner_read.c -------------------------------------------------------------------------- */
+
+/* Call before a part sends its keys to their owners. Does nothing unless it is a read that is sent by itself. */
+void planner_open_snapshots(struct planner *planner);
+void planner_end_read(struct planner *planner); /* Call if planner.read_stage is set. */
+
 /* ---- the plans ------------------------------------------------------------------------------- */
 
 void planner_watch(struct planner *planner);
+/* Sends the command @name to each owner, with its keys. */
+void planner_call_owners(struct planner *planner, const char *name);
 void planner_sum(struct planner *planner);
 void planner_mget(struct planner *planner);
 void planner_mset(struct planner *planner);
@@ -118,7 +127,6 @@ void planner_lock_database(struct planner *planner);
 /* The same for a cut, which is expected to take @expected_ms. The transaction restarts unless it ends soon. */
 void planner_lock_briefly(struct planner *planner, uint64_t expected_ms);
 /* Returns how long to wait before the next such lock, if this one ends now. */
-#define PLANNER_PAUSE_MS_MAX 1000u
 uint64_t planner_pause_ms(const struct planner *planner);
 /* planner_cut.c. Call when a job with planner.cuts is dropped. */
 void planner_end_cut(struct planner *planner);

@@ -1,12 +1,6 @@
 /* planner_keys.c - commands that each shard can execute for its own keys. See planner.h. */
 #include "node/transactions/planner/planner_inner.h"
 #include "node/types/number.h"
-#include "raft/peer.h"
-#include "node/transactions/twopc/operation_run.h"
-#include "node/server/util/context.h"
-
-#define SNAPSHOT_ATTEMPTS_MAX 4u
-#define KEY_LOCK_UNITS 2u /* A read locks its database if its keys would take more than a slice. */
 
 /* Adds each key of @shard as @width arguments. */
 static void add_keys_of(struct planner *planner, uint64_t shard, uint32_t width)
@@ -24,7 +18,7 @@ static uint32_t count_keys_of(const struct planner *planner, uint64_t shard)
     return count;
 }
 
-static void call_owners(struct planner *planner, const char *name)
+void planner_call_owners(struct planner *planner, const char *name)
 {
     TWOPC_EACH(shard, planner->shards) {
         planner_add_text(planner, name);
@@ -35,72 +29,12 @@ static void call_owners(struct planner *planner, const char *name)
 
 /* ---- MGET, EXISTS, TOUCH, DEL ---------------------------------------------------------------- */
 
-static bool may_use_snapshots(const struct planner *planner)
-{
-    struct shard *shard = planner->job->shard;
-    const struct head_restart *restart = planner->job->session->head.task.restart;
-    if (!restart->is_shared || !planner_is_outermost(planner) ||
-        peers_level(shard->peers, shard->level_supported, 0) < WIRE_LEVEL_CHUNKS)
-        return false;
-    shard->snapshots.fallback_count += restart->attempt_count == SNAPSHOT_ATTEMPTS_MAX + 1;
-    return restart->attempt_count <= SNAPSHOT_ATTEMPTS_MAX;
-}
-
-/* That lock must not make the read depend on other shards, nor on long commands and stalled transactions. */
-static bool should_lock_database(struct planner *planner)
-{
-    const struct head_restart *restart = planner->job->session->head.task.restart;
-    return planner->key_count > planner->job->shard->config->slice_units / KEY_LOCK_UNITS &&
-           planner->job->core->now_ms >= planner->job->shard->distributed.next_read_lock_ms &&
-           restart->long_wait_count == 0 && restart->last_failure_ms == 0 &&
-           planner->shards ==
-               coordinator_owners(&planner->coordinator, 1u << planner->part->selected);
-}
-
-/* False if an error may have left a key unlocked. */
-static bool lock_keys(struct planner *planner)
-{
-    bool has_all = true;
-    call_owners(planner, "exists");
-    TWOPC_EACH(shard, planner->shards)
-        has_all &= planner_receive(planner, shard).reply.data[0] == RESP_INT;
-    return has_all;
-}
-
-/* Once all shards hold their locks, each replaces them with a snapshot, so that no write waits for the execution. */
-static void open_snapshots(struct planner *planner)
-{
-    const struct core *core = planner->job->core;
-    uint64_t *next_ms = &planner->job->shard->distributed.next_read_lock_ms;
-    const uint64_t shards = planner->shards;
-    const bool locks_database = should_lock_database(planner);
-    /* The other commands take no longer than locking their keys does. */
-    if (!locks_database && planner->part->command->plan != PLAN_MGET) return;
-
-    coordinator_await_earlier_commands(&planner->coordinator);
-    if (locks_database) {
-        *next_ms = core->now_ms + PLANNER_PAUSE_MS_MAX; /* This stays if the attempt fails. */
-        planner_lock_briefly(planner, 0);
-        if (planner->shards != shards) operation_give_up(planner->job, planner->job->shard->id);
-    } else if (!lock_keys(planner)) {
-        return;
-    }
-
-    const struct operation operation = {.kind = OPERATION_CONFIRM,
-                                        .database = planner->part->selected,
-                                        .number = OPERATION_CONFIRM_LOCKS};
-    TWOPC_EACH(shard, shards) planner_send(planner, shard, operation);
-    planner->coordinator.lock_deadline_ms = 0;
-    TWOPC_EACH(shard, shards) (void)planner_receive(planner, shard); /* It is always OK. */
-    if (locks_database) *next_ms = core->now_ms + planner_pause_ms(planner);
-}
-
 void planner_sum(struct planner *planner)
 {
     uint64_t sum = 0;
     uint64_t count = 0;
-    if (may_use_snapshots(planner)) open_snapshots(planner);
-    call_owners(planner, planner->part->command->name);
+    planner_open_snapshots(planner);
+    planner_call_owners(planner, planner->part->command->name);
     planner_finish_early(planner);
     TWOPC_EACH(shard, planner->shards) {
         if (!planner_take_number(planner, shard, &count)) return;
@@ -114,8 +48,8 @@ void planner_mget(struct planner *planner)
     struct reader replies[SHARDS_MAX];
     struct slice reply;
     uint64_t size = 0;
-    if (may_use_snapshots(planner)) open_snapshots(planner);
-    call_owners(planner, "mget");
+    planner_open_snapshots(planner);
+    planner_call_owners(planner, "mget");
     planner_finish_early(planner);
     TWOPC_EACH(shard, planner->shards) {
         if (!planner_take(planner, shard, &reply)) return;
@@ -150,7 +84,7 @@ static uint64_t check_condition(struct planner *planner, uint32_t options)
     uint64_t count = 0;
     if (!if_present && !has_option(part, options, "nx") && part->command->plan != PLAN_MSETNX)
         return shards;
-    call_owners(planner, "exists");
+    planner_call_owners(planner, "exists");
     TWOPC_EACH(shard, planner->shards) {
         if (!planner_take_number(planner, shard, &count)) return 0;
         if (count != (if_present ? count_keys_of(planner, shard) : 0)) shards = TWOPC_BIT(shard);

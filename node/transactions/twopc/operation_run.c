@@ -309,15 +309,11 @@ static void fix_time(const struct run *run)
     job_fix_time(run->job->job);
 }
 
-/* Without a snapshot, a read may keep its keys locked, but not a database. */
 static void replace_locks(const struct run *run)
 {
-    if (job_snapshot_replace_locks(run->job->job, run->whole.database)) {
-        run->write_set->whole.is_local = true;
-    } else if (job_locked_databases(run->job->job) != 0) {
-        run->job->session->head.task.restart->long_wait_count++;
-        task_exit(run->job, TASK_WAITS);
-    }
+    if (!job_snapshot_replace_locks(run->job->job, run->whole.database)) return;
+    run->write_set->whole.is_local = true;
+    resp_put_int(run->reply, 1);
 }
 
 static void confirm(const struct run *run)
@@ -345,6 +341,9 @@ static void lock_databases(const struct run *run)
         if ((locked >> stored & 1) == 0) continue;
         while (!job_lock_database(job, stored)) job_pause(job, true);
         slot_count += ownership_slot_count(shard, stored);
+        /* A key with a read intent must not expire unnoticed during the next wait. */
+        if (run->operation->kind == OPERATION_LOCK && (shard->intents.databases >> stored & 1) != 0)
+            job_observe_all(job, stored);
     }
     /* Otherwise a key could expire here, and a write follow in a shard that is locked later. Only applied TTLs are
      * observed. */

@@ -48,7 +48,8 @@ enum operation_kind {
 enum operation_confirm {
     OPERATION_CONFIRM_QUORUM, /* Waits for a read round. Release 0.3 takes any number for this. */
     OPERATION_CONFIRM_TIME, /* Fixes the job's time. Release 0.4 takes any other number for this. */
-    OPERATION_CONFIRM_LOCKS, /* A read has its locks in all shards, so a snapshot can replace them. */
+    /* A read has its locks in all shards. Returns an integer if a snapshot has replaced them in this one. */
+    OPERATION_CONFIRM_LOCKS,
 };
 
 enum operation_flag {
