@@ -87,6 +87,23 @@ TEST(fallback, reads_of_many_keys_take_turns)
     scenario_end(sim);
 }
 
+TEST(fallback, only_a_large_read_waits_for_its_turn)
+{
+    struct sim *sim = begin_with_large_value(6, false);
+    struct distributed_reads *reads = &leader_of(sim, COORDINATOR)->distributed.reads;
+    *reads = (struct distributed_reads){.running_count = 100, .executing_count = 100};
+    struct sim_session *large = send_read(sim);
+    struct sim_session *small = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(small, "KV.ROUTE 1"), OK_REPLY); /* Such a read is not validated. */
+    const uint64_t read_count = leader_of(sim, COORDINATOR)->distributed.stats.read_count;
+    EXPECT_TEXT(scenario_call(small, "MGET c p"), TWO(0, 0));
+    EXPECT_TEXT(sim_session_receive(large, 1000), "");
+    EXPECT_EQ(leader_of(sim, COORDINATOR)->distributed.stats.read_count, read_count + 1);
+    *reads = (struct distributed_reads){0};
+    expect_values(large, "*5\r\n" ONE(0));
+    scenario_end(sim);
+}
+
 TEST(fallback, a_read_restarts_if_a_leader_is_lost_with_its_snapshot)
 {
     struct sim *sim = begin_with_large_value(3, true);

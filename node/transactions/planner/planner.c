@@ -52,7 +52,7 @@ static const struct rule rules[] = {
 struct planner *planner_open(struct write_set *write_set)
 {
     struct planner *planner = task_alloc(write_set->job, sizeof *planner);
-    *planner = (struct planner){.job = write_set->job};
+    *planner = (struct planner){.job = write_set->job, .result_size_max = OPERATION_REPLY_SHARE};
     coordinator_init(&planner->coordinator, write_set);
     return planner;
 }
@@ -136,7 +136,7 @@ void planner_send(struct planner *planner, uint64_t shard, struct operation oper
     uint8_t limit[sizeof(uint64_t)];
     if (operation.kind == OPERATION_CALL) {
         put_u64(limit, coordinator_is_serial(&planner->coordinator) ? reply_room(planner)
-                                                                    : OPERATION_REPLY_SHARE);
+                                                                    : planner->result_size_max);
         operation.data = slice_of(limit, sizeof limit);
     }
     send_as_it_is(planner, shard, operation);

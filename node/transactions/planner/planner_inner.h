@@ -31,6 +31,7 @@ struct planner {
     uint64_t locked_since_ms;  /* When it began to lock a database in all shards; 0: it has not. */
     bool is_contended;         /* One of those has reported OPERATION_CONTENDED. */
     enum { PLANNER_READ_NONE, PLANNER_READ_LOCKING, PLANNER_READ_EXECUTING } read_stage;
+    uint64_t result_size_max; /* Of a call, unless it is serial; or OPERATION_REPLY_SHARE. */
     /* The current part. */
     struct eval *part;
     uint64_t begin; /* Of its reply. */

@@ -26,15 +26,20 @@ static void wait_until(const struct eval *job, uint64_t time_ms)
     job_pause(job->job, true);
 }
 
+static bool is_full(const struct shard *shard, bool has_many_keys)
+{
+    const uint32_t count = shard->distributed.reads.running_count;
+    return count >= (has_many_keys ? RUNNING_MANY_KEYS_MAX : RUNNING_MAX) ||
+           count > shard->config->memory_size / READ_MEMORY_SIZE;
+}
+
 /* Reads take turns, because snapshots and the memory for results are limited. They hold no locks meanwhile. */
 static void await_admission(struct planner *planner, bool has_many_keys)
 {
     const struct eval *job = planner->job;
     struct distributed_reads *reads = &job->shard->distributed.reads;
-    const uint64_t count_max = has_many_keys ? RUNNING_MANY_KEYS_MAX : RUNNING_MAX;
     uint64_t progress_ms = job->core->now_ms;
-    while (reads->running_count >= count_max ||
-           reads->running_count > job->shard->config->memory_size / READ_MEMORY_SIZE) {
+    while (is_full(job->shard, has_many_keys)) {
         /* The running reads may wait for a key or a shard that this one does not need. */
         if (reads->executing_count > 0 || job->core->now_ms < reads->next_lock_ms)
             progress_ms = job->core->now_ms;
@@ -135,6 +140,12 @@ void planner_open_snapshots(struct planner *planner)
     /* A job that pauses expiry does so from its start, so it must not wait. */
     const bool may_wait = !job->session->head.task.pauses_expiry;
     coordinator_await_earlier_commands(&planner->coordinator);
+    /* A small read skips the queue. If its results exceed the limit, it restarts as a serial one. */
+    if (!has_many_keys && !restart->is_serial && is_full(shard, false)) {
+        planner->result_size_max = MEMORY_SMALL_SIZE;
+        open_under_key_locks(planner);
+        return;
+    }
     if (may_wait) await_admission(planner, has_many_keys);
     reads->running_count++;
     planner->read_stage = PLANNER_READ_LOCKING;
