@@ -19,7 +19,7 @@
 
 /* Each time in these structs is when the condition last held; 0: never. */
 struct core_history {
-    uint64_t faulty_ms, leading_ms;
+    uint64_t faulty_ms, leading_ms, full_disk_ms;
     uint64_t life;
     uint64_t map_due_ms; /* After a restart, it may wait for the current shard map until then. */
 };
@@ -110,8 +110,11 @@ static void sample_cores(const struct sim *sim, struct mixed_monitor *monitor, u
         if (has_restarted || is_faulty(sim, node) ||
             (node->core != NULL && now_ms < core->map_due_ms))
             core->faulty_ms = now_ms;
-        if (node->disk.capacity != UINT64_MAX)
-            monitor->shards[node->shard_id].full_disk_ms = now_ms;
+        /* A replica accepts writes once it has rewritten its reserve, which further faults delay. */
+        const bool is_delayed = core->faulty_ms == now_ms && core->full_disk_ms != 0 &&
+                                now_ms < core->full_disk_ms + RECOVERY_MS;
+        if (node->disk.capacity != UINT64_MAX || is_delayed)
+            monitor->shards[node->shard_id].full_disk_ms = core->full_disk_ms = now_ms;
     }
 }
 
