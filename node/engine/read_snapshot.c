@@ -6,6 +6,7 @@
 #include "storage/store_past.h"
 #include "storage/store_space.h"
 #include "node/engine/locks/lock_manager.h"
+#include "node/engine/slots/ownership_filter.h"
 
 #define MEMORY_SHARE 8u /* The snapshots of a shard take at most this fraction of memory-limit. */
 #define RETAINED_MS 1000u
@@ -62,6 +63,7 @@ static struct read_snapshot *create(struct shard *shard, struct read_snapshot_sc
         .scope = scope,
         .revision = store_newest_revision(store),
         .time = store_moment(store),
+        .has_foreign_keys = ownership_has_foreign_keys(shard, scope.database),
         .has_intents = has_applied_intents(shard, scope.database),
         .has_wide_locks = (shard->intents.wide_databases >> scope.database & 1) != 0 ||
                           store_range_is_locked(store, scope.database, unbounded, unbounded),

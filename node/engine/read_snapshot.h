@@ -34,6 +34,7 @@ struct read_snapshot {
     struct moment time; /* By the log. */
     /* The database had intents on single keys; it had those on many keys, or a roll forward. */
     bool has_intents, has_wide_locks;
+    bool has_foreign_keys; /* The cleanup after a migration may have deleted them since. */
     enum read_snapshot_loss loss;
     uint32_t reader_count;
     uint64_t retained_ms; /* It stays open until then, even without a reader; 0: it does not. */

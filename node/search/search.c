@@ -79,8 +79,10 @@ static const struct user *user_of(const struct search *search)
 static struct visibility visibility_of(const struct search *search)
 {
     const struct user *user = user_of(search);
+    const struct read_snapshot *snapshot = search->eval->shard->snapshot;
     return (struct visibility){
-        .has_foreign_keys = ownership_has_foreign_keys(search->eval->shard, search->eval->database),
+        .has_foreign_keys = (snapshot != NULL && snapshot->has_foreign_keys) ||
+                            ownership_has_foreign_keys(search->eval->shard, search->eval->database),
         .is_restricted = user == NULL || !user->is_unrestricted};
 }
 

@@ -3,6 +3,8 @@
 #include "node/server/util/sharding.h"
 #include "node/sharding/router/router_inner.h"
 #include "tests/sim/scenario_twopc.h"
+#include "node/sharding/migration/migration_inner.h"
+#include "node/engine/slots/ownership_filter.h"
 
 #define DELAY_MS 100u
 #define SEARCH "FT.SEARCH i @g:{x} NOCONTENT"
@@ -103,19 +105,27 @@ TEST(search, it_waits_for_the_intent_of_an_acknowledged_transaction)
     end_without_locks(sim);
 }
 
+/* Creates @key in the participant, and returns while that shard has yet to read its snapshot. */
+static void search_until_cut(struct sim *sim, struct sim_session *reader,
+                             struct sim_session *writer, const char *key)
+{
+    const uint64_t conflict_count = router_stats(sim)->conflict_count;
+    sim_session_send(reader, SEARCH);
+    for (uint32_t i = 1; i <= 2; i++) {
+        delay_next_round(sim);
+        sim_session_send(writer, "HSET %s %s", key, i == 1 ? "g x" : "f 1");
+        EXPECT_TEXT(receive(writer), ":1\r\n");
+        RUN_UNTIL(sim, router_stats(sim)->conflict_count == conflict_count + i)
+    }
+    delay_next_round(sim);
+}
+
 TEST(search, after_two_conflicts_it_reads_a_cut_while_writes_continue)
 {
     struct sim *sim = begin_with_index(3);
     struct sim_session *reader = scenario_connect(sim, 0);
     struct sim_session *writer = scenario_connect(sim, 1);
-    const uint64_t conflict_count = router_stats(sim)->conflict_count;
-    sim_session_send(reader, SEARCH);
-    for (uint32_t i = 1; i <= 2; i++) {
-        delay_next_round(sim);
-        run(writer, i == 1 ? "HSET d{p} g x" : "HSET d{p} f 1");
-        RUN_UNTIL(sim, router_stats(sim)->conflict_count == conflict_count + i)
-    }
-    delay_next_round(sim);
+    search_until_cut(sim, reader, writer, "d{p}");
     run(writer, "HSET d{c} g x");
     run(writer, "DEL d{p}");
     EXPECT_EQ(pending_count(sim), 1);
@@ -124,6 +134,30 @@ TEST(search, after_two_conflicts_it_reads_a_cut_while_writes_continue)
 
     sim_run_for(sim, 2000);
     assert_null(leader_of(sim, PARTICIPANT)->snapshots.oldest);
+    end_without_locks(sim);
+}
+
+TEST(search, a_cut_omits_the_moved_keys_that_a_cleanup_has_deleted_since)
+{
+    struct sim *sim = begin_with_index(6);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 1);
+    run(writer, "HSET d{p} g x");
+    run(writer, "HSET d{c} g x");
+    scenario_shard_run(sim, "MERGE 0 2");
+    struct shard *source = leader_of(sim, PARTICIPANT);
+    const uint64_t split = scenario_shard_submit(sim, "SPLIT 0");
+    RUN_UNTIL(sim, ownership_slot_count(source, 0) < SLOT_COUNT / 2)
+    source->migration->cleanup.next_ms = UINT64_MAX;
+    sim_run_for(sim, 300);
+
+    search_until_cut(sim, reader, writer, "d{b}");
+    EXPECT_TRUE(ownership_has_foreign_keys(source, 0));
+    source->migration->cleanup.next_ms = 0;
+    RUN_UNTIL(sim, !ownership_has_foreign_keys(source, 0))
+    EXPECT_EQ(pending_count(sim), 1);
+    EXPECT_TRUE(starts_with(receive(reader), "*4\r\n:3\r\n"));
+    scenario_shard_wait(sim, split);
     end_without_locks(sim);
 }
 
