@@ -25,6 +25,11 @@ OPTIONS = {"memory_limit": "128mb", "output_limit": "8mb", **PATIENT}  # The def
 needs_redis = unittest.skipUnless(shutil.which("redis-server"), "redis-server is not installed")
 
 
+def setUpModule():
+    # The freed memory that ASan retains counts toward memory-limit.
+    os.environ["ASAN_OPTIONS"] = harness.clean_environment()["ASAN_OPTIONS"] + ":quarantine_size_mb=4"
+
+
 def bitmap(key):
     """It ends with a hole."""
     return [("SETBIT", key, LAST_BIT, 0), *(("SETBIT", key, bit, 1) for bit in BITS)]
