@@ -100,12 +100,21 @@ static const char *check_cluster(struct sim *sim, uint32_t *id)
     return NULL;
 }
 
+/* The workload may have filled the index after a new shard was accepted. Only an operator can end that wait. */
+static void cancel_without_room(struct sim *sim)
+{
+    if (sim->nodes[0].config.max_index_memory != 0 &&
+        strstr(sim_ask(sim, 0, 1000, "KV.SHARD LIST"), "and have room") != NULL)
+        (void)sim_ask(sim, 0, 1000, "KV.SHARD CANCEL"); /* The next check shows the outcome. */
+}
+
 void check_layout(struct sim *sim)
 {
     for (uint32_t ms = 0; !sim->has_failed; ms += POLL_MS) {
         uint32_t id = 0;
         const char *problem = check_cluster(sim, &id);
         if (problem == NULL) return;
+        if (ms == SETTLE_MS / 2) cancel_without_room(sim);
         if (ms >= SETTLE_MS) {
             const char *list = sim_ask(sim, 0, 1000, "KV.SHARD LIST");
             const char *operation = strstr(list, "\"operation\"");

@@ -121,8 +121,10 @@ static void choose_thresholds(struct mixed *mixed)
         /* Crashes and partitions are short, so a node soon counts as dead. */
         if (sim->options.shards && mixed->features.has_faults)
             config->autopilot = CONFIG_AUTOPILOT_ON;
-        /* The default. Over slow links, a large transaction outlasts the simulator's usual value. */
-        if (mixed->features.links != LINKS_FAST) config->park_ms = 2000;
+        /* The default. With slow links or busy disks, a command outlasts the simulator's usual value. */
+        if (mixed->features.links != LINKS_FAST ||
+            (sim->options.races && sim->disk_latency_max > 10 * SIM_MS))
+            config->park_ms = 2000;
         config->dead_after_ms = 1000;
         if (!mixed->features.is_ordered) config->pipeline_order = CONFIG_ORDER_KEY;
         config->script_time_ms = 3600000;
