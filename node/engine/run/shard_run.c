@@ -356,6 +356,19 @@ static NOINLINE void call_measured(struct eval *eval, uint64_t begin)
     growth_reject(eval, rejection);
 }
 
+/* The keys of XREADGROUP are otherwise checked only when it executes. */
+static COLD void check_first_stream(struct eval *eval)
+{
+    uint32_t at = 4; /* After GROUP and its two names. */
+    if (eval->command->plan != PLAN_XREAD || (eval->command->flags & CMD_WRITE) == 0 ||
+        distributed_is_promoted(&eval->session->head))
+        return;
+    while (at < eval->count && !slice_equal_fold(eval->args[at], "streams")) at++;
+    const struct slice key = at + 1 < eval->count ? eval->args[at + 1] : slice_text("");
+    if (key.size > 0 && key.size <= KEY_SIZE_MAX)
+        (void)ownership_admits_key(eval, key); /* It sets the verdict. */
+}
+
 /* A command of another shard is redirected even if this one has not admitted it. */
 static NOINLINE void call_guarded(struct eval *eval, bool is_admitted, uint64_t begin)
 {
@@ -369,6 +382,8 @@ static NOINLINE void call_guarded(struct eval *eval, bool is_admitted, uint64_t 
         call_measured(eval, begin);
     } else if (may_run) {
         call(eval);
+    } else if (!is_admitted) {
+        check_first_stream(eval);
     }
     ownership_end(eval, &mark, begin);
 }
