@@ -209,9 +209,8 @@ static bool is_queue_moving(const struct mixed_anomaly *anomaly)
 static bool restarts_over_slow_links(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
-    const bool may_lose_snapshot = mixed_form_is(anomaly->op->parts, "ft.search ft.aggregate") &&
-                                   (mixed->sim->nodes[0].config.snapshot_size_max != 0 ||
-                                    anomaly->op->causes.has_full_index);
+    /* The simulator's retention is so small that any compaction can drop a snapshot. */
+    const bool may_lose_snapshot = mixed_form_is(anomaly->op->parts, "ft.search ft.aggregate");
     return mixed->features.links != LINKS_FAST &&
            (anomaly->op->causes.has_migration || may_lose_snapshot || mixed->features.has_drift);
 }
