@@ -100,7 +100,7 @@ class Reads(unittest.TestCase):
 class Memory(unittest.TestCase):
     def test_split_searches_that_do_not_fit_together_take_turns(self):
         if harness.sanitizer_flags():
-            self.skipTest("the memory of the sanitizer exceeds the limit")
+            self.skipTest("a sanitizer multiplies the memory of a node")
         cluster = self.enterContext(ShardedCluster(1, shards=3, split=[0], memory_limit="128mb", **PATIENT))
         clients = [self.enterContext(cluster.nodes[0].client(PATIENCE)) for _ in range(40)]
         clients[0].call("FT.CREATE", "i", "SCHEMA", "n", "NUMERIC")
