@@ -11,6 +11,7 @@
 #include "node/server/session/head.h"
 #include "storage/base/bytes.h"
 #include "storage/base/hashtable.h"
+#include "storage/format/space.h"
 
 #define DISTRIBUTED_COORDINATORS_MAX 256u
 #define DISTRIBUTED_PARTICIPANTS_MAX 768u
@@ -99,6 +100,8 @@ struct distributed {
     struct buf wakeups;                    /* For those: u64 shards, u8 database, sized key. */
     struct planner_cuts *cuts;   /* node/transactions/planner/planner_cut.c; NULL: never needed. */
     uint64_t contended_until_ms; /* A command has waited for a lock shortly before this time. */
+    /* How many transactions have begun to flush each stored database. */
+    uint64_t flush_counts[SPACE_DATABASES];
     struct distributed_reads reads;
     struct distributed_stats stats;
 };

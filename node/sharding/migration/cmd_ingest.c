@@ -17,9 +17,12 @@ static struct migration_reply reply_of(enum migration_reason reason)
                                     .reason = reason};
 }
 
-static uint64_t last_flush(const struct shard *shard, const struct migration_record *record)
+/* Grows with each flush of the database. That of a transaction counts from its start: the source may resolve it, accept
+ * new keys and send them all before this shard resolves it. */
+static uint64_t flush_version(const struct shard *shard, const struct migration_record *record)
 {
-    return shard->batches.flushes[record->stored_database].change;
+    return shard->batches.flushes[record->stored_database].change +
+           shard->distributed.flush_counts[record->stored_database];
 }
 
 /* Logs the first record of a migration. Any request other than BEGIN leaves only a fence. */
@@ -46,7 +49,7 @@ static void adopt(struct migration *migration, struct migration_record *record,
         (void)cluster_version_has(shard,
                                   WIRE_LEVEL_LARGE); /* Logs the level, which sharding requires. */
         migration->import.id = record->id;
-        migration->import.flush_change = last_flush(shard, record);
+        migration->import.flush_version = flush_version(shard, record);
     } else {
         record->state = MIGRATION_DISCARDED;
         record->reason = MIGRATION_MISMATCH;
@@ -63,7 +66,7 @@ static enum migration_reason check_import(const struct migration *migration,
     if (record->id != request->record.id) return MIGRATION_MISMATCH;
     if (migration->import.id != record->id)
         return record->reason != MIGRATION_NO_REASON ? record->reason : MIGRATION_LEADER_CHANGED;
-    return migration->import.flush_change != last_flush(migration->shard, record)
+    return migration->import.flush_version != flush_version(migration->shard, record)
                ? MIGRATION_FLUSHED
                : MIGRATION_NO_REASON;
 }

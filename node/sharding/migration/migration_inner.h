@@ -15,7 +15,7 @@
 struct migration_ingest {
     uint64_t id;            /* The migration that began in this term; 0: none. */
     uint64_t sequence;      /* Of the last request executed. */
-    uint64_t flush_change;  /* The last flush of the database before it began (batch.h). */
+    uint64_t flush_version; /* Of the database, when it began (cmd_ingest.c). */
     uint64_t batch;         /* Has the last imported data. */
     uint64_t full_until_ms; /* The end of the wait for eviction; 0: there is room. */
     struct buf large;       /* The pieces of a large put, laid out for batches_add_built(). */

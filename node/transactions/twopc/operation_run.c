@@ -360,6 +360,8 @@ static void lock_databases(const struct run *run)
     job_await_applied(job);
     if (run->operation->kind == OPERATION_FLUSH) {
         if (migration_record_blocks_flush(shard, locked)) operation_give_up(run->job, shard->id);
+        for (uint32_t stored = 0; stored < SPACE_DATABASES; stored++)
+            shard->distributed.flush_counts[stored] += locked >> stored & 1;
         run->write_set->flushed = (uint16_t)(locked &
                                              (1u << run->whole.database | databases_in_use(shard)));
     }
