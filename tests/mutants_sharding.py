@@ -36,6 +36,13 @@ MUTANTS = [
         ["scenarios reshard.flush"],
     ),
     (
+        "shards, complete copy: the target ignores an unresolved flush",
+        "node/transactions/twopc/operation_run.c",
+        "+= locked >> stored & 1;",
+        "+= 0;",
+        ["scenarios twopc.late_flush"],
+    ),
+    (
         "shards, foreign keys: the target expires the fields of an incoming hash",
         "node/engine/gc/gc_turn.c",
         "if (!ownership_is_active(shard, database, timer.key)) {",

@@ -305,6 +305,28 @@ TEST(twopc, late_flush_spares_keys_that_migrate_to_its_shard)
     scenario_end(sim);
 }
 
+/* The source learns late that its copy has begun, so it does not count the flush as a change. */
+TEST(twopc, late_flush_spares_keys_whose_migration_had_begun)
+{
+    struct sim *sim = begin(10);
+    struct sim_session *client = scenario_connect(sim, 0);
+    struct sim_host *target = &sim_shard_leader(sim, PARTICIPANT)->host;
+    const uint64_t id = scenario_shard_submit(sim, "MERGE 0 2");
+    RUN_UNTIL(sim, migration_record_get(leader_of(sim, PARTICIPANT)).state == MIGRATION_INCOMING)
+    target->held_types = 1u << BUS_CHANNEL;
+    send_until(client, "FLUSHDB", DECIDED);
+    target->lost_types = 1u << BUS_TWOPC;
+    EXPECT_TEXT(receive(client), OK_REPLY);
+    EXPECT_TEXT(scenario_call(client, "MSET b 1 c 1"), OK_REPLY);
+    sim_host_deliver_held(target);
+    sim_run_for(sim, 2000);
+    assert_non_null(sim->twopc.intents);
+    target->lost_types = 0;
+    scenario_shard_wait(sim, id);
+    EXPECT_TEXT(scenario_call(client, "MGET b c p"), "*3\r\n" ONE(1) ONE(1) NIL);
+    scenario_end(sim);
+}
+
 /* ---- deposed leaders ------------------------------------------------------------------------- */
 
 /* Pauses the thread of the leader of @shard, which node 0 then replaces. */

@@ -27,10 +27,19 @@ static bool shard_send(void *context, uint8_t id, const uint8_t *data, uint64_t 
     if (to == NULL || from->is_dying || (to->core == NULL && !to->host.is_running)) return false;
     for (struct reader messages = reader_of(slice_of(data, size)); messages.at != messages.end;) {
         const struct slice message = reader_sized(&messages);
-        if ((to->host.lost_types >> message.data[0] & 1) == 0) buf_sized(&to->host.inbox, message);
+        const uint32_t type = 1u << message.data[0];
+        if ((to->host.lost_types & type) != 0) continue;
+        buf_sized((to->host.held_types & type) != 0 ? &to->host.held : &to->host.inbox, message);
     }
     if (to->core != NULL) sim_wake(to->sim, to->id);
     return true;
+}
+
+void sim_host_deliver_held(struct sim_host *host)
+{
+    buf_append(&host->inbox, host->held.data, host->held.size);
+    buf_close(&host->held);
+    host->held_types = 0;
 }
 
 static void shard_start(void *context, const struct net_shard *shard)

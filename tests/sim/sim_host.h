@@ -19,6 +19,8 @@ struct sim_host {
     bool is_deleting;
     bool is_stopping;    /* core_stop() was called. */
     uint32_t lost_types; /* For scenarios: a bit for each enum bus_type that does not arrive. */
+    uint32_t held_types; /* Likewise for those that wait in `held`. */
+    struct buf held;
     uint64_t node_id;
     struct sim_handoff *handoffs;
     struct ceiling *ceiling; /* Owned by core 0. */
@@ -39,5 +41,8 @@ void sim_host_ended(struct sim *sim, struct sim_node *node);
 /* Deletes the shard directories of a node that is down. */
 void sim_host_wipe(struct sim *sim, uint32_t number);
 void sim_host_close(struct sim_host *host);
+
+/* Ends the effect of held_types. The core finds the messages in its next iteration. */
+void sim_host_deliver_held(struct sim_host *host);
 
 #endif
