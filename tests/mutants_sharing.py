@@ -2,6 +2,13 @@
 
 MUTANTS = [
     (
+        "shared locks: a reader that pauses expiry is not wounded",
+        "node/engine/locks/lock_manager.c",
+        "lock_queue_wound(jobs->running->priority, job);",
+        "(void)job;",
+        ["scenarios twopc_sharing.older_reader"],
+    ),
+    (
         "sharing: a write does not upgrade its lock",
         "node/engine/locks/lock_queue.c",
         "if (lock->mode >= mode) return;",

@@ -41,7 +41,9 @@ static void expire_now(struct eval *eval, struct slice key, uint64_t revision, u
     if (deletes) {
         holders = gc_remove(shard, &effect);
     } else if (!eval->is_local && shard->jobs.paused_ms != 0 && !is_stamped(shard, expiry_ms)) {
-        holders = LOCK_BY_JOB;
+        holders = LOCK_BY_JOB | lock_check(shard, &(struct lock_request){.access = LOCK_EXPIRE,
+                                                                         .scope = LOCK_LOG_TIME,
+                                                                         .expiry_ms = expiry_ms});
     } else {
         holders = lock_check(shard,
                              &(struct lock_request){.access = LOCK_EXPIRE,

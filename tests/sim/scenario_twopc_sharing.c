@@ -1,6 +1,8 @@
 /* Keys that a pipeline or a transaction across shards only reads. */
 #include "node/engine/cluster_version.h"
 #include "tests/sim/scenario_twopc.h"
+#include "node/sharding/bus/bus.h"
+#include "node/engine/jobs/job_inner.h"
 
 #define CLIENT_COUNT 12u
 #define READ_AND_WRITE                                                                             \
@@ -181,6 +183,34 @@ TEST(twopc_sharing, nothing_expires_under_a_read_lock)
         if (!starts_with(reply, "-CLUSTERDOWN")) fail_msg("%s: %s", reads[i], reply);
     }
     recover(sim);
+}
+
+/* The younger transaction keeps c alive while it waits for p. */
+TEST(twopc_sharing, older_reader_wounds_a_reader_that_pauses_expiry)
+{
+    struct sim *sim = begin(69);
+    struct sim_session *older = scenario_connect(sim, PARTICIPANT);
+    struct sim_session *younger = scenario_connect(sim, COORDINATOR);
+    struct sim_host *host = &sim_shard_leader(sim, COORDINATOR)->host;
+    const struct jobs *jobs = &leader_of(sim, COORDINATOR)->jobs;
+    EXPECT_TEXT(scenario_call(younger, "SET c 1 PX 50"), OK_REPLY);
+    host->held_types = 1u << BUS_TWOPC;
+    sim_session_send(older, "MULTI\r\nINCR p\r\nGET c\r\nEXEC");
+    sim_run_for(sim, 10);
+    sim_session_send(younger, "MULTI\r\nGET c\r\nINCR p\r\nEXEC");
+    RUN_UNTIL(sim, jobs->distributed_count > 0)
+    /* As after the expiry of another key that it has read. */
+    jobs->list[0]->eval.session->head.task.pauses_expiry = true;
+    job_abort(jobs->list[0]);
+    sim_wake(sim, sim_shard_leader(sim, COORDINATOR)->id);
+    sim_run_for(sim, 60);
+    EXPECT_NE(jobs->paused_ms, 0);
+
+    sim_host_deliver_held(host);
+    for (uint32_t i = 0; i < 6; i++) EXPECT_EQ(receive(i < 3 ? older : younger)[0], '+');
+    EXPECT_TEXT(receive(older), "*2\r\n:1\r\n" NIL);
+    EXPECT_TEXT(receive(younger), "*2\r\n" NIL ":2\r\n");
+    scenario_end(sim);
 }
 
 TEST(twopc_sharing, slow_links_do_not_split_a_batch)

@@ -5,6 +5,7 @@
 #include "node/engine/locks/lock_inner.h"
 #include "node/engine/slots/ownership_guard.h"
 #include "node/engine/view.h"
+#include "node/engine/locks/lock_queue.h"
 
 static bool has_bit(uint32_t databases, uint32_t database)
 {
@@ -40,18 +41,25 @@ static bool note_conflicts(const struct shard *shard, const struct job *own, uin
     return is_held;
 }
 
+static bool keeps_alive(const struct job *job, const struct lock_request *request)
+{
+    if (request->scope == LOCK_EXPIRED_KEYS) return has_bit(job->held_some, request->database);
+    return request->expiry_ms != 0 && !moment_passed(job->eval.gone, request->expiry_ms) &&
+           (request->scope == LOCK_LOG_TIME || job_holds(job, request->database, request->key));
+}
+
+/* A pause excludes even a job that shares the lock, so wound-wait applies here as in the queues. */
 static bool job_pauses_expiry(const struct jobs *jobs, const struct lock_request *request)
 {
+    bool is_paused = false;
     for (uint32_t i = 0; jobs->paused_ms != 0 && i < jobs->scanned_count; i++) {
-        const struct job *job = jobs->list[i];
-        if (job == jobs->running || !job->pauses_expiry) continue;
-        if (request->scope == LOCK_EXPIRED_KEYS
-                ? has_bit(job->held_some, request->database)
-                : request->expiry_ms != 0 && !moment_passed(job->eval.gone, request->expiry_ms) &&
-                      job_holds(job, request->database, request->key))
-            return true;
+        struct job *job = jobs->list[i];
+        if (job == jobs->running || !job->pauses_expiry || !keeps_alive(job, request)) continue;
+        if (jobs->running != NULL && job_is_distributed(jobs->running))
+            lock_queue_wound(jobs->running->priority, job);
+        is_paused = true;
     }
-    return false;
+    return is_paused;
 }
 
 static bool job_holds_database(const struct jobs *jobs, uint32_t database)

@@ -46,6 +46,8 @@ enum lock_scope {
     LOCK_RANGE,
     /* The keys that have expired at the request's time. */
     LOCK_EXPIRED_KEYS,
+    /* For LOCK_EXPIRE: the timestamp of the next entry, which any pause of expiry holds back. */
+    LOCK_LOG_TIME,
     /* The keys of slots that are about to leave. The migration aborts jobs, so they do not count. */
     LOCK_SLOTS,
     /* Any key of the databases. Jobs do not count, because they detect a flush themselves. */
