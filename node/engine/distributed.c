@@ -30,6 +30,7 @@ struct head_restart *distributed_restart_of(struct session *session)
 void distributed_forget(struct session *session)
 {
     struct head_restart *restart = session->head.task.restart;
+    CHECK(!restart->read.is_admitted);
     *restart = (struct head_restart){.contended = restart->contended};
 }
 
@@ -180,6 +181,16 @@ static uint64_t demotable_age_ms(const struct shard *shard, const struct session
     return shard->core->now_ms - restart->promoted_ms;
 }
 
+static void demote_parked(struct shard *shard, struct list *queue, uint64_t limit_ms)
+{
+    LIST_EACH(struct session, session, queue, ready) {
+        if (!departure_is_near(demotable_age_ms(shard, session), limit_ms)) continue;
+        session->head.is_demoted = true;
+        session->head.task.restart->priority = next_priority(shard);
+        distributed_park(queue, session);
+    }
+}
+
 COLD void distributed_note_abandoned(const struct job *job)
 {
     struct shard *shard = job->eval.shard;
@@ -196,12 +207,8 @@ COLD void distributed_note_abandoned(const struct job *job)
         other->eval.session->head.is_demoted = restart->needs_priority = true;
         job_abort(other);
     }
-    LIST_EACH(struct session, session, &shard->jobs.unadmitted, ready) {
-        if (!departure_is_near(demotable_age_ms(shard, session), limit_ms)) continue;
-        session->head.is_demoted = true;
-        session->head.task.restart->priority = next_priority(shard);
-        distributed_park(&shard->jobs.unadmitted, session);
-    }
+    demote_parked(shard, &shard->jobs.unadmitted, limit_ms);
+    demote_parked(shard, &shard->distributed.reads.queue, limit_ms);
 }
 
 bool distributed_may_begin(struct eval *eval)
@@ -219,6 +226,7 @@ bool distributed_may_begin(struct eval *eval)
         if (restart->retry_ms < sharding->deadline_ms) sharding->deadline_ms = restart->retry_ms;
         return false;
     }
+    if (!read_admission_request(eval)) return false;
     if (shard->distributed.coordinator_count < DISTRIBUTED_COORDINATORS_MAX)
         return !ownership_is_paused(shard);
     /* The command holds no locks yet, so it can wait for any time. */

@@ -8,6 +8,7 @@
 #ifndef KV_ENGINE_DISTRIBUTED_H
 #define KV_ENGINE_DISTRIBUTED_H
 
+#include "node/engine/read_admission.h"
 #include "node/server/session/head.h"
 #include "storage/base/bytes.h"
 #include "storage/base/hashtable.h"
@@ -63,6 +64,7 @@ struct head_restart {
     uint64_t timed_shards;   /* The other shards in which it has read the clock. */
     bool needs_priority;     /* Its next job gets a new one. */
     bool is_serial; /* Its replies are large, so the shards build them one after another. */
+    struct read_ticket read;
 };
 
 /* A key for which transactions have waited. The name may be truncated. */
@@ -80,14 +82,7 @@ struct distributed_stats {
     struct distributed_hot_key hot_keys[DISTRIBUTED_HOT_KEYS];
 };
 
-/* The reads of keys that this shard coordinates (node/transactions/planner/planner_read.c). */
-struct distributed_reads {
-    uint32_t running_count;
-    uint32_t executing_count; /* Those of them that need no further locks. */
-    uint64_t next_lock_ms;    /* Until then, none locks a database. */
-};
-
-/* Zero-initialized. */
+/* Zero-initialized, except for `run` and `reads`. */
 struct distributed {
     /* Starts or resumes the job of a promoted command that has no parts. Set by the higher layer. */
     bool (*run)(struct eval *eval);
@@ -102,7 +97,7 @@ struct distributed {
     uint64_t contended_until_ms; /* A command has waited for a lock shortly before this time. */
     /* How many transactions have begun to flush each stored database. */
     uint64_t flush_counts[SPACE_DATABASES];
-    struct distributed_reads reads;
+    struct read_admission reads;
     struct distributed_stats stats;
 };
 

@@ -17,7 +17,10 @@ static NOINLINE void release_head(struct session *session)
         head->task.restart->end(session);
     if (head->task.job != NULL) distributed_note_abandoned(head->task.job);
     job_drop(head->task.job);
-    if (head->task.restart != NULL) buf_close(&head->task.restart->contended);
+    if (head->task.restart != NULL) {
+        read_admission_release(&head->task.restart->read);
+        buf_close(&head->task.restart->contended);
+    }
     mem_free(head->task.restart);
     fetch_end(head->fetch);
     prepare_end(head->prepare);

@@ -78,29 +78,78 @@ TEST(fallback, reads_of_many_keys_take_turns)
     const struct shard *shard = leader_of(sim, COORDINATOR);
     struct sim_session *readers[6];
     for (uint32_t i = 0; i < 6; i++) readers[i] = send_read(sim);
-    RUN_UNTIL(sim, shard->distributed.coordinator_count == 6 &&
-                       shard->distributed.reads.executing_count > 0)
-    EXPECT_LE(shard->distributed.reads.running_count, 4);
+    RUN_UNTIL(sim, !list_empty(&shard->distributed.reads.queue))
+    EXPECT_EQ(shard->distributed.coordinator_count, 4);
     for (uint32_t i = 0; i < 6; i++) expect_values(readers[i], "*5\r\n" ONE(0));
-    EXPECT_EQ(shard->distributed.reads.running_count, 0);
+    EXPECT_TRUE(list_empty(&shard->distributed.reads.admitted));
     EXPECT_EQ(shard->snapshots.fallback_count, 0);
     scenario_end(sim);
 }
 
-TEST(fallback, only_a_large_read_waits_for_its_turn)
+/* The @tickets stand for reads that do not end. */
+static void occupy(struct sim *sim, struct read_ticket *tickets, uint32_t count, bool is_executing)
 {
-    struct sim *sim = begin_with_large_value(6, false);
-    struct distributed_reads *reads = &leader_of(sim, COORDINATOR)->distributed.reads;
-    *reads = (struct distributed_reads){.running_count = 100, .executing_count = 100};
-    struct sim_session *large = send_read(sim);
-    struct sim_session *small = scenario_connect(sim, 0);
-    EXPECT_TEXT(scenario_call(small, "KV.ROUTE 1"), OK_REPLY); /* Such a read is not validated. */
-    const uint64_t read_count = leader_of(sim, COORDINATOR)->distributed.stats.read_count;
-    EXPECT_TEXT(scenario_call(small, "MGET c p"), TWO(0, 0));
-    EXPECT_TEXT(sim_session_receive(large, 1000), "");
-    EXPECT_EQ(leader_of(sim, COORDINATOR)->distributed.stats.read_count, read_count + 1);
-    *reads = (struct distributed_reads){0};
-    expect_values(large, "*5\r\n" ONE(0));
+    for (uint32_t i = 0; i < count; i++) {
+        tickets[i] = (struct read_ticket){.is_admitted = true, .is_executing = is_executing};
+        list_append(&leader_of(sim, COORDINATOR)->distributed.reads.admitted, &tickets[i].link);
+    }
+}
+
+static void release(struct read_ticket *tickets, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) read_admission_release(&tickets[i]);
+}
+
+TEST(fallback, only_a_small_read_overtakes_a_waiting_one)
+{
+    struct read_ticket tickets[4];
+    struct sim *sim = begin_with_large_value(6, true);
+    const struct distributed *distributed = &leader_of(sim, COORDINATOR)->distributed;
+    const uint64_t read_count = distributed->stats.read_count;
+    occupy(sim, tickets, 4, true);
+    struct sim_session *many = send_read(sim);
+    RUN_UNTIL(sim, !list_empty(&distributed->reads.queue))
+
+    struct sim_session *few = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(few, "KV.ROUTE 1"), OK_REPLY); /* Such a read is not validated. */
+    EXPECT_TEXT(scenario_call(few, "MGET c p"), TWO(0, 0));
+    sim_session_send(few, "MGET c p {c}large");
+    EXPECT_TEXT(sim_session_receive(few, 1000), "");
+    EXPECT_EQ(distributed->stats.read_count, read_count + 1);
+    EXPECT_EQ(distributed->coordinator_count, 0);
+
+    release(tickets, 4);
+    expect_values(many, "*5\r\n" ONE(0));
+    expect_values(few, "*3\r\n" ONE(0));
+    scenario_end(sim);
+}
+
+TEST(fallback, a_read_does_not_wait_for_stalled_ones)
+{
+    struct read_ticket tickets[4];
+    struct sim *sim = begin_with_large_value(7, true);
+    occupy(sim, tickets, 4, false);
+    expect_values(send_read(sim), "*5\r\n" ONE(0));
+    release(tickets, 4);
+    scenario_end(sim);
+}
+
+TEST(fallback, a_waiting_read_follows_its_client_and_its_leader)
+{
+    struct read_ticket tickets[4];
+    struct sim *sim = begin_with_large_value(8, true);
+    const struct list *queue = &leader_of(sim, COORDINATOR)->distributed.reads.queue;
+    occupy(sim, tickets, 4, true);
+    struct sim_session *reader = send_read(sim);
+    RUN_UNTIL(sim, !list_empty(queue))
+    sim_session_close(reader);
+    RUN_UNTIL(sim, list_empty(queue))
+
+    reader = send_read(sim);
+    RUN_UNTIL(sim, !list_empty(queue))
+    transfer(sim, COORDINATOR, PARTICIPANT);
+    release(tickets, 4);
+    expect_values(reader, "*5\r\n" ONE(0));
     scenario_end(sim);
 }
 

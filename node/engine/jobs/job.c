@@ -190,6 +190,7 @@ void job_drop(struct job *job)
     if (is_coordinator(job)) {
         CHECK(shard->distributed.coordinator_count > 0);
         shard->distributed.coordinator_count--;
+        read_admission_release(&head->restart->read);
         distributed_admit_next(shard);
     }
     job_isolation_close(job);

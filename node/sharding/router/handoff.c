@@ -273,6 +273,7 @@ static void keep_input(struct core *core, struct session *session, uint64_t size
     if (size == 0) {
         session_discard_input(session);
         output_limit_replied(core, session); /* A deferred command may have reserved memory. */
+        if (session->is_parked) sessions_mark_ready(core, session);
         return;
     }
     session->in.size = session->in_start + size;

@@ -62,7 +62,7 @@ void planner_close(struct planner *planner)
     struct buf *bufs[] = {&planner->key_list, &planner->args,     &planner->data,
                           &planner->items,    &planner->deferred, &planner->replies};
     if (planner->cuts != NULL) planner_end_cut(planner);
-    if (planner->read_stage != PLANNER_READ_NONE) planner_end_read(planner);
+    if (planner->locks_for_read) planner_end_read_lock(planner);
     for (uint32_t i = 0; i < sizeof bufs / sizeof bufs[0]; i++)
         jobs_discard_buf(&planner->job->shard->jobs, bufs[i]);
     coordinator_close(&planner->coordinator);

@@ -30,8 +30,8 @@ struct planner {
     struct planner_cuts *cuts; /* Not NULL while it takes a cut. */
     uint64_t locked_since_ms;  /* When it began to lock a database in all shards; 0: it has not. */
     bool is_contended;         /* One of those has reported OPERATION_CONTENDED. */
-    enum { PLANNER_READ_NONE, PLANNER_READ_LOCKING, PLANNER_READ_EXECUTING } read_stage;
-    uint64_t result_size_max; /* Of a call, unless it is serial; or OPERATION_REPLY_SHARE. */
+    bool locks_for_read;       /* It locks a database until its snapshots are open. */
+    uint64_t result_size_max;  /* Of a call, unless it is serial; or OPERATION_REPLY_SHARE. */
     /* The current part. */
     struct eval *part;
     uint64_t begin; /* Of its reply. */
@@ -95,7 +95,7 @@ void planner_settle(struct planner *planner);
 
 /* Call before a part sends its keys to their owners. Does nothing unless it is a read that is sent by itself. */
 void planner_open_snapshots(struct planner *planner);
-void planner_end_read(struct planner *planner); /* Call if planner.read_stage is set. */
+void planner_end_read_lock(struct planner *planner); /* Call if planner.locks_for_read is set. */
 
 /* ---- the plans ------------------------------------------------------------------------------- */
 

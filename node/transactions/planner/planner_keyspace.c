@@ -90,7 +90,7 @@ static void lock_all(struct planner *planner, struct operation operation, uint64
     confirm_quorums(planner, shards);
     planner->shards = planner->items.size = 0;
     /* A long script gets as long as it has run. */
-    if (planner->cuts == NULL && planner->read_stage == PLANNER_READ_NONE)
+    if (planner->cuts == NULL && !planner->locks_for_read)
         timeout_ms += job_age_ms(planner->job->job);
     uint64_t slot_count = lock_shards(planner, slow, operation);
     planner->locked_since_ms = planner->job->core->now_ms;

@@ -10,62 +10,31 @@
 
 #define ATTEMPTS_MAX 6u
 #define LONG_WAITS_MAX 2u
-#define KEY_LOCK_UNITS 2u /* A read locks its database if its keys would take more than a slice. */
-#define RUNNING_MAX 16u
-#define RUNNING_MANY_KEYS_MAX 4u
-#define READ_MEMORY_SIZE                                                                           \
-    (64u * MIB) /* The share of memory-limit that each running read is given. */
-#define STALL_MS 500u
 
-/* ---- admission ------------------------------------------------------------------------------- */
+/* ---- pacing ---------------------------------------------------------------------------------- */
 
-static void wait_until(const struct eval *job, uint64_t time_ms)
+/* The reads that have waited together hold their shared locks at the same time. A job that pauses expiry does so from
+ * its start, so it has waited before that. */
+static void await_next_lock(const struct eval *job)
 {
+    const struct read_admission *reads = &job->shard->distributed.reads;
     struct sharding *sharding = job->core->sharding;
-    if (time_ms < sharding->deadline_ms) sharding->deadline_ms = time_ms;
-    job_pause(job->job, true);
-}
-
-static bool is_full(const struct shard *shard, bool has_many_keys)
-{
-    const uint32_t count = shard->distributed.reads.running_count;
-    return count >= (has_many_keys ? RUNNING_MANY_KEYS_MAX : RUNNING_MAX) ||
-           count > shard->config->memory_size / READ_MEMORY_SIZE;
-}
-
-/* Reads take turns, because snapshots and the memory for results are limited. They hold no locks meanwhile. */
-static void await_admission(struct planner *planner, bool has_many_keys)
-{
-    const struct eval *job = planner->job;
-    struct distributed_reads *reads = &job->shard->distributed.reads;
-    uint64_t progress_ms = job->core->now_ms;
-    while (is_full(job->shard, has_many_keys)) {
-        /* The running reads may wait for a key or a shard that this one does not need. */
-        if (reads->executing_count > 0 || job->core->now_ms < reads->next_lock_ms)
-            progress_ms = job->core->now_ms;
-        if (job->core->now_ms >= progress_ms + STALL_MS) break;
-        wait_until(job, progress_ms + STALL_MS);
+    while (!job->session->head.task.pauses_expiry && job->core->now_ms < reads->next_lock_ms) {
+        if (reads->next_lock_ms < sharding->deadline_ms)
+            sharding->deadline_ms = reads->next_lock_ms;
+        job_pause(job->job, true);
     }
 }
 
-static void pause_database_locks(const struct planner *planner)
+void planner_end_read_lock(struct planner *planner)
 {
-    struct distributed_reads *reads = &planner->job->shard->distributed.reads;
+    struct read_admission *reads = &planner->job->shard->distributed.reads;
+    struct head_restart *restart = planner->job->session->head.task.restart;
     const uint64_t next_ms = planner->job->core->now_ms + planner_pause_ms(planner);
+    planner->locks_for_read = false;
     if (planner->locked_since_ms != 0 && next_ms > reads->next_lock_ms)
         reads->next_lock_ms = next_ms;
-}
-
-void planner_end_read(struct planner *planner)
-{
-    struct distributed_reads *reads = &planner->job->shard->distributed.reads;
-    CHECK(reads->running_count > 0);
-    reads->running_count--;
-    if (planner->read_stage == PLANNER_READ_EXECUTING) {
-        reads->executing_count--;
-    } else {
-        pause_database_locks(planner);
-    }
+    if (restart->retry_ms < reads->next_lock_ms) restart->retry_ms = reads->next_lock_ms;
 }
 
 /* ---- locks ----------------------------------------------------------------------------------- */
@@ -97,12 +66,13 @@ static bool may_lock_database(struct planner *planner)
                coordinator_owners(&planner->coordinator, 1u << planner->part->selected);
 }
 
-/* The reads that have waited for a pause together hold their shared locks at the same time. */
 static void open_under_database_lock(struct planner *planner)
 {
     struct eval *job = planner->job;
     struct head_restart *restart = job->session->head.task.restart;
     const uint64_t shards = planner->shards;
+    await_next_lock(job);
+    planner->locks_for_read = true;
     restart->slow_shard = 0; /* It would be awaited without a deadline. */
     planner_lock_briefly(planner, 0);
     if (planner->shards != shards || !replace_locks(planner)) {
@@ -110,7 +80,7 @@ static void open_under_database_lock(struct planner *planner)
         task_exit(job, TASK_WAITS);
     }
     planner->coordinator.lock_deadline_ms = 0;
-    pause_database_locks(planner);
+    planner_end_read_lock(planner);
 }
 
 static void open_under_key_locks(struct planner *planner)
@@ -122,42 +92,30 @@ static void open_under_key_locks(struct planner *planner)
 
 void planner_open_snapshots(struct planner *planner)
 {
-    const struct eval *job = planner->job;
-    struct shard *shard = job->shard;
-    struct distributed_reads *reads = &shard->distributed.reads;
-    const struct head_restart *restart = job->session->head.task.restart;
-    const bool has_many_keys = planner->key_count > shard->config->slice_units / KEY_LOCK_UNITS;
+    struct shard *shard = planner->job->shard;
+    struct head_restart *restart = planner->job->session->head.task.restart;
+    struct read_ticket *ticket = &restart->read;
     /* The other commands take no longer than locking their keys does. */
     const bool reads_values = planner->part->command->plan == PLAN_MGET;
-    if (!restart->is_shared || !planner_is_outermost(planner) || !(has_many_keys || reads_values) ||
+    if (!restart->is_shared || !planner_is_outermost(planner) ||
+        !(ticket->has_many_keys || reads_values) ||
         peers_level(shard->peers, shard->level_supported, 0) < WIRE_LEVEL_CHUNKS)
         return;
+    CHECK(ticket->is_admitted || !(ticket->has_many_keys || restart->is_serial));
+    /* With larger results, it restarts as a serial read. */
+    if (!ticket->is_admitted) planner->result_size_max = MEMORY_SMALL_SIZE;
     if (restart->attempt_count > ATTEMPTS_MAX) {
         shard->snapshots.fallback_count += restart->attempt_count == ATTEMPTS_MAX + 1;
         return;
     }
 
-    /* A job that pauses expiry does so from its start, so it must not wait. */
-    const bool may_wait = !job->session->head.task.pauses_expiry;
     coordinator_await_earlier_commands(&planner->coordinator);
-    /* A small read skips the queue. If its results exceed the limit, it restarts as a serial one. */
-    if (!has_many_keys && !restart->is_serial && is_full(shard, false)) {
-        planner->result_size_max = MEMORY_SMALL_SIZE;
-        open_under_key_locks(planner);
-        return;
-    }
-    if (may_wait) await_admission(planner, has_many_keys);
-    reads->running_count++;
-    planner->read_stage = PLANNER_READ_LOCKING;
-    if (has_many_keys && may_lock_database(planner)) {
-        while (may_wait && job->core->now_ms < reads->next_lock_ms)
-            wait_until(job, reads->next_lock_ms);
+    if (ticket->has_many_keys && may_lock_database(planner)) {
         open_under_database_lock(planner);
     } else {
-        shard->snapshots.fallback_count += has_many_keys;
+        shard->snapshots.fallback_count += ticket->has_many_keys;
         if (!reads_values) return;
         open_under_key_locks(planner);
     }
-    reads->executing_count++;
-    planner->read_stage = PLANNER_READ_EXECUTING;
+    ticket->is_executing = true;
 }

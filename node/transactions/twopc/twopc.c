@@ -26,6 +26,7 @@ static COLD struct twopc *create(struct core *core)
     twopc->core = core;
     twopc->shard = core->shard;
     twopc->shard->distributed.run = eval_job_resume;
+    read_admission_init(&twopc->shard->distributed.reads);
     list_init(&twopc->coordinators.all);
     list_init(&twopc->participants.all);
     list_init(&twopc->decisions.all);
@@ -207,12 +208,14 @@ bool twopc_serve(struct core *core)
 uint64_t twopc_flush(struct core *core)
 {
     struct twopc *twopc = core->sharding->twopc;
-    if (twopc == NULL || !twopc->is_active) return UINT64_MAX;
+    if (twopc == NULL) return UINT64_MAX;
+    const uint64_t admission_ms = read_admission_turn(twopc->shard);
+    if (!twopc->is_active) return admission_ms;
     const struct shard *shard = twopc->shard;
     if (shard->distributed.wakeups.size > 0) send_wakeups(twopc);
     const bool has_new_waiters = shard->intents.has_waiters && !twopc->had_waiters;
     if (awaits_log(twopc) && (has_new_waiters || twopc->retired != shard->batches.retired_number ||
                               twopc->confirmed != shard->confirmed_seen))
         core->more = true;
-    return twopc->deadline_ms;
+    return admission_ms < twopc->deadline_ms ? admission_ms : twopc->deadline_ms;
 }

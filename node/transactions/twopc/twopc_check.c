@@ -308,6 +308,7 @@ void twopc_check(const struct core *core)
     LIST_EACH(const struct participant, participant, &twopc->participants.all, entry.all)
         check_participant(twopc, participant);
     check_participant_queues(twopc);
+    read_admission_check(&twopc->shard->distributed.reads);
 
     if (leads(twopc)) check_store(twopc);
 }
