@@ -208,6 +208,8 @@ void router_queue_serve(struct router_client *client);
 void router_queue_clear(struct router_client *client);
 /* Parses a stored request. The result borrows from @parser, which the caller closes. */
 struct call router_parse(struct resp_parser *parser, struct slice request);
+/* The same with the memory of an initialized @parser. */
+struct call router_parse_next(struct resp_parser *parser, struct slice request);
 
 /* router_retry.c. The first returns false once the failures have lasted too long. */
 bool router_backoff(struct router_client *client, struct router_backoff *backoff);

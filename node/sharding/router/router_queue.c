@@ -62,15 +62,21 @@ NOINLINE void router_queue_clear(struct router_client *client)
     pending_close(&client->route.queue);
 }
 
-NOINLINE struct call router_parse(struct resp_parser *parser, struct slice request)
+NOINLINE struct call router_parse_next(struct resp_parser *parser, struct slice request)
 {
     const struct resp_limits limits = {.args_max = COMMAND_ARGS_MAX,
                                        .bulk_max = REQUEST_SIZE_MAX,
                                        .request_max = 2 * REQUEST_SIZE_MAX,
                                        .inline_max = COMMAND_INLINE_SIZE_MAX};
-    resp_parser_init(parser);
+    resp_parser_next(parser);
     CHECK(resp_parse(parser, &limits, request) == RESP_OK);
     return (struct call){.args = parser->args, .count = parser->arg_count, .request = request};
+}
+
+struct call router_parse(struct resp_parser *parser, struct slice request)
+{
+    resp_parser_init(parser);
+    return router_parse_next(parser, request);
 }
 
 /* ---- requests --------------------------------------------------------------------------------- */

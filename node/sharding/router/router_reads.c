@@ -22,10 +22,9 @@
 
 struct router_reads {
     uint32_t count, answered_count;
-    uint64_t needs[READS_COUNT_MAX]; /* The shards of each request. */
-    struct buf owners;               /* The shard of each key of the divided requests. */
-    uint64_t owners_offset;          /* Those before it are answered. */
-    uint32_t size_max;               /* Of one shard's results. */
+    struct buf owners;      /* The shard of each key of the divided requests. */
+    uint64_t owners_offset; /* Those before it are answered. */
+    uint32_t size_max;      /* Of one shard's results. */
     /* Sets of shards. */
     uint64_t shards;
     uint64_t loaded; /* Their results have arrived. */
@@ -33,6 +32,10 @@ struct router_reads {
     uint64_t stale;  /* They have not been sent a check since the anchor replied. */
     uint64_t begun_ms;
     struct router_backoff drain;
+    struct resp_parser parser;
+    const struct command *command; /* Of the last answered request. */
+    /* Only the used elements of these arrays are initialized. */
+    uint64_t needs[READS_COUNT_MAX]; /* The shards of each request. */
     struct router_reads_part {
         struct buf args;
         uint32_t arg_count;
@@ -82,15 +85,22 @@ static uint32_t leading_count(const struct router_client *client)
     return has_divided || are_several(shards) ? count : 0;
 }
 
+static struct router_reads_part *use_part(struct router_reads *reads, uint64_t shard)
+{
+    if ((reads->shards & ROUTER_BIT(shard)) == 0)
+        reads->parts[shard] = (struct router_reads_part){0};
+    reads->shards |= ROUTER_BIT(shard);
+    return &reads->parts[shard];
+}
+
 /* Adds a command for each owner, and returns those. */
 static uint64_t add_divided(struct router_client *client, uint8_t database, struct slice bytes)
 {
     const struct router *router = client->router;
     struct router_reads *reads = client->reads;
-    struct resp_parser parser;
     uint32_t counts[SHARDS_MAX] = {0};
     uint64_t shards = 0;
-    const struct call call = router_parse(&parser, bytes);
+    const struct call call = router_parse_next(&reads->parser, bytes);
     const struct slice *keys = call.args + 1;
     uint8_t *owners = buf_extend(&reads->owners, call.count - 1);
     for (uint32_t i = 0; i < call.count - 1; i++) {
@@ -100,13 +110,13 @@ static uint64_t add_divided(struct router_client *client, uint8_t database, stru
     }
 
     ROUTER_EACH(shard, shards) {
-        resp_put_decimal(&reads->parts[shard].args, 1 + counts[shard]);
-        resp_put_bulk(&reads->parts[shard].args, call.args[0]);
-        reads->parts[shard].arg_count += 2 + counts[shard];
+        struct router_reads_part *part = use_part(reads, shard);
+        resp_put_decimal(&part->args, 1 + counts[shard]);
+        resp_put_bulk(&part->args, call.args[0]);
+        part->arg_count += 2 + counts[shard];
     }
     for (uint32_t i = 0; i < call.count - 1; i++)
         resp_put_bulk(&reads->parts[owners[i]].args, keys[i]);
-    resp_parser_close(&parser);
     return shards;
 }
 
@@ -115,7 +125,7 @@ static uint64_t add_request(struct router_client *client, const struct pending_r
 {
     if (router_batch_is_divided(request)) return add_divided(client, request->database, bytes);
     const uint8_t shard = client->router->owners[request->database][request->slot];
-    struct router_reads_part *part = &client->reads->parts[shard];
+    struct router_reads_part *part = use_part(client->reads, shard);
     part->arg_count += router_batch_put_part(bytes, &part->args);
     return ROUTER_BIT(shard);
 }
@@ -163,14 +173,15 @@ bool router_reads_begin(struct router_client *client)
         return false;
     }
 
-    struct router_reads *reads = client->reads = mem_zero(sizeof *reads);
+    struct router_reads *reads = client->reads = mem_alloc(sizeof *reads);
+    memset(reads, 0, offsetof(struct router_reads, needs));
+    resp_parser_init(&reads->parser);
     const uint8_t *bytes = pending_bytes(&client->route.queue, 0).data;
     reads->count = count;
     reads->begun_ms = client->router->core->now_ms;
     for (uint32_t i = 0; i < count; i++) {
         const struct pending_request *request = router_request_at(client, i);
         reads->needs[i] = add_request(client, request, slice_of(bytes, request->size));
-        reads->shards |= reads->needs[i];
         bytes += request->size;
     }
     reads->size_max = results_size_max(client->router->core->shard) /
@@ -190,6 +201,7 @@ NOINLINE void router_reads_end(struct router_client *client)
         buf_close(&reads->parts[shard].reply);
     }
     buf_close(&reads->owners);
+    resp_parser_close(&reads->parser);
     mem_free(reads);
     client->reads = NULL;
 }
@@ -305,9 +317,10 @@ static bool answer(struct router_client *client, struct slice error)
     const struct pending_request *request = router_request_at(client, 0);
     const uint64_t begin = session->out.size;
     struct validated_keys_result result = {0};
-    struct resp_parser parser;
-    struct call call = router_parse(&parser, pending_bytes(&client->route.queue, 0));
-    call.command = command_find(call.args[0]);
+    struct call call = router_parse_next(&client->reads->parser,
+                                         pending_bytes(&client->route.queue, 0));
+    call.command = client->reads->command = command_find_again(call.args[0],
+                                                               client->reads->command);
     buf_append(&session->out, error.data, error.size);
     const bool ok = error.size > 0 || merge(client, &call, &result);
     if (ok) {
@@ -322,7 +335,6 @@ static bool answer(struct router_client *client, struct slice error)
     } else {
         session->out.size = begin;
     }
-    resp_parser_close(&parser);
     return ok;
 }
 

@@ -15,13 +15,21 @@ bool router_round_is_supported(const struct router *router)
     return peers_level(shard->peers, shard->level_supported, 0) >= WIRE_LEVEL_CHUNKS;
 }
 
+void router_round_add(struct router_client *client, uint64_t shard)
+{
+    struct router_round *round = client->round;
+    CHECK(round->pending == 0);
+    round->shards |= ROUTER_BIT(shard);
+    round->parts[shard] = (struct router_round_part){.floor = client->router->floors[shard]};
+}
+
 struct router_round *router_round_begin(struct router_client *client, uint64_t shards)
 {
     CHECK(client->round == NULL);
-    struct router_round *round = mem_zero(sizeof *round);
-    round->shards = shards;
-    ROUTER_EACH(shard, shards) round->parts[shard].floor = client->router->floors[shard];
+    struct router_round *round = mem_alloc(sizeof *round);
+    memset(round, 0, offsetof(struct router_round, parts));
     client->round = round;
+    ROUTER_EACH(shard, shards) router_round_add(client, shard);
     if (client->conflict_count == 0) client->first_round_ms = client->router->core->now_ms;
     return round;
 }

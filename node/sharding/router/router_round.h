@@ -24,13 +24,15 @@ struct router_round {
         uint32_t slot_count;
         struct buf reply;  /* The caller may take it. */
         struct slice body; /* Borrows from the reply. Of a failed shard, the error. */
-    } parts[SHARDS_MAX];
+    } parts[SHARDS_MAX];   /* Only those of `shards` are initialized. */
 };
 
 /* False while a member may run release 0.4. */
 bool router_round_is_supported(const struct router *router);
 /* Creates client.round. All earlier commands of the client must be answered, and no later one sent. */
 struct router_round *router_round_begin(struct router_client *client, uint64_t shards);
+/* Call before any command of the round is sent. */
+void router_round_add(struct router_client *client, uint64_t shard);
 /* Sends the command @name with the floor and @count further arguments, which are encoded in @args. A shard that has
  * replied may be sent another command, which gets the same floor. */
 void router_round_send(struct router_client *client, uint64_t shard, const char *name,

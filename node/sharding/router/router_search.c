@@ -193,8 +193,7 @@ static void select_at_cut(struct router_client *client, const struct call *call,
     struct router_round *round = router_round_begin(client, 0);
     for (uint64_t left = reply_read_number(&cut, RESP_ARRAY) / 3; left > 0 && !cut.bad; left--) {
         const uint64_t shard = reply_read_number(&cut, RESP_INT) % SHARDS_MAX;
-        round->shards |= ROUTER_BIT(shard);
-        round->parts[shard].floor = client->router->floors[shard];
+        router_round_add(client, shard);
         round->parts[shard].floor.revision = reply_read_number(&cut, RESP_INT);
         (void)reply_read_number(&cut, RESP_INT); /* The shard itself checks its ownership. */
     }
