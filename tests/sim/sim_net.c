@@ -272,8 +272,8 @@ static bool is_mute(const struct sim_node *node)
 uint64_t sim_net_reply(struct sim_node *node, struct sim_conn *conn, struct slice bytes)
 {
     if (is_mute(node)) return bytes.size;
-    if (conn->kind == SIM_CONN_CLIENT && conn->is_open[0])
-        sim_reshard_output(node->sim, conn->from, bytes);
+    if (conn->kind == SIM_CONN_CLIENT)
+        sim_reshard_output(node->sim, conn->from, bytes, !conn->is_open[0]);
     return sim_net_send(node->sim, conn, 1, bytes.data, bytes.size);
 }
 

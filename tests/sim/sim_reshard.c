@@ -200,7 +200,7 @@ void sim_reshard_start(struct sim *sim)
         sim_fail(sim, "a healthy cluster could not be sharded");
 }
 
-void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes)
+void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes, bool has_left)
 {
     static const char *const errors[] = {"-WRONGSHARD", "-CROSSSLOT", "-CLUSTERDOWN",
                                          "-TRYAGAIN",   "-UNCERTAIN", "-LOADING"};
@@ -213,7 +213,7 @@ void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes)
          i < (reshard->is_calm && sim->shard_count > 1 ? sizeof errors / sizeof errors[0] : 2);
          i++) {
         const uint8_t *error = memmem(bytes.data, bytes.size, errors[i], strlen(errors[i]));
-        if (error == NULL) continue;
+        if (error == NULL || (has_left && strcmp(errors[i], "-UNCERTAIN") == 0)) continue;
         const struct slice text = slice_of(error, (uint64_t)(bytes.data + bytes.size - error));
         sim_fail(sim, "client %u receives %.*s", client, (int)text.size, (const char *)text.data);
     }

@@ -27,7 +27,7 @@ struct sim_reshard {
 /* Call it before the faults start. In most runs it waits until the first shard has been added. */
 void sim_reshard_start(struct sim *sim);
 /* Call it with what a node sends to @client. */
-void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes);
+void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes, bool has_left);
 /* Returns true if @error rejects an integer revision because database 0 is split, or about to be. */
 bool sim_reshard_needs_token(const struct sim *sim, struct slice error);
 
