@@ -17,6 +17,8 @@ MUTANTS = [
      "if (has_expired(&item, eval->gone)) return true;", "", MORE_SEEDS),
     ("races, keys, anchor: the other shards are not checked again", "node/sharding/router/router_reads.c",
      "reads->stale = reads->shards & ~reads->anchor;", "", MORE_SEEDS),
+    ("races, keys, fallback: many keys are read without a database lock", "node/transactions/planner/planner_read.c",
+     "planner_lock_briefly(planner, 0);", "", MORE_SEEDS),
     ("races, search, floor: no document is a change", SEARCH,
      "search_has_changed(search, floor->revision, floor->stamp))",
      "search_has_changed(search, floor->revision, floor->stamp) && false)", SEEDS),
@@ -36,6 +38,8 @@ MUTANTS = [
      "return !may_be_changed(write_set, database, key) ||", "return false &&", MORE_SEEDS),
     ("races, cache: a write lock invalidates nothing", "node/pubsub/tracking/tracking_log.c",
      "tracking_changed(core, key, 0);", "(void)key;", MORE_SEEDS),
+    ("races, cache: an invalidation waits for a scan that has no output yet", "node/pubsub/push.c",
+     " && session->head.has_query_output", "", MORE_SEEDS),
     ("races, overload: nothing is shed", "node/server/abandon.c",
      "if (stalled_count == 0) return;", "return;", MORE_SEEDS),
 ]
