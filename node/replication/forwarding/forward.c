@@ -70,6 +70,7 @@ static void pop(struct session *session)
 {
     if (session->forward.unsent == session->forward.queue.count) session->forward.unsent--;
     session->forward.failing_ms = 0;
+    session->forward.popped++;
     pending_pop(&session->forward.queue);
 }
 

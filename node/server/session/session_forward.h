@@ -15,6 +15,7 @@ struct session_forwarding {
     uint32_t epoch;      /* Grows with every retry: replies of an older one are ignored. */
     uint64_t number;     /* Of the next request to send in this epoch. */
     uint64_t answered;   /* Number of the next reply expected in this epoch. */
+    uint64_t popped;     /* Requests that have left the queue, in all epochs. */
     uint64_t node;       /* Where the requests went. */
     uint64_t moved_ms;   /* When the first of them was sent, or the last reply came. */
     uint64_t lost_ms;    /* Since when that node is not the leader; 0: it is. */

@@ -16,8 +16,8 @@
 /* One of these changes whenever a session releases a reply. */
 struct progress {
     uint64_t number, pending_count, wait_count;
-    /* A relayed command is pending before it has a number (node/replication/forwarding/relay.h). */
-    uint64_t relayed_count;
+    /* A relayed command is sent and answered before it has a number (node/replication/forwarding/relay.h). */
+    uint64_t routed_count, popped;
 };
 
 struct fence {
@@ -229,11 +229,11 @@ static void ask(struct router *router, uint64_t shards)
 static void begin_round(struct router *router, struct fence *fence, const struct session *session)
 {
     const uint64_t routed_count = session->route != NULL ? session->route->pending_count : 0;
-    const struct progress progress = {
-        .number = tracking_number(session),
-        .pending_count = session->forward.queue.count + routed_count,
-        .wait_count = session->wait_count,
-        .relayed_count = session->head.blocked != NULL ? session->forward.queue.count : 0};
+    const struct progress progress = {.number = tracking_number(session),
+                                      .pending_count = session->forward.queue.count + routed_count,
+                                      .wait_count = session->wait_count,
+                                      .routed_count = routed_count,
+                                      .popped = session->forward.popped};
     /* Push messages wait for no shard. Otherwise each invalidation of all keys would cause another. */
     const bool has_replies = memcmp(&progress, &fence->progress, sizeof progress) != 0;
     fence->round = ++router->fences->round;
