@@ -55,6 +55,7 @@ bool read_admission_request(struct eval *eval)
         return true;
     }
     if (!ticket->has_many_keys && !restart->is_serial) return true;
+    if (list_empty(&admission->queue)) admission->progress_ms = eval->core->now_ms;
     distributed_park(&admission->queue, eval->session);
     return false;
 }
