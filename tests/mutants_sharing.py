@@ -4,8 +4,8 @@ MUTANTS = [
     (
         "shared locks: a reader that pauses expiry is not wounded",
         "node/engine/locks/lock_manager.c",
-        "lock_queue_wound(jobs->running->priority, job);",
-        "(void)job;",
+        "lock_queue_wound(jobs->running->priority, jobs->list[i]);",
+        "continue;",
         ["scenarios twopc_sharing.older_reader"],
     ),
     (

@@ -37,13 +37,19 @@ static void expire_now(struct eval *eval, struct slice key, uint64_t revision, u
                                   .previous_revision = revision,
                                   .key = key};
     const bool deletes = !eval->is_local && has_capacity_to_expire(&shard->batches);
+    const bool is_paused = !eval->is_local && shard->jobs.paused_ms != 0;
+    if (is_paused)
+        lock_wound_for_expiry(shard,
+                              &(struct lock_request){.scope = deletes ? LOCK_KEY : LOCK_LOG_TIME,
+                                                     .database = space_database(effect.space),
+                                                     .key = key,
+                                                     .expiry_ms = expiry_ms});
+
     uint32_t holders = 0;
     if (deletes) {
         holders = gc_remove(shard, &effect);
-    } else if (!eval->is_local && shard->jobs.paused_ms != 0 && !is_stamped(shard, expiry_ms)) {
-        holders = LOCK_BY_JOB | lock_check(shard, &(struct lock_request){.access = LOCK_EXPIRE,
-                                                                         .scope = LOCK_LOG_TIME,
-                                                                         .expiry_ms = expiry_ms});
+    } else if (is_paused && !is_stamped(shard, expiry_ms)) {
+        holders = LOCK_BY_JOB;
     } else {
         holders = lock_check(shard,
                              &(struct lock_request){.access = LOCK_EXPIRE,
@@ -103,11 +109,12 @@ bool eval_expire_fields(struct eval *eval, struct slice key)
 
 void eval_note_count(struct eval *eval)
 {
-    uint32_t holders = lock_check(
-        eval->shard, &(struct lock_request){.access = eval->is_local ? LOCK_READ : LOCK_EXPIRE,
-                                            .scope = LOCK_EXPIRED_KEYS,
-                                            .database = eval->database,
-                                            .time = eval->gone});
+    const struct lock_request request = {.access = eval->is_local ? LOCK_READ : LOCK_EXPIRE,
+                                         .scope = LOCK_EXPIRED_KEYS,
+                                         .database = eval->database,
+                                         .time = eval->gone};
+    if (!eval->is_local) lock_wound_for_expiry(eval->shard, &request);
+    uint32_t holders = lock_check(eval->shard, &request);
     if (eval->shard->jobs.running != NULL) holders &= LOCK_BY_JOB; /* It has awaited the intents. */
     if (holders != 0) lock_wait(eval, holders);
 }

@@ -210,6 +210,7 @@ TEST(twopc_sharing, older_reader_wounds_a_reader_that_pauses_expiry)
     for (uint32_t i = 0; i < 6; i++) EXPECT_EQ(receive(i < 3 ? older : younger)[0], '+');
     EXPECT_TEXT(receive(older), "*2\r\n:1\r\n" NIL);
     EXPECT_TEXT(receive(younger), "*2\r\n" NIL ":2\r\n");
+    EXPECT_EQ(leader_of(sim, PARTICIPANT)->distributed.stats.restart_count, 0);
     scenario_end(sim);
 }
 

@@ -41,25 +41,31 @@ static bool note_conflicts(const struct shard *shard, const struct job *own, uin
     return is_held;
 }
 
+/* A wounded job is dropped without running again, so its pause has ended. */
 static bool keeps_alive(const struct job *job, const struct lock_request *request)
 {
+    if (!job->pauses_expiry || (job_is_distributed(job) && job_is_aborted(job))) return false;
     if (request->scope == LOCK_EXPIRED_KEYS) return has_bit(job->held_some, request->database);
     return request->expiry_ms != 0 && !moment_passed(job->eval.gone, request->expiry_ms) &&
            (request->scope == LOCK_LOG_TIME || job_holds(job, request->database, request->key));
 }
 
-/* A pause excludes even a job that shares the lock, so wound-wait applies here as in the queues. */
 static bool job_pauses_expiry(const struct jobs *jobs, const struct lock_request *request)
 {
-    bool is_paused = false;
     for (uint32_t i = 0; jobs->paused_ms != 0 && i < jobs->scanned_count; i++) {
-        struct job *job = jobs->list[i];
-        if (job == jobs->running || !job->pauses_expiry || !keeps_alive(job, request)) continue;
-        if (jobs->running != NULL && job_is_distributed(jobs->running))
-            lock_queue_wound(jobs->running->priority, job);
-        is_paused = true;
+        if (jobs->list[i] != jobs->running && keeps_alive(jobs->list[i], request)) return true;
     }
-    return is_paused;
+    return false;
+}
+
+COLD void lock_wound_for_expiry(struct shard *shard, const struct lock_request *request)
+{
+    const struct jobs *jobs = &shard->jobs;
+    if (jobs->running == NULL || !job_is_distributed(jobs->running)) return;
+    for (uint32_t i = 0; i < jobs->scanned_count; i++) {
+        if (keeps_alive(jobs->list[i], request))
+            lock_queue_wound(jobs->running->priority, jobs->list[i]);
+    }
 }
 
 static bool job_holds_database(const struct jobs *jobs, uint32_t database)

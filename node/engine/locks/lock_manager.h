@@ -102,6 +102,9 @@ uint32_t lock_check_update(struct eval *eval, struct slice key);
 uint32_t lock_check_write(struct shard *shard, const struct job *job, uint32_t database,
                           struct slice key);
 
+/* A pause of expiry excludes even a job that shares the lock, so wound-wait applies as in the queues. Call before a
+ * LOCK_EXPIRE @request without which the running job cannot continue. */
+void lock_wound_for_expiry(struct shard *shard, const struct lock_request *request);
 /* Rolls back the command @eval, which may run as a job, and makes it wait for @holders. */
 void lock_wait(struct eval *eval, uint32_t holders);
 /* True if the command @eval scans a database in which a roll forward has locked keys. It then waits. */
