@@ -90,8 +90,9 @@ struct log {
     uint64_t persisted_index; /* everything up to it is durable as it now is */
     uint64_t prefix_index;    /* an index before first whose term is known, or 0 */
     uint64_t prefix_term;
-    uint64_t last_stamp_ms;   /* highest stamp of any record ever appended or loaded, */
+    uint64_t last_stamp_ms;   /* highest stamp of any entry that was not replaced, */
     uint64_t last_stamp_term; /* and the term of the first that had it */
+    bool is_stamp_truncated;  /* That entry may be truncated, so the next one replaces both. */
     bool nospace;             /* the next segment cannot be made: the disk is full */
     bool stopped;             /* log_stop() was called */
     uint64_t groups_written;  /* completed, marks included */

@@ -35,7 +35,9 @@ void log_index_note(struct log *log, const struct record *record)
         *change = (struct log_change){.index = record->index};
         buf_append(&change->payload, record->payload.data, record->payload.size);
     }
-    if (record->stamp_ms > log->last_stamp_ms) {
+    /* Stamps never decrease within a log, but a truncated entry's may be ahead of the new leader's clock. */
+    if (record->stamp_ms > log->last_stamp_ms || log->is_stamp_truncated) {
+        log->is_stamp_truncated = false;
         log->last_stamp_ms = record->stamp_ms;
         log->last_stamp_term = record->term;
     }
@@ -66,6 +68,7 @@ static void cut_segment(struct log_segment *segment, uint64_t index)
 
 void log_index_cut(struct log *log, uint64_t index)
 {
+    log->is_stamp_truncated = true;
     for (uint32_t i = log->segments_count; i > 0; i--) {
         struct log_segment *segment = log->segments[i - 1];
         if (segment->file.last_index < index && segment->file.first_index <= index) break;

@@ -89,7 +89,7 @@ uint64_t store_term_at(const struct store *store, uint64_t index);
  * turn) and index. False when there is none at all. Knows the base's configuration too. */
 bool store_change_at(const struct store *store, uint64_t index, uint64_t *change_index,
                      struct slice *payload);
-/* Highest stamp of any entry appended or applied. */
+/* Highest stamp of any entry appended or applied. Truncated entries count until the next append. */
 uint64_t store_last_stamp(const struct store *store);
 /* The term of the leader by whose clock it is, or a later one. */
 uint64_t store_last_stamp_term(const struct store *store);

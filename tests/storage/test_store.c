@@ -184,6 +184,24 @@ TEST(store, warming_changes_nothing)
     model_close(&model);
 }
 
+TEST(store, replaced_entries_do_not_advance_log_time)
+{
+    model_init(&model, 4);
+    model_bootstrap(&model);
+    for (uint32_t i = 0; i < 10; i++) model_append(&model);
+    store_flush(model.store);
+    model_idle(&model);
+
+    model_cut(&model, model.last_index - 5);
+    model_append(&model);
+    EXPECT_EQ(store_last_stamp(model.store), 1000000 + model.last_index);
+    model_settle(&model);
+    model_restart(&model);
+    EXPECT_EQ(store_last_stamp(model.store), 1000000 + model.last_index);
+    store_close(model.store);
+    model_close(&model);
+}
+
 TEST(store, full_segments_become_the_base)
 {
     model_init(&model, 3);
