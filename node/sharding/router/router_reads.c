@@ -87,10 +87,13 @@ static uint32_t leading_count(const struct router_client *client)
 
 static struct router_reads_part *use_part(struct router_reads *reads, uint64_t shard)
 {
-    if ((reads->shards & ROUTER_BIT(shard)) == 0)
-        reads->parts[shard] = (struct router_reads_part){0};
+    struct router_reads_part *part = &reads->parts[shard];
+    if ((reads->shards & ROUTER_BIT(shard)) != 0) return part;
     reads->shards |= ROUTER_BIT(shard);
-    return &reads->parts[shard];
+    *part = (struct router_reads_part){.arg_count = 1};
+    (void)buf_reserve(&part->args, VALIDATED_KEYS_USUAL_SIZE);
+    validated_keys_put_options(0, 0, &part->args); /* send_part() overwrites them. */
+    return part;
 }
 
 /* Adds a command for each owner, and returns those. */
@@ -132,14 +135,15 @@ static uint64_t add_request(struct router_client *client, const struct pending_r
 
 static void send_part(struct router_client *client, uint64_t shard, uint8_t flags)
 {
-    const struct router_reads *reads = client->reads;
-    const struct router_reads_part *part = &reads->parts[shard];
-    struct buf args = {0};
+    struct router_reads *reads = client->reads;
+    struct router_reads_part *part = &reads->parts[shard];
+    struct buf *options = &client->router->scratch;
     if (reads->count > 1) flags |= VALIDATED_KEYS_PIPELINE;
-    validated_keys_put_options(flags, reads->size_max, &args);
-    buf_append(&args, part->args.data, part->args.size);
-    router_round_send(client, shard, VALIDATED_KEYS_COMMAND, 1 + part->arg_count, buf_slice(&args));
-    buf_close(&args);
+    options->size = 0;
+    validated_keys_put_options(flags, reads->size_max, options);
+    memcpy(part->args.data, options->data, options->size);
+    router_round_send(client, shard, VALIDATED_KEYS_COMMAND, part->arg_count,
+                      buf_slice(&part->args));
 }
 
 /* The results exist twice while they are merged. */

@@ -173,6 +173,7 @@ static void execute(struct request *request, struct buf *results)
     struct eval *eval = request->eval;
     struct eval_mark mark;
     struct cmd_part part;
+    (void)buf_reserve(results, VALIDATED_KEYS_USUAL_SIZE);
     eval_mark_transaction(eval, &mark);
     for (uint32_t at = PARTS_AT; at < eval->count && results->size <= request->size_max;) {
         CHECK(cmd_parts_next(eval, &request->parts, &at, &part));

@@ -11,6 +11,8 @@
 
 #include "storage/base/bytes.h"
 
+#define VALIDATED_KEYS_USUAL_SIZE 512u /* Buffers for requests and results start with this. */
+
 enum validated_keys_flag {
     VALIDATED_KEYS_CHECK_ONLY = 1,
     /* The commands are independent, so the shard declines instead of letting all wait long for one key. */
@@ -23,7 +25,7 @@ struct validated_keys_result {
     struct slice reply; /* One complete value. */
 };
 
-/* Appends a bulk string. */
+/* Appends a bulk string of a fixed size. */
 void validated_keys_put_options(uint8_t flags, uint32_t size_max, struct buf *out);
 /* False if no well-formed result follows. */
 bool validated_keys_next(struct reader *results, struct validated_keys_result *result);
