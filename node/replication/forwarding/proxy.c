@@ -334,7 +334,9 @@ void proxy_tick(struct core *core)
     const bool works_long = shard_works_long(core->shard) || ownership_is_paused(core->shard);
     LIST_EACH(struct session, session, &core->proxies->all, all) {
         if (list_empty(&session->ready)) continue; /* It is neither ready nor parked. */
-        if (works_long || session->head.slots.cursor != 0 || session->head.task.restart != NULL)
+        const struct head *head = &session->head;
+        if (works_long || head->slots.cursor != 0 || head->task.restart != NULL ||
+            head->fetch != NULL)
             send_keepalive(core, session, is_sent);
     }
     if (!works_long || !core->shard->roll_forward.holds_reply) return;
