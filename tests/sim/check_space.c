@@ -54,14 +54,21 @@ static uint64_t bound_of(const struct sim_node *node, const struct figures *figu
            files * FILE_OVERHEAD * 3 / 2;
 }
 
-bool check_space_bounded(struct sim *sim)
+uint64_t check_space_excess(struct sim *sim)
 {
+    uint64_t excess = 0;
     for (uint32_t i = 0; i < sim->core_count; i++) {
         if (!sim_member_is(sim, i)) continue;
         const struct figures figures = figures_of(&sim->nodes[i]);
-        if (figures.used > bound_of(&sim->nodes[i], &figures)) return false;
+        const uint64_t bound = bound_of(&sim->nodes[i], &figures);
+        if (figures.used > bound) excess += figures.used - bound;
     }
-    return true;
+    return excess;
+}
+
+bool check_space_bounded(struct sim *sim)
+{
+    return check_space_excess(sim) == 0;
 }
 
 static void note_file(void *context, const struct store_file *file)

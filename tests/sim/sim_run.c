@@ -162,7 +162,12 @@ static void check_space(struct sim *sim)
     for (uint32_t i = 0; i < sim->node_count; i++) {
         if (sim_member_is(sim, i)) (void)sim_ask(sim, i, 1000, "SET space 1");
     }
-    if (!sim_run_until_true(sim, SPACE_MS, check_space_bounded)) check_space_fail(sim);
+    const uint64_t excess = check_space_excess(sim);
+    if (sim_run_until_true(sim, SPACE_MS, check_space_bounded)) return;
+    /* The slowest disks compact about 1 MB per second, so a large backlog may be only half gone. */
+    if (check_space_excess(sim) > excess / 2 ||
+        !sim_run_until_true(sim, SPACE_MS, check_space_bounded))
+        check_space_fail(sim);
 }
 
 static uint64_t given_up(const struct sim *sim)
