@@ -279,7 +279,7 @@ MUTANTS = [
         "holders = gc_remove(shard, &effect);",
         "const uint64_t paused_ms = shard->jobs.paused_ms; shard->jobs.paused_ms = 0;"
         "holders = gc_remove(shard, &effect); shard->jobs.paused_ms = paused_ms;",
-        ["sim --jobs"],
+        ["test_isolation stamps_stand_still"],
     ),
     (
         "jobs: the sweeper deletes a key whose expiry is paused",
