@@ -34,7 +34,7 @@ void read_admission_init(struct read_admission *admission);
 bool read_admission_request(struct eval *eval);
 /* Call when an attempt or its command ends. */
 void read_admission_release(struct read_ticket *ticket);
-/* Admits waiting reads. Call at the end of each event loop iteration. Returns the time of the next one that it needs. */
+/* Admits waiting reads. Call at the end of each event loop iteration. Returns when it needs the next one. */
 uint64_t read_admission_turn(struct shard *shard);
 void read_admission_check(const struct read_admission *admission);
 
