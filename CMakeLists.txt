@@ -91,7 +91,8 @@ if(protocol_sources)
   kv_library(kv_protocol ${protocol_sources} LINK kv_storage)
 endif()
 if(core_sources)
-  kv_library(kv_core ${core_sources} LINK kv_raft kv_protocol PkgConfig::SODIUM PkgConfig::UTF8PROC kv_lua m)
+  kv_library(kv_core ${core_sources} LINK kv_raft kv_protocol PkgConfig::SODIUM PkgConfig::UTF8PROC
+             PkgConfig::PCRE2 PkgConfig::CBOR ${STEMMER_LIBRARY} kv_lua m)
 endif()
 if(host_sources)
   kv_library(kv_host ${host_sources} LINK kv_core kvclient_static PkgConfig::UV PkgConfig::SSL

@@ -32,6 +32,13 @@ endif()
 kv_need(XXHASH libxxhash 0.8 libxxhash)
 kv_need(SODIUM libsodium 1.0.18 libsodium)
 kv_need(UTF8PROC libutf8proc 2.6 libutf8proc)
+kv_need(PCRE2 libpcre2-8 10.36 PCRE2)
+kv_need(CBOR libcbor 0.8 libcbor)
+# libstemmer has no file for pkg-config.
+find_library(STEMMER_LIBRARY stemmer)
+if(NOT STEMMER_LIBRARY)
+  message(FATAL_ERROR "libstemmer 2.2 or newer is needed, none was found: run deploy/deps")
+endif()
 kv_need(LZ4 liblz4 1.9 liblz4)
 kv_need(URING liburing 2.3 liburing)
 # For s3:// archives. kvctl loads libcurl at run time, so the build needs only its headers.

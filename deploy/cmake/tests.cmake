@@ -88,7 +88,7 @@ if(NOT KV_FUZZ)
   endforeach()
   target_link_libraries(kv_test_shared INTERFACE ${test_libraries}
     PRIVATE kv_flags PkgConfig::RAFT PkgConfig::SODIUM PkgConfig::LZ4 PkgConfig::XXHASH PkgConfig::UTF8PROC
-    Threads::Threads m)
+    PkgConfig::PCRE2 PkgConfig::CBOR ${STEMMER_LIBRARY} Threads::Threads m)
   target_link_options(kv_test_shared PRIVATE -fno-lto LINKER:-Bsymbolic-functions)
   set(unit_libraries kv_test_shared)
 endif()
