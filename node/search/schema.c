@@ -5,7 +5,6 @@
 #include "node/search/words.h"
 #include "storage/format/reserved.h"
 
-#define VERSION 1u
 #define PREFIXES_MAX 64u
 #define VECTOR_ARGUMENTS_MAX 32u
 #define INDEX_PREFIX_SIZE (sizeof RESERVED_INDEX - 1)
@@ -41,10 +40,10 @@ struct slice schema_key_name(struct slice key)
     return slice_of(key.data + INDEX_PREFIX_SIZE + 1, key.size - INDEX_PREFIX_SIZE - 1);
 }
 
-void schema_encode(const struct slice *args, uint32_t count, uint64_t created_index,
-                   struct buf *out)
+void schema_encode(enum schema_version version, const struct slice *args, uint32_t count,
+                   uint64_t created_index, struct buf *out)
 {
-    buf_u8(out, VERSION);
+    buf_u8(out, (uint8_t)version);
     buf_u64(out, created_index);
     for (uint32_t i = 0; i < count; i++) buf_sized(out, args[i]);
 }
@@ -68,12 +67,12 @@ static bool decode(struct arena *arena, struct slice stored, struct schema *sche
                    struct arguments *arguments)
 {
     struct reader reader = reader_of(stored);
-    const uint8_t version = reader_u8(&reader);
+    schema->version = reader_u8(&reader);
     schema->created_index = reader_u64(&reader);
     struct reader counter = reader;
     for (; counter.at != counter.end && !counter.bad; arguments->left++)
         (void)reader_sized(&counter);
-    if (version != VERSION || counter.bad)
+    if (schema->version < SCHEMA_VERSION_1 || schema->version > SCHEMA_VERSION_2 || counter.bad)
         return arguments_fail(arguments->error,
                               "the definition of the index is corrupt, or from a "
                               "newer release: drop the index and create it again");

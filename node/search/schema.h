@@ -15,6 +15,12 @@
 #define SCHEMA_SIZE_MAX (64u * 1024u)     /* Of a stored definition. */
 #define SCHEMA_NO_FIELD SCHEMA_FIELDS_MAX /* In place of the number of a field. */
 
+/* Of a stored definition. An index keeps the behavior of the version with which it was created. */
+enum schema_version {
+    SCHEMA_VERSION_1 = 1, /* Release 0.4: no stemming. */
+    SCHEMA_VERSION_2,     /* Requires WIRE_LEVEL_CHUNKS. */
+};
+
 enum schema_kind { SCHEMA_TEXT, SCHEMA_TAG, SCHEMA_NUMERIC, SCHEMA_VECTOR, SCHEMA_KINDS };
 /* In the order of FT.INFO. Only those with a comment have an effect here. */
 enum schema_flag {
@@ -46,6 +52,7 @@ struct schema_field {
 };
 
 struct schema {
+    enum schema_version version;
     enum key_type type;
     const struct slice *prefixes; /* At least one, which may be empty. */
     uint32_t prefix_count;
@@ -63,8 +70,8 @@ struct slice schema_key(struct buf *key, uint32_t database, struct slice name);
 uint32_t schema_key_database(struct slice key);
 struct slice schema_key_name(struct slice key);
 /* Appends the stored form of the arguments that follow the name. */
-void schema_encode(const struct slice *args, uint32_t count, uint64_t created_index,
-                   struct buf *out);
+void schema_encode(enum schema_version version, const struct slice *args, uint32_t count,
+                   uint64_t created_index, struct buf *out);
 /* Appends the arguments of the @stored definition, each after a space. */
 void schema_describe(struct slice stored, struct buf *out);
 /* Parses a stored form. @schema borrows from it and from the arena. False: @error has the reply. */

@@ -6,6 +6,7 @@
  * shard, or that its user may not read.
  *
  *   search.c        the selection of rows
+ *   search_open.c   the definition
  *   search_access.c access to an index
  *   search_load.c   the fields of rows
  *   search_info.c   FT.INFO */

@@ -58,10 +58,20 @@ struct search_query {
 
 /* What the options of the command say about its query. */
 struct search_query_options {
+    const struct document_context *context;
     struct arguments parameters; /* Names and values. */
     struct arguments fields;     /* INFIELDS; none: all text fields. */
     uint64_t dialect;
+    struct slice scorer;
 };
+
+struct search_query_options search_query_default_options(const struct document_context *context);
+/* Parses one option. @is_option is false, and nothing is consumed, if the next argument begins none. */
+bool search_query_parse_option(struct search_query_options *options, struct arguments *arguments,
+                               bool *is_option);
+/* Call if scores are used. False: @error has the reply. */
+bool search_query_check_scorer(const struct search_query_options *options,
+                               char error[ARGUMENTS_ERROR_SIZE]);
 
 /* @query borrows from the arena and the arguments. False: @error has the reply. */
 bool search_query_parse(const struct document_context *context, const struct schema *schema,

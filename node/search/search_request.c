@@ -1,7 +1,6 @@
 #include "node/search/search_request.h"
 
 #define RETURN_ARGUMENTS_MAX 1024u
-#define PARAMETER_ARGUMENTS_MAX 65536u
 #define DEFAULT_COUNT 10u
 
 /* The options, until the query is parsed. */
@@ -12,7 +11,6 @@ struct parser {
     struct search_query_options query;
     struct arguments returned;
     bool has_return;
-    struct slice scorer;
 };
 
 static bool is(struct slice text, const char *word)
@@ -25,21 +23,13 @@ static bool is(struct slice text, const char *word)
 static bool parse_common(struct parser *parser)
 {
     struct arguments *arguments = &parser->arguments;
-    if (arguments_take(arguments, "PARAMS"))
-        return arguments_list(arguments, "PARAMS", PARAMETER_ARGUMENTS_MAX,
-                              &parser->query.parameters) &&
-               (parser->query.parameters.left % 2 == 0 ||
-                arguments_fail(arguments->error, "PARAMS needs pairs of a name and a value"));
-    if (arguments_take(arguments, "DIALECT"))
-        return arguments_count(arguments, "DIALECT", UINT32_MAX, &parser->query.dialect) &&
-               (parser->query.dialect - 1 < 2 ||
-                arguments_fail(arguments->error, "only DIALECT 1 and 2 are supported"));
-    if (arguments_take(arguments, "SCORER"))
-        return arguments_text(arguments, "SCORER", &parser->scorer);
+    bool is_option = false;
+    if (!search_query_parse_option(&parser->query, arguments, &is_option)) return false;
+    if (is_option) return true;
     if (arguments_take(arguments, "TIMEOUT"))
         return arguments_count(arguments, "TIMEOUT", INT64_MAX, &parser->request->timeout_ms);
-    /* Words are never stemmed, and the count is always exact. */
-    return arguments_take(arguments, "VERBATIM") || arguments_take(arguments, "WITHCOUNT") ||
+    /* The count is always exact. */
+    return arguments_take(arguments, "WITHCOUNT") ||
            arguments_reject(arguments,
                             parser->request->aggregate != NULL ? "FT.AGGREGATE" : "FT.SEARCH");
 }
@@ -55,15 +45,9 @@ static bool parse_search_option(struct parser *parser)
     } else if (arguments_take(arguments, "RETURN")) {
         parser->has_return = true;
         return arguments_list(arguments, "RETURN", RETURN_ARGUMENTS_MAX, &parser->returned);
-    } else if (arguments_take(arguments, "INFIELDS")) {
-        return arguments_list(arguments, "INFIELDS", SCHEMA_FIELDS_MAX, &parser->query.fields);
     } else if (arguments_take(arguments, "LIMIT")) {
         return arguments_count(arguments, "the offset of LIMIT", INT64_MAX, &request->offset) &&
                arguments_count(arguments, "the count of LIMIT", INT64_MAX, &request->count);
-    } else if (arguments_take(arguments, "FILTER")) {
-        return arguments_fail(
-            arguments->error,
-            "FT.SEARCH does not support 'FILTER': add @field:[min max] to the query");
     } else if (arguments_take(arguments, "SORTBY")) {
         if (request->is_sorted) return arguments_fail(arguments->error, "SORTBY is repeated");
         request->is_sorted = true;
@@ -229,9 +213,8 @@ bool search_request_parse(const struct document_context *context, struct slice d
     struct parser parser = {.context = context,
                             .request = request,
                             .arguments = {.at = args + 1, .left = count - 1, .error = error},
-                            .query = {.dialect = 1},
-                            .returned = {.error = error},
-                            .scorer = slice_text("BM25STD")};
+                            .query = search_query_default_options(context),
+                            .returned = {.error = error}};
     *request = (struct search_request){.context = context,
                                        .timeout_ms = SEARCH_DEFAULT_TIMEOUT,
                                        .has_content = true,
@@ -250,8 +233,7 @@ bool search_request_parse(const struct document_context *context, struct slice d
     request->needs_scores = request->query.has_text && (request->with_scores || is_ranked);
     /* Clients name a scorer even where no score is used. */
     if ((request->needs_scores || request->with_scores) &&
-        !slice_equal_fold(parser.scorer, "BM25STD"))
-        return arguments_fail(error, "SCORER '%.*s' is not supported: use BM25STD",
-                              ARGUMENTS_SHOW(parser.scorer));
+        !search_query_check_scorer(&parser.query, error))
+        return false;
     return is_aggregate ? resolve_aggregate(&parser) : resolve_search(&parser);
 }

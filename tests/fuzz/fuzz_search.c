@@ -26,7 +26,7 @@ static struct slice define(struct arena *arena, struct slice lines)
 {
     struct slice args[ARGS_MAX];
     struct buf *stored = arena_buf(arena);
-    schema_encode(args, split(lines, args), 1, stored);
+    schema_encode(SCHEMA_VERSION_2, args, split(lines, args), 1, stored);
     return buf_slice(stored);
 }
 

@@ -1,0 +1,145 @@
+/* cmd_search_index.c - the commands that define and describe search indexes, except FT.DROPINDEX
+ * (node/transactions/cmd_search_drop.c). */
+#include "node/commands/catalog.h"
+#include "node/commands/command.h"
+#include "node/commands/data/cmd_search.h"
+#include "node/engine/eval_reserved.h"
+#include "node/engine/shard.h"
+#include "node/search/search.h"
+#include "node/server/session/user.h"
+#include "node/engine/cluster_version.h"
+
+#define INDEXES_MAX 512u /* Of one database. Each write compares its key with their prefixes. */
+
+/* Counts the applied indexes of the database, and appends their names unless @out is NULL. */
+static uint64_t list_indexes(const struct eval *eval, struct buf *out)
+{
+    struct buf key = {0};
+    struct keydir_cursor cursor;
+    uint64_t count = 0;
+    const struct slice prefix = schema_key(&key, eval->selected, slice_text(""));
+    for (const struct keydir_entry *entry =
+             keydir_seek(store_keys(eval->shard->store), prefix, &cursor);
+         entry != NULL && slice_has_prefix(keydir_entry_key(entry), prefix);
+         entry = keydir_next(&cursor), count++) {
+        if (out != NULL) resp_put_bulk(out, schema_key_name(keydir_entry_key(entry)));
+    }
+    buf_close(&key);
+    return count;
+}
+
+void cmd_ft_list(struct eval *eval)
+{
+    resp_put_set(eval->out, list_indexes(eval, NULL), eval->protocol);
+    (void)list_indexes(eval, eval->out);
+}
+
+static bool selector_covers(const struct user_selector *selector, const struct schema *schema,
+                            uint8_t need)
+{
+    for (uint32_t i = 0; i < schema->prefix_count; i++) {
+        if (!user_has_prefix(selector, schema->prefixes[i], need)) return false;
+    }
+    return true;
+}
+
+bool cmd_search_permits(struct eval *eval, struct slice definition, uint8_t need)
+{
+    char error[ARGUMENTS_ERROR_SIZE];
+    struct arena arena = {0};
+    struct schema schema;
+    const struct user *user = eval->session->user;
+    const uint32_t place = catalog_index(eval->command, NULL);
+    bool permits = user != NULL && user->is_unrestricted;
+    if (!permits && user != NULL &&
+        schema_parse(&(struct document_context){.arena = &arena}, definition, &schema, error)) {
+        for (uint32_t i = 0; i < user->selector_count && !permits; i++) {
+            const struct user_selector *selector = &user->selectors[i];
+            permits = user_has_command(selector, place) &&
+                      user_has_database(selector, eval->selected) &&
+                      selector_covers(selector, &schema, need);
+        }
+    }
+    arena_close(&arena, &eval->shard->jobs.to_free);
+    if (!permits)
+        eval_errorf(eval,
+                    "NOPERM this needs %s permission for all keys with the prefixes of the index: "
+                    "nothing was changed",
+                    need == USER_READ ? "read" : "write");
+    return permits;
+}
+
+/* In Redis, a flush drops the indexes, and test suites then create them again. Here it keeps them, so that undoing the
+ * flush restores everything. Both work if such an index may be replaced. */
+static bool is_replaceable(struct eval *eval, struct item *item)
+{
+    struct slice stored;
+    if (!eval_value(eval, item, &stored)) return false;
+    struct reader reader = reader_of(stored);
+    (void)reader_u8(&reader);
+    const uint64_t created_index = reader_u64(&reader);
+    if (revision_index(store_flush_revision(eval->shard->store, eval->database)) <= created_index)
+        return eval_error(eval, "ERR Index already exists");
+    return cmd_search_permits(eval, stored, USER_READ);
+}
+
+static void create(struct eval *eval, struct slice key, struct slice definition)
+{
+    /* Earlier definitions are applied, but a flush may be in flight. */
+    eval->is_applied = false;
+    struct item item = eval_reserved_find(eval, key);
+    if (item.exists && !is_replaceable(eval, &item)) return;
+    if (!item.exists && list_indexes(eval, NULL) >= INDEXES_MAX) {
+        eval_errorf(eval, "TOOBIG a database has at most %u search indexes: drop one", INDEXES_MAX);
+    } else if (!eval_reserved_room(eval, !item.exists, definition.size)) {
+        eval_error(eval, "TOOBIG scripts, functions, users and search indexes take too much space: "
+                         "delete some of them");
+    } else {
+        eval_put(eval, key, definition, 0, &item);
+        eval_ok(eval);
+    }
+}
+
+void cmd_ft_create(struct eval *eval)
+{
+    char error[ARGUMENTS_ERROR_SIZE];
+    struct arena arena = {0};
+    struct schema schema;
+    uint64_t size = 0;
+    for (uint32_t i = 2; i < eval->count; i++) size += sizeof(uint32_t) + eval->args[i].size;
+    if (eval->args[1].size == 0 || eval->args[1].size > SCHEMA_NAME_SIZE_MAX ||
+        size > SCHEMA_SIZE_MAX) {
+        eval_errorf(eval,
+                    "TOOBIG the name of an index has 1 to %u bytes, and its definition at most %u",
+                    SCHEMA_NAME_SIZE_MAX, SCHEMA_SIZE_MAX);
+        return;
+    }
+    struct buf *definition = arena_buf(&arena);
+    work_charge(&eval->shard->work, size / 64);
+    const enum schema_version version = cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS)
+                                            ? SCHEMA_VERSION_2
+                                            : SCHEMA_VERSION_1;
+    /* A flush that is in flight precedes it. */
+    schema_encode(version, eval->args + 2, eval->count - 2,
+                  store_last_index(eval->shard->store) + 1, definition);
+    if (!schema_parse(&(struct document_context){.arena = &arena}, buf_slice(definition), &schema,
+                      error)) {
+        eval_error(eval, error);
+    } else if (cmd_search_permits(eval, buf_slice(definition), USER_READ) &&
+               eval_allows_json(eval)) {
+        create(eval, schema_key(arena_buf(&arena), eval->selected, eval->args[1]),
+               buf_slice(definition));
+    }
+    arena_close(&arena, &eval->shard->jobs.to_free);
+}
+
+void cmd_ft_info(struct eval *eval)
+{
+    struct search search;
+    struct buf *state = task_buf(eval);
+    if (!search_open(&search, eval, eval->selected, eval->args[1])) task_fail(eval, search.error);
+    search_await_writes(&search);
+    search_info_encode(&search, state);
+    if (!search_info_reply(&search, buf_slice(state), eval->out, eval->protocol))
+        task_fail(eval, search.error);
+}
