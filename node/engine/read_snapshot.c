@@ -165,6 +165,15 @@ void read_snapshot_retain(struct shard *shard, struct read_snapshot_scope scope)
     snapshot->reader_count--;
 }
 
+void read_snapshot_renew(struct shard *shard, struct read_snapshot *snapshot)
+{
+    uint32_t count = 0;
+    READ_SNAPSHOTS_EACH(other, &shard->snapshots)
+        count += other != snapshot && other->retained_ms != 0;
+    if (count < RETAINED_MAX && read_snapshot_is_kept(snapshot))
+        snapshot->retained_ms = shard->core->now_ms + RETAINED_MS;
+}
+
 void read_snapshots_close(struct shard *shard)
 {
     for (struct read_snapshot *at = shard->snapshots.oldest, *next; at != NULL; at = next) {

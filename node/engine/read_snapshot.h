@@ -60,6 +60,8 @@ struct read_snapshot *read_snapshot_open(struct shard *shard, struct read_snapsh
 void read_snapshot_close(struct shard *shard, struct read_snapshot *snapshot);
 /* Keeps a snapshot of the applied state for a short time, for readers that have yet to arrive. */
 void read_snapshot_retain(struct shard *shard, struct read_snapshot_scope scope);
+/* Keeps the open @snapshot for that time from now on, unless too many others are kept. */
+void read_snapshot_renew(struct shard *shard, struct read_snapshot *snapshot);
 /* Opens such a snapshot, if one at @revision includes @scope. Otherwise returns NULL. */
 struct read_snapshot *read_snapshot_open_at(struct shard *shard, struct read_snapshot_scope scope,
                                             uint64_t revision);

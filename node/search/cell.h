@@ -11,8 +11,10 @@ enum cell_kind { CELL_NUMBER, CELL_TEXT, CELL_LIST, CELL_NONE };
 
 struct cell {
     enum cell_kind kind;
-    double number;     /* Never NaN. */
-    struct slice text; /* Of a list: its cells, which are numbers and text. */
+    bool is_false; /* It is JSON's false, which an index of version 1 has as text. */
+    double number; /* Never NaN. */
+    /* Of a list: its cells, which are numbers and text. Of a number: empty, or its spelling in the document. */
+    struct slice text;
 };
 
 static inline struct cell cell_none(void)

@@ -1,5 +1,6 @@
 #include "node/server/util/arena.h"
 
+#include "storage/base/check.h"
 #include "storage/base/inlining.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
@@ -62,12 +63,34 @@ struct buf *arena_buf(struct arena *arena)
 
 uint64_t arena_size(const struct arena *arena)
 {
-    uint64_t size = arena->size;
-    for (const struct arena_buf *at = arena->bufs; at != NULL; at = at->next) size += at->buf.size;
+    uint64_t size = 0;
+    for (; arena != NULL; arena = arena->next) {
+        size += arena->size;
+        for (const struct arena_buf *at = arena->bufs; at != NULL; at = at->next)
+            size += at->buf.size;
+    }
     return size;
 }
 
-void arena_close(struct arena *arena, struct arena_block **free_list)
+struct arena *arena_attach(struct arena *arena)
+{
+    struct arena *attached = arena_alloc(arena, sizeof *attached);
+    *attached = (struct arena){.next = arena->next};
+    return arena->next = attached;
+}
+
+void arena_rewind(struct arena *arena, const struct arena *mark)
+{
+    CHECK(arena->next == mark->next);
+    for (struct arena_buf *at = arena->bufs; at != mark->bufs; at = at->next) buf_close(&at->buf);
+    for (struct arena_block *at = arena->blocks, *next; at != mark->blocks; at = next) {
+        next = at->next;
+        mem_free(at);
+    }
+    *arena = *mark;
+}
+
+static void move_blocks(struct arena *arena, struct arena_block **free_list)
 {
     for (struct arena_buf *at = arena->bufs; at != NULL; at = at->next) {
         if (at->buf.capacity < BLOCK_SIZE) {
@@ -81,7 +104,13 @@ void arena_close(struct arena *arena, struct arena_block **free_list)
     while (last->next != NULL) last = last->next;
     last->next = *free_list;
     *free_list = arena->blocks;
-    arena_free_some(free_list);
+}
+
+void arena_close(struct arena *arena, struct arena_block **free_list)
+{
+    const struct arena_block *before = *free_list;
+    for (; arena != NULL; arena = arena->next) move_blocks(arena, free_list);
+    if (*free_list != before) arena_free_some(free_list);
 }
 
 void arena_free_later(void *memory, struct arena_block **free_list)
