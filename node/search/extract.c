@@ -1,5 +1,6 @@
 #include "node/search/extract.h"
 
+#include "node/search/location.h"
 #include "node/search/stop_words.h"
 #include "node/search/words.h"
 #include "node/types/score.h"
@@ -92,13 +93,13 @@ static void add_words(struct extract *extract, struct slice text)
         end_occurrence(extract, begin_occurrence(extract));
     if (text.size == 0) add_term(extract, text, 0);
     for (struct slice word; extract->failure == NULL && words_next(extract->context, &text, &word);)
-        add_term(extract, word, WORDS_UNESCAPE | WORDS_FOLD);
+        add_term(extract, word, WORDS_UNESCAPE | extract->schema->folding);
 }
 
 static void add_tags(struct extract *extract, struct slice text)
 {
     const struct schema_field *field = field_of(extract);
-    const uint32_t flags = schema_has(field, SCHEMA_CASESENSITIVE) ? 0 : WORDS_FOLD;
+    const uint32_t flags = schema_has(field, SCHEMA_CASESENSITIVE) ? 0 : field->folding;
     while (extract->failure == NULL) {
         const uint8_t *end = field->separator.size > 0 && text.size > 0
                                  ? memchr(text.data, field->separator.data[0], text.size)
@@ -107,6 +108,23 @@ static void add_tags(struct extract *extract, struct slice text)
         add_term(extract, words_trim(slice_of(text.data, size)), flags);
         if (end == NULL) return;
         text = slice_of(end + 1, text.size - size - 1);
+    }
+}
+
+static void add_number_term(struct extract *extract, double number)
+{
+    const uint64_t begin = begin_occurrence(extract);
+    search_term_number(&extract->draft->terms, extract->field, number);
+    end_occurrence(extract, begin);
+}
+
+static void add_location(struct extract *extract, struct slice text)
+{
+    struct geo_point point;
+    if (location_parse(text, &point)) {
+        add_number_term(extract, geo_score(point));
+    } else {
+        extract->failure = "the value is not a longitude and a latitude, such as 13.4,52.5";
     }
 }
 
@@ -137,7 +155,7 @@ void extract_sort_text(const struct document_context *context, const struct sche
 {
     const bool folds = schema_has(field, SCHEMA_SORTABLE) && !schema_has(field, SCHEMA_UNF) &&
                        !schema_has(field, SCHEMA_CASESENSITIVE);
-    words_append(context, out, text, folds ? WORDS_FOLD : 0);
+    words_append(context, out, text, folds ? field->folding : 0);
 }
 
 static void add_text(struct extract *extract, struct slice text)
@@ -148,7 +166,9 @@ static void add_text(struct extract *extract, struct slice text)
         end_data(extract);
     }
     if (schema_has(field, SCHEMA_NOINDEX)) return;
-    (field->kind == SCHEMA_TEXT ? add_words : add_tags)(extract, text);
+    if (field->kind == SCHEMA_TEXT) add_words(extract, text);
+    if (field->kind == SCHEMA_TAG) add_tags(extract, text);
+    if (field->kind == SCHEMA_GEO) add_location(extract, text);
 }
 
 static void add_number(struct extract *extract, double number)
@@ -158,9 +178,7 @@ static void add_number(struct extract *extract, double number)
         end_data(extract);
     }
     if (schema_has(field_of(extract), SCHEMA_NOINDEX)) return;
-    const uint64_t begin = begin_occurrence(extract);
-    search_term_number(&extract->draft->terms, extract->field, number);
-    end_occurrence(extract, begin);
+    add_number_term(extract, number);
 }
 
 /* Returns the space for the field's vector; NULL after a failure. */
@@ -192,7 +210,7 @@ void extract_hash_field(struct extract *extract, uint32_t number, struct slice v
         add_text(extract, value);
     } else if (score_parse(value, &parsed)) {
         add_number(extract, parsed);
-    } else {
+    } else if (!field->is_score) {
         extract->failure = "the value is not a number";
     }
 }
@@ -228,7 +246,7 @@ static void add_json_scalar(struct extract *extract, struct slice value)
         add_text(extract, document_string(extract->context, value));
     } else if (wanted == SCHEMA_TAG && kind == DOCUMENT_BOOLEAN) {
         add_text(extract, value);
-    } else {
+    } else if (!field_of(extract)->is_score) {
         extract->failure = wanted == SCHEMA_NUMERIC ? "the value is not a number"
                                                     : "the value is not a string";
     }

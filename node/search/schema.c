@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "node/search/stemmer.h"
 #include "node/search/words.h"
 #include "storage/format/reserved.h"
 
@@ -14,7 +15,9 @@
     "there these they this to was will with"
 #define DEFAULT_STOP_WORD_COUNT 33u
 
-const char *const schema_kind_names[SCHEMA_KINDS] = {"TEXT", "TAG", "NUMERIC", "VECTOR"};
+const char *const schema_kind_names[SCHEMA_KINDS] = {"TEXT", "TAG", "NUMERIC", "VECTOR", "GEO"};
+const char *const schema_hint_names[SCHEMA_HINTS] = {"NOFREQS", "NOFIELDS", "NOOFFSETS", "NOHL",
+                                                     "MAXTEXTFIELDS"};
 const char *const schema_flag_names[SCHEMA_FLAGS] = {
     "CASESENSITIVE",  "SORTABLE",   "UNF",          "NOSTEM",
     "WITHSUFFIXTRIE", "INDEXEMPTY", "INDEXMISSING", "NOINDEX"};
@@ -82,6 +85,15 @@ static bool decode(struct arena *arena, struct slice stored, struct schema *sche
     return true;
 }
 
+bool schema_require_version_2(const struct schema *schema, const char *feature, char *error)
+{
+    return schema->version >= SCHEMA_VERSION_2 ||
+           arguments_fail(error,
+                          "'%s' is not supported by an index in the format of release 0.4: "
+                          "create the index again when all members run 0.5 or later",
+                          feature);
+}
+
 /* ---- fields ---------------------------------------------------------------------------------- */
 
 /* Consumes one of the @count @names and returns its position, or returns @count. */
@@ -92,7 +104,8 @@ static uint32_t take_name(struct arguments *arguments, const char *const *names,
     return at;
 }
 
-static bool parse_vector_attribute(struct arguments *list, struct schema_field *field)
+static bool parse_vector_attribute(struct arguments *list, const struct schema *schema,
+                                   struct schema_field *field)
 {
     /* These tune an approximate index. */
     static const char *const hints[] = {"INITIAL_CAP", "BLOCK_SIZE", "EF_RUNTIME", "EPSILON"};
@@ -118,12 +131,16 @@ static bool parse_vector_attribute(struct arguments *list, struct schema_field *
     if (arguments_take(list, "M")) return arguments_count(list, "M", UINT32_MAX, &field->hnsw_m);
     if (arguments_take(list, "EF_CONSTRUCTION"))
         return arguments_count(list, "EF_CONSTRUCTION", UINT32_MAX, &field->hnsw_ef_construction);
+    /* Version 1 takes any number, and ignores it. */
+    if (schema->version >= SCHEMA_VERSION_2 && arguments_take(list, "EF_RUNTIME"))
+        return arguments_count(list, "EF_RUNTIME", UINT32_MAX, &field->hnsw_ef_runtime);
     const uint32_t hint = take_name(list, hints, hint_count);
     return hint < hint_count ? arguments_number(list, hints[hint], &unused)
                              : arguments_reject(list, "A VECTOR field");
 }
 
-static bool parse_vector(struct arguments *arguments, struct schema_field *field)
+static bool parse_vector(struct arguments *arguments, const struct schema *schema,
+                         struct schema_field *field)
 {
     struct arguments list;
     field->vector = (struct vector_format){.type = VECTOR_TYPES, .metric = VECTOR_METRICS};
@@ -134,7 +151,7 @@ static bool parse_vector(struct arguments *arguments, struct schema_field *field
         return arguments_reject(arguments, "A VECTOR field");
     if (!arguments_list(arguments, "VECTOR", VECTOR_ARGUMENTS_MAX, &list)) return false;
     while (list.left > 0) {
-        if (!parse_vector_attribute(&list, field)) return false;
+        if (!parse_vector_attribute(&list, schema, field)) return false;
     }
     if (field->vector.type != VECTOR_TYPES && field->vector.metric != VECTOR_METRICS &&
         field->vector.dimensions > 0)
@@ -166,11 +183,20 @@ static bool parse_modifiers(struct arguments *arguments, struct schema_field *fi
     }
 }
 
+static bool parse_path(const struct document_context *context, struct schema_field *field,
+                       char *error)
+{
+    char reason[DOCUMENT_ERROR_SIZE];
+    field->path = jsonpath_parse(context, field->identifier, reason);
+    return field->path != NULL || arguments_fail(error, "Invalid JSONPath '%.*s': %s",
+                                                 ARGUMENTS_SHOW(field->identifier), reason);
+}
+
 static bool parse_field(const struct document_context *context, struct arguments *arguments,
                         const struct schema *schema, struct schema_field *field)
 {
-    char reason[DOCUMENT_ERROR_SIZE];
     *field = (struct schema_field){.weight = 1,
+                                   .folding = schema->folding,
                                    .separator = slice_text(schema->type == KEY_HASH ? "," : "")};
     if (!arguments_text(arguments, "SCHEMA", &field->identifier)) return false;
     field->name = field->identifier;
@@ -183,20 +209,34 @@ static bool parse_field(const struct document_context *context, struct arguments
     if (schema_find(schema, field->name) != SCHEMA_NO_FIELD)
         return arguments_fail(arguments->error, "Duplicate field in schema - %.*s",
                               ARGUMENTS_SHOW(field->name));
-    if (schema->type == KEY_JSON) {
-        field->path = jsonpath_parse(context, field->identifier, reason);
-        if (field->path == NULL)
-            return arguments_fail(arguments->error, "Invalid JSONPath '%.*s': %s",
-                                  ARGUMENTS_SHOW(field->identifier), reason);
-    }
+    if (schema->type == KEY_JSON && !parse_path(context, field, arguments->error)) return false;
     if (arguments->left == 0)
         return arguments_fail(arguments->error,
-                              "the field '%.*s' needs a type: TEXT, TAG, NUMERIC or VECTOR",
+                              "the field '%.*s' needs a type: TEXT, TAG, NUMERIC, GEO or VECTOR",
                               ARGUMENTS_SHOW(field->name));
     field->kind = take_name(arguments, schema_kind_names, SCHEMA_KINDS);
     if (field->kind == SCHEMA_KINDS) return arguments_reject(arguments, "The SCHEMA of FT.CREATE");
-    return (field->kind != SCHEMA_VECTOR || parse_vector(arguments, field)) &&
-           parse_modifiers(arguments, field);
+    if (field->kind == SCHEMA_GEO && !schema_require_version_2(schema, "GEO", arguments->error))
+        return false;
+    if (field->kind == SCHEMA_VECTOR && !parse_vector(arguments, schema, field)) return false;
+    if (!parse_modifiers(arguments, field)) return false;
+    field->is_stemmed = schema->version >= SCHEMA_VERSION_2 && field->kind == SCHEMA_TEXT &&
+                        !schema_has(field, SCHEMA_NOSTEM);
+    return true;
+}
+
+static bool add_score_field(const struct document_context *context, struct schema *schema,
+                            char *error)
+{
+    struct schema_field *field = &schema->fields[schema->field_count++];
+    *field = (struct schema_field){.identifier = schema->score_field,
+                                   .name = slice_text(""),
+                                   .kind = SCHEMA_NUMERIC,
+                                   .flags = 1u << SCHEMA_NOINDEX,
+                                   .is_score = true};
+    if (field->identifier.size > SCHEMA_NAME_SIZE_MAX)
+        return arguments_fail(error, "SCORE_FIELD has at most %u bytes", SCHEMA_NAME_SIZE_MAX);
+    return schema->type != KEY_JSON || parse_path(context, field, error);
 }
 
 /* ---- options --------------------------------------------------------------------------------- */
@@ -228,11 +268,20 @@ static bool parse_stop_words(const struct document_context *context, struct argu
     schema->stop_words = arena_alloc(context->arena, (list.left + 1ull) * sizeof *list.at);
     for (uint32_t i = 0; i < list.left; i++) {
         folded->size = 0;
-        words_append(context, folded, list.at[i], WORDS_FOLD);
+        words_append(context, folded, list.at[i], schema->folding);
         schema->stop_words[i] = arena_copy(context->arena, buf_slice(folded));
     }
     qsort(schema->stop_words, list.left, sizeof *list.at, compare_words);
     return true;
+}
+
+static bool parse_hint(struct arguments *arguments, struct schema *schema)
+{
+    const uint32_t hint = take_name(arguments, schema_hint_names, SCHEMA_HINTS);
+    if (hint == SCHEMA_HINTS) return arguments_reject(arguments, "FT.CREATE");
+    schema->hints |= 1u << hint;
+    return hint == SCHEMA_NOHL || hint == SCHEMA_MAXTEXTFIELDS ||
+           schema_require_version_2(schema, schema_hint_names[hint], arguments->error);
 }
 
 static bool parse_option(const struct document_context *context, struct arguments *arguments,
@@ -254,9 +303,16 @@ static bool parse_option(const struct document_context *context, struct argument
     if (arguments_take(arguments, "STOPWORDS")) return parse_stop_words(context, arguments, schema);
     if (arguments_take(arguments, "SCORE"))
         return arguments_number(arguments, "SCORE", &schema->score);
-    /* These only save memory in Redis. */
-    return arguments_take(arguments, "MAXTEXTFIELDS") || arguments_take(arguments, "NOHL") ||
-           arguments_reject(arguments, "FT.CREATE");
+    if (arguments_take(arguments, "SCORE_FIELD"))
+        return schema_require_version_2(schema, "SCORE_FIELD", arguments->error) &&
+               arguments_text(arguments, "SCORE_FIELD", &schema->score_field);
+    if (arguments_take(arguments, "LANGUAGE"))
+        return schema_require_version_2(schema, "LANGUAGE", arguments->error) &&
+               stemmer_parse_language(arguments, &schema->language);
+    if (arguments_take(arguments, "FILTER"))
+        return schema_require_version_2(schema, "FILTER", arguments->error) &&
+               arguments_text(arguments, "FILTER", &schema->filter);
+    return parse_hint(arguments, schema);
 }
 
 bool schema_parse(const struct document_context *context, struct slice stored,
@@ -264,8 +320,9 @@ bool schema_parse(const struct document_context *context, struct slice stored,
 {
     static const struct slice everything = {(const uint8_t *)"", 0};
     struct arguments arguments = {.error = error};
-    *schema = (struct schema){.type = KEY_HASH, .score = 1};
+    *schema = (struct schema){.type = KEY_HASH, .score = 1, .language = STEMMER_DEFAULT_LANGUAGE};
     if (!decode(context->arena, stored, schema, &arguments)) return false;
+    schema->folding = schema->version >= SCHEMA_VERSION_2 ? WORDS_FOLD_FULLY : WORDS_FOLD;
     while (arguments.left > 0 && !arguments_take(&arguments, "SCHEMA")) {
         if (!parse_option(context, &arguments, schema)) return false;
     }
@@ -276,17 +333,17 @@ bool schema_parse(const struct document_context *context, struct slice stored,
         schema->prefix_count = 1;
     }
     if (!schema->has_own_stop_words) use_default_stop_words(context, schema);
-    /* A field takes at least two arguments, and one more may fail. */
+    /* A field takes at least two arguments, and one more may fail or be the score. */
     const uint64_t capacity = arguments.left / 2 < SCHEMA_FIELDS_MAX ? arguments.left / 2 + 1
                                                                      : SCHEMA_FIELDS_MAX;
     schema->fields = arena_alloc(context->arena, capacity * sizeof *schema->fields);
     for (; arguments.left > 0; schema->field_count++) {
-        if (schema->field_count == SCHEMA_FIELDS_MAX)
+        if (schema->field_count + (schema->score_field.size > 0) == SCHEMA_FIELDS_MAX)
             return arguments_fail(error, "an index has at most %u fields", SCHEMA_FIELDS_MAX);
         if (!parse_field(context, &arguments, schema, &schema->fields[schema->field_count]))
             return false;
     }
-    return true;
+    return schema->score_field.size == 0 || add_score_field(context, schema, error);
 }
 
 /* ---- lookups --------------------------------------------------------------------------------- */
@@ -294,7 +351,7 @@ bool schema_parse(const struct document_context *context, struct slice stored,
 uint32_t schema_find(const struct schema *schema, struct slice name)
 {
     for (uint32_t i = 0; i < schema->field_count; i++) {
-        if (slice_equal(schema->fields[i].name, name)) return i;
+        if (slice_equal(schema->fields[i].name, name) && !schema->fields[i].is_score) return i;
     }
     return SCHEMA_NO_FIELD;
 }

@@ -21,19 +21,36 @@ enum schema_version {
     SCHEMA_VERSION_2,     /* Requires WIRE_LEVEL_CHUNKS. */
 };
 
-enum schema_kind { SCHEMA_TEXT, SCHEMA_TAG, SCHEMA_NUMERIC, SCHEMA_VECTOR, SCHEMA_KINDS };
+enum schema_kind {
+    SCHEMA_TEXT,
+    SCHEMA_TAG,
+    SCHEMA_NUMERIC,
+    SCHEMA_VECTOR,
+    SCHEMA_GEO,
+    SCHEMA_KINDS
+};
 /* In the order of FT.INFO. Only those with a comment have an effect here. */
 enum schema_flag {
     SCHEMA_CASESENSITIVE, /* Tags keep their case. */
     SCHEMA_SORTABLE,      /* Sorting ignores case, */
     SCHEMA_UNF,           /* unless this is set too. */
-    SCHEMA_NOSTEM,
+    SCHEMA_NOSTEM,        /* A word matches no other form of it. */
     SCHEMA_WITHSUFFIXTRIE,
     SCHEMA_INDEXEMPTY,
     SCHEMA_INDEXMISSING,
     SCHEMA_NOINDEX, /* The field has no terms, so no query matches it. */
     SCHEMA_FLAGS,
 };
+/* Options that trade features for memory in Redis, and have no effect here. In the order of FT.INFO. */
+enum schema_hint {
+    SCHEMA_NOFREQS,
+    SCHEMA_NOFIELDS,
+    SCHEMA_NOOFFSETS,
+    SCHEMA_NOHL,
+    SCHEMA_MAXTEXTFIELDS,
+    SCHEMA_HINTS,
+};
+extern const char *const schema_hint_names[SCHEMA_HINTS];
 extern const char *const schema_kind_names[SCHEMA_KINDS];
 extern const char *const schema_flag_names[SCHEMA_FLAGS];
 
@@ -42,13 +59,17 @@ struct schema_field {
     struct slice name;           /* Its name in queries. */
     const struct jsonpath *path; /* NULL in an index of hashes. */
     enum schema_kind kind;
-    uint32_t flags;         /* A bit for each enum schema_flag. */
+    uint32_t flags;   /* A bit for each enum schema_flag. */
+    uint32_t folding; /* schema.folding */
+    bool is_stemmed;
+    bool is_score;          /* See schema.score_field. */
     struct slice separator; /* Of tags: one byte, or none. */
     double weight;          /* Of text. */
     struct vector_format vector;
     /* What was requested, for FT.INFO. The search is exact either way. */
     bool is_hnsw;
     uint64_t hnsw_m, hnsw_ef_construction;
+    uint64_t hnsw_ef_runtime; /* 0: not given. */
 };
 
 struct schema {
@@ -56,10 +77,16 @@ struct schema {
     enum key_type type;
     const struct slice *prefixes; /* At least one, which may be empty. */
     uint32_t prefix_count;
-    struct slice *stop_words; /* In lower case, and sorted. */
+    struct slice filter;      /* An expression that a key must pass; empty: none. */
+    const char *language;     /* Static, in lower case. */
+    uint32_t folding;         /* The enum words_flag that removes case. */
+    uint32_t hints;           /* A bit for each enum schema_hint. */
+    struct slice *stop_words; /* Case-folded, and sorted. */
     uint32_t stop_word_count;
     bool has_own_stop_words;
     double score;
+    /* Where a key has its own score; empty: nowhere. It is indexed as an additional last field, without a name. */
+    struct slice score_field;
     struct schema_field *fields;
     uint32_t field_count;
     uint64_t created_index; /* The log index of shard 0 at its creation. */
@@ -82,6 +109,13 @@ static inline bool schema_has(const struct schema_field *field, enum schema_flag
 {
     return (field->flags >> flag & 1) != 0;
 }
+/* The number of fields that follow SCHEMA. */
+static inline uint32_t schema_declared_count(const struct schema *schema)
+{
+    return schema->field_count - (schema->score_field.size > 0);
+}
+/* False if @schema has version 1. @error then has the reply, which names @feature. */
+bool schema_require_version_2(const struct schema *schema, const char *feature, char *error);
 /* The number of the field that queries call @name, or SCHEMA_NO_FIELD. */
 uint32_t schema_find(const struct schema *schema, struct slice name);
 /* True if the index covers @key, given that it has the right type. */

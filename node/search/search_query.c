@@ -252,7 +252,8 @@ static bool parse_words(struct search_parser *parser, const struct search_fields
 static bool wrong_kind(const struct search_parser *parser, uint32_t field)
 {
     static const char *const forms[SCHEMA_KINDS] = {":word", ":{tag}", ":[min max]",
-                                                    ":[VECTOR_RANGE radius $vector]"};
+                                                    ":[VECTOR_RANGE radius $vector]",
+                                                    ":[longitude latitude radius unit]"};
     const struct schema_field *wrong = &parser->schema->fields[field];
     return arguments_fail(parser->error, "Syntax error: '%.*s' is a %s field, so write @%.*s%s",
                           ARGUMENTS_SHOW(wrong->name), schema_kind_names[wrong->kind],
@@ -273,6 +274,7 @@ static bool parse_field(struct state *state, bool *is_complete)
         if (!search_expect(parser, ":")) return false;
         if (!search_accept(parser, kind == SCHEMA_TAG ? "{" : "["))
             return wrong_kind(parser, field);
+        if (kind == SCHEMA_GEO) return search_unsupported(parser, "a GEO field");
         if (kind == SCHEMA_TAG) return search_parse_tags(parser, field);
         return (kind == SCHEMA_NUMERIC ? search_parse_range : search_parse_radius)(parser, field);
     }

@@ -53,6 +53,7 @@ struct search_query {
     const float *vector; /* NULL: there is no such clause. */
     uint32_t vector_field;
     uint64_t neighbor_count;
+    uint64_t ef_runtime;        /* 0: not given. */
     struct slice distance_name; /* Of the distance that KNN or a range yields; empty: none. */
 };
 

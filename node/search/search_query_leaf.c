@@ -127,7 +127,7 @@ static uint32_t split(const struct search_parser *parser, struct slice text, str
     list->size = 0;
     if (text.size == 0) buf_append(list, &word, sizeof word);
     while (words_next(parser->context, &text, &word)) {
-        word = normalize(parser, word, WORDS_UNESCAPE | WORDS_FOLD);
+        word = normalize(parser, word, WORDS_UNESCAPE | parser->schema->folding);
         if (!take_stop_word(parser, word, list->size / sizeof word))
             buf_append(list, &word, sizeof word);
         document_charge(parser->context, 1);
@@ -162,7 +162,7 @@ static bool read_unquoted(struct search_parser *parser, struct pattern *pattern,
     pattern->is_open_end = take(parser, '*');
     const bool is_exact = !pattern->is_open_start && !pattern->is_open_end;
     if (is_parameter) {
-        pattern->text = normalize(parser, text, WORDS_FOLD);
+        pattern->text = normalize(parser, text, parser->schema->folding);
         *count = !is_exact || !take_stop_word(parser, pattern->text, 0);
     } else if (is_exact) {
         *count = split(parser, text, words);
@@ -170,7 +170,7 @@ static bool read_unquoted(struct search_parser *parser, struct pattern *pattern,
         struct slice word = text;
         if (words_next(parser->context, &text, &word) && text.size > 0)
             return search_unsupported(parser, "a * next to text with punctuation");
-        pattern->text = normalize(parser, word, WORDS_UNESCAPE | WORDS_FOLD);
+        pattern->text = normalize(parser, word, WORDS_UNESCAPE | parser->schema->folding);
     }
     return true;
 }
@@ -239,8 +239,9 @@ static struct slice read_bare_tag(struct search_parser *parser, bool *is_open_en
 
 static bool read_tag(struct search_parser *parser, uint32_t field, struct pattern *pattern)
 {
-    uint32_t flags = schema_has(&parser->schema->fields[field], SCHEMA_CASESENSITIVE) ? 0
-                                                                                      : WORDS_FOLD;
+    uint32_t flags = schema_has(&parser->schema->fields[field], SCHEMA_CASESENSITIVE)
+                         ? 0
+                         : parser->schema->folding;
     const uint8_t quote = search_peek(parser);
     if (search_accept(parser, "w'")) return search_unsupported(parser, "a wildcard (w'pattern')");
     pattern->is_open_start = take(parser, '*');

@@ -46,12 +46,23 @@ static bool name_distance(struct search_parser *parser, struct slice name)
     return true;
 }
 
+/* Version 1 ignores a bad value. */
+static bool set_ef_runtime(const struct search_parser *parser, struct slice value)
+{
+    char ignored[ARGUMENTS_ERROR_SIZE];
+    const bool is_strict = parser->schema->version >= SCHEMA_VERSION_2;
+    struct arguments list = {.at = &value, .left = 1, .error = is_strict ? parser->error : ignored};
+    return arguments_count(&list, "EF_RUNTIME", UINT32_MAX, &parser->query->ef_runtime) ||
+           !is_strict;
+}
+
 bool search_set_vector_attribute(struct search_parser *parser, struct search_node *node,
                                  struct slice name, struct slice value)
 {
     /* These tune an approximate search. */
     static const char *const hints[] = {"EF_RUNTIME", "EPSILON", "HYBRID_POLICY", "BATCH_SIZE"};
     const bool is_vector = node == NULL || node->kind == SEARCH_RADIUS;
+    if (node == NULL && slice_equal_fold(name, "EF_RUNTIME")) return set_ef_runtime(parser, value);
     for (uint32_t i = 0; is_vector && i < sizeof hints / sizeof hints[0]; i++) {
         if (slice_equal_fold(name, hints[i])) return true;
     }

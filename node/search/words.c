@@ -2,9 +2,12 @@
 
 #include <utf8proc.h>
 
+#include "storage/base/check.h"
+
 #define STEP_SIZE 4096u
 #define STEP_UNITS 32u
 #define CHARACTER_SIZE_MAX 4u
+#define FOLDED_CHARACTERS_MAX 3
 /* The two lower-case forms of one Greek letter. */
 #define FINAL_SIGMA 0x3C2
 #define SIGMA 0x3C3
@@ -68,31 +71,62 @@ struct slice words_trim(struct slice text)
     return text;
 }
 
-/* Appends the character at the start of @text in lower case, and returns its size in @text. */
-static uint64_t append_lower(struct buf *out, struct slice text)
+int32_t words_take_character(struct slice *text)
 {
-    utf8proc_int32_t code = 0;
-    const utf8proc_ssize_t size = utf8proc_iterate(text.data, (utf8proc_ssize_t)text.size, &code);
+    utf8proc_int32_t code = text->data[0];
+    utf8proc_ssize_t size = 1;
+    if (code >= 0x80) size = utf8proc_iterate(text->data, (utf8proc_ssize_t)text->size, &code);
     if (size <= 0) {
+        code = -text->data[0];
+        size = 1;
+    }
+    *text = slice_of(text->data + size, text->size - (uint64_t)size);
+    return code;
+}
+
+/* Appends the character at the start of @text without its case, and returns its size in @text. */
+static uint64_t append_folded(struct buf *out, struct slice text, uint32_t flags)
+{
+    struct slice rest = text;
+    const int32_t code = words_take_character(&rest);
+    if (code < 0) {
         buf_u8(out, text.data[0]);
         return 1;
     }
-    uint8_t *end = buf_reserve(out, CHARACTER_SIZE_MAX);
-    code = code == FINAL_SIGMA ? SIGMA : utf8proc_tolower(code);
-    out->size += (uint64_t)utf8proc_encode_char(code, end);
-    return (uint64_t)size;
+
+    /* Lower case comes first, so that the Turkish dotted I becomes a plain i. */
+    utf8proc_int32_t codes[FOLDED_CHARACTERS_MAX] = {code == FINAL_SIGMA ? SIGMA
+                                                                         : utf8proc_tolower(code)};
+    utf8proc_ssize_t count = 1;
+    if ((flags & WORDS_FOLD_FULLY) != 0)
+        count = utf8proc_decompose_char(codes[0], codes, FOLDED_CHARACTERS_MAX, UTF8PROC_CASEFOLD,
+                                        NULL);
+    CHECK(count <= FOLDED_CHARACTERS_MAX);
+    for (utf8proc_ssize_t i = 0; i < count; i++) {
+        uint8_t *end = buf_reserve(out, CHARACTER_SIZE_MAX);
+        out->size += (uint64_t)utf8proc_encode_char(codes[i], end);
+    }
+    return text.size - rest.size;
+}
+
+/* True if a backslash before @byte is removed. */
+static bool is_escapable(uint8_t byte, uint32_t flags)
+{
+    if ((flags & WORDS_UNESCAPE_PUNCTUATION) == 0) return (flags & WORDS_UNESCAPE) != 0;
+    return words_is_separator(byte) || byte == '_' || byte == '\\';
 }
 
 void words_append(const struct document_context *context, struct buf *out, struct slice text,
                   uint32_t flags)
 {
-    const bool folds = (flags & WORDS_FOLD) != 0;
+    const bool folds = (flags & (WORDS_FOLD | WORDS_FOLD_FULLY)) != 0;
     for (uint64_t at = 0, step = 1; at < text.size; step++) {
         if (step % STEP_SIZE == 0) document_charge(context, STEP_UNITS);
-        if (text.data[at] == '\\' && (flags & WORDS_UNESCAPE) != 0 && at + 1 < text.size) at++;
+        if (text.data[at] == '\\' && at + 1 < text.size && is_escapable(text.data[at + 1], flags))
+            at++;
         const uint8_t byte = text.data[at];
         if (folds && byte >= 0x80) {
-            at += append_lower(out, slice_of(text.data + at, text.size - at));
+            at += append_folded(out, slice_of(text.data + at, text.size - at), flags);
             continue;
         }
         if (out->size == out->capacity) (void)buf_reserve(out, 1);

@@ -11,10 +11,16 @@ bool words_is_separator(uint8_t byte);
 bool words_next(const struct document_context *context, struct slice *text, struct slice *word);
 /* Returns @text without white space at either end. */
 struct slice words_trim(struct slice text);
+/* Consumes one character of @text, which is not empty. Returns its code point, or the negative of a byte that is not
+ * UTF-8. */
+int32_t words_take_character(struct slice *text);
 
 enum words_flag {
     WORDS_UNESCAPE = 1,
-    WORDS_FOLD = 2, /* To lower case. Bytes that are not UTF-8 stay as they are. */
+    WORDS_FOLD = 2,       /* To lower case. Bytes that are not UTF-8 stay as they are. */
+    WORDS_FOLD_FULLY = 4, /* Then by Unicode's full case folding, which can triple the size. */
+    WORDS_UNESCAPE_PUNCTUATION =
+        8, /* A backslash stays unless ASCII punctuation or space follows. */
 };
 void words_append(const struct document_context *context, struct buf *out, struct slice text,
                   uint32_t flags);

@@ -288,9 +288,9 @@ TEST(search, an_aggregation_loads_only_the_rows_within_its_limit)
 TEST(search, what_is_not_supported_is_rejected_by_name)
 {
     static const char *const cases[][2] = {
-        {"FT.CREATE j FILTER x SCHEMA a TEXT", "'FILTER'"},
+        {"FT.CREATE j LANGUAGE chinese SCHEMA a TEXT", "'chinese'"},
         {"FT.CREATE j SKIPINITIALSCAN SCHEMA a TEXT", "'SKIPINITIALSCAN'"},
-        {"FT.CREATE j SCHEMA a GEO", "'GEO'"},
+        {"FT.CREATE j SCHEMA a GEOSHAPE", "'GEOSHAPE'"},
         {"FT.CREATE j SCHEMA a TEXT PHONETIC dm:en", "'PHONETIC'"},
         {"FT.CREATE j SCHEMA a VECTOR FLAT 6 TYPE FLOAT64 DIM 1 DISTANCE_METRIC L2", "'FLOAT64'"},
         {"FT.CREATE j SCHEMA a VECTOR FLAT 2 DIM 1", "needs TYPE"},

@@ -1,0 +1,11 @@
+/* location.h - the values of GEO fields. */
+#ifndef KV_SEARCH_LOCATION_H
+#define KV_SEARCH_LOCATION_H
+
+#include "node/types/geo.h"
+#include "storage/base/bytes.h"
+
+/* Parses a longitude and a latitude, separated by a comma or a space. False also if the point is not on the map. */
+bool location_parse(struct slice text, struct geo_point *point);
+
+#endif
