@@ -60,12 +60,12 @@ static const struct manual_family families[] = {
     {"Replication stream",
      "use kvctl export to write an RDB file or to replicate to Redis or Valkey",
      "psync replconf sync"},
-    {"Search", "not supported: to change an index, drop it and create it again",
-     "ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.synupdate"},
+    {"Vector sets", "not supported: use a VECTOR field of a search index, see docs/using/search.md",
+     "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim"},
     {"Search tools", "not supported: docs/using/search.md lists the search commands",
-     "ft.add ft.config ft.cursor ft.del ft.dictadd ft.dictdel ft.dictdump ft.drop ft.explain "
+     "ft.add ft.config ft.del ft.dictadd ft.dictdel ft.dictdump ft.drop ft.explain "
      "ft.explaincli ft.get ft.hybrid ft.mget ft.profile ft.spellcheck ft.sugadd ft.sugdel "
-     "ft.sugget ft.suglen ft.syndump ft.tagvals"},
+     "ft.sugget ft.suglen ft.syndump ft.synupdate ft.tagvals"},
     {"Server control", "send SIGTERM to stop a node, and use INFO or KV.DOCTOR to inspect it",
      "debug shutdown"},
 };

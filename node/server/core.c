@@ -20,6 +20,7 @@
 #include "node/replication/forwarding/proxy.h"
 #include "node/replication/membership/follow.h"
 #include "node/search/indexer.h"
+#include "node/search/search_cursor.h"
 #include "node/server/client_eviction.h"
 #include "node/server/config/config_shards.h"
 #include "node/server/core_inner.h"
@@ -409,6 +410,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     proxy_tick(core);
     query_tick(core, false);
     feeds_tick(core);
+    search_cursor_tick(core);
     monitors_tick(core);
     stalls_tick(core);
     vitals_tick(core);

@@ -23,6 +23,7 @@
 #include "node/replication/role.h"
 #include "node/scripting/cmd_script.h"
 #include "node/server/core_inner.h"
+#include "node/server/util/sharding.h"
 #include "node/server/where.h"
 #include "node/sharding/global/global.h"
 #include "node/sharding/router/handoff.h"
@@ -479,6 +480,14 @@ static uint32_t checked_database(const struct session *session)
     return session->txn != NULL && txn_is_open(session) ? USER_ANY_DATABASE : session->database;
 }
 
+/* With a shard map, a router has brought FT.CURSOR to its core. Without one, the leader has all cursors. */
+static bool is_local_subcommand(const struct core *core, const struct command *command,
+                                const struct subcommand *subcommand)
+{
+    return (subcommand->flags & SUBCOMMAND_LOCAL) != 0 ||
+           (command->routing == ROUTING_CURSOR && core->sharding->map != NULL);
+}
+
 /* Queues or executes a valid command in this core's shard. */
 static enum core_result run_direct(struct core *core, struct session *session,
                                    const struct call *call, const struct subcommand *subcommand)
@@ -499,7 +508,7 @@ static enum core_result run_direct(struct core *core, struct session *session,
         return fail_txn(session, CMD_SCRIPT_DEBUGGER_TEXT);
     if (is_for_transaction(session, command)) return in_transaction(core, session, call);
     if ((command->flags & CMD_BLOCKS) != 0) note_worker(core, session, call);
-    if (subcommand == NULL || (subcommand->flags & SUBCOMMAND_LOCAL) == 0)
+    if (subcommand == NULL || !is_local_subcommand(core, command, subcommand))
         return execute(core, session, call);
     return session_is_forwarding(session) ? CORE_LATER : run_local(group_of(core), session, call);
 }

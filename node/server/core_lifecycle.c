@@ -12,6 +12,7 @@
 #include "node/replication/bootstrap/listed.h"
 #include "node/replication/membership/follow.h"
 #include "node/search/indexer.h"
+#include "node/search/search_cursor.h"
 #include "node/server/core_inner.h"
 #include "node/server/core_sharding.h"
 #include "node/server/util/sharding.h"
@@ -248,6 +249,7 @@ void core_destroy(struct core *core)
     pubsub_close(core);
     feeds_close(core);
     indexer_close(core);
+    search_cursor_close_all(core);
     if (core->shard->core != NULL) integrity_close(core->shard);
     if (core->started) peers_close(core->peers);
     roster_close(core->roster);

@@ -1,22 +1,27 @@
 #include "node/transactions/cmd_search_drop.h"
 
 #include "node/commands/data/cmd_search.h"
-#include "node/engine/eval_reserved.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_guard.h"
-#include "node/search/search.h"
-#include "node/search/words.h"
+#include "node/search/search_open.h"
 #include "node/server/session/user.h"
 #include "node/transactions/eval_job.h"
+
+static void open_and_lock(struct search *search, struct eval *part)
+{
+    if (!search_open(search, part, part->selected, part->args[1]))
+        task_fail(part,
+                  indexer_lacks_definitions(part->core) ? search->error : SEARCH_UNKNOWN_DROP_TEXT);
+    if (!cmd_search_permits(part, search->definition, USER_WRITE)) task_abort(part);
+    /* If it is in flight, the part runs again. */
+    if (!eval_peek(part, search->key).exists) task_fail(part, SEARCH_UNKNOWN_DROP_TEXT);
+    eval_job_of(part)->dropped_key = arena_copy(&part->write_set->arena, search->key);
+}
 
 static void lock_definition(struct eval *part)
 {
     struct search search;
-    if (!search_open(&search, part, part->selected, part->args[1])) task_fail(part, search.error);
-    if (!cmd_search_permits(part, search.definition, USER_WRITE)) task_abort(part);
-    /* If it is in flight, the part runs again. */
-    if (!eval_peek(part, search.key).exists) task_fail(part, "ERR no such index");
-    eval_job_of(part)->dropped_key = arena_copy(&part->write_set->arena, search.key);
+    open_and_lock(&search, part);
 }
 
 void cmd_search_drop_definition(struct eval *part)
@@ -25,10 +30,21 @@ void cmd_search_drop_definition(struct eval *part)
     task_run(part, lock_definition);
 }
 
+/* The name is resolved once, since an alias may change at any pause. */
 static void drop_with_documents(struct eval *part)
 {
-    lock_definition(part);
-    cmd_search_shard_delete(part);
+    struct search search;
+    open_and_lock(&search, part);
+    search_acquire(&search);
+    search_delete_documents(&search);
+    search_release(&search);
+    eval_ok(part);
+}
+
+/* redis-py 5 sends an empty argument in place of DD. */
+static bool keeps_documents(const struct eval *eval)
+{
+    return eval->count == 2 || eval->args[2].size == 0;
 }
 
 static void drop_definition(struct eval *eval, struct slice key, struct item *item)
@@ -45,14 +61,10 @@ static void drop_definition(struct eval *eval, struct slice key, struct item *it
 static void drop(struct eval *eval)
 {
     struct buf key = {0};
-    struct item item = {0};
-    /* Earlier definitions are applied, but a flush may be in flight. */
-    eval->is_applied = false;
-    if (eval->args[1].size <= SCHEMA_NAME_SIZE_MAX)
-        item = eval_reserved_find(eval, schema_key(&key, eval->selected, eval->args[1]));
+    struct item item = search_open_definition(eval, eval->args[1], &key);
     if (!item.exists) {
-        eval_errorf(eval, "ERR %.*s: no such index", ARGUMENTS_SHOW(eval->args[1]));
-    } else if (eval->count == 2) {
+        eval_error(eval, SEARCH_UNKNOWN_DROP_TEXT);
+    } else if (keeps_documents(eval)) {
         drop_definition(eval, buf_slice(&key), &item);
     } else if (eval->shard->ownership != NULL) {
         ownership_distribute(eval);
@@ -69,7 +81,8 @@ void cmd_ft_dropindex(struct eval *eval)
         task_run(eval, drop_with_documents);
         if (eval->out->size == begin || eval->out->data[begin] == RESP_ERROR)
             eval_job_of(eval)->dropped_key = (struct slice){0};
-    } else if (eval->count > 3 || (eval->count == 3 && !slice_equal_fold(eval->args[2], "dd"))) {
+    } else if (eval->count > 3 ||
+               (!keeps_documents(eval) && !slice_equal_fold(eval->args[2], "dd"))) {
         eval_syntax_error(eval);
     } else if (!eval_job_resume(eval)) {
         drop(eval);

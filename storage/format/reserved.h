@@ -34,12 +34,22 @@ static inline struct slice reserved_databases(void)
 }
 
 /* The definition of a search index. A byte with the database as clients name it and the index's name follow. The value
- * is u8 1, the u64 log index of its creation, and the arguments of FT.CREATE after the name, each with its u32 size. */
+ * is a u8 version, the u64 log index of its creation, the arguments of FT.CREATE after the name, and the fields of
+ * FT.ALTER. Each argument has its u32 size. */
 #define RESERVED_INDEX RESERVED_PREFIX "index:"
 static inline bool reserved_is_index(struct slice key)
 {
     const uint64_t size = sizeof RESERVED_INDEX - 1;
     return key.size > size && memcmp(key.data, RESERVED_INDEX, size) == 0;
+}
+
+/* An alias of a search index, named in the same way. The value is the u64 log index of the creation of that index, and
+ * the u64 hash64() of its name. Requires WIRE_LEVEL_CHUNKS. */
+#define RESERVED_ALIAS RESERVED_PREFIX "alias:"
+static inline bool reserved_is_alias(struct slice key)
+{
+    const uint64_t size = sizeof RESERVED_ALIAS - 1;
+    return key.size > size && memcmp(key.data, RESERVED_ALIAS, size) == 0;
 }
 
 /* kvctl keeps the state of a copy in ordinary keys with this prefix. They are neither evicted nor indexed. */

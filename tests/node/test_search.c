@@ -297,13 +297,13 @@ TEST(search, what_is_not_supported_is_rejected_by_name)
         {"FT.CREATE j SCHEMA a TEXT a TAG", "Duplicate field"},
         {"FT.CREATE j ON JSON SCHEMA $[ TEXT", "Invalid JSONPath"},
         {"FT.CREATE i SCHEMA a TEXT", "Index already exists"},
-        {"FT.ALTER i SCHEMA ADD a TEXT", "create it again"},
+        {"FT.ALTER i SCHEMA DROP a TEXT", "does not support"},
         {"FT.AGGREGATE i * SORTBY 1 @n DESC", "count of SORTBY"},
         {"FT.SEARCH i * FILTER n 1 2", "FILTER"},
         {"FT.AGGREGATE i * APPLY @n*2 AS x LOAD 3 g AS n", "more than once"},
         {"FT.SEARCH i 'fox | (red=>[KNN 1 @v $q])' " ORIGIN, "KNN within"},
         {"FT.SEARCH j *", "no such index"},
-        {"FT.DROPINDEX j", "no such index"},
+        {"FT.DROPINDEX j", "Unknown Index name"},
         {"FT.SEARCH i * SLOP 1", "'SLOP'"},
         {"FT.SEARCH i * DIALECT 3", "DIALECT"},
         {"FT.SEARCH i fox SCORER TFIDF", "'TFIDF'"},
@@ -382,7 +382,7 @@ TEST(search, indexes_follow_flushes_swaps_and_restarts)
     ask("HSET k7 n 1 t fox");
     EXPECT_TEXT(find("fox"), "1 k7");
     EXPECT_TEXT(ask("FT.CREATE i SCHEMA n NUMERIC"), "OK");
-    EXPECT_TEXT(ask("FT.CREATE i SCHEMA n NUMERIC"), "ERR Index already exists");
+    EXPECT_TEXT(ask("FT.CREATE i SCHEMA n NUMERIC"), "Index already exists");
     EXPECT_TEXT(find("fox"), "0");
     fixture_close(&node);
 }

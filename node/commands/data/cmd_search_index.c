@@ -3,11 +3,12 @@
 #include "node/commands/catalog.h"
 #include "node/commands/command.h"
 #include "node/commands/data/cmd_search.h"
+#include "node/engine/cluster_version.h"
 #include "node/engine/eval_reserved.h"
 #include "node/engine/shard.h"
-#include "node/search/search.h"
+#include "node/search/search_alias.h"
+#include "node/search/search_open.h"
 #include "node/server/session/user.h"
-#include "node/engine/cluster_version.h"
 
 #define INDEXES_MAX 512u /* Of one database. Each write compares its key with their prefixes. */
 
@@ -79,8 +80,18 @@ static bool is_replaceable(struct eval *eval, struct item *item)
     (void)reader_u8(&reader);
     const uint64_t created_index = reader_u64(&reader);
     if (revision_index(store_flush_revision(eval->shard->store, eval->database)) <= created_index)
-        return eval_error(eval, "ERR Index already exists");
+        return eval_error(eval, "Index already exists");
     return cmd_search_permits(eval, stored, USER_READ);
+}
+
+/* An index takes over the searches of an alias with its name, so it needs the permission to change that alias. */
+static bool may_hide_alias(struct eval *eval, struct slice name)
+{
+    struct buf key = {0};
+    const struct indexer_index *index = search_alias_target(
+        eval, search_alias_key(&key, eval->selected, name));
+    buf_close(&key);
+    return index == NULL || cmd_search_permits(eval, index->definition, USER_READ);
 }
 
 static void create(struct eval *eval, struct slice key, struct slice definition)
@@ -88,16 +99,32 @@ static void create(struct eval *eval, struct slice key, struct slice definition)
     /* Earlier definitions are applied, but a flush may be in flight. */
     eval->is_applied = false;
     struct item item = eval_reserved_find(eval, key);
-    if (item.exists && !is_replaceable(eval, &item)) return;
+    if (item.exists ? !is_replaceable(eval, &item) : !may_hide_alias(eval, eval->args[1])) return;
     if (!item.exists && list_indexes(eval, NULL) >= INDEXES_MAX) {
         eval_errorf(eval, "TOOBIG a database has at most %u search indexes: drop one", INDEXES_MAX);
     } else if (!eval_reserved_room(eval, !item.exists, definition.size)) {
-        eval_error(eval, "TOOBIG scripts, functions, users and search indexes take too much space: "
-                         "delete some of them");
+        eval_error(eval, SEARCH_NO_ROOM_TEXT);
     } else {
         eval_put(eval, key, definition, 0, &item);
         eval_ok(eval);
     }
+}
+
+/* With the option VERSION, a copy of an index keeps its behavior. False after an error reply. */
+static bool choose_version(struct eval *eval, struct arguments *arguments,
+                           enum schema_version *version)
+{
+    if (!arguments_take(arguments, "VERSION")) {
+        *version = cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS) ? SCHEMA_VERSION_2
+                                                                       : SCHEMA_VERSION_1;
+        return true;
+    }
+    *version = arguments_take(arguments, "1") ? SCHEMA_VERSION_1 : SCHEMA_VERSION_2;
+    if (*version == SCHEMA_VERSION_1) return true;
+    if (!arguments_take(arguments, "2")) return eval_error(eval, "ERR VERSION needs 1 or 2");
+    return eval_requires_level(eval, WIRE_LEVEL_CHUNKS,
+                               "ERR VERSION 2 requires that all members run release 0.5 or "
+                               "later: see kvctl status");
 }
 
 void cmd_ft_create(struct eval *eval)
@@ -114,14 +141,15 @@ void cmd_ft_create(struct eval *eval)
                     SCHEMA_NAME_SIZE_MAX, SCHEMA_SIZE_MAX);
         return;
     }
+    struct arguments arguments = {.at = eval->args + 2, .left = eval->count - 2, .error = error};
+    enum schema_version version = SCHEMA_VERSION_1;
+    if (!choose_version(eval, &arguments, &version)) return;
+
     struct buf *definition = arena_buf(&arena);
     work_charge(&eval->shard->work, size / 64);
-    const enum schema_version version = cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS)
-                                            ? SCHEMA_VERSION_2
-                                            : SCHEMA_VERSION_1;
     /* A flush that is in flight precedes it. */
-    schema_encode(version, eval->args + 2, eval->count - 2,
-                  store_last_index(eval->shard->store) + 1, definition);
+    schema_encode(version, arguments.at, arguments.left, store_last_index(eval->shard->store) + 1,
+                  definition);
     if (!schema_parse(&(struct document_context){.arena = &arena}, buf_slice(definition), &schema,
                       error)) {
         eval_error(eval, error);
@@ -133,11 +161,80 @@ void cmd_ft_create(struct eval *eval)
     arena_close(&arena, &eval->shard->jobs.to_free);
 }
 
+/* Appends the arguments from @first on to @definition. False after an error reply. */
+static bool append_fields(struct eval *eval, struct arena *arena, uint32_t first,
+                          struct buf *definition)
+{
+    char error[ARGUMENTS_ERROR_SIZE];
+    const struct document_context context = {.arena = arena};
+    struct schema schema;
+    if (!schema_parse(&context, buf_slice(definition), &schema, error))
+        return eval_error(eval, error);
+    const uint32_t old_count = schema_declared_count(&schema);
+    const uint64_t first_offset = definition->size + sizeof(uint32_t);
+
+    for (uint32_t i = first; i < eval->count; i++) {
+        if (definition->size + sizeof(uint32_t) + eval->args[i].size > SCHEMA_SIZE_MAX)
+            return eval_errorf(eval, "TOOBIG the definition of an index has at most %u bytes",
+                               SCHEMA_SIZE_MAX);
+        buf_sized(definition, eval->args[i]);
+    }
+    work_charge(&eval->shard->work, definition->size / 32);
+    if (!schema_parse(&context, buf_slice(definition), &schema, error))
+        return eval_error(eval, error);
+
+    /* A word such as SORTABLE would change the last of the old fields. */
+    if (schema_declared_count(&schema) > old_count &&
+        schema.fields[old_count].identifier.data == definition->data + first_offset)
+        return true;
+    return eval_errorf(eval, "ERR SCHEMA ADD needs a new field, but '%.*s' is an option of fields",
+                       ARGUMENTS_SHOW(eval->args[first]));
+}
+
+static void alter(struct eval *eval, struct arena *arena, uint32_t first)
+{
+    struct buf *key = arena_buf(arena);
+    struct buf *definition = arena_buf(arena);
+    struct slice stored;
+    struct item item = search_open_definition(eval, eval->args[1], key);
+    if (!item.exists) {
+        eval_error(eval, SEARCH_UNKNOWN_TEXT);
+        return;
+    }
+    if (!eval_value(eval, &item, &stored) || !cmd_search_permits(eval, stored, USER_READ)) return;
+    buf_append(definition, stored.data, stored.size);
+    if (!append_fields(eval, arena, first, definition)) return;
+
+    if (!eval_reserved_room(eval, false, definition->size - stored.size)) {
+        eval_error(eval, SEARCH_NO_ROOM_TEXT);
+    } else if (eval_requires_level(eval, WIRE_LEVEL_CHUNKS,
+                                   "ERR FT.ALTER requires that all members run release 0.5 or "
+                                   "later: see kvctl status")) {
+        eval_put(eval, buf_slice(key), buf_slice(definition), 0, &item);
+        eval_ok(eval);
+    }
+}
+
+void cmd_ft_alter(struct eval *eval)
+{
+    char error[ARGUMENTS_ERROR_SIZE];
+    struct arguments arguments = {.at = eval->args + 2, .left = eval->count - 2, .error = error};
+    struct arena arena = {0};
+    if ((arguments_take(&arguments, "SCHEMA") && arguments_take(&arguments, "ADD")) ||
+        arguments_reject(&arguments, "FT.ALTER")) {
+        alter(eval, &arena, eval->count - arguments.left);
+    } else {
+        eval_error(eval, error);
+    }
+    arena_close(&arena, &eval->shard->jobs.to_free);
+}
+
 void cmd_ft_info(struct eval *eval)
 {
     struct search search;
     struct buf *state = task_buf(eval);
-    if (!search_open(&search, eval, eval->selected, eval->args[1])) task_fail(eval, search.error);
+    if (!search_open_for_info(&search, eval, eval->selected, eval->args[1]))
+        task_fail(eval, search.error);
     search_await_writes(&search);
     search_info_encode(&search, state);
     if (!search_info_reply(&search, buf_slice(state), eval->out, eval->protocol))

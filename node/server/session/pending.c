@@ -100,6 +100,7 @@ enum session_retry pending_retry_of(const struct command *command)
 {
     if (command->kind == COMMAND_SCRIPT && (command->flags & CMD_WRITE) == 0)
         return SESSION_RETRY_SCRIPTS;
+    if (command->routing == ROUTING_CURSOR) return SESSION_RETRY_NEVER;
     if ((command->flags & CMD_RETRYABLE) == 0) return SESSION_RETRY_READS;
     return command->key_first != 0 ? SESSION_RETRY_KEYED : SESSION_RETRY_SCRIPTS;
 }
@@ -120,6 +121,8 @@ bool pending_lose(struct pending_queue *pending, uint32_t count,
             has_key_write |= request->retry != SESSION_RETRY_SCRIPTS;
             has_uncertain |= request->retry == SESSION_RETRY_READS;
             if (has_uncertain) request->answer = SESSION_UNCERTAIN;
+        } else if (request->retry == SESSION_RETRY_NEVER) {
+            request->answer = SESSION_UNCERTAIN;
         } else if (request->retry == SESSION_RETRY_SCRIPTS ? has_write : has_key_write) {
             request->answer = SESSION_TRY_AGAIN;
         }

@@ -35,6 +35,7 @@ enum session_retry {
     SESSION_RETRY_READS,   /* It is retried only if it is a read. */
     SESSION_RETRY_KEYED,   /* A write that is retried: KV.LOCK. */
     SESSION_RETRY_SCRIPTS, /* It uses the script cache, and changes nothing else. */
+    SESSION_RETRY_NEVER,   /* A read that advances a cursor. */
 };
 
 struct pending_request {

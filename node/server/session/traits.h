@@ -105,6 +105,8 @@ enum command_routing {
     ROUTING_GLOBAL,
     /* To shard 0, whose members the other shards follow. */
     ROUTING_MEMBERSHIP,
+    /* To the core that has the cursor, which need not lead (node/search/search_cursor.h). */
+    ROUTING_CURSOR,
 };
 
 /* How a command runs if its keys are in several shards (node/transactions/planner/planner.h). */

@@ -75,7 +75,8 @@ struct core {
     struct logins *logins;
     struct passwords *passwords;
     struct denials *denials;
-    struct indexer *indexer; /* NULL until there is a search index. */
+    struct indexer *indexer;        /* NULL until there is a search index. */
+    struct search_cursors *cursors; /* NULL until one is used. */
     struct peering *peering;
     struct forwarding *forwarding;
     struct relay *relay;

@@ -6,6 +6,7 @@
 #include "node/server/session/sessions.h"
 #include "node/server/util/context.h"
 #include "node/server/util/sharding.h"
+#include "node/sharding/router/router_cursor.h"
 #include "node/sharding/router/router_split.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -75,6 +76,7 @@ static void close_all(struct router_client *client)
     if (client->gather != NULL) router_gather_end(client);
     if (client->split != NULL) router_split_end(client);
     router_search_end(client->session);
+    router_cursor_end(client->session);
     router_queue_clear(client);
     router_feeds_close(client);
     close_upstreams(client);

@@ -9,6 +9,7 @@
 #include "node/server/util/context.h"
 #include "node/server/util/sharding.h"
 #include "node/sharding/bus/shard_status.h"
+#include "node/sharding/router/router_cursor.h"
 #include "node/sharding/router/router_split.h"
 #include "node/transactions/cmd_txn.h"
 #include "node/transactions/multi/txn.h"
@@ -117,6 +118,8 @@ static bool prefers_direct(const struct router *router, const struct session *se
 static NOINLINE enum router_result to_node(struct router *router, struct session *session,
                                            const struct call *call)
 {
+    if (call->command->routing == ROUTING_CURSOR)
+        return router_cursor_dispatch(router, session, call);
     if (session_is_routing(session)) return ROUTER_LATER;
     if (session->route != NULL && cmd_txn_begins(call->command)) {
         struct router_client *client = router_client_of(router, session);
@@ -183,7 +186,8 @@ static NOINLINE enum router_result to_pin(struct router *router, struct session 
     if (command->kind == COMMAND_EXEC && !router_pin_collect_diagnostics(client))
         return ROUTER_LATER;
     if (stays(router->core, session, call, target)) return direct(session);
-    if (!router_pin_takes(call)) return to_node(router, session, call);
+    if (!router_pin_takes(call) || command->routing == ROUTING_CURSOR)
+        return to_node(router, session, call);
     if (session_is_forwarding(session) || session->wait_count > 0) return ROUTER_LATER;
     return router_pin_send(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
 }

@@ -4,6 +4,7 @@
 
 #include "node/server/util/reply_scan.h"
 #include "node/sharding/bus/channel.h"
+#include "node/sharding/bus/rpc.h"
 #include "node/sharding/router/routed.h"
 #include "node/sharding/router/router.h"
 #include "node/sharding/router/router_fence.h"
@@ -128,6 +129,7 @@ struct router_client {
     uint64_t script_ticket;       /* The distribution that the head command waits for; 0: none. */
     struct router_reads *reads;   /* The attempt at the first requests of the queue, or NULL. */
     struct router_search *search; /* Of the head command, or NULL. */
+    struct rpc cursor;            /* For the head command (router_cursor.h). */
     struct router_round *round;   /* Of the pending validated read, or NULL. */
     uint32_t conflict_count;      /* Of that read. */
     uint64_t first_round_ms;      /* When it began. */
