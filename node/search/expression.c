@@ -2,7 +2,10 @@
 
 #include <math.h>
 
+#include "node/search/expression_function.h"
 #include "node/search/words.h"
+
+#define MANUAL "docs/reference/search-expressions.md"
 
 enum operation {
     /* With two operands. */
@@ -23,18 +26,8 @@ enum operation {
     /* With one. */
     NOT,
     NEGATE,
-    EXISTS,
-    ABS,
-    CEIL,
-    FLOOR,
-    SQRT,
-    LOG2,
-    LOG,
-    EXP,
-    LOWER,
-    STRLEN,
-    /* Only on the stack of the parser, and only in its output. */
-    GROUP,
+    GROUP, /* Only on the stack of the parser. */
+    CALL,
     OPERAND,
 };
 
@@ -43,18 +36,19 @@ static const struct {
     const char *symbol;
     uint8_t precedence;
 } operations[OPERAND] = {
-    {"||", 1},   {"&&", 2},  {"==", 3},     {"!=", 3},    {"<=", 3},     {">=", 3},    {"<", 3},
-    {">", 3},    {"+", 4},   {"-", 4},      {"*", 5},     {"/", 5},      {"%", 5},     {"^", 7},
-    {"!", 6},    {"-", 6},   {"exists", 8}, {"abs", 8},   {"ceil", 8},   {"floor", 8}, {"sqrt", 8},
-    {"log2", 8}, {"log", 8}, {"exp", 8},    {"lower", 8}, {"strlen", 8}, {"(", 0},
+    {"||", 1}, {"&&", 2}, {"==", 4}, {"!=", 4}, {"<=", 4}, {">=", 4}, {"<", 4}, {">", 4}, {"+", 5},
+    {"-", 5},  {"*", 6},  {"/", 6},  {"%", 6},  {"^", 8},  {"!", 3},  {"-", 7}, {"(", 0}, {NULL, 9},
 };
+
+/* The empty text of the constant NULL points here. Unlike other missing values, it equals a missing value. */
+static const uint8_t null_literal[1];
 
 /* ---- parsing --------------------------------------------------------------------------------- */
 
 struct parser {
     const struct document_context *context;
     struct slice rest;
-    struct buf *steps, *stack;
+    struct buf *steps, *stack; /* Of struct expression_step. */
     char *error;
 };
 
@@ -83,9 +77,7 @@ static enum operation take_operator(struct parser *parser, enum operation first,
 
 static bool fail(const struct parser *parser)
 {
-    return arguments_fail(parser->error,
-                          "Syntax error, or a function that is not supported, in an expression "
-                          "near '%.*s': see docs/using/search.md",
+    return arguments_fail(parser->error, "Syntax error in an expression near '%.*s': see " MANUAL,
                           ARGUMENTS_SHOW(parser->rest));
 }
 
@@ -95,12 +87,71 @@ static void emit(const struct parser *parser, struct expression_step step)
     document_charge(parser->context, 1);
 }
 
+static void push(const struct parser *parser, enum operation operation,
+                 const struct expression_function *function)
+{
+    const struct expression_step step = {
+        .operation = (uint8_t)operation, .function = function, .argument_count = 1};
+    buf_append(parser->stack, &step, sizeof step);
+    document_charge(parser->context, 1);
+}
+
+/* NULL if the stack is empty. */
+static struct expression_step *top_of(const struct parser *parser)
+{
+    const struct buf *stack = parser->stack;
+    if (stack->size == 0) return NULL;
+    return (void *)(stack->data + stack->size - sizeof(struct expression_step));
+}
+
 /* Moves the operators of at least @precedence to the output. A group stops that. */
 static void reduce(const struct parser *parser, uint32_t precedence)
 {
-    struct buf *stack = parser->stack;
-    while (stack->size > 0 && operations[stack->data[stack->size - 1]].precedence >= precedence)
-        emit(parser, (struct expression_step){.operation = stack->data[--stack->size]});
+    for (const struct expression_step *top = top_of(parser);
+         top != NULL && operations[top->operation].precedence >= precedence; top = top_of(parser)) {
+        emit(parser, *top);
+        parser->stack->size -= sizeof *top;
+    }
+}
+
+static bool check_count(const struct parser *parser, const struct expression_function *function,
+                        uint32_t count)
+{
+    return expression_function_accepts(function, count) ||
+           arguments_fail(parser->error,
+                          "Invalid number of arguments for function '%s': see " MANUAL,
+                          function->name);
+}
+
+/* The letters, digits and underscores with which @text begins. */
+static struct slice name_of(struct slice text)
+{
+    uint64_t size = 0;
+    while (size < text.size && !words_is_separator(text.data[size])) size++;
+    return slice_of(text.data, size);
+}
+
+/* Consumes the unary operators, function names and opening parentheses before an operand. */
+static bool parse_prefixes(struct parser *parser)
+{
+    for (;;) {
+        for (enum operation prefix; (prefix = take_operator(parser, NOT, CALL)) != OPERAND;)
+            push(parser, prefix, NULL);
+        struct parser ahead = *parser;
+        const struct slice name = name_of(parser->rest);
+        const struct expression_function *function = expression_function_find(name);
+        skip(&ahead, name.size);
+        const bool has_list = take(&ahead, "(");
+        if (function == NULL)
+            return !has_list ||
+                   arguments_fail(parser->error, "Unknown function name '%.*s': see " MANUAL,
+                                  ARGUMENTS_SHOW(name));
+        /* A single argument needs no parentheses. */
+        if (!has_list && !check_count(parser, function, 1)) return false;
+        if (has_list && take(&ahead, ")")) return check_count(parser, function, 0);
+        parser->rest = ahead.rest;
+        push(parser, has_list ? GROUP : CALL, function);
+    }
 }
 
 static bool parse_string(struct parser *parser, struct cell *constant)
@@ -119,12 +170,15 @@ static bool parse_string(struct parser *parser, struct cell *constant)
 static bool parse_operand(struct parser *parser)
 {
     struct expression_step step = {.operation = OPERAND};
-    for (enum operation prefix; (prefix = take_operator(parser, NOT, OPERAND)) != OPERAND;)
-        buf_u8(parser->stack, (uint8_t)prefix);
     const struct slice rest = parser->rest;
     if (rest.size == 0) return fail(parser);
     if (rest.data[0] == '"' || rest.data[0] == '\'') {
         if (!parse_string(parser, &step.constant)) return false;
+        emit(parser, step);
+        return true;
+    }
+    if (take(parser, "NULL")) {
+        step.constant = (struct cell){.kind = CELL_NONE, .text = slice_of(null_literal, 0)};
         emit(parser, step);
         return true;
     }
@@ -143,6 +197,35 @@ static bool parse_operand(struct parser *parser)
     return true;
 }
 
+static bool close_group(const struct parser *parser)
+{
+    reduce(parser, 1);
+    struct expression_step *group = top_of(parser);
+    if (group == NULL) return fail(parser);
+    if (group->function == NULL) {
+        parser->stack->size -= sizeof *group;
+        return true;
+    }
+    group->operation = CALL;
+    return check_count(parser, group->function, group->argument_count);
+}
+
+/* Consumes the comma or the operator between two operands. */
+static bool parse_infix(struct parser *parser)
+{
+    const enum operation operation = take_operator(parser, OR, NOT);
+    if (operation != OPERAND) {
+        reduce(parser, operations[operation].precedence + (operation == POWER ? 1u : 0u));
+        push(parser, operation, NULL);
+        return true;
+    }
+    reduce(parser, 1);
+    struct expression_step *group = top_of(parser);
+    if (group == NULL || group->function == NULL || !take(parser, ",")) return fail(parser);
+    group->argument_count++;
+    return true;
+}
+
 bool expression_parse(const struct document_context *context, struct slice text,
                       struct expression *expression, char error[ARGUMENTS_ERROR_SIZE])
 {
@@ -155,23 +238,19 @@ bool expression_parse(const struct document_context *context, struct slice text,
         return arguments_fail(error, "an expression has at most %u bytes", EXPRESSION_SIZE_MAX);
     skip(&parser, 0);
     for (;;) {
-        if (!parse_operand(&parser)) return false;
+        if (!parse_prefixes(&parser) || !parse_operand(&parser)) return false;
         while (take(&parser, ")")) {
-            reduce(&parser, 1);
-            if (parser.stack->size == 0) return fail(&parser);
-            parser.stack->size--;
+            if (!close_group(&parser)) return false;
         }
         if (parser.rest.size == 0) break;
-        const enum operation operation = take_operator(&parser, OR, NOT);
-        if (operation == OPERAND) return fail(&parser);
-        reduce(&parser, operations[operation].precedence + (operation == POWER ? 1u : 0u));
-        buf_u8(parser.stack, (uint8_t)operation);
+        if (!parse_infix(&parser)) return false;
     }
     reduce(&parser, 1);
     if (parser.stack->size > 0) return fail(&parser);
     expression->steps = (void *)parser.steps->data;
     expression->count = (uint32_t)(parser.steps->size / sizeof *expression->steps);
-    expression->scratch = parser.stack;
+    expression->call = arena_alloc(context->arena, sizeof *expression->call);
+    *expression->call = (struct expression_call){.scratch = parser.stack};
     expression->stack = arena_alloc(context->arena, expression->count * sizeof(struct cell));
     return true;
 }
@@ -185,6 +264,8 @@ bool expression_is_true(const struct cell *cell)
 
 static bool compare(enum operation operation, struct cell a, struct cell b)
 {
+    if (a.text.data == null_literal || b.text.data == null_literal)
+        return operation == (a.kind == b.kind ? EQUAL : UNEQUAL);
     if (a.kind != b.kind) {
         a = cell_number(cell_as_number(&a));
         b = cell_number(cell_as_number(&b));
@@ -214,38 +295,14 @@ static double apply_binary(enum operation operation, const struct cell *a, const
     }
 }
 
-static double apply_unary(enum operation operation, const struct cell *cell)
-{
-    const double x = cell_as_number(cell);
-    switch (operation) {
-    case NOT: return !expression_is_true(cell);
-    case NEGATE: return -x;
-    case EXISTS: return cell->kind != CELL_NONE;
-    case ABS: return fabs(x);
-    case CEIL: return ceil(x);
-    case FLOOR: return floor(x);
-    case SQRT: return sqrt(x);
-    case LOG2: return log2(x);
-    case LOG: return log(x);
-    case EXP: return exp(x);
-    default: return cell->kind == CELL_TEXT ? (double)cell->text.size : NAN;
-    }
-}
-
-static struct cell lower(const struct document_context *context, struct buf *scratch,
-                         const struct cell *cell)
-{
-    if (cell->kind != CELL_TEXT) return cell_none();
-    scratch->size = 0;
-    words_append(context, scratch, cell->text, WORDS_FOLD);
-    return cell_text(arena_copy(context->arena, buf_slice(scratch)));
-}
-
 struct cell expression_evaluate(const struct document_context *context,
                                 const struct expression *expression, const struct cell *row)
 {
     struct cell *stack = expression->stack;
+    struct expression_call *call = expression->call;
     uint32_t count = 0;
+    *call = (struct expression_call){
+        .context = context, .scratch = call->scratch, .size_left = EXPRESSION_MEMORY_MAX};
     for (uint32_t i = 0; i < expression->count; i++) {
         const struct expression_step *step = &expression->steps[i];
         const enum operation operation = step->operation;
@@ -254,14 +311,24 @@ struct cell expression_evaluate(const struct document_context *context,
             document_charge(context, 1 + stack[count++].text.size / 1024);
             continue;
         }
-        count -= operation < NOT;
+        count -= operation < NOT ? 1 : step->argument_count - 1;
         struct cell *top = &stack[count - 1];
-        if (operation == LOWER) {
-            *top = lower(context, expression->scratch, top);
+        if (operation == CALL) {
+            call->args = top;
+            call->count = step->argument_count;
+            *top = expression_function_call(step->function, call);
+            if (call->error != NULL) return cell_none();
+        } else if (operation < NOT) {
+            *top = cell_number(apply_binary(operation, top, top + 1));
         } else {
-            *top = cell_number(operation < NOT ? apply_binary(operation, top, top + 1)
-                                               : apply_unary(operation, top));
+            document_charge(context, 1);
+            *top = cell_number(operation == NOT ? !expression_is_true(top) : -cell_as_number(top));
         }
     }
-    return stack[0];
+    return stack[0].kind == CELL_NONE ? cell_none() : stack[0];
+}
+
+const char *expression_error(const struct expression *expression)
+{
+    return expression->call->error;
 }

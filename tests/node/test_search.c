@@ -317,7 +317,7 @@ TEST(search, what_is_not_supported_is_rejected_by_name)
         {"FT.SEARCH i '*=>[KNN 1 @v $q]'", "No such parameter 'q'"},
         {"FT.AGGREGATE i * WITHCURSOR", "'WITHCURSOR'"},
         {"FT.AGGREGATE i * GROUPBY 0 REDUCE QUANTILE 2 n 1", "'QUANTILE'"},
-        {"FT.AGGREGATE i * APPLY upper(@t) AS x", "upper"},
+        {"FT.AGGREGATE i * APPLY title(@t) AS x", "title"},
         {"EVAL \"return redis.call('FT.SEARCH', 'i', '*')\" 0", "not allowed"}};
     open_with_documents();
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++)
